@@ -128,12 +128,19 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) (cl
 	ctx := cmd.Context()
 	backup, unknown := c.Backup(ctx)
 	_, _, invalid := c.Token(ctx, "self")
+	revived, err := revivedTokens(ctx, c, archive)
+	if err != nil {
+		return client.Meta{}, err
+	}
 	meta, err := c.Restore(ctx, archive)
 	if err != nil {
 		return meta, err
 	}
 	note := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), "note:", text) }
 	note("tokens and settings were restored along with the keys, and history was discarded")
+	for _, token := range revived {
+		cliutil.Warner(cmd)(fmt.Sprintf("the restore has brought back the token %q; delete it again if it had been revoked", token))
+	}
 	if unknown == nil && backup.Settings == nil {
 		note("this cluster has no backup; start one with holdfast backup set --to LOCATION")
 	}

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -66,6 +67,31 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 		return err
 	}
 	return cliutil.Confirm(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s, including any writes made since this list was printed", meta.Address))
+}
+
+// revivedTokens names the valid tokens in a snapshot file that the cluster does not have. It leaves the
+// file at its start.
+func revivedTokens(ctx context.Context, c *client.Client, archive io.ReadSeeker) (names []string, err error) {
+	current, _, err := c.Tokens(ctx)
+	if err != nil {
+		return nil, nil // ACLs are off, or the restore is about to fail for the same reason
+	}
+	if _, err := archive.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	settings, err := readSettings(archive)
+	if err != nil {
+		return nil, err
+	}
+	revived := acl.ValidTokens(settings, time.Now())
+	for _, t := range current {
+		delete(revived, t.AccessorID)
+	}
+	for _, id := range slices.Sorted(maps.Keys(revived)) {
+		names = append(names, strings.TrimSpace(id+" "+revived[id]))
+	}
+	_, err = archive.Seek(0, io.SeekStart)
+	return names, err
 }
 
 // historyWarning describes what a full restore does to history, and whether the restore can be

@@ -169,3 +169,17 @@ func TestUndo_ListsLateConflictsAfterAShortPreview(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestRestore_NamesTheDeletedTokensThatItBringsBack(t *testing.T) {
+	startBootstrapped(t)
+	create := func(description string) string {
+		return tokenFrom(t, "acl", "token", "create", "--policy", "global-management", "--description", description).AccessorID
+	}
+	leaked, kept := create("leaked"), create("kept")
+	file := filepath.Join(t.TempDir(), "all.snap")
+	succeed(t, "snapshot", "save", file)
+	succeed(t, "acl", "token", "delete", leaked, "--yes")
+	if r := succeed(t, "snapshot", "restore", file); !strings.Contains(r.err, leaked+" leaked") || strings.Contains(r.err, kept) {
+		t.Errorf("%+v", r)
+	}
+}

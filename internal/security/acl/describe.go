@@ -3,6 +3,7 @@ package acl
 import (
 	"encoding/json"
 	"strings"
+	"time"
 )
 
 // Describe returns the kind (such as "token" or "policy") and a display name of the record in a
@@ -24,4 +25,17 @@ func Describe(setting string, value []byte) (kind, name string, ok bool) {
 		return "binding-rule", record.ID, true
 	}
 	return "", "", false
+}
+
+// ValidTokens returns the tokens among the given settings that have not expired, as a map from
+// accessor ID to description.
+func ValidTokens(settings map[string]string, now time.Time) map[string]string {
+	valid := map[string]string{}
+	for name, value := range settings {
+		var t Token
+		if strings.HasPrefix(name, spaceTokens) && json.Unmarshal([]byte(value), &t) == nil && (t.Expires.IsZero() || t.Expires.After(now)) {
+			valid[t.Accessor] = t.Description
+		}
+	}
+	return valid
 }
