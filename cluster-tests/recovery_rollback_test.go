@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -152,4 +153,32 @@ func TestDiskLoss_FirstVoterDoesNotServeASecondCluster(t *testing.T) {
 	if a, err := read(n, "a", "consistent"); err != nil || len(a.entries) != 1 {
 		t.Errorf("it reads %+v, %v", a, err)
 	}
+}
+
+func TestDiskRollback_OvertakenLearnerSavesTheLostWrites(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, andLearner(loneVoter))
+	voter, learner := c.nodes[0], c.nodes[1]
+	putBack := c.backUp(voter)
+	c.write("lost", 1)
+	c.waitInSync(time.Minute, c.nodes...)
+	c.stop(learner)
+	c.kill(voter)
+	putBack()
+	c.start(voter)
+	c.waitReady(voter)
+	for i := range 10 {
+		_, _, err := c.run(time.Minute, voter, "kv", "put", "new", strconv.Itoa(i))
+		c.must(err)
+	}
+	c.start(learner)
+	var files []string
+	c.wait(30*time.Second, "the learner has saved its changes", func() bool {
+		files, _ = filepath.Glob(filepath.Join(learner.data, "set-aside-*.jsonl"))
+		return len(files) > 0
+	})
+	if !slices.ContainsFunc(readDivergentChanges(t, files[0]), func(c divergentChange) bool { return c.Key == "lost" }) {
+		t.Errorf("%s lacks the lost write", files[0])
+	}
+	c.waitReady(learner)
 }

@@ -106,6 +106,8 @@ type Config struct {
 	CheckTokens func(v command.View, req []byte) ([]byte, error)
 	// Problem, if set, returns the text for command.Server.Problem.
 	Problem func() string
+	// SetAside, if set, saves the changes after a revision before a diverged state is replaced.
+	SetAside func(ctx context.Context, after uint64) error
 	// Edges, if set, knows the edges that this node feeds.
 	Edges EdgeFeed
 	// Jobs, if set, serves the requests that are sent to this node with [Node.AskJobs].

@@ -128,6 +128,14 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
 	if !d.settled.Load() {
 		return nil // the next probe brings a new comparison
 	}
+	if !d.saved && rp.cfg.SetAside != nil {
+		// After a rollback of the voters' disks, this may be the only copy of acknowledged writes. A failure
+		// does not stop the repair, because the node serves no reads until then.
+		err := rp.cfg.SetAside(ctx, max(d.first.Load(), 1)-1)
+		if d.saved = err == nil; !d.saved {
+			rp.log.Error("cannot save the changes that only this replica has", "error", err)
+		}
+	}
 	rp.log.Warn("replacing the diverged replica with the leader's", "from-revision", d.first.Load(), "leader", leader)
 	if err := rp.transfers.replaceState(ctx, leader); err != nil {
 		return err

@@ -38,6 +38,7 @@ type divergence struct {
 	// wrong.
 	settled atomic.Bool
 	located bool // findFirst has run; used only by the repairer
+	saved   bool // Config.SetAside has succeeded; used only by the repairer
 }
 
 // verifier compares the state of the members with the leader's.

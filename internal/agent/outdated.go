@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -76,14 +77,19 @@ func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.T
 			problem = fmt.Errorf("ask %s: %w", addr, err)
 			continue
 		}
-		out := filepath.Join(s.cfg.DataDir, datadir.AsidePrefix+"of-another-past-"+time.Now().UTC().Format("20060102T150405Z")+".jsonl")
-		aside, err := state.SetAside(s.ctx, common, out)
-		if err == nil && aside.Changes > 0 {
-			s.log.Warn("saved changes that the cluster does not have to a file", "changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", out)
-		}
-		return err
+		return s.setAside(s.ctx, state, common)
 	}
 	return problem
+}
+
+// setAside writes the state's changes after the revision common to a file in the data directory.
+func (s *startup) setAside(ctx context.Context, state *store.State, common uint64) error {
+	out := filepath.Join(s.cfg.DataDir, datadir.AsidePrefix+"of-another-past-"+time.Now().UTC().Format("20060102T150405Z")+".jsonl")
+	aside, err := state.SetAside(ctx, common, out)
+	if err == nil && aside.Changes > 0 {
+		s.log.Warn("saved changes that the cluster does not have to a file", "changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", out)
+	}
+	return err
 }
 
 // WithReplayedState opens the state, applies the whole Raft log to it, calls use, and closes the
