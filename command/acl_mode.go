@@ -58,7 +58,7 @@ type ACLSetting struct {
 }
 
 // ReadACLSetting returns the cluster's ACLSetting and its revision, which is 0 if there is none.
-func ReadACLSetting(v View) (s ACLSetting, revision uint64, err error) {
+func ReadACLSetting(v SettingsReader) (s ACLSetting, revision uint64, err error) {
 	value, revision, err := v.Setting(SettingACLMode)
 	if err == nil && revision > 0 && json.Unmarshal(value, &s) != nil {
 		err = ErrDamaged.With("setting %q is not valid JSON", SettingACLMode)

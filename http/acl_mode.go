@@ -87,7 +87,7 @@ func (s *Server) readACLMode(changed uint64, last *cachedMode) *cachedMode {
 // modeIn returns the mode that the node enforces with the state v, also if it returns an error.
 func (s *Server) modeIn(v command.View) (command.ACLMode, error) {
 	flags := s.cfg.ACL.flags()
-	setting, _, err := command.ReadACLSetting(v)
+	setting, err := s.latestACLSetting(v)
 	if setting.Mode != "" || flags.Enforces() {
 		return flags.AtLeast(setting.Mode), err
 	}
@@ -96,6 +96,18 @@ func (s *Server) modeIn(v command.View) (command.ACLMode, error) {
 		return command.ACLOff, nil
 	}
 	return "", cmp.Or(err, firstErr)
+}
+
+// latestACLSetting returns the setting in v, or the leader's if the node has learned of a change that it cannot apply.
+func (s *Server) latestACLSetting(v command.View) (setting command.ACLSetting, err error) {
+	var records acl.Records = v
+	if s.cfg.ACL != nil && s.cfg.ACL.Records != nil {
+		if records, err = s.cfg.ACL.Records(v, ""); err != nil {
+			return setting, err
+		}
+	}
+	setting, _, err = command.ReadACLSetting(records)
+	return setting, err
 }
 
 // defaultAccess implements acl.Resolver.Default.

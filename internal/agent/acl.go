@@ -66,7 +66,8 @@ func (r *nodeRun) acl(view func() (command.View, error)) *http.ACL {
 		}
 		r.checksTokens.Store(true)
 	})
-	if cfg.ACL.Enabled {
+	// The recorded revocations may include an ACL mode that the state lacks.
+	if _, err := os.Lstat(filepath.Join(cfg.DataDir, revocationsName)); cfg.ACL.Enabled || err == nil {
 		a.Enforcing()
 	}
 	file := filepath.Join(cfg.DataDir, resetFile)

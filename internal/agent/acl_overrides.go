@@ -63,7 +63,8 @@ func (r *nodeRun) tokenRecords(v command.View, hash string) (acl.Records, error)
 // refreshOverrides keeps revocations working while a member cannot apply entries. It returns when the run ends.
 func (r *nodeRun) refreshOverrides() {
 	retry.Every(r.ctx, overridesPeriod, func() {
-		if r.checksTokens.Load() {
+		// While ACLs are off, such a member must still learn that they have been turned on.
+		if r.checksTokens.Load() || r.node.CannotApply() {
 			r.recovery.overrides.Refresh(r.ctx, tokenMember{r})
 		}
 	})

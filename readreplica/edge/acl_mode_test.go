@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // expectAnonymous waits until the hosts respond with the status to a read without a token.
@@ -133,5 +134,31 @@ func TestACLMode_ComesWithARestoreIntoANodeWithoutTheFlag(t *testing.T) {
 		_, err = n1.kv().Restore(w.ctx, bytes.NewReader(saved))
 		w.must(err)
 		w.expectAnonymous(http.StatusOK, n1)
+	})
+}
+
+func TestACLMode_IsFollowedByAPausedLearner(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.put("key", "value")
+		learner := w.startLearner("east")
+		_, _, err := learner.kv().PauseReplica(w.ctx)
+		w.must(err)
+		restartWithACL(agent.ACL{Enabled: true}, n1)
+		w.bootstrapAt(n1)
+		w.expectAnonymous(http.StatusForbidden, learner)
+		learner.expect("key", "value", client.Stale())
+
+		w.cutOff("east")
+		stop(learner)
+		launch(learner)
+		w.awaitValue(settleTime, "key", "value", learner)
+		w.expectAnonymous(http.StatusForbidden, learner)
+
+		// The anonymous token is stored only once it has been changed, so the learner's state lacks it.
+		w.heal()
+		_, _, err = n1.kv().PutToken(w.ctx, client.Token{AccessorID: acl.Anonymous, Policies: n1.createToken("public").Policies})
+		w.must(err)
+		w.expectAnonymous(http.StatusOK, learner)
 	})
 }

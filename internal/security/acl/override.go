@@ -12,8 +12,8 @@ import (
 
 // A member that cannot apply entries, as when its disk has failed or it is paused, or that trails the leader,
 // as when a large value holds up a slow link, would keep accepting tokens that have been deleted or
-// restricted since. It therefore follows the changes of tokens, roles, policies and site labels at the
-// leader, and uses the leader's versions in place of its own. It also fetches a new token at its first use,
+// restricted since. It therefore follows the changes of tokens, roles, policies, site labels and the ACL mode at
+// the leader, and uses the leader's versions in place of its own. It also fetches a new token at its first use,
 // so that an operator can resume a paused learner after rotating a token.
 
 // Member is the node whose settings an Overrides keeps current.
@@ -53,8 +53,8 @@ type override struct {
 	at position
 }
 
-// Records returns the records from which m must read the token with the given hash, or the labels of a
-// site if hash is empty. If m lacks the token and cannot apply entries, or trails a leader that responds,
+// Records returns the records from which m must read the token with the given hash, or site labels and the
+// ACL mode if hash is empty. If m lacks the token and cannot apply entries, or trails a leader that responds,
 // Records asks the leader for it. That includes a deleted token, which a restore may have brought back.
 func (o *Overrides) Records(m Member, v command.View, hash string) (Records, error) {
 	records := overlay{o, v}
@@ -95,7 +95,7 @@ func (o *Overrides) apply(v command.View, changes TokenChanges, asked bool) (cha
 		}
 		switch was := own[i]; {
 		case was != nil && exists(*was) == exists(s) && bytes.Equal(was.Value, s.Value):
-		case was != nil && !exists(*was) && !overridden && !asked && command.IsSettingOfOneToken(s.Name):
+		case was != nil && !exists(*was) && !overridden && !asked && isFetchedOnUse(s.Name):
 		default:
 			changed = o.put(override{s, changes.position}) || changed
 		}

@@ -14,10 +14,18 @@ import (
 // This file holds the requests that Overrides sends, and the leader's responses.
 
 // overridable lists the prefixes of the settings that decide what a token may do.
-var overridable = []string{spacePolicies, spaceRoles, spaceNames, command.SettingsOfSiteLabels, spaceTokens}
+var overridable = []string{command.SettingACLMode, spacePolicies, spaceRoles, spaceNames, command.SettingsOfSiteLabels, spaceTokens}
 
 func isOverridable(name string) bool {
 	return slices.ContainsFunc(overridable, func(space string) bool { return strings.HasPrefix(name, space) })
+}
+
+// anonymousSetting names the setting of the anonymous token, which exists only once that token has been changed.
+var anonymousSetting = spaceTokens + Hash(anonymousSecret)
+
+// isFetchedOnUse reports whether a member that lacks the setting asks for it when a request needs it.
+func isFetchedOnUse(name string) bool {
+	return command.IsSettingOfOneToken(name) && name != anonymousSetting
 }
 
 // These constants limit a response, so that it does not time out on a slow link or a long history.
@@ -166,7 +174,7 @@ func (t *TokenChanges) compare(r Records, c TokenCheck, index int) error {
 		if theirs.Last != "" && s.Name > theirs.Last {
 			return false
 		}
-		if !command.IsSettingOfOneToken(s.Name) || theirs.Each[s.Name] != nil || theirs.Each == nil && s.CreateRevision <= c.Revision {
+		if !isFetchedOnUse(s.Name) || theirs.Each[s.Name] != nil || theirs.Each == nil && s.CreateRevision <= c.Revision {
 			ours[strings.Clone(s.Name)] = digestOf(s.Value)
 		}
 		return true
