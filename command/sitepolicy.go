@@ -21,7 +21,7 @@ const (
 	// send the client's token secret with forwarded requests. From then on, the leader accepts a
 	// remote node's claim about the client's token only if the secret comes with it.
 	SettingProofsRequired = SettingsOfSites + "proofs-required"
-	// SettingSiteRulesVersion names an empty setting that is written with every site policy and label, so that
+	// SettingSiteRulesVersion names a setting that changes with every site policy and label, so that
 	// such a change can be made conditional on all the others.
 	SettingSiteRulesVersion = SettingsOfSites + "rules-version"
 )

@@ -150,7 +150,12 @@ const maxACLAttempts = 5
 // and returns the revision of the write. It starts over if a concurrent write has invalidated the
 // command. If the function returns a nil command, changeACL writes nothing and returns 0.
 func (x *exchange) changeACL(store Store, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
-	for range maxACLAttempts {
+	return x.changeSettings(store, maxACLAttempts, change)
+}
+
+// changeSettings is like changeACL, but makes up to the given number of attempts.
+func (x *exchange) changeSettings(store Store, attempts int, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
+	for range attempts {
 		var c *command.SettingsChange
 		_, err := store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
 			if err = checkTokenSupport(v); err == nil {

@@ -30,7 +30,7 @@ func (s *Server) putSiteLabels(x *exchange) error {
 	if err := x.decodeSetting("Labels", decodeStrictly, &change); err != nil {
 		return err
 	}
-	for range maxACLAttempts {
+	for range maxSiteRulesAttempts {
 		plan, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (labelPlan, error) { return planLabels(v, site, &change) })
 		if err != nil {
 			return err

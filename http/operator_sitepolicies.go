@@ -79,7 +79,7 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 		plan      command.SitePolicyPlan
 		described = "removed"
 	)
-	_, err = x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+	_, err = x.changeSettings(x.store, maxSiteRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
 		guard, err := siteRulesGuard(v)
 		if err == nil {
 			err = x.checkCAS(guard.Index)

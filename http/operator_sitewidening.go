@@ -2,16 +2,22 @@ package http
 
 import (
 	"fmt"
+	"strconv"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
+// maxSiteRulesAttempts limits the attempts to change a site policy or labels. It is high because all such
+// changes conflict with each other, and scripts configure many sites in parallel.
+const maxSiteRulesAttempts = 500
+
 // siteRulesGuard returns the change to commit together with every change of a site policy or of
 // labels. It fails if another such change was committed after v, so that the checks in v still hold.
 func siteRulesGuard(v command.View) (command.SettingChange, error) {
 	_, revision, err := v.Setting(command.SettingSiteRulesVersion)
-	return command.SettingChange{Name: command.SettingSiteRulesVersion, CAS: true, Index: revision}, err
+	// The value must differ each time, because writing the same value keeps the revision.
+	return command.SettingChange{Name: command.SettingSiteRulesVersion, Value: strconv.AppendUint(nil, revision, 10), CAS: true, Index: revision}, err
 }
 
 // gainMeter measures what sites gain from other policies. It counts each prefix once, because many

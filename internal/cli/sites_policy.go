@@ -138,8 +138,20 @@ func warnOfPrefixes(cmd *cobra.Command, flag string, prefixes []string) {
 }
 
 // changeSitePolicy changes the named policy, or removes it if change is nil, and prints the revision
-// of the change.
-func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange, allowWider bool) error {
+// of the change. It starts again with a new preview if another change has outdated the last one.
+func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange, allowWider bool) (err error) {
+	const attempts = 500 // scripts configure many sites in parallel
+	for range attempts {
+		err = trySitePolicyChange(cmd, conn, c, name, change, allowWider)
+		if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != "changed" {
+			break
+		}
+	}
+	return err
+}
+
+// trySitePolicyChange makes one attempt of changeSitePolicy.
+func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange, allowWider bool) error {
 	before, _, err := c.SitePolicies(cmd.Context())
 	if err != nil {
 		return err
