@@ -104,3 +104,18 @@ func TestSitePolicy_CanGiveNoKeysToEdgesWithoutAPolicy(t *testing.T) {
 	run(0, "sites set shop-* --prefix config/ --allow-wider")
 	c.expectSoon(shop, true, "3", "kv", "get", "config/secret")
 }
+
+func TestEdge_BecomesReadyAtSiteWithoutKeys(t *testing.T) {
+	t.Parallel()
+	c := newClusterWithEdges(t, twoShops[:2])
+	home, shop := c.nodes[0], c.nodes[1]
+	c.start(home)
+	c.waitReady(home)
+	c.expectStatus(0, "sites set * --no-keys")
+	c.start(shop)
+	c.waitReady(shop)
+	c.expectStatus(0, "kv put config/a 17 --await site:shop-1 --wait 30s")
+	c.expect(shop, false, "no keys", "kv", "get", "config/a")
+	c.expectStatus(0, "sites set shop-1 --prefix config/ --allow-wider")
+	c.expectSoon(shop, true, "17", "kv", "get", "config/a")
+}

@@ -103,7 +103,7 @@ func (ss *session) plan(ctx context.Context, p *position, confirmed bool) (resul
 // history can feed the edges that hold no other prefixes, if they know how to add the rest later.
 func (ss *session) canFeed(o *offer, p *position) bool {
 	switch {
-	case o.head.Revision == 0 || len(o.subset) == 0:
+	case o.head.Revision == 0 || o.partial && len(o.subset) == 0:
 		return false
 	case !ss.interleaves():
 		return !o.partial && o.unfilledUpTo(o.subset) == 0
