@@ -170,11 +170,37 @@ func (er *edgeRegistry) admitMember(m command.Member) error {
 		return command.ErrForbidden.With("site %s can have only edges, because of the site policy %q (%s), and a %s would hold all keys; start %s with --role edge",
 			m.Site, p.Site, p.Describe(m.Site), m.Role, m.Name)
 	}
+	if p := rules.edgeRestriction(m.Site); p != nil && p.NoKeys {
+		if err := er.admitWithoutKeys(m, p); err != nil {
+			return err
+		}
+	}
 	edge, err := er.stored(m.Name)
 	if err == nil && edge.ID != "" {
 		return errNameOfEdge(edge.EdgeRecord)
 	}
 	return err
+}
+
+// admitWithoutKeys rejects the first member of a site whose policy p has NoKeys, if the site is evidently
+// meant for edges: it has some, or p singles it out and has no effect on members.
+func (er *edgeRegistry) admitWithoutKeys(m command.Member, p *command.SitePolicy) error {
+	if slices.ContainsFunc(er.state.Members(), func(old command.Member) bool { return old.Site == m.Site }) {
+		return nil
+	}
+	if p.Site == "*" || p.RestrictsMembers() {
+		v, err := er.state.View()
+		if err != nil {
+			return err
+		}
+		defer v.Close()
+		edges, err := command.ReadEdges(v)
+		if err != nil || !slices.ContainsFunc(edges, func(e command.EdgeRecord) bool { return e.Site == m.Site }) {
+			return err
+		}
+	}
+	return command.ErrForbidden.With("site %s gets no keys, because of the site policy %q, but a %s would hold all keys; start %s with --role edge, or run holdfast sites set %[1]s --unrestricted --allow-wider",
+		m.Site, p.Site, m.Role, m.Name)
 }
 
 // edgeRemoval is the request of methodRemoveEdge.

@@ -210,7 +210,12 @@ func TestJoin_RejectsNameOfEdgeAndSiteWithSubset(t *testing.T) {
 		c := newCluster(t, nil)
 		c.addEdges("east", "till")
 		c.setPolicy(command.SitePolicy{Site: "shop-*", Prefixes: []string{"config/"}})
-		for _, test := range []struct{ name, site, want string }{{"till", "east", "is an edge"}, {"s1", "shop-1", "can have only edges"}} {
+		c.addEdges("kiosk", "k1")
+		c.setPolicy(command.SitePolicy{Site: "*", NoKeys: true})
+		c.setPolicy(command.SitePolicy{Site: "closed", NoKeys: true})
+		for _, test := range []struct{ name, site, want string }{
+			{"till", "west", "is an edge"}, {"s1", "shop-1", "can have only edges"}, {"k2", "kiosk", "gets no keys"}, {"c1", "closed", "gets no keys"},
+		} {
 			m := c.prepare(test.name, test.site, command.RoleLearner, nil)
 			m.start()
 			select {
