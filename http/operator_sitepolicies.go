@@ -161,9 +161,17 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 		if wider != nil {
 			unnamedKeys := !change.NamesKeys() && !was.Subset(site).Includes(is.Subset(site))
 			plan.Wider = append(plan.Wider, *wider)
-			plan.NeedsForce = plan.NeedsForce || strict || unnamedKeys || byLabel(was) || byLabel(is)
+			plan.NeedsForce = plan.NeedsForce || unnamedKeys || byLabel(was) || byLabel(is)
 		}
 	}
+	if len(plan.Wider) == 0 && sites[name] == nil && !change.NamesKeys() {
+		if plan.Wider, err = meter.measureFuture(name, before, after); err != nil {
+			return plan, err
+		}
+	}
+	overlaps, exposed := newOverlaps(plan.Policy, bases, after, sites)
+	plan.Wider = append(plan.Wider, overlaps...)
+	plan.NeedsForce = plan.NeedsForce || exposed || strict && len(plan.Wider) > 0
 	return plan, nil
 }
 

@@ -69,3 +69,31 @@ func TestSitePolicy_IsCheckedAgainAfterAConcurrentChange(t *testing.T) {
 	wantCode(t, "the policy", put(sitePoliciesPath+"/ring=beta", `{"Unrestricted": true}`), 400, "hold more keys")
 	wantCode(t, "an outdated preview", put(sitePoliciesPath+"/ring=beta?force&cas=1", `{"Unrestricted": true}`), 409, "modified")
 }
+
+func TestSitePolicy_ReportsKeysOfLongerNamesAndFutureSites(t *testing.T) {
+	const open = `{"Prefixes": ["shops/{site}"]}`
+	s := newGuarded(t)
+	s.n.propose = func(_ context.Context, c command.Command) (command.Result, error) { return s.n.apply(c), nil }
+	for _, site := range []string{"shop-1", "shop-10"} {
+		wantCode(t, site, ask(t, s, "PUT", siteLabelsPath+"/"+site, `{"Set": {"a": "b"}}`, "X-Consul-Token", s.root), 200, "")
+	}
+	for _, c := range []struct {
+		method, name, body string
+		status             int
+		want               string
+	}{
+		{"PUT", "shop-*", open, 400, "shop-1 the keys of shop-10"},
+		{"PUT", "shop-*?force", open, 200, "true"},
+		{"PUT", "shop-*", `{"ReadOnly": true}`, 200, "true"}, // the prefix is not new
+		{"PUT", "bar-*?dry_run", open, 200, "longer names"},
+		{"PUT", "bar-*", open, 200, "true"},
+		{"DELETE", "bar-*?dry_run", "", 200, "future site bar-* would hold more keys"},
+		{"DELETE", "bar-*", "", 200, "true"},
+		{"PUT", "*", `{"NoKeys": true}`, 200, "true"},
+		{"PUT", "bar-*", open, 400, "longer names"},
+		{"PUT", "bar-*", `{"Prefixes": ["shops/{site}/"]}`, 200, "true"},
+		{"PUT", "bar-1", `{"Prefixes": [], "ReadOnly": true}`, 400, "future site bar-1 would hold more keys"},
+	} {
+		wantCode(t, c.method+" "+c.name, ask(t, s, c.method, sitePoliciesPath+"/"+c.name, c.body, "X-Consul-Token", s.root), c.status, c.want)
+	}
+}

@@ -2,7 +2,9 @@ package http
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -67,6 +69,60 @@ func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.
 	}
 	wider.Description = fmt.Sprintf("site %s would %s, because it would go from %s to %s", site, gain, describePolicy(was, site), describePolicy(is, site))
 	return wider, nil
+}
+
+// measureFuture returns the keys that a site would gain if it joined later and matched the selector.
+func (m *gainMeter) measureFuture(selector string, before, after command.SitePolicies) ([]command.WiderSite, error) {
+	site, labels := command.SplitSiteSelector(selector) // a pattern matches itself
+	was, is := before.Select(site, labels), after.Select(site, labels)
+	if was.Subset(site).Includes(is.Subset(site)) {
+		return nil, nil
+	}
+	wider, err := m.measure(site, was, is)
+	if wider == nil {
+		return nil, err
+	}
+	wider.Description = "a future " + wider.Description
+	return []command.WiderSite{*wider}, nil
+}
+
+// newOverlaps describes the prefixes such as shops/{site} that p has, and the policies that it is based on
+// lack. The result exposed is true if one of the sites would get the keys of another. p may be nil.
+func newOverlaps(p *command.SitePolicy, bases []*command.SitePolicy, all command.SitePolicies, sites command.SiteLabels) (wider []command.WiderSite, exposed bool) {
+	prefixes := func(p *command.SitePolicy) []string {
+		if p == nil {
+			return nil
+		}
+		return slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.Prefixes, p.WritePrefixes))))
+	}
+	for _, prefix := range prefixes(p) {
+		if !command.MatchesLongerSites(prefix) || slices.Contains(prefixes(bases[0]), prefix) {
+			continue
+		}
+		site, owner, found := findOverlap(p.Site, prefix, all, sites)
+		if !found {
+			site, owner = p.Site, "sites with longer names"
+		}
+		exposed = exposed || found
+		wider = append(wider, command.WiderSite{Site: site, Description: fmt.Sprintf("the prefix %q would give site %s the keys of %s, unless it ends with a slash", prefix, site, owner)})
+	}
+	return wider, exposed
+}
+
+// findOverlap returns a site under the named policy at which a prefix also covers the keys of the site owner.
+func findOverlap(policy, prefix string, all command.SitePolicies, sites command.SiteLabels) (site, owner string, found bool) {
+	names := sites.Names()
+	for _, site := range names {
+		if p := all.Select(site, sites[site]); p == nil || p.Site != policy {
+			continue
+		}
+		for _, owner := range names {
+			if owner != site && strings.HasPrefix(owner, site) && strings.HasPrefix(command.ExpandSite(prefix, owner), command.ExpandSite(prefix, site)) {
+				return site, owner, true
+			}
+		}
+	}
+	return "", "", false
 }
 
 // describePolicy returns the name and the restrictions of a site's policy, for a message. p may be nil.

@@ -99,7 +99,7 @@ func pointerIf[T any](given bool, value T) *T {
 	return nil
 }
 
-// checkNewPrefixes rejects the prefixes of p that misuse {site}. The API accepts them, as earlier
+// checkNewPrefixes rejects the prefixes of p that misuse {site}. The API accepts most, as earlier
 // versions did. So does this check if the stored policy has them, so that it can still be edited.
 func checkNewPrefixes(p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
 	var kept []string
