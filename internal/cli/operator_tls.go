@@ -141,6 +141,9 @@ with --register.`,
 			if err != nil {
 				return err
 			}
+			if command.Role(role).MayVote() {
+				cliutil.Warner(cmd)("the holder of this token can get a voter's certificate, which site policies do not confine; use --role learner or --role edge unless " + site + " is the home site")
+			}
 			if register {
 				c, err := conn.Open()
 				if err != nil {

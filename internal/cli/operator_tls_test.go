@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -47,6 +48,19 @@ func TestOutput_IsPrivateIfItHoldsSecrets(t *testing.T) {
 		status := execute(t.Context(), append(args, "--token", root), nil, f, io.Discard, nil)
 		if info, _ := f.Stat(); status != 0 || info.Mode().Perm() != 0o600 {
 			t.Errorf("%q: exit status %d, mode %v", args, status, info.Mode())
+		}
+	}
+}
+
+func TestJoinToken_WarnsOfVoterRole(t *testing.T) {
+	var secret strings.Builder
+	execute(t.Context(), []string{"operator", "tls-secret"}, nil, &secret, io.Discard, nil)
+	t.Setenv("HOLDFAST_TLS_SECRET", secret.String())
+	for role, want := range map[string]bool{"voter": true, "learner": false, "edge": false} {
+		var stderr strings.Builder
+		status := execute(t.Context(), []string{"operator", "join-token", "--site", "east", "--role", role}, nil, io.Discard, &stderr, nil)
+		if status != 0 || strings.Contains(stderr.String(), "unless east is the home site") != want {
+			t.Errorf("%s: status %d: %s", role, status, &stderr)
 		}
 	}
 }
