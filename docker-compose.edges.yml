@@ -18,7 +18,7 @@ x-edge: &edge
   image: ${HOLDFAST_IMAGE:-holdfast:local}
   restart: unless-stopped
   environment:
-    HOLDFAST_TLS: ${HOLDFAST_TLS:-off}
+    HOLDFAST_TLS: ${HOLDFAST_TLS:-}
     HOLDFAST_TLS_SECRET: ${HOLDFAST_TLS_SECRET:-}
   # Without the policy, an edge would fetch all keys.
   depends_on:

@@ -26,7 +26,7 @@ x-node: &node
   image: ${HOLDFAST_IMAGE:-holdfast:local}
   restart: unless-stopped
   environment:
-    HOLDFAST_TLS: ${HOLDFAST_TLS:-off}
+    HOLDFAST_TLS: ${HOLDFAST_TLS:-}
     HOLDFAST_TLS_SECRET: ${HOLDFAST_TLS_SECRET:-}
   # A leader transfers leadership before it exits. Stopping takes this long only if no other voter can take
   # over.

@@ -1,6 +1,7 @@
 package clustertests
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -114,7 +115,7 @@ func TestTLS_CanBeEnabledAndDisabledOnRunningCluster(t *testing.T) {
 		return strings.Contains(c.operator("tls", "--http-addr", order[0].http), command.TLSRequired)
 	})
 
-	stranger := order[1]
+	stranger := order[0] // a learner, because a voter would not start
 	p.leave(stranger)
 	c.stop(stranger)
 	stranger.args = c.agentArgs(stranger)
@@ -406,4 +407,25 @@ func TestCARotation_RemovedCAIsNoLongerTrusted(t *testing.T) {
 	})
 	c.must(os.WriteFile(forgotten, []byte(next), 0o600))
 	c.waitInSync(30 * time.Second)
+}
+
+func TestTLS_IsNotTurnedOffByAForgottenFlag(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, voters[:1])
+	n := c.nodes[0]
+	n.args = append(n.args, c.withTLS(n, c.newSecret())...)
+	c.start(n)
+	c.waitReady(n)
+	c.operator("tls", command.TLSRequired, "--http-addr", n.http)
+	c.stop(n)
+
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	if out, err := exec.CommandContext(ctx, c.bin, c.agentArgs(n)...).CombinedOutput(); err == nil || !strings.Contains(string(out), "--tls off") {
+		t.Fatalf("a start without --tls: %v: %s", err, out)
+	}
+
+	n.args = append(c.agentArgs(n), "--tls", "off")
+	c.start(n)
+	c.expectSoon(n, true, "undecided", "operator", "tls")
 }

@@ -40,6 +40,8 @@ const (
 // TLS configures the encryption of a node's connections.
 type TLS struct {
 	Mode TLSMode // empty means TLSOff
+	// OffOnPurpose is true if the operator has chosen TLSOff, rather than left the mode unset.
+	OffOnPurpose bool
 	// With TLSAuto, Secret or SecretFile holds the cluster's secrets, one per line. A node without
 	// them gets its certificate from a node that has them, and authenticates its first request with
 	// JoinToken.
@@ -158,11 +160,24 @@ func (r *nodeRun) noCertificate(cause error) error {
 // its certificate may run. If the cluster requires TLS, the node has lost the directory, and serves
 // its data. Otherwise it stops, because TLS is being enabled without a valid join token, and the node
 // would continue in plaintext.
+//
+// A voter whose TLS flags were forgotten stops too. A majority of such voters would turn TLS off, and
+// admit any host as a learner.
 func (r *nodeRun) checkMissingCertificate() error {
-	if setting, _ := r.info.tlsSetting(); r.certificates != nil && setting != command.TLSRequired {
+	switch setting, _ := r.info.tlsSetting(); {
+	case r.certificates != nil && setting != command.TLSRequired:
 		return r.certificates.missing
+	case r.certificates == nil && setting == command.TLSRequired && !r.cfg.TLS.OffOnPurpose && r.isVoterOrSpare():
+		return problem.New("start it with its TLS flags, or with --tls off if you are turning TLS off for the whole cluster",
+			"the cluster requires TLS between nodes, but %s was started without --tls", r.cfg.Node)
 	}
 	return nil
+}
+
+// isVoterOrSpare reports whether the node may vote according to its flags or its state. The two differ at
+// the seed of a promoted site.
+func (r *nodeRun) isVoterOrSpare() bool {
+	return r.cfg.Role.MayVote() || slices.ContainsFunc(r.members(), func(m command.Member) bool { return m.ID == r.info.self.ID && m.Role.MayVote() })
 }
 
 // hasData reports whether the node is a learner or an edge that has run before, and so may have data
@@ -385,8 +400,11 @@ func (r *nodeRun) syncTLSSetting() {
 		}
 		if next := r.nextTLSSetting(setting); next != setting && r.node.Status().State == "Leader" {
 			ctx, cancel := context.WithTimeout(r.ctx, tlsSyncPeriod)
-			_, err := r.node.Propose(ctx, &command.SettingPut{Name: command.SettingTLS, Value: []byte(next), CAS: true, Index: at})
+			res, err := r.node.Propose(ctx, &command.SettingPut{Name: command.SettingTLS, Value: []byte(next), CAS: true, Index: at})
 			cancel()
+			if err == nil && res.OK && setting == command.TLSRequired {
+				r.log.Warn("TLS between nodes is no longer required, because the leader runs without it; any host that reaches the peer port can join")
+			}
 			if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 				r.log.Debug("cannot set the TLS requirement between nodes yet", "error", err)
 			}

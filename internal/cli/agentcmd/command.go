@@ -141,6 +141,7 @@ override variables, and variables override the file.`,
 			ignored := f.chooseDataDir(cmd)
 			cfg, err := f.check()
 			cfg.ignoredDataDir = ignored
+			cfg.TLS.OffOnPurpose = cfg.TLS.Mode == agent.TLSOff && cmd.Flags().Changed("tls")
 			if err == nil && cfg.Role == command.RoleEdge {
 				err = cfg.checkEdge(cmd.Flags())
 			}

@@ -94,6 +94,8 @@ func (c Config) AgentArgs(n Node) []string {
 		} else {
 			args = append(args, "--join-token", c.tokens[n.Site])
 		}
+	} else {
+		args = append(args, "--tls", "off") // the directory may be from a run with TLS
 	}
 	if c.ACL {
 		args = append(args, "--acl")
