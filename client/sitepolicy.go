@@ -20,13 +20,13 @@ func (c *Client) SitePolicies(ctx context.Context, opts ...ReadOption) (command.
 // After it returns, the leader rejects writes that the policy forbids with [command.ErrForbidden].
 //
 // The fields that are zero in p keep the values that apply to the sites now. To clear one, or to make a change
-// that is rejected because it widens a site, use [Client.ChangeSitePolicy].
+// that is rejected because it widens or empties a site, use [Client.ChangeSitePolicy].
 func (c *Client) SetSitePolicy(ctx context.Context, p command.SitePolicy) (Meta, error) {
 	return withoutValue(callJSON[bool](ctx, c, request{method: http.MethodPut, path: sitePoliciesPath + "/" + p.Site, write: true}, p))
 }
 
 // DeleteSitePolicy removes the policy that has exactly the given name, pattern or label. It fails if
-// a site would then hold more keys.
+// a site would then hold more keys, or its edges none.
 func (c *Client) DeleteSitePolicy(ctx context.Context, site string) (Meta, error) {
 	return c.delete(ctx, sitePoliciesPath+"/"+site)
 }
@@ -36,11 +36,11 @@ func (c *Client) PlanSitePolicy(ctx context.Context, site string, change *comman
 	return withoutMeta(callSitePolicy[command.SitePolicyPlan](ctx, c, site, change, param("dry_run", "true")))
 }
 
-// ChangeSitePolicy makes a change that [Client.PlanSitePolicy] has previewed, and accepts the widening
+// ChangeSitePolicy makes a change that [Client.PlanSitePolicy] has previewed, and accepts the effects
 // in its plan. It fails if a policy or a label has changed since the preview.
 func (c *Client) ChangeSitePolicy(ctx context.Context, site string, change *command.SitePolicyChange, plan command.SitePolicyPlan) (Meta, error) {
 	q := param("cas", strconv.FormatUint(plan.Index, 10))
-	if len(plan.Wider) > 0 {
+	if len(plan.Wider) > 0 || plan.Emptied() != nil {
 		q += "&" + param("force", "true")
 	}
 	return withoutValue(callSitePolicy[bool](ctx, c, site, change, q))

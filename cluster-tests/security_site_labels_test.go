@@ -97,7 +97,13 @@ func TestSitePolicy_CanGiveNoKeysToEdgesWithoutAPolicy(t *testing.T) {
 	run(0, "kv put config/secret 1 --await site:shop-1 --wait 30s")
 	run(1, "sites unset shop-*", "site shop-1 would hold more keys", "--allow-wider")
 	run(0, "sites set * --no-keys")
-	run(0, "sites unset shop-*")
+	run(0, "sites set state=closed --no-keys")
+	for _, args := range []string{"unset shop-*", "set shop-* --no-keys --allow-wider", "label shop-1 state=closed --allow-wider"} {
+		run(1, "sites "+args, "site shop-1 would stop serving", "--allow-empty")
+	}
+	run(0, "sites set shop-* --prefix other/ --allow-wider", "warning: site shop-1 would stop serving 1 key")
+	run(0, "sites unset shop-* --allow-empty")
+	run(1, "doctor", "the edges of 1 site hold no keys")
 	c.expectSoon(shop, false, "no keys", "kv", "get", "config/secret")
 	c.expect(shop, false, "", "kv", "put", "config/secret", "2")
 	c.expect(east, true, "", "kv", "put", "config/secret", "3") // members are not affected

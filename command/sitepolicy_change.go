@@ -60,10 +60,32 @@ type SitePolicyPlan struct {
 	CopiedFrom string `json:",omitempty"`
 	// Wider lists the sites that would hold or could change more than before.
 	Wider []WiderSite `json:",omitempty"`
+	// Narrower lists the sites whose edges would stop serving keys.
+	Narrower []NarrowerSite `json:",omitempty"`
 	// NeedsForce is true if the change is rejected unless the request accepts the widening.
 	NeedsForce bool `json:",omitempty"`
 	// Index identifies the policies and labels that the plan is based on, for check-and-set.
 	Index uint64
+}
+
+// Emptied returns a site whose edges the change would leave with no keys, or nil. Such a change is
+// rejected unless the request accepts it.
+func (p *SitePolicyPlan) Emptied() *NarrowerSite {
+	if i := slices.IndexFunc(p.Narrower, func(s NarrowerSite) bool { return s.Empty }); i >= 0 {
+		return &p.Narrower[i]
+	}
+	return nil
+}
+
+// NarrowerSite describes what the edges of one site lose from a change of its policy.
+type NarrowerSite struct {
+	Site string
+	// Keys counts the existing keys that the edges would drop.
+	Keys uint64
+	// Empty is true if the new policy gives the edges no keys.
+	Empty bool `json:",omitempty"`
+	// Description is a sentence for people.
+	Description string
 }
 
 // WiderSite describes what one site gains from a change of its policy.

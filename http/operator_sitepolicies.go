@@ -93,6 +93,9 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 		if plan.NeedsForce && !force {
 			return nil, errWider("Invalid site policy", "force", plan.Wider...)
 		}
+		if loss := plan.Emptied(); loss != nil && !force {
+			return nil, errEmptied("Invalid site policy", "force", loss)
+		}
 		put := command.SettingChange{Name: command.SettingsOfSitePolicies + name}
 		if plan.Policy != nil {
 			put.Value, described = bytesutil.MustJSON(plan.Policy), plan.Policy.Describe("")
@@ -172,7 +175,8 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 	overlaps, exposed := newOverlaps(plan.Policy, bases, after, sites)
 	plan.Wider = append(plan.Wider, overlaps...)
 	plan.NeedsForce = plan.NeedsForce || exposed || strict && len(plan.Wider) > 0
-	return plan, nil
+	plan.Narrower, err = meter.planLosses(sites, before, after)
+	return plan, err
 }
 
 // remoteSites returns the labels of every remote site that has members, edges or labels.

@@ -60,6 +60,7 @@ can be changed only through a member at the home site.`,
 	conn.AddReason(cmd)
 	cmd.Flags().StringSliceVar(&change.Remove, "remove", nil, "`key` of a label to remove (repeatable)")
 	cmd.Flags().BoolVar(&change.AllowWider, "allow-wider", false, allowWiderHelp)
+	cmd.Flags().BoolVar(&change.AllowEmpty, "allow-empty", false, allowEmptyHelp)
 	return cmd
 }
 

@@ -17,14 +17,25 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-const allowWiderHelp = "accept that a site then holds, or may change, more than before"
+const (
+	allowWiderHelp = "accept that a site then holds, or may change, more than before"
+	allowEmptyHelp = "accept that the edges of a site then hold no keys"
+)
+
+// siteConsent holds the flags that accept the effects of a change of a site policy in advance.
+type siteConsent struct{ wider, empty bool }
+
+func (c *siteConsent) addFlags(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&c.wider, "allow-wider", false, allowWiderHelp)
+	cmd.Flags().BoolVar(&c.empty, "allow-empty", false, allowEmptyHelp)
+}
 
 func newSitesSet() *cobra.Command {
 	var (
-		conn       cliutil.Conn
-		policy     command.SitePolicy
-		replace    bool
-		allowWider bool
+		conn    cliutil.Conn
+		policy  command.SitePolicy
+		replace bool
+		allow   siteConsent
 	)
 	cmd := &cobra.Command{
 		Use:   "set SITE",
@@ -51,7 +62,10 @@ If a site would hold or could change more than before, the command shows the
 number of keys and bytes, and asks. Without a terminal, it warns and continues,
 but needs --allow-wider if the flags do not name the added keys, if a label selects
 the site's policy, or if the policy for * has --no-keys. A new prefix such as
-shops/{site}, which gives shop-1 the keys of shop-10, always needs --allow-wider.`,
+shops/{site}, which gives shop-1 the keys of shop-10, always needs --allow-wider.
+
+The command also asks if edges would stop serving keys. Without a terminal, it
+warns and continues, but needs --allow-empty if their policy would have --no-keys.`,
 		Example: `  holdfast sites set '*' --no-keys
   holdfast sites set east --read-only
   holdfast sites set 'shop-*' --write-prefix 'shops/{site}/'
@@ -71,7 +85,7 @@ shops/{site}, which gives shop-1 the keys of shop-10, always needs --allow-wider
 			if err != nil {
 				return err
 			}
-			if err := changeSitePolicy(cmd, &conn, c, policy.Site, change, allowWider); err != nil {
+			if err := changeSitePolicy(cmd, &conn, c, policy.Site, change, allow); err != nil {
 				return err
 			}
 			warnOfPrefixes(cmd, "--prefix", policy.Prefixes)
@@ -88,7 +102,7 @@ shops/{site}, which gives shop-1 the keys of shop-10, always needs --allow-wider
 	cmd.Flags().BoolVar(&policy.NoKeys, "no-keys", false, "give the site's edges no keys; with the pattern *, this covers all edges that have no other policy")
 	cmd.Flags().BoolVar(&replace, "replace", false, "clear the parts of the policy that the other flags do not name")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
-	cmd.Flags().BoolVar(&allowWider, "allow-wider", false, allowWiderHelp)
+	allow.addFlags(cmd)
 	return cmd
 }
 
@@ -139,10 +153,10 @@ func warnOfPrefixes(cmd *cobra.Command, flag string, prefixes []string) {
 
 // changeSitePolicy changes the named policy, or removes it if change is nil, and prints the revision
 // of the change. It starts again with a new preview if another change has outdated the last one.
-func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange, allowWider bool) (err error) {
+func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange, allow siteConsent) (err error) {
 	const attempts = 500 // scripts configure many sites in parallel
 	for range attempts {
-		err = trySitePolicyChange(cmd, conn, c, name, change, allowWider)
+		err = trySitePolicyChange(cmd, conn, c, name, change, allow)
 		if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != "changed" {
 			break
 		}
@@ -151,22 +165,25 @@ func changeSitePolicy(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, 
 }
 
 // trySitePolicyChange makes one attempt of changeSitePolicy.
-func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange, allowWider bool) error {
+func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, name string, change *command.SitePolicyChange, allow siteConsent) error {
 	before, _, err := c.SitePolicies(cmd.Context())
 	if err != nil {
 		return err
 	}
 	if change != nil {
-		if err := checkNewPrefixes(change.Apply(nil), before, allowWider); err != nil {
+		if err := checkNewPrefixes(change.Apply(nil), before, allow.wider); err != nil {
 			return err
 		}
 	}
 	var meta client.Meta
 	plan, err := c.PlanSitePolicy(cmd.Context(), name, change)
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusBadRequest && strings.Contains(e.Message, "dry_run") {
-		plan.Policy, meta, err = changeSitePolicyAtOlderNode(cmd, c, before, name, change, allowWider)
+		plan.Policy, meta, err = changeSitePolicyAtOlderNode(cmd, c, before, name, change, allow.wider)
 	} else if err == nil {
-		if err = confirmWidening(cmd, plan, allowWider); err == nil {
+		if err = confirmNarrowing(cmd, plan, allow.empty); err != nil {
+			return err
+		}
+		if err = confirmWidening(cmd, plan, allow.wider); err == nil {
 			meta, err = c.ChangeSitePolicy(cmd.Context(), name, change, plan)
 		}
 	}
@@ -218,6 +235,31 @@ func confirmWidening(cmd *cobra.Command, plan command.SitePolicyPlan, allowWider
 	return problem.New("if that is intended, repeat the change with --allow-wider", "nothing was changed, because the change would widen %s", sites)
 }
 
+// confirmNarrowing shows the sites whose edges lose keys, and returns an error unless the user accepts that.
+// Scripts of earlier releases withdraw prefixes on purpose, so only an emptied site needs the flag.
+func confirmNarrowing(cmd *cobra.Command, plan command.SitePolicyPlan, allowEmpty bool) error {
+	if len(plan.Narrower) == 0 {
+		return nil
+	}
+	slices.SortStableFunc(plan.Narrower, func(a, b command.NarrowerSite) int { return cmp.Compare(b.Keys, a.Keys) })
+	const shown = 5
+	for _, site := range plan.Narrower[:min(len(plan.Narrower), shown)] {
+		cliutil.Warner(cmd)(site.Description)
+	}
+	sites := units.Plural(len(plan.Narrower), "site")
+	if len(plan.Narrower) > shown {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the change withdraws keys from %s, and these lose the most\n", sites)
+	}
+	emptied := plan.Emptied()
+	switch {
+	case allowEmpty, emptied == nil && !cliutil.Interactive(cmd), cliutil.Confirm(cmd, false, "withdraw keys from "+sites) == nil:
+		return nil
+	case emptied == nil:
+		return problem.New("give --prefix for each prefix that the sites should keep", "nothing was changed")
+	}
+	return problem.New("give the site a policy with --prefix first, or repeat the change with --allow-empty", "nothing was changed, because the edges of %s would hold no keys", emptied.Site)
+}
+
 // changeSitePolicyAtOlderNode makes a change through a node of an earlier release, which cannot preview
 // it, and replaces whole policies. It returns the new policy.
 func changeSitePolicyAtOlderNode(cmd *cobra.Command, c *client.Client, before command.SitePolicies, name string, change *command.SitePolicyChange, allowWider bool) (p *command.SitePolicy, meta client.Meta, err error) {
@@ -255,8 +297,8 @@ func unknownSiteWarning(name string, sites []listedSite, outcome string) string 
 
 func newSitesUnset() *cobra.Command {
 	var (
-		conn       cliutil.Conn
-		allowWider bool
+		conn  cliutil.Conn
+		allow siteConsent
 	)
 	cmd := &cobra.Command{
 		Use:   "unset SITE",
@@ -273,7 +315,7 @@ asks. Without a terminal, it needs --allow-wider. See also holdfast sites set.`,
 			if err != nil {
 				return err
 			}
-			if err := changeSitePolicy(cmd, &conn, c, args[0], nil, allowWider); err != nil {
+			if err := changeSitePolicy(cmd, &conn, c, args[0], nil, allow); err != nil {
 				return err
 			}
 			return printSitePolicies(cmd, &conn, c, "")
@@ -281,7 +323,7 @@ asks. Without a terminal, it needs --allow-wider. See also holdfast sites set.`,
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	cmd.Flags().BoolVar(&allowWider, "allow-wider", false, allowWiderHelp)
+	allow.addFlags(cmd)
 	return cmd
 }
 

@@ -32,23 +32,29 @@ function writesField(policy) {
   };
 }
 
+/** siteNotice lists the sites of a preview that have the highest value of a property. It returns null if there are none. */
+function siteNotice(title, sites, property) {
+  const most = sites.toSorted((a, b) => b[property] - a[property]).slice(0, 5);
+  return sites.length > 0 ? notice("warn", `${title}: ${sites.length}`, h("ul", most.map(({ Description }) => h("li", Description)))) : null;
+}
+
 /**
- * sender returns a function that changes or deletes a policy. If the change widens a site, the first call writes nothing
+ * sender returns a function that changes or deletes a policy. If the change widens or narrows a site, the first call writes nothing
  * and shows the preview in the given element. A second call with the same outcome makes the change.
  */
 function sender(preview) {
   let shown;
   return async (method, name, json, signal) => {
     const target = path("site-policies", name);
-    const { Policy, Wider = [], Index } = await (await request(target, { method, body: JSON.stringify(json), query: { dry_run: true }, signal })).json();
-    const outcome = JSON.stringify([Policy, Index, Wider.map(({ Site }) => Site)]);
-    if (Wider.length > 0 && outcome !== shown) {
+    const { Policy, Wider = [], Narrower = [], Index } = await (await request(target, { method, body: JSON.stringify(json), query: { dry_run: true }, signal })).json();
+    const affected = [...Wider, ...Narrower];
+    const outcome = JSON.stringify([Policy, Index, affected.map(({ Site }) => Site)]);
+    if (affected.length > 0 && outcome !== shown) {
       shown = outcome;
-      const most = Wider.toSorted((a, b) => b.Bytes - a.Bytes).slice(0, 5);
-      fill(preview, notice("warn", `Sites that would hold or could change more: ${Wider.length}`, h("ul", most.map(({ Description }) => h("li", Description)))));
-      throw Object.assign(new Error("This change widens sites"), { hint: "Review them above, then repeat the change or cancel.", outcome: "Nothing was written." });
+      fill(preview, siteNotice("Sites that would stop serving keys", Narrower, "Keys"), siteNotice("Sites that would hold or could change more", Wider, "Bytes"));
+      throw Object.assign(new Error(Wider.length > 0 ? "This change widens sites" : "This change withdraws keys from sites"), { hint: "Review them above, then repeat the change or cancel.", outcome: "Nothing was written." });
     }
-    await send(method, target, { json, query: { force: Wider.length > 0, cas: String(Index) }, signal });
+    await send(method, target, { json, query: { force: affected.length > 0, cas: String(Index) }, signal });
   };
 }
 

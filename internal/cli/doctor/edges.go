@@ -35,6 +35,8 @@ type Edges struct {
 	Silent []string `json:",omitempty"`
 	// WithoutSubset lists the sites whose edges hold all keys.
 	WithoutSubset []string `json:",omitempty"`
+	// WithoutKeys lists the sites whose edges hold no keys, unless a policy with the site's own name says so.
+	WithoutKeys []string `json:",omitempty"`
 }
 
 // fetch asks the node n for the edges. An edge knows only its own site's policy, so it is asked
@@ -65,11 +67,15 @@ func (e *Edges) fetch(ctx context.Context, dial Dial, n Node) error {
 	}
 	for _, edge := range e.All {
 		atHome := slices.ContainsFunc(n.sites, func(s command.Site) bool { return s.Home && s.Name == edge.Site })
-		if !atHome && policies.Select(edge.Site, edge.Labels).Subset(edge.Site).Covers("") {
+		switch policy := policies.Select(edge.Site, edge.Labels); {
+		case atHome:
+		case policy.Subset(edge.Site).Covers(""):
 			e.WithoutSubset = append(e.WithoutSubset, edge.Site)
+		case policy.NoKeys && policy.Site != edge.Site:
+			e.WithoutKeys = append(e.WithoutKeys, edge.Site)
 		}
 	}
-	e.WithoutSubset = slices.Compact(e.WithoutSubset)
+	e.WithoutSubset, e.WithoutKeys = slices.Compact(e.WithoutSubset), slices.Compact(e.WithoutKeys)
 	return nil
 }
 
@@ -144,6 +150,8 @@ func (e Edges) diagnose(r reporter) {
 	group(t.unknownStaleness, "edge", Warning, "lag", "run holdfast edges, and check each site's link and the node that feeds it", "the staleness of %s is unknown")
 	group(t.splitSites, "site", Warning, "links", "check that the edges of each site can reach each other at their --advertise-raft addresses",
 		"at %s, several edges fetch from members, which multiplies the WAN traffic")
+	group(e.WithoutKeys, "site", Warning, "access", "check each site's name and labels against holdfast sites policies; if this is intended, run holdfast sites set SITE --no-keys",
+		"the edges of %s hold no keys")
 	group(e.WithoutSubset, "site", Note, "access", "limit them with holdfast sites set SITE --prefix PREFIX", "the edges of %s hold all keys")
 }
 

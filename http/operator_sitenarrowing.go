@@ -1,0 +1,87 @@
+package http
+
+import (
+	"fmt"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// sitesWithEdges returns the set of the sites that have an edge.
+func sitesWithEdges(v command.View) (map[string]bool, error) {
+	edges, err := command.ReadEdges(v)
+	sites := map[string]bool{}
+	for _, e := range edges {
+		sites[e.Site] = true
+	}
+	return sites, err
+}
+
+// measureLoss returns what the edges of a site lose if its policy changes from was to is. It returns nil
+// if they keep all of their existing keys, unless they lose their last prefix.
+func (m *gainMeter) measureLoss(site string, was, is *command.SitePolicy) (*command.NarrowerSite, error) {
+	old, next := was.Subset(site), is.Subset(site)
+	if next.Includes(old) {
+		return nil, nil
+	}
+	all, err := m.size(old)
+	if err != nil {
+		return nil, err
+	}
+	kept, err := m.size(old.Intersect(next))
+	if err != nil {
+		return nil, err
+	}
+	loss := &command.NarrowerSite{Site: site, Keys: all.keys - kept.keys, Empty: len(next) == 0}
+	keys := units.Plural(loss.Keys, "key")
+	if loss.Empty {
+		keys = "all keys"
+	} else if loss.Keys == 0 {
+		return nil, nil
+	}
+	loss.Description = fmt.Sprintf("site %s would stop serving %s, because it would go from %s to %s", site, keys, describePolicy(was, site), describePolicy(is, site))
+	return loss, nil
+}
+
+// planLosses returns the sites whose edges lose keys if the policies change from before to after.
+func (m *gainMeter) planLosses(sites command.SiteLabels, before, after command.SitePolicies) (losses []command.NarrowerSite, err error) {
+	hasEdges, err := sitesWithEdges(m.view)
+	if err != nil {
+		return nil, err
+	}
+	for _, site := range sites.Names() {
+		if !hasEdges[site] {
+			continue
+		}
+		loss, err := m.measureLoss(site, before.Select(site, sites[site]), after.Select(site, sites[site]))
+		if err != nil {
+			return nil, err
+		}
+		if loss != nil {
+			losses = append(losses, *loss)
+		}
+	}
+	return losses, nil
+}
+
+// checkLabelsKeepKeys rejects a change of labels that would leave the edges of a site with no keys.
+func checkLabelsKeepKeys(v command.View, site string, was, is *command.SitePolicy) error {
+	if len(is.Subset(site)) > 0 {
+		return nil
+	}
+	hasEdges, err := sitesWithEdges(v)
+	if err != nil || !hasEdges[site] {
+		return err
+	}
+	loss, err := newGainMeter(v).measureLoss(site, was, is)
+	if loss != nil {
+		return errEmptied("Invalid labels", "AllowEmpty", loss)
+	}
+	return err
+}
+
+// errEmptied returns the error for a change that takes all keys from a site without permission. The
+// argument override says how a client of the API gives it.
+func errEmptied(title, override string, loss *command.NarrowerSite) error {
+	return badRequest(title + ": " + loss.Description).advise("if that is intended, repeat the change with --allow-empty (" + override + " in the API)")
+}
