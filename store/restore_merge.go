@@ -24,7 +24,7 @@ import (
 //     revision.
 //   - The current TLS setting is kept. The file's setting could cut off members that have no
 //     certificate, or admit unauthenticated peers.
-//   - The current ACL mode is kept. A cluster that has none takes the file's.
+//   - The current ACL mode is kept. A cluster that has none takes the file's. See also restoredACLMode.
 //   - If the file has no tokens, the current tokens, policies and roles are kept. Otherwise the
 //     first client to ask would get a token with full rights.
 //   - Journals, the backup, jobs and mirrors are kept. See command.SettingsOfBackups and
@@ -235,7 +235,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		if err := p.addSiteSettings(a.totals.sites, s.Members()); err != nil {
 			return err
 		}
-		p.addACLMode(&a.totals)
+		p.addACLMode(&a.totals, a.info.Cluster != p.cluster)
 		for _, rec := range p.tokens {
 			if !a.totals.hasTokens && !a.totals.uses[rec.Key] {
 				p.records = append(p.records, rec)
@@ -259,6 +259,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 type preservedState struct {
 	held     command.Held
 	revision uint64
+	cluster  string           // the cluster's ID
 	home     string           // the home site
 	records  []command.Record // sessions, locked keys, the TLS setting, the ACL mode, then preservedSpaces
 	tokens   []command.Record // access control settings
@@ -272,7 +273,7 @@ func (s *State) preservedState() (p preservedState, err error) {
 	defer v.Close()
 	var keys []string
 	p.revision, p.held = v.Revision(), command.Held{Applied: v.Applied(), Keys: map[string]command.Record{}}
-	p.home = v.Cluster().HomeSite
+	p.cluster, p.home = v.Cluster().ID, v.Cluster().HomeSite
 	if err := v.Scan(SpaceSessions, "", func(rec command.Record) bool {
 		p.add(rec)
 		p.held.Sessions = append(p.held.Sessions, strings.Clone(rec.Key[len(SpaceSessions):]))
@@ -315,15 +316,31 @@ func (s *State) preservedState() (p preservedState, err error) {
 	return p, err
 }
 
+// restoredACLMode returns the mode that a cluster with the mode current has after a restore. foreign is
+// true if another cluster wrote the snapshot file. The policies of such a file may rely on the mode deny,
+// and no operator has chosen to open its keys.
+func restoredACLMode(current, file command.ACLMode, foreign bool) command.ACLMode {
+	if foreign && current.Enforces() {
+		return current.AtLeast(file)
+	}
+	return current
+}
+
 // addACLMode adds the snapshot file's ACL mode, unless the cluster has one. If an earlier version has
 // written the file, its tokens count as enforced, so that a node without --acl does not expose its keys.
-func (p *preservedState) addACLMode(file *restoredTotals) {
+func (p *preservedState) addACLMode(file *restoredTotals, foreign bool) {
 	value := file.aclMode
 	if value == nil && file.hasTokens && len(p.tokens) == 0 {
 		value, _ = json.Marshal(command.ACLSetting{WasEnforced: true}) // plain fields cannot fail to encode
 	}
-	if value != nil && !slices.ContainsFunc(p.records, func(rec command.Record) bool { return rec.Key == aclModeKey }) {
+	var current, saved command.ACLSetting
+	switch i := slices.IndexFunc(p.records, func(rec command.Record) bool { return rec.Key == aclModeKey }); {
+	case value == nil:
+	case i < 0:
 		p.add(command.Record{Key: aclModeKey, Value: value, CreateRevision: 1})
+	case json.Unmarshal(p.records[i].Value, &current) == nil && json.Unmarshal(value, &saved) == nil:
+		current.Mode = restoredACLMode(current.Mode, saved.Mode, foreign)
+		p.records[i].Value, _ = json.Marshal(current) // plain fields cannot fail to encode
 	}
 }
 

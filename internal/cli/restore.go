@@ -132,6 +132,9 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) (cl
 	if err != nil {
 		return client.Meta{}, err
 	}
+	if err := warnOfACLMode(cmd, c, archive); err != nil {
+		return client.Meta{}, err
+	}
 	meta, err := c.Restore(ctx, archive)
 	if err != nil {
 		return meta, err

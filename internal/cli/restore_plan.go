@@ -63,10 +63,46 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this restore would delete most of the cluster's keys (%s); if you want to restore only one prefix, "+
 			"or the file holds only one, use holdfast restore --from FILE --prefix PREFIX\n", units.Plural(sum.Deleted, "key"))
 	}
+	if err == nil {
+		err = warnOfACLMode(cmd, c, fromStart())
+	}
 	if err != nil || f.dryRun {
 		return err
 	}
 	return cliutil.Confirm(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s, including any writes made since this list was printed", meta.Address))
+}
+
+// warnOfACLMode warns if a snapshot file was saved under a stricter ACL mode than the cluster has, or may
+// have been. It leaves the file at its start.
+func warnOfACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) error {
+	current, _, _ := c.ACLMode(cmd.Context()) // earlier versions have no mode
+	if current != command.ACLAllow && current != command.ACLOff {
+		return nil
+	}
+	if _, err := archive.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	settings, err := readSettings(archive)
+	if err != nil {
+		return err
+	}
+	var saved command.ACLSetting
+	_ = json.Unmarshal([]byte(settings[command.SettingACLMode]), &saved) // the mode stays unknown
+	warn := cliutil.Warner(cmd)
+	switch {
+	case len(acl.ValidTokens(settings, time.Now())) == 0:
+	case saved.Mode == "":
+		warn(fmt.Sprintf("the snapshot file has tokens but no ACL mode, and this cluster's mode is %s; if its keys must need a token, run holdfast acl mode deny", current))
+	case saved.Mode.Compare(current) <= 0:
+	case current == command.ACLAllow:
+		warn("the snapshot file was saved in the ACL mode deny, and this cluster's mode is allow; a file of another cluster raises the mode to deny, " +
+			"but the keys of this cluster's own file need no token until you run holdfast acl mode deny")
+	default:
+		warn(fmt.Sprintf("the snapshot file was saved in the ACL mode %s, and this cluster's mode is off; a cluster without tokens takes the file's mode, "+
+			"but in any other the keys need no token until you run holdfast acl mode %[1]s", saved.Mode))
+	}
+	_, err = archive.Seek(0, io.SeekStart)
+	return err
 }
 
 // revivedTokens names the valid tokens in a snapshot file that the cluster does not have. It leaves the

@@ -183,3 +183,19 @@ func TestRestore_NamesTheDeletedTokensThatItBringsBack(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestRestore_WarnsOfAStricterACLMode(t *testing.T) {
+	startBootstrapped(t)
+	file := filepath.Join(t.TempDir(), "all.snap")
+	succeed(t, "snapshot", "save", file)
+	t.Setenv("CONSUL_HTTP_TOKEN", "")
+	l := startWithACL(t, "--bootstrap-expect=1", "--acl-default=allow")
+	l.request("GET", "/readyz", "")
+	l.waitMember()
+	t.Setenv("CONSUL_HTTP_TOKEN", tokenFrom(t, "acl", "bootstrap").SecretID)
+	for _, flag := range []string{"--dry-run", "--yes"} {
+		if r := succeed(t, "snapshot", "restore", file, flag); !strings.Contains(r.err, "saved in the ACL mode deny") {
+			t.Errorf("%s: %+v", flag, r)
+		}
+	}
+}

@@ -162,3 +162,32 @@ func TestACLMode_IsFollowedByAPausedLearner(t *testing.T) {
 		w.expectAnonymous(http.StatusOK, learner)
 	})
 }
+
+func TestACLMode_IsRaisedOnlyByAnotherClustersSnapshot(t *testing.T) {
+	var saved []byte
+	restore := func(w *world, h *host, status int) {
+		_, err := h.kv().Restore(w.ctx, bytes.NewReader(saved))
+		w.must(err)
+		w.expectAnonymous(status, h)
+	}
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		w.startLearner("east") // it joins only once the cluster has recorded its ID
+		n1.put("key", "value")
+		stream, _, err := n1.kv().Snapshot(w.ctx)
+		w.must(err)
+		defer stream.Close()
+		saved, err = io.ReadAll(stream)
+		w.must(err)
+		restartWithACL(agent.ACL{}, n1)
+		_, err = n1.kv().SetACLMode(w.ctx, command.ACLAllow)
+		w.must(err)
+		restore(w, n1, http.StatusOK)
+	})
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		restartWithACL(agent.ACL{Enabled: true, Allow: true}, n1)
+		w.bootstrapAt(n1)
+		restore(w, n1, http.StatusForbidden)
+	})
+}
