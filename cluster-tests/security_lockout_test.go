@@ -275,3 +275,15 @@ func TestCARotation_KeepsHTTPSClientsWorking(t *testing.T) {
 		c.operator("list-peers", "--http-addr", "https://"+https, "--ca-file", caFile)
 	}
 }
+
+func TestJoinToken_GivesNoVoterCertificateToARemoteSite(t *testing.T) {
+	t.Parallel()
+	c, operator, secret := startWithSecret(t)
+	words := strings.Fields(operator("join-token", "--site", "east", "--role", "voter", "--single-use", "--tls-secret-file", secret))
+	token := joinWith(words[len(words)-1])
+	h := c.expectRejected(c.startRemote("e1", nil, append(token, "--home")...), "voters must be in the home site")
+	if _, err := os.Stat(filepath.Join(h.data, ".tls", "node.pem")); err == nil {
+		t.Fatal("the rejected host has a certificate")
+	}
+	c.expectAdmitted(c.startRemote("e1", nil, token...))
+}

@@ -142,7 +142,7 @@ with --register.`,
 				return err
 			}
 			if command.Role(role).MayVote() {
-				cliutil.Warner(cmd)("the holder of this token can get a voter's certificate, which site policies do not confine; use --role learner or --role edge unless " + site + " is the home site")
+				cliutil.Warner(cmd)("the holder of this token can get a voter's certificate whenever its site is the home site; use --role learner or --role edge unless " + site + " is the home site")
 			}
 			if register {
 				c, err := conn.Open()

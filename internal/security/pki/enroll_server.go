@@ -108,6 +108,9 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 			return name, nil, fmt.Errorf("the join token is for %s at site %s, but %s is joining as %s at site %s",
 				withArticle(token.Role), token.Site, name.Node, withArticle(name.Role), name.Site)
 		}
+		if err := k.checkVoterSite(name); err != nil {
+			return name, nil, err
+		}
 		enrollment.Token, granted = token.ID, token.Hosts
 	} else {
 		had, dates, err := k.mayRenew(conn.ConnectionState(), name, admission)
@@ -171,6 +174,26 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 		response.Authorities = append(response.Authorities, a.Cert.Raw)
 	}
 	return name, response, nil
+}
+
+// checkVoterSite rejects the use of a join token for a voter's certificate outside the home site. Such a
+// node could not join, but its host would keep a certificate that site policies do not confine.
+func (k *Keeper) checkVoterSite(name Name) error {
+	if name.Role != command.RoleVoter || k.cfg.HomeSite == nil {
+		return nil
+	}
+	home := k.cfg.HomeSite()
+	if home == "" && k.cfg.Role.MayVote() { // the cluster is still forming
+		home = k.cfg.Site
+	}
+	switch home {
+	case name.Site:
+		return nil
+	case k.cfg.Site:
+		return fmt.Errorf("voters must be in the home site: %s is at site %s, but the home site is %s; start the node with --role learner and without --home", name.Node, name.Site, home)
+	}
+	// A remote node may have missed a promotion.
+	return fmt.Errorf("%w: it does not know %s as the home site, where voters must be", ErrTryElsewhere, name.Site)
 }
 
 // checkNames rejects a certificate request whose names would let the requester impersonate a member

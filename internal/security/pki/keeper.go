@@ -63,6 +63,8 @@ type Config struct {
 	// IsEdge, if set, reports whether an edge with the given ID is registered. Renewals treat such an
 	// edge like a member.
 	IsEdge func(id string) bool
+	// HomeSite, if set, returns the home site, or "" if this node does not know it.
+	HomeSite func() string
 	// CheckNode, if set, is Admission.CheckNode. The node takes no time from a voter that it rejects.
 	CheckNode func(command.Credential, command.Enrollment) error
 	// Readmissions, if set, decides whether this node renews a certificate that has expired.
