@@ -210,7 +210,7 @@ func checkSitePolicy(v command.View, p *command.SitePolicy) error {
 	if err := p.Validate(); err != nil {
 		return badRequest("Invalid site policy: " + err.Error()).advise("see holdfast sites set --help for examples")
 	}
-	if p.Site == v.Cluster().HomeSite {
+	if p.Site == v.Cluster().HomeSite && !p.Unrestricted {
 		return badRequest("Invalid site policy: " + p.Site + " is the home site, which is never restricted").advise("use ACLs to restrict its clients")
 	}
 	for _, feature := range []struct {

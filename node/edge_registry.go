@@ -97,6 +97,11 @@ func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 	if err != nil {
 		return err
 	}
+	// Policies do not apply at the home site. Its registered edges, as after a promotion, keep working.
+	if p := rules.policies.Select(r.Site, rules.labels[r.Site]); r.Site == rules.home && old.ID == "" && p != nil && p.NoKeys {
+		return command.ErrForbidden.With("the site policy %q gives edges no keys, but %s would hold all keys at the home site; correct its --site, or run holdfast sites set %s --unrestricted",
+			p.Site, r.Name, r.Site)
+	}
 	if err := er.admit(ctx, r, old); err != nil || old.SameAs(r) {
 		return err
 	}
@@ -161,7 +166,7 @@ func errNameOfEdge(r command.EdgeRecord) error {
 
 // admitMember returns an error if a new member may not join, because an edge has its name or its
 // site may hold only a subset of the keys. The caller must hold the lock of the name.
-func (er *edgeRegistry) admitMember(m command.Member) error {
+func (er *edgeRegistry) admitMember(m command.Member, hasData bool) error {
 	rules, err := er.authorizer.leaderRules()
 	if err != nil {
 		return err
@@ -171,7 +176,7 @@ func (er *edgeRegistry) admitMember(m command.Member) error {
 			m.Site, p.Site, p.Describe(m.Site), m.Role, m.Name)
 	}
 	if p := rules.edgeRestriction(m.Site); p != nil && p.NoKeys {
-		if err := er.admitWithoutKeys(m, p); err != nil {
+		if err := er.admitWithoutKeys(m, p, hasData); err != nil {
 			return err
 		}
 	}
@@ -182,13 +187,13 @@ func (er *edgeRegistry) admitMember(m command.Member) error {
 	return err
 }
 
-// admitWithoutKeys rejects the first member of a site whose policy p has NoKeys, if the site is evidently
-// meant for edges: it has some, or p singles it out and has no effect on members.
-func (er *edgeRegistry) admitWithoutKeys(m command.Member, p *command.SitePolicy) error {
+// admitWithoutKeys rejects the first member of a site whose policy p has NoKeys. At a site without edges,
+// it admits a former member that still has its data, and a member for which an operator has set a policy.
+func (er *edgeRegistry) admitWithoutKeys(m command.Member, p *command.SitePolicy, hasData bool) error {
 	if slices.ContainsFunc(er.state.Members(), func(old command.Member) bool { return old.Site == m.Site }) {
 		return nil
 	}
-	if p.Site == "*" || p.RestrictsMembers() {
+	if hasData || p.Site != "*" && p.RestrictsMembers() {
 		v, err := er.state.View()
 		if err != nil {
 			return err

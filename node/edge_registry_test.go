@@ -213,7 +213,9 @@ func TestJoin_RejectsNameOfEdgeAndSiteWithSubset(t *testing.T) {
 		c.addEdges("kiosk", "k1")
 		c.setPolicy(command.SitePolicy{Site: "*", NoKeys: true})
 		c.setPolicy(command.SitePolicy{Site: "closed", NoKeys: true})
+		c.setPolicy(command.SitePolicy{Site: "west", NoKeys: true, ReadOnly: true})
 		for _, test := range []struct{ name, site, want string }{
+			{"n9", "new", "gets no keys"},
 			{"till", "west", "is an edge"}, {"s1", "shop-1", "can have only edges"}, {"k2", "kiosk", "gets no keys"}, {"c1", "closed", "gets no keys"},
 		} {
 			m := c.prepare(test.name, test.site, command.RoleLearner, nil)
@@ -361,5 +363,20 @@ func TestRestore_KeepsTheRegistryOfEdges(t *testing.T) {
 		if got := edgeNames(c.leader().edges("*")); got != "added-before added-during kept" {
 			t.Errorf("the edges are %s", got)
 		}
+	})
+}
+
+func TestRegisterEdge_NeedsAPolicyAtTheHomeSiteUnderNoKeys(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		home := c.leader().cfg.Self.Site
+		c.addEdges(home, "old")
+		c.setPolicy(command.SitePolicy{Site: "*", NoKeys: true})
+		c.addEdges(home, "old")
+		if err := c.leader().register(edgeRecord("new", home)); !errors.Is(err, command.ErrForbidden) {
+			t.Errorf("a new edge got %v", err)
+		}
+		c.setPolicy(command.SitePolicy{Site: home, Unrestricted: true})
+		c.addEdges(home, "new")
 	})
 }

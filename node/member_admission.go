@@ -131,7 +131,7 @@ func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 	}
 	// An existing member already holds all keys, and must still be able to update its entry.
 	if !slices.ContainsFunc(members, func(old command.Member) bool { return old.ID == m.ID && old.Name == m.Name && old.Site == m.Site }) {
-		if err := ro.edges.admitMember(m); err != nil {
+		if err := ro.edges.admitMember(m, j.HasData); err != nil {
 			return "", err
 		}
 	}

@@ -57,6 +57,8 @@ type join struct {
 	Datacenter string         `json:"datacenter"`
 	// Incarnation identifies the current run of the member's process.
 	Incarnation string `json:"incarnation"`
+	// HasData is true if the node already has a replica, as after autopilot has removed it.
+	HasData bool `json:"has_data,omitempty"`
 	// Check makes the request a dry run, which only asks whether the member would be admitted.
 	Check bool `json:"check"`
 	// Hops is the number of times that the request has been forwarded. It is forwarded at most
@@ -195,15 +197,15 @@ func (jn *joiner) isKnownMember() bool {
 }
 
 // entry returns the join request for this node.
-func (c *Config) entry() join {
-	return join{Member: c.Self, Datacenter: c.Datacenter, Incarnation: c.Incarnation}
+func (c *Config) entry(hasData bool) join {
+	return join{Member: c.Self, Datacenter: c.Datacenter, Incarnation: c.Incarnation, HasData: hasData}
 }
 
 // announce sends this node's join request to the leader. If no leader is known, it tries each of
 // knownAddresses.
 func (jn *joiner) announce(ctx context.Context) error {
 	if leader := jn.cluster.leaderID(); leader != "" {
-		_, err := jn.transport.Call(ctx, leader, methodJoin, bytesutil.MustJSON(jn.cfg.entry()))
+		_, err := jn.transport.Call(ctx, leader, methodJoin, bytesutil.MustJSON(jn.cfg.entry(jn.state.Revision() > 0)))
 		return err
 	}
 	var err error = command.ErrNoLeader
@@ -263,7 +265,7 @@ func (jn *joiner) knownAddresses() []string {
 // disk does not list the current voters. The leader therefore names itself in joined.RefusedBy, and
 // askToJoin then connects to it.
 func (jn *joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
-	answer, err := ask[joined](ctx, jn.transport, addr, methodJoin, jn.cfg.entry())
+	answer, err := ask[joined](ctx, jn.transport, addr, methodJoin, jn.cfg.entry(jn.state.Revision() > 0))
 	if by := answer.RefusedBy; err == nil && by != nil {
 		// Call by address first, because an old disk may not know the leader's address.
 		if _, err = jn.transport.CallAddr(ctx, by.RaftAddr, methodTerm, nil); err == nil {

@@ -21,7 +21,7 @@ func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) erro
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	me := candidate{Member: cfg.Self, ClusterID: clusterID}
-	check := cfg.entry()
+	check := cfg.entry(clusterID != "")
 	check.Check = true
 	type result struct {
 		welcome bool
