@@ -8,7 +8,7 @@ import (
 )
 
 // SettingACLMode names the setting that holds the cluster's ACLSetting. It exists only in a cluster
-// that has tokens. Earlier versions ignore it.
+// that has tokens, or whose keys a voter protects until it has some. Earlier versions ignore it.
 const SettingACLMode = SettingsOfTokens + "mode"
 
 // ACLMode says whether ACLs are enforced, and how requests are treated that no rule matches.
@@ -96,6 +96,16 @@ func (s ACLSetting) WithFlags(members []Member, name string, flags ACLMode) ACLS
 		next.Mode = ACLDeny
 	}
 	next.Unflagged = AllSupport(members, LevelFleets) && modes[0] != "" && next.Mode.Compare(strictest) > 0
+	return next
+}
+
+// BeforeBootstrap is like WithFlags, for a cluster without tokens. No operator can lower the mode of such a
+// cluster, so it is ACLDeny only for as long as a majority has these flags, and otherwise ACLOff.
+func (s ACLSetting) BeforeBootstrap(members []Member, name string, flags ACLMode) ACLSetting {
+	next := ACLSetting{Mode: ACLOff, Flags: s.Flags}.WithFlags(members, name, flags)
+	if next.Mode != ACLDeny {
+		next.Mode = ACLOff
+	}
 	return next
 }
 

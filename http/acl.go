@@ -273,6 +273,9 @@ func (s *Server) bootstrapACL(x *exchange) error {
 				hint: "to bootstrap again, run holdfast acl reset on a voter's host",
 			}
 		}
+		if err == nil && before == 0 && !s.cfg.ACL.flags().Enforces() { // this node only follows the voters' flags
+			err = errACLDisabled
+		}
 		c := acl.Bootstrap(before, t)
 		if err == nil && before == 0 {
 			var mode command.SettingChange

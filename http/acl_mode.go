@@ -162,7 +162,7 @@ func getACLMode(v command.View) (aclModeSetting, error) {
 	setting, _, err := command.ReadACLSetting(v)
 	first, firstErr := acl.Bootstrapped(v)
 	if first == 0 {
-		setting.Mode = command.ACLOff
+		setting.Mode = cmp.Or(setting.Mode, command.ACLOff)
 	}
 	return aclModeSetting{cmp.Or(setting.Mode, "unknown")}, cmp.Or(err, firstErr)
 }

@@ -26,6 +26,9 @@ const (
 	aclModeTimeout = 10 * time.Second
 )
 
+// errNothingToRecord makes recordACLModeLoop try again, because keys and upgrades change no setting.
+var errNothingToRecord = errors.New("the cluster has no keys yet, or a member would ignore the ACL mode")
+
 // recordACLModeLoop keeps a voter's flags in the cluster's command.ACLSetting until the server stops.
 func (s *Server) recordACLModeLoop() {
 	var recorded bool
@@ -38,7 +41,7 @@ func (s *Server) recordACLModeLoop() {
 		}
 		if !recorded || seen != changed {
 			err := s.recordACLFlags(ctx)
-			if seen, recorded = changed, err == nil; !recorded {
+			if seen, recorded = changed, err == nil; !recorded && !errors.Is(err, errNothingToRecord) {
 				s.log.Debug("cannot record this node's ACL flags yet", "error", err)
 			}
 		}
@@ -67,8 +70,12 @@ func (s *Server) askLeaderAboutTokens(ctx context.Context) {
 	}
 }
 
-// recordACLFlags writes this node's flags to the setting, if it is a voter or a spare of a cluster with tokens.
+// recordACLFlags writes this node's flags to the setting, if it is a voter or a spare. A cluster without
+// tokens has the setting only while a voter's flags deny access to existing keys.
 func (s *Server) recordACLFlags(ctx context.Context) error {
+	if s.isEdge() {
+		return nil
+	}
 	v, err := s.cfg.ACL.View()
 	if err != nil {
 		return err
@@ -76,17 +83,34 @@ func (s *Server) recordACLFlags(ctx context.Context) error {
 	first, firstErr := acl.Bootstrapped(v)
 	setting, at, err := command.ReadACLSetting(v)
 	members, membersErr := v.Members()
+	keys, _, sizeErr := v.TreeSize("")
 	v.Close()
-	if err := cmp.Or(err, firstErr, membersErr); err != nil || first == 0 {
+	flags := s.cfg.ACL.flags()
+	switch err := cmp.Or(err, firstErr, membersErr, sizeErr); {
+	case err != nil:
 		return err
+	case first > 0 || at > 0:
+	case flags != command.ACLDeny:
+		return nil
+	case keys == 0 || !command.AllSupport(members, command.LevelFleets):
+		return errNothingToRecord
 	}
 	name, next := s.status.Status().Name, setting
 	next.WasEnforced = next.WasEnforced || s.enforcement.ofLeader.Load() == leaderChecksTokens
-	if next = next.WithFlags(members, name, s.cfg.ACL.flags()); next.Flags[name] == "" || reflect.DeepEqual(next, setting) {
+	if first == 0 {
+		next = next.BeforeBootstrap(members, name, flags)
+	} else {
+		next = next.WithFlags(members, name, flags)
+	}
+	if next.Flags[name] == "" || reflect.DeepEqual(next, setting) {
 		return nil
 	}
+	change := putACLSetting(next, at)
+	if first == 0 && len(next.StricterThan(command.ACLAllow)) == 0 {
+		change.Value, change.Delete = nil, true
+	}
 	// If another voter is faster, its change causes the next attempt.
-	_, err = s.unguarded.Propose(ctx, &command.SettingsChange{Changes: []command.SettingChange{putACLSetting(next, at)}})
+	_, err = s.unguarded.Propose(ctx, &command.SettingsChange{Changes: []command.SettingChange{change}})
 	return err
 }
 

@@ -330,14 +330,18 @@ func restoredACLMode(current, file command.ACLMode, foreign bool) command.ACLMod
 // written the file, its tokens count as enforced, so that a node without --acl does not expose its keys.
 func (p *preservedState) addACLMode(file *restoredTotals, foreign bool) {
 	value := file.aclMode
-	if value == nil && file.hasTokens && len(p.tokens) == 0 {
+	// A mode without tokens only reflects the flags of the voters, so it counts neither in the file nor in the cluster.
+	bootstrapped := slices.ContainsFunc(p.tokens, func(rec command.Record) bool { return !strings.HasPrefix(rec.Key, spaceUses) })
+	if value == nil && !bootstrapped {
 		value, _ = json.Marshal(command.ACLSetting{WasEnforced: true}) // plain fields cannot fail to encode
 	}
 	var current, saved command.ACLSetting
 	switch i := slices.IndexFunc(p.records, func(rec command.Record) bool { return rec.Key == aclModeKey }); {
-	case value == nil:
+	case value == nil || !file.hasTokens:
 	case i < 0:
 		p.add(command.Record{Key: aclModeKey, Value: value, CreateRevision: 1})
+	case !bootstrapped:
+		p.records[i].Value = value
 	case json.Unmarshal(p.records[i].Value, &current) == nil && json.Unmarshal(value, &saved) == nil:
 		current.Mode = restoredACLMode(current.Mode, saved.Mode, foreign)
 		p.records[i].Value, _ = json.Marshal(current) // plain fields cannot fail to encode

@@ -169,6 +169,8 @@ func compareSettings(current, restored io.Reader) ([]settingChange, error) {
 	if err != nil {
 		return nil, err
 	}
+	delete(now, command.SettingACLMode) // see warnOfACLMode
+	delete(then, command.SettingACLMode)
 	isACL := func(name string) bool { return strings.HasPrefix(name, command.SettingsOfTokens) }
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(then)), isACL) { // a file without tokens keeps the current ones
 		maps.DeleteFunc(now, func(name, _ string) bool { return isACL(name) })

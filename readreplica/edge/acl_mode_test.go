@@ -191,3 +191,22 @@ func TestACLMode_IsRaisedOnlyByAnotherClustersSnapshot(t *testing.T) {
 		restore(w, n1, http.StatusForbidden)
 	})
 }
+
+func TestACLMode_FollowsTheVotersBeforeTheBootstrap(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(3)
+		n1.put("key", "value")
+		learner, edge := w.startLearner("east"), w.startEdge("shop")
+		restartWithACL(agent.ACL{Enabled: true}, w.voters[:2]...)
+		w.expectAnonymous(http.StatusForbidden, w.hosts...)
+		if _, _, err := learner.as("").BootstrapACL(w.ctx, ""); err == nil {
+			w.Fatal("a node without --acl has created the management token")
+		}
+		restartWithACL(agent.ACL{}, w.voters[:2]...)
+		w.expectAnonymous(http.StatusOK, w.hosts...)
+		restartWithACL(agent.ACL{Enabled: true}, w.voters...)
+		w.bootstrapAt(n1)
+		w.expectAnonymous(http.StatusForbidden, w.hosts...)
+		w.awaitValue(settleTime, "key", "value", learner, edge)
+	})
+}
