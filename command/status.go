@@ -160,6 +160,9 @@ type ReplicaStatus struct {
 	// Unguarded is true if the cluster uses ACL tokens but this node does not enforce them. Only
 	// earlier versions set it.
 	Unguarded bool `json:",omitempty"`
+	// Safeguards says for each flag that protects a member's ports whether it is set. It is nil for
+	// edges and earlier versions.
+	Safeguards map[string]bool `json:",omitempty"`
 	// Refused is the reason why another node recently rejected this node's connection, or empty.
 	Refused string `json:",omitempty"`
 	// Degraded is the reason why the node cannot commit writes or read the current state. It is

@@ -25,6 +25,15 @@ type Access struct {
 	Nodes []netip.Prefix
 }
 
+// safeguards returns command.ReplicaStatus.Safeguards.
+func (r *nodeRun) safeguards() map[string]bool {
+	a := r.access()
+	return map[string]bool{
+		"https": r.cfg.HTTPS != "", "client-ca": r.cfg.TLS.ClientCAFile != "",
+		"allow-clients": len(a.Clients.Allow) > 0, "allow-nodes": len(a.Nodes) > 0,
+	}
+}
+
 // clientAccess returns the function through which the HTTP API gets the current access rules. The
 // rules list the host names from which web pages may send writes, and the function adds this host's
 // own names to that list.

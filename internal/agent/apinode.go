@@ -17,6 +17,7 @@ type apiNode struct {
 	certificates *certificates    // nil without TLS
 	clock        *homeclock.Clock // nil on a voter or a spare
 	problem      func() string
+	safeguards   func() map[string]bool
 }
 
 func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
@@ -25,7 +26,7 @@ func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 
 func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	status := s.replica.ReplicaStatus()
-	status.Refused = s.RefusedBecause()
+	status.Refused, status.Safeguards = s.RefusedBecause(), s.safeguards()
 	status.ClockProblem, status.Problem = s.clock.Problem(), s.problem()
 	if s.certificates != nil {
 		tls := s.certificates.state()

@@ -371,7 +371,7 @@ func (r *nodeRun) newNode() (err error) {
 	r.certifyFromState()
 	cfg := r.cfg
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
-	front := apiNode{n, r.replica, r.certificates, r.clock(), r.memberProblem}
+	front := apiNode{n, r.replica, r.certificates, r.clock(), r.memberProblem, r.safeguards}
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
 	r.edges = edge.NewMemberServer(feedingMember{front}, r.log.Named("edges"))

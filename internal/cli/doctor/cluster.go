@@ -58,6 +58,7 @@ func (c Cluster) diagnose(r reporter) {
 	c.Placeholders.diagnose(r)
 	c.Quotas.diagnose(r)
 	c.Logins.diagnose(r)
+	c.diagnoseAccess(r)
 	voters, versions := 0, map[string][]string{}
 	for _, s := range c.servers() {
 		versions[s.Version] = append(versions[s.Version], s.Name)

@@ -56,6 +56,15 @@ func TestDiagnose(t *testing.T) {
 		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, -2) }, "critical certificates n2"},
 		{func() { n2.Replica.Staleness = 60_000 }, "warning lag n2"},
 		{func() { n2.Replica.Diverged = 7 }, "critical copies n2"},
+		{func() { n2.Replica.TLS.Name = "holdfast://east/voter/n2" }, ""},
+		{func() {
+			c.Sites[0].Policy = &command.SitePolicy{ReadOnly: true}
+			c.Nodes[0].Replica.TLS.Name, n2.Replica.TLS.Name = "holdfast://voter/learner/n1", "holdfast://east/voter/n2"
+		}, "warning access n2"},
+		{func() {
+			c.Nodes[0].Replica.Safeguards = map[string]bool{"client-ca": true, "allow-nodes": false}
+			n2.Replica.Safeguards = map[string]bool{"client-ca": false, "allow-nodes": false}
+		}, "warning access n2"},
 		{func() { n2.Replica.Unguarded = true }, "critical access n2"},
 		{func() { n2.gauges["process_open_fds"] = 7e4 }, "warning limits n2"},
 		{func() { n2.gauges["holdfast_store_file_bytes"] = 2 << 40 }, "warning disks n2"},

@@ -1,0 +1,44 @@
+package doctor
+
+import (
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// diagnoseAccess reports the members through which a restriction can be bypassed.
+func (c Cluster) diagnoseAccess(r reporter) {
+	for _, site := range c.Sites {
+		nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool {
+			return !slices.ContainsFunc(site.Servers, func(s command.Server) bool { return s.Name == n.Name })
+		})
+		for _, n := range nodes {
+			if p := site.Policy; p.RestrictsMembers() && n.hasVoterCertificate() {
+				r.at(n.Name).add(Warning, "access", "unless you are promoting its site, restart the node with a learner's join token or certificate, and then replace the secret or revoke the old certificate",
+					"the node has the cluster secret or a voter's certificate, so the site policy %q would not confine an intruder on its host", p.Site)
+			}
+			// Sites may differ on purpose, because each has its own network.
+			n.compareSafeguards(r.at(n.Name), nodes)
+		}
+	}
+}
+
+func (n Node) hasVoterCertificate() bool {
+	if n.Replica.TLS == nil {
+		return false
+	}
+	name, err := url.Parse(n.Replica.TLS.Name)
+	return err == nil && strings.HasPrefix(name.Path, "/voter/")
+}
+
+// compareSafeguards reports the safeguards that n lacks although another node of its site has them.
+func (n Node) compareSafeguards(r reporter, site []Node) {
+	for _, flag := range slices.Sorted(maps.Keys(n.Replica.Safeguards)) {
+		if i := slices.IndexFunc(site, func(other Node) bool { return other.Replica.Safeguards[flag] }); i >= 0 && !n.Replica.Safeguards[flag] {
+			r.add(Warning, "access", "give all members of the site the same --"+flag, "the node runs without --%s, unlike %s at the same site", flag, site[i].Name)
+		}
+	}
+}
