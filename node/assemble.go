@@ -102,7 +102,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	n.authorizer = authorizer{env: e, state: p.State, cluster: &n.cluster, guard: &n.guard, tasks: &n.tasks}
 	n.gate = writeGate{
 		env: e, state: p.State, group: n.group, cluster: &n.cluster, guard: &n.guard, verifier: &n.verifier,
-		fence: &n.fence, disk: &n.disk, heavy: make(chan struct{}, 1),
+		fence: &n.fence, disk: &n.disk, heavy: make(chan struct{}, 1), restricting: make(chan struct{}, 1),
 	}
 	n.tracer = writeTracer{env: e, state: p.State, gate: &n.gate, router: &n.router, notices: map[string]int{}}
 	n.sessions = sessions{

@@ -61,8 +61,15 @@ type restorer struct {
 func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
 	ended := rs.begin()
 	defer rs.end(ended)
-	err = rs.state.SpoolRestore(ctx, archive, func() error { return rs.upToDate(ctx) }, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
-		c := command.Restore{ID: rand.Text()}
+	var digest string
+	ready := func() (err error) {
+		if err = rs.upToDate(ctx); err == nil {
+			digest, err = restrictionsDigest(rs.state)
+		}
+		return err
+	}
+	err = rs.state.SpoolRestore(ctx, archive, ready, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
+		c := command.Restore{ID: rand.Text() + digestMark + digest}
 		var staged uint64
 		if c.Pieces, staged, err = rs.stage(ctx, c.ID, archive); err == nil {
 			c.SHA256 = sum()
@@ -71,6 +78,11 @@ func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 		if err == nil {
 			rs.journals.flushJournals(ctx, staged)
 			revision, err = rs.commitRestore(ctx, &c)
+			if errors.Is(err, command.ErrArchive) {
+				if now, readErr := restrictionsDigest(rs.state); readErr == nil && now != digest {
+					err = errRestrictionsChanged
+				}
+			}
 		}
 		if err == nil {
 			rs.log.Warn("restored a snapshot file: all keys, tokens and settings are replaced, and earlier history is discarded", "revision", revision)

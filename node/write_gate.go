@@ -43,12 +43,17 @@ type writeGate struct {
 
 	deletes deleteBudget
 	heavy   chan struct{} // semaphore of size 1, held by the large write whose turn it is
+
+	restricting chan struct{} // semaphore of size 1; see submitInTurn
 }
 
 // submit commits a write through group.Submit, after waiting for its turn if the write is large. In
 // addition to the errors of Submit, it returns command.ErrAnswerTooLarge, command.ErrBusy or
 // command.ErrDiskFull, after which nothing was written.
 func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+	if w.Restricts || w.Restore != "" {
+		return wg.submitInTurn(ctx, w)
+	}
 	if w.Trees == nil {
 		return wg.submitWithRoom(ctx, w, 0)
 	}

@@ -80,6 +80,9 @@ type Write struct {
 	// Expires is the time at which the write is dropped if it is still queued. If it is zero, only
 	// the context limits the wait.
 	Expires time.Time
+
+	Restore   string // the ID of the restore that the write commits, if any
+	Restricts bool   // the write changes a restriction that a restore must not undo
 }
 
 // proposal is a write that is pending or in flight, together with its result.

@@ -1,0 +1,105 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
+)
+
+// A restore installs the cluster's restrictions as they were when the snapshot file was spooled, so it must
+// fail if they have changed since. The restore's ID ends with their digest, which the leader compares just
+// before it appends the restore's entry. The state machine takes no part, so all versions apply the log alike.
+
+// digestMark precedes the digest in a restore's ID. A change of restrictionsDigest needs a new mark.
+const digestMark = "-r1-"
+
+// restrictionSettings are the prefixes of the settings that restrictionsDigest reads.
+var restrictionSettings = []string{
+	command.SettingsOfSitePolicies, command.SettingsOfSiteLabels, command.SettingsOfLockouts,
+	command.SettingsOfJoinTokens, command.SettingACLMode, command.SettingTLS,
+}
+
+var errRestrictionsChanged = command.ErrArchive.With("a site policy, a label, a lockout, a revocation, the ACL mode or the TLS setting was changed " +
+	"during the restore, which would have undone that change; nothing was restored, so run the restore again")
+
+// restrictionsDigest summarizes the restrictions that operators set. It leaves out the records that nodes
+// write routinely, which would make restores fail for no reason.
+func restrictionsDigest(state StateReader) (string, error) {
+	v, err := state.View()
+	if err != nil {
+		return "", err
+	}
+	defer v.Close()
+	sum := sha256.New()
+	for _, prefix := range []string{command.SettingsOfSitePolicies, command.SettingsOfSiteLabels, command.SettingsOfLockouts} {
+		if err := v.Settings(prefix, "", func(s command.Setting) bool { fmt.Fprintf(sum, "%q%q", s.Name, s.Value); return true }); err != nil {
+			return "", err
+		}
+	}
+	tokens, tokensErr := command.JoinTokenRecords(v)
+	for _, t := range tokens {
+		if t.Revoked {
+			fmt.Fprintf(sum, "%q", t.ID)
+		}
+	}
+	acl, _, aclErr := command.ReadACLSetting(v)
+	tls, _, tlsErr := v.Setting(command.SettingTLS)
+	fmt.Fprintln(sum, cmp.Or(acl.Mode, command.ACLOff), string(tls) == command.TLSOptional)
+	return fmt.Sprintf("%.8x", sum.Sum(nil)), cmp.Or(tokensErr, aclErr, tlsErr)
+}
+
+// changesRestrictions reports whether c may change the result of restrictionsDigest.
+func changesRestrictions(c command.Command) bool {
+	restricts := func(name string) bool {
+		return slices.ContainsFunc(restrictionSettings, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	}
+	switch c := c.(type) {
+	case *command.SettingPut:
+		return restricts(c.Name)
+	case *command.SettingsChange:
+		return slices.ContainsFunc(c.Changes, func(s command.SettingChange) bool { return restricts(s.Name) })
+	}
+	return false
+}
+
+// submitInTurn commits a restore or a change of restrictions, one at a time.
+func (wg *writeGate) submitInTurn(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+	turn := ctx
+	if !w.Expires.IsZero() {
+		var cancel context.CancelFunc
+		turn, cancel = context.WithDeadline(ctx, w.Expires)
+		defer cancel()
+	}
+	select {
+	case wg.restricting <- struct{}{}:
+		defer func() { <-wg.restricting }()
+	case <-turn.Done():
+		return command.Result{}, command.ErrBusy.With("a restore or another change of restrictions is being committed")
+	}
+	if err := wg.dropIfOutdated(w.Restore); err != nil {
+		return command.Result{}, err
+	}
+	return wg.submitWithRoom(ctx, w, 0)
+}
+
+// dropIfOutdated deletes the chunks of a restore whose digest no longer matches, so that its entry fails.
+func (wg *writeGate) dropIfOutdated(id string) error {
+	random, then, ok := strings.Cut(id, digestMark)
+	if !ok {
+		return nil
+	}
+	// This changes nothing, but waits for the entries of an earlier leader and of writes that have timed out.
+	if err := wg.submitOwn(&command.Stage{ID: random}); err != nil {
+		return err
+	}
+	if now, err := restrictionsDigest(wg.state); err != nil || now == then {
+		return err
+	}
+	return wg.submitOwn(&command.Stage{ID: id})
+}
