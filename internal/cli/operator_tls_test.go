@@ -64,3 +64,13 @@ func TestJoinToken_WarnsOfVoterRole(t *testing.T) {
 		}
 	}
 }
+
+func TestOutput_DoesNotReplaceABackupKey(t *testing.T) {
+	startBootstrapped(t)
+	key := filepath.Join(t.TempDir(), "backup.key")
+	succeed(t, "journal", "keygen", key)
+	status := execute(t.Context(), []string{"snapshot", "save", key}, nil, io.Discard, io.Discard, nil)
+	if text, _ := os.ReadFile(key); status == 0 || !strings.Contains(string(text), "AGE-SECRET-KEY-") {
+		t.Errorf("the key was not protected; the status is %d", status)
+	}
+}

@@ -60,6 +60,9 @@ func writeOutput(cmd *cobra.Command, path string, privacy atomicfile.Privacy, wr
 		return stdout, problem.New("name a file, or - for standard output", "the file name is empty")
 	}
 	there, err := os.Stat(path)
+	if err == nil && there.Mode().IsRegular() && privacy != atomicfile.Shared && holdsAgeKey(path) {
+		return stdout, problem.New("name another file, or delete this one first", "%s holds a secret key, without which encrypted backups cannot be read", path)
+	}
 	if err != nil || there.IsDir() || there.Mode().IsRegular() && !descriptorPath.MatchString(path) {
 		return stdout, ReplaceFile(path, atomicfile.Options{Privacy: privacy, Warn: Warner(cmd)}, write)
 	}
@@ -87,6 +90,19 @@ func writeOutput(cmd *cobra.Command, path string, privacy atomicfile.Privacy, wr
 		err = problem.File(path, cerr)
 	}
 	return stdout, err
+}
+
+// ageKeyFile matches the start of a file that journal keygen or age-keygen has written.
+var ageKeyFile = regexp.MustCompile(`^(#.*\n|\s)*AGE-SECRET-KEY-`)
+
+// holdsAgeKey reports whether the regular file at path is readable and holds a secret age key.
+func holdsAgeKey(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }()
+	return ageKeyFile.MatchReader(bufio.NewReader(io.LimitReader(f, 8<<10)))
 }
 
 // ProtectOutput prepares standard output for a secret. If that is an empty file, as after a shell
