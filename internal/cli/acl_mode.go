@@ -1,12 +1,16 @@
 package cli
 
 import (
+	"cmp"
+	"fmt"
+
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // aclModeEffects describes each ACL mode as an action.
@@ -51,6 +55,35 @@ without --acl before you relax the mode.`,
 		if _, err := c.SetACLMode(cmd.Context(), result.Mode); err != nil {
 			return err
 		}
+		warnOfOldACLMode(cmd, c)
 		return conn.Line(cmd, result, "The cluster's ACL mode is %s. Each node follows it once it has received the change, unless its own flags are stricter.", result.Mode)
 	})
+}
+
+// warnOfOldACLMode names the members and edges that a change of the mode cannot reach now.
+func warnOfOldACLMode(cmd *cobra.Command, c *client.Client) {
+	warn := cliutil.Warner(cmd)
+	sites, _, sitesErr := c.Sites(cmd.Context())
+	edges, _, edgesErr := c.Edges(cmd.Context(), client.EdgeFilter{})
+	if err := cmp.Or(sitesErr, edgesErr); err != nil {
+		warn(fmt.Sprintf("cannot check for unreachable nodes, which keep their previous ACL mode: %v", err))
+	}
+	var names []string
+	for _, site := range sites {
+		for _, s := range site.Servers {
+			if s.State == "unreachable" || s.State == "unknown" {
+				names = append(names, site.Name+"/"+s.Name)
+			}
+		}
+	}
+	for _, e := range edges.Edges {
+		if !e.Connected() {
+			names = append(names, e.Site+"/"+e.Name)
+		}
+	}
+	if len(names) > 0 {
+		const shown = 20
+		warn(fmt.Sprintf("%s may still serve clients with the previous ACL mode: %s; check holdfast sites and holdfast edges",
+			units.Plural(len(names), "unreachable node"), cliutil.Some(names, shown)))
+	}
 }
