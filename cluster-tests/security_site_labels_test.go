@@ -101,6 +101,9 @@ func TestSitePolicy_CanGiveNoKeysToEdgesWithoutAPolicy(t *testing.T) {
 	for _, args := range []string{"unset shop-*", "set shop-* --no-keys --allow-wider", "label shop-1 state=closed --allow-wider"} {
 		run(1, "sites "+args, "site shop-1 would stop serving", "--allow-empty")
 	}
+	run(0, "sites set state=moved --prefix other/ --allow-wider")
+	run(0, "sites label shop-1 state=moved --allow-wider", "warning: site shop-1 stops serving 1 key")
+	run(0, "sites label shop-1 --remove state --allow-wider")
 	run(0, "sites set shop-* --prefix other/ --allow-wider", "warning: site shop-1 would stop serving 1 key")
 	run(0, "sites unset shop-* --allow-empty")
 	run(1, "doctor", "the edges of 1 site hold no keys")

@@ -133,6 +133,8 @@ type LabeledSite struct {
 	Labels Labels
 	// Policy is the site policy that applies to the site now, or nil.
 	Policy *SitePolicy `json:",omitempty"`
+	// WithdrawnKeys counts the existing keys that the site's edges stop serving because of the change.
+	WithdrawnKeys uint64 `json:",omitempty"`
 }
 
 // ChangesLabels reports whether a command changes the labels of any site.

@@ -92,8 +92,8 @@ func planLabels(v command.View, site string, change *command.LabelChange) (plan 
 			return plan, errSubsetOfMember("Invalid labels", plan.Policy, &m)
 		}
 	}
-	if err == nil && !change.AllowEmpty {
-		err = checkLabelsKeepKeys(v, site, was, plan.Policy)
+	if err == nil {
+		plan.WithdrawnKeys, err = keysWithdrawnByLabels(v, site, was, plan.Policy, change.AllowEmpty)
 	}
 	if err != nil || change.AllowWider {
 		return plan, err

@@ -64,20 +64,21 @@ func (m *gainMeter) planLosses(sites command.SiteLabels, before, after command.S
 	return losses, nil
 }
 
-// checkLabelsKeepKeys rejects a change of labels that would leave the edges of a site with no keys.
-func checkLabelsKeepKeys(v command.View, site string, was, is *command.SitePolicy) error {
-	if len(is.Subset(site)) > 0 {
-		return nil
+// keysWithdrawnByLabels counts the keys that the edges of a site lose from a change of labels. It rejects
+// a change that would leave them with no keys, unless allowEmpty is set.
+func keysWithdrawnByLabels(v command.View, site string, was, is *command.SitePolicy, allowEmpty bool) (uint64, error) {
+	loss, err := newGainMeter(v).measureLoss(site, was, is)
+	if loss == nil {
+		return 0, err
 	}
 	hasEdges, err := sitesWithEdges(v)
 	if err != nil || !hasEdges[site] {
-		return err
+		return 0, err
 	}
-	loss, err := newGainMeter(v).measureLoss(site, was, is)
-	if loss != nil {
-		return errEmptied("Invalid labels", "AllowEmpty", loss)
+	if loss.Empty && !allowEmpty {
+		return 0, errEmptied("Invalid labels", "AllowEmpty", loss)
 	}
-	return err
+	return loss.Keys, nil
 }
 
 // errEmptied returns the error for a change that takes all keys from a site without permission. The

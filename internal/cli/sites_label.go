@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 func newSitesLabel() *cobra.Command {
@@ -149,6 +150,10 @@ func labelSites(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, sites 
 		policy, allows := "none", "everything"
 		if site.Policy != nil {
 			policy, allows = site.Policy.Site, site.Policy.Describe(name)
+		}
+		if site.WithdrawnKeys > 0 {
+			cliutil.Warner(cmd)(fmt.Sprintf("site %s stops serving %s, because its labels now select the policy %s; if that is not intended, restore its labels with --allow-wider",
+				name, units.Plural(site.WithdrawnKeys, "key"), policy))
 		}
 		done, rows = append(done, site), append(rows, []string{name, cmp.Or(site.Labels.String(), "none"), policy, allows})
 	}
