@@ -55,8 +55,10 @@ func (l *EdgeLink) sendInParts(ctx context.Context, f edgeFrame) (sent bool, err
 }
 
 // partWindow limits the parts that are under way to the number that the peer has confirmed within the
-// last two round trips and maxQueueDelay. That number doubles with each round trip until the link is
+// last round trip and maxQueueDelay. That number grows with each round trip until the link is
 // full. Unlike window, it needs no measurements from the kernel, which sees only the path to the first proxy.
+//
+// The round trip counts only once, because it includes the wait behind parts in the opposite direction.
 type partWindow struct {
 	turn      chan struct{} // held by the sender that is next, so that senders alternate; capacity 1
 	confirmed chan struct{} // wakes that sender; capacity 1
@@ -90,7 +92,7 @@ func (w *partWindow) tryReserve() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	old, _ := slices.BinarySearchFunc(w.recent, now.Add(-2*w.roundTrip.get()-maxQueueDelay), time.Time.Compare)
+	old, _ := slices.BinarySearchFunc(w.recent, now.Add(-w.roundTrip.get()-maxQueueDelay), time.Time.Compare)
 	if w.recent = w.recent[old:]; len(w.underWay) >= max(len(w.recent), minPartsUnderWay) {
 		return false
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -54,6 +55,25 @@ func TestEdgeLink_PartsFillAFastLink(t *testing.T) {
 	withEdgePair(t, false, echoEdge, func(t *testing.T, p edgePair) {
 		if err := p.echo(within(t, time.Second), incompressible(1<<20)); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestPartWindow_GrowsOnALinkWithALongRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var w partWindow
+		var sent uint64
+		for range 12 {
+			for sent = 0; w.tryReserve(); {
+				sent++
+			}
+			<-time.After(600 * time.Millisecond)
+			if err := w.confirm(sent); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if sent*edgePartSize < 1<<20 {
+			t.Errorf("only %d parts were sent in the last round trip", sent)
 		}
 	})
 }
