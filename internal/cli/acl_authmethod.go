@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -53,6 +52,7 @@ configuration. Existing tokens are not changed.`,
 // newMethodWrite completes the command that creates or updates an auth method.
 func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 	fs := cmd.Flags()
+	fs.Bool("yes", false, cliutil.YesHelp)
 	description := fs.String("description", "", "description of the auth method")
 	nameFormat := fs.String("token-name-format", "", "`template` for the names of tokens, such as ${value.team}")
 	ttl := fs.Duration("max-token-ttl", 0, "lifetime of tokens, up to 24h (default 1h)")
@@ -119,16 +119,7 @@ func withStaticKeys(cmd *cobra.Command, config map[string]any, path string) (map
 // itself, because the voters may reach an issuer that this host cannot.
 func checkIssuer(cmd *cobra.Command, config map[string]any) error {
 	if err := login.CheckIssuer(cmd.Context(), config); err != nil {
-		return warnOrAsk(cmd, fmt.Sprintf("this host cannot fetch the issuer's keys, and logins fail unless the voters can: %v", err), "save the auth method anyway")
-	}
-	return nil
-}
-
-// warnOrAsk prints a warning. At a terminal, it returns an error unless the user then confirms the action.
-func warnOrAsk(cmd *cobra.Command, warning, action string) error {
-	cliutil.Warner(cmd)(warning)
-	if cliutil.Confirm(cmd, !cliutil.Interactive(cmd), action) != nil {
-		return errors.New("nothing was changed")
+		return cliutil.WarnOrAsk(cmd, fmt.Sprintf("this host cannot fetch the issuer's keys, and logins fail unless the voters can: %v", err), "save the auth method anyway")
 	}
 	return nil
 }

@@ -41,6 +41,7 @@ method has a rule of type root, it denies the logins that get no root prefix.`,
 // argument, creates a rule for the given method.
 func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 	fs := cmd.Flags()
+	fs.Bool("yes", false, cliutil.YesHelp)
 	description := fs.String("description", "", "description of the rule")
 	selector := fs.String("selector", "", "`expression` that the claims must match (default: every login matches)")
 	bindType := fs.String("bind-type", "", "`type` of the rule: role, policy or root")
@@ -64,7 +65,7 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		}
 		missing, err := cliutil.MissingBindings(cmd.Context(), c, b)
 		if err == nil && len(missing) > 0 {
-			err = warnOrAsk(cmd, missing[0], "save the rule anyway")
+			err = cliutil.WarnOrAsk(cmd, missing[0], "save the rule anyway")
 		}
 		if err != nil {
 			return err

@@ -87,6 +87,7 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&f.options.Recurse, "recurse", false, "treat FROM and TO as prefixes")
 	cmd.Flags().BoolVar(&f.options.Overwrite, "overwrite", false, "replace target keys that have different contents")
 	cmd.Flags().BoolVar(&f.options.Atomic, "atomic", false, "fail instead of taking several steps if the prefix is large")
+	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	return cmd
 }
 
@@ -153,7 +154,7 @@ func (f *copier) checkNested(cmd *cobra.Command, c *client.Client, from, to stri
 	if err != nil || len(keys) == 0 {
 		return err
 	}
-	return warnOrAsk(cmd, fmt.Sprintf("%q already has keys, perhaps from an earlier run; they are part of the source, and will be %s to %q", to, f.done, to+rest), "continue anyway")
+	return cliutil.WarnOrAsk(cmd, fmt.Sprintf("%q already has keys, perhaps from an earlier run; they are part of the source, and will be %s to %q", to, f.done, to+rest), "continue anyway")
 }
 
 // explainChange returns the error for a source that has changed between the steps.

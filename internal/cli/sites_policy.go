@@ -229,7 +229,7 @@ func confirmWidening(cmd *cobra.Command, plan command.SitePolicyPlan, allowWider
 	if len(plan.Wider) > shown {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the change widens %s, and these gain the most\n", sites)
 	}
-	if allowWider || !plan.NeedsForce && !cliutil.Interactive(cmd) || cliutil.Confirm(cmd, false, "widen "+sites) == nil {
+	if allowWider || !plan.NeedsForce && !cliutil.MustConfirm(cmd, false) || cliutil.Confirm(cmd, false, "widen "+sites) == nil {
 		return nil
 	}
 	return problem.New("if that is intended, repeat the change with --allow-wider", "nothing was changed, because the change would widen %s", sites)
@@ -252,10 +252,10 @@ func confirmNarrowing(cmd *cobra.Command, plan command.SitePolicyPlan, allowEmpt
 	}
 	emptied := plan.Emptied()
 	switch {
-	case allowEmpty, emptied == nil && !cliutil.Interactive(cmd), cliutil.Confirm(cmd, false, "withdraw keys from "+sites) == nil:
+	case allowEmpty, emptied == nil && !cliutil.MustConfirm(cmd, false), cliutil.Confirm(cmd, false, "withdraw keys from "+sites) == nil:
 		return nil
 	case emptied == nil:
-		return problem.New("give --prefix for each prefix that the sites should keep", "nothing was changed")
+		return problem.New("give --prefix for each prefix that the sites should keep, or repeat the change with --allow-empty", "nothing was changed")
 	}
 	return problem.New("give the site a policy with --prefix first, or repeat the change with --allow-empty", "nothing was changed, because the edges of %s would hold no keys", emptied.Site)
 }

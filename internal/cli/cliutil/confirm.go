@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,9 +16,29 @@ import (
 // YesHelp is the help text of --yes on commands that use MustConfirm.
 const YesHelp = "skip the confirmation prompt"
 
-// MustConfirm reports whether a destructive command has to ask for confirmation. It is for commands
-// that scripts may run without --yes.
-func MustConfirm(cmd *cobra.Command, yes bool) bool { return !yes && Interactive(cmd) }
+// StrictVariable names the environment variable that turns on strict mode.
+const StrictVariable = EnvPrefix + "_STRICT"
+
+// Strict reports whether strict mode is on. In that mode, a script fails wherever a person at a terminal
+// would be asked. Any value that does not mean false turns it on, so that a misspelling errs on the safe side.
+func Strict() bool {
+	return !slices.Contains([]string{"", "0", "f", "false", "no", "off"}, strings.ToLower(strings.TrimSpace(os.Getenv(StrictVariable))))
+}
+
+// MustConfirm reports whether a destructive command needs a confirmation. It is for commands that
+// scripts may run without --yes, unless strict mode is on.
+func MustConfirm(cmd *cobra.Command, yes bool) bool { return !yes && (Interactive(cmd) || Strict()) }
+
+// WarnOrAsk warns of a likely mistake, and then requires a confirmation of the action if MustConfirm says so.
+// The command must have a --yes flag.
+func WarnOrAsk(cmd *cobra.Command, warning, action string) error {
+	yes, err := cmd.Flags().GetBool("yes")
+	if err != nil {
+		return err
+	}
+	Warner(cmd)(warning)
+	return Confirm(cmd, !MustConfirm(cmd, yes), action)
+}
 
 // Interactive reports whether standard input is a terminal, so that a person can confirm.
 func Interactive(cmd *cobra.Command) bool {
