@@ -63,6 +63,7 @@ func TestAgent_BuildsConfigFromFlags(t *testing.T) {
 		LogLevel: hclog.Debug, LogJSON: true,
 		Version: cliutil.Version,
 	}, FaultSwitch: "/run/x.sock", TimerSlack: 2 * time.Millisecond}
+	got.Warnings = nil // see TestAgent_ReportsOpenPorts
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v\ngot  %+v\nwant %+v", r, got, want)
 	}

@@ -34,6 +34,8 @@ type Config struct {
 	TimerSlack time.Duration
 	// Tracing configures the export of traces, which is off if it has no endpoint.
 	Tracing otlp.Config
+	// Warnings describes the settings that leave the node open to other hosts.
+	Warnings []string
 	// ignoredDataDir is the data-dir of the configuration file, if the node does not use it.
 	ignoredDataDir string
 }
@@ -101,6 +103,7 @@ type agentFlags struct {
 	logRetention, catchUpRate cliutil.ByteSize
 	wanRate                   cliutil.ByteSize
 	diskReserve               cliutil.ByteSize
+	requireTLS                bool
 	withParent, validate      bool
 	config                    string
 }
@@ -144,6 +147,9 @@ override variables, and variables override the file.`,
 			cfg.TLS.OffOnPurpose = cfg.TLS.Mode == agent.TLSOff && cmd.Flags().Changed("tls")
 			if err == nil && cfg.Role == command.RoleEdge {
 				err = cfg.checkEdge(cmd.Flags())
+			}
+			if err == nil {
+				err = cfg.checkExposure(cmd.Flags(), f.requireTLS)
 			}
 			if err != nil || f.validate {
 				return err

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/signal"
 	"reflect"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -67,7 +68,12 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 			loggers.SetLevel(cfg.LogLevel)
 			log.Info("changed the log level", "level", cfg.LogLevel)
 		}
-		next.Access = cfg.Access
+		for _, warning := range next.Warnings {
+			if !slices.Contains(cfg.Warnings, warning) {
+				log.Warn(warning)
+			}
+		}
+		next.Access, cfg.Warnings = cfg.Access, next.Warnings
 		if !reflect.DeepEqual(next, cfg) {
 			log.Warn("some changed settings take effect only after a restart")
 		}

@@ -34,6 +34,9 @@ func Run(ctx context.Context, cfg Config) error {
 		host.Loggers.Node.Warn("ignoring data-dir in the configuration file, because this node's data is in the default directory; stop the node and move the data to use it",
 			"configured", cfg.ignoredDataDir, "using", cfg.DataDir)
 	}
+	for _, warning := range cfg.Warnings {
+		host.Loggers.Node.Warn(warning)
+	}
 	if cfg.Tracing.Endpoint != "" {
 		stop, err := startTracing(cfg, &host)
 		if err != nil {

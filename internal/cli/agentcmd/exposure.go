@@ -1,0 +1,61 @@
+package agentcmd
+
+import (
+	"fmt"
+	"net"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// exposures returns an error for each setting that leaves the node open to other hosts. They are fatal
+// only with --require-tls, because earlier releases accept all of them.
+func (c *Config) exposures(flags *pflag.FlagSet) (found []error) {
+	if c.TLS.Mode == agent.TLSOff && reachable(c.Raft) {
+		found = append(found, problem.New("add --tls auto, or --tls files", "any host that reaches the peer port %s can read all data", c.Raft))
+	}
+	if reachable(c.HTTP) {
+		lacks := "TLS"
+		if c.TLS.ClientCAFile != "" {
+			lacks = "TLS, and without the certificate that --client-ca requires"
+		}
+		found = append(found, problem.New("use --https, and close the port with --http ''", "other hosts can use the client port %s without %s", c.HTTP, lacks))
+	}
+	for _, f := range []struct {
+		name  string
+		empty bool
+	}{
+		{"client-ca", c.TLS.ClientCAFile == ""},
+		{"allow-clients", len(c.Access.Clients.Allow) == 0},
+		{"allow-nodes", len(c.Access.Nodes) == 0},
+	} {
+		if f.empty && flags.Changed(f.name) {
+			found = append(found, problem.New("give it a value, or remove it", "--%s is empty, so it restricts nothing", f.name))
+		}
+	}
+	return found
+}
+
+// checkExposure rejects the first exposure if strict is set, and otherwise keeps all of them for the log.
+func (c *Config) checkExposure(flags *pflag.FlagSet, strict bool) error {
+	for _, err := range c.exposures(flags) {
+		if strict {
+			return fmt.Errorf("--require-tls is set, but %w", err)
+		}
+		c.Warnings = append(c.Warnings, cliutil.Explain(err))
+	}
+	return nil
+}
+
+// reachable reports whether other hosts may be able to connect to a listen address.
+func reachable(address string) bool {
+	if address == "" || strings.HasPrefix(address, cliutil.UnixScheme) {
+		return false
+	}
+	host, _, _ := net.SplitHostPort(address)
+	return host != "localhost" && !net.ParseIP(host).IsLoopback()
+}
