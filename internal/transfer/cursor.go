@@ -14,6 +14,9 @@ import (
 type Cursor struct {
 	// At is the source position that the target has reached. It is zero during a resync.
 	At Position `json:",omitzero"`
+	// Reached is set during a resync, to the value that At had before. A run that takes over the
+	// resync needs it to notice that the source has gone back.
+	Reached Position `json:",omitzero"`
 	// Incomplete is true if the target has rejected keys since the start of the last resync.
 	Incomplete bool `json:",omitempty"`
 	// TTLs is true if the last resync has copied TTLs.

@@ -128,7 +128,7 @@ type Mirror struct {
 	stored      []byte        // the encoded cursor that the target stores
 	written     time.Time     // when this run last stored the cursor
 	compared    time.Time     // when this run last compared all keys
-	reached     uint64        // the cursor's revision before a resync cleared it
+	reached     Position      // the cursor's position before a resync cleared it
 	resyncTook  time.Duration // the duration of the last resync
 	needsResync bool          // the cursor cannot be trusted
 	following   atomic.Bool
@@ -261,9 +261,19 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 
 func (m *Mirror) adopt(stored []byte) {
 	m.stored, m.cursor = stored, decodeCursor(stored)
+	m.rememberPosition()
 	m.meter.setApplied(m.cursor.At)
 	if m.cursor.At.Revision != 0 { // during a resync, keep the previous resync's result
 		m.meter.setIncomplete(m.cursor.Incomplete)
+	}
+}
+
+// rememberPosition updates m.reached, unless the cursor has been lost.
+func (m *Mirror) rememberPosition() {
+	if m.cursor.At.Revision != 0 {
+		m.reached = m.cursor.At
+	} else if m.cursor.Reached.Revision != 0 {
+		m.reached = m.cursor.Reached
 	}
 }
 
@@ -349,8 +359,8 @@ func (m *Mirror) resync(ctx context.Context) error {
 		return err
 	}
 	last := m.cursor
-	m.reached = cmp.Or(last.At.Revision, m.reached)
-	if err := m.advance(ctx, nil, Cursor{}); err != nil {
+	m.rememberPosition()
+	if err := m.advance(ctx, nil, Cursor{Reached: m.reached}); err != nil {
 		return err
 	}
 	m.needsResync = false
@@ -360,7 +370,7 @@ func (m *Mirror) resync(ctx context.Context) error {
 		return err
 	}
 	defer from.Close()
-	if err := m.checkNotRebuilt(ctx, from, m.reached); err != nil {
+	if err := m.checkNotRebuilt(ctx, from); err != nil {
 		// Nothing was written, so the cursor still holds. A resumed job needs it for the same check.
 		return cmp.Or(m.advance(ctx, nil, last), err)
 	}

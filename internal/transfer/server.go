@@ -161,6 +161,7 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		mirrors, err := Mirrors(v)
 		mirrors = slices.DeleteFunc(mirrors, func(m Owned) bool { return !m.Overlaps(c.scope) })
 		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors}
+		info.Oldest, info.Restored = v.OldestRevision(), v.Restored()
 		info.TTLs = command.AllSupport(members, command.LevelFleets)
 		return err
 	})

@@ -115,6 +115,9 @@ type Info struct {
 	Scope   command.Scope
 	// Revision is the store's newest revision, or 0 if the store does not support Batch.Touch.
 	Revision uint64 `json:",omitempty"`
+	// Oldest is the oldest revision in history, and Restored is the revision of the last restore, if
+	// any. Both are 0 for an older release of Holdfast, and for other systems.
+	Oldest, Restored uint64 `json:",omitempty"`
 	// MaxValue is the size of the largest value that the store accepts, or 0 if it is unknown.
 	MaxValue uint64 `json:",omitempty"`
 	// NoFlags is true if the store's keys have no flags.
