@@ -22,6 +22,21 @@ type Pair struct {
 	TTL string `json:"ttl,omitempty"`
 }
 
+// LockedKeys returns up to 1,000 of the keys that start with prefix and are held by a session. A
+// [Pair] does not record that, so an import makes such a key permanent.
+func (c *Client) LockedKeys(ctx context.Context, prefix string, opts ...ReadOption) ([]string, Meta, error) {
+	path, err := keyPath("/v1/locks/", "prefix", prefix)
+	if err != nil {
+		return nil, Meta{}, err
+	}
+	response, meta, err := call[struct{ Locks []struct{ Key string } }](ctx, c, read(opts).request(path))
+	var keys []string
+	for _, lock := range response.Locks {
+		keys = append(keys, lock.Key)
+	}
+	return keys, meta, err
+}
+
 // Export streams all keys that start with prefix, and calls fn for each in ascending key order. The
 // keys form a consistent snapshot at revision Meta.Index. A nil error means that fn received every
 // key. If fn returns an error, Export stops and returns that error unchanged.

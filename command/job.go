@@ -116,6 +116,9 @@ type JobSpec struct {
 
 	// Replace allows a mirror to take over a target that already has keys.
 	Replace bool `json:",omitempty"`
+	// AllowEmpty allows a repair, or a mirror with Replace, to delete all of the target's keys if the
+	// source has none.
+	AllowEmpty bool `json:",omitempty"`
 	// Forward makes the target of a mirror forward writes to the source, which owns the keys. Owner
 	// is the address at which the target reaches the source, and the target also reports it to
 	// clients. Owner defaults to the From endpoint, or to the addresses that this cluster's voters
@@ -131,6 +134,11 @@ type JobSpec struct {
 
 // IsPreview reports whether the job is a comparison that previews a send.
 func (s *JobSpec) IsPreview() bool { return s.Kind == JobCompare && s.Mode != "" }
+
+// Prunes reports whether the job begins by deleting every key of the target that the source lacks.
+func (s *JobSpec) Prunes() bool {
+	return s.Replace || s.Kind == JobSend && s.Mode == ModeRepair && len(s.Keys) == 0 && s.FirstRevision == 0
+}
 
 // JobState is the stage that a job is in.
 type JobState string

@@ -49,6 +49,12 @@ func previewOf(s *command.JobSpec) command.JobSpec {
 // confirm reports whether the job may run. For --dry-run, and before a destructive job at a
 // terminal, it first calls preview to list the changes.
 func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) (proceed bool, err error) {
+	if spec.AllowEmpty && !spec.Prunes() {
+		return false, rejectGiven(cmd, "unless a whole prefix is repaired or replaced", "allow-empty")
+	}
+	if spec.Kind != command.JobCompare && len(spec.Except)+len(spec.Keys) == 0 {
+		warnOfEmptyPrefix(cmd)
+	}
 	action := destructiveAction(spec)
 	if !f.dryRun && (action == "" || !cliutil.MustConfirm(cmd, f.yes)) {
 		return true, nil

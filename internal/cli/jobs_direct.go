@@ -35,6 +35,7 @@ type directTask struct {
 	network transfer.Network
 	stale   bool
 	notes   []string
+	export  exportExtent // set if the task reads an export file
 	began   time.Time
 	closers []func()
 	waited  atomic.Bool
@@ -112,6 +113,9 @@ func (d *directTask) run(ctx context.Context) error {
 		return err
 	}
 	d.UseRetry(d.retryRemote)
+	if err := d.checkExportExtent(ctx); err != nil {
+		return err
+	}
 	proceed, err := d.flags.confirm(d.report.cmd, &d.Spec, func(r *jobReport) error {
 		r.sides = d.report.sides
 		preview := transfer.Task{Spec: *r.spec, From: d.From, To: d.To, Counter: &transfer.Counter{Each: func(k command.KeyResult) { _ = r.result(k) }}}

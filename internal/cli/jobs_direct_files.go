@@ -31,8 +31,12 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 	defer func() { _ = f.Close() }()
 	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}
 	var partial *partialFileError
+	extent := exportExtent{path: path, prefix: prefix}
 	spool, err := transfer.NewSpool("", func(add func(transfer.Item) error) (err error) {
-		d.notes, err = readKeys(f, names, func(it transfer.Item) error { return cmp.Or(cmd.Context().Err(), add(it)) })
+		d.notes, err = readKeys(f, names, func(it transfer.Item) error {
+			extent.add(it.Key)
+			return cmp.Or(cmd.Context().Err(), add(it))
+		})
 		if partial, _ = errors.AsType[*partialFileError](err); partial != nil {
 			return nil
 		}
@@ -42,6 +46,9 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 		return nil, problem.New("specify a Holdfast, Consul or etcd snapshot file, or the output of holdfast kv export", "cannot read file %s: %w", path, err)
 	}
 	spool.NoFlags, d.closers = foreign.IsEtcdSnapshot(f), append(d.closers, spool.Close)
+	if !spool.NoFlags && !isGzip(f) {
+		d.export = extent
+	}
 	switch {
 	case partial == nil:
 	case d.Spec.Mode == command.ModeRepair:
@@ -68,24 +75,29 @@ func isBlank(r io.Reader) bool {
 	return errors.Is(err, io.EOF)
 }
 
+func isGzip(f io.ReaderAt) bool {
+	var magic [2]byte
+	_, _ = f.ReadAt(magic[:], 0)
+	return string(magic[:]) == "\x1f\x8b"
+}
+
 // readKeys detects the format of f and calls add for each key in it. It returns notes about other
 // contents of the file, which are not transferred.
 func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (leftBehind []string, err error) {
 	whole := func() io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
-	var magic [2]byte
-	switch _, _ = f.ReadAt(magic[:], 0); {
+	switch {
 	case isBlank(whole()): // a repair from an empty file would delete all keys
 		return nil, errors.New("it is empty")
 	case foreign.IsEtcdSnapshot(f):
 		return foreign.ReadEtcdSnapshot(f, names.Adding(add))
 	case foreign.IsConsulSnapshot(whole()):
 		return foreign.ReadConsulSnapshot(whole(), names.Adding(add))
-	case string(magic[:]) == "\x1f\x8b": // gzip
+	case isGzip(f):
 		info, err := store.ReadSnapshotWithTimes(whole(), func(r command.Record, written time.Time) error {
 			if !names.Contains(r.Key) {
 				return nil
 			}
-			it := transfer.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision, Held: r.TTL != 0}
+			it := transfer.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision, TTL: r.TTL, Held: r.Session != ""}
 			if !written.IsZero() {
 				it.Written = written.UnixNano()
 			}
@@ -99,8 +111,15 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 	names.MayBeOurs = true
 	add = names.Adding(add)
 	for p, err := range parsePairs(whole()) {
+		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags}
+		if err == nil && p.TTL != "" {
+			it.TTL, err = time.ParseDuration(p.TTL)
+		}
+		if err == nil && it.TTL != 0 {
+			err = command.CheckTTL(it.TTL)
+		}
 		if err == nil {
-			err = add(transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Held: p.TTL != ""})
+			err = add(it)
 		}
 		if err != nil {
 			return nil, err

@@ -57,7 +57,9 @@ was rejected, 2 if the recovery was interrupted.`,
 		Example: "  holdfast journal recover /srv/journal --dry-run",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			f.files.location = args[0]
+			if f.files.location = args[0]; args[0] != "" {
+				warnOfEmptyPrefix(cmd)
+			}
 			return withKeyRemedy(f.run(cmd))
 		},
 	}

@@ -2,10 +2,12 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -72,6 +74,9 @@ contains only the keys that the token can read.`,
 						p.Show(seen)
 						return nil
 					}, opts...)
+					if err == nil && seen.Records == 0 {
+						return confirmEmptySave(cmd, output)
+					}
 					return err
 				})
 			}
@@ -83,6 +88,9 @@ contains only the keys that the token can read.`,
 			reads.report(cmd.ErrOrStderr(), meta)
 			if partial { // otherwise the node rejects an incomplete export
 				warnIfTokenMissing(cmd, conn, c, strings.Join(args, ""))
+			}
+			if !cmd.Flags().Changed("rev") { // only current locks can be listed
+				warnOfLockedKeys(cmd, c, strings.Join(args, ""))
 			}
 			if !toFile {
 				return nil
@@ -102,7 +110,18 @@ contains only the keys that the token can read.`,
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
+	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
 	return cmd
+}
+
+// warnOfLockedKeys warns if an exported prefix has keys that a session holds now. The export is already
+// complete, so an error, as from an older node, is ignored.
+func warnOfLockedKeys(cmd *cobra.Command, c *client.Client, prefix string) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), 5*time.Second)
+	defer cancel()
+	if keys, _, _ := c.LockedKeys(ctx, prefix, client.Stale()); len(keys) > 0 {
+		cliutil.Warner(cmd)(fmt.Sprintf("an export does not record sessions, so an import makes locked keys, such as %q, unlocked and permanent", keys[0]))
+	}
 }
 
 // writePairs writes the pairs that records produces, as a JSON array or, if lines is set, as one

@@ -218,11 +218,11 @@ func TestKV_ReadFlagsReachTheNode(t *testing.T) {
 		"kv get k --min-index 7 --wait 2s": "min_index=7&wait=2s",
 		"kv list k --stale --separator /":  "keys=&separator=%2F&stale=",
 		"kv list k --long --stale":         "recurse=&stale=",
-		"kv export k --consistent":         "consistent=",
+		"kv export k --consistent":         "consistent= stale=", // the second request lists the locks
 		"kv get k":                         "",
 	} {
 		n.queries = nil
-		if r := cli(t, "", strings.Fields(args)...); r.status != 0 || len(n.queries) != 1 || n.queries[0] != want {
+		if r := cli(t, "", strings.Fields(args)...); r.status != 0 || strings.Join(n.queries, " ") != want {
 			t.Errorf("%s: %+v asked %q, want %q", args, r, n.queries, want)
 		}
 	}

@@ -84,6 +84,7 @@ with empty data directories.`,
 				case f.output != "":
 					return f.save(cmd, a, f.output)
 				case folder != nil:
+					warnOfEmptySource(cmd, c, a, prefix)
 					return f.undo(cmd, c, prefix, client.UndoOptions{Archive: a.file, Force: true})
 				}
 				return f.replaceAll(cmd, c, a)
@@ -112,6 +113,8 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 		if err := f.confirmRestore(cmd, c, a.file, a.Keys); err != nil || f.dryRun {
 			return err
 		}
+	} else {
+		warnOfUnconfirmedRestore(cmd, c, a.file, a.Keys)
 	}
 	meta, err := restoreAll(cmd, c, a.file)
 	if err != nil {

@@ -57,19 +57,59 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 			return err
 		})
 	}
-	// A file of one prefix looks like a full one if an older release wrote it. The keys that survive are
-	// those of the file that need not be recreated.
-	if surviving := keys - min(keys, sum.Created); err == nil && sum.Deleted > surviving {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this restore would delete most of the cluster's keys (%s); if you want to restore only one prefix, "+
-			"or the file holds only one, use holdfast restore --from FILE --prefix PREFIX\n", units.Plural(sum.Deleted, "key"))
-	}
 	if err == nil {
+		warnOfMostKeysDeleted(cmd, sum, keys)
 		err = warnOfACLMode(cmd, c, fromStart())
 	}
 	if err != nil || f.dryRun {
 		return err
 	}
 	return cliutil.Confirm(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s, including any writes made since this list was printed", meta.Address))
+}
+
+// warnOfMostKeysDeleted warns if a full restore deletes more keys than it leaves. That suggests the wrong
+// file or cluster, or a file of one prefix from an older release. keys is the number of keys in the file.
+func warnOfMostKeysDeleted(cmd *cobra.Command, sum command.UndoSummary, keys uint64) {
+	if surviving := keys - min(keys, sum.Created); sum.Deleted > surviving {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this restore would delete most of the cluster's keys (%s); if you want to restore only one prefix, "+
+			"or the file holds only one, use holdfast restore --from FILE --prefix PREFIX\n", units.Plural(sum.Deleted, "key"))
+	}
+}
+
+// A restore without a preview is compared key by key only within these limits, because that uploads the
+// file a second time and delays the recovery.
+const (
+	quickPlanBytes = 16 << 20
+	quickPlanTime  = 10 * time.Second
+)
+
+// warnOfUnconfirmedRestore calls warnOfMostKeysDeleted for a restore that shows no preview. It ignores
+// errors, because a cluster that cannot be read must still be restorable.
+func warnOfUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, keys uint64) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), quickPlanTime)
+	defer cancel()
+	current, _, err := c.Count(ctx, "", client.Stale())
+	if err != nil || current == 0 {
+		return
+	}
+	sum := command.UndoSummary{Deleted: current - min(current, keys)} // a lower bound
+	if archive.Size() <= quickPlanBytes {
+		o := client.UndoOptions{Archive: io.NewSectionReader(archive, 0, archive.Size()), Force: true, DryRun: true, MaxSteps: 1}
+		if _, exact, err := c.Undo(ctx, "", o); err == nil {
+			sum = exact
+		}
+	}
+	warnOfMostKeysDeleted(cmd, sum, keys)
+}
+
+// warnOfEmptySource warns if a prefix that has keys is restored from a source that has none under it.
+func warnOfEmptySource(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) {
+	if a.Keys > 0 {
+		return
+	}
+	if current, _, err := c.Count(cmd.Context(), prefix); err == nil && current > 0 {
+		cliutil.Warner(cmd)(fmt.Sprintf("the source has no key that begins with %q, so this command only deletes keys; check --from and the point in time", prefix))
+	}
 }
 
 // warnOfACLMode warns if a snapshot file was saved under a stricter ACL mode than the cluster has, or may

@@ -57,6 +57,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&stale, "stale", false, "save the node's local replica, however stale it is; works without a leader")
+	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		var opts []client.ReadOption
 		if stale {
@@ -78,6 +79,10 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			p.r = io.TeeReader(archive, w)
 			r.SnapshotInfo, r.Meta, err = store.CheckSnapshot(p, "")
 			r.Size = p.bytes
+			if err == nil && r.Keys == 0 {
+				p.clear()
+				return confirmEmptySave(cmd, r.File)
+			}
 			return err
 		})
 		p.clear()
@@ -172,6 +177,8 @@ or the outcome is unknown.`,
 				if err := flags.confirmRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), r.Keys); err != nil || flags.dryRun {
 					return err
 				}
+			} else {
+				warnOfUnconfirmedRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), r.Keys)
 			}
 			began := time.Now()
 			meta, err := restoreAll(cmd, c, f)

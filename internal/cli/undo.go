@@ -94,6 +94,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 				if err := checkCoverage(cmd.Context(), c, &a.SnapshotInfo, args[0]); err != nil {
 					return err
 				}
+				warnOfEmptySource(cmd, c, a, args[0])
 				o.Archive, o.Time, o.Revision = a.file, time.Time{}, 0
 				return f.undo(cmd, c, args[0], o)
 			})
@@ -158,6 +159,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	// Without changes, a resumed undo may still have to wait for the journals.
 	carriedOut := !f.dryRun && (sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0)
 	if carriedOut {
+		warnOfEmptyPrefix(cmd)
 		if err := cliutil.Confirm(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
 			return err
 		}

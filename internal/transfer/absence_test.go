@@ -31,7 +31,7 @@ func TestSend_DoesNotDeleteAfterOneShortListing(t *testing.T) {
 	a, b := newNode(t, "a"), newNode(t, "b")
 	a.put("kept=1 new=1")
 	b.put("kept=1 gone=1")
-	got := send(t, command.JobSpec{Mode: command.ModeRepair}, dropKeyOnce(a.under(""), "kept"), b.under(""))
+	got := send(t, command.JobSpec{Mode: command.ModeRepair, AllowEmpty: true}, dropKeyOnce(a.under(""), "kept"), b.under(""))
 	if want := "conflict:kept deleted:gone sent:new"; got != want {
 		t.Errorf("results are %s, want %s", got, want)
 	}

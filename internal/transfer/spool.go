@@ -38,6 +38,7 @@ type Spool struct {
 	// NoFlags has the same meaning as Info.NoFlags.
 	NoFlags bool
 
+	ttls    bool // an item has a TTL, so the source is one that records them
 	data    *os.File
 	out     *bufio.Writer
 	size    uint64
@@ -106,7 +107,7 @@ func (s *Spool) add(it Item) error {
 	}
 	p := indexEntry{key: strings.Clone(it.Key), offset: s.size}
 	if !it.Deleted {
-		it.Size = uint64(len(it.Value))
+		it.Size, s.ttls = uint64(len(it.Value)), s.ttls || it.TTL != 0
 		n, err := s.out.Write(appendItem(s.out.AvailableBuffer(), &it, &Item{}))
 		if err != nil {
 			return err
@@ -203,7 +204,9 @@ func (s *Spool) As(at Position, relist Relist) *Snapshot {
 }
 
 // Info implements Store.
-func (s *Spool) Info(context.Context) (Info, error) { return Info{NoFlags: s.NoFlags}, nil }
+func (s *Spool) Info(context.Context) (Info, error) {
+	return Info{NoFlags: s.NoFlags, TTLs: s.ttls}, nil
+}
 
 // Snapshot implements Store.
 func (s *Spool) Snapshot(context.Context, SnapshotOptions) (*Snapshot, error) {

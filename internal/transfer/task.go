@@ -128,6 +128,9 @@ func (t *Task) sendOnce(ctx context.Context, from *Snapshot, fromInfo Info, toIn
 	if first := t.Spec.FirstRevision; first > from.At.Revision+1 {
 		return command.ErrInvalidJob.With("revision %d does not exist at the source, which is at revision %d", first, from.At.Revision)
 	}
+	if err := t.rejectEmptySource(ctx, from, fromInfo, toInfo); err != nil {
+		return err
+	}
 	mode := t.effectiveMode()
 	if mode == command.ModeMove { // touchCopies needs target revisions from after the snapshot
 		if _, toInfo, err = t.Check(ctx); err != nil {

@@ -93,7 +93,7 @@ func TestRepair_DeletesOnlyKeysMissingFromTwoListings(t *testing.T) {
 			target := &fakeConsul{listings: []string{"a b"}}
 			var previewed []string
 			task := transfer.Task{
-				Spec: command.JobSpec{Kind: kind, Mode: command.ModeRepair},
+				Spec: command.JobSpec{Kind: kind, Mode: command.ModeRepair, AllowEmpty: true},
 				From: elsewhere{openStore(t, command.SystemConsul, "", &fakeConsul{listings: c.listings, direct: c.direct})},
 				To:   []transfer.Store{openStore(t, command.SystemConsul, "", target)},
 				Counter: &transfer.Counter{Each: func(r command.KeyResult) {

@@ -145,6 +145,9 @@ func (m *Manager) createMirror(ctx context.Context, r *record, t *task) error {
 	if err != nil {
 		return err
 	}
+	if err := t.CheckReplace(ctx); err != nil {
+		return err
+	}
 	target := transfer.AsTarget(t.To[0], r.Mirror)
 	if err := transfer.Establish(ctx, command.Mirror{ID: r.Mirror, Owner: owner, Forward: r.Spec.Forward}, t.From, target, r.Spec.Replace); err != nil {
 		return err

@@ -1,0 +1,95 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// warnOfEmptyPrefix warns if the command was given an empty prefix, as an argument or in a flag.
+func warnOfEmptyPrefix(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	emptyFlag := func(name string) bool { return flags.Changed(name) && isEmpty(flags.Lookup(name)) }
+	if slices.Contains(flags.Args(), "") || emptyFlag("prefix") || emptyFlag("from-prefix") {
+		cliutil.Warner(cmd)("the prefix is empty, which means the whole store; if that is not intended, check for an unset shell variable")
+	}
+}
+
+// exportExtent estimates the prefix that a key export covers, because the format does not record it.
+type exportExtent struct {
+	path   string
+	prefix string // the prefix that was read from the file
+	// shared is the longest run of whole segments with which all keys continue after prefix.
+	shared  string
+	hasKeys bool
+}
+
+func (e *exportExtent) add(key string) {
+	parent := func(s string) string { return s[:strings.LastIndexByte(s, '/')+1] }
+	if !e.hasKeys {
+		e.shared, e.hasKeys = parent(key), true
+	}
+	for !strings.HasPrefix(key, e.shared) {
+		e.shared = parent(strings.TrimSuffix(e.shared, "/"))
+	}
+}
+
+// checkExportExtent warns if a repair would delete keys that its export file may never have covered. In
+// strict mode it fails instead, even with --yes, because every repair needs that flag there.
+func (d *directTask) checkExportExtent(ctx context.Context) error {
+	e := &d.export
+	if e.shared == "" || !d.Spec.Prunes() || d.Spec.AllowEmpty {
+		return nil
+	}
+	for i, target := range d.To {
+		outside, err := transfer.FirstOutside(ctx, target, e.shared)
+		if err != nil {
+			return err
+		}
+		if outside == nil {
+			continue
+		}
+		hazard := fmt.Sprintf("%s has only keys that begin with %q, so the repair deletes all others, such as %q", e.path, e.prefix+e.shared, d.Spec.To[i].Prefix+outside.Key)
+		if cliutil.Strict() && !d.flags.dryRun {
+			return problem.New("limit the repair to that prefix, or use --allow-empty to delete them", "%s", hazard)
+		}
+		cliutil.Warner(d.report.cmd)(hazard)
+	}
+	return nil
+}
+
+// confirmEmptySave is called before an export or a snapshot without keys is saved to path. It warns or
+// asks if that replaces a file that has keys, which may be their last copy.
+func confirmEmptySave(cmd *cobra.Command, path string) error {
+	if !fileHasKeys(path) {
+		return nil
+	}
+	return cliutil.WarnOrAsk(cmd, fmt.Sprintf("there are no keys to save, but the previous %s has keys", path), "replace it with a file without keys")
+}
+
+// fileHasKeys reports whether path is a readable export or snapshot file with at least one key.
+func fileHasKeys(path string) (found bool) {
+	if info, err := os.Stat(path); path == "-" || err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }()
+	_, _ = readKeys(f, foreign.Names{}, func(transfer.Item) error {
+		found = true
+		return errors.New("one key is enough")
+	})
+	return found
+}
