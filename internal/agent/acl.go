@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sync"
 	"syscall"
 	"time"
 
@@ -59,17 +58,10 @@ func (r *nodeRun) acl(view func() (command.View, error)) *http.ACL {
 	}
 	if cfg.Role != command.RoleEdge {
 		a.Records = r.tokenRecords
+		r.keepRevocations() // even while ACLs are off, because the disk may be full by the time they come on
 	}
-	a.Enforcing = sync.OnceFunc(func() {
-		if cfg.Role != command.RoleEdge {
-			r.keepRevocations()
-		}
-		r.checksTokens.Store(true)
-	})
-	// The recorded revocations may include an ACL mode that the state lacks.
-	if _, err := os.Lstat(filepath.Join(cfg.DataDir, revocationsName)); cfg.ACL.Enabled || err == nil {
-		a.Enforcing()
-	}
+	a.Enforcing = func() { r.checksTokens.Store(true) }
+	r.checksTokens.Store(cfg.ACL.Enabled)
 	file := filepath.Join(cfg.DataDir, resetFile)
 	a.Reset = func() (bool, error) {
 		_, err := os.Lstat(file)

@@ -64,7 +64,7 @@ func (r *nodeRun) tokenRecords(v command.View, hash string) (acl.Records, error)
 func (r *nodeRun) refreshOverrides() {
 	retry.Every(r.ctx, overridesPeriod, func() {
 		// While ACLs are off, such a member must still learn that they have been turned on.
-		if r.checksTokens.Load() || r.node.CannotApply() {
+		if r.checksTokens.Load() || r.node.CannotApply() || r.recovery.overrides.Lost() {
 			r.recovery.overrides.Refresh(r.ctx, tokenMember{r})
 		}
 	})

@@ -118,7 +118,12 @@ func (r *nodeRun) revocationsProblem() string {
 	if r.recovery.overrides.Lost() {
 		return "it may have lost revocations, so it " + command.MayAcceptDeletedToken
 	}
-	if err := r.recovery.revocations.failure.Load(); err != nil {
+	switch err := r.recovery.revocations.failure.Load(); {
+	case err == nil:
+	case *err != errRevocationsTooMany && !r.cfg.ACL.Enabled && r.recovery.overrides.EnforcesACLs():
+		return fmt.Sprintf("it cannot record revocations (%v) and has not stored the cluster's ACL mode, so after a restart without --acl it may serve keys without a token, and %s",
+			*err, command.MayAcceptDeletedToken)
+	case r.checksTokens.Load():
 		return fmt.Sprintf("it cannot record revocations (%v), so after a restart it %s", *err, command.MayAcceptDeletedToken)
 	}
 	return ""

@@ -3,6 +3,7 @@ package acl
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"maps"
 	"sync"
 
@@ -129,6 +130,14 @@ func (o *Overrides) dropUpTo(state position) {
 	if maps.DeleteFunc(o.settings, func(_ string, s override) bool { return !s.at.isAfter(state) }); len(o.settings) < before {
 		o.changed.Notify()
 	}
+}
+
+// EnforcesACLs reports whether the overrides include an ACL mode that enforces tokens.
+func (o *Overrides) EnforcesACLs() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	var s command.ACLSetting
+	return json.Unmarshal(o.settings[command.SettingACLMode].Value, &s) == nil && s.Mode.Enforces()
 }
 
 // Lost reports whether overrides may be missing, because they were not all recorded before a restart.
