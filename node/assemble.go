@@ -73,7 +73,7 @@ func (n *Node) assembleReplica(e *env, p Parts) {
 	n.transfers = stateTransfer{
 		env: e, state: p.State, logs: p.Logs, identity: p.Identity, transport: p.Transport, traffic: &n.traffic,
 		cluster: &n.cluster, shortcuts: &n.shortcuts, handover: &n.handover, localLog: &n.localLog,
-		logKeeper: &n.logKeeper, guard: &n.guard, pauser: &n.pauser,
+		logKeeper: &n.logKeeper, guard: &n.guard, pauser: &n.pauser, verifier: &n.verifier,
 	}
 	n.shortcuts = shortcuts{
 		env: e, state: p.State, logs: p.Logs, snapshots: p.Snapshots, transport: p.Transport, cluster: &n.cluster,

@@ -35,6 +35,7 @@ type repairer struct {
 		currentDivergence() *divergence
 		findFirst(ctx context.Context, d *divergence, leader string) error
 		outvoted() bool
+		setAside(ctx context.Context, d *divergence) error
 	}
 	transfers interface {
 		replaceState(ctx context.Context, from string) error
@@ -128,13 +129,8 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
 	if !d.settled.Load() {
 		return nil // the next probe brings a new comparison
 	}
-	if !d.saved && rp.cfg.SetAside != nil {
-		// After a rollback of the voters' disks, this may be the only copy of acknowledged writes. A failure
-		// does not stop the repair, because the node serves no reads until then.
-		err := rp.cfg.SetAside(ctx, max(d.first.Load(), 1)-1)
-		if d.saved = err == nil; !d.saved {
-			rp.log.Error("cannot save the changes that only this replica has", "error", err)
-		}
+	if err := rp.verifier.setAside(ctx, d); err != nil {
+		return err
 	}
 	rp.log.Warn("replacing the diverged replica with the leader's", "from-revision", d.first.Load(), "leader", leader)
 	if err := rp.transfers.replaceState(ctx, leader); err != nil {

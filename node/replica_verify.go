@@ -37,8 +37,8 @@ type divergence struct {
 	// settled is true if a majority of the voters agrees with the leader, so this node's state is
 	// wrong.
 	settled atomic.Bool
-	located bool // findFirst has run; used only by the repairer
-	saved   bool // Config.SetAside has succeeded; used only by the repairer
+	located bool        // findFirst has run; used only by the repairer
+	saved   atomic.Bool // see setAside
 }
 
 // verifier compares the state of the members with the leader's.
@@ -59,6 +59,8 @@ type verifier struct {
 	// is the value of voterStarts when this node's state last matched the leader's. If the two
 	// differ, checkWithLeader must compare the states again.
 	voterStarts, verifiedAt atomic.Uint64
+	// savedLineage is the lineage of the state that setAsideIfDiverged has last saved.
+	savedLineage atomic.Value
 }
 
 // checkWithLeader verifies that a non-voter's state matches the leader's before the node serves

@@ -51,6 +51,9 @@ type stateTransfer struct {
 		shareState() (unlock func())
 		stateReplaced() (index uint64)
 	}
+	verifier interface {
+		setAsideIfDiverged(ctx context.Context, leader string) error
+	}
 	pauser interface {
 		Paused() bool
 		syncing() (context.Context, error)
@@ -98,6 +101,9 @@ func (tr *stateTransfer) fetch(ctx context.Context, from string) error {
 		tr.mu.Lock()
 		defer tr.mu.Unlock()
 		ctx, err := tr.pauser.syncing()
+		if err == nil {
+			err = tr.verifier.setAsideIfDiverged(ctx, tr.fetchFrom.Load().(string))
+		}
 		if err != nil {
 			return struct{}{}, err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 // A node that was left behind when another site became home rejoins as a new member. It first
@@ -53,14 +54,25 @@ const asidePage = 1024
 // SetAside writes all changes to user keys after the given revision to a file, in order, as one
 // JSON object per line. The file is complete and durable when SetAside returns. No file is created
 // if there are no changes or if an error occurs, and an existing file is never replaced.
-func (s *State) SetAside(ctx context.Context, after uint64, path string) (a Aside, err error) {
+func (s *State) SetAside(ctx context.Context, after uint64, path string) (Aside, error) {
+	return createAside(s.cfg.Dir, path, after, func(w *asideWriter) error { return s.writeAside(ctx, after, w) })
+}
+
+// SetLossAside is like State.SetAside for an edge. The file must be in its data directory.
+func SetLossAside(l *subset.Loss, path string) (Aside, error) {
+	// An After of 0 would mean unknown. No key changes at revision 1.
+	return createAside(filepath.Dir(path), path, max(l.Common, 1), func(w *asideWriter) error { return l.Each(w.write) })
+}
+
+// createAside creates a set-aside file with the changes that fill writes. dir is the data directory.
+func createAside(dir, path string, after uint64, fill func(*asideWriter) error) (a Aside, err error) {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return a, fmt.Errorf("set changes aside: %s already exists", path)
 	}
 	// Each attempt uses a new name, so remove the partial files of attempts that were killed.
-	stale, _ := fs.Glob(os.DirFS(s.cfg.Dir), datadir.AsidePrefix+"*.part") // the pattern is valid
+	stale, _ := fs.Glob(os.DirFS(dir), datadir.AsidePrefix+"*.part") // the pattern is valid
 	for _, name := range stale {
-		_ = os.Remove(filepath.Join(s.cfg.Dir, name))
+		_ = os.Remove(filepath.Join(dir, name))
 	}
 	part := path + ".part"
 	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, datadir.FileMode)
@@ -75,7 +87,7 @@ func (s *State) SetAside(ctx context.Context, after uint64, path string) (a Asid
 		}
 	}()
 	w := &asideWriter{out: bufio.NewWriterSize(f, 1<<20), after: after, keys: map[string]struct{}{}}
-	if err := s.writeAside(ctx, after, w); err != nil {
+	if err := fill(w); err != nil {
 		return a, err
 	}
 	w.Keys = uint64(len(w.keys))

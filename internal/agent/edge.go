@@ -136,7 +136,7 @@ func (r *edgeRun) openReplica() error {
 		if !r.erase {
 			return
 		}
-		if err := r.replica.Erase(); err != nil {
+		if err := errors.Join(eraseSetAside(r.cfg.DataDir), r.replica.Erase()); err != nil {
 			r.log.Error("cannot delete this edge's data; delete the data directory", "error", err)
 		} else {
 			r.log.Warn("deleted this edge's data, because the cluster has removed the edge")
@@ -170,7 +170,7 @@ func (r *edgeRun) newEdge() error {
 		Datacenter: cfg.Datacenter, Join: cfg.Join, Replica: r.replica,
 		Listener: conns.listener(listener), Dial: conns.dialer(dial), HasCertificate: r.certificates.present,
 		Paused: r.info.identity.Paused, SavePaused: r.dir.SetPaused, Problem: r.problem,
-		Siblings: r.loadSiblings(), SaveSiblings: r.saveSiblings,
+		Siblings: r.loadSiblings(), SaveSiblings: r.saveSiblings, SetAside: r.setLossAside,
 		RecentLog: r.host.Loggers.recent.last, ReplicaStatus: func() command.ReplicaStatus { return apiEdge{r.edge, r}.ReplicaStatus() },
 		VerifyPeriod: cfg.ScrubPeriod, AskLeader: cfg.AskLeader, HomeClock: r.clock(), Clock: r.host.Clock, Log: r.log,
 	})

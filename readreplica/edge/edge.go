@@ -50,6 +50,8 @@ type Config struct {
 	// With it, an edge that has lost its replica can find the others although it is cut off.
 	Siblings     []command.EdgeRecord
 	SaveSiblings func([]command.EdgeRecord)
+	// SetAside, which may be nil, saves the changes that only the replica at head has, before it is replaced.
+	SetAside func(head subset.Head, l *subset.Loss) error
 	// Problem, which may be nil, returns a fault of this node that the cluster's operators should see.
 	Problem func() string
 	// ReplicaStatus returns the status that the edge's HTTP API serves, and RecentLog up to n of the last

@@ -24,6 +24,8 @@ type syncer struct {
 	advancesReplica bool
 	// rewrites is set if the result invalidates what clients have seen.
 	rewrites bool
+	// lost is set if the upstream knows that the cluster has lost revisions of the replica.
+	lost bool
 	// latest is the highest revision at which the upstream may have read a range.
 	latest uint64
 	// skipped covers the keys of which the upstream has left out changes during this round of comparisons,
@@ -66,7 +68,7 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	if p.Lost {
 		f.log.Warn("this edge has revisions that the cluster has lost in a site promotion or a rollback; replacing them", "revision", old.Head.Revision, "cluster-revision", target.Revision)
 	}
-	s := &syncer{follower: f, head: target, rewrites: rewrites}
+	s := &syncer{follower: f, head: target, rewrites: rewrites, lost: p.Lost}
 	// A repair compares history too, because most of the history that the edge has is right.
 	repairs := p.Lost || target.Revision == old.Head.Revision
 	s.newest = f.from.interleaves() && (unfilled || !repairs)
@@ -109,6 +111,9 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 		return err
 	}
 	s.unfinished.page, s.unfinished.pageAt = nil, resumePoint{}
+	if err := s.persist(ctx, func() error { return s.setAside(old.Head, keys) }); err != nil {
+		return err
+	}
 	if s.rewrites {
 		s.rewritten.Store(old.Generation + 1)
 	}
@@ -127,6 +132,27 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 	s.status.caughtUp(done)
 	s.log.Info("synchronized the subset", "from", s.from.link.Peer.Name, "revision", s.head.Revision, "changes", s.records, "bytes", s.bytes, "took", time.Since(began).Round(time.Millisecond))
 	return nil
+}
+
+// setAside saves the changes that the commit would destroy, because this edge may have their only copy.
+// An upstream cannot recognize a lost history once it has compacted the edge's revision, so every
+// synchronization that leaves the replica's revision behind looks for one.
+func (s *syncer) setAside(old subset.Head, keys command.Subset) error {
+	explained := s.advancesReplica || s.doubt.Load() || s.cfg.Replica.Damaged() != nil || s.head.Restored > old.Revision
+	if s.cfg.SetAside == nil || old.Revision == 0 || explained && !s.lost {
+		return nil
+	}
+	err := s.work.FindLoss(s.head, keys, func(l *subset.Loss) error {
+		if !s.lost && !l.Proven {
+			return nil
+		}
+		return s.cfg.SetAside(old, l)
+	})
+	if errors.Is(err, command.ErrDamaged) { // waiting would not help, and the commit repairs the replica
+		s.log.Error("cannot save the changes that only this replica may have", "error", err)
+		return nil
+	}
+	return err
 }
 
 // commit completes a synchronization by calling save.

@@ -1,0 +1,58 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// setAside saves the changes since a divergence, once. After a rollback of the voters' disks, the state
+// may be the only copy of acknowledged writes, so the caller must not replace it after an error.
+func (vf *verifier) setAside(ctx context.Context, d *divergence) error {
+	if vf.cfg.SetAside == nil || d.saved.Load() {
+		return nil
+	}
+	switch err := vf.cfg.SetAside(ctx, max(d.first.Load(), 1)-1); {
+	case errors.Is(err, command.ErrDamaged): // waiting would not help
+		vf.log.Error("cannot save the changes that only this replica has", "error", err)
+	case err != nil:
+		return fmt.Errorf("the replica is kept until the changes that only it has are saved: %w", err)
+	}
+	d.saved.Store(true)
+	return nil
+}
+
+// setAsideIfDiverged calls setAside if the state differs from the leader's. The leader may offer a state
+// transfer before any probe has compared the two. Voters check each other's disks in [Node.Check].
+func (vf *verifier) setAsideIfDiverged(ctx context.Context, leader string) error {
+	if d := vf.currentDivergence(); vf.cfg.SetAside == nil || d != nil && d.saved.Load() || d == nil && vf.cluster.isVoter() {
+		return nil
+	}
+	view, err := vf.state.View()
+	if err != nil {
+		return nil // nothing can be saved, and the transfer may repair the state
+	}
+	revision, lineage := view.Revision(), view.Lineage()
+	view.Close()
+	if revision == 0 || vf.savedLineage.Load() == lineage {
+		return nil
+	}
+	d := &divergence{}
+	d.first.Store(revision)
+	same, err := vf.sameAt(ctx, leader, revision)
+	if err == nil && !same {
+		err = vf.findFirst(ctx, d, leader)
+	}
+	if same || errors.Is(err, command.ErrDamaged) {
+		return nil
+	}
+	if err == nil {
+		err = vf.setAside(ctx, d)
+	}
+	if err == nil {
+		vf.savedLineage.Store(lineage)
+	}
+	return err
+}

@@ -1,0 +1,116 @@
+package subset
+
+import (
+	"math"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Loss describes the changes that a replica has and its upstream's history lacks, as after a rollback
+// of the home site. An edge has no lineages of earlier revisions, so it finds them by comparing keys.
+type Loss struct {
+	// Proven is set if the two histories contradict each other. Otherwise the replica may merely be behind.
+	Proven bool
+	// Common is the last revision that both histories are known to share.
+	Common uint64
+
+	own, theirs newestVersions
+}
+
+// FindLoss compares the replica with the working copy, which must be complete at head for the given
+// keys, and calls use. The Loss is valid only during that call, which must not write to the replica.
+func (s *Sync) FindLoss(head Head, keys command.Subset, use func(*Loss) error) error {
+	return s.write(func(current *snapshot) error {
+		rd, err := s.r.work.file.read()
+		if err != nil {
+			return err
+		}
+		defer rd.release()
+		keys = keys.Intersect(current.Held)
+		l := &Loss{own: newestVersions{current.reader, current.Head, keys}, theirs: newestVersions{rd, head, keys}}
+		if err := l.locate(); err != nil {
+			return err
+		}
+		return use(l)
+	})
+}
+
+// locate sets Proven and Common.
+func (l *Loss) locate() error {
+	var shared []uint64
+	differs := uint64(math.MaxUint64) // the first revision at which the histories are known to differ
+	err := l.theirs.each(func(theirs command.Change) error {
+		at := theirs.At.Revision
+		if theirs.Deleted || at > l.own.head.Revision {
+			return nil
+		}
+		then, err := l.own.get(theirs.Record.Key, at)
+		if err != nil {
+			return err
+		}
+		if isSameVersion(then, theirs) {
+			shared = append(shared, at)
+		}
+		now, err := l.own.get(theirs.Record.Key, l.own.head.Revision)
+		if !isSameVersion(now, theirs) {
+			l.Proven = true
+			if now.At.Revision > 0 { // a compacted delete has no revision
+				differs = min(differs, max(at, now.At.Revision))
+			}
+		}
+		return err
+	})
+	for _, at := range shared {
+		if at < differs { // a later one is equal only because a client has repeated its write
+			l.Common = max(l.Common, at)
+		}
+	}
+	return err
+}
+
+// Each calls fn, in the order of the keys, with the last change of each key that may be lost.
+func (l *Loss) Each(fn func(*command.Change) error) error {
+	return l.own.each(func(own command.Change) error {
+		theirs, err := l.theirs.get(own.Record.Key, l.theirs.head.Revision)
+		superseded := own.At.Revision <= l.Common && (own.Deleted || theirs.At.Revision > 0)
+		if err != nil || superseded || isSameVersion(own, theirs) {
+			return err
+		}
+		return fn(&own)
+	})
+}
+
+func isSameVersion(a, b command.Change) bool {
+	return a.At == b.At && a.Deleted == b.Deleted && a.Record.Copied().Equal(b.Record.Copied())
+}
+
+// newestVersions reads the newest versions of some keys in a file.
+type newestVersions struct {
+	rd   *reader
+	head Head
+	keys command.Subset
+}
+
+func (n newestVersions) each(fn func(command.Change) error) (err error) {
+	c := n.rd.versions()
+	for _, prefix := range n.keys {
+		c.eachVersion(command.Versions{Oldest: n.head.Oldest, Revision: n.head.Revision, Prefix: prefix, Newest: true}, func(v command.Change) bool {
+			err = fn(v)
+			return err == nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return c.err()
+}
+
+// get returns a key's newest version up to a revision, or the zero value.
+func (n newestVersions) get(key string, revision uint64) (found command.Change, err error) {
+	c := n.rd.versions()
+	c.eachVersion(command.Versions{Oldest: n.head.Oldest, Revision: revision, From: key, To: key + "\x00", Newest: true}, func(v command.Change) bool {
+		found = v
+		return false
+	})
+	return found, c.err()
+}
