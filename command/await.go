@@ -22,4 +22,7 @@ type Awaited struct {
 	// ClonedEdges is a comma-separated list of the first 20 cloned edges at those sites. Such an edge
 	// cannot confirm a write.
 	ClonedEdges string `json:",omitempty"`
+	// ExcludedSites is a comma-separated list of the first 20 awaited sites whose edges hold none of the
+	// written keys. Those edges confirm the revision without receiving the keys.
+	ExcludedSites string `json:",omitempty"`
 }

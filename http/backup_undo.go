@@ -131,6 +131,7 @@ func (u *undoRun) begin() (err error) {
 	if u.waits, err = x.parseWaits(); err != nil {
 		return err
 	}
+	u.waits.sites.excluded.add(u.req.Prefix, true)
 	// The state at a fixed index is the same on every node, even on a node that is cut off.
 	if u.req.Resumed = index > 0; u.req.Resumed {
 		o.Mode = command.ReadStale

@@ -367,6 +367,9 @@ func (up *upload) add(kv uploaded) {
 func (up *upload) propose() {
 	c := up.next
 	up.inFlight, up.next = append(up.inFlight, c), newChunk()
+	if excluded := up.waits.sites.excluded; excluded != nil {
+		excluded.addCommand(c.command())
+	}
 	go func() {
 		defer close(c.decided)
 		c.result, c.err = up.x.store.Propose(up.ctx, c.command())

@@ -68,6 +68,7 @@ func (x *exchange) propose(c command.Command) (command.Result, error) {
 	if err != nil {
 		return command.Result{}, err
 	}
+	w.sites.excluded.addCommand(c)
 	var changes []auditChange
 	if x.auditing() {
 		changes = x.settingChanges(c)
@@ -123,6 +124,7 @@ func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
 		}
 	}
 	if w.sites.wanted {
+		a.ExcludedSites = w.sites.excluded.list()
 		if p, err := x.s.awaitSites(x.r.Context(), w.sites.sites, revision, w.sites.wait); err != nil {
 			a.Await = command.AwaitTimeout
 			p.noteMissing(&a, revision)
@@ -134,6 +136,9 @@ func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
 // awaitInHeaders is await for a response that has not begun, and reports the outcome in its headers.
 func (x *exchange) awaitInHeaders(w waits, revision uint64) {
 	a := x.await(w, revision)
+	if a.ExcludedSites != "" {
+		x.setHeader("X-Holdfast-Excluded-Sites", a.ExcludedSites)
+	}
 	if a.Await == command.AwaitTimeout {
 		x.setHeader("X-Holdfast-Await", command.AwaitTimeout)
 		x.missingHeaders(a)

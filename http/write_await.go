@@ -57,6 +57,8 @@ type awaitedSites struct {
 	wanted bool
 	sites  siteSet
 	wait   time.Duration
+	// excluded is nil for await=all, which names no site.
+	excluded *excludedSites
 }
 
 // parseAwait parses the await parameter. It fails for a selector that matches no site, so
@@ -82,6 +84,7 @@ func (x *exchange) parseAwait() (a awaitedSites, err error) {
 		return a, badRequest("Invalid await: " + strconv.Quote(v) + " must be none, all or site:NAME").
 			advise("NAME may be a pattern, a label or a list, as in site:shop-*,region=north,east")
 	}
+	a.excluded = x.newExcludedSites(a.sites)
 	return a, x.s.checkSitesExist(x.r.Context(), a.sites)
 }
 
@@ -219,9 +222,13 @@ func (p siteProgress) applied() uint64 { return slices.Min(slices.Collect(maps.V
 
 // noteMissing sets the fields of a that describe the sites that lack a revision.
 func (p siteProgress) noteMissing(a *command.Awaited, revision uint64) {
-	first := func(names []string) string { return strings.Join(names[:min(len(names), maxMissingSites)], ",") }
 	sites := slices.DeleteFunc(slices.Sorted(maps.Keys(p.bySite)), func(site string) bool { return p.bySite[site] >= revision })
-	a.MissingSites, a.MissingCount, a.ClonedEdges = first(sites), len(sites), first(slices.Sorted(maps.Keys(p.cloned)))
+	a.MissingSites, a.MissingCount, a.ClonedEdges = joinFirst(sites), len(sites), joinFirst(slices.Sorted(maps.Keys(p.cloned)))
+}
+
+// joinFirst returns a comma-separated list of at most maxMissingSites names.
+func joinFirst(names []string) string {
+	return strings.Join(names[:min(len(names), maxMissingSites)], ",")
 }
 
 // unmatched returns the selectors in set that match none of the sites.

@@ -86,6 +86,11 @@ contains only the keys that the token can read.`,
 				return err
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
+			// The file may outlive the outage, and nothing in it shows its age.
+			given := cmd.Flags().Changed
+			if meta.Node != "" && (!meta.StalenessKnown || meta.Staleness > client.StalenessLimit) && !given("stale") && !given("max-stale") && !given("rev") {
+				reportKeys(cmd.ErrOrStderr())(client.FollowerHealth{Stale: true, Meta: meta})
+			}
 			if partial { // otherwise the node rejects an incomplete export
 				warnIfTokenMissing(cmd, conn, c, strings.Join(args, ""))
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -18,9 +19,13 @@ import (
 type waitFlags struct {
 	journals, sites string
 	wait            time.Duration
+	warn            func(string)
+	// partial is set if the awaited write may have only some of the keys that the command is about.
+	partial bool
 }
 
 func (f *waitFlags) add(cmd *cobra.Command) {
+	f.warn = func(text string) { cliutil.Warner(cmd)(text) }
 	cmd.Flags().StringVar(&f.journals, "journaled", "", "journals that must have the write on disk: a,b for both, or 2:a,b,c for any two")
 	cmd.Flags().StringVar(&f.sites, "await", "", "`sites` that must have applied the write: all, or names and patterns such as 'shop-*,east'")
 	cmd.Flags().DurationVar(&f.wait, "wait", 0, "maximum time to wait for --journaled and --await (default 5s)")
@@ -56,7 +61,7 @@ func (f *waitFlags) wanted() bool { return f.journals != "" || f.sites != "" }
 
 // checkWrite calls check with the metadata of a single write.
 func (f *waitFlags) checkWrite(meta client.Meta) error {
-	a := command.Awaited{Await: command.AwaitDone, Journaled: meta.Journaled, MissingSites: meta.MissingSites, MissingCount: meta.MissingCount, ClonedEdges: meta.ClonedEdges}
+	a := command.Awaited{Await: command.AwaitDone, Journaled: meta.Journaled, MissingSites: meta.MissingSites, MissingCount: meta.MissingCount, ClonedEdges: meta.ClonedEdges, ExcludedSites: meta.ExcludedSites}
 	if meta.AwaitTimeout {
 		a.Await = command.AwaitTimeout
 	}
@@ -67,7 +72,7 @@ func (f *waitFlags) checkWrite(meta client.Meta) error {
 // to index.
 func (f *waitFlags) check(a command.Awaited, index uint64) error {
 	if !f.wanted() || a.Await == command.AwaitDone {
-		return nil
+		return f.checkExcluded(a.ExcludedSites, index)
 	}
 	if f.journals == "" || a.MissingCount > 0 {
 		unconfirmed := command.Error{Code: command.ErrRevisionNotReached.Code, Message: describeMissing(a)}
@@ -77,6 +82,21 @@ func (f *waitFlags) check(a command.Awaited, index uint64) error {
 	unconfirmed := command.Error{Code: command.ErrRevisionNotReached.Code, Message: "confirmed by " + cmp.Or(a.Journaled, "no journal")}
 	return problem.New("check holdfast journals, and that the node's version supports waiting for journals",
 		"the write is committed at index %d, but --journaled %s is not satisfied: %w", index, f.journals, &unconfirmed)
+}
+
+// checkExcluded reports the awaited sites that do not receive a write. That is an error only in strict
+// mode, because scripts of earlier releases wait for all shops after a write that concerns one.
+func (f *waitFlags) checkExcluded(sites string, index uint64) error {
+	if sites == "" {
+		return nil
+	}
+	err := problem.New("check the keys against holdfast sites policies, or use --await all", "the write is committed at index %d, but %w", index,
+		&command.Error{Code: command.ErrRevisionNotReached.Code, Message: "the edges of " + strings.ReplaceAll(sites, ",", ", ") + " hold none of its keys"})
+	if cliutil.Strict() && !f.partial {
+		return err
+	}
+	f.warn(err.Error())
+	return nil
 }
 
 // describeMissing names the sites that have not confirmed a write. Older nodes do not report them.
