@@ -105,6 +105,8 @@ type LabelChange struct {
 	AllowWider bool `json:",omitempty"`
 	// AllowEmpty permits a change that puts a site with edges under a policy that gives them no keys.
 	AllowEmpty bool `json:",omitempty"`
+	// AllowTokenLoss permits a change after which the site rejects tokens that are bound to its old labels.
+	AllowTokenLoss bool `json:",omitempty"`
 }
 
 // Apply returns the labels that result from the change, or an error that says what is wrong with it.

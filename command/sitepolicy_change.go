@@ -52,6 +52,26 @@ func (c *SitePolicyChange) NamesKeys() bool {
 	return c != nil && (len(valueOr(c.Prefixes, nil)) > 0 || valueOr(c.Unrestricted, false))
 }
 
+// Overridden returns the value of SitePolicyPlan.Overridden for the change, which may be nil. before
+// holds the current policies.
+func (c *SitePolicyChange) Overridden(before SitePolicies, sites SiteLabels) map[string]string {
+	changes := func(p *SitePolicy) bool { return p == nil || c.Apply(p).Describe("") != p.Describe("") }
+	switch {
+	case c == nil:
+		return nil
+	case valueOr(c.ReadOnly, false): // a freeze is checked even if it is repeated
+	case c.Site == "*" && valueOr(c.NoKeys, false), !changes(before.Named(c.Site)):
+		return nil // the first is meant only for the sites without a policy
+	}
+	overridden, after := map[string]string{}, before.With(c.Site, c.Apply(nil))
+	for site, labels := range sites {
+		if p := after.Select(site, labels); SelectsSite(c.Site, site, labels) && p.Site != c.Site && changes(p) {
+			overridden[site] = p.Site
+		}
+	}
+	return overridden
+}
+
 // SitePolicyPlan is the preview of a change of a site policy.
 type SitePolicyPlan struct {
 	// Policy is the policy after the change, or nil if it is removed.
@@ -62,6 +82,9 @@ type SitePolicyPlan struct {
 	Wider []WiderSite `json:",omitempty"`
 	// Narrower lists the sites whose edges would stop serving keys.
 	Narrower []NarrowerSite `json:",omitempty"`
+	// Overridden maps the sites that the policy's name selects, but that the change does not reach, to the
+	// policies that take precedence there.
+	Overridden map[string]string `json:",omitempty"`
 	// NeedsForce is true if the change is rejected unless the request accepts the widening.
 	NeedsForce bool `json:",omitempty"`
 	// Index identifies the policies and labels that the plan is based on, for check-and-set.

@@ -234,6 +234,7 @@ func TestSitePolicy_KeepsPrefixesFromSitesWithMembers(t *testing.T) {
 	step("PUT", "depot-*", subset, 500, "command_level")
 	n.others[0].Level = command.LevelEdges
 	step("PUT", "depot-*", subset, 200, "true")
+	step("PUT", "depot-*", `{"Prefixes": ["depots/${site}/"]}`, 400, "write {site}")
 	step("PUT", "shop-*", subset, 400, "holdfast sites set shop-hq --unrestricted")
 	step("PUT", "shop-hq", subset, 400, "whose member e1 holds all keys")
 	step("PUT", "shop-hq", `{"Unrestricted": true}`, 200, "true")

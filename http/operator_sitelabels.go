@@ -3,9 +3,12 @@ package http
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 const siteLabelsPath = "/v1/site-labels"
@@ -78,6 +81,11 @@ func planLabels(v command.View, site string, change *command.LabelChange) (plan 
 	if plan.Labels, err = change.Apply(old); err != nil {
 		return plan, badRequest("Invalid labels: " + err.Error())
 	}
+	if !change.AllowTokenLoss {
+		if err := checkTokensStayValid(v, site, old, plan.Labels); err != nil {
+			return plan, err
+		}
+	}
 	policies, err := command.ReadSitePolicies(v)
 	if err != nil || site == v.Cluster().HomeSite {
 		return plan, err
@@ -103,6 +111,32 @@ func planLabels(v command.View, site string, change *command.LabelChange) (plan 
 		err = errWider("Invalid labels", "AllowWider", *wider)
 	}
 	return plan, err
+}
+
+// checkTokensStayValid returns an error if a site would reject tokens with the labels next that it accepts
+// with the labels old. It does not name them, because the client may lack the right to list tokens.
+func checkTokensStayValid(v command.View, site string, old, next command.Labels) error {
+	dropped := command.Labels{}
+	for key, value := range old {
+		if next[key] != value {
+			dropped[key] = value
+		}
+	}
+	if len(dropped) == 0 {
+		return nil
+	}
+	tokens, err := acl.Tokens(v)
+	lost, now := 0, time.Now()
+	for _, t := range tokens {
+		if (t.Expires.IsZero() || t.Expires.After(now)) && t.ValidAt(site, old) && !t.ValidAt(site, next) {
+			lost++
+		}
+	}
+	if err != nil || lost == 0 {
+		return err
+	}
+	return badRequest(fmt.Sprintf("Invalid labels: without %s, site %s would reject %s that it accepts now", dropped, site, units.Plural(lost, "token"))).
+		advise("give the site's clients other tokens first (holdfast acl token list), and repeat the change with --allow-token-loss (AllowTokenLoss in the API)")
 }
 
 // parseSelector returns the site selector in a parameter. A + that was not escaped in the query

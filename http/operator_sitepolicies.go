@@ -1,8 +1,10 @@
 package http
 
 import (
+	"cmp"
 	"fmt"
 	nethttp "net/http"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -130,7 +132,7 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 	case change != nil:
 		bases = before.Bases(name, sites)
 		plan.Policy = change.Apply(bases[0])
-		err = checkSitePolicy(v, plan.Policy)
+		err = cmp.Or(checkSitePolicy(v, plan.Policy), checkNewPlaceholders(plan.Policy, bases[0]))
 	case before.Named(name) == nil:
 		err = errNoSuchPolicy(before.Select(name, sites[name]))
 	}
@@ -175,6 +177,7 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 	overlaps, exposed := newOverlaps(plan.Policy, bases, after, sites)
 	plan.Wider = append(plan.Wider, overlaps...)
 	plan.NeedsForce = plan.NeedsForce || exposed || strict && len(plan.Wider) > 0
+	plan.Overridden = change.Overridden(before, sites)
 	plan.Narrower, err = meter.planLosses(sites, before, after)
 	return plan, err
 }
@@ -229,6 +232,21 @@ func checkSitePolicy(v command.View, p *command.SitePolicy) error {
 		}
 		if err := checkSupport(v, feature.level, feature.name); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// checkNewPlaceholders rejects a misspelled {site} in p. It accepts the prefixes of base, which may be
+// nil, so that a policy of an earlier release can still be edited.
+func checkNewPlaceholders(p, base *command.SitePolicy) error {
+	var kept []string
+	if base != nil {
+		kept = slices.Concat(base.Prefixes, base.WritePrefixes)
+	}
+	for _, prefix := range slices.Concat(p.Prefixes, p.WritePrefixes) {
+		if _, err := command.CheckPlaceholders(prefix); err != nil && !slices.Contains(kept, prefix) {
+			return badRequest("Invalid site policy: " + err.Error())
 		}
 	}
 	return nil

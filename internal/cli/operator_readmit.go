@@ -1,6 +1,9 @@
 package cli
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -26,11 +29,12 @@ old certificate. A node that was removed or locked out cannot be readmitted.
 
 Send the command to a voter. You can do so before the site's link returns.`,
 		Example: `  holdfast operator readmit --site shop-17
+  holdfast operator readmit --site 'shop-*+region=north'
   holdfast operator readmit --node e1 --ttl 1h`,
 		Args: cliutil.Args(0, 0),
 	}
 	cmd.Flags().StringVar(&r.Node, "node", "", "name or ID of the node to readmit")
-	cmd.Flags().StringVar(&r.Site, "site", "", "site to readmit; with --node, the site of that node")
+	cmd.Flags().StringVar(&r.Site, "site", "", "sites to readmit, as a list of names, patterns and labels; with --node, the site of that node")
 	cmd.Flags().DurationVar(&ttl, "ttl", command.DefaultReadmissionTTL, "time for which expired certificates can be renewed")
 	cmd.AddCommand(newReadmitList(), newReadmitCancel())
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
@@ -43,24 +47,94 @@ Send the command to a voter. You can do so before the site's link returns.`,
 		}
 		// Readmitted nodes leave the list, so it is read first. An unreadable list must not block the readmission.
 		before, _, listErr := c.Readmissions(cmd.Context())
+		if selectsSeveral(r.Site) {
+			return readmitSites(cmd, conn, c, r, before, listErr)
+		}
 		result, _, err := c.Readmit(cmd.Context(), r)
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, result, "%s may renew expired certificates until %s.\n%s\n"+
-			"A node that has lost its certificate cannot ask, and needs a new join token on its host.",
-			result.Name(), formatTime(result.Until), describeWaiting(result, before.Waiting, listErr))
+		return conn.Line(cmd, result, "%s", describeReadmitted([]command.Readmission{result}, before.Waiting, listErr))
 	})
 }
 
-// describeWaiting says which of the waiting nodes r covers. listErr is the error from listing them.
-func describeWaiting(r command.Readmission, waiting []command.ExpiredNode, listErr error) string {
+// selectsSeveral reports whether text is a pattern, a label or a list, and not a name.
+func selectsSeveral(text string) bool { return strings.ContainsAny(text, "*=,+") }
+
+// selectReadmissible returns the sorted sites that a list of selectors matches, each of which must match one.
+// They include the sites that only the records still name, because autopilot has removed their learners.
+func selectReadmissible(ctx context.Context, c *client.Client, list string, records command.Readmissions) (names []string, err error) {
+	sites, err := labeledSites(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range records.Waiting {
+		sites = append(sites, listedSite{Site: command.Site{Name: n.Site}})
+	}
+	for _, r := range records.Readmitted {
+		sites = append(sites, listedSite{Site: command.Site{Name: r.Site}})
+	}
+	for selector := range strings.SplitSeq(list, ",") {
+		found := len(names)
+		for _, site := range sites {
+			if command.SelectsSite(selector, site.Name, site.Labels) {
+				names = append(names, site.Name)
+			}
+		}
+		if len(names) == found {
+			return nil, problem.New("holdfast sites lists the sites and their labels", "no site matches %q", selector)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names))), nil
+}
+
+// readmitSites readmits each site that r.Site selects now. It skips those that have no node to readmit.
+func readmitSites(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r command.ReadmissionRequest, before command.Readmissions, listErr error) error {
+	sites, err := selectReadmissible(cmd.Context(), c, r.Site, before)
+	if err = cmp.Or(listErr, err); err != nil {
+		return err
+	}
+	var done []command.Readmission
+	var skipped []string
+	for _, r.Site = range sites {
+		var result command.Readmission
+		switch result, _, err = c.Readmit(cmd.Context(), r); {
+		case err == nil:
+			done = append(done, result)
+		case cliutil.ErrorCode(err) == command.ErrNoTarget.Code:
+			skipped = append(skipped, r.Site)
+		default:
+			return fmt.Errorf("readmitted %d of %d sites, and stopped at %s: %w", len(done), len(sites), r.Site, err)
+		}
+	}
+	if len(done) == 0 {
+		return err
+	}
+	if len(skipped) > 0 {
+		cliutil.Warner(cmd)("there is no learner or edge to readmit at " + cliutil.Some(skipped, maxListedSites))
+	}
+	return conn.Line(cmd, done, "%s", describeReadmitted(done, before.Waiting, nil))
+}
+
+// describeReadmitted returns the report of at least one new readmission.
+func describeReadmitted(done []command.Readmission, waiting []command.ExpiredNode, listErr error) string {
+	var names []string
+	for _, r := range done {
+		names = append(names, r.Name())
+	}
+	return fmt.Sprintf("%s may renew expired certificates until %s.\n%s\n"+
+		"A node that has lost its certificate cannot ask, and needs a new join token on its host.",
+		cliutil.Some(names, maxListedSites), formatTime(done[0].Until), describeWaiting(done, waiting, listErr))
+}
+
+// describeWaiting says which of the waiting nodes are covered. listErr is the error from listing them.
+func describeWaiting(done []command.Readmission, waiting []command.ExpiredNode, listErr error) string {
 	if listErr != nil {
 		return "The waiting nodes could not be listed: " + listErr.Error()
 	}
 	var names []string
 	for _, n := range waiting {
-		if r.Covers(n, time.Now()) {
+		if slices.ContainsFunc(done, func(r command.Readmission) bool { return r.Covers(n, time.Now()) }) {
 			names = append(names, n.Name)
 		}
 	}
@@ -104,11 +178,15 @@ func newReadmitCancel() *cobra.Command {
 		Use:   "cancel SITE[/NODE]",
 		Short: "End a readmission early",
 		Long: `End a readmission early. Certificates that were renewed under it stay valid. To
-invalidate them, use "holdfast operator lockout".`,
+invalidate them, use "holdfast operator lockout". SITE may be a list of names,
+patterns and labels.`,
 		Example: `  holdfast operator readmit cancel shop-17`,
 		Args:    cliutil.Args(1, 1),
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		if selectsSeveral(args[0]) {
+			return cancelReadmissions(cmd, conn, c, args[0])
+		}
 		if _, err := c.CancelReadmission(cmd.Context(), args[0]); cliutil.ErrorCode(err) == command.ErrNoTarget.Code {
 			return problem.New("holdfast operator readmit list shows the names", "%w", err)
 		} else if err != nil {
@@ -116,4 +194,30 @@ invalidate them, use "holdfast operator lockout".`,
 		}
 		return conn.Line(cmd, struct{ Cancelled string }{args[0]}, "Cancelled the readmission of %s.", args[0])
 	})
+}
+
+// cancelReadmissions ends all readmissions at the sites that a list of selectors matches.
+func cancelReadmissions(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, list string) error {
+	all, _, err := c.Readmissions(cmd.Context())
+	if err != nil {
+		return err
+	}
+	sites, err := selectReadmissible(cmd.Context(), c, list, all)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, r := range all.Readmitted {
+		if !slices.Contains(sites, r.Site) {
+			continue
+		}
+		if _, err := c.CancelReadmission(cmd.Context(), r.Name()); err != nil {
+			return fmt.Errorf("stopped at %s, after cancelling %d: %w", r.Name(), len(names), err)
+		}
+		names = append(names, r.Name())
+	}
+	if len(names) == 0 {
+		return problem.New("holdfast operator readmit list shows the names", "no site that matches %q is readmitted", list)
+	}
+	return conn.Line(cmd, struct{ Cancelled string }{strings.Join(names, ",")}, "Cancelled the readmission of %s.", cliutil.Some(names, maxListedSites))
 }

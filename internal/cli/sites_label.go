@@ -50,7 +50,14 @@ can be changed only through a member at the home site.`,
 			if err != nil {
 				return err
 			}
-			sites, err := selectSites(cmd, c, args[0])
+			known, err := labeledSites(cmd.Context(), c)
+			if err != nil {
+				return err
+			}
+			sites, err := selectSites(cmd, known, args[0])
+			if err == nil {
+				err = confirmRemovedKeys(cmd, known, sites, change.Remove)
+			}
 			if err != nil {
 				return err
 			}
@@ -62,6 +69,8 @@ can be changed only through a member at the home site.`,
 	cmd.Flags().StringSliceVar(&change.Remove, "remove", nil, "`key` of a label to remove (repeatable)")
 	cmd.Flags().BoolVar(&change.AllowWider, "allow-wider", false, allowWiderHelp)
 	cmd.Flags().BoolVar(&change.AllowEmpty, "allow-empty", false, allowEmptyHelp)
+	cmd.Flags().BoolVar(&change.AllowTokenLoss, "allow-token-loss", false, "accept that a site then rejects the tokens that are bound to its old labels")
+	cmd.Flags().Bool("yes", false, "accept that none of the sites has a label that --remove names")
 	return cmd
 }
 
@@ -82,11 +91,7 @@ func parseLabels(args []string) (command.Labels, error) {
 }
 
 // selectSites returns the sorted names of the sites that a comma-separated list of selectors stands for.
-func selectSites(cmd *cobra.Command, c *client.Client, list string) (names []string, err error) {
-	sites, err := labeledSites(cmd.Context(), c)
-	if err != nil {
-		return nil, err
-	}
+func selectSites(cmd *cobra.Command, sites []listedSite, list string) (names []string, err error) {
 	for selector := range strings.SplitSeq(list, ",") {
 		if err := command.ValidateSiteSelector(selector); err != nil {
 			return nil, err
@@ -107,6 +112,27 @@ func selectSites(cmd *cobra.Command, c *client.Client, list string) (names []str
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(names))), nil
+}
+
+// confirmRemovedKeys reports each key to remove that none of the selected sites has. That is a typing
+// mistake, unless the command is being repeated.
+func confirmRemovedKeys(cmd *cobra.Command, known []listedSite, selected, remove []string) error {
+	var keys []string
+	for _, site := range known {
+		if slices.Contains(selected, site.Name) {
+			keys = append(keys, slices.Sorted(maps.Keys(site.Labels))...)
+		}
+	}
+	for _, key := range remove {
+		if slices.Contains(keys, key) {
+			continue
+		}
+		warning := fmt.Sprintf("none of the sites has the label %q; %s", key, cliutil.DidYouMean(key, keys, "", "holdfast sites lists the labels"))
+		if err := cliutil.WarnOrAsk(cmd, warning, "continue without removing it"); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // labeledSites returns the names and labels of all sites. Unlike allSites it fails if it cannot list

@@ -103,6 +103,7 @@ warns and continues, but needs --allow-empty if their policy would have --no-key
 	cmd.Flags().BoolVar(&replace, "replace", false, "clear the parts of the policy that the other flags do not name")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
 	allow.addFlags(cmd)
+	cmd.Flags().Bool("yes", false, "accept that the change does not reach sites with a more specific policy")
 	return cmd
 }
 
@@ -113,8 +114,8 @@ func pointerIf[T any](given bool, value T) *T {
 	return nil
 }
 
-// checkNewPrefixes rejects the prefixes of p that misuse {site}. The API accepts most, as earlier
-// versions did. So does this check if the stored policy has them, so that it can still be edited.
+// checkNewPrefixes rejects the prefixes of p that misuse {site}. Nodes of earlier releases accept
+// most. So does this check if the stored policy has them, so that it can still be edited.
 func checkNewPrefixes(p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
 	var kept []string
 	if old := stored.Named(p.Site); old != nil {
@@ -180,6 +181,9 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusBadRequest && strings.Contains(e.Message, "dry_run") {
 		plan.Policy, meta, err = changeSitePolicyAtOlderNode(cmd, c, before, name, change, allow.wider)
 	} else if err == nil {
+		if err = confirmOverridden(cmd, plan); err != nil {
+			return err
+		}
 		if err = confirmNarrowing(cmd, plan, allow.empty); err != nil {
 			return err
 		}
@@ -214,6 +218,21 @@ func policyOf(all command.SitePolicies, selector string) *command.SitePolicy {
 
 // limitsKeys reports whether a policy, which may be nil, gives edges only some keys, or none.
 func limitsKeys(p *command.SitePolicy) bool { return !p.Subset("").Covers("") }
+
+// confirmOverridden names the selected sites that a plan does not reach, and returns an error unless
+// the user accepts that.
+func confirmOverridden(cmd *cobra.Command, plan command.SitePolicyPlan) error {
+	if len(plan.Overridden) == 0 {
+		return nil
+	}
+	var sites []string
+	for site, policy := range plan.Overridden {
+		sites = append(sites, fmt.Sprintf("%s (policy %s)", site, policy))
+	}
+	slices.Sort(sites)
+	return cliutil.WarnOrAsk(cmd, "the change does not apply to "+cliutil.Some(sites, maxListedSites)+"; repeat it for each policy that takes precedence",
+		"change only the policy "+plan.Policy.Site)
+}
 
 // confirmWidening shows the sites that a plan widens, and returns an error unless the user accepts that.
 func confirmWidening(cmd *cobra.Command, plan command.SitePolicyPlan, allowWider bool) error {

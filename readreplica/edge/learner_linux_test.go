@@ -127,7 +127,7 @@ func TestLearner_LearnsOfRevocationsOfUnusedTokens(t *testing.T) {
 				deleted, narrowed, kept := tokens[:240], tokens[240], tokens[241:]
 				labeled := n1.createToken("labeled", "ring=canary")
 				label := func(ring string) {
-					_, _, err := n1.kv().LabelSite(w.ctx, "east", command.LabelChange{Set: command.Labels{"ring": ring}})
+					_, _, err := n1.kv().LabelSite(w.ctx, "east", command.LabelChange{Set: command.Labels{"ring": ring}, AllowTokenLoss: true})
 					w.must(err)
 				}
 				label("canary")

@@ -81,7 +81,7 @@ func TestTokens_FollowTheLabelsOfSites(t *testing.T) {
 			}
 		}
 		label := func(site, region string) {
-			_, _, err := n1.kv().LabelSite(w.ctx, site, command.LabelChange{Set: command.Labels{"region": region}})
+			_, _, err := n1.kv().LabelSite(w.ctx, site, command.LabelChange{Set: command.Labels{"region": region}, AllowTokenLoss: true})
 			w.must(err)
 		}
 		expect("with a pattern", shops, hosts[0], hosts[1])

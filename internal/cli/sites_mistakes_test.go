@@ -1,0 +1,85 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestSitesSet_NamesTheSitesThatAnotherPolicyKeepsFromTheChange(t *testing.T) {
+	startBootstrapped(t)
+	run := func(args string) cliResult { return cli(t, "", strings.Fields(args)...) }
+	run("sites label shop-1 region=north")
+	run("sites label shop-2 region=south")
+	run("sites set shop-* --prefix config/")
+	run("sites set region=north --prefix config/ --prefix north/ --allow-wider")
+	t.Setenv("HOLDFAST_STRICT", "1")
+	wantParts(t, run("sites set * --no-keys"), 0, "!warning")
+	wantParts(t, run("sites set shop-* --prefix config/"), 0, "!warning")
+	wantParts(t, run("sites set shop-* --read-only"), 1, "shop-1 (policy region=north)", "nothing was changed")
+	t.Setenv("HOLDFAST_STRICT", "")
+	for range 2 {
+		wantParts(t, run("sites set shop-* --read-only"), 0, "shop-1 (policy region=north)")
+	}
+	run("sites set region=north --read-only")
+	wantParts(t, run("sites set shop-* --read-only"), 0, "!warning")
+}
+
+func TestSitesLabel_ChecksTokensAndRemovedKeys(t *testing.T) {
+	startBootstrapped(t)
+	run := func(args string) cliResult { return cli(t, "", strings.Fields(args)...) }
+	run("sites label shop-1 ring=canary region=north")
+	tokenFrom(t, "acl", "token", "create", "--policy=global-management", "--site=ring=canary")
+	wantParts(t, run("sites label shop-1 region=south"), 0, "!warning")
+	wantParts(t, run("sites label shop-1 --remove regoin"), 0, "warning", "regoin")
+	for _, change := range []string{"ring=stable", "--remove ring"} {
+		wantParts(t, run("sites label shop-1 "+change), 1, "1 token", "--allow-token-loss")
+	}
+	wantParts(t, run("sites label shop-1 ring=stable --allow-token-loss"), 0, "ring=stable")
+}
+
+func TestKVPut_ReportsAwaitedSitesThatDoNotHoldTheKey(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Consul-Index", "7")
+		w.Header().Set("X-Holdfast-Excluded-Sites", "shop-1")
+		fmt.Fprint(w, "true")
+	}))
+	defer node.Close()
+	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
+	for strict, fails := range map[string]bool{"": false, "1": true} {
+		t.Setenv("HOLDFAST_STRICT", strict)
+		if r := cli(t, "", "kv", "put", "confg/a", "1", "--await", "shop-*"); (r.status != 0) != fails || !strings.Contains(r.err, "shop-1 hold none") {
+			t.Errorf("strict %q: %+v", strict, r)
+		}
+	}
+}
+
+func TestOperatorReadmit_AcceptsSelectors(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			var asked command.ReadmissionRequest
+			if json.NewDecoder(r.Body).Decode(&asked) != nil {
+				fmt.Fprint(w, "true")
+				return
+			}
+			fmt.Fprintf(w, `{"Site":%q,"Until":"2100-01-01T00:00:00Z"}`, asked.Site)
+			return
+		}
+		fmt.Fprint(w, map[string]string{
+			"/v1/sites": `[]`, "/v1/site-labels": `{"shop-1":{"ring":"canary"}}`, "/v1/edges": `{"Edges":[{"Site":"shop-1"},{"Site":"depot"}]}`,
+			"/v1/operator/readmissions": `{"Waiting":[{"Name":"l1","Site":"shop-2"}],"Readmitted":[{"Site":"shop-1"},{"Site":"depot"}]}`,
+		}[r.URL.Path])
+	}))
+	defer node.Close()
+	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
+	run := func(args string) cliResult { return cli(t, "", strings.Fields("operator readmit "+args)...) }
+	wantParts(t, run("--site shop-*"), 0, "shop-1, shop-2 may renew", "l1", "!depot")
+	wantParts(t, run("--site ring=canary,depot"), 0, "depot, shop-1 may renew")
+	wantParts(t, run("--site shop-*,shpo-*"), 1, "shpo-*")
+	wantParts(t, run("cancel ring=canary"), 0, "of shop-1.")
+}
