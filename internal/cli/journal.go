@@ -268,6 +268,9 @@ as --recipient to encrypt, and FILE as --identity-file to decrypt.`,
 		Example: `  holdfast journal keygen backup.key`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if args[0] == "-" {
+				return problem.New("name a file, such as backup.key", "the secret key cannot go to standard output, which gets the public key")
+			}
 			secret, public, err := journal.NewKey()
 			if err != nil {
 				return err
