@@ -113,7 +113,7 @@ func TestKVExport_ReportsKeysThatLoseTheirSession(t *testing.T) {
 	l := newSingleNode(t)
 	startNodeWithKeys(t, l, "plain/a")
 	l.request("PUT", "/v1/kv/app/leader?acquire="+strings.TrimSpace(succeed(t, "session", "create").out), "1")
-	wantOnStderr(t, 0, `such as "app/leader"`, "kv", "export")
+	wantOnStderr(t, 0, "a session holds app/leader", "kv", "export")
 	if r := succeed(t, "kv", "export", "plain/"); r.err != "" {
 		t.Errorf("%+v", r)
 	}

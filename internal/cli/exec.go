@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -106,6 +107,11 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	sig, err := flags.validate(cmd)
 	if err != nil {
 		return err
+	}
+	if slices.Contains(flags.prefixes, "") && !flags.all {
+		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), wholeStoreMistake("/")); err != nil {
+			return err
+		}
 	}
 	path, err := findCommand(line[0])
 	if err != nil {

@@ -48,10 +48,10 @@ var credentialVariables = []string{
 
 // envFlags determine how keys become an environment.
 type envFlags struct {
-	prefixes, allowed    []string
-	namePrefix           string
-	keepCase, allowEmpty bool
-	clean, passToken     bool
+	prefixes, allowed     []string
+	namePrefix            string
+	keepCase, allowEmpty  bool
+	clean, passToken, all bool
 }
 
 func (f *envFlags) add(cmd *cobra.Command) {
@@ -60,7 +60,8 @@ func (f *envFlags) add(cmd *cobra.Command) {
 	fs.StringVar(&f.namePrefix, "env-prefix", "", "`text` to put before the name of each variable, such as APP_")
 	fs.BoolVar(&f.keepCase, "keep-case", false, "do not convert the names of variables to upper case")
 	fs.StringSliceVar(&f.allowed, "allow", nil, "`names` of protected variables, such as PATH, that keys may set")
-	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "run the command even if there are no keys")
+	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "run the command even if a prefix has no keys")
+	fs.BoolVar(&f.all, "all", false, allHelp)
 	fs.BoolVar(&f.clean, "clean-env", false, "do not pass the environment of this process to the command")
 	fs.BoolVar(&f.passToken, "pass-token", false, "pass the ACL token to the command, in HOLDFAST_TOKEN")
 }
@@ -112,14 +113,19 @@ func (f *envFlags) variableName(relative string) string {
 	return f.namePrefix + strings.ToUpper(name[len(f.namePrefix):])
 }
 
+// setsVariable reports whether a key under prefix becomes a variable. The web UI's folders do not.
+func setsVariable(r command.Record, prefix string) bool {
+	return r.Key != prefix && (!strings.HasSuffix(r.Key, "/") || len(r.Value) > 0)
+}
+
 // assign returns the record that sets each variable. records has one element for each prefix.
 func (f *envFlags) assign(records []iter.Seq[command.Record]) (map[string]command.Record, error) {
 	all := map[string]command.Record{}
 	for i, prefix := range f.prefixes {
 		own := map[string]command.Record{}
 		for r := range records[i] {
-			if r.Key == prefix || strings.HasSuffix(r.Key, "/") && len(r.Value) == 0 {
-				continue // The web UI creates such keys for folders.
+			if !setsVariable(r, prefix) {
+				continue
 			}
 			name := f.variableName(r.Key[len(prefix):])
 			if other, taken := own[name]; taken {

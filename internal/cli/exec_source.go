@@ -37,6 +37,8 @@ type envSource struct {
 	logsIn    bool // the client gets its token from a login
 
 	caches []*client.Cache // one for each prefix
+	// required records for each prefix whether it had keys at the start.
+	required []bool
 }
 
 // open loads the keys, and returns the first environment.
@@ -97,7 +99,38 @@ func (s *envSource) read(ctx context.Context) ([]string, error) {
 	if site := s.c.RootSite(); site != "" && (s.flags.passToken || !s.flags.clean) {
 		s.inherited[cliutil.EnvName("root-site")] = site
 	}
-	return s.flags.environment(records, s.inherited, s.line)
+	env, err := s.flags.environment(records, s.inherited, s.line)
+	if err == nil && !s.flags.allowEmpty {
+		err = s.checkEmpty(records)
+	}
+	return env, err
+}
+
+// checkEmpty returns an error if a prefix that had keys at the start has lost them all. A prefix that is
+// empty at the start is only a likely mistake, because it may be meant for optional overrides.
+func (s *envSource) checkEmpty(records []iter.Seq[command.Record]) error {
+	first := s.required == nil
+	for i, prefix := range s.flags.prefixes {
+		hasKeys := false
+		for r := range records[i] {
+			if hasKeys = setsVariable(r, prefix); hasKeys {
+				break
+			}
+		}
+		if first {
+			s.required = append(s.required, hasKeys)
+		}
+		switch {
+		case hasKeys:
+		case s.required[i]:
+			return problem.New("restore them, or start again with --allow-empty", "there are no keys under %q any more", prefix)
+		case first:
+			if err := cliutil.WarnOrRefuse(s.log, problem.New("check --prefix, or add --allow-empty", "there are no keys under %q", prefix)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // follow sends each environment that differs from the one before it to updates, until ctx is done.

@@ -47,7 +47,7 @@ var allFollowers = map[string]func(t *testing.T, c *followedCluster, addresses s
 	},
 	"kv render": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {
 		file := filepath.Join(t.TempDir(), "app.env")
-		p := startProcess(t, "kv", "render", "--http-addr", addresses, "--watch", "--output", file, "app/")
+		p := startProcess(t, "kv", "render", "--http-addr", addresses, "--watch", "--mode", "0600", "--output", file, "app/")
 		return runningFollower{versionInFile(file), p.printed}
 	},
 	"kv watch": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {

@@ -374,6 +374,10 @@ KEY ("") matches every key, and also requires --all.`,
 				return err
 			}
 			if recurse {
+				if err := checkMissingSlash(cmd, c, args[0], "all"); err != nil {
+					return err
+				}
+				warnOfLocks(cmd, c, args[0], true, "deleting a key takes the lock from its holder")
 				keys, _, uncounted := c.Count(cmd.Context(), args[0], client.Consistent())
 				question := fmt.Sprintf("delete all keys under %q", args[0])
 				if uncounted == nil {
@@ -419,7 +423,7 @@ KEY ("") matches every key, and also requires --all.`,
 	waits.add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key")
+	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key, or with a KEY such as app that matches both app/ and apple/")
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set")
 	return cmd
 }

@@ -113,6 +113,9 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return err
 	}
 	if o.Recurse {
+		if err := checkMissingSlash(cmd, c, from, "yes"); err != nil {
+			return err
+		}
 		if err := f.checkNested(cmd, c, from, to); err != nil {
 			return err
 		}
@@ -126,6 +129,9 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return f.explainChange(cmd.Context(), c, from, res)
 	} else if err != nil {
 		return f.explain(err, res)
+	}
+	if !f.empties {
+		warnOfLocks(cmd, c, from, o.Recurse, "a copy is not locked, and remains when the session ends")
 	}
 	if err := f.waits.checkWrite(meta); err != nil {
 		return err

@@ -118,8 +118,8 @@ func formatOf(flag, path string) (document.Format, error) {
 
 func newKVRender() *cobra.Command {
 	var (
-		flags              followFlags
-		formatFlag, output string
+		flags                        followFlags
+		formatFlag, modeFlag, output string
 	)
 	cmd := &cobra.Command{
 		Use:   "render PREFIX",
@@ -150,17 +150,25 @@ is replaced atomically, and only if its contents differ.
 			if flags.watch && output == "-" {
 				return problem.New("name a file with --output", "--watch needs a file to keep current")
 			}
-			return flags.run(cmd, prefix, renderTarget(cmd, cmp.Or(format, document.YAML), prefix, output, flags.allowEmpty))
+			mode, err := parseFileMode(modeFlag)
+			if err != nil {
+				return err
+			}
+			if mode != 0 && output == "-" {
+				return problem.New("name a file with --output", "--mode does not apply to standard output")
+			}
+			return flags.run(cmd, prefix, renderTarget(cmd, cmp.Or(format, document.YAML), prefix, output, mode, flags.allowEmpty))
 		},
 	}
 	flags.add(cmd, "file")
 	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: yaml, json or env (default: from the name of --output, or else yaml)")
+	cmd.Flags().StringVar(&modeFlag, "mode", "", "permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
 	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
 	return cmd
 }
 
 // renderTarget returns the target that writes keys as one document to output.
-func renderTarget(cmd *cobra.Command, format document.Format, prefix, output string, allowEmpty bool) followTarget {
+func renderTarget(cmd *cobra.Command, format document.Format, prefix, output string, mode os.FileMode, allowEmpty bool) followTarget {
 	path := output
 	if output == "-" {
 		path = ""
@@ -169,14 +177,13 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 		path: path,
 		write: func(records []command.Record, _ client.Meta) error {
 			text, err := document.Render(format, records, prefix)
-			if err != nil || output != "-" && fileHolds(output, text) {
+			if err != nil || output != "-" && fileHolds(output, text) && (mode == 0 || hasMode(output, mode)) {
 				return err
 			}
-			_, err = cliutil.WriteSharedOutput(cmd, output, func(w io.Writer) error {
+			return cliutil.WriteSharedOutput(cmd, output, mode, func(w io.Writer) error {
 				_, err := w.Write(text)
 				return err
 			})
-			return err
 		},
 		changes: func(records []command.Record) []fileChange {
 			if output == "-" || isEmptyFile(output) && !allowEmpty {
@@ -188,6 +195,12 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 			return []fileChange{{output, output}}
 		},
 	}
+}
+
+// hasMode reports whether the file at path has the given permissions.
+func hasMode(path string, mode os.FileMode) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().Perm() == mode
 }
 
 // fileHolds reports whether path is a regular file with the given contents. Such a file is not

@@ -2,12 +2,10 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -24,6 +22,7 @@ func newKVExport() *cobra.Command {
 		output  string
 		format  string
 		partial bool
+		all     bool
 	)
 	cmd := &cobra.Command{
 		Use:   "export [PREFIX]",
@@ -55,6 +54,15 @@ contains only the keys that the token can read.`,
 			if conn.JSON && !toFile {
 				return problem.New("remove --json, or specify a file with --output", "the --json summary and the export cannot both go to standard output")
 			}
+			prefix := strings.Join(args, "")
+			if len(args) > 0 && prefix == "" && !all {
+				if err := cliutil.AskOrRefuse(cmd, wholeStoreMistake(prefix)); err != nil {
+					return err
+				}
+			}
+			if err := checkMissingSlash(cmd, c, prefix, "all"); err != nil {
+				return err
+			}
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {
 				p = cliutil.NewProgress(io.Discard) // the records on the terminal show the progress
@@ -65,7 +73,7 @@ contains only the keys that the token can read.`,
 			)
 			write := func(w io.Writer) error {
 				return writePairs(w, format == "ndjson", func(each func(client.Pair) error) error {
-					meta, err = c.Export(cmd.Context(), strings.Join(args, ""), func(pair client.Pair) error {
+					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
 						if err := each(pair); err != nil {
 							return err
 						}
@@ -92,15 +100,15 @@ contains only the keys that the token can read.`,
 				reportKeys(cmd.ErrOrStderr())(client.FollowerHealth{Stale: true, Meta: meta})
 			}
 			if partial { // otherwise the node rejects an incomplete export
-				warnIfTokenMissing(cmd, conn, c, strings.Join(args, ""))
+				warnIfTokenMissing(cmd, conn, c, prefix)
 			}
 			if !cmd.Flags().Changed("rev") { // only current locks can be listed
-				warnOfLockedKeys(cmd, c, strings.Join(args, ""))
+				warnOfLocks(cmd, c, prefix, true, "an export does not record sessions, so an import makes such a key unlocked and permanent")
 			}
 			if !toFile {
 				return nil
 			}
-			if prefix := strings.Join(args, ""); seen.Records == 0 && prefix != "" && !conn.JSON {
+			if seen.Records == 0 && prefix != "" && !conn.JSON {
 				fmt.Fprintf(cmd.ErrOrStderr(), "note: found no key that begins with %q\n", prefix)
 			}
 			report := importReport{Records: seen.Records, Bytes: seen.Bytes, Index: meta.Index, Seconds: p.Elapsed().Seconds()}
@@ -116,17 +124,8 @@ contains only the keys that the token can read.`,
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
+	cmd.Flags().BoolVar(&all, "all", false, "confirm an empty PREFIX, or one such as app that matches both app/ and apple/")
 	return cmd
-}
-
-// warnOfLockedKeys warns if an exported prefix has keys that a session holds now. The export is already
-// complete, so an error, as from an older node, is ignored.
-func warnOfLockedKeys(cmd *cobra.Command, c *client.Client, prefix string) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), 5*time.Second)
-	defer cancel()
-	if keys, _, _ := c.LockedKeys(ctx, prefix, client.Stale()); len(keys) > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("an export does not record sessions, so an import makes locked keys, such as %q, unlocked and permanent", keys[0]))
-	}
 }
 
 // writePairs writes the pairs that records produces, as a JSON array or, if lines is set, as one

@@ -33,11 +33,12 @@ type importReport struct {
 
 func newKVImport() *cobra.Command {
 	var (
-		conn    cliutil.Conn
-		waits   waitFlags
-		prefix  string
-		timeout time.Duration
-		batch   cliutil.ByteSize = client.DefaultBatchBytes
+		conn       cliutil.Conn
+		waits      waitFlags
+		prefix     string
+		allowEmpty bool
+		timeout    time.Duration
+		batch      cliutil.ByteSize = client.DefaultBatchBytes
 	)
 	cmd := &cobra.Command{
 		Use:   "import [FILE]",
@@ -111,8 +112,11 @@ records that were already imported change nothing.
 			if err := waits.check(done.Awaited, done.Index); err != nil && done.Records > 0 {
 				return err
 			}
-			if done.Records == 0 { // This is no error, because the export of an empty prefix is valid.
-				fmt.Fprintln(cmd.ErrOrStderr(), "warning: nothing was imported, because the input has no records; check the command that produced it")
+			if done.Records == 0 && !allowEmpty { // The export of an empty prefix is valid, but a failed one looks the same.
+				mistake := problem.New("check the command that produced it, or add --allow-empty", "nothing was imported, because the input has no records")
+				if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake); err != nil {
+					return err
+				}
 			}
 			report := importReport{Records: done.Records, Bytes: done.Bytes, Index: done.Index, Retries: done.Retries, Seconds: p.Elapsed().Seconds()}
 			retries := ""
@@ -128,6 +132,7 @@ records that were already imported change nothing.
 	conn.AddReason(cmd)
 	waits.add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
+	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd

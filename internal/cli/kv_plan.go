@@ -42,7 +42,7 @@ func folderPrefix(arg string) (string, error) {
 type planFlags struct {
 	conn                          cliutil.Conn
 	waits                         waitFlags
-	dryRun, diff, atomic          bool
+	dryRun, diff, atomic, all     bool
 	prune, allowEmpty, yes, force bool
 }
 
@@ -56,7 +56,8 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.atomic, "atomic", false, "change nothing unless all changes fit in one transaction")
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values")
-	fs.BoolVar(&f.force, "force", false, "allow --prune although none of the existing keys is in the "+source)
+	fs.BoolVar(&f.force, "force", false, "allow --prune to delete most or all of the existing keys")
+	fs.BoolVar(&f.all, "all", false, allHelp)
 	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
 }
 
@@ -112,6 +113,9 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 	}
 	if len(source.records) == 0 && !f.allowEmpty {
 		return problem.New("check the path, or add --allow-empty", "%s contains nothing to store%s", source.name, describeSkipped(source.skipped, "; skipped "))
+	}
+	if err := checkWholeStore(cmd, prefix, f.all); err != nil {
+		return err
 	}
 	c, err := f.conn.Open()
 	if err != nil {
@@ -175,12 +179,43 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+cause+"; "+remedy+"\n", cmp.Or(prefix, "/"), source.name, deletes)
 	}
+	if f.prune && !f.force {
+		kept := len(plan.Unchanged) + plan.Count(keysync.Update)
+		if err := checkPruneShare(cmd, plan.Count(keysync.Delete), kept, fmt.Sprintf("keys under %q", cmp.Or(prefix, "/")), f.dryRun); err != nil {
+			return nil, err
+		}
+	}
+	warnOfLostAttributes(cmd, plan)
 	for _, change := range plan.Changes {
 		if size := uint64(len(change.New.Value)); size > command.DefaultMaxValue && f.dryRun {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the value of %q has %d bytes, so the real run fails unless the nodes' --max-value is raised from its default of %d\n", change.Key, size, command.DefaultMaxValue)
 		}
 	}
 	return plan, nil
+}
+
+// warnOfLostAttributes names the keys from which the plan removes an attribute that a file cannot express.
+func warnOfLostAttributes(cmd *cobra.Command, plan *keysync.Plan) {
+	var ttls, flags []string
+	for _, c := range plan.Changes {
+		if c.Action != keysync.Update {
+			continue
+		}
+		differing := c.Old.Content().Diff(c.New.Content())
+		if differing&command.AttrTTL != 0 {
+			ttls = append(ttls, c.Key)
+		}
+		isType := c.Old.Flags == 0 || c.Old.Flags >= command.DocumentFlags && c.Old.Flags < command.DocumentFlags+2*command.DocumentPlainName
+		if differing&command.AttrFlags != 0 && !isType {
+			flags = append(flags, c.Key)
+		}
+	}
+	if len(ttls) > 0 {
+		cliutil.Warner(cmd)("these keys lose their TTL, and will no longer expire: " + cliutil.Some(ttls, namesShown))
+	}
+	if len(flags) > 0 {
+		cliutil.Warner(cmd)("these keys lose the flags that another client has set: " + cliutil.Some(flags, namesShown))
+	}
 }
 
 // checkEmpty holds a plan that erases values because the source, or an entry in it, is empty. That is

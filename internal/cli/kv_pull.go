@@ -29,15 +29,16 @@ import (
 
 // followFlags are the flags of the commands that write a prefix to local files, once or continually.
 type followFlags struct {
-	conn              cliutil.Conn
-	reads             readFlags
-	watch, allowEmpty bool
+	conn                   cliutil.Conn
+	reads                  readFlags
+	watch, allowEmpty, all bool
 }
 
 func (f *followFlags) add(cmd *cobra.Command, target string) {
 	f.conn.Add(cmd)
 	f.reads.addMode(cmd)
 	f.reads.addRev(cmd)
+	cmd.Flags().BoolVar(&f.all, "all", false, allHelp)
 	cmd.Flags().BoolVar(&f.watch, "watch", false, "keep the "+target+" current until interrupted")
 	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX")
 }
@@ -76,6 +77,9 @@ var errWritten = errors.New("the keys are written")
 func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget) error {
 	if f.watch && cmd.Flags().Changed("rev") {
 		return problem.New("remove one of them", "--watch follows the current state, and cannot be used with --rev")
+	}
+	if err := checkWholeStore(cmd, prefix, f.all); err != nil {
+		return err
 	}
 	f.conn.OnHealth = reportKeys(cmd.ErrOrStderr())
 	c, opts, err := f.reads.open(cmd, &f.conn)
@@ -246,7 +250,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 	cmd.Flags().BoolVar(&p.writer.Prune, "prune", false, "delete the files under DIR that have no key")
 	cmd.Flags().BoolVar(&p.writer.DryRun, "dry-run", false, "show the changes without making them")
 	cmd.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt of --prune")
-	cmd.Flags().BoolVar(&p.force, "force", false, "allow --prune although none of the existing files has a key")
+	cmd.Flags().BoolVar(&p.force, "force", false, "allow --prune to delete most or all of the existing files")
 	cmd.Flags().StringVar(&p.mode, "mode", "", "permissions of all files in octal (default: 0600 for new files, and unchanged for others)")
 	return cmd
 }
@@ -258,18 +262,24 @@ func (p *puller) configure(prefix, dir string) (err error) {
 		return problem.New("remove one of them", "--dry-run cannot be used with --watch")
 	case (p.yes || p.force) && !w.Prune:
 		return problem.New("add --prune, or remove the flag", "--yes and --force only apply to --prune")
-	case p.mode != "":
-		mode, err := strconv.ParseUint(p.mode, 8, 9)
-		if err != nil || mode&0o400 == 0 {
-			return problem.New("use a mode such as 0644", "--mode %q is not an octal mode that lets the owner read", p.mode)
-		}
-		w.Mode = fs.FileMode(mode)
+	}
+	if w.Mode, err = parseFileMode(p.mode); err != nil {
+		return err
 	}
 	if w.Prefix, err = folderPrefix(prefix); err != nil {
 		return err
 	}
 	w.Dir = dir
 	return checkDirectory(dir, w.Filter)
+}
+
+// parseFileMode parses the value of --mode. It returns zero if the flag is not set.
+func parseFileMode(text string) (fs.FileMode, error) {
+	mode, err := strconv.ParseUint(text, 8, 9)
+	if text != "" && (err != nil || mode&0o400 == 0) {
+		return 0, problem.New("use a mode such as 0644", "--mode %q is not an octal mode that lets the owner read", text)
+	}
+	return fs.FileMode(mode), nil
 }
 
 // write updates the directory, and reports what has changed since the last call.
@@ -361,6 +371,11 @@ func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record) erro
 			return err
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
+	}
+	if !p.force {
+		if err := checkPruneShare(cmd, len(r.Deleted), len(r.Updated)+r.Unchanged, "files in "+p.writer.Dir, p.writer.DryRun); err != nil {
+			return err
+		}
 	}
 	question := fmt.Sprintf("delete %s from %s (%s)", units.Plural(len(r.Deleted), "file"), p.writer.Dir, cliutil.Printable(cliutil.Some(r.Deleted, namesShown)))
 	return cliutil.Confirm(cmd, p.writer.DryRun || !cliutil.MustConfirm(cmd, p.yes), question)

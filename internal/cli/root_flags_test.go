@@ -39,8 +39,8 @@ var declaredCommands = map[string]commandFlags{
 	"kv mv":           {notEmpty: "await journaled"},
 	"kv history":      {args: []string{"a"}},
 	"kv watch":        {args: []string{"a"}},
-	"kv export":       {args: []string{"a"}, unobservable: "yes"},                                        // needs an earlier file
-	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch"}, // need a failing node, and a large input
+	"kv export":       {args: []string{"a"}, unobservable: "yes"},                                                    // needs an earlier file
+	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch allow-empty"}, // need a failing node, a large input and an empty one
 	"txn":             {notEmpty: "await journaled", args: []string{"-"}},
 	"quota set":       {},
 	"quota list":      {},

@@ -3,6 +3,7 @@ package cliutil
 import (
 	"bufio"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -38,6 +39,29 @@ func WarnOrAsk(cmd *cobra.Command, warning, action string) error {
 	}
 	Warner(cmd)(warning)
 	return Confirm(cmd, !MustConfirm(cmd, yes), action)
+}
+
+// WarnOrRefuse prints a likely mistake as a warning, or returns it in strict mode. It never asks, so it
+// suits a service, which may have a terminal that no person watches.
+func WarnOrRefuse(w io.Writer, mistake error) error {
+	if Strict() {
+		return mistake
+	}
+	fmt.Fprintln(w, "warning:", Printable(mistake.Error()))
+	return nil
+}
+
+// AskOrRefuse is like WarnOrRefuse, but asks on a terminal. Unlike WarnOrAsk, it is for a mistake whose
+// remedy names a flag of its own, so that a script's routine --yes does not confirm it.
+func AskOrRefuse(cmd *cobra.Command, mistake error) error {
+	yes, _ := cmd.Flags().GetBool("yes") // false if the command has no such flag
+	if watch, _ := cmd.Flags().GetBool("watch"); yes || watch || !Interactive(cmd) || !IsTerminal(cmd.ErrOrStderr()) {
+		return WarnOrRefuse(cmd.ErrOrStderr(), mistake)
+	}
+	if Warner(cmd)(mistake.Error()); Confirm(cmd, false, "continue anyway") != nil {
+		return mistake
+	}
+	return nil
 }
 
 // Interactive reports whether standard input is a terminal, so that a person can confirm.

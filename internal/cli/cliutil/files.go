@@ -36,19 +36,47 @@ var descriptorPath = regexp.MustCompile(`^/(dev/std(out|err)|(dev|proc/self)/fd/
 //
 // A new file is private to its owner, because the output may hold the secrets of the whole store.
 func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (messages io.Writer, err error) {
-	return writeOutput(cmd, path, atomicfile.Private, write)
+	messages, err = writeOutput(cmd, path, atomicfile.Options{Privacy: atomicfile.Private}, write)
+	if err == nil {
+		warnIfPublic(cmd, path, "restrict it with chmod o-r")
+	}
+	return messages, err
 }
 
-// WriteSharedOutput is like WriteOutput, for a file that is meant for other programs. The umask sets the
-// mode of a new file.
-func WriteSharedOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (messages io.Writer, err error) {
-	return writeOutput(cmd, path, atomicfile.Shared, write)
+// WriteSharedOutput is like WriteOutput, for a file that is meant for other programs. The file gets the
+// given mode, unless that is zero. A new file is then private in strict mode. Otherwise the umask sets its
+// mode, because existing scripts rely on that for a reader that runs as another user.
+func WriteSharedOutput(cmd *cobra.Command, path string, mode fs.FileMode, write func(io.Writer) error) error {
+	o := atomicfile.Options{Privacy: atomicfile.Shared, Mode: mode}
+	if Strict() || mode != 0 {
+		o.Privacy = atomicfile.Private
+	}
+	_, missing := os.Stat(path)
+	_, err := writeOutput(cmd, path, o, write)
+	if err == nil && missing != nil && mode == 0 {
+		warnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets, or to 0644 if it does not")
+	}
+	return err
 }
 
-func writeOutput(cmd *cobra.Command, path string, privacy atomicfile.Privacy, write func(io.Writer) error) (messages io.Writer, err error) {
+// warnIfPublic warns if the mode of the output file at path lets all users read it.
+func warnIfPublic(cmd *cobra.Command, path, remedy string) {
+	if info, ok := statOutput(path); ok && info.Mode()&0o004 != 0 {
+		Warner(cmd)(fmt.Sprintf("%s has mode %04o, which lets all users read it; %s", path, info.Mode().Perm(), remedy))
+	}
+}
+
+// statOutput describes the file that an output to path would replace, if there is one.
+func statOutput(path string) (info fs.FileInfo, ok bool) {
+	info, err := os.Stat(path)
+	return info, err == nil && info.Mode().IsRegular() && path != "-" && !descriptorPath.MatchString(path)
+}
+
+func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, write func(io.Writer) error) (messages io.Writer, err error) {
+	o.Warn = Warner(cmd)
 	stdout := cmd.OutOrStdout()
 	toStdout := func() (io.Writer, error) {
-		if privacy != atomicfile.Shared {
+		if o.Privacy != atomicfile.Shared {
 			ProtectOutput(cmd)
 		}
 		return cmd.ErrOrStderr(), Buffered(DataOutput(cmd), write)
@@ -60,11 +88,8 @@ func writeOutput(cmd *cobra.Command, path string, privacy atomicfile.Privacy, wr
 		return stdout, problem.New("name a file, or - for standard output", "the file name is empty")
 	}
 	there, err := os.Stat(path)
-	if err == nil && there.Mode().IsRegular() && privacy != atomicfile.Shared && holdsAgeKey(path) {
-		return stdout, problem.New("name another file, or delete this one first", "%s holds a secret key, without which encrypted backups cannot be read", path)
-	}
 	if err != nil || there.IsDir() || there.Mode().IsRegular() && !descriptorPath.MatchString(path) {
-		return stdout, ReplaceFile(path, atomicfile.Options{Privacy: privacy, Warn: Warner(cmd)}, write)
+		return stdout, ReplaceFile(path, o, write)
 	}
 	if out, ok := termsafe.Unwrap(stdout).(*os.File); ok {
 		if fi, err := out.Stat(); err == nil && os.SameFile(fi, there) {
@@ -92,19 +117,6 @@ func writeOutput(cmd *cobra.Command, path string, privacy atomicfile.Privacy, wr
 	return stdout, err
 }
 
-// ageKeyFile matches the start of a file that journal keygen or age-keygen has written.
-var ageKeyFile = regexp.MustCompile(`^(#.*\n|\s)*AGE-SECRET-KEY-`)
-
-// holdsAgeKey reports whether the regular file at path is readable and holds a secret age key.
-func holdsAgeKey(path string) bool {
-	f, err := os.Open(path)
-	if err != nil {
-		return false
-	}
-	defer func() { _ = f.Close() }()
-	return ageKeyFile.MatchReader(bufio.NewReader(io.LimitReader(f, 8<<10)))
-}
-
 // ProtectOutput prepares standard output for a secret. If that is an empty file, as after a shell
 // redirection, it makes the file private. A file with other contents, such as a log, keeps its mode.
 func ProtectOutput(cmd *cobra.Command) {
@@ -128,7 +140,7 @@ func Warner(cmd *cobra.Command) func(message string) {
 }
 
 // ReplaceFile replaces the file at path as atomicfile.Replace does, and syncs its directory. If path is a
-// symbolic link, its target is replaced.
+// symbolic link, its target is replaced. It refuses to overwrite one of protectedFiles with another kind of data.
 func ReplaceFile(path string, o atomicfile.Options, write func(io.Writer) error) error {
 	target, err := followLinks(path)
 	if err != nil {
@@ -140,7 +152,10 @@ func ReplaceFile(path string, o atomicfile.Options, write func(io.Writer) error)
 	atomicfile.RemoveAbandoned(atomicfile.Host, filepath.Dir(target))
 	var writeErr error
 	err = atomicfile.Replace(atomicfile.Host, target, o, func(w io.Writer) error {
-		writeErr = Buffered(w, write)
+		var head signature
+		if writeErr = Buffered(io.MultiWriter(w, &head), write); writeErr == nil {
+			writeErr = checkOverwrite(path, head)
+		}
 		return writeErr
 	})
 	switch {

@@ -1,0 +1,151 @@
+package cli
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+// wantLine runs a command line, in which "" is an empty argument, and checks its status and output.
+func wantLine(t *testing.T, line string, status int, text string) cliResult {
+	t.Helper()
+	args := strings.Fields(line)
+	for i := range args {
+		args[i] = strings.Trim(args[i], `"`)
+	}
+	r := cli(t, "", args...)
+	r.wantResult(t, status, text)
+	return r
+}
+
+func TestKV_GuardsAgainstLikelyMistakes(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l)
+	for _, c := range []struct{ line, cause, flag string }{
+		{"kv load --prune --yes cut.env app", "2 of the 3 keys", "--force"},
+		{"kv sync --prune --yes one app", "2 of the 3 keys", "--force"},
+		{"kv pull --prune --yes apple three", "2 of the 3 files", "--force"},
+		{"kv pull / out", "every key", "--all"},
+		{"kv render /", "every key", "--all"},
+		{"kv sync one /", "every key", "--all"},
+		{"kv load cut.env /", "every key", "--all"},
+		{`kv export ""`, "every key", "--all"},
+		{"kv export app", `also matches "apple/"`, "--all"},
+		{"kv delete --recurse --yes app", `also matches "apple/"`, "--all"},
+		{"kv mv --recurse app new", `also matches "apple/"`, "--yes"},
+		{"kv import -", "no records", "--allow-empty"},
+	} {
+		t.Run(c.line, func(t *testing.T) {
+			reset := func() {
+				for _, key := range []string{"app/a", "app/b", "app/c", "apple/a"} {
+					l.request("PUT", "/v1/kv/"+key, "1")
+				}
+				t.Chdir(dirWith(t, map[string]string{
+					"cut.env": "a=1", "one/a": "1", "three/a": "1", "three/b": "1", "three/c": "1",
+				}))
+			}
+			reset()
+			t.Setenv(cliutil.StrictVariable, "1")
+			wantLine(t, c.line, 1, c.cause).wantResult(t, 1, c.flag)
+			t.Setenv(cliutil.StrictVariable, "")
+			wantLine(t, c.line, 0, c.cause) // The cause remains, so the first run has changed nothing.
+			reset()
+			t.Setenv(cliutil.StrictVariable, "1")
+			wantLine(t, c.line+" "+c.flag, 0, "")
+		})
+	}
+}
+
+func TestKV_ReportsLostAttributes(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "s/k")
+	t.Chdir(dirWith(t, map[string]string{"a.env": "a=1", "dir/a": "1"}))
+	wantLine(t, "kv put --ttl 1h --flags 42 app/a 1", 0, "")
+	wantLine(t, "kv sync dir app", 0, "no longer expire: app/a")
+	wantLine(t, "kv load a.env app", 0, "flags that another client has set: app/a")
+
+	var session struct{ ID string }
+	if err := json.Unmarshal([]byte(succeed(t, "session", "create", "--json").out), &session); err != nil {
+		t.Fatal(err)
+	}
+	l.request("PUT", "/v1/kv/s/k2?acquire="+session.ID, "1")
+	if r := succeed(t, "kv", "cp", "s/k", "unlocked"); r.err != "" {
+		t.Errorf("a key without a lock causes %q", r.err)
+	}
+	for _, line := range []string{"kv cp s/k2 copy", "kv cp --recurse s/ t/", "kv export s/", "kv delete --recurse s/"} {
+		wantLine(t, line, 0, "a session holds s/k2")
+	}
+}
+
+func TestOutput_KeepsFilesThatCannotBeRecreated(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	t.Chdir(dirWith(t, map[string]string{"state.db": strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed", "tls.key": "-----BEGIN EC PRIVATE KEY-----\n"}))
+	wantLine(t, "journal keygen age.key", 0, "")
+	writers := map[string]string{"snap": "snapshot save ", "export": "kv export -o ", "bundle": "support-bundle ", "yaml": "kv render app -o "}
+	for file, line := range writers {
+		wantLine(t, line+file, 0, "")
+		wantLine(t, line+file, 0, "")
+	}
+	keeps := func(line, file, text string) {
+		t.Helper()
+		before, _ := os.ReadFile(file)
+		if wantLine(t, line+file, 1, text); !fileHolds(file, before) {
+			t.Errorf("%s%s has replaced the file", line, file)
+		}
+	}
+	for own, line := range writers {
+		for _, file := range []string{"snap", "export", "age.key", "tls.key", "state.db"} {
+			if file != own {
+				keeps(line, file, "name another file")
+			}
+		}
+	}
+	wantLine(t, "journal keygen -", 1, "name a file")
+}
+
+func TestOutput_IsPrivateOrWarns(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	t.Chdir(t.TempDir())
+	defer syscall.Umask(syscall.Umask(0o022))
+	for _, c := range []struct {
+		strict, line, file string
+		mode               os.FileMode
+		warns              bool
+	}{
+		{"", "kv render app", "a", 0o644, true},
+		{"", "kv export", "a", 0o644, true},
+		{"1", "kv render app", "b", 0o600, false},
+		{"1", "kv render app --mode 0644", "b", 0o644, false},
+	} {
+		t.Setenv(cliutil.StrictVariable, c.strict)
+		r := wantLine(t, c.line+" -o "+c.file, 0, "")
+		if info, err := os.Stat(c.file); err != nil || info.Mode() != c.mode || strings.Contains(r.err, "all users") != c.warns {
+			t.Errorf("%+v: got %v, %v and %q", c, info, err, r.err)
+		}
+	}
+}
+
+func TestExec_NoticesOneEmptyPrefix(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "shared/a", "app/b")
+	const flags = "--prefix shared/ --prefix app/ --prefix local/"
+	p := startExec(t, flags+" --restart --debounce 1ms", "sh", "-c", `echo "started $A,$B,$C."; sleep 60`)
+	p.await(`no keys under "local/"`)
+	p.await("started 1,1,.")
+	wantLine(t, "kv put local/c 1", 0, "")
+	p.await("started 1,1,1.")
+	wantLine(t, "kv delete app/b", 0, "")
+	p.await(`a change is not applied: there are no keys under "app/"`)
+	wantLine(t, "kv delete local/c", 0, "")
+	wantLine(t, "kv put app/b 2", 0, "")
+	p.await("started 1,2,.") // A prefix that was empty at the start is optional.
+
+	t.Setenv(cliutil.StrictVariable, "1")
+	startExec(t, flags, "true").wantExit(execFailed, "--allow-empty")
+	startExec(t, flags+" --allow-empty", "true").wantExit(0, "")
+	startExec(t, "--prefix /", "true").wantExit(1, "--all")
+	startExec(t, "--prefix / --all", "true").wantExit(0, "")
+}

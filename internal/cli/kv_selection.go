@@ -1,0 +1,81 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// This file has the checks for a command that selects more keys than its user probably meant.
+
+const (
+	// allHelp is the help text of --all on commands for which "/" is the whole store.
+	allHelp = "confirm that the prefix / is meant to select every key"
+	// lockLookupTimeout limits the delay that the warning about locks adds to a command.
+	lockLookupTimeout = 5 * time.Second
+)
+
+// wholeStoreMistake describes a prefix that selects every key, as "$APP/" does if the variable is unset.
+func wholeStoreMistake(arg string) error {
+	return problem.New("check for an unset shell variable, or add --all", "the prefix %q selects every key", arg)
+}
+
+// checkWholeStore asks for a confirmation if a result of folderPrefix is the whole store.
+func checkWholeStore(cmd *cobra.Command, prefix string, confirmed bool) error {
+	if prefix != "" || confirmed {
+		return nil
+	}
+	return cliutil.AskOrRefuse(cmd, wholeStoreMistake("/"))
+}
+
+// checkMissingSlash asks for a confirmation if a prefix such as "app" matches both "app/" and other names,
+// such as "apple/". The named flag confirms it. If the keys cannot be listed, the command itself
+// either reports the cause or does not need the right to list them.
+func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string) error {
+	if confirmed, err := cmd.Flags().GetBool(flag); err != nil || confirmed || prefix == "" || strings.HasSuffix(prefix, "/") {
+		return err
+	}
+	folder := prefix + "/"
+	if inside, _, _ := c.Keys(cmd.Context(), folder, "/", client.Stale(), client.Limit(1)); len(inside) == 0 {
+		return nil
+	}
+	names, _, _ := c.Keys(cmd.Context(), prefix, "/", client.Stale(), client.Limit(3)) // prefix, folder and one more
+	for _, name := range names {
+		if name != prefix && name != folder {
+			return cliutil.AskOrRefuse(cmd, problem.New("end it with a slash, or add --"+flag, "besides %q, the prefix %q also matches %q", folder, prefix, name))
+		}
+	}
+	return nil
+}
+
+// checkPruneShare objects if --prune deletes most of the existing keys or files, which is how a truncated
+// source or a prefix that is too short shows. It does not ask, because --prune has a prompt of its own.
+func checkPruneShare(cmd *cobra.Command, deleted, kept int, what string, dryRun bool) error {
+	if kept == 0 || deleted <= kept { // A source that has nothing in common with its target has a stricter check.
+		return nil
+	}
+	mistake := problem.New("check that the source is complete and the prefix is right, or add --force", "--prune deletes %d of the %d %s", deleted, deleted+kept, what)
+	if dryRun {
+		cliutil.Warner(cmd)(mistake.Error())
+		return nil
+	}
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
+}
+
+// warnOfLocks warns of the given consequence if a session holds key or, with recurse, a key that starts with it.
+func warnOfLocks(cmd *cobra.Command, c *client.Client, key string, recurse bool, consequence string) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), lockLookupTimeout)
+	defer cancel()
+	locked, _, _ := c.LockedKeys(ctx, key, client.Stale()) // Not every node can list locks.
+	if locked = slices.DeleteFunc(locked, func(k string) bool { return !recurse && k != key }); len(locked) > 0 {
+		cliutil.Warner(cmd)(fmt.Sprintf("a session holds %s; %s", cliutil.Some(locked, namesShown), consequence))
+	}
+}
