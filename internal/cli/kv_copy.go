@@ -133,6 +133,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	if !f.empties {
 		warnOfLocks(cmd, c, from, o.Recurse, "a copy is not locked, and remains when the session ends")
 	}
+	f.waits.partial = o.Recurse
 	if err := f.waits.checkWrite(meta); err != nil {
 		return err
 	}

@@ -293,6 +293,7 @@ func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, p
 		meta.Index = max(meta.Index, meta.Applied)
 		return 0, f.waits.checkWrite(meta)
 	}
+	f.waits.partial = true
 	applied, meta, err := plan.Apply(cmd.Context(), c, opts...)
 	if err == nil {
 		return meta.Index, f.waits.checkWrite(meta)
