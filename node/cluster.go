@@ -45,6 +45,7 @@ type clusterView struct {
 	// own Raft instance cannot know.
 	leaderHint  atomic.Pointer[leaderInTerm]
 	leaderClock atomic.Pointer[clusterTime] // nil while not leading
+	service     serviceClock
 }
 
 // isLeader reports whether Raft is in the leader state. See leads for a stricter check.

@@ -2,8 +2,6 @@ package node
 
 import (
 	"time"
-
-	"github.com/holdfast-db/holdfast/command"
 )
 
 // leaderInTerm identifies a leader and the term in which it leads.
@@ -100,32 +98,3 @@ func (cv *clusterView) changes() <-chan struct{} { return cv.changed.Wait() }
 
 // notify wakes all goroutines that wait for a leader, or for a change in its ability to serve.
 func (cv *clusterView) notify() { cv.changed.Notify() }
-
-// clusterTime is the clock from which a leader stamps entries. It starts at the last applied stamp
-// and advances with the leader's monotonic clock, so changes to a wall clock never affect it.
-type clusterTime struct {
-	base      command.Stamp // cluster time at since
-	since     time.Duration // start of the leadership, on the monotonic clock
-	monotonic func() time.Duration
-}
-
-func (t *clusterTime) now() command.Stamp {
-	return t.base + command.Stamp(t.monotonic()-t.since)
-}
-
-// tenure returns the clock of this node's current leadership, or nil if it does not lead.
-func (cv *clusterView) tenure() *clusterTime { return cv.leaderClock.Load() }
-
-func (cv *clusterView) setTenure(t *clusterTime) { cv.leaderClock.Store(t) }
-
-// stamp returns the cluster time and the wall clock time for a new entry. Until the term's first
-// entry is applied, the cluster time is the last stamp that this node has applied. That may be too
-// early, but the state machine never lets cluster time go backward.
-func (cv *clusterView) stamp() (command.Stamp, time.Time) {
-	wall := cv.cfg.Clock.Wall()
-	if t := cv.tenure(); t != nil {
-		return t.now(), wall
-	}
-	s, _ := cv.state.Stamp()
-	return s, wall
-}

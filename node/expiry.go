@@ -51,28 +51,26 @@ type expirer struct {
 
 	mu        sync.Mutex
 	lastIndex uint64        // guarded by mu; the last entry with commands that this process has applied
-	lastAt    time.Duration // guarded by mu; when it did so, on the monotonic clock
+	lastAt    time.Duration // guarded by mu; when it did so, on the serviceClock
 }
 
 // observe is called for every applied entry.
 func (ex *expirer) observe(index uint64) {
-	now := ex.cfg.Clock.Steady()
+	now := ex.cluster.serviceTime()
 	ex.mu.Lock()
 	defer ex.mu.Unlock()
 	ex.lastIndex, ex.lastAt = index, now
 }
 
-// unrecordedTime returns the time that has certainly passed since the last entry with commands was
-// proposed. A new leader adds it to the cluster time before it proposes anything. It returns 0 if no
-// key has a TTL, or if this node has not applied that entry itself.
+// unrecordedTime returns the time for which the cluster has certainly served since the last entry with
+// commands was proposed. A new leader adds it to the cluster time before it proposes anything. It
+// returns 0 if this node has not applied that entry itself.
 func (ex *expirer) unrecordedTime() time.Duration {
 	ex.mu.Lock()
 	index, at := ex.lastIndex, ex.lastAt
 	ex.mu.Unlock()
-	waiting := false
-	_ = ex.state.Deadlines(func(command.Deadline) bool { waiting = true; return false }) // adding nothing is safe
 	last, err := ex.raftLog.LastIndex()
-	if !waiting || index == 0 || err != nil || last < index {
+	if index == 0 || err != nil || last < index {
 		return 0
 	}
 	for index++; index <= last; index++ {
@@ -80,14 +78,14 @@ func (ex *expirer) unrecordedTime() time.Duration {
 			return 0
 		}
 	}
-	idle := ex.cfg.Clock.Steady() - at
+	idle := max(ex.cluster.service.confirmed()-at, 0)
 	return idle - idle/clockDrift
 }
 
 // tickInterval returns the longest time for which the log may have no entry, if the next key expires
-// after the given time.
-func tickInterval(left time.Duration) time.Duration {
-	return min(max(left/100, expiryPoll), time.Minute)
+// after the time left. It is short in a young term, so that time passes even if no term lasts long.
+func tickInterval(left, led time.Duration) time.Duration {
+	return min(max(min(left/100, led/2), expiryPoll), time.Minute)
 }
 
 // run expires keys while this node leads, until the node stops.
@@ -141,7 +139,7 @@ func (ex *expirer) expireDue(clock *clusterTime) (wait time.Duration, err error)
 		return expiryPoll, err
 	}
 	recorded, _ := ex.state.Stamp()
-	if len(c.Deadlines) == 0 && (left == 0 || time.Duration(now-recorded) < tickInterval(left)) {
+	if len(c.Deadlines) == 0 && (left == 0 || time.Duration(now-recorded) < tickInterval(left, clock.elapsed())) {
 		return min(left, expiryPoll), nil
 	}
 	ctx, cancel := context.WithTimeout(ex.ctx, ex.cfg.Wait)

@@ -39,6 +39,7 @@ type leaderLoop struct {
 	}
 
 	preference      preference
+	applied         uint64 // the applied index when confirmService last saw progress
 	transfersBefore uint64 // the number of leadership transfers that had finished when the term began
 }
 
@@ -65,6 +66,7 @@ func (ld *leaderLoop) run() {
 			ld.cluster.notify()
 		}
 		if term != 0 {
+			ld.confirmService()
 			ld.prefer()
 		}
 		select {
@@ -76,6 +78,15 @@ func (ld *leaderLoop) run() {
 			}
 			return
 		}
+	}
+}
+
+// confirmService keeps the cluster time running, unless entries are waiting and none is being applied.
+func (ld *leaderLoop) confirmService() {
+	now := ld.cfg.Clock.Steady()
+	if applied, _ := ld.state.Applied(); applied != ld.applied || applied >= ld.cluster.LastIndex() {
+		ld.applied = applied
+		ld.cluster.service.confirm(now, leaderServiceTime)
 	}
 }
 
@@ -101,7 +112,7 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 		return false
 	}
 	base, _ := ld.state.Stamp()
-	ld.cluster.setTenure(&clusterTime{base: base, since: ld.cfg.Clock.Steady(), monotonic: ld.cfg.Clock.Steady})
+	ld.cluster.setTenure(ld.cluster.newTenure(base))
 	ld.timers.Begin(term)
 	ld.health.beginPilot(term)
 	ld.preference.begin(ld.cfg.Clock.Steady(), ld.cfg.LeaderHoldOff)

@@ -49,6 +49,9 @@ func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool
 		pb.verifier.applyComparison(report, comparison(rest[0]))
 		leaderSays = string(rest[1:])
 	}
+	if err == nil && leaderSays == "" {
+		pb.cluster.service.confirm(pb.cfg.Clock.Steady(), followerServiceTime)
+	}
 	return p, err
 }
 
