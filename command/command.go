@@ -86,6 +86,8 @@ const (
 	// KindExpire and the following kinds were added in command level 7.
 	KindExpire   Kind = 23
 	KindQuotaSet Kind = 24
+	// KindSetSessionDeadlines and the following kinds were added in command level 8.
+	KindSetSessionDeadlines Kind = 25
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all

@@ -234,6 +234,8 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = &AdvanceLocks{}
 	case KindExpire:
 		c = decodeExpire(&body)
+	case KindSetSessionDeadlines:
+		c = decodeSetSessionDeadlines(&body)
 	case KindQuotaSet:
 		v := &QuotaSet{}
 		body.json(v)

@@ -102,20 +102,21 @@ func (c *Once) op(i int) (TxnOp, bool) { return c.Command.op(i) }
 
 // These commands name no user keys.
 
-func (*Term) op(int) (TxnOp, bool)           { return TxnOp{}, false }
-func (*Init) op(int) (TxnOp, bool)           { return TxnOp{}, false }
-func (*MemberSet) op(int) (TxnOp, bool)      { return TxnOp{}, false }
-func (*MemberRemove) op(int) (TxnOp, bool)   { return TxnOp{}, false }
-func (*Compact) op(int) (TxnOp, bool)        { return TxnOp{}, false }
-func (*SessionCreate) op(int) (TxnOp, bool)  { return TxnOp{}, false }
-func (*SessionDestroy) op(int) (TxnOp, bool) { return TxnOp{}, false }
-func (*SettingPut) op(int) (TxnOp, bool)     { return TxnOp{}, false }
-func (*SettingsChange) op(int) (TxnOp, bool) { return TxnOp{}, false }
-func (*MirrorSet) op(int) (TxnOp, bool)      { return TxnOp{}, false }
-func (*QuotaSet) op(int) (TxnOp, bool)       { return TxnOp{}, false }
-func (*AdvanceLocks) op(int) (TxnOp, bool)   { return TxnOp{}, false }
-func (*Stage) op(int) (TxnOp, bool)          { return TxnOp{}, false }
-func (*Restore) op(int) (TxnOp, bool)        { return TxnOp{}, false }
+func (*Term) op(int) (TxnOp, bool)                { return TxnOp{}, false }
+func (*Init) op(int) (TxnOp, bool)                { return TxnOp{}, false }
+func (*MemberSet) op(int) (TxnOp, bool)           { return TxnOp{}, false }
+func (*MemberRemove) op(int) (TxnOp, bool)        { return TxnOp{}, false }
+func (*Compact) op(int) (TxnOp, bool)             { return TxnOp{}, false }
+func (*SessionCreate) op(int) (TxnOp, bool)       { return TxnOp{}, false }
+func (*SessionDestroy) op(int) (TxnOp, bool)      { return TxnOp{}, false }
+func (*SettingPut) op(int) (TxnOp, bool)          { return TxnOp{}, false }
+func (*SettingsChange) op(int) (TxnOp, bool)      { return TxnOp{}, false }
+func (*MirrorSet) op(int) (TxnOp, bool)           { return TxnOp{}, false }
+func (*QuotaSet) op(int) (TxnOp, bool)            { return TxnOp{}, false }
+func (*SetSessionDeadlines) op(int) (TxnOp, bool) { return TxnOp{}, false }
+func (*AdvanceLocks) op(int) (TxnOp, bool)        { return TxnOp{}, false }
+func (*Stage) op(int) (TxnOp, bool)               { return TxnOp{}, false }
+func (*Restore) op(int) (TxnOp, bool)             { return TxnOp{}, false }
 
 // WithRoot translates a command from a token that sees only the keys under a root prefix. In the
 // result, the root is prepended to each key, and a new session belongs to that root. WithRoot does
@@ -197,15 +198,16 @@ func (c *Once) withRoot(root string) Command {
 
 // A root prefix does not change these commands.
 
-func (c *Term) withRoot(string) Command           { return c }
-func (c *Init) withRoot(string) Command           { return c }
-func (c *MemberSet) withRoot(string) Command      { return c }
-func (c *MemberRemove) withRoot(string) Command   { return c }
-func (c *Compact) withRoot(string) Command        { return c }
-func (c *SessionDestroy) withRoot(string) Command { return c }
-func (c *SettingPut) withRoot(string) Command     { return c }
-func (c *SettingsChange) withRoot(string) Command { return c }
-func (c *AdvanceLocks) withRoot(string) Command   { return c }
-func (c *QuotaSet) withRoot(string) Command       { return c }
-func (c *Stage) withRoot(string) Command          { return c }
-func (c *Restore) withRoot(string) Command        { return c }
+func (c *Term) withRoot(string) Command                { return c }
+func (c *Init) withRoot(string) Command                { return c }
+func (c *MemberSet) withRoot(string) Command           { return c }
+func (c *MemberRemove) withRoot(string) Command        { return c }
+func (c *Compact) withRoot(string) Command             { return c }
+func (c *SessionDestroy) withRoot(string) Command      { return c }
+func (c *SettingPut) withRoot(string) Command          { return c }
+func (c *SettingsChange) withRoot(string) Command      { return c }
+func (c *SetSessionDeadlines) withRoot(string) Command { return c }
+func (c *AdvanceLocks) withRoot(string) Command        { return c }
+func (c *QuotaSet) withRoot(string) Command            { return c }
+func (c *Stage) withRoot(string) Command               { return c }
+func (c *Restore) withRoot(string) Command             { return c }

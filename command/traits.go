@@ -163,6 +163,10 @@ func (c *SessionDestroy) traits() Traits {
 	return Traits{Right: RightEndSession, Growth: GrowsNothing, FromLearner: true, EndsSession: c.ID}
 }
 
+func (*SetSessionDeadlines) traits() Traits {
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelFleets}
+}
+
 func (*Lock) traits() Traits {
 	return Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Level: LevelQueues}
 }

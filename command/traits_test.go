@@ -48,7 +48,7 @@ var notKeys = []string{
 	"Cluster.ID", "Cluster.Datacenter", "Cluster.HomeSite",
 	"Member.ID", "Member.Name", "Member.Site", "Member.Role", "Member.RaftAddr", "Member.HTTPAddr", "Member.Version",
 	"MemberRemove.ID", "Once.Key", "Put.Session", "Lock.Session", "Unlock.Session", "TxnOp.Session", "Stage.ID", "Restore.ID",
-	"SettingPut.Name", "SettingChange.Name", "SessionCreate.Session", "SessionDestroy.ID",
+	"SettingPut.Name", "SettingChange.Name", "SessionCreate.Session", "SessionDestroy.ID", "SessionDeadline.ID",
 	"Transfer.Mirror", "Mirror.ID", "Mirror.Owner", "Mirror.OwnerCluster",
 	"QuotaSet.Prefix", // the command changes a setting, and no key
 	"Scope.Except",    // relative to the prefix
@@ -148,6 +148,7 @@ func TestTraits_OfEachCommand(t *testing.T) {
 		{&Txn{Ops: []TxnOp{{Verb: VerbGet}, {Verb: VerbUnlock}}}, RightKeys, GrowsData, true},
 		{&Txn{Ops: []TxnOp{{Verb: VerbRenew}}}, RightKeys, GrowsDisk, true},
 		{&QuotaSet{}, RightOperator, GrowsNothing, false},
+		{&SetSessionDeadlines{}, RightOperator, GrowsNothing, false},
 		{&Expire{}, RightOperator, GrowsNothing, false},
 		{&Transfer{Writes: []TransferWrite{{Delete: true}}}, RightKeys, GrowsNothing, true},
 		{&Transfer{Writes: []TransferWrite{{Touch: true}}}, RightKeys, GrowsData, true},

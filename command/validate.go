@@ -40,24 +40,25 @@ func Validate(c Command) error {
 	return nil
 }
 
-func (*Term) validate() error           { return nil }
-func (*Init) validate() error           { return nil }
-func (*MemberSet) validate() error      { return nil }
-func (*MemberRemove) validate() error   { return nil }
-func (*Put) validate() error            { return nil }
-func (*Delete) validate() error         { return nil }
-func (*DeleteTree) validate() error     { return nil }
-func (*PutMany) validate() error        { return nil }
-func (*Txn) validate() error            { return nil }
-func (*Compact) validate() error        { return nil }
-func (*SessionDestroy) validate() error { return nil }
-func (*AdvanceLocks) validate() error   { return nil }
-func (*Expire) validate() error         { return nil }
-func (c *Lock) validate() error         { return validName("session id", c.Session) }
-func (c *Unlock) validate() error       { return validName("session id", c.Session) }
-func (c *SettingPut) validate() error   { return validName("setting", c.Name) }
-func (c *Stage) validate() error        { return validName("archive id", c.ID) }
-func (c *Restore) validate() error      { return validName("archive id", c.ID) }
+func (*Term) validate() error                { return nil }
+func (*Init) validate() error                { return nil }
+func (*MemberSet) validate() error           { return nil }
+func (*MemberRemove) validate() error        { return nil }
+func (*Put) validate() error                 { return nil }
+func (*Delete) validate() error              { return nil }
+func (*DeleteTree) validate() error          { return nil }
+func (*PutMany) validate() error             { return nil }
+func (*Txn) validate() error                 { return nil }
+func (*Compact) validate() error             { return nil }
+func (*SessionDestroy) validate() error      { return nil }
+func (*SetSessionDeadlines) validate() error { return nil }
+func (*AdvanceLocks) validate() error        { return nil }
+func (*Expire) validate() error              { return nil }
+func (c *Lock) validate() error              { return validName("session id", c.Session) }
+func (c *Unlock) validate() error            { return validName("session id", c.Session) }
+func (c *SettingPut) validate() error        { return validName("setting", c.Name) }
+func (c *Stage) validate() error             { return validName("archive id", c.ID) }
+func (c *Restore) validate() error           { return validName("archive id", c.ID) }
 
 func (c *SessionCreate) validate() error {
 	if s := &c.Session; strings.Contains(s.ID, "/") || len(s.ServiceChecks) > 0 && !json.Valid(s.ServiceChecks) {

@@ -79,6 +79,8 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		err = createSession(b, &c.Session)
 	case *command.SessionDestroy:
 		err = destroySession(b, c.ID)
+	case *command.SetSessionDeadlines:
+		err = setSessionDeadlines(b, c)
 	case *command.Lock:
 		res, err = lock(b, c)
 	case *command.Unlock:

@@ -32,6 +32,20 @@ func createSession(b *store.Batch, s *command.Session) error {
 	return nil
 }
 
+// setSessionDeadlines applies a command.SetSessionDeadlines. It skips the sessions that have ended.
+func setSessionDeadlines(b *store.Batch, c *command.SetSessionDeadlines) error {
+	for _, d := range c.Deadlines {
+		exists, err := hasSession(b, d.ID)
+		if exists {
+			err = b.SetSessionDeadline(d)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // destroySession deletes a session, releases or deletes its keys, and removes it from all queues.
 func destroySession(b *store.Batch, id string) error {
 	s, ok, err := b.Session(id)
@@ -48,6 +62,9 @@ func destroySession(b *store.Batch, id string) error {
 		}
 	}
 	if err := leaveQueues(b, id); err != nil {
+		return err
+	}
+	if err := b.SetSessionDeadline(command.SessionDeadline{ID: id}); err != nil {
 		return err
 	}
 	b.Delete(store.SpaceSessions + id)

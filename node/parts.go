@@ -71,6 +71,8 @@ type StateReader interface {
 	NextLockDeadline() (at command.Stamp, ok bool, err error)
 	// Deadlines calls fn for the deadline of each key that has a TTL, earliest first, until fn returns false.
 	Deadlines(fn func(command.Deadline) bool) error
+	// SessionDeadline returns the stored deadline of a session, or 0 if it has none.
+	SessionDeadline(id string) (command.Stamp, error)
 	// LastCertified returns the time of the last call of Certify.
 	LastCertified() time.Time
 

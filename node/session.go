@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
@@ -23,6 +24,7 @@ type sessions struct {
 	}
 	gate interface {
 		expireSession(term uint64, id string) error
+		setSessionDeadlines(ctx context.Context, term uint64, deadlines ...command.SessionDeadline) error
 		submitOwn(c command.Command) error
 	}
 	authorizer interface {
@@ -38,7 +40,15 @@ type sessions struct {
 // newSessionTimers returns session timers that are connected to this node's state.
 func (ss *sessions) newSessionTimers() *sessiontimer.Timers {
 	return sessiontimer.New(sessiontimer.Config{
-		Now: ss.cfg.Clock.Steady,
+		Now: func() time.Duration {
+			now, _ := ss.cluster.stamp()
+			return time.Duration(now)
+		},
+		CanStore: func() bool { return ss.state.Level() >= command.LevelFleets },
+		Stored:   ss.state.SessionDeadline,
+		Store: func(term uint64, deadlines []command.SessionDeadline) error {
+			return ss.gate.setSessionDeadlines(ss.ctx, term, deadlines...)
+		},
 		Sessions: func(fn func(command.Session) bool) error {
 			view, err := ss.state.View()
 			if err != nil {
@@ -97,17 +107,20 @@ func (ss *sessions) renew(ctx context.Context, id string) (command.Session, erro
 			return command.Session{}, missing
 		}
 		if missing == nil {
-			closing, err := ss.timers.Restart(id, session.Lifetime())
+			busy, err := ss.timers.Restart(id, session.Lifetime())
 			if err != nil {
 				return command.Session{}, err
 			}
-			if closing != nil {
+			if busy != nil {
 				select {
-				case <-closing:
+				case <-busy:
 					continue
 				case <-ctx.Done():
-					return command.Session{}, command.ErrNotLeader.With("the session is about to expire")
+					return command.Session{}, command.ErrNotLeader.With("a change of the session is still being committed")
 				}
+			}
+			if err := ss.dropDeadline(ctx, term, id); err != nil {
+				return command.Session{}, err
 			}
 		}
 		// Confirm leadership last. The round proves that no other leader existed when the timer was
@@ -124,6 +137,18 @@ func (ss *sessions) renew(ctx context.Context, id string) (command.Session, erro
 		}
 		return session, err
 	}
+}
+
+// dropDeadline deletes the stored deadline of a session, if it has one, so that a later leader does
+// not disregard a renewal.
+func (ss *sessions) dropDeadline(ctx context.Context, term uint64, id string) error {
+	if stored, err := ss.state.SessionDeadline(id); stored == 0 {
+		return err
+	}
+	if err := ss.gate.setSessionDeadlines(ctx, term, command.SessionDeadline{ID: id}); err != nil {
+		return command.ErrNotLeader.With("the renewal was not committed: %v", err) // it is safe to retry
+	}
+	return nil
 }
 
 // session returns the session with the given ID from this node's state.

@@ -41,7 +41,9 @@ func (ss *sessions) advanceQueues() (wait time.Duration, ok bool) {
 	}
 	deadline, ok, err := ss.state.NextLockDeadline()
 	if err == nil && ok {
-		if wait = time.Duration(deadline - clock.now()); wait <= 0 {
+		if wait = time.Duration(deadline - clock.now()); wait > 0 {
+			wait = max(wait, time.Millisecond) // the cluster time may stand still
+		} else {
 			err = ss.gate.submitOwn(&command.AdvanceLocks{})
 			wake.TrySend(ss.handovers, "")
 		}

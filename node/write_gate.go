@@ -117,7 +117,7 @@ func (wg *writeGate) cost(c command.Command) (deletes uint64, answer int64, err 
 //
 // The leader's MaxData applies to all writes, whichever node received them. It is checked before
 // the write enters the log, because nodes with different limits must not apply one entry
-// differently. At the limit, every put is rejected, even one that would replace a larger value.
+// differently. At the limit, a put is rejected even if it would replace a larger value; see submit.
 func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	if err := wg.fence.fencedOff(); err != nil {
 		return err
@@ -176,5 +176,15 @@ func (wg *writeGate) submitOwn(c command.Command) error {
 	ctx, cancel := context.WithTimeout(wg.ctx, wg.cfg.Wait)
 	defer cancel()
 	_, err := wg.group.Submit(ctx, groupcommit.Write{Encoded: command.Append(nil, c)})
+	return err
+}
+
+// setSessionDeadlines commits a command.SetSessionDeadlines, if this node still leads in term. A full
+// disk blocks new deadlines, but not the deletes that renewals need.
+func (wg *writeGate) setSessionDeadlines(ctx context.Context, term uint64, deadlines ...command.SessionDeadline) error {
+	_, err := wg.group.Submit(ctx, groupcommit.Write{
+		Term: term, Level: command.LevelFleets, Adds: len(deadlines) > 0 && deadlines[0].At != 0,
+		Encoded: command.Append(nil, &command.SetSessionDeadlines{Deadlines: deadlines}),
+	})
 	return err
 }

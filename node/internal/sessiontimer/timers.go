@@ -10,8 +10,8 @@ import (
 )
 
 // A session with a TTL expires when it has not been renewed for twice its TTL. Only the leader
-// measures this time, on its monotonic clock. A new leader knows nothing of earlier renewals, so it
-// gives every session its full time. A session ends only through a SessionDestroy command in the
+// measures this time, in cluster time. A new leader gives every session its full time, unless its
+// deadline is stored (see inherit.go). A session ends only through a SessionDestroy command in the
 // log; the passage of time alone changes no node's state.
 
 // expiryFactor is the number of TTLs that a session lasts without a renewal. Clients rely on this
@@ -28,7 +28,7 @@ const (
 
 // Config connects Timers to the replicated state.
 type Config struct {
-	// Now reads a monotonic clock.
+	// Now returns the cluster time. It may stand still.
 	Now func() time.Duration
 	// Sessions calls fn for each session, until fn returns false.
 	Sessions func(fn func(command.Session) bool) error
@@ -37,10 +37,19 @@ type Config struct {
 	// Destroy destroys a session, if this node is still the leader in term. If it returns nil,
 	// Observe has already been called for the command.
 	Destroy func(term uint64, id string) error
+	// CanStore reports whether all members support stored deadlines.
+	CanStore func() bool
+	// Stored returns the stored deadline of a session, or 0.
+	Stored func(id string) (command.Stamp, error)
+	// Store commits deadlines and the cluster time, if this node is still the leader in term. It must
+	// not return while the command can still be applied under this leader.
+	Store func(term uint64, deadlines []command.SessionDeadline) error
 }
 
 // New returns stopped timers. The caller must call Run.
-func New(cfg Config) *Timers { return &Timers{cfg: cfg, kick: make(chan struct{}, 1)} }
+func New(cfg Config) *Timers {
+	return &Timers{cfg: cfg, kick: make(chan struct{}, 1), current: termStart{cfg.Now(), cfg.CanStore()}}
+}
 
 // Timers holds the expiry timers of all sessions on the leader. They share one heap, one goroutine
 // and one time.Timer.
@@ -53,24 +62,31 @@ type Timers struct {
 	byID    map[string]*timer // guarded by mu; empty while term is 0
 	queue   timerQueue        // guarded by mu; the timers in byID that are not closing
 	rebuild bool              // guarded by mu; byID must be rebuilt from the state
+
+	// These fields are for stored deadlines, and are guarded by mu.
+	previous, current termStart
+	elected           bool          // the pending rebuild is the first of its term
+	inheriting        chan struct{} // not nil during that rebuild, and closed after it
+	tickAt, tickUntil time.Duration
 }
 
 // timer is the timer of one session.
 type timer struct {
 	id  string
 	ttl time.Duration
-	due time.Duration // on the monotonic clock
+	due time.Duration // in cluster time
 	at  int           // index in the queue
 	// closing is created when the session's destruction is proposed, and closed when that proposal
 	// has succeeded or failed.
 	closing chan struct{}
 }
 
-// Begin gives every session its full time. It is called when this node becomes the leader in term.
+// Begin starts the timers. It is called when this node becomes the leader in term.
 func (s *Timers) Begin(term uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reset(term)
+	s.elected = true
 }
 
 // End stops all timers. It is called when this node stops leading.
@@ -90,7 +106,7 @@ func (s *Timers) reset(term uint64) {
 			s.byID[id] = t
 		}
 	}
-	s.term = term
+	s.term, s.elected, s.tickUntil = term, false, 0
 	s.wake()
 }
 
@@ -102,14 +118,17 @@ func (s *Timers) wake() {
 	}
 }
 
-// Restart gives a session its full time again. If the session is already being destroyed, Restart
-// instead returns a channel that is closed when the destruction has succeeded or failed. It returns
-// command.ErrNotLeader if the timers are stopped.
-func (s *Timers) Restart(id string, ttl time.Duration) (closing <-chan struct{}, err error) {
+// Restart gives a session its full time again. The caller must then delete its stored deadline. If the
+// session is being destroyed, or deadlines are being stored, Restart instead returns a channel that is
+// closed when that has succeeded or failed. It returns command.ErrNotLeader if the timers are stopped.
+func (s *Timers) Restart(id string, ttl time.Duration) (busy <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.term == 0 {
 		return nil, command.ErrNotLeader
+	}
+	if s.inheriting != nil {
+		return s.inheriting, nil
 	}
 	if t := s.byID[id]; t != nil && t.closing != nil {
 		return t.closing, nil
@@ -130,12 +149,17 @@ func (s *Timers) set(id string, ttl time.Duration) {
 		s.byID[id] = t
 		heap.Push(&s.queue, t)
 	} else {
-		t.due = due
-		heap.Fix(&s.queue, t.at)
+		s.move(t, due)
 	}
 	if t.at == 0 {
 		s.wake()
 	}
+}
+
+// move changes the due time of a timer that is in the queue. The caller must hold mu.
+func (s *Timers) move(t *timer, due time.Duration) {
+	t.due = due
+	heap.Fix(&s.queue, t.at)
 }
 
 // Observe must be called for every applied entry that holds commands, with the entry's Raft term. e
@@ -160,6 +184,8 @@ func (s *Timers) Observe(term uint64, e *command.Entry, results []command.Result
 			}
 		case t.EndsSession != "":
 			s.destroyed(t.EndsSession)
+		case c.Kind() == command.KindTerm:
+			s.termBegan()
 		case c.Kind() == command.KindRestore:
 			s.replaced()
 		}
@@ -207,6 +233,7 @@ func (s *Timers) Run(stop <-chan struct{}) {
 			return
 		}
 		s.build()
+		s.tick()
 		term, due := s.take()
 		var all sync.WaitGroup
 		for _, t := range due {
@@ -220,26 +247,36 @@ func (s *Timers) Run(stop <-chan struct{}) {
 // build starts timers for all sessions in the state, if a rebuild is pending.
 func (s *Timers) build() {
 	s.mu.Lock()
-	term, rebuild := s.term, s.rebuild
-	s.rebuild = false
+	term, rebuild, elected := s.term, s.rebuild, s.elected
+	s.rebuild, s.elected = false, false
+	if rebuild && elected {
+		s.inheriting = make(chan struct{})
+	}
 	s.mu.Unlock()
 	if !rebuild {
 		return
 	}
+	var started []*timer
 	// The term is already set, so Observe handles the sessions that are created during this scan. A
 	// session that is destroyed during the scan may get a timer, which is harmless.
 	err := s.cfg.Sessions(func(session command.Session) bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.term == term && s.byID[session.ID] == nil {
+		if s.term == term && s.byID[session.ID] == nil && session.Lifetime() > 0 {
 			s.set(session.ID, session.Lifetime())
+			started = append(started, s.byID[session.ID])
 		}
 		return s.term == term
 	})
-	if err != nil {
-		s.mu.Lock()
-		s.rebuild = s.rebuild || s.term == term
-		s.mu.Unlock()
+	if elected {
+		s.inherit(term, started)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.rebuild = s.rebuild || err != nil && s.term == term
+	if elected {
+		close(s.inheriting)
+		s.inheriting = nil
 	}
 }
 
@@ -280,7 +317,14 @@ func (s *Timers) idleTime() time.Duration {
 	case len(s.queue) == 0:
 		return time.Hour // Begin and set wake Run
 	}
-	return max(s.queue[0].due-s.cfg.Now(), 0)
+	next := s.queue[0].due
+	if s.ticking() {
+		next = min(next, s.tickAt)
+	}
+	if left := next - s.cfg.Now(); left > 0 {
+		return max(left, time.Millisecond) // do not spin while the cluster time stands still
+	}
+	return 0
 }
 
 // timerQueue is a min-heap of timers, ordered by due time.

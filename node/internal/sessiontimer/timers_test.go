@@ -41,7 +41,9 @@ func runFixture(t *testing.T, fn func(s *fixture)) {
 				}
 				return nil
 			},
-			Gone: func(id string) bool { return !s.lives(id) },
+			CanStore: func() bool { return false },
+			Stored:   func(string) (command.Stamp, error) { return 0, nil },
+			Gone:     func(id string) bool { return !s.lives(id) },
 			Destroy: func(term uint64, id string) error {
 				time.Sleep(s.takes)
 				s.state.Lock()
