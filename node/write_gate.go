@@ -47,10 +47,10 @@ type writeGate struct {
 	restricting chan struct{} // semaphore of size 1; see submitInTurn
 }
 
-// submit commits a write through group.Submit, after waiting for its turn if the write is large. In
+// submitByCost commits a write through group.Submit, after waiting for its turn if the write is large. In
 // addition to the errors of Submit, it returns command.ErrAnswerTooLarge, command.ErrBusy or
 // command.ErrDiskFull, after which nothing was written.
-func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (wg *writeGate) submitByCost(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	if w.Restricts || w.Restore != "" {
 		return wg.submitInTurn(ctx, w)
 	}

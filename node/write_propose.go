@@ -248,7 +248,7 @@ func describe(w *groupcommit.Write, c command.Command) {
 	w.Grows, w.Adds = t.Growth == command.GrowsData, t.Growth != command.GrowsNothing
 	w.Ends, w.Once, w.Level = t.EndsSession, t.OnceKey, t.Level
 	c = withoutOnce(c) // cost needs the transaction itself
-	w.Restricts = changesRestrictions(c)
+	w.Command, w.Restricts = c, changesRestrictions(c)
 	if restore, ok := c.(*command.Restore); ok {
 		w.Restore = restore.ID
 	}

@@ -76,6 +76,7 @@ type Write struct {
 	Space   uint64          // disk space that its deletes take, as far as Encoded does not show it
 	Ends    string          // the session that the write destroys, if any
 	Once    string          // the idempotency key, if any
+	Command command.Command // the command, without its idempotency key; nil for the leader's own writes
 	Trees   command.Command // the part of the write that reads or deletes whole prefixes
 	// Expires is the time at which the write is dropped if it is still queued. If it is zero, only
 	// the context limits the wait.

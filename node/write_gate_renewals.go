@@ -1,0 +1,59 @@
+package node
+
+import (
+	"context"
+	"errors"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
+)
+
+// submit commits a write; see submitByCost. If the store or the disks are full, it still admits a write
+// that only renews keys or releases locks. Otherwise the keys of live clients would expire, and locks
+// would stay taken. Like a delete, such a write takes space only until history is compacted.
+func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+	res, err := wg.submitByCost(ctx, w)
+	if w.Adds && (errors.Is(err, command.ErrDataFull) || errors.Is(err, command.ErrDiskFull)) {
+		if space, ok := wg.spaceToRenew(w.Command); ok {
+			w.Grows, w.Adds, w.Deletes, w.Space = false, false, true, w.Space+space
+			return wg.submitByCost(ctx, w)
+		}
+	}
+	return res, err
+}
+
+// spaceToRenew returns the disk space that c takes in history, or false unless c renews keys or releases
+// locks without adding data.
+func (wg *writeGate) spaceToRenew(c command.Command) (space uint64, ok bool) {
+	view, err := wg.state.View()
+	if err != nil {
+		return 0, false
+	}
+	defer view.Close()
+	for op := range command.Ops(c) {
+		if !op.Verb.TakesTTL() {
+			continue
+		}
+		rec, err := view.Get(op.Key)
+		if err != nil && !errors.Is(err, command.ErrKeyNotFound) || !renewsOrReleases(&op, &rec) {
+			return 0, false
+		}
+		if space += expirySpace; op.Verb == command.VerbUnlock || op.TTL != 0 && op.TTL != rec.TTL {
+			space += uint64(len(rec.Value)) // the record is written again
+		}
+	}
+	return space, space > 0
+}
+
+// renewsOrReleases reports whether op renews or releases the key of rec, and does not enlarge it.
+func renewsOrReleases(op *command.TxnOp, rec *command.Record) bool {
+	switch op.Verb {
+	case command.VerbRenew:
+		return true
+	case command.VerbUnlock:
+		return len(op.Value) <= len(rec.Value)
+	case command.VerbSet, command.VerbCAS, command.VerbLock:
+		return rec.TTL != 0 && rec.Copied().Equal(command.Content{Value: op.Value, Flags: op.Flags, TTL: op.TTL})
+	}
+	return false
+}
