@@ -120,6 +120,10 @@ type Mirror struct {
 	// Last is the lag that the previous run reported. Until the target responds, the lag is counted
 	// on from this value.
 	Last command.MirrorLag
+	// Replaced reports that the target has no keys left from before the mirror. It matters only for a
+	// target that cannot store a cursor. SaveReplaced, if not nil, records that fact for later runs.
+	Replaced     bool
+	SaveReplaced func(context.Context) error
 
 	from, to    Store // From and To, wrapped with Retry
 	fromInfo    Info
@@ -384,6 +388,9 @@ func (m *Mirror) resync(ctx context.Context) error {
 	if n := m.Counter.Counts().Conflicts; n > 0 {
 		m.requestResync("two reads of the source disagreed about %d keys", n)
 		return errSourceInconsistent
+	}
+	if err := m.markReplaced(ctx); err != nil {
+		return err
 	}
 	m.compared, m.resyncTook = time.Now(), time.Since(began)
 	m.meter.setCaughtUp(began)

@@ -19,13 +19,13 @@ const manyLost = 10
 // The argument from is the snapshot that the resync would copy.
 func (m *Mirror) checkNotRebuilt(ctx context.Context, from *Snapshot) error {
 	if m.reached.Revision == 0 {
-		return nil
+		return m.checkWithoutCursor(ctx, from)
 	}
 	wentBack, interrupted, err := m.sourceSetbacks(ctx)
 	if err != nil || !wentBack && !interrupted {
 		return err
 	}
-	lost, kept, err := m.countLost(ctx, from)
+	lost, kept, err := m.countLost(ctx, from, func(string) {})
 	switch {
 	case err != nil:
 		return err
@@ -41,9 +41,67 @@ func (m *Mirror) checkNotRebuilt(ctx context.Context, from *Snapshot) error {
 		}
 		sign = "was out of contact"
 	}
+	return errRebuilt(sign, lost, kept)
+}
+
+// errRebuilt returns the error that stops a mirror. sign says why the source is suspect.
+func errRebuilt(sign string, lost, kept uint64) error {
 	return command.ErrInvalidJob.With("the source %s and now lacks most of the target's keys (%d of %d), so it may have been restored or rebuilt, and nothing was deleted at the target: "+
 		"put the keys back at the source and resume the job, or, if the keys are meant to be gone, remove the job and create it again with --replace",
 		sign, lost, lost+kept)
+}
+
+// lostSample is the maximum number of missing keys that checkWithoutCursor looks for in history.
+const lostSample = 10_000
+
+// checkWithoutCursor is checkNotRebuilt for a new run to Consul or etcd, which does not know how far the
+// last run got. It accepts the loss of most keys only if the history of a Holdfast source has their deletes.
+func (m *Mirror) checkWithoutCursor(ctx context.Context, from *Snapshot) error {
+	if _, ok := m.To.(*unfenced); !ok || !m.Replaced || m.fromInfo.Index != 0 {
+		return nil
+	}
+	unexplained := map[string]bool{}
+	lost, kept, err := m.countLost(ctx, from, func(key string) {
+		if len(unexplained) < lostSample {
+			unexplained[strings.Clone(key)] = true
+		}
+	})
+	if err != nil || lost <= kept {
+		return err
+	}
+	source, err := m.from.Info(ctx)
+	if err != nil {
+		return err
+	}
+	sampled := len(unexplained)
+	for at := EndOf(max(source.Oldest, 1)); at.Before(from.At.Position); {
+		changes, err := m.from.Changes(ctx, ChangeQuery{After: at})
+		if errors.Is(err, command.ErrCompacted) || errors.Is(err, ErrNoHistory) {
+			break
+		} else if err != nil {
+			return err
+		}
+		for _, it := range changes.Items { // a missing key with any change in history was deleted there
+			delete(unexplained, it.Key)
+		}
+		if at = changes.Reached; !changes.More {
+			break
+		}
+	}
+	if 2*len(unexplained) <= sampled {
+		return nil
+	}
+	return errRebuilt("has no matching deletes in its history", lost, kept)
+}
+
+// markReplaced calls SaveReplaced after the first copy to a target that cannot store a cursor.
+func (m *Mirror) markReplaced(ctx context.Context) error {
+	if _, ok := m.To.(*unfenced); !ok || m.Replaced || m.SaveReplaced == nil {
+		return nil
+	}
+	err := m.Retry(ctx, func() error { return m.SaveReplaced(ctx) })
+	m.Replaced = err == nil
+	return err
 }
 
 // sourceSetbacks reports whether the source has left the history that led to m.reached. Consul and etcd
@@ -75,8 +133,8 @@ func (m *Mirror) noteNewerState(ctx context.Context) error {
 
 const followedBack = "the target has followed the source back; to save the keys as they were before, run this at the target:"
 
-// countLost counts the target's keys that from lacks, and those that it has.
-func (m *Mirror) countLost(ctx context.Context, from *Snapshot) (lost, kept uint64, err error) {
+// countLost counts the target's keys that from lacks, and those that it has. It passes the former to eachLost.
+func (m *Mirror) countLost(ctx context.Context, from *Snapshot, eachLost func(key string)) (lost, kept uint64, err error) {
 	to, err := m.to.Snapshot(ctx, SnapshotOptions{Live: true})
 	if err != nil {
 		return 0, 0, err
@@ -87,6 +145,7 @@ func (m *Mirror) countLost(ctx context.Context, from *Snapshot) (lost, kept uint
 		for _, p := range pairs {
 			if p.from == nil {
 				lost++
+				eachLost(p.key())
 			} else if p.to != nil {
 				kept++
 			}

@@ -27,6 +27,8 @@ type record struct {
 	// Mirror is the ID under which the target stores the mirror.
 	Mirror         string `json:",omitempty"`
 	Paused, Switch bool
+	// Replaced is set once a mirror with Spec.Replace has completed its first copy to Consul or etcd.
+	Replaced bool `json:",omitempty"`
 	// Order is a random ID that changes with each operator request, such as a pause or resume. The
 	// task lease and the outcome each belong to one request.
 	Order string
@@ -122,6 +124,21 @@ func (r *record) newRequest(progress command.JobProgress) []command.SettingChang
 // request. The change fails if the outcome has been modified since the record was read.
 func (r *record) outcomeChange(progress command.JobProgress) command.SettingChange {
 	return command.SettingChange{Name: command.SettingsOfOutcomes + r.Spec.ID, Value: bytesutil.MustJSON(outcome{r.Order, progress}), CAS: true, Index: r.outcomeRevision}
+}
+
+// saveReplaced sets Replaced in the stored record of a mirror, without restarting the job.
+func (m *Manager) saveReplaced(ctx context.Context, rec *record) error {
+	for {
+		now, err := m.record(ctx, rec.Spec.ID)
+		if err != nil || now.Replaced || !now.Created.Equal(rec.Created) {
+			return err
+		}
+		now.Replaced = true
+		err = m.change(ctx, command.SettingChange{Name: command.SettingsOfJobs + now.Spec.ID, Value: bytesutil.MustJSON(now), CAS: true, Index: now.revision})
+		if err != errChanged {
+			return err
+		}
+	}
 }
 
 func (r *record) removal() []command.SettingChange {

@@ -133,12 +133,27 @@ func (r *run) perform(ctx context.Context, t *transfer.Task) error {
 	}
 	if r.mirror != nil {
 		r.mirror.From, r.mirror.To = t.From, transfer.AsTarget(t.To[0], r.mirror.ID)
+		if err := r.retry(ctx, func() error { return r.loadReplaced(ctx) }); err != nil {
+			return err
+		}
+		r.mirror.SaveReplaced = func(ctx context.Context) error { return r.m.saveReplaced(ctx, r.record) }
 		return r.mirror.Run(ctx)
 	}
 	if t.UseRetry(r.retry); t.Spec.Kind == command.JobCompare {
 		return t.Compare(ctx, transfer.SnapshotOptions{})
 	}
 	return t.Send(ctx)
+}
+
+// loadReplaced sets the mirror's Replaced field. It reads the record again, because r.record may be
+// older than the last run.
+func (r *run) loadReplaced(ctx context.Context) error {
+	if r.mirror.Replaced = !r.record.Spec.Replace; r.mirror.Replaced {
+		return nil // the target began empty
+	}
+	now, err := r.m.record(ctx, r.record.Spec.ID)
+	r.mirror.Replaced = err == nil && now.Replaced
+	return err
 }
 
 // renew extends the task lease after the leader has granted a claim. The argument is the time at
