@@ -109,6 +109,11 @@ means that the settings are stored.`,
 		if s.To == "" {
 			return problem.New("specify "+locationHelp, "--to is missing")
 		}
+		if cmd.Flags().Changed("recipient") && len(s.Recipients) == 0 {
+			if err := requireFlag(cmd, "override", "--recipient is empty, so the backup is not encrypted", "check for an unset shell variable"); err != nil {
+				return err
+			}
+		}
 		if given.Override && b.Coverage == nil { // only older releases omit Coverage
 			return problem.New("upgrade all nodes first", "the node's version does not support --override")
 		}

@@ -16,13 +16,31 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// warnOfEmptyPrefix warns if the command was given an empty prefix, as an argument or in a flag.
-func warnOfEmptyPrefix(cmd *cobra.Command) {
+const allKeysHelp = "confirm that an empty prefix is meant to select all keys"
+
+// requireFlag reports a likely mistake, unless the named flag confirms it. It warns, or fails in strict mode.
+// --yes does not count, because a strict script passes it to every destructive command.
+func requireFlag(cmd *cobra.Command, flag, hazard, advice string) error {
+	if confirmed, err := cmd.Flags().GetBool(flag); err != nil || confirmed {
+		return err
+	}
+	advice += ", or confirm with --" + flag
+	if dryRun, _ := cmd.Flags().GetBool("dry-run"); cliutil.Strict() && !dryRun {
+		return problem.New(advice, "%s", hazard)
+	}
+	cliutil.Warner(cmd)(hazard + "; " + advice)
+	return nil
+}
+
+// checkEmptyPrefix requires --all if the command was given an empty prefix, as an argument or in a flag.
+// If implied is true, a prefix that was left out counts as empty too.
+func checkEmptyPrefix(cmd *cobra.Command, implied bool) error {
 	flags := cmd.Flags()
 	emptyFlag := func(name string) bool { return flags.Changed(name) && isEmpty(flags.Lookup(name)) }
-	if slices.Contains(flags.Args(), "") || emptyFlag("prefix") || emptyFlag("from-prefix") {
-		cliutil.Warner(cmd)("the prefix is empty, which means the whole store; if that is not intended, check for an unset shell variable")
+	if implied || slices.Contains(flags.Args(), "") || emptyFlag("prefix") || emptyFlag("from-prefix") {
+		return requireFlag(cmd, "all", "the prefix is empty, which means the whole store", "check for an unset shell variable")
 	}
+	return nil
 }
 
 // exportExtent estimates the prefix that a key export covers, because the format does not record it.
@@ -44,8 +62,7 @@ func (e *exportExtent) add(key string) {
 	}
 }
 
-// checkExportExtent warns if a repair would delete keys that its export file may never have covered. In
-// strict mode it fails instead, even with --yes, because every repair needs that flag there.
+// checkExportExtent requires --allow-empty if a repair would delete keys that its export file may never have covered.
 func (d *directTask) checkExportExtent(ctx context.Context) error {
 	e := &d.export
 	if e.shared == "" || !d.Spec.Prunes() || d.Spec.AllowEmpty {
@@ -60,10 +77,9 @@ func (d *directTask) checkExportExtent(ctx context.Context) error {
 			continue
 		}
 		hazard := fmt.Sprintf("%s has only keys that begin with %q, so the repair deletes all others, such as %q", e.path, e.prefix+e.shared, d.Spec.To[i].Prefix+outside.Key)
-		if cliutil.Strict() && !d.flags.dryRun {
-			return problem.New("limit the repair to that prefix, or use --allow-empty to delete them", "%s", hazard)
+		if err := requireFlag(d.report.cmd, "allow-empty", hazard, "limit the repair to that prefix"); err != nil {
+			return err
 		}
-		cliutil.Warner(d.report.cmd)(hazard)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -34,6 +35,12 @@ func destructiveAction(s *command.JobSpec) string {
 	return ""
 }
 
+// deletesFromWholeStore reports whether a job deletes keys at a store for which it has no prefix.
+func deletesFromWholeStore(s *command.JobSpec) bool {
+	whole := func(e command.Endpoint) bool { return e.Prefix == "" }
+	return s.Mode == command.ModeMove && whole(s.From) || s.Prunes() && slices.ContainsFunc(s.To, whole)
+}
+
 // previewOf returns the comparison that lists the changes of a send, or of a mirror's first copy.
 func previewOf(s *command.JobSpec) command.JobSpec {
 	mode := cmp.Or(s.Mode, command.ModeKeep)
@@ -52,8 +59,11 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 	if spec.AllowEmpty && !spec.Prunes() {
 		return false, rejectGiven(cmd, "unless a whole prefix is repaired or replaced", "allow-empty")
 	}
-	if spec.Kind != command.JobCompare && len(spec.Except)+len(spec.Keys) == 0 {
-		warnOfEmptyPrefix(cmd)
+	if spec.Kind != command.JobCompare && len(spec.Keys) == 0 {
+		// An unset variable leaves no trace if it is unquoted or ends an address.
+		if err := checkEmptyPrefix(cmd, cliutil.Strict() && deletesFromWholeStore(spec)); err != nil {
+			return false, err
+		}
 	}
 	action := destructiveAction(spec)
 	if !f.dryRun && (action == "" || !cliutil.MustConfirm(cmd, f.yes)) {

@@ -58,7 +58,9 @@ was rejected, 2 if the recovery was interrupted.`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.files.location = args[0]; args[0] != "" {
-				warnOfEmptyPrefix(cmd)
+				if err := checkEmptyPrefix(cmd, false); err != nil {
+					return err
+				}
 			}
 			return withKeyRemedy(f.run(cmd))
 		},
@@ -70,6 +72,7 @@ was rejected, 2 if the recovery was interrupted.`,
 	flags := cmd.Flags()
 	flags.StringVar(&f.prefix, "prefix", "", "key prefix to recover (default: all keys)")
 	flags.Var((*positiveFlag)(&f.after), "after-rev", "last revision of the timeline that the cluster still has (default: found from its history)")
+	flags.Bool("all", false, allKeysHelp)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "list the changes without applying them")
 	flags.BoolVar(&f.force, "force", false, "also overwrite keys that were changed at the new home site")
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")

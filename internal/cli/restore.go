@@ -84,7 +84,9 @@ with empty data directories.`,
 				case f.output != "":
 					return f.save(cmd, a, f.output)
 				case folder != nil:
-					warnOfEmptySource(cmd, c, a, prefix)
+					if err := checkEmptySource(cmd, c, a, prefix); err != nil {
+						return err
+					}
 					return f.undo(cmd, c, prefix, client.UndoOptions{Archive: a.file, Force: true})
 				}
 				return f.replaceAll(cmd, c, a)
@@ -96,6 +98,7 @@ with empty data directories.`,
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to restore (default: the whole cluster)")
 	cmd.Flags().StringVarP(&f.output, "output", "o", "", "snapshot file to write, instead of changing a cluster")
 	f.addTarget(cmd)
+	addFullRestoreFlags(cmd)
 	adviseOnFlag(cmd, "to", "use --at for a point in time, or --output to write a snapshot file")
 	return cmd
 }
@@ -113,8 +116,8 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 		if err := f.confirmRestore(cmd, c, a.file, a.Keys); err != nil || f.dryRun {
 			return err
 		}
-	} else {
-		warnOfUnconfirmedRestore(cmd, c, a.file, a.Keys)
+	} else if err := checkUnconfirmedRestore(cmd, c, a.file, a.Keys); err != nil {
+		return err
 	}
 	meta, err := restoreAll(cmd, c, a.file)
 	if err != nil {
@@ -135,7 +138,7 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) (cl
 	if err != nil {
 		return client.Meta{}, err
 	}
-	if err := warnOfACLMode(cmd, c, archive); err != nil {
+	if err := checkACLMode(cmd, c, archive); err != nil {
 		return client.Meta{}, err
 	}
 	meta, err := c.Restore(ctx, archive)

@@ -58,8 +58,7 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 		})
 	}
 	if err == nil {
-		warnOfMostKeysDeleted(cmd, sum, keys)
-		err = warnOfACLMode(cmd, c, fromStart())
+		err = cmp.Or(checkMostKeysDeleted(cmd, sum, keys), checkACLMode(cmd, c, fromStart()))
 	}
 	if err != nil || f.dryRun {
 		return err
@@ -67,13 +66,20 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 	return cliutil.Confirm(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s, including any writes made since this list was printed", meta.Address))
 }
 
-// warnOfMostKeysDeleted warns if a full restore deletes more keys than it leaves. That suggests the wrong
+// addFullRestoreFlags adds the flags that checkMostKeysDeleted and checkACLMode require.
+func addFullRestoreFlags(cmd *cobra.Command) {
+	cmd.Flags().Bool("all", false, "confirm a full restore that deletes most of the cluster's keys")
+	cmd.Flags().Bool("allow-wider", false, "confirm a full restore after which protected keys need no token")
+}
+
+// checkMostKeysDeleted requires --all if a full restore deletes more keys than it leaves. That suggests the wrong
 // file or cluster, or a file of one prefix from an older release. keys is the number of keys in the file.
-func warnOfMostKeysDeleted(cmd *cobra.Command, sum command.UndoSummary, keys uint64) {
+func checkMostKeysDeleted(cmd *cobra.Command, sum command.UndoSummary, keys uint64) error {
 	if surviving := keys - min(keys, sum.Created); sum.Deleted > surviving {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this restore would delete most of the cluster's keys (%s); if you want to restore only one prefix, "+
-			"or the file holds only one, use holdfast restore --from FILE --prefix PREFIX\n", units.Plural(sum.Deleted, "key"))
+		return requireFlag(cmd, "all", fmt.Sprintf("this restore would delete most of the cluster's keys (%s)", units.Plural(sum.Deleted, "key")),
+			"check the file and the cluster, restore only one prefix with holdfast restore --from FILE --prefix PREFIX")
 	}
+	return nil
 }
 
 // A restore without a preview is compared key by key only within these limits, because that uploads the
@@ -83,14 +89,14 @@ const (
 	quickPlanTime  = 10 * time.Second
 )
 
-// warnOfUnconfirmedRestore calls warnOfMostKeysDeleted for a restore that shows no preview. It ignores
-// errors, because a cluster that cannot be read must still be restorable.
-func warnOfUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, keys uint64) {
+// checkUnconfirmedRestore calls checkMostKeysDeleted for a restore that shows no preview. It ignores
+// read errors, because a cluster that cannot be read must still be restorable.
+func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, keys uint64) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), quickPlanTime)
 	defer cancel()
 	current, _, err := c.Count(ctx, "", client.Stale())
 	if err != nil || current == 0 {
-		return
+		return nil
 	}
 	sum := command.UndoSummary{Deleted: current - min(current, keys)} // a lower bound
 	if archive.Size() <= quickPlanBytes {
@@ -99,22 +105,24 @@ func warnOfUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.
 			sum = exact
 		}
 	}
-	warnOfMostKeysDeleted(cmd, sum, keys)
+	return checkMostKeysDeleted(cmd, sum, keys)
 }
 
-// warnOfEmptySource warns if a prefix that has keys is restored from a source that has none under it.
-func warnOfEmptySource(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) {
+// checkEmptySource requires --allow-empty if a prefix that has keys is restored from a source that has none under it.
+func checkEmptySource(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) error {
 	if a.Keys > 0 {
-		return
+		return nil
 	}
 	if current, _, err := c.Count(cmd.Context(), prefix); err == nil && current > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("the source has no key that begins with %q, so this command only deletes keys; check --from and the point in time", prefix))
+		return requireFlag(cmd, "allow-empty", fmt.Sprintf("the source has no key that begins with %q, so this command only deletes keys", prefix), "check --from and the point in time")
 	}
+	return nil
 }
 
-// warnOfACLMode warns if a snapshot file was saved under a stricter ACL mode than the cluster has, or may
-// have been. It leaves the file at its start.
-func warnOfACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) error {
+// checkACLMode warns if a snapshot file was saved under a stricter ACL mode than the cluster has, or may
+// have been. In strict mode, it requires --allow-wider if the restore cannot raise the mode. It leaves
+// the file at its start.
+func checkACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) error {
 	current, _, _ := c.ACLMode(cmd.Context()) // earlier versions have no mode
 	if current != command.ACLAllow && current != command.ACLOff {
 		return nil
@@ -131,6 +139,11 @@ func warnOfACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) 
 	warn := cliutil.Warner(cmd)
 	switch {
 	case len(acl.ValidTokens(settings, time.Now())) == 0:
+	case cliutil.Strict() && (saved.Mode == "" || current == command.ACLOff && saved.Mode.Enforces()) && mayHaveTokens(cmd.Context(), c):
+		hazard := fmt.Sprintf("the snapshot file is from a cluster with ACLs, but this cluster stays in the ACL mode %s, so the restored keys need no token", current)
+		if err := requireFlag(cmd, "allow-wider", hazard, "run holdfast acl mode deny first"); err != nil {
+			return err
+		}
 	case saved.Mode == "":
 		warn(fmt.Sprintf("the snapshot file has tokens but no ACL mode, and this cluster's mode is %s; if its keys must need a token, run holdfast acl mode deny", current))
 	case saved.Mode.Compare(current) <= 0:
@@ -143,6 +156,18 @@ func warnOfACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) 
 	}
 	_, err = archive.Seek(0, io.SeekStart)
 	return err
+}
+
+// mayHaveTokens reports whether the cluster has tokens or cannot be read. It reads a snapshot, because
+// tokens cannot be listed while ACLs are off.
+func mayHaveTokens(ctx context.Context, c *client.Client) bool {
+	current, _, err := c.Snapshot(ctx)
+	if err != nil {
+		return true
+	}
+	defer current.Close()
+	counts, err := countSettings(current)
+	return err != nil || counts.Tokens > 0
 }
 
 // revivedTokens names the valid tokens in a snapshot file that the cluster does not have. It leaves the
@@ -209,7 +234,7 @@ func compareSettings(current, restored io.Reader) ([]settingChange, error) {
 	if err != nil {
 		return nil, err
 	}
-	delete(now, command.SettingACLMode) // see warnOfACLMode
+	delete(now, command.SettingACLMode) // see checkACLMode
 	delete(then, command.SettingACLMode)
 	isACL := func(name string) bool { return strings.HasPrefix(name, command.SettingsOfTokens) }
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(then)), isACL) { // a file without tokens keeps the current ones

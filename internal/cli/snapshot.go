@@ -177,8 +177,8 @@ or the outcome is unknown.`,
 				if err := flags.confirmRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), r.Keys); err != nil || flags.dryRun {
 					return err
 				}
-			} else {
-				warnOfUnconfirmedRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), r.Keys)
+			} else if err := checkUnconfirmedRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), r.Keys); err != nil {
+				return err
 			}
 			began := time.Now()
 			meta, err := restoreAll(cmd, c, f)
@@ -197,6 +197,7 @@ or the outcome is unknown.`,
 	conn.Add(cmd)
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&flags.yes, "yes", false, cliutil.YesHelp)
+	addFullRestoreFlags(cmd)
 	adviseOnFlag(cmd, "prefix", "this command replaces all keys; to restore one prefix, use holdfast restore --from FILE --prefix PREFIX")
 	return cmd
 }

@@ -39,6 +39,7 @@ func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
 	f.files.addIdentity(cmd)
 	f.when.add(cmd, timeFlag)
 	cmd.Flags().StringVar(&f.files.location, "from", "", "location of a backup or journal (a directory or s3://bucket/prefix), or a snapshot file")
+	cmd.Flags().Bool("allow-empty", false, "confirm deleting the keys under a prefix that is empty in --from")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
 }
@@ -94,7 +95,9 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 				if err := checkCoverage(cmd.Context(), c, &a.SnapshotInfo, args[0]); err != nil {
 					return err
 				}
-				warnOfEmptySource(cmd, c, a, args[0])
+				if err := checkEmptySource(cmd, c, a, args[0]); err != nil {
+					return err
+				}
 				o.Archive, o.Time, o.Revision = a.file, time.Time{}, 0
 				return f.undo(cmd, c, args[0], o)
 			})
@@ -110,6 +113,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	fs.String("since", "", "undo the changes made after this time, "+timeHelp)
 	fs.String("until", "", "undo the changes made up to this time (default: now)")
 	fs.StringVar(&o.Author, "author", "", "undo only this author's changes: a token's description or accessor ID, an IP address, or reason:TEXT")
+	fs.Bool("all", false, allKeysHelp)
 	fs.BoolVar(&o.Force, "force", false, "also overwrite keys that others have changed since")
 	fs.Uint64Var(&o.Index, "resume", 0, "index from the error message of an interrupted undo, to resume it")
 	return cmd
@@ -159,7 +163,9 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	// Without changes, a resumed undo may still have to wait for the journals.
 	carriedOut := !f.dryRun && (sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0)
 	if carriedOut {
-		warnOfEmptyPrefix(cmd)
+		if err := checkEmptyPrefix(cmd, false); err != nil {
+			return err
+		}
 		if err := cliutil.Confirm(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
 			return err
 		}
