@@ -70,6 +70,28 @@ func (c *Client) SetBackup(ctx context.Context, s *command.BackupSettings) error
 	return err
 }
 
+const requirementsPath = "/v1/backup/required/"
+
+// SetJournalRequirement makes every write under a prefix wait for journals, which must be running. A
+// write that they do not confirm in time fails with [command.ErrNotJournaled], although it is committed.
+func (c *Client) SetJournalRequirement(ctx context.Context, r command.JournalRequirement) error {
+	path, err := keyPath(requirementsPath, "prefix", r.Prefix)
+	if err == nil {
+		_, _, err = callJSON[bool](ctx, c, request{method: http.MethodPut, path: path, write: true}, struct{ Journaled, Wait string }{r.Journaled, r.Wait})
+	}
+	return err
+}
+
+// RemoveJournalRequirement removes the requirement that has exactly the given prefix. It returns
+// [command.ErrKeyNotFound] if there is none.
+func (c *Client) RemoveJournalRequirement(ctx context.Context, prefix string) error {
+	path, err := keyPath(requirementsPath, "prefix", prefix)
+	if err == nil {
+		_, err = c.delete(ctx, path)
+	}
+	return err
+}
+
 // AcknowledgeLosses clears the alert for ranges of revisions that can no longer be restored, and
 // returns those ranges. name selects the source: a journal's name, "backup" or "history". An empty
 // name selects all sources.

@@ -236,6 +236,8 @@ type Result struct {
 	// Queued is true if a Lock command has added its session to the queue. It is false if the session
 	// was already waiting.
 	Queued bool
+	// NeedsJournal is set by the leader if a JournalRequirement applies to a forwarded command.
+	NeedsJournal bool
 	// Revision is the revision that the command created. If the command changed nothing, it is the
 	// revision at which the command was evaluated.
 	Revision uint64

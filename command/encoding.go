@@ -367,7 +367,8 @@ const (
 	resultEntry  = 1 << 3
 	resultQueued = 1 << 4
 	// resultExpiry means that the expiry of each record comes last, where older versions do not read it.
-	resultExpiry = 1 << 5
+	resultExpiry       = 1 << 5
+	resultNeedsJournal = 1 << 6
 )
 
 // AppendResult encodes a result for the node that forwarded the command.
@@ -375,6 +376,9 @@ func AppendResult(b []byte, r Result) []byte {
 	has := byte(0)
 	if r.OK {
 		has |= resultOK
+	}
+	if r.NeedsJournal {
+		has |= resultNeedsJournal
 	}
 	if r.Queued {
 		has |= resultQueued
@@ -412,7 +416,7 @@ func AppendResult(b []byte, r Result) []byte {
 func DecodeResult(b []byte) (Result, error) {
 	r := fieldsOf(b)
 	has := r.Byte()
-	res := Result{OK: has&resultOK != 0, Queued: has&resultQueued != 0, Revision: r.Uvarint()}
+	res := Result{OK: has&resultOK != 0, Queued: has&resultQueued != 0, NeedsJournal: has&resultNeedsJournal != 0, Revision: r.Uvarint()}
 	if has&resultTxn != 0 {
 		res.Txn = r.txnResult()
 	}

@@ -107,6 +107,10 @@ var (
 	// ErrJournal means that files of a journal are corrupt or missing, or belong to another
 	// cluster.
 	ErrJournal = sentinel("broken_journal", "journal is corrupt or incomplete", "run holdfast journal verify to list the affected files, and holdfast journal --repair to set them aside")
+	// ErrNotJournaled means that a write was committed, but that the journals which its prefix requires
+	// have not confirmed it in time.
+	ErrNotJournaled = sentinel("not_journaled", "the write is committed, but not journaled",
+		"check the journals with holdfast journals; to write without them, run holdfast backup require PREFIX --remove")
 	// ErrUnknownJournal means that no journal has the given name. Nothing was changed.
 	ErrUnknownJournal = sentinel("unknown_journal", "no such journal", "list the journals with holdfast journals")
 	// ErrNoMoment means that neither history nor a backup contains the requested point in time.

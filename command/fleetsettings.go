@@ -11,7 +11,8 @@ import (
 // setting, but would ignore or misread it.
 func IsFleetSetting(name string, value []byte) bool {
 	s := Setting{Name: name, Value: value}
-	return strings.HasPrefix(name, SettingsOfSiteLabels) || isFleetPolicy(s) || isPerSite(s) || bindsToSites(s) || isUnflagged(s)
+	return strings.HasPrefix(name, SettingsOfSiteLabels) || isFleetPolicy(s) || isPerSite(s) || bindsToSites(s) || isUnflagged(s) ||
+		name == SettingRequiredJournals
 }
 
 // levelOfChanges returns LevelFleets if any of the changes needs that level, and otherwise 0.

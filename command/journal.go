@@ -185,6 +185,8 @@ type Backup struct {
 	Check      *BackupCheck `json:",omitempty"`
 	// Coverage lists the intervals that history, the backup and all journals can restore.
 	Coverage Coverage `json:",omitempty"`
+	// Required lists the prefixes whose writes wait for the backup or for other journals.
+	Required []JournalRequirement `json:",omitempty"`
 	// Losses lists the losses that no operator has acknowledged yet.
 	Losses []Loss `json:",omitempty"`
 }

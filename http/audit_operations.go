@@ -54,6 +54,8 @@ var operatorActions = map[string]string{
 	"DELETE /v1/journal/state/*name":        loggedElsewhere,
 	"PUT /v1/backup":                        loggedElsewhere,
 	"DELETE /v1/backup":                     loggedElsewhere,
+	"PUT /v1/backup/required/*prefix":       loggedElsewhere,
+	"DELETE /v1/backup/required/*prefix":    loggedElsewhere,
 	"DELETE /v1/backup/losses/*name":        loggedElsewhere,
 	"PUT /v1/restore/*prefix":               loggedElsewhere,
 	"POST /v1/restore/*prefix":              loggedElsewhere, // only a preview, which is not logged

@@ -48,6 +48,8 @@ func backupRoutes() []route {
 		{method: get, path: "/v1/backup", params: everywhere, handle: (*Server).getBackup, rule: ruleOperatorRead},
 		{method: put, path: "/v1/backup", params: everywhere, handle: (*Server).putBackup, rule: ruleACLWrite},
 		{method: del, path: "/v1/backup", params: everywhere, handle: (*Server).deleteBackup, rule: ruleACLWrite},
+		{method: put, path: "/v1/backup/required/*prefix", params: everywhere, handle: (*Server).putJournalRequirement, rule: ruleACLWrite},
+		{method: del, path: "/v1/backup/required/*prefix", params: everywhere, handle: (*Server).deleteJournalRequirement, rule: ruleACLWrite},
 		{method: del, path: "/v1/backup/losses/*name", params: everywhere, handle: (*Server).acknowledgeLosses, rule: ruleOperatorWrite},
 
 		{method: get, path: "/v1/revision", params: everywhere | paramsOfReads&^set(paramIndex) | set(paramAt, paramIn), handle: (*Server).getRevision, rule: ruleToken},
@@ -160,6 +162,9 @@ func (s *Server) forgetJournal(x *exchange) error {
 // of which revisions the journal could restore. Otherwise a later journal with the same name would
 // report those revisions as lost.
 func (s *Server) removeJournal(x *exchange, name, setting string) error {
+	if err := x.checkNotRequired(name); err != nil {
+		return err
+	}
 	if err := s.cfg.Backups.ForgetCoverage(x.r.Context(), name); err != nil {
 		return err
 	}

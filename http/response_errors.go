@@ -82,6 +82,7 @@ var errorTable = map[string]errorRow{
 
 	command.ErrJournal.Code:        {status: nethttp.StatusInternalServerError},
 	command.ErrUnknownJournal.Code: {status: nethttp.StatusNotFound},
+	command.ErrNotJournaled.Code:   {status: nethttp.StatusGatewayTimeout},
 	command.ErrNoMoment.Code:       {status: nethttp.StatusGone},
 
 	command.ErrNoTarget.Code: {status: nethttp.StatusInternalServerError, detail: true},

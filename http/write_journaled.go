@@ -2,9 +2,7 @@ package http
 
 import (
 	"context"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -30,15 +28,7 @@ func (x *exchange) parseJournaled() (a awaitedJournals, err error) {
 	if x.s.cfg.Backups == nil {
 		return a, command.ErrUnknownJournal
 	}
-	count, list, some := strings.Cut(x.q.get(paramJournaled), ":")
-	if !some {
-		list = count
-	}
-	a.names = slices.Compact(slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(list, ",", " "))))
-	if a.need = len(a.names); some {
-		a.need, _ = strconv.Atoi(count)
-	}
-	if a.need < 1 || a.need > len(a.names) {
+	if a.names, a.need = command.ParseJournaled(x.q.get(paramJournaled)); a.need == 0 {
 		return a, badRequest("Invalid journaled: " + strconv.Quote(x.q.get(paramJournaled))).advise("use vault,offsite to wait for both journals, or 2:a,b,c to wait for any two of three")
 	}
 	if a.wait, err = x.siteWait(); err != nil {

@@ -97,7 +97,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	n.writes = proposer{
 		env: e, state: p.State, transport: p.Transport, group: n.group, pendingWrites: pending.NewTracker(),
 		cluster: &n.cluster, router: &n.router, pauser: &n.pauser, reads: &n.reads, authorizer: &n.authorizer,
-		tracer: &n.tracer, availability: &n.availability,
+		tracer: &n.tracer, availability: &n.availability, journals: &n.journals,
 	}
 	n.authorizer = authorizer{env: e, state: p.State, cluster: &n.cluster, guard: &n.guard, tasks: &n.tasks}
 	n.gate = writeGate{

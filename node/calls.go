@@ -55,6 +55,7 @@ const (
 	methodAckJournal      uint8 = 72  // namedAck -> revision that writers wait for; leader only
 	methodAwaitJournals   uint8 = 73  // journalWait -> journal names; leader only
 	methodJournals        uint8 = 74  // nothing -> []command.Journal; leader only
+	methodRequired        uint8 = 75  // revision -> []command.JournalRequirement; sent to the leader
 	methodJobs            uint8 = 90  // the request and response of Config.Jobs
 	methodAdmission       uint8 = 100 // admissionChange -> command.LockoutResult; leader only
 	methodReadmission     uint8 = 101 // readmissionChange -> command.Readmission; leader only
@@ -227,6 +228,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return answerWith(ctx, req, n.journals.recordAck)
 	case methodAwaitJournals:
 		return answerWith(ctx, req, n.journals.awaitAcks)
+	case methodRequired:
+		return answerWith(ctx, req, n.journals.requirementsAt)
 	case methodJournals:
 		return answerWith(ctx, req, n.journals.listJournals)
 	case methodTail:

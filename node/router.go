@@ -108,7 +108,8 @@ func (rt *router) callOn(ctx context.Context, id string, method uint8, req []byt
 // isIdempotent reports whether a method that is sent with atLeader is safe to repeat, and can
 // therefore be retried if its response is lost.
 func isIdempotent(method uint8) bool {
-	return method == methodHealth || method == methodReplicas || method == methodJournals || method == methodTasks || method == methodAckJournal
+	return method == methodHealth || method == methodReplicas || method == methodJournals || method == methodTasks || method == methodAckJournal ||
+		method == methodRequired
 }
 
 // isRetryable reports whether err means that a request had no effect, and that a retry, perhaps

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -37,6 +38,7 @@ type journalTracker struct {
 	writes  commandProposer
 
 	acked, wanted wake.Signal
+	required      atomic.Pointer[cachedRequirements]
 
 	mu   sync.Mutex
 	term *clusterTime           // guarded by mu; the leadership in which the acknowledgements arrived
@@ -237,10 +239,10 @@ func (jr *journalTracker) listJournals(context.Context, struct{}) ([]command.Jou
 	all := []command.Journal{}
 	err = v.Settings(command.SettingsOfBackups, "", func(s command.Setting) bool {
 		name, ok := strings.CutPrefix(s.Name, command.SettingsOfJournals)
-		if !ok {
-			name = command.BackupJournal
+		if s.Name == command.SettingBackup {
+			name, ok = command.BackupJournal, true
 		}
-		if len(s.Value) > 0 {
+		if ok && len(s.Value) > 0 {
 			all = append(all, command.Journal{Name: strings.Clone(name)})
 		}
 		return true

@@ -43,6 +43,10 @@ type proposer struct {
 		awaitAvailability(ctx context.Context) error
 		recordWrite(bytes int, lost *lostWrite, err error)
 	}
+	journals interface {
+		mayRequire(c command.Command) bool
+		awaitRequired(ctx context.Context, c command.Command, revision uint64) error
+	}
 
 	deadlines deadline.Source
 	missed    missedWrite // see AwaitWrite
@@ -99,6 +103,9 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	pr.availability.recordWrite(len(w.Encoded), lost, err)
 	if command.EdgeIn(ctx) != nil {
 		res = resultForEdge(c, res)
+	}
+	if err == nil && res.OK && (res.NeedsJournal || pr.journals.mayRequire(c)) {
+		res.Err = cmp.Or(pr.journals.awaitRequired(ctx, c, res.Revision), res.Err)
 	}
 	return res, notWritten(err)
 }
@@ -239,6 +246,7 @@ func (pr *proposer) commitForwarded(ctx context.Context, from command.Hello, w g
 	if err != nil {
 		return nil, err
 	}
+	res.NeedsJournal = res.OK && pr.journals.mayRequire(c)
 	return command.AppendResult(nil, res), nil
 }
 

@@ -137,3 +137,14 @@ func (s *Service) settings() (settings *command.BackupSettings, err error) {
 	}
 	return settings, err
 }
+
+// requirements returns the prefixes that require journals, from this node's replica.
+func (s *Service) requirements() ([]command.JournalRequirement, error) {
+	v, err := s.state.View()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	all, _, err := command.ReadJournalRequirements(v)
+	return all, err
+}

@@ -37,6 +37,9 @@ func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
 	if b.Settings, err = s.settings(); err != nil {
 		return b, err
 	}
+	if b.Required, err = s.requirements(); err != nil {
+		return b, err
+	}
 	records, err := s.records()
 	if err != nil {
 		return b, err

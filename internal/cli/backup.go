@@ -26,7 +26,7 @@ snapshot file instead, use "holdfast snapshot save".`,
 		Example: `  holdfast backup set --to s3://backups/holdfast
   holdfast backup status`,
 	}
-	return group(cmd, newBackupSet(), newBackupStatus(), newBackupOff(), newBackupAcknowledge())
+	return group(cmd, newBackupSet(), newBackupStatus(), newBackupRequire(), newBackupOff(), newBackupAcknowledge())
 }
 
 // reportLimit is the longest time that a backup writer needs to report to a new leader or to pick

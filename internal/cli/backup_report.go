@@ -50,6 +50,10 @@ func printBackup(cmd *cobra.Command, conn *cliutil.Conn, b *command.Backup) erro
 	} else {
 		_ = cliutil.Table(w, backupRows(b))
 	}
+	if len(b.Required) > 0 {
+		fmt.Fprintln(w)
+		_ = cliutil.Table(w, requirementRows(b.Required))
+	}
 	if len(b.Coverage) > 0 {
 		rows := [][]string{{"RESTORABLE FROM", "SINCE", "UNTIL", "REVISIONS"}}
 		for i := range b.Coverage {

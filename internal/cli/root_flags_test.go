@@ -43,6 +43,7 @@ var declaredCommands = map[string]commandFlags{
 	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch allow-empty"}, // need a failing node, a large input and an empty one
 	"txn":             {notEmpty: "await journaled", args: []string{"-"}},
 	"quota set":       {},
+	"backup require":  {notEmpty: "journaled"},
 	"quota list":      {},
 	"quota delete":    {},
 	"session list":    {args: []string{}},

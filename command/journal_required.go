@@ -1,0 +1,88 @@
+package command
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// SettingRequiredJournals holds a JSON list of JournalRequirement, ordered by prefix. It needs LevelFleets.
+const SettingRequiredJournals = SettingsOfBackups + "required"
+
+const (
+	// MaxJournalRequirements is the maximum number of prefixes that can require journals.
+	MaxJournalRequirements = 256
+	// DefaultJournalWait and MaxJournalWait are the default and the maximum of JournalRequirement.Wait.
+	// The maximum is below the timeouts of clients, which would otherwise not learn that the write is committed.
+	DefaultJournalWait, MaxJournalWait = 5 * time.Second, 10 * time.Second
+)
+
+// JournalRequirement makes every write under a prefix wait until journals have it on disk.
+type JournalRequirement struct {
+	Prefix string
+	// Journaled names the journals; see ParseJournaled.
+	Journaled string
+	// Wait is the time after which a write fails with ErrNotJournaled, such as "5s".
+	Wait string
+}
+
+// ParseJournaled parses a list of journals, and returns how many of them must have a write. A,B means
+// both journals, and 2:A,B,C means any two of the three. It returns a need of 0 if the text is invalid.
+func ParseJournaled(text string) (names []string, need int) {
+	count, list, some := strings.Cut(text, ":")
+	if !some {
+		list = count
+	}
+	names = slices.Compact(slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(list, ",", " "))))
+	if need = len(names); some {
+		need, _ = strconv.Atoi(count)
+	}
+	if need < 1 || need > len(names) {
+		return nil, 0
+	}
+	return names, need
+}
+
+// Timeout returns Wait as a duration, or 0 if it is invalid.
+func (r JournalRequirement) Timeout() time.Duration {
+	d, _ := time.ParseDuration(r.Wait)
+	return d
+}
+
+// Validate returns an error if r is malformed, or if no key could match it.
+func (r JournalRequirement) Validate() error {
+	switch _, need := ParseJournaled(r.Journaled); {
+	case strings.HasPrefix(r.Prefix, "/"):
+		return errors.New("the prefix begins with a slash, which no key does")
+	case HasSitePlaceholder(r.Prefix) || strings.Contains(r.Prefix, "*"):
+		return errors.New("the prefix cannot contain * or {site}")
+	case need == 0:
+		return fmt.Errorf("%.80q is not a list of journals such as vault,offsite or 2:a,b,c", r.Journaled)
+	case r.Timeout() <= 0 || r.Timeout() > MaxJournalWait:
+		return fmt.Errorf("the wait %.80q is not a duration of at most %v", r.Wait, MaxJournalWait)
+	}
+	return nil
+}
+
+// AppliesTo reports whether c may change a key under the prefix.
+func (r JournalRequirement) AppliesTo(c Command) bool {
+	for op := range Ops(c) {
+		if op.Verb.Writes() && (strings.HasPrefix(op.Key, r.Prefix) || op.Verb.IsTree() && strings.HasPrefix(r.Prefix, op.Key)) {
+			return true
+		}
+	}
+	return false
+}
+
+// ReadJournalRequirements returns the requirements in v, and the revision of their setting.
+func ReadJournalRequirements(v View) (all []JournalRequirement, revision uint64, err error) {
+	value, revision, err := v.Setting(SettingRequiredJournals)
+	if err == nil && len(value) > 0 {
+		err = json.Unmarshal(value, &all)
+	}
+	return all, revision, err
+}

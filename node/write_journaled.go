@@ -1,0 +1,82 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// A write under a prefix that requires journals waits for them on the member that has proposed it,
+// because that member sees the write's result even if the leader changes. The member's replica may be
+// too old to have the requirement, so the leader marks the results to which one applies.
+
+// cachedRequirements holds the requirements as of a value of State.SettingsChanged.
+type cachedRequirements struct {
+	changed uint64
+	all     []command.JournalRequirement
+}
+
+// requirements returns the requirements in this node's replica.
+func (jr *journalTracker) requirements() ([]command.JournalRequirement, error) {
+	changed := jr.state.SettingsChanged()
+	if c := jr.required.Load(); c != nil && c.changed == changed {
+		return c.all, nil
+	}
+	v, err := jr.state.View()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	all, _, err := command.ReadJournalRequirements(v)
+	if err == nil {
+		jr.required.Store(&cachedRequirements{changed, all})
+	}
+	return all, err
+}
+
+// mayRequire reports whether a requirement in this node's replica applies to c, or might because it
+// cannot be read.
+func (jr *journalTracker) mayRequire(c command.Command) bool {
+	all, err := jr.requirements()
+	if err != nil {
+		return command.IsData(c) && jr.state.Level() >= command.LevelFleets
+	}
+	return slices.ContainsFunc(all, func(r command.JournalRequirement) bool { return r.AppliesTo(c) })
+}
+
+// awaitRequired waits until the required journals have the command c, which was committed at the
+// given revision. It returns command.ErrNotJournaled if they do not confirm that in time.
+func (jr *journalTracker) awaitRequired(ctx context.Context, c command.Command, revision uint64) error {
+	began, behind := time.Now(), jr.state.Revision() < revision
+	all, err := jr.requirements()
+	if err != nil || behind {
+		all, err = askLeader(ctx, jr.router, methodRequired, revision, jr.requirementsAt)
+	}
+	if err != nil {
+		return command.ErrNotJournaled.With("cannot find out which journals revision %d requires: %v", revision, err)
+	}
+	for _, r := range all {
+		if !r.AppliesTo(c) {
+			continue
+		}
+		names, need := command.ParseJournaled(r.Journaled)
+		wait := max(r.Timeout()-time.Since(began), min(r.Timeout(), journalPoll))
+		if have := jr.AwaitJournals(ctx, names, need, revision, wait); len(have) < need {
+			return command.ErrNotJournaled.With("revision %d requires %s, and within %s it was confirmed by %s",
+				revision, r.Journaled, r.Wait, cmp.Or(strings.Join(have, ","), "no journal"))
+		}
+	}
+	return nil
+}
+
+// requirementsAt serves methodRequired. A new leader may not have applied the revision yet.
+func (jr *journalTracker) requirementsAt(ctx context.Context, revision uint64) ([]command.JournalRequirement, error) {
+	if err := jr.state.WaitRevision(ctx, revision); err != nil {
+		return nil, err
+	}
+	return jr.requirements()
+}
