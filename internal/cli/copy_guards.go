@@ -84,13 +84,24 @@ func (d *directTask) checkExportExtent(ctx context.Context) error {
 	return nil
 }
 
-// confirmEmptySave is called before an export or a snapshot without keys is saved to path. It warns or
+// confirmEmptySave is called before an export without keys is saved to path. It warns or
 // asks if that replaces a file that has keys, which may be their last copy.
 func confirmEmptySave(cmd *cobra.Command, path string) error {
 	if !fileHasKeys(path) {
 		return nil
 	}
 	return cliutil.WarnOrAsk(cmd, fmt.Sprintf("there are no keys to save, but the previous %s has keys", path), "replace it with a file without keys")
+}
+
+// confirmEmptySnapshot is like confirmEmptySave, but also stops a script. A scheduled save would
+// otherwise destroy the last snapshot file while a lost cluster is being rebuilt.
+func confirmEmptySnapshot(cmd *cobra.Command, path string) error {
+	if !fileHasKeys(path) {
+		return nil
+	}
+	yes, _ := cmd.Flags().GetBool("yes")
+	cliutil.Warner(cmd)(fmt.Sprintf("there are no keys to save, but the previous %s has keys", path))
+	return cliutil.Confirm(cmd, yes, "replace it with a file without keys")
 }
 
 // fileHasKeys reports whether path is a readable export or snapshot file with at least one key.

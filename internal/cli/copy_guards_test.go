@@ -83,8 +83,8 @@ func TestRestore_WarnsScriptsOfLikelyMistakes(t *testing.T) {
 func TestSave_AsksBeforeReplacingKeysWithNone(t *testing.T) {
 	l := newSingleNode(t)
 	startNodeWithKeys(t, l)
-	t.Setenv(cliutil.StrictVariable, "1")
-	for _, args := range [][]string{{"kv", "export", "-o"}, {"snapshot", "save"}} {
+	for strict, args := range map[string][]string{"1": {"kv", "export", "-o"}, "0": {"snapshot", "save"}} {
+		t.Setenv(cliutil.StrictVariable, strict)
 		args = append(args, filepath.Join(t.TempDir(), "file"))
 		l.request("PUT", "/v1/kv/app/a", "1")
 		succeed(t, args...)

@@ -81,7 +81,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			r.Size = p.bytes
 			if err == nil && r.Keys == 0 {
 				p.clear()
-				return confirmEmptySave(cmd, r.File)
+				return confirmEmptySnapshot(cmd, r.File)
 			}
 			return err
 		})
