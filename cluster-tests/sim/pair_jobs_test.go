@@ -100,6 +100,25 @@ func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 	})
 }
 
+func TestPairMirror_StopsIfCompactionHidesARollback(t *testing.T) {
+	short := plan{edit: func(c *agent.Config) { c.History = command.Retention{Age: time.Minute, Changes: 1, Bytes: 1 << 20} }}
+	withPair(t, short, plan{}, func(t *testing.T, a, b *side) {
+		a.begin(jobTo(command.JobMirror, "m", b.at("")))
+		a.restart(func(m *member) { a.must(a.Backup(a.ctx, m.Name)) })
+		a.write("lost=1")
+		b.awaitKeys("lost=1")
+		a.net.Block(apart(a.members, b.members))
+		a.restart(func(m *member) { a.must(a.RollBackDisk(a.ctx, m.Name)) })
+		a.write("k=1 k=2 k=3 k=4 k=5 k=6")
+		time.Sleep(2 * time.Minute)
+		a.write("k=7 k")
+		time.Sleep(10 * time.Second)
+		a.net.Block(nil)
+		a.awaitJob("m", func(j command.Job) bool { return j.State == command.JobFailed })
+		b.awaitKeys("lost=1")
+	})
+}
+
 func TestPairMirror_OwnershipLifecycle(t *testing.T) {
 	withPair(t, plan{}, plan{}, func(t *testing.T, a, b *side) {
 		spec := jobTo(command.JobMirror, "m", b.at("theirs/"))

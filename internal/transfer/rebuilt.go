@@ -104,8 +104,9 @@ func (m *Mirror) markReplaced(ctx context.Context) error {
 	return err
 }
 
-// sourceSetbacks reports whether the source has left the history that led to m.reached. Consul and etcd
-// can do so unnoticed, so for them it also reports whether the connection was interrupted.
+// sourceSetbacks reports whether the source has left the history that led to m.reached. It also
+// reports whether that could have happened unnoticed: because the connection to Consul or etcd was
+// interrupted, or because a Holdfast source has compacted the position.
 func (m *Mirror) sourceSetbacks(ctx context.Context) (wentBack, interrupted bool, err error) {
 	reached := m.reached.Revision
 	if m.fromInfo.Index != 0 {
@@ -117,9 +118,9 @@ func (m *Mirror) sourceSetbacks(ctx context.Context) (wentBack, interrupted bool
 	} else if !errors.Is(err, command.ErrCompacted) {
 		return false, false, err
 	}
-	// Compaction is the only harmless reason why history does not continue.
+	// Compaction is the only harmless reason why history does not continue, but it also hides a rollback.
 	source, err := m.from.Info(ctx)
-	return source.Restored > reached || source.Oldest <= reached, false, err
+	return source.Restored > reached || source.Oldest <= reached, true, err
 }
 
 // noteNewerState adds to the mirror's note how to read the state that the resync is about to replace.
