@@ -468,7 +468,7 @@ func (v fakeView) Given(revision uint64) error {
 
 func (v fakeView) Restored() uint64 { return v.n.restored }
 
-func (v fakeView) Reach(after, n uint64) uint64 { return after + n }
+func (v fakeView) Reach(after, n uint64) uint64 { return max(after, v.n.began) + n }
 
 func (v fakeView) kept(revision uint64) error {
 	switch {
@@ -546,6 +546,9 @@ func (v fakeView) ChangesAfter(prefix string, after command.Position, to uint64,
 		from++
 	}
 	if err := v.kept(from); err != nil {
+		return err
+	}
+	if err := v.Given(after.Revision); err != nil {
 		return err
 	}
 	if from == v.n.restored {

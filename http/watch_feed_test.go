@@ -221,6 +221,26 @@ func TestFeed_RejectsPositionNeverIssued(t *testing.T) {
 	})
 }
 
+// Another feed keeps the hub running through the promotion, so the hub has events on both sides of the position.
+func TestFeed_RejectsPositionThatAPromotionLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, s := liveNode(t)
+		n.read = behind
+		kept, lost := follow(t, s, "a/"), follow(t, s, "a/", "Last-Event-ID", "10.0")
+		kept.take()
+		n.mu.Lock()
+		n.left, n.began, n.revision = n.revision, n.revision+1<<32, n.revision+1<<32
+		n.mu.Unlock()
+		put(n, "a/3", "new")
+		if events := lost.take(); events[len(events)-1].name != "compacted" || !lost.ended() {
+			t.Errorf("the feed from a lost position got %+v", events)
+		}
+		if got := brief(t, kept.take()); !strings.Contains(got, "a/3=new") || kept.ended() {
+			t.Errorf("the feed from a position that was kept got %q", got)
+		}
+	})
+}
+
 func TestFeed_StreamsChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for target, accept := range map[string]string{"a/": "text/event-stream", "a/?stream": "*/*"} {

@@ -24,6 +24,10 @@ const (
 	hubBytes = 8 << 20
 	// hubStep is the approximate number of event bytes that the hub encodes in one read.
 	hubStep = 1 << 20
+	// hubMaxJump is the number of new revisions above which the hub starts over. It is far below the
+	// jump at a promotion. The ring must not span that jump, because only a read from the store tells
+	// a feed that its position is among the lost revisions.
+	hubMaxJump = 1 << 30
 	// hubWait bounds one wait for a change. It is short, because only a read tells the hub that the
 	// node has replaced its history.
 	hubWait = time.Second
@@ -247,11 +251,14 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 		reached command.Position
 		wanted  *prefixSet
 		joins   uint64
-		lost    bool // the changes after end are compacted or not yet received
+		lost    bool // the changes after end are compacted, not yet received, or beyond a jump
 	)
 	info, err := h.s.unguarded.Read(ctx, o, func(v command.View) (err error) {
 		wanted, joins = h.wantedPrefixes()
-		events, lost = nil, false
+		if events, lost = nil, v.Revision() > end.Revision+hubMaxJump; lost {
+			reached = command.EndOf(v.Revision())
+			return nil
+		}
 		var wire []byte // all encoded events
 		var ends []int
 		reached, err = changesAfter(v, "", end, math.MaxUint64, time.Now(), func(ch *command.Change) (more bool, err error) {
