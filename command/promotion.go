@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -45,11 +46,13 @@ func SameFork(a, b Fork) bool {
 	return a.Epoch == b.Epoch && a.Site == b.Site && a.Begins == b.Begins && a.Lineage == b.Lineage && a.At.Equal(b.At)
 }
 
-// ForkAfter returns the first fork after the given epoch, and reports whether there is one. A node
-// that is still in the given epoch diverged from the rest of the cluster at that fork.
+// ForkAfter returns the fork at which a node that is still in the given epoch diverged from the rest
+// of the cluster, and reports whether there is one. Of the forks after that epoch, it is the one that
+// comes first in the log. That is not always the fork of the next epoch: a site can be promoted before
+// it has received the data of the previous home site.
 func ForkAfter(forks []Fork, epoch uint64) (first Fork, ok bool) {
 	for _, f := range forks {
-		if f.Epoch > epoch && (!ok || f.Epoch < first.Epoch) {
+		if f.Epoch > epoch && (!ok || cmp.Or(cmp.Compare(f.Term, first.Term), cmp.Compare(f.Index, first.Index), cmp.Compare(f.Epoch, first.Epoch)) < 0) {
 			first, ok = f, true
 		}
 	}
@@ -71,7 +74,7 @@ func AllForks(state, learned []Fork) []Fork {
 // Parting returns the fork at which a node diverged from a home site, and reports whether the two
 // have diverged. The arguments are the node's forks, the home site's forks and the node's epoch. If
 // the two began the same epoch with different forks, the result is for the earliest such epoch.
-// Otherwise it is the home site's first fork after the node's epoch.
+// Otherwise it is the result of ForkAfter for the home site's forks.
 func Parting(own, theirs []Fork, epoch uint64) (at Fork, ok bool) {
 	for _, t := range theirs {
 		for _, o := range own {

@@ -488,3 +488,56 @@ func TestPromoteSite_AbandonedWhenSourceIsGone(t *testing.T) {
 		eventually(t, "east follows the old home", func() bool { return east.level(c.leader()) })
 	})
 }
+
+// The first promoted site is lost before the second has received any of its data. Only the first had
+// all writes of the old home site.
+func TestFence_MemberAheadOfSecondPromotionIsFenced(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, east, west := promotable(t)
+		west.stop()
+		rev := c.leader().mustPut("late", "never reaches west")
+		old := c.members["n1"]
+		eventually(t, "n1 holds it", func() bool { return old.state.Revision() >= rev })
+		old.stop()
+		eventually(t, "a later write", func() bool { res, err := east.put("later", "1"); rev = res.Revision; return err == nil })
+		eventually(t, "east holds it", func() bool { return east.state.Revision() >= rev })
+		c.loseHome()
+		promote(t, east, "east")
+		east.awaitRestart()
+		west.start()
+		eventually(t, "west learns of epoch 2", func() bool { return len(west.disk.Identity().Forks) == 1 })
+		east.stop()
+		west.awaitRestart()
+		promote(t, west, "west")
+		west.awaitRestart()
+
+		old.start()
+		_, _ = old.tr.CallAddr(t.Context(), west.addr, 9, nil)
+		eventually(t, "n1 learns of both epochs", func() bool { return len(old.disk.Identity().Forks) == 2 })
+		old.stop()
+		old.startWithRestarts()
+		if err := old.n.Load().Failure(); !errors.Is(err, command.ErrFenced) {
+			t.Errorf("n1 is in epoch %d and is not fenced: %v", old.disk.Identity().Epoch, err)
+		}
+	})
+}
+
+func TestPromoteSite_DuplicateRequestKeepsTheClaim(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, east, west := promotable(t)
+		c.loseHome()
+		promote(t, east, "east")
+		const methodPromote = 51
+		if _, err := west.tr.CallAddr(t.Context(), east.addr, methodPromote, []byte(`{"epoch":2}`)); err == nil {
+			t.Fatal("the seed accepted a second promotion")
+		}
+		east.stop() // the seed is unreachable while it restarts
+		plan, err := west.n.Load().PromoteSite(t.Context(), "west", "", false)
+		if err == nil {
+			_, err = west.n.Load().PromoteSite(t.Context(), "west", plan.Confirm, false)
+		}
+		if !errors.Is(err, command.ErrPlanChanged) {
+			t.Errorf("promoting a second site returned %v", err)
+		}
+	})
+}

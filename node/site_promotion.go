@@ -72,7 +72,8 @@ type promotion struct {
 		followEpoch(ctx context.Context) error
 	}
 
-	claimed claimed
+	claimed   claimed
+	accepting sync.Mutex // held during acceptPromotion
 }
 
 // PromoteSite implements [Node.PromoteSite].
@@ -340,6 +341,12 @@ func (pm *promotion) acceptPromotion(p command.Promotion) error {
 		if err := pm.cfg.MayVote(); err != nil {
 			return err
 		}
+	}
+	// All requests to this seed share one claim, so a duplicate that fails must not release it.
+	pm.accepting.Lock()
+	defer pm.accepting.Unlock()
+	if err := pm.fence.fencedOff(); err != nil {
+		return err
 	}
 	if err := pm.claimEpoch(p); err != nil {
 		return err
