@@ -71,3 +71,17 @@ type Held struct {
 	Sessions []string
 	Keys     map[string]Record
 }
+
+// LockState describes all sessions and locks at one revision.
+type LockState struct {
+	Sessions map[string]Session
+	// Keys holds the locked keys, except those whose waiter has yet to claim the lock.
+	Keys map[string]Record
+	// Delays holds the end of each lock-delay by key. Some may have passed.
+	Delays map[string]Stamp
+	Pause  LockPause
+}
+
+// EphemeralSession replaces the Session of a past record whose session had [BehaviorDelete], so that a
+// recovery does not make the key permanent. It is not a valid session ID.
+const EphemeralSession = "/ephemeral"

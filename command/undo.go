@@ -54,13 +54,15 @@ type UndoChange struct {
 	TTL     time.Duration `json:",omitempty"`
 	Time    time.Time     `json:",omitzero"`
 	Author  *Author       `json:",omitempty"`
+	// Ephemeral is set if a session with BehaviorDelete held the key.
+	Ephemeral bool `json:",omitempty"`
 }
 
 // UndoChangeOf converts a change to the form in which it is uploaded.
 func UndoChangeOf(c *Change) UndoChange {
 	return UndoChange{
 		Key: []byte(c.Record.Key), Index: c.At.Revision, Deleted: c.Deleted, Value: c.Record.Value, Flags: c.Record.Flags,
-		TTL: c.Record.TTL, Time: c.Wall, Author: DecodeAuthor(c.Author),
+		TTL: c.Record.TTL, Time: c.Wall, Author: DecodeAuthor(c.Author), Ephemeral: c.Record.Session == EphemeralSession,
 	}
 }
 
@@ -69,6 +71,9 @@ func (u *UndoChange) Change() Change {
 	c := Change{
 		At: Position{Revision: u.Index}, Deleted: u.Deleted, Wall: u.Time,
 		Record: Record{Key: string(u.Key), Value: u.Value, Flags: u.Flags, TTL: u.TTL, CreateRevision: u.Index, ModifyRevision: u.Index},
+	}
+	if u.Ephemeral {
+		c.Record.Session = EphemeralSession
 	}
 	if u.Author != nil {
 		c.Author = u.Author.Encode()
@@ -144,6 +149,8 @@ type UndoSummary struct {
 	// Skipped is the number of keys in the plan that already had their earlier state again, usually
 	// because of an earlier run. They are not part of the other counts.
 	Skipped uint64 `json:",omitempty"`
+	// Ephemeral is the number of keys that are not brought back, because a session with BehaviorDelete held them.
+	Ephemeral uint64 `json:",omitempty"`
 	// Transactions is the number of transactions that the undo committed, and Index the revision of
 	// the last one.
 	Transactions, Index uint64

@@ -23,10 +23,11 @@ import (
 type phase uint8
 
 const (
-	phaseHeld      phase = iota // the holder's release
-	phaseFree                   // the deadline, at which the lock is handed over if it is free
-	phaseOpen                   // the end of an open turn
-	phaseUnclaimed              // the holder's claim, until the deadline
+	phaseHeld phase = iota // the holder's release
+	phaseFree              // the deadline, at which the lock is handed over if it is free
+	phaseOpen              // the end of an open turn
+
+	phaseUnclaimed phase = store.QueueUnclaimed // the holder's claim, until the deadline
 )
 
 // queue is the queue of one lock. It exists from the arrival of its first waiter until the lock is

@@ -25,6 +25,7 @@ import (
 type ChangeSource interface {
 	ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error
 	SortChanges(ctx context.Context, log undo.Log) undo.Past
+	MarkIfEphemeral(c *command.Change) error
 	FindTime(ctx context.Context, at time.Time) (command.Found, error)
 	KeyHistoryOfBackup(ctx context.Context, key string, from, through uint64, limit int) (changes []command.Change, oldest uint64, err error)
 }
@@ -210,7 +211,14 @@ func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err err
 	}
 	// The disk has no room for a copy of the earlier state. An undo that reverts all changes under
 	// the prefix can instead read history directly, in key order.
-	r.Sparse, r.Past = false, undo.History(ctx, x.store, r.Prefix, r.To, r.Last > 0)
+	r.Sparse, r.Past = false, func(fn func(command.Change) error) error {
+		return undo.History(ctx, x.store, r.Prefix, r.To, r.Last > 0)(func(ch command.Change) error {
+			if err := x.s.cfg.Changes.MarkIfEphemeral(&ch); err != nil {
+				return err
+			}
+			return fn(ch)
+		})
+	}
 	return u.run(ctx)
 }
 

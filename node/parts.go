@@ -132,6 +132,8 @@ type CompactionState interface {
 // SpaceState estimates the disk space that writes need.
 type SpaceState interface {
 	StateReader
+	// LockState returns a copy of the current sessions, locks and lock-delays.
+	LockState() (command.LockState, error)
 	// SpaceToDelete estimates the space needed to record the deletion of all keys under the prefixes.
 	SpaceToDelete(prefixes []string) (bytes uint64, err error)
 	// SpaceToEndSession estimates the space needed to record the end of a session.

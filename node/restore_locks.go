@@ -16,7 +16,8 @@ import (
 // A restore preserves the sessions and locks that exist when the snapshot file is spooled (see
 // RestoreState.SpoolRestore). A session or lock that ends between then and the restore's entry
 // would come back, with no client to release it. So the node that runs the restore records which
-// ones end, and ends them again after the restore.
+// ones end, and ends them again after the restore. This is a fallback: the leader has normally done so
+// already (see restore_carry.go), unless it has failed or runs an older version.
 
 // A lock that the restore has brought back may be acquired again by its previous holder before this
 // node has released it. The lock must then be kept. But the state does not show such an
@@ -35,6 +36,7 @@ type endedLocks struct {
 	skipped  uint64            // the last index that a state transfer installed
 	sessions map[string]uint64 // index at which each session was last destroyed
 	keys     map[string]uint64 // index at which each key was last unlocked or deleted
+	wanted   map[string]uint64 // index at which each SESSION/KEY was last acquired or queued for
 	trees    map[string]uint64 // index at which each prefix was last deleted
 
 	admission map[string]admissionRecord // by setting name; see restore_admission.go
@@ -45,7 +47,7 @@ func (rs *restorer) begin() *endedLocks {
 	e := &endedLocks{
 		sessions: map[string]uint64{}, keys: map[string]uint64{}, trees: map[string]uint64{},
 		marks: map[string][]byte{}, marked: map[string]bool{}, taken: map[string]bool{},
-		admission: map[string]admissionRecord{},
+		admission: map[string]admissionRecord{}, wanted: map[string]uint64{},
 	}
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -87,6 +89,11 @@ func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.R
 		// An Unlock destroys its session even if its result is not OK.
 		if id := command.TraitsOf(c).EndsSession; id != "" && results[k].Err == nil && !o.restored {
 			o.sessions[id] = index
+		}
+		for op := range command.Ops(c) {
+			if op.Verb == command.VerbLock && !o.restored && (results[k].OK || results[k].Queued) {
+				o.wanted[op.Session+"/"+op.Key] = index
+			}
 		}
 		if !results[k].OK {
 			continue
@@ -171,7 +178,7 @@ func (rs *restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []s
 				at = max(at, index)
 			}
 		}
-		if at > held.Applied {
+		if at > max(held.Applied, o.wanted[held.Keys[key].Session+"/"+key]) {
 			keys = append(keys, key)
 		}
 	}
@@ -188,6 +195,9 @@ func (rs *restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []s
 func (rs *restorer) releaseAgain(ctx context.Context, o *endedLocks, held *command.Held) error {
 	keys, sessions := rs.ended(o, held)
 	var all error
+	if len(keys) > 0 {
+		all = rs.upToDate(ctx) // to see which of them the leader has released
+	}
 	for _, key := range keys {
 		all = cmp.Or(all, rs.releaseLockAgain(ctx, o, held, key))
 	}
@@ -205,7 +215,7 @@ func (rs *restorer) releaseAgain(ctx context.Context, o *endedLocks, held *comma
 // again since.
 func (rs *restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *command.Held, key string) error {
 	was := held.Keys[key]
-	now, err := rs.record(key)
+	now, err := readRecord(rs.state, key)
 	if err != nil || now.Session != was.Session || !bytes.Equal(now.Value, was.Value) {
 		return err // the key has another holder, or was acquired with another value
 	}
@@ -239,10 +249,10 @@ func (rs *restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *c
 	return err
 }
 
-// record returns a key's record from this node's state, or the zero value if the key does not
+// readRecord returns a key's record from this node's state, or the zero value if the key does not
 // exist.
-func (rs *restorer) record(key string) (command.Record, error) {
-	view, err := rs.state.View()
+func readRecord(state StateReader, key string) (command.Record, error) {
+	view, err := state.View()
 	if err != nil {
 		return command.Record{}, err
 	}

@@ -85,6 +85,9 @@ func (wg *writeGate) submitInTurn(ctx context.Context, w groupcommit.Write) (com
 	if err := wg.dropIfOutdated(w.Restore); err != nil {
 		return command.Result{}, err
 	}
+	if w.Restore != "" {
+		return wg.submitRestore(turn, w)
+	}
 	return wg.submitWithRoom(ctx, w, 0)
 }
 

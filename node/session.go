@@ -24,6 +24,7 @@ type sessions struct {
 	}
 	gate interface {
 		expireSession(term uint64, id string) error
+		isRestoring() bool
 		setSessionDeadlines(ctx context.Context, term uint64, deadlines ...command.SessionDeadline) error
 		submitOwn(c command.Command) error
 	}
@@ -102,7 +103,11 @@ func (ss *sessions) renew(ctx context.Context, id string) (command.Session, erro
 		if !ss.cluster.leads(term) {
 			return command.Session{}, command.ErrNotLeader
 		}
+		restoring := ss.gate.isRestoring()
 		session, missing := ss.session(id)
+		if missing != nil && (restoring || ss.gate.isRestoring()) {
+			return command.Session{}, command.ErrNotLeader.With("sessions are being carried over a restore")
+		}
 		if missing != nil && !errors.Is(missing, command.ErrSessionNotFound) {
 			return command.Session{}, missing
 		}

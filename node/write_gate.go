@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -45,6 +46,26 @@ type writeGate struct {
 	heavy   chan struct{} // semaphore of size 1, held by the large write whose turn it is
 
 	restricting chan struct{} // semaphore of size 1; see submitInTurn
+	restoring   atomic.Bool   // see submitRestore
+}
+
+// submit commits a client's write. It waits while a restore is being committed, and enforces a pause of locks.
+func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+	for {
+		if !wg.restoring.Load() || !mayChangeLocks(w) {
+			if left, err := wg.lockPauseLeft(w); err != nil {
+				return command.Result{}, err
+			} else if left > 0 {
+				return wg.refuseLock(w.Command, left)
+			}
+			if res, err := wg.submitEvenIfFull(ctx, w); err != errRestoring {
+				return res, err
+			}
+		}
+		if !w.Expires.IsZero() && time.Now().After(w.Expires) || pause(ctx) != nil {
+			return command.Result{}, errRestoring
+		}
+	}
 }
 
 // submitByCost commits a write through group.Submit, after waiting for its turn if the write is large. In
@@ -117,13 +138,16 @@ func (wg *writeGate) cost(c command.Command) (deletes uint64, answer int64, err 
 //
 // The leader's MaxData applies to all writes, whichever node received them. It is checked before
 // the write enters the log, because nodes with different limits must not apply one entry
-// differently. At the limit, a put is rejected even if it would replace a larger value; see submit.
+// differently. At the limit, a put is rejected even if it would replace a larger value; see submitEvenIfFull.
 func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	if err := wg.fence.fencedOff(); err != nil {
 		return err
 	}
 	if wg.verifier.Diverged() != 0 {
 		return command.ErrNotLeader.With("%v", wg.guard.stateError())
+	}
+	if wg.restoring.Load() && mayChangeLocks(w) {
+		return errRestoring
 	}
 	if err := checkLevel(wg.state, w.Level); err != nil {
 		return err
@@ -175,7 +199,7 @@ func (wg *writeGate) hasResultOf(onceKey string) bool {
 func (wg *writeGate) submitOwn(c command.Command) error {
 	ctx, cancel := context.WithTimeout(wg.ctx, wg.cfg.Wait)
 	defer cancel()
-	_, err := wg.group.Submit(ctx, groupcommit.Write{Encoded: command.Append(nil, c)})
+	_, err := wg.group.Submit(ctx, groupcommit.Write{Command: c, Encoded: command.Append(nil, c)})
 	return err
 }
 

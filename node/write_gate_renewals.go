@@ -8,10 +8,10 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// submit commits a write; see submitByCost. If the store or the disks are full, it still admits a write
+// submitEvenIfFull commits a write; see submitByCost. If the store or the disks are full, it still admits a write
 // that only renews keys or releases locks. Otherwise the keys of live clients would expire, and locks
 // would stay taken. Like a delete, such a write takes space only until history is compacted.
-func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (wg *writeGate) submitEvenIfFull(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	res, err := wg.submitByCost(ctx, w)
 	if w.Adds && (errors.Is(err, command.ErrDataFull) || errors.Is(err, command.ErrDiskFull)) {
 		if space, ok := wg.spaceToRenew(w.Command); ok {

@@ -59,6 +59,10 @@ type RestoredDir struct {
 	Index      uint64
 	// HasTokens is set if ACL tokens were restored.
 	HasTokens bool
+	// Ephemeral is the number of keys that were left out because they end with their session.
+	Ephemeral uint64 `json:",omitempty"`
+	// LockPause is how long the new cluster grants no locks; see command.LockPause.
+	LockPause time.Duration `json:",omitempty"`
 }
 
 // RestoreDir writes a data directory from which a node starts as the only voter of a new cluster.
@@ -102,6 +106,8 @@ type dirRestorer struct {
 	voter  command.Member
 	file   *restorer
 	result RestoredDir
+
+	sessions pastSessions
 }
 
 // restore builds the state file, and swaps it into the empty state s.
@@ -155,7 +161,12 @@ func (d *dirRestorer) copyRecords() error {
 	r := &d.result
 	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
 	d.file.out.from.Revision = info.Revision
-	return err
+	pause := d.sessions.pause
+	if err != nil || pause.Length == 0 {
+		return err
+	}
+	r.LockPause, pause.Cluster, pause.Until = pause.Length, r.NewCluster.ID, command.Stamp(pause.Length) // the cluster time starts at 0
+	return d.file.record(schema.Position{Rev: max(d.file.last.Rev, 1), K: d.file.last.K + 1}, new(lockPauseRecord(pause)))
 }
 
 // record adds a record to the file, unless it describes the old cluster and not its data.
@@ -164,6 +175,10 @@ func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
 		return err
 	}
 	r := &d.result
+	if d.sessions.observe(rec); d.sessions.isEphemeral(rec) {
+		r.Ephemeral++
+		return nil
+	}
 	if isSystem(rec.Key) {
 		name := strings.TrimPrefix(rec.Key, SpaceSettings)
 		if !Restorable(rec.Key) || hasMembersName([]command.Member{d.voter}, name, string(rec.Value)) {

@@ -20,8 +20,8 @@ import (
 // it. All nodes then restore the merged file unchanged. The rules are:
 //
 //   - The file's sessions are dropped, because they may have expired long ago, and its keys are
-//     unlocked. The current sessions and the keys that they hold are appended as one final
-//     revision.
+//     unlocked, or dropped if they are ephemeral. The current sessions and the keys that they hold
+//     are appended as one final revision. See also addLockPause.
 //   - The current TLS setting is kept. The file's setting could cut off members that have no
 //     certificate, or admit unauthenticated peers.
 //   - The current ACL mode is kept. A cluster that has none takes the file's. See also restoredACLMode.
@@ -57,7 +57,7 @@ func Restorable(key string) bool {
 
 // replacedByRestore reports whether the snapshot file alone determines a record.
 func replacedByRestore(key string) bool {
-	return !isSystem(key) || key != tlsSettingKey && key != aclModeKey && !strings.HasPrefix(key, SpaceSessions) && !isPreserved(key)
+	return !isSystem(key) || key != tlsSettingKey && key != aclModeKey && key != lockPauseKey && !strings.HasPrefix(key, SpaceSessions) && !isPreserved(key)
 }
 
 // mergedByRestore reports whether a restore takes a record from the snapshot file only if the
@@ -178,6 +178,7 @@ type restoredTotals struct {
 	snapshotTotals
 	changed   bool // a record is dropped or unlocked
 	hasTokens bool
+	sessions  pastSessions
 	uses      map[string]bool
 	aclMode   []byte // the value of the file's command.SettingACLMode, or nil
 	// sites holds the snapshot file's site settings. They are not included in the totals, because
@@ -186,6 +187,7 @@ type restoredTotals struct {
 }
 
 func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
+	k.sessions.observe(rec)
 	switch {
 	case mergedByRestore(rec.Key):
 		k.changed, k.sites = true, append(k.sites, cloneRecord(*rec))
@@ -193,7 +195,7 @@ func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 	case rec.Key == aclModeKey:
 		k.changed, k.aclMode = true, slices.Clone(rec.Value)
 		return nil
-	case !replacedByRestore(rec.Key):
+	case !replacedByRestore(rec.Key), k.sessions.isEphemeral(rec):
 		k.changed = true
 		return nil
 	case strings.HasPrefix(rec.Key, spaceUses): // anonymous use is recorded before any token exists
@@ -236,6 +238,9 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 			return err
 		}
 		p.addACLMode(&a.totals, a.info.Cluster != p.cluster)
+		if s.Level() >= command.LevelFleets { // an older leader would leave the pause for a later one to start
+			p.addLockPause(&a.totals, a.info.Cluster != p.cluster)
+		}
 		for _, rec := range p.tokens {
 			if !a.totals.hasTokens && !a.totals.uses[rec.Key] {
 				p.records = append(p.records, rec)
@@ -258,6 +263,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 // keys.
 type preservedState struct {
 	held     command.Held
+	pause    command.LockPause
 	revision uint64
 	cluster  string           // the cluster's ID
 	home     string           // the home site
@@ -274,6 +280,9 @@ func (s *State) preservedState() (p preservedState, err error) {
 	var keys []string
 	p.revision, p.held = v.Revision(), command.Held{Applied: v.Applied(), Keys: map[string]command.Record{}}
 	p.cluster, p.home = v.Cluster().ID, v.Cluster().HomeSite
+	if p.pause, err = v.lockPause(); err != nil {
+		return p, err
+	}
 	if err := v.Scan(SpaceSessions, "", func(rec command.Record) bool {
 		p.add(rec)
 		p.held.Sessions = append(p.held.Sessions, strings.Clone(rec.Key[len(SpaceSessions):]))
@@ -314,6 +323,18 @@ func (s *State) preservedState() (p preservedState, err error) {
 		return true
 	})
 	return p, err
+}
+
+// addLockPause protects the locks that are acquired from now on, in case the leader fails before it has
+// carried them over the restore. If the file is another cluster's, it also protects that cluster's locks.
+func (p *preservedState) addLockPause(file *restoredTotals, foreign bool) {
+	p.pause.Provisional = true
+	if length := file.sessions.pause.Length; foreign && length > 0 {
+		p.pause.Length, p.pause.Provisional = max(p.pause.Length, length), false
+	}
+	if p.pause.Length > 0 {
+		p.add(lockPauseRecord(p.pause))
+	}
 }
 
 // restoredACLMode returns the mode that a cluster with the mode current has after a restore. foreign is
@@ -383,7 +404,7 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 		if _, err := readSnapshot(contextReader{ctx, a.file}, snapshotVisitor{
 			begin: func(*SnapshotInfo) error { return nil },
 			record: func(at schema.Position, rec *command.Record) error {
-				if _, held := p.held.Keys[rec.Key]; held || !replacedByRestore(rec.Key) {
+				if _, held := p.held.Keys[rec.Key]; held || !replacedByRestore(rec.Key) || a.totals.sessions.isEphemeral(rec) {
 					return nil
 				}
 				rec.Session = ""

@@ -58,6 +58,9 @@ func (s *State) beginEpoch(e command.EpochStart) error {
 	b.SetCluster(cluster)
 	voter.Role = command.RoleVoter
 	b.SetMember(voter)
+	if err := b.pauseLocks(); err != nil { // the old home site may have granted locks that this state lacks
+		return err
+	}
 	conf := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(e.Voter), Address: raft.ServerAddress(e.Voter)}}}
 	old := b.meta.Configuration()
 	for _, m := range b.Members() {

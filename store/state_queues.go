@@ -22,6 +22,9 @@ const (
 	QueuesUsed = systemSpace + "u/queues"
 )
 
+// QueueUnclaimed is the first byte of a record under SpaceQueues whose lock has yet to be claimed.
+const QueueUnclaimed = 3
+
 // DeadlineName returns the name of a record under SpaceDeadlines. The names sort by time.
 func DeadlineName(at command.Stamp, key string) string {
 	return string(binary.BigEndian.AppendUint64([]byte(SpaceDeadlines), uint64(at))) + key

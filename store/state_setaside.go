@@ -44,6 +44,8 @@ type AsideChange struct {
 	Flags    uint64    `json:"flags"`
 	Value    []byte    `json:"value"`
 	TTL      string    `json:"ttl,omitempty"`
+	// Ephemeral is set if a session with command.BehaviorDelete held the key.
+	Ephemeral bool `json:"ephemeral,omitempty"`
 	// After is the last revision that the node had in common with the cluster.
 	After uint64 `json:"after,omitempty"`
 }
@@ -111,7 +113,11 @@ func (s *State) writeAside(ctx context.Context, after uint64, w *asideWriter) er
 			if rec.ModifyRevision <= after {
 				return nil
 			}
-			return w.write(&command.Change{At: command.Position{Revision: rec.ModifyRevision}, Record: rec})
+			c := &command.Change{At: command.Position{Revision: rec.ModifyRevision}, Record: rec}
+			if err := s.MarkIfEphemeral(c); err != nil {
+				return err
+			}
+			return w.write(c)
 		}); err != nil {
 			return err
 		}
@@ -139,7 +145,9 @@ func (s *State) asidePage(after command.Position, w *asideWriter) (at command.Po
 	n, at := 0, after
 	var bad error
 	err = v.ChangesAfter("", after, v.Revision(), func(c command.Change) bool {
-		bad = w.write(&c)
+		if bad = v.markIfEphemeral(&c); bad == nil {
+			bad = w.write(&c)
+		}
 		at, n = c.At, n+1
 		return bad == nil && n < asidePage
 	})
@@ -155,6 +163,7 @@ type asideWriter struct {
 
 func (w *asideWriter) write(c *command.Change) error {
 	line := AsideChange{Revision: c.At.Revision, At: c.Wall.UTC(), Op: "put", Key: c.Record.Key, Flags: c.Record.Flags, Value: c.Record.Value, TTL: command.FormatTTL(c.Record.TTL), After: w.after}
+	line.Ephemeral = c.Record.Session == command.EphemeralSession
 	if c.Deleted {
 		line.Op, line.Value = "delete", nil
 	}

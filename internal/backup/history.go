@@ -60,7 +60,7 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	through := min(last.Revision, max(p.Revision+1, selected, s.state.OldestRevision()))
 	failed := false // the last attempt could not read the backup
 	past := s.sorted(ctx, func(fn func(*command.Change) error) error {
-		_, err := r.Replay(ctx, p, through, &prefix, func(c *command.Change) error {
+		_, err := r.ReplayMarked(ctx, p, through, &prefix, func(c *command.Change) error {
 			if c.At.Revision > max(p.Revision+1, selected) && !c.Deleted {
 				return nil
 			}
@@ -69,7 +69,7 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 		if failed = err != nil; failed {
 			return err
 		}
-		return undo.HistoryLog(ctx, s, prefix, through, selected, undo.ChangesOnly)(fn)
+		return undo.HistoryLog(ctx, s, prefix, through, selected, undo.ChangesOnly)(s.marking(fn))
 	})
 	// The sort reads all files before it emits the first change, so it is safe to retry.
 	return use(p.Found, func(fn func(command.Change) error) error {
@@ -102,9 +102,23 @@ func (s *Service) historyContinues(m command.Moment) bool {
 }
 
 // SortChanges sorts a log by key, using temporary files. The whole log is read before the first
-// change is emitted.
+// change is emitted. It applies MarkIfEphemeral to each change.
 func (s *Service) SortChanges(ctx context.Context, log undo.Log) undo.Past {
-	return s.sorted(ctx, store.Replay(log))
+	return s.sorted(ctx, func(fn func(*command.Change) error) error { return log(s.marking(fn)) })
+}
+
+// MarkIfEphemeral sets the session of a change from history to command.EphemeralSession, if the key was
+// to end with that session.
+func (s *Service) MarkIfEphemeral(c *command.Change) error { return s.state.MarkIfEphemeral(c) }
+
+// marking returns a filter that applies MarkIfEphemeral.
+func (s *Service) marking(fn func(*command.Change) error) func(*command.Change) error {
+	return func(c *command.Change) error {
+		if err := s.MarkIfEphemeral(c); err != nil {
+			return err
+		}
+		return fn(c)
+	}
 }
 
 func (s *Service) openBackup(ctx context.Context) (*journal.Reader, error) {
@@ -137,7 +151,7 @@ func wrapReadError(err error) error {
 // if the cluster has keys under prefix that the file does not cover.
 func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, moment *command.Moment) undo.Past {
 	return s.sorted(ctx, func(fn func(*command.Change) error) error {
-		info, err := store.ReplaySnapshot(archive, store.Under(&prefix, fn))
+		info, err := store.ReplaySnapshot(archive, store.MarkEphemeral(store.Under(&prefix, fn)))
 		*moment = command.Moment{Cluster: command.ShortID(info.Cluster), Revision: info.Revision, Time: info.Wall}
 		if err != nil {
 			return err

@@ -117,13 +117,21 @@ func printChange(w io.Writer, ch client.Change, asJSON bool) error {
 	}
 	line := fmt.Sprintf("%-8d %-19s %-6s %s", ch.Index, cmp.Or(historyRow(ch)[1], "(base)"), ch.Op, ch.Record.Key)
 	if ch.Op == client.OpPut {
-		line += " = " + excerpt(ch.Record.Value)
+		line += " = " + excerpt(ch.Record.Value) + ttlSuffix(ch.Record.TTL)
 	}
 	if ch.Author != nil {
 		line += "  by " + authorLine(ch.Author)
 	}
 	_, err := fmt.Fprintln(w, cliutil.Printable(line))
 	return err
+}
+
+// ttlSuffix returns the text that follows the value of a key with the given TTL, which may be 0.
+func ttlSuffix(ttl time.Duration) string {
+	if ttl == 0 {
+		return ""
+	}
+	return "  TTL " + command.FormatTTL(ttl)
 }
 
 func withKeyRemedy(err error) error {

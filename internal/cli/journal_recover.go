@@ -88,6 +88,10 @@ type lostKey struct {
 	Conflict string `json:",omitempty"`
 	// Revision is the revision of the key's last change in the timeline.
 	Revision uint64
+	// TTL is the TTL that the key gets. It starts again when the key is written.
+	TTL string `json:",omitempty"`
+	// Ephemeral is set if the key is left alone, because it was to end with its session.
+	Ephemeral bool `json:",omitempty"`
 
 	last command.Record
 	// fork is the revision at which the timelines diverged.
@@ -189,7 +193,7 @@ func (f *recovery) readJournal(cmd *cobra.Command, c *client.Client, lost map[st
 func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, lost map[string]*lostKey) (settings []string, err error) {
 	others := map[string]bool{}
 	err = r.Tolerate(func() error {
-		_, err := r.Replay(ctx, fork.Point, fork.Span.Last.Revision, nil, func(c *command.Change) error {
+		_, err := r.ReplayMarked(ctx, fork.Point, fork.Span.Last.Revision, nil, func(c *command.Change) error {
 			key := c.Record.Key
 			switch name, isSetting := strings.CutPrefix(key, store.SpaceSettings); {
 			case c.At.Revision <= fork.Revision:
@@ -203,6 +207,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 				if earlier := lost[k.Key]; earlier != nil && earlier.fork == k.fork {
 					k.shared, k.settled = earlier.shared, earlier.settled
 				}
+				k.Ephemeral = c.Record.Session == command.EphemeralSession
 				if lost[k.Key] = k; c.Deleted {
 					k.Action = "delete"
 				}
@@ -230,6 +235,10 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 
 // compare decides what to do with a key, from its current state.
 func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) error {
+	if k.TTL = command.FormatTTL(k.last.TTL); k.Ephemeral {
+		k.Action = "none"
+		return nil
+	}
 	now, _, err := c.Get(ctx, k.Key, client.Consistent())
 	exists := err == nil
 	if !exists && !errors.Is(err, command.ErrKeyNotFound) {
@@ -298,12 +307,15 @@ func printLost(cmd *cobra.Command, keys []*lostKey) error {
 		for _, k := range keys {
 			line := fmt.Sprintf("%-8s %s", k.Action, k.Key)
 			if k.Action == "put" {
-				line += " = " + strconv.Quote(excerpt(k.last.Value))
+				line += " = " + strconv.Quote(excerpt(k.last.Value)) + ttlSuffix(k.last.TTL)
 			}
 			if k.Conflict != "" {
 				line = fmt.Sprintf("CONFLICT %s  kept, %s", k.Action+line[8:], k.Conflict)
 			}
-			if k.Action != "none" {
+			if k.Ephemeral {
+				line = fmt.Sprintf("%-8s %s  ends with its session", "skip", k.Key)
+			}
+			if k.Action != "none" || k.Ephemeral {
 				fmt.Fprintln(w, cliutil.Printable(line))
 			}
 		}

@@ -133,6 +133,12 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 4. Start a backup in a new location, and create journals and mirrors again:
      holdfast backup set --to LOCATION
 `, units.Plural(r.Keys, "key"), r.Revision, t.Dir, command.ShortID(r.NewCluster.ID), r.Index, t.Node, t.Site, shellQuote(t.Dir), shared)
+	if err == nil && r.Ephemeral > 0 {
+		_, err = fmt.Fprintf(w, "\nnote: %s\n", describeEphemeral(r.Ephemeral))
+	}
+	if err == nil && r.LockPause > 0 {
+		_, err = fmt.Fprintf(w, "\nnote: the new cluster grants no locks for its first %v, so that the old cluster's holders can stop\n", r.LockPause)
+	}
 	return err
 }
 

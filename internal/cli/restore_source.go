@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"syscall"
 	"time"
 
@@ -50,7 +51,10 @@ func checkCoverage(ctx context.Context, c *client.Client, info *store.SnapshotIn
 
 // keeps reports whether the record with this key goes into the snapshot file. A file that is sent
 // to a cluster omits the records that the node would drop, so that the node need not rewrite it.
-func (f *undoFlags) keeps(key string) bool { return f.output != "" || store.Restorable(key) }
+// It keeps the sessions, which tell the node which keys end with them.
+func (f *undoFlags) keeps(key string) bool {
+	return f.output != "" || store.Restorable(key) || strings.HasPrefix(key, store.SpaceSessions)
+}
 
 // fromJournal writes the selected point in time of a journal as a snapshot file.
 func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
@@ -164,7 +168,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 	err = f.withPlainSnapshot(cmd, &info, func(plain io.Reader) error {
 		return cliutil.Buffered(to, func(w io.Writer) error {
 			return store.WriteSnapshot(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
-				info, err = store.ReplaySnapshot(plain, store.Under(prefix, func(c *command.Change) error {
+				info, err = store.ReplaySnapshot(plain, store.ForSnapshotOf(prefix, func(c *command.Change) error {
 					if !f.keeps(c.Record.Key) {
 						return nil
 					}

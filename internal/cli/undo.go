@@ -191,6 +191,11 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	return err
 }
 
+// describeEphemeral explains why a recovery leaves out n keys.
+func describeEphemeral(n uint64) string {
+	return "left out " + units.Plural(n, "key") + " that a session with the behavior delete held, because nothing would delete such a key again"
+}
+
 // describeOutcome returns the last line of an undo that has finished.
 func describeOutcome(sum command.UndoSummary) string {
 	text := "done: changed " + units.Plural(sum.Changes(), "key")
@@ -281,6 +286,9 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 			preview.plan, preview.partial = plan, true
 			_, err := fmt.Fprintln(w, "and more; use --dry-run to list them all")
 			return err
+		}
+		if sum.Ephemeral > 0 {
+			fmt.Fprintln(cmd.ErrOrStderr(), "note:", describeEphemeral(sum.Ephemeral))
 		}
 		if preview.plan, preview.sum = plan, sum; err != nil || f.conn.JSON {
 			return err

@@ -141,7 +141,7 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, prefix string, o client.Und
 	}
 	return start.Revision + 1, end, cliutil.Buffered(to, func(w io.Writer) error {
 		lines := json.NewEncoder(w)
-		_, err := r.Replay(ctx, start, end, &prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
+		_, err := r.ReplayMarked(ctx, start, end, &prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
 		return err
 	})
 }

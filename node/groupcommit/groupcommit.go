@@ -76,7 +76,7 @@ type Write struct {
 	Space   uint64          // disk space that its deletes take, as far as Encoded does not show it
 	Ends    string          // the session that the write destroys, if any
 	Once    string          // the idempotency key, if any
-	Command command.Command // the command, without its idempotency key; nil for the leader's own writes
+	Command command.Command // the command, without its idempotency key; may be nil for the leader's own writes
 	Trees   command.Command // the part of the write that reads or deletes whole prefixes
 	// Expires is the time at which the write is dropped if it is still queued. If it is zero, only
 	// the context limits the wait.
@@ -383,6 +383,22 @@ func (g *Group) Lock() (idle <-chan struct{}) {
 		g.idle = make(chan struct{})
 	}
 	return g.idle
+}
+
+// Drain waits until the writes that have been admitted so far have finished.
+func (g *Group) Drain(ctx context.Context) error {
+	g.mu.Lock()
+	admitted := slices.Clone(g.pending)
+	for _, b := range g.inFlight {
+		admitted = append(admitted, b.writes...)
+	}
+	g.mu.Unlock()
+	for _, p := range admitted {
+		if !deadline.Wait(ctx, p.done) {
+			return errDropped
+		}
+	}
+	return nil
 }
 
 // Unlock accepts writes again after Lock, provided that this node is still the leader.

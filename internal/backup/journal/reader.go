@@ -181,6 +181,11 @@ func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *st
 	return info, err
 }
 
+// ReplayMarked is like Replay, but marks the keys that end with their session; see store.MarkEphemeral.
+func (r *Reader) ReplayMarked(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (store.SnapshotInfo, error) {
+	return r.Replay(ctx, p, through, nil, store.MarkEphemeral(store.Under(prefix, fn)))
+}
+
 // replay is like Replay, but has separate callbacks for the base and the changes. It also returns
 // the point that it has reached.
 func (r *Reader) replay(ctx context.Context, p Point, through uint64, record func(*command.Change) error, changes visitor) (info store.SnapshotInfo, reached command.Moment, err error) {
@@ -214,12 +219,12 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 	out := bufio.NewWriterSize(w, 256<<10)
 	err = r.Tolerate(func() error {
 		return store.WriteSnapshot(ctx, out, &info, tmp, func(fn func(*command.Change) error) (err error) {
-			info, err = r.Replay(ctx, p, p.Revision, prefix, func(c *command.Change) error {
+			info, err = r.Replay(ctx, p, p.Revision, nil, store.ForSnapshotOf(prefix, func(c *command.Change) error {
 				if keep != nil && !keep(c.Record.Key) {
 					return nil
 				}
 				return fn(c)
-			})
+			}))
 			info.Revision, info.Wall = p.Revision, p.Time
 			if prefix != nil {
 				info.Prefix = *prefix

@@ -213,6 +213,13 @@ func (r *run) add(ctx context.Context, it item) error {
 	if same(it.then, it.now) || r.Last > 0 && it.last == nil {
 		return nil
 	}
+	// An ephemeral key that has been deleted since is not written again, because it would be permanent.
+	if it.then != nil && it.then.Session == command.EphemeralSession && (it.now == nil || it.now.CreateRevision > it.then.ModifyRevision) {
+		r.sum.Ephemeral++
+		if it.then = nil; it.now == nil {
+			return nil
+		}
+	}
 	if it.last != nil {
 		it.intact = !it.followed && (it.last.Deleted && it.now == nil || !it.last.Deleted && same(&it.last.Record, it.now))
 		it.last = &command.Change{At: it.last.At} // drop the value to bound memory

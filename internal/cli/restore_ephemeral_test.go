@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestRestore_DoesNotMakeEphemeralKeysPermanent(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "other")
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	c, err := client.New(client.Config{Addresses: []string{l.cfg.HTTP}})
+	must(err)
+	defer c.Close()
+	var meta client.Meta
+	for _, behavior := range []client.Behavior{command.BehaviorDelete, command.BehaviorRelease} {
+		id, _, err := c.CreateSession(t.Context(), client.Session{Behavior: behavior})
+		must(err)
+		_, meta, err = c.Put(t.Context(), "m/"+string(behavior), nil, client.Acquire(id))
+		must(err)
+	}
+	file, part := filepath.Join(t.TempDir(), "all.snap"), filepath.Join(t.TempDir(), "part.snap")
+	succeed(t, "snapshot", "save", file)
+	succeed(t, "restore", "--from", file, "--prefix", "m/", "-o", part)
+	sessions, _, err := c.Sessions(t.Context())
+	must(err)
+	for _, s := range sessions {
+		succeed(t, "session", "destroy", s.ID)
+	}
+	for _, args := range [][]string{
+		{"undo", "m/", "--rev", fmt.Sprint(meta.Index)},
+		{"restore", "--from", file, "--prefix", "m/"},
+		{"restore", "--from", part, "--prefix", "m/"},
+		{"restore", "--from", file},
+	} {
+		t.Log(args)
+		succeed(t, "kv", "delete", "m/release")
+		succeed(t, append(args, "--yes")...)
+		succeed(t, "kv", "list", "m/").wantOutput(t, "m/release\n")
+	}
+	r := succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home")
+	for _, want := range []string{"restored 2 keys", "left out 1 key", "no locks for its first 30s"} {
+		if !strings.Contains(r.out, want) {
+			t.Errorf("%q is missing from %+v", want, r)
+		}
+	}
+}
+
+func TestJournalRecover_ShowsTTLsAndSkipsEphemeralKeys(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	file := filepath.Join(t.TempDir(), "set-aside.jsonl")
+	const lines = `{"revision":90,"op":"put","key":"beat","ttl":"1h"} {"revision":91,"op":"put","key":"member","ephemeral":true}`
+	if err := os.WriteFile(file, []byte(lines), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if r := succeed(t, "journal", "recover", file, "--yes"); !strings.Contains(r.out, "TTL 1h") || !strings.Contains(r.out, "member  ends with its session") {
+		t.Errorf("%+v", r)
+	}
+	succeed(t, "kv", "list").wantOutput(t, "a\nbeat\n")
+}
+
+func TestJournalPrint_ShowsTTLs(t *testing.T) {
+	dir := t.TempDir()
+	cli(t, `{"Op":"put","KV":{"Key":"a","TTL":"1h"}}`, "journal", "write", dir)
+	if r := succeed(t, "journal", "print", dir); !strings.Contains(r.out, "TTL 1h") {
+		t.Errorf("%+v", r)
+	}
+}

@@ -1,0 +1,79 @@
+package store
+
+import (
+	"cmp"
+	"encoding/binary"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+const lockPauseKey = SpaceSettings + command.SettingLockPause
+
+// LockState returns a copy of the current sessions, locks and lock-delays.
+func (s *State) LockState() (command.LockState, error) {
+	l := command.LockState{Sessions: map[string]command.Session{}, Keys: map[string]command.Record{}, Delays: map[string]command.Stamp{}}
+	v, err := s.view()
+	if err != nil {
+		return l, err
+	}
+	defer v.Close()
+	delays := KeptName(SpaceDelays, "")
+	if err := cmp.Or(
+		v.Sessions(func(s command.Session) bool { l.Sessions[s.ID] = s; return true }),
+		v.Locks("", func(key, _ string) bool { l.Keys[strings.Clone(key)] = command.Record{}; return true }),
+		v.Scan(SpaceQueues, "", func(rec command.Record) bool {
+			if rec.Value[0] == QueueUnclaimed {
+				delete(l.Keys, rec.Key[len(SpaceQueues):])
+			}
+			return true
+		}),
+		v.Scan(delays, "", func(rec command.Record) bool {
+			l.Delays[strings.Clone(rec.Key[len(delays):])] = command.Stamp(binary.BigEndian.Uint64(rec.Value))
+			return true
+		}),
+	); err != nil {
+		return l, err
+	}
+	for key := range l.Keys {
+		rec, err := v.Get(key)
+		if err != nil {
+			return l, err
+		}
+		l.Keys[key] = cloneRecord(rec)
+	}
+	l.Pause, err = command.ReadLockPause(v)
+	return l, err
+}
+
+// lockPause returns the pause that must follow if the writes after this view are lost. Its length is 0
+// if the cluster has had no session since it was created or restored.
+func (v *View) lockPause() (command.LockPause, error) {
+	p := command.LockPause{Cluster: v.Cluster().ID}
+	if v.SessionsRevision() > max(v.Restored(), 1) {
+		p.Length = command.MinLockPause
+	}
+	err := v.Sessions(func(s command.Session) bool { p.Cover(s); return true })
+	return p, err
+}
+
+// pauseLocks starts a command.LockPause, unless the cluster does not use sessions.
+func (b *Batch) pauseLocks() error {
+	v, err := b.s.view()
+	if err != nil {
+		return err
+	}
+	p, err := v.lockPause()
+	v.Close()
+	if err != nil || p.Length == 0 {
+		return err
+	}
+	now, _ := b.Stamp()
+	p.Until = now + command.Stamp(p.Length)
+	return b.Set(lockPauseKey, bytesutil.MustJSON(p), 0)
+}
+
+func lockPauseRecord(p command.LockPause) command.Record {
+	return command.Record{Key: lockPauseKey, Value: bytesutil.MustJSON(p), CreateRevision: 1}
+}

@@ -1,0 +1,43 @@
+package store
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestBeginEpoch_PausesLocksIfSessionsAreUsed(t *testing.T) {
+	for ttl, want := range map[string]time.Duration{"": 0, "10s": command.MinLockPause, "60s": 65 * time.Second, "24h": command.MaxLockPause} {
+		s, _ := promotable(t)
+		if ttl != "" {
+			inOneEntry(t, s, func(b *Batch) { b.SetSession(&command.Session{ID: "s", TTL: ttl, LockDelay: 5 * time.Second}) })
+		}
+		beginEpoch(t, s)
+		now, _ := s.Stamp()
+		if l, err := s.LockState(); err != nil || max(time.Duration(l.Pause.Until-now), 0) != want {
+			t.Errorf("TTL %q: the pause at %d is %+v, %v", ttl, now, l.Pause, err)
+		}
+	}
+}
+
+func TestSetAside_MarksEphemeralKeys(t *testing.T) {
+	s, _ := promotable(t)
+	fork, path := s.Revision(), filepath.Join(t.TempDir(), "aside")
+	for _, id := range []string{"delete", "release"} {
+		inOneEntry(t, s, func(b *Batch) {
+			b.SetSession(&command.Session{ID: id, Behavior: command.Behavior(id)})
+			b.Put(command.Record{Key: id, Session: id, CreateRevision: b.NextRevision()})
+		})
+	}
+	if _, err := s.SetAside(t.Context(), fork, path); err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(path)
+	if first, second, _ := strings.Cut(string(text), "\n"); !strings.Contains(first, "ephemeral") || strings.Contains(second, "ephemeral") {
+		t.Errorf("%s, %v", text, err)
+	}
+}
