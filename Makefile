@@ -68,6 +68,10 @@ sim-test: ## run several hundred simulated clusters, each with different faults
 sim: ## run SEEDS simulated clusters, starting at SEED
 	go test -run '^TestSim' -count 1 -timeout 24h -v ./cluster-tests/sim -seeds $(SEEDS) -seed $(SEED) -length 60s | grep -v -e '^=== ' -e '--- PASS: TestSim/'
 
+.PHONY: model-check
+model-check: ## verify the models of site promotion, freshness proofs and the lock queue (needs spin and gcc)
+	CGO_ENABLED=0 go test -trimpath -count 1 -v ./cluster-tests/models -spin | grep -v '^=== '
+
 cluster-test: ## run clusters of real processes under kills, partitions and pauses
 	go test -timeout 16m -parallel $(WAITERS) ./cluster-tests
 

@@ -273,6 +273,8 @@ var importMap = []rule{
 		"it puts the same loads on etcd, from a separate module"},
 	{"cluster-tests/page", nil,
 		"it drives a browser, from a separate module"},
+	{"cluster-tests/models", nil,
+		"it runs Spin, and reads source files as text"},
 	{"cluster-tests/plant", nil,
 		"it edits source files as text"},
 	{"cluster-tests/debian-ndjson", nil,
