@@ -23,6 +23,8 @@ const (
 	pingTimeout = 5 * time.Second
 	// quickPingTimeout replaces pingTimeout for a request that a healthy node does not hold.
 	quickPingTimeout = time.Second
+	// A waiter in the queue of a lock must leave a hanging node within the 5 seconds that it has to claim the lock.
+	waiterPingInterval, waiterPingTimeout = 2 * time.Second, 2 * time.Second
 )
 
 // errResponsive ends a stream whose server responds again after it has hung.
@@ -49,7 +51,10 @@ func (c *Client) failoverPinging(ctx context.Context, r request, received func()
 	for quick := r.wait == 0 && !r.write && len(*c.servers.Load()) > 1; ; quick = false {
 		leftEarly := false
 		err := c.failover(ctx, r, func(s server) (bool, error) {
-			p := pinger{c: c, s: s, began: time.Now(), received: received, reports: !r.isLogin}
+			p := pinger{c: c, s: s, began: time.Now(), received: received, reports: !r.isLogin, interval: pingInterval, timeout: pingTimeout}
+			if r.lockKey != "" && r.wait > 0 && len(*c.servers.Load()) > 1 {
+				p.interval, p.timeout, p.reports = waiterPingInterval, waiterPingTimeout, false // its renewals report
+			}
 			if quick {
 				p.quickTimeout = shareOfDeadline(ctx, 5, quickPingTimeout)
 			}
@@ -57,7 +62,7 @@ func (c *Client) failoverPinging(ctx context.Context, r request, received func()
 			defer stop()
 			sent, err := try(ctx, s)
 			if hang, ok := context.Cause(ctx).(hangError); ok && err != nil {
-				leftEarly, err = leftEarly || hang.limit < pingTimeout, hang
+				leftEarly, err = leftEarly || hang.limit < p.timeout, hang
 				c.startAfter(s)
 			}
 			return sent, err
@@ -84,6 +89,8 @@ type pinger struct {
 	c            *Client
 	s            server
 	began        time.Time
+	interval     time.Duration // between two pings
+	timeout      time.Duration // of a ping
 	quickTimeout time.Duration // if not zero, the timeout of an early first ping
 	received     func() int64  // nil unless the response is a stream
 	reports      bool          // whether to tell Config.OnHealth
@@ -93,7 +100,7 @@ type pinger struct {
 // leave the server. The caller must call stop.
 func (p *pinger) start(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	delay, before := pingInterval, p.progress()
+	delay, before := p.interval, p.progress()
 	if p.quickTimeout > 0 {
 		delay = p.quickTimeout / 2
 	}
@@ -122,11 +129,11 @@ func (p *pinger) start(ctx context.Context) (_ context.Context, stop func()) {
 func (p *pinger) run(ctx context.Context, atStart int64) error {
 	f := p.c.newFollower("", "")
 	defer f.close()
-	for checked, warned := p.began, false; retry.Sleep(ctx, time.Until(checked.Add(pingInterval))); {
+	for checked, warned := p.began, false; retry.Sleep(ctx, time.Until(checked.Add(p.interval))); {
 		var hangs bool
-		checked, hangs = p.hangs(ctx, checked, pingTimeout)
-		switch err := (hangError{pingTimeout}); {
-		case hangs && p.otherResponds(ctx, pingTimeout):
+		checked, hangs = p.hangs(ctx, checked, p.timeout)
+		switch err := (hangError{p.timeout}); {
+		case hangs && p.otherResponds(ctx, p.timeout):
 			return err
 		case ctx.Err() != nil || !p.reports:
 		case hangs:

@@ -88,6 +88,7 @@ const (
 	KindQuotaSet Kind = 24
 	// KindSetSessionDeadlines and the following kinds were added in command level 8.
 	KindSetSessionDeadlines Kind = 25
+	KindWithdraw            Kind = 27
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all
@@ -236,6 +237,9 @@ type Result struct {
 	// Queued is true if a Lock command has added its session to the queue. It is false if the session
 	// was already waiting.
 	Queued bool
+	// Fresh is true if the session of a Lock command was already waiting, and would still get the lock
+	// without a claim.
+	Fresh bool
 	// NeedsJournal is set by the leader if a JournalRequirement applies to a forwarded command.
 	NeedsJournal bool
 	// Revision is the revision that the command created. If the command changed nothing, it is the

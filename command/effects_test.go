@@ -39,6 +39,9 @@ func changesOf(t *testing.T, c command.Command) (changes []command.Change) {
 	if u, ok := c.(*command.Unlock); ok {
 		apply(3, &command.Lock{Key: u.Key, Session: u.Session})
 	}
+	if w, ok := c.(*command.Withdraw); ok {
+		apply(3, &command.Lock{Key: w.Key, Session: w.Session})
+	}
 	if e, ok := c.(*command.Expire); ok && len(e.Deadlines) > 0 {
 		apply(3, &command.Put{Key: e.Deadlines[0].Key, TTL: time.Duration(e.Deadlines[0].At)})
 		now = e.Deadlines[0].At

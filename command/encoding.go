@@ -230,6 +230,8 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = &Lock{Keep: body.Byte() == 1, Wait: body.Byte() == 1, Key: body.string(), Session: body.string(), Value: body.Bytes()}
 	case KindUnlock:
 		c = &Unlock{Key: body.string(), Session: body.string()}
+	case KindWithdraw:
+		c = &Withdraw{Mode: WithdrawMode(body.Byte()), Key: body.string(), Session: body.string()}
 	case KindAdvanceLocks:
 		c = &AdvanceLocks{}
 	case KindExpire:
@@ -369,6 +371,7 @@ const (
 	// resultExpiry means that the expiry of each record comes last, where older versions do not read it.
 	resultExpiry       = 1 << 5
 	resultNeedsJournal = 1 << 6
+	resultFresh        = 1 << 7
 )
 
 // AppendResult encodes a result for the node that forwarded the command.
@@ -379,6 +382,9 @@ func AppendResult(b []byte, r Result) []byte {
 	}
 	if r.NeedsJournal {
 		has |= resultNeedsJournal
+	}
+	if r.Fresh {
+		has |= resultFresh
 	}
 	if r.Queued {
 		has |= resultQueued
@@ -416,7 +422,7 @@ func AppendResult(b []byte, r Result) []byte {
 func DecodeResult(b []byte) (Result, error) {
 	r := fieldsOf(b)
 	has := r.Byte()
-	res := Result{OK: has&resultOK != 0, Queued: has&resultQueued != 0, NeedsJournal: has&resultNeedsJournal != 0, Revision: r.Uvarint()}
+	res := Result{OK: has&resultOK != 0, Queued: has&resultQueued != 0, Fresh: has&resultFresh != 0, NeedsJournal: has&resultNeedsJournal != 0, Revision: r.Uvarint()}
 	if has&resultTxn != 0 {
 		res.Txn = r.txnResult()
 	}

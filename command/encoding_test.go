@@ -36,6 +36,7 @@ var everyCommand = []Command{
 	&SessionDestroy{ID: "s"},
 	&Lock{Key: "a", Session: "s", Value: []byte("v"), Wait: true},
 	&Lock{Key: "a", Session: "s", Value: []byte{}, Keep: true},
+	&Withdraw{Key: "a", Session: "s", Mode: WithdrawHolder},
 	&Unlock{Key: "a", Session: "s"},
 	&AdvanceLocks{},
 	&Put{Key: "a", Value: []byte("v"), TTL: time.Minute},
@@ -78,6 +79,7 @@ var everyOp = func() (ops []TxnOp) {
 var everyResult = []Result{
 	{},
 	{OK: true, Revision: 1 << 63},
+	{Fresh: true, Revision: 2},
 	{Queued: true, Revision: 2},
 	{Err: ErrInvalidSession.With("%q", "x"), Revision: 3},
 	{OK: true, Revision: 9, Txn: &TxnResult{}},

@@ -91,6 +91,10 @@ func (c *Unlock) op(i int) (TxnOp, bool) {
 	return TxnOp{Verb: VerbUnlock, Key: c.Key, Session: c.Session}, i == 0
 }
 
+func (c *Withdraw) op(i int) (TxnOp, bool) {
+	return TxnOp{Verb: VerbUnlock, Key: c.Key, Session: c.Session}, i == 0
+}
+
 func (c *Expire) op(i int) (TxnOp, bool) {
 	if i >= len(c.Deadlines) {
 		return TxnOp{}, false
@@ -166,6 +170,10 @@ func (c *Lock) withRoot(root string) Command {
 	full := *c
 	full.Key = root + c.Key
 	return &full
+}
+
+func (c *Withdraw) withRoot(root string) Command {
+	return &Withdraw{Key: root + c.Key, Session: c.Session, Mode: c.Mode}
 }
 
 func (c *Unlock) withRoot(root string) Command { return &Unlock{Key: root + c.Key, Session: c.Session} }

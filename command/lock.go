@@ -29,6 +29,27 @@ type Lock struct {
 // reports whether the session held the lock. The session is destroyed in either case.
 type Unlock struct{ Key, Session string }
 
+// Withdraw takes Session out of the queue of the lock on Key, and does not destroy it. Result.OK reports
+// whether the session held the lock, other than as a waiter that had yet to claim it.
+type Withdraw struct {
+	Key, Session string
+	Mode         WithdrawMode
+}
+
+// WithdrawMode says how much a session gives up in a [Withdraw] command.
+type WithdrawMode uint8
+
+// The modes. Their values are stored in the log.
+const (
+	// WithdrawIfFresh affects only a waiter that would get the lock without a claim. Its next Lock command
+	// gets its place back.
+	WithdrawIfFresh WithdrawMode = iota
+	// WithdrawWaiter gives up the session's place, and a lock that it has not claimed.
+	WithdrawWaiter
+	// WithdrawHolder also releases a lock that the session holds, without a lock-delay.
+	WithdrawHolder
+)
+
 // Handover names the nodes of the session that has released a lock, and of the lock's next holder.
 // To is empty if the lock is still free.
 type Handover struct{ From, To string }
@@ -40,6 +61,7 @@ type AdvanceLocks struct{}
 // Kind implements Command.
 func (*Lock) Kind() Kind         { return KindLock }
 func (*Unlock) Kind() Kind       { return KindUnlock }
+func (*Withdraw) Kind() Kind     { return KindWithdraw }
 func (*AdvanceLocks) Kind() Kind { return KindAdvanceLocks }
 
 func (c *Lock) append(b []byte) []byte {
@@ -51,6 +73,10 @@ func (c *Lock) append(b []byte) []byte {
 
 func (c *Unlock) append(b []byte) []byte {
 	return bytesutil.AppendText(bytesutil.AppendText(b, c.Key), c.Session)
+}
+
+func (c *Withdraw) append(b []byte) []byte {
+	return bytesutil.AppendText(bytesutil.AppendText(append(b, byte(c.Mode)), c.Key), c.Session)
 }
 
 func (*AdvanceLocks) append(b []byte) []byte { return b }

@@ -175,6 +175,10 @@ func (c *Unlock) traits() Traits {
 	return Traits{Right: RightEndSession, Growth: GrowsData, FromLearner: true, Level: LevelQueues, EndsSession: c.Session}
 }
 
+func (*Withdraw) traits() Traits {
+	return Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Level: LevelFleets}
+}
+
 func (*AdvanceLocks) traits() Traits {
 	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelQueues}
 }

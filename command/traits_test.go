@@ -47,7 +47,7 @@ func TestEveryCommand_CoversAllDeclaredTypes(t *testing.T) {
 var notKeys = []string{
 	"Cluster.ID", "Cluster.Datacenter", "Cluster.HomeSite",
 	"Member.ID", "Member.Name", "Member.Site", "Member.Role", "Member.RaftAddr", "Member.HTTPAddr", "Member.Version",
-	"MemberRemove.ID", "Once.Key", "Put.Session", "Lock.Session", "Unlock.Session", "TxnOp.Session", "Stage.ID", "Restore.ID",
+	"MemberRemove.ID", "Once.Key", "Put.Session", "Lock.Session", "Unlock.Session", "Withdraw.Session", "TxnOp.Session", "Stage.ID", "Restore.ID",
 	"SettingPut.Name", "SettingChange.Name", "SessionCreate.Session", "SessionDestroy.ID", "SessionDeadline.ID",
 	"Transfer.Mirror", "Mirror.ID", "Mirror.Owner", "Mirror.OwnerCluster",
 	"QuotaSet.Prefix", // the command changes a setting, and no key

@@ -143,3 +143,10 @@ func validName(what, name string) error {
 	}
 	return nil
 }
+
+func (c *Withdraw) validate() error {
+	if c.Mode > WithdrawHolder {
+		return ErrInvalidCommand.With("withdraw mode %d", c.Mode)
+	}
+	return validName("session id", c.Session)
+}

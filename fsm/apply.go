@@ -85,6 +85,8 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		res, err = lock(b, c)
 	case *command.Unlock:
 		res, err = unlock(b, c)
+	case *command.Withdraw:
+		res.OK, err = withdraw(b, c)
 	case *command.AdvanceLocks:
 		err = advanceLocks(b)
 	case *command.Expire:

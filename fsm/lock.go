@@ -73,18 +73,21 @@ func destroySession(b *store.Batch, id string) error {
 
 // revokeLock takes the lock on key from a session that is being destroyed. The session's client may
 // not have noticed yet, so no other session can acquire the lock until the lock-delay has passed.
-// If the client was never told that it holds the lock, there is no delay and the key is not deleted.
+// If the client was never told that it holds the lock, there is no delay and its behavior does not apply.
 func revokeLock(b *store.Batch, key string, s *command.Session) error {
 	unclaimed, err := isUnclaimed(b, key)
 	if err != nil {
 		return err
 	}
-	if s.Behavior == command.BehaviorDelete && !unclaimed {
+	if unclaimed {
+		return passOn(b, key, s.ID)
+	}
+	if s.Behavior == command.BehaviorDelete {
 		err = erase(b, key)
 	} else if err = releaseLock(b, key, s.ID); err == nil {
 		err = holderChanged(b, key)
 	}
-	if err != nil || unclaimed || s.LockDelay <= 0 {
+	if err != nil || s.LockDelay <= 0 {
 		return err
 	}
 	return putExpiring(b, store.SpaceDelays, key, s.LockDelay, nil)

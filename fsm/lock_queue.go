@@ -15,6 +15,9 @@ import (
 // claim the lock by repeating its request. Until then it has not been told that it holds the lock, so
 // the lock can pass to the next waiter without a lock-delay.
 //
+// A waiter whose request ends before that time is taken out of the queue by command.Withdraw, because it
+// would otherwise become the holder without being told. It keeps its ticket for its next request.
+//
 // Consul's clients do not queue, and try to acquire a lock only after they have read it as free. A
 // busy queue therefore leaves the lock free for them at intervals. This is called an open turn.
 //
@@ -56,8 +59,7 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 		return command.Result{}, err
 	}
 	if holder == c.Session {
-		q.claim(holder)
-		return command.Result{OK: true}, nil
+		return command.Result{OK: true}, q.claim(holder)
 	}
 	if holder == "" {
 		_, waiting, err := q.first()
@@ -69,6 +71,9 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 			return command.Result{}, err
 		}
 		if !waiting && !delayed {
+			if b.HasUsedLevel(command.LevelFleets) {
+				b.Delete(ticketName(c.Session, c.Key)) // a withdrawn waiter has used its place
+			}
 			q.delete()
 			return command.Result{OK: true}, setHolder(b, c)
 		}
@@ -83,8 +88,12 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 	}
 	before := q
 	added, err := q.add(c)
-	if err != nil || !added {
+	if err != nil {
 		return command.Result{}, err
+	}
+	if !added {
+		_, fresh, err := findWaiter(b, c.Key, c.Session)
+		return command.Result{Fresh: fresh}, err
 	}
 	if holder == "" && q.phase == phaseHeld {
 		q.enter(phaseFree, 0)
@@ -108,7 +117,7 @@ func unlock(b *store.Batch, c *command.Unlock) (command.Result, error) {
 	if holder != c.Session {
 		return command.Result{}, destroySession(b, c.Session)
 	}
-	if err := releaseLock(b, c.Key, holder); err != nil {
+	if err := vacate(b, c.Key, holder); err != nil {
 		return command.Result{}, err
 	}
 	from, err := nodeOf(b, holder)
@@ -131,6 +140,64 @@ func unlock(b *store.Batch, c *command.Unlock) (command.Result, error) {
 	to, err := nodeOf(b, holder)
 	return command.Result{OK: true, Handover: &command.Handover{From: from, To: to}}, err
 }
+
+// withdraw applies a command.Withdraw.
+func withdraw(b *store.Batch, c *command.Withdraw) (held bool, err error) {
+	holder, _, err := b.Holder(c.Key)
+	if err != nil {
+		return false, err
+	}
+	unclaimed, err := isUnclaimed(b, c.Key)
+	if err != nil {
+		return false, err
+	}
+	name, fresh, err := findWaiter(b, c.Key, c.Session)
+	if err != nil {
+		return false, err
+	}
+	leaves := c.Mode != command.WithdrawIfFresh
+	if leaves || fresh {
+		b.Delete(name)
+	}
+	if leaves {
+		b.Delete(ticketName(c.Session, c.Key))
+	}
+	if holder == c.Session && (c.Mode == command.WithdrawHolder || leaves && unclaimed) {
+		err = passOn(b, c.Key, holder)
+	}
+	return holder == c.Session && !unclaimed, err
+}
+
+// passOn takes a lock from its holder without a lock-delay, and has the leader advance its queue.
+func passOn(b *store.Batch, key, holder string) error {
+	if err := vacate(b, key, holder); err != nil {
+		return err
+	}
+	return holderChanged(b, key)
+}
+
+// vacate is like releaseLock, but deletes a key that exists only because of a turn that was never claimed.
+func vacate(b *store.Batch, key, holder string) error {
+	unclaimed, err := isUnclaimed(b, key)
+	if err != nil {
+		return err
+	}
+	if unclaimed && writesAtClaim(b) {
+		rec, _, err := b.Get(key)
+		if err != nil {
+			return err
+		}
+		if rec.CreateRevision == rec.ModifyRevision {
+			b.Delete(key)
+			b.Delete(lockIndexKey(holder, key))
+			return nil
+		}
+	}
+	return releaseLock(b, key, holder)
+}
+
+// writesAtClaim reports whether a waiter that must claim its lock leaves no trace in the key until it does.
+func writesAtClaim(b *store.Batch) bool { return b.HasUsedLevel(command.LevelFleets) }
 
 // nodeOf returns the node of a session, or "" if the session does not exist.
 func nodeOf(b *store.Batch, session string) (string, error) {
@@ -173,7 +240,7 @@ func (q *queue) advance() error {
 		return err
 	case q.phase == phaseUnclaimed:
 		// The holder keeps its ticket. If it was only cut off, it returns to the front of the queue.
-		if err := releaseLock(q.b, q.key, holder); err != nil {
+		if err := vacate(q.b, q.key, holder); err != nil {
 			return err
 		}
 	case holder != "": // a client outside the queue has taken the lock
@@ -226,11 +293,15 @@ func (q *queue) grant(w *waiter) error {
 	if q.openAt == 0 {
 		q.openAt = now(b) + uint64(openInterval)
 	}
-	if now(b)-w.arrived < uint64(command.LockFreshness) {
+	if isFresh(b, w.arrived) {
 		b.Delete(ticketName(w.Session, q.key))
 		q.enter(phaseHeld, 0)
 	} else {
 		q.enter(phaseUnclaimed, claimTimeout)
+		if writesAtClaim(b) {
+			deferValue(b, w)
+			w.Keep = true
+		}
 	}
 	q.save()
 	err := setHolder(b, w.Lock)
@@ -239,11 +310,33 @@ func (q *queue) grant(w *waiter) error {
 }
 
 // claim records that the holder is being told that it holds the lock.
-func (q *queue) claim(holder string) {
-	if q.phase == phaseUnclaimed {
-		q.b.Delete(ticketName(holder, q.key))
-		q.enter(phaseHeld, 0)
-		q.save()
+func (q *queue) claim(holder string) error {
+	if q.phase != phaseUnclaimed {
+		return nil
+	}
+	value, deferred, err := deferredValue(q.b, q.key, holder)
+	q.b.Delete(ticketName(holder, q.key))
+	q.enter(phaseHeld, 0)
+	q.save()
+	if err != nil || !deferred {
+		return err
+	}
+	rec, _, err := q.b.Get(q.key)
+	if err == nil {
+		setLockValue(&rec, value)
+		q.b.Put(rec)
+	}
+	return err
+}
+
+// isFresh reports whether a waiter that arrived at the given time gets the lock without a claim.
+func isFresh(b *store.Batch, arrived uint64) bool {
+	return now(b)-arrived < uint64(command.LockFreshness)
+}
+
+func setLockValue(rec *command.Record, value []byte) {
+	if rec.Value = value; rec.Flags != consulLockFlags {
+		rec.Flags = 0
 	}
 }
 
@@ -257,10 +350,7 @@ func setHolder(b *store.Batch, c *command.Lock) error {
 		rec = command.Record{Key: c.Key, CreateRevision: b.NextRevision()}
 	}
 	if !c.Keep {
-		rec.Value = c.Value
-		if rec.Flags != consulLockFlags {
-			rec.Flags = 0
-		}
+		setLockValue(&rec, c.Value)
 	}
 	rec.Session = c.Session
 	rec.LockIndex++

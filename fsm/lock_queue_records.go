@@ -14,7 +14,7 @@ import (
 //
 //	SpaceQueues + key                                 phase | missed | deadline | openAt | served
 //	SpaceWaiters + key's length (2) + key + ticket (8)  arrived | author's length | author | command.Lock
-//	SpaceTickets + session + "/" + key                ticket
+//	SpaceTickets + session + "/" + key                ticket [| 0 | the value that a claim writes]
 //	SpaceDeadlines + deadline (8) + key               empty; exists in every phase except phaseHeld
 //
 // A ticket is the revision at which a waiter first joined the queue.
@@ -165,6 +165,37 @@ func ticketOf(b *store.Batch, name string) (ticket uint64, ok bool, err error) {
 	rec, ok, err := b.Get(name)
 	ticket, _ = binary.Uvarint(rec.Value)
 	return ticket, ok, err
+}
+
+// findWaiter returns the name of a session's record in the queue of key, which may not exist, and whether
+// the session is a fresh waiter.
+func findWaiter(b *store.Batch, key, session string) (name string, fresh bool, err error) {
+	ticket, _, err := ticketOf(b, ticketName(session, key))
+	if err != nil {
+		return "", false, err
+	}
+	name = waiterName(key, ticket)
+	rec, waiting, err := b.Get(name)
+	arrived, _ := binary.Uvarint(rec.Value)
+	return name, waiting && isFresh(b, arrived), err
+}
+
+// deferValue stores the value of w with its ticket, until w claims the lock. It replaces that of a missed turn.
+func deferValue(b *store.Batch, w *waiter) {
+	value := binary.AppendUvarint(nil, w.ticket)
+	if !w.Keep {
+		value = append(append(value, 0), w.Value...)
+	}
+	b.Put(command.Record{Key: ticketName(w.Session, w.Key), Value: value, CreateRevision: w.ticket})
+}
+
+// deferredValue returns the value that deferValue has stored, or false if there is none.
+func deferredValue(b *store.Batch, key, session string) (value []byte, ok bool, err error) {
+	rec, _, err := b.Get(ticketName(session, key))
+	if _, n := binary.Uvarint(rec.Value); n < len(rec.Value) {
+		return rec.Value[n+1:], true, err
+	}
+	return nil, false, err
 }
 
 // leaveQueues removes a session from all queues.

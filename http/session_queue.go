@@ -1,18 +1,18 @@
 package http
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	nethttp "net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// queuedLinger is how long a queued session remains in the list of locks between two of its requests.
-const queuedLinger = time.Second
+// smallLockValue is the size up to which a waiter's value does not count toward the memory for request bodies.
+const smallLockValue = 4 << 10
 
 // putLock serves PUT /v1/lock/KEY. It acquires a lock in order of arrival, and responds with true
 // if the session holds it. After false, a client that waits repeats the request.
@@ -37,55 +37,35 @@ func (s *Server) putLock(x *exchange) error {
 	}
 	// An edge would forward the write of a key that it does not hold, but could not see the session's
 	// turn. The write reports all other errors.
-	if _, _, err := x.lockRecord(key); errors.Is(err, command.ErrOutsideSubset) {
+	if _, err := x.lockRecord(key); errors.Is(err, command.ErrOutsideSubset) {
 		return err
 	}
-	changed, stop := x.store.Watch(command.Target{Kind: command.TargetHolder, Key: session})
-	defer stop()
-	leaderless, began := s.leaderless.Wait(), time.Now()
-	res, err := x.propose(c)
+	if len(c.Value) <= smallLockValue {
+		c.Value = bytes.Clone(c.Value)
+		x.releaseBody()
+	}
+	w := lockWaiter{x: x, lock: c, wait: wait, root: x.root()}
+	held, err := w.run()
 	if err != nil {
 		return namingSession(err, session)
-	}
-	if res.OK || wait == 0 {
-		return x.replyValue(res.OK)
-	}
-	x.releaseBody()
-	defer x.noteWaiter(key, session)(queuedLinger)
-	x.pending = pending{deadline: x.start.Add(wait)}
-	if err := x.sleep(changed, leaderless); err != nil {
-		return err
-	}
-	if s.stopping.Err() != nil {
-		return command.ErrStopping
-	}
-	rec, revision, err := x.lockRecord(key)
-	if err != nil {
-		return err
-	}
-	held := rec.Session == session && rec.ModifyRevision > res.Revision && res.Queued && needsNoClaim(began)
-	if held {
-		x.indexHeader(revision)
 	}
 	return x.replyValue(held)
 }
 
-// needsNoClaim reports whether a session that joined a queue after the given time, and has had its
-// turn by now, was certainly still fresh at its turn. As with the TTL of a session, the leader's
-// clock may run up to twice as fast as this one. The wall clock is checked too, because the
-// monotonic clock stops while the host is suspended.
-func needsNoClaim(joined time.Time) bool {
-	return max(time.Since(joined), time.Since(joined.Round(0))) < command.LockFreshness/2
-}
-
 // deleteLock serves DELETE /v1/lock/KEY. It releases the lock or leaves its queue, destroys the
-// session, and responds with true if the session held the lock.
+// session unless keep is set, and responds with true if the session held the lock.
 func (s *Server) deleteLock(x *exchange) error {
 	key, session, err := x.lockParams()
 	if err != nil {
 		return err
 	}
-	res, err := x.propose(&command.Unlock{Key: key, Session: session})
+	var c command.Command = &command.Unlock{Key: key, Session: session}
+	if keep, err := x.q.boolean(paramKeep); err != nil {
+		return err
+	} else if keep {
+		c = &command.Withdraw{Key: key, Session: session, Mode: command.WithdrawHolder}
+	}
+	res, err := x.propose(c)
 	if err != nil {
 		return err
 	}
@@ -124,18 +104,25 @@ func (x *exchange) checkQueuesSupported() error {
 	return err
 }
 
-// lockRecord returns the record of key in this node's replica, without its value, and the revision
-// of the replica. The record is empty if the key does not exist.
-func (x *exchange) lockRecord(key string) (rec command.Record, revision uint64, err error) {
+// seenLock is a lock as this node's replica has it.
+type seenLock struct {
+	holder string
+	// These are the revisions of the key, of the last restore and of the replica.
+	modified, restored, revision uint64
+}
+
+// lockRecord reads the lock on key, which need not exist.
+func (x *exchange) lockRecord(key string) (rec seenLock, err error) {
 	info, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		found, err := v.Get(key)
-		rec = command.Record{Session: strings.Clone(found.Session), ModifyRevision: found.ModifyRevision}
+		rec = seenLock{holder: strings.Clone(found.Session), modified: found.ModifyRevision, restored: v.Restored()}
 		if errors.Is(err, command.ErrKeyNotFound) {
 			return nil
 		}
 		return err
 	})
-	return rec, info.Revision, err
+	rec.revision = info.Revision
+	return rec, err
 }
 
 // namingSession gives command.ErrInvalidSession the text that Consul's lock clients compare, and

@@ -2,6 +2,7 @@ package http
 
 import (
 	"context"
+	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,7 +44,11 @@ func TestPutLock_ReportsOnlyALockThatNeedsNoClaim(t *testing.T) {
 			put(n, "other", "v")
 			put(n, "k", "v")
 			hold(n, "k", "s")
+			proposed := 0
 			n.propose = func(context.Context, command.Command) (command.Result, error) {
+				if proposed++; proposed > 1 { // the claim comes too late
+					return command.Result{Revision: n.revision}, nil
+				}
 				return command.Result{Queued: tt.queued, Revision: n.revision - 1}, nil
 			}
 			want(t, ask(t, s, "PUT", "/v1/lock/k?session=s&wait="+tt.after.String(), ""), 200, tt.want)
@@ -55,5 +60,34 @@ func TestPutLock_RejectsAKeyThatTheEdgeDoesNotHold(t *testing.T) {
 	_, s := shopEdge(t)
 	if res := ask(t, s, "PUT", "/v1/lock/out/a?session=s&wait=1m", ""); res.Code != 421 {
 		t.Errorf("status %d: %s", res.Code, res.Body)
+	}
+}
+
+func TestPutLock_WithdrawsAWaiterWhoseTokenIsRevoked(t *testing.T) {
+	for how := range revocations {
+		synctest.Test(t, func(t *testing.T) {
+			s := newGuarded(t)
+			s.n.waits = true
+			secret, accessor := s.token(`key "k" { policy = "write" }`)
+			withdrawn := false
+			s.n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
+				if w, ok := c.(*command.Withdraw); ok {
+					withdrawn = *w == command.Withdraw{Key: "k", Session: "s", Mode: command.WithdrawWaiter}
+				} else if !command.IsData(c) {
+					return s.n.apply(c), nil
+				}
+				return command.Result{Queued: true}, nil
+			}
+			w, done := httptest.NewRecorder(), make(chan struct{})
+			go func() {
+				defer close(done)
+				s.ServeHTTP(w, httptest.NewRequest("PUT", "/v1/lock/k?session=s&wait=1m&token="+secret, nil))
+			}()
+			synctest.Wait()
+			s.revoke(accessor, how)
+			if <-done; w.Code != 403 || !withdrawn {
+				t.Errorf("%s: status %d, withdrawn: %v", how, w.Code, withdrawn)
+			}
+		})
 	}
 }

@@ -18,7 +18,7 @@ func (az *authorizer) authorizeEdge(ctx context.Context, rules *siteRules, feede
 		return nil, err
 	}
 	policy := rules.edgeRestriction(edge.Site)
-	if err := az.checkEdgeRequest(edge, policy.Subset(edge.Site), f.Command); err != nil || recordsOnlyUses(f.Command) {
+	if err := az.checkEdgeRequest(edge, policy.Subset(edge.Site), f.Command); err != nil || recordsOnlyUses(f.Command) || az.withdrawsOwnWaiter(edge.Site, f.Command) {
 		return nil, err
 	}
 	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = edge.Node, edge.Site, command.ProofOf(ctx), false, false

@@ -150,7 +150,7 @@ func (az *authorizer) authorize(ctx context.Context, from command.Hello, f comma
 	}
 	f.Node, f.Site = az.nameAndSite(from)
 	f.Proof, f.Voter, f.Lenient = command.ProofOf(ctx), az.votesAtHome(from, rules.home), !rules.proofsRequired
-	if f.Action == command.ActionWrite && f.Proof == nil && az.isHousekeeping(from.ID, f.Command) {
+	if f.Action == command.ActionWrite && f.Proof == nil && (az.isHousekeeping(from.ID, f.Command) || az.withdrawsOwnWaiter(f.Site, f.Command)) {
 		return nil, nil
 	}
 	// Labels select policies and tokens, so a site that could label itself could choose its own rights.
@@ -192,6 +192,13 @@ func (az *authorizer) isHousekeeping(member string, c command.Command) bool {
 		}
 	}
 	return true
+}
+
+// withdrawsOwnWaiter reports whether c only takes one of a site's sessions out of a queue. A node does that
+// without credentials after the waiter's token was revoked.
+func (az *authorizer) withdrawsOwnWaiter(site string, c command.Command) bool {
+	w, ok := c.(*command.Withdraw)
+	return ok && w.Mode == command.WithdrawWaiter && az.givesUpOwnLock(site, c)
 }
 
 // authorizeCall authorizes the methods that change something but are not writes, such as renewing a

@@ -17,6 +17,8 @@ func (az *authorizer) applySitePolicy(p *command.SitePolicy, f *command.Forwarde
 		return nil // neither changes data
 	case f.Action == command.ActionOperate:
 		what = "change the cluster's members"
+	case az.givesUpOwnLock(f.Site, f.Command):
+		return nil // otherwise a lock from before the policy would block the other sites
 	case p.ReadOnly:
 		what = "change anything"
 	default:
@@ -31,6 +33,37 @@ func (az *authorizer) applySitePolicy(p *command.SitePolicy, f *command.Forwarde
 	}
 	az.log.Warn("a site policy has rejected a request", "policy", p.Site, "site", f.Site, "node", f.Node)
 	return command.ErrForbidden.With("site %s may not %s, because of the site policy %q (%s); send the request to the home site", f.Site, what, p.Site, p.Describe(f.Site))
+}
+
+// givesUpOwnLock reports whether c only releases a queued lock or leaves its queue, for a session of the site.
+func (az *authorizer) givesUpOwnLock(site string, c command.Command) bool {
+	var key, id string
+	switch c := c.(type) {
+	case *command.Unlock:
+		key, id = c.Key, c.Session
+	case *command.Withdraw:
+		key, id = c.Key, c.Session
+	default:
+		return false
+	}
+	v, err := az.guard.View()
+	if err != nil {
+		return false
+	}
+	defer v.Close()
+	session, err := v.Session(id)
+	if err != nil {
+		return false
+	}
+	what, err := (&sitePolicyCheck{site: site, state: v}).forbidsNode(session.Node, "use")
+	only := what == "" && err == nil
+	if only && c.Kind() == command.KindUnlock { // it also ends the session's other locks
+		err = v.Locks("", func(held, holder string) bool {
+			only = holder != id || held == key
+			return only && holder <= id // locks are sorted by session ID
+		})
+	}
+	return only && err == nil
 }
 
 // sitePolicyCheck applies a policy with write prefixes to the commands of one site.

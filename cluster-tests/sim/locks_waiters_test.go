@@ -1,0 +1,130 @@
+//go:build linux
+
+package sim
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// rawWaiter uses the HTTP API of lock queues directly, with a session that never expires.
+type rawWaiter struct {
+	lockCluster
+	node, session string
+}
+
+func (c lockCluster) rawWaiterAt(node string) rawWaiter {
+	id, _, err := c.clientAt(c.api.Transport, node).CreateSession(c.ctx, client.Session{})
+	c.must(err)
+	return rawWaiter{c, node, id}
+}
+
+// expect checks the response to a request, which is empty if the request is canceled after timeout.
+func (w rawWaiter) expect(want, method, query string, timeout time.Duration) {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.ctx, timeout)
+	defer cancel()
+	r, err := http.NewRequestWithContext(ctx, method, "http://"+at(w.node, httpPort)+"/v1/lock/"+lockKey+"?session="+w.session+query, strings.NewReader("raw"))
+	w.must(err)
+	var body []byte
+	if res, err := w.api.Do(r); err == nil {
+		defer res.Body.Close()
+		body, _ = io.ReadAll(res.Body)
+	}
+	if got := strings.TrimSpace(string(body)); got != want {
+		w.t.Errorf("%s %s at %s: %q, want %q", method, query, w.node, got, want)
+	}
+}
+
+func TestLock_SkipsAWaiterThatHasGone(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		for _, node := range []string{"n2", "e1", "y1"} {
+			holder, left := c.arrive("n1"), c.rawWaiterAt(node)
+			left.expect("false", "PUT", "&wait=3s", time.Minute)
+			left.expect("false", "DELETE", "&keep", time.Minute)
+			c.rawWaiterAt(node).expect("false", "PUT", "&wait=200ms", time.Second)
+			c.rawWaiterAt(node).expect("", "PUT", "&wait=10s", 200*time.Millisecond)
+			c.serveInOrder(time.Second, holder, c.arrive("n3"))
+			left.expect("true", "PUT", "", time.Minute)
+			left.expect("true", "DELETE", "&keep", time.Minute)
+		}
+	})
+}
+
+func TestLock_KeepsThePlaceOfAWaiterThatPolls(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		holder, poller := c.arrive("n1"), c.rawWaiterAt("e1")
+		poller.expect("false", "PUT", "&wait=200ms", time.Minute)
+		later := c.arrive("n2")
+		time.AfterFunc(3*time.Second, holder.unlock)
+		poller.expect("true", "PUT", "&wait=4s", time.Minute)
+		if rec, _, err := c.clientAt(c.api.Transport, "n1").Get(c.ctx, lockKey, client.Consistent()); string(rec.Value) != "raw" {
+			t.Errorf("the claim has written %q: %v", rec.Value, err)
+		}
+		poller.expect("true", "DELETE", "&keep", time.Minute)
+		later.unlock()
+	})
+}
+
+func TestLock_LeavesNoTraceOfADeadWaiter(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		holder, api := c.arrive("n1"), c.clientAt(c.api.Transport, "n1")
+		c.rawWaiterAt("n2").expect("", "PUT", "&wait=10s", 3*time.Second)
+		c.rawWaiterAt("n2").expect("", "PUT", "&wait=10s", 3*time.Second)
+		holder.unlock()
+		if rec, _, err := api.Get(c.ctx, lockKey); err != nil || len(rec.Value) > 0 {
+			t.Errorf("the value is %q: %v", rec.Value, err)
+		}
+		_, _, err := api.Delete(c.ctx, lockKey) // the second waiter's turn creates the key again
+		c.must(err)
+		time.Sleep(6 * time.Second)
+		if rec, _, err := api.Get(c.ctx, lockKey); err == nil {
+			t.Errorf("the key remains: %+v", rec)
+		}
+	})
+}
+
+func TestLock_IsReleasedAtASiteThatHasBecomeReadOnly(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		holder, next := c.arrive("e1"), c.arrive("n1")
+		_, err := c.clientAt(c.api.Transport, "n1").SetSitePolicy(c.ctx, command.SitePolicy{Site: "east", ReadOnly: true})
+		c.must(err)
+		c.serveInOrder(time.Second, holder, next)
+	})
+}
+
+// hangingNode withholds the responses of n2 once hangs is set.
+type hangingNode struct {
+	http.RoundTripper
+	hangs atomic.Bool
+}
+
+func (h *hangingNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	res, err := h.RoundTripper.RoundTrip(r)
+	if err != nil || !h.hangs.Load() || r.URL.Hostname() != "n2" {
+		return res, err
+	}
+	_ = res.Body.Close()
+	<-r.Context().Done()
+	return nil, r.Context().Err()
+}
+
+func TestLock_LeavesAHangingNodeInTimeForItsTurn(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		holder, link := c.arrive("n1"), &hangingNode{RoundTripper: c.api.Transport}
+		time.AfterFunc(200*time.Millisecond, func() { link.hangs.Store(true); holder.unlock() })
+		ctx, cancel := context.WithTimeout(c.ctx, 5*time.Second)
+		defer cancel()
+		l, err := c.clientAt(link, "n2", "n3").Lock(ctx, lockKey, client.LockOptions{})
+		c.must(err)
+		c.must(l.Unlock(c.ctx))
+	})
+}

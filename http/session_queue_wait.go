@@ -1,0 +1,127 @@
+package http
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+const (
+	// queuedLinger is how long a queued session remains in the list of locks between two of its requests.
+	queuedLinger = time.Second
+	// freshnessRecheck is the least time between two checks of whether a waiter is still fresh.
+	freshnessRecheck = 100 * time.Millisecond
+)
+
+// lockWaiter is one request for a lock. A fresh waiter (see command.LockFreshness) becomes the holder without
+// a claim, so the request reports false only after the log has shown that its session is not a fresh waiter.
+type lockWaiter struct {
+	x    *exchange
+	lock *command.Lock
+	wait time.Duration
+	root string // the token's root prefix
+
+	fresh  bool                // the session may be a fresh waiter
+	unlist func(time.Duration) // removes the session from the list of locks; nil until it has waited
+}
+
+// run reports whether the session holds the lock.
+func (w *lockWaiter) run() (held bool, err error) {
+	for again := true; again && err == nil; {
+		held, again, err = w.attempt()
+	}
+	if w.unlist != nil {
+		w.unlist(queuedLinger)
+	}
+	if err != nil && w.lock.Wait {
+		w.abandon(err)
+	}
+	return held, err
+}
+
+// attempt joins the queue or claims the lock, and then waits for the session's turn.
+func (w *lockWaiter) attempt() (held, again bool, err error) {
+	x, c := w.x, w.lock
+	changed, stop := x.store.Watch(command.Target{Kind: command.TargetHolder, Key: c.Session})
+	defer stop()
+	leaderless, began := x.s.leaderless.Wait(), time.Now()
+	w.fresh = true
+	res, err := x.propose(c)
+	if err != nil || res.OK || !c.Wait {
+		return res.OK, false, err
+	}
+	first := w.unlist == nil
+	if first {
+		w.unlist = x.noteWaiter(c.Key, c.Session)
+	}
+	// Only a short wait ends with a withdrawal, because that rules out a downgrade.
+	withdraws, end := first && w.wait < command.LockFreshness, x.start.Add(w.wait)
+	x.pending = pending{deadline: end}
+	if w.fresh = res.Queued || res.Fresh; w.fresh && !withdraws {
+		x.pending.deadline = time.Now().Add(max(time.Until(x.start.Add(command.LockFreshness)), 0) + freshnessRecheck)
+	}
+	if err := x.sleep(changed, leaderless); err != nil {
+		return false, false, err
+	}
+	if x.s.stopping.Err() != nil {
+		return false, false, command.ErrStopping
+	}
+	rec, err := x.lockRecord(c.Key)
+	switch turn := rec.holder == c.Session && rec.modified > res.Revision; {
+	case err != nil:
+		return false, false, err
+	case turn && res.Queued && rec.restored <= res.Revision && needsNoClaim(began):
+		x.indexHeader(rec.revision)
+		return true, false, nil
+	case !turn && w.fresh && withdraws:
+		res, err := x.propose(w.withdrawal(command.WithdrawIfFresh))
+		if errors.Is(err, command.ErrCommandLevel) || errors.Is(err, command.ErrInvalidCommand) {
+			return false, true, nil // a node is too old, so wait until the session is no longer fresh
+		}
+		return res.OK, false, err
+	default:
+		return false, turn || w.fresh, nil
+	}
+}
+
+// abandon withdraws a waiter whose token was revoked or whose client has gone. If that fails, the session
+// delays the others like one whose node has crashed.
+func (w *lockWaiter) abandon(cause error) {
+	x := w.x
+	if p, ok := errors.AsType[*problem](cause); w.unlist != nil && (ok && p.code == codeForbidden || errors.Is(cause, command.ErrForbidden)) {
+		_, _ = x.s.unguarded.Propose(x.s.stopping, command.WithRoot(w.withdrawal(command.WithdrawWaiter), w.root))
+		return
+	}
+	ctx := context.WithoutCancel(x.r.Context())
+	if x.r.Context().Err() != nil && (w.fresh || w.leavesValue(ctx)) {
+		_, _ = x.store.Propose(ctx, w.withdrawal(command.WithdrawIfFresh))
+	}
+}
+
+// leavesValue reports whether the client seems to have died with a value in the queue. After any
+// command.Withdraw, the state machine writes such a value only when the lock is claimed.
+func (w *lockWaiter) leavesValue(ctx context.Context) bool {
+	if w.lock.Keep || !retry.Sleep(w.x.s.stopping, queuedLinger) { // a client that gives up destroys its session
+		return false
+	}
+	_, err := w.x.s.unguarded.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		_, err := v.Session(w.lock.Session)
+		return err
+	})
+	return err == nil
+}
+
+func (w *lockWaiter) withdrawal(mode command.WithdrawMode) command.Command {
+	return &command.Withdraw{Key: w.lock.Key, Session: w.lock.Session, Mode: mode}
+}
+
+// needsNoClaim reports whether a session that joined a queue after the given time, and has had its
+// turn by now, was certainly still fresh at its turn. As with the TTL of a session, the leader's
+// clock may run up to twice as fast as this one. The wall clock is checked too, because the
+// monotonic clock stops while the host is suspended.
+func needsNoClaim(joined time.Time) bool {
+	return max(time.Since(joined), time.Since(joined.Round(0))) < command.LockFreshness/2
+}
