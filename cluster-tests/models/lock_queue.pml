@@ -1,0 +1,166 @@
+/*
+The queue of a lock, and its handover.
+
+Clients 1 and 2 use the queue, and client 3 acquires the key as Consul's clients do. The log is assumed to be correct,
+so each command is one step. A node's replica can lag behind it. A client can give up on a request, as it does after
+a lost response, a crash or a leader change, and that request can go on proposing commands. Sessions expire and
+deadlines pass at any time, with two assumptions: a client stops using an expired session before the lock-delay ends,
+and needsNoClaim stops being true before its waiter stops being fresh.
+
+Bounds: 1 lock and 3 clients. The numbers of requests, sessions and handovers are unlimited.
+
+code: fsm/lock_queue.go lock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
+code: fsm/lock_queue_records.go add first leaveQueues
+code: fsm/lock.go acquire destroySession revokeLock
+code: http/session_queue_wait.go attempt abandon needsNoClaim
+
+variant: NO_CLAIM breaks one_holder
+variant: NO_LOCK_DELAY breaks one_holder
+variant: NO_WITHDRAWAL breaks false_means_not_held
+variant: NOT_RESERVED breaks served_in_order
+variant: NO_DEADLINE breaks queue_can_move
+
+A request whose outcome the client never learned can take effect late, which docs/TESTING.md explains:
+
+limit: LATE_LOCK_COUNTS breaks false_means_not_held
+limit: LATE_RELEASE breaks one_holder
+*/
+#include "check.h"
+
+property(one_holder);           /* at most one client believes that it holds the lock */
+property(false_means_not_held); /* after false, a session gets at most a turn that it would have to claim */
+property(served_in_order);      /* no session overtakes a waiter, except in an open turn */
+property(queue_can_move);       /* a free lock with waiters has a deadline, at which the leader advances it */
+
+mtype = { absent, held, free, open, unclaimed, idle, sleeping, retrying, withdrawing, granted, holding, refused };
+
+/* The replicated state. A ticket is reduced to its rank, and delay names the client that caused a lock-delay. */
+byte holder, delay, ticket[4];
+mtype phase = absent;
+bool expired[4], waiting[4], fresh[4];
+#define ahead(a, b) (a != b && waiting[a] && (!ticket[b] || ticket[a] < ticket[b]))
+#define first       (waiting[1] && !ahead(2, 1) -> 1 : (waiting[2] -> 2 : 0))
+#define holds(s)    (holder == s && phase != unclaimed)
+
+/* Each client, and the node that serves its request. */
+#define me _pid
+mtype client[4] = idle;
+bool turn[4];      /* the session has had its turn since the request's command, so the replica may show that */
+bool noClaim[4];   /* Result.Queued && needsNoClaim */
+bool wasFresh[4];  /* lockWaiter.fresh */
+bool abandoned[4]; /* the client has given up on a request of this session */
+
+inline dropTicket(s) {
+	ticket[s] = 0; waiting[s] = false; fresh[s] = false;
+	if
+	:: s != 3 && ticket[3 - s] -> ticket[3 - s] = 1
+	:: else
+	fi
+}
+
+inline setHolder(s) {
+	check(served_in_order, s == 3 && phase == open || !ahead(1, s) && !ahead(2, s));
+	holder = s; turn[holder] = (client[holder] == sleeping)
+}
+
+inline holderChanged() { phase = (phase == absent || NO_DEADLINE && phase == held -> phase : free) }
+
+inline handOver() {
+	if
+	:: !first -> phase = absent
+	:: first && delay -> phase = free
+	:: first && !delay && phase != open -> phase = open
+	:: first && !delay -> /* grant */
+		setHolder(first);
+		if
+		:: fresh[holder] -> dropTicket(holder); phase = held
+		:: else -> waiting[holder] = false; phase = unclaimed
+		fi
+	fi
+}
+
+inline lock(wait) {
+	if
+	:: holder == me && phase == unclaimed -> reachable(true, "a waiter claims the lock"); dropTicket(me); phase = held
+	:: !holder && !first && !delay -> setHolder(me); dropTicket(me); phase = absent
+	:: holder != me && (holder || first || delay) && wait && !waiting[me] ->
+		reachable(ticket[me] == 1 && waiting[3 - me], "a waiter gets its old place back");
+		ticket[me] = (ticket[me] -> ticket[me] : ticket[3 - me] + 1); waiting[me] = true; fresh[me] = true;
+		phase = (phase == absent || phase == held -> (holder -> held : free) : phase)
+	:: else
+	fi
+}
+
+inline withdrawIfFresh() { waiting[me] = waiting[me] && !fresh[me]; fresh[me] = false }
+
+/* leave takes the session out of the queue, and releases its lock if the condition is true. */
+inline leave(releases) {
+	dropTicket(me);
+	if
+	:: holder == me && (releases) -> holder = 0; holderChanged()
+	:: else
+	fi
+}
+
+#define become(state) client[me] = state; turn[me] = false; noClaim[me] = false; wasFresh[me] = false
+#define ready         (client[me] == idle || client[me] == refused)
+
+active proctype leader() {
+end:	do
+	:: atomic { phase != absent && phase != held -> /* advance */
+		reachable(phase == unclaimed && first, "a waiter misses its turn");
+		holder = (phase == unclaimed -> 0 : holder);
+		if
+		:: holder -> phase = held
+		:: else -> handOver()
+		fi }
+	:: d_step { delay && !expired[delay] -> reachable(first, "a lock-delay holds up the queue"); delay = 0 }
+	:: d_step { /* this step is possible in every state */
+		check(one_holder, (client[1] == holding) + (client[2] == holding) + (client[3] == holding) <= 1);
+		check(false_means_not_held, !holds(holder) || client[holder] != refused || abandoned[holder] && !LATE_LOCK_COUNTS);
+		check(queue_can_move, holder || !first || phase == free || phase == open) }
+	od
+}
+
+active [3] proctype session() {
+end:	do
+	/* attempt proposes Lock, sleeps, reads the replica, and decides. */
+	:: d_step { me != 3 && !expired[me] && (ready || client[me] == retrying) ->
+		noClaim[me] = !waiting[me]; lock(true);
+		if
+		:: holder == me -> become(granted)
+		:: else -> client[me] = sleeping; wasFresh[me] = fresh[me]
+		fi }
+	:: atomic { client[me] == sleeping ->
+		if
+		:: turn[me] && (noClaim[me] || NO_CLAIM) -> reachable(true, "a handover needs no claim"); become(granted)
+		:: turn[me] || wasFresh[me] -> become(retrying)
+		:: wasFresh[me] -> become(withdrawing)
+		:: !wasFresh[me] || NO_WITHDRAWAL -> become(refused)
+		fi }
+	:: d_step { client[me] == withdrawing ->
+		reachable(holds(me), "a handover overtakes a withdrawal");
+		withdrawIfFresh(); client[me] = (holds(me) -> granted : refused) }
+	:: d_step { me != 3 && !expired[me] && ready -> lock(false); client[me] = (holder == me -> granted : refused) }
+	:: d_step { me == 3 && !expired[me] && ready && !holder && !delay && (!first || phase == open || NOT_RESERVED) ->
+		reachable(first, "a client of Consul uses an open turn");
+		setHolder(me); holderChanged(); client[me] = granted }
+	:: d_step { client[me] == granted -> client[me] = holding } /* the response arrives */
+	:: d_step { fresh[me] -> fresh[me] = false; noClaim[me] = false }
+
+	/* The client gives up on a request, which goes on without it. */
+	:: d_step { me != 3 && client[me] != holding -> become(idle); abandoned[me] = true }
+	:: d_step { abandoned[me] && !expired[me] -> lock(true) }
+	:: d_step { abandoned[me] -> withdrawIfFresh() }
+	:: d_step { abandoned[me] -> leave(phase == unclaimed || LATE_RELEASE) }
+
+	/* The client releases the lock or leaves the queue, and either keeps its session or proposes Unlock. */
+	:: d_step { ready || client[me] == holding -> client[me] = idle; leave(true) }
+	:: atomic { me != 3 && holder == me && (ready || client[me] == holding) ->
+		client[me] = idle; holder = 0; dropTicket(me); expired[me] = true; handOver() }
+
+	/* The session expires. Later the client notices that, and creates another. */
+	:: d_step { !expired[me] -> expired[me] = true; delay = (holds(me) && !NO_LOCK_DELAY -> me : delay); leave(true) }
+	:: d_step { expired[me] -> become(idle); expired[me] = false; abandoned[me] = false }
+	od
+}
