@@ -63,7 +63,7 @@ func (s *Timers) adopt(t *timer, stored time.Duration) (due time.Duration, store
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.byID[t.id] != t:
+	case s.byID[t.id] != t, s.rebuild: // a reset may have discarded a renewal
 		return 0, false
 	case stored != 0:
 		s.move(t, stored)
