@@ -22,7 +22,9 @@ func changesOf(t *testing.T, c command.Command) (changes []command.Change) {
 	defer state.Close()
 	machine := fsm.New(state, func(err error) { t.Errorf("%T: %v", c, err) })
 	var now command.Stamp
-	apply := func(index uint64, c command.Command) {
+	var index uint64
+	apply := func(c command.Command) {
+		index++
 		entry := command.Append(command.NewEntry(0), c)
 		command.SetTime(entry, now, time.Unix(0, 0))
 		machine.Apply(&raft.Log{Index: index, Term: 1, Data: entry})
@@ -34,20 +36,24 @@ func changesOf(t *testing.T, c command.Command) (changes []command.Change) {
 			seed.KVs = append(seed.KVs, command.KV{Key: key, Value: []byte("old")})
 		}
 	}
-	apply(1, seed)
-	apply(2, &command.SessionCreate{Session: command.Session{ID: "s"}})
+	apply(seed)
+	apply(&command.SessionCreate{Session: command.Session{ID: "s"}})
 	if u, ok := c.(*command.Unlock); ok {
-		apply(3, &command.Lock{Key: u.Key, Session: u.Session})
+		apply(&command.Lock{Key: u.Key, Session: u.Session})
 	}
-	if w, ok := c.(*command.Withdraw); ok {
-		apply(3, &command.Lock{Key: w.Key, Session: w.Session})
+	if w, ok := c.(*command.Withdraw); ok { // it changes the key only during a turn that is not claimed
+		apply(&command.SessionCreate{Session: command.Session{ID: "holder"}})
+		apply(&command.Lock{Key: w.Key, Session: "holder"})
+		apply(&command.Lock{Key: w.Key, Session: w.Session, Wait: true})
+		now += command.Stamp(command.LockFreshness)
+		apply(&command.Unlock{Key: w.Key, Session: "holder"})
 	}
 	if e, ok := c.(*command.Expire); ok && len(e.Deadlines) > 0 {
-		apply(3, &command.Put{Key: e.Deadlines[0].Key, TTL: time.Duration(e.Deadlines[0].At)})
+		apply(&command.Put{Key: e.Deadlines[0].Key, TTL: time.Duration(e.Deadlines[0].At)})
 		now = e.Deadlines[0].At
 	}
 	seeded := state.Revision()
-	apply(4, c)
+	apply(c)
 
 	view, err := state.View()
 	if err != nil {

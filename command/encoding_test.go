@@ -36,7 +36,7 @@ var everyCommand = []Command{
 	&SessionDestroy{ID: "s"},
 	&Lock{Key: "a", Session: "s", Value: []byte("v"), Wait: true},
 	&Lock{Key: "a", Session: "s", Value: []byte{}, Keep: true},
-	&Withdraw{Key: "a", Session: "s", Mode: WithdrawHolder},
+	&Withdraw{Key: "a", Session: "s", Mode: WithdrawWaiter},
 	&Unlock{Key: "a", Session: "s"},
 	&AdvanceLocks{},
 	&Put{Key: "a", Value: []byte("v"), TTL: time.Minute},

@@ -46,8 +46,6 @@ const (
 	WithdrawIfFresh WithdrawMode = iota
 	// WithdrawWaiter gives up the session's place, and a lock that it has not claimed.
 	WithdrawWaiter
-	// WithdrawHolder also releases a lock that the session holds, without a lock-delay.
-	WithdrawHolder
 )
 
 // Handover names the nodes of the session that has released a lock, and of the lock's next holder.

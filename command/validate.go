@@ -145,7 +145,7 @@ func validName(what, name string) error {
 }
 
 func (c *Withdraw) validate() error {
-	if c.Mode > WithdrawHolder {
+	if c.Mode > WithdrawWaiter {
 		return ErrInvalidCommand.With("withdraw mode %d", c.Mode)
 	}
 	return validName("session id", c.Session)

@@ -162,7 +162,7 @@ func withdraw(b *store.Batch, c *command.Withdraw) (held bool, err error) {
 	if leaves {
 		b.Delete(ticketName(c.Session, c.Key))
 	}
-	if holder == c.Session && (c.Mode == command.WithdrawHolder || leaves && unclaimed) {
+	if holder == c.Session && leaves && unclaimed {
 		err = passOn(b, c.Key, holder)
 	}
 	return holder == c.Session && !unclaimed, err

@@ -53,21 +53,26 @@ func (s *Server) putLock(x *exchange) error {
 }
 
 // deleteLock serves DELETE /v1/lock/KEY. It releases the lock or leaves its queue, destroys the
-// session unless keep is set, and responds with true if the session held the lock.
+// session, and responds with true if the session held the lock. With keep it only leaves the queue, because
+// a delayed release could otherwise take the lock from the same session after it has acquired it again.
 func (s *Server) deleteLock(x *exchange) error {
 	key, session, err := x.lockParams()
 	if err != nil {
 		return err
 	}
 	var c command.Command = &command.Unlock{Key: key, Session: session}
-	if keep, err := x.q.boolean(paramKeep); err != nil {
+	keep, err := x.q.boolean(paramKeep)
+	if err != nil {
 		return err
 	} else if keep {
-		c = &command.Withdraw{Key: key, Session: session, Mode: command.WithdrawHolder}
+		c = &command.Withdraw{Key: key, Session: session, Mode: command.WithdrawWaiter}
 	}
 	res, err := x.propose(c)
 	if err != nil {
 		return err
+	}
+	if keep && res.OK {
+		return reworded(command.ErrKeyLocked, "The session holds the lock, and keep only leaves the queue").advise("release the lock without keep")
 	}
 	return x.replyValue(res.OK)
 }

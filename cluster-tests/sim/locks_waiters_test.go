@@ -54,7 +54,8 @@ func TestLock_SkipsAWaiterThatHasGone(t *testing.T) {
 			c.rawWaiterAt(node).expect("", "PUT", "&wait=10s", 200*time.Millisecond)
 			c.serveInOrder(time.Second, holder, c.arrive("n3"))
 			left.expect("true", "PUT", "", time.Minute)
-			left.expect("true", "DELETE", "&keep", time.Minute)
+			left.expect("The session holds the lock, and keep only leaves the queue", "DELETE", "&keep", time.Minute)
+			left.expect("true", "DELETE", "", time.Minute)
 		}
 	})
 }
@@ -69,7 +70,7 @@ func TestLock_KeepsThePlaceOfAWaiterThatPolls(t *testing.T) {
 		if rec, _, err := c.clientAt(c.api.Transport, "n1").Get(c.ctx, lockKey, client.Consistent()); string(rec.Value) != "raw" {
 			t.Errorf("the claim has written %q: %v", rec.Value, err)
 		}
-		poller.expect("true", "DELETE", "&keep", time.Minute)
+		poller.expect("true", "DELETE", "", time.Minute)
 		later.unlock()
 	})
 }
