@@ -240,7 +240,8 @@ type Result struct {
 	// Fresh is true if the session of a Lock command was already waiting, and would still get the lock
 	// without a claim.
 	Fresh bool
-	// NeedsJournal is set by the leader if a JournalRequirement applies to a forwarded command.
+	// NeedsJournal is set if a JournalRequirement applies to the command. A waiter must then claim its
+	// lock, because the claim waits for the journals.
 	NeedsJournal bool
 	// Revision is the revision that the command created. If the command changed nothing, it is the
 	// revision at which the command was evaluated.

@@ -73,7 +73,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	switch turn := rec.holder == c.Session && rec.modified > res.Revision; {
 	case err != nil:
 		return false, false, err
-	case turn && res.Queued && rec.restored <= res.Revision && needsNoClaim(began):
+	case turn && res.Queued && !res.NeedsJournal && rec.restored <= res.Revision && needsNoClaim(began):
 		x.indexHeader(rec.revision)
 		return true, false, nil
 	case !turn && w.fresh && withdraws:

@@ -104,7 +104,7 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	if command.EdgeIn(ctx) != nil {
 		res = resultForEdge(c, res)
 	}
-	if err == nil && res.OK && (res.NeedsJournal || pr.journals.mayRequire(c)) {
+	if pr.markIfRequired(c, &res); err == nil && res.OK && res.NeedsJournal {
 		res.Err = cmp.Or(pr.journals.awaitRequired(ctx, c, res.Revision), res.Err)
 	}
 	return res, notWritten(err)
@@ -246,7 +246,7 @@ func (pr *proposer) commitForwarded(ctx context.Context, from command.Hello, w g
 	if err != nil {
 		return nil, err
 	}
-	res.NeedsJournal = res.OK && pr.journals.mayRequire(c)
+	pr.markIfRequired(c, &res)
 	return command.AppendResult(nil, res), nil
 }
 

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -65,5 +66,30 @@ func TestJournalRequirement_MakesEveryWriteWait(t *testing.T) {
 		}
 		a.must(a.kv.RemoveJournalRequirement(a.ctx, required.Prefix))
 		a.must(put("a-y1", "state/k"))
+	})
+}
+
+func TestJournalRequirement_AppliesToTheHandoverOfALock(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		api, dir := c.clientAt(c.api.Transport, "n1"), filepath.Join(t.TempDir(), "backup")
+		c.must(api.SetBackup(c.ctx, &command.BackupSettings{To: dir}))
+		c.await(func() string {
+			err := api.SetJournalRequirement(c.ctx, command.JournalRequirement{Prefix: lockKey, Journaled: command.BackupJournal})
+			return unless(err == nil, "cannot require the backup: %v", err)
+		})
+		held, err := api.Lock(c.ctx, lockKey, client.LockOptions{})
+		c.must(err)
+		c.must(os.Rename(dir, dir+".gone"))
+		c.must(os.WriteFile(dir, nil, 0o600))
+		id, _, err := api.CreateSession(c.ctx, client.Session{})
+		c.must(err)
+		time.AfterFunc(200*time.Millisecond, func() { _ = held.Unlock(c.ctx) }) // it is not journaled either
+		req, err := http.NewRequest(http.MethodPut, "http://"+at("n2", httpPort)+"/v1/lock/"+lockKey+"?wait=10s&session="+id, nil)
+		c.must(err)
+		res, err := c.operator.Do(req)
+		c.must(err)
+		if res.Body.Close(); res.StatusCode != http.StatusGatewayTimeout {
+			t.Errorf("the waiter got status %d although the backup is failing", res.StatusCode)
+		}
 	})
 }
