@@ -37,7 +37,8 @@ type stateGuard struct {
 	// stateMu is locked exclusively while the state is replaced under a running Raft instance. It
 	// is read-locked to apply entries, to open a view, and to complete a Raft snapshot.
 	stateMu stateLock
-	// cutsLog is true if the snapshot that the leader is sending ends before this node's log does.
+	// cutsLog is true if the snapshot that the leader is sending ends before this node's log does,
+	// or at the same index with an entry of another term.
 	cutsLog atomic.Bool
 	// repairAwaited is true while entries are waiting for a corrupt record to be repaired.
 	repairAwaited atomic.Bool
@@ -110,13 +111,14 @@ func (s snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Con
 	if err != nil {
 		return nil, err
 	}
-	return snapshotSink{sink, s.guard, index}, nil
+	return snapshotSink{sink, s.guard, index, term}, nil
 }
 
 type snapshotSink struct {
 	raft.SnapshotSink
 	guard *stateGuard
 	index uint64
+	term  uint64
 }
 
 // Write implements raft.SnapshotSink for a snapshot that a leader sends. It rejects a snapshot that
@@ -128,7 +130,8 @@ func (s snapshotSink) Write(b []byte) (int, error) {
 	if committed := s.guard.cluster.CommitIndex(); s.index <= committed {
 		return 0, fmt.Errorf("%w: the state transfer ends at entry %d, and this node has already committed entry %d", raft.ErrNothingNewToSnapshot, s.index, committed)
 	}
-	s.guard.cutsLog.Store(s.guard.cluster.LastIndex() > s.index)
+	term, last := s.guard.cluster.lastEntry()
+	s.guard.cutsLog.Store(last > s.index || last == s.index && term != s.term)
 	return s.SnapshotSink.Write(b)
 }
 
