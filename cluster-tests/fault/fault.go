@@ -16,6 +16,7 @@
 //	clocks.go       wrong wall clocks and suspended hosts
 //	processes.go    kills, pauses and restarts
 //	phases.go       faults during a state transfer, compaction or leadership transfer
+//	raft.go         sequences of elections, transfers and snapshots that are hard for Raft
 //	crowds.go       overload by many large requests
 //	members.go      membership changes, log store changes and restores
 //	backups.go      disks rolled back to a backup
@@ -97,7 +98,7 @@ type Ability struct {
 }
 
 // abilities lists the optional interfaces that the function Heal goes through.
-var abilities = []*Ability{siteLinks, greyLinks, clocks, phases, memberships, logStores, snapshots, rebuilds, transfers, backups, disks, power, crowds, descriptors, edges, canaries}
+var abilities = []*Ability{siteLinks, greyLinks, clocks, phases, memberships, logStores, snapshots, rebuilds, transfers, backups, disks, power, crowds, descriptors, edges, canaries, raftInternals}
 
 // can returns the Ability of targets that implement the interface I.
 func can[I any](name string, heal func(context.Context, I) error) *Ability {
@@ -156,7 +157,7 @@ func (f Fault) CheckTarget(t Target) error {
 
 // All returns all faults.
 func All() []Fault {
-	return slices.Concat(partitionFaults, linkFaults, greyFaults, clockFaults, processFaults, phaseFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, edgeFaults, blackoutFaults, composedFaults)
+	return slices.Concat(partitionFaults, linkFaults, greyFaults, clockFaults, processFaults, phaseFaults, raftFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, edgeFaults, blackoutFaults, composedFaults)
 }
 
 // Groups returns the names of all groups of faults, in the order in which they appear in All.

@@ -120,4 +120,31 @@ var plants = []plant{
 	{"vote-not-synced", "store/raftlog/stable.go", `				Path: path,`, `				Path: path,
 				NoSync: planted.Bug("unsynced-log") && strings.HasPrefix(filepath.Base(path), BoltFile) ||
 					planted.Bug("vote-not-synced") && filepath.Base(path) == StableFile,`},
+
+	// The remaining entries only remove guards against bugs of hashicorp/raft. This is its issue 695.
+	{"heartbeat-changes-term", "store/raftlog/stable.go", `	if !s.changing.TryRLock() {`, `	if planted.Bug("heartbeat-changes-term") {
+		fn()
+		return true
+	}
+	if !s.changing.TryRLock() {`},
+	{"heartbeat-changes-term", "store/raftlog/stable.go", `		} else if val < now {`, `		} else if val < now && !planted.Bug("heartbeat-changes-term") {`},
+	// Issue 696.
+	{"transfer-never-ends", "node/leader_transfer.go", `func (ho *handover) transferTo(ctx context.Context, target string) error {`, `func (ho *handover) transferTo(ctx context.Context, target string) error {
+	if planted.Bug("transfer-never-ends") {
+		rr := ho.raft.(*raftRunner)
+		return rr.wait(rr.LeadershipTransferToServer(raft.ServerID(target), raft.ServerAddress(target)))
+	}`},
+	{"transfer-never-ends", "node/leader_watchdog.go", `func (wd *watchdog) unblockLeader(_ string, step int) {`, `func (wd *watchdog) unblockLeader(_ string, step int) {
+	if planted.Bug("transfer-never-ends") {
+		return
+	}`},
+	// Issue 697.
+	{"log-survives-snapshot", "node/internal/asynclog/asynclog.go", `func (l *Log) IsMonotonic() bool { return true }`, `func (l *Log) IsMonotonic() bool {
+	if planted.Bug("log-survives-snapshot") {
+		m, ok := l.LogStore.(raft.MonotonicLogStore)
+		return ok && m.IsMonotonic()
+	}
+	return true
+}`},
+	{"log-survives-snapshot", "node/replica_guard.go", `	if err == nil && m.guard.cutsLog.Load() {`, `	if err == nil && m.guard.cutsLog.Load() && !planted.Bug("log-survives-snapshot") {`},
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
+	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -52,6 +53,10 @@ type member struct {
 	images int
 	moves  int  // number of times that the peer port has changed
 	run    *run // the current run, or nil if the node is stopped
+	// rollbacks is the value of Cluster.rollbacks in the member's timeline. justRolledBack is set
+	// from a rollback of its disk until any member starts.
+	rollbacks      int64
+	justRolledBack bool
 }
 
 // run is one execution of a node's process, from start to exit.
@@ -62,6 +67,9 @@ type run struct {
 	ended        chan struct{} // closed after err is set
 	err          error
 	exitExpected atomic.Bool // if set, an exit is not reported as a failure
+
+	parts     atomic.Pointer[node.Parts] // nil until the node has opened its files
+	delivered atomic.Uint64              // see trackedFSM
 }
 
 // running reports whether the member's process exists.
@@ -105,6 +113,10 @@ type Cluster struct {
 	zombies []*run
 	// died receives a message for each node that exits unexpectedly.
 	died chan string
+
+	invariants  *invariants
+	rollbacks   atomic.Int64 // how often a majority of the voters has been rolled back
+	leaderStall atomic.Int64 // in nanoseconds; see StallNextLeader
 }
 
 // plan is the configuration of a simulated cluster.
@@ -155,7 +167,7 @@ func (p *plan) members() []*member {
 }
 
 func newCluster(p plan) (*Cluster, error) {
-	c := &Cluster{dir: p.dir, seed: p.seed, disks: p.disks, net: p.net, encrypted: p.tls, died: make(chan string, 64)}
+	c := &Cluster{dir: p.dir, seed: p.seed, disks: p.disks, net: p.net, encrypted: p.tls, died: make(chan string, 64), invariants: newInvariants()}
 	if c.net == nil {
 		c.net = simnet.New(p.seed, p.links)
 	}
@@ -223,11 +235,11 @@ func (c *Cluster) start(m *member) {
 	ctx, stop := context.WithCancelCause(context.Background())
 	r := &run{process: m.host.Begin(), dir: m.cfg.DataDir, stop: stop, ended: make(chan struct{})}
 	m.run = r
-	cfg := m.cfg
+	cfg, host := m.cfg, c.hostFor(ctx, m, r)
 	fmt.Fprintf(m.log, "---- %v start in %s\n", time.Now().UTC().Format(time.TimeOnly), filepath.Base(cfg.DataDir))
 	go func() {
 		defer close(r.ended)
-		r.err = agent.Run(ctx, cfg, agent.Host{Listen: r.process.Listen, Dial: r.process.Dial, Clock: m.clock, Parts: slow(r.process, m.hw, &m.syncDelay, c.seed^uint64(m.images)), Log: m.log})
+		r.err = agent.Run(ctx, cfg, host)
 		if ctx.Err() == nil && !r.exitExpected.Load() && !m.diskFailing.Load() {
 			c.died <- fmt.Sprintf("%s ended by itself: %v", m.Name, r.err)
 		}
@@ -310,9 +322,10 @@ func (c *Cluster) reap() {
 	})
 }
 
-// close stops all members. When it returns, the cluster's goroutines have exited.
+// close stops all members. When it returns, the cluster's goroutines have exited. The error
+// includes any violations of Raft's invariants.
 func (c *Cluster) close() error {
-	var errs []error
+	errs := []error{c.invariants.takeViolations()}
 	for _, m := range c.members {
 		if m.run != nil {
 			m.run.process.Resume()

@@ -227,7 +227,7 @@ func simulate(t *testing.T, s *scenario) *outcome {
 	o := &outcome{seed: s.seed, dir: dir}
 	h := &watchdog{seed: s.seed}
 	defer h.watch()()
-	synctest.Test(t, func(t *testing.T) {
+	o.inBubble(t, func(t *testing.T) {
 		began := time.Now()
 		defer func() { o.virtual = time.Since(began) }()
 		if err := o.execute(s, h); err != nil {
@@ -242,6 +242,20 @@ func simulate(t *testing.T, s *scenario) *outcome {
 		o.write(o.history)
 	}
 	return o
+}
+
+// inBubble runs f in a synctest bubble. synctest panics if f leaves goroutines blocked forever. If
+// the run has failed anyway, inBubble adds that to its failures, which the panic would hide.
+func (o *outcome) inBubble(t *testing.T, f func(*testing.T)) {
+	defer func() {
+		if len(o.failures) == 0 {
+			return
+		}
+		if p := recover(); p != nil {
+			o.failures = append(o.failures, fmt.Sprint(p))
+		}
+	}()
+	synctest.Test(t, f)
 }
 
 // discard removes the run's files.
@@ -270,6 +284,9 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 			return nil
 		}
 		closed = true
+		if err := c.invariants.takeViolations(); err != nil {
+			o.failures = append(o.failures, err.Error())
+		}
 		return c.close()
 	}
 	defer func() { _ = end() }() // on an early return, the first error is the one reported

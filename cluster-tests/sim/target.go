@@ -256,7 +256,7 @@ func (c *Cluster) Backup(_ context.Context, name string) error {
 // RollBackDisk implements fault.Backups.
 func (c *Cluster) RollBackDisk(_ context.Context, name string) error {
 	m := c.member(name)
-	c.rolledBack = true
+	c.rolledBack, m.justRolledBack = true, true
 	if c.onStateLoss != nil {
 		c.onStateLoss(name) // it serves the old state until its peers reject it
 	}
