@@ -8,6 +8,8 @@
 //	target.go        the implementation of fault.Target
 //	edges.go         adding edges to a cluster, and checking them
 //	phases.go        triggering state transfers, compactions and leadership transfers
+//	raft.go          the hooks through which faults reach into Raft
+//	invariants*.go   observing Raft and checking its invariants
 //	canaries.go      the keys with which a fault checks what a node serves
 //	clock.go         a clock for each member
 //	slow.go          disk and apply latencies
