@@ -19,8 +19,8 @@ import (
 // firstRelease is the commit of the release at command level 2.
 const firstRelease = "cfe687c"
 
-// released builds the binary of the release at command level 2 from the Git history, and returns its path.
-var released = sync.OnceValues(func() (string, error) { return buildRelease(firstRelease) })
+// releaseBuilds holds a function for each commit, which builds that release only once.
+var releaseBuilds sync.Map
 
 // secondRelease is the commit of the release that introduced ACLs.
 const secondRelease = "ca15011"
@@ -31,7 +31,8 @@ func releaseOrSkip(t *testing.T, commit string) string {
 	if out, err := exec.Command("git", "cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
 		t.Skipf("this checkout has no history back to the release %s: %v %s", commit, err, out)
 	}
-	program, err := buildRelease(commit)
+	once, _ := releaseBuilds.LoadOrStore(commit, sync.OnceValues(func() (string, error) { return buildRelease(commit) }))
+	program, err := once.(func() (string, error))()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,13 +71,7 @@ func (c *cluster) upgrade(n *node, program string) {
 // data is lost.
 func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 	t.Parallel()
-	if out, err := exec.Command("git", "cat-file", "-e", firstRelease+"^{commit}").CombinedOutput(); err != nil {
-		t.Skipf("this checkout has no history back to the release at command level 2, %s: %v %s", firstRelease, err, out)
-	}
-	old, err := released()
-	if err != nil {
-		t.Fatal(err)
-	}
+	old := releaseOrSkip(t, firstRelease)
 	now, err := binary()
 	if err != nil {
 		t.Fatal(err)

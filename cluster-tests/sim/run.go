@@ -67,6 +67,8 @@ type scenario struct {
 	rewinds bool
 	// mustRecover requires all nodes to be ready and to serve soon after the last fault.
 	mustRecover bool
+	// script, if set, takes the place of the workloads and steps once the cluster has formed.
+	script func(context.Context, *Cluster, *outcome) error
 }
 
 // options restricts the scenarios that a seed can generate.
@@ -300,6 +302,9 @@ func (o *outcome) execute(s *scenario, w *watchdog) error {
 		if err := c.setDeadServerTime(ctx, s.deadServerTime); err != nil {
 			return err
 		}
+	}
+	if s.script != nil {
+		return errors.Join(s.script(ctx, c, o), end())
 	}
 
 	h := history.New()

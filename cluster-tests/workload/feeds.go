@@ -57,6 +57,8 @@ type Event struct {
 	Change
 	// Oldest is the oldest index still in the history. It is set in "compacted" events.
 	Oldest uint64
+	// Opened is the node's revision when the stream began. It is set in "compacted" events.
+	Opened uint64 `json:",omitempty"`
 }
 
 // StreamEvents is the Op.Out of a stream: the events received until it was closed.
@@ -166,7 +168,11 @@ func (f *follower) list(ctx context.Context, e *Env, n *Node) (ok bool) {
 		if err != nil {
 			return nil, err
 		}
-		f.in.From = cmp.Or(page.Oldest, page.Next)
+		if page.Oldest == f.in.From {
+			f.in.From++ // the revision of a restore has no list of changes
+		} else {
+			f.in.From = cmp.Or(page.Oldest, page.Next)
+		}
 		for _, c := range page.Changes {
 			f.saw(c)
 		}
@@ -244,6 +250,7 @@ func (f *follower) read(ctx context.Context, e *Env, n *Node) (ok bool) {
 		}
 		if event.Name == "compacted" {
 			f.in.Init = true
+			event.Opened, _ = Response{Header: res.Header}.Applied()
 		}
 		if named || data != "" {
 			got.Events = append(got.Events, event)

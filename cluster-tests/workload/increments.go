@@ -168,6 +168,14 @@ type settledIncrement struct {
 	op     history.Op    // its first decided attempt
 }
 
+// place orders increments. A rejected one may share the revision of the change before it.
+func (s settledIncrement) place() uint64 {
+	if s.OK {
+		return 2 * s.Revision
+	}
+	return 2*s.Revision + 1
+}
+
 // settleIncrements returns the increments that have a response, in the order in which they took
 // effect. complete is false if any has none.
 func settleIncrements(ops []history.Op) (all []settledIncrement, complete bool, found []Anomaly) {
@@ -184,15 +192,8 @@ func settleIncrements(ops []history.Op) (all []settledIncrement, complete bool, 
 			found = append(found, anomaly("another answer", "two responses to one increment differ", first.op, o))
 		}
 	}
-	// A rejected increment may share the revision of the change before it.
-	place := func(s settledIncrement) uint64 {
-		if s.OK {
-			return 2 * s.Revision
-		}
-		return 2*s.Revision + 1
-	}
 	return slices.SortedFunc(maps.Values(byID), func(a, b settledIncrement) int {
-		return cmp.Or(cmp.Compare(place(a), place(b)), cmp.Compare(a.op.Return, b.op.Return))
+		return cmp.Or(cmp.Compare(a.place(), b.place()), cmp.Compare(a.op.Return, b.op.Return))
 	}), len(byID) == len(called), found
 }
 
