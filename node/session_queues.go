@@ -43,9 +43,8 @@ func (ss *sessions) advanceQueues() (wait time.Duration, ok bool) {
 	if err == nil && ok {
 		if wait = time.Duration(deadline - clock.now()); wait > 0 {
 			wait = max(wait, time.Millisecond) // the cluster time may stand still
-		} else {
-			err = ss.gate.submitOwn(&command.AdvanceLocks{})
-			wake.TrySend(ss.handovers, "")
+		} else if err = ss.gate.submitOwn(&command.AdvanceLocks{}); err == nil {
+			wake.TrySend(ss.handovers, "") // after a failure, this would cut advanceRetry short
 		}
 	}
 	if err != nil {
