@@ -32,6 +32,11 @@ var plants = []plant{
 	}
 	return nil
 }`},
+	{"no-pause-after-promotion", "store/state_locks.go", `	if err != nil || p.Length == 0 {`, `	if err != nil || p.Length == 0 || planted.Bug("no-pause-after-promotion") {`},
+	{"undo-drops-the-ttl", "internal/backup/undo/commit.go", `		if v == nil {`, `		if planted.Bug("undo-drops-the-ttl") {
+			op.TTL = 0
+		}
+		if v == nil {`},
 	{"rest-of-an-index-lost", "http/watch_feed.go", `		f.pos.K = uint32(n)`, `		if !planted.Bug("rest-of-an-index-lost") {
 			f.pos.K = uint32(n)
 		}`},
