@@ -71,7 +71,9 @@ func TestRestore_GivesNoLockToASecondHolder(t *testing.T) {
 				do(&command.Lock{Key: "unclaimed", Session: "old", Wait: true})
 				time.Sleep(2 * command.LockFreshness) // in virtual time
 				do(&command.Unlock{Key: "unclaimed", Session: "done"})
+				lock("withdrawn-late", "old")
 				during = func() {
+					do(&command.Withdraw{Key: "withdrawn-late", Session: "old"})
 					do(&command.Put{Key: "retaken", Mode: command.PutRelease, Session: "old"})
 					lock("retaken", "old")
 					lock("begun", "new")
@@ -84,7 +86,7 @@ func TestRestore_GivesNoLockToASecondHolder(t *testing.T) {
 				if _, err := c.followers()[0].restore(archive); err != nil {
 					t.Fatal(err)
 				}
-				want(false, "retaken", "begun", "handed-over", "delayed", "revoked")
+				want(false, "retaken", "withdrawn-late", "begun", "handed-over", "delayed", "revoked")
 				want(!fails, "unrelated", "unclaimed")
 				time.Sleep(command.MinLockPause + time.Second)
 				want(true, "unrelated", "delayed", "revoked")

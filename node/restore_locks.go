@@ -109,6 +109,7 @@ func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.R
 			// The writes of a Transfer command are conditional, so its success does not prove that
 			// a key was deleted.
 			case c.Kind() == command.KindTransfer:
+			case c.Kind() == command.KindWithdraw: // its success means that the session keeps the lock
 			case op.Verb == command.VerbDeleteTree:
 				o.trees[op.Key] = index
 			case op.Verb == command.VerbUnlock, op.Verb.Deletes():
