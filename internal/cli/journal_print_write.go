@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
+	"github.com/holdfast-db/holdfast/store"
 )
 
 func newJournalPrint() *cobra.Command {
@@ -58,7 +59,7 @@ next base snapshot replaces all keys.`,
 			}
 			warnIfEndUnknown(cmd, r)
 			return cmp.Or(cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
-				return printJournal(cmd.Context(), r, prefix, from, to, func(ch client.Change) error { return printChange(w, ch, asJSON) })
+				return printJournal(cmd.Context(), r, prefix, from, to, func(ch client.Change, ephemeral bool) error { return printChange(w, ch, ephemeral, asJSON) })
 			}), r.Err(), incomplete)
 		},
 	}
@@ -75,7 +76,7 @@ next base snapshot replaces all keys.`,
 // opReset is the operation of the line that separates two timelines.
 const opReset client.Op = "reset"
 
-func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, show func(client.Change) error) error {
+func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, show func(ch client.Change, ephemeral bool) error) error {
 	wanted := func(t time.Time) bool { return !t.Before(from) && (to.IsZero() || !t.After(to)) }
 	started := false
 	for i := range r.Spans {
@@ -85,7 +86,7 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 			continue
 		}
 		if started && wanted(first.Time) {
-			if err := show(client.Change{Index: first.Revision, Op: opReset, Time: first.Time}); err != nil {
+			if err := show(client.Change{Index: first.Revision, Op: opReset, Time: first.Time}, false); err != nil {
 				return err
 			}
 		}
@@ -95,7 +96,8 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 				first = base.To
 			}
 		}
-		if _, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: first}, Span: s}, s.Last.Revision, &prefix, func(c *command.Change) error {
+		var session string // of the current change, before it is marked
+		marked := store.MarkEphemeral(store.Under(&prefix, func(c *command.Change) error {
 			ch := client.Change{Index: c.At.Revision, Op: client.OpPut, Record: c.Record, Time: c.Wall.UTC(), Author: command.DecodeAuthor(c.Author)}
 			if c.Deleted {
 				ch.Op = client.OpDelete
@@ -103,7 +105,12 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 			if !wanted(cmp.Or(c.Wall, first.Time)) {
 				return nil
 			}
-			return show(ch)
+			ch.Record.Session = session
+			return show(ch, c.Record.Session == command.EphemeralSession)
+		}))
+		if _, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: first}, Span: s}, s.Last.Revision, nil, func(c *command.Change) error {
+			session = c.Record.Session
+			return marked(c)
 		}); err != nil {
 			return withKeyRemedy(err)
 		}
@@ -111,9 +118,16 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 	return nil
 }
 
-func printChange(w io.Writer, ch client.Change, asJSON bool) error {
+// journalChange is a line of JSON that "journal print" writes and "journal write" reads.
+type journalChange struct {
+	kvChange
+	// Ephemeral is set if the key ends with its session, so that a restore must leave it out.
+	Ephemeral bool `json:",omitempty"`
+}
+
+func printChange(w io.Writer, ch client.Change, ephemeral, asJSON bool) error {
 	if asJSON {
-		return json.NewEncoder(w).Encode(changeOf(ch))
+		return json.NewEncoder(w).Encode(journalChange{changeOf(ch), ephemeral})
 	}
 	line := fmt.Sprintf("%-8d %-19s %-6s %s", ch.Index, cmp.Or(historyRow(ch)[1], "(base)"), ch.Op, ch.Record.Key)
 	if ch.Op == client.OpPut {
@@ -209,9 +223,13 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 			if err != nil {
 				err = problem.New("see holdfast journal write --help for the format", "change %d: %w", n, err)
 			}
+			var session string
+			if line.Ephemeral && op == client.OpPut {
+				session = command.EphemeralSession
+			}
 			if !yield(command.Change{
 				At: command.Position{Revision: line.Index}, Deleted: op != client.OpPut, Wall: at,
-				Record: command.Record{Key: line.KV.Key, Value: line.KV.Value, Flags: line.KV.Flags, TTL: time.Duration(ttl)},
+				Record: command.Record{Key: line.KV.Key, Value: line.KV.Value, Flags: line.KV.Flags, TTL: time.Duration(ttl), Session: session},
 				Author: command.AuthorOf(command.WithAuthor(context.Background(), line.Author)),
 			}, err) {
 				return
@@ -222,7 +240,7 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 
 // nextChange decodes one change. It rejects invalid UTF-8, because the JSON decoder would replace
 // the invalid characters and so change the name of the key.
-func nextChange(lines *json.Decoder) (line kvChange, err error) {
+func nextChange(lines *json.Decoder) (line journalChange, err error) {
 	var text json.RawMessage
 	if err := lines.Decode(&text); err != nil {
 		return line, err

@@ -33,6 +33,12 @@ func TestRestore_DoesNotMakeEphemeralKeysPermanent(t *testing.T) {
 	file, part := filepath.Join(t.TempDir(), "all.snap"), filepath.Join(t.TempDir(), "part.snap")
 	succeed(t, "snapshot", "save", file)
 	succeed(t, "restore", "--from", file, "--prefix", "m/", "-o", part)
+	backup, rewritten := t.TempDir(), t.TempDir()
+	succeed(t, "backup", "set", "--to", backup)
+	succeed(t, "backup", "off")
+	if r := cli(t, succeed(t, "journal", "print", backup, "--json").out, "journal", "write", rewritten); r.status != 0 {
+		t.Fatalf("%+v", r)
+	}
 	sessions, _, err := c.Sessions(t.Context())
 	must(err)
 	for _, s := range sessions {
@@ -43,6 +49,8 @@ func TestRestore_DoesNotMakeEphemeralKeysPermanent(t *testing.T) {
 		{"restore", "--from", file, "--prefix", "m/"},
 		{"restore", "--from", part, "--prefix", "m/"},
 		{"restore", "--from", file},
+		{"restore", "--from", rewritten, "--prefix", "m/"},
+		{"restore", "--from", rewritten},
 	} {
 		t.Log(args)
 		succeed(t, "kv", "delete", "m/release")
