@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -108,6 +109,9 @@ func (p *Plan) Apply(ctx context.Context, w Writer, last ...client.WriteOption) 
 			opts = append(opts, last...)
 		}
 		if meta, err = s.apply(ctx, w, opts); err != nil {
+			if errors.Is(err, command.ErrNotJournaled) { // the step is committed
+				applied += s.changes
+			}
 			return applied, meta, err
 		}
 		applied += s.changes

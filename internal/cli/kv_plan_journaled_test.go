@@ -1,0 +1,34 @@
+package cli
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestKVSync_DoesNotDenyAWriteThatIsNotJournaled(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Consul-Index", "1")
+		w.Header().Set("Content-Type", "application/json")
+		if r.URL.Path != "/v1/txn" {
+			io.WriteString(w, "[]")
+			return
+		}
+		w.Header().Set("X-Holdfast-Error", "not_journaled")
+		w.WriteHeader(http.StatusGatewayTimeout)
+		io.WriteString(w, `{"error":"not_journaled","message":"the write is committed, but not journaled"}`)
+	}))
+	defer server.Close()
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "a"), []byte("1"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r := cli(t, "", "kv", "sync", "--http-addr", server.URL, dir, "app/")
+	if r.status == 0 || !strings.Contains(r.err, "1 of 1 changes were applied") || !strings.Contains(r.err, "--journaled") {
+		t.Errorf("%+v", r)
+	}
+}
