@@ -19,7 +19,32 @@ func (wg *writeGate) submitEvenIfFull(ctx context.Context, w groupcommit.Write) 
 			return wg.submitByCost(ctx, w)
 		}
 	}
+	if errors.Is(err, command.ErrDataFull) && wg.rewritesExpiringKeys(w.Command) {
+		w.Grows = false
+		return wg.submitByCost(ctx, w)
+	}
 	return res, err
+}
+
+// rewritesExpiringKeys reports whether c only replaces the values of keys with a TTL and enlarges none,
+// like a heartbeat that holds a timestamp. Such a write needs disk space, but does not add to the data size.
+func (wg *writeGate) rewritesExpiringKeys(c command.Command) (ok bool) {
+	view, err := wg.state.View()
+	if err != nil {
+		return false
+	}
+	defer view.Close()
+	for op := range command.Ops(c) {
+		if !op.Verb.TakesTTL() {
+			continue
+		}
+		rec, err := view.Get(op.Key)
+		if err != nil || rec.TTL == 0 || op.TTL == 0 || op.Verb == command.VerbIncr || len(op.Value) > len(rec.Value) {
+			return false
+		}
+		ok = true
+	}
+	return ok
 }
 
 // spaceToRenew returns the disk space that c takes in history, or false unless c renews keys or releases

@@ -102,6 +102,8 @@ func TestFullStore_AdmitsHeartbeatsAndReleases(t *testing.T) {
 		for _, m := range a.members {
 			a.kv = a.only(m.Name, "")
 			a.putExpiring("k", time.Minute)
+			_, _, err = a.kv.Put(a.ctx, "k", []byte("2"), client.TTL(time.Minute)) // like a new timestamp
+			a.must(err)
 			for key, value := range map[string]string{"k": "longer", "new": "1"} {
 				_, _, err = a.kv.Put(a.ctx, key, []byte(value), client.TTL(time.Minute))
 				wantError(t, err, command.ErrDataFull, "")
