@@ -101,7 +101,8 @@ func isTemporary(err error) bool {
 // The holder must be able to read the key. Lock returns [command.ErrOutsideSubset] if none of the
 // servers holds it. A lock counts as lost as soon as reads of its key are rejected permanently, or
 // after they have failed for the TTL and the leader has not confirmed the holder in that time either.
-// Config.OnHealth reports such failures, and those of renewals, while the lock is still held.
+// Config.OnHealth reports such failures, and those of renewals, while the lock is still held. It also
+// reports why the cluster rejects a waiting client, for example because locks are paused or the store is full.
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	o.TTL = cmp.Or(o.TTL, 15*time.Second)
 	var outage error // why the previous attempt could not create a session

@@ -21,8 +21,15 @@ var errQueueWithdrawn = errors.New("the server does not support lock queues")
 
 // acquire blocks until the session holds the lock.
 func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
+	f := l.c.newFollower(l.Key, "")
+	defer f.close()
 	for first := true; l.queued; first = false {
 		held, meta, err := l.awaitTurn(ctx, o)
+		if needsOperator(err) || errors.Is(err, command.ErrBusy) { // The session's renewals report outages.
+			f.failed(err)
+		} else if err == nil && f.failures > 0 {
+			f.succeeded(Meta{})
+		}
 		switch {
 		case held:
 			l.Fence = meta.Index
@@ -35,7 +42,7 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 			return errQueueWithdrawn
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case err != nil && !isTemporary(err), o.Try && (errors.Is(err, command.ErrDataFull) || errors.Is(err, command.ErrDiskFull)):
+		case err != nil && !isTemporary(err), o.Try && needsOperator(err):
 			return err
 		case (first || o.Try) && isLocalRefusal(err): // Do not wait for a server that may never respond.
 			return err
@@ -46,6 +53,11 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 		}
 	}
 	return l.acquireUnqueued(ctx, o)
+}
+
+// needsOperator reports whether a request failed for a reason that usually lasts until an operator acts.
+func needsOperator(err error) bool {
+	return errors.Is(err, command.ErrDataFull) || errors.Is(err, command.ErrDiskFull) || errors.Is(err, command.ErrNotJournaled)
 }
 
 // awaitTurn sends one request for the lock, and reports whether the session holds it.

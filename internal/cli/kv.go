@@ -306,6 +306,9 @@ that it had.`,
 			if err != nil {
 				return err
 			}
+			if err := checkNewTTL(cmd, c, args[0], ttl); err != nil {
+				return err
+			}
 			opts = append(opts, client.Flags(flags), client.TTL(time.Duration(ttl)))
 			if cmd.Flags().Changed("cas") {
 				opts = append(opts, client.CAS(cas))

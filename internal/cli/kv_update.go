@@ -141,6 +141,9 @@ its current TTL, watchers see it as a change.`,
 			if err != nil {
 				return err
 			}
+			if err := checkNewTTL(cmd, c, args[0], ttl); err != nil {
+				return err
+			}
 			rec, meta, err := c.Renew(cmd.Context(), args[0], append(opts, client.TTL(time.Duration(ttl)))...)
 			switch {
 			case errors.Is(err, command.ErrKeyNotFound):

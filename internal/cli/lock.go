@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
@@ -23,6 +24,9 @@ import (
 // lockKillAfter is how long the child command has to exit after the lock is lost, before it is
 // killed.
 const lockKillAfter = 5 * time.Second
+
+// expiringLockTimeout limits the delay that checkExpiringLock adds to a command, which may be a heartbeat.
+const expiringLockTimeout = 2 * time.Second
 
 // lockLost is the exit status when the lock was lost while the child command ran. lockHeld is the
 // exit status when --try was given and another session holds the lock.
@@ -81,11 +85,14 @@ it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.
 				return err
 			}
 			defer trapSignals(cmd)()
+			if err := checkExpiringLock(cmd, c, args[0], func(r command.Record) bool { return r.TTL != 0 }); err != nil {
+				return err
+			}
 			host, _ := os.Hostname()
 			opts.Name = fmt.Sprintf("holdfast lock by pid %d at %s", os.Getpid(), host)
 			l, err := c.Lock(cmd.Context(), args[0], opts)
 			if errors.Is(err, client.ErrLockHeld) {
-				return cliutil.WithStatus(lockHeld, problem.New("try again later, or omit --try to wait", "the lock on %s is held by another session%s", args[0], lockHolder(cmd.Context(), c, args[0])))
+				return cliutil.WithStatus(lockHeld, problem.New("try again later, or omit --try to wait", "the lock on %s %s", args[0], whyUnavailable(cmd.Context(), c, args[0])))
 			}
 			if err != nil {
 				return cliutil.WithStatus(1, err) // other statuses are reserved for the child command
@@ -101,20 +108,43 @@ it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.
 	return cmd
 }
 
-// lockHolder returns the name of the session that holds key, in parentheses after a space. It
-// returns "" if the name cannot be read.
-func lockHolder(ctx context.Context, c *client.Client, key string) string {
+// whyUnavailable completes the sentence "the lock on KEY ..." for a lock that was not granted.
+func whyUnavailable(ctx context.Context, c *client.Client, key string) string {
+	const held = "is held by another session"
 	ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
 	defer cancel()
-	rec, _, err := c.Get(ctx, key)
-	if err != nil || rec.Session == "" {
-		return ""
+	rec, _, err := c.Get(ctx, key, client.Consistent())
+	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
+		return held
+	}
+	if rec.Session == "" {
+		return "has no holder now, but is in its lock delay, is passing to another session, or is paused after a restore or a site promotion"
 	}
 	s, _, err := c.Session(ctx, rec.Session)
 	if err != nil || s.Name == "" {
-		return ""
+		return held
 	}
-	return fmt.Sprintf(" (%q)", s.Name)
+	return fmt.Sprintf("%s (%q)", held, s.Name)
+}
+
+// checkExpiringLock warns, or fails in strict mode, if a command would leave key with both a lock and
+// a TTL. combines decides that from the key's current record. The check is skipped if the key cannot be read.
+func checkExpiringLock(cmd *cobra.Command, c *client.Client, key string, combines func(command.Record) bool) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), expiringLockTimeout)
+	defer cancel()
+	if rec, _, err := c.Get(ctx, key, client.Stale()); err == nil && combines(rec) {
+		return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use separate keys for the lock and for the value that expires",
+			"%s would have both a lock and a TTL, and its expiry would give the lock to a second holder at once", key))
+	}
+	return nil
+}
+
+// checkNewTTL applies checkExpiringLock to a command that gives key the TTL ttl, which may be 0.
+func checkNewTTL(cmd *cobra.Command, c *client.Client, key string, ttl ttlFlag) error {
+	if ttl == 0 {
+		return nil
+	}
+	return checkExpiringLock(cmd, c, key, func(r command.Record) bool { return r.Session != "" && r.TTL == 0 })
 }
 
 // trapSignals catches the signals that would otherwise terminate this process and leave the child

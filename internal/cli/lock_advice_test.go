@@ -1,0 +1,38 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestLock_WarnsOfAKeyThatExpires(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l)
+	id := strings.TrimSpace(succeed(t, "session", "create").out)
+	l.request("PUT", "/v1/kv/held?acquire="+id, "1")
+	succeed(t, "kv", "put", "--ttl", "1h", "expiring", "1")
+	for _, args := range [][]string{
+		{"lock", "expiring", "--", "true"},
+		{"kv", "put", "--ttl", "1h", "held", "1"},
+		{"kv", "renew", "--ttl", "1h", "held"},
+	} {
+		for status, strict := range []string{"0", "1"} {
+			l.request("PUT", "/v1/kv/held", "1") // removes the TTL
+			t.Setenv("HOLDFAST_STRICT", strict)
+			if r := cli(t, "", args...); r.status != status || !strings.Contains(r.err, "second holder") {
+				t.Errorf("%q with strict=%s: %+v", args, strict, r)
+			}
+		}
+	}
+}
+
+func TestLock_DoesNotBlameAHolderForALockDelay(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l)
+	id := strings.TrimSpace(succeed(t, "session", "create", "--lock-delay", "60s").out)
+	l.request("PUT", "/v1/kv/k?acquire="+id, "1")
+	succeed(t, "session", "destroy", id)
+	if r := cli(t, "", "lock", "--try", "k", "--", "true"); r.status != lockHeld || !strings.Contains(r.err, "has no holder") {
+		t.Errorf("%+v", r)
+	}
+}
