@@ -336,6 +336,8 @@ type request struct {
 	largeResponse bool
 	// pings marks a request of a follower, which leaves a server that hangs. See failoverPinging.
 	pings bool
+	// ofJournal marks a request of a journal's writer, for which other clients' writes may be waiting.
+	ofJournal bool
 	// isProbe marks a read with which a follower checks a server.
 	isProbe bool
 	// lockKey is the key of the lock that makes the request, which then goes only to the followed cluster.

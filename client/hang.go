@@ -24,6 +24,7 @@ const (
 	// quickPingTimeout replaces pingTimeout for a request that a healthy node does not hold.
 	quickPingTimeout = time.Second
 	// A waiter in the queue of a lock must leave a hanging node within the 5 seconds that it has to claim the lock.
+	// So must a journal, because writes wait for it for that long by default.
 	waiterPingInterval, waiterPingTimeout = 2 * time.Second, 2 * time.Second
 )
 
@@ -48,12 +49,12 @@ func shareOfDeadline(ctx context.Context, n int, limit time.Duration) time.Durat
 // failoverPinging is like failover, but ends an attempt whose server hangs while another server
 // responds. For a stream, received must return a count that grows whenever data arrives.
 func (c *Client) failoverPinging(ctx context.Context, r request, received func() int64, try func(context.Context, server) (sent bool, err error)) error {
-	for quick := r.wait == 0 && !r.write && len(*c.servers.Load()) > 1; ; quick = false {
+	for quick := r.wait == 0 && !r.write && !r.ofJournal && len(*c.servers.Load()) > 1; ; quick = false {
 		leftEarly := false
 		err := c.failover(ctx, r, func(s server) (bool, error) {
 			p := pinger{c: c, s: s, began: time.Now(), received: received, reports: !r.isLogin, interval: pingInterval, timeout: pingTimeout}
-			if r.lockKey != "" && r.wait > 0 && len(*c.servers.Load()) > 1 {
-				p.interval, p.timeout, p.reports = waiterPingInterval, waiterPingTimeout, false // its renewals report
+			if r.ofJournal || r.lockKey != "" && r.wait > 0 && len(*c.servers.Load()) > 1 {
+				p.interval, p.timeout, p.reports = waiterPingInterval, waiterPingTimeout, false // a waiter's renewals report
 			}
 			if quick {
 				p.quickTimeout = shareOfDeadline(ctx, 5, quickPingTimeout)

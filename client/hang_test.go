@@ -187,3 +187,18 @@ func TestFollowers_SharePings(t *testing.T) {
 		}
 	})
 }
+
+func TestJournalRequests_LeaveAHangingNodeBeforeWritesTimeOut(t *testing.T) {
+	for name, send := range map[string]func(context.Context, *Client){
+		"changes": func(ctx context.Context, c *Client) { _, _ = c.JournalChanges(ctx, command.Moment{}) },
+		"ack":     func(ctx context.Context, c *Client) { _, _ = c.AckJournal(ctx, "j", command.JournalAck{}) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			send(t.Context(), new(idleNodes).client("hangs ok", nil))
+			if took := time.Since(began); took >= command.DefaultJournalWait { // in virtual time
+				t.Errorf("%s took %v", name, took)
+			}
+		})
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -106,7 +107,7 @@ func (c *Client) AcknowledgeLosses(ctx context.Context, name string) ([]command.
 // for up to one second, and returns early if a write is waiting for a revision that the journal
 // does not have yet.
 func (c *Client) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	r := request{method: http.MethodPut, path: journalStatePath + name} // safe to repeat, so not marked as a write
+	r := request{method: http.MethodPut, path: journalStatePath + name, pings: true, ofJournal: true} // safe to repeat, so not marked as a write
 	res, _, err := callJSON[struct{ Wanted uint64 }](ctx, c, r, ack)
 	return res.Wanted, err
 }
@@ -117,22 +118,31 @@ func (c *Client) AckJournal(ctx context.Context, name string, ack command.Journa
 //
 // It returns [command.ErrCompacted] if the cluster's history does not continue from that position.
 func (c *Client) JournalChanges(ctx context.Context, after command.Moment) (page []byte, err error) {
-	r := request{method: http.MethodGet, path: "/v1/journal/changes", query: param(
+	r := request{method: http.MethodGet, path: "/v1/journal/changes", ofJournal: true, query: param(
 		"after", fmt.Sprintf("%s-%d-%d-%s", after.Cluster, after.Epoch, after.Revision, after.Lineage),
 	)}
-	err = c.failover(ctx, r, func(s server) (bool, error) {
+	var received byteCounter
+	err = c.failoverPinging(ctx, r, received.Load, func(ctx context.Context, s server) (bool, error) {
 		ctx, dog := newWatchdog(ctx, c.timeout)
 		defer dog.stop()
 		res, sent, err := c.sendOnce(ctx, s, r, dog)
 		if err == nil {
 			defer res.Body.Close()
 			body := bytes.NewBuffer(make([]byte, 0, min(res.ContentLength, 4<<20)+bytes.MinRead))
-			_, err = body.ReadFrom(watchedReader{res.Body, dog})
+			_, err = body.ReadFrom(io.TeeReader(watchedReader{res.Body, dog}, &received))
 			page = body.Bytes()
 		}
 		return sent, dog.cause(err)
 	})
 	return page, err
+}
+
+// byteCounter counts the bytes that are written to it.
+type byteCounter struct{ atomic.Int64 }
+
+func (c *byteCounter) Write(p []byte) (int, error) {
+	c.Add(int64(len(p)))
+	return len(p), nil
 }
 
 // JournalBase downloads a snapshot file to serve as the starting point of a journal. It calls begin
