@@ -62,6 +62,7 @@ var adviceByCode = map[string]string{
 	"no_ttl":                 "add --ttl to make the key expire",
 	"not_a_number":           "set the key to a whole number, or delete it so that it counts from 0",
 	"not_answered":           "read the keys again to get the results",
+	"not_journaled":          "check holdfast journals; to write without them, run holdfast backup require PREFIX --remove",
 	"not_found":              "holdfast kv list shows the existing keys",
 	"not_home":               "start the node with --role learner and without --home",
 	"not_leader":             "set --http-addr to the leader, which holdfast status shows",
