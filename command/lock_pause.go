@@ -8,6 +8,9 @@ import (
 // SettingLockPause holds a [LockPause] as JSON. A restore never takes it from a snapshot file.
 const SettingLockPause = "lock-pause"
 
+// LocksPaused begins the detail of the [ErrBusy] with which the leader rejects a lock during a pause.
+const LocksPaused = "no locks are granted"
+
 // The bounds of a LockPause. The lower one is the default TTL of lock clients plus the default lock-delay.
 // The upper one keeps a single session with a long TTL from stopping all locks for hours.
 const (

@@ -738,3 +738,10 @@ func TestGetKey_NamesTheClusterForFollowers(t *testing.T) {
 		wantHeaders(t, ask(t, s, "GET", "/v1/kv/a?"+query, nil), "X-Holdfast-Cluster", id)
 	}
 }
+
+func TestErrors_DoNotDescribeAPauseOfLocksAsAnOverload(t *testing.T) {
+	const detail = "no locks are granted for another 9s"
+	if p, _ := explain(command.ErrBusy.With(detail)); p.text != detail || p.hint == command.ErrBusy.Hint {
+		t.Errorf("got %q with the hint %q", p.text, p.hint)
+	}
+}

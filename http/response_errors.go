@@ -198,6 +198,8 @@ func explain(err error) (p *problem, known bool) {
 				if e.Code == command.ErrNoLeader.Code && e.Detail != "" {
 					p.hint = e.Detail + "; " + e.Hint
 				}
+			case e.Code == command.ErrBusy.Code && strings.HasPrefix(e.Detail, command.LocksPaused): // not an overload
+				p.text, p.hint = e.Detail, "wait until the pause has ended"
 			case r.detail && e.Detail != "":
 				p.text = e.Detail
 			}
