@@ -61,6 +61,18 @@ func (c *Client) PromoteSite(ctx context.Context, site, confirm string, force bo
 	return call[command.PromotionPlan](ctx, c, r)
 }
 
+// AdvanceRevision makes revisions, and thereby fencing tokens, jump far above both the current revision
+// and after, which may be 0. It returns the new revision. Use it after the disks of all voters were rolled
+// back. Keys and history are kept, and no locks are granted for at least 30 seconds.
+func (c *Client) AdvanceRevision(ctx context.Context, after uint64) (uint64, Meta, error) {
+	r := request{method: http.MethodPost, path: "/v1/operator/advance-revision", write: true}
+	if after > 0 {
+		r.query.Set("after", strconv.FormatUint(after, 10))
+	}
+	v, meta, err := call[struct{ Revision uint64 }](ctx, c, r)
+	return v.Revision, meta, err
+}
+
 // RemovePeer permanently removes the server with the given ID from the cluster. The server can
 // rejoin only as a new member with an empty data directory. RemovePeer returns
 // [command.ErrNoTarget] if there is no such server, or if the remaining voters would not have a

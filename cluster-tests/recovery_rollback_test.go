@@ -108,7 +108,7 @@ func TestDiskRollback_OfAllNodesRequiresRebuild(t *testing.T) {
 		t.Fatalf("%v: %s%s", err, out, errs)
 	}
 	now := c.write("b", 1)
-	if now >= seen {
+	if now <= seen {
 		t.Fatalf("the new cluster is at %d, the former was at %d", now, seen)
 	}
 	if a, err := read(last, "a", "consistent"); err != nil || len(a.entries) != 1 || string(a.entries[0].Value) != "10" {

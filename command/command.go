@@ -88,6 +88,7 @@ const (
 	KindQuotaSet Kind = 24
 	// KindSetSessionDeadlines and the following kinds were added in command level 8.
 	KindSetSessionDeadlines Kind = 25
+	KindAdvanceRevision     Kind = 26
 	KindWithdraw            Kind = 27
 )
 

@@ -236,6 +236,8 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = &AdvanceLocks{}
 	case KindExpire:
 		c = decodeExpire(&body)
+	case KindAdvanceRevision:
+		c = &AdvanceRevision{After: body.Uvarint()}
 	case KindSetSessionDeadlines:
 		c = decodeSetSessionDeadlines(&body)
 	case KindQuotaSet:

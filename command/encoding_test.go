@@ -42,6 +42,7 @@ var everyCommand = []Command{
 	&Put{Key: "a", Value: []byte("v"), TTL: time.Minute},
 	&Txn{Ops: []TxnOp{{Verb: VerbRenew, Key: "a", Value: []byte{}, TTL: MaxTTL}}},
 	&QuotaSet{Prefix: "a/", Limits: QuotaLimits{MaxKeys: 1, MaxBytes: 2}},
+	&AdvanceRevision{After: 7},
 	&SetSessionDeadlines{Deadlines: []SessionDeadline{{ID: "s", At: 7}, {ID: "t"}}},
 	&Expire{},
 	&Expire{Deadlines: []Deadline{{At: Stamp(time.Second), Key: "a"}, {Key: "b"}}},

@@ -117,6 +117,7 @@ func (*SettingPut) op(int) (TxnOp, bool)          { return TxnOp{}, false }
 func (*SettingsChange) op(int) (TxnOp, bool)      { return TxnOp{}, false }
 func (*MirrorSet) op(int) (TxnOp, bool)           { return TxnOp{}, false }
 func (*QuotaSet) op(int) (TxnOp, bool)            { return TxnOp{}, false }
+func (*AdvanceRevision) op(int) (TxnOp, bool)     { return TxnOp{}, false }
 func (*SetSessionDeadlines) op(int) (TxnOp, bool) { return TxnOp{}, false }
 func (*AdvanceLocks) op(int) (TxnOp, bool)        { return TxnOp{}, false }
 func (*Stage) op(int) (TxnOp, bool)               { return TxnOp{}, false }
@@ -214,6 +215,7 @@ func (c *Compact) withRoot(string) Command             { return c }
 func (c *SessionDestroy) withRoot(string) Command      { return c }
 func (c *SettingPut) withRoot(string) Command          { return c }
 func (c *SettingsChange) withRoot(string) Command      { return c }
+func (c *AdvanceRevision) withRoot(string) Command     { return c }
 func (c *SetSessionDeadlines) withRoot(string) Command { return c }
 func (c *AdvanceLocks) withRoot(string) Command        { return c }
 func (c *QuotaSet) withRoot(string) Command            { return c }

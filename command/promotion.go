@@ -28,6 +28,9 @@ type Fork struct {
 	Committed uint64 `json:"committed"`
 	// At is the time of the promotion, by the wall clock of the new home site.
 	At time.Time `json:"at"`
+	// Advanced marks the jump of an AdvanceRevision, which starts no epoch. Only Epoch, Revision and
+	// Begins are then set.
+	Advanced bool `json:"advanced,omitempty"`
 }
 
 // Has reports whether the new home site has every acknowledged write in a log that ends with the

@@ -163,6 +163,10 @@ func (c *SessionDestroy) traits() Traits {
 	return Traits{Right: RightEndSession, Growth: GrowsNothing, FromLearner: true, EndsSession: c.ID}
 }
 
+func (*AdvanceRevision) traits() Traits {
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelFleets}
+}
+
 func (*SetSessionDeadlines) traits() Traits {
 	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelFleets}
 }

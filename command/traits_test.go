@@ -148,6 +148,7 @@ func TestTraits_OfEachCommand(t *testing.T) {
 		{&Txn{Ops: []TxnOp{{Verb: VerbGet}, {Verb: VerbUnlock}}}, RightKeys, GrowsData, true},
 		{&Txn{Ops: []TxnOp{{Verb: VerbRenew}}}, RightKeys, GrowsDisk, true},
 		{&QuotaSet{}, RightOperator, GrowsNothing, false},
+		{&AdvanceRevision{}, RightOperator, GrowsNothing, false},
 		{&SetSessionDeadlines{}, RightOperator, GrowsNothing, false},
 		{&Expire{}, RightOperator, GrowsNothing, false},
 		{&Transfer{Writes: []TransferWrite{{Delete: true}}}, RightKeys, GrowsNothing, true},

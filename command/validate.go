@@ -52,13 +52,20 @@ func (*Txn) validate() error                 { return nil }
 func (*Compact) validate() error             { return nil }
 func (*SessionDestroy) validate() error      { return nil }
 func (*SetSessionDeadlines) validate() error { return nil }
-func (*AdvanceLocks) validate() error        { return nil }
-func (*Expire) validate() error              { return nil }
-func (c *Lock) validate() error              { return validName("session id", c.Session) }
-func (c *Unlock) validate() error            { return validName("session id", c.Session) }
-func (c *SettingPut) validate() error        { return validName("setting", c.Name) }
-func (c *Stage) validate() error             { return validName("archive id", c.ID) }
-func (c *Restore) validate() error           { return validName("archive id", c.ID) }
+
+func (c *AdvanceRevision) validate() error {
+	if c.After > MaxAdvance {
+		return ErrInvalidCommand.With("revision %d is above the limit of %d", c.After, uint64(MaxAdvance))
+	}
+	return nil
+}
+func (*AdvanceLocks) validate() error { return nil }
+func (*Expire) validate() error       { return nil }
+func (c *Lock) validate() error       { return validName("session id", c.Session) }
+func (c *Unlock) validate() error     { return validName("session id", c.Session) }
+func (c *SettingPut) validate() error { return validName("setting", c.Name) }
+func (c *Stage) validate() error      { return validName("archive id", c.ID) }
+func (c *Restore) validate() error    { return validName("archive id", c.ID) }
 
 func (c *SessionCreate) validate() error {
 	if s := &c.Session; strings.Contains(s.ID, "/") || len(s.ServiceChecks) > 0 && !json.Valid(s.ServiceChecks) {

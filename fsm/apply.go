@@ -105,6 +105,10 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		res, err = setMirror(b, c)
 	case *command.QuotaSet:
 		res.OK, err = b.SetQuota(c)
+	case *command.AdvanceRevision:
+		if res.OK, err = b.AdvanceRevision(c.After); !res.OK {
+			res.Err = command.ErrInvalidCommand.With("revisions are too high to be advanced again")
+		}
 	case *command.Compact:
 		b.Compact(c.Revision)
 	case *command.Stage:

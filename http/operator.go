@@ -70,6 +70,22 @@ func (s *Server) transferLeader(x *exchange) error {
 	return x.replyValue(struct{ Success bool }{true})
 }
 
+func (s *Server) advanceRevision(x *exchange) error {
+	after, err := x.q.positiveNumber(paramAfter)
+	if err != nil {
+		return err
+	}
+	if after > command.MaxAdvance {
+		return badRequest("Invalid after: must be at most 2^50")
+	}
+	res, err := x.propose(&command.AdvanceRevision{After: after})
+	if err != nil {
+		return err
+	}
+	x.noteChange("revision", nil, res.Revision)
+	return x.replyValue(struct{ Revision uint64 }{res.Revision})
+}
+
 func (s *Server) promoteSite(x *exchange) error {
 	site := x.q.get(paramSite)
 	if site == "" {

@@ -478,6 +478,12 @@ func (n *Node) AskJobs(ctx context.Context, member string, question []byte) ([]b
 	return n.tasks.AskJobs(ctx, member, question)
 }
 
+// ReportWitness tells the leader of a revision that the cluster may have lost. If it has, the leader
+// advances the revisions before ReportWitness returns.
+func (n *Node) ReportWitness(ctx context.Context, w command.Witness) error {
+	return n.rollbacks.ReportWitness(ctx, w)
+}
+
 // AckJournal tells the leader how much history the named journal has stored. It returns the highest
 // revision that any writer has waited for the journals to store. The call is a long poll: it
 // returns as soon as a writer waits for a revision that this journal lacks, or else after a second.

@@ -103,6 +103,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	n.gate = writeGate{
 		env: e, state: p.State, group: n.group, cluster: &n.cluster, guard: &n.guard, verifier: &n.verifier,
 		fence: &n.fence, disk: &n.disk, heavy: make(chan struct{}, 1), restricting: make(chan struct{}, 1),
+		rollbacks: &n.rollbacks,
 	}
 	n.tracer = writeTracer{env: e, state: p.State, gate: &n.gate, router: &n.router, notices: map[string]int{}}
 	n.sessions = sessions{
@@ -114,6 +115,11 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	n.restorer = restorer{
 		env: e, state: p.State, cluster: &n.cluster, router: &n.router, disk: &n.disk, writes: &n.writes,
 		handover: &n.handover, journals: &n.journals, reads: &n.reads,
+	}
+	n.rollbacks = rollbackDetector{
+		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, router: &n.router,
+		reads: &n.reads, writes: &n.writes, survey: &n.roster.edges.survey, journals: &n.journals, turn: make(chan struct{}, 1),
+		identity: p.Identity,
 	}
 	n.tasks = taskLeases{env: e, state: p.State, cluster: &n.cluster, authorizer: &n.authorizer, router: &n.router}
 	n.journals = journalTracker{
@@ -176,7 +182,7 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 	n.peers = peers{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &n.traffic, cluster: &n.cluster,
 		reports: &n.reports, verifier: &n.verifier, pauser: &n.pauser, watchdog: &n.watchdog, fence: &n.fence,
-		disk: &n.disk,
+		disk: &n.disk, rollbacks: &n.rollbacks,
 	}
 	n.peers.seen.incarnation = map[string]string{}
 	n.fence = fence{
@@ -202,7 +208,7 @@ func (n *Node) assembleStatus(e *env, p Parts) {
 	}
 	n.prober = prober{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, disk: &n.disk, verifier: &n.verifier,
-		reads: &n.reads, availability: &n.availability,
+		reads: &n.reads, availability: &n.availability, rollbacks: &n.rollbacks,
 	}
 	n.reporter = reporter{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &n.traffic, cluster: &n.cluster,

@@ -56,6 +56,7 @@ const (
 	methodAwaitJournals   uint8 = 73  // journalWait -> journal names; leader only
 	methodJournals        uint8 = 74  // nothing -> []command.Journal; leader only
 	methodRequired        uint8 = 75  // revision -> []command.JournalRequirement; sent to the leader
+	methodWitness         uint8 = 76  // command.Witness -> nothing; leader only
 	methodJobs            uint8 = 90  // the request and response of Config.Jobs
 	methodAdmission       uint8 = 100 // admissionChange -> command.LockoutResult; leader only
 	methodReadmission     uint8 = 101 // readmissionChange -> command.Readmission; leader only
@@ -230,6 +231,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return answerWith(ctx, req, n.journals.awaitAcks)
 	case methodRequired:
 		return answerWith(ctx, req, n.journals.requirementsAt)
+	case methodWitness:
+		return answerWith(ctx, req, n.rollbacks.answerWitness)
 	case methodJournals:
 		return answerWith(ctx, req, n.journals.listJournals)
 	case methodTail:

@@ -57,7 +57,7 @@ func DataKept(ctx context.Context, cfg Config, t Caller) error {
 // answerPing returns this node's identity and leader, and the answers to the questions in q.
 func (pe *peers) answerPing(ctx context.Context, q inquiry) pong {
 	term, leader := pe.cluster.raftTerm()
-	p := pong{ID: pe.id, Incarnation: pe.cfg.Incarnation, Leader: leader, Term: term}
+	p := pong{ID: pe.id, Incarnation: pe.cfg.Incarnation, Leader: leader, Term: term, Settled: pe.rollbacks.isSettled()}
 	if q.Disk {
 		p.Disk = pe.disk.probeDisk()
 	}

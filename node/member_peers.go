@@ -30,6 +30,10 @@ type peers struct {
 	watchdog  interface {
 		prune(gone func(id string) bool)
 	}
+	rollbacks interface {
+		noteGreeting(peer command.Hello)
+		isSettled() bool
+	}
 	fence interface{ markOutdated(o command.Outdated) }
 	disk  interface {
 		Disk() command.Disk
@@ -119,6 +123,7 @@ func (pe *peers) Check(peer command.Hello) error {
 	if peer.Starts == 0 {
 		return nil // the peer has not opened its data directory yet, and only asks questions
 	}
+	pe.rollbacks.noteGreeting(peer)
 	if peer.MayOnlyLearn {
 		pe.learnerCertificates.LoadOrStore(peer.ID, true)
 	} else if peer.TLS {
@@ -286,6 +291,8 @@ type pong struct {
 	// asked.
 	Disk command.DiskState `json:"disk,omitempty"`
 	Kept *bool             `json:"kept,omitempty"`
+	// Settled is the result of rollbackDetector.isSettled.
+	Settled bool `json:"settled,omitempty"`
 }
 
 // run records the progress of the peers, until the node stops. While no leader is known it also

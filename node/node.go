@@ -45,6 +45,7 @@ type Node struct {
 	restorer   restorer
 	tasks      taskLeases
 	journals   journalTracker
+	rollbacks  rollbackDetector
 	group      *groupcommit.Group
 
 	// Leadership and failover.

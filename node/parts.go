@@ -102,6 +102,10 @@ type StateReader interface {
 	Compacting() bool
 	// LineageAt returns the lineage at a revision that is still in history.
 	LineageAt(revision uint64) (command.Lineage, error)
+	// LineageAsOf is like LineageAt, but returns the lineage before the jump for a skipped revision.
+	LineageAsOf(revision uint64) (command.Lineage, error)
+	// LastJump returns the revision that followed the last jump of revisions, or 0.
+	LastJump() uint64
 	// Moment identifies the state at a revision that is still in history.
 	Moment(revision uint64) (command.Moment, error)
 	// Backfilled reports whether the state has all retained history, which may still be missing

@@ -167,9 +167,9 @@ func (vf *verifier) compare(r Report) comparison {
 	if err != nil {
 		return unknown
 	}
-	index, revision := view.Applied(), view.Revision()
+	index, revision, skipped := view.Applied(), view.Revision(), view.Given(r.Revision) != nil
 	view.Close()
-	if r.Applied <= index && r.Revision > revision || r.Applied >= index && r.Revision < revision {
+	if skipped || r.Applied <= index && r.Revision > revision || r.Applied >= index && r.Revision < revision {
 		return differs // the same entries must produce the same revisions
 	}
 	switch own, err := vf.state.LineageAt(r.Revision); {
@@ -219,7 +219,7 @@ func (vf *verifier) applyComparison(r Report, v comparison) {
 	default:
 		return
 	}
-	own, err := vf.state.LineageAt(r.Revision)
+	own, err := vf.state.LineageAsOf(r.Revision)
 	if err == nil && own != r.Lineage || errors.Is(err, command.ErrRevisionNotReached) {
 		return // the state has been replaced since the report
 	}
@@ -256,7 +256,7 @@ func (vf *verifier) answerLineage(req []byte) ([]byte, error) {
 	if len(req) != 8 {
 		return nil, errors.New("lineage request is truncated")
 	}
-	l, err := vf.state.LineageAt(binary.BigEndian.Uint64(req))
+	l, err := vf.state.LineageAsOf(binary.BigEndian.Uint64(req))
 	return l[:], err
 }
 
@@ -283,7 +283,7 @@ func (vf *verifier) findFirst(ctx context.Context, d *divergence, leader string)
 }
 
 func (vf *verifier) sameAt(ctx context.Context, leader string, revision uint64) (bool, error) {
-	own, err := vf.state.LineageAt(revision)
+	own, err := vf.state.LineageAsOf(revision)
 	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) {
 		return true, nil
 	} else if err != nil {

@@ -29,6 +29,9 @@ type prober struct {
 		localIndex(ctx context.Context, lease bool) (ReadIndex, error)
 		remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error)
 	}
+	rollbacks interface {
+		examineReport(ctx context.Context, id string, r Report) error
+	}
 	availability interface {
 		currentProblem() problem
 		recordProbe(began time.Time, index uint64, leaderSays string, err error)
@@ -110,6 +113,9 @@ func (pb *prober) report(staleness time.Duration, known bool) Report {
 // one byte with the result of comparing the two states, and the reason why commits are stalled, if
 // they are.
 func (pb *prober) answerProbe(ctx context.Context, from string, r Report) ([]byte, error) {
+	if err := pb.rollbacks.examineReport(ctx, from, r); err != nil {
+		return nil, err
+	}
 	applied, _ := pb.state.Applied()
 	result := pb.verifier.recordReport(from, r, applied)
 	point, err := pb.reads.answerIndex(ctx, from, true)

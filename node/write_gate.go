@@ -41,6 +41,9 @@ type writeGate struct {
 		quorumFree(d command.Disk) uint64
 		usableFree() uint64
 	}
+	rollbacks interface {
+		awaitWitnesses(ctx context.Context) bool
+	}
 
 	deletes deleteBudget
 	heavy   chan struct{} // semaphore of size 1, held by the large write whose turn it is
@@ -53,7 +56,7 @@ type writeGate struct {
 func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	for {
 		if !wg.restoring.Load() || !mayChangeLocks(w) {
-			if left, err := wg.lockPauseLeft(w); err != nil {
+			if left, err := wg.lockPauseLeft(ctx, w); err != nil {
 				return command.Result{}, err
 			} else if left > 0 {
 				return wg.refuseLock(w.Command, left)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -8,14 +9,18 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// lockPauseLeft returns for how long a command.LockPause still keeps w from being committed.
-func (wg *writeGate) lockPauseLeft(w groupcommit.Write) (time.Duration, error) {
+// lockPauseLeft returns for how long a command.LockPause, or the wait for the witnesses of a
+// rollback, still keeps w from being committed.
+func (wg *writeGate) lockPauseLeft(ctx context.Context, w groupcommit.Write) (time.Duration, error) {
 	if !acquiresLock(w.Command) {
 		return 0, nil
 	}
 	clock := wg.cluster.tenure()
 	if clock == nil { // the entry with the pause may not be applied yet
 		return 0, command.ErrNotLeader
+	}
+	if !wg.rollbacks.awaitWitnesses(ctx) && !wg.hasResultOf(w.Once) {
+		return max(witnessWait-wg.cluster.serviceTime(), time.Second), nil
 	}
 	view, err := wg.state.View()
 	if err != nil {
@@ -50,7 +55,7 @@ func (wg *writeGate) refuseLock(c command.Command, left time.Duration) (command.
 	if lock, ok := c.(*command.Lock); ok && !lock.Wait || c.Kind() == command.KindPut {
 		return command.Result{Revision: wg.state.Revision()}, nil
 	}
-	return command.Result{}, command.ErrBusy.With("no locks are granted for another %v, because holders from before a restore or a site promotion may still be running", left.Round(time.Second))
+	return command.Result{}, command.ErrBusy.With("no locks are granted for another %v, because holders from before a restore, a rollback or a site promotion may still be running", left.Round(time.Second))
 }
 
 func setLockPause(p command.LockPause) command.Command {

@@ -39,7 +39,7 @@ func (s *State) ChangesAfter(after command.Moment) (page []byte, err error) {
 	case own.Lineage != after.Lineage:
 		return nil, command.ErrCompacted.With("revision %d belongs to a different history, because the cluster was rolled back", after.Revision)
 	case m.NextRevision(after.Revision) != after.Revision+1:
-		return nil, command.ErrCompacted.With("another site was promoted to home site after revision %d", after.Revision)
+		return nil, command.ErrCompacted.With("revisions jump after revision %d, because another site was promoted or they were advanced", after.Revision)
 	case after.Revision == m.Revision:
 		return nil, nil
 	}

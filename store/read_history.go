@@ -72,7 +72,7 @@ func (o *overlay) walk(from schema.Position, through uint64, fn func(at schema.P
 
 // continuity detects gaps during a walk over the history, such as the records that a corrupt page
 // hides. At and above the compaction point the history is complete. Revisions are consecutive,
-// except for the jump at the start of an epoch, and so are the changes within each revision.
+// except for jumps by a multiple of advanceGap, and so are the changes within each revision.
 type continuity struct {
 	at    schema.Position // position of the last change seen
 	known bool
@@ -98,7 +98,7 @@ func (c *continuity) advance(at schema.Position, oldest uint64) error {
 	switch {
 	case !was.known || was.at.Rev < oldest && at.Rev <= oldest:
 	case at == schema.Position{Rev: was.at.Rev, K: was.at.K + 1}, at == schema.Position{Rev: was.at.Rev + 1, K: 0}:
-	case at.K == 0 && at.Rev > was.at.Rev && (at.Rev-was.at.Rev)%epochGap == 0:
+	case at.K == 0 && at.Rev > was.at.Rev && (at.Rev-was.at.Rev)%advanceGap == 0:
 	default:
 		return was.gap(at)
 	}

@@ -240,7 +240,8 @@ func (v *View) checkChanges(after, from uint64) error {
 	if v.floor > v.version.meta.Oldest && from <= v.floor {
 		return v.errNotBackfilled(from) // the predecessors of the changes at the floor are missing too
 	}
-	if err := v.version.meta.CheckRevision(after); err != nil {
+	// A reader may start with the first revision after a jump.
+	if err := v.Given(after); err != nil && v.Given(from) != nil {
 		return err
 	}
 	if from == v.version.meta.Restored.Revision {

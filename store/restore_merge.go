@@ -238,15 +238,18 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 			return err
 		}
 		p.addACLMode(&a.totals, a.info.Cluster != p.cluster)
+		// The file is from another cluster, or from a history that this cluster has lost.
+		foreign := a.info.Cluster != p.cluster || a.info.Revision > p.revision
 		if s.Level() >= command.LevelFleets { // an older leader would leave the pause for a later one to start
-			p.addLockPause(&a.totals, a.info.Cluster != p.cluster)
+			p.addLockPause(&a.totals, foreign)
+			p.jumps = foreign
 		}
 		for _, rec := range p.tokens {
 			if !a.totals.hasTokens && !a.totals.uses[rec.Key] {
 				p.records = append(p.records, rec)
 			}
 		}
-		if !a.totals.changed && len(p.records) == 0 {
+		if !a.totals.changed && len(p.records) == 0 && !p.jumps {
 			return use(a.file, func() [sha256.Size]byte { return a.sum }, p.held)
 		}
 		return stream(func(joined io.Writer) error {
@@ -264,6 +267,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 type preservedState struct {
 	held     command.Held
 	pause    command.LockPause
+	jumps    bool // the file's history may have issued later fencing tokens, which the restore must pass
 	revision uint64
 	cluster  string           // the cluster's ID
 	home     string           // the home site
@@ -386,6 +390,9 @@ func (p *preservedState) add(rec command.Record) command.Record {
 // take the place of the uploaded file's own sessions and locks.
 func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.Writer) error {
 	info := SnapshotInfo{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
+	if p.jumps {
+		info.Revision += epochGap
+	}
 	if len(p.records) > 0 {
 		info.Revision = max(info.Revision, p.revision) + 1
 	}

@@ -82,4 +82,6 @@ func (s *State) beginEpoch(e command.EpochStart) error {
 }
 
 // Forks returns, in order, where each epoch after the first began.
-func (s *State) Forks() []command.Fork { return s.current.Load().meta.Forks }
+func (s *State) Forks() []command.Fork {
+	return slices.DeleteFunc(slices.Clone(s.current.Load().meta.Forks), func(f command.Fork) bool { return f.Advanced })
+}

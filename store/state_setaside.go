@@ -57,6 +57,7 @@ const asidePage = 1024
 // JSON object per line. The file is complete and durable when SetAside returns. No file is created
 // if there are no changes or if an error occurs, and an existing file is never replaced.
 func (s *State) SetAside(ctx context.Context, after uint64, path string) (Aside, error) {
+	after = s.current.Load().meta.AsOf(after)
 	return createAside(s.cfg.Dir, path, after, func(w *asideWriter) error { return s.writeAside(ctx, after, w) })
 }
 

@@ -72,7 +72,7 @@ func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.T
 			continue
 		}
 		own := state.Revision()
-		common, err := node.LastCommon(s.ctx, t, addr, command.Fork{Revision: own}, own, state.LineageAt)
+		common, err := node.LastCommon(s.ctx, t, addr, command.Fork{Revision: own}, own, state.LineageAsOf)
 		if err != nil {
 			problem = fmt.Errorf("ask %s: %w", addr, err)
 			continue

@@ -27,6 +27,7 @@ type Node interface {
 	Duties(ctx context.Context) ([]command.Duty, error)
 	AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error)
 	AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string)
+	ReportWitness(ctx context.Context, w command.Witness) error
 	Journals(ctx context.Context) ([]command.Journal, error)
 }
 
@@ -83,6 +84,9 @@ func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]b
 		return page, nil
 	case err == nil:
 		return nil, s.awaitReadable(ctx, readRecent)
+	}
+	if err := s.ReportWitness(ctx, command.Witness{Name: "a backup or journal", Epoch: after.Epoch, Revision: after.Revision, Lineage: after.Lineage}); err != nil {
+		return nil, err
 	}
 	if err := s.awaitReadable(ctx, readConsistent); err != nil {
 		return nil, err

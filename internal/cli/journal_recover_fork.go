@@ -127,7 +127,9 @@ func promotionForks(ctx context.Context, c *client.Client, coverage command.Cove
 
 // beginsEpoch reports whether an interval starts with the jump in revisions that a site promotion
 // causes.
-func beginsEpoch(i *command.Interval) bool { return i.First.Revision-i.Follows >= 1<<31 }
+func beginsEpoch(i *command.Interval) bool {
+	return i.First.Revision > i.Follows && (i.First.Revision-i.Follows)%(1<<32) == 0
+}
 
 // baseHeader returns the header of a base snapshot without downloading its contents.
 func baseHeader(ctx context.Context, c *client.Client, want command.BaseRequest) (base command.Base, err error) {

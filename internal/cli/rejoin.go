@@ -158,7 +158,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 			return err
 		}
 		r = rejoinReport{Node: id.Name, Home: fork.Site, Epoch: fork.Epoch, Revision: state.Revision()}
-		if r.Common, err = node.LastCommon(ctx, tr, join, fork, r.Revision, state.LineageAt); err != nil {
+		if r.Common, err = node.LastCommon(ctx, tr, join, fork, r.Revision, state.LineageAsOf); err != nil {
 			return fmt.Errorf("query %s: %w", join, err)
 		}
 		if r.Common == r.Revision {

@@ -119,7 +119,11 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 	} else if err := checkUnconfirmedRestore(cmd, c, a.file, a.Keys); err != nil {
 		return err
 	}
-	meta, err := restoreAll(cmd, c, a.file)
+	var reached uint64
+	if f.reached > a.Revision { // the node passes the restored revision by itself
+		reached = f.reached
+	}
+	meta, err := restoreAll(cmd, c, a.file, reached)
 	if err != nil {
 		return err
 	}
@@ -130,7 +134,8 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 }
 
 // restoreAll replaces the contents of a cluster, and tells the operator what needs attention afterwards.
-func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) (client.Meta, error) {
+// Revisions continue above reached, which may be 0.
+func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, reached uint64) (client.Meta, error) {
 	ctx := cmd.Context()
 	backup, unknown := c.Backup(ctx)
 	_, _, invalid := c.Token(ctx, "self")
@@ -140,6 +145,9 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) (cl
 	}
 	if err := checkACLMode(cmd, c, archive); err != nil {
 		return client.Meta{}, err
+	}
+	if err := advancePast(ctx, c, reached); err != nil { // the token may not work after the restore
+		cliutil.Warner(cmd)(fmt.Sprintf("fencing tokens up to %d may be repeated, because the revision could not be advanced: %v", reached, err))
 	}
 	meta, err := c.Restore(ctx, archive)
 	if err != nil {

@@ -59,6 +59,7 @@ func (f *undoFlags) keeps(key string) bool {
 // fromJournal writes the selected point in time of a journal as a snapshot file.
 func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
 	err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
+		f.reached = r.Reached()
 		info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{})
 		return err
 	})

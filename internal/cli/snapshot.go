@@ -181,7 +181,7 @@ or the outcome is unknown.`,
 				return err
 			}
 			began := time.Now()
-			meta, err := restoreAll(cmd, c, f)
+			meta, err := restoreAll(cmd, c, f, 0)
 			if err != nil {
 				return err
 			}

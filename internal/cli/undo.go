@@ -31,6 +31,7 @@ type undoFlags struct {
 	dryRun, yes bool
 	output      string              // restore only: write this file instead of changing the cluster
 	target      store.RestoreTarget // restore only: write this data directory instead of changing a cluster
+	reached     uint64              // restore only: the highest revision in the journal, once that has been read
 }
 
 func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {

@@ -26,6 +26,7 @@ type Member interface {
 	WaitRevision(ctx context.Context, revision uint64) error
 	RoundTrip() time.Duration
 	RegisterEdge(ctx context.Context, r command.EdgeRecord) error
+	ReportWitness(ctx context.Context, w command.Witness) error
 
 	Status() command.NodeStatus
 	Sites(ctx context.Context) ([]command.Site, uint64, error)
@@ -227,6 +228,13 @@ func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte,
 		}
 		l.Site = site // from the link, whatever the edge claims
 		return m.member.Login(ctx, l)
+	case queryWitness:
+		w, err := fromJSON[command.Witness]([]byte(q.Arg), nil)
+		if err != nil {
+			return nil, err
+		}
+		w.Name = "an edge at site " + site
+		return toJSON[any](nil, m.member.ReportWitness(ctx, w))
 	case querySession:
 		return toJSON[any](nil, m.checkSession(ctx, site, q.Arg))
 	}

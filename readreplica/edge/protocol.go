@@ -179,6 +179,7 @@ const (
 	queryTime     = "time"     // nothing -> the time on the leader's clock
 	queryEdges    = "edges"    // site pattern -> command.Edges
 	queryLogin    = "login"    // command.Login as JSON -> the leader's response
+	queryWitness  = "witness"  // command.Witness as JSON -> null
 	querySession  = "session"  // session ID -> null, or command.ErrOutsideSubset
 )
 

@@ -2,11 +2,14 @@ package edge
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 // errUnconfirmed means that an edge may know more than its upstream, and that only the leader can
@@ -25,7 +28,10 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	ss.setPlaced(false)
 	result, err := ss.plan(ctx, &p, false)
 	if errors.Is(err, errUnconfirmed) {
-		if _, err := ss.readConsistently(ctx); err != nil {
+		if err = ss.reportWitness(ctx, p.Head); err == nil {
+			_, err = ss.readConsistently(ctx)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("%s is behind this edge or has a different history, and cannot reach the leader: %v", ss.name, err)
 		}
 		result, err = ss.plan(ctx, &p, true)
@@ -42,6 +48,22 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	ss.waiting = false
 	ss.setPlaced(result.Target == nil)
 	return toJSON(result, ss.trackReport(&p.Report))
+}
+
+// reportWitness tells the leader of an edge's position, which a rollback may have lost.
+func (ss *session) reportWitness(ctx context.Context, h subset.Head) error {
+	w := command.Witness{Epoch: h.Epoch, Revision: h.Revision}
+	// A catalog that is very far ahead may be from a later epoch than h.Epoch.
+	if h.CatalogRevision > h.Revision && h.CatalogRevision-h.Revision < 1<<31 {
+		w.Revision = h.CatalogRevision
+	} else if h.Lineage != (command.Lineage{}) {
+		w.Lineage = hex.EncodeToString(h.Lineage[:])
+	}
+	_, err := ss.source.query(ctx, ss.peer.Site, query{queryWitness, string(bytesutil.MustJSON(w))})
+	if errors.Is(err, command.ErrNotOnEdge) { // this relay's upstream runs an older version
+		return nil
+	}
+	return err
 }
 
 // plan compares an edge's position with the current state, and resets the feed accordingly.

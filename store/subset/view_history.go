@@ -153,7 +153,8 @@ func (v *View) checkChanges(after, from uint64) error {
 	if from < v.s.Head.Oldest {
 		return v.checkReadable(from)
 	}
-	if err := v.Given(after); err != nil {
+	// A reader may start with the first revision after a jump.
+	if err := v.Given(after); err != nil && v.Given(from) != nil {
 		return err
 	}
 	if from == v.s.Head.Restored {

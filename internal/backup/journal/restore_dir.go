@@ -19,10 +19,7 @@ func (r *Reader) RestoreDir(ctx context.Context, p Point, to store.RestoreTarget
 	var s *dirSource
 	attempt := func() (err error) {
 		s = &dirSource{Reader: r, ctx: ctx, p: p}
-		from := store.RestoreSource{Replay: s.replay, Replaced: s.replaced}
-		for _, span := range r.listed.Spans {
-			from.Reached = max(from.Reached, span.Last.Revision)
-		}
+		from := store.RestoreSource{Replay: s.replay, Replaced: s.replaced, Reached: r.Reached()}
 		restored, err = store.RestoreDir(ctx, to, from)
 		return err
 	}
@@ -33,6 +30,14 @@ func (r *Reader) RestoreDir(ctx context.Context, p Point, to store.RestoreTarget
 		err = r.Tolerate(attempt)
 	}
 	return restored, err
+}
+
+// Reached returns the highest revision in any of the journal's timelines.
+func (r *Reader) Reached() (revision uint64) {
+	for _, span := range r.listed.Spans {
+		revision = max(revision, span.Last.Revision)
+	}
+	return revision
 }
 
 // dirSource reads the journal for one attempt of RestoreDir.

@@ -68,7 +68,7 @@ type Meta struct {
 	Cluster    command.Cluster `json:"cluster"`
 	ClusterRev uint64          `json:"cluster_rev"`
 	ClusterK   uint32          `json:"cluster_k"`
-	// Forks records, in order, where each epoch after the first began.
+	// Forks records, in order, where each epoch after the first began, and where revisions were advanced.
 	Forks []command.Fork `json:"forks,omitempty"`
 }
 
@@ -133,6 +133,16 @@ func (m *Meta) NextRevision(rev uint64) uint64 {
 	return rev + 1
 }
 
+// AsOf returns rev, or the last revision before the jump that has skipped it.
+func (m *Meta) AsOf(rev uint64) uint64 {
+	for i := range m.Forks {
+		if f := &m.Forks[i]; rev > f.Revision && rev < f.Begins {
+			return f.Revision
+		}
+	}
+	return rev
+}
+
 // Reach returns the revision at which a reader arrives if it advances by up to n revisions from the
 // given one. It stops early where the revision numbers jump at the start of a new epoch.
 func (m *Meta) Reach(after, n uint64) uint64 {
@@ -145,12 +155,15 @@ func (m *Meta) Reach(after, n uint64) uint64 {
 	return to
 }
 
-// CheckRevision returns command.ErrCompacted if rev lies in the gap between two epochs. This
+// CheckRevision returns command.ErrCompacted if rev was skipped by a jump. This
 // history never assigned such a revision, so the caller must have seen it at a home site that has
-// been replaced.
+// been replaced or rolled back.
 func (m *Meta) CheckRevision(rev uint64) error {
 	for i := range m.Forks {
 		if f := &m.Forks[i]; rev > f.Revision && rev < f.Begins {
+			if f.Advanced {
+				return command.ErrCompacted.With("revision %d belongs to a history that the cluster has lost; history continues from revision %d to %d", rev, f.Revision, f.Begins)
+			}
 			return command.ErrCompacted.With("revision %d was assigned by the former home site before %s was promoted; history continues from revision %d to %d", rev, f.Site, f.Revision, f.Begins)
 		}
 	}

@@ -1,0 +1,282 @@
+//go:build linux
+
+package sim
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
+)
+
+// fencingToken acquires a lock at the first voter as soon as it can, and releases it.
+func (s *side) fencingToken() (token uint64) {
+	s.t.Helper()
+	kv, id := s.only(s.members[0].Name, ""), ""
+	s.await(func() string {
+		if id == "" {
+			id, _, _ = kv.CreateSession(s.ctx, client.Session{})
+		}
+		ok, meta, err := kv.Put(s.ctx, "lock", nil, client.Acquire(id))
+		token = meta.Index
+		return unless(ok && err == nil, "the lock was not granted: %v", err)
+	})
+	_, _, err := kv.Put(s.ctx, "lock", nil, client.Release(id))
+	s.must(err)
+	return token
+}
+
+// restartVoters kills all voters, calls withDisk for each, and starts them after an outage.
+func (s *side) restartVoters(withDisk func(ctx context.Context, name string) error) {
+	voters := slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return !m.Voter })
+	s.must(s.kill(voters...))
+	for _, m := range voters {
+		s.must(withDisk(s.ctx, m.Name))
+	}
+	time.Sleep(time.Minute)
+	for _, m := range voters {
+		s.must(s.Start(s.ctx, m.Name))
+	}
+}
+
+// lastToken makes some writes, takes a lock, and lets all replicas and journals catch up.
+func (s *side) lastToken() uint64 {
+	s.must(s.awaitInSync(recoverTime))
+	s.write("first-lost=1")
+	s.fill("lost/", 20)
+	token := s.fencingToken()
+	time.Sleep(20 * time.Second)
+	return token
+}
+
+func (s *side) awaitJournal() {
+	s.await(func() string {
+		all, err := s.kv.Journals(s.ctx)
+		return unless(len(all) == 1 && all[0].Lag == 0, "the journal has not caught up: %+v, %v", all, err)
+	})
+}
+
+func TestFencingTokens_RiseAfterARollbackThatAWitnessReveals(t *testing.T) {
+	t.Parallel()
+	for witness, p := range map[string]plan{
+		"learner": {voters: 3, sites: map[string]int{"east": 1}},
+		"edge":    {voters: 3, edges: edgePlan{open: 1}},
+		"backup":  {voters: 3},
+		"journal": {voters: 1},
+	} {
+		t.Run(witness, func(t *testing.T) {
+			withPair(t, p, plan{}, func(t *testing.T, a, _ *side) {
+				switch dir := filepath.Join(t.TempDir(), witness); witness {
+				case "backup":
+					a.must(a.kv.SetBackup(a.ctx, &command.BackupSettings{To: dir}))
+				case "journal":
+					ctx, stop := context.WithCancel(a.ctx)
+					var running sync.WaitGroup
+					running.Go(func() {
+						journal.NewWriter(journal.Config{Name: "j", Source: a.as(""), Store: journal.Dir(dir)}).Run(ctx)
+					})
+					defer running.Wait()
+					defer stop()
+				}
+				isNode := len(a.members) > p.voters
+				if !isNode {
+					a.awaitJournal()
+				}
+				a.restartVoters(a.Backup)
+				for round := range 2 { // the second rollback loses the first jump
+					lost := a.lastToken()
+					if round == 0 && lost > 1000 {
+						t.Fatalf("revisions have jumped to %d after a plain restart", lost)
+					}
+					a.restartVoters(a.RollBackDisk)
+					started := time.Now()
+					if token := a.fencingToken(); token <= lost || time.Since(started) < command.MinLockPause {
+						t.Fatalf("token %d follows token %d after %v", token, lost, time.Since(started))
+					}
+					a.must(a.awaitInSync(recoverTime))
+					if isNode {
+						a.wantSetAside(a.members[p.voters], round+1)
+					} else {
+						a.awaitJournal()
+					}
+				}
+			})
+		})
+	}
+}
+
+// wantSetAside checks that a node has saved the writes of lastToken at least the given number of times.
+func (s *side) wantSetAside(m *member, times int) {
+	s.t.Helper()
+	files, _ := filepath.Glob(filepath.Join(m.cfg.DataDir, "set-aside-*.jsonl"))
+	for _, file := range files {
+		if text, _ := os.ReadFile(file); strings.Contains(string(text), "first-lost") {
+			times--
+		}
+	}
+	if times > 0 {
+		s.t.Errorf("%s has not saved the lost writes in %v", m.Name, files)
+	}
+}
+
+func TestFencingTokens_RiseAfterARestoreIntoAnotherCluster(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{}, plan{}, func(t *testing.T, a, b *side) {
+		snapshot, err := a.Save(a.ctx)
+		a.must(err)
+		lost := a.lastToken()
+		b.must(b.Restore(b.ctx, snapshot))
+		if token := b.fencingToken(); token <= lost {
+			t.Errorf("token %d follows token %d", token, lost)
+		}
+	})
+}
+
+func TestLock_WaitsForAbsentWitnessesOnlyAfterAllVotersHaveStarted(t *testing.T) {
+	t.Parallel()
+	withPair(t, withAllRoles, plan{voters: 3}, func(t *testing.T, a, b *side) {
+		wantWait := func(s *side, least, most time.Duration) {
+			t.Helper()
+			s.await(func() string {
+				_, _, err := s.only(s.members[0].Name, "").Put(s.ctx, "k", nil)
+				return unless(err == nil, "writes fail: %v", err)
+			})
+			began := time.Now()
+			s.fencingToken()
+			if took := time.Since(began); took < least || took > most {
+				t.Errorf("the lock took %v of simulated time, want %v to %v", took, least, most)
+			}
+		}
+		b.restartVoters(b.Backup)
+		wantWait(b, 0, 100*time.Millisecond)
+		a.restartVoters(a.Backup)
+		wantWait(a, 0, 6*time.Second)
+		a.must(a.kill(a.members[3:]...))
+		a.restartVoters(a.Backup)
+		wantWait(a, 6*time.Second, 11*time.Second)
+		time.Sleep(5 * time.Second)
+		a.must(a.Kill(a.ctx, "a-n1"))
+		a.must(a.Start(a.ctx, "a-n1"))
+		a.await(func() string {
+			err := a.Transfer(a.ctx, "a-n1")
+			leader, _ := a.Leader(a.ctx)
+			return unless(leader == "a-n1", "a-n1 does not lead: %v", err)
+		})
+		wantWait(a, 0, 100*time.Millisecond)
+	})
+}
+
+func TestFencingTokens_RiseOnceACutOffWitnessReturns(t *testing.T) {
+	t.Parallel()
+	for _, newWrites := range []int{0, 60} { // the cluster is behind the witnesses, or has overtaken them
+		withPair(t, plan{voters: 3, sites: map[string]int{"east": 1}, edges: edgePlan{open: 2}}, plan{}, func(t *testing.T, a, _ *side) {
+			a.restartVoters(a.Backup)
+			a.lastToken()
+			a.must(a.kill(a.members[3:]...))
+			a.restartVoters(a.RollBackDisk)
+			a.fencingToken()
+			a.fill("new/", newWrites)
+			a.startAll()
+			time.Sleep(time.Minute)
+			a.must(a.awaitInSync(recoverTime))
+			if token := a.fencingToken(); token>>30 != 1 {
+				t.Errorf("after %d writes, token %d is not the result of one jump", newWrites, token)
+			}
+			for _, m := range a.members[3:] {
+				a.wantSetAside(m, 1)
+			}
+		})
+	}
+}
+
+func TestRollback_LimitsTheJumpsOfAFaultyWitness(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{}, plan{}, func(t *testing.T, a, _ *side) {
+		var at command.Moment
+		a.must(a.kv.JournalBase(a.ctx, command.BaseRequest{}, func(b command.Base) io.Writer { at = b.Moment; return io.Discard }))
+		at.Revision = 1 << 62
+		for range 10 {
+			_, err := a.kv.JournalChanges(a.ctx, at)
+			wantError(t, err, command.ErrCompacted, "")
+		}
+		if token := a.fencingToken(); token>>38 != 3 {
+			t.Errorf("token %d is not the result of three limited jumps", token)
+		}
+	})
+}
+
+func TestAdvanceRevision_KeepsHistoryStreamsAndTheBackup(t *testing.T) {
+	t.Parallel()
+	withPair(t, withAllRoles, plan{}, func(t *testing.T, a, _ *side) {
+		a.must(a.kv.SetBackup(a.ctx, &command.BackupSettings{To: filepath.Join(t.TempDir(), "backup")}))
+		a.awaitJournal()
+		_, before, err := a.kv.Put(a.ctx, "k", []byte("old"))
+		a.must(err)
+		a.must(a.awaitInSync(recoverTime))
+		ctx, cancel := context.WithTimeout(a.ctx, time.Minute)
+		defer cancel()
+		next := func(m *member, index uint64) string { // the first event of a stream
+			req, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+at(m.Name, httpPort)+"/v1/changes/k?stream", nil)
+			req.Header.Set("Last-Event-ID", fmt.Sprint(index))
+			resp, err := a.operator.Do(req)
+			if err != nil {
+				return err.Error()
+			}
+			defer resp.Body.Close()
+			for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
+				if line := lines.Text(); strings.Contains(line, "compacted") || strings.Contains(line, `"Value"`) {
+					return line
+				}
+			}
+			return resp.Status
+		}
+		var streams sync.WaitGroup
+		for _, m := range a.members {
+			streams.Go(func() {
+				if event := next(m, before.Index); !strings.Contains(event, "bmV3") {
+					t.Errorf("an open stream at %s: %s", m.Name, event)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		if _, _, err := a.kv.AdvanceRevision(a.ctx, command.MaxAdvance+1); err == nil {
+			t.Error("a revision above the limit was accepted")
+		}
+		revision, _, err := a.kv.AdvanceRevision(a.ctx, 1<<40)
+		if err != nil || revision < 1<<40+1<<29 {
+			t.Errorf("advanced to %d: %v", revision, err)
+		}
+		a.write("k=new")
+		streams.Wait()
+		for _, m := range a.members {
+			if _, err := a.do(a.ctx, m, http.MethodGet, fmt.Sprint("/v1/changes/?from=", revision), nil); err != nil {
+				t.Errorf("changes from the first revision after the jump: %v", err)
+			}
+			if event := next(m, before.Index+1000); !strings.Contains(event, "compacted") {
+				t.Errorf("a stream from a skipped revision at %s: %s", m.Name, event)
+			}
+		}
+		a.awaitJournal()
+		a.restart(func(*member) {})
+		a.awaitJournal()
+		if b, err := a.kv.Backup(a.ctx); err != nil || len(b.Losses) > 0 {
+			t.Errorf("the backup has losses: %+v, %v", b.Losses, err)
+		}
+		_, _, err = a.kv.Undo(a.ctx, "k", client.UndoOptions{Revision: before.Index, Force: true})
+		if got := a.keys("k")["k"]; err != nil || got != "old" {
+			t.Errorf("after an undo across the jump, the value is %q: %v", got, err)
+		}
+	})
+}

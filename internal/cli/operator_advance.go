@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+func newAdvanceRevision() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "advance-revision",
+		Short: "Move revisions and fencing tokens forward after a rollback",
+		Long: `Skip about a billion revisions, so that the cluster does not repeat the fencing
+tokens that it issued before the disks of all voters were rolled back. The leader
+does this by itself if a learner, edge, backup or journal reveals the rollback.
+
+Keys, sessions and history are kept. No locks are granted for 30 seconds to
+2 minutes, so that the holders of lost locks can stop. The jump cannot be undone.`,
+		Example: `  holdfast operator advance-revision
+  holdfast operator advance-revision --after-rev 4295015508 --yes`,
+		Args: cliutil.Args(0, 0),
+	}
+	after := cmd.Flags().Uint64("after-rev", 0, "highest revision or fencing token known to have been issued")
+	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+		if err := cliutil.Confirm(cmd, *yes, "advance the revision and pause all locks"); err != nil {
+			return err
+		}
+		revision, _, err := c.AdvanceRevision(cmd.Context(), *after)
+		if err != nil {
+			return err
+		}
+		return conn.Line(cmd, struct{ Revision uint64 }{revision}, "the cluster is now at revision %d; locks are paused for at least 30s", revision)
+	})
+}
+
+// advancePast advances the cluster's revision, unless it has reached the given one.
+func advancePast(ctx context.Context, c *client.Client, revision uint64) error {
+	if revision == 0 {
+		return nil
+	}
+	current, err := baseHeader(ctx, c, command.BaseRequest{})
+	if err == nil && current.Revision < revision {
+		_, _, err = c.AdvanceRevision(ctx, revision)
+	}
+	return err
+}

@@ -1,0 +1,163 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"sync"
+	"sync/atomic"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// If the disks of all voters are rolled back, no voter can tell, and the cluster would issue its fencing
+// tokens a second time. Learners, edges and journals are witnesses of the lost revisions. The leader
+// commits a command.AdvanceRevision before it responds to such a witness, which then discards its evidence.
+
+// The leader cannot verify a witness, so these constants limit what a faulty one can cause.
+const (
+	// maxJumps is the number of jumps that one process proposes. A real rollback resets the count.
+	maxJumps = 3
+	// maxWitnessLead is how far ahead of the cluster a witness is believed to be.
+	maxWitnessLead = 1 << 38
+)
+
+// rollbackDetector advances the revisions when a witness shows that the cluster has lost some.
+type rollbackDetector struct {
+	*env
+	state     StateReader
+	identity  Identity
+	transport Caller
+	cluster   *clusterView
+	reports   *reports
+	router    *router
+	reads     indexReader
+	writes    commandProposer
+	survey    *edgeSurvey
+	journals  interface {
+		listJournals(context.Context, struct{}) ([]command.Journal, error)
+	}
+
+	// greeted is the peer with the highest revision in a handshake, until it has been examined.
+	greeted atomic.Pointer[command.Witness]
+	turn    chan struct{} // semaphore of size 1, held during a jump
+	jumps   int           // guarded by turn
+
+	// settled is set once locks need not wait for witnesses any more. See awaitWitnesses.
+	settled atomic.Bool
+	polling sync.Once
+}
+
+// ReportWitness implements [Node.ReportWitness].
+func (rb *rollbackDetector) ReportWitness(ctx context.Context, w command.Witness) error {
+	if rb.state.Level() < command.LevelFleets {
+		return nil
+	}
+	_, err := askLeader(ctx, rb.router, methodWitness, w, rb.answerWitness)
+	return err
+}
+
+func (rb *rollbackDetector) answerWitness(ctx context.Context, w command.Witness) (struct{}, error) {
+	return struct{}{}, rb.examine(ctx, w)
+}
+
+// noteGreeting remembers the revision of a peer that is ahead, which may replace its state before it
+// sends a probe.
+func (rb *rollbackDetector) noteGreeting(peer command.Hello) {
+	if id, _ := rb.identity.Cluster(); id == "" || peer.ClusterID != id || peer.Revision <= rb.state.Revision() {
+		return
+	}
+	w := &command.Witness{Name: peer.Name, Epoch: peer.Epoch, Revision: peer.Revision}
+	for {
+		if old := rb.greeted.Load(); old != nil && old.Revision >= w.Revision || rb.greeted.CompareAndSwap(old, w) {
+			return
+		}
+	}
+}
+
+func (rb *rollbackDetector) examineGreeting(ctx context.Context) error {
+	w := rb.greeted.Load()
+	if w == nil {
+		return nil
+	}
+	err := rb.examine(ctx, *w)
+	if err == nil {
+		rb.greeted.CompareAndSwap(w, nil)
+	}
+	return err
+}
+
+// examineReport must be called before a member's report is recorded. A member that differs only after its
+// first report of a term has a fault of its own, unless it has entries that the leader lacks.
+func (rb *rollbackDetector) examineReport(ctx context.Context, id string, r Report) error {
+	if _, known := rb.reports.get(id); (!known || r.Applied > rb.cluster.LastIndex()) && !rb.cluster.IsVoter(id) {
+		if err := rb.examine(ctx, command.Witness{Name: id, Revision: r.Revision, Lineage: hex.EncodeToString(r.Lineage[:])}); err != nil {
+			return err
+		}
+	}
+	return rb.examineGreeting(ctx)
+}
+
+// examine runs on the leader, and advances the revisions if the cluster has lost that of w.
+func (rb *rollbackDetector) examine(ctx context.Context, w command.Witness) error {
+	if !rb.cluster.isLeader() {
+		return command.ErrNotLeader
+	}
+	if !rb.lacks(w) {
+		return nil
+	}
+	// The witness may only have applied an entry sooner than this node, or follow a newer leader.
+	p, err := rb.reads.ReadIndex(ctx, false)
+	if err == nil {
+		err = rb.reads.Await(ctx, p)
+	}
+	if err != nil || !rb.lacks(w) {
+		return err
+	}
+	select {
+	case rb.turn <- struct{}{}:
+		defer func() { <-rb.turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if !rb.lacks(w) {
+		return nil
+	}
+	return rb.jumpPast(w)
+}
+
+// lacks reports whether w has a revision that is not in this node's history, and that no jump has passed.
+// A former home site ignores later epochs, because its tokens must stay below theirs.
+func (rb *rollbackDetector) lacks(w command.Witness) bool {
+	cluster, _, err := rb.cluster.clusterTable()
+	switch {
+	case err != nil, w.Epoch > cluster.Epoch, rb.state.Level() < command.LevelFleets, w.Revision < rb.state.LastJump():
+		return false
+	case w.Revision > rb.state.Revision():
+		return true
+	}
+	own, err := rb.state.LineageAt(w.Revision)
+	return err == nil && w.Lineage != "" && w.Lineage != hex.EncodeToString(own[:])
+}
+
+// jumpPast commits the jump. The caller must hold turn.
+func (rb *rollbackDetector) jumpPast(w command.Witness) error {
+	from := rb.state.Revision()
+	after := min(w.Revision, from+maxWitnessLead, command.MaxAdvance)
+	log := rb.log.With("witness", w.Name[:min(len(w.Name), 128)], "witness-revision", w.Revision, "revision", from)
+	if rb.jumps == maxJumps || rb.jumps < maxJumps && after < w.Revision {
+		log.Error("a witness of a rollback exceeds the limits for automatic jumps; if the voters' disks were rolled back, run holdfast operator advance-revision --after-rev with its revision")
+	}
+	if rb.jumps >= maxJumps {
+		rb.jumps = maxJumps + 1 // log only once
+		return nil
+	}
+	// The leader acts on its own behalf, and continues if the witness disconnects.
+	res, err := rb.writes.Propose(rb.ctx, &command.AdvanceRevision{After: after})
+	if err = cmp.Or(err, res.Err); err != nil {
+		return err
+	}
+	rb.jumps++
+	log.Warn("the cluster has lost revisions, as after a rollback of all voters' disks; advanced the revision and paused locks", "new-revision", res.Revision)
+	return nil
+}

@@ -1,0 +1,87 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+const (
+	// witnessWait is the longest time of service for which locks wait after all voters have started. It
+	// covers the longest delay between an edge's attempts to connect, and the start of the backup's writer.
+	witnessWait = 8 * time.Second
+	// witnessPoll is how often the leader checks for the witnesses while a lock waits.
+	witnessPoll = 250 * time.Millisecond
+)
+
+// isSettled reports whether the cluster has served for long enough to have heard its witnesses.
+func (rb *rollbackDetector) isSettled() bool {
+	return rb.settled.Load() || rb.cluster.serviceTime() >= witnessWait
+}
+
+// awaitWitnesses runs on the leader before it grants a lock. It waits until the witnesses have had their
+// chance to reveal a rollback, and for any jump in progress. It reports whether the lock may be granted,
+// and gives up early enough for the client to get a definite response.
+func (rb *rollbackDetector) awaitWitnesses(ctx context.Context) bool {
+	if rb.isSettled() && rb.greeted.Load() == nil && len(rb.turn) == 0 {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, rb.cfg.Wait/2)
+	defer cancel()
+	for !rb.isSettled() || len(rb.turn) > 0 || rb.examineGreeting(ctx) != nil {
+		rb.polling.Do(func() { go rb.pollWitnesses() })
+		if pause(ctx) != nil {
+			return false
+		}
+	}
+	return true
+}
+
+// pollWitnesses ends the wait early if this is an ordinary failover, or once all witnesses have been heard.
+func (rb *rollbackDetector) pollWitnesses() {
+	for !rb.isSettled() {
+		if rb.cluster.tenure() != nil && (rb.state.Level() < command.LevelFleets || rb.maySettle()) {
+			rb.settled.Store(true)
+		} else if !retry.Sleep(rb.ctx, witnessPoll) {
+			return
+		}
+	}
+}
+
+// maySettle makes the checks of pollWitnesses, beginning with those that need no other node. Each witness
+// is examined before its report is recorded.
+func (rb *rollbackDetector) maySettle() bool {
+	edges, err := rb.survey.registered("*")
+	heard := err == nil && rb.heardMembersAndJournals()
+	return heard && len(edges) == 0 || rb.anotherVoterIsSettled() || heard && rb.heardEdges(edges)
+}
+
+func (rb *rollbackDetector) anotherVoterIsSettled() bool {
+	ctx, cancel := context.WithTimeout(rb.ctx, witnessPoll)
+	defer cancel()
+	others, _ := rb.cluster.voters()
+	settled := fanOut(others, func(id string) bool {
+		p, err := askMember[pong](ctx, rb.transport, id, methodPing, inquiry{})
+		return err == nil && p.Settled
+	})
+	return slices.ContainsFunc(others, func(string) bool { return <-settled })
+}
+
+func (rb *rollbackDetector) heardMembersAndJournals() bool {
+	for _, m := range rb.state.Members() {
+		if _, heard := rb.reports.get(m.ID); !heard && !rb.cluster.IsVoter(m.ID) {
+			return false
+		}
+	}
+	// A position is recorded only if it is in this node's history.
+	journals, err := rb.journals.listJournals(rb.ctx, struct{}{})
+	return err == nil && !slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Durable.Revision == 0 })
+}
+
+func (rb *rollbackDetector) heardEdges(edges []storedEdge) bool {
+	reports, err := rb.survey.collect(rb.ctx, "*")
+	return err == nil && !slices.ContainsFunc(edges, func(e storedEdge) bool { return !reports.of(e.EdgeRecord).Connected() })
+}

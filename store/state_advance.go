@@ -1,0 +1,68 @@
+package store
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+const (
+	// advanceGap divides every jump of revisions within a history. It is less than epochGap, so that a
+	// promotion or a rebuild also passes a jump that the surviving data has missed.
+	advanceGap = epochGap / 4
+	// maxJumpTarget keeps revisions exact in JSON numbers.
+	maxJumpTarget = 1 << 52
+)
+
+// AdvanceRevision applies a command.AdvanceRevision, and reports whether revisions had room for the
+// jump. No revision may be pending.
+func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
+	from := b.Revision()
+	// The lost history may have continued after the last revision that is known, so leave a margin.
+	jump := (max(after, from) - from + advanceGap*3/2) / advanceGap * advanceGap
+	if jump%epochGap == 0 { // the readers of a journal recognize a promotion by such a jump
+		jump += advanceGap
+	}
+	if max(after, from+jump) > maxJumpTarget {
+		return false, nil
+	}
+	// The pause does not depend on existing sessions, because the first ones may have been lost.
+	pause := command.LockPause{Cluster: b.Cluster().ID, Length: command.MinLockPause}
+	if err := b.Scan(SpaceSessions, "", func(rec command.Record) bool {
+		s, _ := sessionOf(&rec) // an invalid session is treated as one with the defaults
+		pause.Cover(s)
+		return true
+	}); err != nil {
+		return false, err
+	}
+	// A pause that is still running may cover sessions that this state does not have.
+	var earlier command.LockPause
+	rec, _, err := b.Get(lockPauseKey)
+	if err != nil {
+		return false, err
+	}
+	pause.Until = b.meta.Stamp + command.Stamp(pause.Length)
+	if json.Unmarshal(rec.Value, &earlier) == nil && earlier.Cluster == pause.Cluster {
+		pause.Until = max(pause.Until, earlier.Until)
+	}
+	b.meta.Forks = append(slices.Clone(b.meta.Forks), command.Fork{Epoch: b.Cluster().Epoch, Revision: from, Begins: from + jump, Advanced: true})
+	b.meta.Revision = from + jump - 1 // Step increments it
+	b.SetCluster(b.Cluster())         // edges receive the forks with this record
+	return true, b.Set(lockPauseKey, bytesutil.MustJSON(pause), 0)
+}
+
+// LastJump returns the revision that followed the last jump of revisions, or 0 if there was none.
+func (s *State) LastJump() uint64 {
+	if forks := s.current.Load().meta.Forks; len(forks) > 0 {
+		return forks[len(forks)-1].Begins
+	}
+	return 0
+}
+
+// LineageAsOf is like LineageAt, but for a skipped revision it returns the lineage before the jump. Two
+// histories can therefore be compared at any revision.
+func (s *State) LineageAsOf(rev uint64) (command.Lineage, error) {
+	return s.LineageAt(s.current.Load().meta.AsOf(rev))
+}
