@@ -258,10 +258,13 @@ func (r *edgeRun) problem() string {
 	if problem := r.portProblem(); problem != "" {
 		return problem
 	}
-	if problem := r.clock().Problem(); problem != "" || !r.cfg.TLS.HasSecret() {
+	if problem := r.clock().Problem(); problem != "" {
 		return problem
 	}
-	return secretAtEdgeWarning
+	if r.cfg.TLS.HasSecret() {
+		return secretAtEdgeWarning
+	}
+	return setAsideProblem(r.cfg.DataDir)
 }
 
 // enforcePeerRules closes the edge's connections that --allow-nodes or the cluster's TLS setting no

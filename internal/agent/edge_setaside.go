@@ -28,6 +28,16 @@ func (r *nodeRun) setLossAside(head subset.Head, l *subset.Loss) error {
 	return err
 }
 
+// setAsideProblem names an edge's newest set-aside file, or returns "" if there is none. The file may be the
+// only copy of acknowledged writes, so it outlasts the withdrawal of a prefix, and an operator must remove it.
+func setAsideProblem(dir string) string {
+	names, _ := fs.Glob(os.DirFS(dir), datadir.AsidePrefix+"*.jsonl") // the pattern is valid
+	if len(names) == 0 {
+		return ""
+	}
+	return names[len(names)-1] + " has changes that the cluster lost, even under prefixes withdrawn since; run holdfast journal recover on it, then delete it"
+}
+
 // eraseSetAside deletes the set-aside files of an edge that has been removed, and may keep no keys.
 func eraseSetAside(dir string) error {
 	names, err := fs.Glob(os.DirFS(dir), datadir.AsidePrefix+"*")

@@ -87,6 +87,9 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 				if got := e.setAside(); !slices.Equal(got, want) {
 					w.Errorf("the edge has set aside %q, want %q", got, want)
 				}
+				w.within(time.Minute, "the home site knows whether there is a file", func() bool {
+					return strings.Contains(n1.reports()[e.name].Problem, "set-aside-") == c.rolledBack
+				})
 				n1.request("DELETE", "/v1/edges/"+e.name, "", "", "")
 				if w.within(time.Minute, "the removed edge exits", e.hasExited); len(e.setAside()) > 0 {
 					w.Error("a removed edge has kept its set-aside file")
