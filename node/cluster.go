@@ -3,6 +3,7 @@ package node
 import (
 	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,6 +47,8 @@ type clusterView struct {
 	leaderHint  atomic.Pointer[leaderInTerm]
 	leaderClock atomic.Pointer[clusterTime] // nil while not leading
 	service     serviceClock
+	// pausedProblems maps a member's ID to the Report.Problem in its last token check, if there was one.
+	pausedProblems sync.Map
 }
 
 // isLeader reports whether Raft is in the leader state. See leads for a stricter check.

@@ -181,11 +181,15 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 		if state := v.state(); state != "level" {
 			s.State = state
 		}
+		s.Problem = v.report.Problem
+		if problem, ok := re.cluster.pausedProblems.Load(m.ID); ok && v.link.Paused {
+			s.Problem = problem.(string)
+		}
 		if !v.heard {
 			return
 		}
 		s.Lag, s.Disk, s.Priority = v.lag, v.report.Disk, v.report.Priority
-		s.DiskFree, s.Degraded, s.Problem = v.report.FreeMiB<<20, v.report.Degraded, v.report.Problem
+		s.DiskFree, s.Degraded = v.report.FreeMiB<<20, v.report.Degraded
 		s.Applied, s.Lineage = v.report.Revision, hex.EncodeToString(v.report.Lineage[:])
 		s.LastContact = v.since.Round(time.Millisecond).String()
 	})

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 	"time"
@@ -59,6 +60,12 @@ func (n *Node) possibleLeaders() (ids []string) {
 	return ids
 }
 
+// PausedReport is embedded in the JSON request of [Node.CheckTokens], because a paused learner sends no [Report].
+type PausedReport struct {
+	// Problem has the same meaning as in command.Server.
+	Problem string `json:"problem,omitempty"`
+}
+
 // answerCheckTokens serves methodCheckTokens. Only members may call it, because they store all tokens anyway.
 func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte, error) {
 	if _, err := az.leaderRules(); err != nil {
@@ -66,6 +73,9 @@ func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte,
 	}
 	if _, ok := az.cluster.member(from.ID); !ok {
 		return nil, command.ErrForbidden.With("%s is not a member", from.Name)
+	}
+	if r := new(PausedReport); json.Unmarshal(req, r) == nil {
+		az.cluster.pausedProblems.Store(from.ID, r.Problem)
 	}
 	if az.cfg.CheckTokens == nil {
 		return nil, command.ErrNotReady.With("the leader does not check tokens")

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica/edge"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -28,7 +29,14 @@ func (m tokenMember) View() (command.View, error) { return m.run.node.View() }
 func (m tokenMember) OutdateSettings() { m.run.state.OutdateSettings() }
 
 func (m tokenMember) CheckTokens(ctx context.Context, c acl.TokenCheck) (changes acl.TokenChanges, err error) {
-	b, err := m.run.node.CheckTokens(ctx, bytesutil.MustJSON(c))
+	req := struct {
+		acl.TokenCheck
+		node.PausedReport
+	}{TokenCheck: c}
+	if m.run.node.Paused() {
+		req.Problem = m.run.memberProblem()
+	}
+	b, err := m.run.node.CheckTokens(ctx, bytesutil.MustJSON(req))
 	if err == nil {
 		err = json.Unmarshal(b, &changes)
 	}

@@ -42,6 +42,11 @@ func TestACLMode_SurvivesARestartOfALearnerWhoseDiskWasAlreadyFull(t *testing.T)
 }
 
 func TestACLMode_IsReportedAtHomeIfALearnerCannotStoreIt(t *testing.T) {
+	t.Run("following", func(t *testing.T) { testUnstoredACLMode(t, false) })
+	t.Run("paused", func(t *testing.T) { testUnstoredACLMode(t, true) })
+}
+
+func testUnstoredACLMode(t *testing.T, paused bool) {
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
 		n1.put("key", "value")
@@ -49,6 +54,10 @@ func TestACLMode_IsReportedAtHomeIfALearnerCannotStoreIt(t *testing.T) {
 		onDisk(h, "400m")
 		w.start(h)
 		w.awaitConnected(h)
+		if paused {
+			_, _, err := h.kv().PauseReplica(w.ctx)
+			w.must(err)
+		}
 		stop(h)
 		h.remount(syscall.MS_RDONLY)
 		launch(h)
