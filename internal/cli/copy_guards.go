@@ -24,12 +24,16 @@ func requireFlag(cmd *cobra.Command, flag, hazard, advice string) error {
 	if confirmed, err := cmd.Flags().GetBool(flag); err != nil || confirmed {
 		return err
 	}
-	advice += ", or confirm with --" + flag
-	if dryRun, _ := cmd.Flags().GetBool("dry-run"); cliutil.Strict() && !dryRun {
-		return problem.New(advice, "%s", hazard)
+	return warnOrRefuse(cmd, problem.New(advice+", or confirm with --"+flag, "%s", hazard))
+}
+
+// warnOrRefuse is like cliutil.WarnOrRefuse, but lets a dry run continue.
+func warnOrRefuse(cmd *cobra.Command, mistake error) error {
+	if dryRun, _ := cmd.Flags().GetBool("dry-run"); dryRun {
+		cliutil.Warner(cmd)(mistake.Error())
+		return nil
 	}
-	cliutil.Warner(cmd)(hazard + "; " + advice)
-	return nil
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
 }
 
 // checkEmptyPrefix requires --all if the command was given an empty prefix, as an argument or in a flag.

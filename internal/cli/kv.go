@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -306,7 +307,7 @@ that it had.`,
 			if err != nil {
 				return err
 			}
-			if err := checkNewTTL(cmd, c, args[0], ttl); err != nil {
+			if err := cmp.Or(checkEmptySegment(cmd, args[0], "allow-empty"), checkEmptyValue(cmd, c, args[0], value), checkNewTTL(cmd, c, args[0], ttl)); err != nil {
 				return err
 			}
 			opts = append(opts, client.Flags(flags), client.TTL(time.Duration(ttl)))
@@ -330,6 +331,7 @@ that it had.`,
 	conn.AddReason(cmd)
 	waits.add(cmd)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
+	cmd.Flags().Bool("allow-empty", false, "accept an empty value although it erases the stored one, or an empty segment in KEY")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
 	cmd.Flags().Var(&ttl, "ttl", "time after which the key expires, such as 60s or 7d (default: never)")
 	return cmd

@@ -103,10 +103,16 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return problem.New("name a target, or use / for the top level", "TO is empty")
 	case o.Recurse && to == "/":
 		to = ""
+		if err := requireFlag(cmd, "yes", "TO is /, so the keys go to the top level", "check for an unset shell variable"); err != nil {
+			return err
+		}
 	case !o.Recurse && strings.HasSuffix(from, "/"):
 		return problem.New("add --recurse", "%s is a prefix", from)
 	case !o.Recurse && strings.HasSuffix(to, "/"):
 		to = strings.TrimPrefix(to+path.Base(from), "/")
+	}
+	if err := checkEmptySegment(cmd, to, "yes"); err != nil {
+		return err
 	}
 	c, err := f.conn.Open()
 	if err != nil {

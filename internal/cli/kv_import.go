@@ -56,6 +56,9 @@ If the leader or the connection is lost, unacknowledged records are retried
 until --timeout passes without progress. It is safe to repeat a failed import:
 records that were already imported change nothing.
 
+A record without a TTL removes the TTL of its key. A warning names such keys
+among the first 10,000 records, or among fewer on a slow link.
+
 --prefix is added in front of each full key. To replace a prefix instead, use
 "holdfast send OLD/ --file FILE --to here/NEW/".`,
 		Example: `  holdfast kv import app.json
@@ -70,6 +73,9 @@ records that were already imported change nothing.
 			}
 			opts, err := waits.options(cmd)
 			if err != nil {
+				return err
+			}
+			if err := checkEmptySegment(cmd, prefix, "allow-empty"); err != nil {
 				return err
 			}
 			path := cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-")
@@ -94,7 +100,8 @@ records that were already imported change nothing.
 				return cliutil.ProgressState{Records: last.Records, Bytes: last.Bytes, Done: counted.n.Load(), Total: in.Size, Waiting: waiting}
 			}
 			p.Show(state(""))
-			done, err := c.Import(cmd.Context(), parsePairs(counted), client.ImportOptions{
+			ttls := ttlCheck{client: c, prefix: prefix, budget: min(timeout, lookupTimeout)}
+			done, err := c.Import(cmd.Context(), ttls.inspect(cmd.Context(), parsePairs(counted)), client.ImportOptions{
 				Prefix:     prefix,
 				BatchBytes: int(batch),
 				WaitFor:    opts,
@@ -103,6 +110,7 @@ records that were already imported change nothing.
 				Retrying:   func(err error, _ time.Duration) { p.Show(state(err.Error())) },
 			})
 			p.Clear()
+			ttls.warn(cmd, done.Records)
 			if _, malformed := errors.AsType[*formatError](err); malformed {
 				return wrongFile(stoppedImport(err, done), path, recorded.head, exportKind)
 			}
@@ -132,7 +140,7 @@ records that were already imported change nothing.
 	conn.AddReason(cmd)
 	waits.add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
-	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records")
+	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd

@@ -38,6 +38,14 @@ func TestKV_GuardsAgainstLikelyMistakes(t *testing.T) {
 		{"kv delete --recurse --yes app", `also matches "apple/"`, "--all"},
 		{"kv mv --recurse app new", `also matches "apple/"`, "--yes"},
 		{"kv import -", "no records", "--allow-empty"},
+		{"kv mv --recurse app/ /", "top level", "--yes"},
+		{"kv cp --recurse app/ env//", "empty segment", "--yes"},
+		{"kv sync one env//", "empty segment", "--allow-empty"},
+		{"kv load cut.env env//app", "empty segment", "--allow-empty"},
+		{"kv import - --prefix env//", "empty segment", "--allow-empty"},
+		{"kv put env//a 1", "empty segment", "--allow-empty"},
+		{"kv put app/a -", "erases", "--allow-empty"},
+		{`kv put app/a ""`, "erases", "--allow-empty"},
 	} {
 		t.Run(c.line, func(t *testing.T) {
 			reset := func() {
@@ -148,4 +156,25 @@ func TestExec_NoticesOneEmptyPrefix(t *testing.T) {
 	startExec(t, flags+" --allow-empty", "true").wantExit(0, "")
 	startExec(t, "--prefix /", "true").wantExit(1, "--all")
 	startExec(t, "--prefix / --all", "true").wantExit(0, "")
+}
+
+func TestKVImport_NamesKeysThatLoseTheirTTL(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/plain")
+	for _, key := range []string{"first", "kept", "last", "other"} {
+		succeed(t, "kv", "put", "--ttl", "1h", "app/"+key, "1")
+	}
+	input := `{"key":"first"}{"key":"kept","ttl":"1h"}{"key":"new"}` + strings.Repeat(`{"key":"plain"}`, 200) + `{"key":"last"}`
+	cli(t, input, "kv", "import", "--prefix", "app/").wantResult(t, 0, "no longer expire: app/first, app/last\n")
+}
+
+func TestFlags_EmptyValuesThatSelectADefaultAreReported(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	wantLine(t, "kv history app/a --since=", 0, "--since is empty")
+	t.Setenv(cliutil.StrictVariable, "1")
+	for _, line := range []string{
+		"kv history app/a --since", "kv history app/a --until", "backup set --to", "backup set --keep",
+		"kv export app/ --output", "kv import --prefix", "kv get app/a --http-addr",
+	} {
+		wantLine(t, line+"=", 1, line[strings.Index(line, "--"):]+" is empty")
+	}
 }

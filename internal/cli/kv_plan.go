@@ -55,7 +55,7 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.diff, "diff", false, "also show how the values differ, which may reveal secrets")
 	fs.BoolVar(&f.atomic, "atomic", false, "change nothing unless all changes fit in one transaction")
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
-	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values")
+	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values, or an empty segment in PREFIX")
 	fs.BoolVar(&f.force, "force", false, "allow --prune to delete most or all of the existing keys")
 	fs.BoolVar(&f.all, "all", false, allHelp)
 	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
@@ -113,6 +113,9 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 	}
 	if len(source.records) == 0 && !f.allowEmpty {
 		return problem.New("check the path, or add --allow-empty", "%s contains nothing to store%s", source.name, describeSkipped(source.skipped, "; skipped "))
+	}
+	if err := checkEmptySegment(cmd, prefix, "allow-empty"); err != nil {
+		return err
 	}
 	if err := checkWholeStore(cmd, prefix, f.all); err != nil {
 		return err
@@ -181,7 +184,7 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	}
 	if f.prune && !f.force {
 		kept := len(plan.Unchanged) + plan.Count(keysync.Update)
-		if err := checkPruneShare(cmd, plan.Count(keysync.Delete), kept, fmt.Sprintf("keys under %q", cmp.Or(prefix, "/")), f.dryRun); err != nil {
+		if err := checkPruneShare(cmd, plan.Count(keysync.Delete), kept, fmt.Sprintf("keys under %q", cmp.Or(prefix, "/"))); err != nil {
 			return nil, err
 		}
 	}
@@ -211,7 +214,7 @@ func warnOfLostAttributes(cmd *cobra.Command, plan *keysync.Plan) {
 		}
 	}
 	if len(ttls) > 0 {
-		cliutil.Warner(cmd)("these keys lose their TTL, and will no longer expire: " + cliutil.Some(ttls, namesShown))
+		cliutil.Warner(cmd)(lostTTLWarning + cliutil.Some(ttls, namesShown))
 	}
 	if len(flags) > 0 {
 		cliutil.Warner(cmd)("these keys lose the flags that another client has set: " + cliutil.Some(flags, namesShown))

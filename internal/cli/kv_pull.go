@@ -373,7 +373,7 @@ func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record) erro
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
 	}
 	if !p.force {
-		if err := checkPruneShare(cmd, len(r.Deleted), len(r.Updated)+r.Unchanged, "files in "+p.writer.Dir, p.writer.DryRun); err != nil {
+		if err := checkPruneShare(cmd, len(r.Deleted), len(r.Updated)+r.Unchanged, "files in "+p.writer.Dir); err != nil {
 			return err
 		}
 	}

@@ -14,13 +14,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// This file has the checks for a command that selects more keys than its user probably meant.
+// This file has the checks for a command that selects or erases keys that its user probably did not mean.
 
 const (
 	// allHelp is the help text of --all on commands for which "/" is the whole store.
 	allHelp = "confirm that the prefix / is meant to select every key"
-	// lockLookupTimeout limits the delay that the warning about locks adds to a command.
-	lockLookupTimeout = 5 * time.Second
+	// lookupTimeout limits the delay that a read for a warning adds to a command.
+	lookupTimeout = 5 * time.Second
 )
 
 // wholeStoreMistake describes a prefix that selects every key, as "$APP/" does if the variable is unset.
@@ -34,6 +34,29 @@ func checkWholeStore(cmd *cobra.Command, prefix string, confirmed bool) error {
 		return nil
 	}
 	return cliutil.AskOrRefuse(cmd, wholeStoreMistake("/"))
+}
+
+// checkEmptySegment requires the named flag to write to a key or prefix such as "env//", which is what
+// "env/$NAME/" gives if the variable is unset. The slashes of a URL do not count.
+func checkEmptySegment(cmd *cobra.Command, target, flag string) error {
+	if !strings.Contains(strings.ReplaceAll(target, "://", ":"), "//") {
+		return nil
+	}
+	return requireFlag(cmd, flag, fmt.Sprintf("%q has an empty segment", target), "check for an unset shell variable")
+}
+
+// checkEmptyValue requires --allow-empty to replace a value with an empty one, which is what a failed
+// command in a pipeline produces. If the key cannot be read, the write reports the cause.
+func checkEmptyValue(cmd *cobra.Command, c *client.Client, key string, value []byte) error {
+	if len(value) > 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
+	defer cancel()
+	if old, _, err := c.Get(ctx, key); err == nil && len(old.Value) > 0 {
+		return requireFlag(cmd, "allow-empty", fmt.Sprintf("the new value is empty, so it erases the value of %q", key), "check the command or file that produced it")
+	}
+	return nil
 }
 
 // checkMissingSlash asks for a confirmation if a prefix such as "app" matches both "app/" and other names,
@@ -58,21 +81,17 @@ func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string
 
 // checkPruneShare objects if --prune deletes most of the existing keys or files, which is how a truncated
 // source or a prefix that is too short shows. It does not ask, because --prune has a prompt of its own.
-func checkPruneShare(cmd *cobra.Command, deleted, kept int, what string, dryRun bool) error {
+func checkPruneShare(cmd *cobra.Command, deleted, kept int, what string) error {
 	if kept == 0 || deleted <= kept { // A source that has nothing in common with its target has a stricter check.
 		return nil
 	}
 	mistake := problem.New("check that the source is complete and the prefix is right, or add --force", "--prune deletes %d of the %d %s", deleted, deleted+kept, what)
-	if dryRun {
-		cliutil.Warner(cmd)(mistake.Error())
-		return nil
-	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
+	return warnOrRefuse(cmd, mistake)
 }
 
 // warnOfLocks warns of the given consequence if a session holds key or, with recurse, a key that starts with it.
 func warnOfLocks(cmd *cobra.Command, c *client.Client, key string, recurse bool, consequence string) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), lockLookupTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
 	defer cancel()
 	locked, _, _ := c.LockedKeys(ctx, key, client.Stale()) // Not every node can list locks.
 	if locked = slices.DeleteFunc(locked, func(k string) bool { return !recurse && k != key }); len(locked) > 0 {

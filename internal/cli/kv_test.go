@@ -64,6 +64,10 @@ func (n *fakeNode) under(prefix string) []kvEntry {
 }
 
 func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/v1/txn" {
+		http.NotFound(w, r)
+		return
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.requests++

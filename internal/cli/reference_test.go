@@ -174,7 +174,7 @@ need two dashes. Write ´--´ before arguments that begin with a dash.
 
 ## Empty values
 
-An empty value usually means none or the default, as in ´holdfast kv export -o ""´. The following flags reject an empty
+An empty value usually means none or the default, as in ´--reason ""´. The following flags reject an empty
 value, because an unset shell variable would otherwise change different data or remove a safeguard.
 
 | Command | Flags |
@@ -183,6 +183,12 @@ value, because an unset shell variable would otherwise change different data or 
 `))
 	eachCommand(root, func(cmd *cobra.Command) {
 		if flags := flagsThatNeedValues[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")]; flags != nil {
+			b.WriteString(tableRow(commandLink(cmd), "`--"+strings.Join(flags, "`, `--")+"`"))
+		}
+	})
+	b.WriteString("\nFor these flags, an empty value is a warning, or an error in strict mode:\n\n| Command | Flags |\n|---|---|\n| all | `--http-addr` |\n")
+	eachCommand(root, func(cmd *cobra.Command) {
+		if flags := flagsThatExpectValues[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")]; flags != nil {
 			b.WriteString(tableRow(commandLink(cmd), "`--"+strings.Join(flags, "`, `--")+"`"))
 		}
 	})

@@ -84,7 +84,7 @@ with empty data directories.`,
 				case f.output != "":
 					return f.save(cmd, a, f.output)
 				case folder != nil:
-					if err := checkEmptySource(cmd, c, a, prefix); err != nil {
+					if err := f.checkPrefixSource(cmd, c, a, prefix); err != nil {
 						return err
 					}
 					return f.undo(cmd, c, prefix, client.UndoOptions{Archive: a.file, Force: true})

@@ -66,10 +66,12 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 	return cliutil.Confirm(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s, including any writes made since this list was printed", meta.Address))
 }
 
+const unprotectedRestoreHelp = "confirm a restore after which protected keys need no token"
+
 // addFullRestoreFlags adds the flags that checkMostKeysDeleted and checkACLMode require.
 func addFullRestoreFlags(cmd *cobra.Command) {
 	cmd.Flags().Bool("all", false, "confirm a full restore that deletes most of the cluster's keys")
-	cmd.Flags().Bool("allow-wider", false, "confirm a full restore after which protected keys need no token")
+	cmd.Flags().Bool("allow-wider", false, unprotectedRestoreHelp)
 }
 
 // checkMostKeysDeleted requires --all if a full restore deletes more keys than it leaves. That suggests the wrong
@@ -108,8 +110,16 @@ func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.S
 	return checkMostKeysDeleted(cmd, sum, keys)
 }
 
-// checkEmptySource requires --allow-empty if a prefix that has keys is restored from a source that has none under it.
-func checkEmptySource(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) error {
+// checkPrefixSource requires --allow-empty if a prefix that has keys is restored from a source that has none under it.
+// It requires --allow-wider if the source has a stricter ACL mode, because the restore of a prefix does not raise the cluster's.
+func (f *undoFlags) checkPrefixSource(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) error {
+	if a.Keys > 0 && f.sourceMode.Enforces() {
+		current, _, _ := c.ACLMode(cmd.Context()) // earlier versions have no mode
+		if (current == command.ACLAllow || current == command.ACLOff) && f.sourceMode.Compare(current) > 0 {
+			hazard := fmt.Sprintf("the source was saved in the ACL mode %s, but this cluster's mode is %s, so the restored keys need no token", f.sourceMode, current)
+			return requireFlag(cmd, "allow-wider", hazard, "enforce ACLs in this cluster first")
+		}
+	}
 	if a.Keys > 0 {
 		return nil
 	}

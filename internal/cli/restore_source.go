@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -56,10 +57,20 @@ func (f *undoFlags) keeps(key string) bool {
 	return f.output != "" || store.Restorable(key) || strings.HasPrefix(key, store.SpaceSessions)
 }
 
+// noteACLMode records the source's ACL mode, which the snapshot file of a prefix omits.
+func (f *undoFlags) noteACLMode(c *command.Change) {
+	if c.Record.Key == store.SpaceSettings+command.SettingACLMode {
+		var s command.ACLSetting
+		_ = json.Unmarshal(c.Record.Value, &s) // the mode stays unknown
+		f.sourceMode = s.Mode
+	}
+}
+
 // fromJournal writes the selected point in time of a journal as a snapshot file.
 func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
 	err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
 		f.reached = r.Reached()
+		r.Observe = f.noteACLMode
 		info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{})
 		return err
 	})
@@ -169,12 +180,16 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 	err = f.withPlainSnapshot(cmd, &info, func(plain io.Reader) error {
 		return cliutil.Buffered(to, func(w io.Writer) error {
 			return store.WriteSnapshot(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
-				info, err = store.ReplaySnapshot(plain, store.ForSnapshotOf(prefix, func(c *command.Change) error {
+				write := store.ForSnapshotOf(prefix, func(c *command.Change) error {
 					if !f.keeps(c.Record.Key) {
 						return nil
 					}
 					return fn(c)
-				}))
+				})
+				info, err = store.ReplaySnapshot(plain, func(c *command.Change) error {
+					f.noteACLMode(c)
+					return write(c)
+				})
 				if prefix != nil && info.Covers(*prefix) {
 					info.Prefix = *prefix
 				}

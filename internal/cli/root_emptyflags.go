@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -14,8 +15,14 @@ import (
 // be dangerous. The usual cause is an unset shell variable.
 func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if err == nil && f.Changed && isEmpty(f) && needsValue(cmd, f.Name) {
-			err = problem.New("set a value, or remove the flag", "--%s is empty", f.Name)
+		if err != nil || !f.Changed || !isEmpty(f) {
+			return
+		}
+		switch mistake := problem.New("set a value, or remove the flag", "--%s is empty", f.Name); {
+		case needsValue(cmd, f.Name):
+			err = mistake
+		case f.Name == "http-addr", slices.Contains(flagsThatExpectValues[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")], f.Name):
+			err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
 		}
 	})
 	return err
@@ -29,7 +36,7 @@ func isEmpty(f *pflag.Flag) bool {
 }
 
 // flagsThatNeedValues lists, by command, the flags without which the command would change more or other data, or would
-// drop a safeguard or condition. For all other flags, an empty value means none or the default.
+// drop a safeguard or condition.
 var flagsThatNeedValues = map[string][]string{
 	"acl binding-rule create":  {"selector"},
 	"acl binding-rule update":  {"selector"},
@@ -54,6 +61,15 @@ var flagsThatNeedValues = map[string][]string{
 	"restore":                  {"from", "to", "output", "data-dir", "datacenter", "identity-file"},
 	"send":                     {"to", "keys", "file"},
 	"undo":                     {"from", "to", "since", "until", "author", "identity-file"},
+}
+
+// flagsThatExpectValues is like flagsThatNeedValues, for flags that a script may leave empty on purpose. An empty value
+// is a warning, or an error in strict mode. For flags in neither list, it means none or the default.
+var flagsThatExpectValues = map[string][]string{
+	"backup set": {"to", "keep", "base-every", "check-at"},
+	"kv export":  {"output"},
+	"kv history": {"since", "until"},
+	"kv import":  {"prefix"},
 }
 
 func needsValue(cmd *cobra.Command, flag string) bool {

@@ -30,8 +30,8 @@ type commandFlags struct {
 // declaredCommands has an entry for every command that has flags.
 var declaredCommands = map[string]commandFlags{
 	"kv get":          {args: []string{"a"}},
-	"kv list":         {args: []string{"a"}, unobservable: "keys"}, // the default
-	"kv put":          {notEmpty: "await journaled", args: []string{"a", "v"}},
+	"kv list":         {args: []string{"a"}, unobservable: "keys"},                                          // the default
+	"kv put":          {notEmpty: "await journaled", args: []string{"a", "v"}, unobservable: "allow-empty"}, // needs an empty value
 	"kv delete":       {notEmpty: "await journaled", args: []string{"a"}},
 	"kv incr":         {notEmpty: "await journaled idempotency-key"},
 	"kv renew":        {notEmpty: "await journaled"},
@@ -48,7 +48,7 @@ var declaredCommands = map[string]commandFlags{
 	"quota delete":    {},
 	"session list":    {args: []string{}},
 	"session destroy": {notEmpty: "await journaled", args: []string{"id"}},
-	"undo":            {notEmpty: "await journaled from to since until author identity-file", args: []string{"a", "--rev", "1"}, unobservable: "all allow-empty"}, // need an empty prefix and an empty source
+	"undo":            {notEmpty: "await journaled from to since until author identity-file", args: []string{"a", "--rev", "1"}, unobservable: "all allow-empty allow-wider"}, // need an empty prefix, and an empty or protected source
 
 	// The effects of these commands' flags need files, processes or a cluster, and are checked by their own tests.
 	"agent": {}, "rejoin": {}, "dev": {notEmpty: "dir"}, "dev status": {}, "check": {}, "bench": {}, "lock": {},

@@ -68,3 +68,23 @@ func TestExport_NewRunTellsARestoreFromDeletes(t *testing.T) {
 	wantOnStderr(t, 1, "nothing was deleted", "jobs", "switch", "replaced")
 	cli(t, "", "kv", "list", "--http-addr", target).wantOutput(t, "plain/a\nreplaced/a\n")
 }
+
+func TestRestore_OfAPrefixDoesNotExposeProtectedKeys(t *testing.T) {
+	file, backup := filepath.Join(t.TempDir(), "all.snap"), t.TempDir()
+	startBootstrapped(t)
+	succeed(t, "kv", "put", "app/password", "secret")
+	succeed(t, "snapshot", "save", file)
+	succeed(t, "backup", "set", "--to", backup)
+	t.Setenv(cliutil.StrictVariable, "1")
+	succeed(t, "restore", "--from", file, "--prefix", "app/", "--yes")
+	startNodeWithKeys(t, newSingleNode(t))
+	for _, source := range []string{file, backup} {
+		for _, line := range []string{"restore --prefix app/ --yes --from " + source, "undo app/ --yes --from " + file} {
+			t.Setenv(cliutil.StrictVariable, "1")
+			wantLine(t, line, 1, "--allow-wider")
+			wantLine(t, line+" --allow-wider", 0, "")
+			t.Setenv(cliutil.StrictVariable, "")
+			wantLine(t, line, 0, "need no token")
+		}
+	}
+}

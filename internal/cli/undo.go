@@ -29,6 +29,7 @@ type undoFlags struct {
 	when        pointInTimeFlags
 	waits       waitFlags // undo only
 	dryRun, yes bool
+	sourceMode  command.ACLMode     // the ACL mode of --from, once that has been read
 	output      string              // restore only: write this file instead of changing the cluster
 	target      store.RestoreTarget // restore only: write this data directory instead of changing a cluster
 	reached     uint64              // restore only: the highest revision in the journal, once that has been read
@@ -96,7 +97,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 				if err := checkCoverage(cmd.Context(), c, &a.SnapshotInfo, args[0]); err != nil {
 					return err
 				}
-				if err := checkEmptySource(cmd, c, a, args[0]); err != nil {
+				if err := f.checkPrefixSource(cmd, c, a, args[0]); err != nil {
 					return err
 				}
 				o.Archive, o.Time, o.Revision = a.file, time.Time{}, 0
@@ -115,6 +116,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	fs.String("until", "", "undo the changes made up to this time (default: now)")
 	fs.StringVar(&o.Author, "author", "", "undo only this author's changes: a token's description or accessor ID, an IP address, or reason:TEXT")
 	fs.Bool("all", false, allKeysHelp)
+	fs.Bool("allow-wider", false, unprotectedRestoreHelp)
 	fs.BoolVar(&o.Force, "force", false, "also overwrite keys that others have changed since")
 	fs.Uint64Var(&o.Index, "resume", 0, "index from the error message of an interrupted undo, to resume it")
 	return cmd

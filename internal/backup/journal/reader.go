@@ -40,6 +40,8 @@ type Reader struct {
 	// read-only. If it is not nil, writers do not know about the reader and may delete files that
 	// expire meanwhile.
 	HoldErr error
+	// Observe, unless it is nil, sees every change that WriteSnapshot replays, even one that the file omits.
+	Observe func(*command.Change)
 
 	store Store
 	ids   Identities
@@ -219,12 +221,18 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 	out := bufio.NewWriterSize(w, 256<<10)
 	err = r.Tolerate(func() error {
 		return store.WriteSnapshot(ctx, out, &info, tmp, func(fn func(*command.Change) error) (err error) {
-			info, err = r.Replay(ctx, p, p.Revision, nil, store.ForSnapshotOf(prefix, func(c *command.Change) error {
+			write := store.ForSnapshotOf(prefix, func(c *command.Change) error {
 				if keep != nil && !keep(c.Record.Key) {
 					return nil
 				}
 				return fn(c)
-			}))
+			})
+			info, err = r.Replay(ctx, p, p.Revision, nil, func(c *command.Change) error {
+				if r.Observe != nil {
+					r.Observe(c)
+				}
+				return write(c)
+			})
 			info.Revision, info.Wall = p.Revision, p.Time
 			if prefix != nil {
 				info.Prefix = *prefix
