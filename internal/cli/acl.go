@@ -323,6 +323,7 @@ func newTokenUpdate() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	flags.add(cmd)
+	addAllowClearing(cmd)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {

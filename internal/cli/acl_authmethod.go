@@ -46,6 +46,7 @@ configuration. Existing tokens are not changed.`,
 		Example: `  holdfast acl auth-method update ci --token-rate-limit 100`,
 		Args:    cliutil.Args(1, 2),
 	})
+	addAllowClearing(update)
 	return group(cmd, create, newMethodList(), newMethodRead(), update, newMethodDelete())
 }
 

@@ -192,6 +192,7 @@ func newRolePut() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&description, "description", "", "description of the role")
 	cmd.Flags().StringSliceVar(&policies, "policy", nil, "policies of the role, by name (comma-separated or repeated)")
+	addAllowClearing(cmd)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		all, _, err := c.Roles(cmd.Context(), client.Consistent())
 		if err != nil {

@@ -151,6 +151,7 @@ means that the settings are stored.`,
 	flags.StringSliceVar(&given.Recipients, "recipient", nil, "public age keys to encrypt the backup for")
 	flags.StringVar(&given.IdentityFile, "identity-file", "", "path on the nodes of the secret age key, used for trial restores and undo")
 	flags.BoolVar(&given.Override, "override", false, "allow taking over a journal's location, shortening retention or turning off encryption")
+	addAllowClearing(cmd)
 	flags.BoolVar(&yes, "yes", false, "skip the confirmation prompt for --override")
 	flags.DurationVar(&wait, "wait", 20*time.Second, "how long to wait for the first trial restore")
 	return cmd

@@ -56,6 +56,13 @@ func previewOf(s *command.JobSpec) command.JobSpec {
 // confirm reports whether the job may run. For --dry-run, and before a destructive job at a
 // terminal, it first calls preview to list the changes.
 func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) (proceed bool, err error) {
+	suspect := slices.IndexFunc(spec.To, func(e command.Endpoint) bool { return hasEmptySegment(e.Prefix) })
+	if suspect >= 0 && spec.Kind != command.JobCompare {
+		if err := checkEmptySegment(cmd, spec.To[suspect].Prefix, "allow-empty"); err != nil {
+			return false, err
+		}
+		spec.AllowEmpty = spec.AllowEmpty && spec.Prunes() // Otherwise the flag only confirmed the target.
+	}
 	if spec.AllowEmpty && !spec.Prunes() {
 		return false, rejectGiven(cmd, "unless a whole prefix is repaired or replaced", "allow-empty")
 	}

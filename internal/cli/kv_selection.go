@@ -37,12 +37,17 @@ func checkWholeStore(cmd *cobra.Command, prefix string, confirmed bool) error {
 }
 
 // checkEmptySegment requires the named flag to write to a key or prefix such as "env//", which is what
-// "env/$NAME/" gives if the variable is unset. The slashes of a URL do not count.
+// "env/$NAME/" gives if the variable is unset.
 func checkEmptySegment(cmd *cobra.Command, target, flag string) error {
-	if !strings.Contains(strings.ReplaceAll(target, "://", ":"), "//") {
+	if !hasEmptySegment(target) {
 		return nil
 	}
 	return requireFlag(cmd, flag, fmt.Sprintf("%q has an empty segment", target), "check for an unset shell variable")
+}
+
+// hasEmptySegment reports whether name has two slashes in a row. The slashes of a URL do not count.
+func hasEmptySegment(name string) bool {
+	return strings.Contains(strings.ReplaceAll(name, "://", ":"), "//")
 }
 
 // checkEmptyValue requires --allow-empty to replace a value with an empty one, which is what a failed

@@ -174,24 +174,27 @@ need two dashes. Write ´--´ before arguments that begin with a dash.
 
 ## Empty values
 
-An empty value usually means none or the default, as in ´--reason ""´. The following flags reject an empty
-value, because an unset shell variable would otherwise change different data or remove a safeguard.
-
-| Command | Flags |
-|---|---|
-| all | ´--journaled´, ´--await´, ´--except´ |
+A flag with an empty value usually comes from an unset shell variable. It causes a warning, or an error in
+[strict mode](../guides/use-the-cli.md#strict-mode). The following tables list the exceptions.
 `))
-	eachCommand(root, func(cmd *cobra.Command) {
-		if flags := flagsThatNeedValues[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")]; flags != nil {
-			b.WriteString(tableRow(commandLink(cmd), "`--"+strings.Join(flags, "`, `--")+"`"))
+	for _, table := range []struct {
+		intro string
+		flags flagsByCommand
+	}{
+		{"These flags accept an empty value, which means none:", flagsThatMayBeEmpty},
+		{"For these flags, an empty value clears a setting. Confirm it with `--allow-empty`:", flagsThatClearSettings},
+		{"For these flags, the command checks an empty value before it changes anything, and says how to proceed:", flagsWithOwnEmptyCheck},
+		{"These flags reject an empty value even outside strict mode:", flagsThatNeedValues},
+	} {
+		b.WriteString("\n" + table.intro + "\n\n| Command | Flags |\n|---|---|\n")
+		row := func(command string, flags []string) {
+			if flags != nil {
+				b.WriteString(tableRow(command, "`--"+strings.Join(flags, "`, `--")+"`"))
+			}
 		}
-	})
-	b.WriteString("\nFor these flags, an empty value is a warning, or an error in strict mode:\n\n| Command | Flags |\n|---|---|\n| all | `--http-addr` |\n")
-	eachCommand(root, func(cmd *cobra.Command) {
-		if flags := flagsThatExpectValues[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")]; flags != nil {
-			b.WriteString(tableRow(commandLink(cmd), "`--"+strings.Join(flags, "`, `--")+"`"))
-		}
-	})
+		row("all", table.flags[allCommands])
+		eachCommand(root, func(cmd *cobra.Command) { row(commandLink(cmd), table.flags.of(cmd)) })
+	}
 	b.WriteString("\n## Repeated flags\n\n")
 	b.WriteString(paragraph("If you repeat a flag that takes a list, the command uses all values. For most other flags, it uses the last value."))
 	b.WriteString(paragraph("Where one of the following flags takes a single value, a second value is an error, because the command would otherwise " +

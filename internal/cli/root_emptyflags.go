@@ -11,17 +11,20 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// rejectEmptyFlags rejects a flag that is on the command line with an empty value, if running without the flag would
-// be dangerous. The usual cause is an unset shell variable.
+// rejectEmptyFlags reports a flag that is on the command line with an empty value, because the usual cause is an unset
+// shell variable. Unless a table below lists the flag, that is a warning, or an error in strict mode.
 func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if err != nil || !f.Changed || !isEmpty(f) {
 			return
 		}
 		switch mistake := problem.New("set a value, or remove the flag", "--%s is empty", f.Name); {
-		case needsValue(cmd, f.Name):
+		case flagsThatMayBeEmpty.has(cmd, f.Name), flagsWithOwnEmptyCheck.has(cmd, f.Name):
+		case flagsThatNeedValues.has(cmd, f.Name):
 			err = mistake
-		case f.Name == "http-addr", slices.Contains(flagsThatExpectValues[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")], f.Name):
+		case flagsThatClearSettings.has(cmd, f.Name):
+			err = requireFlag(cmd, "allow-empty", "--"+f.Name+" is empty, which clears the setting", "check for an unset shell variable")
+		default:
 			err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
 		}
 	})
@@ -32,12 +35,56 @@ func isEmpty(f *pflag.Flag) bool {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		return len(list.GetSlice()) == 0 || slices.Contains(list.GetSlice(), "")
 	}
-	return f.Value.Type() == "string" && f.Value.String() == ""
+	return f.Value.String() == ""
 }
 
-// flagsThatNeedValues lists, by command, the flags without which the command would change more or other data, or would
-// drop a safeguard or condition.
-var flagsThatNeedValues = map[string][]string{
+// flagsByCommand maps a command, such as "kv put", or allCommands to the names of flags.
+type flagsByCommand map[string][]string
+
+const allCommands = "*"
+
+func (t flagsByCommand) of(cmd *cobra.Command) []string {
+	return t[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")]
+}
+
+func (t flagsByCommand) has(cmd *cobra.Command, flag string) bool {
+	return slices.Contains(t[allCommands], flag) || slices.Contains(t.of(cmd), flag)
+}
+
+// flagsThatMayBeEmpty lists the flags for which an empty value means "none" and can neither lose nor expose data.
+var flagsThatMayBeEmpty = flagsByCommand{
+	allCommands: {"reason", "description", "separator"},
+	"agent":     {"http", "https", "join", "join-token"},
+	"kv watch":  {"after"},
+}
+
+// flagsThatClearSettings lists the flags for which an empty value is the way to clear a stored setting.
+// Their commands call addAllowClearing.
+var flagsThatClearSettings = flagsByCommand{
+	"acl auth-method update": {"token-name-format"},
+	"acl role put":           {"policy"},
+	"acl token update":       {"policy", "role", "site", "from", "certificate"},
+	"backup set":             {"identity-file"},
+}
+
+// addAllowClearing adds the flag that confirms an empty value for one of flagsThatClearSettings.
+func addAllowClearing(cmd *cobra.Command) {
+	cmd.Flags().Bool("allow-empty", false, "confirm that a flag with an empty value is meant to clear its setting")
+}
+
+// flagsWithOwnEmptyCheck lists the flags whose command rejects an empty value, or requires a confirmation, by itself.
+var flagsWithOwnEmptyCheck = flagsByCommand{
+	"backup set":      {"recipient"},
+	"compare":         {"prefix"},
+	"import":          {"prefix", "from-prefix"},
+	"journal recover": {"prefix"},
+	"restore":         {"prefix"},
+	"sites set":       {"prefix", "write-prefix"},
+}
+
+// flagsThatNeedValues lists the flags for which an empty value is an error even outside strict mode.
+var flagsThatNeedValues = flagsByCommand{
+	allCommands:                {"journaled", "await", "except"},
 	"acl binding-rule create":  {"selector"},
 	"acl binding-rule update":  {"selector"},
 	"acl reset":                {"data-dir"},
@@ -61,18 +108,4 @@ var flagsThatNeedValues = map[string][]string{
 	"restore":                  {"from", "to", "output", "data-dir", "datacenter", "identity-file"},
 	"send":                     {"to", "keys", "file"},
 	"undo":                     {"from", "to", "since", "until", "author", "identity-file"},
-}
-
-// flagsThatExpectValues is like flagsThatNeedValues, for flags that a script may leave empty on purpose. An empty value
-// is a warning, or an error in strict mode. For flags in neither list, it means none or the default.
-var flagsThatExpectValues = map[string][]string{
-	"backup set": {"to", "keep", "base-every", "check-at"},
-	"kv export":  {"output"},
-	"kv history": {"since", "until"},
-	"kv import":  {"prefix"},
-}
-
-func needsValue(cmd *cobra.Command, flag string) bool {
-	return flag == "journaled" || flag == "await" || flag == "except" ||
-		slices.Contains(flagsThatNeedValues[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")], flag)
 }

@@ -43,7 +43,7 @@ type snapshotReport struct {
 }
 
 func newSnapshotSave() *cobra.Command {
-	var stale bool
+	var stale, force bool
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Save a snapshot of the cluster to a file",
@@ -57,6 +57,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&stale, "stale", false, "save the node's local replica, however stale it is; works without a leader")
+	cmd.Flags().BoolVar(&force, "force", false, "confirm replacing a snapshot file of another cluster")
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		var opts []client.ReadOption
@@ -79,11 +80,19 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			p.r = io.TeeReader(archive, w)
 			r.SnapshotInfo, r.Meta, err = store.CheckSnapshot(p, "")
 			r.Size = p.bytes
-			if err == nil && r.Keys == 0 {
-				p.clear()
-				return confirmEmptySnapshot(cmd, r.File)
+			if err != nil {
+				return err
 			}
-			return err
+			p.clear()
+			if r.Keys == 0 {
+				if err := confirmEmptySnapshot(cmd, r.File); err != nil || !cliutil.Strict() {
+					return err
+				}
+			}
+			if replaced == "" || force {
+				return nil
+			}
+			return checkSameCluster(cmd, r.File, r.Cluster)
 		})
 		p.clear()
 		if errors.Is(err, command.ErrArchive) {
@@ -95,6 +104,20 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 		return conn.LineTo(messages, r, "saved %s and %s at index %d to %s (%s)%s",
 			units.Plural(r.Keys, "key"), units.Plural(r.Sessions, "session"), r.Revision, r.File, units.Bytes(r.Size), replaced)
 	})
+}
+
+// checkSameCluster asks for a confirmation if path is a valid snapshot file with the keys of another cluster.
+func checkSameCluster(cmd *cobra.Command, path, cluster string) error {
+	previous, f, err := openSnapshotFile(cmd, path)
+	if err != nil {
+		return nil
+	}
+	_ = f.Close()
+	if previous.Cluster == cluster || previous.Keys == 0 {
+		return nil
+	}
+	return cliutil.AskOrRefuse(cmd, problem.New("check the address and the file name, or add --force",
+		"the previous %s is a snapshot of cluster %s, but this is cluster %s", path, previous.Cluster, cluster))
 }
 
 // progressReader shows the number of bytes read from r, if w is a terminal. Unlike

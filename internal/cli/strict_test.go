@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
@@ -87,4 +88,30 @@ func TestRestore_OfAPrefixDoesNotExposeProtectedKeys(t *testing.T) {
 			wantLine(t, line, 0, "need no token")
 		}
 	}
+}
+
+func TestStrict_CopiesRejectATargetWithAnEmptySegment(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	wantLine(t, "send app/ --to here/lax//", 0, "empty segment")
+	t.Setenv(cliutil.StrictVariable, "1")
+	for _, line := range []string{
+		"send app/ --to here/a//", "mirror app/ --to here/b//", "import --from here/app/ --prefix c// --once",
+		"compare here/app/ here/d// --repair a-to-b",
+	} {
+		wantLine(t, line+" --yes", 1, "empty segment")
+		succeed(t, strings.Fields(line+" --yes --allow-empty")...)
+	}
+}
+
+func TestStrict_SnapshotSaveKeepsTheFileOfAnotherCluster(t *testing.T) {
+	t.Setenv(cliutil.StrictVariable, "1")
+	file := filepath.Join(t.TempDir(), "home.snap")
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	succeed(t, "snapshot", "save", file)
+	succeed(t, "snapshot", "save", file)
+	before := cli(t, "", "snapshot", "inspect", file).out
+	startNodeWithKeys(t, newSingleNode(t), "other/a")
+	wantOnStderr(t, 1, "--force", "snapshot", "save", file, "--yes")
+	cli(t, "", "snapshot", "inspect", file).wantOutput(t, before)
+	succeed(t, "snapshot", "save", file, "--force")
 }
