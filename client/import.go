@@ -221,7 +221,7 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 			backoff.Reset()
 			progress = time.Now()
 		}
-		if mayHaveHappened(err) {
+		if mayHaveHappened(err) || errors.Is(err, command.ErrNotJournaled) {
 			unsure = len(b.ends)
 		}
 		stop := &ImportError{Record: m.done.Records + 1, Key: b.ends[acked].key, Unsure: uint64(max(unsure-acked, 0)), Err: trimRecordPrefix(err)}

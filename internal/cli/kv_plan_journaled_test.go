@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-func TestKVSync_DoesNotDenyAWriteThatIsNotJournaled(t *testing.T) {
+func TestKVSyncAndImport_DoNotDenyAWriteThatIsNotJournaled(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Consul-Index", "1")
 		w.Header().Set("Content-Type", "application/json")
-		if r.URL.Path != "/v1/txn" {
+		if r.URL.Path != "/v1/txn" && r.URL.Path != "/v1/bulk/" {
 			io.WriteString(w, "[]")
 			return
 		}
@@ -26,6 +26,9 @@ func TestKVSync_DoesNotDenyAWriteThatIsNotJournaled(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "a"), []byte("1"), 0o600); err != nil {
 		t.Fatal(err)
+	}
+	if r := cli(t, `{"key":"a"}`, "kv", "import", "--http-addr", server.URL, "--timeout", "1ms"); r.status == 0 || !strings.Contains(r.err, "up to 1 more may have been") {
+		t.Errorf("%+v", r)
 	}
 	r := cli(t, "", "kv", "sync", "--http-addr", server.URL, dir, "app/")
 	if r.status == 0 || !strings.Contains(r.err, "1 of 1 changes were applied") || !strings.Contains(r.err, "--journaled") {

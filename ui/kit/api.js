@@ -105,7 +105,7 @@ export async function search(prefix, query, signal, progress) {
 }
 
 /** uncertain lists the codes of the errors after which a write may have been applied. */
-export const uncertain = ["outcome_unknown", "request_cancelled", "peer_failed", "internal"];
+export const uncertain = ["outcome_unknown", "request_cancelled", "peer_failed", "internal", "not_journaled"];
 const repeatFor = 60_000;
 
 /**
@@ -120,6 +120,7 @@ export async function write(target, options) {
       return await request(target, { method: "PUT", ...options, headers });
     } catch (error) {
       if (!(error instanceof Refusal)) throw error;
+      if (error.code === "not_journaled") throw Object.assign(error, { outcome: "The write was applied." });
       const passes = error.status === 0 || error.status >= 500;
       mayHaveHappened ||= error.code ? uncertain.includes(error.code) : passes; // An error without a code is not from the node.
       if (!mayHaveHappened) throw Object.assign(error, { outcome: "Nothing was written." });
