@@ -11,6 +11,9 @@ const SettingLockPause = "lock-pause"
 // LocksPaused begins the detail of the [ErrBusy] with which the leader rejects a lock during a pause.
 const LocksPaused = "no locks are granted"
 
+// LockPauseReason explains a pause in errors, logs and diagnostics.
+const LockPauseReason = "holders from before a restore, a rollback or a site promotion may still be running"
+
 // The bounds of a LockPause. The lower one is the default TTL of lock clients plus the default lock-delay.
 // The upper one keeps a single session with a long TTL from stopping all locks for hours.
 const (

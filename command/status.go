@@ -170,6 +170,8 @@ type ReplicaStatus struct {
 	Degraded string `json:",omitempty"`
 	// FaultyLinks lists the node's links that do not carry full-size messages.
 	FaultyLinks []FaultyLink `json:",omitempty"`
+	// LocksPaused is for how many more milliseconds no locks are granted. Only the leader sets it.
+	LocksPaused int64 `json:",omitempty"`
 	// ClockProblem says how the clock of a learner or an edge is wrong or suspicious.
 	ClockProblem string `json:",omitempty"`
 	// Problem describes a fault that does not affect replication: an address on which a learner or an
@@ -308,6 +310,8 @@ type NodeStatus struct {
 	// still ready.
 	Degraded    string
 	FaultyLinks []FaultyLink
+	// LocksPaused is for how much longer this node, as the leader, grants no locks.
+	LocksPaused time.Duration
 	Disk        Disk
 	Started     time.Time
 	Version     string

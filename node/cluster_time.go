@@ -2,6 +2,7 @@ package node
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -59,6 +60,9 @@ type clusterTime struct {
 	base    command.Stamp // cluster time at since
 	since   time.Duration // start of the leadership, on the monotonic clock
 	elapsed func() time.Duration
+
+	// These cluster times are only for reporting; see knownLockPause.
+	locksPausedUntil, witnessesAwaitedUntil atomic.Int64
 }
 
 func (t *clusterTime) now() command.Stamp { return t.base + command.Stamp(t.elapsed()) }

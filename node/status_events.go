@@ -36,6 +36,7 @@ type eventLog struct {
 	waiting     bool        // whether the wait for the first leader has been logged
 	members     map[string]*memberContact
 	lostSites   map[string]time.Time // the last contact with each lost site
+	locks       lockPauseWatch
 }
 
 // namedLeader is the leader of a term.
@@ -77,6 +78,7 @@ func (ev *eventLog) run() {
 	for {
 		changed := ev.cluster.changes()
 		ev.record(ev.observe())
+		ev.recordLockPause()
 		select {
 		case <-changed:
 		case <-tick.C:

@@ -20,14 +20,12 @@ func (wg *writeGate) lockPauseLeft(ctx context.Context, w groupcommit.Write) (ti
 		return 0, command.ErrNotLeader
 	}
 	if !wg.rollbacks.awaitWitnesses(ctx) && !wg.hasResultOf(w.Once) {
-		return max(witnessWait-wg.cluster.serviceTime(), time.Second), nil
+		left := max(witnessWait-wg.cluster.serviceTime(), time.Second)
+		clock.witnessesAwaitedUntil.Store(int64(clock.now()) + int64(left))
+		return left, nil
 	}
-	view, err := wg.state.View()
-	if err != nil {
-		return 0, err
-	}
-	p, err := command.ReadLockPause(view)
-	view.Close()
+	clock.witnessesAwaitedUntil.Store(0)
+	p, err := readLockPause(wg.state)
 	if err != nil || p.Length == 0 || wg.hasResultOf(w.Once) {
 		return 0, err
 	}
@@ -38,6 +36,15 @@ func (wg *writeGate) lockPauseLeft(ctx context.Context, w groupcommit.Write) (ti
 		}
 	}
 	return max(time.Duration(p.Until-clock.now()), 0), nil
+}
+
+func readLockPause(state StateReader) (command.LockPause, error) {
+	view, err := state.View()
+	if err != nil {
+		return command.LockPause{}, err
+	}
+	defer view.Close()
+	return command.ReadLockPause(view)
 }
 
 func acquiresLock(c command.Command) bool {
@@ -55,7 +62,7 @@ func (wg *writeGate) refuseLock(c command.Command, left time.Duration) (command.
 	if lock, ok := c.(*command.Lock); ok && !lock.Wait || c.Kind() == command.KindPut {
 		return command.Result{Revision: wg.state.Revision()}, nil
 	}
-	return command.Result{}, command.ErrBusy.With("no locks are granted for another %v, because holders from before a restore, a rollback or a site promotion may still be running", left.Round(time.Second))
+	return command.Result{}, command.ErrBusy.With("%s for another %v, because %s", command.LocksPaused, left.Round(time.Second), command.LockPauseReason)
 }
 
 func setLockPause(p command.LockPause) command.Command {

@@ -132,6 +132,9 @@ func (n Node) diagnose(r reporter) {
 	if n.Replica.Problem != "" {
 		r.addProblem(n.Replica.Problem)
 	}
+	if left := time.Duration(n.Replica.LocksPaused) * time.Millisecond; left > 0 {
+		r.add(Warning, "locks", "wait until the pause has ended", "%s for another %v, because %s", command.LocksPaused, left.Round(time.Second), command.LockPauseReason)
+	}
 	if n.Replica.Unguarded {
 		r.add(Critical, "access", "restart the node with --acl", "the cluster uses ACLs, but this node allows all reads")
 	}

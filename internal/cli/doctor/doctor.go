@@ -24,7 +24,7 @@ var severities = []Severity{Critical, Warning, Note}
 
 // Checks lists the categories of findings, with causes before their effects. For example, a failed
 // disk explains a lost quorum, which explains a lagging replica.
-var Checks = []string{"settings", "disks", "certificates", "ports", "links", "limits", "clocks", "members", "quorum", "copies", "lag", "access", "versions", "backups", "jobs"}
+var Checks = []string{"settings", "disks", "certificates", "ports", "links", "limits", "clocks", "members", "quorum", "copies", "lag", "locks", "access", "versions", "backups", "jobs"}
 
 // Finding is one problem, with its remedy.
 type Finding struct {

@@ -65,6 +65,7 @@ func TestDiagnose(t *testing.T) {
 			c.Nodes[0].Replica.Safeguards = map[string]bool{"client-ca": true, "allow-nodes": false}
 			n2.Replica.Safeguards = map[string]bool{"client-ca": false, "allow-nodes": false}
 		}, "warning access n2"},
+		{func() { n2.Replica.LocksPaused = 9000 }, "warning locks n2"},
 		{func() { n2.Replica.Unguarded = true }, "critical access n2"},
 		{func() { n2.gauges["process_open_fds"] = 7e4 }, "warning limits n2"},
 		{func() { n2.gauges["holdfast_store_file_bytes"] = 2 << 40 }, "warning disks n2"},

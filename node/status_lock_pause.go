@@ -1,0 +1,51 @@
+package node
+
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// A Consul client only gets false while locks are paused, so the leader's log and status must give the cause.
+
+// lockPauseWatch is what eventLog remembers about the pause of locks during one leadership.
+type lockPauseWatch struct {
+	tenure   *clusterTime
+	settings *uint64 // the value of SettingsChanged when the pause was last read
+	paused   bool
+}
+
+// knownLockPause returns for how much longer locks are paused, without reading the state. It returns 0 if t is nil.
+func (t *clusterTime) knownLockPause() time.Duration {
+	if t == nil {
+		return 0
+	}
+	until := max(t.locksPausedUntil.Load(), t.witnessesAwaitedUntil.Load())
+	return max(time.Duration(until-int64(t.now())), 0)
+}
+
+// recordLockPause updates the leader's knownLockPause, and logs when a pause begins and ends.
+func (ev *eventLog) recordLockPause() {
+	t, w := ev.cluster.tenure(), &ev.locks
+	if t != w.tenure {
+		*w = lockPauseWatch{tenure: t}
+	}
+	if t == nil {
+		return
+	}
+	if settings := ev.state.SettingsChanged(); w.settings == nil || settings != *w.settings {
+		p, err := readLockPause(ev.state)
+		if err != nil {
+			return // lock requests report this error
+		}
+		w.settings = new(settings)
+		t.locksPausedUntil.Store(int64(p.Until))
+	}
+	left := t.knownLockPause()
+	if left > 0 && !w.paused {
+		ev.log.Warn("locks are paused; attempts to acquire one fail", "for", left.Round(time.Second), "because", command.LockPauseReason)
+	} else if left == 0 && w.paused {
+		ev.log.Info("locks are granted again")
+	}
+	w.paused = left > 0
+}
