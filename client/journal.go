@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -118,9 +119,7 @@ func (c *Client) AckJournal(ctx context.Context, name string, ack command.Journa
 //
 // It returns [command.ErrCompacted] if the cluster's history does not continue from that position.
 func (c *Client) JournalChanges(ctx context.Context, after command.Moment) (page []byte, err error) {
-	r := request{method: http.MethodGet, path: "/v1/journal/changes", ofJournal: true, query: param(
-		"after", fmt.Sprintf("%s-%d-%d-%s", after.Cluster, after.Epoch, after.Revision, after.Lineage),
-	)}
+	r := request{method: http.MethodGet, path: "/v1/journal/changes", ofJournal: true, query: param("after", journalPosition(after))}
 	var received byteCounter
 	err = c.failoverPinging(ctx, r, received.Load, func(ctx context.Context, s server) (bool, error) {
 		ctx, dog := newWatchdog(ctx, c.timeout)
@@ -145,6 +144,10 @@ func (c *byteCounter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+func journalPosition(after command.Moment) string {
+	return fmt.Sprintf("%s-%d-%d-%s", after.Cluster, after.Epoch, after.Revision, after.Lineage)
+}
+
 // JournalBase downloads a snapshot file to serve as the starting point of a journal. It calls begin
 // with a description of the snapshot, including its revision, and copies the file to the writer
 // that begin returns. It blocks until the download is complete, and does not fail over after it has
@@ -156,7 +159,10 @@ func (c *Client) JournalBase(ctx context.Context, want command.BaseRequest, begi
 	} else {
 		r.query.SetNonZero("rev", want.Revision)
 	}
-	return c.doLong(ctx, r, func(s server, res *http.Response) error {
+	if want.After.Revision > 0 {
+		r.query.Set("after", journalPosition(want.After))
+	}
+	err := c.doLong(ctx, r, func(s server, res *http.Response) error {
 		var base command.Base
 		if err := json.Unmarshal([]byte(res.Header.Get("X-Holdfast-Base")), &base); err != nil {
 			return foreignError(s, res, "no valid X-Holdfast-Base header")
@@ -164,4 +170,9 @@ func (c *Client) JournalBase(ctx context.Context, want command.BaseRequest, begi
 		_, err := io.Copy(begin(base), res.Body)
 		return err
 	})
+	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && want.After.Revision > 0 {
+		want.After = command.Moment{} // earlier versions reject the parameter
+		return c.JournalBase(ctx, want, begin)
+	}
+	return err
 }

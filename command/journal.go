@@ -28,9 +28,12 @@ func ShortID(cluster string) string { return cluster[:min(len(cluster), 8)] }
 // from. The zero value selects the current revision.
 type BaseRequest struct {
 	Revision uint64
-	// Earliest selects the revision of the last restore or the first revision of the current epoch,
+	// Earliest selects the revision of the last restore or the first revision after the last jump,
 	// whichever is later, provided that it is still in history.
 	Earliest bool
+	// After is the end of the caller's journal, if it has one. Earliest then selects the first restore
+	// or jump in history after that point, so that the journal can copy the changes between two jumps.
+	After Moment
 }
 
 // Base describes the snapshot file that a journal starts from.

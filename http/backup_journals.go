@@ -40,7 +40,7 @@ func backupRoutes() []route {
 	undoes := ofArchive | set(paramAt, paramRev, paramChange)
 	all := []route{
 		{method: get, path: "/v1/journal/changes", params: everywhere | set(paramAfter), handle: (*Server).getJournalChanges, rule: ruleACLWrite, routine: true},
-		{method: get, path: "/v1/journal/base", params: everywhere | set(paramRev), handle: (*Server).getJournalBase, rule: ruleACLWrite},
+		{method: get, path: "/v1/journal/base", params: everywhere | set(paramRev, paramAfter), handle: (*Server).getJournalBase, rule: ruleACLWrite},
 		{method: get, path: "/v1/journals", params: everywhere, handle: (*Server).getJournals, rule: ruleOperatorRead},
 		{method: put, path: "/v1/journal/state/*name", params: everywhere, handle: (*Server).ackJournal, rule: ruleACLWrite, routine: true},
 		{method: del, path: "/v1/journal/state/*name", params: everywhere, handle: (*Server).forgetJournal, rule: ruleOperatorWrite},
@@ -69,11 +69,20 @@ func backupRoutes() []route {
 	return all
 }
 
-// getJournalChanges serves GET /v1/journal/changes?after=CLUSTER-EPOCH-REVISION-LINEAGE.
-func (s *Server) getJournalChanges(x *exchange) error {
+// journalPosition parses the after parameter.
+func (x *exchange) journalPosition() (command.Moment, error) {
 	var after command.Moment
 	if _, err := fmt.Sscan(strings.ReplaceAll(x.q.get(paramAfter), "-", " "), &after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
-		return badRequest("Invalid after: must have the form CLUSTER-EPOCH-REVISION-LINEAGE").advise("this endpoint is meant for the holdfast journal command")
+		return after, badRequest("Invalid after: must have the form CLUSTER-EPOCH-REVISION-LINEAGE").advise("this endpoint is meant for the holdfast journal command")
+	}
+	return after, nil
+}
+
+// getJournalChanges serves GET /v1/journal/changes?after=CLUSTER-EPOCH-REVISION-LINEAGE.
+func (s *Server) getJournalChanges(x *exchange) error {
+	after, err := x.journalPosition()
+	if err != nil {
+		return err
 	}
 	page, err := s.cfg.Backups.JournalChanges(x.r.Context(), after)
 	// The call may have blocked, so check the token again.
@@ -95,7 +104,12 @@ func (s *Server) getJournalChanges(x *exchange) error {
 func (s *Server) getJournalBase(x *exchange) error {
 	var err error
 	want := command.BaseRequest{Earliest: x.q.get(paramRev) == "earliest"}
-	if !want.Earliest {
+	switch {
+	case x.q.has(paramAfter) && !want.Earliest:
+		err = badRequest("Invalid after: it requires rev=earliest").advise("remove one of the two parameters")
+	case x.q.has(paramAfter):
+		want.After, err = x.journalPosition()
+	case !want.Earliest:
 		want.Revision, err = x.q.positiveNumber(paramRev)
 	}
 	if err == nil {

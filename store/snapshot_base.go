@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -34,19 +35,15 @@ func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest
 		return err
 	}
 	m, origin, rev := v.version.meta, v.version.file.origin, want.Revision
-	var fork command.Fork
-	if len(m.Forks) > 0 {
-		fork = m.Forks[len(m.Forks)-1]
-	}
-	if earliest := max(m.Restored.Revision, fork.Begins); want.Earliest && earliest >= v.floor {
-		rev = earliest
+	if want.Earliest {
+		rev = v.timelineStart(want.After)
 	}
 	if rev == 0 {
 		rev = max(m.Revision, 1)
 	}
 	base := command.Base{Follows: rev - 1}
-	if rev == fork.Begins {
-		base.Follows = fork.Revision
+	if i := slices.IndexFunc(m.Forks, func(f command.Fork) bool { return f.Begins == rev }); i >= 0 {
+		base.Follows = m.Forks[i].Revision
 	} else if rev == m.Restored.Revision && m.Restored.Follows > 0 {
 		base.Follows = m.Restored.Follows
 	}
@@ -56,6 +53,28 @@ func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest
 		return err
 	}
 	return use(&snapshotWriter{ctx: ctx, revision: rev, source: pageSource{view: s.view, origin: origin}}, m, base)
+}
+
+// timelineStart returns the revision that command.BaseRequest.Earliest selects, or 0 if it is not in history.
+func (v *View) timelineStart(after command.Moment) (rev uint64) {
+	m := &v.version.meta
+	starts := []uint64{m.Restored.Revision}
+	for _, f := range m.Forks {
+		if f.Begins > m.Restored.Revision {
+			starts = append(starts, f.Begins)
+		}
+	}
+	for _, start := range starts {
+		if start < v.floor {
+			continue
+		}
+		if rev = start; after.Revision > 0 && start > after.Revision {
+			if at, err := v.moment(start); err == nil && at.Epoch >= after.Epoch {
+				break
+			}
+		}
+	}
+	return rev
 }
 
 // TrialRestore checks a backup. It calls the open callback to get a snapshot file, builds a state

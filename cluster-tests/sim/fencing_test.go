@@ -280,3 +280,48 @@ func TestAdvanceRevision_KeepsHistoryStreamsAndTheBackup(t *testing.T) {
 		}
 	})
 }
+
+func TestJournal_CopiesTheChangesBetweenJumpsThatItMissed(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{}, plan{}, func(t *testing.T, a, _ *side) {
+		dir := journal.Dir(filepath.Join(t.TempDir(), "j"))
+		follow := func() command.Coverage {
+			ctx, cancel := context.WithTimeout(a.ctx, 20*time.Second)
+			defer cancel()
+			w := journal.NewWriter(journal.Config{Name: "j", Source: a.as(""), Store: dir})
+			w.Run(ctx)
+			ack, _ := w.Status()
+			return ack.Coverage
+		}
+		follow()
+		for i := range 3 {
+			_, _, err := a.kv.AdvanceRevision(a.ctx, 0)
+			a.must(err)
+			a.write(fmt.Sprint("k=", i))
+		}
+		got := follow()
+		if len(got) != 4 {
+			t.Fatalf("the journal has %s", got.Describe())
+		}
+		for i, next := range got[1:] {
+			if next.Follows != got[i].Last.Revision {
+				t.Errorf("the journal has a gap: %s", got.Describe())
+			}
+		}
+	})
+}
+
+func TestLockPause_ShowsInTheLeadersStatus(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{voters: 1}, plan{}, func(t *testing.T, a, _ *side) {
+		_, _, err := a.kv.AdvanceRevision(a.ctx, 0)
+		a.must(err)
+		for _, want := range []bool{true, false} {
+			a.await(func() string {
+				s, _, err := a.kv.ReplicaStatus(a.ctx)
+				return unless(err == nil && (s.LocksPaused > 0) == want, "locks are paused for %d ms: %v", s.LocksPaused, err)
+			})
+			a.fencingToken()
+		}
+	})
+}

@@ -75,7 +75,7 @@ func (k *fork) locate(ctx context.Context, r *journal.Reader, coverage command.C
 	switch {
 	case k.kept == 0:
 		return problem.New("specify --timeline, and --after-rev with the last revision of it that the cluster still has", "history no longer shows where the cluster left timeline %d", span.Timeline)
-	case k.kept < span.First.Revision && (k.span == 0 || !beginsEpoch(span) || coverage[k.span-1].First.Epoch >= span.First.Epoch):
+	case k.kept < span.First.Revision && (k.span == 0 || !keepsKeys(&coverage[k.span-1], span)):
 		return problem.New(fmt.Sprintf("to return to the last state of that timeline, use holdfast restore --timeline %d; to recover only its later writes, give --timeline %[1]d --after-rev %d", span.Timeline, span.First.Revision),
 			"the cluster continues from revision %d, and lacks the restore or the missed changes with which timeline %d begins", k.kept, span.Timeline)
 	}
@@ -100,7 +100,7 @@ func intactEnd(r *journal.Reader) (journal.Point, error) {
 func promotionForks(ctx context.Context, c *client.Client, coverage command.Coverage) (forks []fork, err error) {
 	// The header of the earliest available base shows where the current home site's history began,
 	// even if no journal writer has followed that site yet.
-	own, err := baseHeader(ctx, c, command.BaseRequest{Earliest: true})
+	own, err := baseHeader(ctx, c, command.BaseRequest{Earliest: true, After: coverage[len(coverage)-1].Last})
 	if err != nil {
 		return nil, err
 	}
@@ -129,6 +129,15 @@ func promotionForks(ctx context.Context, c *client.Client, coverage command.Cove
 // causes.
 func beginsEpoch(i *command.Interval) bool {
 	return i.First.Revision > i.Follows && (i.First.Revision-i.Follows)%(1<<32) == 0
+}
+
+// keepsKeys reports whether next begins with a site promotion, or with an advance of revisions at the end
+// of prev. Unlike a restore, neither changes any key.
+func keepsKeys(prev, next *command.Interval) bool {
+	if beginsEpoch(next) {
+		return prev.First.Epoch < next.First.Epoch
+	}
+	return next.Follows == prev.Last.Revision && next.First.Revision > next.Follows && (next.First.Revision-next.Follows)%(1<<30) == 0
 }
 
 // baseHeader returns the header of a base snapshot without downloading its contents.

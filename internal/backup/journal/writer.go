@@ -214,7 +214,11 @@ func (w *Writer) resume(ctx context.Context) error {
 
 func (w *Writer) beginTimeline(ctx context.Context, c *locationState) error {
 	began := time.Now()
-	err := w.addBase(ctx, command.BaseRequest{Earliest: len(c.files) > 0}, func(base command.Base) (Timeline, error) {
+	want := command.BaseRequest{Earliest: len(c.files) > 0}
+	if s := c.newest(); s != nil {
+		want.After = s.Last
+	}
+	err := w.addBase(ctx, want, func(base command.Base) (Timeline, error) {
 		t := Timeline{Epoch: base.Epoch, Number: 1, Start: base.Revision}
 		for _, f := range c.files {
 			if f.To.Cluster != base.Cluster || f.Timeline.Epoch > base.Epoch {
