@@ -415,6 +415,9 @@ func readRules(cmd *cobra.Command, path string) (string, error) {
 	if len(bytes.TrimSpace(b)) == 0 { // a failed command earlier in the pipeline leaves empty input
 		return "", problem.New("to create a policy without rules, use {}", "the input has no rules")
 	}
+	if cliutil.MayBeCredential(b) { // the server's error would quote it
+		return "", problem.New("name the file with the policy's rules", "the input looks like a secret or a token, so it was not sent")
+	}
 	return string(b), nil
 }
 

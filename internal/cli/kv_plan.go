@@ -190,6 +190,13 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	}
 	warnOfLostAttributes(cmd, plan)
 	for _, change := range plan.Changes {
+		// A document names each of its values, but a directory may have a stray file.
+		if kind := cliutil.SecretKind(change.New.Value); kind != "" && change.Action == keysync.Create && !source.replaces {
+			mistake := problem.New("leave the file out with --exclude, or create the key with holdfast kv put", "the file for the new key %q looks like %s", change.Key, kind)
+			if err := cliutil.AskOrRefuse(cmd, mistake); err != nil {
+				return nil, err
+			}
+		}
 		if size := uint64(len(change.New.Value)); size > command.DefaultMaxValue && f.dryRun {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the value of %q has %d bytes, so the real run fails unless the nodes' --max-value is raised from its default of %d\n", change.Key, size, command.DefaultMaxValue)
 		}

@@ -65,7 +65,7 @@ func prepareFlags(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	warnAboutZone(cmd)
-	return nil
+	return checkTokenFiles(cmd)
 }
 
 // warnAboutZone tells the user that times are printed in UTC if the local time zone is invalid. JSON output and the

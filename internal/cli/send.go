@@ -169,6 +169,9 @@ func readKeyList(cmd *cobra.Command, path, prefix string) ([]string, error) {
 		if !utf8.Valid(lines.Bytes()) {
 			return nil, problem.New(cliutil.SaveAsUTF8, "%q in --keys is not UTF-8", lines.Text())
 		}
+		if !strings.HasPrefix(lines.Text(), prefix) && cliutil.MayBeCredential(lines.Bytes()) {
+			return nil, problem.New("check the file, and use full key names, including the source prefix", "key %d in --keys is not under %q, and may be a secret", len(keys)+1, prefix)
+		}
 		if strings.TrimSpace(lines.Text()) != "" {
 			keys = append(keys, lines.Text())
 		}

@@ -2,8 +2,6 @@ package cliutil
 
 import (
 	"bytes"
-	"io"
-	"os"
 	"regexp"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -19,7 +17,8 @@ var protectedFiles = []struct {
 	// matches recognizes the start of such a file, and accepts, unless nil, that of a replacement.
 	matches, accepts func(head []byte) bool
 }{
-	{"a secret key, without which encrypted backups cannot be read", regexp.MustCompile(`^(#.*\n|\s)*AGE-SECRET-KEY-`).Match, nil},
+	{"a secret key, without which encrypted backups cannot be read", isAgeKey, nil},
+	{"probably a cluster secret", isClusterSecret, isClusterSecret},
 	{"a private key", regexp.MustCompile(`^\s*-----BEGIN [A-Z ]*PRIVATE KEY-----`).Match, nil},
 	{"a node's database or an etcd snapshot", isBolt, nil},
 	{"a snapshot file or another compressed file", isGzip, isGzip},
@@ -32,14 +31,10 @@ func isBolt(head []byte) bool { return len(head) >= 20 && string(head[16:20]) ==
 
 // checkOverwrite returns an error if an output that starts with head must not replace the file at path.
 func checkOverwrite(path string, head []byte) error {
-	var old []byte // An unreadable file is of no known kind.
 	if _, exists := statOutput(path); !exists {
 		return nil
 	}
-	if f, err := os.Open(path); err == nil {
-		old, _ = io.ReadAll(io.LimitReader(f, signatureSize))
-		_ = f.Close()
-	}
+	old := FileHead(path)
 	for _, kind := range protectedFiles {
 		if kind.matches(old) && (kind.accepts == nil || !kind.accepts(head)) {
 			return problem.New("name another file, or delete this one first", "%s was not replaced, because it is %s", path, kind.is)

@@ -1,0 +1,49 @@
+package cliutil
+
+import (
+	"io"
+	"os"
+	"regexp"
+)
+
+var (
+	isAgeKey = regexp.MustCompile(`^(#.*\n|\s)*AGE-SECRET-KEY-`).Match
+	// A generated cluster secret is 32 bytes in base64, so its last character has only four bits.
+	isClusterSecret = onlyLinesOf(`[\w-]{42}[AEIMQUYcgkosw048]`).Match
+	credentials     = onlyLinesOf(`(\w+=)?[\w+/.-]{32,}=*`)
+)
+
+// onlyLinesOf matches a text in which every line matches pattern, apart from comments and empty lines.
+func onlyLinesOf(pattern string) *regexp.Regexp {
+	return regexp.MustCompile(`^\x{feff}?(#.*\n|\s)*(` + pattern + `[ \t\r]*(\n|$)(#.*|\s)*)+$`)
+}
+
+// MayBeCredential reports whether text consists of long words such as tokens and secrets, which an error must not quote.
+func MayBeCredential(text []byte) bool { return credentials.Match(text) }
+
+// SecretKind names the secret that a file's contents look like, or returns "". It knows the secrets that
+// give access to all of a cluster's data.
+func SecretKind(text []byte) string {
+	switch {
+	case isAgeKey(text):
+		return "the secret key of a backup"
+	case isClusterSecret(text):
+		return "a cluster secret"
+	}
+	return ""
+}
+
+// FileHead returns the bytes that identify the kind of a regular file. It returns nil for an unreadable file,
+// and for a pipe, which can be read only once.
+func FileHead(path string) []byte {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = f.Close() }()
+	head, _ := io.ReadAll(io.LimitReader(f, signatureSize))
+	return head
+}
