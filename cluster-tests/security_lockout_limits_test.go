@@ -65,6 +65,19 @@ func TestLockout_AsksForANewSecretOnlyIfTheHostMayHoldIt(t *testing.T) {
 	c.must(err)
 	c.must(os.WriteFile(old, text, 0o600))
 	c.expectAdmitted(c.startRemote("e1", nil, "--tls", "auto", "--tls-secret-file", old))
+	c.expectAdmitted(c.startRemote("e2", nil, "--tls", "auto", "--tls-secret-file", old))
+	expectExposed := func(want bool) {
+		t.Helper()
+		for range 2 { // the second lockout finds no member
+			if out, err := lockOut("--node", "e2"); (err != nil) != want {
+				t.Errorf("exposed is %v, but the lockout returned %v\n%s", want, err, out)
+			}
+		}
+		if out, _, _ := c.run(30*time.Second, c.nodes[0], "doctor", "--json"); strings.Contains(out, "can still get in") != want {
+			t.Errorf("exposed is %v, but doctor printed:\n%s", want, out)
+		}
+	}
+	expectExposed(true)
 	next := c.operator("tls-secret")
 	c.must(os.WriteFile(secret, []byte(next), 0o600))
 	authorities, err := pki.ParseSecrets([]byte(next))
@@ -76,4 +89,5 @@ func TestLockout_AsksForANewSecretOnlyIfTheHostMayHoldIt(t *testing.T) {
 	if out, err := lockOut("--node", "e1"); err != nil {
 		t.Errorf("locking out a host with the replaced secret: %v\n%s", err, out)
 	}
+	expectExposed(false)
 }

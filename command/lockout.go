@@ -27,7 +27,12 @@ type Lockout struct {
 	Removed []string `json:",omitempty"`
 	// Kept holds the IDs of the site's other members and edges, whose certificates remain valid.
 	Kept []string `json:",omitempty"`
+	// ExposedCAs holds the fingerprints of the CAs whose cluster secret a removed member probably had.
+	ExposedCAs []string `json:",omitempty"`
 }
+
+// Exposes reports whether a locked-out host can issue itself certificates of the CA with the given fingerprint.
+func (l Lockout) Exposes(ca string) bool { return slices.Contains(l.ExposedCAs, ca) }
 
 // Name returns "SITE" or "SITE/NODE".
 func (l Lockout) Name() string {

@@ -95,6 +95,8 @@ type Config struct {
 	MayVote func() error
 	// OwnCA is true if certificates are issued by the nodes that hold the cluster secret.
 	OwnCA bool
+	// TrustedCAs returns the fingerprints of the CAs that this node trusts. It must be set if OwnCA is true.
+	TrustedCAs func() []string
 	// JournalAcked, when set, is called on the leader for each acknowledgement of a journal.
 	JournalAcked func(ctx context.Context, name string, ack *command.JournalAck)
 	// Authorize, when set, is called on the leader for each request that another node forwards. It returns the verified

@@ -163,6 +163,9 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 	if err := lo.requireLevelSites(l.Removed); err != nil {
 		return result, err
 	}
+	if lo.cfg.OwnCA && slices.ContainsFunc(targets, lo.holdsSecret) {
+		l.ExposedCAs = slices.Compact(slices.Sorted(slices.Values(slices.Concat(l.ExposedCAs, lo.cfg.TrustedCAs()))))
+	}
 	result.Lockout = l
 	result.Gaps, result.Warnings = lo.lockoutLimits(l, targets, cluster, tlsSetting)
 	for _, m := range nodes {
@@ -266,6 +269,7 @@ func planLockout(r command.LockoutRequest, home string, nodes []command.Member, 
 	repeated := slices.IndexFunc(earlier, func(e command.Lockout) bool { return e.Name() == l.Name() })
 	if repeated >= 0 {
 		l.Removed = slices.Clone(earlier[repeated].Removed)
+		l.ExposedCAs = earlier[repeated].ExposedCAs
 	}
 	for _, m := range nodes {
 		switch {
@@ -286,6 +290,12 @@ func planLockout(r command.LockoutRequest, home string, nodes []command.Member, 
 		err = command.ErrNoTarget.With("no member or edge matches %q: to lock out a former node, name its site and force the lockout", cmp.Or(r.Node, r.Site))
 	}
 	return l, targets, err
+}
+
+// holdsSecret reports whether a member probably has the current cluster secret.
+func (lo *lockouts) holdsSecret(m command.Member) bool {
+	onlyLearns, _ := lo.peers.certificateOf(m.ID)
+	return onlyLearns != (oldSecret{}) && (m.Role.MayVote() || onlyLearns == false)
 }
 
 // lockoutLimits returns messages for the operator about how the host could regain access despite
@@ -309,7 +319,10 @@ func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 		return gaps, warnings
 	}
 	const replaceSecret = "Replace the secret on all other nodes, without keeping the old one."
-	unknown, edges := len(targets) == 0, false
+	unknown, edges := len(targets) == 0 && len(l.ExposedCAs) == 0, false
+	if slices.ContainsFunc(lo.cfg.TrustedCAs(), l.Exposes) && !slices.ContainsFunc(targets, lo.holdsSecret) {
+		gaps = append(gaps, fmt.Sprintf("%s held a cluster secret that is still trusted, so it can issue itself new certificates. %s", l.Name(), replaceSecret))
+	}
 	// A host that is no longer a member may have been a voter. The cluster cannot tell, because it
 	// keeps no record of the roles of former members, or of which site was its first home.
 	if len(l.Removed) == 0 && (l.Site == cluster.HomeSite || cluster.Epoch > 1) {
@@ -321,7 +334,7 @@ func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 		switch onlyLearns, seen := lo.peers.certificateOf(m.ID); {
 		case onlyLearns == (oldSecret{}):
 			warnings = append(warnings, fmt.Sprintf("%s has not connected since the cluster secret was replaced. If the host was given the new secret, replace it again.", m.Name))
-		case m.Role.MayVote() || onlyLearns == false:
+		case lo.holdsSecret(m):
 			gaps = append(gaps, fmt.Sprintf("%s had a voter's certificate, so it probably holds the cluster secret and can issue itself new certificates. %s", m.Name, replaceSecret))
 		case m.Role == command.RoleEdge:
 			edges = true

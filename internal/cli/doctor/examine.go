@@ -26,8 +26,9 @@ type Cluster struct {
 	Placeholders Placeholders `json:",omitzero"`
 	Logins       Logins       `json:",omitzero"`
 	Quotas       Quotas       `json:",omitzero"`
-	// Readmissions is examined only if the cluster uses TLS.
+	// Readmissions and Lockouts are examined only if the cluster uses TLS.
 	Readmissions Readmissions `json:",omitzero"`
+	Lockouts     Lockouts     `json:",omitzero"`
 }
 
 // Node holds the information collected from one node.
@@ -107,6 +108,9 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 			c.Jobs.Unexamined, c.Jobs.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
 		}
 		if c.Nodes[i].Replica.TLS != nil {
+			if err := c.Lockouts.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
+				c.Lockouts.Unexamined = cliutil.Plain(err.Error())
+			}
 			if err := c.Readmissions.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
 				c.Readmissions.Unexamined = cliutil.Plain(err.Error())
 			}
