@@ -46,6 +46,9 @@ type AsideChange struct {
 	TTL      string    `json:"ttl,omitempty"`
 	// Ephemeral is set if a session with command.BehaviorDelete held the key.
 	Ephemeral bool `json:"ephemeral,omitempty"`
+	// MaybeEphemeral is set if a session of unknown behavior held the key. An edge sets it for every locked
+	// key, because it does not have the sessions of other sites.
+	MaybeEphemeral bool `json:"maybe_ephemeral,omitempty"`
 	// After is the last revision that the node had in common with the cluster.
 	After uint64 `json:"after,omitempty"`
 }
@@ -64,7 +67,10 @@ func (s *State) SetAside(ctx context.Context, after uint64, path string) (Aside,
 // SetLossAside is like State.SetAside for an edge. The file must be in its data directory.
 func SetLossAside(l *subset.Loss, path string) (Aside, error) {
 	// An After of 0 would mean unknown. No key changes at revision 1.
-	return createAside(filepath.Dir(path), path, max(l.Common, 1), func(w *asideWriter) error { return l.Each(w.write) })
+	return createAside(filepath.Dir(path), path, max(l.Common, 1), func(w *asideWriter) error {
+		w.sessionsUnknown = true
+		return l.Each(w.write)
+	})
 }
 
 // createAside creates a set-aside file with the changes that fill writes. dir is the data directory.
@@ -160,11 +166,14 @@ type asideWriter struct {
 	after uint64
 	out   *bufio.Writer
 	keys  map[string]struct{}
+	// sessionsUnknown is set if the changes of ephemeral keys are not marked.
+	sessionsUnknown bool
 }
 
 func (w *asideWriter) write(c *command.Change) error {
 	line := AsideChange{Revision: c.At.Revision, At: c.Wall.UTC(), Op: "put", Key: c.Record.Key, Flags: c.Record.Flags, Value: c.Record.Value, TTL: command.FormatTTL(c.Record.TTL), After: w.after}
 	line.Ephemeral = c.Record.Session == command.EphemeralSession
+	line.MaybeEphemeral = w.sessionsUnknown && !c.Deleted && c.Record.Session != ""
 	if c.Deleted {
 		line.Op, line.Value = "delete", nil
 	}

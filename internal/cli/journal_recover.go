@@ -101,6 +101,8 @@ type lostKey struct {
 	shared, current uint64
 	// settled is true once shared is known.
 	settled bool
+	// maybeEphemeral is store.AsideChange.MaybeEphemeral.
+	maybeEphemeral bool
 }
 
 func (f *recovery) run(cmd *cobra.Command) error {
@@ -254,6 +256,8 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 		k.Conflict = "locked"
 	case k.current != k.shared && !force:
 		k.Conflict = "changed since"
+	case k.maybeEphemeral && !force:
+		k.Conflict = "was locked, and may have been meant to end with its session"
 	case !exists && !force:
 		return k.checkNeverDeleted(ctx, c)
 	}

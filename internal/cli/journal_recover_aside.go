@@ -45,7 +45,10 @@ func (f *recovery) readSetAside(lost map[string]*lostKey) error {
 		// the revisions between the fork and the first lost change.
 		fork = min(fork, cmp.Or(c.After, c.Revision-1))
 		if strings.HasPrefix(c.Key, f.prefix) {
-			lost[c.Key] = &lostKey{Key: c.Key, Action: c.Op, Revision: c.Revision, Ephemeral: c.Ephemeral, last: command.Record{Value: c.Value, Flags: c.Flags, TTL: ttl}}
+			lost[c.Key] = &lostKey{
+				Key: c.Key, Action: c.Op, Revision: c.Revision, Ephemeral: c.Ephemeral, maybeEphemeral: c.MaybeEphemeral,
+				last: command.Record{Value: c.Value, Flags: c.Flags, TTL: ttl},
+			}
 		}
 	}
 	for _, k := range lost {

@@ -90,7 +90,7 @@ among the first 10,000 records, or among fewer on a slow link.
 			}
 			buffered := bufio.NewReader(in)
 			if start, _ := buffered.Peek(len(asideStart)); string(start) == asideStart {
-				fmt.Fprintln(cmd.ErrOrStderr(), "warning: importing a set-aside file overwrites newer values; holdfast journal recover FILE keeps them")
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: importing a set-aside file overwrites newer values, and brings back keys that should end with their session; holdfast journal recover FILE does neither")
 			}
 			recorded := &headRecorder{r: buffered}
 			counted := &countingReader{r: recorded}

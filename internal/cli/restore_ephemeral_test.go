@@ -78,6 +78,20 @@ func TestJournalRecover_ShowsTTLsAndSkipsEphemeralKeys(t *testing.T) {
 	succeed(t, "kv", "list").wantOutput(t, "a\nbeat\n")
 }
 
+func TestJournalRecover_NeedsForceForAKeyThatMayBeEphemeral(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	file := filepath.Join(t.TempDir(), "set-aside.jsonl")
+	if err := os.WriteFile(file, []byte(`{"revision":91,"op":"put","key":"member","maybe_ephemeral":true}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if r := cli(t, "", "journal", "recover", file, "--yes"); r.status != 1 || !strings.Contains(r.out, "end with its session") {
+		t.Errorf("%+v", r)
+	}
+	succeed(t, "kv", "list").wantOutput(t, "a\n")
+	succeed(t, "journal", "recover", file, "--yes", "--force")
+	succeed(t, "kv", "list").wantOutput(t, "a\nmember\n")
+}
+
 func TestJournalPrint_ShowsTTLs(t *testing.T) {
 	dir := t.TempDir()
 	cli(t, `{"Op":"put","KV":{"Key":"a","TTL":"1h"}}`, "journal", "write", dir)

@@ -27,8 +27,12 @@ func (h *host) setAside() (changes []string) {
 				Op, Key string
 				Value   []byte
 				After   uint64
+				Locked  bool `json:"maybe_ephemeral"`
 			}
 			h.w.must(json.Unmarshal([]byte(line), &c))
+			if c.Locked {
+				c.Op = "lock"
+			}
 			changes = append(changes, fmt.Sprintf("%s %s=%s after %d", c.Op, c.Key, c.Value, c.After))
 		}
 	}
@@ -61,6 +65,9 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 				n1.put("key", "lost")
 				_, _, err := n1.kv().Delete(w.ctx, "deleted")
 				w.must(err)
+				session, _, err := n1.kv().CreateSession(w.ctx, client.Session{})
+				w.must(err)
+				n1.request("PUT", "/v1/kv/member?acquire="+session, "", "", "")
 				last := n1.put("added", "lost")
 				w.awaitValue(settleTime, "added", "lost", e)
 
@@ -69,7 +76,7 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 				var want []string
 				if c.rolledBack {
 					n1.cfg.DataDir = backup
-					for _, change := range []string{"put added=lost", "delete deleted=", "put key=lost"} {
+					for _, change := range []string{"put added=lost", "delete deleted=", "put key=lost", "lock member="} {
 						want = append(want, fmt.Sprint(change, " after ", common))
 					}
 				}
