@@ -45,6 +45,7 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 		who, err = who.At(f.Site)
 	}
 	if err == nil {
+		s.warnOfRemoteManagement(who, f)
 		err = s.mayForward(ctx, who, f)
 	}
 	var p *problem
@@ -66,6 +67,18 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 	}
 	author.Accessor, author.Token = who.ID, who.Description
 	return &author, nil
+}
+
+// warnOfRemoteManagement logs, once for each token, that a node at a remote site has seen a secret
+// with which an intruder on its host could create any other token.
+func (s *Server) warnOfRemoteManagement(who *acl.Identity, f *command.Forwarded) {
+	if f.Voter || f.Proof == nil || f.Proof.Secret == "" || !who.May(acl.Write, acl.ACL, "") {
+		return
+	}
+	if f.Site != s.status.Status().Site && who.UsedRemotely() {
+		s.log.Warn("a token that can manage ACLs was used at a remote site; replace it unless you trust that site's hosts",
+			"accessor", who.Accessor, "via", f.Node, "site", f.Site)
+	}
 }
 
 // needsNoToken reports whether a forwarded request is exempt from the token check. A request is

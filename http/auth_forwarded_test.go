@@ -7,7 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
@@ -69,5 +72,26 @@ func TestAuthorize_EscapesControlCharactersInTheAuditLog(t *testing.T) {
 	var e auditEntry
 	if err := json.Unmarshal(audit.Bytes(), &e); err != nil || e.Path != keyPath+key || strings.ContainsAny(audit.String(), key[1:]) {
 		t.Errorf("audit log %q: %v", &audit, err)
+	}
+}
+
+func TestAuthorize_WarnsOnceOfAManagementTokenAtARemoteSite(t *testing.T) {
+	var log bytes.Buffer
+	n := newFakeNode()
+	s := &guarded{t: t, n: n, Server: newTestServer(t, n, func(c *Config) {
+		c.ACL, c.Log = &ACL{Default: acl.Deny}, hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn})
+	})}
+	var root tokenReply
+	s.json(&root, "", "PUT", bootstrapPath, "")
+	s.root = root.SecretID
+	team, _ := s.token(`key "a" { policy = "write" }`)
+	for i, step := range []struct {
+		secret, site string
+		warnings     int
+	}{{team, "east", 0}, {s.root, "home", 0}, {s.root, "east", 1}, {s.root, "east", 1}} {
+		_, err := s.Authorize(t.Context(), &command.Forwarded{Command: &command.Put{Key: "a"}, Site: step.site, Proof: &command.Proof{Secret: step.secret}})
+		if err != nil || strings.Count(log.String(), "remote site") != step.warnings || strings.Contains(log.String(), s.root) {
+			t.Fatalf("step %d: %v\n%s", i, err, &log)
+		}
 	}
 }

@@ -129,6 +129,8 @@ type session struct {
 	nudged atomic.Bool
 	// level is the edge's command level, or 0 if that is below command.LevelExpiry.
 	level atomic.Uint32
+	// lostTTL is set once a TTL has been withheld from the edge.
+	lostTTL atomic.Bool
 	// toldFresh is route.Fresh as of the last welcome, or the last report of a paused edge.
 	toldFresh atomic.Bool
 	running   sync.WaitGroup
@@ -300,28 +302,36 @@ func (ss *session) open() (*offer, error) {
 		return nil, err
 	}
 	if ss.level.Load() < command.LevelExpiry {
-		o.view = withoutTTLs{o.view}
+		o.view = withoutTTLs{o.view, ss}
 	}
 	return o, nil
 }
 
 // withoutTTLs is the view for an older edge, which gets keys without their TTLs. It still gets the
 // deletes when they expire.
-type withoutTTLs struct{ View }
+type withoutTTLs struct {
+	View
+	session *session
+}
 
-func dropTTL(fn func(command.Change) bool) func(command.Change) bool {
+// dropTTL removes the TTL from the changes that fn gets, and logs the first loss on this link.
+func (ss *session) dropTTL(fn func(command.Change) bool) func(command.Change) bool {
 	return func(c command.Change) bool {
+		if c.Record.TTL != 0 && !ss.lostTTL.Swap(true) {
+			ss.log.Warn("an edge is too old for TTLs, and gets keys without them; stop it, upgrade it and delete its replica.db, or keys that are copied through it will not expire",
+				"edge", ss.peer.Name, "site", ss.peer.Site)
+		}
 		c.Record.TTL = 0
 		return fn(c)
 	}
 }
 
 func (v withoutTTLs) ScanVersions(sel command.Versions, fn func(command.Change) bool) error {
-	return v.View.ScanVersions(sel, dropTTL(fn))
+	return v.View.ScanVersions(sel, v.session.dropTTL(fn))
 }
 
 func (v withoutTTLs) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
-	return v.View.ChangesAfter(prefix, after, to, dropTTL(fn))
+	return v.View.ChangesAfter(prefix, after, to, v.session.dropTTL(fn))
 }
 
 // scanning waits for a turn to scan the state. The caller must call done afterwards.

@@ -41,7 +41,13 @@ type uses struct {
 	reported time.Time
 	// ignoreUntil is the time, in Unix seconds, until which ReportUses does not look up the token.
 	ignoreUntil atomic.Int64
+	// remote is set once a remote site has forwarded the token's secret.
+	remote atomic.Bool
 }
+
+// UsedRemotely records that a remote site has forwarded the token's secret, and reports whether that
+// is the first time since this node started.
+func (i *Identity) UsedRemotely() (first bool) { return i.uses != nil && !i.uses.remote.Swap(true) }
 
 // Used records a use of the token, and reports whether it is the first since this node started. It
 // records at most one use every useIntervalSeconds. The callback that returns the client's address
