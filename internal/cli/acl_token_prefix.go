@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -31,7 +32,7 @@ func (f *grantFlags) add(cmd *cobra.Command) {
 }
 
 // policies returns the policies that the flags stand for, for a token with the given root.
-func (f *grantFlags) policies(cmd *cobra.Command, root string) (all []client.Policy, err error) {
+func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string) (all []client.Policy, err error) {
 	for i, access := range []string{"read", "write"} {
 		for _, prefix := range [][]string{f.read, f.write}[i] {
 			switch {
@@ -43,8 +44,10 @@ func (f *grantFlags) policies(cmd *cobra.Command, root string) (all []client.Pol
 				return nil, problem.New("write the whole prefix, as in "+root+prefix, "--%s-prefix %q is outside --root %q", access, prefix, root)
 			case strings.Contains(prefix, "*"):
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the * in the prefix %q is not a wildcard, and matches only a * in a key\n", prefix)
-			case !strings.HasSuffix(prefix, "/"):
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the prefix %q does not end with a slash, so it also covers keys such as %q\n", prefix, prefix+"2/key")
+			default:
+				if err := checkGrantedPrefix(cmd, c, prefix, "attach a policy with that rule"); err != nil {
+					return nil, err
+				}
 			}
 			all = append(all, generatedPolicy(prefix, "key_prefix", prefix, access))
 		}
@@ -58,6 +61,20 @@ func (f *grantFlags) policies(cmd *cobra.Command, root string) (all []client.Pol
 		all = append(all, generatedPolicy("sessions", "session_prefix", "", "write"))
 	}
 	return all, nil
+}
+
+// checkGrantedPrefix warns of granting a prefix such as "app". That is an error in strict mode if there
+// are keys both under "app/" and under a name such as "app-secrets/". override says how to grant it anyway.
+func checkGrantedPrefix(cmd *cobra.Command, c *client.Client, prefix, override string) error {
+	if prefix == "" || strings.HasSuffix(prefix, "/") {
+		return nil
+	}
+	const hazard = "the prefix %q does not end with a slash, so it also covers keys such as %q"
+	if name := siblingOf(cmd, c, prefix); name != "" {
+		return cliutil.AskOrRefuse(cmd, problem.New(fmt.Sprintf("write %q, or %s if that is intended", prefix+"/", override), hazard, prefix, name))
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+hazard+"\n", prefix, prefix+"2/key")
+	return nil
 }
 
 // generatedPolicy returns a policy with one rule. Its name follows from the rule, so that tokens
@@ -76,7 +93,7 @@ func generatedPolicy(label, resource, prefix, access string) client.Policy {
 
 // grant creates the policies that do not exist yet, and adds all of them to t.
 func (f *grantFlags) grant(cmd *cobra.Command, c *client.Client, t *client.Token) error {
-	policies, err := f.policies(cmd, t.Root)
+	policies, err := f.policies(cmd, c, t.Root)
 	if err != nil {
 		return err
 	}

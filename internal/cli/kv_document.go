@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 
@@ -162,6 +163,7 @@ is replaced atomically, and only if its contents differ.
 	}
 	flags.add(cmd, "file")
 	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: yaml, json or env (default: from the name of --output, or else yaml)")
+	cmd.Flags().Bool("partial", false, "accept a document that lacks the keys that the token cannot read")
 	cmd.Flags().StringVar(&modeFlag, "mode", "", "permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
 	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
 	return cmd
@@ -175,6 +177,9 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 	}
 	return followTarget{
 		path: path,
+		onHidden: func() error {
+			return requireFlag(cmd, "partial", fmt.Sprintf("the token cannot read all keys under %q, so the document may be incomplete", cmp.Or(prefix, "/")), "set --token to a token that can")
+		},
 		write: func(records []command.Record, _ client.Meta) error {
 			text, err := document.Render(format, records, prefix)
 			if err != nil || output != "-" && fileHolds(output, text) && (mode == 0 || hasMode(output, mode)) {

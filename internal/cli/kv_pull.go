@@ -50,6 +50,8 @@ type followTarget struct {
 	dryRun bool
 	// complete makes the command fail unless the token can read all keys under the prefix.
 	complete bool
+	// onHidden, if set, decides whether the command may start although the token cannot read all keys.
+	onHidden func() error
 	write    func([]command.Record, client.Meta) error
 	// changes returns the changes by which write could undo the write of a later revision.
 	changes func([]command.Record) []fileChange
@@ -95,7 +97,11 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		first := !started
 		newlyFiltered := meta.Filtered && !filtered
 		if started, filtered = true, meta.Filtered; first || target.complete || newlyFiltered {
-			if err := checkVisible(cmd, prefix, hidesKeys(cmd, f.conn, c, prefix, meta), target.complete); err != nil {
+			if hidden := hidesKeys(cmd, f.conn, c, prefix, meta); hidden && !written && target.onHidden != nil {
+				if err := target.onHidden(); err != nil {
+					return err
+				}
+			} else if err := checkVisible(cmd, prefix, hidden, target.complete); err != nil {
 				return err
 			}
 		}

@@ -71,17 +71,26 @@ func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string
 	if confirmed, err := cmd.Flags().GetBool(flag); err != nil || confirmed || prefix == "" || strings.HasSuffix(prefix, "/") {
 		return err
 	}
+	if name := siblingOf(cmd, c, prefix); name != "" {
+		return cliutil.AskOrRefuse(cmd, problem.New("end it with a slash, or add --"+flag, "besides %q, the prefix %q also matches %q", prefix+"/", prefix, name))
+	}
+	return nil
+}
+
+// siblingOf returns a name such as "apple/" that a prefix such as "app" matches besides "app/". It returns
+// "" unless it can list keys under both.
+func siblingOf(cmd *cobra.Command, c *client.Client, prefix string) string {
 	folder := prefix + "/"
 	if inside, _, _ := c.Keys(cmd.Context(), folder, "/", client.Stale(), client.Limit(1)); len(inside) == 0 {
-		return nil
+		return ""
 	}
 	names, _, _ := c.Keys(cmd.Context(), prefix, "/", client.Stale(), client.Limit(3)) // prefix, folder and one more
 	for _, name := range names {
 		if name != prefix && name != folder {
-			return cliutil.AskOrRefuse(cmd, problem.New("end it with a slash, or add --"+flag, "besides %q, the prefix %q also matches %q", folder, prefix, name))
+			return name
 		}
 	}
-	return nil
+	return ""
 }
 
 // checkPruneShare objects if --prune deletes most of the existing keys or files, which is how a truncated

@@ -114,9 +114,9 @@ func pointerIf[T any](given bool, value T) *T {
 	return nil
 }
 
-// checkNewPrefixes rejects the prefixes of p that misuse {site}. Nodes of earlier releases accept
-// most. So does this check if the stored policy has them, so that it can still be edited.
-func checkNewPrefixes(p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
+// checkNewPrefixes rejects the prefixes of p that misuse {site} or lack a slash. Nodes of earlier releases
+// accept most. So does this check if the stored policy has them, so that it can still be edited.
+func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolicy, stored command.SitePolicies, allowWider bool) error {
 	var kept []string
 	if old := stored.Named(p.Site); old != nil {
 		kept = slices.Concat(old.Prefixes, old.WritePrefixes)
@@ -130,6 +130,11 @@ func checkNewPrefixes(p *command.SitePolicy, stored command.SitePolicies, allowW
 		}
 		if command.MatchesLongerSites(prefix) && !allowWider {
 			return problem.New(fmt.Sprintf("write %q, or give --allow-wider if that is intended", prefix+"/"), overlappingPrefix, prefix)
+		}
+		if !allowWider {
+			if err := checkGrantedPrefix(cmd, c, prefix, "give --allow-wider"); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -172,7 +177,7 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 		return err
 	}
 	if change != nil {
-		if err := checkNewPrefixes(change.Apply(nil), before, allow.wider); err != nil {
+		if err := checkNewPrefixes(cmd, c, change.Apply(nil), before, allow.wider); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,42 @@
+package cli
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {
+	l := startWithACL(t, "--bootstrap-expect=1")
+	l.request("GET", "/readyz", "")
+	l.waitMember()
+	t.Setenv("CONSUL_HTTP_TOKEN", tokenFrom(t, "acl", "bootstrap").SecretID)
+	t.Setenv(cliutil.StrictVariable, "1")
+	for _, key := range []string{"app/db/host", "app/web/port", "app-secrets/key"} {
+		cli(t, "", "kv", "put", key, "v").wantResult(t, 0)
+	}
+
+	t.Run("a forgotten slash", func(t *testing.T) {
+		cli(t, "", "sites", "set", "a-*", "--prefix=app").wantError(t, "app-secrets/")
+		cli(t, "", "sites", "set", "b-*", "--write-prefix=app").wantError(t, "app-secrets/")
+		cli(t, "", "acl", "token", "create", "--read-prefix=app").wantResult(t, 1, "app-secrets/")
+		cli(t, "", "sites", "set", "a-*", "--prefix=app", "--allow-wider").wantResult(t, 0)
+		cli(t, "", "sites", "set", "a-*", "--prefix=app", "--read-only").wantResult(t, 0)
+		cli(t, "", "sites", "set", "c-*", "--prefix=app/db").wantResult(t, 0, "does not end with a slash")
+		t.Setenv(cliutil.StrictVariable, "")
+		cli(t, "", "sites", "set", "d-*", "--prefix=app").wantResult(t, 0, "app-secrets/")
+	})
+	t.Run("a document with hidden keys", func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "app.env")
+		token := "--token=" + tokenFrom(t, "acl", "token", "create", "--read-prefix=app/web/").SecretID
+		cli(t, "", "kv", "render", "app/", "-o", file).wantResult(t, 0)
+		cli(t, "", "kv", "render", "app/", "-o", file, token).wantError(t, "--partial")
+		if !fileHolds(file, []byte("db_host=v\nweb_port=v\n")) {
+			t.Error("the complete document was replaced")
+		}
+		cli(t, "", "kv", "render", "app/", "-o", file, token, "--partial").wantResult(t, 0)
+		t.Setenv(cliutil.StrictVariable, "")
+		cli(t, "", "kv", "render", "app/", token).wantResult(t, 0, "cannot read all keys")
+	})
+}
