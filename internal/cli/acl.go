@@ -323,6 +323,7 @@ func newTokenUpdate() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	flags.add(cmd)
+	cmd.Flags().Bool("allow-wider", false, anonymousManagementHelp)
 	addAllowClearing(cmd)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
@@ -353,6 +354,9 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 			return err
 		}
 		if err := flags.grants.grant(cmd, c, &t); err != nil {
+			return err
+		}
+		if err := checkAnonymousToken(cmd, c, t); err != nil {
 			return err
 		}
 		t, _, err = c.PutToken(cmd.Context(), t)

@@ -27,6 +27,36 @@ func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {
 		t.Setenv(cliutil.StrictVariable, "")
 		cli(t, "", "sites", "set", "d-*", "--prefix=app").wantResult(t, 0, "app-secrets/")
 	})
+	t.Run("a forgotten slash in a copy or a restore", func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "all.snap")
+		cli(t, "", "kv", "put", "db/a", "v").wantResult(t, 0)
+		cli(t, "", "snapshot", "save", file).wantResult(t, 0)
+		cli(t, "", "kv", "put", "db2/a", "v").wantResult(t, 0)
+		cli(t, "", "send", "db", "--to=here/copy").wantResult(t, 1, "also matches")
+		cli(t, "", "kv", "delete", "db/a").wantResult(t, 0)
+		cli(t, "", "compare", file, "here", "--prefix=db", "--repair=a-to-b", "--yes").wantResult(t, 1, "also matches")
+		cli(t, "", "restore", "--from", file, "--prefix=db", "--yes").wantResult(t, 1, "also matches")
+		cli(t, "", "kv", "get", "db2/a").wantResult(t, 0)
+		cli(t, "", "restore", "--from", file, "--prefix=db", "--yes", "--all").wantResult(t, 0)
+	})
+	t.Run("a forgotten slash in a policy", func(t *testing.T) {
+		cli(t, `key_prefix "app" { policy = "read" }`, "acl", "policy", "put", "app", "-").wantResult(t, 1, "app-secrets/")
+		cli(t, `key_prefix "app" { policy = "deny" }`, "acl", "policy", "put", "app", "-").wantResult(t, 0)
+	})
+	t.Run("management without a token", func(t *testing.T) {
+		cli(t, `operator = "read"`, "acl", "policy", "put", "public", "-").wantResult(t, 0)
+		cli(t, "", "acl", "role", "put", "public", "--policy=public").wantResult(t, 0)
+		cli(t, "", "acl", "token", "update", "anonymous", "--role=public").wantResult(t, 0)
+		cli(t, "", "acl", "token", "update", "anonymous", "--policy=global-management").wantResult(t, 1, "--allow-wider")
+		cli(t, "", "acl", "role", "put", "public", "--policy=global-management").wantResult(t, 1, "--allow-wider")
+		cli(t, `acl = "write"`, "acl", "policy", "put", "public", "-").wantResult(t, 1, "--allow-wider")
+		cli(t, `acl = "write"`, "acl", "policy", "put", "public", "-", "--allow-wider").wantResult(t, 0)
+	})
+	t.Run("an import of a set-aside file", func(t *testing.T) {
+		const change = `{"revision":7,"op":"put","key":"a","flags":0,"value":"eA=="}`
+		cli(t, change, "kv", "import").wantResult(t, 1, "journal recover")
+		cli(t, change, "kv", "import", "--force").wantResult(t, 0)
+	})
 	t.Run("a document with hidden keys", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "app.env")
 		token := "--token=" + tokenFrom(t, "acl", "token", "create", "--read-prefix=app/web/").SecretID

@@ -99,6 +99,9 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 			if cmd.Flags().Changed("description") {
 				p.Description = description
 			}
+			if err := checkPolicyGrants(cmd, c, p); err != nil {
+				return err
+			}
 			if p, _, err = c.PutPolicy(cmd.Context(), p); err != nil {
 				return err
 			}
@@ -113,6 +116,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 		},
 	}
 	cmd.Flags().StringVar(&description, "description", "", "description of the policy")
+	cmd.Flags().Bool("allow-wider", false, anonymousManagementHelp+", or granting a prefix such as app that matches both app/ and apple/")
 	conn.Add(cmd)
 	return cmd
 }
@@ -192,6 +196,7 @@ func newRolePut() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&description, "description", "", "description of the role")
 	cmd.Flags().StringSliceVar(&policies, "policy", nil, "policies of the role, by name (comma-separated or repeated)")
+	cmd.Flags().Bool("allow-wider", false, anonymousManagementHelp)
 	addAllowClearing(cmd)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		all, _, err := c.Roles(cmd.Context(), client.Consistent())
@@ -209,6 +214,9 @@ func newRolePut() *cobra.Command {
 		}
 		if cmd.Flags().Changed("policy") {
 			r.Policies = linksByName(policies)
+			if err := checkAnonymousRole(cmd, c, r); err != nil {
+				return err
+			}
 		}
 		if r, _, err = c.PutRole(cmd.Context(), r); err != nil {
 			return err

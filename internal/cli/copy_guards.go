@@ -10,13 +10,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-const allKeysHelp = "confirm that an empty prefix is meant to select all keys"
+const allKeysHelp = "confirm an empty prefix, which selects all keys, or one such as app that matches both app/ and apple/"
 
 // requireFlag reports a likely mistake, unless the named flag confirms it. It warns, or fails in strict mode.
 // --yes does not count, because a strict script passes it to every destructive command.
@@ -43,6 +45,42 @@ func checkEmptyPrefix(cmd *cobra.Command, implied bool) error {
 	emptyFlag := func(name string) bool { return flags.Changed(name) && isEmpty(flags.Lookup(name)) }
 	if implied || slices.Contains(flags.Args(), "") || emptyFlag("prefix") || emptyFlag("from-prefix") {
 		return requireFlag(cmd, "all", "the prefix is empty, which means the whole store", "check for an unset shell variable")
+	}
+	return nil
+}
+
+// checkSiblings requires --all if a prefix such as "app" matches both "app/" and other names, among the
+// cluster's keys and those that the command plans to write.
+func checkSiblings(cmd *cobra.Command, c *client.Client, prefix string, planned ...string) error {
+	if !lacksSlash(prefix) {
+		return nil
+	}
+	if name := siblingOf(cmd, c, prefix, planned...); name != "" {
+		return requireFlag(cmd, "all", fmt.Sprintf("besides %q, the prefix %q also matches %q", prefix+"/", prefix, name), "end it with a slash")
+	}
+	return nil
+}
+
+// checkJobSlashes requires --all if a job copies or deletes the keys of a prefix that lacks its slash.
+// The argument c is the cluster that runs the job, or nil. If that is the source, its keys decide.
+// Other stores are not listed, because they may be reachable only from a node.
+func checkJobSlashes(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) error {
+	if spec.Kind == command.JobCompare || len(spec.Keys) > 0 {
+		return nil
+	}
+	var unlisted []command.Endpoint
+	if c == nil || !spec.From.Local() {
+		unlisted = append(unlisted, spec.From)
+	} else if err := checkSiblings(cmd, c, spec.From.Prefix); err != nil {
+		return err
+	}
+	if spec.Prunes() {
+		unlisted = append(unlisted, spec.To...)
+	}
+	for _, e := range unlisted {
+		if lacksSlash(e.Prefix) {
+			return requireFlag(cmd, "all", fmt.Sprintf("the prefix %q also matches keys such as %q", e.Prefix, e.Prefix+"2/key"), "end it with a slash")
+		}
 	}
 	return nil
 }

@@ -116,6 +116,9 @@ func (d *directTask) run(ctx context.Context) error {
 	if err := d.checkExportExtent(ctx); err != nil {
 		return err
 	}
+	if err := checkJobSlashes(d.report.cmd, nil, &d.Spec); err != nil {
+		return err
+	}
 	proceed, err := d.flags.confirm(d.report.cmd, &d.Spec, func(r *jobReport) error {
 		r.sides = d.report.sides
 		preview := transfer.Task{Spec: *r.spec, From: d.From, To: d.To, Counter: &transfer.Counter{Each: func(k command.KeyResult) { _ = r.result(k) }}}

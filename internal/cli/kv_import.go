@@ -90,7 +90,10 @@ among the first 10,000 records, or among fewer on a slow link.
 			}
 			buffered := bufio.NewReader(in)
 			if start, _ := buffered.Peek(len(asideStart)); string(start) == asideStart {
-				fmt.Fprintln(cmd.ErrOrStderr(), "warning: importing a set-aside file overwrites newer values, and brings back keys that should end with their session; holdfast journal recover FILE does neither")
+				const hazard = "importing a set-aside file overwrites newer values, and brings back keys that should end with their session"
+				if err := requireFlag(cmd, "force", hazard, "use holdfast journal recover FILE"); err != nil {
+					return err
+				}
 			}
 			recorded := &headRecorder{r: buffered}
 			counted := &countingReader{r: recorded}
@@ -141,6 +144,7 @@ among the first 10,000 records, or among fewer on a slow link.
 	waits.add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")
+	cmd.Flags().Bool("force", false, "import a set-aside file, although that overwrites newer values")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd

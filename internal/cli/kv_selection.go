@@ -68,7 +68,7 @@ func checkEmptyValue(cmd *cobra.Command, c *client.Client, key string, value []b
 // such as "apple/". The named flag confirms it. If the keys cannot be listed, the command itself
 // either reports the cause or does not need the right to list them.
 func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string) error {
-	if confirmed, err := cmd.Flags().GetBool(flag); err != nil || confirmed || prefix == "" || strings.HasSuffix(prefix, "/") {
+	if confirmed, err := cmd.Flags().GetBool(flag); err != nil || confirmed || !lacksSlash(prefix) {
 		return err
 	}
 	if name := siblingOf(cmd, c, prefix); name != "" {
@@ -77,16 +77,20 @@ func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string
 	return nil
 }
 
+// lacksSlash reports whether prefix ends inside a segment of a key.
+func lacksSlash(prefix string) bool { return prefix != "" && !strings.HasSuffix(prefix, "/") }
+
 // siblingOf returns a name such as "apple/" that a prefix such as "app" matches besides "app/". It returns
-// "" unless it can list keys under both.
-func siblingOf(cmd *cobra.Command, c *client.Client, prefix string) string {
+// "" unless there are keys under both, among those that it can list and the known ones.
+func siblingOf(cmd *cobra.Command, c *client.Client, prefix string, known ...string) string {
 	folder := prefix + "/"
-	if inside, _, _ := c.Keys(cmd.Context(), folder, "/", client.Stale(), client.Limit(1)); len(inside) == 0 {
+	isInside := func(name string) bool { return strings.HasPrefix(name, folder) }
+	if inside, _, _ := c.Keys(cmd.Context(), folder, "/", client.Stale(), client.Limit(1)); len(inside) == 0 && !slices.ContainsFunc(known, isInside) {
 		return ""
 	}
 	names, _, _ := c.Keys(cmd.Context(), prefix, "/", client.Stale(), client.Limit(3)) // prefix, folder and one more
-	for _, name := range names {
-		if name != prefix && name != folder {
+	for _, name := range slices.Concat(names, known) {
+		if name != prefix && !isInside(name) {
 			return name
 		}
 	}

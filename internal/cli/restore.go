@@ -99,6 +99,7 @@ with empty data directories.`,
 	cmd.Flags().StringVarP(&f.output, "output", "o", "", "snapshot file to write, instead of changing a cluster")
 	f.addTarget(cmd)
 	addFullRestoreFlags(cmd)
+	cmd.Flag("all").Usage += ", or a prefix such as app that matches both app/ and apple/"
 	adviseOnFlag(cmd, "to", "use --at for a point in time, or --output to write a snapshot file")
 	return cmd
 }

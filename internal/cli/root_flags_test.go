@@ -39,8 +39,8 @@ var declaredCommands = map[string]commandFlags{
 	"kv mv":           {notEmpty: "await journaled"},
 	"kv history":      {args: []string{"a"}},
 	"kv watch":        {args: []string{"a"}},
-	"kv export":       {args: []string{"a"}, unobservable: "yes"},                                                    // needs an earlier file
-	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch allow-empty"}, // need a failing node, a large input and an empty one
+	"kv export":       {args: []string{"a"}, unobservable: "yes"},                                                          // needs an earlier file
+	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch allow-empty force"}, // need a failing node, a large input, an empty one and a set-aside file
 	"txn":             {notEmpty: "await journaled", args: []string{"-"}},
 	"quota set":       {},
 	"backup require":  {notEmpty: "journaled"},

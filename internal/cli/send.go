@@ -73,6 +73,9 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	if err := checkJobSlashes(cmd, c, &f.spec); err != nil {
+		return err
+	}
 	if proceed, err := f.confirm(cmd, &f.spec, func(r *jobReport) error { return runComparison(c, r) }); !proceed {
 		return err
 	}

@@ -139,6 +139,8 @@ type undoPreview struct {
 	// sum is empty if partial is set, which means that the preview ended after previewKeys.
 	sum     command.UndoSummary
 	partial bool
+	// firstKeys holds the keys of the first shownSteps steps.
+	firstKeys []string
 	// lastConflict is the key of the last conflict that was listed.
 	lastConflict string
 	// meanwhile holds the keys that were listed as changed since the plan.
@@ -167,6 +169,9 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	carriedOut := !f.dryRun && (sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0)
 	if carriedOut {
 		if err := checkEmptyPrefix(cmd, false); err != nil {
+			return err
+		}
+		if err := checkSiblings(cmd, c, prefix, preview.firstKeys...); err != nil {
 			return err
 		}
 		if err := cliutil.Confirm(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
@@ -268,6 +273,9 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 		o.DryRun, o.Step = true, func(s command.UndoStep) error {
 			if o.MaxSteps > 0 && shown[s.Conflict != ""] == o.MaxSteps {
 				return nil
+			}
+			if len(preview.firstKeys) < shownSteps {
+				preview.firstKeys = append(preview.firstKeys, s.Key)
 			}
 			if shown[s.Conflict != ""]++; s.Conflict != "" {
 				preview.lastConflict = s.Key
