@@ -77,6 +77,8 @@ type LockState struct {
 	Sessions map[string]Session
 	// Keys holds the locked keys, except those whose waiter has yet to claim the lock.
 	Keys map[string]Record
+	// Semaphores holds the unlocked lists of holders of the semaphores that have a contender.
+	Semaphores map[string]Record
 	// Delays holds the end of each lock-delay by key. Some may have passed.
 	Delays map[string]Stamp
 	Pause  LockPause

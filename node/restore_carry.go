@@ -74,6 +74,7 @@ func (c *lockCarrier) run() (err error) {
 	err = cmp.Or(
 		carryEach(c.after.Keys, c.release), carryEach(c.after.Sessions, c.destroy),
 		carryEach(c.before.Sessions, c.create), carryEach(c.before.Keys, c.acquire), carryEach(c.before.Delays, c.delay),
+		carryEach(c.before.Semaphores, c.keepHolders),
 	)
 	pause := c.before.Pause
 	if p := c.after.Pause; p.Length > 0 && (err != nil || !p.Provisional) {
@@ -149,6 +150,14 @@ func (c *lockCarrier) acquire(key string, rec command.Record) error {
 		return nil
 	}
 	return c.put(command.PutAcquire, rec)
+}
+
+// keepHolders writes a semaphore's list of holders if the restored state has another one.
+func (c *lockCarrier) keepHolders(key string, rec command.Record) error {
+	if restored, ok := c.after.Semaphores[key]; ok && restored.Content().Equal(rec.Content()) {
+		return nil
+	}
+	return c.put(command.PutAlways, rec)
 }
 
 // delay continues a lock-delay, by destroying a temporary session that holds the key.

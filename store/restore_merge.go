@@ -21,7 +21,7 @@ import (
 //
 //   - The file's sessions are dropped, because they may have expired long ago, and its keys are
 //     unlocked, or dropped if they are ephemeral. The current sessions and the keys that they hold
-//     are appended as one final revision. See also addLockPause.
+//     are appended as one final revision, with the semaphores that they use. See also addLockPause.
 //   - The current TLS setting is kept. The file's setting could cut off members that have no
 //     certificate, or admit unauthenticated peers.
 //   - The current ACL mode is kept. A cluster that has none takes the file's. See also restoredACLMode.
@@ -273,6 +273,8 @@ type preservedState struct {
 	home     string           // the home site
 	records  []command.Record // sessions, locked keys, the TLS setting, the ACL mode, then preservedSpaces
 	tokens   []command.Record // access control settings
+
+	semaphores map[string]command.Record // as in command.LockState; they are also in records
 }
 
 func (s *State) preservedState() (p preservedState, err error) {
@@ -307,6 +309,12 @@ func (s *State) preservedState() (p preservedState, err error) {
 			return p, err
 		}
 		p.held.Keys[key] = p.add(rec)
+	}
+	if p.semaphores, err = v.semaphores(p.held.Keys); err != nil {
+		return p, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(p.semaphores)) {
+		p.add(p.semaphores[key])
 	}
 	for _, key := range []string{tlsSettingKey, aclModeKey} {
 		if rec, err := v.Get(key); err == nil {
@@ -411,7 +419,8 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 		if _, err := readSnapshot(contextReader{ctx, a.file}, snapshotVisitor{
 			begin: func(*SnapshotInfo) error { return nil },
 			record: func(at schema.Position, rec *command.Record) error {
-				if _, held := p.held.Keys[rec.Key]; held || !replacedByRestore(rec.Key) || a.totals.sessions.isEphemeral(rec) {
+				_, inUse := p.semaphores[rec.Key]
+				if _, held := p.held.Keys[rec.Key]; held || inUse || !replacedByRestore(rec.Key) || a.totals.sessions.isEphemeral(rec) {
 					return nil
 				}
 				rec.Session = ""

@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -43,8 +44,30 @@ func (s *State) LockState() (command.LockState, error) {
 		}
 		l.Keys[key] = cloneRecord(rec)
 	}
+	if l.Semaphores, err = v.semaphores(l.Keys); err != nil {
+		return l, err
+	}
 	l.Pause, err = command.ReadLockPause(v)
 	return l, err
+}
+
+// semaphores returns the unlocked lists of holders of the semaphores that have a contender among the locked keys.
+func (v *View) semaphores(locked map[string]command.Record) (map[string]command.Record, error) {
+	lists := map[string]command.Record{}
+	for _, contender := range locked {
+		key := contender.Semaphore()
+		if _, seen := lists[key]; seen || key == "" {
+			continue
+		}
+		switch rec, err := v.Get(key); {
+		case errors.Is(err, command.ErrKeyNotFound):
+		case err != nil:
+			return nil, err
+		case rec.Session == "":
+			lists[key] = cloneRecord(rec)
+		}
+	}
+	return lists, nil
 }
 
 // lockPause returns the pause that must follow if the writes after this view are lost. Its length is 0

@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -309,6 +310,11 @@ func (r *run) checkConflicts(v command.View) error {
 			}
 		}
 		s.Conflict, it.meanwhile = r.conflictOf(it), nil
+		if inUse, err := it.isSemaphoreInUse(v); err != nil {
+			return err
+		} else if inUse {
+			s.Conflict = command.ConflictLocked
+		}
 		// With Apply, the committer rechecks the keys that it is about to write.
 		if s.Conflict == command.ConflictMeanwhile || s.Conflict == "" && r.Resumed && !r.Apply {
 			if err := it.recheck(v, r.Index); err != nil {
@@ -331,6 +337,17 @@ func (r *run) checkConflicts(v command.View) error {
 	}
 	r.listed = listed
 	return nil
+}
+
+// isSemaphoreInUse reports whether the key lists the holders of a semaphore that has a contender.
+func (it *item) isSemaphoreInUse(v command.View) (inUse bool, err error) {
+	if prefix, ok := strings.CutSuffix(it.step.Key, command.SemaphoreSuffix); ok && it.now != nil {
+		err = v.Scan(prefix+"/", "", func(rec command.Record) bool {
+			inUse = rec.Semaphore() == it.step.Key
+			return !inUse
+		})
+	}
+	return inUse, err
 }
 
 // dependsOnHistory reports whether readLastChange can change the result of conflictOf.
