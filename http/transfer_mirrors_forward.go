@@ -65,6 +65,9 @@ func (x *exchange) forward(c command.Command, rejection error) error {
 	if i < 0 {
 		return rejection
 	}
+	if err := x.checkNeedsNoJournal(c, rejection); err != nil {
+		return err
+	}
 	if !strings.HasPrefix(once, forwardMark) {
 		once = fmt.Sprintf("%x", sha256.Sum256([]byte(cmp.Or(once, rand.Text()))))
 	}
@@ -75,6 +78,21 @@ func (x *exchange) forward(c command.Command, rejection error) error {
 		x.setHeader("X-Holdfast-Await", "behind")
 	}
 	return nil
+}
+
+// checkNeedsNoJournal rejects a write that must wait for this cluster's journals, which the owner cannot do.
+// The caller's consistent read has brought this node up to date.
+func (x *exchange) checkNeedsNoJournal(c command.Command, rejection error) error {
+	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		all, _, err := command.ReadJournalRequirements(v)
+		for _, r := range all {
+			if r.AppliesTo(c) {
+				return reworded(command.ErrMirrored, rejection.Error()+"; the write is not forwarded, because its prefix requires journals in this cluster")
+			}
+		}
+		return err
+	})
+	return err
 }
 
 func (x *exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once string) error {
