@@ -75,11 +75,11 @@ func (c *copier) resolve(ctx context.Context, rules equality, pairs []pair) erro
 	)
 	for _, p := range pairs {
 		switch {
-		case p.from == nil && c.mode == command.ModeRepair:
-			absent = append(absent, p)
-		case p.from == nil: // keep the target's extra key
-		case p.to != nil && (c.mode == command.ModeKeep || c.mode == command.ModeMove), rules.onlyHeld(p):
+		case p.from == nil && c.mode != command.ModeRepair: // keep the target's extra key
+		case p.to != nil && (c.mode == command.ModeKeep || c.mode == command.ModeMove), rules.onlyHeld(p), rules.endsLock(p):
 			c.to.tally.add(rules.result(p, c.to.index, command.OutcomeConflict), 0)
+		case p.from == nil:
+			absent = append(absent, p)
 		case p.from.loaded():
 			c.add(ctx, *p.from, p.to)
 		default:

@@ -13,6 +13,8 @@ type equality struct {
 	// sessions is set if a copy must not be held by a session unless its source is. A send needs that.
 	// A comparison does not, because it does not say which side is the copy.
 	sessions bool
+	// keepLocks is set for a send to a store at which Item.Held always means a lock, and never a lease or a TTL.
+	keepLocks bool
 	// rewriteTTLs makes every key with a TTL differ. A mirror writes such keys once, because a target
 	// that has never received a TTL from a transfer removes the TTLs of mirrored keys.
 	rewriteTTLs bool
@@ -30,6 +32,7 @@ func equalityOf(from, to *Info) equality {
 func equalityOfSend(from, to *Info) equality {
 	e := equalityOf(from, to)
 	e.sessions = true
+	e.keepLocks = to.TTLs || to.Index != 0 && !to.NoFlags // a current cluster, or Consul
 	e.listAll = !to.TTLs && to.Index == 0
 	return e
 }
@@ -64,6 +67,12 @@ func (e equality) onlyHeld(p pair) bool {
 	return p.from != nil && p.to != nil && e.diff(p) == command.AttrSession
 }
 
+// endsLock reports whether resolving the pair would delete a locked key or change when it expires. Either
+// would free the lock without a lock delay, while its holder still runs.
+func (e equality) endsLock(p pair) bool {
+	return e.keepLocks && p.to != nil && p.to.Held && (p.from == nil || p.from.TTL != 0 && e.diff(p)&command.AttrTTL != 0)
+}
+
 // skips reports whether the pair is a folder marker that only one side can hold.
 func (e equality) skips(p pair) bool {
 	return e.noFolderMarker && (p.from == nil || p.to == nil) && cmp.Or(p.from, p.to).isFolderMarker()
@@ -72,6 +81,10 @@ func (e equality) skips(p pair) bool {
 // result returns the KeyResult that describes how the pair differs.
 func (e equality) result(p pair, target int, outcome command.Outcome) command.KeyResult {
 	r := command.KeyResult{Key: p.key(), Target: target, Outcome: outcome, From: p.from.version(), To: p.to.version()}
+	if e.endsLock(p) {
+		r.Detail = "kept at the target, because the change would end its lock"
+		return r
+	}
 	if p.from == nil || p.to == nil {
 		return r
 	}

@@ -59,6 +59,8 @@ func (t *Task) previewPairs(ctx context.Context, rules equality, target int, pai
 func (t *Task) previewPair(rules equality, target int, p pair) {
 	r := rules.result(p, target, command.OutcomeDifferent)
 	switch mode := t.effectiveMode(); {
+	case rules.endsLock(p):
+		r.Outcome = command.OutcomeConflict
 	case p.from == nil:
 		r.Detail = "would be deleted at the target"
 	case p.to == nil:

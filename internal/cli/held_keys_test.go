@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/client"
+)
+
+func acquireKeyAt(t *testing.T, address, session, key, value string) {
+	t.Helper()
+	c, err := client.New(client.Config{Addresses: []string{address}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, _, err := c.Put(t.Context(), key, []byte(value), client.Acquire(session)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRestore_KeepsTheHoldersOfASemaphoreInUse(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "s/.lock")
+	succeed(t, "kv", "put", "s/idle/.lock", "old")
+	file := filepath.Join(t.TempDir(), "all.snap")
+	succeed(t, "snapshot", "save", file)
+	id := strings.TrimSpace(succeed(t, "session", "create").out)
+	acquireKeyAt(t, l.cfg.HTTP, id, "s/"+id, "contender")
+	for _, flags := range [][]string{{"--prefix", "s/"}, nil} {
+		succeed(t, "kv", "put", "s/.lock", id)
+		succeed(t, "kv", "put", "s/idle/.lock", "new")
+		r := cli(t, "", append([]string{"restore", "--from", file, "--yes"}, flags...)...)
+		for key, want := range map[string]string{"s/.lock": id, "s/idle/.lock": "old"} {
+			if got := strings.TrimSpace(succeed(t, "kv", "get", key).out); got != want {
+				t.Errorf("%s is %q, want %q, after %+v", key, got, want, r)
+			}
+		}
+	}
+}
+
+func TestSend_DoesNotEndLocksAtTheTarget(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "a/k")
+	succeed(t, "kv", "put", "--ttl", "1h", "a/expiring", "v")
+	id := strings.TrimSpace(succeed(t, "session", "create").out)
+	keys := []string{"b/extra", "b/expiring"}
+	for _, key := range keys {
+		acquireKeyAt(t, l.cfg.HTTP, id, key, "mine")
+	}
+	for _, flag := range []string{"--dry-run", "--yes"} {
+		if r := cli(t, "", "send", "a/", "--to", "here/b/", "--mode", "repair", flag); strings.Count(r.out, "end its lock") != len(keys) {
+			t.Errorf("%s: %+v", flag, r)
+		}
+	}
+	for _, key := range keys {
+		if r := succeed(t, "kv", "get", key); strings.TrimSpace(r.out) != "mine" {
+			t.Errorf("%s: %+v", key, r)
+		}
+	}
+}
+
+func TestMirror_DoesNotForwardAWriteThatRequiresAJournal(t *testing.T) {
+	l := newSingleNode(t)
+	dir := t.TempDir()
+	startNodeWithKeys(t, l, "a/k")
+	succeed(t, "mirror", "a/", "--to", "here/b/", "--forward", "--owner", "http://"+l.cfg.HTTP)
+	succeed(t, "backup", "set", "--to", dir)
+	succeed(t, "backup", "require", "b/state/", "--wait", "10s")
+	succeed(t, "kv", "put", "b/other", "v")
+	wantOnStderr(t, 1, "requires journals", "kv", "put", "b/state/k", "v")
+}
