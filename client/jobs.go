@@ -72,6 +72,13 @@ func (c *Client) SwitchJob(ctx context.Context, id string) (command.Job, error) 
 	return c.controlJob(ctx, http.MethodPut, jobsPath+"/"+id+"/switch", nil)
 }
 
+// SwitchJobStrictly is like [Client.SwitchJob], but the job fails and the target stays read-only if a key
+// would lose its session, lease or TTL. Nodes below protocol version 8 do not make this check.
+func (c *Client) SwitchJobStrictly(ctx context.Context, id string) (command.Job, error) {
+	r := request{method: http.MethodPut, path: jobsPath + "/" + id + "/switch", query: param("strict", "true"), write: true, wait: jobCheckTimeout}
+	return withoutMeta(callJSON[command.Job](ctx, c, r, nil))
+}
+
 func (c *Client) controlJob(ctx context.Context, method, path string, body any) (command.Job, error) {
 	return withoutMeta(callJSON[command.Job](ctx, c, request{method: method, path: path, write: true, wait: jobCheckTimeout}, body))
 }

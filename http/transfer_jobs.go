@@ -21,7 +21,7 @@ type Jobs interface {
 	Create(ctx context.Context, by command.Author, spec command.JobSpec) (command.Job, error)
 	Pause(ctx context.Context, id string) (command.Job, error)
 	Resume(ctx context.Context, by command.Author, id string, renewed []command.JobRenewal) (command.Job, error)
-	Switch(ctx context.Context, id string) (command.Job, error)
+	Switch(ctx context.Context, id string, strict bool) (command.Job, error)
 	End(ctx context.Context, by command.Author, id string, abandon bool) error
 }
 
@@ -43,7 +43,7 @@ func jobRoutes(everywhere params) []route {
 		{method: get, path: jobsPath + "/:id/results", params: everywhere | set(paramAfter), handle: jobHandler((*jobRequest).results), rule: ruleOperatorRead},
 		{method: put, path: jobsPath + "/:id/pause", params: everywhere, handle: jobHandler((*jobRequest).pause), rule: ruleOperatorWrite},
 		{method: put, path: jobsPath + "/:id/resume", params: everywhere, handle: jobHandler((*jobRequest).resume), rule: ruleOperatorWrite},
-		{method: put, path: jobsPath + "/:id/switch", params: everywhere, handle: jobHandler((*jobRequest).switchOver), rule: ruleOperatorWrite},
+		{method: put, path: jobsPath + "/:id/switch", params: everywhere | set(paramStrict), handle: jobHandler((*jobRequest).switchOver), rule: ruleOperatorWrite},
 		{method: get, path: "/v1/mirrors", params: everywhere | set(paramStale, paramConsistent), handle: (*Server).getMirrors, rule: ruleOperatorRead},
 		{method: del, path: "/v1/mirrors/*id", params: everywhere, handle: (*Server).deleteMirror, rule: ruleOperatorWrite},
 		{method: post, path: transfer.Path, params: everywhere, handle: (*Server).postTransfer, rule: ruleData},
@@ -86,8 +86,15 @@ func (r *jobRequest) get() (any, error) {
 	return r.x.visibleJob(job), err
 }
 
-func (r *jobRequest) pause() (any, error)      { return r.changeState(r.jobs.Pause) }
-func (r *jobRequest) switchOver() (any, error) { return r.changeState(r.jobs.Switch) }
+func (r *jobRequest) pause() (any, error) { return r.changeState(r.jobs.Pause) }
+
+func (r *jobRequest) switchOver() (any, error) {
+	strict, err := r.x.q.boolean(paramStrict)
+	if err != nil {
+		return nil, err
+	}
+	return r.changeState(func(ctx context.Context, id string) (command.Job, error) { return r.jobs.Switch(ctx, id, strict) })
+}
 
 // changeState applies change to the job, and records its old and new state in the audit log.
 func (r *jobRequest) changeState(change func(ctx context.Context, id string) (command.Job, error)) (any, error) {

@@ -118,3 +118,17 @@ func TestKVExport_ReportsKeysThatLoseTheirSession(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestJobsSwitch_StopsWhileTheSourceHasLocks(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "app/a")
+	l.request("PUT", "/v1/kv/app/leader?acquire="+strings.TrimSpace(succeed(t, "session", "create").out), "1")
+	source := os.Getenv("HOLDFAST_HTTP_ADDR")
+	startNodeWithKeys(t, newSingleNode(t))
+	succeed(t, "mirror", "app/", "--from", source, "--id", "m")
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantOnStderr(t, 1, "second holder", "jobs", "switch", "m")
+	wantOnStderr(t, 1, "mirror", "kv", "put", "app/leader", "2")
+	succeed(t, "jobs", "switch", "m", "--yes")
+	succeed(t, "kv", "put", "app/leader", "2")
+}

@@ -24,7 +24,7 @@ func newJobs() *cobra.Command {
 		jobCommand("pause", "Pause a job", func(j *namedJob) error {
 			return j.printState(j.c.PauseJob(j.cmd.Context(), j.ID))
 		}),
-		jobCommand("switch", "Finish a mirror once in sync, and make its target writable", switchJob),
+		newJobsSwitch(),
 	)
 }
 
@@ -107,8 +107,19 @@ func showJob(j *namedJob) error {
 	return j.report(true).follow(j.c, j.ID, func(command.Job) bool { return true })
 }
 
-func switchJob(j *namedJob) error {
-	if _, err := j.c.SwitchJob(j.cmd.Context(), j.ID); err != nil {
+func newJobsSwitch() *cobra.Command {
+	var yes bool
+	cmd := jobCommand("switch", "Finish a mirror once in sync, and make its target writable", func(j *namedJob) error { return switchJob(j, yes) })
+	cmd.Flags().BoolVar(&yes, "yes", false, "switch even if keys lose their lock, lease or TTL; needed on a terminal and in strict mode")
+	return cmd
+}
+
+func switchJob(j *namedJob, yes bool) error {
+	request := j.c.SwitchJob
+	if cliutil.MustConfirm(j.cmd, yes) {
+		request = j.c.SwitchJobStrictly
+	}
+	if _, err := request(j.cmd.Context(), j.ID); err != nil {
 		return err
 	}
 	r := j.report(true)

@@ -117,6 +117,8 @@ type Mirror struct {
 	// Switch requests a switchover. As soon as a comparison finds both sides equal, Run makes the
 	// target writable for other clients and returns.
 	Switch bool
+	// Strict makes the switchover fail if a key would lose its session, lease or TTL.
+	Strict bool
 	// Last is the lag that the previous run reported. Until the target responds, the lag is counted
 	// on from this value.
 	Last command.MirrorLag
@@ -166,7 +168,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 		case errors.Is(err, command.ErrCompacted):
 			m.requestResync("the source's history does not continue from the target's position (%v)", err)
 		case err == errReleased && m.Switch: // an earlier run released it, but stopped before reporting that
-			return cmp.Or(m.compare(ctx), m.findLosses(ctx))
+			return cmp.Or(m.compare(ctx), m.findLosses(ctx, false))
 		default:
 			return err
 		}
@@ -408,7 +410,8 @@ func (m *Mirror) compare(ctx context.Context) error {
 func (m *Mirror) Losses() string { return *cmp.Or(m.losses.Load(), new(string)) }
 
 // findLosses sets the result of Losses. The source has ended those keys so far, and nothing does at the target.
-func (m *Mirror) findLosses(ctx context.Context) error {
+// If reject is set, it returns an error instead.
+func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 	from, err := m.from.Snapshot(ctx, SnapshotOptions{})
 	if err != nil {
 		return err
@@ -427,6 +430,10 @@ func (m *Mirror) findLosses(ctx context.Context) error {
 		return nil
 	})
 	if err == nil && count > 0 {
+		if reject {
+			return command.ErrInvalidJob.With("the switchover would make keys permanent that have a session, lease or TTL at the source (%d, such as %q), and their locks could get a second holder: "+
+				"stop their clients and switch again, switch with --yes, or resume the job to keep mirroring", count, first)
+		}
 		note := fmt.Sprintf("keys that have lost their session, lease or TTL, and are now permanent at the target: %d, such as %q", count, first)
 		m.losses.Store(&note)
 	}
@@ -442,7 +449,7 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 		m.requestResync("%d keys differed at the switchover; check whether clients still write to the source", n)
 		return false, nil
 	}
-	if err := m.findLosses(ctx); err != nil {
+	if err := m.findLosses(ctx, m.Strict); err != nil {
 		return false, err
 	}
 	return true, m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID) })

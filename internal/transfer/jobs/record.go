@@ -27,6 +27,8 @@ type record struct {
 	// Mirror is the ID under which the target stores the mirror.
 	Mirror         string `json:",omitempty"`
 	Paused, Switch bool
+	// StrictSwitch is transfer.Mirror.Strict.
+	StrictSwitch bool `json:",omitempty"`
 	// Replaced is set once a mirror with Spec.Replace has completed its first copy to Consul or etcd.
 	Replaced bool `json:",omitempty"`
 	// Order is a random ID that changes with each operator request, such as a pause or resume. The
