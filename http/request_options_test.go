@@ -61,7 +61,7 @@ var promisesOfRoutes = map[string]string{
 	"PUT /v1/snapshot":         "",
 
 	"GET /v1/journal/changes":            "after",
-	"GET /v1/journal/base":               "rev",
+	"GET /v1/journal/base":               "rev after",
 	"GET /v1/journals":                   boundedRead,
 	"PUT /v1/journal/state/*name":        "",
 	"DELETE /v1/journal/state/*name":     "",
