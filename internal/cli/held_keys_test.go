@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -70,4 +71,37 @@ func TestMirror_DoesNotForwardAWriteThatRequiresAJournal(t *testing.T) {
 	succeed(t, "backup", "require", "b/state/", "--wait", "10s")
 	succeed(t, "kv", "put", "b/other", "v")
 	wantOnStderr(t, 1, "requires journals", "kv", "put", "b/state/k", "v")
+}
+
+func TestSyncAndRecover_KeepTheHoldersOfASemaphoreInUse(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "s/k")
+	id := strings.TrimSpace(succeed(t, "session", "create").out)
+	acquireKeyAt(t, l.cfg.HTTP, id, "s/"+id, "contender")
+	dir := t.TempDir()
+	file := filepath.Join(dir, ".lock")
+	const lost = `{"revision":90,"op":"put","key":"s/.lock","flags":0,"value":"eA=="}
+{"revision":91,"op":"delete","key":"s/idle/.lock","flags":0,"value":null}
+`
+	if err := os.WriteFile(file, []byte(lost), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for name, tc := range map[string]struct {
+		args      []string
+		status    int
+		keepsIdle bool
+	}{
+		"prune":     {[]string{"kv", "sync", t.TempDir(), "s/", "--hidden", "--prune", "--allow-empty", "--force", "--yes"}, 0, false},
+		"overwrite": {[]string{"kv", "sync", dir, "s/", "--hidden"}, 1, true},
+		"recover":   {[]string{"journal", "recover", file, "--force", "--yes"}, 1, false},
+	} {
+		succeed(t, "kv", "put", "s/.lock", id)
+		succeed(t, "kv", "put", "s/idle/.lock", "idle")
+		r := cli(t, "", tc.args...)
+		holders := strings.TrimSpace(cli(t, "", "kv", "get", "s/.lock").out)
+		keptIdle := cli(t, "", "kv", "get", "s/idle/.lock").status == 0
+		if r.status != tc.status || holders != id || keptIdle != tc.keepsIdle {
+			t.Errorf("%s: holders %q, kept the idle semaphore: %t, after %+v", name, holders, keptIdle, r)
+		}
+	}
 }

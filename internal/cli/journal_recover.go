@@ -252,10 +252,16 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 	if !k.settled && now.ModifyRevision <= k.fork { // a set-aside file does not have the shared state
 		k.shared = now.ModifyRevision
 	}
+	locked := now.Session != ""
+	if exists && !locked {
+		if locked, err = isSemaphoreInUse(ctx, c, k.Key); err != nil {
+			return err
+		}
+	}
 	switch k.current = now.ModifyRevision; {
 	case k.Action == "delete" && !exists, k.Action == "put" && exists && now.Copied().Equal(k.last.Copied()):
 		k.Action = "none"
-	case now.Session != "":
+	case locked:
 		k.Conflict = "locked"
 	case k.current != k.shared && !force:
 		k.Conflict = "changed since"
@@ -265,6 +271,16 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 		return k.checkNeverDeleted(ctx, c)
 	}
 	return nil
+}
+
+// isSemaphoreInUse reports whether key lists the holders of a semaphore that has a contender.
+func isSemaphoreInUse(ctx context.Context, c *client.Client, key string) (bool, error) {
+	prefix, ok := strings.CutSuffix(key, command.SemaphoreSuffix)
+	if !ok {
+		return false, nil
+	}
+	records, _, err := c.List(ctx, prefix+"/", client.Consistent())
+	return slices.ContainsFunc(records, func(r command.Record) bool { return r.Semaphore() == key }), err
 }
 
 // checkNeverDeleted marks an absent key as a conflict, unless history shows that the key has not

@@ -54,8 +54,15 @@ type Options struct {
 // if the plan would overwrite a lock: the value of a locked key belongs to the lock's holder.
 func NewPlan(desired, stored []command.Record, o Options) (*Plan, error) {
 	remaining := make(map[string]command.Record, len(stored))
+	users := map[string]string{} // for each locked key or semaphore in use, a session that uses it
 	for _, r := range stored {
 		remaining[r.Key] = r
+		if r.Session != "" {
+			users[r.Key] = r.Session
+		}
+		if key := r.Semaphore(); key != "" {
+			users[key] = r.Session
+		}
 	}
 	p := &Plan{}
 	for _, want := range desired {
@@ -72,8 +79,8 @@ func NewPlan(desired, stored []command.Record, o Options) (*Plan, error) {
 			p.Changes = append(p.Changes, Change{Action: Create, Key: want.Key, New: want})
 		case old.Copied().Equal(command.Content{Value: want.Value, Flags: want.Flags}):
 			p.Unchanged = append(p.Unchanged, old)
-		case old.Session != "":
-			return nil, lockedError(old)
+		case users[old.Key] != "":
+			return nil, lockedError(old.Key, users[old.Key])
 		default:
 			p.Changes = append(p.Changes, Change{Action: Update, Key: want.Key, Old: old, New: want})
 		}
@@ -81,11 +88,11 @@ func NewPlan(desired, stored []command.Record, o Options) (*Plan, error) {
 	for _, old := range stored {
 		switch _, undesired := remaining[old.Key]; {
 		case !undesired:
-		case o.Conflicts[old.Key] && old.Session != "":
-			return nil, lockedError(old)
+		case o.Conflicts[old.Key] && users[old.Key] != "":
+			return nil, lockedError(old.Key, users[old.Key])
 		case !o.Conflicts[old.Key] && !o.Delete(old.Key):
 			p.Extra = append(p.Extra, old.Key)
-		case old.Session != "":
+		case users[old.Key] != "":
 			p.Locked = append(p.Locked, old.Key)
 		default:
 			p.Changes = append(p.Changes, Change{Action: Delete, Key: old.Key, Old: old})
@@ -95,8 +102,8 @@ func NewPlan(desired, stored []command.Record, o Options) (*Plan, error) {
 	return p, nil
 }
 
-func lockedError(r command.Record) error {
-	return problem.New("wait until the lock is released, or leave that key out", "nothing was changed, because %q is locked by session %s", r.Key, r.Session)
+func lockedError(key, session string) error {
+	return problem.New("wait until the lock is released, or leave that key out", "nothing was changed, because %q is locked by session %s", key, session)
 }
 
 // Count returns the number of changes that have the given action.
