@@ -14,3 +14,20 @@ func (r *Record) Semaphore() string {
 	}
 	return ""
 }
+
+// CheckSemaphoreIdle returns ErrKeyLocked if key lists the holders of a semaphore that has a contender.
+func CheckSemaphoreIdle(v View, key string) error {
+	prefix, ok := strings.CutSuffix(key, SemaphoreSuffix)
+	if !ok {
+		return nil
+	}
+	inUse := false
+	err := v.Scan(prefix+"/", "", func(rec Record) bool {
+		inUse = rec.Semaphore() == key
+		return !inUse
+	})
+	if inUse {
+		return ErrKeyLocked.With("%q lists the holders of a semaphore that is in use", key)
+	}
+	return err
+}

@@ -370,13 +370,34 @@ func (up *upload) propose() {
 	if excluded := up.waits.sites.excluded; excluded != nil {
 		excluded.addCommand(c.command())
 	}
+	write := c.command()
+	if c.err = up.checkSemaphores(write); c.err != nil {
+		close(c.decided)
+		return
+	}
 	go func() {
 		defer close(c.decided)
-		c.result, c.err = up.x.store.Propose(up.ctx, c.command())
+		c.result, c.err = up.x.store.Propose(up.ctx, write)
 		if c.err == nil {
 			c.err = c.result.Err
 		}
 	}()
+}
+
+// checkSemaphores rejects a chunk that would replace the holders of a semaphore that is in use. It
+// ignores other errors, because a node may accept writes to keys that it cannot read.
+func (up *upload) checkSemaphores(write command.Command) error {
+	for op := range command.Ops(write) {
+		if !strings.HasSuffix(op.Key, command.SemaphoreSuffix) {
+			continue
+		}
+		key := op.Key
+		_, err := up.x.store.Read(up.ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error { return command.CheckSemaphoreIdle(v, key) })
+		if errors.Is(err, command.ErrKeyLocked) {
+			return err
+		}
+	}
+	return nil
 }
 
 // acknowledge processes the result of the oldest chunk in flight, which must have finished, and

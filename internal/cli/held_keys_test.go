@@ -105,3 +105,24 @@ func TestSyncAndRecover_KeepTheHoldersOfASemaphoreInUse(t *testing.T) {
 		}
 	}
 }
+
+func TestCopies_KeepTheHoldersOfASemaphoreInUse(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "s/.lock")
+	source, export := os.Getenv("HOLDFAST_HTTP_ADDR"), succeed(t, "kv", "export", "s/").out
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "other")
+	id := strings.TrimSpace(succeed(t, "session", "create").out)
+	acquireKeyAt(t, l.cfg.HTTP, id, "s/"+id, "contender")
+	for _, args := range [][]string{
+		{"kv", "import", "-"},
+		{"kv", "cp", "--overwrite", "other", "s/.lock"},
+		{"kv", "mv", "s/.lock", "moved"},
+		{"send", "s/", "--http-addr", source, "--to", l.cfg.HTTP, "--mode", "overwrite", "--yes"},
+	} {
+		succeed(t, "kv", "put", "s/.lock", id)
+		r := cli(t, export, args...)
+		if holders := strings.TrimSpace(cli(t, "", "kv", "get", "s/.lock").out); r.status != 1 || holders != id || !strings.Contains(r.out+r.err, "semaphore") {
+			t.Errorf("%v: the holders are %q after %+v", args, holders, r)
+		}
+	}
+}

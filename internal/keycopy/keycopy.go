@@ -125,6 +125,9 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 				return err
 			}
 		}
+		if err := r.checkSemaphores(v, from.Key, key); err != nil {
+			return err
+		}
 		to, err := v.Get(key)
 		exists := err == nil
 		if !exists && !errors.Is(err, command.ErrKeyNotFound) {
@@ -169,6 +172,14 @@ func (r *Request) checkListReplaced(v command.View, list string) error {
 		return conflict == nil
 	})
 	return cmp.Or(err, conflict)
+}
+
+// checkSemaphores rejects a step that would replace or remove the holders of a semaphore that is in use.
+func (r *Request) checkSemaphores(v command.View, from, to string) error {
+	if err := command.CheckSemaphoreIdle(v, to); err != nil || !r.Move {
+		return err
+	}
+	return command.CheckSemaphoreIdle(v, from)
 }
 
 func same(a, b *command.Record) bool { return a.Copied().Equal(b.Copied()) }

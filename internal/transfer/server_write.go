@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
@@ -36,6 +38,15 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fe
 		if reason := c.rejectReason(key, it); reason != "" {
 			a.Rejected = append(a.Rejected, Rejection{i, reason})
 			continue
+		}
+		if b.Mirror == "" && strings.HasSuffix(key, command.SemaphoreSuffix) { // a mirror's keys cannot be locked
+			err := c.view(ctx, readStale, func(v command.View) error { return command.CheckSemaphoreIdle(v, key) })
+			if errors.Is(err, command.ErrKeyLocked) {
+				a.Rejected = append(a.Rejected, Rejection{i, err.Error()})
+				continue
+			} else if err != nil {
+				return Applied{}, false, err
+			}
 		}
 		indexes = append(indexes, i)
 		t.Writes = append(t.Writes, command.TransferWrite{

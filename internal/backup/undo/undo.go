@@ -12,7 +12,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -310,10 +309,10 @@ func (r *run) checkConflicts(v command.View) error {
 			}
 		}
 		s.Conflict, it.meanwhile = r.conflictOf(it), nil
-		if inUse, err := it.isSemaphoreInUse(v); err != nil {
-			return err
-		} else if inUse {
+		if err := command.CheckSemaphoreIdle(v, s.Key); errors.Is(err, command.ErrKeyLocked) {
 			s.Conflict = command.ConflictLocked
+		} else if err != nil {
+			return err
 		}
 		// With Apply, the committer rechecks the keys that it is about to write.
 		if s.Conflict == command.ConflictMeanwhile || s.Conflict == "" && r.Resumed && !r.Apply {
@@ -337,17 +336,6 @@ func (r *run) checkConflicts(v command.View) error {
 	}
 	r.listed = listed
 	return nil
-}
-
-// isSemaphoreInUse reports whether the key lists the holders of a semaphore that has a contender.
-func (it *item) isSemaphoreInUse(v command.View) (inUse bool, err error) {
-	if prefix, ok := strings.CutSuffix(it.step.Key, command.SemaphoreSuffix); ok && it.now != nil {
-		err = v.Scan(prefix+"/", "", func(rec command.Record) bool {
-			inUse = rec.Semaphore() == it.step.Key
-			return !inUse
-		})
-	}
-	return inUse, err
 }
 
 // dependsOnHistory reports whether readLastChange can change the result of conflictOf.
