@@ -262,7 +262,7 @@ func (e *Edge) greeting() []byte {
 }
 
 // cluster returns the cluster's identity and members, as stored in the edge's catalog.
-func (e *Edge) cluster() subset.ClusterInfo { return e.cfg.Replica.State().Catalog.Cluster() }
+func (e *Edge) cluster() subset.ClusterInfo { return e.cfg.Replica.State().Cluster() }
 
 // Pause stops replication to this edge, also across restarts. The edges that it feeds move to
 // another upstream.

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"os"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/boltfile"
@@ -63,6 +64,8 @@ func (t *tree) newestIndexed(limit int) (records []record) {
 		if err := p.seek([]byte{tableIndex + 1}); err != nil {
 			return err
 		}
+		copies := make([]byte, 0, limit+limit/8) // this runs at every commit, so the records share one buffer
+		records = make([]record, 0, limit/32)
 		for limit >= 0 {
 			if moved, err := p.step(-1); err != nil || !moved {
 				return err
@@ -71,7 +74,9 @@ func (t *tree) newestIndexed(limit int) (records []record) {
 			if err != nil || !isKeyIntact(e.Key, e.Value) || !isBodyIntact(e.Value) || e.Key[0] != tableIndex {
 				return err
 			}
-			records = append(records, record{bytes.Clone(e.Key), bytes.Clone(e.Value), true})
+			start, middle := len(copies), len(copies)+len(e.Key)
+			copies = append(append(copies, e.Key...), e.Value...)
+			records = append(records, record{slices.Clip(copies[start:middle]), slices.Clip(copies[middle:]), true})
 			limit -= len(e.Key) + len(e.Value)
 		}
 		return nil

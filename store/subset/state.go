@@ -1,6 +1,8 @@
 package subset
 
 import (
+	"slices"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -24,6 +26,13 @@ func (s *State) Served() command.Subset { return s.served }
 
 // Wanted returns the catalog's subset without decoding it again. The caller must not modify it.
 func (s *State) Wanted() command.Subset { return s.decoded.subset }
+
+// Cluster is like Catalog.Cluster, but does not decode the entry again.
+func (s *State) Cluster() ClusterInfo {
+	info := s.decoded.cluster
+	info.Members, info.Forks = slices.Clone(info.Members), slices.Clone(info.Forks)
+	return info
+}
 
 // decodedCatalog holds the entries of a catalog that reads need all the time.
 type decodedCatalog struct {
