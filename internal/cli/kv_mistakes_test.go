@@ -178,3 +178,36 @@ func TestFlags_EmptyValuesThatSelectADefaultAreReported(t *testing.T) {
 		wantLine(t, line+"=", 1, line[strings.Index(line, "--"):]+" is empty")
 	}
 }
+
+// wantGuarded checks that a command line fails in strict mode, and otherwise succeeds with a warning.
+// It leaves strict mode on.
+func wantGuarded(t *testing.T, line, cause string) {
+	t.Helper()
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantOnStderr(t, 1, cause, strings.Fields(line)...)
+	t.Setenv(cliutil.StrictVariable, "")
+	wantOnStderr(t, 0, cause, strings.Fields(line)...)
+	t.Setenv(cliutil.StrictVariable, "1")
+}
+
+// wantNoWarning checks that each command line succeeds without a warning.
+func wantNoWarning(t *testing.T, lines ...string) {
+	t.Helper()
+	for _, line := range lines {
+		if r := cli(t, "", strings.Fields(line)...); r.status != 0 || strings.Contains(r.err, "warning") {
+			t.Errorf("%s: %+v", line, r)
+		}
+	}
+}
+
+func TestTxn_GuardsDeleteTree(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "apple/a", "db/a", "db2/a")
+	t.Chdir(dirWith(t, map[string]string{
+		"missing": `[{"KV":{"Verb":"delete-tree"}}]`,
+		"app":     `[{"KV":{"Verb":"delete-tree","Key":"app"}}]`,
+		"db":      `[{"KV":{"Verb":"delete-tree","Key":"db/"}}]`,
+	}))
+	wantGuarded(t, "txn app", `also matches "apple/"`)
+	wantNoWarning(t, "txn db", "txn missing --all")
+	wantGuarded(t, "txn missing", "every key")
+}

@@ -41,7 +41,7 @@ var declaredCommands = map[string]commandFlags{
 	"kv watch":        {args: []string{"a"}},
 	"kv export":       {args: []string{"a"}, unobservable: "yes"},                                                          // needs an earlier file
 	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch allow-empty force"}, // need a failing node, a large input, an empty one and a set-aside file
-	"txn":             {notEmpty: "await journaled", args: []string{"-"}},
+	"txn":             {notEmpty: "await journaled", args: []string{"-"}, unobservable: "all"},                             // needs a delete-tree
 	"quota set":       {},
 	"backup require":  {notEmpty: "journaled"},
 	"quota list":      {},

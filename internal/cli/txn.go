@@ -26,6 +26,7 @@ func newTxn() *cobra.Command {
 	var (
 		conn  cliutil.Conn
 		waits waitFlags
+		all   bool
 	)
 	cmd := &cobra.Command{
 		Use:   "txn FILE",
@@ -63,6 +64,9 @@ but --journaled or --await was not satisfied.`,
 			if err != nil {
 				return err
 			}
+			if err := checkTreeDeletes(cmd, c, ops, all); err != nil {
+				return err
+			}
 			res, meta, err := c.Txn(cmd.Context(), ops, opts...)
 			if err == nil && res.OK {
 				err = waits.checkWrite(meta)
@@ -76,7 +80,24 @@ but --journaled or --await was not satisfied.`,
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.add(cmd)
+	cmd.Flags().BoolVar(&all, "all", false, "confirm a delete-tree with an empty Key, which deletes every key, or with a Key such as app that matches both app/ and apple/")
 	return cmd
+}
+
+// checkTreeDeletes asks for a confirmation if a delete-tree selects every key, or other keys through a missing slash.
+func checkTreeDeletes(cmd *cobra.Command, c *client.Client, ops []client.TxnOp, confirmed bool) error {
+	for i, op := range ops {
+		if confirmed || op.Verb != command.VerbDeleteTree {
+			continue
+		}
+		if op.Key == "" {
+			return cliutil.AskOrRefuse(cmd, problem.New("set its Key to a prefix, or add --all", "operation %d is a delete-tree with an empty Key, which deletes every key", i))
+		}
+		if err := checkMissingSlash(cmd, c, op.Key, "all"); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // parseTxn parses operations in the JSON form of the HTTP API.
