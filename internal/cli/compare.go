@@ -54,7 +54,7 @@ Holdfast side that has no token or CA of its own.
 				return err
 			}
 			f.spec.Kind, f.spec.From.Prefix = command.JobCompare, a.endpoint.Prefix
-			if err := f.complete(); err != nil {
+			if err := f.complete(cmd); err != nil {
 				return err
 			}
 			from, to := &a, &b

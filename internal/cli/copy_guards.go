@@ -85,6 +85,17 @@ func checkJobSlashes(cmd *cobra.Command, c *client.Client, spec *command.JobSpec
 	return nil
 }
 
+// checkExceptList objects to a value of --except that looks like a list. Keys may contain commas, so a
+// comma counts only after a slash or before the source's prefix.
+func checkExceptList(cmd *cobra.Command, source, except string) error {
+	rest := strings.TrimPrefix(except, source)
+	if !strings.Contains(rest, "/,") && !strings.Contains(rest, ","+source) && !strings.Contains(rest, ", "+source) {
+		return nil
+	}
+	return warnOrRefuse(cmd, problem.New("repeat --except for each prefix, or unset "+cliutil.StrictVariable+" if the comma is part of a key",
+		"--except %q is one prefix, not a list", except))
+}
+
 // exportExtent estimates the prefix that a key export covers, because the format does not record it.
 type exportExtent struct {
 	path   string

@@ -72,7 +72,7 @@ once.
 				prefix = strings.TrimLeft(f.spec.From.Prefix, "/")
 			}
 			f.spec.Kind, f.spec.To = command.JobSend, []command.Endpoint{{Prefix: prefix}}
-			if err := f.complete(); err != nil {
+			if err := f.complete(cmd); err != nil {
 				return err
 			}
 			if namesFile(from) {
@@ -124,7 +124,7 @@ func newExport() *cobra.Command {
 			}
 			f.spec.Kind, f.spec.From.Prefix = command.JobSend, strings.Join(args, "")
 			f.spec.To, err = f.side.endpoints(f.spec.From.Prefix, to...)
-			if err := cmp.Or(err, f.side.rejectUnused(cmd, f.spec.To...), f.complete()); err != nil {
+			if err := cmp.Or(err, f.side.rejectUnused(cmd, f.spec.To...), f.complete(cmd)); err != nil {
 				return err
 			}
 			return f.migrate(cmd)

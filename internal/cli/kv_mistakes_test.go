@@ -211,3 +211,10 @@ func TestTxn_GuardsDeleteTree(t *testing.T) {
 	wantNoWarning(t, "txn db", "txn missing --all")
 	wantGuarded(t, "txn missing", "every key")
 }
+
+func TestExcept_GuardsCommaLists(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a/k", "app/b/k", "app/ou=a,dc=b/k")
+	wantGuarded(t, "send app/ --to here/x/ --except app/a/,b/", "repeat --except")
+	wantGuarded(t, "send app/ --to here/y/ --except app/a,app/b", "repeat --except")
+	wantNoWarning(t, "send app/ --to here/z/ --except app/a/ --except app/ou=a,dc=b/")
+}

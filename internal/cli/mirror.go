@@ -62,7 +62,7 @@ lag.
 				return err
 			}
 			f.spec.From = source[0]
-			if err := f.complete(); err != nil {
+			if err := f.complete(cmd); err != nil {
 				return err
 			}
 			return f.start(cmd)

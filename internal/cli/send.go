@@ -52,7 +52,7 @@ func (f *jobFlags) addReplace(cmd *cobra.Command) {
 }
 
 // complete copies the flags into f.spec. The source of the job must already be set.
-func (f *jobFlags) complete() (err error) {
+func (f *jobFlags) complete(cmd *cobra.Command) (err error) {
 	if f.dryRun && f.detach {
 		return problem.New("remove one of them", "--dry-run starts no job, so --detach has no effect")
 	}
@@ -60,6 +60,9 @@ func (f *jobFlags) complete() (err error) {
 	for _, prefix := range f.except {
 		if strings.HasSuffix(prefix, "*") { // it would exclude nothing
 			return problem.New("remove the *", "--except takes a prefix, and %q is a pattern", prefix)
+		}
+		if err := checkExceptList(cmd, f.spec.From.Prefix, prefix); err != nil {
+			return err
 		}
 	}
 	f.spec.Except, err = withoutPrefix(f.spec.From.Prefix, "--except", f.except)
@@ -138,7 +141,7 @@ exit status is 1 if any key was in conflict, rejected or missing.
 					return err
 				}
 			}
-			if err := f.complete(); err != nil {
+			if err := f.complete(cmd); err != nil {
 				return err
 			}
 			if cmd.Flags().Changed("file") {
