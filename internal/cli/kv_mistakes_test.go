@@ -218,3 +218,25 @@ func TestExcept_GuardsCommaLists(t *testing.T) {
 	wantGuarded(t, "send app/ --to here/y/ --except app/a,app/b", "repeat --except")
 	wantNoWarning(t, "send app/ --to here/z/ --except app/a/ --except app/ou=a,dc=b/")
 }
+
+func TestExclude_GuardsPatternsThatMatchNothing(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/secret", "web/a", "web/web/secret", "web/x,y")
+	dir := dirWith(t, map[string]string{"c/a": "1", "c/private/k": "1", "c/x,y": "1", "n/a": "1", "n/n/k": "1"})
+	t.Chdir(dir)
+	for line, cause := range map[string]string{
+		"kv sync c k/ --exclude private,*.md":    "repeat --exclude",
+		"kv pull app/ d --exclude a,secret":      "repeat --exclude",
+		"kv sync ./c/ k/ --exclude c/private":    `write "/private"`,
+		"kv sync c k/ --exclude k/private/":      `write "/private"`,
+		"kv sync c k/ --exclude " + dir + "/c/a": `write "/a"`,
+		"kv pull app/ d --exclude app/secret":    `write "/secret"`,
+		"kv pull app/ d --exclude ./d/local":     `write "/local"`,
+	} {
+		wantGuarded(t, line, cause)
+	}
+	wantNoWarning(t,
+		"kv sync c k/ --exclude /private --exclude x,y --exclude a[,]b --exclude /c/later --exclude c/",
+		"kv sync n n/ --exclude n/k --exclude n/later",
+		"kv pull web/ e --exclude web/secret --exclude x,y",
+	)
+}

@@ -290,6 +290,11 @@ func parseFileMode(text string) (fs.FileMode, error) {
 
 // write updates the directory, and reports what has changed since the last call.
 func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client.Meta) error {
+	if p.last == nil {
+		if err := checkExcludes(cmd, p.writer.Filter.Exclude, p.writer.Dir, p.writer.Prefix, records); err != nil {
+			return err
+		}
+	}
 	if p.last == nil && p.writer.Prune {
 		if err := p.confirmPrune(cmd, records); err != nil {
 			return err

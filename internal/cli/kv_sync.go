@@ -43,6 +43,9 @@ the command prints a warning. After an interruption, run it again.`,
 			if err != nil {
 				return err
 			}
+			if err := checkExcludes(cmd, filter.Exclude, args[0], prefix, nil); err != nil {
+				return err
+			}
 			return flags.run(cmd, prefix, planSource{
 				name: args[0], records: dir.Records, skipped: dir.Skipped,
 				ignores: func(key string) bool { return dir.Folders[key] || filter.Skips(strings.TrimPrefix(key, prefix)) },
