@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -34,11 +36,14 @@ func checkAnonymousRole(cmd *cobra.Command, c *client.Client, r client.Role) err
 	return nil
 }
 
-// checkPolicyGrants asks for a confirmation if p grants other keys through a missing slash, or lets the
-// anonymous token manage ACLs.
+// checkPolicyGrants asks for a confirmation if p grants other keys through a missing slash or an
+// ineffective deny rule, or lets the anonymous token manage ACLs.
 func checkPolicyGrants(cmd *cobra.Command, c *client.Client, p client.Policy) error {
 	rules, _, _ := acl.Parse(p.Rules)
 	for _, r := range rules {
+		if err := checkDenyRule(cmd, r, rules); err != nil {
+			return err
+		}
 		if r.Resource == acl.Key && r.Prefix && r.Access >= acl.Read {
 			if err := checkMissingSlash(cmd, c, r.Name, "allow-wider"); err != nil {
 				return err
@@ -51,6 +56,23 @@ func checkPolicyGrants(cmd *cobra.Command, c *client.Client, p client.Policy) er
 	anonymous, _, _ := c.Token(cmd.Context(), client.Anonymous, client.Consistent())
 	if hasLink(policiesOf(cmd, c, anonymous), p.Name) {
 		return confirmAnonymousManagement(cmd)
+	}
+	return nil
+}
+
+// checkDenyRule asks for a confirmation if r looks as if it denied a prefix, but matches only a literal name.
+func checkDenyRule(cmd *cobra.Command, r acl.Rule, rules []acl.Rule) error {
+	if confirmed, err := cmd.Flags().GetBool("allow-wider"); err != nil || confirmed || r.Resource != acl.Key || r.Access != acl.Deny {
+		return err
+	}
+	prefix, _, hasStar := strings.Cut(r.Name, "*")
+	remedy := fmt.Sprintf("write key_prefix %q, or confirm with --allow-wider", prefix)
+	isPrefixRule := func(o acl.Rule) bool { return o.Resource == acl.Key && o.Prefix && o.Name == prefix }
+	switch {
+	case hasStar:
+		return cliutil.AskOrRefuse(cmd, problem.New(remedy, `the deny rule for %q protects only keys with a literal "*" in their name`, r.Name))
+	case !lacksSlash(prefix) && !slices.ContainsFunc(rules, isPrefixRule):
+		return cliutil.AskOrRefuse(cmd, problem.New(remedy, "the deny rule key %q does not protect the keys under that prefix", r.Name))
 	}
 	return nil
 }

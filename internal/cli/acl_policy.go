@@ -116,7 +116,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 		},
 	}
 	cmd.Flags().StringVar(&description, "description", "", "description of the policy")
-	cmd.Flags().Bool("allow-wider", false, anonymousManagementHelp+", or granting a prefix such as app that matches both app/ and apple/")
+	cmd.Flags().Bool("allow-wider", false, anonymousManagementHelp+", granting a prefix such as app that matches both app/ and apple/, or a deny rule that only looks like a prefix")
 	conn.Add(cmd)
 	return cmd
 }

@@ -240,3 +240,18 @@ func TestExclude_GuardsPatternsThatMatchNothing(t *testing.T) {
 		"kv pull web/ e --exclude web/secret --exclude x,y",
 	)
 }
+
+func TestPolicyPut_GuardsDenyRulesThatProtectNothing(t *testing.T) {
+	l := startWithACL(t, "--bootstrap-expect=1")
+	l.request("GET", "/readyz", "")
+	l.waitMember()
+	t.Setenv("CONSUL_HTTP_TOKEN", tokenFrom(t, "acl", "bootstrap").SecretID)
+	t.Chdir(dirWith(t, map[string]string{
+		"exact": `key "app/secret/" { policy = "deny" }`,
+		"star":  `key_prefix "app/secret/*" { policy = "deny" }`,
+		"right": `key "a" { policy = "deny" } key "b/" { policy = "deny" } key_prefix "b/" { policy = "deny" }`,
+	}))
+	wantGuarded(t, "acl policy put p exact", `write key_prefix "app/secret/"`)
+	wantGuarded(t, "acl policy put p star", `write key_prefix "app/secret/"`)
+	wantNoWarning(t, "acl policy put p right", "acl policy put p exact --allow-wider")
+}
