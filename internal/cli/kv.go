@@ -342,7 +342,7 @@ func newKVDelete() *cobra.Command {
 		conn         cliutil.Conn
 		waits        waitFlags
 		recurse, all bool
-		yes          bool
+		yes, force   bool
 		cas          uint64
 	)
 	cmd := &cobra.Command{
@@ -363,6 +363,9 @@ KEY ("") matches every key, and also requires --all.`,
 			}
 			if all && !recurse {
 				return problem.New("add --recurse, or remove --all", "--all only applies to --recurse")
+			}
+			if force && recurse {
+				return problem.New("remove it", "--force applies to one key, and cannot be used with --recurse")
 			}
 			if yes && !recurse {
 				return problem.New("remove it", "--yes only applies to --recurse")
@@ -406,7 +409,12 @@ KEY ("") matches every key, and also requires --all.`,
 			if conditional {
 				opts = append(opts, client.CAS(cas))
 			}
-			_, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
+			old, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
+			if absent == nil && old.Session != "" && !force && (!conditional || cas == old.ModifyRevision) {
+				if err := cliutil.AskOrRefuse(cmd, heldKeyMistake(old.Key, old.Session)); err != nil {
+					return err
+				}
+			}
 			ok, meta, err := c.Delete(cmd.Context(), args[0], opts...)
 			if err == nil && ok {
 				err = waits.checkWrite(meta)
@@ -428,6 +436,7 @@ KEY ("") matches every key, and also requires --all.`,
 	waits.add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	cmd.Flags().BoolVar(&force, "force", false, "confirm deleting a key that a session holds, which frees its lock at once")
 	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key, or with a KEY such as app that matches both app/ and apple/")
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set")
 	return cmd

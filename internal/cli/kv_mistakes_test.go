@@ -255,3 +255,16 @@ func TestPolicyPut_GuardsDenyRulesThatProtectNothing(t *testing.T) {
 	wantGuarded(t, "acl policy put p star", `write key_prefix "app/secret/"`)
 	wantNoWarning(t, "acl policy put p right", "acl policy put p exact --allow-wider")
 }
+
+func TestKVDelete_GuardsAHeldKey(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "k")
+	var session struct{ ID string }
+	if err := json.Unmarshal([]byte(succeed(t, "session", "create", "--json").out), &session); err != nil {
+		t.Fatal(err)
+	}
+	l.request("PUT", "/v1/kv/k1?acquire="+session.ID, "1")
+	l.request("PUT", "/v1/kv/k2?acquire="+session.ID, "1")
+	wantGuarded(t, "kv delete k1", "holdfast session destroy "+session.ID)
+	wantNoWarning(t, "kv delete k", "kv delete absent", "kv delete k2 --force")
+}

@@ -107,6 +107,12 @@ func checkPruneShare(cmd *cobra.Command, deleted, kept int, what string) error {
 	return warnOrRefuse(cmd, mistake)
 }
 
+// heldKeyMistake describes the deletion of a locked key, which bypasses the lock-delay of its session.
+func heldKeyMistake(key, session string) error {
+	return problem.New("run holdfast session destroy "+session+", which applies the lock-delay, or add --force",
+		"a session holds %q, and deleting the key frees the lock while its holder may still be running", key)
+}
+
 // warnOfLocks warns of the given consequence if a session holds key or, with recurse, a key that starts with it.
 func warnOfLocks(cmd *cobra.Command, c *client.Client, key string, recurse bool, consequence string) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)

@@ -32,7 +32,7 @@ var declaredCommands = map[string]commandFlags{
 	"kv get":          {args: []string{"a"}},
 	"kv list":         {args: []string{"a"}, unobservable: "keys"},                                          // the default
 	"kv put":          {notEmpty: "await journaled", args: []string{"a", "v"}, unobservable: "allow-empty"}, // needs an empty value
-	"kv delete":       {notEmpty: "await journaled", args: []string{"a"}},
+	"kv delete":       {notEmpty: "await journaled", args: []string{"a"}, unobservable: "force"},            // needs a locked key
 	"kv incr":         {notEmpty: "await journaled idempotency-key"},
 	"kv renew":        {notEmpty: "await journaled"},
 	"kv cp":           {notEmpty: "await journaled"},
