@@ -132,6 +132,8 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 3. Start the learners and edges with empty data directories.
 4. Start a backup in a new location, and create journals and mirrors again:
      holdfast backup set --to LOCATION
+5. If writes had to wait for a backup or journal, require that again for each prefix:
+     holdfast backup require PREFIX
 `, units.Plural(r.Keys, "key"), r.Revision, t.Dir, command.ShortID(r.NewCluster.ID), r.Index, t.Node, t.Site, shellQuote(t.Dir), shared)
 	if err == nil && r.Ephemeral > 0 {
 		_, err = fmt.Fprintf(w, "\nnote: %s\n", describeEphemeral(r.Ephemeral))
