@@ -99,7 +99,7 @@ func (ex *expirer) run() {
 			added, stop = ex.state.Watch(command.Target{Kind: command.TargetExpiry})
 			wait, err := ex.expireDue(clock)
 			if wait > 0 {
-				added, due = nil, time.After(max(wait, time.Millisecond)) // the cluster time may stand still
+				added, due = nil, time.After(max(wait, time.Millisecond)) // avoid a busy loop while the cluster time is stopped
 			}
 			full := errors.Is(err, command.ErrDiskFull)
 			if full && !logged {

@@ -14,7 +14,7 @@ import (
 // tokens a second time. Learners, edges and journals are witnesses of the lost revisions. The leader
 // commits a command.AdvanceRevision before it responds to such a witness, which then discards its evidence.
 
-// The leader cannot verify a witness, so these constants limit what a faulty one can cause.
+// The leader cannot verify a witness, so these constants limit the number and the size of the jumps.
 const (
 	// maxJumps is the number of jumps that one process proposes. A real rollback resets the count.
 	maxJumps = 3

@@ -42,7 +42,7 @@ func (ss *sessions) advanceQueues() (wait time.Duration, ok bool) {
 	deadline, ok, err := ss.state.NextLockDeadline()
 	if err == nil && ok {
 		if wait = time.Duration(deadline - clock.now()); wait > 0 {
-			wait = max(wait, time.Millisecond) // the cluster time may stand still
+			wait = max(wait, time.Millisecond) // avoid a busy loop while the cluster time is stopped
 		} else if err = ss.gate.submitOwn(&command.AdvanceLocks{}); err == nil {
 			wake.TrySend(ss.handovers, "") // after a failure, this would cut advanceRetry short
 		}
