@@ -120,7 +120,7 @@ func withStaticKeys(cmd *cobra.Command, config map[string]any, path string) (map
 // itself, because the voters may reach an issuer that this host cannot.
 func checkIssuer(cmd *cobra.Command, config map[string]any) error {
 	if err := login.CheckIssuer(cmd.Context(), config); err != nil {
-		return cliutil.WarnOrAsk(cmd, fmt.Sprintf("this host cannot fetch the issuer's keys, and logins fail unless the voters can: %v", err), "save the auth method anyway")
+		return cliutil.Guard(cmd, "yes", fmt.Sprintf("this host cannot fetch the issuer's keys, and logins fail unless the voters can: %v", err), "check the URL and its CA")
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		}
 		missing, err := cliutil.MissingBindings(cmd.Context(), c, b)
 		if err == nil && len(missing) > 0 {
-			err = cliutil.WarnOrAsk(cmd, missing[0], "save the rule anyway")
+			err = cliutil.Guard(cmd, "yes", missing[0], "check --bind-name")
 		}
 		if err != nil {
 			return err

@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
-	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // This file has the checks for a change of ACLs that grants more than its user probably meant. They
@@ -62,27 +61,24 @@ func checkPolicyGrants(cmd *cobra.Command, c *client.Client, p client.Policy) er
 
 // checkDenyRule asks for a confirmation if r looks as if it denied a prefix, but matches only a literal name.
 func checkDenyRule(cmd *cobra.Command, r acl.Rule, rules []acl.Rule) error {
-	if confirmed, err := cmd.Flags().GetBool("allow-wider"); err != nil || confirmed || r.Resource != acl.Key || r.Access != acl.Deny {
-		return err
+	if r.Resource != acl.Key || r.Access != acl.Deny {
+		return nil
 	}
 	prefix, _, hasStar := strings.Cut(r.Name, "*")
-	remedy := fmt.Sprintf("write key_prefix %q, or confirm with --allow-wider", prefix)
+	remedy := fmt.Sprintf("write key_prefix %q", prefix)
 	isPrefixRule := func(o acl.Rule) bool { return o.Resource == acl.Key && o.Prefix && o.Name == prefix }
 	switch {
 	case hasStar:
-		return cliutil.AskOrRefuse(cmd, problem.New(remedy, `the deny rule for %q protects only keys with a literal "*" in their name`, r.Name))
+		return cliutil.Guard(cmd, "allow-wider", fmt.Sprintf(`the deny rule for %q protects only keys with a literal "*" in their name`, r.Name), remedy)
 	case !lacksSlash(prefix) && !slices.ContainsFunc(rules, isPrefixRule):
-		return cliutil.AskOrRefuse(cmd, problem.New(remedy, "the deny rule key %q does not protect the keys under that prefix", r.Name))
+		return cliutil.Guard(cmd, "allow-wider", fmt.Sprintf("the deny rule key %q does not protect the keys under that prefix", r.Name), remedy)
 	}
 	return nil
 }
 
 func confirmAnonymousManagement(cmd *cobra.Command) error {
-	if confirmed, err := cmd.Flags().GetBool("allow-wider"); err != nil || confirmed {
-		return err
-	}
-	return cliutil.AskOrRefuse(cmd, problem.New("use a narrower policy, or confirm with --allow-wider",
-		`this gives the anonymous token acl = "write", so a client without a token can create tokens and read every key`))
+	return cliutil.Guard(cmd, "allow-wider",
+		`this gives the anonymous token acl = "write", so a client without a token can create tokens and read every key`, "use a narrower policy")
 }
 
 // policiesOf returns the policies of a token, including those of its roles.

@@ -110,7 +110,7 @@ means that the settings are stored.`,
 			return problem.New("specify "+locationHelp, "--to is missing")
 		}
 		if cmd.Flags().Changed("recipient") && len(s.Recipients) == 0 {
-			if err := requireFlag(cmd, "override", "--recipient is empty, so the backup is not encrypted", "check for an unset shell variable"); err != nil {
+			if err := cliutil.Guard(cmd, "override", "--recipient is empty, so the backup is not encrypted", "check for an unset shell variable"); err != nil {
 				return err
 			}
 		}

@@ -15,28 +15,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
-	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 const allKeysHelp = "confirm an empty prefix, which selects all keys, or one such as app that matches both app/ and apple/"
-
-// requireFlag reports a likely mistake, unless the named flag confirms it. It warns, or fails in strict mode.
-// --yes does not count, because a strict script passes it to every destructive command.
-func requireFlag(cmd *cobra.Command, flag, hazard, advice string) error {
-	if confirmed, err := cmd.Flags().GetBool(flag); err != nil || confirmed {
-		return err
-	}
-	return warnOrRefuse(cmd, problem.New(advice+", or confirm with --"+flag, "%s", hazard))
-}
-
-// warnOrRefuse is like cliutil.WarnOrRefuse, but lets a dry run continue.
-func warnOrRefuse(cmd *cobra.Command, mistake error) error {
-	if dryRun, _ := cmd.Flags().GetBool("dry-run"); dryRun {
-		cliutil.Warner(cmd)(mistake.Error())
-		return nil
-	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
-}
 
 // checkEmptyPrefix requires --all if the command was given an empty prefix, as an argument or in a flag.
 // If implied is true, a prefix that was left out counts as empty too.
@@ -44,19 +25,7 @@ func checkEmptyPrefix(cmd *cobra.Command, implied bool) error {
 	flags := cmd.Flags()
 	emptyFlag := func(name string) bool { return flags.Changed(name) && isEmpty(flags.Lookup(name)) }
 	if implied || slices.Contains(flags.Args(), "") || emptyFlag("prefix") || emptyFlag("from-prefix") {
-		return requireFlag(cmd, "all", "the prefix is empty, which means the whole store", "check for an unset shell variable")
-	}
-	return nil
-}
-
-// checkSiblings requires --all if a prefix such as "app" matches both "app/" and other names, among the
-// cluster's keys and those that the command plans to write.
-func checkSiblings(cmd *cobra.Command, c *client.Client, prefix string, planned ...string) error {
-	if !lacksSlash(prefix) {
-		return nil
-	}
-	if name := siblingOf(cmd, c, prefix, planned...); name != "" {
-		return requireFlag(cmd, "all", fmt.Sprintf("besides %q, the prefix %q also matches %q", prefix+"/", prefix, name), "end it with a slash")
+		return cliutil.Guard(cmd, "all", "the prefix is empty, which means the whole store", "check for an unset shell variable")
 	}
 	return nil
 }
@@ -71,7 +40,7 @@ func checkJobSlashes(cmd *cobra.Command, c *client.Client, spec *command.JobSpec
 	var unlisted []command.Endpoint
 	if c == nil || !spec.From.Local() {
 		unlisted = append(unlisted, spec.From)
-	} else if err := checkSiblings(cmd, c, spec.From.Prefix); err != nil {
+	} else if err := checkMissingSlash(cmd, c, spec.From.Prefix, "all"); err != nil {
 		return err
 	}
 	if spec.Prunes() {
@@ -79,7 +48,7 @@ func checkJobSlashes(cmd *cobra.Command, c *client.Client, spec *command.JobSpec
 	}
 	for _, e := range unlisted {
 		if lacksSlash(e.Prefix) {
-			return requireFlag(cmd, "all", fmt.Sprintf("the prefix %q also matches keys such as %q", e.Prefix, e.Prefix+"2/key"), "end it with a slash")
+			return cliutil.Guard(cmd, "all", fmt.Sprintf("the prefix %q also matches keys such as %q", e.Prefix, e.Prefix+"2/key"), "end it with a slash")
 		}
 	}
 	return nil
@@ -92,8 +61,8 @@ func checkExceptList(cmd *cobra.Command, source, except string) error {
 	if !strings.Contains(rest, "/,") && !strings.Contains(rest, ","+source) && !strings.Contains(rest, ", "+source) {
 		return nil
 	}
-	return warnOrRefuse(cmd, problem.New("repeat --except for each prefix, or unset "+cliutil.StrictVariable+" if the comma is part of a key",
-		"--except %q is one prefix, not a list", except))
+	return cliutil.Guard(cmd, "", fmt.Sprintf("--except %q is one prefix, not a list", except),
+		"repeat --except for each prefix, or unset "+cliutil.StrictVariable+" if the comma is part of a key")
 }
 
 // exportExtent estimates the prefix that a key export covers, because the format does not record it.
@@ -130,7 +99,7 @@ func (d *directTask) checkExportExtent(ctx context.Context) error {
 			continue
 		}
 		hazard := fmt.Sprintf("%s has only keys that begin with %q, so the repair deletes all others, such as %q", e.path, e.prefix+e.shared, d.Spec.To[i].Prefix+outside.Key)
-		if err := requireFlag(d.report.cmd, "allow-empty", hazard, "limit the repair to that prefix"); err != nil {
+		if err := cliutil.Guard(d.report.cmd, "allow-empty", hazard, "limit the repair to that prefix"); err != nil {
 			return err
 		}
 	}
@@ -143,7 +112,7 @@ func confirmEmptySave(cmd *cobra.Command, path string) error {
 	if !fileHasKeys(path) {
 		return nil
 	}
-	return cliutil.WarnOrAsk(cmd, fmt.Sprintf("there are no keys to save, but the previous %s has keys", path), "replace it with a file without keys")
+	return cliutil.Guard(cmd, "yes", fmt.Sprintf("there are no keys to save, but the previous %s has keys", path), "check the address and the prefix")
 }
 
 // confirmEmptySnapshot is like confirmEmptySave, but also stops a script. A scheduled save would

@@ -109,7 +109,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 		return err
 	}
 	if slices.Contains(flags.prefixes, "") && !flags.all {
-		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), wholeStoreMistake("/")); err != nil {
+		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or confirm with --all", `the prefix "/" selects every key`)); err != nil {
 			return err
 		}
 	}

@@ -138,7 +138,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		}
 	}
 	if !f.dryRun && writes > 0 {
-		if err := checkSiblings(cmd, c, f.prefix, slices.Sorted(maps.Keys(lost))...); err != nil {
+		if err := checkMissingSlash(cmd, c, f.prefix, "all", slices.Sorted(maps.Keys(lost))...); err != nil {
 			return err
 		}
 		if err := cliutil.Confirm(cmd, f.yes, "change "+units.Plural(writes, "key")); err != nil {

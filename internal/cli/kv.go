@@ -411,7 +411,7 @@ KEY ("") matches every key, and also requires --all.`,
 			}
 			old, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
 			if absent == nil && old.Session != "" && !force && (!conditional || cas == old.ModifyRevision) {
-				if err := cliutil.AskOrRefuse(cmd, heldKeyMistake(old.Key, old.Session)); err != nil {
+				if err := guardHeldKey(cmd, old.Key, old.Session); err != nil {
 					return err
 				}
 			}

@@ -103,7 +103,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return problem.New("name a target, or use / for the top level", "TO is empty")
 	case o.Recurse && to == "/":
 		to = ""
-		if err := requireFlag(cmd, "yes", "TO is /, so the keys go to the top level", "check for an unset shell variable"); err != nil {
+		if err := cliutil.Guard(cmd, "yes", "TO is /, so the keys go to the top level", "check for an unset shell variable"); err != nil {
 			return err
 		}
 	case !o.Recurse && strings.HasSuffix(from, "/"):
@@ -167,7 +167,7 @@ func (f *copier) checkNested(cmd *cobra.Command, c *client.Client, from, to stri
 	if err != nil || len(keys) == 0 {
 		return err
 	}
-	return cliutil.WarnOrAsk(cmd, fmt.Sprintf("%q already has keys, perhaps from an earlier run; they are part of the source, and will be %s to %q", to, f.done, to+rest), "continue anyway")
+	return cliutil.Guard(cmd, "yes", fmt.Sprintf("%q already has keys, perhaps from an earlier run; they are part of the source, and will be %s to %q", to, f.done, to+rest), "check FROM and TO")
 }
 
 // explainChange returns the error for a source that has changed between the steps.

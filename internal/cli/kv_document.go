@@ -178,7 +178,7 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 	return followTarget{
 		path: path,
 		onHidden: func() error {
-			return requireFlag(cmd, "partial", fmt.Sprintf("the token cannot read all keys under %q, so the document may be incomplete", cmp.Or(prefix, "/")), "set --token to a token that can")
+			return cliutil.Guard(cmd, "partial", fmt.Sprintf("the token cannot read all keys under %q, so the document may be incomplete", cmp.Or(prefix, "/")), "set --token to a token that can")
 		},
 		write: func(records []command.Record, _ client.Meta) error {
 			text, err := document.Render(format, records, prefix)

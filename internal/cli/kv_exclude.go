@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
-	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // quotedInPattern matches the escaped characters and the character classes of a pattern.
@@ -24,15 +24,15 @@ var quotedInPattern = regexp.MustCompile(`\\.|\[[^]]*]`)
 // the key prefix. It accepts the pattern if a file or one of the records really has such a name.
 func checkExcludes(cmd *cobra.Command, patterns []string, dir, prefix string, records []command.Record) error {
 	for _, pattern := range patterns {
-		var mistake error
+		var hazard, advice string
 		if strings.Contains(quotedInPattern.ReplaceAllString(pattern, ""), ",") && !excludesAny(pattern, dir, prefix, records) {
-			mistake = problem.New("repeat --exclude for each pattern, or write [,] for a comma in a name", "--exclude %q is one pattern, not a list, and matches no file", pattern)
+			advice, hazard = "repeat --exclude for each pattern, or write [,] for a comma in a name", fmt.Sprintf("--exclude %q is one pattern, not a list, and matches no file", pattern)
 		} else if root, rest := cutPatternRoot(pattern, dir, prefix); root != "" && !excludesAny("/"+root, dir, prefix, records) {
-			mistake = problem.New(fmt.Sprintf("write %q", "/"+rest), "--exclude %q matches no file, because patterns are relative to %q", pattern, root)
+			advice, hazard = fmt.Sprintf("write %q", "/"+rest), fmt.Sprintf("--exclude %q matches no file, because patterns are relative to %q", pattern, root)
 		} else {
 			continue
 		}
-		if err := warnOrRefuse(cmd, mistake); err != nil {
+		if err := cliutil.Guard(cmd, "", hazard, advice); err != nil {
 			return err
 		}
 	}

@@ -56,7 +56,7 @@ contains only the keys that the token can read.`,
 			}
 			prefix := strings.Join(args, "")
 			if len(args) > 0 && prefix == "" && !all {
-				if err := cliutil.AskOrRefuse(cmd, wholeStoreMistake(prefix)); err != nil {
+				if err := checkEmptyPrefix(cmd, true); err != nil {
 					return err
 				}
 			}

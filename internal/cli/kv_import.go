@@ -91,7 +91,7 @@ among the first 10,000 records, or among fewer on a slow link.
 			buffered := bufio.NewReader(in)
 			if start, _ := buffered.Peek(len(asideStart)); string(start) == asideStart {
 				const hazard = "importing a set-aside file overwrites newer values, and brings back keys that should end with their session"
-				if err := requireFlag(cmd, "force", hazard, "use holdfast journal recover FILE"); err != nil {
+				if err := cliutil.Guard(cmd, "force", hazard, "use holdfast journal recover FILE"); err != nil {
 					return err
 				}
 			}

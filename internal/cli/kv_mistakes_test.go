@@ -33,7 +33,7 @@ func TestKV_GuardsAgainstLikelyMistakes(t *testing.T) {
 		{"kv render /", "every key", "--all"},
 		{"kv sync one /", "every key", "--all"},
 		{"kv load cut.env /", "every key", "--all"},
-		{`kv export ""`, "every key", "--all"},
+		{`kv export ""`, "whole store", "--all"},
 		{"kv export app", `also matches "apple/"`, "--all"},
 		{"kv delete --recurse --yes app", `also matches "apple/"`, "--all"},
 		{"kv mv --recurse app new", `also matches "apple/"`, "--yes"},

@@ -117,7 +117,7 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 	if err := checkEmptySegment(cmd, prefix, "allow-empty"); err != nil {
 		return err
 	}
-	if err := checkWholeStore(cmd, prefix, f.all); err != nil {
+	if err := checkWholeStore(cmd, prefix); err != nil {
 		return err
 	}
 	c, err := f.conn.Open()
@@ -192,8 +192,8 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	for _, change := range plan.Changes {
 		// A document names each of its values, but a directory may have a stray file.
 		if kind := cliutil.SecretKind(change.New.Value); kind != "" && change.Action == keysync.Create && !source.replaces {
-			mistake := problem.New("leave the file out with --exclude, or create the key with holdfast kv put", "the file for the new key %q looks like %s", change.Key, kind)
-			if err := cliutil.AskOrRefuse(cmd, mistake); err != nil {
+			hazard := fmt.Sprintf("the file for the new key %q looks like %s", change.Key, kind)
+			if err := cliutil.Guard(cmd, "", hazard, "leave the file out with --exclude, or create the key with holdfast kv put"); err != nil {
 				return nil, err
 			}
 		}

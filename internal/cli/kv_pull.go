@@ -80,7 +80,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	if f.watch && cmd.Flags().Changed("rev") {
 		return problem.New("remove one of them", "--watch follows the current state, and cannot be used with --rev")
 	}
-	if err := checkWholeStore(cmd, prefix, f.all); err != nil {
+	if err := checkWholeStore(cmd, prefix); err != nil {
 		return err
 	}
 	f.conn.OnHealth = reportKeys(cmd.ErrOrStderr())

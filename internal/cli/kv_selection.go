@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // This file has the checks for a command that selects or erases keys that its user probably did not mean.
@@ -23,17 +22,12 @@ const (
 	lookupTimeout = 5 * time.Second
 )
 
-// wholeStoreMistake describes a prefix that selects every key, as "$APP/" does if the variable is unset.
-func wholeStoreMistake(arg string) error {
-	return problem.New("check for an unset shell variable, or add --all", "the prefix %q selects every key", arg)
-}
-
-// checkWholeStore asks for a confirmation if a result of folderPrefix is the whole store.
-func checkWholeStore(cmd *cobra.Command, prefix string, confirmed bool) error {
-	if prefix != "" || confirmed {
+// checkWholeStore requires --all if a result of folderPrefix is the whole store, as "$APP/" is if the variable is unset.
+func checkWholeStore(cmd *cobra.Command, prefix string) error {
+	if prefix != "" {
 		return nil
 	}
-	return cliutil.AskOrRefuse(cmd, wholeStoreMistake("/"))
+	return cliutil.Guard(cmd, "all", `the prefix "/" selects every key`, "check for an unset shell variable")
 }
 
 // checkEmptySegment requires the named flag to write to a key or prefix such as "env//", which is what
@@ -42,7 +36,7 @@ func checkEmptySegment(cmd *cobra.Command, target, flag string) error {
 	if !hasEmptySegment(target) {
 		return nil
 	}
-	return requireFlag(cmd, flag, fmt.Sprintf("%q has an empty segment", target), "check for an unset shell variable")
+	return cliutil.Guard(cmd, flag, fmt.Sprintf("%q has an empty segment", target), "check for an unset shell variable")
 }
 
 // hasEmptySegment reports whether name has two slashes in a row. The slashes of a URL do not count.
@@ -59,20 +53,20 @@ func checkEmptyValue(cmd *cobra.Command, c *client.Client, key string, value []b
 	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
 	defer cancel()
 	if old, _, err := c.Get(ctx, key); err == nil && len(old.Value) > 0 {
-		return requireFlag(cmd, "allow-empty", fmt.Sprintf("the new value is empty, so it erases the value of %q", key), "check the command or file that produced it")
+		return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("the new value is empty, so it erases the value of %q", key), "check the command or file that produced it")
 	}
 	return nil
 }
 
-// checkMissingSlash asks for a confirmation if a prefix such as "app" matches both "app/" and other names,
-// such as "apple/". The named flag confirms it. If the keys cannot be listed, the command itself
-// either reports the cause or does not need the right to list them.
-func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string) error {
-	if confirmed, err := cmd.Flags().GetBool(flag); err != nil || confirmed || !lacksSlash(prefix) {
-		return err
+// checkMissingSlash requires the named flag if a prefix such as "app" matches both "app/" and other names,
+// such as "apple/", among the cluster's keys and the known ones. If the keys cannot be listed, the command
+// itself either reports the cause or does not need the right to list them.
+func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string, known ...string) error {
+	if !lacksSlash(prefix) {
+		return nil
 	}
-	if name := siblingOf(cmd, c, prefix); name != "" {
-		return cliutil.AskOrRefuse(cmd, problem.New("end it with a slash, or add --"+flag, "besides %q, the prefix %q also matches %q", prefix+"/", prefix, name))
+	if name := siblingOf(cmd, c, prefix, known...); name != "" {
+		return cliutil.Guard(cmd, flag, fmt.Sprintf("besides %q, the prefix %q also matches %q", prefix+"/", prefix, name), "end it with a slash")
 	}
 	return nil
 }
@@ -98,19 +92,18 @@ func siblingOf(cmd *cobra.Command, c *client.Client, prefix string, known ...str
 }
 
 // checkPruneShare objects if --prune deletes most of the existing keys or files, which is how a truncated
-// source or a prefix that is too short shows. It does not ask, because --prune has a prompt of its own.
+// source or a prefix that is too short shows.
 func checkPruneShare(cmd *cobra.Command, deleted, kept int, what string) error {
 	if kept == 0 || deleted <= kept { // A source that has nothing in common with its target has a stricter check.
 		return nil
 	}
-	mistake := problem.New("check that the source is complete and the prefix is right, or add --force", "--prune deletes %d of the %d %s", deleted, deleted+kept, what)
-	return warnOrRefuse(cmd, mistake)
+	return cliutil.Guard(cmd, "force", fmt.Sprintf("--prune deletes %d of the %d %s", deleted, deleted+kept, what), "check that the source is complete and the prefix is right")
 }
 
-// heldKeyMistake describes the deletion of a locked key, which bypasses the lock-delay of its session.
-func heldKeyMistake(key, session string) error {
-	return problem.New("run holdfast session destroy "+session+", which applies the lock-delay, or add --force",
-		"a session holds %q, and deleting the key frees the lock while its holder may still be running", key)
+// guardHeldKey requires --force to delete a locked key, which bypasses the lock-delay of its session.
+func guardHeldKey(cmd *cobra.Command, key, session string) error {
+	return cliutil.Guard(cmd, "force", fmt.Sprintf("a session holds %q, and deleting the key frees the lock while its holder may still be running", key),
+		"run holdfast session destroy "+session+", which applies the lock-delay")
 }
 
 // warnOfLocks warns of the given consequence if a session holds key or, with recurse, a key that starts with it.

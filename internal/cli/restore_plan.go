@@ -78,7 +78,7 @@ func addFullRestoreFlags(cmd *cobra.Command) {
 // file or cluster, or a file of one prefix from an older release. keys is the number of keys in the file.
 func checkMostKeysDeleted(cmd *cobra.Command, sum command.UndoSummary, keys uint64) error {
 	if surviving := keys - min(keys, sum.Created); sum.Deleted > surviving {
-		return requireFlag(cmd, "all", fmt.Sprintf("this restore would delete most of the cluster's keys (%s)", units.Plural(sum.Deleted, "key")),
+		return cliutil.Guard(cmd, "all", fmt.Sprintf("this restore would delete most of the cluster's keys (%s)", units.Plural(sum.Deleted, "key")),
 			"check the file and the cluster, restore only one prefix with holdfast restore --from FILE --prefix PREFIX")
 	}
 	return nil
@@ -117,14 +117,14 @@ func (f *undoFlags) checkPrefixSource(cmd *cobra.Command, c *client.Client, a sn
 		current, _, _ := c.ACLMode(cmd.Context()) // earlier versions have no mode
 		if (current == command.ACLAllow || current == command.ACLOff) && f.sourceMode.Compare(current) > 0 {
 			hazard := fmt.Sprintf("the source was saved in the ACL mode %s, but this cluster's mode is %s, so the restored keys need no token", f.sourceMode, current)
-			return requireFlag(cmd, "allow-wider", hazard, "enforce ACLs in this cluster first")
+			return cliutil.Guard(cmd, "allow-wider", hazard, "enforce ACLs in this cluster first")
 		}
 	}
 	if a.Keys > 0 {
 		return nil
 	}
 	if current, _, err := c.Count(cmd.Context(), prefix); err == nil && current > 0 {
-		return requireFlag(cmd, "allow-empty", fmt.Sprintf("the source has no key that begins with %q, so this command only deletes keys", prefix), "check --from and the point in time")
+		return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("the source has no key that begins with %q, so this command only deletes keys", prefix), "check --from and the point in time")
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func checkACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) e
 	case len(acl.ValidTokens(settings, time.Now())) == 0:
 	case cliutil.Strict() && (saved.Mode == "" || current == command.ACLOff && saved.Mode.Enforces()) && mayHaveTokens(cmd.Context(), c):
 		hazard := fmt.Sprintf("the snapshot file is from a cluster with ACLs, but this cluster stays in the ACL mode %s, so the restored keys need no token", current)
-		if err := requireFlag(cmd, "allow-wider", hazard, "run holdfast acl mode deny first"); err != nil {
+		if err := cliutil.Guard(cmd, "allow-wider", hazard, "run holdfast acl mode deny first"); err != nil {
 			return err
 		}
 	case saved.Mode == "":

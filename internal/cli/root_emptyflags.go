@@ -23,7 +23,7 @@ func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 		case flagsThatNeedValues.has(cmd, f.Name):
 			err = mistake
 		case flagsThatClearSettings.has(cmd, f.Name):
-			err = requireFlag(cmd, "allow-empty", "--"+f.Name+" is empty, which clears the setting", "check for an unset shell variable")
+			err = cliutil.Guard(cmd, "allow-empty", "--"+f.Name+" is empty, which clears the setting", "check for an unset shell variable")
 		default:
 			err = cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake)
 		}

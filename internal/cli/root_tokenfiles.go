@@ -1,13 +1,13 @@
 package cli
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // checkTokenFiles reports a token file that seems to hold another secret, which the command would send to a server.
@@ -22,7 +22,7 @@ func checkTokenFiles(cmd *cobra.Command) (err error) {
 		}
 		for _, path := range paths {
 			if kind := cliutil.SecretKind(cliutil.FileHead(path)); kind != "" && err == nil {
-				err = cliutil.AskOrRefuse(cmd, problem.New("name the file with the token, or unset "+cliutil.StrictVariable+" if this is one", "--%s %s looks like %s", f.Name, path, kind))
+				err = cliutil.Guard(cmd, "", fmt.Sprintf("--%s %s looks like %s", f.Name, path, kind), "name the file with the token, or unset "+cliutil.StrictVariable+" if this is one")
 			}
 		}
 	})

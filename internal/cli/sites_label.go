@@ -127,8 +127,8 @@ func confirmRemovedKeys(cmd *cobra.Command, known []listedSite, selected, remove
 		if slices.Contains(keys, key) {
 			continue
 		}
-		warning := fmt.Sprintf("none of the sites has the label %q; %s", key, cliutil.DidYouMean(key, keys, "", "holdfast sites lists the labels"))
-		if err := cliutil.WarnOrAsk(cmd, warning, "continue without removing it"); err != nil {
+		advice := cliutil.DidYouMean(key, keys, "", "holdfast sites lists the labels")
+		if err := cliutil.Guard(cmd, "yes", fmt.Sprintf("none of the sites has the label %q", key), advice); err != nil {
 			return err
 		}
 	}

@@ -21,7 +21,7 @@ func TestSitesSet_NamesTheSitesThatAnotherPolicyKeepsFromTheChange(t *testing.T)
 	t.Setenv("HOLDFAST_STRICT", "1")
 	wantParts(t, run("sites set * --no-keys"), 0, "!warning")
 	wantParts(t, run("sites set shop-* --prefix config/"), 0, "!warning")
-	wantParts(t, run("sites set shop-* --read-only"), 1, "shop-1 (policy region=north)", "nothing was changed")
+	wantParts(t, run("sites set shop-* --read-only"), 1, "shop-1 (policy region=north)", "--yes")
 	t.Setenv("HOLDFAST_STRICT", "")
 	for range 2 {
 		wantParts(t, run("sites set shop-* --read-only"), 0, "shop-1 (policy region=north)")

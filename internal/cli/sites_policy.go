@@ -235,8 +235,7 @@ func confirmOverridden(cmd *cobra.Command, plan command.SitePolicyPlan) error {
 		sites = append(sites, fmt.Sprintf("%s (policy %s)", site, policy))
 	}
 	slices.Sort(sites)
-	return cliutil.WarnOrAsk(cmd, "the change does not apply to "+cliutil.Some(sites, maxListedSites)+"; repeat it for each policy that takes precedence",
-		"change only the policy "+plan.Policy.Site)
+	return cliutil.Guard(cmd, "yes", "the change does not apply to "+cliutil.Some(sites, maxListedSites), "repeat it for each policy that takes precedence")
 }
 
 // confirmWidening shows the sites that a plan widens, and returns an error unless the user accepts that.

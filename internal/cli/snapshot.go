@@ -116,8 +116,8 @@ func checkSameCluster(cmd *cobra.Command, path, cluster string) error {
 	if previous.Cluster == cluster || previous.Keys == 0 {
 		return nil
 	}
-	return cliutil.AskOrRefuse(cmd, problem.New("check the address and the file name, or add --force",
-		"the previous %s is a snapshot of cluster %s, but this is cluster %s", path, previous.Cluster, cluster))
+	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s is a snapshot of cluster %s, but this is cluster %s", path, previous.Cluster, cluster),
+		"check the address and the file name")
 }
 
 // progressReader shows the number of bytes read from r, if w is a terminal. Unlike

@@ -91,7 +91,7 @@ func checkTreeDeletes(cmd *cobra.Command, c *client.Client, ops []client.TxnOp, 
 			continue
 		}
 		if op.Key == "" {
-			return cliutil.AskOrRefuse(cmd, problem.New("set its Key to a prefix, or add --all", "operation %d is a delete-tree with an empty Key, which deletes every key", i))
+			return cliutil.Guard(cmd, "all", fmt.Sprintf("operation %d is a delete-tree with an empty Key, which deletes every key", i), "set its Key to a prefix")
 		}
 		if err := checkMissingSlash(cmd, c, op.Key, "all"); err != nil {
 			return err

@@ -171,7 +171,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		if err := checkEmptyPrefix(cmd, false); err != nil {
 			return err
 		}
-		if err := checkSiblings(cmd, c, prefix, preview.firstKeys...); err != nil {
+		if err := checkMissingSlash(cmd, c, prefix, "all", preview.firstKeys...); err != nil {
 			return err
 		}
 		if err := cliutil.Confirm(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {

@@ -1,13 +1,14 @@
 package cliutil
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 )
 
-func TestWarnOrAsk_StopsAScriptOnlyInStrictMode(t *testing.T) {
+func TestGuard_StopsAScriptOnlyInStrictMode(t *testing.T) {
 	for _, tt := range []struct {
 		strict     string
 		yes, stops bool
@@ -24,8 +25,8 @@ func TestWarnOrAsk_StopsAScriptOnlyInStrictMode(t *testing.T) {
 		cmd.SetIn(strings.NewReader("y\n"))
 		cmd.SetErr(&stderr)
 		cmd.Flags().Bool("yes", tt.yes, "")
-		err := WarnOrAsk(cmd, "the source is empty", "continue")
-		if (err != nil) != tt.stops || !strings.Contains(stderr.String(), "the source is empty") {
+		err := Guard(cmd, "yes", "the source is empty", "check it")
+		if (err != nil) != tt.stops || !strings.Contains(fmt.Sprint(stderr.String(), err), "the source is empty") {
 			t.Errorf("%+v: got error %v and output %q", tt, err, stderr.String())
 		}
 	}
