@@ -23,3 +23,13 @@ func TestACLMode_NamesUnreachableNodes(t *testing.T) {
 	}
 	c.expectStatus(0, "acl mode deny --yes", "2 unreachable nodes may still", "shop-1/"+shop.name, "east/"+east.name)
 }
+
+func TestACLBootstrap_NamesUnreachableNodes(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, twoShops[:2], withFlags("--acl", "--acl-default", "allow"))
+	home, shop := c.nodes[0], c.nodes[1]
+	c.skipFinalCheck = true // the edge stays down
+	c.kill(shop)
+	c.expectSoon(home, true, "unreachable", "edges")
+	c.expectStatus(0, "acl bootstrap", "1 unreachable node may still", "shop-1/"+shop.name)
+}

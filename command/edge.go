@@ -146,6 +146,9 @@ type EdgeReport struct {
 	Older bool `json:",omitempty"`
 }
 
+// EdgeCannotWrite is part of each EdgeReport.Problem that concerns a full or failed disk.
+const EdgeCannotWrite = "cannot write to the data directory"
+
 // Connected reports whether a member has a connection from the edge, directly or through other edges.
 func (r EdgeReport) Connected() bool { return r.State != EdgeUnreachable }
 

@@ -43,7 +43,16 @@ lose the token, see "holdfast acl reset".`,
 		if err != nil {
 			return err
 		}
-		return printNewToken(cmd, conn, t)
+		if err := printNewToken(cmd, conn, t); err != nil {
+			return err
+		}
+		asManager := cliutil.Conn{Addresses: conn.Addresses, TLS: conn.TLS, Token: t.SecretID}
+		if c, err = asManager.Open(); err != nil {
+			return err
+		}
+		defer c.Close()
+		warnOfOldACLMode(cmd, c)
+		return nil
 	})
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -60,7 +61,7 @@ without --acl before you relax the mode.`,
 	})
 }
 
-// warnOfOldACLMode names the members and edges that a change of the mode cannot reach now.
+// warnOfOldACLMode names the members and edges that cannot receive or store a change of the mode.
 func warnOfOldACLMode(cmd *cobra.Command, c *client.Client) {
 	warn := cliutil.Warner(cmd)
 	sites, _, sitesErr := c.Sites(cmd.Context())
@@ -68,22 +69,37 @@ func warnOfOldACLMode(cmd *cobra.Command, c *client.Client) {
 	if err := cmp.Or(sitesErr, edgesErr); err != nil {
 		warn(fmt.Sprintf("cannot check for unreachable nodes, which keep their previous ACL mode: %v", err))
 	}
-	var names []string
+	for _, text := range oldACLModeWarnings(sites, edges.Edges) {
+		warn(text)
+	}
+}
+
+func oldACLModeWarnings(sites []command.Site, edges []command.Edge) (warnings []string) {
+	var unreachable, unwritable []string
 	for _, site := range sites {
 		for _, s := range site.Servers {
 			if s.State == "unreachable" || s.State == "unknown" {
-				names = append(names, site.Name+"/"+s.Name)
+				unreachable = append(unreachable, site.Name+"/"+s.Name)
+			} else if s.Disk == command.DiskFailed || s.Disk == command.DiskStalled {
+				unwritable = append(unwritable, site.Name+"/"+s.Name)
 			}
 		}
 	}
-	for _, e := range edges.Edges {
+	for _, e := range edges {
 		if !e.Connected() {
-			names = append(names, e.Site+"/"+e.Name)
+			unreachable = append(unreachable, e.Site+"/"+e.Name)
+		} else if strings.Contains(e.Problem, command.EdgeCannotWrite) {
+			unwritable = append(unwritable, e.Site+"/"+e.Name)
 		}
 	}
-	if len(names) > 0 {
-		const shown = 20
-		warn(fmt.Sprintf("%s may still serve clients with the previous ACL mode: %s; check holdfast sites and holdfast edges",
-			units.Plural(len(names), "unreachable node"), cliutil.Some(names, shown)))
+	const shown = 20
+	if len(unreachable) > 0 {
+		warnings = append(warnings, fmt.Sprintf("%s may still serve clients with the previous ACL mode: %s; check holdfast sites and holdfast edges",
+			units.Plural(len(unreachable), "unreachable node"), cliutil.Some(unreachable, shown)))
 	}
+	if len(unwritable) > 0 {
+		warnings = append(warnings, fmt.Sprintf("%s cannot write to disk, and may return to the previous ACL mode after a restart without a link: %s; repair the disk, or stop the node",
+			units.Plural(len(unwritable), "node"), cliutil.Some(unwritable, shown)))
+	}
+	return warnings
 }

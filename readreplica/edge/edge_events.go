@@ -172,7 +172,7 @@ func (s *statusLog) writeProblem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.faultLocked(); err != nil {
-		return fmt.Sprintf("cannot write to the data directory: %v", err)
+		return fmt.Sprintf("%s: %v", command.EdgeCannotWrite, err)
 	}
 	return ""
 }
