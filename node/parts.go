@@ -106,6 +106,8 @@ type StateReader interface {
 	LineageAsOf(revision uint64) (command.Lineage, error)
 	// LastJump returns the revision that followed the last jump of revisions, or 0.
 	LastJump() uint64
+	// Outages returns the latest gaps between terms, in which a rollback may have lost changes.
+	Outages() command.Outages
 	// Moment identifies the state at a revision that is still in history.
 	Moment(revision uint64) (command.Moment, error)
 	// Backfilled reports whether the state has all retained history, which may still be missing

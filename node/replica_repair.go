@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -119,6 +120,9 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
 	}
 	if !d.located {
 		if err := rp.verifier.findFirst(ctx, d, leader); err != nil {
+			if !errors.Is(err, command.ErrDamaged) { // setAside would miss the earlier changes
+				return fmt.Errorf("find the revision at which the replica diverged: %w", err)
+			}
 			rp.log.Warn("cannot find the revision at which the replica diverged", "error", err)
 		}
 		d.located = true

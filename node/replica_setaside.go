@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -35,17 +36,18 @@ func (vf *verifier) setAsideIfDiverged(ctx context.Context, leader string) error
 		return nil // nothing can be saved, and the transfer may repair the state
 	}
 	revision, lineage := view.Revision(), view.Lineage()
+	_, wall := vf.state.Stamp() // no earlier than the revision
 	view.Close()
 	if revision == 0 || vf.savedLineage.Load() == lineage {
 		return nil
 	}
 	d := &divergence{}
 	d.first.Store(revision)
-	same, err := vf.sameAt(ctx, leader, revision)
-	if err == nil && !same {
+	diverged, err := vf.differsFromLeader(ctx, leader, revision, wall)
+	if diverged {
 		err = vf.findFirst(ctx, d, leader)
 	}
-	if same || errors.Is(err, command.ErrDamaged) {
+	if err == nil && !diverged || errors.Is(err, command.ErrDamaged) {
 		return nil
 	}
 	if err == nil {
@@ -55,4 +57,16 @@ func (vf *verifier) setAsideIfDiverged(ctx context.Context, leader string) error
 		vf.savedLineage.Store(lineage)
 	}
 	return err
+}
+
+// differsFromLeader reports whether a state with this revision and time is known not to be in the leader's history.
+func (vf *verifier) differsFromLeader(ctx context.Context, leader string, revision uint64, wall time.Time) (bool, error) {
+	if c, err := vf.compareAt(ctx, leader, revision); err != nil || c != unknown {
+		return c == differs, err
+	}
+	if vf.currentDivergence() != nil {
+		return true, nil
+	}
+	theirs, err := askMember[origins](ctx, vf.transport, leader, methodOrigins, nil)
+	return theirs.Outages.LostAfter(revision, wall.UnixNano()) > 0, err
 }

@@ -6,8 +6,11 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 func TestDivergence_KeepsTheReplicaUntilItsChangesAreSetAside(t *testing.T) {
@@ -49,4 +52,66 @@ func TestDivergence_KeepsTheReplicaUntilItsChangesAreSetAside(t *testing.T) {
 			return v == "as saved"
 		})
 	})
+}
+
+func TestDivergence_SetsAllLostChangesAsideAfterCompaction(t *testing.T) {
+	for name, tc := range map[string]struct {
+		trimmed, rolledBack bool
+	}{
+		"continues from the log": {rolledBack: true},
+		"needs a state transfer": {trimmed: true, rolledBack: true},
+		"merely behind":          {trimmed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulated(t, func(t *testing.T) {
+				c := newCluster(t, func(cfg *node.Config) {
+					if tc.trimmed {
+						cfg.LogRetention = 1
+					}
+				})
+				e1 := c.add("e1", "east", command.RoleLearner)
+				c.write("a", "as saved")
+				c.awaitInSync()
+				common := e1.state.Revision()
+				rollBack := c.saveHome()
+				time.Sleep(time.Second)
+				c.write("a", "lost")
+				c.awaitInSync()
+				e1.stop()
+				for _, name := range home {
+					c.members[name].stop()
+				}
+				want := uint64(0)
+				if time.Sleep(time.Minute); tc.rolledBack {
+					rollBack()
+					want = common
+				}
+				for _, name := range home {
+					c.members[name].logStore = raftlog.Bolt // raft-wal can still read trimmed entries
+					c.members[name].start()
+				}
+				for i := range 600 {
+					c.write("b", fmt.Sprint(i))
+				}
+				if _, err := c.leader().n.Load().Propose(t.Context(), &command.Compact{Revision: common + 500}); err != nil {
+					t.Fatal(err)
+				}
+				for _, m := range c.others(e1) {
+					if err := m.n.Load().Raft().Snapshot().Error(); err != nil {
+						t.Fatal(err)
+					}
+				}
+				var saved atomic.Uint64
+				e1.cfg.SetAside = func(_ context.Context, after uint64) error {
+					saved.CompareAndSwap(0, after)
+					return nil
+				}
+				e1.start()
+				eventually(t, "the replica equals the leader's", func() bool { return e1.state.Head().Lineage == c.leader().state.Head().Lineage })
+				if got := saved.Load(); got != want {
+					t.Errorf("the learner has saved the changes after revision %d, want %d", got, want)
+				}
+			})
+		})
+	}
 }

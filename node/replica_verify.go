@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -262,46 +263,61 @@ func (vf *verifier) answerLineage(req []byte) ([]byte, error) {
 
 // findFirst finds the first revision at which this node's state differs from the leader's, and
 // stores it in d. Once lineages differ they differ at all later revisions, so a binary search
-// works. Revisions that either node has compacted or not yet backfilled count as equal, so the
-// result is the first revision at which a difference can be shown.
+// works. If the difference reaches back into history that either node lacks, it is taken to begin at the
+// first outage that only the leader knows, or else where it can first be shown.
 func (vf *verifier) findFirst(ctx context.Context, d *divergence, leader string) error {
 	low, high := vf.state.OldestRevision(), d.first.Load()
+	exact := false // the revision before low is known to be equal
 	for low < high {
 		mid := low + (high-low)/2
-		same, err := vf.sameAt(ctx, leader, mid)
-		switch {
+		switch c, err := vf.compareAt(ctx, leader, mid); {
 		case err != nil:
 			return err
-		case same:
-			low = mid + 1
-		default:
+		case c == differs:
 			high = mid
+		default:
+			low, exact = mid+1, c == equal
+		}
+	}
+	if !exact {
+		theirs, err := askMember[origins](ctx, vf.transport, leader, methodOrigins, nil)
+		if err != nil {
+			return err
+		}
+		for _, o := range theirs.Outages {
+			if !slices.Contains(vf.state.Outages(), o) {
+				high = min(high, o.Revision+1)
+			}
 		}
 	}
 	d.first.Store(high)
 	return nil
 }
 
-func (vf *verifier) sameAt(ctx context.Context, leader string, revision uint64) (bool, error) {
+// compareAt compares this node's state with the leader's at a revision. It does not ask the other voters.
+func (vf *verifier) compareAt(ctx context.Context, leader string, revision uint64) (comparison, error) {
 	own, err := vf.state.LineageAsOf(revision)
 	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) {
-		return true, nil
+		return unknown, nil
 	} else if err != nil {
-		return false, err
+		return unknown, err
 	}
 	theirs, err := vf.transport.Call(ctx, leader, methodLineage, binary.BigEndian.AppendUint64(nil, revision))
 	switch {
 	case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway):
-		return true, nil
+		return unknown, nil
 	case errors.Is(err, command.ErrRevisionNotReached):
-		return false, nil
+		return differs, nil
 	case err != nil:
-		return false, err
+		return unknown, err
 	}
 	if len(theirs) != len(own) {
-		return false, fmt.Errorf("invalid lineage of %d bytes", len(theirs))
+		return unknown, fmt.Errorf("invalid lineage of %d bytes", len(theirs))
 	}
-	return command.Lineage(theirs) == own, nil
+	if command.Lineage(theirs) != own {
+		return differs, nil
+	}
+	return equal, nil
 }
 
 // trustOwnState is called when this node becomes the leader. If this node's state differed from the

@@ -31,6 +31,9 @@ func (v *View) RevisionAt(t time.Time) (uint64, error) {
 // Forks returns, in order, where each epoch after the first began.
 func (v *View) Forks() []command.Fork { return v.version.meta.Forks }
 
+// Outages is like [State.Outages].
+func (v *View) Outages() command.Outages { return v.version.meta.Outages }
+
 // ScanTouched calls fn, in order, for each change of a user key, a session, a setting, a member or
 // the cluster's identity in the revisions after the given one, until fn returns false. Its errors
 // are those of ChangesAfter.

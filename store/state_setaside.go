@@ -64,6 +64,9 @@ func (s *State) SetAside(ctx context.Context, after uint64, path string) (Aside,
 	return createAside(s.cfg.Dir, path, after, func(w *asideWriter) error { return s.writeAside(ctx, after, w) })
 }
 
+// Outages returns the latest gaps between terms, in which a rollback may have lost changes.
+func (s *State) Outages() command.Outages { return s.current.Load().meta.Outages }
+
 // SetLossAside is like State.SetAside for an edge. The file must be in its data directory.
 func SetLossAside(l *subset.Loss, path string) (Aside, error) {
 	// An After of 0 would mean unknown. No key changes at revision 1.

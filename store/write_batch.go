@@ -539,8 +539,13 @@ func (b *Batch) Step() uint64 {
 // The batch fails if index is not greater than Applied.
 func (b *Batch) Entry(index, term uint64, stamp command.Stamp, wall time.Time) {
 	m := &b.meta
+	elected := term != m.AppliedTerm
 	if !b.advance(index, term) {
 		return
+	}
+	m.Outages = m.Outages.EndedBy(wall.UnixNano())
+	if elected {
+		m.Outages = m.Outages.With(command.Outage{Revision: m.Revision, From: m.Wall, Until: wall.UnixNano()})
 	}
 	m.Stamp, m.Wall = stamp, wall.UnixNano()
 	m.RollHash(index, uint64(stamp), uint64(m.Wall))

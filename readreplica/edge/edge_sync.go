@@ -26,6 +26,8 @@ type syncer struct {
 	rewrites bool
 	// lost is set if the upstream knows that the cluster has lost revisions of the replica.
 	lost bool
+	// lostAfter is the last revision before those, or 0 if the upstream does not know it.
+	lostAfter uint64
 	// latest is the highest revision at which the upstream may have read a range.
 	latest uint64
 	// skipped covers the keys of which the upstream has left out changes during this round of comparisons,
@@ -68,7 +70,7 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	if p.Lost {
 		f.log.Warn("this edge has revisions that the cluster has lost in a site promotion or a rollback; replacing them", "revision", old.Head.Revision, "cluster-revision", target.Revision)
 	}
-	s := &syncer{follower: f, head: target, rewrites: rewrites, lost: p.Lost}
+	s := &syncer{follower: f, head: target, rewrites: rewrites, lost: p.Lost || p.LostAfter > 0, lostAfter: p.LostAfter}
 	// A repair compares history too, because most of the history that the edge has is right.
 	repairs := p.Lost || target.Revision == old.Head.Revision
 	s.newest = f.from.interleaves() && (unfilled || !repairs)
@@ -135,14 +137,14 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 }
 
 // setAside saves the changes that the commit would destroy, because this edge may have their only copy.
-// An upstream cannot recognize a lost history once it has compacted the edge's revision, so every
+// An upstream may not recognize a lost history once it has compacted the edge's revision, so every
 // synchronization that leaves the replica's revision behind looks for one.
 func (s *syncer) setAside(old subset.Head, keys command.Subset) error {
 	explained := s.advancesReplica || s.doubt.Load() || s.cfg.Replica.Damaged() != nil || s.head.Restored > old.Revision
 	if s.cfg.SetAside == nil || old.Revision == 0 || explained && !s.lost {
 		return nil
 	}
-	err := s.work.FindLoss(s.head, keys, func(l *subset.Loss) error {
+	err := s.work.FindLoss(s.head, keys, s.lostAfter, func(l *subset.Loss) error {
 		if !s.lost && !l.Proven {
 			return nil
 		}

@@ -43,6 +43,7 @@ type MemberView interface {
 	View
 	Head() subset.Head
 	Forks() []command.Fork
+	Outages() command.Outages
 	RevisionAt(t time.Time) (uint64, error)
 	ScanTouched(after uint64, fn func(subset.Touched) bool) error
 }
@@ -235,6 +236,13 @@ func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte,
 		}
 		w.Name = "an edge at site " + site
 		return toJSON[any](nil, m.member.ReportWitness(ctx, w))
+	case queryOutages:
+		v, err := m.member.View()
+		if err != nil {
+			return nil, err
+		}
+		defer v.Close()
+		return toJSON(v.(MemberView).Outages(), nil)
 	case querySession:
 		return toJSON[any](nil, m.checkSession(ctx, site, q.Arg))
 	}

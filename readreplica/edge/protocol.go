@@ -118,6 +118,9 @@ type plan struct {
 	Target *subset.Head `json:",omitempty"`
 	// Lost is set if the edge has revisions that are not in the cluster's history.
 	Lost bool `json:",omitempty"`
+	// LostAfter, if it is set, is the last revision that the edge shares with the cluster. It can be set
+	// without Lost, if that revision has been compacted.
+	LostAfter uint64 `json:",omitempty"`
 	// Subset, if it is set, is the part of the site's subset that a relay has so far.
 	Subset command.Subset `json:",omitempty"`
 	// HistoryFrom is set if a relay is still backfilling the history up to that revision.
@@ -180,6 +183,7 @@ const (
 	queryEdges    = "edges"    // site pattern -> command.Edges
 	queryLogin    = "login"    // command.Login as JSON -> the leader's response
 	queryWitness  = "witness"  // command.Witness as JSON -> null
+	queryOutages  = "outages"  // nothing -> command.Outages
 	querySession  = "session"  // session ID -> null, or command.ErrOutsideSubset
 )
 

@@ -43,8 +43,14 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 	for name, c := range map[string]struct {
 		writes                int
 		rolledBack, compacted bool
+		// overwritten is set if the cluster changes every key, so that none contradicts the edge's.
+		overwritten bool
 	}{
-		"ahead": {1, true, false}, "overtaken": {20, true, false}, "compacted": {40, true, true}, "merely behind": {40, false, true},
+		"ahead":         {writes: 1, rolledBack: true},
+		"overtaken":     {writes: 20, rolledBack: true},
+		"compacted":     {writes: 40, rolledBack: true, compacted: true},
+		"overwritten":   {writes: 40, rolledBack: true, compacted: true, overwritten: true},
+		"merely behind": {writes: 40, compacted: true, overwritten: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
@@ -73,6 +79,7 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 
 				w.cutOff("shop")
 				stop(n1)
+				time.Sleep(time.Minute)
 				var want []string
 				if c.rolledBack {
 					n1.cfg.DataDir = backup
@@ -84,6 +91,10 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 				for i := range c.writes {
 					n1.put("new", fmt.Sprint(i))
 					time.Sleep(time.Second)
+				}
+				if c.overwritten {
+					n1.put("key", "new")
+					n1.put("deleted", "new")
 				}
 				w.within(time.Minute, "history is compacted", func() bool {
 					_, _, err := n1.kv().Get(w.ctx, "key", client.AtRevision(last, time.Second))

@@ -14,12 +14,15 @@ type Loss struct {
 	// Common is the last revision that both histories are known to share.
 	Common uint64
 
+	// exact is set if the histories are known to part right after Common.
+	exact       bool
 	own, theirs newestVersions
 }
 
 // FindLoss compares the replica with the working copy, which must be complete at head for the given
 // keys, and calls use. The Loss is valid only during that call, which must not write to the replica.
-func (s *Sync) FindLoss(head Head, keys command.Subset, use func(*Loss) error) error {
+// common is the revision after which the histories part, or 0 if that is unknown.
+func (s *Sync) FindLoss(head Head, keys command.Subset, common uint64, use func(*Loss) error) error {
 	return s.write(func(current *snapshot) error {
 		rd, err := s.r.work.file.read()
 		if err != nil {
@@ -28,7 +31,9 @@ func (s *Sync) FindLoss(head Head, keys command.Subset, use func(*Loss) error) e
 		defer rd.release()
 		keys = keys.Intersect(current.Held)
 		l := &Loss{own: newestVersions{current.reader, current.Head, keys}, theirs: newestVersions{rd, head, keys}}
-		if err := l.locate(); err != nil {
+		if common > 0 {
+			l.Proven, l.Common, l.exact = true, common, true
+		} else if err := l.locate(); err != nil {
 			return err
 		}
 		return use(l)
@@ -72,7 +77,7 @@ func (l *Loss) locate() error {
 func (l *Loss) Each(fn func(*command.Change) error) error {
 	return l.own.each(func(own command.Change) error {
 		theirs, err := l.theirs.get(own.Record.Key, l.theirs.head.Revision)
-		superseded := own.At.Revision <= l.Common && (own.Deleted || theirs.At.Revision > 0)
+		superseded := own.At.Revision <= l.Common && (l.exact || own.Deleted || theirs.At.Revision > 0)
 		if err != nil || superseded || isSameVersion(own, theirs) {
 			return err
 		}

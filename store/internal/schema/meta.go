@@ -70,6 +70,8 @@ type Meta struct {
 	ClusterK   uint32          `json:"cluster_k"`
 	// Forks records, in order, where each epoch after the first began, and where revisions were advanced.
 	Forks []command.Fork `json:"forks,omitempty"`
+	// Outages may differ between members, and no hash covers it.
+	Outages command.Outages `json:"outages,omitempty"`
 }
 
 // DecodeMeta decodes the RecordState record. It reports all formats from Format to FleetsFormat as Format.

@@ -1,0 +1,61 @@
+package command
+
+import (
+	"slices"
+	"time"
+)
+
+// Outage is a gap between two terms of leadership, in which the cluster has committed nothing.
+//
+// After a rollback of all voters' disks, the lost history lies inside what the cluster takes for an
+// outage. A replica with a write from that time is thus recognized even after its revision has been
+// compacted, when lineages can no longer be compared.
+type Outage struct {
+	// Revision is the last revision before the gap.
+	Revision uint64 `json:"revision"`
+	// From and Until are the wall times of the entries on either side, in Unix nanoseconds. No later entry
+	// has a time before Until.
+	From  int64 `json:"from"`
+	Until int64 `json:"until"`
+}
+
+// Outages lists the latest outages, oldest first. Its methods do not modify it, so states can share it.
+// Older versions do not keep the list, so no command may depend on it.
+type Outages []Outage
+
+const (
+	maxOutages = 64
+	// minOutage is less than any rollback takes, and more than most failovers do.
+	minOutage = time.Second
+)
+
+// With returns the list with another outage, unless that is too short to hide a rollback.
+func (l Outages) With(o Outage) Outages {
+	if o.Revision == 0 || o.Until-o.From < int64(minOutage) {
+		return l
+	}
+	return slices.Concat(l[max(0, len(l)+1-maxOutages):], Outages{o})
+}
+
+// EndedBy returns the list for a state whose next entry has the given time. That changes the list only
+// if the leader's clock has gone back.
+func (l Outages) EndedBy(wall int64) Outages {
+	for len(l) > 0 && l[len(l)-1].Until > wall {
+		last := l[len(l)-1]
+		last.Until = wall
+		l = l[:len(l)-1].With(last)
+	}
+	return l
+}
+
+// LostAfter checks a replica by its revision and the wall time of its last entry. If that entry was
+// made during an outage, it returns the last revision that the replica shares with the cluster.
+// Otherwise it returns 0.
+func (l Outages) LostAfter(revision uint64, wall int64) uint64 {
+	for _, o := range l {
+		if o.Revision < revision && o.From < wall && wall < o.Until {
+			return o.Revision
+		}
+	}
+	return 0
+}
