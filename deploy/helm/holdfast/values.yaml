@@ -10,6 +10,8 @@ replicas: 3
 # The peer addresses (HOST:8300) of the voters of an existing cluster. Required for learners and edges. If
 # the list is empty, voters form a new cluster.
 join: []
+# Confirms one upgrade that the chart has rejected, for example while a voter is down. The error gives the number.
+confirmRevision: 0
 
 image:
   repository: holdfast

@@ -11,6 +11,7 @@
 {{- if and (eq .Values.role "edge") .Values.tls.learnersHaveSecret -}}
 {{- fail "an edge must not have the cluster secret; remove tls.learnersHaveSecret" -}}
 {{- end -}}
+{{- include "holdfast.checkUpgrade" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,0 +1,56 @@
+{{/*
+Fails an upgrade that would stop a site or remove a safeguard. It reads the running release with lookup, which finds
+nothing in `helm template`. The confirmation names one revision, so that --reuse-values does not carry it forward.
+*/}}
+{{- define "holdfast.checkUpgrade" -}}
+{{- if and .Release.IsUpgrade (ne (int .Values.confirmRevision) (int .Release.Revision)) -}}
+{{- $hazards := "" -}}
+{{- range (lookup "apps/v1" "StatefulSet" $.Release.Namespace "").items -}}
+{{- if and (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name) (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) "holdfast") -}}
+{{- if eq .metadata.name (include "holdfast.name" $) -}}
+{{- $hazards = include "holdfast.upgradeHazards" (dict "Values" $.Values "Release" $.Release "running" .) -}}
+{{- break -}}
+{{- end -}}
+{{- $hazards = printf "the site is now %s, which would delete the pods of %s; " $.Values.site .metadata.name -}}
+{{- end -}}
+{{- end -}}
+{{- if $hazards -}}
+{{- fail (printf "%scheck the pods and pass all of the release's values, or confirm with --set confirmRevision=%d" $hazards (int .Release.Revision)) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Describes what the new values would do to the running StatefulSet. Each hazard ends with a semicolon. */}}
+{{- define "holdfast.upgradeHazards" -}}
+{{- $name := .running.metadata.name -}}
+{{- $args := (index .running.spec.template.spec.containers 0).args -}}
+{{- $role := ternary "voter" (ternary "edge" "learner" (has "--role=edge" $args)) (has "--home" $args) -}}
+{{- if ne $role .Values.role -}}
+{{- printf "the role would change from %s to %s; " $role .Values.role -}}
+{{- end -}}
+{{- $tls := ternary "auto" (ternary "cert-manager" "none" (has "--tls=files" $args)) (has "--tls=auto" $args) -}}
+{{- if and (ne $tls "none") (ne $tls .Values.tls.mode) -}}
+{{- printf "tls.mode would change from %s to %s; " $tls .Values.tls.mode -}}
+{{- end -}}
+{{- $settings := fromJson (dig "data" "holdfast.json" "{}" (lookup "v1" "ConfigMap" $.Release.Namespace $name)) -}}
+{{- range list "acl" "allow-clients" "allow-nodes" "audit-log" "client-ca" "require-tls" -}}
+{{- if and (get $settings .) (not (hasKey $.Values.settings .)) -}}
+{{- printf "settings.%s would be removed; " . -}}
+{{- end -}}
+{{- end -}}
+{{- /* If no voter is ready, there is no quorum to lose, and the upgrade may be the repair. */ -}}
+{{- if and (eq $role "voter") (dig "status" "readyReplicas" 0 .running) -}}
+{{- range $i := until (int .running.spec.replicas) -}}
+{{- $pod := printf "%s-%d" $name $i -}}
+{{- $ready := false -}}
+{{- range dig "status" "conditions" list (lookup "v1" "Pod" $.Release.Namespace $pod) -}}
+{{- $ready = or $ready (and (eq .type "Ready") (eq .status "True")) -}}
+{{- end -}}
+{{- if and (lt $i (int $.Values.replicas)) (not $ready) -}}
+{{- printf "the voter %s is not ready, so restarting another one could stop the cluster; " $pod -}}
+{{- else if and (ge $i (int $.Values.replicas)) $ready -}}
+{{- printf "the voter %s would be deleted before holdfast operator remove-peer has removed it; " $pod -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
