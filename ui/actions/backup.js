@@ -5,7 +5,7 @@ import { dialog, typed } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
 import { flagField, folded, linesField, sideBySide, textField } from "../kit/fields.js";
 import { notice, toast } from "../kit/parts.js";
-import { deleteRecord, editRecord, send } from "./records.js";
+import { deleteRecord, editRecord, objector, send } from "./records.js";
 
 const noun = "backup configuration";
 
@@ -21,12 +21,18 @@ export function editBackup(current) {
   const recipients = linesField(settings, "Recipients", "Public keys", { hint: "The files are encrypted for these age keys. Enter one per line." });
   const identity = textField(settings, "IdentityFile", "Identity file", { hint: "A file on the hosts of the nodes that holds one of the secret keys." });
   const override = flagField("Override", "Override: allow a shorter retention, the end of encryption, or taking over a location from another writer");
+  const [objectToRetention, objectToOverride] = [objector(), objector()];
   return editRecord({
     noun, title: isNew ? "Set up the backup" : "Edit the backup", record: settings, isNew, load, wide: true,
     fields: [to, keep, every, at, recipients, identity],
     content: [to.node, sideBySide(keep, every, at), folded("Encryption", settings.Recipients, recipients, identity), override.node],
     async save(json, signal) {
-      await send("PUT", "backup", { json: { ...json, ...override.read() }, signal }); // An earlier override must not carry over.
+      if (json.Keep !== settings.Keep && /^\d\d?m$/.test(json.Keep)) objectToRetention(`the retention ${json.Keep} is in minutes, not months`);
+      const put = (Override) => send("PUT", "backup", { json: { ...json, Override }, signal });
+      const { Override } = override.read();
+      // The first attempt has no override, so that the user sees what would be overridden.
+      await put(false).catch((error) => (Override && error.code === "bad_request" ? objectToOverride(error.message, json) : Promise.reject(error)));
+      if (Override) await put(true);
       toast("Saved the backup's settings");
     },
   });

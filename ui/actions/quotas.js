@@ -6,7 +6,7 @@ import { h } from "../kit/dom.js";
 import { limitField, sideBySide, sizeField, textField } from "../kit/fields.js";
 import { name, plural, size } from "../kit/format.js";
 import { toast } from "../kit/parts.js";
-import { deleteRecord, editRecord, send } from "./records.js";
+import { deleteRecord, editRecord, objector, prefixHazard, send } from "./records.js";
 
 const noun = "quota";
 
@@ -18,6 +18,7 @@ export function editQuota(existing, like) {
   const prefix = textField(quota, "Prefix", "Prefix", { placeholder: "all keys", autofocus: isNew, disabled: !isNew, hint: "The quota covers all keys that begin with it, such as team-a/. With shops/{site}/, each site gets these limits." });
   const keys = limitField(quota, "MaxKeys", "Maximum number of keys");
   const bytes = sizeField(quota, "MaxBytes", "Maximum size", { hint: "For example, 100 MiB." });
+  const object = objector();
   return editRecord({
     noun, title: isNew ? "New quota" : "Edit the quota", record: quota, isNew, load,
     fields: [prefix, keys, bytes],
@@ -26,6 +27,8 @@ export function editQuota(existing, like) {
       h("p.muted", !isNew && !quota.PerSite && `The prefix now has ${plural(quota.Keys, "key")} and ${size(quota.Bytes)}. `, "A limit below the usage deletes nothing, but writes that add to the usage are rejected."),
     ],
     async save({ Prefix, MaxKeys, MaxBytes }, signal) {
+      const hazard = Prefix ? prefixHazard(Prefix) : "the prefix is empty, so the quota limits the whole store";
+      if (isNew && hazard) object(hazard, Prefix);
       await send("PUT", path("quotas", Prefix), { json: { MaxKeys, MaxBytes }, signal });
       toast("Saved the quota");
     },

@@ -33,6 +33,36 @@ export async function send(method, target, { json, ...options } = {}) {
   }
 }
 
+/**
+ * objector returns a function that throws an error about a likely mistake, unless its last call was about the same
+ * change. The user thus confirms a change by repeating it.
+ */
+export function objector() {
+  let shown;
+  return (hazard, change) => {
+    const objection = JSON.stringify([hazard, change]);
+    if (objection === shown) return;
+    shown = objection;
+    throw conflict(`This may be a mistake: ${hazard}`, "Correct the change, or repeat it if it is intended.");
+  };
+}
+
+/** aclSender returns a function like send, with which the user has to confirm a change that the node finds too permissive. */
+export function aclSender() {
+  const object = objector();
+  return (method, target, options) => send(method, target, { ...options, query: { ...options.query, strict: true } }).catch((error) => {
+    if (error.code !== "unconfirmed") throw error;
+    object(error.message, options.json);
+    return send(method, target, options);
+  });
+}
+
+/** prefixHazard says why a prefix probably selects other keys than intended. It returns null for an ordinary prefix. */
+export function prefixHazard(prefix) {
+  if (prefix.includes("/,")) return `${prefix} is one prefix that contains a comma`;
+  return prefix && !prefix.endsWith("/") ? `${prefix} does not end with a slash, so it also covers keys such as ${prefix}2/key` : null;
+}
+
 /** latestOf calls load, and returns null if the record does not exist. */
 const latestOf = (load, ...args) => load(...args).catch((error) => (/^Requested \w+ does not exist/.test(error.message) ? null : Promise.reject(unwritten(error))));
 
@@ -77,6 +107,7 @@ export function editRecord({ noun, record, isNew, fields, content, load, save, .
 
 /** deleteRecord asks for confirmation and deletes a record, unless it has changed since the user saw it. remove(signal) replaces the request. */
 export function deleteRecord({ noun, record, target, load, remove, label = "Delete", done = `Deleted the ${noun}`, ...options }) {
+  const change = target?.startsWith("acl/") ? aclSender() : send;
   async function run({ signal }) {
     const latest = await latestOf(load, record, signal);
     if (!latest) throw conflict(`This ${noun} no longer exists`);
@@ -85,7 +116,7 @@ export function deleteRecord({ noun, record, target, load, remove, label = "Dele
       emit("administered");
       throw conflict(`Someone else has just changed this ${noun}`, "Cancel, and review it first.");
     }
-    await (remove ? remove(signal) : send("DELETE", target, { query: { cas: record.ModifyIndex }, signal }));
+    await (remove ? remove(signal) : change("DELETE", target, { query: { cas: record.ModifyIndex }, signal }));
     toast(done);
   }
   return dialog({ writes: true, ...options, choices: [{ label, kind: "danger", run }] });

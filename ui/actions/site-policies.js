@@ -5,12 +5,14 @@ import { get, path, request } from "../kit/api.js";
 import { fill, h } from "../kit/dom.js";
 import { linesField, textField } from "../kit/fields.js";
 import { field, notice, select, toast } from "../kit/parts.js";
-import { deleteRecord, editRecord, send } from "./records.js";
+import { deleteRecord, editRecord, objector, prefixHazard, send } from "./records.js";
 
 const noun = "site policy";
 const modes = { none: "Nothing (read-only)", prefixes: "Only certain prefixes", held: "The prefixes that its edges hold", all: "Everything (exempt from patterns)" };
 
 const load = async ({ Site }, signal) => (await get("site-policies", consistent, signal)).find((policy) => policy.Site === Site);
+
+const prefixesOf = ({ Prefixes = [], WritePrefixes = [] }) => [...Prefixes, ...WritePrefixes];
 
 function modeOf({ ReadOnly, WritePrefixes, Unrestricted }) {
   if (ReadOnly) return "none";
@@ -39,20 +41,23 @@ function siteNotice(title, sites, property) {
 }
 
 /**
- * sender returns a function that changes or deletes a policy. If the change widens or narrows a site, the first call writes nothing
+ * sender returns a function that changes or deletes a policy. If the change widens, narrows or misses a site, the first call writes nothing
  * and shows the preview in the given element. A second call with the same outcome makes the change.
  */
 function sender(preview) {
   let shown;
   return async (method, name, json, signal) => {
     const target = path("site-policies", name);
-    const { Policy, Wider = [], Narrower = [], Index } = await (await request(target, { method, body: JSON.stringify(json), query: { dry_run: true }, signal })).json();
+    const { Policy, Wider = [], Narrower = [], Overridden = {}, Index } = await (await request(target, { method, body: JSON.stringify(json), query: { dry_run: true }, signal })).json();
     const affected = [...Wider, ...Narrower];
+    const missed = Object.entries(Overridden).map(([site, policy]) => ({ Description: `${site} follows the policy ${policy}`, Keys: 0 }));
     const outcome = JSON.stringify([Policy, Index, affected.map(({ Site }) => Site)]);
-    if (affected.length > 0 && outcome !== shown) {
+    if (affected.length + missed.length > 0 && outcome !== shown) {
       shown = outcome;
-      fill(preview, siteNotice("Sites that would stop serving keys", Narrower, "Keys"), siteNotice("Sites that would hold or could change more", Wider, "Bytes"));
-      throw Object.assign(new Error(Wider.length > 0 ? "This change widens sites" : "This change withdraws keys from sites"), { hint: "Review them above, then repeat the change or cancel.", outcome: "Nothing was written." });
+      fill(preview, siteNotice("Sites that would stop serving keys", Narrower, "Keys"), siteNotice("Sites that would hold or could change more", Wider, "Bytes"),
+        siteNotice("Sites that the change does not reach", missed, "Keys"));
+      const effect = Wider.length > 0 ? "widens sites" : "withdraws keys from sites";
+      throw Object.assign(new Error(`This change ${affected.length > 0 ? effect : "does not reach all sites"}`), { hint: "Review them above, then repeat the change or cancel.", outcome: "Nothing was written." });
     }
     await send(method, target, { json, query: { force: affected.length > 0, cas: String(Index) }, signal });
   };
@@ -63,6 +68,7 @@ export function editSitePolicy(policy = { ReadOnly: true }) {
   const isNew = !policy.Site;
   const preview = h("div");
   const change = sender(preview);
+  const object = objector();
   const fields = [
     textField(policy, "Site", "Site or pattern", { required: true, autofocus: isNew, disabled: !isNew, hint: "In a pattern such as shop-*, the * matches any text. A label such as region=north selects the sites that have it." }),
     writesField(policy),
@@ -73,6 +79,8 @@ export function editSitePolicy(policy = { ReadOnly: true }) {
     noun, title: isNew ? "New site policy" : `Edit the site policy ${policy.Site}`, record: policy, isNew, load, fields,
     content: [fields.map((f) => f.node), preview],
     async save(json, signal) {
+      const hazards = prefixesOf(json).filter((prefix) => !prefixesOf(policy).includes(prefix)).map(prefixHazard).filter(Boolean);
+      if (hazards.length > 0) object(hazards.join("; "), json);
       if (json.Prefixes?.length > 0 || json.Unrestricted) delete json.NoKeys;
       await change("PUT", json.Site, json, signal);
       toast(`Saved the site policy ${json.Site}`);

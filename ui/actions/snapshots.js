@@ -1,6 +1,6 @@
 // Saving a snapshot file, and restoring the cluster from one.
 
-import { Refusal, indexOf, records, request } from "../kit/api.js";
+import { Refusal, count, get, indexOf, records, request } from "../kit/api.js";
 import { dialog, typed } from "../kit/dialog.js";
 import { download, h } from "../kit/dom.js";
 import { name, number, plural, size } from "../kit/format.js";
@@ -67,6 +67,9 @@ export async function restoreSnapshot() {
   });
   if (!plan) return;
   const { file, steps, Created, Reverted, Deleted } = plan;
+  // A cluster that cannot be read must still be restorable.
+  const [current, acls] = await Promise.all([count(""), get("acl/mode")].map((reply) => reply.catch(() => null)));
+  const deletesMost = current && 2 * Deleted > current.Keys;
   async function run({ signal }) {
     const reply = await send("PUT", "snapshot", { body: file, signal });
     toast(notice("good", `Restored ${file.name}.`, `The cluster is now at revision ${number(indexOf(reply))}.`));
@@ -82,6 +85,8 @@ export async function restoreSnapshot() {
       notice("bad", "All history is discarded, and so are writes made since this comparison.", "The restore can be undone only from a backup, a journal or another snapshot."),
       notice("warn", "Tokens, policies, roles and settings are replaced too.", state.guarded && "If your token is not in the file, you will need one that is. ",
         "To list those changes, run ", h("code", "holdfast snapshot restore --dry-run"), "."),
+      deletesMost && notice("bad", "This deletes most of the cluster's keys.", "Check that the file is of this cluster, and not of only one prefix."),
+      ["off", "allow"].includes(acls?.Mode) && notice("warn", `This cluster's ACL mode is ${acls.Mode}.`, "Keys that needed a token when the file was saved may need none afterwards."),
       typed("replace everything"),
     ],
     choices: [{ label: "Restore", kind: "danger", run }],
