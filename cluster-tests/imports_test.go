@@ -153,7 +153,7 @@ var importMap = []rule{
 		"it reads and writes like any client, so that ACLs apply to it"},
 	{"internal/backup/journal", []string{
 		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
-		"internal/util/wake", "store",
+		"internal/util/wake", "store", "store/datadir",
 	},
 		"it writes files outside the cluster, for a node or for a client"},
 	{"internal/backup/journal/journaltest", []string{"command", "fsm", "internal/backup/journal", "store"},
@@ -216,7 +216,7 @@ var importMap = []rule{
 	{"internal/cli/otlp", nil,
 		"it exports spans, whatever they describe"},
 	{"internal/cli/cliutil", []string{
-		"client", "command", "internal/util/atomicfile", "internal/util/problem", "internal/util/termsafe", "internal/util/units",
+		"client", "command", "internal/util/atomicfile", "internal/util/problem", "internal/util/termsafe", "internal/util/units", "store/datadir",
 	},
 		"it has the helpers that all commands share"},
 	{"internal/cli/agentcmd", []string{

@@ -96,6 +96,8 @@ const BackupJournal = "backup"
 type JournalAck struct {
 	// Location describes where the files are, for display.
 	Location string
+	// Level is the protocol version of the writer. Writers and members below LevelFleets omit it.
+	Level uint32 `json:",omitempty"`
 	// The journal has all revisions from Since to Durable on disk.
 	Since   uint64
 	Durable Moment
@@ -126,6 +128,8 @@ type Journal struct {
 	Lag           int64
 	LagSeconds    float64
 	SilentSeconds float64
+	// Outdated is set if the writer runs an older release than all members.
+	Outdated bool `json:",omitempty"`
 }
 
 // CheckJournalName returns an error if name is not a valid name for a journal.

@@ -85,7 +85,7 @@ func (s *Service) conflict(ctx context.Context, p *backupConfig, current *comman
 	ctx, cancel := context.WithTimeout(ctx, locationTimeout)
 	defer cancel()
 	checked := make(chan error, 1)
-	go func() { checked <- journal.CheckLocation(ctx, p.Store, p.Policy(s.cluster())) }() // a directory can hang and ignore ctx
+	go func() { checked <- p.checkLocation(ctx, s.cluster()) }() // a directory can hang and ignore ctx
 	select {
 	case err := <-checked:
 		if errors.As(err, &conflict) {
@@ -107,6 +107,15 @@ func (s *Service) conflict(ctx context.Context, p *backupConfig, current *comman
 		return &journal.ConflictError{Reason: "these settings would weaken the backup: " + strings.Join(reasons, "; "), Overridable: true}
 	}
 	return nil
+}
+
+// checkLocation is like journal.CheckLocation, but also objects to a location in a data directory.
+func (p *backupConfig) checkLocation(ctx context.Context, cluster string) error {
+	err := journal.CheckLocation(ctx, p.Store, p.Policy(cluster))
+	if misplaced := journal.CheckPlacement(p.Store); err == nil && misplaced != nil {
+		return &journal.ConflictError{Reason: misplaced.Error(), Overridable: true}
+	}
+	return err
 }
 
 // sameSettings reports whether a and b are equal, ignoring Override and Updated.

@@ -19,6 +19,7 @@ func (s *Service) Journals(ctx context.Context) ([]command.Journal, error) {
 	records, err := s.records()
 	for i := range all {
 		j := &all[i]
+		j.Outdated = s.isOutdated(j)
 		j.Coverage = withSource(j.Name, j.Coverage)
 		if last := len(j.Coverage) - 1; last >= 0 && j.Lag == 0 && j.Coverage[last].Last.Revision == j.Durable.Revision {
 			j.Coverage[last].Until = s.now().UTC() // the last revision is still the current state
@@ -29,6 +30,13 @@ func (s *Service) Journals(ctx context.Context) ([]command.Journal, error) {
 		}
 	}
 	return all, err
+}
+
+// isOutdated reports whether the writer of j is older than all members. A missing version proves that only
+// once no member can have dropped it from the writer's report.
+func (s *Service) isOutdated(j *command.Journal) bool {
+	return j.Location != "" && j.Name != command.BackupJournal &&
+		!slices.ContainsFunc(s.state.Members(), func(m command.Member) bool { return m.Level < command.LevelFleets || m.Level <= j.Level })
 }
 
 // Backup returns the status of the backup as last reported to the leader, and the intervals that

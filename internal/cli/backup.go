@@ -10,9 +10,11 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 func newBackup() *cobra.Command {
@@ -113,6 +115,11 @@ means that the settings are stored.`,
 			if err := cliutil.Guard(cmd, "override", "--recipient is empty, so the backup is not encrypted", "check for an unset shell variable"); err != nil {
 				return err
 			}
+		}
+		keep, _ := units.ParseSpan(given.Keep) // the node rejects invalid durations
+		baseEvery, _ := units.ParseSpan(s.BaseEvery)
+		if err := checkRetention(cmd, keep, cmp.Or(baseEvery, journal.DefaultBaseEvery)); err != nil {
+			return err
 		}
 		if given.Override && b.Coverage == nil { // only older releases omit Coverage
 			return problem.New("upgrade all nodes first", "the node's version does not support --override")

@@ -96,13 +96,16 @@ func (f *journalFlags) locate() (journal.Store, error) {
 
 // forWriting returns the journal's store and the recipients to encrypt for. If the location is a
 // directory, it is created.
-func (f *journalFlags) forWriting() (journal.Store, journal.Recipients, error) {
+func (f *journalFlags) forWriting(cmd *cobra.Command) (journal.Store, journal.Recipients, error) {
 	recipients, err := journal.ParseRecipients(f.recipients)
 	if err != nil {
 		return nil, nil, problem.New("generate a key with holdfast journal keygen", "--recipient: %w", err)
 	}
 	s, err := f.locate()
 	if dir, ok := s.(journal.Dir); ok {
+		if err := cliutil.CheckOutsideDataDir(cmd, string(dir)); err != nil {
+			return nil, nil, err
+		}
 		if err := dir.Make(); err != nil {
 			return nil, nil, problem.New("create or mount the parent directory, and check its permissions", "%w", err)
 		}
@@ -168,11 +171,14 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		case command.CheckJournalName(cfg.Name) != nil || cfg.Name == command.BackupJournal:
 			return problem.New("use 1 to 64 letters, digits, dots, dashes and underscores; the name \"backup\" is reserved", "--name %q is not a valid journal name", cfg.Name)
 		}
+		if err := checkRetention(cmd, cfg.Keep, cfg.BaseEvery); err != nil {
+			return err
+		}
 		c, err := conn.Open()
 		if err != nil {
 			return err
 		}
-		if cfg.Store, cfg.Recipients, err = files.forWriting(); err != nil {
+		if cfg.Store, cfg.Recipients, err = files.forWriting(cmd); err != nil {
 			return err
 		}
 		if err := checkCanFollow(cmd.Context(), c, &files, &cfg); err != nil {
@@ -203,6 +209,16 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 	flags.BoolVar(&yes, "yes", false, "skip the confirmation prompt for --repair or --override")
 	return group(cmd, newJournalVerify(), newJournalPrint(), newJournalRecover(), newJournalWrite(), newJournalKeygen(), newJournalForget())
 
+}
+
+// checkRetention objects to a retention such as 6m that was probably meant in months. A deliberately short
+// retention comes with frequent base snapshots.
+func checkRetention(cmd *cobra.Command, keep, baseEvery time.Duration) error {
+	if keep < time.Minute || keep >= time.Hour || baseEvery <= time.Hour {
+		return nil
+	}
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("give the retention in days, such as 180d, or set --base-every to 1h or less",
+		"--keep is only %v, because m means minutes, not months", keep))
 }
 
 // checkCanFollow fails at startup for problems that retrying would not fix, such as a corrupt
@@ -271,6 +287,9 @@ as --recipient to encrypt, and FILE as --identity-file to decrypt.`,
 			if args[0] == "-" {
 				return problem.New("name a file, such as backup.key", "the secret key cannot go to standard output, which gets the public key")
 			}
+			if err := cliutil.CheckOutsideDataDir(cmd, args[0]); err != nil {
+				return err
+			}
 			secret, public, err := journal.NewKey()
 			if err != nil {
 				return err
@@ -321,6 +340,9 @@ func newJournals() *cobra.Command {
 		rows := [][]string{{"NAME", "STATE", "REVISION", "LAG", "OLDEST", "SIZE", "LOCATION", "PROBLEM"}}
 		for _, j := range all {
 			row := []string{j.Name, displayState(j.State), "", "", "", "", j.Location, j.Problem}
+			if j.Outdated {
+				cliutil.Warner(cmd)("the writer of journal " + j.Name + " runs an older release than the cluster; upgrade it")
+			}
 			if j.Lag >= 0 {
 				copy(row[2:], []string{fmt.Sprint(j.Durable.Revision), journalLag(&j), formatTime(j.Oldest), units.Bytes(j.Bytes)})
 			}

@@ -181,7 +181,7 @@ restore it, but not continue it.`,
 			}
 			defer in.Close()
 			files.location = args[0]
-			to, recipients, err := files.forWriting()
+			to, recipients, err := files.forWriting(cmd)
 			if err != nil {
 				return err
 			}

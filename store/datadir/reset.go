@@ -63,7 +63,7 @@ func (d *Dir) SetStateAside() (path string, err error) {
 const AsidePrefix = "set-aside-"
 
 // Empty resets the directory for a new node, and closes it. It removes everything except the
-// certificates and the files that were set aside. The state and the logs must be closed first.
+// certificates, backups and the files that were set aside. The state and the logs must be closed first.
 // After a crash during Empty, the node cannot start until FinishEmpty has finished the job.
 func (d *Dir) Empty() error {
 	if err := d.change("the start of the reset", func(id *Identity) { id.Emptied = true }); err != nil {
@@ -113,7 +113,7 @@ func empty(path string) error {
 }
 
 // removeContents durably removes everything in the directory except the identity, the lock, the
-// certificates, the files that were set aside, and the entries named in keep.
+// certificates, backups, the files that were set aside, and the entries named in keep.
 func removeContents(path string, keep ...string) error {
 	entries, err := os.ReadDir(path)
 	if err != nil {
@@ -122,7 +122,7 @@ func removeContents(path string, keep ...string) error {
 	for _, e := range entries {
 		switch name := e.Name(); {
 		case name == IdentityFile, name == LockFile, name == "lost+found", name == CertificatesName, strings.HasPrefix(name, AsidePrefix):
-		case slices.Contains(keep, name):
+		case slices.Contains(keep, name), holdsBackup(path, name):
 		default:
 			if err := os.RemoveAll(filepath.Join(path, name)); err != nil {
 				return err

@@ -19,6 +19,7 @@ func (w *Writer) Status() (ack command.JournalAck, stuck bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	ack = w.ack
+	ack.Level = command.Level
 	ack.Problem, ack.Coverage = cmp.Or(w.problems[:partAck]...), slices.Clone(ack.Coverage)
 	if last := len(ack.Coverage) - 1; last >= 0 && w.growing && ack.Durable.Revision > ack.Coverage[last].Last.Revision {
 		ack.Coverage[last].Last, ack.Coverage[last].Until = ack.Durable.Brief(), ack.Durable.Time
@@ -113,6 +114,8 @@ func (w *Writer) recordResult(ctx context.Context, p part, err error) {
 	switch {
 	case ctx.Err() != nil || text == w.problems[p]:
 		return
+	case err != nil && p == partPlacement:
+		w.cfg.Log.Warn("move the backup or journal to another location", "because", err)
 	case err != nil:
 		w.cfg.Log.Warn("cannot update the backup or journal; retrying", "error", err)
 	default:

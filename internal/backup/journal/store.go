@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // Store holds the files of one journal, for example in a directory or an S3 bucket.
@@ -64,6 +65,14 @@ func Locate(location string) (Store, error) {
 	default:
 		return nil, fmt.Errorf("unsupported scheme %s://: use a directory or s3://bucket/prefix", scheme)
 	}
+}
+
+// CheckPlacement returns an error if s would be lost together with a node's data directory.
+func CheckPlacement(s Store) error {
+	if dir, ok := s.(Dir); ok {
+		return datadir.CheckOutside(string(dir))
+	}
+	return nil
 }
 
 // Dir is a Store that keeps its files in the named directory.

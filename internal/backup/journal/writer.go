@@ -112,6 +112,7 @@ const (
 	partStore part = iota
 	partSource
 	partMaintenance
+	partPlacement // a problem that does not keep the writer from working
 	partAck
 	parts
 )
@@ -175,6 +176,7 @@ func (w *Writer) resume(ctx context.Context) error {
 			return err
 		}
 	}
+	w.recordResult(ctx, partPlacement, CheckPlacement(w.cfg.Store))
 	v, err := w.inspect(ctx, "")
 	if err == nil {
 		err = w.fillGaps(ctx, &v)

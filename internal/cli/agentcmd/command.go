@@ -34,7 +34,7 @@ type Config struct {
 	TimerSlack time.Duration
 	// Tracing configures the export of traces, which is off if it has no endpoint.
 	Tracing otlp.Config
-	// Warnings describes the settings that leave the node open to other hosts.
+	// Warnings describes the settings that leave the node open to other hosts, or put files at risk.
 	Warnings []string
 	// ignoredDataDir is the data-dir of the configuration file, if the node does not use it.
 	ignoredDataDir string

@@ -126,7 +126,17 @@ func (f agentFlags) check() (Config, error) {
 		require(c.LogLevel != hclog.NoLevel, "use trace, debug, info, warn or error", "--log-level %q is not valid", f.logLevel),
 		oneOf("--log-format", f.logFormat, "text", "json"),
 	)
+	c.warnOfFilesInDataDir()
 	return c, err
+}
+
+// warnOfFilesInDataDir adds a warning for each path that must outlive the data directory, but is inside it.
+func (c *Config) warnOfFilesInDataDir() {
+	for _, f := range []struct{ flag, path string }{{"--audit-log", c.AuditLog}, {"--standby-data-dir", c.StandbyDir}, {"--tls-secret-file", c.TLS.SecretFile}} {
+		if abs, _ := filepath.Abs(f.path); f.path != "" && strings.HasPrefix(abs, c.DataDir+"/") {
+			c.Warnings = append(c.Warnings, fmt.Sprintf("%s %s is inside the data directory, and is lost when that is emptied or replaced; move it elsewhere", f.flag, f.path))
+		}
+	}
 }
 
 // require returns an error with the given remedy and message unless ok is true.

@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // descriptorPath matches the paths of file descriptors that the shell has opened for this process.
@@ -36,11 +37,22 @@ var descriptorPath = regexp.MustCompile(`^/(dev/std(out|err)|(dev|proc/self)/fd/
 //
 // A new file is private to its owner, because the output may hold the secrets of the whole store.
 func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (messages io.Writer, err error) {
+	if err := CheckOutsideDataDir(cmd, path); err != nil {
+		return cmd.OutOrStdout(), err
+	}
 	messages, err = writeOutput(cmd, path, atomicfile.Options{Privacy: atomicfile.Private}, write)
 	if err == nil {
 		warnIfPublic(cmd, path, "restrict it with chmod o-r")
 	}
 	return messages, err
+}
+
+// CheckOutsideDataDir objects to saving a copy of data in a node's data directory.
+func CheckOutsideDataDir(cmd *cobra.Command, path string) error {
+	if err := datadir.CheckOutside(path); err != nil && path != "-" {
+		return WarnOrRefuse(cmd.ErrOrStderr(), problem.New("choose a place on another disk or host", "%w", err))
+	}
+	return nil
 }
 
 // WriteSharedOutput is like WriteOutput, for a file that is meant for other programs. The file gets the
