@@ -171,7 +171,7 @@ func (c *Client) PutToken(ctx context.Context, t Token) (Token, Meta, error) {
 
 // DeleteToken deletes the ACL token with the given accessor ID.
 func (c *Client) DeleteToken(ctx context.Context, accessor string) (Meta, error) {
-	return c.delete(ctx, "/v1/acl/token/"+accessor)
+	return c.deleteACL(ctx, "/v1/acl/token/"+accessor)
 }
 
 // Policies returns all ACL policies, without their rules.
@@ -195,7 +195,7 @@ func (c *Client) PutPolicy(ctx context.Context, p Policy) (Policy, Meta, error) 
 // DeletePolicy deletes the ACL policy with the given ID. Tokens that had the policy remain valid,
 // but lose its rules.
 func (c *Client) DeletePolicy(ctx context.Context, id string) (Meta, error) {
-	return c.delete(ctx, "/v1/acl/policy/"+id)
+	return c.deleteACL(ctx, "/v1/acl/policy/"+id)
 }
 
 // Roles returns all ACL roles.
@@ -219,7 +219,7 @@ func (c *Client) PutRole(ctx context.Context, r Role) (Role, Meta, error) {
 // DeleteRole deletes the ACL role with the given ID. Tokens that had the role remain valid, but
 // lose its policies.
 func (c *Client) DeleteRole(ctx context.Context, id string) (Meta, error) {
-	return c.delete(ctx, "/v1/acl/role/"+id)
+	return c.deleteACL(ctx, "/v1/acl/role/"+id)
 }
 
 // Authorize checks whether the token with the given accessor ID has each of the permissions, and
@@ -237,9 +237,38 @@ func (c *Client) AuthorizeAt(ctx context.Context, site, accessor string, permiss
 	return callJSON[[]Decision](ctx, c, r, permissions)
 }
 
+// ACLCheck says how a node treats a change of ACLs that probably grants more than intended. By default it
+// rejects only a change that lets the anonymous token manage ACLs. Nodes below protocol version 8 check nothing.
+type ACLCheck string
+
+const (
+	// ACLCheckStrict also rejects the other likely mistakes, with the error code "unconfirmed".
+	ACLCheckStrict ACLCheck = "strict"
+	// ACLCheckNone accepts every valid change.
+	ACLCheckNone ACLCheck = "force"
+)
+
+type aclCheckKey struct{}
+
+// WithACLCheck returns a context that applies check to changes of tokens, policies, roles and binding rules.
+func WithACLCheck(ctx context.Context, check ACLCheck) context.Context {
+	return context.WithValue(ctx, aclCheckKey{}, check)
+}
+
+func withACLCheck(ctx context.Context, r request) request {
+	if check, _ := ctx.Value(aclCheckKey{}).(ACLCheck); check != "" {
+		r.query.Set(string(check), "true")
+	}
+	return r
+}
+
+func (c *Client) deleteACL(ctx context.Context, path string) (Meta, error) {
+	return c.doMeta(ctx, withACLCheck(ctx, request{method: http.MethodDelete, path: path, write: true}), new(bool))
+}
+
 // writeACL stores a token, policy or role. A nonzero modifyIndex makes the write conditional.
 func writeACL[T any](ctx context.Context, c *Client, path string, v T, modifyIndex uint64) (T, Meta, error) {
-	r := putRequest(path, "")
+	r := withACLCheck(ctx, putRequest(path, ""))
 	r.query.SetNonZero("cas", modifyIndex)
 	stored, meta, err := callJSON[T](ctx, c, r, v)
 	if hasCode(err, "changed") {

@@ -85,5 +85,5 @@ func (c *Client) PutBindingRule(ctx context.Context, b BindingRule) (BindingRule
 
 // DeleteBindingRule deletes a binding rule. Existing tokens keep their permissions.
 func (c *Client) DeleteBindingRule(ctx context.Context, id string) (Meta, error) {
-	return c.delete(ctx, bindingRulePath+id)
+	return c.deleteACL(ctx, bindingRulePath+id)
 }

@@ -38,34 +38,35 @@ const maxACLBody = 2*acl.MaxPolicySize + 64<<10
 func aclRoutes(everywhere, reads, writes params) []route {
 	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
 	writes |= set(paramCAS)
+	grants := writes | set(paramStrict, paramForce)
 	all := []route{
 		{method: put, path: bootstrapPath, params: writes &^ set(paramCAS), handle: (*Server).bootstrapACL, rule: ruleOpen},
 		{method: get, path: "/v1/acl/replication", params: everywhere, handle: (*Server).getACLReplication, rule: ruleOpen, edge: true},
 		{method: post, path: "/v1/internal/acl/authorize", params: everywhere | set(paramAccessor, paramSite), handle: (*Server).authorizeAll, rule: ruleData, edge: true},
 
 		{method: get, path: "/v1/acl/token/*id", params: reads, handle: (*Server).getToken, rule: ruleData, edge: true},
-		{method: put, path: "/v1/acl/token/*id", params: writes, handle: (*Server).putToken, rule: ruleACLWrite},
-		{method: del, path: "/v1/acl/token/*id", params: writes, handle: (*Server).deleteToken, rule: ruleACLWrite},
+		{method: put, path: "/v1/acl/token/*id", params: grants, handle: (*Server).putToken, rule: ruleACLWrite},
+		{method: del, path: "/v1/acl/token/*id", params: grants, handle: (*Server).deleteToken, rule: ruleACLWrite},
 		{method: get, path: "/v1/acl/tokens", params: reads | set(paramPolicy, paramRole, paramServiceName, paramAuthMethod), handle: (*Server).getTokens, rule: ruleACLRead},
 
 		{method: post, path: loginPath, params: everywhere, handle: (*Server).postLogin, rule: ruleOpen, edge: true},
 		{method: post, path: logoutPath, params: everywhere, handle: (*Server).postLogout, rule: ruleOpen, edge: true},
 	}
 	for _, k := range []struct {
-		path, list     string
-		get, put, drop handlerFunc
-		all            handlerFunc
-		filters        params
+		path, list      string
+		get, put, drop  handlerFunc
+		all             handlerFunc
+		filters, writes params
 	}{
-		{"/v1/acl/policy/*id", "/v1/acl/policies", (*Server).getPolicy, (*Server).putPolicy, (*Server).deletePolicy, (*Server).getPolicies, set(paramPolicy)},
-		{"/v1/acl/role/*id", "/v1/acl/roles", (*Server).getRole, (*Server).putRole, (*Server).deleteRole, (*Server).getRoles, set(paramPolicy)},
-		{"/v1/acl/auth-method/*name", "/v1/acl/auth-methods", (*Server).getAuthMethod, (*Server).putAuthMethod, (*Server).deleteAuthMethod, (*Server).getAuthMethods, set()},
-		{"/v1/acl/binding-rule/*id", "/v1/acl/binding-rules", (*Server).getBindingRule, (*Server).putBindingRule, (*Server).deleteBindingRule, (*Server).getBindingRules, set(paramAuthMethod)},
+		{"/v1/acl/policy/*id", "/v1/acl/policies", (*Server).getPolicy, (*Server).putPolicy, (*Server).deletePolicy, (*Server).getPolicies, set(paramPolicy), grants},
+		{"/v1/acl/role/*id", "/v1/acl/roles", (*Server).getRole, (*Server).putRole, (*Server).deleteRole, (*Server).getRoles, set(paramPolicy), grants},
+		{"/v1/acl/auth-method/*name", "/v1/acl/auth-methods", (*Server).getAuthMethod, (*Server).putAuthMethod, (*Server).deleteAuthMethod, (*Server).getAuthMethods, set(), writes},
+		{"/v1/acl/binding-rule/*id", "/v1/acl/binding-rules", (*Server).getBindingRule, (*Server).putBindingRule, (*Server).deleteBindingRule, (*Server).getBindingRules, set(paramAuthMethod), grants},
 	} {
 		all = append(all,
 			route{method: get, path: k.path, params: reads, handle: k.get, rule: ruleACLRead},
-			route{method: put, path: k.path, params: writes, handle: k.put, rule: ruleACLWrite},
-			route{method: del, path: k.path, params: writes, handle: k.drop, rule: ruleACLWrite},
+			route{method: put, path: k.path, params: k.writes, handle: k.put, rule: ruleACLWrite},
+			route{method: del, path: k.path, params: k.writes, handle: k.drop, rule: ruleACLWrite},
 			route{method: get, path: k.list, params: reads | k.filters, handle: k.all, rule: ruleACLRead},
 		)
 	}
@@ -123,6 +124,10 @@ func (x *exchange) decodeACLBody(what string, into any) error {
 	if err := decodeStrictly(body, into); err != nil {
 		return badRequest(what + " decoding failed: " + err.Error())
 	}
+	// A script gets null from a failed lookup. As an update, it would clear the whole record.
+	if x.r.Method == nethttp.MethodPut && x.r.URL.Path != bootstrapPath && strings.TrimSpace(string(body)) == "null" {
+		return badRequest(what + " decoding failed: null where an object is expected")
+	}
 	var r struct{ Description string }
 	if decode(body, &r) == nil && len(r.Description) > maxDescription {
 		return tooLarge(what+": Description is too long ("+sizesOf(int64(len(r.Description)), maxDescription)+")", "shorten the description")
@@ -177,9 +182,9 @@ func (x *exchange) changeSettings(store Store, attempts int, change func(v comma
 	return 0, command.ErrBusy.With("the change kept conflicting with concurrent changes to tokens and policies")
 }
 
-// deleteACL runs a deletion with changeACL and responds with true.
+// deleteACL runs a deletion with changeGrants and responds with true.
 func (x *exchange) deleteACL(change func(v command.View) (*command.SettingsChange, error)) error {
-	if _, err := x.changeACL(x.store, change); err != nil {
+	if _, err := x.changeGrants(change); err != nil {
 		return err
 	}
 	return x.replyValue(true)

@@ -294,7 +294,7 @@ func (s *Server) putBindingRule(x *exchange) error {
 	b.PerSite = command.HasSitePlaceholder(b.BindName)
 	fill(&b.ID, newUUID())
 	x.object = &auditObject{b.ID, b.BindName}
-	at, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+	at, err := x.changeGrants(func(v command.View) (*command.SettingsChange, error) {
 		if id != "" {
 			old, err := acl.BindingRuleByID(v, id)
 			if err != nil {

@@ -149,7 +149,7 @@ func (s *Server) putPolicy(x *exchange) error {
 	x.object = &auditObject{p.ID, p.Name}
 	var wasLiteral bool
 	var renamed []string
-	at, err := x.changeACL(x.store, func(v command.View) (_ *command.SettingsChange, err error) {
+	at, err := x.changeGrants(func(v command.View) (_ *command.SettingsChange, err error) {
 		var old *acl.Policy
 		if id != "" {
 			if old, err = acl.PolicyByID(v, id); err != nil {
@@ -282,7 +282,7 @@ func (s *Server) putRole(x *exchange) error {
 	}
 	x.object = &auditObject{role.ID, role.Name}
 	var policies map[string]string
-	at, err := x.changeACL(x.store, func(v command.View) (_ *command.SettingsChange, err error) {
+	at, err := x.changeGrants(func(v command.View) (_ *command.SettingsChange, err error) {
 		var old *acl.Role
 		if id != "" {
 			if old, err = acl.RoleByID(v, id); err != nil {

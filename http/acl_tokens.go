@@ -199,6 +199,17 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 	return nil
 }
 
+// differsFrom reports whether the request asks for other access or another lifetime than t has.
+func (r *tokenRequest) differsFrom(v command.View, t *acl.Token) bool {
+	asked := *t
+	if r.ExpirationTTL != 0 || r.apply(v, &asked, time.Time{}) != nil {
+		return true
+	}
+	differ := func(given, has []string) bool { return len(given) > 0 && !slices.Equal(given, has) }
+	return differ(asked.Policies, t.Policies) || differ(asked.Roles, t.Roles) || differ(asked.Sites, t.Sites) ||
+		differ(rangesOf(asked.Addresses), rangesOf(t.Addresses)) || !asked.Expires.Equal(t.Expires) || asked.RateLimit != t.RateLimit
+}
+
 // applyRoot sets the root prefix of a new token. The root of an existing token cannot be changed.
 func (r *tokenRequest) applyRoot(v command.View, t *acl.Token) error {
 	switch {
@@ -430,7 +441,7 @@ func (s *Server) putToken(x *exchange) error {
 		c := acl.PutToken(nil, t)
 		return c, acl.Sweep(v, now, c)
 	}
-	at, err := x.changeACL(x.store, func(v command.View) (c *command.SettingsChange, err error) {
+	at, err := x.changeGrants(func(v command.View) (c *command.SettingsChange, err error) {
 		var old *acl.Token
 		if accessor != "" {
 			if old, err = s.unexpiredToken(v, acl.TokenByAccessor, accessor); err != nil {
@@ -443,6 +454,8 @@ func (s *Server) putToken(x *exchange) error {
 			return nil, err
 		}
 		switch {
+		case clone && r.differsFrom(v, old):
+			return nil, badRequest("Invalid Token: a clone has the access and the lifetime of the original, and only its Description can be set").advise("create a new token instead")
 		case clone:
 			like := *old
 			like.Description = cmp.Or(r.Description, "Clone of "+old.Description)

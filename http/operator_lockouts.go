@@ -2,6 +2,7 @@ package http
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"strings"
@@ -64,6 +65,11 @@ func (x *exchange) decodeAdmission(into any) error {
 	}
 	if err := decodeStrictly(body, into); err != nil {
 		return badRequest("Request decode failed: " + err.Error())
+	}
+	// The usual cause is an unset variable in a script.
+	var given struct{ Node json.RawMessage }
+	if decode(body, &given) == nil && (string(given.Node) == `""` || string(given.Node) == "null") {
+		return badRequest("Invalid Node: it is empty, which would select the whole site").advise("name a node, or omit the field")
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ func decode(body []byte, into any) error {
 	return clientError(json.Unmarshal(body, into))
 }
 
-// decodeStrictly is like decode but rejects unknown fields.
+// decodeStrictly is like decode but rejects unknown and repeated fields.
 func decodeStrictly(body []byte, into any) error {
 	body = bytes.TrimPrefix(body, byteOrderMark)
 	if err := checkText(body); err != nil {
@@ -47,6 +47,28 @@ func decodeStrictly(body []byte, into any) error {
 	}
 	if _, err := dec.Token(); err != io.EOF {
 		return errors.New("unexpected data after the JSON value")
+	}
+	return checkRepeatedFields(body)
+}
+
+// checkRepeatedFields rejects a JSON object that has one field with two values, of which encoding/json would
+// ignore the first. It does not check nested objects. The body must be valid JSON.
+func checkRepeatedFields(body []byte) error {
+	if !bytes.HasPrefix(bytes.TrimSpace(body), []byte("{")) {
+		return nil
+	}
+	dec, seen := json.NewDecoder(bytes.NewReader(body)), map[string]string{}
+	for _, _ = dec.Token(); dec.More(); {
+		token, _ := dec.Token()
+		name, _ := token.(string)
+		var value json.RawMessage
+		if err := dec.Decode(&value); err != nil {
+			return err
+		}
+		if first, ok := seen[strings.ToLower(name)]; ok && first != string(value) {
+			return errors.New("the field " + strconv.Quote(name) + " is given twice")
+		}
+		seen[strings.ToLower(name)] = string(value)
 	}
 	return nil
 }

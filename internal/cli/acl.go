@@ -332,7 +332,7 @@ func newTokenUpdate() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	flags.add(cmd)
-	cmd.Flags().Bool("allow-wider", false, anonymousManagementHelp)
+	addAllowWiderGrants(cmd)
 	addAllowClearing(cmd)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
@@ -365,10 +365,7 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 		if err := flags.grants.grant(cmd, c, &t); err != nil {
 			return err
 		}
-		if err := checkAnonymousToken(cmd, c, t); err != nil {
-			return err
-		}
-		t, _, err = c.PutToken(cmd.Context(), t)
+		t, _, err = putChecked(cmd, c.PutToken, t)
 		if errors.Is(err, client.ErrChanged) {
 			continue
 		}

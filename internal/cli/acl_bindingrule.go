@@ -42,6 +42,7 @@ method has a rule of type root, it denies the logins that get no root prefix.`,
 func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 	fs := cmd.Flags()
 	fs.Bool("yes", false, cliutil.YesHelp)
+	addAllowWiderGrants(cmd)
 	description := fs.String("description", "", "description of the rule")
 	selector := fs.String("selector", "", "`expression` that the claims must match (default: every login matches)")
 	bindType := fs.String("bind-type", "", "`type` of the rule: role, policy or root")
@@ -70,7 +71,7 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if b, _, err = c.PutBindingRule(cmd.Context(), b); err != nil {
+		if b, _, err = putChecked(cmd, c.PutBindingRule, b); err != nil {
 			return err
 		}
 		return conn.Line(cmd, b, "%s binding rule %s", done, b.ID)
@@ -125,11 +126,12 @@ func newBindingDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	addAllowWiderGrants(cmd)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, *yes), "delete the binding rule "+cliutil.Printable(args[0])); err != nil {
 			return err
 		}
-		meta, err := c.DeleteBindingRule(cmd.Context(), args[0])
+		meta, err := deleteChecked(cmd, c.DeleteBindingRule, args[0])
 		if err != nil {
 			return err
 		}

@@ -99,10 +99,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 			if cmd.Flags().Changed("description") {
 				p.Description = description
 			}
-			if err := checkPolicyGrants(cmd, c, p); err != nil {
-				return err
-			}
-			if p, _, err = c.PutPolicy(cmd.Context(), p); err != nil {
+			if p, _, err = putChecked(cmd, c.PutPolicy, p); err != nil {
 				return err
 			}
 			for _, w := range p.Warnings {
@@ -116,7 +113,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 		},
 	}
 	cmd.Flags().StringVar(&description, "description", "", "description of the policy")
-	cmd.Flags().Bool("allow-wider", false, anonymousManagementHelp+", granting a prefix such as app that matches both app/ and apple/, or a deny rule that only looks like a prefix")
+	addAllowWiderGrants(cmd)
 	conn.Add(cmd)
 	return cmd
 }
@@ -142,6 +139,7 @@ func newPolicyDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	addAllowWiderGrants(cmd)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		p, _, err := c.Policy(cmd.Context(), args[0], client.Consistent())
 		if err != nil {
@@ -150,7 +148,7 @@ func newPolicyDelete() *cobra.Command {
 		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "delete the policy "+cliutil.Printable(p.Name)); err != nil {
 			return err
 		}
-		meta, err := c.DeletePolicy(cmd.Context(), p.ID)
+		meta, err := deleteChecked(cmd, c.DeletePolicy, p.ID)
 		if err != nil {
 			return err
 		}
@@ -196,7 +194,7 @@ func newRolePut() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&description, "description", "", "description of the role")
 	cmd.Flags().StringSliceVar(&policies, "policy", nil, "policies of the role, by name (comma-separated or repeated)")
-	cmd.Flags().Bool("allow-wider", false, anonymousManagementHelp)
+	addAllowWiderGrants(cmd)
 	addAllowClearing(cmd)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		all, _, err := c.Roles(cmd.Context(), client.Consistent())
@@ -214,11 +212,8 @@ func newRolePut() *cobra.Command {
 		}
 		if cmd.Flags().Changed("policy") {
 			r.Policies = linksByName(policies)
-			if err := checkAnonymousRole(cmd, c, r); err != nil {
-				return err
-			}
 		}
-		if r, _, err = c.PutRole(cmd.Context(), r); err != nil {
+		if r, _, err = putChecked(cmd, c.PutRole, r); err != nil {
 			return err
 		}
 		return conn.Line(cmd, r, "%s role %s", done, r.Name)
@@ -235,6 +230,7 @@ func newRoleDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	addAllowWiderGrants(cmd)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		r, _, err := c.Role(cmd.Context(), args[0], client.Consistent())
 		if err != nil {
@@ -243,7 +239,7 @@ func newRoleDelete() *cobra.Command {
 		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "delete the role "+cliutil.Printable(r.Name)); err != nil {
 			return err
 		}
-		meta, err := c.DeleteRole(cmd.Context(), r.ID)
+		meta, err := deleteChecked(cmd, c.DeleteRole, r.ID)
 		if err != nil {
 			return err
 		}

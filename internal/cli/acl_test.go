@@ -142,7 +142,7 @@ func TestACL_TokenCommands(t *testing.T) {
 				t.Errorf("a secret is in %s", place)
 			}
 		}
-		tokenFrom(t, "acl", "token", "update", "anonymous", "--policy=global-management") // for /metrics
+		tokenFrom(t, "acl", "token", "update", "anonymous", "--policy=global-management", "--allow-wider") // for /metrics
 		defer tokenFrom(t, "acl", "token", "update", "anonymous", "--policy=")
 		look("the archive", string(saved))
 		look("a refusal", cli(t, "", "kv", "get", "b", "--token", team.SecretID).err)

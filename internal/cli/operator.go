@@ -63,6 +63,7 @@ Requests wait during the transfer instead of failing.`,
 func newRemovePeer() *cobra.Command {
 	var conn cliutil.Conn
 	var id string
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "remove-peer",
 		Short: "Remove a member from the cluster permanently",
@@ -85,8 +86,12 @@ lockout add".`,
 				return err
 			}
 			for _, p := range peers {
-				if p.Node == id { // --id may also be a node name
-					id = p.ID
+				if p.Node != id && p.ID != id {
+					continue
+				}
+				id = p.ID
+				if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), fmt.Sprintf("permanently remove the member %s at %s", p.Node, p.Address)); err != nil {
+					return err
 				}
 			}
 			if _, err := c.RemovePeer(cmd.Context(), id); err != nil {
@@ -96,6 +101,7 @@ lockout add".`,
 		},
 	}
 	cmd.Flags().StringVar(&id, "id", "", "ID or name of the member to remove")
+	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	conn.Add(cmd)
 	return cmd
 }

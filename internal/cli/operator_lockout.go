@@ -45,9 +45,14 @@ lockout takes effect even then.`,
 	cmd.Flags().StringVar(&r.Node, "node", "", "name or ID of the node to lock out")
 	cmd.Flags().StringVar(&r.Site, "site", "", "site to lock out; with --node, the site of that node")
 	cmd.Flags().BoolVar(&r.Force, "force", false, "record the lockout even if no member matches, such as after remove-peer; requires --site")
+	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if r.Node == "" && r.Site == "" {
 			return problem.New("specify --node NAME or --site NAME", "the host or site to lock out is missing")
+		}
+		action := "permanently remove and lock out " + cmp.Or(r.Node, "every node of site "+r.Site)
+		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, *yes), cliutil.Printable(action)); err != nil {
+			return err
 		}
 		result, _, err := c.LockOut(cmd.Context(), r)
 		if err != nil {

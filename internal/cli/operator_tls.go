@@ -27,10 +27,15 @@ without --tls.`,
   holdfast operator tls optional`,
 		Args: cliutil.Args(0, 1),
 	}
+	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) == 1 {
 			if args[0] != command.TLSRequired && args[0] != command.TLSOptional {
 				return problem.New("use required or optional", "invalid TLS setting %q", args[0])
+			}
+			ask := args[0] == command.TLSOptional && cliutil.MustConfirm(cmd, *yes)
+			if err := cliutil.Confirm(cmd, !ask, "let nodes without a certificate join and read all data"); err != nil {
+				return err
 			}
 			if _, err := c.RequireTLS(cmd.Context(), args[0] == command.TLSRequired); err != nil {
 				return err

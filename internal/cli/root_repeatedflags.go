@@ -13,7 +13,7 @@ import (
 // selectingFlags are the flags that name a command's target or a condition. A user who repeats one
 // means both values, so the command must not succeed with only the last. For all other flags, the
 // last value overrides the earlier ones.
-var selectingFlags = []string{"author", "await", "change", "file", "from", "from-prefix", "id", "journaled", "keys", "node", "prefix", "selector", "site", "to"}
+var selectingFlags = []string{"author", "await", "bind-name", "change", "file", "from", "from-prefix", "id", "journaled", "keys", "method", "node", "prefix", "root", "selector", "site", "to"}
 
 // recordedValue is the value of a flag that remembers the distinct values to which it was set.
 type recordedValue struct {

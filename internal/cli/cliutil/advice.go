@@ -26,6 +26,7 @@ var adviceByCode = map[string]string{
 	"behind":                 otherNode + ", or read with --stale",
 	"broken_journal":         "run holdfast journal verify to list the affected files, and holdfast journal --repair to set them aside",
 	"busy":                   "retry later with fewer concurrent writes; if this continues, run holdfast doctor",
+	"unconfirmed":            "correct the change, or confirm it with --allow-wider",
 	"changed":                "another client changed it first, so run the command again",
 	"command_level":          "upgrade all nodes first; holdfast sites shows their versions",
 	"compacted":              "use a newer revision, or restore the older one from a backup",

@@ -88,7 +88,7 @@ const ExitUnavailable = 2
 // exit status 1. All other codes mean that a node cannot serve the request now, or that the outcome
 // of a write is unknown.
 var rejectionCodes = map[string]bool{
-	CodeCondition: true, CodeFailed: true, "invalid_key": true, "acl_disabled": true, "changed": true, "forbidden": true,
+	CodeCondition: true, CodeFailed: true, "invalid_key": true, "acl_disabled": true, "changed": true, "unconfirmed": true, "forbidden": true,
 
 	"bad_request": true, "method_not_allowed": true, "no_datacenter": true, "reply_too_large": true,
 	"too_large": true, "unknown_path": true, "unknown_site": true,

@@ -27,6 +27,8 @@ type Backups struct {
 	Failed, Restored bool
 	// Journals maps the name of each journal to its state.
 	Journals map[string]string
+	// Outdated names the journals whose writers run an older release than the members.
+	Outdated []string `json:",omitempty"`
 	// Coverage lists the intervals that can be restored. Losses lists the intervals that no longer
 	// can be, and that no operator has acknowledged.
 	Coverage command.Coverage `json:",omitempty"`
@@ -51,6 +53,9 @@ func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
 	journals, err := c.Journals(ctx)
 	for _, j := range journals {
 		b.Journals[j.Name] = j.State
+		if j.Outdated {
+			b.Outdated = append(b.Outdated, j.Name)
+		}
 	}
 	return err
 }
@@ -80,6 +85,9 @@ func (b Backups) diagnose(r reporter) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.Journals)) {
 		diagnoseJournal(r, name, b.Journals[name])
+	}
+	for _, name := range b.Outdated {
+		r.add(Warning, "backups", "upgrade that writer, and restore its files only with the new release", "the writer of journal %s runs an older release than the cluster", name)
 	}
 	switch {
 	case b.Unexamined != "":

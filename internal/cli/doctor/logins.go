@@ -12,8 +12,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/login"
 )
 
-// Logins describes the auth methods and binding rules that cannot work.
+// Logins describes the auth methods and binding rules that cannot work, and the access that needs no login.
 type Logins struct {
+	// AnonymousManagement is set if clients without a token may manage ACLs.
+	AnonymousManagement bool `json:",omitempty"`
 	// Unexamined is the reason why some of them could not be checked.
 	Unexamined string `json:",omitempty"`
 	// Issuers describes each auth method whose keys this host cannot fetch, and Rules each binding
@@ -27,6 +29,9 @@ func (l *Logins) fetch(ctx context.Context, dial Dial, address string) error {
 		return err
 	}
 	defer c.Close()
+	// A failure would also affect the next request, which reports it.
+	decisions, _, _ := c.Authorize(ctx, client.Anonymous, client.Permission{Resource: "acl", Access: "write"})
+	l.AnonymousManagement = len(decisions) == 1 && decisions[0].Allow
 	methods, _, err := c.AuthMethods(ctx)
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Status/100 == 4 {
 		return nil // ACLs are off, the node is too old, or Placeholders reports that the token lacks the right
@@ -63,6 +68,10 @@ func (l *Logins) fetch(ctx context.Context, dial Dial, address string) error {
 }
 
 func (l Logins) diagnose(r reporter) {
+	if l.AnonymousManagement {
+		r.add(Critical, "access", "give it narrower policies and roles with holdfast acl token update anonymous, and then review holdfast acl token list",
+			`the anonymous token has acl = "write", so any client can create tokens and read every key`)
+	}
 	if l.Unexamined != "" {
 		r.add(Note, "access", unexaminedRemedy(false), "cannot check all auth methods: %s", l.Unexamined)
 	}

@@ -1,0 +1,46 @@
+package http
+
+import (
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+)
+
+func TestACLChange_RejectsLikelyMistakes(t *testing.T) {
+	s := newLoginServer(t)
+	var root, policy bindingReply
+	s.json(&root, s.root, "PUT", "/v1/acl/binding-rule?strict", `{"AuthMethod": "k8s", "BindType": "root", "BindName": "${value.ns}/"}`)
+	s.json(&policy, s.root, "PUT", "/v1/acl/binding-rule?strict", `{"AuthMethod": "k8s", "BindType": "policy", "BindName": "team-a", "Selector": "value.ns == a"}`)
+	_, id := s.token(`key_prefix "" { policy = "write" }`)
+	const management = `{"Policies": [{"Name": "global-management"}]}`
+	for _, test := range []struct {
+		method, path, body string
+		status             int
+		text               string
+	}{
+		{"PUT", "binding-rule/" + policy.ID + "?strict", `{"BindType": "policy", "BindName": "team-a"}`, 409, "every login"},
+		{"DELETE", "binding-rule/" + root.ID + "?strict", "", 409, "root prefix"},
+		{"DELETE", "binding-rule/" + root.ID, "", 200, ""},
+		{"PUT", "binding-rule?strict", `{"AuthMethod": "k8s", "BindType": "policy", "BindName": "global-management"}`, 409, "every login"},
+		{"PUT", "token/" + id + "/clone", `{"ExpirationTTL": "1h"}`, 400, "only its Description"},
+		{"PUT", "token/" + id + "/clone", `{"Root": "a/"}`, 400, "only its Description"},
+		{"PUT", "token/" + id + "/clone", `{"Description": "copy", "Policies": []}`, 200, ""},
+		{"PUT", "token/" + id, `null`, 400, "null"},
+		{"PUT", "token", `{"Sites": ["east"], "sites": []}`, 400, "twice"},
+		{"PUT", "token/" + acl.Anonymous, management, 400, "anonymous"},
+		{"PUT", "token/" + acl.Anonymous + "?force", management, 200, ""},
+		{"PUT", "token/" + acl.Anonymous, management, 200, ""},
+	} {
+		wantCode(t, test.path+test.body, ask(t, s, test.method, "/v1/acl/"+test.path, test.body, "X-Consul-Token", s.root), test.status, test.text)
+	}
+}
+
+func TestAdmission_RejectsAnEmptyNode(t *testing.T) {
+	s := newGuarded(t)
+	s.cfg.Lockouts = struct{ Lockouts }{}
+	for _, path := range []string{lockoutsPath, readmissionsPath} {
+		for _, node := range []string{`""`, "null"} {
+			wantCode(t, path, ask(t, s, "PUT", path, `{"Site": "east", "Node": `+node+`}`, "X-Consul-Token", s.root), 400, "whole site")
+		}
+	}
+}
