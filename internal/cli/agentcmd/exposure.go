@@ -3,6 +3,7 @@ package agentcmd
 import (
 	"fmt"
 	"net"
+	"os"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -33,8 +34,27 @@ func (c *Config) exposures(flags *pflag.FlagSet) (found []error) {
 		{"allow-clients", len(c.Access.Clients.Allow) == 0},
 		{"allow-nodes", len(c.Access.Nodes) == 0},
 	} {
-		if f.empty && flags.Changed(f.name) {
+		if _, inEnvironment := os.LookupEnv(cliutil.EnvName(f.name)); f.empty && (inEnvironment || flags.Changed(f.name)) {
 			found = append(found, problem.New("give it a value, or remove it", "--%s is empty, so it restricts nothing", f.name))
+		}
+	}
+	return append(found, misspelledSafeguards(flags)...)
+}
+
+// misspelledSafeguards returns an error for each environment variable that is no setting, but resembles one that
+// protects the node. Other unknown variables may be meant for the CLI.
+func misspelledSafeguards(flags *pflag.FlagSet) (found []error) {
+	for _, variable := range os.Environ() {
+		variable, _, _ = strings.Cut(variable, "=")
+		name, ours := strings.CutPrefix(variable, cliutil.EnvPrefix+"_")
+		name = strings.ToLower(strings.ReplaceAll(name, "_", "-"))
+		if !ours || flags.Lookup(name) != nil || name == "client-cert" || name == "client-key" {
+			continue
+		}
+		for _, safeguard := range []string{"acl", "allow-clients", "allow-nodes", "audit-log", "client-ca", "require-tls"} {
+			if !flags.Changed(safeguard) && strings.HasPrefix(name, safeguard[:2]) && cliutil.DidYouMean(name, []string{safeguard}, "", "") != "" {
+				found = append(found, problem.New("did you mean "+cliutil.EnvName(safeguard)+"?", "%s is not a setting, and has no effect", variable))
+			}
 		}
 	}
 	return found

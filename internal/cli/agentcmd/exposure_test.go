@@ -29,3 +29,21 @@ func TestAgent_ReportsOpenPorts(t *testing.T) {
 		}
 	}
 }
+
+func TestAgent_ReportsIneffectiveSafeguards(t *testing.T) {
+	dir := t.TempDir()
+	for variable, want := range map[string]string{
+		"ACLS=true": "HOLDFAST_ACL?", "ALLOW_CLIENT=10.0.0.1": "HOLDFAST_ALLOW_CLIENTS?", "ALLOW_NODES=": "is empty",
+		"AUDIT_LOG=" + dir + "/audit.log": "inside the data directory",
+		"CLIENT_CERT=a":                   "", "CA_FILE=a": "", "TOKEN=a": "", "URL=a": "", "STRICT=1": "", "HTTP_ADDR=a": "",
+	} {
+		name, value, _ := strings.Cut(variable, "=")
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("HOLDFAST_"+name, value)
+			cfg, _, err := ReadConfig(t.Context(), strings.Fields("agent --node e1 --site east --join n1:8300 --data-dir "+dir))
+			if got := strings.Join(cfg.Warnings, "\n"); err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
+				t.Errorf("got warnings %q and error %v, want %q", got, err, want)
+			}
+		})
+	}
+}
