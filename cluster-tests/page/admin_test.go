@@ -30,6 +30,7 @@ func TestAdmin_EverydayTasks(t *testing.T) {
 	c := startCluster(t, "--acl").at("e1")
 	t.Run("onboard a team", func(t *testing.T) { onboardTeam(c.in(t)) })
 	t.Run("edit a token", func(t *testing.T) { editToken(c.in(t)) })
+	t.Run("likely mistakes", func(t *testing.T) { confirmMistakes(c.in(t)) })
 	t.Run("site policies", func(t *testing.T) { editSitePolicies(c.in(t)) })
 	t.Run("quotas", func(t *testing.T) { editQuotas(c.in(t)) })
 	t.Run("rare states", func(t *testing.T) { rareStates(c.in(t)) })
@@ -98,10 +99,19 @@ func editToken(c cluster) {
 	p.clicks("Save").sees("This token no longer exists")
 }
 
+func confirmMistakes(c cluster) {
+	p := c.editor().opens("admin/policies").clicks("New policy…").types("Name", "limit").types("Rules", `key "a/" { policy = "deny" }`)
+	p.clicks("Create").sees("does not protect", "Nothing was written").saves("Create")
+	c.ask("PUT", "acl/token", `{"Policies":[{"Name":"limit"},{"Name":"global-management"}]}`)
+	p.clicks("Delete limit").clicks("Delete").sees("gains read access").saves("Delete")
+	p.opens("admin/quotas").clicks("New quota…").types("Maximum number of keys", "1").clicks("Create").sees("limits the whole store").saves("Cancel")
+}
+
 func editSitePolicies(c cluster) {
 	skipUnlessAll(c.t)
 	p := c.editor().opens("admin/site-policies").sees("No site is restricted").clicks("New site policy…").types("Site or pattern", "shop-*")
-	p.chooses("The site may change", "prefixes").types("Prefixes that it may change", "shops/{site}/\n"+hostileName).saves("Create")
+	p.chooses("The site may change", "prefixes").types("Prefixes that it may change", "shops/{site}/\n"+hostileName)
+	p.clicks("Create").sees("does not end with a slash").saves("Create")
 	p.sees("shop-* all shops/{site}/").finds(noMarkup)
 	p.clicks("New site policy…").types("Site or pattern", "shop-*").clicks("Create").sees("already exists").saves("Cancel")
 	p.clicks("Edit shop-*").types("Prefixes that its edges hold", "config/")

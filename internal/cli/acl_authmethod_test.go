@@ -21,7 +21,7 @@ func TestAuthMethod_MistakesAreReported(t *testing.T) {
 	run := func(input, args string) cliResult { return cli(t, input, strings.Fields(args)...) }
 	const config = `{"OIDCDiscoveryURL": %q, "BoundAudiences": ["holdfast"]}`
 	wantParts(t, run(fmt.Sprintf(config, issuer.URL), "acl auth-method create good -"), 0, "!warning")
-	wantParts(t, run("", "acl binding-rule create --method good --bind-type policy --bind-name global-management"), 0, "!warning")
+	wantParts(t, run("", "acl binding-rule create --method good --bind-type policy --bind-name global-management --allow-wider"), 0, "!warning")
 	run("", "quota set a/ --keys 1")
 	wantParts(t, run("", "doctor"), 0, "!auth method", "!quota")
 

@@ -21,17 +21,22 @@ export function editBackup(current) {
   const recipients = linesField(settings, "Recipients", "Public keys", { hint: "The files are encrypted for these age keys. Enter one per line." });
   const identity = textField(settings, "IdentityFile", "Identity file", { hint: "A file on the hosts of the nodes that holds one of the secret keys." });
   const override = flagField("Override", "Override: allow a shorter retention, the end of encryption, or taking over a location from another writer");
-  const [objectToRetention, objectToOverride] = [objector(), objector()];
+  const object = objector();
+  let shown;
   return editRecord({
     noun, title: isNew ? "Set up the backup" : "Edit the backup", record: settings, isNew, load, wide: true,
     fields: [to, keep, every, at, recipients, identity],
     content: [to.node, sideBySide(keep, every, at), folded("Encryption", settings.Recipients, recipients, identity), override.node],
     async save(json, signal) {
-      if (json.Keep !== settings.Keep && /^\d\d?m$/.test(json.Keep)) objectToRetention(`the retention ${json.Keep} is in minutes, not months`);
+      if (json.Keep !== settings.Keep && /^\d\d?m$/.test(json.Keep)) object(`the retention ${json.Keep} is in minutes, not months`);
       const put = (Override) => send("PUT", "backup", { json: { ...json, Override }, signal });
       const { Override } = override.read();
       // The first attempt has no override, so that the user sees what would be overridden.
-      await put(false).catch((error) => (Override && error.code === "bad_request" ? objectToOverride(error.message, json) : Promise.reject(error)));
+      await put(false).catch((error) => {
+        if (Override && error.message === shown) return;
+        shown = error.message;
+        throw Override && error.code === "bad_request" ? Object.assign(error, { hint: "Correct the settings, or save again to override this check." }) : error;
+      });
       if (Override) await put(true);
       toast("Saved the backup's settings");
     },

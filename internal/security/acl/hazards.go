@@ -156,9 +156,9 @@ func (w *review) checkPolicy(id string) {
 		switch {
 		case r.Resource != Key || r.limitOnly || slices.Contains(old, r):
 		case r.Access == Deny && hasStar:
-			w.warn(`the deny rule for %q protects only keys with a literal "*" in their name, unlike key_prefix %q`, r.Name, prefix)
+			w.warn(`the deny rule for %q protects only keys with a literal "*" in their name (write key_prefix %q)`, r.Name, prefix)
 		case r.Access == Deny && endsSegment && !slices.ContainsFunc(rules, isPrefixRule):
-			w.warn("the deny rule key %q does not protect the keys under that prefix, unlike key_prefix %[1]q", r.Name)
+			w.warn("the deny rule key %q does not protect the keys under that prefix (write key_prefix %[1]q)", r.Name)
 		case r.Access != Deny && r.Prefix && !endsSegment:
 			if key := siblingOf(w.before, r.Name); key != "" {
 				w.warn("besides %q, the prefix %q also matches %q", r.Name+"/", r.Name, key)
