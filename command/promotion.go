@@ -14,10 +14,11 @@ type Fork struct {
 	Epoch uint64 `json:"epoch"`
 	Site  string `json:"site"`
 	// Index and Term identify the last log entry of the previous epoch that the new home site has.
-	// If a node's log ends no later than this entry, the new home site has all of that node's
-	// acknowledged writes.
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
+	// EarlierTerms is set if no entry of Term was known to be committed. It holds the last entry of each
+	// earlier term in the new home site's log, starting with the last term that had a committed entry.
+	EarlierTerms []LogPosition `json:"earlier_terms,omitempty"`
 	// Revision and Lineage describe the state after that entry. Begins is the first revision of the
 	// new epoch. The new home site never assigned the revisions in between.
 	Revision uint64  `json:"revision"`
@@ -33,14 +34,26 @@ type Fork struct {
 	Advanced bool `json:"advanced,omitempty"`
 }
 
+// LogPosition identifies a log entry.
+type LogPosition struct {
+	Index uint64 `json:"index"`
+	Term  uint64 `json:"term"`
+}
+
 // Has reports whether the new home site has every acknowledged write in a log that ends with the
 // given index and term.
 //
-// This is Raft's comparison of logs. A leader has all entries that were committed before its term,
-// and its own entries follow them. So of two logs, the one that ends with the higher term, or with
-// the higher index in the same term, holds every committed entry of the other.
+// That is so if the new home site has that entry, or a committed entry of a later term. An uncommitted
+// entry of a later term proves nothing, because the next leader may have committed the other log instead.
 func (f *Fork) Has(index, term uint64) bool {
-	return term < f.Term || term == f.Term && index <= f.Index
+	settled := f.Term
+	for _, end := range f.EarlierTerms {
+		if end.Term == term {
+			return index <= end.Index
+		}
+		settled = min(settled, end.Term)
+	}
+	return term < settled || term == f.Term && index <= f.Index
 }
 
 // SameFork reports whether a and b record the same promotion. If two forks of one epoch differ, two
@@ -96,7 +109,7 @@ func Parting(own, theirs []Fork, epoch uint64) (at Fork, ok bool) {
 // EpochStart describes how the seed, which is the first voter of a new home site, starts an epoch
 // in its state.
 type EpochStart struct {
-	// Fork has its Epoch, Site, Index, Term, Committed and At fields set. The state must already
+	// Fork has its Epoch, Site, Index, Term, EarlierTerms, Committed and At fields set. The state must already
 	// include the entry at Index. The other fields are derived from the state.
 	Fork Fork
 	// Term is higher than the term of the last entry and of any vote by this node.
@@ -121,6 +134,17 @@ type Promotion struct {
 	Sealed bool `json:"sealed,omitempty"`
 	// Committed has the same meaning as in Fork.
 	Committed uint64 `json:"committed,omitempty"`
+	// Applied is the last entry that the seed knew to be committed when it sealed the promotion.
+	Applied LogPosition `json:"applied,omitzero"`
+}
+
+// EpochClaim is a member's promise to grant an epoch to no other seed for a while.
+type EpochClaim struct {
+	Epoch uint64 `json:"epoch"`
+	Seed  string `json:"seed"` // the seed's ID
+	Site  string `json:"site"`
+	// Until is the wall-clock time at which a stored claim expires.
+	Until time.Time `json:"until,omitzero"`
 }
 
 // Standing is the status that a member reports for a promotion plan, after the home site is lost.

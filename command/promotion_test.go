@@ -14,6 +14,15 @@ func TestForkHas_ComparesLogsByTermThenIndex(t *testing.T) {
 	}
 }
 
+func TestForkHas_DoesNotTrustAnUncommittedTerm(t *testing.T) {
+	f := Fork{Index: 10, Term: 6, EarlierTerms: []LogPosition{{7, 3}, {8, 5}}}
+	for end, want := range map[LogPosition]bool{{99, 2}: true, {7, 3}: true, {8, 3}: false, {8, 4}: false, {8, 5}: true, {9, 5}: false, {10, 6}: true} {
+		if got := f.Has(end.Index, end.Term); got != want {
+			t.Errorf("%+v: %v", end, got)
+		}
+	}
+}
+
 func TestForkAfter_FindsTheFirstLaterFork(t *testing.T) {
 	forks := []Fork{{Epoch: 4}, {Epoch: 2}, {Epoch: 3}}
 	for epoch, want := range map[uint64]uint64{1: 2, 2: 3, 3: 4, 4: 0} {
@@ -36,7 +45,7 @@ func TestParting_UsesALaterForkThatKeptLess(t *testing.T) {
 		{Epoch: 3, Term: 1, Index: 5, Revision: 4, Committed: 4},
 		{Epoch: 4, Term: 2, Index: 7, Revision: 1 << 33, Committed: 1 << 33},
 	}
-	if at, ok := Parting(forks, forks, 1); !ok || at != forks[1] {
+	if at, ok := Parting(forks, forks, 1); !ok || !SameFork(at, forks[1]) {
 		t.Errorf("got %+v, want the fork of epoch 3", at)
 	}
 }

@@ -186,7 +186,7 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 	}
 	n.peers.seen.incarnation = map[string]string{}
 	n.fence = fence{
-		env: e, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, raft: &n.raft,
+		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, raft: &n.raft,
 		localLog: &n.localLog, left: make(chan struct{}, 1),
 	}
 	n.promotion = promotion{

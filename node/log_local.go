@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // entry identifies a log entry on all nodes.
@@ -85,6 +87,28 @@ func (ll *localLog) lastHeld() (index, term uint64, err error) {
 		return 0, 0, err
 	}
 	return last, l.Term, nil
+}
+
+// maxEarlierTerms limits the size of a fork, which is part of every handshake. A node whose log ends in
+// an omitted term is fenced.
+const maxEarlierTerms = 32
+
+// earlierTerms returns command.Fork.EarlierTerms for a log that is known to be committed up to from.
+func (ll *localLog) earlierTerms(from command.LogPosition, last entry) (ends []command.LogPosition) {
+	if from.Term == 0 || from.Term == last.term { // an older version does not record from
+		return nil
+	}
+	ends = append(ends, from)
+	for index := from.Index + 1; index < last.index; index++ {
+		switch term, ok := ll.logs.EntryTerm(index); {
+		case !ok || term == last.term:
+		case term == ends[len(ends)-1].Term:
+			ends[len(ends)-1].Index = index
+		default:
+			ends = append(ends, command.LogPosition{Index: index, Term: term})
+		}
+	}
+	return slices.Delete(ends, 1, 1+max(len(ends)-maxEarlierTerms, 0))
 }
 
 // dropStaleLog deletes the log if it ends before the state does, or if it has an entry of another

@@ -116,6 +116,8 @@ type StateReader interface {
 	Backfilled() bool
 	HistoryFrom() uint64
 
+	// HasResults reports whether the result of any write with an idempotency key is stored.
+	HasResults() bool
 	// DataBytes returns the size of the live keys and values.
 	DataBytes() uint64
 	// Damaged returns the corruption that has been found. CorruptionFound is signaled at each new finding.
@@ -248,6 +250,9 @@ type Identity interface {
 	// Promotion returns the pending request to make this node the seed of a new home site, or nil.
 	Promotion() *command.Promotion
 	SetPromotion(p *command.Promotion) error
+	// Claim returns the claim that this node has last granted to another seed, or the zero value.
+	Claim() command.EpochClaim
+	SetClaim(c command.EpochClaim) error
 	// Forks returns the epochs that were later than this node's own when it learned of them.
 	Forks() []command.Fork
 	SetForks(forks []command.Fork) error

@@ -22,17 +22,15 @@ const claimTTL = 2 * time.Minute
 
 // claim is the request with which a seed claims an epoch, or releases its claim.
 type claim struct {
-	Epoch   uint64 `json:"epoch"`
-	Seed    string `json:"seed"` // the seed's ID
-	Site    string `json:"site"`
-	Release bool   `json:"release,omitempty"`
+	command.EpochClaim
+	Release bool `json:"release,omitempty"`
 }
 
 // claimed is the claim that this node granted last.
 type claimed struct {
 	mu    sync.Mutex
-	by    claim         // guarded by mu
-	until time.Duration // monotonic time of expiry; guarded by mu
+	by    command.EpochClaim // guarded by mu
+	until time.Duration      // monotonic time of expiry; guarded by mu
 }
 
 // answerClaim grants or releases a seed's claim. It returns command.ErrPlanChanged if another seed
@@ -40,23 +38,31 @@ type claimed struct {
 func (pm *promotion) answerClaim(c claim) error {
 	pm.claimed.mu.Lock()
 	defer pm.claimed.mu.Unlock()
+	if stored := pm.identity.Claim(); pm.claimed.by.Seed == "" && stored.Seed != "" { // this node has restarted
+		pm.claimed.by, pm.claimed.until = stored, pm.cfg.Clock.Steady()+min(stored.Until.Sub(pm.cfg.Clock.Wall()), claimTTL)
+	}
 	held, now := pm.claimed.by, pm.cfg.Clock.Steady()
 	switch mine := held.Seed == c.Seed; {
 	case c.Release && mine:
 		pm.claimed.until = 0
 	case c.Release:
+		return nil
 	case !mine && now < pm.claimed.until && c.Epoch <= held.Epoch:
 		return command.ErrPlanChanged.With("another promotion, of site %s, is in progress", held.Site)
 	default:
-		pm.claimed.by, pm.claimed.until = c, now+claimTTL
+		pm.claimed.by, pm.claimed.until = c.EpochClaim, now+claimTTL
+		c.Until = pm.cfg.Clock.Wall().Add(claimTTL)
 	}
-	return nil
+	if c.Seed == pm.id { // a restart either abandons this node's own promotion, or completes it
+		return nil
+	}
+	return pm.identity.SetClaim(c.EpochClaim)
 }
 
 // claimEpoch claims the epoch of p for this node. It ignores members that do not respond, or whose
 // version does not support claims.
 func (pm *promotion) claimEpoch(p command.Promotion) error {
-	c := claim{Epoch: p.Epoch, Seed: pm.id, Site: pm.cfg.Self.Site}
+	c := claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.id, Site: pm.cfg.Self.Site}}
 	err := pm.answerClaim(c)
 	if err == nil {
 		err = pm.sendClaim(c)
@@ -69,7 +75,7 @@ func (pm *promotion) claimEpoch(p command.Promotion) error {
 
 // releaseEpoch releases the claims that claimEpoch was granted.
 func (pm *promotion) releaseEpoch(p command.Promotion) {
-	c := claim{Epoch: p.Epoch, Seed: pm.id, Release: true}
+	c := claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.id}, Release: true}
 	_ = pm.answerClaim(c) // a release cannot fail
 	_ = pm.sendClaim(c)   // a claim that is not released expires
 }

@@ -48,7 +48,11 @@ func (pm *promotion) enterEpoch(ctx context.Context) error {
 // sealPromotion durably marks a promotion as ready to be completed, even after a crash. The local
 // log must end at the index and term in p.
 func (pm *promotion) sealPromotion(p command.Promotion) error {
-	p.Sealed, p.Committed = true, pm.state.Revision()
+	end, err := pm.localLog.logEnd()
+	if err != nil {
+		return err
+	}
+	p.Sealed, p.Committed, p.Applied = true, pm.state.Revision(), command.LogPosition{Index: end.index, Term: end.term}
 	return pm.identity.SetPromotion(&p)
 }
 
@@ -139,6 +143,7 @@ func (pm *promotion) beginEpoch(ctx context.Context, p command.Promotion) error 
 	return pm.state.BeginEpoch(ctx, command.EpochStart{
 		Fork: command.Fork{
 			Epoch: p.Epoch, Site: pm.cfg.Self.Site, Index: index, Term: term, Committed: p.Committed, At: pm.cfg.Clock.Wall().UTC(),
+			EarlierTerms: pm.localLog.earlierTerms(p.Applied, entry{index, term}),
 		},
 		Term: highest + 1, Voter: pm.id,
 	})
@@ -159,8 +164,8 @@ func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error
 		if err == nil {
 			break
 		}
-		if errors.Is(err, command.ErrStaleEpoch) {
-			return err // the source has followed another promotion
+		if errors.Is(err, command.ErrStaleEpoch) || errors.Is(err, errSourceConflicts) {
+			return err // a retry cannot help if the source has followed another promotion, or has another log
 		}
 		pm.log.Warn("cannot fetch the latest data from the most up-to-date member; retrying", "from", p.Source, "error", err)
 		if !retry.Sleep(ctx, time.Second) {
@@ -199,8 +204,10 @@ func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
 			return err
 		}
 	}
-	// Discard the local log. Only the state, which contains nothing but committed entries, is
-	// certain to agree with the source's log.
+	if err := pm.checkSource(ctx, p); err != nil {
+		return err
+	}
+	// Discard the local log. Only the state is known to agree with the source's log.
 	if err := pm.localLog.dropLog(ctx); err != nil {
 		return err
 	}
@@ -218,4 +225,20 @@ func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
 		}
 	}
 	return nil
+}
+
+var errSourceConflicts = errors.New("its log lacks entries that this node knows to be committed; stop that member, and promote the site again")
+
+// checkSource returns errSourceConflicts unless the source's log continues this node's state. The log may
+// end with entries of a leader that committed nothing. Entries that it has trimmed were committed.
+func (pm *promotion) checkSource(ctx context.Context, p command.Promotion) error {
+	end, err := pm.localLog.logEnd()
+	if err != nil {
+		return err
+	}
+	page, err := ask[tailPage](ctx, pm.transport, p.SourceAddr, methodTail, committedTail{From: end.index})
+	if err == nil && (p.Index < end.index || len(page.Entries) > 0 && page.Entries[0].Term != end.term) {
+		return errSourceConflicts
+	}
+	return err
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -538,6 +540,75 @@ func TestPromoteSite_DuplicateRequestKeepsTheClaim(t *testing.T) {
 		}
 		if !errors.Is(err, command.ErrPlanChanged) {
 			t.Errorf("promoting a second site returned %v", err)
+		}
+	})
+}
+
+func TestPromoteSite_ClaimSurvivesARestart(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, east, west := promotable(t)
+		c.loseHome()
+		promote(t, east, "east")
+		east.stop()
+		west.stop()
+		west.start()
+		plan, err := west.n.Load().PromoteSite(t.Context(), "west", "", false)
+		if err == nil {
+			_, err = west.n.Load().PromoteSite(t.Context(), "west", plan.Confirm, false)
+		}
+		if !errors.Is(err, command.ErrPlanChanged) {
+			t.Errorf("promoting a second site returned %v", err)
+		}
+	})
+}
+
+func TestPromoteSite_RivalsAssignDifferentRevisions(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, east, west := promotable(t)
+		c.loseHome()
+		west.stop()
+		promote(t, east, "east")
+		east.awaitRestart()
+		first := east.mustPut("k", "east")
+		east.stop()
+		west.start()
+		promote(t, west, "west")
+		west.awaitRestart()
+		if second := west.mustPut("k", "west"); second < first+1<<31 {
+			t.Errorf("the sites have assigned the revisions %d and %d", first, second)
+		}
+	})
+}
+
+// appendEntry adds an entry to m's log, whose term is later than the last one by the given number, and restarts m.
+func (m *member) appendEntry(later uint64) {
+	m.t.Helper()
+	_, last, _ := m.logs.Bounds()
+	term, _ := m.logs.EntryTerm(last)
+	if err := m.logs.Log.StoreLog(&raft.Log{Index: last + 1, Term: term + later, Type: raft.LogNoop}); err != nil {
+		m.t.Fatal(err)
+	}
+	m.stop()
+	m.start()
+}
+
+// A third leader may have committed west's entry, although east's has a higher term.
+func TestFence_MemberWithAnOlderEntryThatTheSeedLacksIsFenced(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, east, west := promotable(t)
+		c.awaitInSync()
+		c.loseHome()
+		west.appendEntry(0)
+		west.stop()
+		east.appendEntry(1)
+		promote(t, east, "east")
+		east.awaitRestart()
+		west.start()
+		eventually(t, "west learns of epoch 2", func() bool { return len(west.disk.Identity().Forks) == 1 })
+		west.stop()
+		west.startWithRestarts()
+		if err := west.n.Load().Failure(); !errors.Is(err, command.ErrFenced) {
+			t.Errorf("west is not fenced: %v", err)
 		}
 	})
 }

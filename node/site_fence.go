@@ -17,6 +17,7 @@ import (
 // is outdated.
 type fence struct {
 	*env
+	state     interface{ Revision() uint64 }
 	identity  Identity
 	transport Caller
 	cluster   *clusterView
@@ -51,6 +52,14 @@ func (fc *fence) fencedBy(fork command.Fork) error {
 		fork.Site, fork.At.Format(time.RFC3339), fork.Epoch, fc.cfg.Self.Name, epoch)
 }
 
+// mayFollow reports whether each promotion after epoch has kept all acknowledged writes of this node, whose
+// log ends with last. It also compares revisions, because the terms of rival home sites are unrelated.
+func (fc *fence) mayFollow(forks []command.Fork, epoch uint64, last entry) bool {
+	return !slices.ContainsFunc(forks, func(f command.Fork) bool {
+		return f.Epoch > epoch && (!f.Has(last.index, last.term) || fc.state.Revision() > f.Revision)
+	})
+}
+
 // Newer implements [Node.Newer].
 func (fc *fence) Newer(forks []command.Fork) {
 	fc.mu.Lock()
@@ -62,7 +71,7 @@ func (fc *fence) Newer(forks []command.Fork) {
 	}
 	index, term, err := fc.localLog.lastHeld()
 	p := &fencing{fc.fencedBy(fork)}
-	follows := err == nil && fork.Has(index, term)
+	follows := err == nil && fc.mayFollow(forks, epoch, entry{index, term})
 	if follows {
 		p.err = command.ErrStopping.With("it is switching to epoch %d, in which %s is the home site", fork.Epoch, fork.Site)
 	}
@@ -88,7 +97,7 @@ func (fc *fence) followEpoch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !fork.Has(index, term) {
+	if !fc.mayFollow(forks, epoch, entry{index, term}) {
 		fc.fencedBecause.Store(&fencing{fc.fencedBy(fork)})
 		fc.left <- struct{}{}
 		return nil

@@ -24,7 +24,8 @@ import (
 // The seed claims the next epoch from all members that it can reach (site_claim.go), stores the
 // promotion, and restarts. Before its Raft instance runs, it applies the source's log and begins
 // the epoch as the only voter (site_epoch.go). Logs are compared by their last term, and then by
-// their last index. The higher log contains every committed entry of the lower one.
+// their last index. The higher log contains every committed entry of the lower one, unless a later
+// leader has replaced its end; see command.Fork.Has.
 //
 // The point at which the epoch began (command.Fork) is part of the state and of every handshake. A
 // member in an earlier epoch therefore learns at first contact whether it has entries beyond that
@@ -65,6 +66,8 @@ type promotion struct {
 		dropStaleLog() error
 		lastHeld() (index, term uint64, err error)
 		lastHeldIndex() (uint64, error)
+		logEnd() (entry, error)
+		earlierTerms(from command.LogPosition, last entry) []command.LogPosition
 	}
 	fence interface {
 		fenceAfter(why error, decide func() error) error

@@ -22,7 +22,7 @@ import (
 
 // A restore builds a new state file from a snapshot file, beside the file in use, and swaps it in
 // when the restore entry is applied. It keeps the parts of this cluster that a snapshot file lacks:
-// the identity, the members, the list of permanently removed members, Raft's configuration and the
+// the identity, the members, the records in keptSpaces, Raft's configuration and the
 // cluster time. The history and the lineage restart at the restore's revision r:
 //
 //	L(r) = first 16 bytes of SHA-256( first 16 bytes of the file's SHA-256 | r | bodies of r's changes )
@@ -372,6 +372,19 @@ func (r *restorer) emit(to func(page []byte) error) error {
 	return err
 }
 
+// keptSpaces returns the spaces of the system records that a restore takes from the current state. All
+// results of idempotent writes are kept, even those of writes that the restore rolls back: such a write
+// has been applied once, and a retry must not undo a part of the restore.
+func (b *Batch) keptSpaces() []string {
+	if b.HasUsedLevel(command.LevelFleets) {
+		return []string{SpaceRemoved, SpaceOnce, SpaceRetained}
+	}
+	return []string{SpaceRemoved}
+}
+
+// HasResults reports whether the state stores the result of any write with an idempotency key.
+func (s *State) HasResults() bool { return s.current.Load().meta.OnceBytes > 0 }
+
 // addRestoreRevision writes the restore's own revision, with which the new history begins.
 func (r *restorer) addRestoreRevision(b *Batch) error {
 	m := &r.meta
@@ -390,15 +403,17 @@ func (r *restorer) addRestoreRevision(b *Batch) error {
 		at := add(schema.TableMember, command.Record{Key: row.ID, Value: bytesutil.MustJSON(row.Member)})
 		r.members = append(r.members, schema.Member{Member: row.Member, Rev: at.Rev, K: at.K})
 	}
-	err := b.scan(SpaceRemoved, "", false, func(key string, l located) (bool, error) {
-		rec, err := b.record(strings.Clone(key), l, nil)
-		rec.CreateRevision = m.Revision
-		add(schema.TableKV, rec)
-		return err == nil, err
-	})
-	b.endView()
-	if err != nil {
-		return err
+	for _, space := range b.keptSpaces() {
+		err := b.scan(space, "", false, func(key string, l located) (bool, error) {
+			rec, err := b.record(strings.Clone(key), l, nil)
+			rec.CreateRevision = m.Revision
+			add(schema.TableKV, rec)
+			return err == nil, err
+		})
+		b.endView()
+		if err != nil {
+			return err
+		}
 	}
 	slices.Sort(r.holds)
 	for _, key := range r.holds {

@@ -15,10 +15,28 @@ import (
 // other members adopt it through a state transfer. Keys, sessions and history carry over. Revisions
 // jump ahead, so that no revision is assigned twice even if the old home is still running.
 
-// epochGap is the amount by which revision numbers jump at the start of an epoch. If this state has
-// missed some epochs, the jump is made once for each of them as well. The home site of a missed
-// epoch may have assigned revisions before it was lost, and these must not be reused.
-const epochGap = 1 << 32
+const (
+	// epochGap is the unit in which revision numbers jump at the start of an epoch.
+	epochGap = 1 << 32
+	// epochRanges is the number of ranges, of epochGap revisions each, in which an epoch can begin.
+	epochRanges = 64
+)
+
+// epochJump returns the amount by which revisions jump when e begins. Each learner has a range of its
+// own, because two that cannot reach each other may begin the same epoch, and clients identify a point
+// in history only by its revision. The jump also passes all ranges of the epochs that this state has missed.
+func (b *Batch) epochJump(e command.EpochStart) uint64 {
+	var rank uint64
+	for _, m := range b.Members() {
+		if m.Role == command.RoleLearner && m.ID < e.Voter {
+			rank++
+		}
+	}
+	if b.s.Level() < command.LevelFleets { // an older seed passes only one range for an epoch that it has missed
+		rank = 0
+	}
+	return epochGap * (epochRanges*(e.Fork.Epoch-b.Cluster().Epoch-1) + rank%epochRanges + 1)
+}
 
 // BeginEpoch atomically and durably starts an epoch in this state. A crash leaves either the
 // complete previous state or the new one. The voters and spares of the old home are removed from
@@ -45,7 +63,7 @@ func (s *State) beginEpoch(e command.EpochStart) error {
 	if b.meta.RaftIndex > f.Index || b.Applied() > f.Index {
 		return fmt.Errorf("the state is at entry %d, after the last entry of the log, %d", max(b.meta.RaftIndex, b.Applied()), f.Index)
 	}
-	f.Revision, f.Lineage, f.Begins = b.Revision(), command.Lineage(b.meta.Lineage), b.Revision()+epochGap*(f.Epoch-b.Cluster().Epoch)
+	f.Revision, f.Lineage, f.Begins = b.Revision(), command.Lineage(b.meta.Lineage), b.Revision()+b.epochJump(e)
 	stamp, _ := b.Stamp()
 	b.Entry(f.Index+1, e.Term, stamp, f.At)
 	// Compact away the history that this node has not backfilled, because there may be no peer left

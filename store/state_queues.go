@@ -17,6 +17,8 @@ const (
 	// SpaceDeadlines has an empty record for each queue that must advance at a certain cluster
 	// time. DeadlineName returns its name.
 	SpaceDeadlines = systemSpace + "a/"
+	// SpaceRetained holds the locks that sessions keep although their keys were deleted.
+	SpaceRetained = systemSpace + "o/"
 	// QueuesUsed names an empty record that exists once the log has had a command that needs
 	// command.LevelQueues.
 	QueuesUsed = systemSpace + "u/queues"

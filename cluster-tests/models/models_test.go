@@ -5,7 +5,7 @@
 //
 //	code: FILE FUNCTION...            the Go functions that the model describes
 //	variant: MACRO breaks PROPERTY    setting MACRO to 1 removes a safeguard, and PROPERTY must then fail
-//	limit: MACRO breaks PROPERTY      likewise, but MACRO exposes a known limit of the real protocol
+//	bounds: MACRO                     setting MACRO to 1 selects other bounds, within which all properties must hold too
 //
 // The macro VARIANT is true in all of these runs, so that a model can use smaller bounds for them.
 package models
@@ -26,7 +26,8 @@ var spin = flag.Bool("spin", false, "verify the models, which needs spin and gcc
 
 var (
 	codeLine    = regexp.MustCompile(`(?m)^code: (\S+) (.+)$`)
-	variantLine = regexp.MustCompile(`(?m)^(?:variant|limit): (\w+) breaks (\w+)$`)
+	variantLine = regexp.MustCompile(`(?m)^variant: (\w+) breaks (\w+)$`)
+	boundsLine  = regexp.MustCompile(`(?m)^bounds: (\w+)$`)
 	situation   = regexp.MustCompile(`reachable\(.*?"(.*?)"\)`)
 
 	// These match the output of pan, the verifier that Spin generates. It exits with 0 whatever it finds.
@@ -66,7 +67,7 @@ func needSpin(t *testing.T) {
 func search(t *testing.T, model, variant string, gccFlags ...string) (report string, trail func() string) {
 	t.Helper()
 	header := read(t, "check.h")
-	for _, v := range variantLine.FindAllStringSubmatch(model, -1) {
+	for _, v := range append(variantLine.FindAllStringSubmatch(model, -1), boundsLine.FindAllStringSubmatch(model, -1)...) {
 		value := 0
 		if v[1] == variant {
 			value = 1
@@ -138,6 +139,12 @@ func TestModels_HoldInEveryState(t *testing.T) {
 			t.Log(trail())
 		}
 		t.Log(stored.FindString(report))
+		for _, bounds := range boundsLine.FindAllStringSubmatch(model, -1) {
+			report, _ := search(t, model, bounds[1], "-O1")
+			if err := checkReport("", report); err != nil { // the marked situations need the main bounds
+				t.Errorf("%s: %v\n%s", bounds[1], err, report)
+			}
+		}
 	})
 }
 

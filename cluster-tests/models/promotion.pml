@@ -6,12 +6,12 @@ at two other sites. Either can be promoted at any time, even while the old home 
 delayed forever, which covers partitions and lost sites. Nodes can crash any number of times.
 
 Bounds: 3 nodes, 2 promotions, and 2 log entries besides those that begin an epoch. An entry is a write, or
-the first entry of a new leader at the first home site.
+the first entry of a new leader at the first home site. TWO_ELECTIONS has 1 promotion and 3 entries instead.
 
 code: node/site_promotion.go planPromotion chooseSeed acceptPromotion storePromotion
 code: node/site_claim.go claimEpoch answerClaim releaseEpoch
-code: node/site_epoch.go enterEpoch catchUpWith becomeHome isSuperseded beginEpoch
-code: node/site_fence.go Newer followEpoch
+code: node/site_epoch.go enterEpoch catchUpWith checkSource becomeHome isSuperseded beginEpoch
+code: node/site_fence.go Newer followEpoch mayFollow
 code: command/promotion.go Has ForkAfter
 code: transport/handshake.go checkPeer checkForks
 
@@ -22,11 +22,11 @@ variant: FORKS_NOT_COMPARED breaks histories_never_mix
 variant: NO_CATCH_UP breaks seed_has_planned_writes
 variant: NO_CLAIMS breaks one_home_per_epoch
 variant: DUPLICATE_RELEASES_CLAIM breaks one_home_per_epoch
+variant: CLAIMS_NOT_STORED breaks one_home_per_epoch
+variant: LAST_ENTRY_ONLY breaks follower_loses_no_write
+variant: SOURCE_NOT_CHECKED breaks follower_loses_no_write
 
-The real protocol has two known limits, which docs/TESTING.md explains:
-
-limit: LOST_CLAIMS_COUNT breaks one_home_per_epoch
-limit: TWO_ELECTIONS breaks follower_loses_no_write
+bounds: TWO_ELECTIONS
 */
 #include "check.h"
 
@@ -34,13 +34,15 @@ property(follower_loses_no_write); /* a node follows only a home site that has a
 property(no_write_after_contact);  /* a node that has heard of a later epoch accepts no write in its own */
 property(histories_never_mix);     /* a leader replicates only to nodes whose state is a prefix of its log */
 property(seed_has_planned_writes); /* the new home site has the committed entries of the learners in the plan */
-property(one_home_per_epoch);      /* unless a claim was lost, forgotten or has expired */
+property(one_home_per_epoch);      /* unless a claim did not arrive, or has expired */
 
-#define ENTRIES (TWO_ELECTIONS -> 3 : (VARIANT -> 1 : 2))
-#define SEEDS   (TWO_ELECTIONS -> 1 : 2)
+#define LONG    (TWO_ELECTIONS || LAST_ENTRY_ONLY || SOURCE_NOT_CHECKED)
+#define ENTRIES (LONG -> 3 : (VARIANT -> 1 : 2))
+#define SEEDS   (LONG -> 1 : 2)
 
 /* Entries form a tree whose root is entry 0. A log is identified by its last entry. */
 byte parent[6], index[6], term[6], contents[6]; /* contents is the set of an entry and its ancestors */
+byte settled[6];                                /* for a fork, the term of the seed's last committed entry */
 byte entries, committed;                        /* the number of ordinary entries, and the committed set */
 #define prefix(a, b)  ((contents[a] & ~contents[b]) == 0)
 #define further(a, b) (term[a] > term[b] || term[a] == term[b] && index[a] > index[b])
@@ -54,13 +56,15 @@ mtype promotion[3];
 bool home[3];
 #define fork(n, e) forks[3 * (n) + (e)]
 #define latest(n)  (fork(n, 2) -> 2 : (fork(n, 1) -> 1 : 0))
-#define has(e)     (e <= epoch[me] || !fork(me, e) || !further(tail[me], parent[fork(me, e)]))
+#define within(x)  (term[tail[me]] == term[x] && index[tail[me]] <= index[x])
+#define inLog(x)   (within(x) || within(parent[x]) || within(parent[parent[x]]) || within(parent[parent[parent[x]]]))
+#define has(e)     (e <= epoch[me] || !fork(me, e) || term[tail[me]] < settled[fork(me, e)] || inLog(parent[fork(me, e)]))
 #define rivals(n)  (!FORKS_NOT_COMPARED && fork(me, 1) && fork(n, 1) && fork(me, 1) != fork(n, 1))
 #define admits(n)  (epoch[n] == epoch[me] && !rivals(n))
 
 /* In memory. A node that is leaving has heard of a later epoch, but its Raft instance is still running. */
 mtype mode[3] = running;
-byte claim[3]; /* the seed to which a node has granted its claim */
+byte claim[3]; /* the seed to which a node has granted its claim; on disk unless that is the node itself */
 #define serves(n) (mode[n] == running || mode[n] == claiming || mode[n] == claimed)
 #define inRaft(n) (serves(n) || mode[n] == leaving)
 #define other     (3 - me)
@@ -154,8 +158,10 @@ end:	do
 		:: serves(other) && admits(other) && !home[other] -> n = other
 		fi;
 		planned[me] = (further(tail[n], tail[me]) && !NO_CATCH_UP -> tail[n] : tail[me]);
-		promised[me] = (contents[tail[me]] | contents[tail[n]]) & committed;
-		claim[me] = me; mode[me] = claiming; n = 0 }
+		/* Of two conflicting logs, only a later leader knows which one it has committed. */
+		e = !prefix(tail[me], tail[n]) && !prefix(tail[n], tail[me]) && term[3] > term[planned[me]];
+		promised[me] = (e -> contents[applied[me]] | contents[planned[me]] : contents[tail[me]] | contents[tail[n]]) & committed;
+		claim[me] = me; mode[me] = claiming; n = 0; e = 0 }
 	:: atomic { mode[me] == claiming ->
 		if
 		:: claimLost = true; mode[me] = claimed
@@ -174,7 +180,7 @@ end:	do
 	:: d_step { mode[me] == starting && !promotion[me] -> followEpoch() }
 	:: atomic { mode[me] == starting && promotion[me] == accepted -> /* catchUpWith */
 		if
-		:: admits(other) && prefix(planned[me], tail[other]) && prefix(applied[me], planned[me]) ->
+		:: admits(other) && prefix(planned[me], tail[other]) && (prefix(applied[me], planned[me]) || SOURCE_NOT_CHECKED) ->
 			reachable(true, "the seed fetches entries from the source");
 			tail[me] = planned[me]; promotion[me] = sealed
 		:: abandon()
@@ -187,9 +193,10 @@ end:	do
 	/* beginEpoch. The learners are interchangeable, so node 1 is the one that gets here first. */
 	:: d_step { mode[me] == beginning && !index[first(me)] && (me == 1 || index[first(1)]) ->
 		check(seed_has_planned_writes, (promised[me] & ~contents[tail[me]]) == 0);
-		check(one_home_per_epoch, fork(other, epoch[me] + 1) != first(other) || claimLost && !LOST_CLAIMS_COUNT);
+		check(one_home_per_epoch, fork(other, epoch[me] + 1) != first(other) || claimLost);
 		reachable(home[other] && epoch[other] > epoch[me], "two sites are promoted independently");
 		reachable(!prefix(fork(me, epoch[me]), tail[me]), "a seed has no data of the previous epoch");
+		settled[first(me)] = term[(LAST_ENTRY_ONLY -> tail[me] : applied[me])];
 		append(first(me), tail[me], term[tail[me]] + 1);
 		applied[me] = first(me); fork(me, epoch[me] + 1) = first(me) }
 	:: d_step { mode[me] == beginning && index[first(me)] -> /* the end of becomeHome */
@@ -198,7 +205,7 @@ end:	do
 	/* A claim expires, or the node crashes or restarts. */
 	:: d_step { claim[me] && claim[me] != me -> claim[me] = 0; claimLost = true }
 	:: d_step { mode[me] != starting ->
-		claimLost = claimLost || claim[me]; claim[me] = 0; mode[me] = starting;
+		claim[me] = (claim[me] == me || CLAIMS_NOT_STORED -> 0 : claim[me]); mode[me] = starting;
 		if
 		:: !promotion[me] -> abandon()
 		:: else

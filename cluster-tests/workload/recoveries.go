@@ -81,7 +81,7 @@ const (
 	// markerKey is deleted after the point to which a recovery returns. It therefore shows whether the
 	// recovery took effect, even if the response was lost.
 	markerKey = "recoveries/marker"
-	// epochGap is the documented jump of the revision at a promotion.
+	// epochGap is the documented unit of the jump of the revision at a promotion.
 	epochGap = 1 << 32
 )
 
@@ -254,7 +254,11 @@ func (w *Recoveries) Promote(ctx context.Context, survivors []*Node) error {
 			return fmt.Errorf("find the last revision before the promotion: %w", errors.Join(err, failed, ctx.Err()))
 		}
 	}
-	r.At = r.To + epochGap
+	s, err := n.Status(ctx)
+	if err != nil {
+		return err
+	}
+	r.At = r.To + (s.Applied-r.To)/epochGap*epochGap
 	if r.Earlier, err = w.stateAt(ctx, r.To); err != nil {
 		return err
 	}

@@ -480,6 +480,14 @@ func (d *Dir) SetPromotion(p *command.Promotion) error {
 	return d.change("promotion", func(id *Identity) { id.Promotion = p })
 }
 
+// Claim returns Identity.Claim.
+func (d *Dir) Claim() command.EpochClaim { return d.Identity().Claim }
+
+// SetClaim durably records the claim that this node has granted to a seed.
+func (d *Dir) SetClaim(c command.EpochClaim) error {
+	return d.change("claim", func(id *Identity) { id.Claim = c })
+}
+
 // SetForks durably records where the epochs after the node's own began, as far as the node has
 // learned of them.
 func (d *Dir) SetForks(forks []command.Fork) error {

@@ -53,6 +53,8 @@ type Identity struct {
 	// Promotion is an operator's request that this node become the first voter of a new home site,
 	// or nil.
 	Promotion *command.Promotion `json:"promotion,omitempty"`
+	// Claim is the claim that the node has last granted to the seed of another promotion.
+	Claim command.EpochClaim `json:"claim,omitzero"`
 	// Promoted is set if the node became a voter by such a promotion. It overrides the configured
 	// role until the node has once been started as a voter.
 	Promoted bool `json:"promoted,omitempty"`
