@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -18,7 +20,7 @@ func put(b *store.Batch, c *command.Put) (command.Result, error) {
 	case command.PutAcquire:
 		return acquire(b, c)
 	case command.PutRelease:
-		return applyAsTxn(b, command.VerbUnlock, c)
+		return release(b, c)
 	default:
 		return command.Result{Err: command.ErrInvalidCommand.With("put mode %d", c.Mode)}, nil
 	}
@@ -44,12 +46,15 @@ func remove(b *store.Batch, c *command.Delete) (bool, error) {
 	case c.CAS && !command.Unchanged(c.Index, modified, exists):
 		return false, nil
 	}
-	return true, erase(b, c.Key)
+	return true, erase(b, c.Key, deletedByName)
 }
 
 // erase deletes a key, even if it is locked.
-func erase(b *store.Batch, key string) error {
+func erase(b *store.Batch, key string, how deletion) error {
 	session, _, err := b.Holder(key)
+	if err == nil && session != "" {
+		err = protectHolder(b, key, session, how)
+	}
 	if err != nil {
 		return err
 	}
@@ -62,12 +67,18 @@ func erase(b *store.Batch, key string) error {
 }
 
 // removeTree deletes all keys that start with prefix, even if they are locked.
-func removeTree(b *store.Batch, prefix string) error { return eraseRange(b, prefix, "", "") }
+func removeTree(b *store.Batch, prefix string) error { return eraseRange(b, prefix, "", "", nil) }
 
 // eraseRange deletes the keys under prefix that satisfy after < key < before, even if they are
-// locked. An empty string means that there is no bound on that side.
-func eraseRange(b *store.Batch, prefix, after, before string) error {
+// locked. An empty string means that there is no bound on that side. The holders of the keys in
+// unlocked have released them.
+func eraseRange(b *store.Batch, prefix, after, before string, unlocked []string) error {
 	return b.DeleteRange(prefix, after, before, func(key, session string) error {
+		if !slices.Contains(unlocked, key) {
+			if err := protectHolder(b, key, session, deletedIndirectly); err != nil {
+				return err
+			}
+		}
 		b.Delete(lockIndexKey(session, key))
 		return holderChanged(b, key)
 	})

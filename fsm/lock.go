@@ -61,6 +61,9 @@ func destroySession(b *store.Batch, id string) error {
 			return err
 		}
 	}
+	if err := revokeRetained(b, &s); err != nil {
+		return err
+	}
 	if err := leaveQueues(b, id); err != nil {
 		return err
 	}
@@ -83,7 +86,7 @@ func revokeLock(b *store.Batch, key string, s *command.Session) error {
 		return passOn(b, key, s.ID)
 	}
 	if s.Behavior == command.BehaviorDelete {
-		err = erase(b, key)
+		err = erase(b, key, deletedByHolder)
 	} else if err = releaseLock(b, key, s.ID); err == nil {
 		err = holderChanged(b, key)
 	}
@@ -104,6 +107,14 @@ func acquire(b *store.Batch, c *command.Put) (command.Result, error) {
 	return res, err
 }
 
+func release(b *store.Batch, c *command.Put) (command.Result, error) {
+	res, err := applyAsTxn(b, command.VerbUnlock, c)
+	if err == nil && !res.OK {
+		err = releaseDeleted(b, c.Key, c.Session)
+	}
+	return res, err
+}
+
 // applyAsTxn applies a put as a transaction with a single operation.
 func applyAsTxn(b *store.Batch, verb command.Verb, c *command.Put) (command.Result, error) {
 	d := newDraft(b, 1)
@@ -112,12 +123,6 @@ func applyAsTxn(b *store.Batch, verb command.Verb, c *command.Put) (command.Resu
 		return command.Result{}, err
 	}
 	return command.Result{OK: true}, d.apply()
-}
-
-// inLockDelay reports whether key cannot be locked yet because its lock-delay has not passed.
-func inLockDelay(b *store.Batch, key string) (bool, error) {
-	left, err := lockDelayLeft(b, key)
-	return left > 0, err
 }
 
 // lockDelayLeft returns the rest of the lock-delay of key, or 0 if it has none.
@@ -139,7 +144,10 @@ func putLocked(b *store.Batch, before string, rec *command.Record) error {
 		return nil
 	}
 	b.Put(command.Record{Key: lockIndexKey(rec.Session, rec.Key), CreateRevision: b.NextRevision()})
-	return deleteExpiring(b, store.SpaceDelays, rec.Key) // the lock-delay has expired
+	if _, err := endRetention(b, rec.Key, rec.Session); err != nil {
+		return err
+	}
+	return deleteExpiring(b, store.SpaceDelays, rec.Key) // the lock-delay has expired, or exempts this session
 }
 
 // releaseLock takes the lock on key from its holder, and leaves the rest of the key's record unchanged.

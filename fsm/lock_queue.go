@@ -50,6 +50,9 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 	if ok, err := hasSession(b, c.Session); err != nil || !ok {
 		return command.Result{Err: command.ErrInvalidSession.With("%q", c.Session)}, err
 	}
+	if err := markQueueUser(b, c.Session); err != nil {
+		return command.Result{}, err
+	}
 	q, err := loadQueue(b, c.Key)
 	if err != nil {
 		return command.Result{}, err
@@ -62,20 +65,8 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 		return command.Result{OK: true}, q.claim(holder)
 	}
 	if holder == "" {
-		_, waiting, err := q.first()
-		if err != nil {
-			return command.Result{}, err
-		}
-		delayed, err := inLockDelay(b, c.Key)
-		if err != nil {
-			return command.Result{}, err
-		}
-		if !waiting && !delayed {
-			if b.HasUsedLevel(command.LevelFleets) {
-				b.Delete(ticketName(c.Session, c.Key)) // a withdrawn waiter has used its place
-			}
-			q.delete()
-			return command.Result{OK: true}, setHolder(b, c)
+		if ok, err := q.tryLock(c); err != nil || ok {
+			return command.Result{OK: ok}, err
 		}
 	}
 	if !c.Wait {
@@ -104,6 +95,27 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 	return command.Result{Queued: true}, nil
 }
 
+// tryLock gives a key without a holder to the session of c, unless that session has to wait.
+func (q *queue) tryLock(c *command.Lock) (bool, error) {
+	b := q.b
+	if retainer, err := retainerOf(b, c.Key); err != nil {
+		return false, err
+	} else if retainer == c.Session {
+		return true, setHolder(b, c)
+	}
+	if _, waiting, err := q.first(); err != nil || waiting {
+		return false, err
+	}
+	if delayed, err := mustWait(b, c.Key, c.Session); err != nil || delayed {
+		return false, err
+	}
+	if b.HasUsedLevel(command.LevelFleets) {
+		b.Delete(ticketName(c.Session, c.Key)) // a withdrawn waiter has used its place
+	}
+	q.delete()
+	return true, setHolder(b, c)
+}
+
 // unlock applies a command.Unlock. If it hands the lock over, it creates two revisions, so that
 // history shows the release and the acquisition, each with its own author.
 func unlock(b *store.Batch, c *command.Unlock) (command.Result, error) {
@@ -115,6 +127,9 @@ func unlock(b *store.Batch, c *command.Unlock) (command.Result, error) {
 		return command.Result{}, err
 	}
 	if holder != c.Session {
+		if err := releaseDeleted(b, c.Key, c.Session); err != nil {
+			return command.Result{}, err
+		}
 		return command.Result{}, destroySession(b, c.Session)
 	}
 	if err := vacate(b, c.Key, holder); err != nil {
@@ -155,6 +170,10 @@ func withdraw(b *store.Batch, c *command.Withdraw) (held bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	retainer, err := retainerOf(b, c.Key)
+	if err != nil {
+		return false, err
+	}
 	leaves := c.Mode != command.WithdrawIfFresh
 	if leaves || fresh {
 		b.Delete(name)
@@ -165,7 +184,7 @@ func withdraw(b *store.Batch, c *command.Withdraw) (held bool, err error) {
 	if holder == c.Session && leaves && unclaimed {
 		err = passOn(b, c.Key, holder)
 	}
-	return holder == c.Session && !unclaimed, err
+	return holder == c.Session && !unclaimed || retainer == c.Session, err
 }
 
 // passOn takes a lock from its holder without a lock-delay, and has the leader advance its queue.
@@ -251,7 +270,8 @@ func (q *queue) advance() error {
 	return q.handOver()
 }
 
-// handOver gives a free lock to the first waiter, unless a lock-delay or an open turn comes first.
+// handOver gives a free lock to the first waiter, unless a session retains it, or a lock-delay or an open
+// turn comes first.
 func (q *queue) handOver() error {
 	b := q.b
 	w, waiting, err := q.first()
@@ -262,10 +282,16 @@ func (q *queue) handOver() error {
 		q.delete()
 		return nil
 	}
+	retainer, err := retainerOf(b, q.key)
+	if err != nil {
+		return err
+	}
 	delay, err := lockDelayLeft(b, q.key)
 	switch {
 	case err != nil:
 		return err
+	case retainer != "":
+		q.enter(phaseHeld, 0)
 	case delay > 0:
 		q.enter(phaseFree, delay)
 	case q.openAt != 0 && q.openAt <= now(b):

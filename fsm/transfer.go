@@ -91,7 +91,7 @@ func (t *transferWriter) write(w *command.TransferWrite) error {
 		t.b.By(command.WithWritten(t.sender, w.Written))
 	}
 	if w.Delete {
-		return erase(t.b, w.Key)
+		return erase(t.b, w.Key, deletedIndirectly)
 	}
 	if w.Touch {
 		return touch(t.b, w)

@@ -31,7 +31,7 @@ func expireKey(b *store.Batch, d command.Deadline) error {
 	}
 	mirrored := slices.ContainsFunc(mirrors, func(m command.Mirror) bool { return m.Contains(d.Key) })
 	if d.At != 0 && !mirrored {
-		return erase(b, d.Key)
+		return erase(b, d.Key, deletedIndirectly)
 	}
 	rec, _, err := b.Get(d.Key)
 	if err != nil {

@@ -57,6 +57,8 @@ type draft struct {
 	trees []string
 	// renewed holds the keys whose TTL restarts, if they still have one at the end.
 	renewed map[string]bool
+	// unlocked holds the keys that the transaction has unlocked.
+	unlocked []string
 	// records is the memory that keys points to.
 	records []command.Record
 }
@@ -221,13 +223,14 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 	}
 	switch {
 	case op.Verb == command.VerbLock && rec.Session == "":
-		if no, err := inLockDelay(d.b, op.Key); err != nil || no {
+		if no, err := d.mustWait(op); err != nil || no {
 			return nil, fmt.Sprintf("failed to lock key %q due to lock delay", op.Key), err
 		}
 		rec.Session, changed = op.Session, true
 		rec.LockIndex++
 	case op.Verb == command.VerbUnlock:
 		rec.Session, changed = "", true
+		d.unlocked = append(d.unlocked, op.Key)
 	}
 	d.records = append(d.records, rec)
 	drafted := &d.records[len(d.records)-1]
@@ -235,6 +238,32 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 		drafted.ModifyRevision, d.keys[op.Key] = d.b.NextRevision(), drafted
 	}
 	return drafted, "", nil
+}
+
+// mustWait reports whether a previous holder keeps op from locking its key. That includes the holder of
+// a key that this transaction has deleted.
+func (d *draft) mustWait(op *command.TxnOp) (bool, error) {
+	holder, _, err := d.b.Holder(op.Key)
+	if err != nil {
+		return false, err
+	}
+	if holder != "" && holder != op.Session {
+		if outlasts, _, err := outlastsDeletion(d.b, op.Key, holder, d.deletionOf(op.Key)); err != nil || outlasts {
+			return true, err
+		}
+	}
+	return mustWait(d.b, op.Key, op.Session)
+}
+
+// deletionOf says how the transaction has taken key from its holder.
+func (d *draft) deletionOf(key string) deletion {
+	switch {
+	case slices.Contains(d.unlocked, key):
+		return deletedByHolder
+	case d.cleared(key):
+		return deletedIndirectly
+	}
+	return deletedByName
 }
 
 // renew gives rec a TTL, which starts when the transaction is applied.
@@ -288,7 +317,7 @@ func (d *draft) apply() error {
 		}
 		after := ""
 		for ; len(keys) > 0 && strings.HasPrefix(keys[0], tree); keys = keys[1:] {
-			if err := eraseRange(d.b, tree, after, keys[0]); err != nil {
+			if err := eraseRange(d.b, tree, after, keys[0], d.unlocked); err != nil {
 				return err
 			}
 			if err := d.applyKey(keys[0]); err != nil {
@@ -296,7 +325,7 @@ func (d *draft) apply() error {
 			}
 			after = keys[0]
 		}
-		if err := eraseRange(d.b, tree, after, ""); err != nil {
+		if err := eraseRange(d.b, tree, after, "", d.unlocked); err != nil {
 			return err
 		}
 	}
@@ -333,7 +362,7 @@ func (d *draft) applyKey(key string) error {
 	}
 	rec := d.keys[key]
 	if exists && (rec == nil || rec.CreateRevision != old.CreateRevision) {
-		if err := erase(d.b, key); err != nil {
+		if err := erase(d.b, key, d.deletionOf(key)); err != nil {
 			return err
 		}
 		old.Session = ""

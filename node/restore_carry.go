@@ -38,6 +38,9 @@ func (wg *writeGate) submitRestore(ctx context.Context, w groupcommit.Write) (co
 	if clock == nil {
 		return command.Result{}, command.ErrNotLeader
 	}
+	if err := wg.raiseLevelFor(ctx, w); err != nil {
+		return command.Result{}, err
+	}
 	if err := wg.group.Drain(ctx); err != nil {
 		return command.Result{}, err
 	}
@@ -123,7 +126,9 @@ func (c *lockCarrier) release(key string, rec command.Record) error {
 	case c.before.Keys[key].Session == rec.Session:
 		return nil
 	case c.after.Sessions[rec.Session].Behavior == command.BehaviorDelete:
-		return c.commit(&command.Delete{Key: key})
+		return c.commit(&command.Txn{Ops: []command.TxnOp{ // a delete alone may leave the lock with its holder
+			{Verb: command.VerbUnlock, Key: key, Session: rec.Session}, {Verb: command.VerbDelete, Key: key},
+		}})
 	}
 	return c.put(command.PutRelease, rec)
 }

@@ -50,6 +50,8 @@ type writeGate struct {
 
 	restricting chan struct{} // semaphore of size 1; see submitInTurn
 	restoring   atomic.Bool   // see submitRestore
+
+	raisedIn atomic.Pointer[clusterTime] // the last tenure in which raiseLevelFor has committed its command
 }
 
 // submit commits a client's write. It waits while a restore is being committed, and enforces a pause of locks.

@@ -109,6 +109,9 @@ func (b *deleteBudget) shouldLogRejection(now time.Time) bool {
 // submitWithRoom submits a write, waiting first until the disks have room to record its deletes.
 // treeKeys is the number of keys that it deletes by prefix.
 func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error) {
+	if err := wg.raiseLevelFor(ctx, w); err != nil {
+		return command.Result{}, err
+	}
 	if !w.Deletes && w.Ends == "" {
 		return wg.group.Submit(ctx, w)
 	}

@@ -5,13 +5,17 @@ Clients 1 and 2 use the queue, and client 3 acquires the key as Consul's clients
 so each command is one step. A node's replica can lag behind it. A client can give up on a request, as it does after
 a lost response, a crash or a leader change, and that request can go on proposing commands. Sessions expire and
 deadlines pass at any time, with two assumptions: a client stops using an expired session before the lock-delay ends,
-and needsNoClaim stops being true before its waiter stops being fresh.
+and needsNoClaim stops being true before its waiter stops being fresh. The key can be deleted at any time, except
+under client 3. Like the Go client, a client that has given up on a request ends its session before it relies on a
+false, and does not lock again with a session whose release it has given up on.
 
 Bounds: 1 lock and 3 clients. The numbers of requests, sessions and handovers are unlimited.
 
-code: fsm/lock_queue.go lock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
+code: fsm/lock_queue.go lock tryLock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
 code: fsm/lock_queue_records.go add first leaveQueues
 code: fsm/lock.go acquire destroySession revokeLock
+code: fsm/lock_deleted.go protectHolder releaseDeleted revokeRetained
+code: client/lock.go lockWithNewSession abandon unlock
 code: http/session_queue_wait.go attempt abandon needsNoClaim
 
 variant: NO_CLAIM breaks one_holder
@@ -19,11 +23,9 @@ variant: NO_LOCK_DELAY breaks one_holder
 variant: NO_WITHDRAWAL breaks false_means_not_held
 variant: NOT_RESERVED breaks served_in_order
 variant: NO_DEADLINE breaks queue_can_move
-
-A request whose outcome the client never learned can take effect late, which docs/TESTING.md explains:
-
-limit: LATE_LOCK_COUNTS breaks false_means_not_held
-limit: LATE_RELEASE breaks one_holder
+variant: NOT_RETAINED breaks one_holder
+variant: SESSION_KEPT_AFTER_FALSE breaks false_means_not_held
+variant: SESSION_KEPT_AFTER_RELEASE breaks one_holder
 */
 #include "check.h"
 
@@ -32,15 +34,16 @@ property(false_means_not_held); /* after false, a session gets at most a turn th
 property(served_in_order);      /* no session overtakes a waiter, except in an open turn */
 property(queue_can_move);       /* a free lock with waiters has a deadline, at which the leader advances it */
 
-mtype = { absent, held, free, open, unclaimed, idle, sleeping, retrying, withdrawing, granted, holding, refused };
+mtype = { absent, held, free, open, unclaimed, idle, sleeping, retrying, withdrawing, granted, holding, refused, closing };
 
 /* The replicated state. A ticket is reduced to its rank, and delay names the client that caused a lock-delay. */
-byte holder, delay, ticket[4];
+byte holder, retainer, delay, ticket[4];
 mtype phase = absent;
 bool expired[4], waiting[4], fresh[4];
 #define ahead(a, b) (a != b && waiting[a] && (!ticket[b] || ticket[a] < ticket[b]))
 #define first       (waiting[1] && !ahead(2, 1) -> 1 : (waiting[2] -> 2 : 0))
-#define holds(s)    (holder == s && phase != unclaimed)
+#define holds(s)    (holder == s && phase != unclaimed || retainer == s)
+#define blocked     (delay || retainer)
 
 /* Each client, and the node that serves its request. */
 #define me _pid
@@ -49,6 +52,8 @@ bool turn[4];      /* the session has had its turn since the request's command, 
 bool noClaim[4];   /* Result.Queued && needsNoClaim */
 bool wasFresh[4];  /* lockWaiter.fresh */
 bool abandoned[4]; /* the client has given up on a request of this session */
+bool releasing[4]; /* likewise, for a release that keeps the session */
+#define toldFalse (abandoned[me] && !SESSION_KEPT_AFTER_FALSE -> idle : refused)
 
 inline dropTicket(s) {
 	ticket[s] = 0; waiting[s] = false; fresh[s] = false;
@@ -68,9 +73,10 @@ inline holderChanged() { phase = (phase == absent || NO_DEADLINE && phase == hel
 inline handOver() {
 	if
 	:: !first -> phase = absent
+	:: first && retainer -> phase = held
 	:: first && delay -> phase = free
-	:: first && !delay && phase != open -> phase = open
-	:: first && !delay -> /* grant */
+	:: first && !blocked && phase != open -> phase = open
+	:: first && !blocked -> /* grant */
 		setHolder(first);
 		if
 		:: fresh[holder] -> dropTicket(holder); phase = held
@@ -82,8 +88,9 @@ inline handOver() {
 inline lock(wait) {
 	if
 	:: holder == me && phase == unclaimed -> reachable(true, "a waiter claims the lock"); dropTicket(me); phase = held
-	:: !holder && !first && !delay -> setHolder(me); dropTicket(me); phase = absent
-	:: holder != me && (holder || first || delay) && wait && !waiting[me] ->
+	:: retainer == me -> reachable(first, "a holder locks its deleted key again"); holder = me; retainer = 0
+	:: !holder && !first && !blocked -> setHolder(me); dropTicket(me); phase = absent
+	:: holder != me && retainer != me && (holder || first || blocked) && wait && !waiting[me] ->
 		reachable(ticket[me] == 1 && waiting[3 - me], "a waiter gets its old place back");
 		ticket[me] = (ticket[me] -> ticket[me] : ticket[3 - me] + 1); waiting[me] = true; fresh[me] = true;
 		phase = (phase == absent || phase == held -> (holder -> held : free) : phase)
@@ -98,6 +105,7 @@ inline leave(releases) {
 	dropTicket(me);
 	if
 	:: holder == me && (releases) -> holder = 0; holderChanged()
+	:: retainer == me && (releases) -> retainer = 0; holderChanged()
 	:: else
 	fi
 }
@@ -115,10 +123,12 @@ end:	do
 		:: else -> handOver()
 		fi }
 	:: d_step { delay && !expired[delay] -> reachable(first, "a lock-delay holds up the queue"); delay = 0 }
+	:: d_step { holder && holder != 3 -> /* the key is deleted */
+		retainer = (phase == unclaimed || NOT_RETAINED -> 0 : holder); holder = 0; holderChanged() }
 	:: d_step { /* this step is possible in every state */
 		check(one_holder, (client[1] == holding) + (client[2] == holding) + (client[3] == holding) <= 1);
-		check(false_means_not_held, !holds(holder) || client[holder] != refused || abandoned[holder] && !LATE_LOCK_COUNTS);
-		check(queue_can_move, holder || !first || phase == free || phase == open) }
+		check(false_means_not_held, !(holds(1) && client[1] == refused) && !(holds(2) && client[2] == refused));
+		check(queue_can_move, holder || retainer || !first || phase == free || phase == open) }
 	od
 }
 
@@ -136,23 +146,26 @@ end:	do
 		:: turn[me] && (noClaim[me] || NO_CLAIM) -> reachable(true, "a handover needs no claim"); become(granted)
 		:: turn[me] || wasFresh[me] -> become(retrying)
 		:: wasFresh[me] -> become(withdrawing)
-		:: !wasFresh[me] || NO_WITHDRAWAL -> become(refused)
+		:: !wasFresh[me] || NO_WITHDRAWAL -> become(toldFalse)
 		fi }
 	:: d_step { client[me] == withdrawing ->
 		reachable(holds(me), "a handover overtakes a withdrawal");
-		withdrawIfFresh(); client[me] = (holds(me) -> granted : refused) }
-	:: d_step { me != 3 && !expired[me] && ready -> lock(false); client[me] = (holder == me -> granted : refused) }
-	:: d_step { me == 3 && !expired[me] && ready && !holder && !delay && (!first || phase == open || NOT_RESERVED) ->
+		withdrawIfFresh(); client[me] = (holds(me) -> granted : toldFalse) }
+	:: d_step { me != 3 && !expired[me] && ready -> lock(false); client[me] = (holder == me -> granted : toldFalse) }
+	:: d_step { me == 3 && !expired[me] && ready && !holder && !blocked && (!first || phase == open || NOT_RESERVED) ->
 		reachable(first, "a client of Consul uses an open turn");
 		setHolder(me); holderChanged(); client[me] = granted }
 	:: d_step { client[me] == granted -> client[me] = holding } /* the response arrives */
 	:: d_step { fresh[me] -> fresh[me] = false; noClaim[me] = false }
 
 	/* The client gives up on a request, which goes on without it. */
-	:: d_step { me != 3 && client[me] != holding -> become(idle); abandoned[me] = true }
+	:: d_step { me != 3 && client[me] != holding && client[me] != closing -> become(idle); abandoned[me] = true }
 	:: d_step { abandoned[me] && !expired[me] -> lock(true) }
 	:: d_step { abandoned[me] -> withdrawIfFresh() }
-	:: d_step { abandoned[me] -> leave(phase == unclaimed || LATE_RELEASE) }
+	:: d_step { abandoned[me] -> leave(phase == unclaimed) }
+	:: d_step { client[me] == holding -> releasing[me] = true; client[me] = (SESSION_KEPT_AFTER_RELEASE -> idle : closing) }
+	:: d_step { releasing[me] -> leave(true) }
+	:: d_step { abandoned[me] && client[me] == idle -> leave(true); expired[me] = true; client[me] = refused } /* abandon */
 
 	/* The client releases the lock or leaves the queue, and either keeps its session or proposes Unlock. */
 	:: d_step { ready || client[me] == holding -> client[me] = idle; leave(true) }
@@ -161,6 +174,6 @@ end:	do
 
 	/* The session expires. Later the client notices that, and creates another. */
 	:: d_step { !expired[me] -> expired[me] = true; delay = (holds(me) && !NO_LOCK_DELAY -> me : delay); leave(true) }
-	:: d_step { expired[me] -> become(idle); expired[me] = false; abandoned[me] = false }
+	:: d_step { expired[me] -> become(idle); expired[me] = false; abandoned[me] = false; releasing[me] = false }
 	od
 }

@@ -11,9 +11,9 @@ import (
 )
 
 // forgets reports whether a recovery discards the stored result of an idempotent write at a revision. A
-// restore discards all results, a promotion those of the lost writes, and an undo none.
+// promotion discards those of the lost writes, and a restore or an undo none.
 func (r *Recovery) forgets(revision uint64) bool {
-	return revision < r.At && (r.Kind == Restore || r.Kind == Promotion && revision > r.To)
+	return r.Kind == Promotion && r.To < revision && revision < r.At
 }
 
 // counter returns the value of a counter, which is 0 if the key does not exist.
@@ -73,10 +73,10 @@ func applications(ops []history.Op, past timeline) (applied, unseen []settledInc
 		first, repeated := latest[inc.ID]
 		forgotten := false
 		for _, r := range past {
-			if r.Kind != Undo && s.called < r.op.Return && r.At <= got.Revision {
+			if r.Kind == Promotion && s.called < r.op.Return && r.At <= got.Revision {
 				unseen = append(unseen, settledIncrement{inc, Incremented{Revision: r.At}, s.called, o})
 			}
-			if r.forgets(got.Revision) && got.Revision > r.To && r.op.Before(o) {
+			if r.forgets(got.Revision) && r.op.Before(o) {
 				found = append(found, anomaly("acknowledged but not so", "the response describes a discarded write", r.op, o))
 			}
 			forgotten = forgotten || r.forgets(first.Revision) && r.At <= got.Revision

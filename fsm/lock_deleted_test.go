@@ -1,0 +1,118 @@
+package fsm
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+var (
+	deleteK     = command.TxnOp{Verb: command.VerbDelete, Key: "k"}
+	deleteTreeK = command.TxnOp{Verb: command.VerbDeleteTree, Key: "k"}
+)
+
+// deletions are the ways to delete the key k. byName is set for those that may be a release.
+var deletions = map[string]struct {
+	byName bool
+	do     func(m *machine)
+}{
+	"delete":       {true, func(m *machine) { m.must(&command.Delete{Key: "k"}) }},
+	"txn":          {true, func(m *machine) { m.must(txnOf(deleteK)) }},
+	"tree":         {false, func(m *machine) { m.must(&command.DeleteTree{}) }},
+	"txn tree":     {false, func(m *machine) { m.must(txnOf(deleteTreeK)) }},
+	"tree and set": {false, func(m *machine) { m.must(txnOf(deleteTreeK, command.TxnOp{Verb: command.VerbSet, Key: "k"})) }},
+	"expiry": {false, func(m *machine) {
+		m.must(&command.Put{Key: "k", TTL: time.Second})
+		m.now += time.Second
+		m.must(&command.Expire{Deadlines: []command.Deadline{{Key: "k", At: command.Stamp(m.now)}}})
+	}},
+}
+
+// protecting returns a machine that has used command.LevelFleets, with the sessions a and b.
+func protecting(t *testing.T) *machine {
+	m := newMachine(t)
+	m.must(&command.SetSessionDeadlines{})
+	for _, id := range []string{"a", "b"} {
+		m.must(&command.SessionCreate{Session: command.Session{ID: id, TTL: "10s", LockDelay: testLockDelay}})
+	}
+	return m
+}
+
+func (m *machine) wantAcquire(id string, want bool) {
+	m.t.Helper()
+	if got := m.do(&command.Put{Key: "k", Mode: command.PutAcquire, Session: id}).OK; got != want {
+		m.t.Fatalf("the acquire by %s returned %v", id, got)
+	}
+}
+
+func TestDeletedLock_StaysWithItsQueuedHolder(t *testing.T) {
+	for name, d := range deletions {
+		for end, release := range map[string]func(*machine){
+			"unlock":  func(m *machine) { m.unlock("a") },
+			"release": func(m *machine) { m.do(&command.Put{Key: "k", Mode: command.PutRelease, Session: "a"}) },
+			"relock":  func(m *machine) { m.must(lockOf("a")); m.wantHolder("a"); m.unlock("a") },
+			"destroy": func(m *machine) {
+				m.must(&command.SessionDestroy{ID: "a"})
+				m.pass(testLockDelay - time.Second)
+				m.wantHolder("")
+			},
+		} {
+			t.Run(name+"/"+end, func(t *testing.T) {
+				m := protecting(t)
+				m.must(lockOf("a"))
+				d.do(m)
+				m.wantAcquire("b", false)
+				m.do(lockOf("b"))
+				m.pass(time.Hour)
+				m.wantHolder("")
+				release(m)
+				m.pass(2 * time.Second)
+				m.wantHolder("b")
+				m.unlock("b")
+				m.unlock("a")
+				m.wantNoQueue()
+			})
+		}
+	}
+}
+
+func TestDeletedLock_IsDelayedUnlessTheDeleteMayBeARelease(t *testing.T) {
+	for name, d := range deletions {
+		for _, flags := range []uint64{0, consulLockFlags} {
+			t.Run(name, func(t *testing.T) {
+				m := protecting(t)
+				for range 2 { // the holder itself need not wait
+					m.must(&command.Put{Key: "k", Mode: command.PutAcquire, Session: "a", Flags: flags})
+					d.do(m)
+				}
+				m.pass(24 * time.Second)
+				m.wantAcquire("b", d.byName && flags == 0)
+				m.pass(time.Second)
+				m.wantAcquire("b", true)
+			})
+		}
+	}
+}
+
+func TestDeletedLock_PassesInATransactionOnlyAfterAnUnlock(t *testing.T) {
+	unlock, lock := command.TxnOp{Verb: command.VerbUnlock, Key: "k", Session: "a"}, command.TxnOp{Verb: command.VerbLock, Key: "k", Session: "b"}
+	for _, del := range []command.TxnOp{deleteK, deleteTreeK} {
+		m := protecting(t)
+		m.must(lockOf("a"))
+		if m.do(txnOf(del, lock)).OK {
+			t.Fatal("a transaction has taken the lock from its holder")
+		}
+		m.must(txnOf(unlock, del))
+		m.wantAcquire("b", true)
+	}
+}
+
+func TestDeletedLock_IsFreeInTheLogsOfOlderVersions(t *testing.T) {
+	for _, d := range deletions {
+		m := queued(t, "a", "b")
+		d.do(m)
+		m.pass(0)
+		m.wantHolder("b")
+	}
+}

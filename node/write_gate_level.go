@@ -1,0 +1,51 @@
+package node
+
+import (
+	"context"
+	"errors"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
+)
+
+// Once the log has had a command of command.LevelFleets, a lock outlasts the deletion of its key, and a
+// restore keeps the results of idempotent writes. Such a command rules out a downgrade, so the leader
+// commits one only before a write for which these rules can matter.
+
+// raiseLevelFor commits a command of command.LevelFleets that changes nothing, if w needs one and all
+// members support it. It does so once per term. After an error, w must not be submitted.
+func (wg *writeGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) error {
+	_, needed := w.Command.(*command.Lock)
+	if !needed && !w.Deletes && w.Restore == "" {
+		return nil
+	}
+	tenure := wg.cluster.tenure()
+	if tenure != nil && wg.raisedIn.Load() == tenure || wg.state.Level() < command.LevelFleets {
+		return nil
+	}
+	var err error
+	if w.Restore != "" {
+		needed = wg.state.HasResults()
+	} else if !needed {
+		needed, err = hasSessions(wg.state)
+	}
+	if err != nil || !needed {
+		return err
+	}
+	if err = wg.setSessionDeadlines(ctx, w.Term); err == nil {
+		wg.raisedIn.Store(tenure)
+	} else if errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, command.ErrCommandLevel) {
+		return command.ErrNotLeader // w itself was not proposed, so it can be tried again
+	}
+	return err
+}
+
+func hasSessions(state StateReader) (found bool, err error) {
+	view, err := state.View()
+	if err != nil {
+		return false, err
+	}
+	defer view.Close()
+	err = view.Sessions(func(command.Session) bool { found = true; return false })
+	return found, err
+}
