@@ -184,7 +184,7 @@ func TestLock_OutlastsARefusalOfItsSessionByAnotherSite(t *testing.T) {
 		})}})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := c.renewPeriodically(ctx, "s", "", 15*time.Second); err != nil {
+		if err := c.renewPeriodically(ctx, "s", "", 15*time.Second, func(time.Time) {}); err != nil {
 			t.Error(err)
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"cmp"
@@ -54,6 +55,7 @@ type Lock struct {
 	index      uint64 // the key's LockIndex, or 0 until it has been read
 	modified   uint64 // the key's ModifyRevision when it was last read, or 0
 	queued     bool   // the session uses the lock's queue
+	unsure     bool   // a request for the lock has failed, and may still take effect
 	c          *Client
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
@@ -130,7 +132,8 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 }
 
 // lockWithNewSession creates a session and acquires the lock with it. If queued is set, it uses the
-// lock's queue unless the server has none.
+// lock's queue unless the server has none. A session serves only one acquisition, so that a delayed
+// request to lock or unlock cannot affect a later one.
 func (c *Client) lockWithNewSession(ctx context.Context, key string, o LockOptions, queued bool) (*Lock, error) {
 	id, err := c.createLockSession(ctx, key, o)
 	if err != nil {
@@ -138,13 +141,21 @@ func (c *Client) lockWithNewSession(ctx context.Context, key string, o LockOptio
 	}
 	l := &Lock{Key: key, Session: id, c: c, queued: queued}
 	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	var renewed atomic.Pointer[time.Time]
+	renewed.Store(new(time.Now()))
 	l.background.Go(func() {
-		if err := c.renewPeriodically(l.ctx, id, key, o.TTL); err != nil {
+		if err := c.renewPeriodically(l.ctx, id, key, o.TTL, func(at time.Time) { renewed.Store(&at) }); err != nil {
 			l.cancel(fmt.Errorf("%w: %w", ErrLockLost, err))
 		}
 	})
-	if err := l.acquire(ctx, o); err != nil {
-		_ = l.abandon() // If this fails, the session expires after its TTL.
+	if err = l.acquire(ctx, o); err == nil && time.Since(*renewed.Load()) >= o.TTL {
+		err = ErrLockLost // The response is outdated, for example because this process was suspended.
+	}
+	if err != nil {
+		// A delayed request can acquire the lock until the session has ended, at the latest by expiry.
+		if failed := l.abandon(); failed != nil && l.unsure && errors.Is(err, ErrLockHeld) {
+			err = fmt.Errorf("cannot withdraw a request for the lock that got no response: %w", failed)
+		}
 		return nil, err
 	}
 	l.background.Go(func() { l.watch(o.TTL) })

@@ -25,6 +25,7 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 	defer f.close()
 	for first := true; l.queued; first = false {
 		held, meta, err := l.awaitTurn(ctx, o)
+		l.unsure = l.unsure || isTemporary(err)
 		if needsOperator(err) || errors.Is(err, command.ErrBusy) { // The session's renewals report outages.
 			f.failed(err)
 		} else if err == nil && f.failures > 0 {

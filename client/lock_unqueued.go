@@ -22,6 +22,7 @@ func (l *Lock) acquireUnqueued(ctx context.Context, o LockOptions) error {
 	}
 	for {
 		ok, err := l.tryAcquire(ctx, o.Value)
+		l.unsure = l.unsure || isTemporary(err)
 		if err != nil && (!isTemporary(err) || ctx.Err() != nil) {
 			return err
 		}

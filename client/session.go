@@ -133,8 +133,8 @@ func (c *Client) sessions(ctx context.Context, r request) ([]Session, Meta, erro
 // renewPeriodically renews the session of the lock on key until ctx is done, and then returns nil. It returns
 // command.ErrSessionNotFound if the session no longer exists. It retries temporary errors until ttl
 // has passed since the last successful renewal. After that the session may have expired, so it
-// returns the last error.
-func (c *Client) renewPeriodically(ctx context.Context, id, key string, ttl time.Duration) error {
+// returns the last error. It passes the start of each successful renewal to the callback.
+func (c *Client) renewPeriodically(ctx context.Context, id, key string, ttl time.Duration, onRenewal func(time.Time)) error {
 	f := c.newFollower(key, "")
 	defer f.close()
 	renewed := time.Now()
@@ -150,6 +150,7 @@ func (c *Client) renewPeriodically(ctx context.Context, id, key string, ttl time
 		case err == nil:
 			f.succeeded(Meta{}) // The leader has confirmed the renewal, however stale the node is.
 			renewed, next = sent, ttl/3
+			onRenewal(sent)
 		case time.Since(renewed) >= ttl || !isTemporary(err):
 			return err
 		default:

@@ -57,7 +57,8 @@ until --timeout passes without progress. It is safe to repeat a failed import:
 records that were already imported change nothing.
 
 A record without a TTL removes the TTL of its key. A warning names such keys
-among the first 10,000 records, or among fewer on a slow link.
+among the first 10,000 records, or among fewer on a slow link. Among the same
+records, a TTL for a locked key is a warning, or an error in strict mode.
 
 --prefix is added in front of each full key. To replace a prefix instead, use
 "holdfast send OLD/ --file FILE --to here/NEW/".`,
@@ -103,7 +104,7 @@ among the first 10,000 records, or among fewer on a slow link.
 				return cliutil.ProgressState{Records: last.Records, Bytes: last.Bytes, Done: counted.n.Load(), Total: in.Size, Waiting: waiting}
 			}
 			p.Show(state(""))
-			ttls := ttlCheck{client: c, prefix: prefix, budget: min(timeout, lookupTimeout)}
+			ttls := ttlCheck{cmd: cmd, client: c, prefix: prefix, budget: min(timeout, lookupTimeout)}
 			done, err := c.Import(cmd.Context(), ttls.inspect(cmd.Context(), parsePairs(counted)), client.ImportOptions{
 				Prefix:     prefix,
 				BatchBytes: int(batch),
@@ -113,7 +114,7 @@ among the first 10,000 records, or among fewer on a slow link.
 				Retrying:   func(err error, _ time.Duration) { p.Show(state(err.Error())) },
 			})
 			p.Clear()
-			ttls.warn(cmd, done.Records)
+			ttls.warn(done.Records)
 			if _, malformed := errors.AsType[*formatError](err); malformed {
 				return wrongFile(stoppedImport(err, done), path, recorded.head, exportKind)
 			}

@@ -23,8 +23,9 @@ const (
 	ttlCheckBytes = 256 << 10
 )
 
-// ttlCheck finds the keys whose TTL an import removes.
+// ttlCheck finds the keys whose TTL an import removes, and the locked keys to which it adds one.
 type ttlCheck struct {
+	cmd    *cobra.Command
 	client *client.Client
 	prefix string
 	budget time.Duration // the time that is left for lookups
@@ -41,7 +42,12 @@ func (t *ttlCheck) inspect(ctx context.Context, pairs iter.Seq2[client.Pair, err
 		var held []client.Pair
 		size := 0
 		flush := func() bool {
-			t.lookUp(ctx, held)
+			if locked := t.lookUp(ctx, held); len(locked) > 0 {
+				if err := warnOfExpiringLock(t.cmd, cliutil.Some(locked, namesShown)); err != nil {
+					yield(client.Pair{}, err)
+					return false
+				}
+			}
 			for _, p := range held {
 				if !yield(p, nil) {
 					return false
@@ -66,9 +72,10 @@ func (t *ttlCheck) inspect(ctx context.Context, pairs iter.Seq2[client.Pair, err
 	}
 }
 
-func (t *ttlCheck) lookUp(ctx context.Context, pairs []client.Pair) {
+// lookUp notes the keys that lose their TTL, and returns the locked keys that get one.
+func (t *ttlCheck) lookUp(ctx context.Context, pairs []client.Pair) (locked []string) {
 	if t.stopped || len(pairs) == 0 {
-		return
+		return nil
 	}
 	ops := make([]client.TxnOp, len(pairs))
 	for i, p := range pairs {
@@ -80,19 +87,23 @@ func (t *ttlCheck) lookUp(ctx context.Context, pairs []client.Pair) {
 	res, _, err := t.client.Txn(ctx, ops)
 	if t.budget -= time.Since(began); err != nil || len(res.Records) != len(pairs) {
 		t.stopped = true // the import reports any cause that concerns it too
-		return
+		return nil
 	}
 	for i, old := range res.Records {
 		if old.TTL != 0 && pairs[i].TTL == "" {
 			t.keys, t.positions = append(t.keys, old.Key), append(t.positions, t.checked)
 		}
+		if old.Session != "" && old.TTL == 0 && pairs[i].TTL != "" {
+			locked = append(locked, old.Key)
+		}
 		t.checked++
 	}
 	t.stopped = t.checked >= ttlCheckRecords
+	return locked
 }
 
 // warn names the keys that have lost their TTL, given the number of records that were imported.
-func (t *ttlCheck) warn(cmd *cobra.Command, imported uint64) {
+func (t *ttlCheck) warn(imported uint64) {
 	n, _ := slices.BinarySearch(t.positions, imported)
 	if n == 0 {
 		return
@@ -101,5 +112,5 @@ func (t *ttlCheck) warn(cmd *cobra.Command, imported uint64) {
 	if imported > t.checked {
 		text += "; there may be others, because not all records were checked"
 	}
-	cliutil.Warner(cmd)(text)
+	cliutil.Warner(t.cmd)(text)
 }

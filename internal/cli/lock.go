@@ -51,6 +51,10 @@ If the lock is lost or holdfast receives a termination signal, COMMAND and its
 child processes get SIGTERM. Any that remain get SIGKILL 5 seconds after the
 lock is lost or COMMAND exits, or on a second signal.
 
+A job that stays suspended (Ctrl-Z) for two thirds of --ttl, or for --lock-delay
+(at least 1s), loses the lock, and COMMAND is killed before it can resume. On
+systems other than Linux, Ctrl-Z is ignored.
+
 If a node fails or is cut off, the command continues at the next address in
 --http-addr. It warns while no node can confirm the lock.
 
@@ -97,7 +101,7 @@ it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.
 			if err != nil {
 				return cliutil.WithStatus(1, err) // other statuses are reserved for the child command
 			}
-			return runLocked(cmd, l, c.RootSite(), args[1:])
+			return runLocked(cmd, l, c.RootSite(), maxSuspension(opts.TTL, delay), args[1:])
 		},
 	}
 	conn.Add(cmd)
@@ -118,7 +122,7 @@ func whyUnavailable(ctx context.Context, c *client.Client, key string) string {
 		return held
 	}
 	if rec.Session == "" {
-		return "has no holder now, but is in its lock delay, is passing to another session, or is paused after a restore or a site promotion"
+		return "has no holder now, but is in its lock delay, is kept for the session that held it when the key was deleted, is passing to another session, or is paused after a restore or a site promotion"
 	}
 	s, _, err := c.Session(ctx, rec.Session)
 	if err != nil || s.Name == "" {
@@ -133,10 +137,14 @@ func checkExpiringLock(cmd *cobra.Command, c *client.Client, key string, combine
 	ctx, cancel := context.WithTimeout(cmd.Context(), expiringLockTimeout)
 	defer cancel()
 	if rec, _, err := c.Get(ctx, key, client.Stale()); err == nil && combines(rec) {
-		return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use separate keys for the lock and for the value that expires",
-			"%s would have both a lock and a TTL, and its expiry would give the lock to a second holder at once", key))
+		return warnOfExpiringLock(cmd, key)
 	}
 	return nil
+}
+
+func warnOfExpiringLock(cmd *cobra.Command, key string) error {
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use separate keys for the lock and for the value that expires",
+		"%s would have both a lock and a TTL, and its expiry would interrupt the lock's holder", key))
 }
 
 // checkNewTTL applies checkExpiringLock to a command that gives key the TTL ttl, which may be 0.
@@ -190,9 +198,16 @@ func awaitSecondSignal(signals <-chan os.Signal, done <-chan struct{}, first fun
 	}
 }
 
+// maxSuspension returns how long a command may stay suspended. After that, its lock counts as lost for lack
+// of renewals, or may have a new holder because the session was destroyed.
+func maxSuspension(ttl, lockDelay time.Duration) time.Duration {
+	return min(ttl*2/3, max(lockDelay, time.Second))
+}
+
 // runLocked runs a child command while holding l, and then releases l. If the lock is in the
-// keys of a site, rootSite names it, so that the child uses the same keys.
-func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, line []string) error {
+// keys of a site, rootSite names it, so that the child uses the same keys. The child is killed if it
+// stays suspended for the given time.
+func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, suspension time.Duration, line []string) error {
 	child := exec.CommandContext(l.Context(), line[0], line[1:]...)
 	// The child is the user's own program, and may use the terminal.
 	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), termsafe.Unwrap(cmd.OutOrStdout()), termsafe.Unwrap(cmd.ErrOrStderr())
@@ -210,6 +225,7 @@ func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, line []strin
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	trackDescendants()
+	endLimit := limitSuspension(suspension)
 	err := child.Start()
 	if err == nil {
 		// Forward an interrupt of this process to the child command.
@@ -219,12 +235,19 @@ func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, line []strin
 			stopDescendants(lockKillAfter)
 		}
 	}
+	killed := endLimit()
+	if killed {
+		awaitDescendants(0)
+	}
 	// Unlocking takes a read and two writes, each of which may cross a long link.
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), 3*client.DefaultTimeout)
 	defer cancel()
 	uerr := l.Unlock(bounded)
 	var ended *exec.ExitError
 	switch {
+	case killed:
+		return cliutil.WithStatus(lockLost, problem.New("check the command's results, and run it again",
+			"%s was killed, because it was suspended for %v and the lock on %s could not be kept", line[0], suspension.Round(time.Second/10), l.Key))
 	case errors.Is(uerr, client.ErrLockLost):
 		why := strings.TrimPrefix(uerr.Error(), client.ErrLockLost.Error())
 		return cliutil.WithStatus(lockLost, problem.New("another holder may have run at the same time, so check the command's results", "the lock on %s was lost while the command was running%s", l.Key, why))

@@ -19,7 +19,7 @@ func TestLock_WarnsOfAKeyThatExpires(t *testing.T) {
 		for status, strict := range []string{"0", "1"} {
 			l.request("PUT", "/v1/kv/held", "1") // removes the TTL
 			t.Setenv("HOLDFAST_STRICT", strict)
-			if r := cli(t, "", args...); r.status != status || !strings.Contains(r.err, "second holder") {
+			if r := cli(t, "", args...); r.status != status || !strings.Contains(r.err, "both a lock and a TTL") {
 				t.Errorf("%q with strict=%s: %+v", args, strict, r)
 			}
 		}

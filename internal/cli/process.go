@@ -2,6 +2,7 @@ package cli
 
 import (
 	"os"
+	"os/signal"
 	"slices"
 	"sync"
 	"syscall"
@@ -12,6 +13,7 @@ import (
 type process struct {
 	pid, parent int
 	started     string
+	stopped     bool // by a signal; set only on Linux
 }
 
 // inherited returns the descendants that this process had before it started a command. A shell that
@@ -67,6 +69,13 @@ func awaitDescendants(timeout time.Duration) {
 		}
 	}
 	reap()
+}
+
+// preventSuspension makes this process and its future children ignore Ctrl-Z. It stands in for
+// limitSuspension where the kernel cannot wake a stopped process.
+func preventSuspension() (end func() (killed bool)) {
+	signal.Ignore(syscall.SIGTSTP)
+	return func() bool { return false }
 }
 
 // shellStatus returns the exit status that a shell reports for a process.

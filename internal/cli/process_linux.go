@@ -54,7 +54,7 @@ func processes() (all []process) {
 			continue
 		}
 		if parent, err := strconv.Atoi(string(fields[1])); err == nil {
-			all = append(all, process{pid, parent, string(fields[startTimeField])})
+			all = append(all, process{pid, parent, string(fields[startTimeField]), fields[0][0] == 'T'})
 		}
 	}
 	return all

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"syscall"
+	"time"
 )
 
 // becomeSubreaper does nothing on this platform, where init adopts orphans.
@@ -17,6 +18,8 @@ func killedWithParent() *syscall.SysProcAttr { return nil }
 func hideMemory() {}
 
 func reap() {}
+
+func limitSuspension(time.Duration) (end func() (killed bool)) { return preventSuspension() }
 
 // processes lists all processes of the system except zombies.
 func processes() (all []process) {
