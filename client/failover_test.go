@@ -279,7 +279,7 @@ func TestWatchAndSession_OutlastARateLimit(t *testing.T) {
 			}); !errors.Is(err, errEnough) {
 				t.Errorf("watch, limited by a %s: %v", name, err)
 			}
-			if err := limited(t, `[{"ID":"s"}]`).renewPeriodically(ctx, "s", "", 15*time.Second); err != nil {
+			if err := limited(t, `[{"ID":"s"}]`).renewPeriodically(ctx, "s", "", 15*time.Second, func(time.Time) {}); err != nil {
 				t.Errorf("session, limited by a %s: %v", name, err)
 			}
 		})
