@@ -325,6 +325,7 @@ type request struct {
 	accept      string        // Accept header; acceptResponse if empty
 	contentType string        // Content-Type header; omitted if empty
 	lastEventID string        // Last-Event-ID header; omitted if empty
+	keepTTLs    bool          // sends command.HeaderKeepTTLs
 	// write marks a request that could take effect twice if it were repeated. It fails over only if
 	// the failed attempt certainly had no effect.
 	write bool
@@ -547,6 +548,9 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	}
 	if r.idempotencyKey != "" {
 		req.Header.Set("Idempotency-Key", r.idempotencyHeader())
+	}
+	if r.keepTTLs {
+		req.Header.Set(command.HeaderKeepTTLs, "true")
 	}
 	if r.lastEventID != "" {
 		req.Header.Set("Last-Event-ID", r.lastEventID)

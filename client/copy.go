@@ -32,6 +32,8 @@ type CopyResult struct {
 	// Keys is the number of source keys that have been handled, and Bytes is the size of these keys
 	// and their values. Replaced counts those that have overwritten a different key.
 	Keys, Bytes, Replaced uint64
+	// Ephemeral counts the handled keys that were left out because they end with their session.
+	Ephemeral uint64 `json:",omitempty"`
 	// Total is the number of source keys at the start.
 	Total uint64
 	// Steps is the number of atomic steps that were taken.
@@ -39,7 +41,8 @@ type CopyResult struct {
 }
 
 // Copy copies a key, or with o.Recurse all keys under a prefix, within the cluster. Copies have the
-// value, the flags and the TTL of their source. The TTL starts again, and locks are not copied.
+// value, the flags and the TTL of their source. The TTL starts again, and locks are not copied. A key
+// that ends with its session is left out of a prefix, and causes [command.ErrKeyLocked] on its own.
 //
 // Up to [command.CopyStepKeys] keys and [command.CopyStepBytes] bytes are copied atomically. A
 // larger prefix takes several steps, which readers see one at a time. If such a copy fails, the
@@ -83,6 +86,7 @@ func (c *Client) copyKeys(ctx context.Context, path, from, to string, o CopyOpti
 			return sum, meta, err
 		}
 		sum.Keys, sum.Bytes, sum.Replaced = sum.Keys+step.Keys, sum.Bytes+step.Bytes, sum.Replaced+step.Replaced
+		sum.Ephemeral += step.Ephemeral
 		sum.Total, sum.Steps = max(sum.Total, step.Total), sum.Steps+1
 		if o.Progress != nil {
 			o.Progress(sum)

@@ -20,10 +20,11 @@ type Pair struct {
 	Value []byte `json:"value"`
 	// TTL is a duration such as "60s", or empty if the key does not expire. Consul has no such field.
 	TTL string `json:"ttl,omitempty"`
+	// Ephemeral is set if the key ends with the session that holds it. An import leaves such a key out.
+	Ephemeral bool `json:"ephemeral,omitempty"`
 }
 
-// LockedKeys returns up to 1,000 of the keys that start with prefix and are held by a session. A
-// [Pair] does not record that, so an import makes such a key permanent.
+// LockedKeys returns up to 1,000 of the keys that start with prefix and are held by a session.
 func (c *Client) LockedKeys(ctx context.Context, prefix string, opts ...ReadOption) ([]string, Meta, error) {
 	path, err := keyPath("/v1/locks/", "prefix", prefix)
 	if err != nil {

@@ -36,6 +36,9 @@ const (
 type ImportOptions struct {
 	// Prefix is prepended to every key.
 	Prefix string
+	// KeepTTLs stops the import with [command.ErrKeyExists] before it removes the TTL of a key, or adds one
+	// to a locked key. Nodes below protocol version 8 ignore it.
+	KeepTTLs bool
 	// BatchBytes and BatchRecords limit the size of one request. They also limit memory use,
 	// because a batch is held until it is acknowledged. Larger batches save round trips on
 	// high-latency links.
@@ -68,6 +71,8 @@ type ImportResult struct {
 	// Awaited is the outcome of ImportOptions.WaitFor. Its Await field is command.AwaitDone only if
 	// all records reached the requested sites and journals.
 	command.Awaited
+	// ImportNotes does not cover requests whose response was interrupted.
+	command.ImportNotes
 }
 
 // ImportError reports the record at which [Client.Import] stopped, and why.
@@ -253,7 +258,7 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 // passes the new number to the callback, which must update *acked.
 func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge func(n int, index uint64)) error {
 	r := request{
-		method: http.MethodPut, path: m.path, query: m.waits.query, write: true,
+		method: http.MethodPut, path: m.path, query: m.waits.query, write: true, keepTTLs: m.o.KeepTTLs,
 		contentType: "application/x-ndjson", accept: "application/x-ndjson, application/json",
 	}
 	return m.c.failover(ctx, r, func(s server) (bool, error) {
@@ -269,7 +274,7 @@ func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge fu
 		// Journals and sites receive revisions in order, so the result of the last request covers
 		// all earlier ones.
 		m.done.Awaited = command.Awaited{}
-		err = readProgress(s, res, watchedReader{res.Body, dog}, &m.done.Awaited, func(n int, index uint64) {
+		err = readProgress(s, res, watchedReader{res.Body, dog}, &m.done, func(n int, index uint64) {
 			m.c.seen.note(index)
 			acknowledge(skipped+n, index)
 		})
@@ -279,7 +284,7 @@ func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge fu
 
 // readProgress reads the progress lines of an import response and calls acknowledge for each. Only
 // the last line has an Errors field.
-func readProgress(s server, res *http.Response, r io.Reader, awaited *command.Awaited, acknowledge func(n int, index uint64)) error {
+func readProgress(s server, res *http.Response, r io.Reader, result *ImportResult, acknowledge func(n int, index uint64)) error {
 	d := json.NewDecoder(r)
 	for first := true; ; first = false {
 		var line struct {
@@ -287,6 +292,7 @@ func readProgress(s server, res *http.Response, r io.Reader, awaited *command.Aw
 			Index  uint64
 			Errors json.RawMessage
 			command.Awaited
+			command.ImportNotes
 		}
 		err := d.Decode(&line)
 		if first && (isUnexpectedJSON(err) || err == nil && line.Done == nil) {
@@ -299,7 +305,8 @@ func readProgress(s server, res *http.Response, r io.Reader, awaited *command.Aw
 			acknowledge(int(*line.Done), line.Index)
 		}
 		if line.Errors != nil {
-			*awaited = line.Awaited
+			result.Awaited = line.Awaited
+			result.Add(line.ImportNotes)
 			return bulkError(s, line.Errors)
 		}
 	}

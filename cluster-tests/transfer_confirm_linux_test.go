@@ -49,7 +49,7 @@ func TestTransferCommands_ConfirmAndLogDestructiveChanges(t *testing.T) {
 		c.expectStatus(0, "kv put "+put)
 	}
 	export := c.fileWith("export", c.expectStatus(0, "kv export a/"))
-	repair := []string{"a/new  would be created", "a/both  would be overwritten", "a/own  would be deleted at the target", "[y/N]", "nothing was changed"}
+	repair := []string{"b/new  would be created", "b/both  would be overwritten", "b/own  would be deleted at the target", "[y/N]", "nothing was changed"}
 	for _, line := range []string{
 		"send a/ --to here/b/ --mode repair -q",
 		"send a/ --to here/b/ --mode repair --file " + export,

@@ -27,6 +27,8 @@ type CopyResult struct {
 	// Keys is the number of source keys that the step has handled, and Bytes is the size of these
 	// keys and their values. Replaced counts the keys among them that have overwritten a different key.
 	Keys, Bytes, Replaced uint64
+	// Ephemeral counts the handled keys that were left out because they end with their session.
+	Ephemeral uint64 `json:",omitempty"`
 	// Total is the number of source keys of all steps. Only the first step reports it.
 	Total uint64 `json:",omitempty"`
 	// After is the last source key of the step if further steps are needed, and otherwise empty.

@@ -163,6 +163,9 @@ func (s JobState) Over() bool { return s == JobDone || s == JobFailed }
 type Job struct {
 	JobSpec
 	Created time.Time
+	// Unmatched lists the prefixes in Except under which no store has a key. It is set only in the response
+	// that creates a preview.
+	Unmatched []string `json:",omitempty"`
 	JobProgress
 }
 
@@ -217,6 +220,7 @@ const (
 	OutcomeDifferent Outcome = "different" // found by a comparison
 	OutcomeConflict  Outcome = "conflict"  // left unchanged because another client wrote it
 	OutcomeRefused   Outcome = "refused"
+	OutcomeSkipped   Outcome = "skipped" // not copied, because it ends with its session
 	OutcomeMissing   Outcome = "missing" // listed in JobSpec.Keys, but absent at the source
 )
 

@@ -174,6 +174,9 @@ type View interface {
 	MembersRevision() uint64
 	// Session returns a session, or ErrSessionNotFound.
 	Session(id string) (Session, error)
+	// IsEphemeral reports whether a current or past record is held by a session with BehaviorDelete. An
+	// edge knows only the current sessions of its own site.
+	IsEphemeral(rec Record) (bool, error)
 	// Sessions calls fn for each session, in the order of their IDs, until fn
 	// returns false.
 	Sessions(fn func(Session) bool) error

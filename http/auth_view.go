@@ -26,6 +26,7 @@ type viewMetadata interface {
 	Members() ([]command.Member, error)
 	MembersRevision() uint64
 	SessionsRevision() uint64
+	IsEphemeral(rec command.Record) (bool, error)
 	Setting(name string) (value []byte, revision uint64, err error)
 	Settings(prefix, after string, fn func(command.Setting) bool) error
 	MirrorCursor(id string) ([]byte, error)

@@ -365,6 +365,8 @@ type fakeView struct {
 	n *fakeNode
 }
 
+func (fakeView) IsEphemeral(command.Record) (bool, error) { return false, nil }
+
 func (v fakeView) Settings(prefix, after string, fn func(command.Setting) bool) error {
 	for _, name := range slices.Sorted(maps.Keys(v.n.settings)) {
 		if strings.HasPrefix(name, prefix) && name > after && !fn(v.n.settings[name]) {

@@ -119,11 +119,13 @@ type upload struct {
 
 	// The remaining fields belong to the writer.
 
-	rest         []uploaded     // records of the last group that are not yet in a chunk
-	next         *chunk         // being filled
-	inFlight     []*chunk       // proposed, oldest first
-	done         uint64         // number of leading records that are all committed
-	newest       command.Result // the result with the highest revision
+	rest         []uploaded          // records of the last group that are not yet in a chunk
+	next         *chunk              // being filled
+	inFlight     []*chunk            // proposed, oldest first
+	done         uint64              // number of leading records that are all committed
+	newest       command.Result      // the result with the highest revision
+	notes        command.ImportNotes // of the committed chunks
+	rejected     bool                // a chunk has failed its checks, so no later one may be proposed
 	lastProgress time.Time
 }
 
@@ -136,6 +138,7 @@ type chunk struct {
 	// overlaps is set if a chunk in flight writes one of the same keys, and must therefore finish
 	// first.
 	overlaps bool
+	notes    command.ImportNotes
 
 	result  command.Result
 	err     error
@@ -150,6 +153,8 @@ func newChunk() *chunk {
 type uploaded struct {
 	command.KV
 	ttl time.Duration
+	// ephemeral is set for a key that ends with its session. It is not written, because it would be permanent.
+	ephemeral bool
 }
 
 // command returns the command that writes the chunk. That is a transaction only if a record has a
@@ -174,7 +179,10 @@ func (c *chunk) full() bool { return c.count >= chunkPairs || c.bytes >= chunkBy
 // add appends a record. A repeated key replaces the earlier record, because the last write would
 // win anyway.
 func (c *chunk) add(kv uploaded) {
-	c.count++
+	if c.count++; kv.ephemeral {
+		c.notes.Ephemeral++
+		return
+	}
 	c.bytes += len(kv.Key) + len(kv.Value)
 	if i, ok := c.at[kv.Key]; ok {
 		c.records[i] = kv
@@ -233,7 +241,7 @@ func (up *upload) read(prefix string) error {
 			return up.explain(err, count+1, p.Key)
 		}
 		count++
-		group = append(group, uploaded{command.KV{Key: p.Key, Value: p.Value, Flags: p.Flags}, ttl})
+		group = append(group, uploaded{command.KV{Key: p.Key, Value: p.Value, Flags: p.Flags}, ttl, p.Ephemeral})
 		if bytes += len(p.Key) + len(p.Value); bytes >= chunkBytes || len(group) >= chunkPairs {
 			hand()
 		}
@@ -343,7 +351,7 @@ func (up *upload) run(unread *error) error {
 // and fit within the window.
 func (up *upload) ready(last bool) bool {
 	switch n := len(up.inFlight); {
-	case up.next.count == 0:
+	case up.next.count == 0, up.rejected:
 		return false
 	case n == 0:
 		return true
@@ -371,7 +379,8 @@ func (up *upload) propose() {
 		excluded.addCommand(c.command())
 	}
 	write := c.command()
-	if c.err = up.checkSemaphores(write); c.err != nil {
+	c.err = cmp.Or(up.checkSemaphores(write), up.checkTTLs(c))
+	if up.rejected = c.err != nil; up.rejected || len(c.records) == 0 {
 		close(c.decided)
 		return
 	}
@@ -400,6 +409,32 @@ func (up *upload) checkSemaphores(write command.Command) error {
 	return nil
 }
 
+// checkTTLs notes the keys whose TTL a chunk removes, and the locked keys to which it adds one. It rejects
+// the chunk if the request forbids that. Like checkSemaphores, it ignores the keys that it cannot read.
+func (up *upload) checkTTLs(c *chunk) error {
+	found, _, _ := readFrom(up.x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (found command.ImportNotes, _ error) {
+		for _, r := range c.records {
+			switch old, err := v.Get(r.Key); {
+			case err != nil:
+			case old.TTL != 0 && r.ttl == 0:
+				found.Add(command.ImportNotes{LostTTLs: 1, FirstLostTTL: r.Key})
+			case old.TTL == 0 && r.ttl != 0 && old.Session != "":
+				found.Add(command.ImportNotes{ExpiringLock: r.Key})
+			}
+		}
+		return found, nil
+	})
+	if c.notes.Add(found); found == (command.ImportNotes{}) || up.x.r.Header.Get(command.HeaderKeepTTLs) != "true" {
+		return nil
+	}
+	err := command.ErrKeyExists.With("%q has a TTL that its record lacks, so it would no longer expire", found.FirstLostTTL)
+	if found.LostTTLs == 0 {
+		err = command.ErrKeyExists.With("%q would have both a lock and a TTL", found.ExpiringLock)
+	}
+	err.Hint = "correct the ttl of the record, or remove the header " + command.HeaderKeepTTLs
+	return err
+}
+
 // acknowledge processes the result of the oldest chunk in flight, which must have finished, and
 // reports progress if that is due.
 func (up *upload) acknowledge() error {
@@ -409,6 +444,7 @@ func (up *upload) acknowledge() error {
 		return up.withLaterWrites(c.err)
 	}
 	up.done += c.count
+	up.notes.Add(c.notes)
 	if c.result.Revision > up.newest.Revision {
 		up.newest = c.result
 	}
@@ -476,15 +512,22 @@ func (up *upload) finish(failure error) {
 	}
 	b := up.line()
 	if failure == nil && up.waits.wanted() {
-		// A plain struct cannot fail to encode.
-		fields, _ := json.Marshal(up.x.await(up.waits, up.newest.Revision))
-		b = append(append(b, ','), fields[1:len(fields)-1]...)
+		b = appendFieldsOf(b, up.x.await(up.waits, up.newest.Revision))
+	}
+	if up.notes != (command.ImportNotes{}) {
+		b = appendFieldsOf(b, up.notes)
 	}
 	b = append(b, `,"Errors":[`...)
 	if failure != nil {
 		b = up.x.appendLateFailure(b, failure)
 	}
 	_ = up.sendLine(append(b, "]}\n"...)) // fails only if the client is gone
+}
+
+// appendFieldsOf appends a comma and the JSON fields of a plain struct, which cannot fail to encode.
+func appendFieldsOf(b []byte, plain any) []byte {
+	fields, _ := json.Marshal(plain)
+	return append(append(b, ','), fields[1:len(fields)-1]...)
 }
 
 // getBulk serves GET /v1/bulk/PREFIX. It exports all records under the prefix at one revision.
@@ -540,6 +583,16 @@ type export struct {
 
 func (e *export) record(r command.Record) error {
 	x := e.x
+	if r.Session != "" {
+		held := r
+		ephemeral, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (bool, error) { return v.IsEphemeral(held) })
+		if err != nil {
+			return err
+		}
+		if ephemeral {
+			r.Session = command.EphemeralSession
+		}
+	}
 	if !e.lines {
 		if e.count == 0 {
 			x.out = append(x.out, '[')

@@ -15,13 +15,14 @@ type pair struct {
 	Flags     uint64
 	Value     []byte // standard base64
 	TTL       string
+	Ephemeral bool
 	Namespace string
 	Partition string
 }
 
 // pairFields lists the known fields of a record. Besides the fields of pair, it has the read-only
 // fields that GET /v1/kv returns, which an upload ignores.
-var pairFields = bytes.Fields([]byte("key flags value ttl namespace partition LockIndex CreateIndex ModifyIndex Session Expires"))
+var pairFields = bytes.Fields([]byte("key flags value ttl ephemeral namespace partition LockIndex CreateIndex ModifyIndex Session Expires"))
 
 // noValue is a sentinel for a record that has no value field at all, as opposed to a null value. It
 // is recognized by its address.

@@ -51,6 +51,9 @@ func appendPair(b []byte, r *command.Record) []byte {
 	if r.TTL != 0 {
 		b = jsonenc.AppendString(append(b, `,"ttl":`...), command.FormatTTL(r.TTL))
 	}
+	if r.Session == command.EphemeralSession {
+		b = append(b, `,"ephemeral":true`...)
+	}
 	return append(b, '}')
 }
 

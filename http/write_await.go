@@ -53,11 +53,10 @@ func (set siteSet) has(site string, labels command.Labels) bool {
 
 // awaitedSites describes the sites that must have applied a write before the node responds.
 type awaitedSites struct {
-	none   bool // do not wait even for this node
-	wanted bool
-	sites  siteSet
-	wait   time.Duration
-	// excluded is nil for await=all, which names no site.
+	none     bool // do not wait even for this node
+	wanted   bool
+	sites    siteSet
+	wait     time.Duration
 	excluded *excludedSites
 }
 
@@ -74,6 +73,7 @@ func (x *exchange) parseAwait() (a awaitedSites, err error) {
 	}
 	if v == "all" {
 		a.sites = siteSet{allSites}
+		a.excluded = x.newExcludedSites(a.sites)
 		return a, nil
 	}
 	list, ok := strings.CutPrefix(v, "site:")

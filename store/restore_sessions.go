@@ -81,6 +81,19 @@ func (s *State) MarkIfEphemeral(c *command.Change) error {
 	return v.markIfEphemeral(c)
 }
 
+// IsEphemeral reports whether a current or past record is held by a session with command.BehaviorDelete.
+func (v *View) IsEphemeral(rec command.Record) (bool, error) {
+	if rec.Session == "" {
+		return false, nil
+	}
+	if s, err := v.Session(rec.Session); err == nil { // A new replica has no history yet.
+		return s.Behavior == command.BehaviorDelete, nil
+	}
+	c := command.Change{Record: rec}
+	err := v.markIfEphemeral(&c)
+	return c.Record.Session == command.EphemeralSession, err
+}
+
 func (v *View) markIfEphemeral(c *command.Change) error {
 	if c.Deleted || c.Record.Session == "" {
 		return nil

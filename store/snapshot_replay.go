@@ -53,9 +53,10 @@ func ReadSnapshot(r io.Reader, fn func(command.Record) error) (SnapshotInfo, err
 }
 
 // ReadSnapshotWithTimes is like ReadSnapshot, and also passes the second at which each key was first written. The time
-// is zero if the file does not record it.
+// is zero if the file does not record it. An ephemeral key has the session command.EphemeralSession.
 func ReadSnapshotWithTimes(r io.Reader, fn func(rec command.Record, written time.Time) error) (SnapshotInfo, error) {
 	var times writeTimesDecoder
+	var sessions pastSessions
 	a, err := readSnapshot(r, snapshotVisitor{
 		begin: func(*SnapshotInfo) error { return nil },
 		times: func(encoded []byte) { times.runs.Left = encoded },
@@ -64,10 +65,14 @@ func ReadSnapshotWithTimes(r io.Reader, fn func(rec command.Record, written time
 			if unix := times.next(); unix != 0 {
 				written = time.Unix(unix, 0)
 			}
-			if isSystem(rec.Key) {
+			if sessions.observe(rec); isSystem(rec.Key) {
 				return nil
 			}
-			return fn(*rec, written)
+			marked := *rec
+			if sessions.isEphemeral(rec) {
+				marked.Session = command.EphemeralSession
+			}
+			return fn(marked, written)
 		},
 	})
 	return a.info, err

@@ -95,7 +95,11 @@ func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 		a.restart(func(m *member) { a.must(a.RollBackDisk(a.ctx, m.Name)) })
 		a.write("other=1 k=5 k=6")
 		a.net.Block(nil)
-		b.awaitKeys("k=6 old=1 other=1")
+		a.awaitJob("m", in(command.JobFailed, "nothing was deleted"))
+		b.awaitKeys("k=1 lost=1 old=1")
+		a.write("lost=1")
+		a.mustJob(a.kv.ResumeJob(a.ctx, "m"))
+		b.awaitKeys("k=6 lost=1 old=1 other=1")
 		comparedSince("belongs to a different history")
 	})
 }

@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -15,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+	"github.com/holdfast-db/holdfast/store"
 )
 
 const allKeysHelp = "confirm an empty prefix, which selects all keys, or one such as app that matches both app/ and apple/"
@@ -54,15 +57,95 @@ func checkJobSlashes(cmd *cobra.Command, c *client.Client, spec *command.JobSpec
 	return nil
 }
 
-// checkExceptList objects to a value of --except that looks like a list. Keys may contain commas, so a
-// comma counts only after a slash or before the source's prefix.
-func checkExceptList(cmd *cobra.Command, source, except string) error {
-	rest := strings.TrimPrefix(except, source)
-	if !strings.Contains(rest, "/,") && !strings.Contains(rest, ","+source) && !strings.Contains(rest, ", "+source) {
+// checkSavedSiblings is like checkMissingSlash, for the keys of a snapshot file of the prefix.
+func checkSavedSiblings(cmd *cobra.Command, a snapshotFile, prefix string) error {
+	if !lacksSlash(prefix) {
 		return nil
 	}
-	return cliutil.Guard(cmd, "", fmt.Sprintf("--except %q is one prefix, not a list", except),
-		"repeat --except for each prefix, or unset "+cliutil.StrictVariable+" if the comma is part of a key")
+	inside, sibling := false, ""
+	_, err := store.ReadSnapshot(io.NewSectionReader(a.file, 0, a.file.Size()), func(r command.Record) error {
+		if strings.HasPrefix(r.Key, prefix+"/") {
+			inside = true
+		} else if sibling == "" && r.Key != prefix {
+			sibling = strings.Clone(r.Key)
+		}
+		return nil
+	})
+	if err != nil || !inside {
+		return err
+	}
+	return guardSibling(cmd, prefix, sibling, "all")
+}
+
+// checkExcepts has the cluster look for the excluded prefixes of a job, because the other stores may be
+// reachable only from a node.
+func checkExcepts(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) error {
+	if confirmed, _ := cmd.Flags().GetBool("allow-unmatched"); confirmed || len(spec.Except) == 0 {
+		return nil
+	}
+	job, err := c.StartJob(cmd.Context(), previewOf(spec))
+	if isRejectedPreview(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if err := c.EndJob(context.WithoutCancel(cmd.Context()), job.ID, false); err != nil {
+		return err
+	}
+	return guardUnmatched(cmd, spec, job.Unmatched)
+}
+
+// guardUnmatched requires --allow-unmatched for the given prefixes of spec.Except.
+func guardUnmatched(cmd *cobra.Command, spec *command.JobSpec, unmatched []string) error {
+	for _, except := range unmatched {
+		hazard, advice := fmt.Sprintf("--except %q matches no key on either side", spec.From.Prefix+except), "check its spelling"
+		if strings.Contains(except, ",") {
+			advice = "repeat --except for each prefix"
+		}
+		if err := cliutil.Guard(cmd, "allow-unmatched", hazard, advice); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pruneTally counts the results of a repair's preview for each target.
+type pruneTally []struct {
+	created, changed, deleted uint64
+	firstDeleted              string
+}
+
+func (p pruneTally) add(k command.KeyResult) {
+	switch t := &p[k.Target]; {
+	case k.From == nil:
+		t.deleted, t.firstDeleted = t.deleted+1, cmp.Or(t.firstDeleted, k.Key)
+	case k.To == nil:
+		t.created++
+	default:
+		t.changed++
+	}
+}
+
+// guard requires --force if the job deletes most keys of a target, as it does if the source is unrelated
+// or incomplete. The argument equal is the sum of the equal keys of all targets.
+func (p pruneTally) guard(cmd *cobra.Command, spec *command.JobSpec, equal uint64) error {
+	sourceKeys := equal
+	for _, t := range p {
+		sourceKeys += t.created + t.changed
+	}
+	if sourceKeys == 0 { // The job has a stricter check for an empty source.
+		return nil
+	}
+	sourceKeys /= uint64(len(p))
+	for i, t := range p {
+		if kept := sourceKeys - min(t.created, sourceKeys); t.deleted > kept {
+			hazard := fmt.Sprintf("this deletes %d of the %d keys at %v, such as %q", t.deleted, t.deleted+kept, spec.To[i], spec.To[i].Prefix+t.firstDeleted)
+			if err := cliutil.Guard(cmd, "force", hazard, "check that the source is complete and both prefixes are right"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // exportExtent estimates the prefix that a key export covers, because the format does not record it.
@@ -72,11 +155,14 @@ type exportExtent struct {
 	// shared is the longest run of whole segments with which all keys continue after prefix.
 	shared  string
 	hasKeys bool
+	// last is the greatest key. unterminated is set for NDJSON, which has no mark at its end.
+	last         string
+	unterminated bool
 }
 
 func (e *exportExtent) add(key string) {
 	parent := func(s string) string { return s[:strings.LastIndexByte(s, '/')+1] }
-	if !e.hasKeys {
+	if e.last = max(e.last, key); !e.hasKeys {
 		e.shared, e.hasKeys = parent(key), true
 	}
 	for !strings.HasPrefix(key, e.shared) {
@@ -106,6 +192,34 @@ func (d *directTask) checkExportExtent(ctx context.Context) error {
 	return nil
 }
 
+// checkExportEnd requires --force if a repair deletes keys that a truncated export would have lost.
+func (d *directTask) checkExportEnd(ctx context.Context) error {
+	e := &d.export
+	if !e.unterminated || !e.hasKeys || !d.Spec.Prunes() {
+		return nil
+	}
+	for i, target := range d.To {
+		if later, err := transfer.FirstAfter(ctx, target, e.last); err != nil {
+			return err
+		} else if later != nil {
+			hazard := fmt.Sprintf("%s may be truncated: it ends at %q, so the repair deletes all later keys, such as %q", e.path, e.prefix+e.last, d.Spec.To[i].Prefix+later.Key)
+			return cliutil.Guard(d.report.cmd, "force", hazard, "use an export with --format json, whose end can be verified")
+		}
+	}
+	return nil
+}
+
+// checkReplacedExport requires --force to replace a file that has keys outside the exported prefix.
+func checkReplacedExport(cmd *cobra.Command, path, prefix string) error {
+	if prefix = strings.TrimLeft(prefix, "/"); prefix == "" {
+		return nil
+	}
+	if key, found := findKeyInFile(path, func(key string) bool { return !strings.HasPrefix(key, prefix) }); found {
+		return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s has keys outside %q, such as %q", path, prefix, key), "check the prefix and the file name")
+	}
+	return nil
+}
+
 // confirmEmptySave is called before an export without keys is saved to path. It warns or
 // asks if that replaces a file that has keys, which may be their last copy.
 func confirmEmptySave(cmd *cobra.Command, path string) error {
@@ -127,18 +241,32 @@ func confirmEmptySnapshot(cmd *cobra.Command, path string) error {
 }
 
 // fileHasKeys reports whether path is a readable export or snapshot file with at least one key.
-func fileHasKeys(path string) (found bool) {
+func fileHasKeys(path string) bool {
+	_, found := findKeyInFile(path, func(string) bool { return true })
+	return found
+}
+
+// findKeyInFile is like findKey, if path is a readable regular file.
+func findKeyInFile(path string, matches func(string) bool) (key string, found bool) {
 	if info, err := os.Stat(path); path == "-" || err != nil || !info.Mode().IsRegular() {
-		return false
+		return "", false
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		return false
+		return "", false
 	}
 	defer func() { _ = f.Close() }()
-	_, _ = readKeys(f, foreign.Names{}, func(transfer.Item) error {
-		found = true
+	return findKey(f, foreign.Names{}, matches)
+}
+
+// findKey returns the first matching key of an export or snapshot file.
+func findKey(f *os.File, names foreign.Names, matches func(string) bool) (key string, found bool) {
+	_, _ = readKeys(f, names, func(it transfer.Item) error {
+		if !matches(it.Key) {
+			return nil
+		}
+		key, found = strings.Clone(it.Key), true
 		return errors.New("one key is enough")
 	})
-	return found
+	return key, found
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -164,12 +165,19 @@ func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 // has the source's keys. The mode "move" guarantees neither.
 func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
 	repair := f.spec.Mode == command.ModeRepair
+	var leftOut uint64
 	var promised func(command.KeyResult) bool
 	if f.spec.Mode != command.ModeMove {
-		promised = func(k command.KeyResult) bool { return repair || k.From != nil }
+		promised = func(k command.KeyResult) bool {
+			if k.Detail == transfer.EndsWithSession {
+				leftOut++
+				return false
+			}
+			return repair || k.From != nil
+		}
 	}
 	r, err := f.compareSides(cmd, "after", promised)
-	if err == nil && (r.listed > 0 || repair && r.counts.Different > 0) {
+	if err == nil && (r.listed > 0 || repair && r.counts.Different > leftOut) {
 		r.notice("the target differs from the source after the copy; stop the writers on both sides, and run the command again")
 		return cliutil.ErrNo
 	}

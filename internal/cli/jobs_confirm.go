@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -54,7 +55,7 @@ func previewOf(s *command.JobSpec) command.JobSpec {
 }
 
 // confirm reports whether the job may run. For --dry-run, and before a destructive job at a
-// terminal, it first calls preview to list the changes.
+// terminal, it first calls preview to list the changes. For other repairs, it only counts them.
 func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) (proceed bool, err error) {
 	suspect := slices.IndexFunc(spec.To, func(e command.Endpoint) bool { return hasEmptySegment(e.Prefix) })
 	if suspect >= 0 && spec.Kind != command.JobCompare {
@@ -72,26 +73,37 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 			return false, err
 		}
 	}
+	if f.force && !spec.Prunes() {
+		return false, rejectGiven(cmd, "unless a whole prefix is repaired or replaced", "force")
+	}
 	action := destructiveAction(spec)
-	if !f.dryRun && (action == "" || !cliutil.MustConfirm(cmd, f.yes)) {
-		return true, nil
+	lists := f.dryRun || action != "" && cliutil.MustConfirm(cmd, f.yes)
+	// A warning alone is not worth the wait for a script that has asked not to wait.
+	if lists || spec.Prunes() && !f.force && (!f.detach || cliutil.Strict()) {
+		if err := f.runPreview(cmd, spec, lists, preview); err != nil || f.dryRun {
+			return false, err
+		}
 	}
-	if err := f.showPreview(cmd, spec, preview); err != nil || f.dryRun {
-		return false, err
-	}
-	err = cliutil.Confirm(cmd, false, action)
+	err = cliutil.Confirm(cmd, !lists, action)
 	return err == nil, err
 }
 
-// showPreview lists the changes of a job. A node that cannot preview is an error only for --dry-run.
-func (f *jobFlags) showPreview(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) error {
-	comparison := previewOf(spec)
+// runPreview checks the changes of a job, and prints them if lists is set. A node that cannot preview is an
+// error only for --dry-run.
+func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists bool, preview func(*jobReport) error) error {
+	comparison, tally := previewOf(spec), make(pruneTally, len(spec.To))
 	r := newJobReport(cmd, &f.conn, &comparison, false)
-	if r.heading = "preview"; !f.dryRun { // standard output is for the results of the job itself
+	if r.heading, r.observe = "preview", tally.add; !lists {
+		r.out = bufio.NewWriter(io.Discard)
+	} else if !f.dryRun { // standard output is for the results of the job itself
 		r.out, r.json = bufio.NewWriter(cmd.ErrOrStderr()), false
 	}
 	switch err := preview(r); {
-	case err == cliutil.ErrNo:
+	case err == nil, err == cliutil.ErrNo:
+		if spec.Prunes() {
+			return tally.guard(cmd, spec, r.counts.Equal)
+		}
+	case !lists && isRejectedPreview(err):
 	case !predatesPreviews(err, &comparison):
 		return err
 	case f.dryRun:
@@ -100,6 +112,12 @@ func (f *jobFlags) showPreview(cmd *cobra.Command, spec *command.JobSpec, previe
 		r.notice("the node is too old to preview the changes; holdfast compare lists the differences")
 	}
 	return nil
+}
+
+// isRejectedPreview reports whether a node has declined to start a preview. The job itself may still be
+// valid, for example on an older node, or if it takes over the target of an earlier mirror with its ID.
+func isRejectedPreview(err error) bool {
+	return errors.Is(err, command.ErrInvalidJob) || errors.Is(err, command.ErrMirrored)
 }
 
 // predatesPreviews reports whether err comes from a node that does not support previews. Such a

@@ -3,6 +3,7 @@ package cli
 import (
 	"encoding/json"
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -47,7 +48,8 @@ func TestImportOnce_FailsIfTheFinalComparisonBreaksTheModesPromise(t *testing.T)
 		{"keep", lacking, 1}, {"keep", extra, 0}, {"move", extra, 0},
 	} {
 		newJobStub(t, []command.KeyResult{c.difference})
-		r := cli(t, "", "import", "--from", "here/a/", "--prefix", "b/", "--once", "--mode", c.mode)
+		force := "--force=" + strconv.FormatBool(c.mode == "repair") // The stub expects no preview.
+		r := cli(t, "", "import", "--from", "here/a/", "--prefix", "b/", "--once", "--mode", c.mode, force)
 		if r.status != c.status || strings.Contains(r.out, "different a/k") != (c.status == 1) {
 			t.Errorf("%s with %+v: %+v", c.mode, c.difference, r)
 		}
@@ -69,7 +71,7 @@ func TestShowPreview_LetsTheQuestionFollowAtAnOldNode(t *testing.T) {
 	var said strings.Builder
 	cmd := newSend()
 	cmd.SetErr(&said)
-	err := new(jobFlags).showPreview(cmd, &command.JobSpec{}, func(*jobReport) error {
+	err := new(jobFlags).runPreview(cmd, &command.JobSpec{}, true, func(*jobReport) error {
 		return command.ErrInvalidJob.With("only a send has a mode, a list of keys, or revisions")
 	})
 	if err != nil || !strings.Contains(said.String(), "too old to preview") {

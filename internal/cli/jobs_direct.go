@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -36,6 +37,8 @@ type directTask struct {
 	stale   bool
 	notes   []string
 	export  exportExtent // set if the task reads an export file
+	// probes has a function for each store, which reports whether an excluded prefix may match keys there.
+	probes  []func(except string) bool
 	began   time.Time
 	closers []func()
 	waited  atomic.Bool
@@ -60,7 +63,15 @@ func (d *directTask) close() {
 // certificates are used wherever the endpoint specifies none. If the argument own is true, the same
 // applies to any Holdfast cluster.
 func (d *directTask) open(e command.Endpoint, under string, own bool) (transfer.Store, error) {
-	network, scope := d.network, command.Scope{Prefix: e.Prefix, Except: d.Spec.Except}
+	d.probes = append(d.probes, func(except string) bool {
+		excluded, err := d.openScope(e, command.Scope{Prefix: e.Prefix + except}, under+except, own)
+		return err != nil || !transfer.IsUnused(d.report.cmd.Context(), excluded)
+	})
+	return d.openScope(e, command.Scope{Prefix: e.Prefix, Except: d.Spec.Except}, under, own)
+}
+
+func (d *directTask) openScope(e command.Endpoint, scope command.Scope, under string, own bool) (transfer.Store, error) {
+	network := d.network
 	if e.System == "" && (own || e.Local()) {
 		if err := completeEndpoint(d.flags.conn, &e, &network); err != nil {
 			return nil, err
@@ -114,6 +125,16 @@ func (d *directTask) run(ctx context.Context) error {
 	}
 	d.UseRetry(d.retryRemote)
 	if err := d.checkExportExtent(ctx); err != nil {
+		return err
+	}
+	if err := d.checkExportEnd(ctx); err != nil {
+		return err
+	}
+	unmatched := slices.Clone(d.Spec.Except)
+	for _, matches := range d.probes {
+		unmatched = slices.DeleteFunc(unmatched, matches)
+	}
+	if err := guardUnmatched(d.report.cmd, &d.Spec, unmatched); err != nil {
 		return err
 	}
 	if err := checkJobSlashes(d.report.cmd, nil, &d.Spec); err != nil {

@@ -28,7 +28,11 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }()
+	d.closers = append(d.closers, func() { _ = f.Close() })
+	d.probes = append(d.probes, func(except string) bool {
+		_, found := findKey(f, foreign.Names{Scope: command.Scope{Prefix: prefix}, Under: under}, func(key string) bool { return strings.HasPrefix(key, except) })
+		return found
+	})
 	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}
 	var partial *partialFileError
 	extent := exportExtent{path: path, prefix: prefix}
@@ -47,6 +51,9 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 	}
 	spool.NoFlags, d.closers = foreign.IsEtcdSnapshot(f), append(d.closers, spool.Close)
 	if !spool.NoFlags && !isGzip(f) {
+		text, _ := cliutil.DecodeText(io.NewSectionReader(f, 0, math.MaxInt64))
+		isArray, _ := beginsArray(text)
+		extent.unterminated = !isArray
 		d.export = extent
 	}
 	switch {
@@ -98,6 +105,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 				return nil
 			}
 			it := transfer.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision, TTL: r.TTL, Held: r.Session != ""}
+			it.Ephemeral = r.Session == command.EphemeralSession
 			if !written.IsZero() {
 				it.Written = written.UnixNano()
 			}
@@ -111,7 +119,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 	names.MayBeOurs = true
 	add = names.Adding(add)
 	for p, err := range parsePairs(whole()) {
-		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags}
+		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Held: p.Ephemeral, Ephemeral: p.Ephemeral}
 		if err == nil && p.TTL != "" {
 			it.TTL, err = time.ParseDuration(p.TTL)
 		}

@@ -33,6 +33,8 @@ type jobReport struct {
 	temporary bool
 	// only, if set, selects the keys that are listed.
 	only func(command.KeyResult) bool
+	// observe, if set, gets each result, even if it is not listed.
+	observe func(command.KeyResult)
 	// listed is the number of keys printed so far. counts holds the totals from the summary.
 	listed int
 	counts command.JobCounts
@@ -50,18 +52,25 @@ func (r *jobReport) notice(format string, args ...any) {
 }
 
 func (r *jobReport) result(k command.KeyResult) error {
+	if r.observe != nil {
+		r.observe(k)
+	}
 	if r.silent || r.quiet && k.Plain() || r.only != nil && !r.only(k) {
 		return nil
 	}
 	r.listed++
+	targetKey := r.targetKey(k)
 	if k.Key = r.spec.From.Prefix + k.Key; r.json {
-		return json.NewEncoder(r.out).Encode(k)
+		return json.NewEncoder(r.out).Encode(struct {
+			command.KeyResult
+			TargetKey string `json:",omitempty"`
+		}{k, targetKey})
 	}
 	outcome := string(k.Outcome)
 	if k.Outcome == command.OutcomeRefused {
 		outcome = "rejected" // as in the summary
 	}
-	line := fmt.Sprintf("%-9s %s", outcome, k.Key)
+	line := fmt.Sprintf("%-9s %s", outcome, cmp.Or(targetKey, k.Key))
 	if len(r.spec.To) > 1 && k.Outcome != command.OutcomeMoved && k.Detail != transfer.WouldMove {
 		line += "  at " + r.spec.To[k.Target].String()
 	}
@@ -73,6 +82,17 @@ func (r *jobReport) result(k command.KeyResult) error {
 	}
 	_, err := fmt.Fprintln(r.out, cliutil.Printable(line))
 	return err
+}
+
+// targetKey returns the name that a key has at the target, if that is another name and the job may
+// overwrite or delete the key there. Otherwise it returns "".
+func (r *jobReport) targetKey(k command.KeyResult) string {
+	s := r.spec
+	destroys := s.Replace || s.Mode == command.ModeRepair || s.Mode == command.ModeOverwrite || k.Outcome == command.OutcomeDeleted
+	if !destroys || k.Outcome == command.OutcomeMissing || k.Target >= len(s.To) || s.To[k.Target].Prefix == s.From.Prefix {
+		return ""
+	}
+	return s.To[k.Target].Prefix + k.Key
 }
 
 func versionText(v *command.KeyVersion) string {

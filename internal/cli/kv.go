@@ -283,8 +283,8 @@ or "-" to read it from standard input. When the command succeeds, the write is
 on disk at a majority of the voters.
 
 With --ttl, the cluster deletes the key after that time, unless it is written
-again or renewed with "holdfast kv renew". Without --ttl, the key loses any TTL
-that it had.`,
+again or renewed with "holdfast kv renew". If the key would lose its TTL or its
+flags, the command warns, and asks in a terminal.`,
 		Example: `  holdfast kv put app/colour green
   holdfast kv put app/config @config.json
 
@@ -307,7 +307,8 @@ that it had.`,
 			if err != nil {
 				return err
 			}
-			if err := cmp.Or(checkEmptySegment(cmd, args[0], "allow-empty"), checkEmptyValue(cmd, c, args[0], value), checkNewTTL(cmd, c, args[0], ttl)); err != nil {
+			content := command.Content{Value: value, Flags: flags, TTL: time.Duration(ttl)}
+			if err := cmp.Or(checkEmptySegment(cmd, args[0], "allow-empty"), checkPut(cmd, c, args[0], content, cas), checkNewTTL(cmd, c, args[0], ttl)); err != nil {
 				return err
 			}
 			opts = append(opts, client.Flags(flags), client.TTL(time.Duration(ttl)))
@@ -332,6 +333,7 @@ that it had.`,
 	waits.add(cmd)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
 	cmd.Flags().Bool("allow-empty", false, "accept an empty value although it erases the stored one, or an empty segment in KEY")
+	cmd.Flags().Bool("force", false, "confirm removing the TTL or the flags that the key has")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
 	cmd.Flags().Var(&ttl, "ttl", "time after which the key expires, such as 60s or 7d (default: never)")
 	return cmd
@@ -342,7 +344,7 @@ func newKVDelete() *cobra.Command {
 		conn         cliutil.Conn
 		waits        waitFlags
 		recurse, all bool
-		yes, force   bool
+		yes          bool
 		cas          uint64
 	)
 	cmd := &cobra.Command{
@@ -364,9 +366,6 @@ KEY ("") matches every key, and also requires --all.`,
 			if all && !recurse {
 				return problem.New("add --recurse, or remove --all", "--all only applies to --recurse")
 			}
-			if force && recurse {
-				return problem.New("remove it", "--force applies to one key, and cannot be used with --recurse")
-			}
 			if yes && !recurse {
 				return problem.New("remove it", "--yes only applies to --recurse")
 			}
@@ -385,7 +384,9 @@ KEY ("") matches every key, and also requires --all.`,
 				if err := checkMissingSlash(cmd, c, args[0], "all"); err != nil {
 					return err
 				}
-				warnOfLocks(cmd, c, args[0], true, "deleting a key takes the lock from its holder")
+				if err := guardHeldKeys(cmd, "", heldKeys(cmd, c, args[0])...); err != nil {
+					return err
+				}
 				keys, _, uncounted := c.Count(cmd.Context(), args[0], client.Consistent())
 				question := fmt.Sprintf("delete all keys under %q", args[0])
 				if uncounted == nil {
@@ -410,8 +411,8 @@ KEY ("") matches every key, and also requires --all.`,
 				opts = append(opts, client.CAS(cas))
 			}
 			old, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
-			if absent == nil && old.Session != "" && !force && (!conditional || cas == old.ModifyRevision) {
-				if err := guardHeldKey(cmd, old.Key, old.Session); err != nil {
+			if absent == nil && old.Session != "" && (!conditional || cas == old.ModifyRevision) {
+				if err := guardHeldKeys(cmd, old.Session, old.Key); err != nil {
 					return err
 				}
 			}
@@ -436,7 +437,7 @@ KEY ("") matches every key, and also requires --all.`,
 	waits.add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	cmd.Flags().BoolVar(&force, "force", false, "confirm deleting a key that a session holds, which frees its lock at once")
+	cmd.Flags().Bool("force", false, "confirm deleting a key that a session holds, which frees its lock at once")
 	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key, or with a KEY such as app that matches both app/ and apple/")
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set")
 	return cmd

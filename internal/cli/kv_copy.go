@@ -136,8 +136,11 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	} else if err != nil {
 		return f.explain(err, res)
 	}
+	if res.Ephemeral > 0 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", describeEphemeral(res.Ephemeral))
+	}
 	if !f.empties {
-		warnOfLocks(cmd, c, from, o.Recurse, "a copy is not locked, and remains when the session ends")
+		warnOfLocks(cmd, c, from, o.Recurse, "locks are not copied")
 	}
 	f.waits.partial = o.Recurse
 	if err := f.waits.checkWrite(meta); err != nil {
@@ -145,7 +148,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	}
 	what := fmt.Sprintf("%s %s to %s", f.done, from, to)
 	if o.Recurse {
-		what = fmt.Sprintf("%s %s from %q to %q", f.done, units.Plural(res.Keys, "key"), from, to)
+		what = fmt.Sprintf("%s %s from %q to %q", f.done, units.Plural(res.Keys-res.Ephemeral, "key"), from, to)
 	}
 	if res.Steps > 1 {
 		what += fmt.Sprintf(" in %d steps", res.Steps)

@@ -20,19 +20,26 @@ import (
 // quotedInPattern matches the escaped characters and the character classes of a pattern.
 var quotedInPattern = regexp.MustCompile(`\\.|\[[^]]*]`)
 
-// checkExcludes objects to an --exclude pattern that is a list, or that starts with the directory or
-// the key prefix. It accepts the pattern if a file or one of the records really has such a name.
+var fileTypePattern = regexp.MustCompile(`^\*\.\w+$`)
+
+// checkExcludes requires --allow-unmatched for an --exclude pattern that matches no file and none of the
+// records. A pattern such as *.tmp only gets a note, because it is usually a precaution.
 func checkExcludes(cmd *cobra.Command, patterns []string, dir, prefix string, records []command.Record) error {
 	for _, pattern := range patterns {
-		var hazard, advice string
-		if strings.Contains(quotedInPattern.ReplaceAllString(pattern, ""), ",") && !excludesAny(pattern, dir, prefix, records) {
-			advice, hazard = "repeat --exclude for each pattern, or write [,] for a comma in a name", fmt.Sprintf("--exclude %q is one pattern, not a list, and matches no file", pattern)
-		} else if root, rest := cutPatternRoot(pattern, dir, prefix); root != "" && !excludesAny("/"+root, dir, prefix, records) {
-			advice, hazard = fmt.Sprintf("write %q", "/"+rest), fmt.Sprintf("--exclude %q matches no file, because patterns are relative to %q", pattern, root)
-		} else {
+		if excludesAny(pattern, dir, prefix, records) {
 			continue
 		}
-		if err := cliutil.Guard(cmd, "", hazard, advice); err != nil {
+		hazard, advice := fmt.Sprintf("--exclude %q matches no file and no key", pattern), "check its spelling"
+		switch root, rest := cutPatternRoot(pattern, dir, prefix); {
+		case strings.Contains(quotedInPattern.ReplaceAllString(pattern, ""), ","):
+			advice = "repeat --exclude for each pattern"
+		case root != "":
+			advice = fmt.Sprintf("patterns are relative to %q, so write %q", root, "/"+rest)
+		case fileTypePattern.MatchString(pattern):
+			fmt.Fprintln(cmd.ErrOrStderr(), "note:", hazard)
+			continue
+		}
+		if err := cliutil.Guard(cmd, "allow-unmatched", hazard, advice); err != nil {
 			return err
 		}
 	}
@@ -42,7 +49,7 @@ func checkExcludes(cmd *cobra.Command, patterns []string, dir, prefix string, re
 // cutPatternRoot splits a pattern that starts with the directory or the key prefix. Otherwise root is empty.
 func cutPatternRoot(pattern, dir, prefix string) (root, rest string) {
 	absolute, _ := filepath.Abs(dir)
-	for _, candidate := range []string{absolute, dir, prefix} {
+	for _, candidate := range []string{absolute, dir, prefix, "/" + prefix} {
 		candidate = path.Clean(candidate) + "/"
 		if after, ok := strings.CutPrefix(path.Clean(pattern), candidate); ok {
 			return candidate, after
@@ -55,7 +62,8 @@ func cutPatternRoot(pattern, dir, prefix string) (root, rest string) {
 func excludesAny(pattern, dir, prefix string, records []command.Record) bool {
 	with, without := keydir.Filter{Hidden: true, Exclude: []string{pattern}}, keydir.Filter{Hidden: true}
 	excludes := func(name string) bool { return with.Skips(name) && !without.Skips(name) }
-	found := slices.ContainsFunc(records, func(r command.Record) bool { return excludes(strings.TrimPrefix(r.Key, prefix)) })
+	// A pattern such as .git names files that are always skipped.
+	found := without.Skips(pattern) || slices.ContainsFunc(records, func(r command.Record) bool { return excludes(strings.TrimPrefix(r.Key, prefix)) })
 	// The command itself reports a directory that it cannot read.
 	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, _ error) error {
 		if found = found || excludes(name); found {

@@ -22,7 +22,6 @@ func newKVExport() *cobra.Command {
 		output  string
 		format  string
 		partial bool
-		all     bool
 	)
 	cmd := &cobra.Command{
 		Use:   "export [PREFIX]",
@@ -55,10 +54,11 @@ contains only the keys that the token can read.`,
 				return problem.New("remove --json, or specify a file with --output", "the --json summary and the export cannot both go to standard output")
 			}
 			prefix := strings.Join(args, "")
-			if len(args) > 0 && prefix == "" && !all {
-				if err := checkEmptyPrefix(cmd, true); err != nil {
-					return err
-				}
+			if err := checkEmptyPrefix(cmd, false); err != nil {
+				return err
+			}
+			if err := checkReplacedExport(cmd, output, prefix); err != nil {
+				return err
 			}
 			if err := checkMissingSlash(cmd, c, prefix, "all"); err != nil {
 				return err
@@ -94,16 +94,11 @@ contains only the keys that the token can read.`,
 				return err
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
-			// The file may outlive the outage, and nothing in it shows its age.
-			given := cmd.Flags().Changed
-			if meta.Node != "" && (!meta.StalenessKnown || meta.Staleness > client.StalenessLimit) && !given("stale") && !given("max-stale") && !given("rev") {
-				reportKeys(cmd.ErrOrStderr())(client.FollowerHealth{Stale: true, Meta: meta})
-			}
 			if partial { // otherwise the node rejects an incomplete export
 				warnIfTokenMissing(cmd, conn, c, prefix)
 			}
 			if !cmd.Flags().Changed("rev") { // only current locks can be listed
-				warnOfLocks(cmd, c, prefix, true, "an export does not record sessions, so an import makes such a key unlocked and permanent")
+				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
 			}
 			if !toFile {
 				return nil
@@ -124,7 +119,8 @@ contains only the keys that the token can read.`,
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
-	cmd.Flags().BoolVar(&all, "all", false, "confirm an empty PREFIX, or one such as app that matches both app/ and apple/")
+	cmd.Flags().Bool("force", false, "replace an export that has keys outside PREFIX")
+	cmd.Flags().Bool("all", false, "confirm an empty PREFIX, or one such as app that matches both app/ and apple/")
 	return cmd
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -56,9 +57,9 @@ If the leader or the connection is lost, unacknowledged records are retried
 until --timeout passes without progress. It is safe to repeat a failed import:
 records that were already imported change nothing.
 
-A record without a TTL removes the TTL of its key. A warning names such keys
-among the first 10,000 records, or among fewer on a slow link. Among the same
-records, a TTL for a locked key is a warning, or an error in strict mode.
+If a record would remove the TTL of its key, or add one to a locked key, the
+import stops in a terminal and in strict mode, and otherwise warns. A record that
+is marked as ephemeral is left out, because its key ends with a session.
 
 --prefix is added in front of each full key. To replace a prefix instead, use
 "holdfast send OLD/ --file FILE --to here/NEW/".`,
@@ -104,9 +105,10 @@ records, a TTL for a locked key is a warning, or an error in strict mode.
 				return cliutil.ProgressState{Records: last.Records, Bytes: last.Bytes, Done: counted.n.Load(), Total: in.Size, Waiting: waiting}
 			}
 			p.Show(state(""))
-			ttls := ttlCheck{cmd: cmd, client: c, prefix: prefix, budget: min(timeout, lookupTimeout)}
-			done, err := c.Import(cmd.Context(), ttls.inspect(cmd.Context(), parsePairs(counted)), client.ImportOptions{
+			force, _ := cmd.Flags().GetBool("force")
+			done, err := c.Import(cmd.Context(), parsePairs(counted), client.ImportOptions{
 				Prefix:     prefix,
+				KeepTTLs:   cliutil.MustConfirm(cmd, force),
 				BatchBytes: int(batch),
 				WaitFor:    opts,
 				Patience:   timeout,
@@ -114,7 +116,7 @@ records, a TTL for a locked key is a warning, or an error in strict mode.
 				Retrying:   func(err error, _ time.Duration) { p.Show(state(err.Error())) },
 			})
 			p.Clear()
-			ttls.warn(done.Records)
+			printImportNotes(cmd, done.ImportNotes, force)
 			if _, malformed := errors.AsType[*formatError](err); malformed {
 				return wrongFile(stoppedImport(err, done), path, recorded.head, exportKind)
 			}
@@ -130,13 +132,13 @@ records, a TTL for a locked key is a warning, or an error in strict mode.
 					return err
 				}
 			}
-			report := importReport{Records: done.Records, Bytes: done.Bytes, Index: done.Index, Retries: done.Retries, Seconds: p.Elapsed().Seconds()}
+			report := importReport{Records: done.Records - done.Ephemeral, Bytes: done.Bytes, Index: done.Index, Retries: done.Retries, Seconds: p.Elapsed().Seconds()}
 			retries := ""
 			if done.Retries > 0 {
 				retries = ", with " + units.Plural(done.Retries, "retry")
 			}
 			return conn.Line(cmd, report, "imported %s (%s) in %s (%s/s), up to index %d%s",
-				units.Plural(done.Records, "record"), units.Bytes(done.Bytes), units.Span(p.Elapsed()),
+				units.Plural(report.Records, "record"), units.Bytes(done.Bytes), units.Span(p.Elapsed()),
 				units.Bytes(uint64(float64(done.Bytes)/max(report.Seconds, 0.001))), done.Index, retries)
 		},
 	}
@@ -145,10 +147,23 @@ records, a TTL for a locked key is a warning, or an error in strict mode.
 	waits.add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")
-	cmd.Flags().Bool("force", false, "import a set-aside file, although that overwrites newer values")
+	cmd.Flags().Bool("force", false, "confirm removing TTLs, adding TTLs to locked keys, or importing a set-aside file")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd
+}
+
+// printImportNotes reports the keys that were left out and, unless they were confirmed, the changes of TTLs.
+func printImportNotes(cmd *cobra.Command, notes command.ImportNotes, confirmed bool) {
+	if notes.Ephemeral > 0 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", describeEphemeral(notes.Ephemeral))
+	}
+	if notes.LostTTLs > 0 && !confirmed {
+		cliutil.Warner(cmd)(fmt.Sprintf("the import has removed TTLs, so %s will no longer expire, such as %q", units.Plural(notes.LostTTLs, "key"), notes.FirstLostTTL))
+	}
+	if notes.ExpiringLock != "" && !confirmed {
+		cliutil.Warner(cmd)(fmt.Sprintf("%q now has both a lock and a TTL, and its expiry will interrupt the lock's holder", notes.ExpiringLock))
+	}
 }
 
 // stoppedImport returns an error that says where an import stopped, which records are imported, and
@@ -165,6 +180,9 @@ func stoppedImport(err error, done client.ImportResult) error {
 }
 
 func remedyOf(err error) string {
+	if errors.Is(err, command.ErrKeyExists) {
+		return "correct the ttl of its record or add --force, and import the file again"
+	}
 	if remedy := cliutil.Remedy(err); remedy != "" {
 		return remedy + ", and import the file again"
 	}
@@ -260,18 +278,19 @@ func parsePair(raw []byte) (client.Pair, string) {
 		return client.Pair{}, "not valid UTF-8"
 	}
 	var v struct {
-		Key   *string
-		Flags uint64
-		Value importValue
-		TTL   string
-		Op    any // of a change in a set-aside file
+		Key       *string
+		Flags     uint64
+		Value     importValue
+		TTL       string
+		Ephemeral bool
+		Op        any // of a change in a set-aside file
 
 		Namespace, Partition string
 		// These are the other fields of a record in the HTTP API. They are accepted and ignored.
 		LockIndex, CreateIndex, ModifyIndex, Session, Expires json.RawMessage
 	}
 	err := json.Unmarshal(raw, &v)
-	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL}
+	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL, Ephemeral: v.Ephemeral}
 	if v.Key != nil {
 		p.Key = *v.Key
 	}

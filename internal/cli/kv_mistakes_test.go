@@ -44,6 +44,7 @@ func TestKV_GuardsAgainstLikelyMistakes(t *testing.T) {
 		{"kv load cut.env env//app", "empty segment", "--allow-empty"},
 		{"kv import - --prefix env//", "empty segment", "--allow-empty"},
 		{"kv put env//a 1", "empty segment", "--allow-empty"},
+		{"kv load blank.env app", "no value for app/b", "--allow-empty"},
 		{"kv put app/a -", "erases", "--allow-empty"},
 		{`kv put app/a ""`, "erases", "--allow-empty"},
 	} {
@@ -53,7 +54,7 @@ func TestKV_GuardsAgainstLikelyMistakes(t *testing.T) {
 					l.request("PUT", "/v1/kv/"+key, "1")
 				}
 				t.Chdir(dirWith(t, map[string]string{
-					"cut.env": "a=1", "one/a": "1", "three/a": "1", "three/b": "1", "three/c": "1",
+					"blank.env": "a=1\nb=", "cut.env": "a=1", "one/a": "1", "three/a": "1", "three/b": "1", "three/c": "1",
 				}))
 			}
 			reset()
@@ -164,7 +165,7 @@ func TestKVImport_NamesKeysThatLoseTheirTTL(t *testing.T) {
 		succeed(t, "kv", "put", "--ttl", "1h", "app/"+key, "1")
 	}
 	input := `{"key":"first"}{"key":"kept","ttl":"1h"}{"key":"new"}` + strings.Repeat(`{"key":"plain"}`, 200) + `{"key":"last"}`
-	cli(t, input, "kv", "import", "--prefix", "app/").wantResult(t, 0, "no longer expire: app/first, app/last\n")
+	cli(t, input, "kv", "import", "--prefix", "app/").wantResult(t, 0, `2 keys will no longer expire, such as "app/first"`)
 }
 
 func TestFlags_EmptyValuesThatSelectADefaultAreReported(t *testing.T) {
@@ -235,8 +236,8 @@ func TestExclude_GuardsPatternsThatMatchNothing(t *testing.T) {
 		wantGuarded(t, line, cause)
 	}
 	wantNoWarning(t,
-		"kv sync c k/ --exclude /private --exclude x,y --exclude a[,]b --exclude /c/later --exclude c/",
-		"kv sync n n/ --exclude n/k --exclude n/later",
+		"kv sync c k/ --exclude /private --exclude x,y --exclude .git",
+		"kv sync n n/ --exclude n/k",
 		"kv pull web/ e --exclude web/secret --exclude x,y",
 	)
 }

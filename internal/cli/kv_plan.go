@@ -44,6 +44,8 @@ type planFlags struct {
 	waits                         waitFlags
 	dryRun, diff, atomic, all     bool
 	prune, allowEmpty, yes, force bool
+
+	listedAt uint64 // the revision on which the plan is based
 }
 
 func (f *planFlags) add(cmd *cobra.Command, source string) {
@@ -56,16 +58,17 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.atomic, "atomic", false, "change nothing unless all changes fit in one transaction")
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values, or an empty segment in PREFIX")
-	fs.BoolVar(&f.force, "force", false, "allow --prune to delete most or all of the existing keys")
+	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, and allow --prune to delete most or all of the existing keys")
 	fs.BoolVar(&f.all, "all", false, allHelp)
 	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
 }
 
 // planSource is the desired state of a prefix.
 type planSource struct {
-	name    string // of the file or directory
-	records []command.Record
-	skipped []string
+	name     string // of the file or directory
+	records  []command.Record
+	skipped  []string
+	excludes []string // the patterns of --exclude
 	// options returns the rules for the plan, given the keys that exist.
 	options func(stored []command.Record) keysync.Options
 	// ignores, unless nil, reports whether a stored key is outside the scope of the command.
@@ -97,8 +100,8 @@ type plannedChange struct {
 // check rejects flags that would have no effect, and returns the options for the last write.
 func (f *planFlags) check(cmd *cobra.Command) ([]client.WriteOption, error) {
 	switch {
-	case (f.yes || f.force) && !f.prune:
-		return nil, problem.New("add --prune, or remove the flag", "--yes and --force only apply to --prune")
+	case f.yes && !f.prune:
+		return nil, problem.New("add --prune, or remove the flag", "--yes only applies to --prune")
 	case f.dryRun && f.waits.wanted():
 		return nil, problem.New("remove one of them", "--dry-run writes nothing, and cannot be used with --await or --journaled")
 	}
@@ -160,6 +163,10 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	if err := checkVisible(cmd, prefix, hidden, f.prune); err != nil {
 		return nil, err
 	}
+	if err := checkExcludes(cmd, source.excludes, source.name, prefix, listed); err != nil {
+		return nil, err
+	}
+	f.listedAt = max(meta.Index, meta.Applied)
 	var stored []command.Record
 	for _, r := range listed {
 		if source.ignores == nil || !source.ignores(r.Key) {
@@ -188,7 +195,9 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 			return nil, err
 		}
 	}
-	warnOfLostAttributes(cmd, plan)
+	if err := checkAttributes(cmd, plan); err != nil {
+		return nil, err
+	}
 	for _, change := range plan.Changes {
 		// A document names each of its values, but a directory may have a stray file.
 		if kind := cliutil.SecretKind(change.New.Value); kind != "" && change.Action == keysync.Create && !source.replaces {
@@ -204,28 +213,15 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	return plan, nil
 }
 
-// warnOfLostAttributes names the keys from which the plan removes an attribute that a file cannot express.
-func warnOfLostAttributes(cmd *cobra.Command, plan *keysync.Plan) {
-	var ttls, flags []string
+// checkAttributes requires --force if the plan removes an attribute that a file cannot express.
+func checkAttributes(cmd *cobra.Command, plan *keysync.Plan) error {
+	var lost lostAttributes
 	for _, c := range plan.Changes {
-		if c.Action != keysync.Update {
-			continue
-		}
-		differing := c.Old.Content().Diff(c.New.Content())
-		if differing&command.AttrTTL != 0 {
-			ttls = append(ttls, c.Key)
-		}
-		isType := c.Old.Flags == 0 || c.Old.Flags >= command.DocumentFlags && c.Old.Flags < command.DocumentFlags+2*command.DocumentPlainName
-		if differing&command.AttrFlags != 0 && !isType {
-			flags = append(flags, c.Key)
+		if c.Action == keysync.Update {
+			lost.add(&c.Old, c.New.Content())
 		}
 	}
-	if len(ttls) > 0 {
-		cliutil.Warner(cmd)(lostTTLWarning + cliutil.Some(ttls, namesShown))
-	}
-	if len(flags) > 0 {
-		cliutil.Warner(cmd)("these keys lose the flags that another client has set: " + cliutil.Some(flags, namesShown))
-	}
+	return lost.guard(cmd, "leave them out of the source")
 }
 
 // checkEmpty holds a plan that erases values because the source, or an entry in it, is empty. That is
@@ -257,7 +253,7 @@ func (f *planFlags) checkEmpty(cmd *cobra.Command, prefix string, source planSou
 		}
 	}
 	if len(blanked) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has no value for %s, and the stored value is replaced\n", source.name, some(blanked))
+		return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("%s has no value for %s, and the stored value is replaced", source.name, some(blanked)), "check its contents")
 	}
 	return nil
 }
@@ -306,6 +302,10 @@ func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, p
 	f.waits.partial = true
 	applied, meta, err := plan.Apply(cmd.Context(), c, opts...)
 	if err == nil {
+		// A truncated source looks like a deliberate removal of its last keys.
+		if plan.Count(keysync.Delete) > 0 && !f.conn.JSON {
+			fmt.Fprintf(cmd.ErrOrStderr(), "note: to undo these changes, run holdfast undo %q --first-rev %d --last-rev %d\n", prefix, f.listedAt+1, meta.Index)
+		}
 		return meta.Index, f.waits.checkWrite(meta)
 	}
 	progress := fmt.Sprintf("%d of %d changes were applied", applied, len(plan.Changes))

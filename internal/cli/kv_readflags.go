@@ -129,13 +129,17 @@ func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
 	return opts, nil
 }
 
-// report warns about a response that is filtered or from an abandoned node, and with --verbose prints where the response came from and how old it is.
+// report warns about a response that is filtered, unexpectedly stale or from an abandoned node, and with --verbose prints where the response came from and how old it is.
 func (f *readFlags) report(w io.Writer, m client.Meta) {
 	if m.Filtered {
 		_, _ = fmt.Fprintln(w, "warning: some results are omitted because the token lacks permission to read them")
 	}
 	if m.WrongCluster {
 		_, _ = fmt.Fprintf(w, "warning: %s gets no updates, because its peers belong to another cluster, as they do after a rebuild; run `holdfast status` there\n", m.Node)
+	}
+	choseAge := f.stale || f.consistent || f.maxStale > 0 || f.rev > 0
+	if !choseAge && m.Node != "" && (!m.StalenessKnown || m.Staleness > client.StalenessLimit) {
+		reportKeys(w)(client.FollowerHealth{Stale: true, Meta: m})
 	}
 	if f.verbose {
 		_, _ = fmt.Fprintf(w, "result last changed at index %d; served by %s at %s (%s), which has applied revision %d; %s\n", m.Index, m.Node, m.Site, m.Address, m.Applied, age(m))

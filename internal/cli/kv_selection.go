@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -44,31 +45,22 @@ func hasEmptySegment(name string) bool {
 	return strings.Contains(strings.ReplaceAll(name, "://", ":"), "//")
 }
 
-// checkEmptyValue requires --allow-empty to replace a value with an empty one, which is what a failed
-// command in a pipeline produces. If the key cannot be read, the write reports the cause.
-func checkEmptyValue(cmd *cobra.Command, c *client.Client, key string, value []byte) error {
-	if len(value) > 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
-	defer cancel()
-	if old, _, err := c.Get(ctx, key); err == nil && len(old.Value) > 0 {
-		return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("the new value is empty, so it erases the value of %q", key), "check the command or file that produced it")
-	}
-	return nil
-}
-
 // checkMissingSlash requires the named flag if a prefix such as "app" matches both "app/" and other names,
 // such as "apple/", among the cluster's keys and the known ones. If the keys cannot be listed, the command
 // itself either reports the cause or does not need the right to list them.
 func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string, known ...string) error {
-	if !lacksSlash(prefix) {
+	if confirmed, _ := cmd.Flags().GetBool(flag); confirmed || !lacksSlash(prefix) {
 		return nil
 	}
-	if name := siblingOf(cmd, c, prefix, known...); name != "" {
-		return cliutil.Guard(cmd, flag, fmt.Sprintf("besides %q, the prefix %q also matches %q", prefix+"/", prefix, name), "end it with a slash")
+	return guardSibling(cmd, prefix, siblingOf(cmd, c, prefix, known...), flag)
+}
+
+// guardSibling requires the named flag unless sibling, a result of siblingOf, is empty.
+func guardSibling(cmd *cobra.Command, prefix, sibling, flag string) error {
+	if sibling == "" {
+		return nil
 	}
-	return nil
+	return cliutil.Guard(cmd, flag, fmt.Sprintf("besides %q, the prefix %q also matches %q", prefix+"/", prefix, sibling), "end it with a slash")
 }
 
 // lacksSlash reports whether prefix ends inside a segment of a key.
@@ -100,18 +92,27 @@ func checkPruneShare(cmd *cobra.Command, deleted, kept int, what string) error {
 	return cliutil.Guard(cmd, "force", fmt.Sprintf("--prune deletes %d of the %d %s", deleted, deleted+kept, what), "check that the source is complete and the prefix is right")
 }
 
-// guardHeldKey requires --force to delete a locked key, which bypasses the lock-delay of its session.
-func guardHeldKey(cmd *cobra.Command, key, session string) error {
-	return cliutil.Guard(cmd, "force", fmt.Sprintf("a session holds %q, and deleting the key frees the lock while its holder may still be running", key),
-		"run holdfast session destroy "+session+", which applies the lock-delay")
+// guardHeldKeys requires --force to delete keys that sessions hold, if there are any. The argument
+// session is "" if the holder is not known.
+func guardHeldKeys(cmd *cobra.Command, session string, held ...string) error {
+	if len(held) == 0 {
+		return nil
+	}
+	return cliutil.Guard(cmd, "force", "a session holds "+cliutil.Some(held, namesShown)+", and deleting a key takes the lock from a holder that may still be running",
+		"stop the holder or run holdfast session destroy "+cmp.Or(session, "ID"))
+}
+
+// heldKeys returns keys that start with prefix and that a session holds. Not every node can list them.
+func heldKeys(cmd *cobra.Command, c *client.Client, prefix string) []string {
+	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
+	defer cancel()
+	held, _, _ := c.LockedKeys(ctx, prefix, client.Stale())
+	return held
 }
 
 // warnOfLocks warns of the given consequence if a session holds key or, with recurse, a key that starts with it.
 func warnOfLocks(cmd *cobra.Command, c *client.Client, key string, recurse bool, consequence string) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
-	defer cancel()
-	locked, _, _ := c.LockedKeys(ctx, key, client.Stale()) // Not every node can list locks.
-	if locked = slices.DeleteFunc(locked, func(k string) bool { return !recurse && k != key }); len(locked) > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("a session holds %s; %s", cliutil.Some(locked, namesShown), consequence))
+	if held := slices.DeleteFunc(heldKeys(cmd, c, key), func(k string) bool { return !recurse && k != key }); len(held) > 0 {
+		cliutil.Warner(cmd)(fmt.Sprintf("a session holds %s; %s", cliutil.Some(held, namesShown), consequence))
 	}
 }

@@ -43,11 +43,8 @@ the command prints a warning. After an interruption, run it again.`,
 			if err != nil {
 				return err
 			}
-			if err := checkExcludes(cmd, filter.Exclude, args[0], prefix, nil); err != nil {
-				return err
-			}
 			return flags.run(cmd, prefix, planSource{
-				name: args[0], records: dir.Records, skipped: dir.Skipped,
+				name: args[0], records: dir.Records, skipped: dir.Skipped, excludes: filter.Exclude,
 				ignores: func(key string) bool { return dir.Folders[key] || filter.Skips(strings.TrimPrefix(key, prefix)) },
 				options: func([]command.Record) keysync.Options {
 					return keysync.Options{KeepFlags: true, Delete: func(string) bool { return flags.prune }}
@@ -62,6 +59,7 @@ the command prints a warning. After an interruption, run it again.`,
 
 func addFilterFlags(cmd *cobra.Command, f *keydir.Filter) {
 	cmd.Flags().BoolVar(&f.Hidden, "hidden", false, "include names that begin with a dot, except .git")
+	cmd.Flags().Bool("allow-unmatched", false, "accept an --exclude pattern that matches no file and no key")
 	cmd.Flags().StringArrayVar(&f.Exclude, "exclude", nil, "`pattern` of names that are neither written nor deleted, such as '*.md'; can be repeated")
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"time"
@@ -19,13 +20,13 @@ import (
 type waitFlags struct {
 	journals, sites string
 	wait            time.Duration
-	warn            func(string)
+	stderr          func() io.Writer
 	// partial is set if the awaited write may have only some of the keys that the command is about.
 	partial bool
 }
 
 func (f *waitFlags) add(cmd *cobra.Command) {
-	f.warn = func(text string) { cliutil.Warner(cmd)(text) }
+	f.stderr = cmd.ErrOrStderr
 	cmd.Flags().StringVar(&f.journals, "journaled", "", "journals that must have the write on disk: a,b for both, or 2:a,b,c for any two")
 	cmd.Flags().StringVar(&f.sites, "await", "", "`sites` that must have applied the write: all, or names and patterns such as 'shop-*,east'")
 	cmd.Flags().DurationVar(&f.wait, "wait", 0, "maximum time to wait for --journaled and --await (default 5s)")
@@ -90,12 +91,16 @@ func (f *waitFlags) checkExcluded(sites string, index uint64) error {
 	if sites == "" {
 		return nil
 	}
+	if f.sites == "all" { // It names no site, so it also suits a key that is meant for only some.
+		fmt.Fprintf(f.stderr(), "note: the edges of %s hold none of the written keys\n", cliutil.Printable(strings.ReplaceAll(sites, ",", ", ")))
+		return nil
+	}
 	err := problem.New("check the keys against holdfast sites policies, or use --await all", "the write is committed at index %d, but %w", index,
 		&command.Error{Code: command.ErrRevisionNotReached.Code, Message: "the edges of " + strings.ReplaceAll(sites, ",", ", ") + " hold none of its keys"})
 	if cliutil.Strict() && !f.partial {
 		return err
 	}
-	f.warn(err.Error())
+	fmt.Fprintln(f.stderr(), "warning:", cliutil.Printable(err.Error()))
 	return nil
 }
 

@@ -69,6 +69,8 @@ with empty data directories.`,
 					if err := checkCoverage(cmd.Context(), c, &a.SnapshotInfo, prefix); err != nil {
 						return err
 					}
+				} else if err := checkSavedSiblings(cmd, a, prefix); err != nil {
+					return err
 				}
 				switch {
 				case f.output != "" && folder != nil && a.Keys == 0:

@@ -30,18 +30,18 @@ type commandFlags struct {
 // declaredCommands has an entry for every command that has flags.
 var declaredCommands = map[string]commandFlags{
 	"kv get":          {args: []string{"a"}},
-	"kv list":         {args: []string{"a"}, unobservable: "keys"},                                          // the default
-	"kv put":          {notEmpty: "await journaled", args: []string{"a", "v"}, unobservable: "allow-empty"}, // needs an empty value
-	"kv delete":       {notEmpty: "await journaled", args: []string{"a"}, unobservable: "force"},            // needs a locked key
+	"kv list":         {args: []string{"a"}, unobservable: "keys"},                                                // the default
+	"kv put":          {notEmpty: "await journaled", args: []string{"a", "v"}, unobservable: "allow-empty force"}, // need an empty value, and a key with a TTL
+	"kv delete":       {notEmpty: "await journaled", args: []string{"a"}, unobservable: "force"},                  // needs a locked key
 	"kv incr":         {notEmpty: "await journaled idempotency-key"},
 	"kv renew":        {notEmpty: "await journaled"},
 	"kv cp":           {notEmpty: "await journaled"},
 	"kv mv":           {notEmpty: "await journaled"},
 	"kv history":      {args: []string{"a"}},
 	"kv watch":        {args: []string{"a"}},
-	"kv export":       {args: []string{"a"}, unobservable: "yes"},                                                          // needs an earlier file
+	"kv export":       {args: []string{"a"}, unobservable: "yes force"},                                                    // needs an earlier file
 	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch allow-empty force"}, // need a failing node, a large input, an empty one and a set-aside file
-	"txn":             {notEmpty: "await journaled", args: []string{"-"}, unobservable: "all"},                             // needs a delete-tree
+	"txn":             {notEmpty: "await journaled", args: []string{"-"}, unobservable: "all force"},                       // needs a delete-tree
 	"quota set":       {},
 	"backup require":  {notEmpty: "journaled"},
 	"quota list":      {},

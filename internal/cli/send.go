@@ -21,6 +21,7 @@ type jobFlags struct {
 	rate          cliutil.ByteSize
 	detach, quiet bool
 	yes, dryRun   bool
+	force         bool
 }
 
 func (f *jobFlags) add(cmd *cobra.Command) {
@@ -39,6 +40,8 @@ func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	cmd.Flags().Bool("all", false, allKeysHelp)
 	cmd.Flags().BoolVar(&f.spec.AllowEmpty, "allow-empty", false, "allow deleting all of the target's keys under a prefix that is empty at the source, or a target such as env//")
 	cmd.Flags().StringArrayVar(&f.except, "except", nil, "key `prefix` to exclude (repeatable)")
+	cmd.Flags().Bool("allow-unmatched", false, "accept an --except prefix that matches no key")
+	cmd.Flags().BoolVar(&f.force, "force", false, "confirm deleting most of the target's keys, or those after the end of an NDJSON export")
 	cmd.Flags().Var(&f.rate, "rate", "bandwidth limit in bytes per second, such as 10MiB (0 means no limit)")
 	cmd.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "list only the keys that need attention")
 }
@@ -61,9 +64,6 @@ func (f *jobFlags) complete(cmd *cobra.Command) (err error) {
 		if strings.HasSuffix(prefix, "*") { // it would exclude nothing
 			return problem.New("remove the *", "--except takes a prefix, and %q is a pattern", prefix)
 		}
-		if err := checkExceptList(cmd, f.spec.From.Prefix, prefix); err != nil {
-			return err
-		}
 	}
 	f.spec.Except, err = withoutPrefix(f.spec.From.Prefix, "--except", f.except)
 	return err
@@ -77,6 +77,9 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 		return err
 	}
 	if err := checkJobSlashes(cmd, c, &f.spec); err != nil {
+		return err
+	}
+	if err := checkExcepts(cmd, c, &f.spec); err != nil {
 		return err
 	}
 	if proceed, err := f.confirm(cmd, &f.spec, func(r *jobReport) error { return runComparison(c, r) }); !proceed {

@@ -23,9 +23,9 @@ func TestStrict_YesDoesNotConfirmLikelyMistakes(t *testing.T) {
 		{"undo", "app/", "--from", file, "--force", "--allow-empty"},
 		{"undo", "", "--from", file, "--force", "--all"},
 		{"send", "", "--to", other.cfg.HTTP, "--mode", "move", "--all"},
-		{"send", "", "--except", "app/secret/", "--to", other.cfg.HTTP, "--all"},
-		{"compare", file, "here", "--prefix", "", "--repair", "a-to-b", "--all"},
-		{"compare", file, "here/", "--repair", "a-to-b", "--all"},
+		{"send", "", "--except", "app/secret/", "--allow-unmatched", "--to", other.cfg.HTTP, "--all"},
+		{"compare", file, "here", "--prefix", "", "--repair", "a-to-b", "--force", "--all"},
+		{"compare", file, "here/", "--repair", "a-to-b", "--force", "--all"},
 	} {
 		l.request("DELETE", "/v1/kv/old/?recurse", "")
 		l.request("PUT", "/v1/kv/app/a", "1")

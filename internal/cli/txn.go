@@ -26,7 +26,6 @@ func newTxn() *cobra.Command {
 	var (
 		conn  cliutil.Conn
 		waits waitFlags
-		all   bool
 	)
 	cmd := &cobra.Command{
 		Use:   "txn FILE",
@@ -64,7 +63,7 @@ but --journaled or --await was not satisfied.`,
 			if err != nil {
 				return err
 			}
-			if err := checkTreeDeletes(cmd, c, ops, all); err != nil {
+			if err := checkTxn(cmd, c, ops); err != nil {
 				return err
 			}
 			res, meta, err := c.Txn(cmd.Context(), ops, opts...)
@@ -80,24 +79,9 @@ but --journaled or --await was not satisfied.`,
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.add(cmd)
-	cmd.Flags().BoolVar(&all, "all", false, "confirm a delete-tree with an empty Key, which deletes every key, or with a Key such as app that matches both app/ and apple/")
+	cmd.Flags().Bool("force", false, "confirm deleting a key that a session holds, or removing the TTL or the flags of a key")
+	cmd.Flags().Bool("all", false, "confirm a delete-tree with an empty Key, which deletes every key, or with a Key such as app that matches both app/ and apple/")
 	return cmd
-}
-
-// checkTreeDeletes asks for a confirmation if a delete-tree selects every key, or other keys through a missing slash.
-func checkTreeDeletes(cmd *cobra.Command, c *client.Client, ops []client.TxnOp, confirmed bool) error {
-	for i, op := range ops {
-		if confirmed || op.Verb != command.VerbDeleteTree {
-			continue
-		}
-		if op.Key == "" {
-			return cliutil.Guard(cmd, "all", fmt.Sprintf("operation %d is a delete-tree with an empty Key, which deletes every key", i), "set its Key to a prefix")
-		}
-		if err := checkMissingSlash(cmd, c, op.Key, "all"); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // parseTxn parses operations in the JSON form of the HTTP API.

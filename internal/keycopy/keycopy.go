@@ -106,8 +106,11 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 	for i := range sources {
 		from := &sources[i]
 		s.Result.Bytes += uint64(len(from.Key) + len(from.Value))
-		if r.Move && from.Session != "" {
-			return lockedError(from.Key)
+		if skip, err := r.skipsHeld(v, from); err != nil {
+			return err
+		} else if skip {
+			s.Result.Ephemeral++
+			continue
 		}
 		if r.checksSources() {
 			// For a move, a conditional delete would not do, because it also succeeds if the key is gone.
@@ -154,6 +157,24 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 	}
 	s.Ops = append(s.Ops, writes...)
 	return nil
+}
+
+// skipsHeld reports whether a source is left out because it ends with its session. It rejects such a key
+// if it is the only source, and any locked source of a move.
+func (r *Request) skipsHeld(v command.View, from *command.Record) (bool, error) {
+	if from.Session == "" {
+		return false, nil
+	}
+	if r.Move {
+		return false, lockedError(from.Key)
+	}
+	ephemeral, err := v.IsEphemeral(*from)
+	if ephemeral && !r.Recurse {
+		refusal := command.ErrKeyLocked.With("%q ends with its session, but a copy would be permanent", from.Key)
+		refusal.Hint = "to keep its value, read it and write it to the other key"
+		return false, refusal
+	}
+	return ephemeral, err
 }
 
 // checkListReplaced returns an error if keys under the target of a list would outlast the step, because

@@ -113,10 +113,14 @@ func (r *Request) preview(v command.View, last string) (total uint64, err error)
 	// sourceOf returns the record that would be written to a target key, if there is one.
 	sourceOf := func(target string) (command.Record, bool) {
 		from, err := v.Get(r.From + target[len(r.To):])
+		skip := false
+		if err == nil {
+			skip, err = r.skipsHeld(v, &from)
+		}
 		if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 			conflict = err
 		}
-		return from, err == nil
+		return from, err == nil && !skip
 	}
 	if r.Move {
 		err = v.Locks(r.From, func(key, _ string) bool { conflict = lockedError(key); return false })

@@ -80,6 +80,8 @@ func (c *copier) resolve(ctx context.Context, rules equality, pairs []pair) erro
 			c.to.tally.add(rules.result(p, c.to.index, command.OutcomeConflict), 0)
 		case p.from == nil:
 			absent = append(absent, p)
+		case rules.leavesOut(p):
+			c.to.tally.add(rules.result(p, c.to.index, skippedAs(c.mode)), 0)
 		case p.from.loaded():
 			c.add(ctx, *p.from, p.to)
 		default:

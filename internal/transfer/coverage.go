@@ -2,7 +2,9 @@ package transfer
 
 import (
 	"context"
+	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -26,7 +28,7 @@ func (t *Task) rejectEmptySource(ctx context.Context, from *Snapshot, _ Info, to
 		return err
 	}
 	for i, target := range t.To {
-		if it, err := firstItem(ctx, target); err != nil {
+		if it, err := firstItem(ctx, target, Range{}); err != nil {
 			return err
 		} else if it != nil {
 			return command.ErrInvalidJob.With("the source has no keys under its prefix, so all keys under the target's prefix would be deleted, such as %q: "+
@@ -53,4 +55,24 @@ func FirstOutside(ctx context.Context, store Store, prefix string) (*Item, error
 		}
 	}
 	return nil, nil
+}
+
+// FirstAfter returns the first key of a store that follows key, or nil if there is none.
+func FirstAfter(ctx context.Context, store Store, key string) (*Item, error) {
+	return firstItem(ctx, store, Range{From: boundAfter(key)})
+}
+
+// probeTimeout limits IsUnused, which only serves a warning.
+const probeTimeout = 3 * time.Second
+
+// IsUnused reports whether a store is known to have no keys, and no mirror that may bring some.
+func IsUnused(ctx context.Context, store Store) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	info, err := store.Info(ctx)
+	if err != nil || slices.ContainsFunc(info.Mirrors, func(m Owned) bool { return strings.HasPrefix(m.Prefix, info.Scope.Prefix) }) {
+		return false
+	}
+	it, err := firstItem(ctx, store, Range{})
+	return it == nil && err == nil
 }

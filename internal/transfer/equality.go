@@ -73,6 +73,20 @@ func (e equality) endsLock(p pair) bool {
 	return e.keepLocks && p.to != nil && p.to.Held && (p.from == nil || p.from.TTL != 0 && e.diff(p)&command.AttrTTL != 0)
 }
 
+// EndsWithSession is the Detail of a result for a key that the target lacks, and that a send leaves out.
+const EndsWithSession = "ends with its session, so a copy would be permanent"
+
+// leavesOut reports whether a send must not create the key. A mirror does, because it also copies the delete.
+func (e equality) leavesOut(p pair) bool { return e.sessions && p.to == nil && p.from.Ephemeral }
+
+// skippedAs returns the outcome of a key that a send leaves out. A move is incomplete without that key.
+func skippedAs(mode command.SendMode) command.Outcome {
+	if mode == command.ModeMove {
+		return command.OutcomeConflict
+	}
+	return command.OutcomeSkipped
+}
+
 // skips reports whether the pair is a folder marker that only one side can hold.
 func (e equality) skips(p pair) bool {
 	return e.noFolderMarker && (p.from == nil || p.to == nil) && cmp.Or(p.from, p.to).isFolderMarker()
@@ -84,6 +98,9 @@ func (e equality) result(p pair, target int, outcome command.Outcome) command.Ke
 	if e.endsLock(p) {
 		r.Detail = "kept at the target, because the change would end its lock"
 		return r
+	}
+	if p.to == nil && p.from.Ephemeral {
+		r.Detail = EndsWithSession
 	}
 	if p.from == nil || p.to == nil {
 		return r

@@ -67,7 +67,7 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 		return targetMirrored(&to[0].Mirrors[i].Mirror)
 	}
 	if !replace {
-		if it, err := firstItem(ctx, target); it != nil {
+		if it, err := firstItem(ctx, target, Range{}); it != nil {
 			return command.ErrInvalidJob.With("the target already has keys under its prefix, such as %q, and the mirror would overwrite or delete them: use --replace to allow this", to[0].Scope.Prefix+it.Key)
 		} else if err != nil {
 			return err
@@ -88,14 +88,14 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 	return err
 }
 
-// firstItem returns the first key of a store, or nil if the store is empty.
-func firstItem(ctx context.Context, store Store) (*Item, error) {
+// firstItem returns the first key of a store in a range, or nil if there is none.
+func firstItem(ctx context.Context, store Store, r Range) (*Item, error) {
 	s, err := store.Snapshot(ctx, SnapshotOptions{Live: true})
 	if err != nil {
 		return nil, err
 	}
 	defer s.Close()
-	p, err := s.read(ctx, Query{Limit: 1})
+	p, err := s.read(ctx, Query{Range: r, Limit: 1})
 	if len(p.Items) == 0 {
 		return nil, err
 	}

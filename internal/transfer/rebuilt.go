@@ -12,7 +12,7 @@ import (
 // manyLost is the number of missing keys at or above which an interruption alone is reason to suspect a rebuild.
 const manyLost = 10
 
-// checkNotRebuilt stops a mirror whose source has lost most of its keys in a rebuild, a restore or a
+// checkNotRebuilt stops a mirror whose source has lost keys in a rebuild, a restore or a
 // rollback, so that a resync does not delete their only copy. The identity check cannot catch this case,
 // because a restored cluster keeps its identity, and so may a rebuilt Consul or etcd cluster.
 //
@@ -26,9 +26,12 @@ func (m *Mirror) checkNotRebuilt(ctx context.Context, from *Snapshot) error {
 		return err
 	}
 	lost, kept, err := m.countLost(ctx, from, func(string) {})
+	// An older release does not report its oldest revision, so its compactions look like rollbacks.
+	certain := wentBack && (m.fromInfo.Index != 0 || m.fromInfo.Oldest != 0 || m.fromInfo.TTLs)
 	switch {
 	case err != nil:
 		return err
+	case lost > 0 && certain:
 	case lost <= kept && wentBack:
 		return m.noteNewerState(ctx)
 	case lost <= kept:
@@ -46,7 +49,7 @@ func (m *Mirror) checkNotRebuilt(ctx context.Context, from *Snapshot) error {
 
 // errRebuilt returns the error that stops a mirror. sign says why the source is suspect.
 func errRebuilt(sign string, lost, kept uint64) error {
-	return command.ErrInvalidJob.With("the source %s and now lacks most of the target's keys (%d of %d), so it may have been restored or rebuilt, and nothing was deleted at the target: "+
+	return command.ErrInvalidJob.With("the source %s and now lacks keys that the target has (%d of %d), so it may have been restored or rebuilt, and nothing was deleted at the target: "+
 		"put the keys back at the source and resume the job, or, if the keys are meant to be gone, remove the job and create it again with --replace",
 		sign, lost, lost+kept)
 }

@@ -21,7 +21,7 @@ func runBriefly(t *testing.T, from, to *Cluster) (note string, err error) {
 	return note, err
 }
 
-func TestMirror_KeepsTheNewerCopyIfSourceLostMostKeys(t *testing.T) {
+func TestMirror_KeepsTheNewerCopyIfSourceLostKeys(t *testing.T) {
 	const newer = "a=2 b=2 c=2"
 	for _, c := range []struct {
 		name, history, want string
@@ -30,7 +30,8 @@ func TestMirror_KeepsTheNewerCopyIfSourceLostMostKeys(t *testing.T) {
 		{name: "at a lower revision", want: newer},
 		{name: "past its old revision", history: "a=0 a=1 a=3", want: newer},
 		{name: "after an interrupted resync", history: "a=1", want: newer, interrupted: true},
-		{name: "with most keys", history: "a=1 b=1", want: "a=1 b=1"},
+		{name: "with most keys", history: "a=1 b=1", want: newer},
+		{name: "with all keys", history: "a=1 b=1 c=1", want: "a=1 b=1 c=1"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			source, rolledBack, target := newNode(t, "a"), newNode(t, "a"), newNode(t, "b")

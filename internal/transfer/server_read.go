@@ -143,6 +143,9 @@ func (t *viewTable) item(ch *command.Change) Item {
 		Key: rec.Key[len(t.scope.Prefix):], Value: rec.Value, Size: uint64(len(rec.Value)), Flags: rec.Flags,
 		Revision: ch.At.Revision, Deleted: ch.Deleted, Held: rec.Session != "", TTL: rec.TTL,
 	}
+	if it.Held {
+		it.Ephemeral, _ = t.view.IsEphemeral(*rec) // Without its session, the key counts as an ordinary lock.
+	}
 	if !bytes.Equal(ch.Author, t.author) {
 		t.author, t.written = ch.Author, cmp.Or(command.DecodeAuthor(ch.Author), &command.Author{}).Written
 	}

@@ -63,6 +63,8 @@ func (t *Task) previewPair(rules equality, target int, p pair) {
 		r.Outcome = command.OutcomeConflict
 	case p.from == nil:
 		r.Detail = "would be deleted at the target"
+	case rules.leavesOut(p):
+		r.Outcome = skippedAs(mode)
 	case p.to == nil:
 		r.Detail = "would be created"
 	case mode == command.ModeKeep || mode == command.ModeMove || rules.onlyHeld(p):

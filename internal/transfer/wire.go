@@ -22,7 +22,8 @@ const (
 	bitDeleted = 1 << iota
 	bitHeld
 	bitHashed
-	bitTTL // older releases cannot decode this; see Request.TTLs
+	bitTTL       // older releases cannot decode this; see Request.TTLs
+	bitEphemeral // older releases ignore this
 )
 
 const (
@@ -120,6 +121,9 @@ func appendItem(b []byte, it, prev *Item) []byte {
 	if it.Deleted {
 		bits |= bitDeleted
 	}
+	if it.Ephemeral {
+		bits |= bitEphemeral
+	}
 	if it.Held {
 		bits |= bitHeld
 	}
@@ -142,7 +146,7 @@ func appendItem(b []byte, it, prev *Item) []byte {
 func takeItem(f *bytesutil.Fields, prev *Item) Item {
 	bits := f.Byte()
 	it := Item{
-		Deleted: bits&bitDeleted != 0, Held: bits&bitHeld != 0, Key: string(f.Bytes()), Flags: f.Uvarint(),
+		Deleted: bits&bitDeleted != 0, Held: bits&bitHeld != 0, Ephemeral: bits&bitEphemeral != 0, Key: string(f.Bytes()), Flags: f.Uvarint(),
 		Revision: prev.Revision + uint64(f.Varint()), Written: prev.Written + f.Varint(),
 	}
 	if bits&bitTTL != 0 {

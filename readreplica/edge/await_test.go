@@ -20,7 +20,7 @@ func TestAwait_NamesTheSitesThatHoldNoneOfTheKeys(t *testing.T) {
 			if got, _, _ := strings.Cut(rest, `"`); got != want {
 				w.Errorf("an import of %s: %s", key, body)
 			}
-			if _, meta, err := n1.kv().Put(w.ctx, key, nil, client.Await("shop-*", 0)); err != nil || meta.ExcludedSites != want {
+			if _, meta, err := n1.kv().Put(w.ctx, key, nil, client.Await("", 0)); err != nil || meta.ExcludedSites != want {
 				w.Errorf("a put of %s excludes %q: %v", key, meta.ExcludedSites, err)
 			}
 		}

@@ -3,6 +3,7 @@ package subset
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -33,6 +34,18 @@ func (v *View) Session(id string) (command.Session, error) {
 		return command.Session{}, cmp.Or(err, error(command.ErrSessionNotFound))
 	}
 	return sessionOf(e)
+}
+
+// IsEphemeral reports whether a session of the site with command.BehaviorDelete holds the record.
+func (v *View) IsEphemeral(rec command.Record) (bool, error) {
+	if rec.Session == "" {
+		return false, nil
+	}
+	s, err := v.Session(rec.Session)
+	if errors.Is(err, command.ErrSessionNotFound) {
+		return false, nil
+	}
+	return s.Behavior == command.BehaviorDelete, err
 }
 
 // Sessions calls fn for each session of the site, in the order of their IDs, until fn returns false.

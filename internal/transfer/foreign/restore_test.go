@@ -143,8 +143,8 @@ func TestMirror_StopsIfSourceAppearsRebuilt(t *testing.T) {
 		{few, "app/new=1", few},
 		{few, busy, few},
 		{many, busy + "app/new=1", many},
-		{few, "app/a=1 app/b=2", "app/a=1 app/b=2"}, // a restore
-		{few, busy + "app/a=1", "app/a=1"},          // a few deletes
+		{few, "app/a=1 app/b=2", few},      // a restore
+		{few, busy + "app/a=1", "app/a=1"}, // a few deletes
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			m := newEtcdMirror(t, c.before)

@@ -93,7 +93,11 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	if err == nil {
 		m.logJob("job created", r, transfer.AuthorFields(by)...)
 	}
-	return r.job(nil), err
+	job := r.job(nil)
+	if err == nil && spec.IsPreview() {
+		job.Unmatched = m.unmatchedExcepts(ctx, r, credentials)
+	}
+	return job, err
 }
 
 // logJob logs a lifecycle event of a job. Comparisons are not logged, because they write nothing.

@@ -30,6 +30,28 @@ func (m *Manager) open(ctx context.Context, r *record, tally *transfer.Counter) 
 	if err != nil {
 		return nil, err
 	}
+	return m.openWith(r, credentials, tally)
+}
+
+// unmatchedExcepts returns the excluded prefixes of a job under which none of its stores has a key.
+func (m *Manager) unmatchedExcepts(ctx context.Context, r *record, credentials []command.Credentials) []string {
+	return slices.DeleteFunc(slices.Clone(r.Spec.Except), func(except string) bool {
+		probe := &record{Author: r.Author, Spec: command.JobSpec{From: r.Spec.From, To: slices.Clone(r.Spec.To)}}
+		for _, e := range endpoints(&probe.Spec) {
+			e.Prefix += except
+		}
+		t, err := m.openWith(probe, credentials, &transfer.Counter{})
+		if err != nil {
+			return true
+		}
+		defer t.close()
+		used := func(s transfer.Store) bool { return !transfer.IsUnused(ctx, s) }
+		return used(t.From) || slices.ContainsFunc(t.To, used)
+	})
+}
+
+// openWith is like open, given the credentials of each endpoint.
+func (m *Manager) openWith(r *record, credentials []command.Credentials, tally *transfer.Counter) (*task, error) {
 	t, author, ownLimit := &task{Task: transfer.Task{Spec: r.Spec, Counter: tally, Known: r.Stores}}, r.Author, transfer.NewLimit(r.Spec.Rate)
 	author.Reason = cmp.Or(r.Spec.Reason, string(r.Spec.Kind)+" "+r.Spec.ID)
 	var stores []transfer.Store

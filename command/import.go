@@ -1,0 +1,26 @@
+package command
+
+import "cmp"
+
+// HeaderKeepTTLs is the request header that makes an import stop at a record that would remove the TTL of
+// its key, or add one to a locked key. It is not a parameter, so that earlier versions ignore it.
+const HeaderKeepTTLs = "X-Holdfast-Keep-Ttls"
+
+// ImportNotes reports the effects of an import that its user may not expect.
+type ImportNotes struct {
+	// Ephemeral is the number of records that were left out because their keys end with a session.
+	Ephemeral uint64 `json:",omitempty"`
+	// LostTTLs is the number of keys that have lost their TTL, and FirstLostTTL is the first of them.
+	LostTTLs     uint64 `json:",omitempty"`
+	FirstLostTTL string `json:",omitempty"`
+	// ExpiringLock is the first locked key that has been given a TTL.
+	ExpiringLock string `json:",omitempty"`
+}
+
+// Add adds the notes on later records.
+func (n *ImportNotes) Add(later ImportNotes) {
+	n.Ephemeral += later.Ephemeral
+	n.LostTTLs += later.LostTTLs
+	n.FirstLostTTL = cmp.Or(n.FirstLostTTL, later.FirstLostTTL)
+	n.ExpiringLock = cmp.Or(n.ExpiringLock, later.ExpiringLock)
+}

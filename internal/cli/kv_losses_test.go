@@ -1,0 +1,137 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+func TestExclusions_MustMatchSomething(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/secret", "k/local")
+	source := os.Getenv("HOLDFAST_HTTP_ADDR")
+	t.Chdir(dirWith(t, map[string]string{"c/a": "1"}))
+	succeed(t, "kv", "export", "-o", "file")
+	for _, line := range []string{
+		"send app/ --to here/x/ --except app/secrte",
+		"send app/ --to here/x/ --except app/a,secret",
+		"send app/ --file file --to here/x/ --except app/secrte",
+		"compare here/app/ here/x/ --repair a-to-b --yes --except app/secrte",
+		"kv pull app/ d --exclude /app/secret",
+		"kv sync c k/ --exclude locl",
+	} {
+		wantGuarded(t, line, "matches no")
+		wantNoWarning(t, line+" --allow-unmatched")
+	}
+	wantNoWarning(t, "kv sync c k/ --exclude local --exclude *.tmp", "send app/ --to here/k/ --except app/local --except app/a",
+		"send app/ --file file --to here/y/ --except app/secret")
+	startNodeWithKeys(t, newSingleNode(t))
+	wantLine(t, "mirror app/ --except app/secrte --from "+source, 1, "matches no")
+	wantNoWarning(t, "mirror app/ --except app/secret --from "+source)
+}
+
+func TestRepair_GuardsAnUnrelatedOrTruncatedSource(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b", "app/c", "db/x", "web/x", "dns/x")
+	t.Chdir(t.TempDir())
+	wantGuarded(t, "send app/ --to here/db/ --mode repair --yes", "1 of the 1 keys")
+	wantGuarded(t, "compare here/web/ here/app/ --repair b-to-a --yes", `such as "web/x"`)
+	wantLine(t, "send app/ --to here/dns/ --mode repair --yes --force", 0, "deleted   dns/x")
+	lines := strings.SplitAfter(succeed(t, "kv", "export", "app/", "--format", "ndjson").out, "\n")
+	t.Chdir(dirWith(t, map[string]string{"cut": lines[0] + lines[1]}))
+	wantGuarded(t, "compare cut here --prefix app/ --repair a-to-b --yes", "truncated")
+	wantNoWarning(t, "send app/ --to here/db/ --mode repair --yes", "send app/ --to here/new/ --mode repair --yes")
+}
+
+func TestPrune_SaysHowToUndoIt(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b")
+	t.Chdir(dirWith(t, map[string]string{"cut.env": "a=1"}))
+	_, undo, _ := strings.Cut(succeed(t, "kv", "load", "--prune", "cut.env", "app").err, "run holdfast ")
+	wantLine(t, undo+" --yes", 0, "")
+	succeed(t, "kv", "get", "app/b")
+}
+
+func TestOutput_GuardsTheWrongPrefix(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "apple/a")
+	t.Chdir(t.TempDir())
+	wantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f", "kv export -o f", "snapshot save s")
+	wantGuarded(t, "kv export apple/ -o f", `"app/a"`)
+	wantGuarded(t, "restore --from s --prefix app -o part", `also matches "apple/a"`)
+	wantNoWarning(t, "kv export app/ -o f --force", "restore --from s --prefix app -o all --all", "restore --from s --prefix apple -o one")
+}
+
+func TestWrites_GuardAttributesAndLocks(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l)
+	session := strings.TrimSpace(succeed(t, "session", "create").out)
+	t.Chdir(dirWith(t, map[string]string{
+		"dir/k": "1", "set": `[{"KV":{"Verb":"set","Key":"ttl/k"}}]`, "index": `[{"KV":{"Verb":"delete","Key":"k","Index":7}}]`,
+		"delete": `[{"KV":{"Verb":"delete","Key":"a/k"}}]`, "tree": `[{"KV":{"Verb":"delete-tree","Key":"b/"}}]`,
+		"own":   fmt.Sprintf(`[{"KV":{"Verb":"check-session","Key":"d/k","Session":%q}},{"KV":{"Verb":"delete","Key":"d/k"}}]`, session),
+		"large": strings.Repeat(`{"key":"other"}`, 11_000) + `{"key":"ttl/k"}`,
+	}))
+	for _, line := range []string{"kv put ttl/k 2", "txn set", "kv sync dir ttl", "kv import large"} {
+		wantNoWarning(t, "kv put ttl/k 1 --ttl 1h", "kv put ttl/k 1 --ttl 2h")
+		wantGuarded(t, line, "no longer expire")
+		wantNoWarning(t, "kv put ttl/k 1 --ttl 1h", line+" --force")
+	}
+	wantNoWarning(t, "kv put f 1 --flags 7", "kv put f 1 --flags 0", "kv put f 1 --flags 7")
+	wantGuarded(t, "kv put f 2", "flags")
+	for _, key := range []string{"a/k", "b/k", "c/k", "d/k", "e/k"} {
+		l.request("PUT", "/v1/kv/"+key+"?acquire="+session, "1")
+	}
+	for _, line := range []string{"txn delete", "txn tree", "kv delete --recurse --yes c/"} {
+		wantGuarded(t, line, "a session holds")
+	}
+	wantNoWarning(t, "txn own", "kv delete --recurse --yes --force e/")
+	wantGuarded(t, "txn index", "ignores its Index")
+}
+
+func TestCopies_LeaveOutKeysThatEndWithTheirSession(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "app/a")
+	t.Chdir(t.TempDir())
+	for key, behavior := range map[string]string{"app/e/k": "delete", "app/lock": "release"} {
+		l.request("PUT", "/v1/kv/"+key+"?acquire="+strings.TrimSpace(succeed(t, "session", "create", "--behavior", behavior).out), "1")
+	}
+	succeed(t, "kv", "export", "-o", "export")
+	succeed(t, "snapshot", "save", "snapshot")
+	for i, line := range []string{
+		"kv cp --recurse app/ %d/app/", "send app/ --to here/%d/app/", "kv import export --prefix %d/", "export app/ --once --mode repair --to here/%d/app/",
+		"send app/ --file export --to here/%d/app/", "send app/ --file snapshot --to here/%d/app/",
+	} {
+		wantLine(t, fmt.Sprintf(line, i), 0, "session")
+		cli(t, "", "kv", "list", fmt.Sprint(i, "/")).wantOutput(t, fmt.Sprintf("%d/app/a\n%[1]d/app/lock\n", i))
+	}
+	wantLine(t, "kv cp app/e/k none/k", 1, "ends with its session")
+	wantLine(t, "kv cp --recurse app/e/ none/", 0, "copied 0 keys")
+	l.request("PUT", "/v1/bulk/none/", succeed(t, "kv", "export", "app/e/").out)
+	cli(t, "", "kv", "list", "none/").wantOutput(t, "")
+}
+
+func TestKV_NamesWhatASiteLacks(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Holdfast-Node", "e1") // without a staleness, as after a restart in a partition
+		w.Header().Set("X-Holdfast-Excluded-Sites", "shop-1")
+		w.Header().Set("X-Consul-Index", "5")
+		switch {
+		case r.Method == http.MethodPut:
+			_, _ = io.WriteString(w, "true")
+		case r.URL.Query().Has("keys"):
+			_, _ = io.WriteString(w, `["a"]`)
+		default:
+			_, _ = io.WriteString(w, `[{"Key":"a"}]`)
+		}
+	}))
+	defer node.Close()
+	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantOnStderr(t, 0, "out of date", "kv", "get", "a")
+	wantOnStderr(t, 0, "out of date", "kv", "list")
+	wantNoWarning(t, "kv get a --stale")
+	wantOnStderr(t, 0, "shop-1", "kv", "put", "a", "1", "--await", "all")
+}
