@@ -25,7 +25,7 @@ func TestWebUI_EverydayTasks(t *testing.T) {
 		"keyboard and search": keyboardAndSearch, "rights": rights, "locks": locks, "line ends": lineEnds, "mirrored": mirrored,
 		"flags in conflicts": flagsInConflicts, "folder changes before delete": folderChangesBeforeDelete, "export comes back": exportComesBack,
 		"enter is safe": enterIsSafe, "indent and copy": indentAndCopy, "line numbers": lineNumbers, "tree and counts": treeAndCounts,
-		"source changes": sourceChanges,
+		"source changes": sourceChanges, "lifetimes": lifetimes,
 	} {
 		t.Run(name, func(t *testing.T) { job(c.in(t)) })
 	}

@@ -55,6 +55,17 @@ func exportComesBack(c cluster) {
 	c.answers("kv/"+key+"?", `"Flags":18446744073709551615,"Value":"AP8NCg=="`)
 }
 
+func lifetimes(c cluster) {
+	c.put("life/ttl?ttl=1h", "old", "life/sub/lock?acquire="+c.session("life"), "")
+	p := c.editor().opens("keys/life/")
+	p.clicks("Import…").uploads("life.json", `{"key":"life/ttl","value":"bmV3"}{"key":"life/e","ephemeral":true}`).sees("The first key becomes life/ttl")
+	p.clicks("Import").sees("would no longer expire")
+	c.has("life/ttl", "old")
+	p.clicks("Allow adding and removing TTLs", "Import").sees("Imported 1 key", "Left out 1 key")
+	c.has("life/ttl", "new")
+	p.clicks("Delete…").sees("A session holds life/sub/lock", "To confirm, type")
+}
+
 func mirrored(c cluster) {
 	c.put("owner/k", "theirs", "tenant/copy/own/k", "ours")
 	eventually(c.t, func() error { // the job may exist even if the response was lost

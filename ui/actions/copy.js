@@ -3,7 +3,7 @@
 import { checkName, request } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
-import { lastPart, number, plural } from "../kit/format.js";
+import { lastPart, leftOut, number, plural } from "../kit/format.js";
 import { field, input, toast } from "../kit/parts.js";
 
 const asFolder = (text) => text.replace(/[^/]$/, "$&/");
@@ -45,6 +45,7 @@ export function copy(entries, { move = false, folder = "" } = {}) {
     const inside = several && entries.find((entry) => entry.Folder && asFolder(to).startsWith(entry.Key));
     if (inside) throw new Error(`Choose a folder outside of ${inside.Key}`);
     if (!move) [finished, done] = [0, 0]; // The sources still exist, and the destination may have changed.
+    let ephemeral = 0;
     try {
       for (; finished < entries.length; finished++) {
         const { Key, Folder = false } = entries[finished];
@@ -52,7 +53,8 @@ export function copy(entries, { move = false, folder = "" } = {}) {
         let total = done;
         for await (const step of steps(route, what, { reason, signal })) {
           total += step.Total ?? 0;
-          done += step.Keys;
+          ephemeral += step.Ephemeral ?? 0;
+          done += step.Keys - (step.Ephemeral ?? 0);
           say(`${did} ${number(done)} of ${plural(Math.max(done, total), "key")}…`);
         }
       }
@@ -61,7 +63,7 @@ export function copy(entries, { move = false, folder = "" } = {}) {
       const advice = error.code === "source_changed" ? "" : " before the error. Try again for the remaining keys";
       throw Object.assign(error, done && { outcome: `${did} ${plural(done, "key")}${advice}.` });
     }
-    toast(`${did} ${plural(done, "key")}`);
+    toast(`${did} ${plural(done, "key")}${leftOut(ephemeral)}`);
     return targets[0];
   }
 

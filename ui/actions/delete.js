@@ -1,6 +1,6 @@
 // Deleting keys and folders. A delete is a single revision, so it can be undone in one step.
 
-import { count, transact } from "../kit/api.js";
+import { count, get, path, transact } from "../kit/api.js";
 import { dialog, reasonField, typed } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
 import { name, plural, size } from "../kit/format.js";
@@ -12,6 +12,13 @@ const manyKeys = 1000; // at this count, the user must type a confirmation
 
 const measure = (entries, query, signal) => Promise.all(entries.map((e) => (e.Folder ? count(e.Key, query, signal) : { Keys: 1, Bytes: e.Bytes })));
 
+/** heldKeys returns the keys in an entry that a session holds. */
+async function heldKeys({ Key, Folder, Locked }) {
+  if (!Folder) return Locked ? [Key] : [];
+  const found = await get(path("locks", Key)).catch(() => null); // Not every node can list locks.
+  return found?.Locks.map((lock) => lock.Key) ?? [];
+}
+
 /**
  * remove deletes entries of a listing after confirmation, and reports whether it did. If a folder has gained keys
  * since the user saw the count, remove asks again with the new amounts in grown. It does so only once, because a busy
@@ -19,6 +26,7 @@ const measure = (entries, query, signal) => Promise.all(entries.map((e) => (e.Fo
  */
 export async function remove(entries, grown) {
   const amounts = grown ?? await measure(entries);
+  const held = (await Promise.all(entries.map(heldKeys))).flat();
   const total = (what, all = amounts) => all.reduce((sum, amount) => sum + amount[what], 0);
   const keys = plural(total("Keys"), "key");
   const undoable = !state.edge || entries.every((e) => !e.Folder); // An edge does not serve /v1/undo.
@@ -29,9 +37,10 @@ export async function remove(entries, grown) {
       grown && notice("warn", "Nothing was deleted: keys were added while this dialog was open.", "If you continue, any further new keys are deleted too."),
       h("ul.card.scrolls.entries", entries.map((e, i) =>
         h("li", icon(e.Folder ? "folder" : "key"), name(e.Key), h("span.muted.far", e.Folder ? plural(amounts[i].Keys, "key") : size(e.Bytes))))),
-      entries.some((e) => e.Locked) && notice("warn", "A selected key is locked by a session.", "Deleting the key releases the lock, and Undo does not restore the lock."),
+      held.length > 0 && notice("warn", `A session holds ${held[0]}${held.length > 1 ? ` and ${plural(held.length - 1, "other key")}` : ""}.`,
+        "Deleting a key takes the lock from a holder that may still be running, and Undo does not restore the lock."),
       h("p.muted", `You can undo this${undoable ? "" : " at a voter or a learner,"} for as long as the history is kept.`),
-      total("Keys") >= manyKeys && typed("delete"),
+      (total("Keys") >= manyKeys || held.length > 0) && typed("delete"),
       reasonField(),
     ],
     choices: [{

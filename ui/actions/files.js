@@ -3,10 +3,12 @@
 import { path, read, records, request } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
 import { download, fill, h } from "../kit/dom.js";
-import { lastPart, name, plural } from "../kit/format.js";
+import { lastPart, leftOut, name, plural } from "../kit/format.js";
 import { field, linkButton, notice, select, toast } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { held, holdsAll, pulse, state } from "../kit/state.js";
+
+const asideStart = '{"revision":'; // the first bytes of a set-aside file
 
 const stemOf = (prefix) => lastPart(prefix).replace("/", "") || "holdfast";
 
@@ -24,18 +26,28 @@ async function inUTF8(file) {
   return new Response(file.stream().pipeThrough(new TextDecoderStream(encoding)).pipeThrough(new TextEncoderStream())).blob();
 }
 
-async function upload({ file, under = "", reason, signal, say }) {
+/** hintFor replaces the node's hint about a TTL, which names a header. */
+const hintFor = (code, hint) => (code === "key_exists" ? "Correct the ttl of its record, or select Allow adding and removing TTLs." : hint);
+
+async function upload({ file, under = "", changeTTLs, reason, signal, say }) {
+  if (await file.slice(0, asideStart.length).text() === asideStart) {
+    throw Object.assign(new Error("This is a set-aside file, and importing it would overwrite newer values"), { hint: "Use holdfast journal recover." });
+  }
   await pulse();
   const before = state.revision;
   let last = { Done: 0 };
-  for await (last of records(await request(path("bulk", under), { method: "PUT", body: await inUTF8(file), reason, signal }))) {
+  const headers = changeTTLs ? {} : { "X-Holdfast-Keep-TTLs": "true" };
+  const reply = await request(path("bulk", under), { method: "PUT", body: await inUTF8(file), headers, reason, signal })
+    .catch((error) => Promise.reject(Object.assign(error, { hint: hintFor(error.code, error.hint) })));
+  for await (last of records(reply)) {
     say(`Imported ${plural(last.Done, "key")}…`);
   }
   if (last.Errors?.length !== 0) {
-    const { message = "The import was interrupted", hint } = last.Errors?.[0] ?? {};
-    throw Object.assign(new Error(message), { hint, outcome: `Imported at least ${plural(last.Done, "key")}. You can import the file again.` });
+    const { message = "The import was interrupted", error, hint } = last.Errors?.[0] ?? {};
+    throw Object.assign(new Error(message), { hint: hintFor(error, hint), outcome: `Imported at least ${plural(last.Done, "key")}. You can import the file again.` });
   }
-  toast(`Imported ${plural(last.Done, "key")}`, linkButton("View before the import", link("keys", under, { rev: before })));
+  if (last.Done === 0) throw new Error("Nothing was imported, because the file has no records.");
+  toast(`Imported ${plural(last.Done - (last.Ephemeral ?? 0), "key")}${leftOut(last.Ephemeral)}`, linkButton("View before the import", link("keys", under, { rev: before })));
 }
 
 /**
@@ -77,7 +89,8 @@ export function importFolder(prefix) {
       field("Export file (JSON or NDJSON)", h("input", { type: "file", name: "file", required: true, autofocus: true, onchange: look })),
       prefix && field("Key names", under),
       example,
-      notice("info", "Existing keys with the same names are overwritten.", "Their old values stay in the history. Other keys are not changed."),
+      notice("info", "Existing keys with the same names are overwritten, even if they are locked.", "Their old values stay in the history. Other keys are not changed."),
+      h("label", h("input", { type: "checkbox", name: "changeTTLs" }), " Allow adding and removing TTLs"),
       reasonField("", false),
     ],
     choices: [{ label: "Import", risky: () => true, run: upload }],

@@ -74,7 +74,8 @@ function endpointField(side) {
 /** preview runs the comparison that lists what a job would change, and removes that comparison again. */
 async function preview({ Kind, Mode, From, To, Except, Rate }, signal, say) {
   // The request is not aborted, because the comparison could then not be removed.
-  let job = await (await send("POST", "jobs", { json: { Kind: "compare", Mode: Kind === "mirror" ? "repair" : Mode, From, To, Except, Rate } })).json();
+  let job = await (await send("POST", "jobs", { json: { Kind: "compare", Mode: Kind === "mirror" ? "repair" : Mode || "keep", From, To, Except, Rate } })).json();
+  const { Unmatched = [] } = job;
   try {
     while (job.State !== "done") {
       if (job.State === "failed" || job.State === "waiting") throw new Error(`The preview failed: ${job.Problem}`);
@@ -82,7 +83,7 @@ async function preview({ Kind, Mode, From, To, Except, Rate }, signal, say) {
       await pause(300, signal);
       job = await get(targetOf(job), {}, signal);
     }
-    return { ...job.Counts, list: await results(job, signal) };
+    return { ...job.Counts, Unmatched, list: await results(job, signal) };
   } finally {
     await request(targetOf(job), { method: "DELETE" }).catch(() => {}); // The comparison then stays in the list of jobs.
   }
@@ -93,10 +94,21 @@ async function create(spec, signal) {
   toast(`Started the job ${job.ID}`);
 }
 
-/** confirmStart shows the preview of a destructive job, and resolves to true if the user has started the job. */
-const confirmStart = (spec, { Different, Equal, list }) => dialog({
-  title: `Start a job that ${destruction(spec)}?`, writes: true, wide: true, cancel: "Back",
+const isFolder = ({ Prefix }) => Prefix === "" || Prefix.endsWith("/");
+
+/** doubts returns warnings about the likely mistakes in a job, given the excluded prefixes that match no key. */
+const doubts = (spec, unmatched) => [
+  ...unmatched.map((except) => notice("warn", `No key starts with ${spec.From.Prefix}${except}, so it leaves nothing out.`, "Check its spelling, and omit the source prefix.")),
+  ...[...new Set([spec.From, ...spec.To].filter((end) => !isFolder(end)).map((end) => end.Prefix))].map((prefix) =>
+    notice("warn", `The prefix ${prefix} does not end with a slash.`, `It also matches keys such as ${prefix}2/key.`)),
+  ...spec.From.Prefix === "" ? [notice("warn", "The source prefix is empty.", "The job covers every key of the source.")] : [],
+];
+
+/** confirmStart shows the preview of a destructive or doubtful job, and resolves to true if the user has started the job. */
+const confirmStart = (spec, { Different, Equal, list }, warnings) => dialog({
+  title: destruction(spec) ? `Start a job that ${destruction(spec)}?` : "Start this job?", writes: true, wide: true, cancel: "Back",
   content: [
+    warnings,
     facts({ ...route(spec), "Keys to change": number(Different), "Equal keys": number(Equal) }),
     list,
     Different > resultsShown && h("p.muted", "Only the first changes are shown."),
@@ -135,10 +147,13 @@ export function startJob() {
 
   async function run({ signal, say }) {
     const spec = { ...readAll([id, kind, ...ofKind[kind.control.value], ...more]), From: from.read(), To: [to.read()] };
-    const isFolder = ({ Prefix }) => Prefix === "" || Prefix.endsWith("/");
     if (isFolder(spec.From) && !isFolder(spec.To[0])) spec.To[0].Prefix += "/"; // Otherwise it would run into the rest of each key.
-    if (!destruction(spec)) return create(spec, signal);
-    if (!await confirmStart(spec, await preview(spec, signal, say))) throw new Error("The job was not started");
+    const plain = !destruction(spec) && !spec.Except?.length && doubts(spec, []).length === 0;
+    if (plain || spec.Kind === "compare") return create(spec, signal);
+    const found = await preview(spec, signal, say);
+    const warnings = doubts(spec, found.Unmatched);
+    if (!destruction(spec) && warnings.length === 0) return create(spec, signal);
+    if (!await confirmStart(spec, found, warnings)) throw new Error("The job was not started");
   }
 
   return dialog({
@@ -174,10 +189,14 @@ function resumeJob(job) {
   });
 }
 
-const switchJob = (job) => change(job, {
-  title: `Switch over the mirror ${job.ID}?`, label: "Switch over", operation: "switch", done: `${job.ID} stops as soon as both sides are equal`,
-  content: h("p", "Stop the writes to the source first. As soon as both sides are equal, the mirror finishes and its target becomes writable."),
-});
+function switchJob(job) {
+  const lossy = flagField("lossy", "Switch even if keys lose their lock, lease or TTL");
+  return change(job, {
+    title: `Switch over the mirror ${job.ID}?`, label: "Switch over", operation: "switch", done: `${job.ID} stops as soon as both sides are equal`,
+    options: () => ({ query: { strict: !lossy.read().lossy } }),
+    content: [h("p", "Stop the writes to the source first. As soon as both sides are equal, the mirror finishes and its target becomes writable."), lossy.node],
+  });
+}
 
 function endJob(job) {
   const owns = job.Kind === "mirror" && job.State !== "done";

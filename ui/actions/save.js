@@ -8,15 +8,18 @@ import { author, moment } from "../kit/format.js";
 import { notice, toast } from "../kit/parts.js";
 import { readValue } from "../kit/value.js";
 
+const lockWarning = (record) => record?.Session && notice("warn", "This key is locked by a session.", "Saving changes the value while the session still holds the lock.");
+
 /**
  * save writes bytes to key with a check-and-set against base, which is the record that the user has seen, or null for
- * a new key. It keeps the TTL, and the flags unless flags is given. It returns {done} if editing is finished, {theirs}
- * if the user wants to continue editing with that record as the new base, and undefined if the user cancels.
+ * a new key. It keeps the flags unless flags is given. It also keeps the TTL, so ttl applies only to a new key.
+ * It returns {done} if editing is finished, {theirs} if the user wants to continue editing with that record as the new
+ * base, and undefined if the user cancels.
  */
-export async function save({ key, base, bytes, flags, warning, reason }) {
+export async function save({ key, base, bytes, flags, ttl, warning, reason }) {
   const over = (seen) => async (form) => {
     reason = form.reason ?? reason;
-    const query = { cas: seen?.ModifyIndex ?? 0, flags: flags ?? (seen ?? base)?.Flags, ttl: (seen ?? base)?.TTL };
+    const query = { cas: seen?.ModifyIndex ?? 0, flags: flags ?? (seen ?? base)?.Flags, ttl: (seen ?? base ?? { TTL: ttl }).TTL };
     const reply = await write(path("kv", key), { query, body: bytes, reason, signal: form.signal });
     if (!await reply.json()) return { conflict: await newest(key, form.signal) };
     toast(`Saved ${key}`);
@@ -28,7 +31,8 @@ export async function save({ key, base, bytes, flags, warning, reason }) {
     writes: true,
     content: [
       warning,
-      base?.Session && notice("warn", "This key is locked by a session.", "Saving changes the value while the session still holds the lock."),
+      lockWarning(base),
+      !base && ttl && h("p", `The key will expire after ${ttl}.`),
       base?.TTL && h("p", `Saving restarts the key's time to live of ${base.TTL}.`),
       flags && flags !== (base?.Flags ?? "0") && h("p", `The flags will be set to ${flags}.`),
       h("div.card.scrolls", difference(fromBase64(base?.Value), bytes)),
@@ -57,6 +61,8 @@ function choose(key, base, mine, { theirs, change }, overwrite) {
     content: [
       notice("warn", "Your change was not saved.", `${author(change?.Author) || "Another client"} ${theirs ? "wrote" : "deleted"} the key on `,
         moment(change?.Time, "an unknown date"), change?.Author?.Reason ? `: ${change.Author.Reason}` : "."),
+      lockWarning(theirs),
+      base?.Session && !theirs && notice("warn", "The key may have ended with its session.", "Saving it again makes it permanent."),
       h("div.versions",
         column("Original", original ? original.show(original.likely) : h("p.empty", "The key did not exist.")),
         column(["Theirs", theirs && theirs.Flags !== (base?.Flags ?? "0") && `, with flags ${theirs.Flags}`],

@@ -51,12 +51,20 @@ async function carryOut(prefix, options, progress) {
   }
 }
 
+/** wasEphemeral reports whether a key was to end with its session. Only an export says so, and it starts with that key. */
+async function wasEphemeral(key, rev) {
+  const reply = await request(path("bulk", key), { query: { rev, partial: true }, headers: { Accept: "application/x-ndjson, application/json" } });
+  for await (const first of records(reply)) return Boolean(first.ephemeral);
+  return false;
+}
+
 /**
  * undeleteKey restores one deleted key. It cannot use /v1/undo, which would treat the name as a prefix and affect
  * other keys.
  */
 async function undeleteKey(key, revision, reason) {
   const was = await getKey(key, { rev: revision - 1 });
+  if (was?.Session && await wasEphemeral(key, revision - 1)) return { keys: 1, left: 1 };
   const reply = was && await write(path("kv", key), { query: { cas: 0, flags: was.Flags, ttl: was.TTL }, body: fromBase64(was.Value), reason });
   return { keys: 1, left: await reply?.json() ? 0 : 1 };
 }

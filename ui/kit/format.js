@@ -43,3 +43,6 @@ export const author = (a) => a?.Token || a?.AccessorID || "";
 /** parentOf returns the folder that contains a key or folder. lastPart returns the name within that folder. */
 export const parentOf = (key) => key.slice(0, key.slice(0, -1).lastIndexOf("/") + 1);
 export const lastPart = (key) => key.slice(parentOf(key).length);
+
+/** leftOut continues a message with the number of keys that were not copied because they end with their session. */
+export const leftOut = (keys) => (keys ? `. Left out ${plural(keys, "key")} that should end with a session.` : "");

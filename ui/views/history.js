@@ -5,7 +5,7 @@ import { body, fromBase64, get, getKey, path, read } from "../kit/api.js";
 import { difference } from "../kit/diff.js";
 import { fill, h, render } from "../kit/dom.js";
 import { author, moment, number } from "../kit/format.js";
-import { badge, button, crumbs, empty, heading, keyTabs, table } from "../kit/parts.js";
+import { badge, button, crumbs, empty, heading, keyTabs, notice, table } from "../kit/parts.js";
 import { go, link } from "../kit/route.js";
 import { mayWrite } from "../kit/state.js";
 
@@ -54,7 +54,9 @@ export default async function showHistory({ root, key, query, signal, live }) {
   }
 
   async function putBack({ Index, KV }) {
-    const outcome = await save({ key, base: await getKey(key), bytes: fromBase64(KV.Value), flags: KV.Flags, reason: `roll back to revision ${Index}` });
+    const base = await getKey(key);
+    const warning = !base && KV.Session && notice("warn", "The key may have ended with its session.", "Saving it again makes it permanent.");
+    const outcome = await save({ key, base, bytes: fromBase64(KV.Value), flags: KV.Flags, ttl: KV.TTL, warning, reason: `roll back to revision ${Index}` });
     if (outcome && !outcome.done) go(link("edit", key));
   }
 
