@@ -28,7 +28,27 @@ func (wg *writeGate) submitEvenIfFull(ctx context.Context, w groupcommit.Write) 
 
 // rewritesExpiringKeys reports whether c only replaces the values of keys with a TTL and enlarges none,
 // like a heartbeat that holds a timestamp. Such a write needs disk space, but does not add to the data size.
-func (wg *writeGate) rewritesExpiringKeys(c command.Command) (ok bool) {
+func (wg *writeGate) rewritesExpiringKeys(c command.Command) bool {
+	return wg.everyPut(c, func(op *command.TxnOp, rec *command.Record) bool {
+		return rec.TTL != 0 && op.TTL != 0 && op.Verb != command.VerbIncr && len(op.Value) <= len(rec.Value)
+	})
+}
+
+// spaceToRenew returns the disk space that c takes in history, or false unless c renews keys or releases
+// locks without adding data.
+func (wg *writeGate) spaceToRenew(c command.Command) (space uint64, ok bool) {
+	ok = wg.everyPut(c, func(op *command.TxnOp, rec *command.Record) bool {
+		if space += expirySpace; op.Verb == command.VerbUnlock || op.TTL != 0 && op.TTL != rec.TTL {
+			space += uint64(len(rec.Value)) // the record is written again
+		}
+		return renewsOrReleases(op, rec)
+	})
+	return space, ok
+}
+
+// everyPut reports whether c stores or renews any key, and accept returns true for each such operation.
+// accept also gets the key's current record, which is empty if the key does not exist.
+func (wg *writeGate) everyPut(c command.Command, accept func(*command.TxnOp, *command.Record) bool) (ok bool) {
 	view, err := wg.state.View()
 	if err != nil {
 		return false
@@ -39,35 +59,12 @@ func (wg *writeGate) rewritesExpiringKeys(c command.Command) (ok bool) {
 			continue
 		}
 		rec, err := view.Get(op.Key)
-		if err != nil || rec.TTL == 0 || op.TTL == 0 || op.Verb == command.VerbIncr || len(op.Value) > len(rec.Value) {
+		if err != nil && !errors.Is(err, command.ErrKeyNotFound) || !accept(&op, &rec) {
 			return false
 		}
 		ok = true
 	}
 	return ok
-}
-
-// spaceToRenew returns the disk space that c takes in history, or false unless c renews keys or releases
-// locks without adding data.
-func (wg *writeGate) spaceToRenew(c command.Command) (space uint64, ok bool) {
-	view, err := wg.state.View()
-	if err != nil {
-		return 0, false
-	}
-	defer view.Close()
-	for op := range command.Ops(c) {
-		if !op.Verb.TakesTTL() {
-			continue
-		}
-		rec, err := view.Get(op.Key)
-		if err != nil && !errors.Is(err, command.ErrKeyNotFound) || !renewsOrReleases(&op, &rec) {
-			return 0, false
-		}
-		if space += expirySpace; op.Verb == command.VerbUnlock || op.TTL != 0 && op.TTL != rec.TTL {
-			space += uint64(len(rec.Value)) // the record is written again
-		}
-	}
-	return space, space > 0
 }
 
 // renewsOrReleases reports whether op renews or releases the key of rec, and does not enlarge it.
