@@ -106,13 +106,17 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 				panic(fmt.Sprintf("fsm: entry %d of term %d: %v", l.Index, l.Term, err))
 			}
 			// Cluster time must never go back, but a new leader may stamp its first entries before
-			// it has applied the last entry of its predecessor.
-			stamp = max(stamp, entry.Stamp)
+			// it has applied the last entry of its predecessor. The clock of another term may be ahead, so
+			// a rejected entry's stamp counts only while a member could run a version that counts it.
+			rejected := entry.Term != 0 && entry.Term != l.Term
+			if !rejected || !b.HasUsedLevel(command.LevelFleets) {
+				stamp = max(stamp, entry.Stamp)
+			}
 			b.Entry(l.Index, l.Term, stamp, entry.Wall)
 			results := make([]command.Result, len(entry.Commands))
 			responses[i] = results
 			f.enqueue(l, &entry, results)
-			if entry.Term != 0 && entry.Term != l.Term {
+			if rejected {
 				rejectAll(results)
 				continue
 			}

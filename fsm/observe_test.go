@@ -84,3 +84,15 @@ func TestObserve_DoesNotReportAFailedBatch(t *testing.T) {
 		t.Errorf("told of %d entries that nobody sees", told)
 	}
 }
+
+func TestApply_IgnoresTheStampOfARejectedEntryAtLevelFleets(t *testing.T) {
+	f, s := newFSM(t)
+	apply(t, f, entry(1, 10, &command.SetSessionDeadlines{}))
+	late := entry(2, 1000, putOf("k", "1", 0))
+	command.SetTerm(late.Data, 5)
+	late.Term = 7
+	apply(t, f, late)
+	if now, _ := s.Stamp(); now != 10 {
+		t.Errorf("cluster time is %d, want 10", now)
+	}
+}

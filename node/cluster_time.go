@@ -57,6 +57,7 @@ func (cv *clusterView) serviceTime() time.Duration { return cv.service.read(cv.c
 // clusterTime is the clock from which a leader stamps entries. It starts at the last applied stamp
 // and advances with the leader's serviceClock, so changes to a wall clock never affect it.
 type clusterTime struct {
+	term    uint64
 	base    command.Stamp // cluster time at since
 	since   time.Duration // start of the leadership, on the monotonic clock
 	elapsed func() time.Duration
@@ -68,9 +69,9 @@ type clusterTime struct {
 func (t *clusterTime) now() command.Stamp { return t.base + command.Stamp(t.elapsed()) }
 
 // newTenure returns the clock of a leadership that begins now, at the cluster time base.
-func (cv *clusterView) newTenure(base command.Stamp) *clusterTime {
+func (cv *clusterView) newTenure(term uint64, base command.Stamp) *clusterTime {
 	began := cv.serviceTime()
-	return &clusterTime{base: base, since: cv.cfg.Clock.Steady(), elapsed: func() time.Duration { return cv.serviceTime() - began }}
+	return &clusterTime{term: term, base: base, since: cv.cfg.Clock.Steady(), elapsed: func() time.Duration { return cv.serviceTime() - began }}
 }
 
 // tenure returns the clock of this node's current leadership, or nil if it does not lead.
@@ -80,10 +81,11 @@ func (cv *clusterView) setTenure(t *clusterTime) { cv.leaderClock.Store(t) }
 
 // stamp returns the cluster time and the wall clock time for a new entry. Until the term's first
 // entry is applied, the cluster time is the last stamp that this node has applied. That may be too
-// early, but the state machine never lets cluster time go backward.
+// early, but the state machine never lets cluster time go backward. The clock of a term that has ended
+// must not be used, because it may be ahead of the time from which a later term has started.
 func (cv *clusterView) stamp() (command.Stamp, time.Time) {
 	wall := cv.cfg.Clock.Wall()
-	if t := cv.tenure(); t != nil {
+	if t := cv.tenure(); t != nil && t.term == cv.CurrentTerm() {
 		return t.now(), wall
 	}
 	s, _ := cv.state.Stamp()

@@ -112,7 +112,7 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 		return false
 	}
 	base, _ := ld.state.Stamp()
-	ld.cluster.setTenure(ld.cluster.newTenure(base))
+	ld.cluster.setTenure(ld.cluster.newTenure(term, base))
 	ld.timers.Begin(term)
 	ld.health.beginPilot(term)
 	ld.preference.begin(ld.cfg.Clock.Steady(), ld.cfg.LeaderHoldOff)

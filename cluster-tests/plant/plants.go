@@ -65,14 +65,14 @@ var plants = []plant{
 			return slices.Repeat([]command.Result{{OK: true}}, commands), nil
 		}
 		return nil, command.ErrOutcomeUnknown.With("%v", err)`},
-	{"time-from-the-wall-clock", "node/cluster_time.go", `	if t := cv.tenure(); t != nil {`, `	if planted.Bug("time-from-the-wall-clock") {
+	{"time-from-the-wall-clock", "node/cluster_time.go", `	if t := cv.tenure(); t != nil && t.term == cv.CurrentTerm() {`, `	if planted.Bug("time-from-the-wall-clock") {
 		return command.Stamp(wall.UnixNano()), wall
 	}
-	if t := cv.tenure(); t != nil {`},
-	{"time-of-the-leader", "node/leader_term.go", `	ld.cluster.setTenure(ld.cluster.newTenure(base))`, `	if planted.Bug("time-of-the-leader") {
+	if t := cv.tenure(); t != nil && t.term == cv.CurrentTerm() {`},
+	{"time-of-the-leader", "node/leader_term.go", `	ld.cluster.setTenure(ld.cluster.newTenure(term, base))`, `	if planted.Bug("time-of-the-leader") {
 		base += command.Stamp(time.Hour)
 	}
-	ld.cluster.setTenure(ld.cluster.newTenure(base))`},
+	ld.cluster.setTenure(ld.cluster.newTenure(term, base))`},
 	{"rolled-back-let-in", "node/member_peers.go", `	if pe.readOnly != nil || pe.checkedBefore(peer) { // a read-only node accepts no data from any peer`, `	if pe.readOnly != nil || pe.checkedBefore(peer) || planted.Bug("rolled-back-let-in") {`},
 	{"certificate-from-the-answer", "node/read_index.go", `	return p, rest, nil`, `	if planted.Bug("certificate-from-the-answer") {
 		p.AsOf = Now(rd.cfg.Clock)
