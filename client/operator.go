@@ -73,6 +73,14 @@ func (c *Client) AdvanceRevision(ctx context.Context, after uint64) (uint64, Met
 	return v.Revision, meta, err
 }
 
+// SetLockPause replaces the pause of all locks, which follows a recovery, with one that lasts for the given
+// time from now. A length of 0 ends it, together with the pauses of individual keys. Shorten a pause only
+// if the holders from before the recovery have stopped.
+func (c *Client) SetLockPause(ctx context.Context, length time.Duration) (Meta, error) {
+	r := request{method: http.MethodPost, path: "/v1/operator/lock-pause", write: true, body: []byte(`{"Length": "` + length.String() + `"}`)}
+	return c.doMeta(ctx, r, new(bool))
+}
+
 // RemovePeer permanently removes the server with the given ID from the cluster. The server can
 // rejoin only as a new member with an empty data directory. RemovePeer returns
 // [command.ErrNoTarget] if there is no such server, or if the remaining voters would not have a

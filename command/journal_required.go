@@ -86,3 +86,22 @@ func ReadJournalRequirements(v View) (all []JournalRequirement, revision uint64,
 	}
 	return all, revision, err
 }
+
+// MissingJournalRemedy tells an operator what to do about a requirement whose journals do not exist.
+const MissingJournalRemedy = "start it with holdfast backup set or holdfast journal, or run holdfast backup require PREFIX --remove"
+
+// UnmetRequirements returns the requirements for which too few journals exist, as after a rebuild.
+func UnmetRequirements(all []JournalRequirement, journals []Journal) (unmet []JournalRequirement) {
+	for _, r := range all {
+		names, need := ParseJournaled(r.Journaled)
+		for i := range journals {
+			if slices.Contains(names, journals[i].Name) {
+				need--
+			}
+		}
+		if need > 0 {
+			unmet = append(unmet, r)
+		}
+	}
+	return unmet
+}

@@ -2,23 +2,33 @@ package command
 
 import (
 	"encoding/json"
+	"slices"
+	"strings"
 	"time"
 )
 
-// SettingLockPause holds a [LockPause] as JSON. A restore never takes it from a snapshot file.
+// SettingLockPause holds a [LockPause] as JSON. A restore never copies it from a snapshot file, but
+// derives a new one.
 const SettingLockPause = "lock-pause"
 
 // LocksPaused begins the detail of the [ErrBusy] with which the leader rejects a lock during a pause.
 const LocksPaused = "no locks are granted"
 
 // LockPauseReason explains a pause in errors, logs and diagnostics.
-const LockPauseReason = "holders from before a restore, a rollback or a site promotion may still be running"
+const LockPauseReason = "holders from before a restore, a rollback, a site promotion or the end of a mirror may still be running"
 
-// The bounds of a LockPause. The lower one is the default TTL of lock clients plus the default lock-delay.
-// The upper one keeps a single session with a long TTL from stopping all locks for hours.
+// LockPauseRemedy tells an operator what to do about a pause.
+const LockPauseRemedy = "wait, or make sure that those holders have stopped and run holdfast operator lock-pause end"
+
 const (
+	// MinLockPause is the default TTL of lock clients plus the default lock-delay.
 	MinLockPause = 30 * time.Second
-	MaxLockPause = 2 * time.Minute
+	// MaxLockPause is the maximum TTL of a session plus the maximum lock-delay.
+	MaxLockPause = 24*time.Hour + time.Minute
+	// Never is the end of a pause that only an operator can end.
+	Never Stamp = 1 << 62
+	// MaxPausedKeys is the number of keys that a LockPause lists individually.
+	MaxPausedKeys = 256
 )
 
 // LockPause is like a lock-delay for all keys. It follows a recovery that may have lost the records of
@@ -31,18 +41,119 @@ type LockPause struct {
 	Until Stamp `json:",omitempty"`
 	// Provisional is set if the leader may cancel the pause after it has carried all locks over a restore.
 	Provisional bool `json:",omitempty"`
+	// Longest is the longest Session.GiveUpTime with which a lock was ever requested, if that exceeds
+	// MinLockPause. It outlasts the pause and the session, so that later pauses cover unknown holders.
+	Longest time.Duration `json:",omitempty"`
+	// Keys lists the locks that have a pause of their own.
+	Keys []PausedKeys `json:",omitempty"`
 }
+
+// PausedKeys pauses the lock on one key, or the locks under a prefix.
+type PausedKeys struct {
+	Key      []byte   // a JSON string could not hold invalid UTF-8
+	IsPrefix bool     `json:",omitempty"`
+	Except   []string `json:",omitempty"` // as in Scope
+	Until    Stamp
+}
+
+func (k *PausedKeys) contains(key string) bool {
+	return string(k.Key) == key || k.IsPrefix && Scope{Prefix: string(k.Key), Except: k.Except}.Contains(key)
+}
+
+// GiveUpTime returns the time that the session's client needs to give up its locks after it has lost
+// contact. The client of a session without a TTL may never do so; see LockPause.Withhold.
+func (s *Session) GiveUpTime() time.Duration { return s.Lifetime() + s.LockDelay }
 
 // Cover lengthens the pause to the time that the client of a session like s needs to give up its locks.
-func (p *LockPause) Cover(s Session) {
-	p.Length = min(max(p.Length, MinLockPause, s.Lifetime()+s.LockDelay), MaxLockPause)
+func (p *LockPause) Cover(s Session) { p.Length = max(p.Length, MinLockPause, s.GiveUpTime()) }
+
+// Withhold pauses the lock on key until an operator ends the pause. If Keys is full, its last element
+// is widened to a prefix that includes the key.
+func (p *LockPause) Withhold(key string) {
+	switch {
+	case p.End(key) == Never:
+	case len(p.Keys) < MaxPausedKeys:
+		p.Keys = append(p.Keys, PausedKeys{Key: []byte(key), Until: Never})
+	default:
+		last := &p.Keys[len(p.Keys)-1]
+		prefix := string(last.Key)
+		for !strings.HasPrefix(key, prefix) {
+			prefix = prefix[:len(prefix)-1]
+		}
+		*last = PausedKeys{Key: []byte(prefix), IsPrefix: true, Until: Never}
+	}
 }
 
-// ReadLockPause returns the cluster's last pause, which may have ended, or the zero value if it has none.
-func ReadLockPause(v View) (p LockPause, err error) {
-	value, revision, err := v.Setting(SettingLockPause)
-	if revision == 0 || json.Unmarshal(value, &p) != nil || p.Cluster != v.Cluster().ID {
-		return LockPause{}, err
+// Inherit adds the parts of o that do not depend on its cluster's time.
+func (p *LockPause) Inherit(o LockPause) {
+	p.Longest = max(p.Longest, o.Longest)
+	p.Length = max(p.Length, p.Longest)
+	for _, k := range o.Keys {
+		same := func(have PausedKeys) bool {
+			return have.Until == Never && have.IsPrefix == k.IsPrefix && slices.Equal(have.Key, k.Key)
+		}
+		if k.Until == Never && !slices.ContainsFunc(p.Keys, same) {
+			p.Keys = append(p.Keys, k)
+		}
 	}
-	return p, err
 }
+
+// Next returns the pause, not yet started, that replaces p after a recovery at the cluster time now. It
+// covers Longest and the rest of p. The caller must add the current sessions with Cover.
+func (p *LockPause) Next(now Stamp) LockPause {
+	left := time.Duration(p.Until - now)
+	if p.Until == 0 {
+		left = p.Length
+	}
+	return LockPause{Cluster: p.Cluster, Length: max(left, p.Longest), Longest: p.Longest, Keys: p.Keys}
+}
+
+// End returns the cluster time until which the lock on key is paused.
+func (p *LockPause) End(key string) Stamp {
+	until := p.Until
+	for i := range p.Keys {
+		if p.Keys[i].contains(key) {
+			until = max(until, p.Keys[i].Until)
+		}
+	}
+	return until
+}
+
+// LastEnd returns the cluster time until which any lock is paused.
+func (p *LockPause) LastEnd() Stamp {
+	until := p.Until
+	for i := range p.Keys {
+		until = max(until, p.Keys[i].Until)
+	}
+	return until
+}
+
+// DescribeLockPause explains a pause that lasts for the time left.
+func DescribeLockPause(left time.Duration) string {
+	extent := "for another " + left.Round(time.Second).String()
+	if left > time.Duration(Never/2) {
+		extent = "on keys that were held without a TTL until an operator ends the pause"
+	}
+	return LocksPaused + " " + extent + ", because " + LockPauseReason
+}
+
+// DecodeLockPause decodes a value of SettingLockPause. It returns an empty pause of the given cluster if the
+// value is missing or belongs to another cluster.
+func DecodeLockPause(value []byte, cluster string) LockPause {
+	if len(value) > 0 {
+		var p LockPause
+		if json.Unmarshal(value, &p) == nil && p.Cluster == cluster {
+			return p
+		}
+	}
+	return LockPause{Cluster: cluster}
+}
+
+// ReadLockPause returns the cluster's last pause, which may be empty or have ended, and the revision of its setting.
+func ReadLockPause(v View) (p LockPause, revision uint64, err error) {
+	value, revision, err := v.Setting(SettingLockPause)
+	return DecodeLockPause(value, v.Cluster().ID), revision, err
+}
+
+// HasUsedSessions reports whether the cluster has had a session since it was created or restored.
+func HasUsedSessions(v View) bool { return v.SessionsRevision() > max(v.Restored(), 1) }

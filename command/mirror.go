@@ -53,6 +53,17 @@ type MirrorStatus struct {
 	Updated time.Time `json:",omitzero"`
 	// Incomplete is true if the target has rejected some keys.
 	Incomplete bool `json:",omitempty"`
+	// Journaled is true if the owner requires journals for some of the keys.
+	Journaled bool `json:",omitempty"`
+}
+
+// SourceGuarantees describes the guarantees that a mirror's source gives to its clients. It is part of the
+// mirror's cursor, so that the target knows it even when the source is lost.
+type SourceGuarantees struct {
+	// LockPause is the time that the holders of the source's locks need to give them up.
+	LockPause time.Duration `json:",omitempty"`
+	// Journaled is true if the source requires journals for some of the mirror's keys.
+	Journaled bool `json:",omitempty"`
 }
 
 // DecodeMirrors decodes the value of SettingMirrors.

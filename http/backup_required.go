@@ -53,7 +53,7 @@ func (x *exchange) changeJournalRequirement(prefix string, r *command.JournalReq
 			all = slices.Delete(all, i, i+1)
 		case exists:
 			all[i] = *r
-		case len(all) == command.MaxJournalRequirements:
+		case len(all) >= command.MaxJournalRequirements:
 			return nil, badRequest(fmt.Sprintf("Invalid requirement: the cluster has %d, which is the limit", len(all))).advise("replace several of them by a shorter prefix")
 		default:
 			all = slices.Insert(all, i, *r)

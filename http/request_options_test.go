@@ -123,6 +123,7 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/operator/raft/configuration":      boundedRead + "~index",
 	"DELETE /v1/operator/raft/peer":            "",
 	"POST /v1/operator/raft/transfer-leader":   "",
+	"POST /v1/operator/lock-pause":             "",
 	"POST /v1/operator/advance-revision":       "after",
 	"POST /v1/operator/promote-site":           "",
 	"GET /v1/operator/readmissions":            boundedRead,

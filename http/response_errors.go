@@ -199,7 +199,7 @@ func explain(err error) (p *problem, known bool) {
 					p.hint = e.Detail + "; " + e.Hint
 				}
 			case e.Code == command.ErrBusy.Code && strings.HasPrefix(e.Detail, command.LocksPaused): // not an overload
-				p.text, p.hint = e.Detail, "wait until the pause has ended"
+				p.text, p.hint = e.Detail, command.LockPauseRemedy
 			case r.detail && e.Detail != "":
 				p.text = e.Detail
 			}

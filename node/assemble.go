@@ -103,7 +103,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	n.gate = writeGate{
 		env: e, state: p.State, group: n.group, cluster: &n.cluster, guard: &n.guard, verifier: &n.verifier,
 		fence: &n.fence, disk: &n.disk, heavy: make(chan struct{}, 1), restricting: make(chan struct{}, 1),
-		rollbacks: &n.rollbacks,
+		rollbacks: &n.rollbacks, journals: &n.journals,
 	}
 	n.tracer = writeTracer{env: e, state: p.State, gate: &n.gate, router: &n.router, notices: map[string]int{}}
 	n.sessions = sessions{
@@ -204,7 +204,7 @@ func (n *Node) assembleStatus(e *env, p Parts) {
 	}
 	n.events = eventLog{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser,
-		availability: &n.availability,
+		availability: &n.availability, gate: &n.gate,
 	}
 	n.prober = prober{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, disk: &n.disk, verifier: &n.verifier,

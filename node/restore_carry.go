@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -24,7 +25,7 @@ var errRestoring error = command.ErrBusy.With("a restore is being committed, and
 // mayChangeLocks reports whether w must wait while a restore is being committed.
 func mayChangeLocks(w groupcommit.Write) bool {
 	_, advances := w.Command.(*command.AdvanceLocks)
-	return advances || w.Ends != "" || command.IsData(w.Command)
+	return advances || releasedMirror(w.Command) != nil || w.Ends != "" || command.IsData(w.Command)
 }
 
 func (wg *writeGate) isRestoring() bool { return wg.restoring.Load() }
@@ -81,10 +82,12 @@ func (c *lockCarrier) run() (err error) {
 	)
 	pause := c.before.Pause
 	if p := c.after.Pause; p.Length > 0 && (err != nil || !p.Provisional) {
-		p.Until = max(pause.Until, c.clock.now()+command.Stamp(p.Length))
-		pause = p
+		pause = pause.Next(c.clock.now())
+		pause.Inherit(p)
+		pause.Length = max(pause.Length, p.Length)
+		pause.Until = c.clock.now() + command.Stamp(pause.Length)
 	}
-	if pause == c.after.Pause {
+	if reflect.DeepEqual(pause, c.after.Pause) {
 		return err
 	}
 	return cmp.Or(err, c.commit(setLockPause(pause)))

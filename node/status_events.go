@@ -25,6 +25,9 @@ type eventLog struct {
 	cluster      *clusterView
 	pauser       interface{ Paused() bool }
 	availability interface{ currentProblem() problem }
+	gate         interface {
+		startedLockPause(clock *clusterTime) (command.LockPause, error)
+	}
 
 	// Only the goroutine of run uses the fields below.
 	began, last time.Time // of the first and the latest observation

@@ -12,6 +12,7 @@ import (
 type lockPauseWatch struct {
 	tenure   *clusterTime
 	settings *uint64 // the value of SettingsChanged when the pause was last read
+	pause    command.LockPause
 	paused   bool
 }
 
@@ -34,16 +35,21 @@ func (ev *eventLog) recordLockPause() {
 		return
 	}
 	if settings := ev.state.SettingsChanged(); w.settings == nil || settings != *w.settings {
-		p, err := readLockPause(ev.state)
+		p, err := ev.gate.startedLockPause(t)
 		if err != nil {
 			return // lock requests report this error
 		}
 		w.settings = new(settings)
-		t.locksPausedUntil.Store(int64(p.Until))
+		w.pause = p
 	}
+	until := w.pause.Until
+	if until <= t.now() { // a pause of all locks matters more than a longer one of some
+		until = w.pause.LastEnd()
+	}
+	t.locksPausedUntil.Store(int64(until))
 	left := t.knownLockPause()
 	if left > 0 && !w.paused {
-		ev.log.Warn("locks are paused; attempts to acquire one fail", "for", left.Round(time.Second), "because", command.LockPauseReason)
+		ev.log.Warn("locks are paused; attempts to acquire one fail", "detail", command.DescribeLockPause(left), "remedy", command.LockPauseRemedy)
 	} else if left == 0 && w.paused {
 		ev.log.Info("locks are granted again")
 	}

@@ -41,6 +41,9 @@ type writeGate struct {
 		quorumFree(d command.Disk) uint64
 		usableFree() uint64
 	}
+	journals interface {
+		flushJournals(ctx context.Context, revision uint64)
+	}
 	rollbacks interface {
 		awaitWitnesses(ctx context.Context) bool
 	}
@@ -62,6 +65,9 @@ func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 				return command.Result{}, err
 			} else if left > 0 {
 				return wg.refuseLock(w.Command, left)
+			}
+			if err := wg.pauseReleasedLocks(w.Command); err != nil {
+				return command.Result{}, err
 			}
 			if res, err := wg.submitEvenIfFull(ctx, w); err != errRestoring {
 				return res, err

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -72,11 +73,24 @@ func (jr *journalTracker) awaitRequired(ctx context.Context, c command.Command, 
 		names, need := command.ParseJournaled(r.Journaled)
 		wait := max(r.Timeout()-time.Since(began), min(r.Timeout(), journalPoll))
 		if have := jr.AwaitJournals(ctx, names, need, revision, wait); len(have) < need {
-			return command.ErrNotJournaled.With("revision %d requires %s, and within %s it was confirmed by %s",
-				revision, r.Journaled, r.Wait, cmp.Or(strings.Join(have, ","), "no journal"))
+			return command.ErrNotJournaled.With("revision %d requires %s, and within %s it was confirmed by %s%s",
+				revision, r.Journaled, r.Wait, cmp.Or(strings.Join(have, ","), "no journal"), jr.describeMissing(names))
 		}
 	}
 	return nil
+}
+
+// describeMissing returns the end of an error message if one of the journals does not exist, and otherwise "".
+func (jr *journalTracker) describeMissing(names []string) string {
+	v, err := jr.state.View()
+	if err != nil {
+		return ""
+	}
+	defer v.Close()
+	if errors.Is(command.KnowsJournals(v, names), command.ErrUnknownJournal) {
+		return "; a required journal does not exist in this cluster, so " + command.MissingJournalRemedy
+	}
+	return ""
 }
 
 // requirementsAt serves methodRequired. A new leader may not have applied the revision yet.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -63,6 +64,10 @@ type RestoredDir struct {
 	Ephemeral uint64 `json:",omitempty"`
 	// LockPause is how long the new cluster grants no locks; see command.LockPause.
 	LockPause time.Duration `json:",omitempty"`
+	// LocksWithheld is set if some locks stay paused after that, because their holders had no TTL.
+	LocksWithheld bool `json:",omitempty"`
+	// Required lists the prefixes under which writes fail until the new cluster has their journals.
+	Required []command.JournalRequirement `json:",omitempty"`
 }
 
 // RestoreDir writes a data directory from which a node starts as the only voter of a new cluster.
@@ -108,6 +113,7 @@ type dirRestorer struct {
 	result RestoredDir
 
 	sessions pastSessions
+	locks    pastLocks
 }
 
 // restore builds the state file, and swaps it into the empty state s.
@@ -161,10 +167,11 @@ func (d *dirRestorer) copyRecords() error {
 	r := &d.result
 	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
 	d.file.out.from.Revision = info.Revision
-	pause := d.sessions.pause
+	pause := d.locks.pause
 	if err != nil || pause.Length == 0 {
 		return err
 	}
+	r.LocksWithheld = len(pause.Keys) > 0
 	r.LockPause, pause.Cluster, pause.Until = pause.Length, r.NewCluster.ID, command.Stamp(pause.Length) // the cluster time starts at 0
 	return d.file.record(schema.Position{Rev: max(d.file.last.Rev, 1), K: d.file.last.K + 1}, new(lockPauseRecord(pause)))
 }
@@ -175,11 +182,16 @@ func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
 		return err
 	}
 	r := &d.result
+	d.locks.observe(rec)
 	if d.sessions.observe(rec); d.sessions.isEphemeral(rec) {
 		r.Ephemeral++
 		return nil
 	}
-	if isSystem(rec.Key) {
+	if rec.Key == requiredJournalsKey {
+		if err := json.Unmarshal(rec.Value, &r.Required); err != nil {
+			return command.ErrArchive.With("its list of required journals is invalid: %v", err)
+		}
+	} else if isSystem(rec.Key) {
 		name := strings.TrimPrefix(rec.Key, SpaceSettings)
 		if !Restorable(rec.Key) || hasMembersName([]command.Member{d.voter}, name, string(rec.Value)) {
 			return nil

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/datadir"
@@ -156,5 +158,42 @@ func TestRestoreDir_RejectsUsedDirectoriesAndRepeatsAfterACrash(t *testing.T) {
 	wantError(err, "unfinished restore")
 	if err := restore(crashed, whole); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestRestoreDir_KeepsTheGuaranteesOfLocksAndJournals(t *testing.T) {
+	from, snapshot := clusterWithSnapshot(t)
+	base := from.Revision()
+	required := []command.JournalRequirement{{Prefix: "state/", Journaled: "backup", Wait: "5s"}}
+	records := []command.Record{settingRecord(command.SettingRequiredJournals, required), lockPauseRecord(command.LockPause{Longest: time.Hour})}
+	held := []string{"semaphore/.lock"}
+	records = append(records, command.Record{Key: "semaphore/endless", Session: "endless"})
+	for i := range 2 * command.MaxPausedKeys {
+		key := fmt.Sprint("held/", i)
+		held, records = append(held, key), append(records, command.Record{Key: key, Session: "endless"})
+	}
+	inOneEntry(t, from, func(b *Batch) {
+		b.SetSession(&command.Session{ID: "endless"})
+		for _, rec := range records {
+			rec.CreateRevision = b.NextRevision()
+			b.Put(rec)
+		}
+	})
+	dir := filepath.Join(t.TempDir(), "new")
+	if _, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, sourceOf(t, from, snapshot, base)); err != nil {
+		t.Fatal(err)
+	}
+	v := mustView(t, openTestState(t, StateConfig{Dir: dir}))
+	if got, _, err := command.ReadJournalRequirements(v); !reflect.DeepEqual(got, required) {
+		t.Errorf("the requirements are %+v, %v", got, err)
+	}
+	p, _, err := command.ReadLockPause(v)
+	if p.End("free") != command.Stamp(time.Hour) || p.Longest != time.Hour || len(p.Keys) > command.MaxPausedKeys {
+		t.Errorf("the pause is %+v, %v", p, err)
+	}
+	for _, key := range held {
+		if p.End(key) != command.Never {
+			t.Fatalf("%s is not withheld", key)
+		}
 	}
 }

@@ -28,7 +28,7 @@ import (
 //   - If the file has no tokens, the current tokens, policies and roles are kept. Otherwise the
 //     first client to ask would get a token with full rights.
 //   - Journals, the backup, jobs and mirrors are kept. See command.SettingsOfBackups and
-//     SettingsOfMoves.
+//     SettingsOfMoves. Another cluster's file adds the prefixes that require journals.
 //   - Lockouts, join token records, site policies, site labels and edges are merged. See AddedSiteSettings.
 
 const (
@@ -53,6 +53,12 @@ func isPreserved(key string) bool {
 // opposed to the current state.
 func Restorable(key string) bool {
 	return replacedByRestore(key) || mergedByRestore(key) || key == aclModeKey
+}
+
+// InformsRestore reports whether a restore needs the record with this key, either to take it or to
+// derive from it which keys are ephemeral, which locks must pause and which writes must wait for journals.
+func InformsRestore(key string) bool {
+	return Restorable(key) || strings.HasPrefix(key, SpaceSessions) || key == lockPauseKey || key == requiredJournalsKey
 }
 
 // replacedByRestore reports whether the snapshot file alone determines a record.
@@ -179,6 +185,8 @@ type restoredTotals struct {
 	changed   bool // a record is dropped or unlocked
 	hasTokens bool
 	sessions  pastSessions
+	locks     pastLocks
+	required  []byte // the value of the file's command.SettingRequiredJournals, or nil
 	uses      map[string]bool
 	aclMode   []byte // the value of the file's command.SettingACLMode, or nil
 	// sites holds the snapshot file's site settings. They are not included in the totals, because
@@ -188,7 +196,11 @@ type restoredTotals struct {
 
 func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 	k.sessions.observe(rec)
+	k.locks.observe(rec)
 	switch {
+	case rec.Key == requiredJournalsKey:
+		k.changed, k.required = true, slices.Clone(rec.Value)
+		return nil
 	case mergedByRestore(rec.Key):
 		k.changed, k.sites = true, append(k.sites, cloneRecord(*rec))
 		return nil
@@ -243,6 +255,11 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		if s.Level() >= command.LevelFleets { // an older leader would leave the pause for a later one to start
 			p.addLockPause(&a.totals, foreign)
 			p.jumps = foreign
+		}
+		if foreign {
+			if err := p.addRequiredJournals(a.totals.required); err != nil {
+				return err
+			}
 		}
 		for _, rec := range p.tokens {
 			if !a.totals.hasTokens && !a.totals.uses[rec.Key] {
@@ -341,7 +358,8 @@ func (s *State) preservedState() (p preservedState, err error) {
 // carried them over the restore. If the file is another cluster's, it also protects that cluster's locks.
 func (p *preservedState) addLockPause(file *restoredTotals, foreign bool) {
 	p.pause.Provisional = true
-	if length := file.sessions.pause.Length; foreign && length > 0 {
+	if length := file.locks.pause.Length; foreign && length > 0 {
+		p.pause.Inherit(file.locks.pause)
 		p.pause.Length, p.pause.Provisional = max(p.pause.Length, length), false
 	}
 	if p.pause.Length > 0 {

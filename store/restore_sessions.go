@@ -12,21 +12,17 @@ import (
 
 // pastSessions follows the sessions in a snapshot file or a journal, where a session precedes its keys.
 type pastSessions struct {
-	deleting map[string]bool   // the IDs of the sessions with command.BehaviorDelete
-	pause    command.LockPause // for another cluster that takes over these records
+	deleting map[string]bool // the IDs of the sessions with command.BehaviorDelete
 }
 
 // observe must be called for each record, in order.
 func (p *pastSessions) observe(rec *command.Record) {
-	if rec.LockIndex > 0 {
-		p.pause.Length = max(p.pause.Length, command.MinLockPause)
-	}
 	id, ok := strings.CutPrefix(rec.Key, SpaceSessions)
 	if !ok {
 		return
 	}
 	s, _ := sessionOf(rec) // an invalid session is treated as one with the defaults
-	if p.pause.Cover(s); s.Behavior == command.BehaviorDelete {
+	if s.Behavior == command.BehaviorDelete {
 		if p.deleting == nil {
 			p.deleting = map[string]bool{}
 		}

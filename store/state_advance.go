@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/json"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -28,8 +27,13 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	if max(after, from+jump) > maxJumpTarget {
 		return false, nil
 	}
-	// The pause does not depend on existing sessions, because the first ones may have been lost.
-	pause := command.LockPause{Cluster: b.Cluster().ID, Length: command.MinLockPause}
+	rec, _, err := b.Get(lockPauseKey)
+	if err != nil {
+		return false, err
+	}
+	earlier := command.DecodeLockPause(rec.Value, b.Cluster().ID)
+	pause := earlier.Next(b.meta.Stamp)
+	pause.Length = max(pause.Length, command.MinLockPause) // the cluster's first sessions may have been lost
 	if err := b.Scan(SpaceSessions, "", func(rec command.Record) bool {
 		s, _ := sessionOf(&rec) // an invalid session is treated as one with the defaults
 		pause.Cover(s)
@@ -37,19 +41,14 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	}); err != nil {
 		return false, err
 	}
-	// A pause that is still running may cover sessions that this state does not have.
-	var earlier command.LockPause
-	rec, _, err := b.Get(lockPauseKey)
-	if err != nil {
-		return false, err
-	}
 	pause.Until = b.meta.Stamp + command.Stamp(pause.Length)
-	if json.Unmarshal(rec.Value, &earlier) == nil && earlier.Cluster == pause.Cluster {
-		pause.Until = max(pause.Until, earlier.Until)
-	}
 	b.meta.Forks = append(slices.Clone(b.meta.Forks), command.Fork{Epoch: b.Cluster().Epoch, Revision: from, Begins: from + jump, Advanced: true})
 	b.meta.Revision = from + jump - 1 // Step increments it
 	b.SetCluster(b.Cluster())         // edges receive the forks with this record
+	// The lost history may have had the renewals that deleted these deadlines.
+	if err := b.dropSessionDeadlines(); err != nil {
+		return false, err
+	}
 	return true, b.Set(lockPauseKey, bytesutil.MustJSON(pause), 0)
 }
 

@@ -47,7 +47,7 @@ func (s *State) LockState() (command.LockState, error) {
 	if l.Semaphores, err = v.semaphores(l.Keys); err != nil {
 		return l, err
 	}
-	l.Pause, err = command.ReadLockPause(v)
+	l.Pause, _, err = command.ReadLockPause(v)
 	return l, err
 }
 
@@ -71,13 +71,16 @@ func (v *View) semaphores(locked map[string]command.Record) (map[string]command.
 }
 
 // lockPause returns the pause that must follow if the writes after this view are lost. Its length is 0
-// if the cluster has had no session since it was created or restored.
+// if the cluster is not known to use sessions.
 func (v *View) lockPause() (command.LockPause, error) {
-	p := command.LockPause{Cluster: v.Cluster().ID}
-	if v.SessionsRevision() > max(v.Restored(), 1) {
-		p.Length = command.MinLockPause
+	p, _, err := command.ReadLockPause(v)
+	if err != nil {
+		return p, err
 	}
-	err := v.Sessions(func(s command.Session) bool { p.Cover(s); return true })
+	if p = p.Next(v.version.meta.Stamp); command.HasUsedSessions(v) || len(p.Keys) > 0 {
+		p.Length = max(p.Length, command.MinLockPause)
+	}
+	err = v.Sessions(func(s command.Session) bool { p.Cover(s); return true })
 	return p, err
 }
 

@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"errors"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -21,6 +22,16 @@ func (b *Batch) SetSessionDeadline(d command.SessionDeadline) error {
 		b.Delete(spaceSessionDeadlines + d.ID)
 	}
 	return b.err
+}
+
+// dropSessionDeadlines deletes all stored deadlines.
+func (b *Batch) dropSessionDeadlines() error {
+	var keys []string
+	err := b.ScanKeys(spaceSessionDeadlines, func(key string) bool { keys = append(keys, strings.Clone(key)); return true })
+	for _, key := range keys {
+		b.Delete(key)
+	}
+	return err
 }
 
 // SessionDeadline returns the stored deadline of a session, or 0 if it has none.

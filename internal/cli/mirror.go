@@ -139,10 +139,8 @@ fails and writes nothing more.`,
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		if cliutil.MustConfirm(cmd, yes) {
-			if err := confirmRelease(cmd, c, args[0]); err != nil {
-				return err
-			}
+		if err := confirmRelease(cmd, c, args[0], cliutil.MustConfirm(cmd, yes)); err != nil {
+			return err
 		}
 		if err := c.ReleaseMirror(cmd.Context(), args[0]); err != nil {
 			return err
@@ -151,13 +149,19 @@ fails and writes nothing more.`,
 	})
 }
 
-func confirmRelease(cmd *cobra.Command, c *client.Client, id string) error {
+// confirmRelease warns if writes may stop waiting for journals, and asks for confirmation if ask is set.
+func confirmRelease(cmd *cobra.Command, c *client.Client, id string, ask bool) error {
 	mirrors, err := c.Mirrors(cmd.Context())
-	if err != nil {
-		return err
-	}
 	i := slices.IndexFunc(mirrors, func(m command.MirrorStatus) bool { return m.ID == id })
-	if i < 0 {
+	if i >= 0 && mirrors[i].Journaled {
+		cliutil.Warner(cmd)(fmt.Sprintf("at the owner, writes under %q wait for a backup or journal; here they wait only after you have run holdfast backup require", mirrors[i].Prefix))
+	}
+	switch {
+	case !ask:
+		return nil
+	case err != nil:
+		return err
+	case i < 0:
 		return command.ErrJobNotFound.With("%q", id)
 	}
 	return cliutil.Confirm(cmd, false, cliutil.Printable(fmt.Sprintf("stop the mirror from %v permanently and make %q writable in its current state", mirrors[i].Owner, mirrors[i].Prefix)))

@@ -18,8 +18,9 @@ func newAdvanceRevision() *cobra.Command {
 tokens that it issued before the disks of all voters were rolled back. The leader
 does this by itself if a learner, edge, backup or journal reveals the rollback.
 
-Keys, sessions and history are kept. No locks are granted for 30 seconds to
-2 minutes, so that the holders of lost locks can stop. The jump cannot be undone.`,
+Keys, sessions and history are kept. No locks are granted for the longest TTL
+and lock delay that the cluster has used, and at least 30 seconds, so that the
+holders of lost locks can stop. The jump cannot be undone.`,
 		Example: `  holdfast operator advance-revision
   holdfast operator advance-revision --after-rev 4295015508 --yes`,
 		Args: cliutil.Args(0, 0),

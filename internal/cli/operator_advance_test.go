@@ -38,3 +38,15 @@ func TestAdvanceRevision_IsPassedByARestoreOfAnEarlierPoint(t *testing.T) {
 		t.Errorf("the old cluster jumped to revision %d, and the new one is at %d", late, now)
 	}
 }
+
+func TestLockPause_EndsOnlyWithConfirmation(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	succeed(t, "operator", "lock-pause", "1h", "--yes")
+	for _, args := range [][]string{{"end"}, {"10", "--yes"}, {"100h", "--yes"}} {
+		if r := cli(t, "", append([]string{"operator", "lock-pause"}, args...)...); r.status == 0 {
+			t.Errorf("%q was accepted: %+v", args, r)
+		}
+	}
+	succeed(t, "operator", "lock-pause", "end", "--yes")
+	succeed(t, "lock", "job", "--", "true")
+}

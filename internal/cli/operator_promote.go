@@ -76,7 +76,7 @@ writes to a file and prepares the old nodes to join again.`,
 func promoted(p *command.PromotionPlan, done bool) string {
 	if done {
 		return fmt.Sprintf("site %s is now the home site, in epoch %d; start its other nodes with --role voter --home to make them voters\n"+
-			"note: a cluster that uses sessions now grants no locks for 30 seconds to 2 minutes, so that earlier holders can stop", p.Site, p.Epoch)
+			"note: a cluster that uses sessions now grants no locks for at least 30 seconds, so that earlier holders can stop; see holdfast operator lock-pause --help", p.Site, p.Epoch)
 	}
 	return fmt.Sprintf("%s is becoming the seed of the new home site; run holdfast sites to see when site %s has been promoted", p.Seed, p.Site)
 }

@@ -164,6 +164,9 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, rea
 	if unknown == nil && backup.Settings == nil {
 		note("this cluster has no backup; start one with holdfast backup set --to LOCATION")
 	}
+	for _, r := range unmetRequirements(ctx, c) {
+		note(describeUnmet(r))
+	}
 	if _, _, err := c.Token(ctx, "self"); invalid == nil && errors.Is(err, command.ErrForbidden) {
 		note("the token that you used did not exist at the restored point in time, and no longer works; use one that did")
 	}

@@ -132,14 +132,18 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 3. Start the learners and edges with empty data directories.
 4. Start a backup in a new location, and create journals and mirrors again:
      holdfast backup set --to LOCATION
-5. If writes had to wait for a backup or journal, require that again for each prefix:
-     holdfast backup require PREFIX
 `, units.Plural(r.Keys, "key"), r.Revision, t.Dir, command.ShortID(r.NewCluster.ID), r.Index, t.Node, t.Site, shellQuote(t.Dir), shared)
-	if err == nil && r.Ephemeral > 0 {
-		_, err = fmt.Fprintf(w, "\nnote: %s\n", describeEphemeral(r.Ephemeral))
+	note := func(applies bool, text string) {
+		if err == nil && applies {
+			_, err = fmt.Fprintf(w, "\nnote: %s\n", text)
+		}
 	}
-	if err == nil && r.LockPause > 0 {
-		_, err = fmt.Fprintf(w, "\nnote: the new cluster grants no locks for its first %v, so that the old cluster's holders can stop\n", r.LockPause)
+	note(r.Ephemeral > 0, describeEphemeral(r.Ephemeral))
+	note(r.LockPause > 0, fmt.Sprintf("the new cluster grants no locks for its first %v, so that the old cluster's holders can stop; "+
+		"if a longer TTL was first used after this point in time, or if they have all stopped, see holdfast operator lock-pause --help", r.LockPause))
+	note(r.LocksWithheld, "locks that were held without a TTL stay unavailable; stop their holders, and then run holdfast operator lock-pause end")
+	for _, required := range r.Required {
+		note(true, describeUnmet(required))
 	}
 	return err
 }

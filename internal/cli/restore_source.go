@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"syscall"
 	"time"
 
@@ -52,9 +51,8 @@ func checkCoverage(ctx context.Context, c *client.Client, info *store.SnapshotIn
 
 // keeps reports whether the record with this key goes into the snapshot file. A file that is sent
 // to a cluster omits the records that the node would drop, so that the node need not rewrite it.
-// It keeps the sessions, which tell the node which keys end with them.
 func (f *undoFlags) keeps(key string) bool {
-	return f.output != "" || store.Restorable(key) || strings.HasPrefix(key, store.SpaceSessions)
+	return f.output != "" || store.InformsRestore(key)
 }
 
 // noteACLMode records the source's ACL mode, which the snapshot file of a prefix omits.

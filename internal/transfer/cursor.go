@@ -24,6 +24,7 @@ type Cursor struct {
 	// Origins lists every store that the keys have passed through. It is used to detect cycles of
 	// mirrors.
 	Origins []Origin `json:",omitempty"`
+	command.SourceGuarantees
 	Updated time.Time
 	// Nonce makes each stored cursor unique.
 	Nonce string
@@ -48,7 +49,7 @@ func decodeCursor(stored []byte) (c Cursor) {
 // Status returns the mirror's status in the form that the API reports.
 func (o *Owned) Status() command.MirrorStatus {
 	c := decodeCursor(o.Cursor)
-	return command.MirrorStatus{Mirror: o.Mirror, Revision: c.At.Revision, Updated: c.Updated, Incomplete: c.Incomplete}
+	return command.MirrorStatus{Mirror: o.Mirror, Revision: c.At.Revision, Updated: c.Updated, Incomplete: c.Incomplete, Journaled: c.Journaled}
 }
 
 // Origin records where some of a store's keys were mirrored from. Under is the relative prefix of

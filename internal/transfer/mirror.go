@@ -137,6 +137,7 @@ type Mirror struct {
 	reached     Position      // the cursor's position before a resync cleared it
 	resyncTook  time.Duration // the duration of the last resync
 	needsResync bool          // the cursor cannot be trusted
+	locked      bool          // findLosses has found a locked key
 	following   atomic.Bool
 	losses      atomic.Pointer[string]
 	meter       meter
@@ -259,7 +260,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 	if m.cursor.At.Revision != 0 && !m.cursor.TTLs && m.carriesTTLs() {
 		m.requestResync("both clusters have been upgraded, so the keys get their TTLs")
 	}
-	if !reflect.DeepEqual(m.fromInfo.origins(), m.cursor.Origins) {
+	if !reflect.DeepEqual(m.fromInfo.origins(), m.cursor.Origins) || m.sourceGuarantees() != m.cursor.SourceGuarantees {
 		return m.advance(ctx, nil, m.cursor)
 	}
 	return nil
@@ -289,7 +290,7 @@ func (m *Mirror) recipient() recipient {
 
 // advance atomically writes items and moves the target's cursor to next.
 func (m *Mirror) advance(ctx context.Context, items []Item, next Cursor) error {
-	next.Origins = m.fromInfo.origins()
+	next.Origins, next.SourceGuarantees = m.fromInfo.origins(), m.sourceGuarantees()
 	applied, err := m.recipient().write(ctx, Batch{Items: items, Mirror: m.ID, Expect: m.stored, Cursor: &next})
 	if err == nil {
 		m.written = time.Now()
@@ -423,6 +424,7 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 	)
 	err = (&Task{}).eachSelected(ctx, from, func(items []Item) error {
 		for i := range items {
+			m.locked = m.locked || items[i].Held
 			if items[i].outlived(m.toInfo.lacking()) {
 				count, first = count+1, cmp.Or(first, m.toInfo.Scope.Prefix+items[i].Key)
 			}
@@ -450,6 +452,9 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 		return false, nil
 	}
 	if err := m.findLosses(ctx, m.Strict); err != nil {
+		return false, err
+	}
+	if err := m.handOverGuarantees(ctx); err != nil {
 		return false, err
 	}
 	return true, m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID) })

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -163,7 +164,7 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors}
 		info.Oldest, info.Restored = v.OldestRevision(), v.Restored()
 		info.TTLs = command.AllSupport(members, command.LevelFleets)
-		return err
+		return cmp.Or(err, info.readGuarantees(v))
 	})
 	return info, err
 }

@@ -129,6 +129,10 @@ type Info struct {
 	TTLs bool `json:",omitempty"`
 	// Mirrors lists the mirrors that own keys in the scope.
 	Mirrors []Owned `json:",omitempty"`
+	// LockPause is as in command.SourceGuarantees.
+	LockPause time.Duration `json:",omitempty"`
+	// Journaled lists the prefixes, relative to the scope, under which writes wait for journals.
+	Journaled []string `json:",omitempty"`
 	// MinWait is the minimum ChangeQuery.Wait that a mirror should use. It is set by stores for
 	// which each query is expensive.
 	MinWait time.Duration `json:"-"`

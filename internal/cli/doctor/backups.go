@@ -29,6 +29,8 @@ type Backups struct {
 	Journals map[string]string
 	// Outdated names the journals whose writers run an older release than the members.
 	Outdated []string `json:",omitempty"`
+	// Unmet is the number of prefixes that require a journal which does not exist.
+	Unmet int `json:",omitempty"`
 	// Coverage lists the intervals that can be restored. Losses lists the intervals that no longer
 	// can be, and that no operator has acknowledged.
 	Coverage command.Coverage `json:",omitempty"`
@@ -51,6 +53,9 @@ func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
 		b.Checked, b.Failed, b.Restored = check.Time, check.Problem != "", check.Restored
 	}
 	journals, err := c.Journals(ctx)
+	if err == nil {
+		b.Unmet = len(command.UnmetRequirements(backup.Required, journals))
+	}
 	for _, j := range journals {
 		b.Journals[j.Name] = j.State
 		if j.Outdated {
@@ -82,6 +87,9 @@ func (b Backups) diagnose(r reporter) {
 	const status = "fix the problem that holdfast backup status shows"
 	for i := range b.Losses {
 		r.add(Critical, "backups", "find the cause and save a snapshot, then run holdfast backup acknowledge", "lost backup coverage: %s", b.Losses[i].Describe())
+	}
+	if b.Unmet > 0 {
+		r.add(Critical, "backups", command.MissingJournalRemedy, "a required backup or journal does not exist, so writes fail under %d of the prefixes in holdfast backup status", b.Unmet)
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.Journals)) {
 		diagnoseJournal(r, name, b.Journals[name])

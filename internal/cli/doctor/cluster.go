@@ -134,7 +134,7 @@ func (n Node) diagnose(r reporter) {
 		r.addProblem(n.Replica.Problem)
 	}
 	if left := time.Duration(n.Replica.LocksPaused) * time.Millisecond; left > 0 {
-		r.add(Warning, "locks", "wait until the pause has ended", "%s for another %v, because %s", command.LocksPaused, left.Round(time.Second), command.LockPauseReason)
+		r.add(Warning, "locks", command.LockPauseRemedy, "%s", command.DescribeLockPause(left))
 	}
 	if n.Replica.Unguarded {
 		r.add(Critical, "access", "restart the node with --acl", "the cluster uses ACLs, but this node allows all reads")

@@ -186,7 +186,7 @@ func (s *Timers) Observe(term uint64, e *command.Entry, results []command.Result
 			s.destroyed(t.EndsSession)
 		case c.Kind() == command.KindTerm:
 			s.termBegan()
-		case c.Kind() == command.KindRestore:
+		case c.Kind() == command.KindRestore, c.Kind() == command.KindAdvanceRevision:
 			s.replaced()
 		}
 	}
@@ -212,7 +212,7 @@ func (s *Timers) destroyed(id string) {
 	}
 }
 
-// replaced gives all sessions their full time after the state has been replaced.
+// replaced gives all sessions their full time after the state has been replaced or rolled back.
 func (s *Timers) replaced() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,0 +1,40 @@
+package http
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// setLockPause serves POST /v1/operator/lock-pause. The leader starts the pause, because only it has the cluster time.
+func (s *Server) setLockPause(x *exchange) error {
+	var body struct{ Length string }
+	if err := x.decodeSetting("Lock pause", decodeStrictly, &body); err != nil {
+		return err
+	}
+	length, err := time.ParseDuration(body.Length)
+	if err != nil || length < 0 || length > command.MaxLockPause {
+		return badRequest(fmt.Sprintf("Invalid Length: must be a duration of at most %v", command.MaxLockPause)).
+			advise(`send {"Length": "10m"}, or {"Length": "0s"} to end the pause`)
+	}
+	put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}
+	if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+		p, revision, err := command.ReadLockPause(v)
+		if p.Length, p.Until, p.Provisional = length, 0, false; length == 0 {
+			p.Keys = nil
+		} else if err == nil { // an older leader would ignore the pause
+			err = checkSupport(v, command.LevelFleets, "pauses of locks")
+		}
+		put.Value, put.Index = bytesutil.MustJSON(p), revision
+		return err
+	}); err != nil {
+		return err
+	}
+	res, err := x.propose(put)
+	if err == nil && !res.OK {
+		err = command.ErrBusy.With("the pause was changed concurrently, and nothing was written")
+	}
+	return x.replyOrFail(true, err)
+}

@@ -1,0 +1,63 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// A mirror copies neither locks nor required journals. When its target becomes writable, the target
+// pauses the locks, and an operator must repeat the requirements.
+
+// readGuarantees sets LockPause and Journaled.
+func (i *Info) readGuarantees(v command.View) error {
+	pause, _, pauseErr := command.ReadLockPause(v)
+	if i.LockPause = pause.Longest; command.HasUsedSessions(v) {
+		i.LockPause = max(i.LockPause, command.MinLockPause)
+	}
+	required, _, err := command.ReadJournalRequirements(v)
+	for _, r := range required {
+		if both, ok := i.Scope.Intersect(command.Scope{Prefix: r.Prefix}); ok {
+			i.Journaled = append(i.Journaled, both.Prefix[len(i.Scope.Prefix):])
+		}
+	}
+	return cmp.Or(pauseErr, err)
+}
+
+// sourceGuarantees returns the guarantees that the target should store with the cursor.
+func (m *Mirror) sourceGuarantees() command.SourceGuarantees {
+	if !m.toInfo.TTLs { // a target below command.LevelFleets would drop them
+		return command.SourceGuarantees{}
+	}
+	return command.SourceGuarantees{LockPause: m.fromInfo.LockPause, Journaled: len(m.fromInfo.Journaled) > 0}
+}
+
+// checkJournaled returns an error if some writes wait for journals at the source, but would not at the target.
+func (m *Mirror) checkJournaled() error {
+	for _, prefix := range m.fromInfo.Journaled {
+		if !slices.ContainsFunc(m.toInfo.Journaled, func(have string) bool { return strings.HasPrefix(prefix, have) }) {
+			return command.ErrInvalidJob.With("writes under %q wait for a backup or journal at the source, but would not at the target: "+
+				"run holdfast backup require %q at the target or remove the requirement at the source, and then switch again",
+				m.fromInfo.Scope.Prefix+prefix, m.toInfo.Scope.Prefix+prefix)
+		}
+	}
+	return nil
+}
+
+// handOverGuarantees is the last step before a switchover releases the target. The source's locks are known
+// by then, so the target needs a pause only if one of them is held.
+func (m *Mirror) handOverGuarantees(ctx context.Context) (err error) {
+	if m.fromInfo, err = m.from.Info(ctx); err != nil {
+		return err
+	}
+	if m.fromInfo.LockPause = max(m.fromInfo.LockPause, command.MinLockPause); !m.locked {
+		m.fromInfo.LockPause = 0
+	}
+	if err := m.checkJournaled(); err != nil || m.sourceGuarantees() == m.cursor.SourceGuarantees {
+		return err
+	}
+	return m.advance(ctx, nil, m.cursor)
+}

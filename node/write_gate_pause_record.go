@@ -1,0 +1,118 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// The leader maintains command.SettingLockPause with ordinary commands, which all versions apply alike.
+
+func setLockPause(p command.LockPause) *command.SettingPut {
+	return &command.SettingPut{Name: command.SettingLockPause, Value: bytesutil.MustJSON(p)}
+}
+
+// updateLockPause calls change with the current pause and commits the result, until change returns false
+// because the pause needs no further change. It returns that pause.
+func (wg *writeGate) updateLockPause(change func(*command.LockPause) bool) (command.LockPause, error) {
+	for {
+		view, err := wg.state.View()
+		if err != nil {
+			return command.LockPause{}, err
+		}
+		p, revision, err := command.ReadLockPause(view)
+		view.Close()
+		if err != nil || !change(&p) {
+			return p, err
+		}
+		put := setLockPause(p)
+		put.CAS, put.Index = true, revision
+		if wg.restoring.Load() || wg.submitOwn(put) != nil {
+			return p, command.ErrNotLeader // the caller's write has not been proposed, so it can be retried
+		}
+	}
+}
+
+// startedLockPause returns the current pause. It first starts one that an operator has requested, or that
+// a failed leader has left behind with a restore.
+func (wg *writeGate) startedLockPause(clock *clusterTime) (command.LockPause, error) {
+	return wg.updateLockPause(func(p *command.LockPause) bool {
+		pending := p.Length > 0 && p.Until == 0
+		if pending {
+			p.Until = clock.now() + command.Stamp(p.Length)
+		}
+		return pending
+	})
+}
+
+// recordGiveUpTime raises LockPause.Longest, and gives the journals a moment to store it. A rebuild then
+// covers the holder even if it loses the lock itself.
+func (wg *writeGate) recordGiveUpTime(ctx context.Context, giveUp time.Duration) error {
+	if _, err := wg.updateLockPause(func(p *command.LockPause) bool {
+		before := p.Longest
+		p.Longest = max(before, giveUp)
+		return p.Longest > before
+	}); err != nil {
+		return err
+	}
+	wg.log.Info("a lock has a longer TTL and lock-delay than any before; a recovery will pause locks for that long, unless it uses older data", "pause", giveUp)
+	ctx, cancel := context.WithTimeout(ctx, wg.cfg.Wait/4)
+	defer cancel()
+	wg.journals.flushJournals(ctx, 0)
+	return nil
+}
+
+func releasedMirror(c command.Command) *command.Mirror {
+	if set, ok := c.(*command.MirrorSet); ok && set.Release {
+		return &set.Mirror
+	}
+	return nil
+}
+
+// pauseReleasedLocks pauses the locks on a mirror's keys if c releases it, because the source may have granted them.
+func (wg *writeGate) pauseReleasedLocks(c command.Command) error {
+	m := releasedMirror(c)
+	if m == nil {
+		return nil
+	}
+	clock := wg.cluster.tenure()
+	if clock == nil {
+		return command.ErrNotLeader
+	}
+	length, err := wg.lockPauseOfSource(m.ID)
+	if err != nil || length <= 0 {
+		return err
+	}
+	now := clock.now()
+	keys := command.PausedKeys{Key: []byte(m.Prefix), IsPrefix: true, Except: m.Except, Until: now + command.Stamp(length)}
+	var full error
+	_, err = wg.updateLockPause(func(p *command.LockPause) bool {
+		if slices.ContainsFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until == keys.Until && string(k.Key) == m.Prefix }) {
+			return false
+		}
+		p.Keys = append(slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= now }), keys)
+		if len(p.Keys) > command.MaxPausedKeys+command.MaxMirrors {
+			full = command.ErrBusy.With("%s on too many prefixes to add this mirror's, because %s", command.LocksPaused, command.LockPauseReason)
+		}
+		return full == nil
+	})
+	return cmp.Or(err, full)
+}
+
+// lockPauseOfSource returns the SourceGuarantees.LockPause in a mirror's cursor.
+func (wg *writeGate) lockPauseOfSource(mirror string) (time.Duration, error) {
+	view, err := wg.state.View()
+	if err != nil {
+		return 0, err
+	}
+	defer view.Close()
+	cursor, err := view.MirrorCursor(mirror)
+	var source command.SourceGuarantees
+	_ = json.Unmarshal(cursor, &source) // a mirror need not have a cursor
+	return min(source.LockPause, command.MaxLockPause), err
+}

@@ -1,0 +1,40 @@
+package store
+
+import (
+	"cmp"
+	"encoding/json"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// pastLocks derives from the records of a snapshot file the pause that another cluster needs when it
+// takes them over. The pause's length is 0 if the records show no use of locks.
+type pastLocks struct {
+	pause   command.LockPause
+	endless map[string]bool // the IDs of the sessions without a TTL
+}
+
+// observe must be called for each record, in order.
+func (p *pastLocks) observe(rec *command.Record) {
+	var s command.Session
+	switch id, isSession := strings.CutPrefix(rec.Key, SpaceSessions); {
+	case isSession:
+		s, _ = sessionOf(rec) // an invalid session is treated as one with the defaults
+		if s.Lifetime() == 0 {
+			if p.endless == nil {
+				p.endless = map[string]bool{}
+			}
+			p.endless[strings.Clone(id)] = true
+		}
+	case rec.Key == lockPauseKey:
+		var saved command.LockPause
+		_ = json.Unmarshal(rec.Value, &saved) // an invalid record is treated as an empty one
+		p.pause.Inherit(saved)
+	case p.endless[rec.Session]:
+		p.pause.Withhold(cmp.Or(rec.Semaphore(), rec.Key))
+	case rec.LockIndex == 0:
+		return
+	}
+	p.pause.Cover(s)
+}
