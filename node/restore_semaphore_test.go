@@ -44,3 +44,44 @@ func TestRestore_KeepsASemaphoreThatIsAcquiredMeanwhile(t *testing.T) {
 		}
 	})
 }
+
+func TestRestore_AdmitsNoSecondHolderToASemaphoreIfTheLeaderFails(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := &cluster{t: t, members: map[string]*member{}}
+		do := func(w command.Command) bool {
+			res, err := c.leader().n.Load().Propose(t.Context(), w)
+			if err != nil {
+				t.Errorf("%+v: %v", w, err)
+			}
+			return res.OK
+		}
+		enter := func(id string) bool { return do(&command.Put{Key: "s/.lock", Mode: command.PutCAS, Value: []byte(id)}) }
+		for _, m := range c.firstVoters() {
+			m.wrapState = func(s node.State) node.State {
+				return lockStateHook{spoolHook{s, func() { enter("first") }}, func() error {
+					if id, _ := s.Restored(); id != "" {
+						return command.ErrStopping
+					}
+					return nil
+				}}
+			}
+		}
+		for _, m := range c.members {
+			m.start()
+		}
+		for _, m := range c.members {
+			m.waitJoined()
+		}
+		for _, id := range []string{"first", "second"} {
+			do(&command.SessionCreate{Session: command.Session{ID: id}})
+			do(&command.Put{Key: "s/" + id, Mode: command.PutAcquire, Session: id})
+		}
+		if _, err := c.leader().restore(c.leader().archive()); err != nil {
+			t.Fatal(err)
+		}
+		if enter("second") {
+			t.Error("the semaphore has a second holder")
+		}
+		c.awaitInSync()
+	})
+}
