@@ -68,6 +68,26 @@ func TestEdge_WithFullDiskHandsOverAndDownloadsOnce(t *testing.T) {
 	})
 }
 
+func TestEdge_SynchronizesOnceItsFullDiskHasRoom(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.put("key", "to be corrupted")
+		e := w.addEdges("shop-1", 1)[0]
+		fill, free := onSmallDisk(e)
+		w.start(e)
+		stop(e)
+		e.corrupt("to be corrupted")
+		fill()
+		launch(e)
+		w.within(time.Minute, "the repair lacks room", func() bool {
+			_, _, _ = e.kv().Get(w.ctx, "key") // this finds the corruption
+			return strings.Contains(n1.reports()[e.name].Problem, "for a synchronization")
+		})
+		free()
+		w.awaitValue(settleTime, "key", "to be corrupted", e)
+	})
+}
+
 // remount changes the flags of the file system that onSmallDisk has mounted.
 func (h *host) remount(flags uintptr) {
 	h.w.must(syscall.Mount("", filepath.Dir(h.cfg.DataDir), "", syscall.MS_REMOUNT|flags, ""))

@@ -98,10 +98,13 @@ func (f *follower) extend(ctx context.Context) error {
 // run synchronizes some ranges, after which the replica holds the given keys.
 func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), keys command.Subset, ranges []command.Versions) error {
 	old, began := s.cfg.Replica.State(), time.Now()
-	if err := s.persist(ctx, func() (err error) { s.work, err = begin(); return err }); err != nil {
+	err := s.persist(ctx, func() (err error) { s.work, err = begin(); return err })
+	if s.work != nil { // persist also returns an error if a retry has succeeded
+		defer func() { _ = s.work.Close() }() // an unfinished working copy is only a cache
+	}
+	if err != nil {
 		return err
 	}
-	defer func() { _ = s.work.Close() }() // an unfinished working copy is only a cache
 	// Later versions may be from a lost history. If they are not, the upstream sends them again.
 	if err := s.persist(ctx, func() error { return s.work.Rewind(s.head.Revision) }); err != nil {
 		return err
