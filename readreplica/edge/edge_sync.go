@@ -44,14 +44,15 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	replica := f.cfg.Replica
 	old, target := replica.State(), *p.Target
 	doubted := f.doubt.Load() || replica.Damaged() != nil
-	rewrites := p.Lost || f.doubt.Load()
+	lost := p.Lost || p.LostAfter > 0
+	rewrites := lost || f.doubt.Load()
 	keys := f.offered
 	if f.from.interleaves() && old.Head.Revision > 0 {
 		keys = keys.Intersect(old.Held) // added prefixes can wait until the edge follows again
 	}
 	unfilled := p.HistoryFrom > 0 || replica.HistoryFrom() > 0
 	f.status.setLevel(false)
-	if !p.Lost && !doubted && old.Head.Revision > 0 && slices.Equal(old.Served(), keys) && (f.from.interleaves() || !unfilled) {
+	if !lost && !doubted && old.Head.Revision > 0 && slices.Equal(old.Served(), keys) && (f.from.interleaves() || !unfilled) {
 		equal, seen, err := f.compare(ctx, f.from, target, keys, unfilled)
 		if err != nil {
 			return err
@@ -70,7 +71,7 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	if p.Lost {
 		f.log.Warn("this edge has revisions that the cluster has lost in a site promotion or a rollback; replacing them", "revision", old.Head.Revision, "cluster-revision", target.Revision)
 	}
-	s := &syncer{follower: f, head: target, rewrites: rewrites, lost: p.Lost || p.LostAfter > 0, lostAfter: p.LostAfter}
+	s := &syncer{follower: f, head: target, rewrites: rewrites, lost: lost, lostAfter: p.LostAfter}
 	// A repair compares history too, because most of the history that the edge has is right.
 	repairs := p.Lost || target.Revision == old.Head.Revision
 	s.newest = f.from.interleaves() && (unfilled || !repairs)
@@ -147,17 +148,12 @@ func (s *syncer) setAside(old subset.Head, keys command.Subset) error {
 	if s.cfg.SetAside == nil || old.Revision == 0 || explained && !s.lost {
 		return nil
 	}
-	err := s.work.FindLoss(s.head, keys, s.lostAfter, func(l *subset.Loss) error {
+	return s.work.FindLoss(s.head, keys, s.lostAfter, func(l *subset.Loss) error {
 		if !s.lost && !l.Proven {
 			return nil
 		}
 		return s.cfg.SetAside(old, l)
 	})
-	if errors.Is(err, command.ErrDamaged) { // waiting would not help, and the commit repairs the replica
-		s.log.Error("cannot save the changes that only this replica may have", "error", err)
-		return nil
-	}
-	return err
 }
 
 // commit completes a synchronization by calling save.

@@ -45,11 +45,15 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 		rolledBack, compacted bool
 		// overwritten is set if the cluster changes every key, so that none contradicts the edge's.
 		overwritten bool
+		// corrupt is set if the edge has a corrupt key, and withdrawn if the cluster no longer offers it the keys.
+		corrupt, withdrawn bool
 	}{
 		"ahead":         {writes: 1, rolledBack: true},
 		"overtaken":     {writes: 20, rolledBack: true},
 		"compacted":     {writes: 40, rolledBack: true, compacted: true},
 		"overwritten":   {writes: 40, rolledBack: true, compacted: true, overwritten: true},
+		"corrupt":       {writes: 20, rolledBack: true, corrupt: true},
+		"withdrawn":     {writes: 20, rolledBack: true, withdrawn: true},
 		"merely behind": {writes: 40, compacted: true, overwritten: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -63,6 +67,7 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 				e := w.startEdge("shop", n1)
 				n1.put("new", "superseded")
 				n1.put("deleted", "kept")
+				n1.put("bystander", "to be corrupted")
 				common := n1.put("key", "kept")
 				stop(n1)
 				backup := w.TempDir()
@@ -100,8 +105,18 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 					_, _, err := n1.kv().Get(w.ctx, "key", client.AtRevision(last, time.Second))
 					return !c.compacted || errors.Is(err, command.ErrCompacted)
 				})
+				if c.corrupt {
+					stop(e)
+					e.corrupt("to be corrupted")
+					launch(e)
+				}
+				held := ""
+				if c.withdrawn {
+					held = "new"
+					n1.limit("shop", held)
+				}
 				w.heal()
-				w.awaitEqual(settleTime, "", n1, e)
+				w.awaitEqual(settleTime, held, n1, e)
 				if got := e.setAside(); !slices.Equal(got, want) {
 					w.Errorf("the edge has set aside %q, want %q", got, want)
 				}

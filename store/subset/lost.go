@@ -1,6 +1,8 @@
 package subset
 
 import (
+	"cmp"
+	"errors"
 	"math"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -17,6 +19,7 @@ type Loss struct {
 	// exact is set if the histories are known to part right after Common.
 	exact       bool
 	own, theirs newestVersions
+	records     uint64 // in the replica's file
 }
 
 // FindLoss compares the replica with the working copy, which must be complete at head for the given
@@ -30,7 +33,7 @@ func (s *Sync) FindLoss(head Head, keys command.Subset, common uint64, use func(
 		}
 		defer rd.release()
 		keys = keys.Intersect(current.Held)
-		l := &Loss{own: newestVersions{current.reader, current.Head, keys}, theirs: newestVersions{rd, head, keys}}
+		l := &Loss{own: newestVersions{current.reader, current.Head, current.Held}, theirs: newestVersions{rd, head, keys}, records: current.meta.totals.records}
 		if common > 0 {
 			l.Proven, l.Common, l.exact = true, common, true
 		} else if err := l.locate(); err != nil {
@@ -49,21 +52,23 @@ func (l *Loss) locate() error {
 		if theirs.Deleted || at > l.own.head.Revision {
 			return nil
 		}
-		then, err := l.own.get(theirs.Record.Key, at)
-		if err != nil {
+		then, thenErr := l.own.get(theirs.Record.Key, at)
+		now, nowErr := l.own.get(theirs.Record.Key, l.own.head.Revision)
+		if err := cmp.Or(thenErr, nowErr); errors.Is(err, command.ErrDamaged) {
+			return nil // a corrupt key proves nothing
+		} else if err != nil {
 			return err
 		}
 		if isSameVersion(then, theirs) {
 			shared = append(shared, at)
 		}
-		now, err := l.own.get(theirs.Record.Key, l.own.head.Revision)
 		if !isSameVersion(now, theirs) {
 			l.Proven = true
 			if now.At.Revision > 0 { // a compacted delete has no revision
 				differs = min(differs, max(at, now.At.Revision))
 			}
 		}
-		return err
+		return nil
 	})
 	for _, at := range shared {
 		if at < differs { // a later one is equal only because a client has repeated its write
@@ -73,16 +78,34 @@ func (l *Loss) locate() error {
 	return err
 }
 
-// Each calls fn, in the order of the keys, with the last change of each key that may be lost.
-func (l *Loss) Each(fn func(*command.Change) error) error {
-	return l.own.each(func(own command.Change) error {
-		theirs, err := l.theirs.get(own.Record.Key, l.theirs.head.Revision)
-		superseded := own.At.Revision <= l.Common && (l.exact || own.Deleted || theirs.At.Revision > 0)
-		if err != nil || superseded || isSameVersion(own, theirs) {
-			return err
+// Each calls fn, in the order of the keys, with the last intact change of each key that may be lost. That
+// includes keys that the upstream no longer offers, because the policy that added them may be lost too.
+func (l *Loss) Each(fn func(*command.Change) error) (err error) {
+	last := ""
+	salvage(l.own.rd.tree, l.records, func(own command.Change) bool {
+		if key := own.Record.Key; key != last && l.own.keys.Covers(key) {
+			last, err = key, l.ifLost(&own, fn)
 		}
-		return fn(&own)
+		return err == nil
 	})
+	return err
+}
+
+// ifLost calls fn unless the upstream's history is known to have had the change.
+func (l *Loss) ifLost(own *command.Change, fn func(*command.Change) error) error {
+	shared := own.At.Revision <= l.Common
+	if !l.theirs.keys.Covers(own.Record.Key) {
+		if shared {
+			return nil
+		}
+		return fn(own)
+	}
+	theirs, err := l.theirs.get(own.Record.Key, l.theirs.head.Revision)
+	superseded := shared && (l.exact || own.Deleted || theirs.At.Revision > 0)
+	if err != nil || superseded || isSameVersion(*own, theirs) {
+		return err
+	}
+	return fn(own)
 }
 
 func isSameVersion(a, b command.Change) bool {
