@@ -1,17 +1,19 @@
 {{/*
 Fails an upgrade that would stop a site or remove a safeguard. It reads the running release with lookup, which finds
 nothing in `helm template`. The confirmation names one revision, so that --reuse-values does not carry it forward.
+A forbidden lookup is fatal, so an ordinary upgrade gets only the objects that Helm itself has to get.
 */}}
 {{- define "holdfast.checkUpgrade" -}}
 {{- if and .Release.IsUpgrade (ne (int .Values.confirmRevision) (int .Release.Revision)) -}}
 {{- $hazards := "" -}}
+{{- $name := include "holdfast.name" . -}}
+{{- with (lookup "apps/v1" "StatefulSet" $.Release.Namespace $name) -}}
+{{- $hazards = include "holdfast.upgradeHazards" (dict "Values" $.Values "Release" $.Release "running" .) -}}
+{{- else -}}
 {{- range (lookup "apps/v1" "StatefulSet" $.Release.Namespace "").items -}}
 {{- if and (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name) (eq (dig "labels" "app.kubernetes.io/name" "" .metadata) "holdfast") -}}
-{{- if eq .metadata.name (include "holdfast.name" $) -}}
-{{- $hazards = include "holdfast.upgradeHazards" (dict "Values" $.Values "Release" $.Release "running" .) -}}
-{{- break -}}
-{{- end -}}
 {{- $hazards = printf "the site is now %s, which would delete the pods of %s; " $.Values.site .metadata.name -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- if $hazards -}}
@@ -39,7 +41,8 @@ nothing in `helm template`. The confirmation names one revision, so that --reuse
 {{- end -}}
 {{- end -}}
 {{- /* If no voter is ready, there is no quorum to lose, and the upgrade may be the repair. */ -}}
-{{- if and (eq $role "voter") (dig "status" "readyReplicas" 0 .running) -}}
+{{- $readyPods := int (dig "status" "readyReplicas" 0 .running) -}}
+{{- if and (eq $role "voter") $readyPods (lt (min $readyPods .Values.replicas) (int .running.spec.replicas)) -}}
 {{- range $i := until (int .running.spec.replicas) -}}
 {{- $pod := printf "%s-%d" $name $i -}}
 {{- $ready := false -}}
