@@ -34,7 +34,7 @@ func (c *Config) exposures(flags *pflag.FlagSet) (found []error) {
 		{"allow-clients", len(c.Access.Clients.Allow) == 0},
 		{"allow-nodes", len(c.Access.Nodes) == 0},
 	} {
-		if _, inEnvironment := os.LookupEnv(cliutil.EnvName(f.name)); f.empty && (inEnvironment || flags.Changed(f.name)) {
+		if f.empty && cliutil.IsMentioned(flags.Lookup(f.name)) {
 			found = append(found, problem.New("give it a value, or remove it", "--%s is empty, so it restricts nothing", f.name))
 		}
 	}

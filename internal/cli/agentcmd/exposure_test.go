@@ -1,6 +1,7 @@
 package agentcmd
 
 import (
+	"os"
 	"strings"
 	"testing"
 )
@@ -45,5 +46,18 @@ func TestAgent_ReportsIneffectiveSafeguards(t *testing.T) {
 				t.Errorf("got warnings %q and error %v, want %q", got, err, want)
 			}
 		})
+	}
+}
+
+func TestAgent_ReportsNullSafeguards(t *testing.T) {
+	for name, text := range map[string]string{"c.yaml": "allow-nodes:\n", "c.json": `{"client-ca": null}`} {
+		path := t.TempDir() + "/" + name
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		cfg, _, err := ReadConfig(t.Context(), strings.Fields("agent --node e1 --site east --join n1:8300 --data-dir "+t.TempDir()+" --config "+path))
+		if got := strings.Join(cfg.Warnings, "\n"); err != nil || !strings.Contains(got, "restricts nothing") {
+			t.Errorf("%s: got warnings %q and error %v", name, got, err)
+		}
 	}
 }

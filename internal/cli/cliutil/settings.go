@@ -61,15 +61,26 @@ func ApplySettings(cmd *cobra.Command) (err error) {
 		if err != nil || f.Changed || !IsSetting(cmd, f) {
 			return
 		}
-		if value := os.Getenv(EnvName(f.Name)); value != "" {
+		if value, inEnvironment := os.LookupEnv(EnvName(f.Name)); value != "" {
 			err = setFlag(cmd, f, EnvName(f.Name), value)
 			_ = cmd.Flags().SetAnnotation(f.Name, fromEnvironment, nil) // the flag exists
-		} else if value := file[f.Name]; value != nil {
+		} else if value, inFile := file[f.Name]; value != nil {
 			err = setFlag(cmd, f, f.Name+" in "+path, value)
 			_ = cmd.Flags().SetAnnotation(f.Name, fromFile, nil) // the flag exists
+		} else if inEnvironment || inFile {
+			_ = cmd.Flags().SetAnnotation(f.Name, leftBlank, nil) // the flag exists
 		}
 	})
 	return err
+}
+
+// leftBlank annotates a flag for which ApplySettings found only an empty variable or a null value.
+const leftBlank = "left-blank"
+
+// IsMentioned reports whether the command line, the environment or the configuration file names f, even without a value.
+func IsMentioned(f *pflag.Flag) bool {
+	_, blank := f.Annotations[leftBlank]
+	return f.Changed || blank
 }
 
 // decoders maps the extension of a configuration file to its decoder.
