@@ -437,7 +437,7 @@ KEY ("") matches every key, and also requires --all.`,
 	waits.add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	cmd.Flags().Bool("force", false, "confirm deleting a key that a session holds, which frees its lock at once")
+	cmd.Flags().Bool("force", false, "confirm deleting a key that a session holds, which can interrupt the holder or free its lock")
 	cmd.Flags().BoolVar(&all, "all", false, "allow --recurse with an empty KEY, which deletes every key, or with a KEY such as app that matches both app/ and apple/")
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set")
 	return cmd

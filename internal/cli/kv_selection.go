@@ -98,7 +98,7 @@ func guardHeldKeys(cmd *cobra.Command, session string, held ...string) error {
 	if len(held) == 0 {
 		return nil
 	}
-	return cliutil.Guard(cmd, "force", "a session holds "+cliutil.Some(held, namesShown)+", and deleting a key takes the lock from a holder that may still be running",
+	return cliutil.Guard(cmd, "force", "a session holds "+cliutil.Some(held, namesShown)+", and deleting a key can interrupt its holder, or free the lock while the holder is still running",
 		"stop the holder or run holdfast session destroy "+cmp.Or(session, "ID"))
 }
 

@@ -38,7 +38,7 @@ export async function remove(entries, grown) {
       h("ul.card.scrolls.entries", entries.map((e, i) =>
         h("li", icon(e.Folder ? "folder" : "key"), name(e.Key), h("span.muted.far", e.Folder ? plural(amounts[i].Keys, "key") : size(e.Bytes))))),
       held.length > 0 && notice("warn", `A session holds ${held[0]}${held.length > 1 ? ` and ${plural(held.length - 1, "other key")}` : ""}.`,
-        "Deleting a key takes the lock from a holder that may still be running, and Undo does not restore the lock."),
+        "Deleting a key can interrupt its holder, or free the lock while the holder is still running. Undo does not restore the lock."),
       h("p.muted", `You can undo this${undoable ? "" : " at a voter or a learner,"} for as long as the history is kept.`),
       (total("Keys") >= manyKeys || held.length > 0) && typed("delete"),
       reasonField(),

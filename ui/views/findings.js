@@ -50,7 +50,7 @@ export function* ofBackup({ Check, Losses = [] }) {
 
 export function* ofJournals(journals) {
   for (const { Name, State, Problem, Lag } of journals) {
-    if (State === "failing") yield ["bad", `The journal ${Name} is not being written.`, `${Problem}. Writing resumes automatically when the problem is fixed.`];
+    if (State === "failing") yield ["bad", `The journal ${Name} is failing.`, `${Problem}. The writer keeps trying.`];
     if (State === "silent") yield ["bad", `The journal ${Name} has stopped reporting its status.`, "Check that the process that writes it is running and can reach the cluster."];
     if (State === "behind") yield ["warn", `The journal ${Name} is ${plural(Lag, "revision")} behind.`, "If the lag grows, check its network link and its disk."];
   }
