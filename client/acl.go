@@ -238,13 +238,13 @@ func (c *Client) AuthorizeAt(ctx context.Context, site, accessor string, permiss
 }
 
 // ACLCheck says how a node treats a change of ACLs that probably grants more than intended. By default it
-// rejects only a change that lets the anonymous token manage ACLs. Nodes below protocol version 8 check nothing.
+// applies the change and logs a warning. Nodes below protocol version 8 check nothing.
 type ACLCheck string
 
 const (
-	// ACLCheckStrict also rejects the other likely mistakes, with the error code "unconfirmed".
+	// ACLCheckStrict rejects such a change with the error code "unconfirmed".
 	ACLCheckStrict ACLCheck = "strict"
-	// ACLCheckNone accepts every valid change.
+	// ACLCheckNone accepts every valid change without a warning.
 	ACLCheckNone ACLCheck = "force"
 )
 

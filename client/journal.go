@@ -60,7 +60,20 @@ func (c *Client) Backup(ctx context.Context) (command.Backup, error) {
 // SetBackup enables or reconfigures the continuous backup. If s is nil, it disables the backup and
 // leaves the existing files in place.
 func (c *Client) SetBackup(ctx context.Context, s *command.BackupSettings) error {
+	return c.setBackup(ctx, s, false)
+}
+
+// SetBackupStrictly is like [Client.SetBackup], but fails with the error code "unconfirmed" if the location is
+// inside a data directory. Nodes below protocol version 8 do not check that.
+func (c *Client) SetBackupStrictly(ctx context.Context, s *command.BackupSettings) error {
+	return c.setBackup(ctx, s, true)
+}
+
+func (c *Client) setBackup(ctx context.Context, s *command.BackupSettings, strict bool) error {
 	r := request{method: http.MethodDelete, path: "/v1/backup", write: true}
+	if strict {
+		r.query.Set("strict", "true")
+	}
 	if s != nil {
 		r.method = http.MethodPut
 		sent := *s

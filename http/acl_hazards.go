@@ -13,8 +13,13 @@ const (
 	hintUnconfirmed = "correct the change, or repeat it without the strict parameter"
 )
 
+// unconfirmed is the response to a likely mistake in a request with the strict parameter.
+func unconfirmed(warning string) error {
+	return &problem{status: nethttp.StatusConflict, code: codeUnconfirmed, text: warning, hint: hintUnconfirmed}
+}
+
 // changeGrants is changeACL for a change of a token, a policy, a role or a binding rule. Unless the request has the
-// force parameter, it checks the change for hazards. Most are only logged without the strict parameter, because
+// force parameter, it checks the change for hazards. They are only logged without the strict parameter, because
 // Consul's clients cannot confirm them.
 func (x *exchange) changeGrants(change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	force, forceErr := x.q.boolean(paramForce)
@@ -28,13 +33,8 @@ func (x *exchange) changeGrants(change func(v command.View) (*command.SettingsCh
 		if err != nil || force {
 			return c, err
 		}
-		hazards := x.s.tokens.Review(v, c)
-		if hazards.AnonymousManagement {
-			return nil, badRequest(`The change gives the anonymous token acl = "write", so a client without a token could create tokens and read every key`).
-				advise("use a narrower policy, or repeat the change with --allow-wider (force in the API)")
-		}
-		if warning = strings.Join(hazards.Warnings, "; "); warning != "" && strict {
-			return nil, &problem{status: nethttp.StatusConflict, code: codeUnconfirmed, text: warning, hint: hintUnconfirmed}
+		if warning = strings.Join(x.s.tokens.Review(v, c), "; "); warning != "" && strict {
+			return nil, unconfirmed(warning)
 		}
 		return c, nil
 	})

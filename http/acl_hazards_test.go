@@ -27,9 +27,9 @@ func TestACLChange_RejectsLikelyMistakes(t *testing.T) {
 		{"PUT", "token/" + id + "/clone", `{"Description": "copy", "Policies": []}`, 200, ""},
 		{"PUT", "token/" + id, `null`, 400, "null"},
 		{"PUT", "token", `{"Sites": ["east"], "sites": []}`, 400, "twice"},
-		{"PUT", "token/" + acl.Anonymous, management, 400, "anonymous"},
-		{"PUT", "token/" + acl.Anonymous + "?force", management, 200, ""},
+		{"PUT", "token/" + acl.Anonymous + "?strict", management, 409, "anonymous"},
 		{"PUT", "token/" + acl.Anonymous, management, 200, ""},
+		{"PUT", "token/" + acl.Anonymous + "?strict", management, 200, ""},
 	} {
 		wantCode(t, test.path+test.body, ask(t, s, test.method, "/v1/acl/"+test.path, test.body, "X-Consul-Token", s.root), test.status, test.text)
 	}

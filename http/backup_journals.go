@@ -24,6 +24,8 @@ type Backups interface {
 
 	Backup(ctx context.Context) (command.Backup, error)
 	CheckSettings(context.Context, *command.BackupSettings) error
+	// CheckPlacement returns an error if a location would be lost with a data directory.
+	CheckPlacement(ctx context.Context, location string) error
 	AcknowledgeLosses(ctx context.Context, name string) ([]command.Loss, error)
 	ForgetCoverage(ctx context.Context, name string) error
 
@@ -46,7 +48,7 @@ func backupRoutes() []route {
 		{method: del, path: "/v1/journal/state/*name", params: everywhere, handle: (*Server).forgetJournal, rule: ruleOperatorWrite},
 
 		{method: get, path: "/v1/backup", params: everywhere, handle: (*Server).getBackup, rule: ruleOperatorRead},
-		{method: put, path: "/v1/backup", params: everywhere, handle: (*Server).putBackup, rule: ruleACLWrite},
+		{method: put, path: "/v1/backup", params: everywhere | set(paramStrict), handle: (*Server).putBackup, rule: ruleACLWrite},
 		{method: del, path: "/v1/backup", params: everywhere, handle: (*Server).deleteBackup, rule: ruleACLWrite},
 		{method: put, path: "/v1/backup/required/*prefix", params: everywhere, handle: (*Server).putJournalRequirement, rule: ruleACLWrite},
 		{method: del, path: "/v1/backup/required/*prefix", params: everywhere, handle: (*Server).deleteJournalRequirement, rule: ruleACLWrite},
@@ -202,12 +204,21 @@ func (s *Server) getBackup(x *exchange) error {
 }
 
 func (s *Server) putBackup(x *exchange) error {
+	strict, err := x.q.boolean(paramStrict)
+	if err != nil {
+		return err
+	}
 	var settings command.BackupSettings
 	if err := x.decodeSetting("Backup", decodeStrictly, &settings); err != nil {
 		return err
 	}
 	if err := s.cfg.Backups.CheckSettings(x.r.Context(), &settings); err != nil {
 		return badRequest("invalid backup settings: " + err.Error()).advise("see holdfast backup set --help for the settings")
+	}
+	if strict { // otherwise the writer logs and reports the problem
+		if err := s.cfg.Backups.CheckPlacement(x.r.Context(), settings.To); err != nil {
+			return unconfirmed(err.Error())
+		}
 	}
 	value, _ := json.Marshal(settings)
 	x.logAction("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)

@@ -177,6 +177,7 @@ type stubBackups struct {
 	awaited *uint64
 }
 
+func (stubBackups) CheckPlacement(context.Context, string) error                 { return nil }
 func (stubBackups) CheckSettings(context.Context, *command.BackupSettings) error { return nil }
 func (stubBackups) ForgetCoverage(context.Context, string) error                 { return nil }
 

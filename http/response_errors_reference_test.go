@@ -142,7 +142,7 @@ var ownErrorDocs = []errorDoc{
 	{codeUnknownSite, "404", "No such site, or no such site policy", "list the sites with holdfast sites"},
 	{codeMethodNotAllowed, "405", "method not allowed", "use one of the methods in the hint"},
 	{codeStalled, "408", "Request body stalled (no progress for 30 seconds)", "retry the request"},
-	{codeUnconfirmed, "409", "A change of ACLs probably grants more than intended", hintUnconfirmed},
+	{codeUnconfirmed, "409", "A change of ACLs or of the backup is probably a mistake", hintUnconfirmed},
 	{codeChanged, "409", "The object was modified after the given index", "read it again and retry the change"},
 	{codeTooLarge, "413", "names what is too large", "stay within the [limits](limits.md)"},
 	{codeTooMany, "429", "too many requests", "wait for the time in Retry-After, or raise the token's --rate-limit or the node's --rate-per-address"},

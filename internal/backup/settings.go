@@ -82,16 +82,9 @@ func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSetting
 // conflict compares p with the manifest at its location and with the current settings, which may be
 // nil. It returns nil if it finds no conflict.
 func (s *Service) conflict(ctx context.Context, p *backupConfig, current *command.BackupSettings) (conflict *journal.ConflictError) {
-	ctx, cancel := context.WithTimeout(ctx, locationTimeout)
-	defer cancel()
-	checked := make(chan error, 1)
-	go func() { checked <- p.checkLocation(ctx, s.cluster()) }() // a directory can hang and ignore ctx
-	select {
-	case err := <-checked:
-		if errors.As(err, &conflict) {
-			return conflict
-		}
-	case <-ctx.Done():
+	err := checkBriefly(ctx, func(ctx context.Context) error { return journal.CheckLocation(ctx, p.Store, p.Policy(s.cluster())) })
+	if errors.As(err, &conflict) {
+		return conflict
 	}
 	if current == nil {
 		return nil
@@ -109,13 +102,27 @@ func (s *Service) conflict(ctx context.Context, p *backupConfig, current *comman
 	return nil
 }
 
-// checkLocation is like journal.CheckLocation, but also objects to a location in a data directory.
-func (p *backupConfig) checkLocation(ctx context.Context, cluster string) error {
-	err := journal.CheckLocation(ctx, p.Store, p.Policy(cluster))
-	if misplaced := journal.CheckPlacement(p.Store); err == nil && misplaced != nil {
-		return &journal.ConflictError{Reason: misplaced.Error(), Overridable: true}
+// CheckPlacement returns an error if a location is inside a data directory on this host.
+func (s *Service) CheckPlacement(ctx context.Context, location string) error {
+	store, err := journal.Locate(location)
+	if err != nil {
+		return err
 	}
-	return err
+	return checkBriefly(ctx, func(context.Context) error { return journal.CheckPlacement(store) })
+}
+
+// checkBriefly returns the result of a check of a location, or nil after locationTimeout.
+func checkBriefly(ctx context.Context, check func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, locationTimeout)
+	defer cancel()
+	checked := make(chan error, 1)
+	go func() { checked <- check(ctx) }() // a directory can hang and ignore ctx
+	select {
+	case err := <-checked:
+		return err
+	case <-ctx.Done():
+		return nil
+	}
 }
 
 // sameSettings reports whether a and b are equal, ignoring Override and Updated.

@@ -43,8 +43,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 	t.Run("management without a token", func(t *testing.T) {
 		t.Setenv(cliutil.StrictVariable, "")
 		doctorSays(t, "anonymous token", false)
-		cli(t, "", "acl", "token", "update", "anonymous", "--policy=global-management").wantResult(t, 1, "--allow-wider")
-		cli(t, "", "acl", "token", "update", "anonymous", "--policy=global-management", "--allow-wider").wantResult(t, 0)
+		cli(t, "", "acl", "token", "update", "anonymous", "--policy=global-management").wantResult(t, 0, "warning:", "--allow-wider")
 		doctorSays(t, "anonymous token", true)
 		cli(t, "", "acl", "token", "update", "anonymous", "--policy=").wantResult(t, 0)
 	})
@@ -56,7 +55,9 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		for _, args := range []string{"snapshot save", "backup set --to", "journal keygen", "journal --name=j --to"} {
 			cli(t, "", append(strings.Fields(args), filepath.Join(link, "copy"))...).wantResult(t, 1, "inside the data directory")
 		}
-		cli(t, "", "backup", "set", "--to", filepath.Join(link, "copy"), "--override", "--yes").wantResult(t, 1, "has a problem", "inside the data directory")
+		t.Setenv(cliutil.StrictVariable, "")
+		cli(t, "", "backup", "set", "--to", filepath.Join(link, "copy")).wantResult(t, 0, "warning:", "inside the data directory")
+		doctorSays(t, "the backup is failing", true)
 		cli(t, "", "backup", "off", "--yes").wantResult(t, 0)
 	})
 	t.Run("minutes for months", func(t *testing.T) {

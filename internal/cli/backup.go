@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -125,7 +126,7 @@ means that the settings are stored.`,
 			return problem.New("upgrade all nodes first", "the node's version does not support --override")
 		}
 		// The first attempt has no override, so that the operator sees what would be overridden.
-		if err = c.SetBackup(ctx, s); cliutil.ErrorCode(err) == "bad_request" && given.Override {
+		if err = setBackupChecked(cmd, c, s); cliutil.ErrorCode(err) == "bad_request" && given.Override {
 			fmt.Fprintln(cmd.ErrOrStderr(), cliutil.Printable(err.Error()))
 			err = cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override this check")
 		}
@@ -136,7 +137,7 @@ means that the settings are stored.`,
 			return err
 		}
 		if b, err = awaitBackup(ctx, c, wait, func(b *command.Backup, waited time.Duration) bool {
-			if b.Journal != nil && b.Journal.Problem != "" {
+			if b = ignoringPlacement(*b); b.Journal != nil && b.Journal.Problem != "" {
 				// Do not trust the problem until reportLimit has passed, because the writer may
 				// still be using the previous settings.
 				return waited > reportLimit
@@ -148,7 +149,7 @@ means that the settings are stored.`,
 		if err := printBackup(cmd, conn, &b); err != nil || wait == 0 {
 			return err
 		}
-		return backupProblem(&b)
+		return backupProblem(ignoringPlacement(b))
 	})
 	flags := cmd.Flags()
 	flags.StringVar(&given.To, "to", "", "location of the backup: "+locationHelp+"; the nodes must be able to reach it")
@@ -162,6 +163,30 @@ means that the settings are stored.`,
 	flags.BoolVar(&yes, "yes", false, "skip the confirmation prompt for --override")
 	flags.DurationVar(&wait, "wait", 20*time.Second, "how long to wait for the first trial restore")
 	return cmd
+}
+
+// setBackupChecked stores the settings. A location inside a data directory needs a confirmation.
+func setBackupChecked(cmd *cobra.Command, c *client.Client, s *command.BackupSettings) error {
+	err := c.SetBackupStrictly(cmd.Context(), s)
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == "unconfirmed" {
+		if err = cliutil.Guard(cmd, "override", e.Message, "choose a place on another disk or host"); err == nil {
+			return c.SetBackup(cmd.Context(), s)
+		}
+	}
+	return err
+}
+
+// ignoringPlacement returns the status that b would have outside a data directory. Strict mode ignores nothing.
+func ignoringPlacement(b command.Backup) *command.Backup {
+	if cliutil.Strict() || b.Journal == nil || b.Journal.State != "failing" || !journal.IsPlacementProblem(b.Journal.Problem) {
+		return &b
+	}
+	j := *b.Journal
+	if j.Problem, j.State = "", "level"; j.Lag < 0 || j.LagSeconds > reportLimit.Seconds() {
+		j.State = "behind"
+	}
+	b.Journal = &j
+	return &b
 }
 
 // mergeBackupSettings returns the current settings, which may be nil, overlaid with the settings on

@@ -5,7 +5,7 @@ import { dialog, typed } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
 import { flagField, folded, linesField, sideBySide, textField } from "../kit/fields.js";
 import { notice, toast } from "../kit/parts.js";
-import { deleteRecord, editRecord, objector, send } from "./records.js";
+import { checkedSender, deleteRecord, editRecord, objector, send } from "./records.js";
 
 const noun = "backup configuration";
 
@@ -22,6 +22,7 @@ export function editBackup(current) {
   const identity = textField(settings, "IdentityFile", "Identity file", { hint: "A file on the hosts of the nodes that holds one of the secret keys." });
   const override = flagField("Override", "Override: allow a shorter retention, the end of encryption, or taking over a location from another writer");
   const object = objector();
+  const sendChecked = checkedSender();
   let shown;
   return editRecord({
     noun, title: isNew ? "Set up the backup" : "Edit the backup", record: settings, isNew, load, wide: true,
@@ -29,7 +30,7 @@ export function editBackup(current) {
     content: [to.node, sideBySide(keep, every, at), folded("Encryption", settings.Recipients, recipients, identity), override.node],
     async save(json, signal) {
       if (json.Keep !== settings.Keep && /^\d\d?m$/.test(json.Keep)) object(`the retention ${json.Keep} is in minutes, not months`);
-      const put = (Override) => send("PUT", "backup", { json: { ...json, Override }, signal });
+      const put = (Override) => (Override ? send : sendChecked)("PUT", "backup", { json: { ...json, Override }, signal });
       const { Override } = override.read();
       // The first attempt has no override, so that the user sees what would be overridden.
       await put(false).catch((error) => {

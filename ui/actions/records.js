@@ -47,8 +47,8 @@ export function objector() {
   };
 }
 
-/** aclSender returns a function like send, with which the user has to confirm a change that the node finds too permissive. */
-export function aclSender() {
+/** checkedSender returns a function like send, with which the user has to confirm a change that the node takes for a mistake. */
+export function checkedSender() {
   const object = objector();
   return (method, target, options) => send(method, target, { ...options, query: { ...options.query, strict: true } }).catch((error) => {
     if (error.code !== "unconfirmed") throw error;
@@ -107,7 +107,7 @@ export function editRecord({ noun, record, isNew, fields, content, load, save, .
 
 /** deleteRecord asks for confirmation and deletes a record, unless it has changed since the user saw it. remove(signal) replaces the request. */
 export function deleteRecord({ noun, record, target, load, remove, label = "Delete", done = `Deleted the ${noun}`, ...options }) {
-  const change = target?.startsWith("acl/") ? aclSender() : send;
+  const change = target?.startsWith("acl/") ? checkedSender() : send;
   async function run({ signal }) {
     const latest = await latestOf(load, record, signal);
     if (!latest) throw conflict(`This ${noun} no longer exists`);

@@ -11,20 +11,14 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Hazards describes how a change of ACLs grants more than its author probably meant.
-type Hazards struct {
-	// AnonymousManagement is set if the change lets clients without a token manage ACLs.
-	AnonymousManagement bool
-	// Warnings has a sentence for each other hazard.
-	Warnings []string
-}
-
-// Review returns the hazards that c would add to the records in v. It skips the records that it cannot
-// read, so that they can still be replaced.
-func (r *Resolver) Review(v command.View, c *command.SettingsChange) Hazards {
+// Review returns a sentence for each way in which c grants more than its author probably meant. It skips the
+// records in v that it cannot read, so that they can still be replaced.
+func (r *Resolver) Review(v command.View, c *command.SettingsChange) []string {
 	w := review{resolver: r, before: v, after: changedRecords{v, c.Changes}}
 	anonymous := Hash(anonymousSecret)
-	w.AnonymousManagement = managesACLs(w.grantsOf(w.after, anonymous)) && !managesACLs(w.grantsOf(v, anonymous))
+	if managesACLs(w.grantsOf(w.after, anonymous)) && !managesACLs(w.grantsOf(v, anonymous)) {
+		w.warn(`the anonymous token gets acl = "write", so a client without a token can create tokens and read every key`)
+	}
 	for _, change := range c.Changes {
 		switch name := change.Name; {
 		case strings.HasPrefix(name, spaceTokens) && !change.Delete:
@@ -37,7 +31,7 @@ func (r *Resolver) Review(v command.View, c *command.SettingsChange) Hazards {
 			w.checkAllTokens()
 		}
 	}
-	return w.Hazards
+	return w.warnings
 }
 
 // changedRecords shows records as they would be after a change. It serves only the lookups of load.
@@ -59,14 +53,14 @@ func (r changedRecords) Settings(name, after string, fn func(command.Setting) bo
 
 // review compares the records before and after a change.
 type review struct {
-	Hazards
+	warnings []string
 	resolver *Resolver
 	before   command.View
 	after    Records
 }
 
 func (w *review) warn(format string, args ...any) {
-	w.Warnings = append(w.Warnings, fmt.Sprintf(format, args...))
+	w.warnings = append(w.warnings, fmt.Sprintf(format, args...))
 }
 
 // grants maps the IDs of policies to their rules. It omits the policies that have no effect.
