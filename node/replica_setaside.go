@@ -15,6 +15,8 @@ func (vf *verifier) setAside(ctx context.Context, d *divergence) error {
 	if vf.cfg.SetAside == nil || d.saved.Load() {
 		return nil
 	}
+	vf.saving.Lock()
+	defer vf.saving.Unlock()
 	switch err := vf.cfg.SetAside(ctx, max(d.first.Load(), 1)-1); {
 	case errors.Is(err, command.ErrDamaged): // waiting would not help
 		vf.log.Error("cannot save the changes that only this replica has", "error", err)
@@ -25,9 +27,39 @@ func (vf *verifier) setAside(ctx context.Context, d *divergence) error {
 	return nil
 }
 
-// setAsideIfDiverged calls setAside if the state differs from the leader's. The leader may offer a state
+// applyHold is the longest time for which setAsideBeforeApply holds entries back.
+const applyHold = 30 * time.Second
+
+// setAsideBeforeApply calls setAsideIfDiverged once after each start of a voter or of this node. After a
+// rollback, the new entries may fit onto this node's log, and a compaction or restore among them would erase
+// the lost changes. It makes only one attempt, because Raft cannot stop while entries are held back, and a
+// site that is cut off must still apply what has been committed.
+func (vf *verifier) setAsideBeforeApply() {
+	starts := vf.voterStarts.Load()
+	if vf.cfg.Self.Role != command.RoleLearner || vf.appliedAt.Load() == starts {
+		return
+	}
+	select {
+	case <-vf.started: // Raft may deliver entries before the node can use it
+	case <-vf.ctx.Done():
+		return
+	}
+	leader := vf.cluster.leaderID()
+	if leader == "" {
+		return
+	}
+	vf.appliedAt.Store(starts)
+	ctx, cancel := context.WithTimeout(vf.ctx, applyHold)
+	defer cancel()
+	if err := vf.setAsideIfDiverged(ctx, leader, true); err != nil && vf.ctx.Err() == nil {
+		vf.log.Warn("cannot check for changes that only this replica has before applying new entries", "error", err)
+	}
+}
+
+// setAsideIfDiverged calls setAside if the state differs from a member's. The leader may offer a state
 // transfer before any probe has compared the two. Voters check each other's disks in [Node.Check].
-func (vf *verifier) setAsideIfDiverged(ctx context.Context, leader string) error {
+// If mayLag is set, being ahead of the member does not in itself count as a difference.
+func (vf *verifier) setAsideIfDiverged(ctx context.Context, member string, mayLag bool) error {
 	if d := vf.currentDivergence(); vf.cfg.SetAside == nil || d != nil && d.saved.Load() || d == nil && vf.cluster.isVoter() {
 		return nil
 	}
@@ -43,9 +75,9 @@ func (vf *verifier) setAsideIfDiverged(ctx context.Context, leader string) error
 	}
 	d := &divergence{}
 	d.first.Store(revision)
-	diverged, err := vf.differsFromLeader(ctx, leader, revision, wall)
+	diverged, err := vf.differsFrom(ctx, member, mayLag, revision, wall)
 	if diverged {
-		err = vf.findFirst(ctx, d, leader)
+		err = vf.findFirst(ctx, d, member)
 	}
 	if err == nil && !diverged || errors.Is(err, command.ErrDamaged) {
 		return nil
@@ -59,14 +91,14 @@ func (vf *verifier) setAsideIfDiverged(ctx context.Context, leader string) error
 	return err
 }
 
-// differsFromLeader reports whether a state with this revision and time is known not to be in the leader's history.
-func (vf *verifier) differsFromLeader(ctx context.Context, leader string, revision uint64, wall time.Time) (bool, error) {
-	if c, err := vf.compareAt(ctx, leader, revision); err != nil || c != unknown {
-		return c == differs, err
-	}
-	if vf.currentDivergence() != nil {
+// differsFrom reports whether a state with this revision and time is known not to be in a member's history.
+func (vf *verifier) differsFrom(ctx context.Context, member string, mayLag bool, revision uint64, wall time.Time) (bool, error) {
+	switch c, err := vf.compareAt(ctx, member, revision); {
+	case err != nil, c == equal:
+		return false, err
+	case c == differs, c == unreached && !mayLag, vf.currentDivergence() != nil:
 		return true, nil
 	}
-	theirs, err := askMember[origins](ctx, vf.transport, leader, methodOrigins, nil)
+	theirs, err := askMember[origins](ctx, vf.transport, member, methodOrigins, nil)
 	return theirs.Outages.LostAfter(revision, wall.UnixNano()) > 0, err
 }

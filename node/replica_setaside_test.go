@@ -77,6 +77,7 @@ func TestDivergence_SetsAllLostChangesAsideAfterCompaction(t *testing.T) {
 				time.Sleep(time.Second)
 				c.write("a", "lost")
 				c.awaitInSync()
+				last := e1.state.Revision()
 				e1.stop()
 				for _, name := range home {
 					c.members[name].stop()
@@ -103,7 +104,9 @@ func TestDivergence_SetsAllLostChangesAsideAfterCompaction(t *testing.T) {
 				}
 				var saved atomic.Uint64
 				e1.cfg.SetAside = func(_ context.Context, after uint64) error {
-					saved.CompareAndSwap(0, after)
+					if saved.CompareAndSwap(0, after) && e1.state.Revision() != last {
+						t.Error("the learner has applied new entries before saving its own changes")
+					}
 					return nil
 				}
 				e1.start()

@@ -26,10 +26,11 @@ import (
 type comparison uint8
 
 const (
-	unknown  comparison = iota // the leader's history does not include the revision
-	equal                      // same as the leader's
-	differs                    // differs from the leader's and from a majority of the voters
-	disputed                   // differs from the leader's, but no majority agrees with the leader yet
+	unknown   comparison = iota // the leader's history does not include the revision
+	equal                       // same as the leader's
+	differs                     // differs from the leader's and from a majority of the voters
+	disputed                    // differs from the leader's, but no majority agrees with the leader yet
+	unreached                   // the other member has not reached the revision; never sent to another node
 )
 
 // divergence describes a known difference between this node's state and the leader's.
@@ -52,6 +53,7 @@ type verifier struct {
 	repairer  interface{ requestRepair() }
 	shortcuts interface{ seekShortcut(id string, r Report) }
 	disk      interface{ transferRescues(r Report) bool }
+	started   <-chan struct{} // closed by Node.Start
 
 	// diverged is the known difference from the leader's state, or nil.
 	diverged    atomic.Pointer[divergence]
@@ -62,6 +64,9 @@ type verifier struct {
 	voterStarts, verifiedAt atomic.Uint64
 	// savedLineage is the lineage of the state that setAsideIfDiverged has last saved.
 	savedLineage atomic.Value
+	// appliedAt is the value of voterStarts when setAsideBeforeApply last compared the states.
+	appliedAt atomic.Uint64
+	saving    stateLock // held while Config.SetAside runs
 }
 
 // checkWithLeader verifies that a non-voter's state matches the leader's before the node serves
@@ -273,7 +278,7 @@ func (vf *verifier) findFirst(ctx context.Context, d *divergence, leader string)
 		switch c, err := vf.compareAt(ctx, leader, mid); {
 		case err != nil:
 			return err
-		case c == differs:
+		case c == differs, c == unreached:
 			high = mid
 		default:
 			low, exact = mid+1, c == equal
@@ -297,7 +302,7 @@ func (vf *verifier) findFirst(ctx context.Context, d *divergence, leader string)
 // compareAt compares this node's state with the leader's at a revision. It does not ask the other voters.
 func (vf *verifier) compareAt(ctx context.Context, leader string, revision uint64) (comparison, error) {
 	own, err := vf.state.LineageAsOf(revision)
-	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) {
+	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) || errors.Is(err, command.ErrDamaged) {
 		return unknown, nil
 	} else if err != nil {
 		return unknown, err
@@ -307,7 +312,7 @@ func (vf *verifier) compareAt(ctx context.Context, leader string, revision uint6
 	case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway):
 		return unknown, nil
 	case errors.Is(err, command.ErrRevisionNotReached):
-		return differs, nil
+		return unreached, nil
 	case err != nil:
 		return unknown, err
 	}

@@ -42,6 +42,15 @@ func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []c
 	return o.Forks, o.Epoch, nil
 }
 
+// DiffersAt reports whether the member at addr is known to have another lineage at a revision.
+func DiffersAt(ctx context.Context, t Caller, addr string, revision uint64, own command.Lineage) (bool, error) {
+	theirs, err := t.CallAddr(ctx, addr, methodLineage, binary.BigEndian.AppendUint64(nil, revision))
+	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) {
+		return false, nil
+	}
+	return len(theirs) == len(own) && command.Lineage(theirs) != own, err
+}
+
 // LastCommon returns the last revision at which the local state equals the state of the member at
 // addr. All later local changes are unknown to that member. The own argument is the last local
 // revision, and the at argument is a function that returns the local lineage at a revision.

@@ -52,7 +52,7 @@ type stateTransfer struct {
 		stateReplaced() (index uint64)
 	}
 	verifier interface {
-		setAsideIfDiverged(ctx context.Context, leader string) error
+		setAsideIfDiverged(ctx context.Context, member string, mayLag bool) error
 	}
 	pauser interface {
 		Paused() bool
@@ -102,7 +102,7 @@ func (tr *stateTransfer) fetch(ctx context.Context, from string) error {
 		defer tr.mu.Unlock()
 		ctx, err := tr.pauser.syncing()
 		if err == nil {
-			err = tr.verifier.setAsideIfDiverged(ctx, tr.fetchFrom.Load().(string))
+			err = tr.verifier.setAsideIfDiverged(ctx, tr.fetchFrom.Load().(string), false)
 		}
 		if err != nil {
 			return struct{}{}, err
@@ -223,6 +223,9 @@ func (tr *stateTransfer) replaceState(ctx context.Context, from string) error {
 	defer tr.logKeeper.holdLog()()
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
+	if err := tr.verifier.setAsideIfDiverged(ctx, from, true); err != nil {
+		return err
+	}
 	if _, err := tr.receive(ctx, true, tr.memberOpener(from)); err != nil {
 		return err
 	}
@@ -293,6 +296,9 @@ func (tr *stateTransfer) fetchMissing(ctx context.Context, from string) error {
 	defer tr.logKeeper.holdLog()()
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
+	if err := tr.verifier.setAsideIfDiverged(ctx, from, true); err != nil {
+		return err
+	}
 	c, err := tr.receive(ctx, false, tr.memberOpener(from))
 	if err != nil || c.Kind != command.CopyFull {
 		return err

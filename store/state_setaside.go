@@ -33,6 +33,8 @@ type Aside struct {
 	// history was compacted or not backfilled. Below it, the file has only the last change of each
 	// key, and none if that change was a delete.
 	Compacted uint64
+	// Incomplete is set if Salvage has skipped corrupt data.
+	Incomplete bool `json:"-"`
 }
 
 // AsideChange is one line of a set-aside file. It is a superset of the format that "kv import" reads.
@@ -62,6 +64,15 @@ const asidePage = 1024
 func (s *State) SetAside(ctx context.Context, after uint64, path string) (Aside, error) {
 	after = s.current.Load().meta.AsOf(after)
 	return createAside(s.cfg.Dir, path, after, func(w *asideWriter) error { return s.writeAside(ctx, after, w) })
+}
+
+// Salvage is like SetAside, but continues with the next revision when it finds corrupt data.
+func (s *State) Salvage(ctx context.Context, after uint64, path string) (Aside, error) {
+	after = s.current.Load().meta.AsOf(after)
+	return createAside(s.cfg.Dir, path, after, func(w *asideWriter) error {
+		w.salvage = true
+		return s.writeAside(ctx, after, w)
+	})
 }
 
 // Outages returns the latest gaps between terms, in which a rollback may have lost changes.
@@ -128,7 +139,7 @@ func (s *State) writeAside(ctx context.Context, after uint64, w *asideWriter) er
 				return err
 			}
 			return w.write(c)
-		}); err != nil {
+		}); err != nil && !w.skips(err) {
 			return err
 		}
 		after = oldest
@@ -139,7 +150,13 @@ func (s *State) writeAside(ctx context.Context, after uint64, w *asideWriter) er
 			return err
 		}
 		var err error
-		if at, more, err = s.asidePage(at, w); err != nil {
+		if at, more, err = s.asidePage(at, w); w.skips(err) {
+			m := &s.current.Load().meta
+			if at.IsEnd() {
+				at.Revision = m.NextRevision(at.Revision)
+			}
+			at.K, more = math.MaxUint32, at.Revision < m.Revision
+		} else if err != nil {
 			return err
 		}
 	}
@@ -171,6 +188,14 @@ type asideWriter struct {
 	keys  map[string]struct{}
 	// sessionsUnknown is set if the changes of ephemeral keys are not marked.
 	sessionsUnknown bool
+	salvage         bool // see State.Salvage
+}
+
+// skips reports whether writing continues after err, and if so records that changes are missing.
+func (w *asideWriter) skips(err error) bool {
+	skip := w.salvage && errors.Is(err, command.ErrDamaged)
+	w.Incomplete = w.Incomplete || skip
+	return skip
 }
 
 func (w *asideWriter) write(c *command.Change) error {

@@ -90,3 +90,20 @@ func TestSetAside_RemovesTheFileOfAKilledAttempt(t *testing.T) {
 		t.Error("the unfinished file is still there")
 	}
 }
+
+func TestSalvage_SavesTheChangesAroundACorruptRecord(t *testing.T) {
+	s := openUnchecked(t)
+	putKey(t, s, "first", "x")
+	fillFile(t, s)
+	flipIn(t, s, "value-123-")
+	path := filepath.Join(t.TempDir(), "aside")
+	if _, err := s.SetAside(t.Context(), 0, path); err == nil {
+		t.Fatal("SetAside has ignored the corruption")
+	}
+	if a, err := s.Salvage(t.Context(), 0, path); err != nil || !a.Incomplete {
+		t.Fatalf("%+v, %v", a, err)
+	}
+	if got := asideLinesOf(t, path); got[0] != "put first=x" || got[len(got)-1] != "put last=x" {
+		t.Errorf("%q", got)
+	}
+}

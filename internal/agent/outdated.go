@@ -55,7 +55,7 @@ func (s *startup) discard(old datadir.Identity, cfg node.Config, t node.Transpor
 		return err
 	}
 	if old.Outdated.Ahead {
-		err = WithReplayedState(dir, old, func(state *store.State) error { return s.saveUnreplicated(state, cfg, t) })
+		err = WithReplayedState(dir, old, func(state *store.State) error { return s.saveUnreplicated(state, state.SetAside, cfg, t) })
 	}
 	if err == nil {
 		err = dir.Empty()
@@ -65,7 +65,7 @@ func (s *startup) discard(old datadir.Identity, cfg node.Config, t node.Transpor
 
 // saveUnreplicated writes the changes that only this node's state has to a file in the data
 // directory.
-func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.Transport) error {
+func (s *startup) saveUnreplicated(state *store.State, save asideFunc, cfg node.Config, t node.Transport) error {
 	problem := errors.New("no --join address is given")
 	for _, addr := range cfg.Join {
 		if addr == cfg.Self.RaftAddr {
@@ -77,15 +77,21 @@ func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.T
 			problem = fmt.Errorf("ask %s: %w", addr, err)
 			continue
 		}
-		return s.setAside(s.ctx, state, common)
+		return s.setAside(s.ctx, save, common)
 	}
 	return problem
 }
 
+// asideFunc is store.State.SetAside or store.State.Salvage.
+type asideFunc func(ctx context.Context, after uint64, path string) (store.Aside, error)
+
 // setAside writes the state's changes after the revision common to a file in the data directory.
-func (s *startup) setAside(ctx context.Context, state *store.State, common uint64) error {
+func (s *startup) setAside(ctx context.Context, save asideFunc, common uint64) error {
 	out := filepath.Join(s.cfg.DataDir, datadir.AsidePrefix+"of-another-past-"+time.Now().UTC().Format("20060102T150405Z")+".jsonl")
-	aside, err := state.SetAside(ctx, common, out)
+	aside, err := save(ctx, common, out)
+	if err == nil && aside.Incomplete {
+		s.log.Error("some changes that the cluster does not have cannot be saved, because the state file is corrupt", "behind-revision", common)
+	}
 	if err == nil && aside.Changes > 0 {
 		s.log.Warn("saved changes that the cluster does not have to a file", "changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", out)
 	}

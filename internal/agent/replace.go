@@ -111,9 +111,8 @@ func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
 	if own := r.info.identity; head.Cluster.ID != own.ClusterID || head.Cluster.Epoch < own.Epoch {
 		return 0, fmt.Errorf("%s has not caught up with epoch %d of this cluster", source, own.Epoch)
 	}
-	// After a site promotion or a rollback of the voters, this learner may have writes that they lack.
-	if r.state != nil && (head.Cluster.Epoch > r.state.Head().Cluster.Epoch || head.Revision < r.state.Revision()) {
-		if err := r.startup.saveUnreplicated(r.state, r.asking(source), r.transport); errors.Is(err, command.ErrDamaged) {
+	if r.state != nil {
+		if err := r.saveLost(fresh, source); errors.Is(err, command.ErrDamaged) {
 			r.log.Warn("cannot save the changes that the cluster may not have", "error", err)
 		} else if err != nil {
 			return 0, err
@@ -122,4 +121,21 @@ func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
 	_, proposed := fresh.Stamp()
 	fresh.Certify(proposed) // so that it is served even if the link fails again now
 	return head.Cluster.Epoch, fresh.Err()
+}
+
+// saveLost sets aside the changes that the fresh state from source lacks after a site promotion or a
+// rollback of the voters.
+func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
+	own, theirs := r.state.Head(), fresh.Head()
+	promoted := theirs.Cluster.Epoch > own.Cluster.Epoch
+	_, wall := r.state.Stamp()
+	if common := fresh.Outages().LostAfter(own.Revision, wall.UnixNano()); common > 0 && !promoted {
+		return r.startup.setAside(r.ctx, r.state.Salvage, common)
+	}
+	if !promoted && theirs.Revision >= own.Revision {
+		if differs, err := node.DiffersAt(r.ctx, r.transport, source, own.Revision, own.Lineage); !differs {
+			return err
+		}
+	}
+	return r.startup.saveUnreplicated(r.state, r.state.Salvage, r.asking(source), r.transport)
 }
