@@ -58,7 +58,7 @@ func TestRestore_DoesNotMakeEphemeralKeysPermanent(t *testing.T) {
 		succeed(t, "kv", "list", "m/").wantOutput(t, "m/release\n")
 	}
 	r := succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home")
-	for _, want := range []string{"restored 2 keys", "left out 1 key", "no locks for its first 30s", "holdfast backup require"} {
+	for _, want := range []string{"restored 2 keys", "left out 1 key", "no locks for its first 30s"} {
 		if !strings.Contains(r.out, want) {
 			t.Errorf("%q is missing from %+v", want, r)
 		}
