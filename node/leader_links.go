@@ -123,7 +123,7 @@ func (lw *linkWatcher) chooseLinks(w *linkWatch, links linkmap.Map, now time.Tim
 			w.nextConnect = now.Add(lw.cluster.remoteTimeout(lw.cfg.Wait, 4))
 			lw.connectToVoters(links.Voters)
 		}
-		if others = links.Voters; leader != "" {
+		if others = links.Voters; leader != "" && leader != lw.id { // links may be from before the bootstrap
 			others = []string{leader}
 		}
 		if now.After(w.probeUntil) {
