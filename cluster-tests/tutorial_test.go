@@ -53,7 +53,7 @@ func TestTutorial(t *testing.T) {
 		if readErr != nil {
 			break // the script failed before this step
 		}
-		last, lastOutput = s, jobNotice.ReplaceAllString(string(printed), "")
+		last, lastOutput = s, optionalLine.ReplaceAllString(string(printed), "")
 		if !matchesShownOutput(localize(s.output), lastOutput) {
 			t.Errorf("%s:%d: the commands\n%sprinted\n%sbut the page shows\n%s", tutorialPage, s.line, s.commands, lastOutput, s.output)
 		}
@@ -88,8 +88,9 @@ type tutorialStep struct {
 var (
 	fencedBlock     = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 	tutorialAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
-	// jobNotice matches the line with which bash reports that a background process was killed.
-	jobNotice = regexp.MustCompile(`(?m)^.*: line \d+: +\d+ Killed.*\n`)
+	// optionalLine matches the lines that depend on timing: bash's report that a background process was
+	// killed, and the warning at a site that has been cut off for a while.
+	optionalLine = regexp.MustCompile(`(?m)^(.*: line \d+: +\d+ Killed|warning: the keys may be out of date).*\n`)
 )
 
 // readTutorial returns the steps of the tutorial. It fails the test if the page has a code block
