@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -19,8 +20,8 @@ type Outage struct {
 	Until int64 `json:"until"`
 }
 
-// Outages lists the latest outages, oldest first. Its methods do not modify it, so states can share it.
-// Older versions do not keep the list, so no command may depend on it.
+// Outages lists the latest and the longest outages, oldest first. Its methods do not modify it, so states
+// can share it. Older versions do not keep the list, so no command may depend on it.
 type Outages []Outage
 
 const (
@@ -34,7 +35,12 @@ func (l Outages) With(o Outage) Outages {
 	if o.Revision == 0 || o.Until-o.From < int64(minOutage) {
 		return l
 	}
-	return slices.Concat(l[max(0, len(l)+1-maxOutages):], Outages{o})
+	if len(l) < maxOutages {
+		return slices.Concat(l, Outages{o})
+	}
+	// Drop the shortest of the older half, so that a series of failovers does not displace a rollback.
+	i := slices.Index(l, slices.MinFunc(l[:maxOutages/2], func(a, b Outage) int { return cmp.Compare(a.Until-a.From, b.Until-b.From) }))
+	return slices.Concat(l[:i], l[i+1:], Outages{o})
 }
 
 // EndedBy returns the list for a state whose next entry has the given time. That changes the list only

@@ -38,3 +38,14 @@ func TestOutages_KeepTheLatestLongGaps(t *testing.T) {
 		t.Errorf("the list has %d outages and ends with %+v", len(l), l[len(l)-1])
 	}
 }
+
+func TestOutages_KeepALongGapThroughManyFailovers(t *testing.T) {
+	const hour = int64(time.Hour)
+	l := Outages{{Revision: 1, Until: hour}}
+	for i := int64(2); i < 10*maxOutages; i++ {
+		l = l.With(Outage{uint64(i), i * hour, i*hour + int64(2*time.Second)})
+	}
+	if got := l.LostAfter(5, hour/2); got != 1 {
+		t.Errorf("LostAfter returned %d, want 1", got)
+	}
+}
