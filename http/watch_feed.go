@@ -125,7 +125,20 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 		x.log().Debug("change stream was interrupted", "prefix", prefix, "error", err)
 		panic(nethttp.ErrAbortHandler)
 	}
+	f.reportReplacement()
 	return nil
+}
+
+// reportReplacement sends a compacted event if the node stops in order to replace the revisions that the
+// feed has sent. The client would otherwise resume at the same revision of another history.
+func (f *feed) reportReplacement() {
+	if f.x.s.stopping.Err() == nil {
+		return
+	}
+	info, err := f.x.store.Read(f.x.s.stopping, command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
+	if replacesHistory(err) {
+		_ = f.send(appendFeedCompacted(nil, &info, true)) // the client may be gone
+	}
 }
 
 // checkNextEvent returns an error if the feed's next event is corrupt, or is in history that this node

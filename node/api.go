@@ -88,6 +88,14 @@ func (n *Node) Divergences() uint64 { return n.verifier.divergences.Load() }
 // histories differ, and command.ErrBehind if the leader no longer has this node's revision.
 func (n *Node) VerifyHistory(ctx context.Context) error { return n.verifier.VerifyHistory(ctx) }
 
+// BeforeAppend returns nil once this node may accept entries from the given leader. A learner first
+// makes sure that they do not overwrite writes that the voters have lost.
+func (n *Node) BeforeAppend(leader string) error { return n.verifier.BeforeAppend(leader) }
+
+// MarkDiverged makes reads fail, and tells open streams to start over. The owner of a read-only node
+// calls it before it replaces the state with one that has a different history.
+func (n *Node) MarkDiverged() { n.verifier.noteDivergence(max(n.verifier.state.Revision(), 1)) }
+
 // Paused reports whether replication to this node is paused. A voter or a spare is never paused,
 // because the cluster may need it at any time.
 func (n *Node) Paused() bool { return n.pauser.Paused() }

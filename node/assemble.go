@@ -58,7 +58,7 @@ func (n *Node) assembleReplica(e *env, p Parts) {
 	}
 	n.verifier = verifier{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports,
-		repairer: &n.repairer, shortcuts: &n.shortcuts, disk: &n.disk, started: n.started, saving: newStateLock(),
+		repairer: &n.repairer, shortcuts: &n.shortcuts, disk: &n.disk, fence: &n.fence, peers: &n.peers, saving: newStateLock(),
 	}
 	n.verifier.voterStarts.Store(1)
 	if revision := p.Identity.Diverged(); revision != 0 {

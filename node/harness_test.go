@@ -289,6 +289,8 @@ func (p peerSide) EntryTerm(index uint64) (uint64, bool) { return p.m.logs.Entry
 func (p peerSide) Paused() bool                          { n := p.m.n.Load(); return n != nil && n.Paused() }
 func (p peerSide) MayStand() bool                        { n := p.m.n.Load(); return n != nil && n.MayStand() }
 func (p peerSide) Muted() bool                           { n := p.m.n.Load(); return n != nil && n.Muted() }
+func (p peerSide) BeforeAppend(leader string) error      { return p.m.n.Load().BeforeAppend(leader) }
+
 func (p peerSide) BeforeInstall(ctx context.Context, to string) error {
 	return p.m.n.Load().OfferCopy(ctx, to)
 }
@@ -1494,6 +1496,7 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 	for name, stopped := range map[string]bool{"it was stopped meanwhile": true, "it was cut off meanwhile": false} {
 		t.Run(name, func(t *testing.T) {
 			c, e1, rollBack := begin(t)
+			had := e1.state.Revision()
 			if stopped {
 				e1.stop()
 			} else {
@@ -1512,15 +1515,17 @@ func TestLearner_DoesNotServeDataThatVotersRolledBack(t *testing.T) {
 			} else {
 				e1.lines.Cut(nil)
 			}
-			// Replication may continue on top of the lost writes before the first probe is answered.
 			written := command.ReadOptions{Mode: command.ReadStale, MinRevision: last, FromClient: true}
 			if v, err := e1.read("a", written); err == nil && v != "as saved" {
 				t.Errorf("a read with min_index says %q", v)
 			}
-			if v, err := firstResponse(e1); err != nil || v != "as saved" {
+			if v, err := firstResponse(e1); !errors.Is(err, command.ErrAhead) {
 				t.Errorf("the first consistent read says %q, %v", v, err)
 			}
-			eventually(t, "e1 is level", func() bool { return e1.state.Revision() >= last && e1.level(c.leader()) })
+			e1.endsOutdated(command.ErrAhead)
+			if has := e1.state.Revision(); has != had {
+				t.Errorf("the learner has advanced from revision %d to %d on top of the lost writes", had, has)
+			}
 		})
 	}
 }

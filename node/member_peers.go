@@ -129,7 +129,11 @@ func (pe *peers) Check(peer command.Hello) error {
 	} else if peer.TLS {
 		pe.learnerCertificates.Store(peer.ID, false)
 	}
-	if pe.readOnly != nil || pe.checkedBefore(peer) { // a read-only node accepts no data from any peer
+	if pe.checkedBefore(peer) {
+		return nil
+	}
+	if pe.readOnly != nil { // it accepts no data from any peer
+		pe.noteStart(peer)
 		return nil
 	}
 	// The check writes to the disk. While the disk hangs, each connection attempt would leave a
@@ -184,21 +188,32 @@ func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 	if err := pe.logs.SetPeer(peer.ID, now); err != nil {
 		return false, fmt.Errorf("record the progress of %s: %w", peer.Name, err)
 	}
-	if pe.cluster.IsVoter(peer.ID) {
+	pe.noteStart(peer)
+	return false, nil
+}
+
+// noteStart records that a new run of the peer has passed Check. A peer that is not in this node's
+// configuration may be a voter.
+func (pe *peers) noteStart(peer command.Hello) {
+	if s, known := pe.cluster.server(peer.ID); !known || s.Suffrage == raft.Voter {
 		pe.verifier.voterStarted()
 	}
 	pe.seen.Lock()
 	defer pe.seen.Unlock()
 	pe.seen.incarnation[peer.ID] = peer.Incarnation
-	return false, nil
 }
 
 // checkedBefore reports whether this run of the peer has already passed Check. It does not touch
 // the disk, so a known peer can reconnect while the disk hangs.
 func (pe *peers) checkedBefore(peer command.Hello) bool {
+	return pe.incarnationOf(peer.ID) == peer.Incarnation
+}
+
+// incarnationOf returns the last run of a peer that has passed Check, or "".
+func (pe *peers) incarnationOf(id string) string {
 	pe.seen.Lock()
 	defer pe.seen.Unlock()
-	return pe.seen.incarnation[peer.ID] == peer.Incarnation
+	return pe.seen.incarnation[id]
 }
 
 // rollbackReason describes the evidence that a peer's disk was rolled back, or returns "" if there
@@ -221,7 +236,7 @@ func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
 // mayReject reports whether this node may reject the given peer because the peer's disk was rolled
 // back. Only a voter may reject a voter. If all voters were restored from the same backup, they
 // define the cluster's state, and a non-voter that remembers more is the outdated one (see
-// fence.checkAhead). A peer that is not in this node's configuration may be a voter: a new learner
+// fence.markAhead). A peer that is not in this node's configuration may be a voter: a new learner
 // has no configuration until its first state transfer is complete.
 func (pe *peers) mayReject(id string) bool {
 	s, known := pe.cluster.server(id)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -46,7 +47,7 @@ type reader struct {
 		checkWithLeader(ctx context.Context, leader string) error
 	}
 	fence interface {
-		checkAhead(applied uint64, p ReadIndex) error
+		markAhead(why string) error
 	}
 	router *router
 
@@ -288,7 +289,9 @@ func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) 
 	}
 	if had > p.Index {
 		if method == methodReadIndex {
-			return ReadIndex{}, nil, rd.fence.checkAhead(had, p)
+			// The leader's commit index covers every entry that was ever committed.
+			why := fmt.Sprintf("%s has applied entry %d, but the cluster has only reached entry %d", rd.cfg.Self.Name, had, p.Index)
+			return ReadIndex{}, nil, rd.fence.markAhead(why)
 		}
 		// This node has applied more than the returned index. With a lease, the response may have
 		// come from a leader that was just replaced, so ask again without a lease.

@@ -26,11 +26,8 @@ type stateGuard struct {
 	state    StateReader
 	raftLog  *asynclog.Log
 	cluster  *clusterView
-	verifier interface {
-		Diverged() uint64
-		setAsideBeforeApply()
-	}
-	tracer interface {
+	verifier interface{ Diverged() uint64 }
+	tracer   interface {
 		applied(tracer trace.Tracer, first, last uint64, began time.Time)
 	}
 	fence interface{ fencedOff() error }
@@ -62,7 +59,6 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 	if !m.guard.raftLog.WaitDurable(l[len(l)-1].Index, nil) {
 		return slices.Repeat([]any{error(command.ErrStopping)}, len(l))
 	}
-	m.guard.verifier.setAsideBeforeApply()
 	if tracer := m.guard.cfg.Tracer; tracer != nil {
 		defer m.guard.tracer.applied(tracer, l[0].Index, l[len(l)-1].Index, time.Now())
 	}

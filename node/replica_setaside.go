@@ -27,35 +27,6 @@ func (vf *verifier) setAside(ctx context.Context, d *divergence) error {
 	return nil
 }
 
-// applyHold is the longest time for which setAsideBeforeApply holds entries back.
-const applyHold = 30 * time.Second
-
-// setAsideBeforeApply calls setAsideIfDiverged once after each start of a voter or of this node. After a
-// rollback, the new entries may fit onto this node's log, and a compaction or restore among them would erase
-// the lost changes. It makes only one attempt, because Raft cannot stop while entries are held back, and a
-// site that is cut off must still apply what has been committed.
-func (vf *verifier) setAsideBeforeApply() {
-	starts := vf.voterStarts.Load()
-	if vf.cfg.Self.Role != command.RoleLearner || vf.appliedAt.Load() == starts {
-		return
-	}
-	select {
-	case <-vf.started: // Raft may deliver entries before the node can use it
-	case <-vf.ctx.Done():
-		return
-	}
-	leader := vf.cluster.leaderID()
-	if leader == "" {
-		return
-	}
-	vf.appliedAt.Store(starts)
-	ctx, cancel := context.WithTimeout(vf.ctx, applyHold)
-	defer cancel()
-	if err := vf.setAsideIfDiverged(ctx, leader, true); err != nil && vf.ctx.Err() == nil {
-		vf.log.Warn("cannot check for changes that only this replica has before applying new entries", "error", err)
-	}
-}
-
 // setAsideIfDiverged calls setAside if the state differs from a member's. The leader may offer a state
 // transfer before any probe has compared the two. Voters check each other's disks in [Node.Check].
 // If mayLag is set, being ahead of the member does not in itself count as a difference.
@@ -99,6 +70,5 @@ func (vf *verifier) differsFrom(ctx context.Context, member string, mayLag bool,
 	case c == differs, c == unreached && !mayLag, vf.currentDivergence() != nil:
 		return true, nil
 	}
-	theirs, err := askMember[origins](ctx, vf.transport, member, methodOrigins, nil)
-	return theirs.Outages.LostAfter(revision, wall.UnixNano()) > 0, err
+	return vf.writtenInOutage(ctx, member, revision, wall)
 }

@@ -17,22 +17,9 @@ func TestDivergence_KeepsTheReplicaUntilItsChangesAreSetAside(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e1 := c.add("e1", "east", command.RoleLearner)
-		c.write("a", "as saved")
-		c.awaitInSync()
-		rollBack := c.saveHome()
-		c.write("a", "lost")
-		c.awaitInSync()
 		e1.stop()
-		for _, name := range home {
-			c.members[name].stop()
-		}
-		rollBack()
-		for _, name := range home {
-			c.members[name].start()
-		}
-		for i := range 50 {
-			c.write("b", fmt.Sprint(i))
-		}
+		e1.injectDivergence()
+		e1.wrapState = nil
 		var attempts atomic.Int32
 		var hasRoom atomic.Bool
 		e1.cfg.SetAside = func(context.Context, uint64) error {
@@ -42,6 +29,7 @@ func TestDivergence_KeepsTheReplicaUntilItsChangesAreSetAside(t *testing.T) {
 			return nil
 		}
 		e1.start()
+		c.write("a", "right")
 		eventually(t, "the repair waits for the file", func() bool { return attempts.Load() > 1 })
 		if err := c.leader().n.Load().OfferCopy(t.Context(), e1.id.ID); err == nil {
 			t.Error("the learner has accepted the leader's state transfer without saving its changes")
@@ -49,12 +37,12 @@ func TestDivergence_KeepsTheReplicaUntilItsChangesAreSetAside(t *testing.T) {
 		hasRoom.Store(true)
 		eventually(t, "the replica is repaired", func() bool {
 			v, _ := e1.read("a", command.ReadOptions{Mode: command.ReadStale})
-			return v == "as saved"
+			return v == "right"
 		})
 	})
 }
 
-func TestDivergence_SetsAllLostChangesAsideAfterCompaction(t *testing.T) {
+func TestLearner_RecognizesARollbackAfterCompaction(t *testing.T) {
 	for name, tc := range map[string]struct {
 		trimmed, rolledBack bool
 	}{
@@ -82,10 +70,8 @@ func TestDivergence_SetsAllLostChangesAsideAfterCompaction(t *testing.T) {
 				for _, name := range home {
 					c.members[name].stop()
 				}
-				want := uint64(0)
 				if time.Sleep(time.Minute); tc.rolledBack {
 					rollBack()
-					want = common
 				}
 				for _, name := range home {
 					c.members[name].logStore = raftlog.Bolt // raft-wal can still read trimmed entries
@@ -102,17 +88,14 @@ func TestDivergence_SetsAllLostChangesAsideAfterCompaction(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				var saved atomic.Uint64
-				e1.cfg.SetAside = func(_ context.Context, after uint64) error {
-					if saved.CompareAndSwap(0, after) && e1.state.Revision() != last {
-						t.Error("the learner has applied new entries before saving its own changes")
-					}
-					return nil
-				}
 				e1.start()
-				eventually(t, "the replica equals the leader's", func() bool { return e1.state.Head().Lineage == c.leader().state.Head().Lineage })
-				if got := saved.Load(); got != want {
-					t.Errorf("the learner has saved the changes after revision %d, want %d", got, want)
+				if !tc.rolledBack {
+					eventually(t, "the replica equals the leader's", func() bool { return e1.state.Head().Lineage == c.leader().state.Head().Lineage })
+					return
+				}
+				e1.endsOutdated(command.ErrAhead)
+				if e1.state.Revision() != last {
+					t.Error("the learner has applied new entries on top of the lost writes")
 				}
 			})
 		})

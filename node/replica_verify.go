@@ -53,7 +53,8 @@ type verifier struct {
 	repairer  interface{ requestRepair() }
 	shortcuts interface{ seekShortcut(id string, r Report) }
 	disk      interface{ transferRescues(r Report) bool }
-	started   <-chan struct{} // closed by Node.Start
+	fence     interface{ markAhead(why string) error }
+	peers     interface{ incarnationOf(id string) string }
 
 	// diverged is the known difference from the leader's state, or nil.
 	diverged    atomic.Pointer[divergence]
@@ -64,9 +65,8 @@ type verifier struct {
 	voterStarts, verifiedAt atomic.Uint64
 	// savedLineage is the lineage of the state that setAsideIfDiverged has last saved.
 	savedLineage atomic.Value
-	// appliedAt is the value of voterStarts when setAsideBeforeApply last compared the states.
-	appliedAt atomic.Uint64
-	saving    stateLock // held while Config.SetAside runs
+	checked      atomic.Pointer[historyCheck]
+	saving       stateLock // held while Config.SetAside runs
 }
 
 // checkWithLeader verifies that a non-voter's state matches the leader's before the node serves
@@ -215,22 +215,29 @@ func (vf *verifier) outvoted() bool {
 	return 2*different > all
 }
 
-// applyComparison acts on the leader's comparison v for the report r that this node sent.
-func (vf *verifier) applyComparison(r Report, v comparison) {
+// applyComparison acts on the leader's comparison v for the report r that this node sent. It returns
+// an error if the state is still served, although it must not count as fresh.
+func (vf *verifier) applyComparison(r Report, v comparison) error {
 	switch v {
 	case equal:
 		vf.forgetDivergence()
-		return
+		return nil
 	case differs, disputed:
 	default:
-		return
+		return nil
 	}
 	own, err := vf.state.LineageAsOf(r.Revision)
 	if err == nil && own != r.Lineage || errors.Is(err, command.ErrRevisionNotReached) {
-		return // the state has been replaced since the report
+		return nil // the state has been replaced since the report
 	}
 	if vf.cluster.isLeader() {
-		return // elected since the report; the others are now compared with this node
+		return nil // elected since the report; the others are now compared with this node
+	}
+	switch doubt := vf.historyInDoubt(vf.cluster.leaderID()); {
+	case doubt && v == differs:
+		return vf.historyLost(r.Revision)
+	case doubt:
+		return command.ErrDiverged.With("at revision %d", r.Revision)
 	}
 	d := vf.diverged.Load()
 	if d == nil {
@@ -239,6 +246,7 @@ func (vf *verifier) applyComparison(r Report, v comparison) {
 	}
 	d.settled.Store(v == differs)
 	vf.repairer.requestRepair()
+	return nil
 }
 
 // noteDivergence stops reads, because the state differs from the leader's at the given revision.

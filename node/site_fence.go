@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -130,13 +129,14 @@ func (fc *fence) fenceAfter(why error, decide func() error) error {
 	return err
 }
 
-// checkAhead marks this node as outdated because it is ahead of the leader, and returns the
-// resulting error. The caller has found that the leader's commit index, p.Index, is lower than the
-// index that this node had applied before it asked. The leader's commit index covers every entry
-// that was ever committed, so this node's state must come from a different history.
-func (fc *fence) checkAhead(applied uint64, p ReadIndex) error {
-	o := command.Outdated{Ahead: true, Why: fmt.Sprintf("%s has applied entry %d, but the cluster has only reached entry %d", fc.cfg.Self.Name, applied, p.Index)}
-	fc.markOutdated(o)
+// markAhead marks this node as outdated because its state comes from a history that the cluster has
+// lost, and returns the resulting error. A read-only node carries on, because it accepts no entries
+// and a restart would not help it.
+func (fc *fence) markAhead(why string) error {
+	o := command.Outdated{Ahead: true, Why: why}
+	if fc.readOnly == nil {
+		fc.markOutdated(o)
+	}
 	return o.Err()
 }
 

@@ -21,7 +21,7 @@ type prober struct {
 	disk      interface{ Disk() command.Disk }
 	verifier  interface {
 		recordReport(id string, r Report, applied uint64) comparison
-		applyComparison(r Report, v comparison)
+		applyComparison(r Report, v comparison) error
 		Diverged() uint64
 	}
 	reads interface {
@@ -49,7 +49,7 @@ func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool
 	report := pb.report(staleness, known)
 	p, rest, err := pb.send(ctx, report)
 	if err == nil && len(rest) > 0 {
-		pb.verifier.applyComparison(report, comparison(rest[0]))
+		err = pb.verifier.applyComparison(report, comparison(rest[0]))
 		leaderSays = string(rest[1:])
 	}
 	if err == nil && leaderSays == "" {

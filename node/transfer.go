@@ -52,6 +52,7 @@ type stateTransfer struct {
 		stateReplaced() (index uint64)
 	}
 	verifier interface {
+		BeforeAppend(leader string) error
 		setAsideIfDiverged(ctx context.Context, member string, mayLag bool) error
 	}
 	pauser interface {
@@ -101,6 +102,9 @@ func (tr *stateTransfer) fetch(ctx context.Context, from string) error {
 		tr.mu.Lock()
 		defer tr.mu.Unlock()
 		ctx, err := tr.pauser.syncing()
+		if err == nil {
+			err = tr.verifier.BeforeAppend(tr.fetchFrom.Load().(string))
+		}
 		if err == nil {
 			err = tr.verifier.setAsideIfDiverged(ctx, tr.fetchFrom.Load().(string), false)
 		}

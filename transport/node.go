@@ -8,7 +8,7 @@ import (
 )
 
 // Node is the transport's view of the local node. Its methods are called concurrently and must not
-// block, except for BeforeInstall.
+// block, except for BeforeAppend and BeforeInstall.
 type Node interface {
 	// Hello returns this node's current identity. It is called for each new connection, because the
 	// cluster ID may be assigned later. ID, Name and Site must be set from the start and never
@@ -61,6 +61,9 @@ type Node interface {
 	// the given index and term. If so, the node can accept the entries that follow, even if its log
 	// lacks that entry, as it does after a state transfer.
 	HoldsEntry(index, term uint64) bool
+	// BeforeAppend runs before an AppendEntries request other than a heartbeat reaches Raft. If it returns
+	// an error, the connection is closed, and the leader retries as if this node were unreachable.
+	BeforeAppend(leader string) error
 	// BeforeInstall runs on the leader before it sends an InstallSnapshot request. It makes the
 	// peer fetch a full state transfer, which may take hours. Its context is canceled by
 	// SetLeading(false), by Disconnect of the peer, and by Close. If it returns an error, the

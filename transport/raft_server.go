@@ -157,7 +157,7 @@ func (t *Transport) serveRaft(c *conn) error {
 }
 
 // dispatch passes a request to Raft and waits for the response. If it returns an error, the
-// connection has been closed.
+// connection must be closed.
 func (t *Transport) dispatch(c *conn, rpc raft.RPC, response <-chan raft.RPCResponse) (raft.RPCResponse, error) {
 	switch rpc.Command.(type) {
 	case *raft.AppendEntriesRequest, *raft.InstallSnapshotRequest:
@@ -177,6 +177,11 @@ func (t *Transport) dispatch(c *conn, rpc raft.RPC, response <-chan raft.RPCResp
 		if fn := t.heartbeat.Load(); fn != nil && isHeartbeat(req) && req.Term != 0 && req.Addr != nil &&
 			t.cfg.Node.InTerm(req.Term, func() { (*fn)(rpc) }) {
 			return await(c, response)
+		}
+		if !isHeartbeat(req) {
+			if err := t.cfg.Node.BeforeAppend(c.remote.ID); err != nil {
+				return raft.RPCResponse{}, err
+			}
 		}
 	}
 	resp, err := t.toRaft(c, rpc, response)

@@ -187,6 +187,14 @@ func (a *nodeInfo) Paused() bool {
 	return n != nil && n.Paused()
 }
 
+func (a *nodeInfo) BeforeAppend(leader string) error {
+	n := a.node.Load()
+	if n == nil {
+		return command.ErrNotReady
+	}
+	return n.BeforeAppend(leader)
+}
+
 func (a *nodeInfo) Condition() peerproto.Condition {
 	if n := a.node.Load(); n != nil {
 		return n.Condition()

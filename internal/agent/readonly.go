@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -62,6 +63,10 @@ func causedByDisk(err error) bool {
 func runMember(ctx context.Context, cfg Config, host Host, rec *recovery) error {
 	err := runNode(ctx, cfg, host, rec)
 	cause, ok := errors.AsType[*unusable](err)
+	if restart, ends := errors.AsType[*node.Restart](err); ends && errors.Is(err, command.ErrAhead) {
+		// A full disk may have kept the node from recording this for the next start.
+		cause, ok = &unusable{error: fmt.Errorf("%w: %w", restart, restart.Err), corrupt: true}, true
+	}
 	if !ok || cfg.Role != command.RoleLearner || ctx.Err() != nil {
 		return err
 	}
@@ -95,6 +100,9 @@ func (r *readOnlyRun) run() (err error) {
 	if r.start(r.newNode) {
 		if r.info.replacing {
 			r.serve(r.replace)
+			if errors.Is(r.cause, command.ErrAhead) {
+				r.node.MarkDiverged()
+			}
 		} else {
 			r.serve(r.monitorDisk)
 		}
@@ -181,11 +189,10 @@ func (r *readOnlyRun) identify() error {
 	return r.loadClock()
 }
 
-// mayServeReadOnly reports whether id is that of a member whose data is the cluster's, and that is not
+// mayServeReadOnly reports whether id is that of a member that has data, and that is not
 // becoming a voter by a site promotion.
 func mayServeReadOnly(id datadir.Identity) bool {
-	ahead := id.Outdated != nil && id.Outdated.Ahead
-	return id.Format == datadir.IdentityFormat && id.ClusterID != "" && !id.Promoted && id.Promotion == nil && !id.Emptied && !ahead
+	return id.Format == datadir.IdentityFormat && id.ClusterID != "" && !id.Promoted && id.Promotion == nil && !id.Emptied
 }
 
 // unusableStartsLimit is the number of starts in a row that may fail with a disk error although a test

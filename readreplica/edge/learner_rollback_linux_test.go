@@ -1,0 +1,108 @@
+package edge_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/raftlog"
+)
+
+func TestLearner_ServesAndKeepsLostWritesUntilItCanSaveThem(t *testing.T) {
+	for history, writes := range map[string]int{"ahead": 0, "overtaken": 40, "compacted": 40} {
+		for _, disk := range []string{"healthy", "read-only", "full"} {
+			t.Run(history+"/"+disk, func(t *testing.T) {
+				simulate(t, func(w *world) {
+					if history == "compacted" {
+						w.keepHistory(20)
+					}
+					n1 := w.add("n1", home, command.RoleVoter)
+					n1.cfg.LogStore, n1.cfg.BootstrapExpect = raftlog.Bolt, 1 // its files are small
+					w.start(n1)
+					h := w.add("east-1", "east", command.RoleLearner, n1)
+					h.cfg.LogStore = raftlog.Bolt
+					dir := onDisk(h, "400m")
+					w.start(h)
+					n1.put("key", "kept")
+					stop(n1)
+					backup := w.TempDir()
+					w.must(os.CopyFS(backup, os.DirFS(n1.cfg.DataDir)))
+					w.start(n1)
+					for i := range 10 {
+						n1.put("key", fmt.Sprint(i))
+					}
+					last := n1.put("key", "lost")
+					w.awaitValue(settleTime, "key", "lost", h)
+
+					w.cutOff("east")
+					stop(n1)
+					repair := h.breakDisk(dir, disk)
+					watched := make(chan error, 1)
+					go func() { watched <- h.kv().Watch(w.ctx, "key", client.Start{}, func(client.Event) error { return nil }) }()
+					time.Sleep(time.Minute)
+					n1.cfg.DataDir = backup
+					w.start(n1)
+					for i := range writes {
+						n1.put("new", fmt.Sprint(i))
+						time.Sleep(time.Second)
+					}
+					w.within(time.Minute, "history is compacted", func() bool {
+						_, _, err := n1.kv().Get(w.ctx, "key", client.AtRevision(last, time.Second))
+						return history != "compacted" || errors.Is(err, command.ErrCompacted)
+					})
+					w.heal()
+					if repair != nil {
+						time.Sleep(time.Minute)
+						r, meta, err := h.kv().Get(w.ctx, "key", client.Stale())
+						if err != nil || string(r.Value) != "lost" || meta.Staleness > 0 && meta.Staleness < 2*time.Minute {
+							w.Fatalf("a stale read returns %+v with staleness %v, and the error %v", r, meta.Staleness, err)
+						}
+						if got := h.get("key", client.Consistent()); got == "lost" {
+							w.Error("a consistent read returns the lost value")
+						}
+						repair()
+					}
+					w.awaitValue(2*time.Minute, "key", "kept", h)
+					saved := h.setAside()
+					if len(saved) != 11 || !slices.ContainsFunc(saved, func(c string) bool { return strings.HasPrefix(c, "put key=lost") }) {
+						w.Errorf("the learner has set aside %q, want the 11 lost writes", saved)
+					}
+					w.within(time.Minute, "the watch ends", func() bool { return len(watched) > 0 })
+					if err := <-watched; !errors.Is(err, command.ErrCompacted) {
+						w.Errorf("the watch has ended with %v", err)
+					}
+				})
+			})
+		}
+	}
+}
+
+// breakDisk makes the host's file system at dir "read-only" or "full", and returns a function that repairs
+// it. It returns nil for any other state.
+func (h *host) breakDisk(dir, state string) (repair func()) {
+	switch state {
+	case "read-only":
+		stop(h)
+		h.remount(syscall.MS_RDONLY)
+		launch(h)
+		h.w.awaitStaleRead(h)
+		return func() { h.remount(0) }
+	case "full":
+		f, err := os.Create(filepath.Join(dir, "filler"))
+		h.w.must(err)
+		defer f.Close()
+		var fs syscall.Statfs_t
+		h.w.must(syscall.Statfs(dir, &fs))
+		h.w.must(syscall.Fallocate(int(f.Fd()), 0, 0, int64(fs.Bavail)*int64(fs.Bsize)))
+		return func() { h.w.must(os.Remove(f.Name())) }
+	}
+	return nil
+}
