@@ -2,10 +2,7 @@ package datadir
 
 import (
 	"fmt"
-	"io/fs"
 	"path/filepath"
-	"regexp"
-	"slices"
 )
 
 // Inside is the text by which clients recognize the error of CheckOutside in a status report.
@@ -23,21 +20,4 @@ func CheckOutside(path string) error {
 		}
 	}
 	return nil
-}
-
-// backupName matches the files of a journal, and the usual names of snapshot files and secret keys.
-var backupName = regexp.MustCompile(`^manifest\.json$|\.(base|segment|snap|key)(\.|$)`)
-
-// holdsBackup reports whether an entry of a data directory is or contains a backup that an operator has put there.
-func holdsBackup(dir, name string) (found bool) {
-	if slices.Contains([]string{IncomingDir, ScratchDir, ReplacementDir}, name) {
-		return false
-	}
-	_ = filepath.WalkDir(filepath.Join(dir, name), func(path string, _ fs.DirEntry, _ error) error {
-		if found = backupName.MatchString(filepath.Base(path)); found {
-			return fs.SkipAll
-		}
-		return nil
-	})
-	return found
 }

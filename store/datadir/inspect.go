@@ -79,7 +79,7 @@ func inspectOnce(path string) (Identity, bool, error) {
 
 	if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == IdentityFile }) && !isEdge(path) {
 		var ours, others []string
-		used := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == LockFile })
+		used := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == LockFile && e.Type().IsRegular() })
 		for _, e := range entries {
 			switch name := e.Name(); name {
 			case StateFile, MarkerFile, raftlog.StableFile, raftlog.WALDir, raftlog.BoltFile, IncomingDir, DeltaFile, ScratchDir:
@@ -87,7 +87,7 @@ func inspectOnce(path string) (Identity, bool, error) {
 			case LockFile, IdentityTmpFile, disk.BallastName, disk.BallastName + ".new", disk.ProbeName, UnsyncedFile, StateFile + pages.ChecksumSuffix, StateSpareFile, StateSpareFile + ".new", "lost+found":
 				// These are left by an interrupted first start, or by the file system.
 			default:
-				if !strings.HasPrefix(name, ".") && !strings.HasPrefix(name, AsidePrefix) && !(used && holdsBackup(path, name)) {
+				if !strings.HasPrefix(name, ".") && !strings.HasPrefix(name, AsidePrefix) && (!used || isNodeData(name)) {
 					others = append(others, name)
 				}
 			}

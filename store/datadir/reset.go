@@ -6,8 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
@@ -62,8 +62,8 @@ func (d *Dir) SetStateAside() (path string, err error) {
 // hold such files in addition to its own.
 const AsidePrefix = "set-aside-"
 
-// Empty resets the directory for a new node, and closes it. It removes everything except the
-// certificates, backups and the files that were set aside. The state and the logs must be closed first.
+// Empty resets the directory for a new node, and closes it. It keeps the certificates, the files
+// that were set aside, and whatever the node has not created. The state and the logs must be closed first.
 // After a crash during Empty, the node cannot start until FinishEmpty has finished the job.
 func (d *Dir) Empty() error {
 	if err := d.change("the start of the reset", func(id *Identity) { id.Emptied = true }); err != nil {
@@ -112,18 +112,22 @@ func empty(path string) error {
 	return atomicfile.Sync(path)
 }
 
-// removeContents durably removes everything in the directory except the identity, the lock, the
-// certificates, backups, the files that were set aside, and the entries named in keep.
+// isNodeData matches the entries that belong to a node's state, and their temporary forms. Any other
+// entry may be an operator's only copy of a backup, an export or a secret.
+var isNodeData = regexp.MustCompile(`^(` +
+	`(state|stable|log|rewrite)\.db|log|marker|ballast|incoming|archives|replacement|restoring|diverged|unsynced|delta\.copy|` +
+	`identity\.(json|spare)|siblings\.json|replica\.(db|head|spare|settings|unstored|work|new)|` +
+	`\.(clock|revocations|acl-reset|job-key-.*|holdfast-tmp-.*)` +
+	`)(\.(tmp|new|part|sums|spare|probe|damaged-\d+))*$`).MatchString
+
+// removeContents durably removes the node's data, except the identity and the entries named in keep.
 func removeContents(path string, keep ...string) error {
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
-		switch name := e.Name(); {
-		case name == IdentityFile, name == LockFile, name == "lost+found", name == CertificatesName, strings.HasPrefix(name, AsidePrefix):
-		case slices.Contains(keep, name), holdsBackup(path, name):
-		default:
+		if name := e.Name(); isNodeData(name) && name != IdentityFile && !slices.Contains(keep, name) {
 			if err := os.RemoveAll(filepath.Join(path, name)); err != nil {
 				return err
 			}
