@@ -75,6 +75,11 @@ it has missed.`,
 				return err
 			}
 			prefix := strings.Join(args, "")
+			if all, _ := cmd.Flags().GetBool("all"); !all && len(args) > 0 {
+				if err := checkWatchedPrefix(cmd, c, prefix, stderr); err != nil {
+					return err
+				}
+			}
 			warnIfTokenMissing(cmd, conn, c, prefix)
 			m := watchMonitor{client: c, prefix: prefix, held: reads.held, out: stderr}
 			if conn.Authenticates() {
@@ -97,10 +102,31 @@ it has missed.`,
 	conn.Add(cmd)
 	reads.addMode(cmd)
 	reads.addHeld(cmd)
+	cmd.Flags().Bool("all", false, allKeysHelp)
 	cmd.Flags().Uint64Var(&start.From, "from", 0, "revision to start from (default: only new changes)")
 	cmd.Flags().BoolVar(&start.Init, "init", false, "print all current keys first, followed by a \"sync\" line")
 	cmd.Flags().StringVar(&start.After, "after", "", "ID of the last line received, to resume after it")
 	return cmd
+}
+
+// checkWatchedPrefix objects to a prefix that would print the values of other keys. It never asks,
+// because a watch may run as a service.
+func checkWatchedPrefix(cmd *cobra.Command, c *client.Client, prefix string, stderr io.Writer) error {
+	if prefix == "" {
+		return cliutil.WarnOrRefuse(stderr, problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store"))
+	}
+	if !lacksSlash(prefix) {
+		return nil
+	}
+	// A node that hangs must not delay the start.
+	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	defer cancel()
+	names, _, _ := c.Keys(ctx, prefix, "/", client.Stale(), client.Limit(1000))
+	sibling := slices.IndexFunc(names, func(name string) bool { return name != prefix && name != prefix+"/" })
+	if sibling >= 0 && slices.Contains(names, prefix+"/") {
+		return cliutil.WarnOrRefuse(stderr, problem.New("end it with a slash, or confirm with --all", "besides %q, the prefix %q also matches %q", prefix+"/", prefix, names[sibling]))
+	}
+	return nil
 }
 
 // keyWatch holds the state of kv watch.
