@@ -88,3 +88,7 @@ func number(text string) uint64 {
 	n, _ := strconv.ParseUint(text, 10, 64)
 	return n
 }
+
+// ClusterID returns the ID of the cluster that has responded to a listing or a consistent read of keys.
+// It returns "" if the response does not state it.
+func (m Meta) ClusterID() string { return m.cluster }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -66,10 +67,12 @@ with empty data directories.`,
 			}
 			return f.withSnapshotFile(cmd, folder, func(a snapshotFile) error {
 				if f.output == "" {
-					if err := checkCoverage(cmd.Context(), c, &a.SnapshotInfo, prefix); err != nil {
+					if err := checkSource(cmd, c, &a.SnapshotInfo, prefix); err != nil {
 						return err
 					}
 				} else if err := checkSavedSiblings(cmd, a, prefix); err != nil {
+					return err
+				} else if err := checkReplacedSnapshot(cmd, a, f.output); err != nil {
 					return err
 				}
 				switch {
@@ -104,6 +107,18 @@ with empty data directories.`,
 	cmd.Flag("all").Usage += ", or a prefix such as app that matches both app/ and apple/"
 	adviseOnFlag(cmd, "to", "use --at for a point in time, or --output to write a snapshot file")
 	return cmd
+}
+
+// checkReplacedSnapshot objects if a is not another version of the snapshot file at path, because a is
+// empty, covers fewer keys, or comes from another cluster.
+func checkReplacedSnapshot(cmd *cobra.Command, a snapshotFile, path string) error {
+	if !fileHasKeys(path) {
+		return nil
+	}
+	if key, found := findKeyInFile(path, func(key string) bool { return a.Keys == 0 || !strings.HasPrefix(key, a.Prefix) }); found {
+		return cliutil.Guard(cmd, "", fmt.Sprintf("the previous %s has keys that the new file does not cover, such as %q", path, key), "name another file, or delete this one first")
+	}
+	return checkSameCluster(cmd, path, a.Cluster)
 }
 
 func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, path string) error {

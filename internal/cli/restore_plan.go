@@ -74,6 +74,38 @@ func addFullRestoreFlags(cmd *cobra.Command) {
 	cmd.Flags().Bool("allow-wider", false, unprotectedRestoreHelp)
 }
 
+// addAllowForeign adds the flag that confirms a source for which foreignSource reports a hazard.
+func addAllowForeign(cmd *cobra.Command) {
+	cmd.Flags().Bool("allow-foreign", false, "confirm that the data comes from another cluster")
+}
+
+const foreignAdvice = "check the address and the source"
+
+// foreignSource describes the hazard if source, a full or short cluster ID, is not that of c's cluster. It also
+// reports whether that cluster has keys under prefix. It finds no hazard if either ID is unknown, because a
+// cluster that cannot be read must still be restorable.
+func foreignSource(ctx context.Context, c *client.Client, source, prefix string) (hazard string, hasKeys bool) {
+	if source == "" {
+		return "", false
+	}
+	ctx, cancel := context.WithTimeout(ctx, quickPlanTime)
+	defer cancel()
+	keys, meta, _ := c.Keys(ctx, prefix, "", client.Stale(), client.Limit(1))
+	if source, target := command.ShortID(source), command.ShortID(meta.ClusterID()); target != "" && target != source {
+		hazard = fmt.Sprintf("the data is from cluster %s, but %s belongs to cluster %s", source, meta.Address, target)
+	}
+	return hazard, len(keys) > 0 || meta.Filtered
+}
+
+// checkSourceCluster requires --allow-foreign to replace existing keys under prefix with those of another
+// cluster. Staging and production often have the same keys, so no other check tells them apart.
+func checkSourceCluster(cmd *cobra.Command, c *client.Client, source, prefix string) error {
+	if hazard, hasKeys := foreignSource(cmd.Context(), c, source, prefix); hazard != "" && hasKeys {
+		return cliutil.Guard(cmd, "allow-foreign", hazard+", whose keys it replaces", foreignAdvice)
+	}
+	return nil
+}
+
 // checkMostKeysDeleted requires --all if a full restore deletes more keys than it leaves. That suggests the wrong
 // file or cluster, or a file of one prefix from an older release. keys is the number of keys in the file.
 func checkMostKeysDeleted(cmd *cobra.Command, sum command.UndoSummary, keys uint64) error {

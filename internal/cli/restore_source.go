@@ -40,13 +40,17 @@ func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use fun
 	}, func(file *io.SectionReader) error { return use(snapshotFile{info, file}) })
 }
 
-// checkCoverage rejects a restore of prefix that would delete keys which the snapshot file does not
-// cover. The node checks this too, unless it runs an older release.
-func checkCoverage(ctx context.Context, c *client.Client, info *store.SnapshotInfo, prefix string) error {
-	return info.CheckRestore(prefix, func(prefix string) (uint64, error) {
-		keys, _, err := c.Count(ctx, prefix, client.Consistent())
+// checkSource rejects a restore of prefix that would delete keys which the snapshot file does not
+// cover. The node checks this too, unless it runs an older release. It then calls checkSourceCluster.
+func checkSource(cmd *cobra.Command, c *client.Client, info *store.SnapshotInfo, prefix string) error {
+	err := info.CheckRestore(prefix, func(prefix string) (uint64, error) {
+		keys, _, err := c.Count(cmd.Context(), prefix, client.Consistent())
 		return uint64(keys), err
 	})
+	if err != nil {
+		return err
+	}
+	return checkSourceCluster(cmd, c, info.Cluster, prefix)
 }
 
 // keeps reports whether the record with this key goes into the snapshot file. A file that is sent

@@ -113,7 +113,7 @@ func checkSameCluster(cmd *cobra.Command, path, cluster string) error {
 		return nil
 	}
 	_ = f.Close()
-	if previous.Cluster == cluster || previous.Keys == 0 {
+	if command.ShortID(previous.Cluster) == command.ShortID(cluster) || previous.Keys == 0 {
 		return nil
 	}
 	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s is a snapshot of cluster %s, but this is cluster %s", path, previous.Cluster, cluster),
@@ -193,7 +193,7 @@ or the outcome is unknown.`,
 			if err != nil {
 				return err
 			}
-			if err := checkCoverage(cmd.Context(), c, &r.SnapshotInfo, ""); err != nil {
+			if err := checkSource(cmd, c, &r.SnapshotInfo, ""); err != nil {
 				return err
 			}
 			if flags.dryRun || cliutil.MustConfirm(cmd, flags.yes) {
@@ -221,6 +221,7 @@ or the outcome is unknown.`,
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&flags.yes, "yes", false, cliutil.YesHelp)
 	addFullRestoreFlags(cmd)
+	addAllowForeign(cmd)
 	adviseOnFlag(cmd, "prefix", "this command replaces all keys; to restore one prefix, use holdfast restore --from FILE --prefix PREFIX")
 	return cmd
 }

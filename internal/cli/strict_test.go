@@ -81,6 +81,7 @@ func TestRestore_OfAPrefixDoesNotExposeProtectedKeys(t *testing.T) {
 	startNodeWithKeys(t, newSingleNode(t))
 	for _, source := range []string{file, backup} {
 		for _, line := range []string{"restore --prefix app/ --yes --from " + source, "undo app/ --yes --from " + file} {
+			line += " --allow-foreign"
 			t.Setenv(cliutil.StrictVariable, "1")
 			wantLine(t, line, 1, "--allow-wider")
 			wantLine(t, line+" --allow-wider", 0, "")

@@ -1,12 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -53,9 +55,22 @@ func (f *pointInTimeFlags) parse(cmd *cobra.Command) (err error) {
 	case f.time.After(time.Now()):
 		err = problem.New("check the date, or add a time zone", "%s is in the future", formatZoned(f.time))
 	case byTime:
-		err = printParsedTime(cmd, f.text, f.time)
+		err = cmp.Or(printParsedTime(cmd, f.text, f.time), checkImpliedDate(cmd, f.flag, f.time))
 	}
 	return err
+}
+
+// checkImpliedDate objects if a flag has a time of day without a date, whose last occurrence t is further away
+// than its next one. A time from a clock that is ahead, as in a zone further east, would revert most of a day.
+func checkImpliedDate(cmd *cobra.Command, flag string, t time.Time) error {
+	if t.IsZero() || time.Since(t) <= 12*time.Hour {
+		return nil
+	}
+	text, _ := cmd.Flags().GetString(flag)
+	if _, err := units.ParseTime(t.Format(time.DateOnly)+" "+text, time.Now()); err != nil {
+		return nil // The text has a date already, or is relative.
+	}
+	return cliutil.Guard(cmd, "", fmt.Sprintf("--%s %s was %s ago", flag, text, units.Span(time.Since(t))), "check the time zone, or add the date if you mean that time")
 }
 
 func (f *pointInTimeFlags) given() bool { return f.text != "" || f.revision > 0 }

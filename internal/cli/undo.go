@@ -40,6 +40,7 @@ func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
 	f.conn.AddReason(cmd)
 	f.files.addIdentity(cmd)
 	f.when.add(cmd, timeFlag)
+	addAllowForeign(cmd)
 	cmd.Flags().StringVar(&f.files.location, "from", "", "location of a backup or journal (a directory or s3://bucket/prefix), or a snapshot file")
 	cmd.Flags().Bool("allow-empty", false, "confirm deleting the keys under a prefix that is empty in --from")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list every change without applying it")
@@ -94,7 +95,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 				return f.undoFromJournal(cmd, c, args[0], o)
 			}
 			return f.withSnapshotFile(cmd, &args[0], func(a snapshotFile) error {
-				if err := checkCoverage(cmd.Context(), c, &a.SnapshotInfo, args[0]); err != nil {
+				if err := checkSource(cmd, c, &a.SnapshotInfo, args[0]); err != nil {
 					return err
 				}
 				if err := f.checkPrefixSource(cmd, c, a, args[0]); err != nil {

@@ -69,8 +69,10 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 	if o.Since, err = pastTime(cmd, "since"); err != nil {
 		return err
 	}
-	o.Until, err = pastTime(cmd, "until")
-	return err
+	if o.Until, err = pastTime(cmd, "until"); err != nil {
+		return err
+	}
+	return cmp.Or(checkImpliedDate(cmd, "since", o.Since), checkImpliedDate(cmd, "until", o.Until))
 }
 
 // pastTime parses a flag whose value is a time in the past, and prints how it was interpreted. It
@@ -115,7 +117,7 @@ func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix
 	}
 	upload := client.UndoOptions{Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor}
 	return withScratchFile(func(w io.Writer) (err error) {
-		upload.FirstRevision, upload.LastRevision, err = f.writeChanges(cmd, prefix, o, w)
+		upload.FirstRevision, upload.LastRevision, err = f.writeChanges(cmd, c, prefix, o, w)
 		return err
 	}, func(file *io.SectionReader) error {
 		upload.Changes = file
@@ -124,7 +126,7 @@ func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix
 }
 
 // writeChanges writes the journal's changes under a prefix up to the end of the selected range, and returns that range.
-func (f *undoFlags) writeChanges(cmd *cobra.Command, prefix string, o client.UndoOptions, to io.Writer) (first, last uint64, err error) {
+func (f *undoFlags) writeChanges(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, to io.Writer) (first, last uint64, err error) {
 	ctx := cmd.Context()
 	r, err := f.files.open(ctx)
 	if err != nil {
@@ -134,6 +136,12 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, prefix string, o client.Und
 	start, end, err := findRange(ctx, r, o)
 	if err != nil {
 		return 0, 0, err
+	}
+	// The selected changes never happened in another cluster, even one that has no keys.
+	if hazard, _ := foreignSource(ctx, c, start.Span.Last.Cluster, prefix); hazard != "" {
+		if err := cliutil.Guard(cmd, "allow-foreign", hazard, foreignAdvice); err != nil {
+			return 0, 0, err
+		}
 	}
 	if cmp.Or(o.Change, o.LastRevision) == 0 && end == start.Span.Last.Revision {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), end, formatZoned(start.Span.Last.Time))

@@ -22,6 +22,8 @@ var protectedFiles = []struct {
 	{"a private key", regexp.MustCompile(`^\s*-----BEGIN [A-Z ]*PRIVATE KEY-----`).Match, nil},
 	{"a node's database or an etcd snapshot", isBolt, nil},
 	{"a snapshot file or another compressed file", isGzip, isGzip},
+	{"an encrypted file", regexp.MustCompile(`^age-encryption\.org/`).Match, nil},
+	{"a set-aside file", regexp.MustCompile(`^\{"revision":\d+,"at":`).Match, nil},
 	{"a key export", regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match, regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match},
 }
 

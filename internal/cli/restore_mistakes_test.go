@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+func TestRestore_ObjectsToTheDataOfAnotherCluster(t *testing.T) {
+	dir := t.TempDir()
+	file, backup := filepath.Join(dir, "staging.snap"), filepath.Join(dir, "backup")
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "new/a")
+	succeed(t, "snapshot", "save", file)
+	succeed(t, "backup", "set", "--to", backup)
+	succeed(t, "kv", "put", "app/a", "2", "--reason", "deploy", "--journaled", "backup", "--wait", "1m")
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	t.Setenv(cliutil.StrictVariable, "1")
+	succeed(t, "restore", "--from", file, "--prefix", "new/", "--yes") // nothing is replaced
+	wantOnStderr(t, 1, "check the address", "journal", "recover", backup, "--yes")
+	for _, args := range [][]string{
+		{"undo", "app/", "--from", backup, "--author", "reason:deploy", "--force"},
+		{"undo", "app/", "--from", file, "--force"},
+		{"restore", "--from", backup, "--prefix", "app/"},
+		{"restore", "--from", backup},
+		{"snapshot", "restore", file},
+	} {
+		succeed(t, "kv", "put", "app/a", "production")
+		wantOnStderr(t, 0, "--allow-foreign", append(args, "--dry-run")...)
+		wantOnStderr(t, 1, "--allow-foreign", append(args, "--yes")...)
+		succeed(t, "kv", "get", "app/a").wantOutput(t, "production\n")
+		succeed(t, append(args, "--yes", "--allow-foreign")...)
+	}
+	t.Setenv(cliutil.StrictVariable, "")
+	wantOnStderr(t, 0, "--allow-foreign", "snapshot", "restore", file)
+}
+
+func TestRestore_OutputKeepsAFileWithOtherData(t *testing.T) {
+	t.Chdir(t.TempDir())
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	succeed(t, "snapshot", "save", "other.snap")
+	startNodeWithKeys(t, newSingleNode(t))
+	succeed(t, "snapshot", "save", "empty.snap")
+	succeed(t, "kv", "put", "app/a", "1")
+	succeed(t, "kv", "put", "db/a", "1")
+	succeed(t, "snapshot", "save", "all.snap")
+	for is, text := range map[string]string{"a set-aside file": `{"revision":7,"at":"2026-03-01T14:05:00Z","op":"put"}`, "an encrypted file": "age-encryption.org/v1\n"} {
+		if err := os.WriteFile("only-copy", []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		wantOnStderr(t, 1, is, "restore", "--from", "all.snap", "-o", "only-copy")
+	}
+	t.Setenv(cliutil.StrictVariable, "1")
+	for range 2 {
+		succeed(t, "restore", "--from", "all.snap", "--prefix", "app/", "-o", "app.snap")
+	}
+	wantOnStderr(t, 1, "snapshot of cluster", "restore", "--from", "all.snap", "-o", "other.snap")
+	wantOnStderr(t, 1, `"db/a"`, "restore", "--from", "all.snap", "--prefix", "app/", "-o", "all.snap")
+	wantOnStderr(t, 1, `"app/a"`, "restore", "--from", "empty.snap", "-o", "all.snap")
+}
+
+func TestUndo_ObjectsToATimeOfDayFromAZoneFurtherEast(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t))
+	succeed(t, "kv", "put", "app/a", "1")
+	t.Setenv(cliutil.StrictVariable, "1")
+	now := time.Now().UTC()
+	ahead := now.Add(3 * time.Hour).Format("15:04 UTC")
+	wantOnStderr(t, 1, "add the date", "undo", "app/", "--since", ahead, "--yes")
+	wantOnStderr(t, 1, "add the date", "undo", "app/", "--to", ahead, "--yes")
+	wantOnStderr(t, 1, "add the date", "restore", "--from", t.TempDir(), "--at", ahead, "--yes")
+	succeed(t, "kv", "history", "app/a", "--since", ahead)
+	for _, meant := range []string{"21h ago", "yesterday 0:00 UTC", now.Add(-21 * time.Hour).Format(time.RFC3339), now.Add(-time.Hour).Format("15:04 UTC")} {
+		succeed(t, "undo", "app/", "--since", meant, "--yes")
+	}
+}
