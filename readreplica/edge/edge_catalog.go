@@ -36,7 +36,7 @@ func (f *follower) closeGap(ctx context.Context, u *update) error {
 			return fmt.Errorf("fetch the site's tokens and sessions from %s: %w", link.Peer.Name, err)
 		}
 		if slices.ContainsFunc(page.findings, func(f finding) bool { return f.rest != "" }) {
-			f.page.note(time.Since(began) - link.RoundTrip())
+			f.page.note(time.Since(began), link.RoundTrip())
 		}
 		head = page.head
 	}

@@ -288,7 +288,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 	}
 	took := f.Clock().Steady() - sent.Steady
 	if hurry && u.more && req.maxBytes == f.page.get() {
-		f.page.note(took - link.RoundTrip())
+		f.page.note(took, link.RoundTrip())
 	}
 	if len(u.route) > 0 {
 		r, err := fromJSON[route](u.route, nil)

@@ -256,7 +256,7 @@ func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, olde
 		return p, fmt.Errorf("%s sent an invalid page of keys", f.from.link.Peer.Name)
 	}
 	if p.remaining = ranges[complete:]; complete < uint64(n) {
-		f.page.note(took - f.from.link.RoundTrip())
+		f.page.note(took, f.from.link.RoundTrip())
 		if last := len(p.changes) - 1; last >= 0 && p.changes[last].Record.Key >= p.remaining[0].From {
 			p.remaining[0] = p.remaining[0].After(&p.changes[last])
 		}

@@ -92,19 +92,25 @@ func hashRange(ctx context.Context, h *hasher, scan scanFunc, sel command.Versio
 }
 
 // pageSize adapts the size of responses to the link, so that one takes about half a second. Larger
-// responses would delay the other calls on the link.
+// responses would delay the other calls on the link. But the link is idle for a round trip after each
+// response, so on a link with high latency one may take pageTrips round trips, up to maxPageTime.
 type pageSize struct{ bytes int }
 
-const pageTime = 500 * time.Millisecond
+const (
+	pageTime    = 500 * time.Millisecond
+	maxPageTime = 2 * time.Second
+	pageTrips   = 8
+)
 
 func (p *pageSize) get() int { return cmp.Or(p.bytes, initialPage) }
 
-// note records that a full response took the given time beyond the link's round trip.
-func (p *pageSize) note(took time.Duration) {
-	switch {
-	case took < pageTime/2:
+// note records that a full response took the given time, including the link's round trip.
+func (p *pageSize) note(took, roundTrip time.Duration) {
+	limit := min(max(pageTime, pageTrips*roundTrip), maxPageTime)
+	switch took -= roundTrip; {
+	case took < limit/2:
 		p.bytes = min(2*p.get(), maxPage)
-	case took > pageTime:
+	case took > limit:
 		p.bytes = max(p.get()/2, minPage)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -318,4 +319,29 @@ func TestSynchronize_ResumesAnInterruptedFirstCopy(t *testing.T) {
 			w.Errorf("%d bytes have crossed the WAN for %d bytes of values", used, size)
 		}
 	})
+}
+
+func TestSubset_UsesMostOfASlowLinkForAnAddedPrefix(t *testing.T) {
+	for _, latency := range []time.Duration{25 * time.Millisecond, 150 * time.Millisecond, 300 * time.Millisecond} {
+		t.Run(latency.String(), func(t *testing.T) {
+			simulate(t, func(w *world) {
+				const rate = 30_000
+				n1 := w.startHome(1)
+				n1.limit("shop", "config/")
+				n1.fill("menu/", 1500, 1000)
+				w.net.SetLink("shop", simnet.Link{Latency: latency})
+				e := w.startEdge("shop")
+				w.throttle("shop", rate)
+				began, before := time.Now(), wanBytes(e)
+				n1.limit("shop", "config/", "menu/")
+				time.Sleep(20 * time.Second)
+				n1.put("config/price", "new")
+				w.awaitValue(6*time.Second, "config/price", "new", e)
+				w.within(10*time.Minute, "the prefix is added", func() bool { return slices.Contains(e.status().Edge.Subset, "menu/") })
+				if used := float64(wanBytes(e)-before) / time.Since(began).Seconds() / rate; used < 0.55 {
+					w.Errorf("the edge has used %.0f%% of the link", 100*used)
+				}
+			})
+		})
+	}
 }
