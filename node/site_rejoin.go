@@ -28,18 +28,31 @@ func (pm *promotion) origins() origins {
 // began. The transport must identify itself as a node that is not in any cluster yet. FindForks
 // returns command.ErrWrongCluster if the member is not in the cluster clusterID.
 func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []command.Fork, epoch uint64, err error) {
-	b, err := t.CallAddr(ctx, addr, methodOrigins, nil)
+	o, err := originsAt(ctx, t, addr)
 	if err != nil {
 		return nil, 0, err
-	}
-	var o origins
-	if err := json.Unmarshal(b, &o); err != nil {
-		return nil, 0, fmt.Errorf("decode the response of %s: %w", addr, err)
 	}
 	if o.ClusterID != clusterID {
 		return nil, 0, command.ErrWrongCluster.With("%s is in cluster %s, but the data directory belongs to cluster %s", addr, o.ClusterID, clusterID)
 	}
 	return o.Forks, o.Epoch, nil
+}
+
+// FindOutages asks the member at addr for the outages that it knows.
+func FindOutages(ctx context.Context, t Caller, addr string) (command.Outages, error) {
+	o, err := originsAt(ctx, t, addr)
+	return o.Outages, err
+}
+
+func originsAt(ctx context.Context, t Caller, addr string) (o origins, _ error) {
+	b, err := t.CallAddr(ctx, addr, methodOrigins, nil)
+	if err != nil {
+		return o, err
+	}
+	if err := json.Unmarshal(b, &o); err != nil {
+		return o, fmt.Errorf("decode the response of %s: %w", addr, err)
+	}
+	return o, nil
 }
 
 // DiffersAt reports whether the member at addr is known to have another lineage at a revision.
@@ -55,27 +68,35 @@ func DiffersAt(ctx context.Context, t Caller, addr string, revision uint64, own 
 // addr. All later local changes are unknown to that member. The own argument is the last local
 // revision, and the at argument is a function that returns the local lineage at a revision.
 //
-// A revision whose lineage is not available on both sides counts as different. Revisions up to
+// The result is too low if the lineages around it are compacted or corrupt. Revisions up to
 // fork.Committed always count as equal.
 func LastCommon(ctx context.Context, t Caller, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
 	low, high := min(fork.Committed, own), min(fork.Revision, own)
+	common := low
 	for low < high {
 		mid := high - (high-low)/2
-		mine, err := at(mid)
+		probe := mid
+		mine, err := at(probe)
+		for errors.Is(err, command.ErrDamaged) && probe > low+1 {
+			probe--
+			mine, err = at(probe)
+		}
 		var theirs []byte
 		if err == nil {
-			theirs, err = t.CallAddr(ctx, addr, methodLineage, binary.BigEndian.AppendUint64(nil, mid))
+			theirs, err = t.CallAddr(ctx, addr, methodLineage, binary.BigEndian.AppendUint64(nil, probe))
 		}
 		switch {
-		case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway), errors.Is(err, command.ErrRevisionNotReached):
-			high = mid - 1
+		case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway), errors.Is(err, command.ErrDamaged):
+			low = mid // a later revision may still be shown to be equal
+		case errors.Is(err, command.ErrRevisionNotReached):
+			high = probe - 1
 		case err != nil:
 			return 0, err
 		case len(theirs) == len(mine) && command.Lineage(theirs) == mine:
-			low = mid
+			low, common = mid, probe
 		default:
-			high = mid - 1
+			high = probe - 1
 		}
 	}
-	return low, nil
+	return common, nil
 }
