@@ -402,5 +402,8 @@ type FaultyLink struct {
 	Problem string
 }
 
+// MayHaveLostChanges is part of each problem of a member or an edge that names a set-aside file.
+const MayHaveLostChanges = "may have changes that the cluster lost"
+
 // MayAcceptDeletedToken is part of each ReplicaStatus.Problem that concerns a learner's revocations.
 const MayAcceptDeletedToken = "may accept a deleted token until it has a link"

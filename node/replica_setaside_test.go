@@ -101,3 +101,37 @@ func TestLearner_RecognizesARollbackAfterCompaction(t *testing.T) {
 		})
 	}
 }
+
+func TestRepair_SetsLostChangesAsideBeforeItFetchesAnything(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		e1 := c.add("e1", "east", command.RoleLearner)
+		c.write("a", "as saved")
+		c.awaitInSync()
+		rollBack := c.saveHome()
+		c.write("a", "lost")
+		c.awaitInSync()
+		e1.stop()
+		for _, name := range home {
+			c.members[name].stop()
+		}
+		rollBack()
+		for _, name := range home {
+			c.members[name].start()
+		}
+		for i := range 50 {
+			c.write("b", fmt.Sprint(i))
+		}
+		var tried, replaced atomic.Bool
+		s := &corruptState{found: make(chan struct{}, 1), swapped: func() { replaced.Store(true) }}
+		e1.wrapState = func(inner node.State) node.State { s.State = inner; s.corrupt(); return s }
+		e1.cfg.SetAside = func(context.Context, uint64) error {
+			tried.Store(true)
+			return syscall.ENOSPC
+		}
+		e1.start()
+		if time.Sleep(time.Minute); !tried.Load() || replaced.Load() || s.copies.Load() > 0 {
+			t.Errorf("tried to save the changes: %v; replaced the state: %v; partial transfers: %d", tried.Load(), replaced.Load(), s.copies.Load())
+		}
+	})
+}

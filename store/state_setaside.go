@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -33,7 +34,7 @@ type Aside struct {
 	// history was compacted or not backfilled. Below it, the file has only the last change of each
 	// key, and none if that change was a delete.
 	Compacted uint64
-	// Incomplete is set if Salvage has skipped corrupt data.
+	// Incomplete is set if corrupt data was skipped.
 	Incomplete bool `json:"-"`
 }
 
@@ -61,18 +62,19 @@ const asidePage = 1024
 // SetAside writes all changes to user keys after the given revision to a file, in order, as one
 // JSON object per line. The file is complete and durable when SetAside returns. No file is created
 // if there are no changes or if an error occurs, and an existing file is never replaced.
+//
+// SetAside skips corrupt data, so the caller must check Aside.Incomplete. The changes are then in order
+// only for each key.
 func (s *State) SetAside(ctx context.Context, after uint64, path string) (Aside, error) {
 	after = s.current.Load().meta.AsOf(after)
 	return createAside(s.cfg.Dir, path, after, func(w *asideWriter) error { return s.writeAside(ctx, after, w) })
 }
 
-// Salvage is like SetAside, but continues with the next revision when it finds corrupt data.
-func (s *State) Salvage(ctx context.Context, after uint64, path string) (Aside, error) {
-	after = s.current.Load().meta.AsOf(after)
-	return createAside(s.cfg.Dir, path, after, func(w *asideWriter) error {
-		w.salvage = true
-		return s.writeAside(ctx, after, w)
-	})
+// KeepFile preserves the state file under another name; see datadir.KeepReplica.
+func (s *State) KeepFile(name string) error {
+	s.flushing.Lock()
+	defer s.flushing.Unlock()
+	return datadir.KeepReplica(filepath.Join(s.cfg.Dir, datadir.StateFile), name, !s.readOnly)
 }
 
 // Outages returns the latest gaps between terms, in which a rollback may have lost changes.
@@ -80,8 +82,7 @@ func (s *State) Outages() command.Outages { return s.current.Load().meta.Outages
 
 // SetLossAside is like State.SetAside for an edge. The file must be in its data directory.
 func SetLossAside(l *subset.Loss, path string) (Aside, error) {
-	// An After of 0 would mean unknown. No key changes at revision 1.
-	return createAside(filepath.Dir(path), path, max(l.Common, 1), func(w *asideWriter) error {
+	return createAside(filepath.Dir(path), path, l.Common, func(w *asideWriter) error {
 		w.sessionsUnknown = true
 		return l.Each(w.write)
 	})
@@ -109,7 +110,8 @@ func createAside(dir, path string, after uint64, fill func(*asideWriter) error) 
 			err = fmt.Errorf("set changes aside: %w", err)
 		}
 	}()
-	w := &asideWriter{out: bufio.NewWriterSize(f, 1<<20), after: after, keys: map[string]struct{}{}}
+	// An After of 0 would mean unknown. No key changes at revision 1.
+	w := &asideWriter{out: bufio.NewWriterSize(f, 1<<20), after: max(after, 1), keys: map[string]command.Position{}}
 	if err := fill(w); err != nil {
 		return a, err
 	}
@@ -128,13 +130,14 @@ func createAside(dir, path string, after uint64, fill func(*asideWriter) error) 
 
 // writeAside writes the retained changes after the given revision.
 func (s *State) writeAside(ctx context.Context, after uint64, w *asideWriter) error {
+	at := command.EndOf(after)
 	if oldest := s.floor(); after < oldest {
 		w.Compacted = oldest
 		if err := s.Export(ctx, "", oldest, func(rec command.Record) error {
 			if rec.ModifyRevision <= after {
 				return nil
 			}
-			c := &command.Change{At: command.Position{Revision: rec.ModifyRevision}, Record: rec}
+			c := &command.Change{At: command.EndOf(rec.ModifyRevision), Record: rec}
 			if err := s.MarkIfEphemeral(c); err != nil {
 				return err
 			}
@@ -142,9 +145,8 @@ func (s *State) writeAside(ctx context.Context, after uint64, w *asideWriter) er
 		}); err != nil && !w.skips(err) {
 			return err
 		}
-		after = oldest
+		at.Revision = oldest
 	}
-	at := command.Position{Revision: after, K: math.MaxUint32}
 	for more := true; more; {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -160,7 +162,39 @@ func (s *State) writeAside(ctx context.Context, after uint64, w *asideWriter) er
 			return err
 		}
 	}
+	if w.Incomplete {
+		if err := s.writeSkipped(ctx, after, w); !w.skips(err) {
+			return err
+		}
+	}
 	return nil
+}
+
+// writeSkipped writes the last change of each key if it is intact but was skipped, because it follows a
+// corrupt record in its revision or in the compacted history. It finds these changes by their keys.
+func (s *State) writeSkipped(ctx context.Context, after uint64, w *asideWriter) error {
+	v, err := s.view()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return v.scan("", "", true, func(key string, l located) (bool, error) {
+		if l.at.Rev <= after || !w.keys[key].Before(command.Position{Revision: l.at.Rev, K: l.at.K}) {
+			return true, nil
+		}
+		var stored schema.Change
+		err := v.load(l.at, "", &stored)
+		if err == nil && isUserChange(&stored) {
+			wall, _ := v.wallOf(&stored) // the corrupt record may be the one with the time
+			c := stored.Public(wall)
+			w.sessionsUnknown = v.markIfEphemeral(&c) != nil
+			err = w.write(&c)
+		}
+		if err == nil || w.skips(err) {
+			err = ctx.Err()
+		}
+		return err == nil, err
+	})
 }
 
 func (s *State) asidePage(after command.Position, w *asideWriter) (at command.Position, more bool, err error) {
@@ -185,15 +219,14 @@ type asideWriter struct {
 	Aside
 	after uint64
 	out   *bufio.Writer
-	keys  map[string]struct{}
+	keys  map[string]command.Position // of the last change that was written
 	// sessionsUnknown is set if the changes of ephemeral keys are not marked.
 	sessionsUnknown bool
-	salvage         bool // see State.Salvage
 }
 
 // skips reports whether writing continues after err, and if so records that changes are missing.
 func (w *asideWriter) skips(err error) bool {
-	skip := w.salvage && errors.Is(err, command.ErrDamaged)
+	skip := errors.Is(err, command.ErrDamaged)
 	w.Incomplete = w.Incomplete || skip
 	return skip
 }
@@ -214,7 +247,7 @@ func (w *asideWriter) write(c *command.Change) error {
 	}
 	w.Changes++
 	w.First, w.Last = min(w.First, line.Revision), max(w.Last, line.Revision)
-	w.keys[strings.Clone(line.Key)] = struct{}{}
+	w.keys[strings.Clone(line.Key)] = c.At
 	_, err = w.out.Write(append(b, '\n'))
 	return err
 }

@@ -91,19 +91,27 @@ func TestSetAside_RemovesTheFileOfAKilledAttempt(t *testing.T) {
 	}
 }
 
-func TestSalvage_SavesTheChangesAroundACorruptRecord(t *testing.T) {
-	s := openUnchecked(t)
-	putKey(t, s, "first", "x")
-	fillFile(t, s)
-	flipIn(t, s, "value-123-")
-	path := filepath.Join(t.TempDir(), "aside")
-	if _, err := s.SetAside(t.Context(), 0, path); err == nil {
-		t.Fatal("SetAside has ignored the corruption")
-	}
-	if a, err := s.Salvage(t.Context(), 0, path); err != nil || !a.Incomplete {
-		t.Fatalf("%+v, %v", a, err)
-	}
-	if got := asideLinesOf(t, path); got[0] != "put first=x" || got[len(got)-1] != "put last=x" {
-		t.Errorf("%q", got)
+func TestSetAside_SavesTheChangesAroundACorruptRecord(t *testing.T) {
+	for _, compacted := range []bool{false, true} {
+		s := openUnchecked(t)
+		putKey(t, s, "first", "x")
+		inOneEntry(t, s, func(b *Batch) {
+			setKey(t, b, "a", "x")
+			setKey(t, b, "b", "to be corrupted")
+			setKey(t, b, "c", "x")
+		})
+		if last := putKey(t, s, "last", "x"); compacted {
+			inOneEntry(t, s, func(b *Batch) { b.Compact(last) })
+		}
+		mustFlush(t, s)
+		flipIn(t, s, "to be corrupted")
+		path := filepath.Join(t.TempDir(), "aside")
+		if a, err := s.SetAside(t.Context(), 0, path); err != nil || !a.Incomplete {
+			t.Fatalf("%+v, %v", a, err)
+		}
+		got := asideLinesOf(t, path)
+		if slices.Sort(got); !slices.Equal(got, []string{"put a=x", "put c=x", "put first=x", "put last=x"}) {
+			t.Errorf("compacted %v: %q", compacted, got)
+		}
 	}
 }

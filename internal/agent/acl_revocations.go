@@ -131,5 +131,5 @@ func (r *nodeRun) revocationsProblem() string {
 
 // memberProblem returns a member's command.ReplicaStatus.Problem.
 func (r *nodeRun) memberProblem() string {
-	return strings.Join(slices.DeleteFunc([]string{r.revocationsProblem(), r.portProblem()}, func(s string) bool { return s == "" }), "; ")
+	return strings.Join(slices.DeleteFunc([]string{r.revocationsProblem(), r.portProblem(), r.asideFiles.problem(r.cfg.DataDir)}, func(s string) bool { return s == "" }), "; ")
 }

@@ -171,7 +171,8 @@ func (r *edgeRun) newEdge() error {
 		Listener: conns.listener(listener), Dial: conns.dialer(dial), HasCertificate: r.certificates.present,
 		Paused: r.info.identity.Paused, SavePaused: r.dir.SetPaused, Problem: r.problem,
 		Siblings: r.loadSiblings(), SaveSiblings: r.saveSiblings, SetAside: r.setLossAside,
-		RecentLog: r.host.Loggers.recent.last, ReplicaStatus: func() command.ReplicaStatus { return apiEdge{r.edge, r}.ReplicaStatus() },
+		KeepReplica: func() { keepReplica(r.log, r.replica.Path()) },
+		RecentLog:   r.host.Loggers.recent.last, ReplicaStatus: func() command.ReplicaStatus { return apiEdge{r.edge, r}.ReplicaStatus() },
 		VerifyPeriod: cfg.ScrubPeriod, AskLeader: cfg.AskLeader, HomeClock: r.clock(), Clock: r.host.Clock, Log: r.log,
 	})
 	r.api = http.New(http.Config{

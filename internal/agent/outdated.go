@@ -1,10 +1,8 @@
 package agent
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -55,7 +53,7 @@ func (s *startup) discard(old datadir.Identity, cfg node.Config, t node.Transpor
 		return err
 	}
 	if old.Outdated.Ahead {
-		err = WithReplayedState(dir, old, func(state *store.State) error { return s.saveUnreplicated(state, state.SetAside, cfg, t) })
+		err = WithReplayedState(dir, old, func(state *store.State) error { return s.saveUnreplicated(state, cfg, t) })
 	}
 	if err == nil {
 		err = dir.Empty()
@@ -65,7 +63,7 @@ func (s *startup) discard(old datadir.Identity, cfg node.Config, t node.Transpor
 
 // saveUnreplicated writes the changes that only this node's state has to a file in the data
 // directory.
-func (s *startup) saveUnreplicated(state *store.State, save asideFunc, cfg node.Config, t node.Transport) error {
+func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.Transport) error {
 	problem := errors.New("no --join address is given")
 	for _, addr := range cfg.Join {
 		if addr == cfg.Self.RaftAddr {
@@ -73,29 +71,19 @@ func (s *startup) saveUnreplicated(state *store.State, save asideFunc, cfg node.
 		}
 		own := state.Revision()
 		common, err := node.LastCommon(s.ctx, t, addr, command.Fork{Revision: own}, own, state.LineageAsOf)
+		if err == nil && common == 0 { // the shared history is compacted
+			var outages command.Outages
+			outages, err = node.FindOutages(s.ctx, t, addr)
+			_, wall := state.Stamp()
+			common = outages.LostAfter(own, wall.UnixNano())
+		}
 		if err != nil {
 			problem = fmt.Errorf("ask %s: %w", addr, err)
 			continue
 		}
-		return s.setAside(s.ctx, save, common)
+		return s.setAside(s.ctx, state, common)
 	}
 	return problem
-}
-
-// asideFunc is store.State.SetAside or store.State.Salvage.
-type asideFunc func(ctx context.Context, after uint64, path string) (store.Aside, error)
-
-// setAside writes the state's changes after the revision common to a file in the data directory.
-func (s *startup) setAside(ctx context.Context, save asideFunc, common uint64) error {
-	out := filepath.Join(s.cfg.DataDir, datadir.AsidePrefix+"of-another-past-"+time.Now().UTC().Format("20060102T150405Z")+".jsonl")
-	aside, err := save(ctx, common, out)
-	if err == nil && aside.Incomplete {
-		s.log.Error("some changes that the cluster does not have cannot be saved, because the state file is corrupt", "behind-revision", common)
-	}
-	if err == nil && aside.Changes > 0 {
-		s.log.Warn("saved changes that the cluster does not have to a file", "changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", out)
-	}
-	return err
 }
 
 // WithReplayedState opens the state, applies the whole Raft log to it, calls use, and closes the

@@ -3,6 +3,7 @@ package agent
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -111,12 +112,13 @@ func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
 	if own := r.info.identity; head.Cluster.ID != own.ClusterID || head.Cluster.Epoch < own.Epoch {
 		return 0, fmt.Errorf("%s has not caught up with epoch %d of this cluster", source, own.Epoch)
 	}
-	if r.state != nil {
-		if err := r.saveLost(fresh, source); errors.Is(err, command.ErrDamaged) {
-			r.log.Warn("cannot save the changes that the cluster may not have", "error", err)
-		} else if err != nil {
-			return 0, err
-		}
+	if r.state == nil {
+		r.startup.keepState()
+	} else if err := r.saveLost(fresh, source); errors.Is(err, command.ErrDamaged) {
+		r.log.Warn("cannot save the changes that the cluster may not have", "error", err)
+		r.startup.keepState()
+	} else if err != nil {
+		return 0, err
 	}
 	_, proposed := fresh.Stamp()
 	fresh.Certify(proposed) // so that it is served even if the link fails again now
@@ -129,13 +131,18 @@ func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
 	own, theirs := r.state.Head(), fresh.Head()
 	promoted := theirs.Cluster.Epoch > own.Cluster.Epoch
 	_, wall := r.state.Stamp()
+	applied, _ := r.state.Applied()
+	marker, _ := r.state.Marker()
+	if applied < marker && (promoted || slices.ContainsFunc(fresh.Outages(), func(o command.Outage) bool { return o.Until > wall.UnixNano() })) {
+		r.startup.keepState() // the learner had more than it can read, and the cluster may have lost that since
+	}
 	if common := fresh.Outages().LostAfter(own.Revision, wall.UnixNano()); common > 0 && !promoted {
-		return r.startup.setAside(r.ctx, r.state.Salvage, common)
+		return r.startup.setAside(r.ctx, r.state, common)
 	}
 	if !promoted && theirs.Revision >= own.Revision {
 		if differs, err := node.DiffersAt(r.ctx, r.transport, source, own.Revision, own.Lineage); !differs {
 			return err
 		}
 	}
-	return r.startup.saveUnreplicated(r.state, r.state.Salvage, r.asking(source), r.transport)
+	return r.startup.saveUnreplicated(r.state, r.asking(source), r.transport)
 }

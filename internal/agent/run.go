@@ -147,6 +147,8 @@ type nodeRun struct {
 
 	// readOnly is the reason why this is a read-only run (see readonly.go), or nil.
 	readOnly error
+	// asideFiles finds the set-aside files of a member.
+	asideFiles asideWatch
 
 	warnedOfClientCAs bool // used only by the startup steps
 
@@ -266,7 +268,7 @@ func (r *nodeRun) configureNode() error {
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader,
 		OwnCA: cfg.TLS.Mode == TLSAuto, TrustedCAs: r.certificates.caFingerprints,
 		MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, CheckTokens: checkTokens, Problem: r.memberProblem, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, Edges: edgeFeed{r},
-		SetAside: func(ctx context.Context, after uint64) error { return r.startup.setAside(ctx, r.state.Salvage, after) },
+		SetAside: func(ctx context.Context, after uint64) error { return r.startup.setAside(ctx, r.state, after) },
 		Tracer:   r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
 	return nil

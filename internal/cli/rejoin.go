@@ -168,6 +168,10 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		if r.Aside, err = state.SetAside(context.WithoutCancel(ctx), r.Common, out); err == nil && r.Changes > 0 {
 			r.File = out
 		}
+		if err == nil && r.Incomplete {
+			return problem.New("move the data directory away to join as a new member",
+				"only the intact changes (%d) could be saved in %s: %w", r.Changes, out, command.ErrDamaged)
+		}
 		return err
 	})
 	if err != nil {

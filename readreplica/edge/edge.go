@@ -52,6 +52,8 @@ type Config struct {
 	SaveSiblings func([]command.EdgeRecord)
 	// SetAside, which may be nil, saves the changes that only the replica at head has, before it is replaced.
 	SetAside func(head subset.Head, l *subset.Loss) error
+	// KeepReplica, which may be nil, preserves the file of a corrupt replica that is about to be replaced.
+	KeepReplica func()
 	// Problem, which may be nil, returns a fault of this node that the cluster's operators should see.
 	Problem func() string
 	// ReplicaStatus returns the status that the edge's HTTP API serves, and RecentLog up to n of the last

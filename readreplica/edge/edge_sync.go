@@ -22,6 +22,8 @@ type syncer struct {
 	newest bool
 	// advancesReplica is set if the replica is at head too, and gets the new changes as well.
 	advancesReplica bool
+	// shared is set if the replica's revision is known to be in the upstream's history.
+	shared bool
 	// rewrites is set if the result invalidates what clients have seen.
 	rewrites bool
 	// lost is set if the upstream knows that the cluster has lost revisions of the replica.
@@ -76,6 +78,7 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	repairs := p.Lost || target.Revision == old.Head.Revision
 	s.newest = f.from.interleaves() && (unfilled || !repairs)
 	s.advancesReplica = !p.Lost && target.Revision == old.Head.Revision && target.Lineage != command.Lineage{}
+	s.shared = s.advancesReplica && !lost
 	if err := s.run(ctx, replica.BeginSync, keys, segments(keys, old.Held)); err != nil {
 		return err
 	}
@@ -92,7 +95,7 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 func (f *follower) extend(ctx context.Context) error {
 	state := f.cfg.Replica.State()
 	f.status.setLevel(false)
-	s := &syncer{follower: f, head: state.Head, newest: true, advancesReplica: true}
+	s := &syncer{follower: f, head: state.Head, newest: true, advancesReplica: true, shared: true}
 	return s.run(ctx, f.cfg.Replica.BeginExtension, f.offered, f.offered.Except(state.Held))
 }
 
@@ -119,6 +122,9 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 	s.unfinished.page, s.unfinished.pageAt = nil, resumePoint{}
 	if err := s.persist(ctx, func() error { return s.setAside(old.Head, keys) }); err != nil {
 		return err
+	}
+	if s.cfg.KeepReplica != nil && !s.shared && s.cfg.Replica.Damaged() != nil {
+		s.cfg.KeepReplica() // the unreadable part may have changes that the cluster lacks
 	}
 	if s.rewrites {
 		s.rewritten.Store(old.Generation + 1)

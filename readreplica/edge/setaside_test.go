@@ -1,6 +1,7 @@
 package edge_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -126,6 +127,102 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 				n1.request("DELETE", "/v1/edges/"+e.name, "", "", "")
 				if w.within(time.Minute, "the removed edge exits", e.hasExited); len(e.setAside()) > 0 {
 					w.Error("a removed edge has kept its set-aside file")
+				}
+			})
+		})
+	}
+}
+
+func TestRollback_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
+	intact := func(*host, string) {}
+	record := func(h *host, file string) { h.corruptIn(file, "to be corrupted") }
+	headers := func(h *host, file string) {
+		path := filepath.Join(h.cfg.DataDir, file)
+		b, err := os.ReadFile(path)
+		h.w.must(err)
+		clear(b[:2*os.Getpagesize()])
+		h.w.must(os.WriteFile(path, b, 0o600))
+	}
+	for name, c := range map[string]struct {
+		edge, noRollback, compacted bool
+		writes                      int
+		corrupt                     func(h *host, file string)
+		removed                     string // the name of a file that is lost
+		// saved is set if a file of changes is expected, and kept if the old replica is.
+		saved, kept bool
+	}{
+		"intact learner, ahead":         {corrupt: intact, saved: true},
+		"intact learner, overtaken":     {corrupt: intact, writes: 20, saved: true},
+		"intact learner, compacted":     {corrupt: intact, writes: 40, compacted: true, saved: true},
+		"learner's record, ahead":       {corrupt: record, saved: true, kept: true},
+		"learner's record, overtaken":   {corrupt: record, writes: 20, saved: true, kept: true},
+		"learner's record, no rollback": {corrupt: record, noRollback: true},
+		"learner's log":                 {corrupt: intact, removed: raftlog.BoltFile, writes: 20, saved: true},
+		"learner's log, no rollback":    {corrupt: intact, removed: raftlog.BoltFile, noRollback: true},
+		"learner's log and record":      {corrupt: record, removed: raftlog.BoltFile, saved: true, kept: true},
+		"learner's log and headers":     {corrupt: headers, removed: raftlog.BoltFile, kept: true},
+		"edge's record":                 {edge: true, corrupt: record, saved: true, kept: true},
+		"edge's record, no rollback":    {edge: true, corrupt: record, noRollback: true, writes: 3},
+		"edge's headers":                {edge: true, corrupt: headers, removed: "replica.spare", kept: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				if c.compacted {
+					w.keepHistory(10)
+				}
+				n1 := w.add("n1", home, command.RoleVoter)
+				n1.cfg.LogStore, n1.cfg.BootstrapExpect = raftlog.Bolt, 1
+				w.start(n1)
+				var h *host
+				file := "state.db"
+				if c.edge {
+					h, file = w.startEdge("shop", n1), "replica.db"
+				} else {
+					h = w.add("shop1", "shop", command.RoleLearner, n1)
+					h.cfg.LogStore = raftlog.Bolt
+					w.start(h)
+				}
+				common := n1.put("shared", "kept")
+				stop(n1)
+				backup := w.TempDir()
+				w.must(os.CopyFS(backup, os.DirFS(n1.cfg.DataDir)))
+				w.start(n1)
+				n1.put("bystander", "to be corrupted")
+				n1.fill("bystander/", 20, 1000) // a corrupt last page would make a learner rebuild its state from the log
+				n1.put("key", "the only copy")
+				w.awaitValue(settleTime, "key", "the only copy", h)
+				stop(h, n1)
+				if time.Sleep(time.Minute); !c.noRollback {
+					n1.cfg.DataDir = backup
+				}
+				w.start(n1)
+				for i := range c.writes {
+					n1.put("new", fmt.Sprint(i))
+					time.Sleep(time.Second)
+				}
+				if c.corrupt(h, file); c.removed != "" {
+					w.must(os.Remove(filepath.Join(h.cfg.DataDir, c.removed)))
+				}
+				launch(h)
+				w.awaitEqual(2*time.Minute, "", n1, h)
+				time.Sleep(time.Minute)
+
+				got := slices.DeleteFunc(h.setAside(), func(c string) bool { return strings.Contains(c, "bystander") })
+				if c.saved && !slices.Equal(got, []string{fmt.Sprint("put key=the only copy after ", common)}) {
+					w.Errorf("the node has set aside %q after revision %d", got, common)
+				}
+				kept, _ := filepath.Glob(filepath.Join(h.cfg.DataDir, "set-aside-*.db"))
+				if len(kept) > 1 || len(kept) == 1 != c.kept {
+					w.Errorf("the node has kept %q", kept)
+				}
+				for _, path := range kept {
+					if b, err := os.ReadFile(path); !bytes.Contains(b, []byte("the only copy")) {
+						w.Errorf("%s lacks the lost value: %v", path, err)
+					}
+				}
+				_, members := n1.request("GET", "/v1/sites", "", "", "")
+				if strings.Contains(members+n1.reports()[h.name].Problem, "set-aside-") == c.noRollback {
+					w.Error("the home site does not know whether there is a file")
 				}
 			})
 		})

@@ -37,6 +37,9 @@ func Exists(dir string) bool {
 	return err == nil
 }
 
+// Path returns the path of the replica's file.
+func (r *Replica) Path() string { return r.path(replicaName) }
+
 func (r *Replica) path(name string) string { return filepath.Join(r.dir, name) }
 
 func (r *Replica) open() error {

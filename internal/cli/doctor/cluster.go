@@ -30,6 +30,10 @@ func (r reporter) addProblem(problem string) {
 		r.add(Warning, "access", "restore the node's link, repair its disk, and resume it if it is paused", "%s", problem)
 		return
 	}
+	if strings.Contains(problem, command.MayHaveLostChanges) {
+		r.add(Warning, "copies", "run holdfast journal recover on each set-aside-*.jsonl in the node's data directory, then move the set-aside files away", "%s", problem)
+		return
+	}
 	r.add(Warning, "ports", portRemedy, "%s", problem)
 }
 

@@ -1,0 +1,161 @@
+package agent
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/subset"
+)
+
+const (
+	// lostPrefix starts the names of the files that a node sets aside by itself, unlike those of a rejoin.
+	lostPrefix = datadir.AsidePrefix + "of-another-past-"
+	// changesSuffix ends the name of a file of changes.
+	changesSuffix = ".jsonl"
+)
+
+// asideName returns the name of a set-aside file, without its suffix.
+func asideName(at time.Time) string { return lostPrefix + at.UTC().Format("20060102T150405Z") }
+
+// asideNames lists the complete files that a node has set aside by itself.
+func asideNames(dir string) []string {
+	changes, _ := fs.Glob(os.DirFS(dir), lostPrefix+"*"+changesSuffix) // the patterns are valid
+	kept, _ := fs.Glob(os.DirFS(dir), lostPrefix+"*"+datadir.KeptSuffix)
+	return append(changes, kept...)
+}
+
+// setAside writes the state's changes after the revision common to a file in the data directory, unless
+// there is such a file already. If some changes are corrupt, it also keeps the state file.
+func (s *startup) setAside(ctx context.Context, state *store.State, common uint64) error {
+	dir, name := s.cfg.DataDir, asideName(time.Now())+changesSuffix
+	aside, err := state.SetAside(ctx, common, filepath.Join(dir, name))
+	if err != nil {
+		return err
+	}
+	if twin := findTwin(dir, name); twin != "" && os.Remove(filepath.Join(dir, name)) == nil {
+		name = twin
+	} else if aside.Changes > 0 {
+		s.log.Warn("saved changes that the cluster does not have to a file", "changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", filepath.Join(dir, name))
+	}
+	if aside.Incomplete {
+		s.log.Error("some changes that the cluster does not have cannot be saved, because the state file is corrupt", "behind-revision", common)
+		logKept(s.log, state.KeepFile(strings.TrimSuffix(name, changesSuffix)+datadir.KeptSuffix))
+	}
+	return nil
+}
+
+// findTwin returns the name of another file of changes with the same contents, or "".
+func findTwin(dir, name string) string {
+	own := hashFile(filepath.Join(dir, name))
+	for _, other := range asideNames(dir) {
+		if own != "" && other != name && strings.HasSuffix(other, changesSuffix) && hashFile(filepath.Join(dir, other)) == own {
+			return other
+		}
+	}
+	return ""
+}
+
+// hashFile returns the hash of a file, or "" if it cannot be read.
+func hashFile(path string) string {
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	h := sha256.New()
+	if _, err := io.Copy(h, f); err != nil {
+		return ""
+	}
+	return string(h.Sum(nil))
+}
+
+// keepState calls keepReplica for a member.
+func (s *startup) keepState() { keepReplica(s.log, filepath.Join(s.cfg.DataDir, datadir.StateFile)) }
+
+// keepReplica preserves the file of a corrupt replica, which is no longer written to.
+func keepReplica(log hclog.Logger, path string) {
+	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+		return
+	}
+	logKept(log, datadir.KeepReplica(path, asideName(time.Now())+datadir.KeptSuffix, false))
+}
+
+// logKept logs the result of datadir.KeepReplica. A failure does not hold up the recovery, because a
+// corrupt file may never become readable.
+func logKept(log hclog.Logger, err error) {
+	if err != nil {
+		log.Error("cannot keep the corrupt replica, which may have changes that the cluster does not have; replacing it anyway", "error", err)
+		return
+	}
+	log.Warn("kept the corrupt replica as a set-aside file, because it may have changes that the cluster does not have")
+}
+
+// setLossAside implements edge.Config.SetAside. The file is named after the replica's head, so that
+// repeated attempts to synchronize write it only once.
+func (r *nodeRun) setLossAside(head subset.Head, l *subset.Loss) error {
+	name := fmt.Sprint(asideName(time.Unix(0, head.Wall)), "-", head.Revision, changesSuffix)
+	out := filepath.Join(r.cfg.DataDir, name)
+	if _, err := os.Lstat(out); err == nil {
+		return nil
+	}
+	aside, err := store.SetLossAside(l, out)
+	if err == nil && aside.Changes > 0 {
+		r.log.Warn("saved changes that the cluster does not have to a file", "keys", aside.Keys, "file", out)
+	}
+	return err
+}
+
+// setAsideProblem names a node's earliest set-aside file, or returns "" if there is none. The file may be the
+// only copy of acknowledged writes, so it outlasts the withdrawal of a prefix, and an operator must remove it.
+func setAsideProblem(dir string) string {
+	switch names := asideNames(dir); len(names) {
+	case 0:
+		return ""
+	case 1:
+		return names[0] + " " + command.MayHaveLostChanges
+	default:
+		return fmt.Sprintf("%s and %d more %s", names[0], len(names)-1, command.MayHaveLostChanges)
+	}
+}
+
+// asideWatch calls setAsideProblem in the background, because a member must keep sending its reports
+// while its disk is stalled. It is safe for concurrent use.
+type asideWatch struct {
+	looking atomic.Bool
+	last    atomic.Value // string
+}
+
+// problem returns the last result, and starts the next look at the directory.
+func (w *asideWatch) problem(dir string) string {
+	if !w.looking.Swap(true) {
+		go func() {
+			w.last.Store(setAsideProblem(dir))
+			w.looking.Store(false)
+		}()
+	}
+	text, _ := w.last.Load().(string)
+	return text
+}
+
+// eraseSetAside deletes the set-aside files of an edge that has been removed, and may keep no keys.
+func eraseSetAside(dir string) error {
+	names, err := fs.Glob(os.DirFS(dir), datadir.AsidePrefix+"*")
+	for _, name := range names {
+		err = errors.Join(err, os.Remove(filepath.Join(dir, name)))
+	}
+	return err
+}
