@@ -294,13 +294,8 @@ as --recipient to encrypt, and FILE as --identity-file to decrypt.`,
 			if err != nil {
 				return err
 			}
-			f, err := os.OpenFile(args[0], os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-			if err == nil {
-				_, err = fmt.Fprintf(f, "# public key: %s\n%s\n", public, secret)
-				err = cmp.Or(err, f.Sync(), f.Close())
-			}
-			if err != nil {
-				return problem.File(args[0], err)
+			if err := createSecretFile(args[0], fmt.Sprintf("# public key: %s\n%s\n", public, secret)); err != nil {
+				return err
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), public)
 			return err

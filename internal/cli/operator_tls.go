@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
 func newTLS() *cobra.Command {
@@ -55,23 +57,49 @@ without --tls.`,
 
 func newTLSSecret() *cobra.Command {
 	return &cobra.Command{
-		Use:   "tls-secret",
+		Use:   "tls-secret [FILE]",
 		Short: "Generate a cluster secret for --tls auto",
 		Long: `Generate the cluster secret for --tls auto. Give the same secret to every voter,
 either in a file that only the node's user can read or in HOLDFAST_TLS_SECRET.
 Remote sites that may be promoted need it too. Anyone who has the secret can
 issue certificates for the cluster.
 
+The secret is written to FILE, which is private and must not exist yet. Without
+FILE, the secret is printed.
+
 To rotate the secret, add a new one as the first line of each file, above the
 old one. Remove the old one when all nodes have certificates from the new
 secret, and all HTTPS clients and mirrors have the new output of "holdfast
 operator ca".`,
-		Example: `  holdfast operator tls-secret > /etc/holdfast/tls-secret`,
-		Args:    cliutil.Args(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		Example: `  holdfast operator tls-secret /etc/holdfast/tls-secret`,
+		Args:    cliutil.Args(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 && args[0] != "-" {
+				return createSecretFile(args[0], pki.NewSecret()+"\n")
+			}
+			// The shell has already truncated the file, so a refusal would save nothing.
+			if out, ok := termsafe.Unwrap(cmd.OutOrStdout()).(*os.File); ok && len(args) == 0 {
+				if info, err := out.Stat(); err == nil && info.Mode().IsRegular() && info.Size() == 0 {
+					cliutil.Warner(cmd)("if the output file had a secret, the shell has erased it, and you must copy it back from another voter; holdfast operator tls-secret FILE never replaces a file")
+				}
+			}
 			return printSecret(cmd, pki.NewSecret())
 		},
 	}
+}
+
+// createSecretFile writes a private file. It fails if the file exists, because it may hold the only copy of another secret.
+func createSecretFile(path, text string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return problem.File(path, err)
+	}
+	_, err = f.WriteString(text)
+	if err = cmp.Or(err, f.Sync(), f.Close()); err != nil {
+		_ = os.Remove(path)
+		return problem.File(path, err)
+	}
+	return nil
 }
 
 func printSecret(cmd *cobra.Command, secret string) error {

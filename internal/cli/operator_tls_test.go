@@ -74,3 +74,15 @@ func TestOutput_DoesNotReplaceABackupKey(t *testing.T) {
 		t.Errorf("the key was not protected; the status is %d", status)
 	}
 }
+
+func TestTLSSecret_NeverReplacesItsFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "secret")
+	succeed(t, "operator", "tls-secret", path).wantOutput(t, "")
+	ca := succeed(t, "operator", "ca", "--tls-secret-file", path).out
+	first, _ := os.ReadFile(path)
+	wantOnStderr(t, 1, "exists", "operator", "tls-secret", path)
+	second, _ := os.ReadFile(path)
+	if info, _ := os.Stat(path); ca == "" || string(first) != string(second) || info.Mode().Perm() != 0o600 {
+		t.Errorf("the file has changed, or has the wrong mode %v", info.Mode())
+	}
+}
