@@ -3,7 +3,7 @@ package command
 import "cmp"
 
 // HeaderKeepTTLs is the request header that makes an import stop at a record that would remove the TTL of
-// its key, or add one to a locked key. It is not a parameter, so that earlier versions ignore it.
+// its key, add one to a locked key, or overwrite a locked key. It is not a parameter, so that earlier versions ignore it.
 const HeaderKeepTTLs = "X-Holdfast-Keep-Ttls"
 
 // ImportNotes reports the effects of an import that its user may not expect.
@@ -15,6 +15,10 @@ type ImportNotes struct {
 	FirstLostTTL string `json:",omitempty"`
 	// ExpiringLock is the first locked key that has been given a TTL.
 	ExpiringLock string `json:",omitempty"`
+	// OverwrittenLock is the first locked key whose value or flags have been replaced.
+	OverwrittenLock string `json:",omitempty"`
+	// Unchecked is set if the node has failed to read some keys, so that the notes may be incomplete.
+	Unchecked bool `json:",omitempty"`
 }
 
 // Add adds the notes on later records.
@@ -23,4 +27,6 @@ func (n *ImportNotes) Add(later ImportNotes) {
 	n.LostTTLs += later.LostTTLs
 	n.FirstLostTTL = cmp.Or(n.FirstLostTTL, later.FirstLostTTL)
 	n.ExpiringLock = cmp.Or(n.ExpiringLock, later.ExpiringLock)
+	n.OverwrittenLock = cmp.Or(n.OverwrittenLock, later.OverwrittenLock)
+	n.Unchecked = n.Unchecked || later.Unchecked
 }

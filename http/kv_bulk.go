@@ -126,6 +126,7 @@ type upload struct {
 	newest       command.Result      // the result with the highest revision
 	notes        command.ImportNotes // of the committed chunks
 	rejected     bool                // a chunk has failed its checks, so no later one may be proposed
+	caughtUp     bool                // a consistent read has succeeded, so the replica has all writes that preceded the upload
 	lastProgress time.Time
 }
 
@@ -379,7 +380,8 @@ func (up *upload) propose() {
 		excluded.addCommand(c.command())
 	}
 	write := c.command()
-	c.err = cmp.Or(up.checkSemaphores(write), up.checkTTLs(c))
+	c.err = up.checkReplaced(c) // This comes first, because it may let the replica catch up.
+	c.err = cmp.Or(up.checkSemaphores(write), c.err)
 	if up.rejected = c.err != nil; up.rejected || len(c.records) == 0 {
 		close(c.decided)
 		return
@@ -409,30 +411,57 @@ func (up *upload) checkSemaphores(write command.Command) error {
 	return nil
 }
 
-// checkTTLs notes the keys whose TTL a chunk removes, and the locked keys to which it adds one. It rejects
-// the chunk if the request forbids that. Like checkSemaphores, it ignores the keys that it cannot read.
-func (up *upload) checkTTLs(c *chunk) error {
-	found, _, _ := readFrom(up.x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (found command.ImportNotes, _ error) {
+// checkReplaced notes the keys whose TTL a chunk removes, and the locked keys that it changes. If the request
+// forbids that, it rejects the chunk, and also does so if the read fails.
+func (up *upload) checkReplaced(c *chunk) error {
+	strict, opts := up.x.r.Header.Get(command.HeaderKeepTTLs) == "true", command.ReadOptions{Mode: command.ReadStale}
+	if strict && !up.caughtUp {
+		opts.Mode = command.ReadConsistent
+	}
+	var found command.ImportNotes
+	_, err := up.x.store.Read(up.ctx, opts, func(v command.View) error {
+		found = command.ImportNotes{}
 		for _, r := range c.records {
 			switch old, err := v.Get(r.Key); {
+			case isAbsentOrHidden(err):
 			case err != nil:
+				return err
 			case old.TTL != 0 && r.ttl == 0:
 				found.Add(command.ImportNotes{LostTTLs: 1, FirstLostTTL: r.Key})
-			case old.TTL == 0 && r.ttl != 0 && old.Session != "":
+			case old.Session == "":
+			case old.TTL == 0 && r.ttl != 0:
 				found.Add(command.ImportNotes{ExpiringLock: r.Key})
+			case !old.Copied().Equal(command.Content{Value: r.Value, Flags: r.Flags, TTL: r.ttl}):
+				found.Add(command.ImportNotes{OverwrittenLock: r.Key})
 			}
 		}
-		return found, nil
+		return nil
 	})
-	if c.notes.Add(found); found == (command.ImportNotes{}) || up.x.r.Header.Get(command.HeaderKeepTTLs) != "true" {
+	found.Unchecked = err != nil && !isAbsentOrHidden(err)
+	if c.notes.Add(found); !strict {
 		return nil
 	}
-	err := command.ErrKeyExists.With("%q has a TTL that its record lacks, so it would no longer expire", found.FirstLostTTL)
-	if found.LostTTLs == 0 {
-		err = command.ErrKeyExists.With("%q would have both a lock and a TTL", found.ExpiringLock)
+	var refusal *command.Error
+	switch {
+	case found.Unchecked:
+		return err
+	case found.LostTTLs > 0:
+		refusal = command.ErrKeyExists.With("%q has a TTL that its record lacks, so it would no longer expire", found.FirstLostTTL)
+	case found.ExpiringLock != "":
+		refusal = command.ErrKeyExists.With("%q would have both a lock and a TTL", found.ExpiringLock)
+	case found.OverwrittenLock != "":
+		refusal = command.ErrKeyExists.With("a session holds %q, and the record would overwrite the holder's value", found.OverwrittenLock)
+	default:
+		up.caughtUp = true
+		return nil
 	}
-	err.Hint = "correct the ttl of the record, or remove the header " + command.HeaderKeepTTLs
-	return err
+	refusal.Hint = "correct the record, or remove the header " + command.HeaderKeepTTLs
+	return refusal
+}
+
+// isAbsentOrHidden reports whether err is about a key that does not exist, or that the token or the edge can only write.
+func isAbsentOrHidden(err error) bool {
+	return errors.Is(err, command.ErrKeyNotFound) || errors.Is(err, command.ErrForbidden) || errors.Is(err, command.ErrOutsideSubset)
 }
 
 // acknowledge processes the result of the oldest chunk in flight, which must have finished, and
@@ -544,7 +573,10 @@ func (s *Server) getBulk(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	revision, info, err := readFrom(x, opts, func(v command.View) (uint64, error) { return v.Revision(), nil })
+	revision, info, err := readFrom(x, opts, func(v command.View) (uint64, error) {
+		x.clusterHeader(v.Cluster().ID)
+		return v.Revision(), nil
+	})
 	if err != nil {
 		return x.failRead(&info, err)
 	}

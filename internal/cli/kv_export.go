@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
@@ -83,9 +84,12 @@ contains only the keys that the token can read.`,
 						return nil
 					}, opts...)
 					if err == nil && seen.Records == 0 {
-						return confirmEmptySave(cmd, output)
+						err = confirmEmptySave(cmd, output)
 					}
-					return err
+					if err != nil {
+						return err
+					}
+					return checkExportOrigin(cmd, output, meta.ClusterID())
 				})
 			}
 			messages, err := cliutil.WriteOutput(cmd, cmp.Or(output, "-"), write)
@@ -103,6 +107,7 @@ contains only the keys that the token can read.`,
 			if !toFile {
 				return nil
 			}
+			recordExportOrigin(output, meta.ClusterID())
 			if seen.Records == 0 && prefix != "" && !conn.JSON {
 				fmt.Fprintf(cmd.ErrOrStderr(), "note: found no key that begins with %q\n", prefix)
 			}
@@ -119,9 +124,32 @@ contains only the keys that the token can read.`,
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
-	cmd.Flags().Bool("force", false, "replace an export that has keys outside PREFIX")
+	cmd.Flags().Bool("force", false, "replace an export of another cluster, or one that has keys outside PREFIX")
 	cmd.Flags().Bool("all", false, "confirm an empty PREFIX, or one such as app that matches both app/ and apple/")
 	return cmd
+}
+
+// originAttribute is the extended attribute that holds the ID of the cluster from which a file was exported.
+// The contents cannot hold it, because they have Consul's format, and scripts compare those of two clusters.
+const originAttribute = "user.holdfast.cluster"
+
+// recordExportOrigin notes the cluster of an export, if its file system has extended attributes.
+func recordExportOrigin(path, cluster string) {
+	_ = unix.Setxattr(path, originAttribute, []byte(cluster), 0)
+}
+
+// checkExportOrigin requires --force to replace a file that is known to have the keys of another cluster.
+func checkExportOrigin(cmd *cobra.Command, path, cluster string) error {
+	var id [128]byte
+	n, err := unix.Getxattr(path, originAttribute, id[:])
+	if err != nil || n == 0 || string(id[:n]) == cluster || !fileHasKeys(path) {
+		return nil
+	}
+	hazard := fmt.Sprintf("the previous %s is an export of cluster %s, but this is cluster %s", path, id[:n], cluster)
+	if cluster == "" {
+		hazard = fmt.Sprintf("the previous %s is an export of cluster %s, and this node is too old to name its cluster", path, id[:n])
+	}
+	return cliutil.Guard(cmd, "force", hazard, "check the address and the file name")
 }
 
 // writePairs writes the pairs that records produces, as a JSON array or, if lines is set, as one

@@ -57,7 +57,7 @@ If the leader or the connection is lost, unacknowledged records are retried
 until --timeout passes without progress. It is safe to repeat a failed import:
 records that were already imported change nothing.
 
-If a record would remove the TTL of its key, or add one to a locked key, the
+If a record would remove the TTL of its key, or change a locked key, the
 import stops in a terminal and in strict mode, and otherwise warns. A record that
 is marked as ephemeral is left out, because its key ends with a session.
 
@@ -147,19 +147,25 @@ is marked as ephemeral is left out, because its key ends with a session.
 	waits.add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")
-	cmd.Flags().Bool("force", false, "confirm removing TTLs, adding TTLs to locked keys, or importing a set-aside file")
+	cmd.Flags().Bool("force", false, "confirm removing TTLs, changing locked keys, or importing a set-aside file")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd
 }
 
-// printImportNotes reports the keys that were left out and, unless they were confirmed, the changes of TTLs.
+// printImportNotes reports the keys that were left out and, unless they were confirmed, the changes of TTLs and locked keys.
 func printImportNotes(cmd *cobra.Command, notes command.ImportNotes, confirmed bool) {
 	if notes.Ephemeral > 0 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", describeEphemeral(notes.Ephemeral))
 	}
 	if notes.LostTTLs > 0 && !confirmed {
 		cliutil.Warner(cmd)(fmt.Sprintf("the import has removed TTLs, so %s will no longer expire, such as %q", units.Plural(notes.LostTTLs, "key"), notes.FirstLostTTL))
+	}
+	if notes.Unchecked && !confirmed {
+		cliutil.Warner(cmd)("the node could not read some of the keys, so the import may have removed TTLs or overwritten locked keys")
+	}
+	if notes.OverwrittenLock != "" && !confirmed {
+		cliutil.Warner(cmd)(fmt.Sprintf("the import has overwritten keys that a session holds, such as %q", notes.OverwrittenLock))
 	}
 	if notes.ExpiringLock != "" && !confirmed {
 		cliutil.Warner(cmd)(fmt.Sprintf("%q now has both a lock and a TTL, and its expiry will interrupt the lock's holder", notes.ExpiringLock))
@@ -181,7 +187,7 @@ func stoppedImport(err error, done client.ImportResult) error {
 
 func remedyOf(err error) string {
 	if errors.Is(err, command.ErrKeyExists) {
-		return "correct the ttl of its record or add --force, and import the file again"
+		return "correct or remove its record, or add --force, and import the file again"
 	}
 	if remedy := cliutil.Remedy(err); remedy != "" {
 		return remedy + ", and import the file again"
