@@ -70,7 +70,9 @@ func checkGrantedPrefix(cmd *cobra.Command, c *client.Client, prefix, override s
 		return nil
 	}
 	const hazard = "the prefix %q does not end with a slash, so it also covers keys such as %q"
-	if name := siblingOf(cmd, c, prefix); name != "" {
+	if name, err := siblingOf(cmd, c, prefix, nil); err != nil {
+		return err
+	} else if name != "" {
 		return cliutil.Guard(cmd, "", fmt.Sprintf(hazard, prefix, name), fmt.Sprintf("write %q, or %s if that is intended", prefix+"/", override))
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+hazard+"\n", prefix, prefix+"2/key")

@@ -98,7 +98,7 @@ func checkExcepts(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) e
 // guardUnmatched requires --allow-unmatched for the given prefixes of spec.Except.
 func guardUnmatched(cmd *cobra.Command, spec *command.JobSpec, unmatched []string) error {
 	for _, except := range unmatched {
-		hazard, advice := fmt.Sprintf("--except %q matches no key on either side", spec.From.Prefix+except), "check its spelling"
+		hazard, advice := fmt.Sprintf("--except %q matches no key that could be read on either side", spec.From.Prefix+except), "check its spelling"
 		if strings.Contains(except, ",") {
 			advice = "repeat --except for each prefix"
 		}

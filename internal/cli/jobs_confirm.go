@@ -55,7 +55,7 @@ func previewOf(s *command.JobSpec) command.JobSpec {
 }
 
 // confirm reports whether the job may run. For --dry-run, and before a destructive job at a
-// terminal, it first calls preview to list the changes. For other repairs, it only counts them.
+// terminal, it first calls preview to list the changes. For other jobs that overwrite keys, it only checks them.
 func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) (proceed bool, err error) {
 	suspect := slices.IndexFunc(spec.To, func(e command.Endpoint) bool { return hasEmptySegment(e.Prefix) })
 	if suspect >= 0 && spec.Kind != command.JobCompare {
@@ -73,13 +73,14 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 			return false, err
 		}
 	}
-	if f.force && !spec.Prunes() {
-		return false, rejectGiven(cmd, "unless a whole prefix is repaired or replaced", "force")
+	overwrites := spec.Prunes() || spec.Mode == command.ModeOverwrite || spec.Mode == command.ModeRepair
+	if f.force && !overwrites {
+		return false, rejectGiven(cmd, "unless keys are overwritten, repaired or replaced", "force")
 	}
 	action := destructiveAction(spec)
 	lists := f.dryRun || action != "" && cliutil.MustConfirm(cmd, f.yes)
 	// A warning alone is not worth the wait for a script that has asked not to wait.
-	if lists || spec.Prunes() && !f.force && (!f.detach || cliutil.Strict()) {
+	if lists || overwrites && !f.force && (!f.detach || cliutil.Strict()) {
 		if err := f.runPreview(cmd, spec, lists, preview); err != nil || f.dryRun {
 			return false, err
 		}
@@ -88,12 +89,16 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 	return err == nil, err
 }
 
-// runPreview checks the changes of a job, and prints them if lists is set. A node that cannot preview is an
-// error only for --dry-run.
+// runPreview checks the changes of a job, and prints them if lists is set.
 func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists bool, preview func(*jobReport) error) error {
 	comparison, tally := previewOf(spec), make(pruneTally, len(spec.To))
 	r := newJobReport(cmd, &f.conn, &comparison, false)
-	if r.heading, r.observe = "preview", tally.add; !lists {
+	var lost lostAttributes
+	r.observe = func(k command.KeyResult) {
+		tally.add(k)
+		lost.addPreviewed(spec, k)
+	}
+	if r.heading = "preview"; !lists {
 		r.out = bufio.NewWriter(io.Discard)
 	} else if !f.dryRun { // standard output is for the results of the job itself
 		r.out, r.json = bufio.NewWriter(cmd.ErrOrStderr()), false
@@ -101,8 +106,13 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 	switch err := preview(r); {
 	case err == nil, err == cliutil.ErrNo:
 		if spec.Prunes() {
-			return tally.guard(cmd, spec, r.counts.Equal)
+			if err := tally.guard(cmd, spec, r.counts.Equal); err != nil {
+				return err
+			}
 		}
+		return lost.guard(cmd, "force", "leave them out with --except")
+	case !lists && predatesPreviews(err, &comparison):
+		return cliutil.Guard(cmd, "force", "the node is too old to check which keys the job overwrites or deletes", "list the differences with holdfast compare")
 	case !lists && isRejectedPreview(err):
 	case !predatesPreviews(err, &comparison):
 		return err

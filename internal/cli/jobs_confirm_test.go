@@ -48,7 +48,7 @@ func TestImportOnce_FailsIfTheFinalComparisonBreaksTheModesPromise(t *testing.T)
 		{"keep", lacking, 1}, {"keep", extra, 0}, {"move", extra, 0},
 	} {
 		newJobStub(t, []command.KeyResult{c.difference})
-		force := "--force=" + strconv.FormatBool(c.mode == "repair") // The stub expects no preview.
+		force := "--force=" + strconv.FormatBool(c.mode == "repair" || c.mode == "overwrite") // The stub expects no preview.
 		r := cli(t, "", "import", "--from", "here/a/", "--prefix", "b/", "--once", "--mode", c.mode, force)
 		if r.status != c.status || strings.Contains(r.out, "different a/k") != (c.status == 1) {
 			t.Errorf("%s with %+v: %+v", c.mode, c.difference, r)

@@ -308,7 +308,7 @@ flags, the command warns, and asks in a terminal.`,
 				return err
 			}
 			content := command.Content{Value: value, Flags: flags, TTL: time.Duration(ttl)}
-			if err := cmp.Or(checkEmptySegment(cmd, args[0], "allow-empty"), checkPut(cmd, c, args[0], content, cas), checkNewTTL(cmd, c, args[0], ttl)); err != nil {
+			if err := cmp.Or(checkEmptySegment(cmd, args[0], "allow-empty"), checkPut(cmd, c, args[0], content, cas)); err != nil {
 				return err
 			}
 			opts = append(opts, client.Flags(flags), client.TTL(time.Duration(ttl)))
@@ -384,7 +384,11 @@ KEY ("") matches every key, and also requires --all.`,
 				if err := checkMissingSlash(cmd, c, args[0], "all"); err != nil {
 					return err
 				}
-				if err := guardHeldKeys(cmd, "", heldKeys(cmd, c, args[0])...); err != nil {
+				held, err := heldKeys(cmd, c, args[0])
+				if err != nil {
+					return err
+				}
+				if err := guardHeldKeys(cmd, "", held...); err != nil {
 					return err
 				}
 				keys, _, uncounted := c.Count(cmd.Context(), args[0], client.Consistent())
@@ -411,6 +415,9 @@ KEY ("") matches every key, and also requires --all.`,
 				opts = append(opts, client.CAS(cas))
 			}
 			old, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
+			if err := guardFailedRead(cmd, fmt.Sprintf("whether a session holds %q", args[0]), absent, "force"); err != nil {
+				return err
+			}
 			if absent == nil && old.Session != "" && (!conditional || cas == old.ModifyRevision) {
 				if err := guardHeldKeys(cmd, old.Session, old.Key); err != nil {
 					return err

@@ -10,10 +10,15 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
 // lostAttributes collects the keys from which a command removes an attribute that its user has not mentioned.
-type lostAttributes struct{ ttls, flags []string }
+type lostAttributes struct {
+	ttls, flags []string
+	// otherTTLs are the keys that get a different TTL from a copy, and held are the locked keys that it overwrites.
+	otherTTLs, held []string
+}
 
 // add records the write of next over old.
 func (l *lostAttributes) add(old *command.Record, next command.Content) {
@@ -25,16 +30,48 @@ func (l *lostAttributes) add(old *command.Record, next command.Content) {
 	}
 }
 
+// addCopiedTTL records that a copy replaces the TTL old with next. Both are in the format of command.FormatTTL.
+func (l *lostAttributes) addCopiedTTL(key, old, next string) {
+	switch next {
+	case old:
+	case "":
+		l.ttls = append(l.ttls, key)
+	default:
+		l.otherTTLs = append(l.otherTTLs, key)
+	}
+}
+
+// addPreviewed records a result of a job's preview. It disregards the TTLs of a repair, which asks for an
+// exact copy, and those of other systems, which do not store them.
+func (l *lostAttributes) addPreviewed(spec *command.JobSpec, k command.KeyResult) {
+	if k.Outcome != command.OutcomeDifferent || k.From == nil || k.To == nil {
+		return
+	}
+	target := &spec.To[k.Target]
+	if k.Detail == transfer.WouldOverwriteHeld {
+		l.held = append(l.held, target.Prefix+k.Key)
+	}
+	if spec.Mode == command.ModeOverwrite && target.System == "" {
+		l.addCopiedTTL(target.Prefix+k.Key, k.To.TTL, k.From.TTL)
+	}
+}
+
 // isClientFlags reports whether flags are set, and are not just the type of a document's value.
 func isClientFlags(flags uint64) bool {
 	return flags != 0 && (flags < command.DocumentFlags || flags >= command.DocumentFlags+2*command.DocumentPlainName)
 }
 
-// guard requires --force if any attribute is lost.
-func (l *lostAttributes) guard(cmd *cobra.Command, advice string) error {
+// guard requires the named flag if any attribute is lost.
+func (l *lostAttributes) guard(cmd *cobra.Command, flag, advice string) error {
 	var losses []string
 	if len(l.ttls) > 0 {
 		losses = append(losses, "these keys lose their TTL, and will no longer expire: "+cliutil.Some(l.ttls, namesShown))
+	}
+	if len(l.otherTTLs) > 0 {
+		losses = append(losses, "these keys get the source's TTL, which changes when they expire: "+cliutil.Some(l.otherTTLs, namesShown))
+	}
+	if len(l.held) > 0 {
+		losses = append(losses, "these keys are overwritten although a session or a lease holds them: "+cliutil.Some(l.held, namesShown))
 	}
 	if len(l.flags) > 0 {
 		losses = append(losses, "these keys lose the flags that another client has set: "+cliutil.Some(l.flags, namesShown))
@@ -42,17 +79,28 @@ func (l *lostAttributes) guard(cmd *cobra.Command, advice string) error {
 	if len(losses) == 0 {
 		return nil
 	}
-	return cliutil.Guard(cmd, "force", strings.Join(losses, "; "), advice)
+	return cliutil.Guard(cmd, flag, strings.Join(losses, "; "), advice)
 }
 
 // checkPut objects if kv put erases the value of a key, as a failed command in a pipeline does, or drops
-// one of its attributes. If the key cannot be read, the write reports the cause.
+// one of its attributes.
 func checkPut(cmd *cobra.Command, c *client.Client, key string, next command.Content, cas uint64) error {
-	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
-	defer cancel()
-	old, _, err := c.Get(ctx, key, client.Stale())
+	flags := []string{"force"}
+	if len(next.Value) == 0 {
+		flags = append(flags, "allow-empty")
+	}
+	var old command.Record
+	err := readForGuard(cmd, fmt.Sprintf("the current value of %q", key), func(ctx context.Context) (err error) {
+		old, _, err = c.Get(ctx, key, client.Consistent())
+		return err
+	}, flags...)
 	if err != nil || cmd.Flags().Changed("cas") && cas < old.ModifyRevision {
-		return nil
+		return err
+	}
+	if old.Session != "" && old.TTL == 0 && next.TTL != 0 {
+		if err := warnOfExpiringLock(cmd, key); err != nil {
+			return err
+		}
 	}
 	if len(next.Value) == 0 && len(old.Value) > 0 {
 		hazard := fmt.Sprintf("the new value is empty, so it erases the value of %q", key)
@@ -67,5 +115,42 @@ func checkPut(cmd *cobra.Command, c *client.Client, key string, next command.Con
 	if lost.add(&old, next); cmd.Flags().Changed("flags") {
 		lost.flags = nil
 	}
-	return lost.guard(cmd, "repeat the key's --ttl and --flags")
+	return lost.guard(cmd, "force", "repeat the key's --ttl and --flags")
+}
+
+// checkCopiedTTLs requires --yes if kv cp or kv mv overwrites a key with one that has another TTL.
+func checkCopiedTTLs(cmd *cobra.Command, c *client.Client, from, to string, recurse bool) error {
+	if allSet(cmd, "yes") { // The check downloads both prefixes.
+		return nil
+	}
+	eachTTL := func(ctx context.Context, name string, add func(suffix, ttl string)) error {
+		if !recurse {
+			r, _, err := c.Get(ctx, name, client.Consistent())
+			if err == nil {
+				add("", command.FormatTTL(r.TTL))
+			}
+			return err
+		}
+		_, err := c.Export(ctx, name, func(p client.Pair) error {
+			add(strings.TrimPrefix(p.Key, name), p.TTL)
+			return nil
+		}, client.Consistent())
+		return err
+	}
+	var lost lostAttributes
+	err := readForGuard(cmd, "the TTLs of the target", func(ctx context.Context) error {
+		targets := map[string]string{}
+		if err := eachTTL(ctx, to, func(suffix, ttl string) { targets[suffix] = ttl }); err != nil || len(targets) == 0 {
+			return err
+		}
+		return eachTTL(ctx, from, func(suffix, ttl string) {
+			if old, exists := targets[suffix]; exists {
+				lost.addCopiedTTL(to+suffix, old, ttl)
+			}
+		})
+	}, "yes")
+	if err != nil {
+		return err
+	}
+	return lost.guard(cmd, "yes", "check FROM and TO")
 }

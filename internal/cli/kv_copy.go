@@ -126,6 +126,11 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 			return err
 		}
 	}
+	if o.Overwrite {
+		if err := checkCopiedTTLs(cmd, c, from, to, o.Recurse); err != nil {
+			return err
+		}
+	}
 	progress := cliutil.NewProgress(cmd.ErrOrStderr())
 	o.Progress = func(r client.CopyResult) {
 		progress.Show(cliutil.ProgressState{Records: r.Keys, Bytes: r.Bytes, Done: int64(r.Keys), Total: int64(r.Total)})

@@ -3,10 +3,12 @@ package cli
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -47,13 +49,14 @@ holdfast kv sync.`,
 			if name == "-" {
 				name = "standard input"
 			}
-			records, err := readDocument(cmd, args[0], name, format, prefix, number)
+			source, err := readDocument(cmd, args[0], name, format, prefix, number)
 			if err != nil {
 				return err
 			}
-			return flags.run(cmd, prefix, planSource{name: name, records: records, replaces: true, options: func(stored []command.Record) keysync.Options {
-				return keysync.Options{Conflicts: document.Superseded(records, stored, prefix), Delete: func(string) bool { return flags.prune }}
-			}})
+			source.options = func(stored []command.Record) keysync.Options {
+				return keysync.Options{Conflicts: document.Superseded(source.records, stored, prefix), Delete: func(string) bool { return flags.prune }}
+			}
+			return flags.run(cmd, prefix, *source)
 		},
 	}
 	flags.add(cmd, "file")
@@ -65,8 +68,8 @@ holdfast kv sync.`,
 // maxDocument is the size of the largest file that kv load reads.
 const maxDocument = 32 << 20
 
-// readDocument returns the keys of the file at path. Messages refer to the file by name.
-func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string, number int) ([]command.Record, error) {
+// readDocument returns the contents of the file at path. Messages refer to the file by name.
+func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string, number int) (*planSource, error) {
 	in, err := cliutil.OpenSource(cmd, path)
 	if err != nil {
 		return nil, err
@@ -103,7 +106,19 @@ func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string, num
 	if p, ok := errors.AsType[*problem.Problem](err); ok {
 		return nil, problem.New(p.Remedy, "%s: %s", name, p.Cause)
 	}
-	return records, err
+	truncation := func(deleted []command.Record) string {
+		switch {
+		case format == document.JSON, json.Valid(text), len(records) == 0: // JSON marks its end, and an empty file has a stricter check.
+		case !bytes.ContainsAny(text[len(text)-1:], "\r\n"):
+			return "its last line has no newline"
+		case allSet(cmd, "prune"):
+			if whole, _ := document.Render(format, slices.Concat(records, deleted), prefix); bytes.HasPrefix(whole, text) {
+				return "it looks like the output of holdfast kv render without its last lines"
+			}
+		}
+		return ""
+	}
+	return &planSource{name: name, records: records, replaces: true, truncation: truncation}, err
 }
 
 // formatOf returns the format that --format names, or else the one that path indicates, if any.

@@ -135,3 +135,63 @@ func TestKV_NamesWhatASiteLacks(t *testing.T) {
 	wantNoWarning(t, "kv get a --stale")
 	wantOnStderr(t, 0, "shop-1", "kv", "put", "a", "1", "--await", "all")
 }
+
+func TestKVExport_GuardsTheFileOfAnotherCluster(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if recordRevision(".", 1); recordedRevision(".") == 0 {
+		t.Skip("the file system has no extended attributes")
+	}
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	wantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f", "kv export app/ -o g")
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	wantGuarded(t, "kv export app/ -o f", "but this is cluster")
+	wantNoWarning(t, "kv export app/ -o f", "kv export app/ -o g --force")
+}
+
+func TestImports_GuardHeldKeys(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "app/k")
+	t.Chdir(t.TempDir())
+	succeed(t, "kv", "export", "-o", "f")
+	session := strings.TrimSpace(succeed(t, "session", "create").out)
+	for _, line := range []string{"kv import f", "send app/ --file f --to here/app/ --mode overwrite --yes", "send app/ --file f --to here/app/ --mode repair --yes"} {
+		acquireKeyAt(t, l.cfg.HTTP, session, "app/k", "holder")
+		t.Setenv(cliutil.StrictVariable, "1")
+		wantOnStderr(t, 1, "a session", strings.Fields(line)...)
+		wantLine(t, "kv get app/k", 0, "holder")
+	}
+	wantGuarded(t, "kv import f", "a session")
+	wantNoWarning(t, "kv import f", "kv put app/k holder", "kv import f --force")
+}
+
+func TestOverwrite_GuardsTTLs(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t))
+	for line, flag := range map[string]string{"send a/ --to here/b/ --mode overwrite --yes": " --force", "kv cp --overwrite a/k b/k": " --yes", "kv mv --overwrite --recurse a/ b/": " --yes"} {
+		for _, ttls := range [][2]string{{"", "--ttl 1h"}, {"--ttl 1h", ""}} {
+			reset := []string{"kv put a/k 1 --force " + ttls[0], "kv put b/k 2 --force " + ttls[1]}
+			wantNoWarning(t, reset...)
+			wantGuarded(t, line, "expire")
+			wantNoWarning(t, reset...)
+			succeed(t, strings.Fields(line+flag)...)
+		}
+		wantNoWarning(t, "kv put a/k 3 --ttl 1h", line)
+	}
+}
+
+func TestKVLoad_GuardsATruncatedFile(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t))
+	const load = "kv load --prune --yes "
+	for name, whole := range map[string]string{"f.env": "c=33\nb=22\na=11\n", "f.yaml": "c: 33\nb: 22\na: 11\n"} {
+		t.Chdir(dirWith(t, map[string]string{name: strings.TrimSpace(whole)}))
+		wantNoWarning(t, load+name+" app")
+		lines, rendered := strings.SplitAfter(whole, "\n"), strings.SplitAfter(succeed(t, "kv", "render", "app", "--format", name[2:]).out, "\n")
+		t.Chdir(dirWith(t, map[string]string{
+			name: whole, "line" + name: lines[0] + strings.TrimSuffix(lines[1], "2\n"), "end" + name: rendered[0] + rendered[1], "edited" + name: rendered[0] + rendered[2],
+		}))
+		for _, cut := range []string{"line", "end"} {
+			wantGuarded(t, load+cut+name+" app", "truncated")
+			wantNoWarning(t, load+name+" app", load+cut+name+" app --force", load+name+" app")
+		}
+		wantNoWarning(t, load+"edited"+name+" app")
+	}
+}

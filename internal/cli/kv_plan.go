@@ -58,7 +58,7 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.atomic, "atomic", false, "change nothing unless all changes fit in one transaction")
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values, or an empty segment in PREFIX")
-	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, and allow --prune to delete most or all of the existing keys")
+	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, and allow --prune to delete most or all of the existing keys, or those that a truncated file may have lost")
 	fs.BoolVar(&f.all, "all", false, allHelp)
 	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
 }
@@ -76,6 +76,8 @@ type planSource struct {
 	// replaces is true if a new value can delete the keys of an old one, as a shorter list does. The
 	// token must then be able to read all keys under the prefix.
 	replaces bool
+	// truncation, unless nil, returns a sign that the source has lost the deleted keys by being cut off, or "".
+	truncation func(deleted []command.Record) string
 }
 
 // planReport is the JSON output of kv sync and kv load.
@@ -156,7 +158,10 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	if err != nil {
 		return nil, err
 	}
-	hidden := hidesKeys(cmd, f.conn, c, prefix, meta)
+	hidden, err := hidesKeys(cmd, f.conn, c, prefix, meta)
+	if err != nil {
+		return nil, err
+	}
 	if hidden && source.replaces {
 		return nil, problem.New("set --token to a token that can, or load the values under a longer prefix", "%s needs to read all keys under %q, and the token cannot", cmd.CommandPath(), cmp.Or(prefix, "/"))
 	}
@@ -195,6 +200,9 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 			return nil, err
 		}
 	}
+	if err := checkTruncation(cmd, source, plan); err != nil {
+		return nil, err
+	}
 	if err := checkAttributes(cmd, plan); err != nil {
 		return nil, err
 	}
@@ -213,6 +221,25 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	return plan, nil
 }
 
+// checkTruncation requires --force if the plan deletes keys and the source seems to have lost its end.
+func checkTruncation(cmd *cobra.Command, source planSource, plan *keysync.Plan) error {
+	var deleted []command.Record
+	for _, c := range plan.Changes {
+		if c.Action == keysync.Delete {
+			deleted = append(deleted, c.Old)
+		}
+	}
+	if len(deleted) == 0 || source.truncation == nil {
+		return nil
+	}
+	sign := source.truncation(deleted)
+	if sign == "" {
+		return nil
+	}
+	hazard := fmt.Sprintf("%s may be truncated, because %s; loading it deletes %s, such as %q", source.name, sign, units.Plural(len(deleted), "key"), deleted[0].Key)
+	return cliutil.Guard(cmd, "force", hazard, "check its end")
+}
+
 // checkAttributes requires --force if the plan removes an attribute that a file cannot express.
 func checkAttributes(cmd *cobra.Command, plan *keysync.Plan) error {
 	var lost lostAttributes
@@ -221,7 +248,7 @@ func checkAttributes(cmd *cobra.Command, plan *keysync.Plan) error {
 			lost.add(&c.Old, c.New.Content())
 		}
 	}
-	return lost.guard(cmd, "leave them out of the source")
+	return lost.guard(cmd, "force", "leave them out of the source")
 }
 
 // checkEmpty holds a plan that erases values because the source, or an entry in it, is empty. That is
@@ -259,13 +286,13 @@ func (f *planFlags) checkEmpty(cmd *cobra.Command, prefix string, source planSou
 }
 
 // hidesKeys reports whether ACLs may have hidden keys from the listing of prefix that returned meta.
-func hidesKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta) bool {
+func hidesKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta) (bool, error) {
 	if meta.Filtered || conn.Authenticates() {
-		return meta.Filtered
+		return meta.Filtered, nil
 	}
 	// A node does not tell a client without a token that it has filtered a response.
 	decisions, _, err := c.Authorize(cmd.Context(), "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
-	return err == nil && len(decisions) == 1 && !decisions[0].Allow
+	return len(decisions) == 1 && !decisions[0].Allow, guardFailedRead(cmd, "whether ACLs hide keys", err)
 }
 
 // checkVisible warns if keys under prefix are hidden. With prune that is an error, because the command

@@ -97,7 +97,16 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		first := !started
 		newlyFiltered := meta.Filtered && !filtered
 		if started, filtered = true, meta.Filtered; first || target.complete || newlyFiltered {
-			if hidden := hidesKeys(cmd, f.conn, c, prefix, meta); hidden && !written && target.onHidden != nil {
+			hidden, err := hidesKeys(cmd, f.conn, c, prefix, meta)
+			if err != nil && f.watch {
+				if started = !first; cmd.Context().Err() == nil {
+					warnings.warn(err)
+				}
+				return client.ErrListAgain
+			} else if err != nil {
+				return err
+			}
+			if hidden && !written && target.onHidden != nil {
 				if err := target.onHidden(); err != nil {
 					return err
 				}

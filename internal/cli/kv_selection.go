@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,12 +15,8 @@ import (
 
 // This file has the checks for a command that selects or erases keys that its user probably did not mean.
 
-const (
-	// allHelp is the help text of --all on commands for which "/" is the whole store.
-	allHelp = "confirm that the prefix / is meant to select every key"
-	// lookupTimeout limits the delay that a read for a warning adds to a command.
-	lookupTimeout = 5 * time.Second
-)
+// allHelp is the help text of --all on commands for which "/" is the whole store.
+const allHelp = "confirm that the prefix / is meant to select every key"
 
 // checkWholeStore requires --all if a result of folderPrefix is the whole store, as "$APP/" is if the variable is unset.
 func checkWholeStore(cmd *cobra.Command, prefix string) error {
@@ -46,13 +41,16 @@ func hasEmptySegment(name string) bool {
 }
 
 // checkMissingSlash requires the named flag if a prefix such as "app" matches both "app/" and other names,
-// such as "apple/", among the cluster's keys and the known ones. If the keys cannot be listed, the command
-// itself either reports the cause or does not need the right to list them.
+// such as "apple/", among the cluster's keys and the known ones.
 func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string, known ...string) error {
 	if confirmed, _ := cmd.Flags().GetBool(flag); confirmed || !lacksSlash(prefix) {
 		return nil
 	}
-	return guardSibling(cmd, prefix, siblingOf(cmd, c, prefix, known...), flag)
+	sibling, err := siblingOf(cmd, c, prefix, known, flag)
+	if err != nil {
+		return err
+	}
+	return guardSibling(cmd, prefix, sibling, flag)
 }
 
 // guardSibling requires the named flag unless sibling, a result of siblingOf, is empty.
@@ -68,19 +66,29 @@ func lacksSlash(prefix string) bool { return prefix != "" && !strings.HasSuffix(
 
 // siblingOf returns a name such as "apple/" that a prefix such as "app" matches besides "app/". It returns
 // "" unless there are keys under both, among those that it can list and the known ones.
-func siblingOf(cmd *cobra.Command, c *client.Client, prefix string, known ...string) string {
-	folder := prefix + "/"
-	isInside := func(name string) bool { return strings.HasPrefix(name, folder) }
-	if inside, _, _ := c.Keys(cmd.Context(), folder, "/", client.Stale(), client.Limit(1)); len(inside) == 0 && !slices.ContainsFunc(known, isInside) {
-		return ""
+// The flags are those of readForGuard.
+func siblingOf(cmd *cobra.Command, c *client.Client, prefix string, known []string, flags ...string) (string, error) {
+	folder, mode := prefix+"/", client.Consistent()
+	if cmd.Flags().Lookup("stale") != nil { // A command that only reads must work without a leader.
+		mode = client.Stale()
 	}
-	names, _, _ := c.Keys(cmd.Context(), prefix, "/", client.Stale(), client.Limit(3)) // prefix, folder and one more
+	var inside, names []string
+	err := readForGuard(cmd, fmt.Sprintf("which keys the prefix %q matches", prefix), func(ctx context.Context) (err error) {
+		if inside, _, err = c.Keys(ctx, folder, "/", mode, client.Limit(1)); err == nil && len(inside)+len(known) > 0 {
+			names, _, err = c.Keys(ctx, prefix, "/", mode, client.Limit(3)) // prefix, folder and one more
+		}
+		return err
+	}, flags...)
+	isInside := func(name string) bool { return strings.HasPrefix(name, folder) }
+	if err != nil || len(inside) == 0 && !slices.ContainsFunc(known, isInside) {
+		return "", err
+	}
 	for _, name := range slices.Concat(names, known) {
 		if name != prefix && !isInside(name) {
-			return name
+			return name, nil
 		}
 	}
-	return ""
+	return "", nil
 }
 
 // checkPruneShare objects if --prune deletes most of the existing keys or files, which is how a truncated
@@ -103,16 +111,20 @@ func guardHeldKeys(cmd *cobra.Command, session string, held ...string) error {
 }
 
 // heldKeys returns keys that start with prefix and that a session holds. Not every node can list them.
-func heldKeys(cmd *cobra.Command, c *client.Client, prefix string) []string {
-	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
-	defer cancel()
-	held, _, _ := c.LockedKeys(ctx, prefix, client.Stale())
-	return held
+func heldKeys(cmd *cobra.Command, c *client.Client, prefix string) (held []string, err error) {
+	err = readForGuard(cmd, fmt.Sprintf("the locks under %q", prefix), func(ctx context.Context) (err error) {
+		held, _, err = c.LockedKeys(ctx, prefix, client.Consistent())
+		return err
+	}, "force")
+	return held, err
 }
 
 // warnOfLocks warns of the given consequence if a session holds key or, with recurse, a key that starts with it.
 func warnOfLocks(cmd *cobra.Command, c *client.Client, key string, recurse bool, consequence string) {
-	if held := slices.DeleteFunc(heldKeys(cmd, c, key), func(k string) bool { return !recurse && k != key }); len(held) > 0 {
+	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	defer cancel()
+	held, _, _ := c.LockedKeys(ctx, key, client.Stale())
+	if held = slices.DeleteFunc(held, func(k string) bool { return !recurse && k != key }); len(held) > 0 {
 		cliutil.Warner(cmd)(fmt.Sprintf("a session holds %s; %s", cliutil.Some(held, namesShown), consequence))
 	}
 }

@@ -25,9 +25,6 @@ import (
 // killed.
 const lockKillAfter = 5 * time.Second
 
-// expiringLockTimeout limits the delay that checkExpiringLock adds to a command, which may be a heartbeat.
-const expiringLockTimeout = 2 * time.Second
-
 // lockLost is the exit status when the lock was lost while the child command ran. lockHeld is the
 // exit status when --try was given and another session holds the lock.
 const (
@@ -132,14 +129,17 @@ func whyUnavailable(ctx context.Context, c *client.Client, key string) string {
 }
 
 // checkExpiringLock warns, or fails in strict mode, if a command would leave key with both a lock and
-// a TTL. combines decides that from the key's current record. The check is skipped if the key cannot be read.
+// a TTL. combines decides that from the key's current record.
 func checkExpiringLock(cmd *cobra.Command, c *client.Client, key string, combines func(command.Record) bool) error {
-	ctx, cancel := context.WithTimeout(cmd.Context(), expiringLockTimeout)
-	defer cancel()
-	if rec, _, err := c.Get(ctx, key, client.Stale()); err == nil && combines(rec) {
-		return warnOfExpiringLock(cmd, key)
+	var rec command.Record
+	err := readForGuard(cmd, fmt.Sprintf("the lock and the TTL of %q", key), func(ctx context.Context) (err error) {
+		rec, _, err = c.Get(ctx, key, client.Stale()) // A heartbeat must not wait for the home site twice.
+		return err
+	})
+	if err != nil || !combines(rec) {
+		return err
 	}
-	return nil
+	return warnOfExpiringLock(cmd, key)
 }
 
 func warnOfExpiringLock(cmd *cobra.Command, key string) error {

@@ -82,28 +82,28 @@ func addAllowForeign(cmd *cobra.Command) {
 const foreignAdvice = "check the address and the source"
 
 // foreignSource describes the hazard if source, a full or short cluster ID, is not that of c's cluster. It also
-// reports whether that cluster has keys under prefix. It finds no hazard if either ID is unknown, because a
-// cluster that cannot be read must still be restorable.
-func foreignSource(ctx context.Context, c *client.Client, source, prefix string) (hazard string, hasKeys bool) {
+// reports whether that cluster has keys under prefix. It finds no hazard if either ID is unknown.
+func foreignSource(ctx context.Context, c *client.Client, source, prefix string) (hazard string, hasKeys bool, err error) {
 	if source == "" {
-		return "", false
+		return "", false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, quickPlanTime)
 	defer cancel()
-	keys, meta, _ := c.Keys(ctx, prefix, "", client.Stale(), client.Limit(1))
+	keys, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Limit(1))
 	if source, target := command.ShortID(source), command.ShortID(meta.ClusterID()); target != "" && target != source {
 		hazard = fmt.Sprintf("the data is from cluster %s, but %s belongs to cluster %s", source, meta.Address, target)
 	}
-	return hazard, len(keys) > 0 || meta.Filtered
+	return hazard, len(keys) > 0 || meta.Filtered, err
 }
 
 // checkSourceCluster requires --allow-foreign to replace existing keys under prefix with those of another
 // cluster. Staging and production often have the same keys, so no other check tells them apart.
 func checkSourceCluster(cmd *cobra.Command, c *client.Client, source, prefix string) error {
-	if hazard, hasKeys := foreignSource(cmd.Context(), c, source, prefix); hazard != "" && hasKeys {
+	hazard, hasKeys, err := foreignSource(cmd.Context(), c, source, prefix)
+	if hazard != "" && hasKeys {
 		return cliutil.Guard(cmd, "allow-foreign", hazard+", whose keys it replaces", foreignAdvice)
 	}
-	return nil
+	return guardFailedRead(cmd, "whether the data is from this cluster", err, "allow-foreign")
 }
 
 // checkMostKeysDeleted requires --all if a full restore deletes more keys than it leaves. That suggests the wrong
@@ -123,14 +123,13 @@ const (
 	quickPlanTime  = 10 * time.Second
 )
 
-// checkUnconfirmedRestore calls checkMostKeysDeleted for a restore that shows no preview. It ignores
-// read errors, because a cluster that cannot be read must still be restorable.
+// checkUnconfirmedRestore calls checkMostKeysDeleted for a restore that shows no preview.
 func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, keys uint64) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), quickPlanTime)
 	defer cancel()
 	current, _, err := c.Count(ctx, "", client.Stale())
 	if err != nil || current == 0 {
-		return nil
+		return guardFailedRead(cmd, "how many keys the restore deletes", err, "all")
 	}
 	sum := command.UndoSummary{Deleted: current - min(current, keys)} // a lower bound
 	if archive.Size() <= quickPlanBytes {
@@ -146,7 +145,10 @@ func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.S
 // It requires --allow-wider if the source has a stricter ACL mode, because the restore of a prefix does not raise the cluster's.
 func (f *undoFlags) checkPrefixSource(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) error {
 	if a.Keys > 0 && f.sourceMode.Enforces() {
-		current, _, _ := c.ACLMode(cmd.Context()) // earlier versions have no mode
+		current, _, err := c.ACLMode(cmd.Context()) // earlier versions have no mode
+		if err := guardFailedRead(cmd, "the cluster's ACL mode", err, "allow-wider"); err != nil {
+			return err
+		}
 		if (current == command.ACLAllow || current == command.ACLOff) && f.sourceMode.Compare(current) > 0 {
 			hazard := fmt.Sprintf("the source was saved in the ACL mode %s, but this cluster's mode is %s, so the restored keys need no token", f.sourceMode, current)
 			return cliutil.Guard(cmd, "allow-wider", hazard, "enforce ACLs in this cluster first")
@@ -155,17 +157,21 @@ func (f *undoFlags) checkPrefixSource(cmd *cobra.Command, c *client.Client, a sn
 	if a.Keys > 0 {
 		return nil
 	}
-	if current, _, err := c.Count(cmd.Context(), prefix); err == nil && current > 0 {
+	current, _, err := c.Count(cmd.Context(), prefix)
+	if err == nil && current > 0 {
 		return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("the source has no key that begins with %q, so this command only deletes keys", prefix), "check --from and the point in time")
 	}
-	return nil
+	return guardFailedRead(cmd, "whether the empty source deletes keys", err, "allow-empty")
 }
 
 // checkACLMode warns if a snapshot file was saved under a stricter ACL mode than the cluster has, or may
 // have been. In strict mode, it requires --allow-wider if the restore cannot raise the mode. It leaves
 // the file at its start.
 func checkACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) error {
-	current, _, _ := c.ACLMode(cmd.Context()) // earlier versions have no mode
+	current, _, err := c.ACLMode(cmd.Context()) // earlier versions have no mode
+	if err := guardFailedRead(cmd, "the cluster's ACL mode", err, "allow-wider"); err != nil {
+		return err
+	}
 	if current != command.ACLAllow && current != command.ACLOff {
 		return nil
 	}

@@ -41,7 +41,7 @@ func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.spec.AllowEmpty, "allow-empty", false, "allow deleting all of the target's keys under a prefix that is empty at the source, or a target such as env//")
 	cmd.Flags().StringArrayVar(&f.except, "except", nil, "key `prefix` to exclude (repeatable)")
 	cmd.Flags().Bool("allow-unmatched", false, "accept an --except prefix that matches no key")
-	cmd.Flags().BoolVar(&f.force, "force", false, "confirm deleting most of the target's keys, or those after the end of an NDJSON export")
+	cmd.Flags().BoolVar(&f.force, "force", false, "confirm overwriting TTLs or locked keys, deleting most of the target's keys, or deleting those after the end of an NDJSON export")
 	cmd.Flags().Var(&f.rate, "rate", "bandwidth limit in bytes per second, such as 10MiB (0 means no limit)")
 	cmd.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "list only the keys that need attention")
 }

@@ -44,8 +44,12 @@ func TestSitesLabel_ChecksTokensAndRemovedKeys(t *testing.T) {
 }
 
 func TestKVPut_ReportsAwaitedSitesThatDoNotHoldTheKey(t *testing.T) {
-	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Consul-Index", "7")
+		if r.Method == http.MethodGet {
+			fmt.Fprint(w, `[{"Key":"confg/a"}]`)
+			return
+		}
 		w.Header().Set("X-Holdfast-Excluded-Sites", "shop-1")
 		fmt.Fprint(w, "true")
 	}))

@@ -27,11 +27,19 @@ func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
 		lost lostAttributes
 		held []string
 	)
-	stored := readWrittenKeys(cmd.Context(), c, ops)
+	stored := map[string]command.Record{}
+	read := func(ctx context.Context) error { return readWrittenKeys(ctx, c, ops, stored) }
+	if err := readForGuard(cmd, "the keys that the transaction changes", read, "force"); err != nil {
+		return err
+	}
 	for _, op := range ops {
 		switch old := stored[op.Key]; {
 		case op.Verb == command.VerbDeleteTree:
-			held = append(held, heldKeys(cmd, c, op.Key)...)
+			inTree, err := heldKeys(cmd, c, op.Key)
+			if err != nil {
+				return err
+			}
+			held = append(held, inTree...)
 		case op.Verb.Deletes() && old.Session != "":
 			held = append(held, op.Key)
 		case op.Verb == command.VerbSet, op.Verb == command.VerbCAS && op.Index >= old.ModifyRevision:
@@ -45,7 +53,7 @@ func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
 	if err := guardHeldKeys(cmd, "", held...); err != nil {
 		return err
 	}
-	return lost.guard(cmd, "repeat TTL and Flags in their operations")
+	return lost.guard(cmd, "force", "repeat TTL and Flags in their operations")
 }
 
 func checksSession(v command.Verb) bool {
@@ -74,9 +82,8 @@ func checkTreeDelete(cmd *cobra.Command, c *client.Client, i int, prefix string)
 	return checkMissingSlash(cmd, c, prefix, "all")
 }
 
-// readWrittenKeys returns the records of the single keys that ops write. If they cannot be read, the
-// transaction itself reports the cause.
-func readWrittenKeys(ctx context.Context, c *client.Client, ops []client.TxnOp) map[string]command.Record {
+// readWrittenKeys adds the records of the single keys that ops write to stored, except for the unreadable ones.
+func readWrittenKeys(ctx context.Context, c *client.Client, ops []client.TxnOp, stored map[string]command.Record) error {
 	var reads []client.TxnOp
 	for _, op := range ops {
 		if op.Verb.Writes() && !op.Verb.IsTree() {
@@ -86,15 +93,25 @@ func readWrittenKeys(ctx context.Context, c *client.Client, ops []client.TxnOp) 
 	if len(reads) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
+	// A remote site serves a transaction that only reads from its replica, so a consistent read makes it catch up first.
+	if _, _, err := c.Get(ctx, reads[0].Key, client.Consistent()); err != nil && !isUnreadable(err) {
+		return err
+	}
 	res, _, err := c.Txn(ctx, reads)
-	if err != nil || len(res.Records) != len(reads) {
-		return nil
+	if err != nil && !isUnreadable(err) {
+		return err
 	}
-	stored := map[string]command.Record{}
 	for i, op := range reads {
-		stored[op.Key] = res.Records[i]
+		if err == nil && len(res.Records) == len(reads) {
+			stored[op.Key] = res.Records[i]
+			continue
+		}
+		// One unreadable key, or the total size of the values, fails the whole transaction.
+		record, _, err := c.Get(ctx, op.Key, client.Consistent())
+		if err != nil && !isUnreadable(err) {
+			return err
+		}
+		stored[op.Key] = record
 	}
-	return stored
+	return nil
 }

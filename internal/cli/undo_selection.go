@@ -138,7 +138,7 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, c *client.Client, prefix st
 		return 0, 0, err
 	}
 	// The selected changes never happened in another cluster, even one that has no keys.
-	if hazard, _ := foreignSource(ctx, c, start.Span.Last.Cluster, prefix); hazard != "" {
+	if hazard, _, _ := foreignSource(ctx, c, start.Span.Last.Cluster, prefix); hazard != "" {
 		if err := cliutil.Guard(cmd, "allow-foreign", hazard, foreignAdvice); err != nil {
 			return 0, 0, err
 		}

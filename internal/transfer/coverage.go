@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -65,14 +66,18 @@ func FirstAfter(ctx context.Context, store Store, key string) (*Item, error) {
 // probeTimeout limits IsUnused, which only serves a warning.
 const probeTimeout = 3 * time.Second
 
-// IsUnused reports whether a store is known to have no keys, and no mirror that may bring some.
+// IsUnused reports whether a store shows no keys, and no mirror that may bring some. A store that does not
+// respond shows none, so that its failure cannot vouch for a misspelled prefix. One that denies access may have keys.
 func IsUnused(ctx context.Context, store Store) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+	var it *Item
 	info, err := store.Info(ctx)
-	if err != nil || slices.ContainsFunc(info.Mirrors, func(m Owned) bool { return strings.HasPrefix(m.Prefix, info.Scope.Prefix) }) {
+	if slices.ContainsFunc(info.Mirrors, func(m Owned) bool { return strings.HasPrefix(m.Prefix, info.Scope.Prefix) }) {
 		return false
 	}
-	it, err := firstItem(ctx, store, Range{})
-	return it == nil && err == nil
+	if err == nil {
+		it, err = firstItem(ctx, store, Range{})
+	}
+	return it == nil && !errors.Is(err, command.ErrForbidden)
 }

@@ -11,6 +11,9 @@ import (
 // WouldMove is the Detail of a preview result for a key that a move would delete at the source.
 const WouldMove = "would be deleted at the source"
 
+// WouldOverwriteHeld is the Detail of a preview result for a key that has a lock or a lease at the target.
+const WouldOverwriteHeld = "would be overwritten, although it is locked or expires there"
+
 // preview reports each change that Send would make now, and writes nothing.
 func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error {
 	t.Counter.resetComparison()
@@ -69,6 +72,8 @@ func (t *Task) previewPair(rules equality, target int, p pair) {
 		r.Detail = "would be created"
 	case mode == command.ModeKeep || mode == command.ModeMove || rules.onlyHeld(p):
 		r.Outcome = command.OutcomeConflict
+	case p.to.Held:
+		r.Detail = WouldOverwriteHeld
 	default:
 		r.Detail = "would be overwritten"
 	}

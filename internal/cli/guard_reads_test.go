@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+// failReads starts a node that accepts writes, and responds to reads with an error.
+func failReads(t *testing.T, status int, code string) {
+	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method != http.MethodGet && r.URL.Path != "/v1/txn" {
+			return false
+		}
+		w.Header().Set("X-Holdfast-Error", code)
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(status)
+		fmt.Fprintf(w, `{"error":%q,"message":"no"}`, code)
+		return true
+	})
+}
+
+func TestGuards_ReportAFailedRead(t *testing.T) {
+	t.Chdir(dirWith(t, map[string]string{"set": `[{"KV":{"Verb":"set","Key":"k"}}]`}))
+	failReads(t, http.StatusInternalServerError, "damaged")
+	for line, flags := range map[string]string{"kv put k 1": " --force", "kv delete k": " --force", "kv delete --recurse --yes k/": " --force", "kv delete --recurse --yes --force k": " --all"} {
+		t.Setenv(cliutil.StrictVariable, "")
+		wantOnStderr(t, 0, "cannot check", strings.Fields(line)...)
+		t.Setenv(cliutil.StrictVariable, "1")
+		wantOnStderr(t, cliutil.ExitUnavailable, "cannot check", strings.Fields(line)...)
+		wantNoWarning(t, line+flags)
+	}
+	for _, line := range []string{"txn set", "kv renew k --ttl 1h", "acl token create --read-prefix app"} {
+		wantOnStderr(t, cliutil.ExitUnavailable, "cannot check", strings.Fields(line)...)
+	}
+}
+
+func TestGuards_AllowWritesWithoutReadAccess(t *testing.T) {
+	t.Setenv(cliutil.StrictVariable, "1")
+	for status, code := range map[int]string{http.StatusForbidden: "forbidden", http.StatusMisdirectedRequest: "outside_subset"} {
+		failReads(t, status, code)
+		wantNoWarning(t, "kv put k 1", "kv delete k", "kv delete --recurse --yes k")
+	}
+}
+
+func TestKVPut_ChecksTheLatestValue(t *testing.T) {
+	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Query().Has("consistent") {
+			fmt.Fprint(w, `[{"Key":"k","Flags":7}]`)
+		}
+		return r.URL.Query().Has("consistent")
+	})
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantOnStderr(t, 1, "lose the flags", "kv", "put", "k", "1")
+}
+
+func TestRestore_ReportsAFailedRead(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	t.Chdir(t.TempDir())
+	succeed(t, "snapshot", "save", "s")
+	failReads(t, http.StatusInternalServerError, "damaged")
+	t.Setenv(cliutil.StrictVariable, "1")
+	for _, flags := range []string{"--all --allow-wider", "--all --allow-foreign", "--allow-wider --allow-foreign"} {
+		wantLine(t, "snapshot restore s --yes "+flags, cliutil.ExitUnavailable, "cannot check")
+	}
+	wantLine(t, "snapshot restore s --yes --all --allow-wider --allow-foreign", 0, "restored")
+}
