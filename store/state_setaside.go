@@ -54,6 +54,8 @@ type AsideChange struct {
 	MaybeEphemeral bool `json:"maybe_ephemeral,omitempty"`
 	// After is the last revision that the node had in common with the cluster.
 	After uint64 `json:"after,omitempty"`
+	// Cluster is the short ID of the cluster. Earlier releases omit it.
+	Cluster string `json:"cluster,omitempty"`
 }
 
 // asidePage is the number of changes that are read under one view.
@@ -111,7 +113,8 @@ func createAside(dir, path string, after uint64, fill func(*asideWriter) error) 
 		}
 	}()
 	// An After of 0 would mean unknown. No key changes at revision 1.
-	w := &asideWriter{out: bufio.NewWriterSize(f, 1<<20), after: max(after, 1), keys: map[string]command.Position{}}
+	id, _ := datadir.ReadIdentity(dir) // the changes must be saved even if their cluster is unknown
+	w := &asideWriter{out: bufio.NewWriterSize(f, 1<<20), cluster: command.ShortID(id.ClusterID), after: max(after, 1), keys: map[string]command.Position{}}
 	if err := fill(w); err != nil {
 		return a, err
 	}
@@ -217,9 +220,10 @@ func (s *State) asidePage(after command.Position, w *asideWriter) (at command.Po
 
 type asideWriter struct {
 	Aside
-	after uint64
-	out   *bufio.Writer
-	keys  map[string]command.Position // of the last change that was written
+	cluster string
+	after   uint64
+	out     *bufio.Writer
+	keys    map[string]command.Position // of the last change that was written
 	// sessionsUnknown is set if the changes of ephemeral keys are not marked.
 	sessionsUnknown bool
 }
@@ -232,7 +236,7 @@ func (w *asideWriter) skips(err error) bool {
 }
 
 func (w *asideWriter) write(c *command.Change) error {
-	line := AsideChange{Revision: c.At.Revision, At: c.Wall.UTC(), Op: "put", Key: c.Record.Key, Flags: c.Record.Flags, Value: c.Record.Value, TTL: command.FormatTTL(c.Record.TTL), After: w.after}
+	line := AsideChange{Revision: c.At.Revision, At: c.Wall.UTC(), Op: "put", Key: c.Record.Key, Flags: c.Record.Flags, Value: c.Record.Value, TTL: command.FormatTTL(c.Record.TTL), After: w.after, Cluster: w.cluster}
 	line.Ephemeral = c.Record.Session == command.EphemeralSession
 	line.MaybeEphemeral = w.sessionsUnknown && !c.Deleted && c.Record.Session != ""
 	if c.Deleted {

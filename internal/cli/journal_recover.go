@@ -72,6 +72,7 @@ was rejected, 2 if the recovery was interrupted.`,
 	flags := cmd.Flags()
 	flags.StringVar(&f.prefix, "prefix", "", "key prefix to recover (default: all keys)")
 	flags.Var((*positiveFlag)(&f.after), "after-rev", "last revision of the timeline that the cluster still has (default: found from its history)")
+	flags.Bool("allow-foreign", false, "accept a set-aside file of another cluster, from which this one was rebuilt")
 	flags.Bool("all", false, allKeysHelp)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "list the changes without applying them")
 	flags.BoolVar(&f.force, "force", false, "also overwrite keys that were changed at the new home site")
@@ -114,7 +115,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	}
 	lost, incomplete := map[string]*lostKey{}, error(nil)
 	if info, statErr := os.Stat(f.files.location); statErr == nil && !info.IsDir() {
-		err = f.readSetAside(lost)
+		err = f.readSetAside(cmd, c, lost)
 	} else {
 		incomplete, err = f.readJournal(cmd, c, lost)
 	}

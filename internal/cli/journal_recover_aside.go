@@ -10,6 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
@@ -19,18 +22,21 @@ import (
 const asideStart = `{"revision":`
 
 // readSetAside adds the last change of each key in a set-aside file to the map lost.
-func (f *recovery) readSetAside(lost map[string]*lostKey) error {
+func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost map[string]*lostKey) error {
 	path := f.files.location
 	in, err := os.Open(path)
 	if err != nil {
 		return problem.File(path, err)
 	}
 	defer func() { _ = in.Close() }()
-	fork := uint64(math.MaxUint64)
+	fork, cluster := uint64(math.MaxUint64), ""
 	for d, n := json.NewDecoder(in), 1; ; n++ {
 		var c store.AsideChange
 		err := d.Decode(&c)
 		if errors.Is(err, io.EOF) {
+			if n == 1 {
+				return problem.New("copy it again, because a set-aside file has at least one change", "%s is empty", path)
+			}
 			break
 		}
 		var ttl time.Duration
@@ -44,11 +50,18 @@ func (f *recovery) readSetAside(lost map[string]*lostKey) error {
 		// Files of earlier releases lack After. The result is the same after a promotion, which skips
 		// the revisions between the fork and the first lost change.
 		fork = min(fork, cmp.Or(c.After, c.Revision-1))
+		cluster = cmp.Or(cluster, c.Cluster)
 		if strings.HasPrefix(c.Key, f.prefix) {
 			lost[c.Key] = &lostKey{
 				Key: c.Key, Action: c.Op, Revision: c.Revision, Ephemeral: c.Ephemeral, maybeEphemeral: c.MaybeEphemeral,
 				last: command.Record{Value: c.Value, Flags: c.Flags, TTL: ttl},
 			}
+		}
+	}
+	// Conflicts are found by revision, which means nothing in an unrelated cluster.
+	if allowed, _ := cmd.Flags().GetBool("allow-foreign"); !allowed {
+		if hazard, _ := foreignSource(cmd.Context(), target, cluster, f.prefix); hazard != "" {
+			return problem.New(foreignAdvice+", or add --allow-foreign if this cluster was rebuilt from that one", "%s", hazard)
 		}
 	}
 	for _, k := range lost {

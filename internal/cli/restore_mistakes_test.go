@@ -6,7 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 func TestRestore_ObjectsToTheDataOfAnotherCluster(t *testing.T) {
@@ -35,6 +38,45 @@ func TestRestore_ObjectsToTheDataOfAnotherCluster(t *testing.T) {
 	}
 	t.Setenv(cliutil.StrictVariable, "")
 	wantOnStderr(t, 0, "--allow-foreign", "snapshot", "restore", file)
+}
+
+func TestJournalRecover_RejectsTheSetAsideFileOfAnotherCluster(t *testing.T) {
+	l, file := newSingleNode(t), filepath.Join(t.TempDir(), "aside.jsonl")
+	startNodeWithKeys(t, l)
+	succeed(t, "kv", "put", "secret", "1")
+	if err := l.stop(); err != nil {
+		t.Fatal(err)
+	}
+	id, _, err := datadir.Inspect(l.cfg.DataDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, err := datadir.Open(l.cfg.DataDir, id, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = agent.WithReplayedState(dir, id, func(s *store.State) error {
+		_, err := s.SetAside(t.Context(), 1, file)
+		return err
+	})
+	if _ = dir.Close(); err != nil {
+		t.Fatal(err)
+	}
+	l.start()
+	l.request("PUT", "/v1/kv/other", "1")
+	succeed(t, "journal", "recover", file, "--yes")
+
+	startNodeWithKeys(t, newSingleNode(t))
+	wantOnStderr(t, 1, "--allow-foreign", "journal", "recover", file, "--yes")
+	succeed(t, "kv", "list").wantOutput(t, "")
+	succeed(t, "journal", "recover", file, "--yes", "--allow-foreign")
+	succeed(t, "kv", "list").wantOutput(t, "secret\n")
+	succeed(t, "kv", "import", file)
+}
+
+func TestJournalRecover_RejectsAnEmptyFile(t *testing.T) {
+	newFakeNode(t)
+	wantOnStderr(t, 1, "is empty", "journal", "recover", os.DevNull, "--yes")
 }
 
 func TestRestore_OutputKeepsAFileWithOtherData(t *testing.T) {
