@@ -523,6 +523,10 @@ func (t *lockState) at(index uint64, whole bool) (e Entry, ok bool) {
 	return t.past[i-1].KV, true
 }
 
+// witnessHold is the least time for which the leader holds a request before it refuses a free lock
+// because all voters have restarted, and a witness of a rollback has yet to connect.
+const witnessHold = 3 * time.Second
+
 // checkResponses checks the responses to acquire and release requests against the log.
 func (t *lockChecker) checkResponses(ops []history.Op, l Log) (found []Anomaly) {
 	for _, o := range ops {
@@ -540,7 +544,7 @@ func (t *lockChecker) checkResponses(ops []history.Op, l Log) (found []Anomaly) 
 		switch wrote := string(e.Value) == g.Value; {
 		case got.OK && (!wrote || e.Session != map[string]string{"acquire": g.Session}[o.Name]), got.OK && got.Lock != 0 && got.Lock != e.LockIndex:
 			found = append(found, anomaly("acknowledged but not so", text, o))
-		case !got.OK && o.Name == "acquire" && (e.Session == g.Session || e.Session == "" && got.Index < key.delayed):
+		case !got.OK && o.Name == "acquire" && (e.Session == g.Session || e.Session == "" && got.Index < key.delayed && o.Return-o.Call < witnessHold):
 			found = append(found, anomaly("refused without cause", text, o))
 		case !got.OK && o.Name == "release" && e.Session == g.Session:
 			found = append(found, anomaly("refused without cause", text, o))
