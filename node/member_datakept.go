@@ -62,7 +62,8 @@ func (pe *peers) answerPing(ctx context.Context, q inquiry) pong {
 		p.Disk = pe.disk.probeDisk()
 	}
 	if q.Without != "" {
-		kept := pe.majorityHasData(ctx, q.Without)
+		// The caller may go on to fetch this node's state, or to compare its own with it.
+		kept := pe.majorityHasData(ctx, q.Without) && pe.verifier.sharesHistory(ctx)
 		p.Kept = &kept
 	}
 	return p

@@ -25,9 +25,12 @@ type peers struct {
 	traffic   *traffic
 	cluster   *clusterView
 	reports   *reports
-	verifier  interface{ voterStarted() }
-	pauser    interface{ Paused() bool }
-	watchdog  interface {
+	verifier  interface {
+		voterStarted()
+		sharesHistory(ctx context.Context) bool
+	}
+	pauser   interface{ Paused() bool }
+	watchdog interface {
 		prune(gone func(id string) bool)
 	}
 	rollbacks interface {

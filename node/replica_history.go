@@ -56,6 +56,12 @@ func (vf *verifier) BeforeAppend(leader string) error {
 	return nil
 }
 
+// sharesHistory reports whether this node's state may be taken for the cluster's.
+func (vf *verifier) sharesHistory(ctx context.Context) bool {
+	leader := vf.cluster.leaderID()
+	return !vf.historyInDoubt(leader) || leader != "" && vf.checkHistory(ctx, leader) == nil
+}
+
 // checkHistory returns nil if nothing shows that the leader lacks this node's revision. It leaves a
 // difference in lineage to the next probe, which asks the voters which node is right.
 func (vf *verifier) checkHistory(ctx context.Context, leader string) error {
