@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -73,6 +74,7 @@ func runMember(ctx context.Context, cfg Config, host Host, rec *recovery) error 
 	rec.problem = nil // serve without delay
 	rec.unusableStarts++
 	r := &readOnlyRun{nodeRun: newNodeRun(ctx, cfg, host, rec), cause: cause}
+	r.otherHistory.Store(errors.Is(cause, command.ErrAhead))
 	return r.run()
 }
 
@@ -80,6 +82,8 @@ func runMember(ctx context.Context, cfg Config, host Host, rec *recovery) error 
 type readOnlyRun struct {
 	*nodeRun
 	cause *unusable
+	// otherHistory is set once the new copy is known to lack changes that this run has served.
+	otherHistory atomic.Bool
 }
 
 func (r *readOnlyRun) run() (err error) {
@@ -100,7 +104,7 @@ func (r *readOnlyRun) run() (err error) {
 	if r.start(r.newNode) {
 		if r.info.replacing {
 			r.serve(r.replace)
-			if errors.Is(r.cause, command.ErrAhead) {
+			if r.otherHistory.Load() {
 				r.node.MarkDiverged()
 			}
 		} else {

@@ -137,12 +137,14 @@ func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
 		r.startup.keepState() // the learner had more than it can read, and the cluster may have lost that since
 	}
 	if common := fresh.Outages().LostAfter(own.Revision, wall.UnixNano()); common > 0 && !promoted {
+		r.otherHistory.Store(true)
 		return r.startup.setAside(r.ctx, r.state, common)
 	}
-	if !promoted && theirs.Revision >= own.Revision {
+	if !promoted && theirs.Revision >= own.Revision && !r.otherHistory.Load() {
 		if differs, err := node.DiffersAt(r.ctx, r.transport, source, own.Revision, own.Lineage); !differs {
 			return err
 		}
+		r.otherHistory.Store(true)
 	}
 	return r.startup.saveUnreplicated(r.state, r.asking(source), r.transport)
 }
