@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// lookupTimeout limits the delay that a read for a warning adds to a command, which may be a heartbeat.
-const lookupTimeout = 2 * time.Second
+// lookupTimeout limits the delay that a read for a warning adds to a command. It outlasts an ordinary election.
+const lookupTimeout = 5 * time.Second
 
 // readForGuard runs a read on which a guard depends, and passes its error to guardFailedRead. It
 // gives up early only if the guard could not stop the command.
