@@ -60,8 +60,12 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 	}
 	// Conflicts are found by revision, which means nothing in an unrelated cluster.
 	if allowed, _ := cmd.Flags().GetBool("allow-foreign"); !allowed {
-		if hazard, _ := foreignSource(cmd.Context(), target, cluster, f.prefix); hazard != "" {
+		hazard, _, err := foreignSource(cmd.Context(), target, cluster, f.prefix)
+		if hazard != "" {
 			return problem.New(foreignAdvice+", or add --allow-foreign if this cluster was rebuilt from that one", "%s", hazard)
+		}
+		if err := guardFailedRead(cmd, "whether the file is from this cluster", err, "allow-foreign"); err != nil {
+			return err
 		}
 	}
 	for _, k := range lost {
