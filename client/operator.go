@@ -73,11 +73,17 @@ func (c *Client) AdvanceRevision(ctx context.Context, after uint64) (uint64, Met
 	return v.Revision, meta, err
 }
 
-// SetLockPause replaces the pause of all locks, which follows a recovery, with one that lasts for the given
-// time from now. A length of 0 ends it, together with the pauses of individual keys. Shorten a pause only
-// if the holders from before the recovery have stopped.
+// SetLockPause makes the cluster grant no locks for the given time, starting now. It replaces any current pause
+// of all locks, such as the one after a recovery. [command.IndefinitePause] lasts until the next call.
+//
+// A length of 0 ends all pauses, including those of individual keys. End or shorten a pause only if the
+// clients that held locks before the recovery have stopped.
 func (c *Client) SetLockPause(ctx context.Context, length time.Duration) (Meta, error) {
-	r := request{method: http.MethodPost, path: "/v1/operator/lock-pause", write: true, body: []byte(`{"Length": "` + length.String() + `"}`)}
+	text := length.String()
+	if command.IsIndefinite(length) {
+		text = "indefinite"
+	}
+	r := request{method: http.MethodPost, path: "/v1/operator/lock-pause", write: true, body: []byte(`{"Length": "` + text + `"}`)}
 	return c.doMeta(ctx, r, new(bool))
 }
 

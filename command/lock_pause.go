@@ -27,6 +27,11 @@ const (
 	MaxLockPause = 24*time.Hour + time.Minute
 	// Never is the end of a pause that only an operator can end.
 	Never Stamp = 1 << 62
+	// IndefinitePause is the length of such a pause.
+	IndefinitePause = time.Duration(Never)
+	// ttlMemory is the minimum time for which LockPause.Longest covers a TTL after its last use. It is
+	// long enough for a monthly job.
+	ttlMemory = Stamp(32 * 24 * time.Hour)
 	// MaxPausedKeys is the number of keys that a LockPause lists individually.
 	MaxPausedKeys = 256
 )
@@ -41,9 +46,13 @@ type LockPause struct {
 	Until Stamp `json:",omitempty"`
 	// Provisional is set if the leader may cancel the pause after it has carried all locks over a restore.
 	Provisional bool `json:",omitempty"`
-	// Longest is the longest Session.GiveUpTime with which a lock was ever requested, if that exceeds
+	// Longest is the longest Session.GiveUpTime with which a lock was lately requested, if that exceeds
 	// MinLockPause. It outlasts the pause and the session, so that later pauses cover unknown holders.
 	Longest time.Duration `json:",omitempty"`
+	// Recent is like Longest, for the time since the last call of Forget. Review is the cluster time at which
+	// the next call is due, or 0 if it has not been scheduled.
+	Recent time.Duration `json:",omitempty"`
+	Review Stamp         `json:",omitempty"`
 	// Keys lists the locks that have a pause of their own.
 	Keys []PausedKeys `json:",omitempty"`
 }
@@ -67,6 +76,36 @@ func (s *Session) GiveUpTime() time.Duration { return s.Lifetime() + s.LockDelay
 // Cover lengthens the pause to the time that the client of a session like s needs to give up its locks.
 func (p *LockPause) Cover(s Session) { p.Length = max(p.Length, MinLockPause, s.GiveUpTime()) }
 
+// IsIndefinite reports whether a pause of this length lasts until an operator ends it.
+func IsIndefinite(length time.Duration) bool { return length > IndefinitePause/2 }
+
+// Remember makes later pauses cover a lock with the given Session.GiveUpTime. It reports whether p has changed.
+func (p *LockPause) Remember(giveUp time.Duration, now Stamp) bool {
+	if giveUp <= max(p.Recent, MinLockPause) {
+		return false
+	}
+	if p.Longest == 0 {
+		p.Review = now + ttlMemory
+	}
+	p.Longest, p.Recent = max(p.Longest, giveUp), giveUp
+	return true
+}
+
+// NeedsReview reports whether a call of Forget is due.
+func (p *LockPause) NeedsReview(now Stamp) bool { return p.Longest > 0 && now >= p.Review }
+
+// Forget lowers Longest to the TTLs that were in use since the last call. live is the longest
+// Session.GiveUpTime of the current sessions, which may keep their locks without another request.
+func (p *LockPause) Forget(live time.Duration, now Stamp) {
+	if live = min(live, p.Longest); live <= MinLockPause {
+		live = 0
+	}
+	if p.Review != 0 {
+		p.Longest = max(p.Recent, live)
+	}
+	p.Recent, p.Review = live, now+ttlMemory
+}
+
 // Withhold pauses the lock on key until an operator ends the pause. If Keys is full, its last element
 // is widened to a prefix that includes the key.
 func (p *LockPause) Withhold(key string) {
@@ -87,7 +126,10 @@ func (p *LockPause) Withhold(key string) {
 // Inherit adds the parts of o that do not depend on its cluster's time.
 func (p *LockPause) Inherit(o LockPause) {
 	p.Longest = max(p.Longest, o.Longest)
-	p.Length = max(p.Length, p.Longest)
+	p.Length, p.Recent = max(p.Length, p.Longest), p.Longest
+	if IsIndefinite(o.Length) {
+		p.Length = IndefinitePause
+	}
 	for _, k := range o.Keys {
 		same := func(have PausedKeys) bool {
 			return have.Until == Never && have.IsPrefix == k.IsPrefix && slices.Equal(have.Key, k.Key)
@@ -105,7 +147,7 @@ func (p *LockPause) Next(now Stamp) LockPause {
 	if p.Until == 0 {
 		left = p.Length
 	}
-	return LockPause{Cluster: p.Cluster, Length: max(left, p.Longest), Longest: p.Longest, Keys: p.Keys}
+	return LockPause{Cluster: p.Cluster, Length: max(left, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys}
 }
 
 // End returns the cluster time until which the lock on key is paused.
@@ -131,18 +173,22 @@ func (p *LockPause) LastEnd() Stamp {
 // DescribeLockPause explains a pause that lasts for the time left.
 func DescribeLockPause(left time.Duration) string {
 	extent := "for another " + left.Round(time.Second).String()
-	if left > time.Duration(Never/2) {
-		extent = "on keys that were held without a TTL until an operator ends the pause"
+	if IsIndefinite(left) {
+		extent = "on some or all keys until an operator ends the pause"
 	}
 	return LocksPaused + " " + extent + ", because " + LockPauseReason
 }
 
 // DecodeLockPause decodes a value of SettingLockPause. It returns an empty pause of the given cluster if the
-// value is missing or belongs to another cluster.
+// value is missing or belongs to another cluster. If cluster is empty, it accepts the pause of any cluster.
+// An invalid value may have withheld any lock, so it yields an indefinite pause.
 func DecodeLockPause(value []byte, cluster string) LockPause {
 	if len(value) > 0 {
 		var p LockPause
-		if json.Unmarshal(value, &p) == nil && p.Cluster == cluster {
+		if json.Unmarshal(value, &p) != nil {
+			return LockPause{Cluster: cluster, Length: IndefinitePause, Until: Never, Longest: MaxLockPause}
+		}
+		if p.Cluster == cluster || cluster == "" {
 			return p
 		}
 	}

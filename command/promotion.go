@@ -116,7 +116,12 @@ type EpochStart struct {
 	Term uint64
 	// Voter is the member that becomes the only voter.
 	Voter string
+	// PauseLocks is as in Promotion.
+	PauseLocks bool
 }
+
+// ConfirmPauseLocks, appended to the confirmation text of a plan, sets Promotion.PauseLocks.
+const ConfirmPauseLocks = "-pause-locks"
 
 // Promotion is an operator's request to make a node the seed, or first voter, of a new home site.
 // The node stores it with its identity.
@@ -136,6 +141,8 @@ type Promotion struct {
 	Committed uint64 `json:"committed,omitempty"`
 	// Applied is the last entry that the seed knew to be committed when it sealed the promotion.
 	Applied LogPosition `json:"applied,omitzero"`
+	// PauseLocks keeps all locks paused until an operator ends the pause.
+	PauseLocks bool `json:"pause_locks,omitempty"`
 }
 
 // EpochClaim is a member's promise to grant an epoch to no other seed for a while.

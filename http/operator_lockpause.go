@@ -15,8 +15,10 @@ func (s *Server) setLockPause(x *exchange) error {
 		return err
 	}
 	length, err := time.ParseDuration(body.Length)
-	if err != nil || length < 0 || length > command.MaxLockPause {
-		return badRequest(fmt.Sprintf("Invalid Length: must be a duration of at most %v", command.MaxLockPause)).
+	if body.Length == "indefinite" {
+		length = command.IndefinitePause
+	} else if err != nil || length < 0 || length > command.MaxLockPause {
+		return badRequest(fmt.Sprintf("Invalid Length: must be indefinite or a duration of at most %v", command.MaxLockPause)).
 			advise(`send {"Length": "10m"}, or {"Length": "0s"} to end the pause`)
 	}
 	put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}

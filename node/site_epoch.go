@@ -145,7 +145,7 @@ func (pm *promotion) beginEpoch(ctx context.Context, p command.Promotion) error 
 			Epoch: p.Epoch, Site: pm.cfg.Self.Site, Index: index, Term: term, Committed: p.Committed, At: pm.cfg.Clock.Wall().UTC(),
 			EarlierTerms: pm.localLog.earlierTerms(p.Applied, entry{index, term}),
 		},
-		Term: highest + 1, Voter: pm.id,
+		Term: highest + 1, Voter: pm.id, PauseLocks: p.PauseLocks,
 	})
 }
 

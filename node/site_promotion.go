@@ -85,7 +85,11 @@ func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 	if err != nil || confirm == "" {
 		return plan, err
 	}
-	if confirm != plan.Confirm {
+	if request.PauseLocks = confirm == plan.Confirm+command.ConfirmPauseLocks; request.PauseLocks {
+		if err := pm.checkPausesLocks(plan.Seed); err != nil {
+			return plan, err
+		}
+	} else if confirm != plan.Confirm {
 		return plan, command.ErrPlanChanged.With("the current plan's confirmation is %s, but %s was given", plan.Confirm, confirm)
 	}
 	pm.log.Warn("promoting a site", "site", site, "seed", plan.Seed, "source", plan.Source, "revision", plan.Revision, "epoch", plan.Epoch)
@@ -94,6 +98,17 @@ func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 	}
 	plan.Started = true
 	return plan, nil
+}
+
+// checkPausesLocks returns an error if the seed would ignore Promotion.PauseLocks.
+func (pm *promotion) checkPausesLocks(seed string) error {
+	_, members, err := pm.cluster.clusterTable()
+	for _, m := range members {
+		if m.Name == seed && m.Level < command.LevelFleets {
+			return command.ErrCommandLevel.With("%s runs version %s, which does not support pauses of locks", m.Name, m.Version)
+		}
+	}
+	return err
 }
 
 // sendPromotion asks the seed, which may be this node, to carry out the promotion.

@@ -34,7 +34,7 @@ func (ev *eventLog) recordLockPause() {
 	if t == nil {
 		return
 	}
-	if settings := ev.state.SettingsChanged(); w.settings == nil || settings != *w.settings {
+	if settings := ev.state.SettingsChanged(); w.settings == nil || settings != *w.settings || w.pause.NeedsReview(t.now()) {
 		p, err := ev.gate.startedLockPause(t)
 		if err != nil {
 			return // lock requests report this error

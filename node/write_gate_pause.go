@@ -22,22 +22,26 @@ func (wg *writeGate) lockPauseLeft(ctx context.Context, w groupcommit.Write) (ti
 		return 0, command.ErrNotLeader
 	}
 	heard := wg.rollbacks.awaitWitnesses(ctx)
-	p, err := wg.startedLockPause(clock)
-	if err != nil {
-		return 0, err
-	}
 	var awaited command.Stamp
 	if !heard {
 		awaited = clock.now() + command.Stamp(max(witnessWait-wg.cluster.serviceTime(), time.Second))
 	}
 	clock.witnessesAwaitedUntil.Store(int64(awaited))
-	p.Until = max(p.Until, awaited)
-	left, giveUp, err := wg.examineLocks(w.Command, &p, clock.now())
+	var left, giveUp time.Duration
+	p, err := wg.updateLockPause(func(view command.View, p *command.LockPause) bool {
+		now := clock.now()
+		if maintainLockPause(view, p, now) {
+			return true
+		}
+		p.Until = max(p.Until, awaited)
+		left, giveUp = examineLocks(view, w.Command, p, now)
+		return false
+	})
 	switch {
 	case err != nil, left > 0 && wg.hasResultOf(w.Once):
 		return 0, err
-	case left == 0 && giveUp > max(p.Longest, command.MinLockPause):
-		return 0, wg.recordGiveUpTime(ctx, giveUp)
+	case left == 0 && giveUp > max(p.Recent, command.MinLockPause):
+		return 0, wg.recordGiveUpTime(ctx, giveUp, clock.now())
 	}
 	return left, nil
 }
@@ -58,12 +62,7 @@ func listsHolders(op *command.TxnOp) bool {
 
 // examineLocks returns for how long p keeps c from acquiring its locks and semaphores, and the longest
 // Session.GiveUpTime of the sessions that would hold the locks.
-func (wg *writeGate) examineLocks(c command.Command, p *command.LockPause, now command.Stamp) (left, giveUp time.Duration, err error) {
-	view, err := wg.state.View()
-	if err != nil {
-		return 0, 0, err
-	}
-	defer view.Close()
+func examineLocks(view command.View, c command.Command, p *command.LockPause, now command.Stamp) (left, giveUp time.Duration) {
 	for op := range command.Ops(c) {
 		rest := time.Duration(p.End(op.Key) - now)
 		if op.Verb == command.VerbLock {
@@ -73,7 +72,7 @@ func (wg *writeGate) examineLocks(c command.Command, p *command.LockPause, now c
 			left = rest
 		}
 	}
-	return left, giveUp, nil
+	return left, giveUp
 }
 
 // addsHolder reports whether a new list of a semaphore's holders may name a contender that the current one

@@ -17,17 +17,18 @@ func setLockPause(p command.LockPause) *command.SettingPut {
 	return &command.SettingPut{Name: command.SettingLockPause, Value: bytesutil.MustJSON(p)}
 }
 
-// updateLockPause calls change with the current pause and commits the result, until change returns false
+// updateLockPause calls change with the current state and pause and commits the result, until change returns false
 // because the pause needs no further change. It returns that pause.
-func (wg *writeGate) updateLockPause(change func(*command.LockPause) bool) (command.LockPause, error) {
+func (wg *writeGate) updateLockPause(change func(command.View, *command.LockPause) bool) (command.LockPause, error) {
 	for {
 		view, err := wg.state.View()
 		if err != nil {
 			return command.LockPause{}, err
 		}
 		p, revision, err := command.ReadLockPause(view)
+		changed := err == nil && change(view, &p)
 		view.Close()
-		if err != nil || !change(&p) {
+		if !changed {
 			return p, err
 		}
 		put := setLockPause(p)
@@ -38,29 +39,40 @@ func (wg *writeGate) updateLockPause(change func(*command.LockPause) bool) (comm
 	}
 }
 
-// startedLockPause returns the current pause. It first starts one that an operator has requested, or that
-// a failed leader has left behind with a restore.
+// startedLockPause returns the current pause, after it has committed any change that maintainLockPause makes.
 func (wg *writeGate) startedLockPause(clock *clusterTime) (command.LockPause, error) {
-	return wg.updateLockPause(func(p *command.LockPause) bool {
-		pending := p.Length > 0 && p.Until == 0
-		if pending {
-			p.Until = clock.now() + command.Stamp(p.Length)
-		}
-		return pending
-	})
+	return wg.updateLockPause(func(view command.View, p *command.LockPause) bool { return maintainLockPause(view, p, clock.now()) })
 }
 
-// recordGiveUpTime raises LockPause.Longest, and gives the journals a moment to store it. A rebuild then
-// covers the holder even if it loses the lock itself.
-func (wg *writeGate) recordGiveUpTime(ctx context.Context, giveUp time.Duration) error {
-	if _, err := wg.updateLockPause(func(p *command.LockPause) bool {
-		before := p.Longest
-		p.Longest = max(before, giveUp)
-		return p.Longest > before
-	}); err != nil {
+// maintainLockPause starts a pause that an operator has requested, or that a failed leader has left behind
+// with a restore. It also forgets the TTLs that are no longer in use. It reports whether p has changed.
+func maintainLockPause(view command.View, p *command.LockPause, now command.Stamp) bool {
+	switch {
+	case p.Length > 0 && p.Until == 0:
+		p.Until = now + command.Stamp(p.Length)
+	case p.NeedsReview(now):
+		var live time.Duration
+		if view.Sessions(func(s command.Session) bool { live = max(live, s.GiveUpTime()); return true }) != nil {
+			live = p.Longest // a session that cannot be read may have any TTL
+		}
+		p.Forget(live, now)
+	default:
+		return false
+	}
+	return true
+}
+
+// recordGiveUpTime calls LockPause.Remember, and gives the journals a moment to store a new maximum. A rebuild
+// then covers the holder even if it loses the lock itself.
+func (wg *writeGate) recordGiveUpTime(ctx context.Context, giveUp time.Duration, now command.Stamp) error {
+	var raised bool
+	if _, err := wg.updateLockPause(func(_ command.View, p *command.LockPause) bool {
+		raised = raised || giveUp > p.Longest
+		return p.Remember(giveUp, now)
+	}); err != nil || !raised {
 		return err
 	}
-	wg.log.Info("a lock has a longer TTL and lock-delay than any before; a recovery will pause locks for that long, unless it uses older data", "pause", giveUp)
+	wg.log.Info("a lock has a longer TTL and lock-delay than any recent one; a recovery will pause locks for that long, unless it uses older data", "pause", giveUp)
 	ctx, cancel := context.WithTimeout(ctx, wg.cfg.Wait/4)
 	defer cancel()
 	wg.journals.flushJournals(ctx, 0)
@@ -91,7 +103,7 @@ func (wg *writeGate) pauseReleasedLocks(c command.Command) error {
 	now := clock.now()
 	keys := command.PausedKeys{Key: []byte(m.Prefix), IsPrefix: true, Except: m.Except, Until: now + command.Stamp(length)}
 	var full error
-	_, err = wg.updateLockPause(func(p *command.LockPause) bool {
+	_, err = wg.updateLockPause(func(_ command.View, p *command.LockPause) bool {
 		if slices.ContainsFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until == keys.Until && string(k.Key) == m.Prefix }) {
 			return false
 		}
@@ -104,7 +116,7 @@ func (wg *writeGate) pauseReleasedLocks(c command.Command) error {
 	return cmp.Or(err, full)
 }
 
-// lockPauseOfSource returns the SourceGuarantees.LockPause in a mirror's cursor.
+// lockPauseOfSource returns the SourceGuarantees.LockPause in a mirror's cursor, or the maximum if the cursor is invalid.
 func (wg *writeGate) lockPauseOfSource(mirror string) (time.Duration, error) {
 	view, err := wg.state.View()
 	if err != nil {
@@ -113,6 +125,8 @@ func (wg *writeGate) lockPauseOfSource(mirror string) (time.Duration, error) {
 	defer view.Close()
 	cursor, err := view.MirrorCursor(mirror)
 	var source command.SourceGuarantees
-	_ = json.Unmarshal(cursor, &source) // a mirror need not have a cursor
+	if len(cursor) > 0 && json.Unmarshal(cursor, &source) != nil {
+		return command.MaxLockPause, err
+	}
 	return min(source.LockPause, command.MaxLockPause), err
 }

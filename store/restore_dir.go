@@ -47,6 +47,8 @@ type RestoreTarget struct {
 	Dir, Node, Site string
 	// Datacenter defaults to the source's datacenter.
 	Datacenter string
+	// PauseLocks keeps all locks paused until an operator ends the pause.
+	PauseLocks bool
 	// Progress, if set, is called regularly with the totals so far.
 	Progress func(keys, bytes uint64)
 }
@@ -168,6 +170,9 @@ func (d *dirRestorer) copyRecords() error {
 	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
 	d.file.out.from.Revision = info.Revision
 	pause := d.locks.pause
+	if d.to.PauseLocks {
+		pause.Length = command.IndefinitePause
+	}
 	if err != nil || pause.Length == 0 {
 		return err
 	}

@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"encoding/json"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -20,7 +19,7 @@ func (p *pastLocks) observe(rec *command.Record) {
 	var s command.Session
 	switch id, isSession := strings.CutPrefix(rec.Key, SpaceSessions); {
 	case isSession:
-		s, _ = sessionOf(rec) // an invalid session is treated as one with the defaults
+		s, _ = sessionOf(rec) // checkSnapshotRecord has rejected an invalid session
 		if s.Lifetime() == 0 {
 			if p.endless == nil {
 				p.endless = map[string]bool{}
@@ -28,9 +27,7 @@ func (p *pastLocks) observe(rec *command.Record) {
 			p.endless[strings.Clone(id)] = true
 		}
 	case rec.Key == lockPauseKey:
-		var saved command.LockPause
-		_ = json.Unmarshal(rec.Value, &saved) // an invalid record is treated as an empty one
-		p.pause.Inherit(saved)
+		p.pause.Inherit(command.DecodeLockPause(rec.Value, ""))
 	case p.endless[rec.Session]:
 		p.pause.Withhold(cmp.Or(rec.Semaphore(), rec.Key))
 	case rec.LockIndex == 0:

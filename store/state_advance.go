@@ -35,8 +35,10 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	pause := earlier.Next(b.meta.Stamp)
 	pause.Length = max(pause.Length, command.MinLockPause) // the cluster's first sessions may have been lost
 	if err := b.Scan(SpaceSessions, "", func(rec command.Record) bool {
-		s, _ := sessionOf(&rec) // an invalid session is treated as one with the defaults
-		pause.Cover(s)
+		s, invalid := sessionOf(&rec)
+		if pause.Cover(s); invalid != nil {
+			pause.Length = max(pause.Length, command.MaxLockPause)
+		}
 		return true
 	}); err != nil {
 		return false, err

@@ -76,7 +76,7 @@ func (s *State) beginEpoch(e command.EpochStart) error {
 	b.SetCluster(cluster)
 	voter.Role = command.RoleVoter
 	b.SetMember(voter)
-	if err := b.pauseLocks(); err != nil { // the old home site may have granted locks that this state lacks
+	if err := b.pauseLocks(e.PauseLocks); err != nil { // the old home site may have granted locks that this state lacks
 		return err
 	}
 	conf := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(e.Voter), Address: raft.ServerAddress(e.Voter)}}}

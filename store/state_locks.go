@@ -84,14 +84,17 @@ func (v *View) lockPause() (command.LockPause, error) {
 	return p, err
 }
 
-// pauseLocks starts a command.LockPause, unless the cluster does not use sessions.
-func (b *Batch) pauseLocks() error {
+// pauseLocks starts a command.LockPause. A cluster that does not use sessions gets none, unless indefinite is set.
+func (b *Batch) pauseLocks(indefinite bool) error {
 	v, err := b.s.view()
 	if err != nil {
 		return err
 	}
 	p, err := v.lockPause()
 	v.Close()
+	if indefinite {
+		p.Length = command.IndefinitePause
+	}
 	if err != nil || p.Length == 0 {
 		return err
 	}

@@ -41,3 +41,13 @@ func TestSetAside_MarksEphemeralKeys(t *testing.T) {
 		t.Errorf("%s, %v", text, err)
 	}
 }
+
+func TestPastLocks_AssumesTheWorstOfAnInvalidRecord(t *testing.T) {
+	var past pastLocks
+	past.observe(&command.Record{Key: lockPauseKey, Value: []byte("{")})
+	for _, p := range []command.LockPause{past.pause, command.DecodeLockPause([]byte("{"), "c")} {
+		if p.Length <= command.MaxLockPause || p.Longest != command.MaxLockPause {
+			t.Errorf("the pause is %+v", p)
+		}
+	}
+}

@@ -19,8 +19,8 @@ tokens that it issued before the disks of all voters were rolled back. The leade
 does this by itself if a learner, edge, backup or journal reveals the rollback.
 
 Keys, sessions and history are kept. No locks are granted for the longest TTL
-and lock delay that the cluster has used, and at least 30 seconds, so that the
-holders of lost locks can stop. The jump cannot be undone.`,
+and lock delay that the cluster has lately used, and at least 30 seconds, so
+that the holders of lost locks can stop. The jump cannot be undone.`,
 		Example: `  holdfast operator advance-revision
   holdfast operator advance-revision --after-rev 4295015508 --yes`,
 		Args: cliutil.Args(0, 0),
@@ -29,6 +29,9 @@ holders of lost locks can stop. The jump cannot be undone.`,
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if err := cliutil.Confirm(cmd, *yes, "advance the revision and pause all locks"); err != nil {
+			return err
+		}
+		if err := guardEarlierHolders(cmd, c); err != nil {
 			return err
 		}
 		revision, _, err := c.AdvanceRevision(cmd.Context(), *after)

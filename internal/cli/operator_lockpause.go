@@ -7,22 +7,45 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
+const (
+	locksStayPaused = "locks stay paused until you run holdfast operator lock-pause end; first make sure that all earlier holders have stopped"
+	unknownHolders  = "a lock can get a second holder if the first has no TTL, has a longer TTL than the recovered data records, or can still reach the old cluster; " +
+		"unless all earlier holders have stopped, run holdfast operator lock-pause indefinite before clients connect"
+)
+
+// guardEarlierHolders precedes a recovery of a running cluster, which cannot know all holders of locks. In
+// strict mode it starts an indefinite pause, which outlasts the recovery. Otherwise it names the risk.
+func guardEarlierHolders(cmd *cobra.Command, c *client.Client) error {
+	note := unknownHolders
+	if cliutil.Strict() {
+		if _, err := c.SetLockPause(cmd.Context(), command.IndefinitePause); err != nil {
+			return problem.New("try again, or stop all holders of locks and run the command without "+cliutil.StrictVariable, "cannot pause locks, so the recovery was not started: %w", err)
+		}
+		note = locksStayPaused
+	}
+	fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
+	return nil
+}
+
 func newLockPause() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "lock-pause end|DURATION",
+		Use:   "lock-pause end|indefinite|DURATION",
 		Short: "End or extend the pause of locks after a recovery",
 		Long: `After a recovery, the cluster grants no locks for the longest TTL and lock delay
 that it knows of, so that earlier holders can stop. holdfast doctor shows the
-remaining time.
+remaining time. That may be too short if a holder has no TTL, has a longer TTL
+than the recovered data records, or can still reach the old cluster. In strict
+mode, a rebuild, promote-site and advance-revision therefore pause locks until
+you end the pause.
 
 Use "end" once you know that all those holders have stopped. This also frees the
 locks that were held without a TTL. With a duration, all locks are paused for
-that long from now. Use that if the recovered data is older than the first lock
-with a longer TTL.`,
+that long from now. With "indefinite", they are paused until you use "end".`,
 		Example: `  holdfast operator lock-pause end
   holdfast operator lock-pause 10m15s --yes`,
 		Args: cliutil.Args(1, 1),
@@ -33,8 +56,10 @@ with a longer TTL.`,
 		length, _ := time.ParseDuration(args[0]) // 0 if it is not a duration
 		if length > 0 {
 			action, result = fmt.Sprintf("pause all locks for %v, in place of the current pause", length), fmt.Sprintf("locks are paused for %v", length)
+		} else if args[0] == "indefinite" {
+			length, action, result = command.IndefinitePause, "pause all locks until you end the pause", locksStayPaused
 		} else if args[0] != "end" {
-			return problem.New("use end, or a positive duration such as 10m", "invalid pause %q", args[0])
+			return problem.New("use end, indefinite, or a positive duration such as 10m", "invalid pause %q", args[0])
 		}
 		if err := cliutil.Confirm(cmd, *yes, action); err != nil {
 			return err

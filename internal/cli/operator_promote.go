@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -61,9 +62,15 @@ writes to a file and prepares the old nodes to join again.`,
 				return err
 			}
 		}
-		if plan, _, err = c.PromoteSite(cmd.Context(), args[0], confirm, force); err != nil {
+		plan, paused, err := confirmPromotion(cmd, c, args[0], confirm, force)
+		if err != nil {
 			return err
 		}
+		note := "a cluster that uses sessions grants no locks for at least 30 seconds; after that, " + unknownHolders
+		if paused {
+			note = locksStayPaused
+		}
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
 		if wait > 0 {
 			if err := awaitHome(cmd.Context(), c, plan.Site, wait); err != nil {
 				return err
@@ -73,10 +80,22 @@ writes to a file and prepares the old nodes to join again.`,
 	})
 }
 
+// confirmPromotion starts a promotion, and reports whether locks stay paused after it. They always do in strict mode.
+func confirmPromotion(cmd *cobra.Command, c *client.Client, site, confirm string, force bool) (plan command.PromotionPlan, paused bool, err error) {
+	if paused = strings.HasSuffix(confirm, command.ConfirmPauseLocks); !paused && cliutil.Strict() {
+		plan, _, err = c.PromoteSite(cmd.Context(), site, confirm+command.ConfirmPauseLocks, force)
+		if errors.Is(err, command.ErrPlanChanged) || errors.Is(err, command.ErrCommandLevel) {
+			err = fmt.Errorf("strict mode adds %s to the confirmation text, which needs protocol version 8: %w", command.ConfirmPauseLocks, err)
+		}
+		return plan, true, err
+	}
+	plan, _, err = c.PromoteSite(cmd.Context(), site, confirm, force)
+	return plan, paused, err
+}
+
 func promoted(p *command.PromotionPlan, done bool) string {
 	if done {
-		return fmt.Sprintf("site %s is now the home site, in epoch %d; start its other nodes with --role voter --home to make them voters\n"+
-			"note: a cluster that uses sessions now grants no locks for at least 30 seconds, so that earlier holders can stop; see holdfast operator lock-pause --help", p.Site, p.Epoch)
+		return fmt.Sprintf("site %s is now the home site, in epoch %d; start its other nodes with --role voter --home to make them voters", p.Site, p.Epoch)
 	}
 	return fmt.Sprintf("%s is becoming the seed of the new home site; run holdfast sites to see when site %s has been promoted", p.Seed, p.Site)
 }
@@ -123,8 +142,12 @@ writes them to the new home site.
 	text += fmt.Sprintf(`If the old home site is still running, it accepts writes until it first contacts
 the new one. holdfast rejoin saves those writes to a file.
 
+A lock can get a second holder if the first has no TTL, has a longer TTL than
+this data records, or can still reach the old home site. To keep locks paused
+until you end the pause, append %s to the text. Strict mode does so.
+
 To proceed, confirm with the text %s
-`, p.Confirm)
+`, command.ConfirmPauseLocks, p.Confirm)
 	_, err := io.WriteString(w, text)
 	return err
 }
@@ -139,7 +162,7 @@ func askConfirmation(cmd *cobra.Command, p *command.PromotionPlan) (string, erro
 		return "", err
 	}
 	line, err := bufio.NewReader(cliutil.CancelableReader(cmd.Context(), cmd.InOrStdin())).ReadString('\n')
-	if line = strings.TrimSpace(line); err == nil && line != p.Confirm {
+	if line = strings.TrimSpace(line); err == nil && strings.TrimSuffix(line, command.ConfirmPauseLocks) != p.Confirm {
 		return "", problem.New("enter the confirmation text shown in the plan", "not confirmed; nothing was changed")
 	}
 	return line, err

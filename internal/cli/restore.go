@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
+	"github.com/holdfast-db/holdfast/store"
 )
 
 func newRestore() *cobra.Command {
@@ -141,7 +143,7 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 	if f.reached > a.Revision { // the node passes the restored revision by itself
 		reached = f.reached
 	}
-	meta, err := restoreAll(cmd, c, a.file, reached)
+	meta, err := restoreAll(cmd, c, a.file, &a.SnapshotInfo, reached)
 	if err != nil {
 		return err
 	}
@@ -153,7 +155,7 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 
 // restoreAll replaces the contents of a cluster, and tells the operator what needs attention afterwards.
 // Revisions continue above reached, which may be 0.
-func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, reached uint64) (client.Meta, error) {
+func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, info *store.SnapshotInfo, reached uint64) (client.Meta, error) {
 	ctx := cmd.Context()
 	backup, unknown := c.Backup(ctx)
 	_, _, invalid := c.Token(ctx, "self")
@@ -163,6 +165,15 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, rea
 	}
 	if err := checkACLMode(cmd, c, archive); err != nil {
 		return client.Meta{}, err
+	}
+	brief, cancel := context.WithTimeout(ctx, quickPlanTime)
+	defer cancel()
+	if now, err := baseHeader(brief, c, command.BaseRequest{}); err != nil { // a cluster that cannot be read must still be restorable
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", unknownHolders)
+	} else if now.Cluster != command.ShortID(info.Cluster) || now.Revision < max(info.Revision, reached) {
+		if err := guardEarlierHolders(cmd, c); err != nil {
+			return client.Meta{}, err
+		}
 	}
 	if err := advancePast(ctx, c, reached); err != nil { // the token may not work after the restore
 		cliutil.Warner(cmd)(fmt.Sprintf("fencing tokens up to %d may be repeated, because the revision could not be advanced: %v", reached, err))

@@ -74,6 +74,7 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	if err := cmp.Or(f.checkTarget(), f.when.parse(cmd)); err != nil {
 		return err
 	}
+	f.target.PauseLocks = cliutil.Strict()
 	restored, err := f.writeDir(cmd)
 	switch {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
@@ -139,9 +140,14 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 		}
 	}
 	note(r.Ephemeral > 0, describeEphemeral(r.Ephemeral))
-	note(r.LockPause > 0, fmt.Sprintf("the new cluster grants no locks for its first %v, so that the old cluster's holders can stop; "+
-		"if a longer TTL was first used after this point in time, or if they have all stopped, see holdfast operator lock-pause --help", r.LockPause))
-	note(r.LocksWithheld, "locks that were held without a TTL stay unavailable; stop their holders, and then run holdfast operator lock-pause end")
+	if command.IsIndefinite(r.LockPause) {
+		note(true, locksStayPaused)
+	} else {
+		note(r.LockPause > 0, fmt.Sprintf("the new cluster grants no locks for its first %v, so that the old cluster's holders can stop", r.LockPause))
+		note(r.LocksWithheld, "locks that were held without a TTL stay unavailable; stop their holders, and then run holdfast operator lock-pause end")
+		note(true, unknownHolders)
+	}
+	note(true, "the new cluster does not know the old one's idempotency keys, so stop any client that still retries a write from before the rebuild")
 	for _, required := range r.Required {
 		note(true, describeUnmet(required))
 	}

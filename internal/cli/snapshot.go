@@ -204,7 +204,7 @@ or the outcome is unknown.`,
 				return err
 			}
 			began := time.Now()
-			meta, err := restoreAll(cmd, c, f, 0)
+			meta, err := restoreAll(cmd, c, f, &r.SnapshotInfo, 0)
 			if err != nil {
 				return err
 			}

@@ -73,6 +73,7 @@ export async function promote(site) {
       notice("bad", "May be lost:", `every write that was acknowledged at ${plan.HomeSite} after `, moment(plan.Certified, "the cluster was created"), "."),
       plan.HomeReached.length > 0 && notice("warn", "These voters of the old home site are reachable, and will be overridden:", plan.HomeReached.join(", ")),
       h("p", "If the old home site is still running, it accepts writes until it first contacts the new one. Those writes are not merged, but you can save them with ", h("code", "holdfast rejoin"), "."),
+      h("p", "A lock can get a second holder if the first is still running. To keep locks paused until you have stopped those holders, use ", h("code", "holdfast operator promote-site"), " instead."),
       typed(plan.Confirm),
     ],
     label: "Promote site", kind: "danger", method: "POST", target, query: { site, force: plan.force, confirm: plan.Confirm },

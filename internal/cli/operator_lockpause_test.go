@@ -1,0 +1,43 @@
+package cli
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+func TestRecovery_KeepsLocksPausedInStrictMode(t *testing.T) {
+	foreign, _ := newSnapshotFile(t)
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	t.Setenv(cliutil.StrictVariable, "1")
+	own := filepath.Join(t.TempDir(), "own.snap")
+	succeed(t, "snapshot", "save", own)
+	succeed(t, "restore", "--from", own, "--yes")
+	succeed(t, "lock", "--try", "job", "--", "true")
+	for _, args := range [][]string{
+		{"operator", "advance-revision"}, {"restore", "--from", foreign, "--all", "--allow-foreign"}, {"snapshot", "restore", foreign, "--all", "--allow-foreign"},
+	} {
+		succeed(t, append(args, "--yes")...)
+		if r := cli(t, "", "lock", "--try", "job", "--", "true"); r.status != lockHeld {
+			t.Errorf("%q: %+v", args, r)
+		}
+		// A rebuild shows the length of the pause, and must not shorten it.
+		succeed(t, "snapshot", "save", own, "--force")
+		t.Setenv(cliutil.StrictVariable, "0")
+		wantIndefinitePause(t, own)
+		t.Setenv(cliutil.StrictVariable, "1")
+		succeed(t, "operator", "lock-pause", "end", "--yes")
+		succeed(t, "lock", "--try", "job", "--", "true")
+	}
+	wantIndefinitePause(t, foreign)
+}
+
+func wantIndefinitePause(t *testing.T, file string) {
+	t.Helper()
+	r := succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home")
+	if !strings.Contains(r.out, "locks stay paused until") {
+		t.Errorf("%+v", r)
+	}
+}

@@ -1,0 +1,63 @@
+package node_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func (c *cluster) lockPause() (p command.LockPause) {
+	c.t.Helper()
+	if _, err := c.leader().replica.Read(c.t.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
+		p, _, err = command.ReadLockPause(v)
+		return err
+	}); err != nil {
+		c.t.Fatal(err)
+	}
+	return p
+}
+
+func TestLockPause_ForgetsOnlyUnusedTTLs(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		c.propose(&command.SessionCreate{Session: command.Session{ID: "s", TTL: "1h", Behavior: command.BehaviorRelease}})
+		for recent, want := range map[time.Duration]time.Duration{0: time.Hour, 2 * time.Hour: 2 * time.Hour} {
+			value := fmt.Appendf(nil, `{"Cluster":%q,"Longest":%d,"Recent":%d,"Review":1}`, c.lockPause().Cluster, 24*time.Hour, recent)
+			c.propose(&command.SettingPut{Name: command.SettingLockPause, Value: value})
+			eventually(t, "the unused TTL is forgotten", func() bool { return c.lockPause().Longest == want })
+		}
+	})
+}
+
+func TestLockPause_AssumesTheLongestTTLForAnInvalidCursor(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, m := newCluster(t, nil), command.Mirror{ID: "m", Scope: command.Scope{Prefix: "m/"}}
+		c.propose(&command.MirrorSet{Mirror: m})
+		c.propose(&command.Transfer{Mirror: "m", Cursor: []byte("{")})
+		c.propose(&command.MirrorSet{Mirror: m, Release: true})
+		if p := c.lockPause(); p.End("m/k") < command.Stamp(command.MaxLockPause) {
+			t.Errorf("the pause is %+v", p)
+		}
+	})
+}
+
+func TestPromoteSite_CanKeepLocksPaused(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, east, west := promotable(t)
+		c.loseHome()
+		plan, err := west.n.Load().PromoteSite(t.Context(), "east", "", false)
+		if err == nil {
+			_, err = west.n.Load().PromoteSite(t.Context(), "east", plan.Confirm+"-pause-locks", false)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		east.awaitRestart()
+		east.mustPut("a", "1")
+		if p := c.lockPause(); p.End("k") < command.Never {
+			t.Errorf("the pause is %+v", p)
+		}
+	})
+}
