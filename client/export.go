@@ -30,10 +30,16 @@ func (c *Client) LockedKeys(ctx context.Context, prefix string, opts ...ReadOpti
 	if err != nil {
 		return nil, Meta{}, err
 	}
-	response, meta, err := call[struct{ Locks []struct{ Key string } }](ctx, c, read(opts).request(path))
+	type heldLock struct {
+		Key      string
+		Retained bool
+	}
+	response, meta, err := call[struct{ Locks []heldLock }](ctx, c, read(opts).request(path))
 	var keys []string
 	for _, lock := range response.Locks {
-		keys = append(keys, lock.Key)
+		if !lock.Retained {
+			keys = append(keys, lock.Key)
+		}
 	}
 	return keys, meta, err
 }

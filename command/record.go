@@ -183,6 +183,9 @@ type View interface {
 	// Locks calls fn for each locked key under prefix, ordered by the session that holds it, until
 	// fn returns false.
 	Locks(prefix string, fn func(key, session string) bool) error
+	// RetainedLocks is like Locks for the locks that sessions keep although their keys were deleted, in the
+	// order of the keys. An edge does not know them.
+	RetainedLocks(prefix string, fn func(key, session string) bool) error
 	// SessionsRevision returns the last revision at which a session was created or destroyed.
 	SessionsRevision() uint64
 	// Setting returns the value of a cluster setting and its revision. The revision is 0 if the

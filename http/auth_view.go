@@ -177,6 +177,10 @@ func (v guardedView) Locks(prefix string, fn func(key, session string) bool) err
 	return v.view.Locks(prefix, func(key, session string) bool { return !v.g.mayRead(key) || fn(key, session) })
 }
 
+func (v guardedView) RetainedLocks(prefix string, fn func(key, session string) bool) error {
+	return v.view.RetainedLocks(prefix, func(key, session string) bool { return !v.g.mayRead(key) || fn(key, session) })
+}
+
 func (v guardedView) Sessions(fn func(command.Session) bool) error {
 	return v.view.Sessions(func(s command.Session) bool {
 		return !v.g.knowsSession(&s) || !v.g.identity().May(acl.Read, acl.Session, s.Node) || fn(s)

@@ -18,6 +18,8 @@ const (
 type heldLock struct {
 	Key, Session string
 	Waiters      []command.Waiter
+	// Retained is set if the key was deleted while the session held the lock.
+	Retained bool `json:",omitempty"`
 }
 
 // getLocks serves GET /v1/locks/PREFIX. It lists the holder and the waiters of each lock.
@@ -38,12 +40,18 @@ func (s *Server) getLocks(x *exchange) error {
 	}
 	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 		response.Locks, response.More = []heldLock{}, false
-		return v.Locks(prefix, func(key, session string) bool {
+		retained := false
+		add := func(key, session string) bool {
 			if response.More = len(response.Locks) == locksLimit; !response.More {
-				response.Locks = append(response.Locks, heldLock{Key: key, Session: session})
+				response.Locks = append(response.Locks, heldLock{Key: key, Session: session, Retained: retained})
 			}
 			return !response.More
-		})
+		}
+		if err := v.Locks(prefix, add); err != nil {
+			return err
+		}
+		retained = true
+		return v.RetainedLocks(prefix, add)
 	})
 	if err == nil && len(response.Locks) > 0 {
 		waiting := x.store.Waiters(x.r.Context())

@@ -51,6 +51,19 @@ func (s *State) LockState() (command.LockState, error) {
 	return l, err
 }
 
+// RetainedLocks calls fn for each lock under a prefix that a session keeps although its key was deleted,
+// until fn returns false.
+func (v *View) RetainedLocks(prefix string, fn func(key, session string) bool) (err error) {
+	space := KeptName(SpaceRetained, "")
+	failed := v.Scan(space+prefix, "", func(rec command.Record) bool {
+		key, session := strings.Clone(rec.Key[len(space):]), string(rec.Value)
+		var live bool
+		live, err = v.exists(SpaceSessions + session) // a restore may have lost the session
+		return err == nil && (!live || fn(key, session))
+	})
+	return cmp.Or(failed, err)
+}
+
 // semaphores returns the unlocked lists of holders of the semaphores that have a contender among the locked keys.
 func (v *View) semaphores(locked map[string]command.Record) (map[string]command.Record, error) {
 	lists := map[string]command.Record{}

@@ -36,3 +36,23 @@ func TestLock_DoesNotBlameAHolderForALockDelay(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestLocks_ListsALockWhoseKeyWasDeleted(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "a")
+	id := strings.TrimSpace(succeed(t, "session", "create").out)
+	l.request("PUT", "/v1/lock/l/k?session="+id, "")
+	l.request("DELETE", "/v1/kv/l/k", "")
+	want := func(prefix string, count int) {
+		t.Helper()
+		if got := l.request("GET", "/v1/locks/"+prefix, ""); strings.Count(got, id) != count {
+			t.Errorf("under %q: %s, want %d locks", prefix, got, count)
+		}
+	}
+	want("l/", 1)
+	want("other/", 0)
+	l.request("PUT", "/v1/lock/l/k?session="+id, "")
+	want("", 1)
+	l.request("DELETE", "/v1/lock/l/k?session="+id, "")
+	want("", 0)
+}

@@ -16,7 +16,7 @@ const measure = (entries, query, signal) => Promise.all(entries.map((e) => (e.Fo
 async function heldKeys({ Key, Folder, Locked }) {
   if (!Folder) return Locked ? [Key] : [];
   const found = await get(path("locks", Key)).catch(() => null); // Not every node can list locks.
-  return found?.Locks.map((lock) => lock.Key) ?? [];
+  return found?.Locks.filter((lock) => !lock.Retained).map((lock) => lock.Key) ?? [];
 }
 
 /**
