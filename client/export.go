@@ -22,6 +22,9 @@ type Pair struct {
 	TTL string `json:"ttl,omitempty"`
 	// Ephemeral is set if the key ends with the session that holds it. An import leaves such a key out.
 	Ephemeral bool `json:"ephemeral,omitempty"`
+	// MaybeEphemeral is set if an edge has exported the key, and does not know the session that holds it. An
+	// import writes such a key as a permanent one.
+	MaybeEphemeral bool `json:"maybe_ephemeral,omitempty"`
 }
 
 // LockedKeys returns up to 1,000 of the keys that start with prefix and are held by a session.

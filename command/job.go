@@ -184,6 +184,9 @@ type JobProgress struct {
 	// Notes lists the features that the target cannot represent, and the reason why a mirror last
 	// compared all keys.
 	Notes []string `json:",omitempty"`
+	// Journaled and Ephemeral are set for a mirror, as in MirrorStatus.
+	Journaled bool `json:",omitempty"`
+	Ephemeral bool `json:",omitempty"`
 }
 
 // JobCounts counts keys by their outcome, once for each target.

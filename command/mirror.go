@@ -55,6 +55,8 @@ type MirrorStatus struct {
 	Incomplete bool `json:",omitempty"`
 	// Journaled is true if the owner requires journals for some of the keys.
 	Journaled bool `json:",omitempty"`
+	// Ephemeral is true if the mirror has copied keys that end with a session or lease at the source.
+	Ephemeral bool `json:",omitempty"`
 }
 
 // SourceGuarantees describes the guarantees that a mirror's source gives to its clients. It is part of the
@@ -64,6 +66,8 @@ type SourceGuarantees struct {
 	LockPause time.Duration `json:",omitempty"`
 	// Journaled is true if the source requires journals for some of the mirror's keys.
 	Journaled bool `json:",omitempty"`
+	// Ephemeral is true if the mirror has copied keys that end with a session or lease at the source.
+	Ephemeral bool `json:",omitempty"`
 }
 
 // DecodeMirrors decodes the value of SettingMirrors.

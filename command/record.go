@@ -175,7 +175,7 @@ type View interface {
 	// Session returns a session, or ErrSessionNotFound.
 	Session(id string) (Session, error)
 	// IsEphemeral reports whether a current or past record is held by a session with BehaviorDelete. An
-	// edge knows only the current sessions of its own site.
+	// edge knows only the current sessions of its own site, and returns ErrSessionNotFound for any other.
 	IsEphemeral(rec Record) (bool, error)
 	// Sessions calls fn for each session, in the order of their IDs, until fn
 	// returns false.

@@ -167,3 +167,8 @@ func (r *fakeRegistry) RemoveEdge(_ context.Context, name string) error {
 	r.edges = slices.DeleteFunc(r.edges, func(e command.Edge) bool { return e.Name == name })
 	return nil
 }
+
+func (v edgeView) IsEphemeral(rec command.Record) (bool, error) {
+	s, err := v.Session(rec.Session)
+	return s.Behavior == command.BehaviorDelete, err
+}

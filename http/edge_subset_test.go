@@ -242,3 +242,10 @@ func TestHeld_IdentifiesTheHeldPartOfThePrefix(t *testing.T) {
 		t.Errorf("the header does not follow the held part of the prefix; it began as %q", part)
 	}
 }
+
+func TestEdge_MarksExportedKeysOfUnknownSessions(t *testing.T) {
+	e, s := shopEdge(t)
+	put(e.fakeNode, "in/member", "")
+	e.history[len(e.history)-1].Record.Session = "elsewhere"
+	want(t, ask(t, s, "GET", "/v1/bulk/in/member", nil), 200, `[{"key":"in/member","flags":0,"value":"","maybe_ephemeral":true}]`+"\n")
+}

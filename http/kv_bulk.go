@@ -613,17 +613,30 @@ type export struct {
 	count int
 }
 
+// unknownSession is like command.EphemeralSession, for a session whose behavior an edge does not know.
+const unknownSession = "/unknown"
+
+// exportedSession returns the session that makes appendPair mark a locked key correctly.
+func exportedSession(v command.View, held command.Record) (string, error) {
+	switch ephemeral, err := v.IsEphemeral(held); {
+	case errors.Is(err, command.ErrSessionNotFound):
+		return unknownSession, nil
+	case ephemeral:
+		return command.EphemeralSession, err
+	default:
+		return held.Session, err
+	}
+}
+
 func (e *export) record(r command.Record) error {
 	x := e.x
 	if r.Session != "" {
 		held := r
-		ephemeral, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (bool, error) { return v.IsEphemeral(held) })
+		session, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (string, error) { return exportedSession(v, held) })
 		if err != nil {
 			return err
 		}
-		if ephemeral {
-			r.Session = command.EphemeralSession
-		}
+		r.Session = session
 	}
 	if !e.lines {
 		if e.count == 0 {

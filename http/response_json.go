@@ -51,7 +51,10 @@ func appendPair(b []byte, r *command.Record) []byte {
 	if r.TTL != 0 {
 		b = jsonenc.AppendString(append(b, `,"ttl":`...), command.FormatTTL(r.TTL))
 	}
-	if r.Session == command.EphemeralSession {
+	switch r.Session {
+	case unknownSession:
+		b = append(b, `,"maybe_ephemeral":true`...)
+	case command.EphemeralSession:
 		b = append(b, `,"ephemeral":true`...)
 	}
 	return append(b, '}')

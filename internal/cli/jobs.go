@@ -110,7 +110,7 @@ func showJob(j *namedJob) error {
 func newJobsSwitch() *cobra.Command {
 	var yes bool
 	cmd := jobCommand("switch", "Finish a mirror once in sync, and make its target writable", func(j *namedJob) error { return switchJob(j, yes) })
-	cmd.Flags().BoolVar(&yes, "yes", false, "switch even if keys lose their lock, lease or TTL; needed on a terminal and in strict mode")
+	cmd.Flags().BoolVar(&yes, "yes", false, "switch even if keys lose their lock or TTL, or are deleted with their session or lease; needed on a terminal and in strict mode")
 	return cmd
 }
 
@@ -166,7 +166,11 @@ give it new credentials or CA certificates for the other store.`
 func newJobsEnd() *cobra.Command {
 	var force, yes bool
 	cmd := jobCommand("end", "Stop and delete a job", func(j *namedJob) error {
-		if j.Kind == command.JobMirror && j.State != command.JobDone && cliutil.MustConfirm(j.cmd, yes) {
+		active := j.Kind == command.JobMirror && j.State != command.JobDone
+		if active && !force {
+			warnOfRelease(j.cmd, j.To[0].Prefix, j.Journaled, j.Ephemeral)
+		}
+		if active && cliutil.MustConfirm(j.cmd, yes) {
 			effect := "make %v writable in its current state"
 			if force {
 				effect = "leave %v read-only"

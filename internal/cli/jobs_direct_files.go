@@ -119,7 +119,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 	names.MayBeOurs = true
 	add = names.Adding(add)
 	for p, err := range parsePairs(whole()) {
-		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Held: p.Ephemeral, Ephemeral: p.Ephemeral}
+		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Held: p.Ephemeral || p.MaybeEphemeral, Ephemeral: p.Ephemeral}
 		if err == nil && p.TTL != "" {
 			it.TTL, err = time.ParseDuration(p.TTL)
 		}

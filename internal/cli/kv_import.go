@@ -106,7 +106,8 @@ is marked as ephemeral is left out, because its key ends with a session.
 			}
 			p.Show(state(""))
 			force, _ := cmd.Flags().GetBool("force")
-			done, err := c.Import(cmd.Context(), parsePairs(counted), client.ImportOptions{
+			unsure := maybeEphemeralCheck{refuse: cliutil.MustConfirm(cmd, force)}
+			done, err := c.Import(cmd.Context(), unsure.watch(parsePairs(counted)), client.ImportOptions{
 				Prefix:     prefix,
 				KeepTTLs:   cliutil.MustConfirm(cmd, force),
 				BatchBytes: int(batch),
@@ -117,6 +118,9 @@ is marked as ephemeral is left out, because its key ends with a session.
 			})
 			p.Clear()
 			printImportNotes(cmd, done.ImportNotes, force)
+			if key := unsure.first.Load(); key != nil && !force {
+				cliutil.Warner(cmd)(maybeEphemeralError(*key).Error())
+			}
 			if _, malformed := errors.AsType[*formatError](err); malformed {
 				return wrongFile(stoppedImport(err, done), path, recorded.head, exportKind)
 			}
@@ -147,7 +151,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 	waits.add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")
-	cmd.Flags().Bool("force", false, "confirm removing TTLs, changing locked keys, or importing a set-aside file")
+	cmd.Flags().Bool("force", false, "confirm removing TTLs, changing locked keys, or importing a set-aside file or keys that may end with a session")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd
@@ -289,14 +293,15 @@ func parsePair(raw []byte) (client.Pair, string) {
 		Value     importValue
 		TTL       string
 		Ephemeral bool
-		Op        any // of a change in a set-aside file
+		Maybe     bool `json:"maybe_ephemeral"`
+		Op        any  // of a change in a set-aside file
 
 		Namespace, Partition string
 		// These are the other fields of a record in the HTTP API. They are accepted and ignored.
 		LockIndex, CreateIndex, ModifyIndex, Session, Expires json.RawMessage
 	}
 	err := json.Unmarshal(raw, &v)
-	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL, Ephemeral: v.Ephemeral}
+	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL, Ephemeral: v.Ephemeral, MaybeEphemeral: v.Maybe}
 	if v.Key != nil {
 		p.Key = *v.Key
 	}

@@ -149,12 +149,22 @@ fails and writes nothing more.`,
 	})
 }
 
-// confirmRelease warns if writes may stop waiting for journals, and asks for confirmation if ask is set.
+// warnOfRelease names the guarantees that a mirror's target loses if it becomes writable without a switchover.
+func warnOfRelease(cmd *cobra.Command, prefix string, journaled, ephemeral bool) {
+	if journaled {
+		cliutil.Warner(cmd)(fmt.Sprintf("writes wait for a backup or journal at the source; under %q at the target, they wait only after you have run holdfast backup require there", prefix))
+	}
+	if ephemeral {
+		cliutil.Warner(cmd)(fmt.Sprintf("the mirror has copied keys that end with their session or lease; any that remain under %q become permanent, because only holdfast jobs switch deletes them", prefix))
+	}
+}
+
+// confirmRelease calls warnOfRelease, and asks for confirmation if ask is set.
 func confirmRelease(cmd *cobra.Command, c *client.Client, id string, ask bool) error {
 	mirrors, err := c.Mirrors(cmd.Context())
 	i := slices.IndexFunc(mirrors, func(m command.MirrorStatus) bool { return m.ID == id })
-	if i >= 0 && mirrors[i].Journaled {
-		cliutil.Warner(cmd)(fmt.Sprintf("at the owner, writes under %q wait for a backup or journal; here they wait only after you have run holdfast backup require", mirrors[i].Prefix))
+	if i >= 0 {
+		warnOfRelease(cmd, mirrors[i].Prefix, mirrors[i].Journaled, mirrors[i].Ephemeral)
 	}
 	switch {
 	case !ask:

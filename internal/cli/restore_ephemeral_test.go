@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestRestore_DoesNotMakeEphemeralKeysPermanent(t *testing.T) {
@@ -98,4 +99,49 @@ func TestJournalPrint_ShowsTTLs(t *testing.T) {
 	if r := succeed(t, "journal", "print", dir); !strings.Contains(r.out, "TTL 1h") {
 		t.Errorf("%+v", r)
 	}
+}
+
+func TestKVImport_ObjectsToAKeyThatMayBeEphemeral(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	const record = `{"key":"member","value":"","maybe_ephemeral":true}`
+	for strict, status := range []int{0, 1} {
+		t.Setenv(cliutil.StrictVariable, fmt.Sprint(strict))
+		if r := cli(t, record, "kv", "import"); r.status != status || !strings.Contains(r.err, "may end with its session") {
+			t.Errorf("%+v", r)
+		}
+	}
+	if r := cli(t, record, "kv", "import", "--force"); r.status != 0 {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestMirror_DoesNotSilentlyMakeEphemeralKeysPermanent(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "m/plain")
+	for _, behavior := range []string{"delete", "release"} {
+		id := strings.TrimSpace(succeed(t, "session", "create", "--behavior", behavior).out)
+		l.request("PUT", "/v1/kv/m/"+behavior+"?acquire="+id, "")
+	}
+	want := func(prefix string) {
+		t.Helper()
+		succeed(t, "kv", "list", prefix).wantOutput(t, prefix+"plain\n"+prefix+"release\n")
+	}
+	succeed(t, "mirror", "m/", "--id", "switched", "--to", "here/switched/")
+	succeed(t, "jobs", "switch", "switched")
+	want("switched/")
+
+	succeed(t, "backup", "set", "--to", filepath.Join(filepath.Dir(l.cfg.DataDir), "backup"))
+	succeed(t, "backup", "require", "m/")
+	succeed(t, "mirror", "m/", "--id", "ended", "--to", "here/ended/")
+	if r := succeed(t, "jobs", "end", "ended"); !strings.Contains(r.err, "backup require") || !strings.Contains(r.err, "permanent") {
+		t.Errorf("%+v", r)
+	}
+
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	consul := "consul://" + l.cfg.HTTP + "/m/"
+	succeed(t, "import", "--once", "--from", consul, "--prefix", "once/")
+	want("once/")
+	succeed(t, "import", "--id", "imported", "--from", consul, "--prefix", "imported/")
+	succeed(t, "jobs", "switch", "imported")
+	want("imported/")
 }

@@ -169,6 +169,9 @@ func (r *Request) skipsHeld(v command.View, from *command.Record) (bool, error) 
 		return false, lockedError(from.Key)
 	}
 	ephemeral, err := v.IsEphemeral(*from)
+	if errors.Is(err, command.ErrSessionNotFound) { // an edge cannot tell, and must not leave out an ordinary lock
+		return false, nil
+	}
 	if ephemeral && !r.Recurse {
 		refusal := command.ErrKeyLocked.With("%q ends with its session, but a copy would be permanent", from.Key)
 		refusal.Hint = "to keep its value, read it and write it to the other key"

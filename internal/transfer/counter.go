@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -77,10 +78,15 @@ type recipient struct {
 	source  bool               // the store is the source of a move
 	lacking command.Attributes // see Info.lacking
 	tally   *Counter
+	// ephemeral, if not nil, is set before an item is written that ends with its session.
+	ephemeral *atomic.Bool
 }
 
 // write applies a batch, and counts the outcome of each item.
 func (to recipient) write(ctx context.Context, b Batch) (Applied, error) {
+	if to.ephemeral != nil && hasEphemeral(b.Items) {
+		to.ephemeral.Store(true)
+	}
 	applied, err := to.Apply(ctx, b)
 	if err != nil {
 		return applied, err

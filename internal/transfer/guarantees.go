@@ -32,7 +32,45 @@ func (m *Mirror) sourceGuarantees() command.SourceGuarantees {
 	if !m.toInfo.TTLs { // a target below command.LevelFleets would drop them
 		return command.SourceGuarantees{}
 	}
-	return command.SourceGuarantees{LockPause: m.fromInfo.LockPause, Journaled: len(m.fromInfo.Journaled) > 0}
+	return command.SourceGuarantees{LockPause: m.fromInfo.LockPause, Journaled: len(m.fromInfo.Journaled) > 0, Ephemeral: m.ephemeral.Load()}
+}
+
+// Guarantees reports whether the source requires journals, and whether the mirror has copied keys that end
+// with their session. It is safe to call concurrently with Run.
+func (m *Mirror) Guarantees() (journaled, ephemeral bool) {
+	return m.journaled.Load(), m.ephemeral.Load()
+}
+
+func hasEphemeral(items []Item) bool {
+	return slices.ContainsFunc(items, func(it Item) bool { return it.Ephemeral })
+}
+
+// deleteEphemeral deletes the target's copies of the keys that end with their session, because nothing would
+// delete them after a switchover. It keeps a key that has got a session or lease at the target.
+func (m *Mirror) deleteEphemeral(ctx context.Context) error {
+	if len(m.ending) == 0 {
+		return nil
+	}
+	// Without a position, a mirror that is resumed instead of released copies the keys again.
+	if err := m.advance(ctx, nil, Cursor{Reached: m.cursor.At}); err != nil {
+		return err
+	}
+	to, err := m.to.Snapshot(ctx, SnapshotOptions{Live: true})
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	c := copier{to: m.recipient(), next: Batch{Mirror: m.ID, Expect: m.stored}}
+	return c.batching(ctx, func(ctx context.Context) error {
+		return to.lookUp(ctx, m.ending, false, func(items []Item) error {
+			for i := range items {
+				if it := &items[i]; !it.Deleted && !it.Held {
+					c.add(ctx, Item{Key: it.Key, Deleted: true}, it)
+				}
+			}
+			return ctx.Err()
+		})
+	})
 }
 
 // checkJournaled returns an error if some writes wait for journals at the source, but would not at the target.
@@ -47,7 +85,7 @@ func (m *Mirror) checkJournaled() error {
 	return nil
 }
 
-// handOverGuarantees is the last step before a switchover releases the target. The source's locks are known
+// handOverGuarantees prepares the target for its release by a switchover. The source's locks are known
 // by then, so the target needs a pause only if one of them is held.
 func (m *Mirror) handOverGuarantees(ctx context.Context) (err error) {
 	if m.fromInfo, err = m.from.Info(ctx); err != nil {

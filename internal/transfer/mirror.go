@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,6 +139,9 @@ type Mirror struct {
 	resyncTook  time.Duration // the duration of the last resync
 	needsResync bool          // the cursor cannot be trusted
 	locked      bool          // findLosses has found a locked key
+	ending      []string      // the keys that findLosses has found to end with their session
+	journaled   atomic.Bool   // see Guarantees
+	ephemeral   atomic.Bool
 	following   atomic.Bool
 	losses      atomic.Pointer[string]
 	meter       meter
@@ -169,7 +173,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 		case errors.Is(err, command.ErrCompacted):
 			m.requestResync("the source's history does not continue from the target's position (%v)", err)
 		case err == errReleased && m.Switch: // an earlier run released it, but stopped before reporting that
-			return cmp.Or(m.compare(ctx), m.findLosses(ctx, false))
+			return cmp.Or(m.compare(ctx, true), m.findLosses(ctx, false))
 		default:
 			return err
 		}
@@ -268,6 +272,8 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 
 func (m *Mirror) adopt(stored []byte) {
 	m.stored, m.cursor = stored, decodeCursor(stored)
+	m.journaled.Store(m.cursor.Journaled)
+	m.ephemeral.CompareAndSwap(false, m.cursor.Ephemeral)
 	m.rememberPosition()
 	m.meter.setApplied(m.cursor.At)
 	if m.cursor.At.Revision != 0 { // during a resync, keep the previous resync's result
@@ -285,11 +291,12 @@ func (m *Mirror) rememberPosition() {
 }
 
 func (m *Mirror) recipient() recipient {
-	return recipient{Store: m.to, lacking: m.toInfo.lacking(), tally: m.Counter}
+	return recipient{Store: m.to, lacking: m.toInfo.lacking(), tally: m.Counter, ephemeral: &m.ephemeral}
 }
 
 // advance atomically writes items and moves the target's cursor to next.
 func (m *Mirror) advance(ctx context.Context, items []Item, next Cursor) error {
+	m.ephemeral.CompareAndSwap(false, hasEphemeral(items))
 	next.Origins, next.SourceGuarantees = m.fromInfo.origins(), m.sourceGuarantees()
 	applied, err := m.recipient().write(ctx, Batch{Items: items, Mirror: m.ID, Expect: m.stored, Cursor: &next})
 	if err == nil {
@@ -401,12 +408,12 @@ func (m *Mirror) resync(ctx context.Context) error {
 	return m.advance(ctx, nil, Cursor{At: from.At, TTLs: m.carriesTTLs(), Incomplete: m.Counter.Counts().Refused > 0})
 }
 
-func (m *Mirror) compare(ctx context.Context) error {
-	t := Task{From: m.from, To: []Store{m.to}, Counter: m.Counter, Known: m.Known}
+func (m *Mirror) compare(ctx context.Context, switched bool) error {
+	t := Task{From: m.from, To: []Store{m.to}, Counter: m.Counter, Known: m.Known, switched: switched}
 	return t.Compare(ctx, SnapshotOptions{})
 }
 
-// Losses returns a note on the keys that a switchover has made permanent, or "" if there are none. It
+// Losses returns a note on the keys that a switchover has deleted or made permanent, or "" if there are none. It
 // is safe to call concurrently with Run.
 func (m *Mirror) Losses() string { return *cmp.Or(m.losses.Load(), new(string)) }
 
@@ -422,29 +429,42 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 		count uint64
 		first string
 	)
+	m.ending = nil
 	err = (&Task{}).eachSelected(ctx, from, func(items []Item) error {
 		for i := range items {
 			m.locked = m.locked || items[i].Held
-			if items[i].outlived(m.toInfo.lacking()) {
+			if items[i].Ephemeral {
+				m.ending = append(m.ending, strings.Clone(items[i].Key))
+			} else if items[i].outlived(m.toInfo.lacking()) {
 				count, first = count+1, cmp.Or(first, m.toInfo.Scope.Prefix+items[i].Key)
 			}
 		}
 		return nil
 	})
-	if err == nil && count > 0 {
-		if reject {
-			return command.ErrInvalidJob.With("the switchover would make keys permanent that have a session, lease or TTL at the source (%d, such as %q), and their locks could get a second holder: "+
-				"stop their clients and switch again, switch with --yes, or resume the job to keep mirroring", count, first)
-		}
-		note := fmt.Sprintf("keys that have lost their session, lease or TTL, and are now permanent at the target: %d, such as %q", count, first)
-		m.losses.Store(&note)
+	if err != nil {
+		return err
 	}
-	return err
+	var effects, notes []string
+	if n := len(m.ending); n > 0 {
+		key := m.toInfo.Scope.Prefix + m.ending[0]
+		effects = append(effects, fmt.Sprintf("delete the copies of keys that end with their session or lease (%d, such as %q)", n, key))
+		notes = append(notes, fmt.Sprintf("keys that end with their session or lease, and are left out at the target: %d, such as %q", n, key))
+	}
+	if count > 0 {
+		effects = append(effects, fmt.Sprintf("make keys permanent that have a session, lease or TTL at the source (%d, such as %q)", count, first))
+		notes = append(notes, fmt.Sprintf("keys that have lost their session, lease or TTL, and are now permanent at the target: %d, such as %q", count, first))
+	}
+	if reject && len(effects) > 0 {
+		return command.ErrInvalidJob.With("the switchover would %s, and their locks could get a second holder: "+
+			"stop their clients and switch again, switch with --yes, or resume the job to keep mirroring", strings.Join(effects, " and "))
+	}
+	m.losses.Store(new(strings.Join(notes, "; ")))
+	return nil
 }
 
 // switchOver releases the target if it equals the source.
 func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
-	if err := m.compare(ctx); err != nil {
+	if err := m.compare(ctx, false); err != nil {
 		return false, err
 	}
 	if n := m.Counter.Counts().Different; n > 0 {
@@ -455,6 +475,9 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	if err := m.handOverGuarantees(ctx); err != nil {
+		return false, err
+	}
+	if err := m.deleteEphemeral(ctx); err != nil {
 		return false, err
 	}
 	return true, m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID) })

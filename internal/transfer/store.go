@@ -53,7 +53,7 @@ type Item struct {
 	// Held is true if the key is locked by a session, is attached to an etcd lease, or has a TTL that
 	// the store does not report.
 	Held bool
-	// Ephemeral is true if the session that holds the key is known to delete it when it ends.
+	// Ephemeral is true if the key's session or lease is known to delete it when it ends.
 	Ephemeral bool
 }
 

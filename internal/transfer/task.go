@@ -18,6 +18,8 @@ type Task struct {
 	To      []Store
 	Counter *Counter
 	Known   Identities
+
+	switched bool // a comparison accepts that the target lacks the keys that end with their session
 }
 
 // UseRetry wraps the task's stores so that all their calls go through retry.
@@ -105,7 +107,9 @@ func (t *Task) compareOnce(ctx context.Context, look SnapshotOptions, from *Snap
 	rules := equalityOf(&fromInfo, &toInfo[0])
 	d := differ{from: from, to: to, equality: rules, tally: t.Counter, found: func(pairs []pair) error {
 		for _, p := range pairs {
-			t.Counter.add(rules.result(p, 0, command.OutcomeDifferent), 0)
+			if !t.switched || p.to != nil || !p.from.Ephemeral {
+				t.Counter.add(rules.result(p, 0, command.OutcomeDifferent), 0)
+			}
 		}
 		return ctx.Err()
 	}}

@@ -3,7 +3,6 @@ package subset
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -36,15 +35,13 @@ func (v *View) Session(id string) (command.Session, error) {
 	return sessionOf(e)
 }
 
-// IsEphemeral reports whether a session of the site with command.BehaviorDelete holds the record.
+// IsEphemeral reports whether a session of the site with command.BehaviorDelete holds the record. It returns
+// command.ErrSessionNotFound if any other session does.
 func (v *View) IsEphemeral(rec command.Record) (bool, error) {
 	if rec.Session == "" {
 		return false, nil
 	}
 	s, err := v.Session(rec.Session)
-	if errors.Is(err, command.ErrSessionNotFound) {
-		return false, nil
-	}
 	return s.Behavior == command.BehaviorDelete, err
 }
 

@@ -143,6 +143,7 @@ func TestView_ReadsTheCatalog(t *testing.T) {
 	}
 	must(t, errorOf(v.Session("s1")))
 	wantError(t, errorOf(v.Session("s3")), command.ErrSessionNotFound)
+	wantError(t, errorOf(v.IsEphemeral(command.Record{Session: "s3"})), command.ErrSessionNotFound)
 	wantError(t, errorOf(v.LineageAt(3)), command.ErrNotOnEdge)
 	if l, err := v.LineageAt(4); err != nil || l != (command.Lineage{1}) {
 		t.Errorf("lineage %x: %v", l, err)

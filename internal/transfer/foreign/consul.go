@@ -65,8 +65,37 @@ type consulEntry struct {
 	Namespace, Partition string
 }
 
-func (e *consulEntry) item() transfer.Item {
-	return transfer.Item{Key: e.Key, Value: e.Value, Flags: e.Flags, Revision: e.ModifyIndex, Held: e.Session != ""}
+// consulSession is a session, as encoded in Consul's API and in its snapshots.
+type consulSession struct {
+	ID       string
+	Behavior command.Behavior
+}
+
+// item converts the entry, given the behavior of each session by its ID.
+func (e *consulEntry) item(sessions map[string]command.Behavior) transfer.Item {
+	return transfer.Item{
+		Key: e.Key, Value: e.Value, Flags: e.Flags, Revision: e.ModifyIndex,
+		Held: e.Session != "", Ephemeral: sessions[e.Session] == command.BehaviorDelete,
+	}
+}
+
+// sessions returns the behavior of each session that the token may read. The keys of any other session count
+// as ordinary locks.
+func (c *consul) sessions(ctx context.Context) (map[string]command.Behavior, error) {
+	res, err := c.do(ctx, http.MethodGet, "/v1/session/list?consistent", nil)
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close()
+	all := map[string]command.Behavior{}
+	switch res.StatusCode {
+	case http.StatusOK:
+		err = eachListed(c.link, json.NewDecoder(res.Body), func(s consulSession) error { all[s.ID] = s.Behavior; return nil })
+	case http.StatusForbidden, http.StatusNotFound:
+	default:
+		err = c.failure(res, responseText(res))
+	}
+	return all, err
 }
 
 func (c *consul) do(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
@@ -174,13 +203,21 @@ func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
 // consistent state.
 func (c *consul) Snapshot(ctx context.Context, _ transfer.SnapshotOptions) (*transfer.Snapshot, error) {
 	var (
-		at   transfer.Position
-		keys uint64
+		at       transfer.Position
+		keys     uint64
+		sessions map[string]command.Behavior // read at the first locked key
 	)
 	spool, err := transfer.NewSpool(c.dir, func(add func(transfer.Item) error) (err error) {
 		add = c.names.Adding(distinct(add))
 		at, _, err = c.read(ctx, c.names.Prefix, "&recurse", func(d *json.Decoder) error {
-			return eachListed(c.link, d, func(e consulEntry) error { keys++; return add(e.item()) })
+			return eachListed(c.link, d, func(e consulEntry) (err error) {
+				if keys++; e.Session != "" && sessions == nil {
+					if sessions, err = c.sessions(ctx); err != nil {
+						return err
+					}
+				}
+				return add(e.item(sessions))
+			})
 		})
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
@@ -24,6 +25,7 @@ const (
 
 	consulRegistration = 0
 	consulKey          = 2
+	consulSessionKind  = 3
 
 	// consulDefault is the name of the default namespace and partition in Consul Enterprise.
 	consulDefault = "default"
@@ -32,7 +34,7 @@ const (
 // consulKinds names the other kinds of records that users create. All remaining kinds are internal
 // to Consul.
 var consulKinds = map[byte]string{
-	3: "sessions", 7: "prepared queries", 12: "intentions", 17: "ACL tokens", 19: "ACL policies", 22: "config entries", 23: "ACL roles",
+	7: "prepared queries", 12: "intentions", 17: "ACL tokens", 19: "ACL policies", 22: "config entries", 23: "ACL roles",
 }
 
 // IsConsulSnapshot reports whether r starts like a file written by "consul snapshot save". It
@@ -91,6 +93,7 @@ func readConsulState(r *bufio.Reader, add func(transfer.Item) error, left leftov
 	if err := d.Decode(&struct{ LastIndex uint64 }{}); err != nil {
 		return err
 	}
+	sessions := map[string]command.Behavior{} // Consul writes them before the keys
 	for {
 		kind, err := r.ReadByte()
 		switch {
@@ -105,8 +108,13 @@ func readConsulState(r *bufio.Reader, add func(transfer.Item) error, left leftov
 			if partition, namespace := cmp.Or(e.Partition, consulDefault), cmp.Or(e.Namespace, consulDefault); partition != consulDefault || namespace != consulDefault {
 				left.add("keys in other namespaces", partition+"/"+namespace+"/"+e.Key)
 			} else {
-				err = add(e.item())
+				err = add(e.item(sessions))
 			}
+		case kind == consulSessionKind:
+			var s consulSession
+			err = d.Decode(&s)
+			sessions[s.ID] = s.Behavior
+			left.add("sessions", "")
 		case kind == consulRegistration:
 			var reg struct{ Service *struct{ ID string } }
 			if err = d.Decode(&reg); reg.Service != nil {

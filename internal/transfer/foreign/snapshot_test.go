@@ -29,7 +29,7 @@ func must(t *testing.T, err error) {
 type state map[string]string
 
 func (s state) add(it transfer.Item) error {
-	if s[it.Key] = fmt.Sprintf("%q %d %v", it.Value, it.Flags, it.Held); it.Deleted {
+	if s[it.Key] = fmt.Sprintf("%q %d %v", it.Value, it.Flags, it.Held && it.Ephemeral); it.Deleted {
 		delete(s, it.Key)
 	}
 	return nil
@@ -47,6 +47,7 @@ func consulSnapshot(t *testing.T, spoil func([]byte) []byte) []byte {
 	}{
 		{0, object{"Node": "n", "Service": nil}}, {0, object{"Node": "n", "Service": object{"ID": "web", "Tags": []string{"a"}}}},
 		{6, []object{{"Vec": []float64{0.5}}}}, {17, object{"CreateTime": time.Now()}}, {42, []byte{1, 2}}, {29, nil},
+		{3, object{"ID": "s", "Behavior": "delete"}},
 		{2, object{"Key": "a", "Value": []byte{0, 0xff}, "Flags": uint64(1<<64 - 1), "LockIndex": 1, "Session": "s", "ModifyIndex": 5}},
 		{2, object{"Key": "a", "Value": []byte("other"), "Namespace": "staging", "Partition": "default"}},
 		{2, object{"Key": "a", "Value": []byte("other"), "Namespace": "default", "Partition": "eu"}},
@@ -71,7 +72,7 @@ func TestReadConsulSnapshot_ReadsKeysAndRejectsCorruption(t *testing.T) {
 	whole, keys := consulSnapshot(t, bytes.Clone), state{}
 	left, err := ReadConsulSnapshot(bytes.NewReader(whole), keys.add)
 	const want = `map[a:"\x00\xff" 18446744073709551615 true folder/:"" 0 false] [ACL tokens are not copied: 1 ` +
-		`keys in other namespaces are not copied: 2 (default/staging/a, eu/default/a) services are not copied: 1 (web)] <nil>`
+		`keys in other namespaces are not copied: 2 (default/staging/a, eu/default/a) services are not copied: 1 (web) sessions are not copied: 1] <nil>`
 	if got := fmt.Sprint(keys, left, err); got != want || !IsConsulSnapshot(bytes.NewReader(whole)) {
 		t.Error(got)
 	}

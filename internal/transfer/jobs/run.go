@@ -279,6 +279,9 @@ func (r *run) progress() command.JobProgress {
 	if r.mirror != nil && r.mirror.Losses() != "" {
 		p.Notes = append(slices.Clip(p.Notes), r.mirror.Losses())
 	}
+	if r.mirror != nil {
+		p.Journaled, p.Ephemeral = r.mirror.Guarantees()
+	}
 	if r.failing > 0 {
 		p.State = command.JobWaiting
 	}
