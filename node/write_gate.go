@@ -160,6 +160,9 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	if wg.restoring.Load() && mayChangeLocks(w) {
 		return errRestoring
 	}
+	if w.Grows && wg.state.Revision() == 0 { // undo needs a revision before the first key
+		return command.ErrNotLeader.With("the new cluster has not recorded itself yet")
+	}
 	if err := checkLevel(wg.state, w.Level); err != nil {
 		return err
 	}
