@@ -139,7 +139,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	}
 	never := func() error {
 		return problem.New("start the node as before, or set --join to a node of the new home site",
-			"nothing was changed: %s and the data directory are both in epoch %d, so no other site has been promoted", join, epoch)
+			"nothing was changed: %s is in epoch %d and the data directory in epoch %d, so no other site has been promoted since", join, epoch, id.Epoch)
 	}
 	if len(theirs) == 0 {
 		return r, never()
