@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"net/http"
 	"strings"
 	"time"
 
@@ -39,7 +40,7 @@ func (c *Client) Edges(ctx context.Context, f EdgeFilter) (command.Edges, Meta, 
 // [command.ErrUnknownEdge] if there is no such edge, [command.ErrEdgeUnreachable] if it is not connected or
 // does not respond, and [command.ErrEdgeTooOld] if it or its relay runs an older version.
 func (c *Client) EdgeStatus(ctx context.Context, name string) (command.EdgeStatus, Meta, error) {
-	return inspectEdge[command.EdgeStatus](ctx, c, name, "status", 0)
+	return inspectEdge[command.EdgeStatus](ctx, c, name, "status", func(*request) {})
 }
 
 // EdgeLog returns the last lines of the log of the edge with the given name, at most 100 if lines is 0.
@@ -50,18 +51,36 @@ func (c *Client) EdgeLog(ctx context.Context, name string, lines int) (command.E
 	if lines < 0 {
 		return command.EdgeLog{}, Meta{}, errors.New("the number of lines is negative")
 	}
-	return inspectEdge[command.EdgeLog](ctx, c, name, "log", uint64(lines))
+	return inspectEdge[command.EdgeLog](ctx, c, name, "log", func(r *request) { r.query.SetNonZero("limit", uint64(lines)) })
+}
+
+// EdgeSetAside lists, reads or deletes the files in which an edge has saved changes that the cluster
+// lost. It returns [command.ErrKeyNotFound] if the requested file does not exist, and the errors of [Client.EdgeStatus].
+//
+// The names of the files come from a remote host, so check them before you use them in a path.
+func (c *Client) EdgeSetAside(ctx context.Context, name string, req command.SetAsideRequest) (command.SetAsideFiles, Meta, error) {
+	if strings.Contains(req.File, "/") || req.File == "" && req.Delete {
+		return command.SetAsideFiles{}, Meta{}, command.ErrKeyNotFound.With("%q is not the name of a file", req.File)
+	}
+	return inspectEdge[command.SetAsideFiles](ctx, c, name, "set-aside", func(r *request) {
+		if req.Delete {
+			r.method, r.path, r.write = http.MethodPut, r.path+"/"+req.File+"/delete", true
+		} else if req.File != "" {
+			r.path += "/" + req.File
+			r.query.SetNonZero("from", req.Offset)
+		}
+	})
 }
 
 // edgeWait is how long a server may wait for an edge's response.
 const edgeWait = 30 * time.Second
 
-func inspectEdge[T any](ctx context.Context, c *Client, name, part string, limit uint64) (result T, meta Meta, err error) {
+func inspectEdge[T any](ctx context.Context, c *Client, name, part string, adjust func(*request)) (result T, meta Meta, err error) {
 	if name == "" || strings.Contains(name, "/") {
 		return result, meta, command.ErrUnknownEdge.With("%q", name)
 	}
 	r := getRequest(edgesPath + "/" + name + "/" + part)
-	r.query.SetNonZero("limit", limit)
+	adjust(&r)
 	r.wait = edgeWait
 	if result, meta, err = call[T](ctx, c, r); hasCode(err, "method_not_allowed") || hasCode(err, "unknown_path") {
 		err = command.ErrCommandLevel.With("the server runs a version that cannot pass requests on to edges")

@@ -37,10 +37,34 @@ type EdgeInquiry struct {
 	Name, ID string
 	// Lines is the number of log lines to return.
 	Lines int `json:",omitempty"`
+	// SetAside, if set, asks about the edge's set-aside files instead of its status and log.
+	SetAside *SetAsideRequest `json:",omitempty"`
+}
+
+// SetAsideRequest lists an edge's set-aside files. If File is set, it first reads that file from Offset,
+// or deletes it.
+type SetAsideRequest struct {
+	File   string
+	Offset uint64
+	Delete bool
+}
+
+// SetAsideFiles is the response to a SetAsideRequest.
+type SetAsideFiles struct {
+	Files []SetAsideFile
+	// Data is the next part of the requested file. It is empty at the end of the file.
+	Data []byte `json:",omitempty"`
+}
+
+// SetAsideFile describes a file with changes that the cluster may have lost.
+type SetAsideFile struct {
+	Name string
+	Size uint64
 }
 
 // EdgeInspection is an edge's response to an EdgeInquiry.
 type EdgeInspection struct {
-	Status EdgeStatus
-	Log    EdgeLog
+	Status   EdgeStatus
+	Log      EdgeLog
+	SetAside SetAsideFiles `json:",omitzero"`
 }

@@ -29,8 +29,8 @@ func (noEdges) RemoveEdge(_ context.Context, name string) error {
 	return command.ErrNoTarget.With("no edge is named %q", name)
 }
 
-func (noEdges) InspectEdge(_ context.Context, name string, _ int) (command.EdgeInspection, error) {
-	return command.EdgeInspection{}, command.ErrUnknownEdge.With("%q", name)
+func (noEdges) InspectEdge(_ context.Context, q command.EdgeInquiry) (command.EdgeInspection, error) {
+	return command.EdgeInspection{}, command.ErrUnknownEdge.With("%q", q.Name)
 }
 
 // getEdges serves GET /v1/edges.

@@ -149,7 +149,8 @@ func (r *fakeRegistry) Edges(ctx context.Context, sites string) (command.Edges, 
 	return command.Edges{Edges: edges}, nil
 }
 
-func (r *fakeRegistry) InspectEdge(_ context.Context, name string, _ int) (result command.EdgeInspection, _ error) {
+func (r *fakeRegistry) InspectEdge(_ context.Context, q command.EdgeInquiry) (result command.EdgeInspection, _ error) {
+	name := q.Name
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	i := slices.IndexFunc(r.edges, func(e command.Edge) bool { return e.Name == name })

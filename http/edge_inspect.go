@@ -12,16 +12,17 @@ import (
 // defaultEdgeLogLines is the number of lines of an edge's log that a request without a limit gets.
 const defaultEdgeLogLines = 100
 
-// edgeName returns the NAME in the path /v1/edges/NAME/status or /v1/edges/NAME/log.
+// edgeName returns the NAME in a path below /v1/edges/NAME/.
 func (x *exchange) edgeName() string {
 	name, _, _ := strings.Cut(strings.TrimPrefix(x.r.URL.Path, edgesPath+"/"), "/")
 	return name
 }
 
-// inspectEdge asks the edge that the path names for its status and for the last lines of its log.
-func (x *exchange) inspectEdge(lines int) (result command.EdgeInspection, err error) {
+// inspectEdge passes an inquiry to the edge that the path names.
+func (x *exchange) inspectEdge(q command.EdgeInquiry) (result command.EdgeInspection, err error) {
+	q.Name = x.edgeName()
 	err = x.whileAuthorized(x.r.Context(), func(ctx context.Context) (err error) {
-		result, err = x.s.cfg.Edges.InspectEdge(ctx, x.edgeName(), lines)
+		result, err = x.s.cfg.Edges.InspectEdge(ctx, q)
 		return err
 	})
 	st := x.s.status.Status()
@@ -31,7 +32,7 @@ func (x *exchange) inspectEdge(lines int) (result command.EdgeInspection, err er
 
 // getEdgeStatus serves GET /v1/edges/NAME/status.
 func (s *Server) getEdgeStatus(x *exchange) error {
-	result, err := x.inspectEdge(0)
+	result, err := x.inspectEdge(command.EdgeInquiry{})
 	if err != nil {
 		return err
 	}
@@ -57,10 +58,29 @@ func (s *Server) getEdgeLog(x *exchange) error {
 		}
 	}
 	n := int(min(cmp.Or(limit, defaultEdgeLogLines), command.MaxEdgeLogLines))
-	result, err := x.inspectEdge(n)
+	result, err := x.inspectEdge(command.EdgeInquiry{Lines: n})
 	if err != nil {
 		return err
 	}
 	lines := result.Log.Lines
 	return x.replyValue(&command.EdgeLog{Lines: orNone(lines[max(len(lines)-n, 0):])})
+}
+
+// edgeSetAside serves the routes below /v1/edges/NAME/set-aside. They need the same permission as a
+// snapshot, because a kept replica has tokens too.
+func (s *Server) edgeSetAside(x *exchange) error {
+	offset, err := x.q.number(paramFrom)
+	if err != nil {
+		return err
+	}
+	req := command.SetAsideRequest{Offset: offset, Delete: x.r.Method == nethttp.MethodPut}
+	if parts := strings.Split(strings.TrimPrefix(x.r.URL.Path, edgesPath+"/"), "/"); len(parts) > 2 {
+		req.File = parts[2]
+	}
+	result, err := x.inspectEdge(command.EdgeInquiry{SetAside: &req})
+	if err != nil {
+		return err
+	}
+	result.SetAside.Files = orNone(result.SetAside.Files)
+	return x.replyValue(&result.SetAside)
 }

@@ -161,13 +161,18 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/edges/:name/status":  "",
 	"GET /v1/edges/:name/log":     "~limit",
 	"DELETE /v1/edges/*name":      "",
-	"GET /v1/multiplex":           "",
-	"GET /v1/openapi.json":        "not checked",
-	"GET /healthz":                "not checked",
-	"GET /readyz":                 "not checked",
-	"GET /metrics":                "not checked",
-	"GET /":                       "not checked",
-	"GET /ui/*file":               "not checked",
+
+	"GET /v1/edges/:name/set-aside":            "",
+	"GET /v1/edges/:name/set-aside/:id":        "~from",
+	"PUT /v1/edges/:name/set-aside/:id/delete": "",
+
+	"GET /v1/multiplex":    "",
+	"GET /v1/openapi.json": "not checked",
+	"GET /healthz":         "not checked",
+	"GET /readyz":          "not checked",
+	"GET /metrics":         "not checked",
+	"GET /":                "not checked",
+	"GET /ui/*file":        "not checked",
 }
 
 // stubBackups implements just enough of Backups for a request to reach the code that reads its

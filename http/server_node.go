@@ -100,8 +100,8 @@ type EdgeRegistry interface {
 	Edges(ctx context.Context, sites string) (command.Edges, error)
 	// RemoveEdge permanently removes the edge with the given name.
 	RemoveEdge(ctx context.Context, name string) error
-	// InspectEdge asks the edge with the given name for its status and for the last lines of its log.
-	InspectEdge(ctx context.Context, name string, lines int) (command.EdgeInspection, error)
+	// InspectEdge passes an inquiry to the edge that it names, and returns the response.
+	InspectEdge(ctx context.Context, q command.EdgeInquiry) (command.EdgeInspection, error)
 }
 
 // EdgeNode is the part of a node that only an edge has.

@@ -282,11 +282,11 @@ func (n *Node) Edges(ctx context.Context, sites string) (command.Edges, error) {
 	return n.roster.edges.survey.selected(ctx, sites)
 }
 
-// InspectEdge asks the edge with the given name for its status and for the last lines of its log. The
+// InspectEdge passes an inquiry to the edge that it names, and returns the response. The
 // inquiry travels on the link that the edge has opened. It works without a leader. Its errors are
 // command.ErrUnknownEdge, command.ErrEdgeUnreachable, command.ErrEdgeTooOld and command.ErrCommandLevel.
-func (n *Node) InspectEdge(ctx context.Context, name string, lines int) (command.EdgeInspection, error) {
-	return n.roster.edges.InspectEdge(ctx, name, lines)
+func (n *Node) InspectEdge(ctx context.Context, q command.EdgeInquiry) (command.EdgeInspection, error) {
+	return n.roster.edges.InspectEdge(ctx, q)
 }
 
 // Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no

@@ -32,7 +32,8 @@ type memberInquiry struct {
 }
 
 // InspectEdge implements [Node.InspectEdge].
-func (er *edgeRegistry) InspectEdge(ctx context.Context, name string, lines int) (result command.EdgeInspection, _ error) {
+func (er *edgeRegistry) InspectEdge(ctx context.Context, inquiry command.EdgeInquiry) (result command.EdgeInspection, _ error) {
+	name := inquiry.Name
 	stored, err := er.stored(name)
 	if err != nil {
 		return result, err
@@ -51,7 +52,11 @@ func (er *edgeRegistry) InspectEdge(ctx context.Context, name string, lines int)
 	if !report.Connected() {
 		return result, errNotConnected(name, report, reports.Silent)
 	}
-	q := memberInquiry{command.EdgeInquiry{Name: name, ID: stored.ID, Lines: lines}, reports.ByID[stored.ID].Member}
+	if inquiry.SetAside != nil && report.Cloned { // successive requests could reach different hosts
+		return result, command.ErrEdgeUnreachable.With("several hosts use the name %s, so its files cannot be told apart", name)
+	}
+	inquiry.ID = stored.ID
+	q := memberInquiry{inquiry, reports.ByID[stored.ID].Member}
 	// Remote sites may be unable to reach each other, so the leader passes the inquiry on.
 	next := q.Member
 	if leader := er.cluster.leaderID(); next != er.id && leader != er.id && leader != "" {

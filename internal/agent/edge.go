@@ -171,8 +171,8 @@ func (r *edgeRun) newEdge() error {
 		Listener: conns.listener(listener), Dial: conns.dialer(dial), HasCertificate: r.certificates.present,
 		Paused: r.info.identity.Paused, SavePaused: r.dir.SetPaused, Problem: r.problem,
 		Siblings: r.loadSiblings(), SaveSiblings: r.saveSiblings, SetAside: r.setLossAside,
-		KeepReplica: func() { keepReplica(r.log, r.replica.Path()) },
-		RecentLog:   r.host.Loggers.recent.last, ReplicaStatus: func() command.ReplicaStatus { return apiEdge{r.edge, r}.ReplicaStatus() },
+		KeepReplica: func() { keepReplica(r.log, r.replica.Path()) }, SetAsideFiles: r.serveSetAside,
+		RecentLog: r.host.Loggers.recent.last, ReplicaStatus: func() command.ReplicaStatus { return apiEdge{r.edge, r}.ReplicaStatus() },
 		VerifyPeriod: cfg.ScrubPeriod, AskLeader: cfg.AskLeader, HomeClock: r.clock(), Clock: r.host.Clock, Log: r.log,
 	})
 	r.api = http.New(http.Config{
@@ -265,7 +265,10 @@ func (r *edgeRun) problem() string {
 	if r.cfg.TLS.HasSecret() {
 		return secretAtEdgeWarning
 	}
-	return setAsideProblem(r.cfg.DataDir)
+	if problem := setAsideProblem(r.cfg.DataDir); problem != "" {
+		return problem + ", even under prefixes withdrawn since; run holdfast edges collect"
+	}
+	return ""
 }
 
 // enforcePeerRules closes the edge's connections that --allow-nodes or the cluster's TLS setting no

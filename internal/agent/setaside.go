@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/subset"
@@ -149,6 +151,42 @@ func (w *asideWatch) problem(dir string) string {
 	}
 	text, _ := w.last.Load().(string)
 	return text
+}
+
+// asidePart is the size of the parts in which a set-aside file is sent. One must cross a slow link before the
+// inquiry times out.
+const asidePart = 32 << 10
+
+// serveSetAside implements edge.Config.SetAsideFiles.
+func (r *nodeRun) serveSetAside(req command.SetAsideRequest) (result command.SetAsideFiles, err error) {
+	dir := r.cfg.DataDir
+	switch path := filepath.Join(dir, req.File); {
+	case req.File == "" && !req.Delete:
+	case !slices.Contains(asideNames(dir), req.File):
+		err = command.ErrKeyNotFound.With("%s has no set-aside file %.100q", r.cfg.Node, req.File)
+	case req.Delete:
+		r.log.Warn("deleting a set-aside file at an operator's request", "file", path)
+		err = errors.Join(os.Remove(path), atomicfile.Sync(dir))
+	default:
+		result.Data, err = readPart(path, req.Offset)
+	}
+	for _, name := range asideNames(dir) {
+		info, err := os.Stat(filepath.Join(dir, name))
+		if err != nil {
+			return result, err
+		}
+		result.Files = append(result.Files, command.SetAsideFile{Name: name, Size: uint64(info.Size())})
+	}
+	return result, err
+}
+
+func readPart(path string, offset uint64) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.NewSectionReader(f, int64(min(offset, 1<<62)), asidePart))
 }
 
 // eraseSetAside deletes the set-aside files of an edge that has been removed, and may keep no keys.

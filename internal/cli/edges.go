@@ -44,7 +44,7 @@ exit status is 1 if there are any.`,
 	cmd.Flags().StringVar(&filter.Site, "site", "", "sites whose edges are listed: names, patterns such as 'shop-*' or labels such as region=north, separated by commas")
 	cmd.Flags().Uint64Var(&filter.Behind, "behind", 0, "list only the edges that lack this `revision`, and fail if there are any")
 	cmd.Flags().BoolVar(&all, "all", false, "list every edge, however many sites there are")
-	cmd.AddCommand(newEdgesStatus(), newEdgesLog(), newEdgesRemove())
+	cmd.AddCommand(newEdgesStatus(), newEdgesLog(), newEdgesCollect(), newEdgesRemove())
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if filter.Behind == 0 && cmd.Flags().Changed("behind") {
 			return problem.New("use 1 or more", "--behind 0 is not a revision")

@@ -73,7 +73,7 @@ var declaredCommands = map[string]commandFlags{
 	"operator join-token list": {}, "operator join-token revoke": {},
 	"acl mode": {}, "operator advance-revision": {}, "operator lock-pause": {}, "operator tls": {}, "operator transfer-leader": {notEmpty: "id"},
 	"replica pause": {}, "replica resume": {}, "replica status": {}, "replicas": {}, "sites": {}, "status": {},
-	"edges": {}, "edges remove": {}, "edges log": {}, "edges status": {}, "sites set": {}, "sites unset": {}, "sites policies": {}, "sites label": {},
+	"edges": {}, "edges remove": {}, "edges log": {}, "edges collect": {}, "edges status": {}, "sites set": {}, "sites unset": {}, "sites policies": {}, "sites label": {},
 	"kv sync": {notEmpty: "await journaled exclude"}, "kv pull": {notEmpty: "exclude mode"}, "kv load": {notEmpty: "await journaled"}, "kv render": {notEmpty: "output"},
 	"operator readmit": {notEmpty: "node"}, "operator readmit list": {}, "operator readmit cancel": {},
 	"doctor": {}, "support-bundle": {}, "version": {},

@@ -54,6 +54,8 @@ type Config struct {
 	SetAside func(head subset.Head, l *subset.Loss) error
 	// KeepReplica, which may be nil, preserves the file of a corrupt replica that is about to be replaced.
 	KeepReplica func()
+	// SetAsideFiles serves an operator's request for the files of SetAside and KeepReplica.
+	SetAsideFiles func(command.SetAsideRequest) (command.SetAsideFiles, error)
 	// Problem, which may be nil, returns a fault of this node that the cluster's operators should see.
 	Problem func() string
 	// ReplicaStatus returns the status that the edge's HTTP API serves, and RecentLog up to n of the last

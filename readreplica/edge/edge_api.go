@@ -273,7 +273,7 @@ func (e *Edge) RemovePeer(context.Context, string, string) error { return notOnE
 func (e *Edge) RemoveEdge(context.Context, string) error { return notOnEdge("remove an edge") }
 
 // InspectEdge fails on an edge.
-func (e *Edge) InspectEdge(context.Context, string, int) (command.EdgeInspection, error) {
+func (e *Edge) InspectEdge(context.Context, command.EdgeInquiry) (command.EdgeInspection, error) {
 	return command.EdgeInspection{}, notOnEdge("pass a request on to an edge")
 }
 

@@ -157,9 +157,13 @@ func (e *Edge) answerInquiries(ctx context.Context, u *upstream) {
 }
 
 // inspect answers an inquiry for this edge, or passes it on to the edge that it names.
-func (e *Edge) inspect(ctx context.Context, q command.EdgeInquiry) (result command.EdgeInspection, _ error) {
+func (e *Edge) inspect(ctx context.Context, q command.EdgeInquiry) (result command.EdgeInspection, err error) {
 	if q.ID != e.cfg.Self.ID {
 		return e.server.Inspect(ctx, q)
+	}
+	if q.SetAside != nil {
+		result.SetAside, err = e.cfg.SetAsideFiles(*q.SetAside)
+		return result, err
 	}
 	s := e.Status()
 	result.Status.EdgeSelfReport = command.EdgeSelfReport{

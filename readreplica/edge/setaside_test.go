@@ -224,7 +224,36 @@ func TestRollback_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
 				if strings.Contains(members+n1.reports()[h.name].Problem, "set-aside-") == c.noRollback {
 					w.Error("the home site does not know whether there is a file")
 				}
+				if c.edge {
+					n1.collect(h)
+				}
 			})
 		})
 	}
+}
+
+// collect checks that a member can fetch and delete an edge's set-aside files, and no others.
+func (h *host) collect(e *host) {
+	w := h.w
+	ask := func(req command.SetAsideRequest) command.SetAsideFiles {
+		result, _, err := h.kv().EdgeSetAside(w.ctx, e.name, req)
+		w.must(err)
+		return result
+	}
+	for _, remove := range []bool{false, true} {
+		if _, _, err := h.kv().EdgeSetAside(w.ctx, e.name, command.SetAsideRequest{File: "replica.db", Delete: remove}); !errors.Is(err, command.ErrKeyNotFound) {
+			w.Errorf("a request for the replica returns %v", err)
+		}
+	}
+	for _, file := range ask(command.SetAsideRequest{}).Files {
+		var got []byte
+		for uint64(len(got)) < file.Size {
+			got = append(got, ask(command.SetAsideRequest{File: file.Name, Offset: uint64(len(got))}).Data...)
+		}
+		if want, err := os.ReadFile(filepath.Join(e.cfg.DataDir, file.Name)); !bytes.Equal(got, want) {
+			w.Errorf("the copy of %s differs: %v", file.Name, err)
+		}
+		ask(command.SetAsideRequest{File: file.Name, Delete: true})
+	}
+	w.within(time.Minute, "the edge has no files left", func() bool { return h.reports()[e.name].Problem == "" })
 }
