@@ -318,10 +318,14 @@ func (r *Reader) evaluate(fn func(command.View) error) (revision, oldest uint64,
 }
 
 // unknownContact is the time since the last contact that a learner or an edge reports after a
-// restart, until it hears from the leader. Consul's clients take that time as the staleness, and it
+// restart, until it has a freshness proof. Consul's clients take that time as the staleness, and it
 // has no value for "unknown". No clock on the host can prove how long the node was off: a host
 // without a clock battery often continues from the time at which it stopped.
 const unknownContact = 100 * 365 * 24 * time.Hour
+
+// contactSlack is how far the staleness of a learner or an edge may exceed its last contact before it is
+// reported as the last contact. Heartbeats can arrive while entries do not.
+const contactSlack = 3 * time.Second
 
 func (r *Reader) info(asOf node.Instant, known bool) command.ReadInfo {
 	self := r.node.Self()
@@ -329,11 +333,13 @@ func (r *Reader) info(asOf node.Instant, known bool) command.ReadInfo {
 	info.History, info.WrongCluster = r.node.Divergences(), !info.KnownLeader && r.node.WrongCluster()
 	contact, heard := r.node.LastContact()
 	if known {
-		info.Staleness = age(asOf, r.clock)
+		if info.Staleness = age(asOf, r.clock); info.Staleness > contact+contactSlack && r.node.Learner() {
+			contact = info.Staleness
+		}
 	} else {
 		info.FreshAsOf = r.FreshAsOf()
 		switch {
-		case heard || r.state.LastCertified().IsZero():
+		case heard && !r.node.Learner(), r.state.LastCertified().IsZero():
 		case r.node.Learner() || info.FreshAsOf.IsZero():
 			contact = unknownContact
 		default: // the last contact was before the restart
