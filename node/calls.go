@@ -50,6 +50,7 @@ const (
 	methodClaim           uint8 = 55  // claim -> nothing; between possible seeds of a new home site
 	methodBuild           uint8 = 54  // buildRequest -> 1 once the restored state is built, else 0
 	methodRestart         uint8 = 60  // nothing -> nothing; sent by the leader when replication is stalled
+	methodOfferLineage    uint8 = 61  // nothing or lineage -> nothing or the revision to compare; sent by the leader
 	methodClaimTask       uint8 = 70  // taskClaim -> whether the lease is granted; leader only
 	methodTasks           uint8 = 71  // nothing -> []command.Duty; leader only
 	methodAckJournal      uint8 = 72  // namedAck -> revision that writers wait for; leader only
@@ -110,7 +111,7 @@ func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, er
 }
 
 // voterOnlyMethods lists the methods that a peer with a learner's certificate may not call.
-var voterOnlyMethods = []uint8{methodPromise, methodFetch, methodTransfer, methodRemove, methodRemoveEdge, methodAssessLeader, methodReserveTerm, methodPromote, methodClaim, methodTraceEntry, methodRestart}
+var voterOnlyMethods = []uint8{methodPromise, methodFetch, methodTransfer, methodRemove, methodRemoveEdge, methodAssessLeader, methodReserveTerm, methodPromote, methodClaim, methodTraceEntry, methodRestart, methodOfferLineage}
 
 // answer authorizes a request and routes it to the component that serves its method.
 func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
@@ -157,6 +158,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return encodeResult(sitesAnswer{Sites: sites, Revision: revision}, err)
 	case methodFetch:
 		return nil, n.transfers.fetch(ctx, from.ID)
+	case methodOfferLineage:
+		return n.verifier.answerOffer(from.ID, req)
 	case methodLineage:
 		return n.verifier.answerLineage(req)
 	case methodDecided:

@@ -2,8 +2,11 @@ package node
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -95,4 +98,59 @@ func (vf *verifier) writtenInOutage(ctx context.Context, member string, revision
 // resulting error.
 func (vf *verifier) historyLost(revision uint64) error {
 	return vf.fence.markAhead(fmt.Sprintf("revision %d of %s is not in the cluster's history", revision, vf.cfg.Self.Name))
+}
+
+// offerPeriod is how often the leader offers its lineage to a learner that sends no probes.
+const offerPeriod = 2 * time.Second
+
+// offerLineages lets a learner follow a leader that it cannot call, as when a firewall admits connections
+// in only one direction. It returns when the node stops.
+func (vf *verifier) offerLineages() {
+	retry.Every(vf.ctx, offerPeriod, func() {
+		if !vf.cluster.isLeader() {
+			return
+		}
+		var offers sync.WaitGroup
+		for _, m := range vf.state.Members() {
+			r, reported := vf.reports.get(m.ID)
+			if m.Role != command.RoleLearner || m.Level < command.LevelFleets || reported && vf.cfg.Clock.Steady()-r.at < offerPeriod {
+				continue
+			}
+			if link := vf.transport.Link(m.ID); !link.Paused && time.Since(link.LastContact) < offerPeriod {
+				offers.Go(func() { vf.offerLineage(m.ID) })
+			}
+		}
+		offers.Wait()
+	})
+}
+
+// offerLineage asks a learner at which revision it waits for a comparison, and sends it the lineage there.
+func (vf *verifier) offerLineage(learner string) {
+	ctx, cancel := context.WithTimeout(vf.ctx, appendHold)
+	defer cancel()
+	revision, err := vf.transport.Call(ctx, learner, methodOfferLineage, nil)
+	if err != nil || len(revision) == 0 {
+		return
+	}
+	if lineage, err := vf.answerLineage(revision); err == nil {
+		_, _ = vf.transport.Call(ctx, learner, methodOfferLineage, lineage) // the next offer is the retry
+	}
+}
+
+// answerOffer serves methodOfferLineage.
+func (vf *verifier) answerOffer(leader string, lineage []byte) ([]byte, error) {
+	if leader != vf.cluster.leaderID() || !vf.historyInDoubt(leader) {
+		return nil, nil
+	}
+	check := historyCheck{vf.voterStarts.Load(), vf.peers.incarnationOf(leader)}
+	view, err := vf.state.View()
+	if err != nil {
+		return nil, err
+	}
+	defer view.Close()
+	if own := view.Lineage(); slices.Equal(own[:], lineage) {
+		vf.checked.Store(&check)
+		return nil, nil
+	}
+	return binary.BigEndian.AppendUint64(nil, view.Revision()), nil
 }

@@ -47,7 +47,7 @@ type divergence struct {
 type verifier struct {
 	*env
 	state     StateReader
-	transport Caller
+	transport monitoredCaller
 	cluster   *clusterView
 	reports   *reports
 	repairer  interface{ requestRepair() }
