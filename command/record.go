@@ -155,6 +155,9 @@ type View interface {
 	Given(revision uint64) error
 	// Restored returns the revision at which a snapshot file was last restored, or 0 if none was.
 	Restored() uint64
+	// Advanced returns the revision that followed the last AdvanceRevision, or 0 if there was none. A
+	// history that a rollback has lost may have used any earlier revision for other changes.
+	Advanced() uint64
 	// Reach returns the last revision of a scan that starts after the given revision and covers up
 	// to n revisions. A site promotion leaves a gap of revision numbers that were never assigned.
 	// If the scan would cross such a gap, it ends before the gap.

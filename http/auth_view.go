@@ -21,6 +21,7 @@ type viewMetadata interface {
 	OldestRevision() uint64
 	Given(revision uint64) error
 	Restored() uint64
+	Advanced() uint64
 	Reach(after, n uint64) uint64
 	Cluster() command.Cluster
 	Members() ([]command.Member, error)

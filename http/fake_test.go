@@ -468,6 +468,8 @@ func (v fakeView) Given(revision uint64) error {
 	return nil
 }
 
+func (fakeView) Advanced() uint64 { return 0 }
+
 func (v fakeView) Restored() uint64 { return v.n.restored }
 
 func (v fakeView) Reach(after, n uint64) uint64 { return max(after, v.n.began) + n }

@@ -51,7 +51,7 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 		lost := false
 		info, err = x.store.Read(x.r.Context(), o, func(v command.View) error {
 			err := evaluate(v)
-			lost = v.Given(x.known) != nil || max(*index, 1) < x.known && x.known < v.Restored()
+			lost = v.Given(x.known) != nil || max(*index, 1) < x.known && x.known < max(v.Restored(), v.Advanced())
 			return err
 		})
 		if x.pending.revision == 0 {

@@ -44,6 +44,7 @@ type feed struct {
 	// pos. The field listed holds the last key sent.
 	listing bool
 	listed  string
+	resumed bool // the request has a Last-Event-ID
 
 	// pos is the position up to which all changes have been sent. While the waiting flag is set,
 	// the feedHub advances pos, and the hub's lock guards these fields.
@@ -94,8 +95,9 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	f.subsetChanged, f.stopWatching = x.watchSubset()
 	defer func() { f.stopWatching() }()
 	var applied uint64
+	var reused bool // the client may have seen its position in a history that was lost
 	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
-		applied = v.Revision()
+		applied, reused = v.Revision(), f.resumed && f.pos.Revision > 0 && f.pos.Revision < v.Advanced()
 		x.clusterHeader(v.Cluster().ID)
 		if !placed {
 			if f.pos = command.EndOf(applied); !f.listing {
@@ -119,6 +121,10 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	h["X-Accel-Buffering"] = headNo // tells proxies not to buffer events
 	x.w.WriteHeader(nethttp.StatusOK)
 	x.out = nil // the pooled buffer may be large
+	if reused {
+		_ = f.send(appendFeedCompacted(nil, &info, true)) // the client may be gone
+		return nil
+	}
 	s.feeds.join(f, applied)
 	defer s.feeds.leave(f)
 	if err := f.run(); err != nil {
@@ -168,6 +174,7 @@ func (f *feed) parseStart() (placed bool, err error) {
 		return false, err
 	}
 	if id := headerValue(f.x.r.Header, "Last-Event-Id"); id != "" {
+		f.resumed = true
 		return true, f.resume(id)
 	}
 	f.listing = q.has(paramInit)

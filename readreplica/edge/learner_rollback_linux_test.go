@@ -1,6 +1,7 @@
 package edge_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -105,4 +106,49 @@ func (h *host) breakDisk(dir, state string) (repair func()) {
 		return func() { h.w.must(os.Remove(f.Name())) }
 	}
 	return nil
+}
+
+func TestRollback_LetsNoFollowerResumeAtAReusedRevision(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		h := w.add("east-1", "east", command.RoleLearner, n1)
+		dir := onDisk(h, "400m")
+		w.start(h)
+		kept, revoked := n1.createToken("kept"), n1.createToken("revoked")
+		n1.put("key", "kept")
+		stop(n1)
+		backup := w.TempDir()
+		w.must(os.CopyFS(backup, os.DirFS(n1.cfg.DataDir)))
+		w.start(n1)
+		for i := range 10 {
+			n1.put("key", fmt.Sprint(i))
+		}
+		reused := n1.put("key", "lost")
+		w.awaitValue(settleTime, "key", "lost", h)
+
+		w.cutOff("east")
+		stop(n1)
+		h.breakDisk(dir, "read-only")
+		n1.cfg.DataDir = backup
+		w.start(n1)
+		n1.deleteTokens(revoked)
+		for i := range 40 {
+			n1.put("new", fmt.Sprint(i))
+		}
+		w.heal()
+		time.Sleep(time.Minute)
+
+		ctx, cancel := context.WithTimeout(w.ctx, time.Minute)
+		defer cancel()
+		err := n1.kv().Watch(ctx, "key", client.Start{After: fmt.Sprint(reused)}, func(client.Event) error { return nil })
+		if e, ok := errors.AsType[*client.Error](err); !ok || !e.Rebuilt {
+			w.Errorf("a resumed watch has ended with %v", err)
+		}
+		began := time.Now()
+		if n1.request("GET", fmt.Sprint("/v1/kv/key?wait=20s&index=", reused), "", "X-Consul-Token", w.token); time.Since(began) > 10*time.Second {
+			w.Error("a blocking query has waited for a change of the lost value")
+		}
+		h.expectTokens(nil, kept)
+		h.expectTokens(command.ErrForbidden, revoked)
+	})
 }

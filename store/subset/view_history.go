@@ -12,6 +12,9 @@ func (v *View) OldestRevision() uint64 { return v.s.Head.Oldest }
 // Restored returns the revision of the last restore from a snapshot file, or 0 if there was none.
 func (v *View) Restored() uint64 { return v.s.Head.Restored }
 
+// Advanced returns the revision that followed the last jump past a rollback, or 0 if there was none.
+func (v *View) Advanced() uint64 { return v.s.decoded.epochs.Advanced() }
+
 // Given returns command.ErrCompacted if rev lies in the gap between two epochs.
 func (v *View) Given(rev uint64) error { return v.s.decoded.epochs.CheckRevision(rev) }
 

@@ -98,7 +98,7 @@ func (c TokenCheck) Respond(v command.View, history History) (changes TokenChang
 		for i := 0; i < len(c.Ranges) && err == nil; i++ {
 			err = changes.compare(v, c, i)
 		}
-	case c.Epoch != changes.Epoch || c.Revision < v.Restored():
+	case c.Epoch != changes.Epoch || c.Revision < max(v.Restored(), v.Advanced()):
 		changes.Gap = true
 	default:
 		err = changes.addChanges(v, history, c.Revision)

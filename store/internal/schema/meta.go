@@ -157,6 +157,16 @@ func (m *Meta) Reach(after, n uint64) uint64 {
 	return to
 }
 
+// Advanced returns the revision that followed the last jump past a rollback, or 0 if there was none.
+func (m *Meta) Advanced() (revision uint64) {
+	for i := range m.Forks {
+		if m.Forks[i].Advanced {
+			revision = m.Forks[i].Begins
+		}
+	}
+	return revision
+}
+
 // CheckRevision returns command.ErrCompacted if rev was skipped by a jump. This
 // history never assigned such a revision, so the caller must have seen it at a home site that has
 // been replaced or rolled back.
