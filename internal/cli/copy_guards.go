@@ -83,10 +83,16 @@ func checkExcepts(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) e
 	if confirmed, _ := cmd.Flags().GetBool("allow-unmatched"); confirmed || len(spec.Except) == 0 {
 		return nil
 	}
-	job, err := c.StartJob(cmd.Context(), previewOf(spec))
-	if isRejectedPreview(err) {
-		return nil
-	} else if err != nil {
+	preview := previewOf(spec)
+	job, err := c.StartJob(cmd.Context(), preview)
+	switch {
+	case spec.Kind == command.JobCompare && (errors.Is(err, command.ErrInvalidJob) || errors.Is(err, command.ErrMirrored)):
+		return nil // A comparison writes nothing, so it accepts stores that a preview rejects.
+	case mayTakeOver(spec, err):
+		return cliutil.Guard(cmd, "allow-unmatched", "cannot check whether --except matches any key, because the target is already a mirror", "check its spelling")
+	case predatesPreviews(err, &preview):
+		return cliutil.Guard(cmd, "allow-unmatched", "the node is too old to check whether --except matches any key", "check its spelling")
+	case err != nil:
 		return err
 	}
 	if err := c.EndJob(context.WithoutCancel(cmd.Context()), job.ID, false); err != nil {

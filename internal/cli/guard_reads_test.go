@@ -68,3 +68,36 @@ func TestRestore_ReportsAFailedRead(t *testing.T) {
 	}
 	wantLine(t, "snapshot restore s --yes --all --allow-wider --allow-foreign", 0, "restored")
 }
+
+func TestCheckExpiringLock_ReadsTheLatestRecord(t *testing.T) {
+	t.Setenv(cliutil.StrictVariable, "1")
+	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Query().Has("consistent") {
+			fmt.Fprint(w, `[{"Key":"k","Session":"s"}]`)
+		}
+		return r.URL.Query().Has("consistent")
+	})
+	wantLine(t, "kv renew k --ttl 1h", 1, "both a lock and a TTL")
+}
+
+func TestUndo_ReportsAFailedCheckOfTheJournalsCluster(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	backup := t.TempDir()
+	succeed(t, "backup", "set", "--to", backup)
+	succeed(t, "kv", "put", "app/a", "2", "--reason", "deploy", "--journaled", "backup", "--wait", "1m")
+	succeed(t, "backup", "off", "--yes")
+	failReads(t, http.StatusInternalServerError, "damaged")
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantLine(t, "undo app/ --author reason:deploy --yes --from "+backup, cliutil.ExitUnavailable, "cannot check whether the data is from this cluster")
+}
+
+func TestMirror_ChecksATakeover(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b", "other/c")
+	succeed(t, "mirror", "app/", "--to", "here/copy/", "--id", "m")
+	succeed(t, "jobs", "end", "m", "--force", "--yes")
+	t.Setenv(cliutil.StrictVariable, "1")
+	const takeover = " --to here/copy/ --id m --replace --yes"
+	wantLine(t, "mirror other/"+takeover, 1, "deletes 2 of the 2 keys")
+	wantLine(t, "mirror app/ --except app/secrte"+takeover, 1, "--allow-unmatched")
+	wantNoWarning(t, "mirror app/"+takeover)
+}

@@ -103,7 +103,12 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 	} else if !f.dryRun { // standard output is for the results of the job itself
 		r.out, r.json = bufio.NewWriter(cmd.ErrOrStderr()), false
 	}
-	switch err := preview(r); {
+	err := preview(r)
+	if !lists && mayTakeOver(spec, err) {
+		comparison.Mode = "" // A plain comparison finds the same keys, and accepts a mirrored target.
+		err = preview(r)
+	}
+	switch {
 	case err == nil, err == cliutil.ErrNo:
 		if spec.Prunes() {
 			if err := tally.guard(cmd, spec, r.counts.Equal); err != nil {
@@ -113,7 +118,6 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 		return lost.guard(cmd, "force", "leave them out with --except")
 	case !lists && predatesPreviews(err, &comparison):
 		return cliutil.Guard(cmd, "force", "the node is too old to check which keys the job overwrites or deletes", "list the differences with holdfast compare")
-	case !lists && isRejectedPreview(err):
 	case !predatesPreviews(err, &comparison):
 		return err
 	case f.dryRun:
@@ -124,10 +128,10 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 	return nil
 }
 
-// isRejectedPreview reports whether a node has declined to start a preview. The job itself may still be
-// valid, for example on an older node, or if it takes over the target of an earlier mirror with its ID.
-func isRejectedPreview(err error) bool {
-	return errors.Is(err, command.ErrInvalidJob) || errors.Is(err, command.ErrMirrored)
+// mayTakeOver reports whether a job may be valid although its preview has failed with err, because
+// it takes over the target of an earlier mirror with its ID.
+func mayTakeOver(spec *command.JobSpec, err error) bool {
+	return spec.Kind == command.JobMirror && spec.ID != "" && errors.Is(err, command.ErrMirrored)
 }
 
 // predatesPreviews reports whether err comes from a node that does not support previews. Such a

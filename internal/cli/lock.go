@@ -87,7 +87,7 @@ it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.
 			}
 			defer trapSignals(cmd)()
 			if err := checkExpiringLock(cmd, c, args[0], func(r command.Record) bool { return r.TTL != 0 }); err != nil {
-				return err
+				return cliutil.WithStatus(1, err)
 			}
 			host, _ := os.Hostname()
 			opts.Name = fmt.Sprintf("holdfast lock by pid %d at %s", os.Getpid(), host)
@@ -133,7 +133,7 @@ func whyUnavailable(ctx context.Context, c *client.Client, key string) string {
 func checkExpiringLock(cmd *cobra.Command, c *client.Client, key string, combines func(command.Record) bool) error {
 	var rec command.Record
 	err := readForGuard(cmd, fmt.Sprintf("the lock and the TTL of %q", key), func(ctx context.Context) (err error) {
-		rec, _, err = c.Get(ctx, key, client.Stale()) // A heartbeat must not wait for the home site twice.
+		rec, _, err = c.Get(ctx, key, client.Consistent())
 		return err
 	})
 	if err != nil || !combines(rec) {

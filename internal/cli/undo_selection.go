@@ -138,10 +138,14 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, c *client.Client, prefix st
 		return 0, 0, err
 	}
 	// The selected changes never happened in another cluster, even one that has no keys.
-	if hazard, _, _ := foreignSource(ctx, c, start.Span.Last.Cluster, prefix); hazard != "" {
-		if err := cliutil.Guard(cmd, "allow-foreign", hazard, foreignAdvice); err != nil {
-			return 0, 0, err
-		}
+	hazard, _, err := foreignSource(ctx, c, start.Span.Last.Cluster, prefix)
+	if hazard != "" {
+		err = cliutil.Guard(cmd, "allow-foreign", hazard, foreignAdvice)
+	} else {
+		err = guardFailedRead(cmd, "whether the data is from this cluster", err, "allow-foreign")
+	}
+	if err != nil {
+		return 0, 0, err
 	}
 	if cmp.Or(o.Change, o.LastRevision) == 0 && end == start.Span.Last.Revision {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), end, formatZoned(start.Span.Last.Time))
