@@ -39,8 +39,8 @@ func hasMembersName(members []command.Member, name, value string) bool {
 	return ok && slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == edge.Name })
 }
 
-// sitePoliciesIn returns the site policies among the settings, which the map holds by name.
-func sitePoliciesIn(settings map[string]string) (policies command.SitePolicies) {
+// SitePoliciesIn returns the site policies among the settings, which the map holds by name.
+func SitePoliciesIn(settings map[string]string) (policies command.SitePolicies) {
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		if p, ok := decodeSitePolicy(name, settings[name]); ok {
 			policies = append(policies, p)
@@ -74,7 +74,7 @@ func checkAddedLabels(policies command.SitePolicies, name, value string) error {
 func checkAddedSubsets(present, added map[string]string, home string, members []command.Member) error {
 	merged := maps.Clone(present)
 	maps.Copy(merged, added)
-	policies := sitePoliciesIn(merged)
+	policies := SitePoliciesIn(merged)
 	for _, m := range members {
 		setting := command.SettingsOfSiteLabels + m.Site
 		labels, err := command.DecodeLabels(m.Site, []byte(merged[setting]))

@@ -82,7 +82,7 @@ func mergedByRestore(key string) bool {
 // unless the policy is read-only and the pattern does not limit the keys that a site holds. It
 // also fails if added labels would let a site hold or change more than the cluster's policies allow now.
 func AddedSiteSettings(present, archived map[string]string) (added []string, err error) {
-	policies := sitePoliciesIn(present)
+	policies := SitePoliciesIn(present)
 	for _, name := range slices.Sorted(maps.Keys(archived)) {
 		if _, exists := present[name]; exists || !mergedByRestore(SpaceSettings+name) || isLockedOutEdge(present, name, archived[name]) {
 			continue

@@ -195,14 +195,18 @@ func (f *recovery) readJournal(cmd *cobra.Command, c *client.Client, lost map[st
 }
 
 // readLost finds the keys that the journal changed after the fork, and adds them to the map lost.
-// It returns the names of the tokens and settings that were also changed.
+// It returns the names of the tokens and settings that were also changed, and the restrictions among those changes.
 func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, lost map[string]*lostKey) (settings []string, err error) {
 	others := map[string]bool{}
+	var kept, latest settingValues
 	err = r.Tolerate(func() error {
+		kept, latest = settingValues{}, settingValues{}
 		_, err := r.ReplayMarked(ctx, fork.Point, fork.Span.Last.Revision, nil, func(c *command.Change) error {
+			latest.apply(c)
 			key := c.Record.Key
 			switch name, isSetting := strings.CutPrefix(key, store.SpaceSettings); {
 			case c.At.Revision <= fork.Revision:
+				kept.apply(c)
 			case isSetting && store.Restorable(key) && !strings.HasPrefix(name, command.SettingsOfUses):
 				if strings.HasPrefix(name, command.SettingsOfTokens) {
 					name = "ACL tokens, policies or roles"
@@ -236,7 +240,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 	for _, k := range lost {
 		k.settled = true
 	}
-	return slices.Sorted(maps.Keys(others)), err
+	return append(slices.Sorted(maps.Keys(others)), latest.restrictionsSince(kept)...), err
 }
 
 // compare decides what to do with a key, from its current state.

@@ -76,6 +76,10 @@ with empty data directories.`,
 					return err
 				} else if err := checkReplacedSnapshot(cmd, a, f.output); err != nil {
 					return err
+				} else if folder == nil {
+					if err := f.checkLaterRestrictions(cmd); err != nil {
+						return err
+					}
 				}
 				switch {
 				case f.output != "" && folder != nil && a.Keys == 0:
@@ -132,6 +136,9 @@ func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, path string) error 
 }
 
 func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
+	if err := f.checkRevokedAccess(cmd, c, a); err != nil {
+		return err
+	}
 	if f.dryRun || !f.yes {
 		if err := f.confirmRestore(cmd, c, a.file, a.Keys); err != nil || f.dryRun {
 			return err
@@ -159,10 +166,6 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, inf
 	ctx := cmd.Context()
 	backup, unknown := c.Backup(ctx)
 	_, _, invalid := c.Token(ctx, "self")
-	revived, err := revivedTokens(ctx, c, archive)
-	if err != nil {
-		return client.Meta{}, err
-	}
 	if err := checkACLMode(cmd, c, archive); err != nil {
 		return client.Meta{}, err
 	}
@@ -184,9 +187,6 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, inf
 	}
 	note := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), "note:", text) }
 	note("tokens and settings were restored along with the keys, and history was discarded")
-	for _, token := range revived {
-		cliutil.Warner(cmd)(fmt.Sprintf("the restore has brought back the token %q; delete it again if it had been revoked", token))
-	}
 	if unknown == nil && backup.Settings == nil {
 		note("this cluster has no backup; start one with holdfast backup set --to LOCATION")
 	}

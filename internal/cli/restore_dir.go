@@ -32,7 +32,7 @@ func (f *undoFlags) addTarget(cmd *cobra.Command) {
 }
 
 // flagsOfDirRestore lists the flags that apply to a restore with --data-dir.
-var flagsOfDirRestore = []string{"from", "at", "rev", "timeline", "identity-file", "json", "data-dir", "node", "site", "datacenter"}
+var flagsOfDirRestore = []string{"from", "at", "rev", "timeline", "identity-file", "json", "data-dir", "node", "site", "datacenter", "allow-wider"}
 
 // checkApplicable rejects the flags that do not apply to the chosen kind of restore. It must run
 // before prepareFlags, which makes environment variables look like flags.
@@ -96,6 +96,9 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 	to.Progress = func(keys, bytes uint64) { progress.Show(cliutil.ProgressState{Records: keys, Bytes: bytes}) }
 	if !f.files.isSnapshotFile() {
 		err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
+			if err := f.checkLaterRestrictions(cmd); err != nil {
+				return err
+			}
 			defer progress.Clear()
 			restored, err = r.RestoreDir(cmd.Context(), p, to)
 			return err
@@ -139,6 +142,7 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 			_, err = fmt.Fprintf(w, "\nnote: %s\n", text)
 		}
 	}
+	note(r.HasTokens && f.files.isSnapshotFile(), unknownRevocations)
 	note(r.Ephemeral > 0, describeEphemeral(r.Ephemeral))
 	if command.IsIndefinite(r.LockPause) {
 		note(true, locksStayPaused)

@@ -68,10 +68,10 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 
 const unprotectedRestoreHelp = "confirm a restore after which protected keys need no token"
 
-// addFullRestoreFlags adds the flags that checkMostKeysDeleted and checkACLMode require.
+// addFullRestoreFlags adds the flags that checkMostKeysDeleted, checkACLMode and checkRevokedAccess require.
 func addFullRestoreFlags(cmd *cobra.Command) {
 	cmd.Flags().Bool("all", false, "confirm a full restore that deletes most of the cluster's keys")
-	cmd.Flags().Bool("allow-wider", false, unprotectedRestoreHelp)
+	cmd.Flags().Bool("allow-wider", false, unprotectedRestoreHelp+", or that brings back revoked access")
 }
 
 // addAllowForeign adds the flag that confirms a source for which foreignSource reports a hazard.
@@ -218,31 +218,6 @@ func mayHaveTokens(ctx context.Context, c *client.Client) bool {
 	return err != nil || counts.Tokens > 0
 }
 
-// revivedTokens names the valid tokens in a snapshot file that the cluster does not have. It leaves the
-// file at its start.
-func revivedTokens(ctx context.Context, c *client.Client, archive io.ReadSeeker) (names []string, err error) {
-	current, _, err := c.Tokens(ctx)
-	if err != nil {
-		return nil, nil // ACLs are off, or the restore is about to fail for the same reason
-	}
-	if _, err := archive.Seek(0, io.SeekStart); err != nil {
-		return nil, err
-	}
-	settings, err := readSettings(archive)
-	if err != nil {
-		return nil, err
-	}
-	revived := acl.ValidTokens(settings, time.Now())
-	for _, t := range current {
-		delete(revived, t.AccessorID)
-	}
-	for _, id := range slices.Sorted(maps.Keys(revived)) {
-		names = append(names, strings.TrimSpace(id+" "+revived[id]))
-	}
-	_, err = archive.Seek(0, io.SeekStart)
-	return names, err
-}
-
 // historyWarning describes what a full restore does to history, and whether the restore can be
 // undone.
 func historyWarning(ctx context.Context, c *client.Client) string {
@@ -285,7 +260,7 @@ func compareSettings(current, restored io.Reader) ([]settingChange, error) {
 	delete(now, command.SettingACLMode) // see checkACLMode
 	delete(then, command.SettingACLMode)
 	isACL := func(name string) bool { return strings.HasPrefix(name, command.SettingsOfTokens) }
-	if !slices.ContainsFunc(slices.Collect(maps.Keys(then)), isACL) { // a file without tokens keeps the current ones
+	if !then.hasAny(command.SettingsOfTokens) { // a file without tokens keeps the current ones
 		maps.DeleteFunc(now, func(name, _ string) bool { return isACL(name) })
 	}
 	added, err := store.AddedSiteSettings(now, then)
@@ -339,13 +314,10 @@ func describeSiteSetting(name string) settingChange {
 }
 
 // readSettings returns the restorable settings in a snapshot file, without the records of when tokens were used.
-func readSettings(archive io.Reader) (map[string]string, error) {
-	settings := map[string]string{}
+func readSettings(archive io.Reader) (settingValues, error) {
+	settings := settingValues{}
 	_, err := store.ReplaySnapshot(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
-		name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings)
-		if ok && store.Restorable(c.Record.Key) && !strings.HasPrefix(name, command.SettingsOfUses) {
-			settings[strings.Clone(name)] = string(c.Record.Value)
-		}
+		settings.apply(c)
 		return nil
 	})
 	return settings, err

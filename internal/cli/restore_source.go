@@ -106,6 +106,9 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
 		}
 	}
+	if newest, err := r.Newest(); err != nil || newest.Lineage != p.Lineage || r.Timeline != 0 {
+		f.superseded = &p
+	}
 	if err := use(r, p); err != nil {
 		return err
 	}

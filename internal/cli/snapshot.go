@@ -196,6 +196,9 @@ or the outcome is unknown.`,
 			if err := checkSource(cmd, c, &r.SnapshotInfo, ""); err != nil {
 				return err
 			}
+			if err := flags.checkRevokedAccess(cmd, c, snapshotFile{r.SnapshotInfo, io.NewSectionReader(f, 0, int64(r.Size))}); err != nil {
+				return err
+			}
 			if flags.dryRun || cliutil.MustConfirm(cmd, flags.yes) {
 				if err := flags.confirmRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), r.Keys); err != nil || flags.dryRun {
 					return err

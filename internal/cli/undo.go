@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -33,6 +34,7 @@ type undoFlags struct {
 	output      string              // restore only: write this file instead of changing the cluster
 	target      store.RestoreTarget // restore only: write this data directory instead of changing a cluster
 	reached     uint64              // restore only: the highest revision in the journal, once that has been read
+	superseded  *journal.Point      // the selected point of the journal, unless it is the newest
 }
 
 func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {

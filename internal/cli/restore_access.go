@@ -1,0 +1,208 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+const (
+	revokedAccess      = "whether the restore brings back revoked access"
+	unknownRevocations = "a snapshot file does not show which tokens were deleted or restricted after it was saved, so repeat any such change"
+)
+
+// settingValues holds the restorable settings by name, without the records of when tokens were used.
+type settingValues map[string]string
+
+func (s settingValues) apply(c *command.Change) {
+	switch name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings); {
+	case !ok || !store.Restorable(c.Record.Key) || strings.HasPrefix(name, command.SettingsOfUses):
+	case c.Deleted:
+		delete(s, name)
+	default:
+		s[strings.Clone(name)] = string(c.Record.Value)
+	}
+}
+
+// hasAny reports whether the name of any setting begins with prefix.
+func (s settingValues) hasAny(prefix string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(s)), func(name string) bool { return strings.HasPrefix(name, prefix) })
+}
+
+// sharesToken reports whether both have the same token, as a cluster and one that was rebuilt from it do.
+func (s settingValues) sharesToken(other settingValues) bool {
+	for name := range s {
+		if strings.HasPrefix(name, command.SettingsOfSecrets) && name != command.SettingAnonymousToken && other[name] != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// policyOf returns a function that finds the policy of a site, or of the sites that a selector matches.
+func (s settingValues) policyOf() func(selector string) *command.SitePolicy {
+	policies := store.SitePoliciesIn(s)
+	return func(selector string) *command.SitePolicy {
+		site, labels := command.SplitSiteSelector(selector)
+		_ = json.Unmarshal([]byte(s[command.SettingsOfSiteLabels+site]), &labels) // the site may have none
+		return policies.Select(site, labels)
+	}
+}
+
+// restrictionsSince describes the access that clients and sites have lost since earlier.
+func (s settingValues) restrictionsSince(earlier settingValues) []string {
+	found := acl.Regained(earlier, s, time.Now())
+	was, is := earlier.policyOf(), s.policyOf()
+	compare := func(selector string) {
+		site, _ := command.SplitSiteSelector(selector)
+		if command.SiteGain(site, is(selector), was(selector)) != "" {
+			found = append(found, fmt.Sprintf("the site %q was restricted", selector))
+		}
+	}
+	for _, settings := range []settingValues{earlier, s} {
+		for _, p := range store.SitePoliciesIn(settings) {
+			compare(p.Site)
+		}
+		for name := range settings {
+			if site, ok := strings.CutPrefix(name, command.SettingsOfSiteLabels); ok {
+				compare(site)
+			}
+		}
+	}
+	for name, value := range s {
+		var (
+			lockout command.Lockout
+			token   command.JoinTokenRecord
+		)
+		is := func(prefix string, record any) bool {
+			return value != earlier[name] && strings.HasPrefix(name, prefix) && json.Unmarshal([]byte(value), record) == nil
+		}
+		if is(command.SettingsOfLockouts, &lockout) {
+			found = append(found, fmt.Sprintf("%q was locked out", lockout.Name()))
+		} else if is(command.SettingsOfJoinTokens, &token) && (token.Revoked || token.UsedBy != "" && token.Expires.After(time.Now())) {
+			found = append(found, fmt.Sprintf("the join token %q was revoked or used up", token.ID))
+		}
+	}
+	slices.Sort(found)
+	return slices.Compact(found)
+}
+
+// checkRevokedAccess requires --allow-wider if a full restore of a running cluster brings back access that was
+// revoked. The cluster that the data came from knows of the revocations. For any other, only a journal does.
+func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
+	restored, err := readSettings(io.NewSectionReader(a.file, 0, a.file.Size()))
+	if err != nil {
+		return err
+	}
+	hasACLs := restored.hasAny(command.SettingsOfSecrets) || restored.hasAny(command.SettingsOfLogins)
+	if !hasACLs && f.superseded == nil {
+		return nil
+	}
+	var current settingValues
+	foreign, _, err := foreignSource(cmd.Context(), c, a.Cluster, "")
+	if err == nil && hasACLs {
+		current, err = currentSettings(cmd.Context(), c)
+	}
+	switch {
+	case err != nil:
+		if err := guardFailedRead(cmd, revokedAccess, err, "allow-wider"); err != nil {
+			return err
+		}
+	case foreign == "" || current.sharesToken(restored):
+		// The cluster keeps its ACL mode and its restrictions of sites.
+		restored[command.SettingACLMode] = current[command.SettingACLMode]
+		if !hasACLs {
+			return nil
+		}
+		return f.guardRestrictions(cmd, acl.Regained(restored, current, time.Now()))
+	}
+	if f.reached == 0 { // the source is not a journal
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", unknownRevocations)
+	}
+	return f.checkLaterRestrictions(cmd)
+}
+
+// checkLaterRestrictions compares the restored point in time with the newest state of the journal.
+func (f *undoFlags) checkLaterRestrictions(cmd *cobra.Command) error {
+	if f.superseded == nil {
+		return nil
+	}
+	ctx := cmd.Context()
+	r, err := f.files.open(ctx) // A corrupt later file must not affect the reader of the restore.
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	r.Timeline = 0
+	newest, incomplete := r.Newest()
+	if newest.Span == nil {
+		return incomplete
+	}
+	restored, err := settingsAt(ctx, r, *f.superseded)
+	if err != nil {
+		return err
+	}
+	latest, err := settingsAt(ctx, r, newest)
+	if err != nil {
+		incomplete = err
+	} else if err := f.guardRestrictions(cmd, latest.restrictionsSince(restored)); err != nil {
+		return err
+	}
+	if incomplete == nil || ctx.Err() != nil || !latest.hasAny(command.SettingsOfSecrets) && !restored.hasAny(command.SettingsOfSecrets) && len(store.SitePoliciesIn(restored)) == 0 {
+		return context.Cause(ctx)
+	}
+	return f.guardAccess(cmd, fmt.Sprintf("cannot check %s: %v", revokedAccess, incomplete), "review the tokens and site policies after the restore")
+}
+
+// currentSettings reads a snapshot, because the ACL records cannot be listed while ACLs are off.
+func currentSettings(ctx context.Context, c *client.Client) (settingValues, error) {
+	snapshot, _, err := c.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer snapshot.Close()
+	return readSettings(snapshot)
+}
+
+func settingsAt(ctx context.Context, r *journal.Reader, p journal.Point) (s settingValues, err error) {
+	err = r.Tolerate(func() error {
+		s = settingValues{}
+		_, err := r.Replay(ctx, p, p.Revision, nil, func(c *command.Change) error { s.apply(c); return nil })
+		return err
+	})
+	return s, err
+}
+
+// guardRestrictions names the restrictions that a restore reverts even if it is confirmed, because the user must repeat them.
+func (f *undoFlags) guardRestrictions(cmd *cobra.Command, restrictions []string) error {
+	if len(restrictions) == 0 {
+		return nil
+	}
+	for _, text := range restrictions {
+		cliutil.Warner(cmd)(text + " after the restored point in time")
+	}
+	return f.guardAccess(cmd, "the restore brings back the access that these changes revoked, until you repeat them", "restore a later time or only a prefix")
+}
+
+// guardAccess requires --allow-wider. It only warns if the command writes a snapshot file, which grants nothing yet.
+func (f *undoFlags) guardAccess(cmd *cobra.Command, hazard, advice string) error {
+	if f.output != "" || allSet(cmd, "allow-wider") {
+		cliutil.Warner(cmd)(hazard)
+		return nil
+	}
+	return cliutil.Guard(cmd, "allow-wider", hazard, advice)
+}
