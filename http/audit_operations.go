@@ -26,6 +26,8 @@ var operatorActions = map[string]string{
 	"POST " + loginPath:                loggedElsewhere, // too frequent for any log but the audit log
 	"POST " + logoutPath:               loggedElsewhere,
 
+	"PUT " + edgesPath + "/:name/set-aside/:id/delete": "an operator deleted a file that an edge had set aside",
+
 	"DELETE /v1/operator/raft/peer":            "an operator removed a member",
 	"DELETE " + edgesPath + "/*name":           "an operator removed an edge",
 	"POST /v1/operator/raft/transfer-leader":   "an operator transferred leadership",
