@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,6 +22,8 @@ type CopyOptions struct {
 	Overwrite bool
 	// Atomic rejects a prefix that is too large for one step, instead of taking several steps.
 	Atomic bool
+	// Strict makes a copy at an edge fail with [command.ErrKeyLocked] instead of setting CopyResult.MaybeEphemeral.
+	Strict bool
 	// WaitFor holds Journaled and Await options, which apply to each step. Other options are rejected.
 	WaitFor []WriteOption
 	// Progress, if not nil, is called after each step with the totals so far.
@@ -34,6 +37,8 @@ type CopyResult struct {
 	Keys, Bytes, Replaced uint64
 	// Ephemeral counts the handled keys that were left out because they end with their session.
 	Ephemeral uint64 `json:",omitempty"`
+	// MaybeEphemeral is the first key that has got a permanent copy, although it may end with its session.
+	MaybeEphemeral string `json:",omitempty"`
 	// Total is the number of source keys at the start.
 	Total uint64
 	// Steps is the number of atomic steps that were taken.
@@ -80,13 +85,14 @@ func (c *Client) copyKeys(ctx context.Context, path, from, to string, o CopyOpti
 			return sum, meta, err
 		}
 		r := waits.request(http.MethodPut, body)
-		r.path, r.contentType = path, "application/json"
+		r.path, r.contentType, r.keepTTLs = path, "application/json", o.Strict
 		var step command.CopyResult
 		if meta, err = c.doMeta(ctx, r, &step); err != nil {
 			return sum, meta, err
 		}
 		sum.Keys, sum.Bytes, sum.Replaced = sum.Keys+step.Keys, sum.Bytes+step.Bytes, sum.Replaced+step.Replaced
 		sum.Ephemeral += step.Ephemeral
+		sum.MaybeEphemeral = cmp.Or(sum.MaybeEphemeral, step.MaybeEphemeral)
 		sum.Total, sum.Steps = max(sum.Total, step.Total), sum.Steps+1
 		if o.Progress != nil {
 			o.Progress(sum)

@@ -95,6 +95,11 @@ func (c *Client) EndJob(ctx context.Context, id string, force bool) error {
 	return err
 }
 
+// EndJobStrictly is like [Client.EndJob] without force, and pauses locks as [Client.ReleaseMirrorStrictly] does.
+func (c *Client) EndJobStrictly(ctx context.Context, id string) error {
+	return c.deleteStrictly(ctx, jobsPath+"/"+id)
+}
+
 // JobResults returns one page of a job's per-key results. The last argument selects the page: pass
 // "" for the first page, and the Next field of a page for the following one. It returns
 // [command.ErrCompacted] if the node that ran the job no longer has the results.
@@ -177,5 +182,16 @@ func (c *Client) Mirrors(ctx context.Context) ([]command.MirrorStatus, error) {
 // does not contact the source. The job that feeds the mirror then fails.
 func (c *Client) ReleaseMirror(ctx context.Context, id string) error {
 	_, err := c.delete(ctx, "/v1/mirrors/"+id)
+	return err
+}
+
+// ReleaseMirrorStrictly is like [Client.ReleaseMirror], but if the source may have granted locks on the keys,
+// those locks stay paused until [Client.SetLockPause] ends the pause. Clusters below protocol version 8 pause nothing.
+func (c *Client) ReleaseMirrorStrictly(ctx context.Context, id string) error {
+	return c.deleteStrictly(ctx, "/v1/mirrors/"+id)
+}
+
+func (c *Client) deleteStrictly(ctx context.Context, path string) error {
+	_, err := c.doMeta(ctx, request{method: http.MethodDelete, path: path, query: param("strict", "true"), write: true, wait: jobCheckTimeout}, new(bool))
 	return err
 }

@@ -29,6 +29,8 @@ type CopyResult struct {
 	Keys, Bytes, Replaced uint64
 	// Ephemeral counts the handled keys that were left out because they end with their session.
 	Ephemeral uint64 `json:",omitempty"`
+	// MaybeEphemeral is the first key that has got a permanent copy, although it may end with its session.
+	MaybeEphemeral string `json:",omitempty"`
 	// Total is the number of source keys of all steps. Only the first step reports it.
 	Total uint64 `json:",omitempty"`
 	// After is the last source key of the step if further steps are needed, and otherwise empty.

@@ -119,6 +119,8 @@ type JobSpec struct {
 	// AllowEmpty allows a repair, or a mirror with Replace, to delete all of the target's keys if the
 	// source has none.
 	AllowEmpty bool `json:",omitempty"`
+	// AllowPermanent makes a send copy the keys that end with their session or lease, as permanent keys.
+	AllowPermanent bool `json:",omitempty"`
 	// Forward makes the target of a mirror forward writes to the source, which owns the keys. Owner
 	// is the address at which the target reaches the source, and the target also reports it to
 	// clients. Owner defaults to the From endpoint, or to the addresses that this cluster's voters
@@ -184,15 +186,15 @@ type JobProgress struct {
 	// Notes lists the features that the target cannot represent, and the reason why a mirror last
 	// compared all keys.
 	Notes []string `json:",omitempty"`
-	// Journaled and Ephemeral are set for a mirror, as in MirrorStatus.
-	Journaled bool `json:",omitempty"`
-	Ephemeral bool `json:",omitempty"`
+	// SourceGuarantees is set for a mirror.
+	SourceGuarantees
 }
 
 // JobCounts counts keys by their outcome, once for each target.
 type JobCounts struct {
 	Equal, Sent, Deleted, Moved            uint64
 	Different, Conflicts, Refused, Missing uint64
+	Skipped                                uint64 `json:",omitempty"`
 	// Bytes is the size of the keys and values that were sent. WireBytes is the total traffic on
 	// the job's connections in both directions.
 	Bytes, WireBytes uint64

@@ -53,10 +53,7 @@ type MirrorStatus struct {
 	Updated time.Time `json:",omitzero"`
 	// Incomplete is true if the target has rejected some keys.
 	Incomplete bool `json:",omitempty"`
-	// Journaled is true if the owner requires journals for some of the keys.
-	Journaled bool `json:",omitempty"`
-	// Ephemeral is true if the mirror has copied keys that end with a session or lease at the source.
-	Ephemeral bool `json:",omitempty"`
+	SourceGuarantees
 }
 
 // SourceGuarantees describes the guarantees that a mirror's source gives to its clients. It is part of the
@@ -66,7 +63,7 @@ type SourceGuarantees struct {
 	LockPause time.Duration `json:",omitempty"`
 	// Journaled is true if the source requires journals for some of the mirror's keys.
 	Journaled bool `json:",omitempty"`
-	// Ephemeral is true if the mirror has copied keys that end with a session or lease at the source.
+	// Ephemeral is true if the mirror has copied keys that may end with a session or lease at the source.
 	Ephemeral bool `json:",omitempty"`
 }
 
@@ -84,6 +81,8 @@ func DecodeMirrors(setting []byte) (mirrors []Mirror, err error) {
 type MirrorSet struct {
 	Mirror  Mirror
 	Release bool
+	// PauseLocks makes the pause of locks that follows a release last until an operator ends it. Only the leader reads it.
+	PauseLocks bool `json:",omitempty"`
 }
 
 // Kind implements Command.

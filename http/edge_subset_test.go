@@ -249,3 +249,22 @@ func TestEdge_MarksExportedKeysOfUnknownSessions(t *testing.T) {
 	e.history[len(e.history)-1].Record.Session = "elsewhere"
 	want(t, ask(t, s, "GET", "/v1/bulk/in/member", nil), 200, `[{"key":"in/member","flags":0,"value":"","maybe_ephemeral":true}]`+"\n")
 }
+
+func TestEdge_GuardsCopiesOfKeysOfUnknownSessions(t *testing.T) {
+	e, s := shopEdge(t)
+	put(e.fakeNode, "in/member", "")
+	held := e.records["in/member"]
+	held.Session = "elsewhere"
+	e.records[held.Key] = held
+	for path, body := range map[string]string{
+		"/v1/copy":  `{"From":"in/member","To":"in/copy"}`,
+		"/v1/bulk/": `{"key":"in/imported","value":"","maybe_ephemeral":true}`,
+	} {
+		if res := ask(t, s, "PUT", path, strings.NewReader(body), command.HeaderKeepTTLs, "true"); res.Code != 409 {
+			t.Errorf("%s: %d %s", path, res.Code, res.Body)
+		}
+		if res := ask(t, s, "PUT", path, strings.NewReader(body)); !strings.Contains(res.Body.String(), `"MaybeEphemeral":"in/`) {
+			t.Errorf("%s: %d %s", path, res.Code, res.Body)
+		}
+	}
+}

@@ -155,7 +155,8 @@ type uploaded struct {
 	command.KV
 	ttl time.Duration
 	// ephemeral is set for a key that ends with its session. It is not written, because it would be permanent.
-	ephemeral bool
+	ephemeral      bool
+	maybeEphemeral bool
 }
 
 // command returns the command that writes the chunk. That is a transaction only if a record has a
@@ -183,6 +184,9 @@ func (c *chunk) add(kv uploaded) {
 	if c.count++; kv.ephemeral {
 		c.notes.Ephemeral++
 		return
+	}
+	if kv.maybeEphemeral {
+		c.notes.Add(command.ImportNotes{MaybeEphemeral: kv.Key})
 	}
 	c.bytes += len(kv.Key) + len(kv.Value)
 	if i, ok := c.at[kv.Key]; ok {
@@ -242,7 +246,7 @@ func (up *upload) read(prefix string) error {
 			return up.explain(err, count+1, p.Key)
 		}
 		count++
-		group = append(group, uploaded{command.KV{Key: p.Key, Value: p.Value, Flags: p.Flags}, ttl, p.Ephemeral})
+		group = append(group, uploaded{command.KV{Key: p.Key, Value: p.Value, Flags: p.Flags}, ttl, p.Ephemeral, p.MaybeEphemeral})
 		if bytes += len(p.Key) + len(p.Value); bytes >= chunkBytes || len(group) >= chunkPairs {
 			hand()
 		}
@@ -445,6 +449,8 @@ func (up *upload) checkReplaced(c *chunk) error {
 	switch {
 	case found.Unchecked:
 		return err
+	case c.notes.MaybeEphemeral != "":
+		refusal = command.ErrKeyExists.With("%q may end with its session, but an imported copy is permanent", c.notes.MaybeEphemeral)
 	case found.LostTTLs > 0:
 		refusal = command.ErrKeyExists.With("%q has a TTL that its record lacks, so it would no longer expire", found.FirstLostTTL)
 	case found.ExpiringLock != "":

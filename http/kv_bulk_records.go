@@ -18,6 +18,8 @@ type pair struct {
 	Ephemeral bool
 	Namespace string
 	Partition string
+
+	MaybeEphemeral bool `json:"maybe_ephemeral"`
 }
 
 // pairFields lists the known fields of a record. Besides the fields of pair, it has the read-only

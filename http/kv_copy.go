@@ -70,6 +70,11 @@ func (x *exchange) copyKeys(move bool) error {
 		}); err != nil {
 			return explainCopy(err)
 		}
+		if key := step.Result.MaybeEphemeral; key != "" && x.r.Header.Get(command.HeaderKeepTTLs) == "true" {
+			refusal := command.ErrKeyLocked.With("%q may end with a session that this edge does not know, but a copy would be permanent", key)
+			refusal.Hint = "copy at a voter or learner, or confirm with holdfast kv cp --allow-permanent"
+			return refusal
+		}
 		if failure, err = x.commitStep(&step, w); err != nil {
 			return err
 		} else if failure == "" {

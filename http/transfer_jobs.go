@@ -22,7 +22,7 @@ type Jobs interface {
 	Pause(ctx context.Context, id string) (command.Job, error)
 	Resume(ctx context.Context, by command.Author, id string, renewed []command.JobRenewal) (command.Job, error)
 	Switch(ctx context.Context, id string, strict bool) (command.Job, error)
-	End(ctx context.Context, by command.Author, id string, abandon bool) error
+	End(ctx context.Context, by command.Author, id string, abandon, pauseLocks bool) error
 }
 
 const (
@@ -39,13 +39,13 @@ func jobRoutes(everywhere params) []route {
 		{method: get, path: jobsPath, params: everywhere, handle: jobHandler((*jobRequest).list), rule: ruleOperatorRead},
 		{method: post, path: jobsPath, params: everywhere, handle: jobHandler((*jobRequest).create), rule: ruleOperatorWrite},
 		{method: get, path: jobsPath + "/:id", params: everywhere, handle: jobHandler((*jobRequest).get), rule: ruleOperatorRead},
-		{method: del, path: jobsPath + "/:id", params: everywhere | set(paramForce), handle: jobHandler((*jobRequest).end), rule: ruleOperatorWrite},
+		{method: del, path: jobsPath + "/:id", params: everywhere | set(paramForce, paramStrict), handle: jobHandler((*jobRequest).end), rule: ruleOperatorWrite},
 		{method: get, path: jobsPath + "/:id/results", params: everywhere | set(paramAfter), handle: jobHandler((*jobRequest).results), rule: ruleOperatorRead},
 		{method: put, path: jobsPath + "/:id/pause", params: everywhere, handle: jobHandler((*jobRequest).pause), rule: ruleOperatorWrite},
 		{method: put, path: jobsPath + "/:id/resume", params: everywhere, handle: jobHandler((*jobRequest).resume), rule: ruleOperatorWrite},
 		{method: put, path: jobsPath + "/:id/switch", params: everywhere | set(paramStrict), handle: jobHandler((*jobRequest).switchOver), rule: ruleOperatorWrite},
 		{method: get, path: "/v1/mirrors", params: everywhere | set(paramStale, paramConsistent), handle: (*Server).getMirrors, rule: ruleOperatorRead},
-		{method: del, path: "/v1/mirrors/*id", params: everywhere, handle: (*Server).deleteMirror, rule: ruleOperatorWrite},
+		{method: del, path: "/v1/mirrors/*id", params: everywhere | set(paramStrict), handle: (*Server).deleteMirror, rule: ruleOperatorWrite},
 		{method: post, path: transfer.Path, params: everywhere, handle: (*Server).postTransfer, rule: ruleData},
 	}
 }
@@ -138,6 +138,10 @@ func (r *jobRequest) end() (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	strict, err := r.x.q.boolean(paramStrict)
+	if err != nil {
+		return nil, err
+	}
 	releases := func(j *command.Job) bool {
 		return !abandon && j.Kind == command.JobMirror && j.State != command.JobDone
 	}
@@ -145,7 +149,7 @@ func (r *jobRequest) end() (any, error) {
 		return nil, err
 	}
 	r.x.noteChange("job", auditedJob(r.jobForAudit()), nil)
-	return true, r.jobs.End(r.ctx, r.by, r.id, abandon)
+	return true, r.jobs.End(r.ctx, r.by, r.id, abandon, strict)
 }
 
 // auditedJob describes a job in the audit log, without its list of keys and its CA certificates.

@@ -15,7 +15,7 @@ type endedJobs struct {
 
 func (*endedJobs) Get(context.Context, string) (command.Job, error) { return command.Job{}, nil }
 
-func (j *endedJobs) End(_ context.Context, _ command.Author, _ string, abandon bool) error {
+func (j *endedJobs) End(_ context.Context, _ command.Author, _ string, abandon, _ bool) error {
 	j.how = "ended"
 	if abandon {
 		j.how = "abandoned"

@@ -33,12 +33,16 @@ func (s *Server) getMirrors(x *exchange) error {
 // deleteMirror serves DELETE /v1/mirrors/ID. The mirror's keys remain, and become ordinary writable
 // keys.
 func (s *Server) deleteMirror(x *exchange) error {
+	strict, err := x.q.boolean(paramStrict)
+	if err != nil {
+		return err
+	}
 	all, err := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
 	if i := slices.IndexFunc(all, func(m transfer.Owned) bool { return m.ID == x.pathArg() }); i >= 0 {
 		if !x.mayReadScope(all[i].Scope) {
 			return transfer.Forbidden("the token may not read all keys of mirror %s", all[i].ID)
 		}
-		_, err = x.transfer(&transfer.Request{Scope: all[i].Scope, Release: all[i].ID})
+		_, err = x.transfer(&transfer.Request{Scope: all[i].Scope, Release: all[i].ID, PauseLocks: strict})
 		x.noteChange("mirror", all[i].Mirror, nil)
 	} else if err == nil {
 		err = command.ErrJobNotFound.With("%q", x.pathArg())

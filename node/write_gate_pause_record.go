@@ -79,19 +79,20 @@ func (wg *writeGate) recordGiveUpTime(ctx context.Context, giveUp time.Duration,
 	return nil
 }
 
-func releasedMirror(c command.Command) *command.Mirror {
+func releasedMirror(c command.Command) *command.MirrorSet {
 	if set, ok := c.(*command.MirrorSet); ok && set.Release {
-		return &set.Mirror
+		return set
 	}
 	return nil
 }
 
 // pauseReleasedLocks pauses the locks on a mirror's keys if c releases it, because the source may have granted them.
 func (wg *writeGate) pauseReleasedLocks(c command.Command) error {
-	m := releasedMirror(c)
-	if m == nil {
+	set := releasedMirror(c)
+	if set == nil {
 		return nil
 	}
+	m := &set.Mirror
 	clock := wg.cluster.tenure()
 	if clock == nil {
 		return command.ErrNotLeader
@@ -102,9 +103,14 @@ func (wg *writeGate) pauseReleasedLocks(c command.Command) error {
 	}
 	now := clock.now()
 	keys := command.PausedKeys{Key: []byte(m.Prefix), IsPrefix: true, Except: m.Except, Until: now + command.Stamp(length)}
+	if set.PauseLocks {
+		keys.Until = command.Never
+	}
 	var full error
 	_, err = wg.updateLockPause(func(_ command.View, p *command.LockPause) bool {
-		if slices.ContainsFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until == keys.Until && string(k.Key) == m.Prefix }) {
+		if slices.ContainsFunc(p.Keys, func(k command.PausedKeys) bool {
+			return k.Until == keys.Until && k.IsPrefix && string(k.Key) == m.Prefix && slices.Equal(k.Except, m.Except)
+		}) {
 			return false
 		}
 		p.Keys = append(slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= now }), keys)

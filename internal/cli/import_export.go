@@ -140,6 +140,9 @@ func newExport() *cobra.Command {
 // a mirror, jobs switch does the second comparison.
 func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 	if !f.once {
+		if err := rejectGiven(cmd, "without --once", allowPermanent); err != nil {
+			return err
+		}
 		if f.spec.Kind = command.JobMirror; f.spec.Mode != "" {
 			return problem.New("add --once, or use --replace", "--mode only applies to --once")
 		}
@@ -169,7 +172,7 @@ func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
 	var promised func(command.KeyResult) bool
 	if f.spec.Mode != command.ModeMove {
 		promised = func(k command.KeyResult) bool {
-			if k.Detail == transfer.EndsWithSession {
+			if k.Detail == transfer.EndsWithSession && !f.spec.AllowPermanent {
 				leftOut++
 				return false
 			}

@@ -168,7 +168,9 @@ func newJobsEnd() *cobra.Command {
 	cmd := jobCommand("end", "Stop and delete a job", func(j *namedJob) error {
 		active := j.Kind == command.JobMirror && j.State != command.JobDone
 		if active && !force {
-			warnOfRelease(j.cmd, j.To[0].Prefix, j.Journaled, j.Ephemeral)
+			if err := guardRelease(j.cmd, j.To[0].Prefix, j.SourceGuarantees); err != nil {
+				return err
+			}
 		}
 		if active && cliutil.MustConfirm(j.cmd, yes) {
 			effect := "make %v writable in its current state"
@@ -179,7 +181,7 @@ func newJobsEnd() *cobra.Command {
 				return err
 			}
 		}
-		if err := j.c.EndJob(j.cmd.Context(), j.ID, force); err != nil {
+		if err := j.end(active && !force, force); err != nil {
 			return err
 		}
 		return j.conn.Line(j.cmd, struct{ OK bool }{true}, "deleted job %s", j.ID)
@@ -187,7 +189,21 @@ func newJobsEnd() *cobra.Command {
 	cmd.Long = `Stop and delete a job. The target of a mirror becomes writable in its current
 state, even if it is behind. To wait until it is in sync, use "holdfast jobs
 switch" instead.`
+	cmd.Flags().Bool(allowPermanent, false, allowPermanentHelp)
 	cmd.Flags().BoolVar(&force, "force", false, "end a mirror without contacting its target, which stays read-only")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return cmd
+}
+
+// end deletes the job. releases is true if that makes the target of a mirror writable.
+func (j *namedJob) end(releases, force bool) (err error) {
+	if releases && cliutil.Strict() {
+		err = j.c.EndJobStrictly(j.cmd.Context(), j.ID)
+	} else {
+		err = j.c.EndJob(j.cmd.Context(), j.ID, force)
+	}
+	if err == nil && releases && j.To[0].System == "" {
+		noteReleasedLocks(j.cmd, j.LockPause)
+	}
+	return err
 }

@@ -50,7 +50,7 @@ func previewOf(s *command.JobSpec) command.JobSpec {
 	}
 	return command.JobSpec{
 		Kind: command.JobCompare, Mode: mode, From: s.From, To: s.To, Except: s.Except,
-		Keys: s.Keys, FirstRevision: s.FirstRevision, LastRevision: s.LastRevision, Rate: s.Rate,
+		Keys: s.Keys, FirstRevision: s.FirstRevision, LastRevision: s.LastRevision, Rate: s.Rate, AllowPermanent: s.AllowPermanent,
 	}
 }
 
@@ -80,7 +80,7 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 	action := destructiveAction(spec)
 	lists := f.dryRun || action != "" && cliutil.MustConfirm(cmd, f.yes)
 	// A warning alone is not worth the wait for a script that has asked not to wait.
-	if lists || overwrites && !f.force && (!f.detach || cliutil.Strict()) {
+	if lists || f.checksSessions(cmd, spec) || overwrites && !f.force && (!f.detach || cliutil.Strict()) {
 		if err := f.runPreview(cmd, spec, lists, preview); err != nil || f.dryRun {
 			return false, err
 		}
@@ -110,13 +110,18 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 	}
 	switch {
 	case err == nil, err == cliutil.ErrNo:
+		if f.checksSessions(cmd, spec) {
+			if err := r.sessions.guard(cmd); err != nil {
+				return err
+			}
+		}
 		if spec.Prunes() {
 			if err := tally.guard(cmd, spec, r.counts.Equal); err != nil {
 				return err
 			}
 		}
 		return lost.guard(cmd, "force", "leave them out with --except")
-	case !lists && predatesPreviews(err, &comparison):
+	case !lists && destructiveAction(spec) != "" && spec.Mode != command.ModeMove && predatesPreviews(err, &comparison):
 		return cliutil.Guard(cmd, "force", "the node is too old to check which keys the job overwrites or deletes", "list the differences with holdfast compare")
 	case !predatesPreviews(err, &comparison):
 		return err

@@ -39,6 +39,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 	spool, err := transfer.NewSpool("", func(add func(transfer.Item) error) (err error) {
 		d.notes, err = readKeys(f, names, func(it transfer.Item) error {
 			extent.add(it.Key)
+			d.flags.unknownSessions = d.flags.unknownSessions || it.MaybeEphemeral
 			return cmp.Or(cmd.Context().Err(), add(it))
 		})
 		if partial, _ = errors.AsType[*partialFileError](err); partial != nil {
@@ -119,7 +120,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 	names.MayBeOurs = true
 	add = names.Adding(add)
 	for p, err := range parsePairs(whole()) {
-		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Held: p.Ephemeral || p.MaybeEphemeral, Ephemeral: p.Ephemeral}
+		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Held: p.Ephemeral || p.MaybeEphemeral, Ephemeral: p.Ephemeral, MaybeEphemeral: p.MaybeEphemeral}
 		if err == nil && p.TTL != "" {
 			it.TTL, err = time.ParseDuration(p.TTL)
 		}

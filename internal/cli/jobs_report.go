@@ -36,8 +36,9 @@ type jobReport struct {
 	// observe, if set, gets each result, even if it is not listed.
 	observe func(command.KeyResult)
 	// listed is the number of keys printed so far. counts holds the totals from the summary.
-	listed int
-	counts command.JobCounts
+	listed   int
+	counts   command.JobCounts
+	sessions sessionKeys
 }
 
 func newJobReport(cmd *cobra.Command, conn *cliutil.Conn, spec *command.JobSpec, quiet bool) *jobReport {
@@ -52,6 +53,7 @@ func (r *jobReport) notice(format string, args ...any) {
 }
 
 func (r *jobReport) result(k command.KeyResult) error {
+	r.sessions.add(r.spec.From.Prefix, k)
 	if r.observe != nil {
 		r.observe(k)
 	}
@@ -122,7 +124,7 @@ func countsText(c command.JobCounts) string {
 		what string
 	}{
 		{c.Sent, "sent (" + units.Bytes(c.Bytes) + ")"}, {c.Deleted, "deleted"}, {c.Moved, "moved"}, {c.Equal, "equal"},
-		{c.Different, "different"}, {c.Conflicts, "in conflict"}, {c.Refused, "rejected"}, {c.Missing, "missing"},
+		{c.Different, "different"}, {c.Conflicts, "in conflict"}, {c.Refused, "rejected"}, {c.Missing, "missing"}, {c.Skipped, "skipped"},
 	} {
 		if count.n > 0 {
 			parts = append(parts, units.Count(count.n)+" "+count.what)
@@ -155,7 +157,11 @@ func (r *jobReport) summary(job command.Job) error {
 		_, _ = fmt.Fprintf(r.out, "%s: %s; %s, %s transferred\n",
 			cmp.Or(r.heading, string(job.State)), countsText(job.Counts), formatSeconds(job.Seconds), units.Bytes(job.Counts.WireBytes))
 	}
-	switch err := r.out.Flush(); {
+	err := r.out.Flush()
+	if r.spec.Kind != command.JobCompare && !r.spec.AllowPermanent {
+		r.sessions.warn(r.cmd, r.spec.Kind)
+	}
+	switch {
 	case err != nil:
 		return err
 	case job.State == command.JobFailed && r.temporary:

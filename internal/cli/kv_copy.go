@@ -67,9 +67,10 @@ type copier struct {
 	// empties is set if the source should have no keys afterwards.
 	empties bool
 
-	conn    cliutil.Conn
-	waits   waitFlags
-	options client.CopyOptions
+	conn      cliutil.Conn
+	waits     waitFlags
+	options   client.CopyOptions
+	permanent bool
 }
 
 // copyReport is the JSON output of kv cp and kv mv.
@@ -88,11 +89,15 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&f.options.Overwrite, "overwrite", false, "replace target keys that have different contents")
 	cmd.Flags().BoolVar(&f.options.Atomic, "atomic", false, "fail instead of taking several steps if the prefix is large")
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	if !f.empties {
+		cmd.Flags().BoolVar(&f.permanent, allowPermanent, false, "at an edge, allow permanent copies of keys that may end with a session of another site")
+	}
 	return cmd
 }
 
 func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	o := f.options
+	o.Strict = cliutil.MustConfirm(cmd, f.permanent)
 	if o.WaitFor, err = f.waits.options(cmd); err != nil {
 		return err
 	}
@@ -140,6 +145,9 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return f.explainChange(cmd.Context(), c, from, res)
 	} else if err != nil {
 		return f.explain(err, res)
+	}
+	if res.MaybeEphemeral != "" && !f.permanent {
+		cliutil.Warner(cmd)(fmt.Sprintf("keys such as %q may end with a session that this edge does not know, but their copies are permanent", res.MaybeEphemeral))
 	}
 	if res.Ephemeral > 0 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", describeEphemeral(res.Ephemeral))

@@ -138,41 +138,58 @@ fails and writes nothing more.`,
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	cmd.Flags().Bool(allowPermanent, false, allowPermanentHelp)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
-		if err := confirmRelease(cmd, c, args[0], cliutil.MustConfirm(cmd, yes)); err != nil {
+		m, err := confirmRelease(cmd, c, args[0], cliutil.MustConfirm(cmd, yes))
+		if err != nil {
 			return err
 		}
-		if err := c.ReleaseMirror(cmd.Context(), args[0]); err != nil {
+		release := c.ReleaseMirror
+		if cliutil.Strict() {
+			release = c.ReleaseMirrorStrictly
+		}
+		if err := release(cmd.Context(), args[0]); err != nil {
 			return err
 		}
+		noteReleasedLocks(cmd, m.LockPause)
 		return conn.Line(cmd, struct{ OK bool }{true}, "released %s: its keys are now writable in this cluster", args[0])
 	})
 }
 
-// warnOfRelease names the guarantees that a mirror's target loses if it becomes writable without a switchover.
-func warnOfRelease(cmd *cobra.Command, prefix string, journaled, ephemeral bool) {
-	if journaled {
+// guardRelease objects to the guarantees that a mirror's target loses if it becomes writable without a switchover.
+func guardRelease(cmd *cobra.Command, prefix string, source command.SourceGuarantees) error {
+	if source.Journaled {
 		cliutil.Warner(cmd)(fmt.Sprintf("writes wait for a backup or journal at the source; under %q at the target, they wait only after you have run holdfast backup require there", prefix))
 	}
-	if ephemeral {
-		cliutil.Warner(cmd)(fmt.Sprintf("the mirror has copied keys that end with their session or lease; any that remain under %q become permanent, because only holdfast jobs switch deletes them", prefix))
+	if !source.Ephemeral {
+		return nil
+	}
+	hazard := fmt.Sprintf("the mirror has copied keys that may end with their session or lease, and any that remain under %q become permanent", prefix)
+	return cliutil.Guard(cmd, allowPermanent, hazard, "use holdfast jobs switch if the source still runs")
+}
+
+// noteReleasedLocks describes the pause that follows the release of a mirror. Its length is 0 if none is known.
+func noteReleasedLocks(cmd *cobra.Command, pause time.Duration) {
+	switch w := cmd.ErrOrStderr(); {
+	case pause > 0 && cliutil.Strict():
+		fmt.Fprintln(w, "note: for the mirror's keys at the target,", locksStayPaused)
+	case pause > 0:
+		fmt.Fprintf(w, "note: locks on the mirror's keys are paused for %v; by then, stop any holder that can still reach the source\n", pause)
+	case cliutil.Strict():
+		fmt.Fprintln(w, "note: the mirror has reported no locks; stop any holders at the source, and run holdfast doctor at the target to see whether locks are paused")
 	}
 }
 
-// confirmRelease calls warnOfRelease, and asks for confirmation if ask is set.
-func confirmRelease(cmd *cobra.Command, c *client.Client, id string, ask bool) error {
+// confirmRelease calls guardRelease, and asks for confirmation if ask is set. It returns the mirror's status, if that is known.
+func confirmRelease(cmd *cobra.Command, c *client.Client, id string, ask bool) (m command.MirrorStatus, err error) {
 	mirrors, err := c.Mirrors(cmd.Context())
-	i := slices.IndexFunc(mirrors, func(m command.MirrorStatus) bool { return m.ID == id })
-	if i >= 0 {
-		warnOfRelease(cmd, mirrors[i].Prefix, mirrors[i].Journaled, mirrors[i].Ephemeral)
+	if i := slices.IndexFunc(mirrors, func(m command.MirrorStatus) bool { return m.ID == id }); i >= 0 {
+		m = mirrors[i]
+	} else if ask || cliutil.Strict() {
+		return m, cmp.Or[error](err, command.ErrJobNotFound.With("%q", id))
 	}
-	switch {
-	case !ask:
-		return nil
-	case err != nil:
-		return err
-	case i < 0:
-		return command.ErrJobNotFound.With("%q", id)
+	if err := guardRelease(cmd, m.Prefix, m.SourceGuarantees); err != nil {
+		return m, err
 	}
-	return cliutil.Confirm(cmd, false, cliutil.Printable(fmt.Sprintf("stop the mirror from %v permanently and make %q writable in its current state", mirrors[i].Owner, mirrors[i].Prefix)))
+	return m, cliutil.Confirm(cmd, !ask, cliutil.Printable(fmt.Sprintf("stop the mirror from %v permanently and make %q writable in its current state", m.Owner, m.Prefix)))
 }

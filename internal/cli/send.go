@@ -22,6 +22,8 @@ type jobFlags struct {
 	detach, quiet bool
 	yes, dryRun   bool
 	force         bool
+	// unknownSessions is set if the source is a file with keys that may end with their session.
+	unknownSessions bool
 }
 
 func (f *jobFlags) add(cmd *cobra.Command) {
@@ -48,6 +50,7 @@ func (f *jobFlags) addDirect(cmd *cobra.Command) {
 
 func (f *jobFlags) addMode(cmd *cobra.Command) {
 	cmd.Flags().StringVar((*string)(&f.spec.Mode), "mode", "", "copy mode: keep (the default), overwrite, repair or move")
+	cmd.Flags().BoolVar(&f.spec.AllowPermanent, allowPermanent, false, allowPermanentHelp)
 }
 
 func (f *jobFlags) addReplace(cmd *cobra.Command) {
@@ -90,6 +93,9 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 		return err
 	}
 	if f.detach {
+		if job.Kind == command.JobSend && job.From.System != "" && !job.AllowPermanent {
+			cliutil.Warner(cmd)("the job leaves out any keys that end with their session or lease; holdfast jobs follow " + job.ID + " names them")
+		}
 		return f.conn.Line(cmd, job, "%s", job.ID)
 	}
 	r := newJobReport(cmd, &f.conn, &job.JobSpec, f.quiet)

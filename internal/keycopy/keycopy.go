@@ -112,6 +112,11 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 			s.Result.Ephemeral++
 			continue
 		}
+		if from.Session != "" && s.Result.MaybeEphemeral == "" {
+			if _, err := v.IsEphemeral(*from); err != nil { // skipsHeld tolerates only an unknown session
+				s.Result.MaybeEphemeral = from.Key
+			}
+		}
 		if r.checksSources() {
 			// For a move, a conditional delete would not do, because it also succeeds if the key is gone.
 			s.Ops = append(s.Ops, command.TxnOp{Verb: command.VerbCheckIndex, Key: from.Key, Index: from.ModifyRevision})

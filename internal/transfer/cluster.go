@@ -102,7 +102,7 @@ func (c *Cluster) Own(ctx context.Context, m command.Mirror) error {
 }
 
 // Release implements Target.
-func (c *Cluster) Release(ctx context.Context, id string) error {
-	_, err := c.call(ctx, Request{Release: id})
+func (c *Cluster) Release(ctx context.Context, id string, pauseLocks bool) error {
+	_, err := c.call(ctx, Request{Release: id, PauseLocks: pauseLocks})
 	return err
 }

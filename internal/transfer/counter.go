@@ -44,7 +44,7 @@ func (t *Counter) resetComparison() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &t.counts
-	c.Equal, c.Different, c.Conflicts, c.Refused, c.Missing = 0, 0, 0, 0, 0
+	c.Equal, c.Different, c.Conflicts, c.Refused, c.Missing, c.Skipped = 0, 0, 0, 0, 0, 0
 }
 
 func (t *Counter) add(r command.KeyResult, bytes uint64) {
@@ -65,6 +65,8 @@ func (t *Counter) add(r command.KeyResult, bytes uint64) {
 		c.Refused++
 	case command.OutcomeMissing:
 		c.Missing++
+	case command.OutcomeSkipped:
+		c.Skipped++
 	}
 	if t.Each != nil {
 		t.Each(r)
@@ -80,6 +82,8 @@ type recipient struct {
 	tally   *Counter
 	// ephemeral, if not nil, is set before an item is written that ends with its session.
 	ephemeral *atomic.Bool
+	// whyDeleted is the Detail of the results of deletes.
+	whyDeleted string
 }
 
 // write applies a batch, and counts the outcome of each item.
@@ -108,7 +112,9 @@ func (to recipient) write(ctx context.Context, b Batch) (Applied, error) {
 		case to.source:
 			r.Outcome = command.OutcomeMoved
 		case it.Deleted:
-			r.Outcome = command.OutcomeDeleted
+			r.Outcome, r.Detail = command.OutcomeDeleted, to.whyDeleted
+		case it.MaybeEphemeral && b.Mirror == "":
+			r.Detail = MayEndWithSession + "; " + describeLoss(it, to.lacking)
 		default:
 			r.Detail = describeLoss(it, to.lacking)
 		}

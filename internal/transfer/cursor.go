@@ -49,7 +49,7 @@ func decodeCursor(stored []byte) (c Cursor) {
 // Status returns the mirror's status in the form that the API reports.
 func (o *Owned) Status() command.MirrorStatus {
 	c := decodeCursor(o.Cursor)
-	return command.MirrorStatus{Mirror: o.Mirror, Revision: c.At.Revision, Updated: c.Updated, Incomplete: c.Incomplete, Journaled: c.Journaled, Ephemeral: c.Ephemeral}
+	return command.MirrorStatus{Mirror: o.Mirror, Revision: c.At.Revision, Updated: c.Updated, Incomplete: c.Incomplete, SourceGuarantees: c.SourceGuarantees}
 }
 
 // Origin records where some of a store's keys were mirrored from. Under is the relative prefix of

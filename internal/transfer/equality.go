@@ -13,6 +13,8 @@ type equality struct {
 	// sessions is set if a copy must not be held by a session unless its source is. A send needs that.
 	// A comparison does not, because it does not say which side is the copy.
 	sessions bool
+	// allowPermanent is as in command.JobSpec.
+	allowPermanent bool
 	// keepLocks is set for a send to a store at which Item.Held always means a lock, and never a lease or a TTL.
 	keepLocks bool
 	// rewriteTTLs makes every key with a TTL differ. A mirror writes such keys once, because a target
@@ -76,8 +78,13 @@ func (e equality) endsLock(p pair) bool {
 // EndsWithSession is the Detail of a result for a key that the target lacks, and that a send leaves out.
 const EndsWithSession = "ends with its session, so a copy would be permanent"
 
+// MayEndWithSession begins the Detail of a result for a key with Item.MaybeEphemeral that is copied.
+const MayEndWithSession = "may end with its session, but a copy does not"
+
 // leavesOut reports whether a send must not create the key. A mirror does, because it also copies the delete.
-func (e equality) leavesOut(p pair) bool { return e.sessions && p.to == nil && p.from.Ephemeral }
+func (e equality) leavesOut(p pair) bool {
+	return e.sessions && !e.allowPermanent && p.to == nil && p.from.Ephemeral
+}
 
 // skippedAs returns the outcome of a key that a send leaves out. A move is incomplete without that key.
 func skippedAs(mode command.SendMode) command.Outcome {

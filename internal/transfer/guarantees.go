@@ -35,14 +35,23 @@ func (m *Mirror) sourceGuarantees() command.SourceGuarantees {
 	return command.SourceGuarantees{LockPause: m.fromInfo.LockPause, Journaled: len(m.fromInfo.Journaled) > 0, Ephemeral: m.ephemeral.Load()}
 }
 
-// Guarantees reports whether the source requires journals, and whether the mirror has copied keys that end
-// with their session. It is safe to call concurrently with Run.
-func (m *Mirror) Guarantees() (journaled, ephemeral bool) {
-	return m.journaled.Load(), m.ephemeral.Load()
+// assumeLockPause sets the pause for a source that does not report its locks: Consul, etcd or an older cluster.
+// Such a source may have granted a lock since it was last read. The cursor remembers the longest pause so far.
+func (m *Mirror) assumeLockPause() {
+	if !m.fromInfo.TTLs {
+		m.fromInfo.LockPause = max(m.fromInfo.LockPause, m.cursor.LockPause, command.MinLockPause)
+	}
+}
+
+// Guarantees returns the source's guarantees as the target knows them. It is safe to call concurrently with Run.
+func (m *Mirror) Guarantees() command.SourceGuarantees {
+	g := *cmp.Or(m.guarantees.Load(), &command.SourceGuarantees{})
+	g.Ephemeral = m.ephemeral.Load()
+	return g
 }
 
 func hasEphemeral(items []Item) bool {
-	return slices.ContainsFunc(items, func(it Item) bool { return it.Ephemeral })
+	return slices.ContainsFunc(items, func(it Item) bool { return it.Ephemeral || it.MaybeEphemeral })
 }
 
 // deleteEphemeral deletes the target's copies of the keys that end with their session, because nothing would
@@ -61,6 +70,7 @@ func (m *Mirror) deleteEphemeral(ctx context.Context) error {
 	}
 	defer to.Close()
 	c := copier{to: m.recipient(), next: Batch{Mirror: m.ID, Expect: m.stored}}
+	c.to.whyDeleted = EndsWithSession
 	return c.batching(ctx, func(ctx context.Context) error {
 		return to.lookUp(ctx, m.ending, false, func(items []Item) error {
 			for i := range items {
@@ -88,10 +98,11 @@ func (m *Mirror) checkJournaled() error {
 // handOverGuarantees prepares the target for its release by a switchover. The source's locks are known
 // by then, so the target needs a pause only if one of them is held.
 func (m *Mirror) handOverGuarantees(ctx context.Context) (err error) {
+	known := m.fromInfo.LockPause
 	if m.fromInfo, err = m.from.Info(ctx); err != nil {
 		return err
 	}
-	if m.fromInfo.LockPause = max(m.fromInfo.LockPause, command.MinLockPause); !m.locked {
+	if m.fromInfo.LockPause = max(m.fromInfo.LockPause, known, command.MinLockPause); !m.locked {
 		m.fromInfo.LockPause = 0
 	}
 	if err := m.checkJournaled(); err != nil || m.sourceGuarantees() == m.cursor.SourceGuarantees {

@@ -41,9 +41,9 @@ const (
 type Target interface {
 	Store
 	// Own assigns the store's keys to the mirror m, which makes them read-only for other clients.
-	// Release makes them writable again.
+	// Release makes them writable again; pauseLocks is as in command.MirrorSet.
 	Own(ctx context.Context, m command.Mirror) error
-	Release(ctx context.Context, id string) error
+	Release(ctx context.Context, id string, pauseLocks bool) error
 }
 
 // targetMirrored returns the error for a job whose target already belongs to the mirror m.
@@ -132,15 +132,15 @@ type Mirror struct {
 	fromInfo    Info
 	toInfo      Info
 	cursor      Cursor
-	stored      []byte        // the encoded cursor that the target stores
-	written     time.Time     // when this run last stored the cursor
-	compared    time.Time     // when this run last compared all keys
-	reached     Position      // the cursor's position before a resync cleared it
-	resyncTook  time.Duration // the duration of the last resync
-	needsResync bool          // the cursor cannot be trusted
-	locked      bool          // findLosses has found a locked key
-	ending      []string      // the keys that findLosses has found to end with their session
-	journaled   atomic.Bool   // see Guarantees
+	stored      []byte                                   // the encoded cursor that the target stores
+	written     time.Time                                // when this run last stored the cursor
+	compared    time.Time                                // when this run last compared all keys
+	reached     Position                                 // the cursor's position before a resync cleared it
+	resyncTook  time.Duration                            // the duration of the last resync
+	needsResync bool                                     // the cursor cannot be trusted
+	locked      bool                                     // findLosses has found a locked key
+	ending      []string                                 // the keys that findLosses has found to end with their session
+	guarantees  atomic.Pointer[command.SourceGuarantees] // see Guarantees
 	ephemeral   atomic.Bool
 	following   atomic.Bool
 	losses      atomic.Pointer[string]
@@ -255,6 +255,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 	if m.fromInfo, err = m.from.Info(ctx); err != nil {
 		return err
 	}
+	m.assumeLockPause()
 	if own.OwnerCluster != "" && own.OwnerCluster != m.fromInfo.Cluster {
 		return command.ErrInvalidJob.With("the source is not the cluster that the mirror was created for: it is %s, expected %s", m.fromInfo.Cluster, own.OwnerCluster)
 	}
@@ -272,7 +273,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 
 func (m *Mirror) adopt(stored []byte) {
 	m.stored, m.cursor = stored, decodeCursor(stored)
-	m.journaled.Store(m.cursor.Journaled)
+	m.guarantees.Store(new(m.cursor.SourceGuarantees))
 	m.ephemeral.CompareAndSwap(false, m.cursor.Ephemeral)
 	m.rememberPosition()
 	m.meter.setApplied(m.cursor.At)
@@ -388,6 +389,8 @@ func (m *Mirror) resync(ctx context.Context) error {
 		// Nothing was written, so the cursor still holds. A resumed job needs it for the same check.
 		return cmp.Or(m.advance(ctx, nil, last), err)
 	}
+	m.fromInfo.LockPause = max(m.fromInfo.LockPause, from.LockPause)
+	m.ephemeral.CompareAndSwap(false, from.ephemeral) // a key may get a session and keep its value
 	m.Counter.resetComparison()
 	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, next: Batch{Mirror: m.ID, Expect: m.stored}}
 	rules := m.equality()
@@ -429,7 +432,7 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 		count uint64
 		first string
 	)
-	m.ending = nil
+	m.ending, m.fromInfo.LockPause = nil, max(m.fromInfo.LockPause, from.LockPause)
 	err = (&Task{}).eachSelected(ctx, from, func(items []Item) error {
 		for i := range items {
 			m.locked = m.locked || items[i].Held
@@ -480,5 +483,5 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 	if err := m.deleteEphemeral(ctx); err != nil {
 		return false, err
 	}
-	return true, m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID) })
+	return true, m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID, false) })
 }

@@ -197,3 +197,36 @@ func TestEstablish_ForwardsWritesToFullSourcePrefix(t *testing.T) {
 		t.Errorf("writes go to %q", got)
 	}
 }
+
+// unreleasable is a target at which a switchover stops before its last step.
+type unreleasable struct{ *Cluster }
+
+func (unreleasable) Release(context.Context, string, bool) error { return command.ErrInvalidJob }
+
+func TestMirror_RecoversFromASwitchoverInterruptedAfterItsDeletes(t *testing.T) {
+	for _, resumed := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b := newNode(t, "a"), newNode(t, "b")
+			a.put("plain=1")
+			a.do(&command.SessionCreate{Session: command.Session{ID: "s", Behavior: command.BehaviorDelete}})
+			a.do(&command.Put{Key: "member", Value: []byte("2"), Mode: command.PutAcquire, Session: "s"})
+			must(t, Establish(t.Context(), command.Mirror{ID: "m"}, a.under(""), b.under(""), false))
+			switchOver := func(to Target, want error) {
+				m := &Mirror{ID: "m", From: a.under(""), To: to, Retry: forever, Counter: &Counter{}, Switch: true}
+				if err := m.Run(t.Context()); !errors.Is(err, want) || m.Counter.Counts().Unsettled() > 0 || !strings.Contains(m.Losses(), "member") {
+					t.Errorf("%v, %+v, %q", err, m.Counter.Counts(), m.Losses())
+				}
+				b.want("plain=1")
+			}
+			switchOver(unreleasable{b.under("")}, command.ErrInvalidJob)
+			if resumed {
+				runMirror(t, "m", a.under(""), b.under(""))
+				synctest.Wait()
+				b.want("plain=1 member=2")
+				return
+			}
+			switchOver(b.under(""), nil)
+			switchOver(b.under(""), nil) // as if the last run had stopped before it reported the release
+		})
+	}
+}

@@ -38,13 +38,14 @@ type Spool struct {
 	// NoFlags has the same meaning as Info.NoFlags.
 	NoFlags bool
 
-	ttls    bool // an item has a TTL, so the source is one that records them
-	data    *os.File
-	out     *bufio.Writer
-	size    uint64
-	index   *bbolt.DB
-	pending []indexEntry
-	held    int // bytes in pending
+	ttls      bool // an item has a TTL, so the source is one that records them
+	ephemeral bool // an item may end with its session
+	data      *os.File
+	out       *bufio.Writer
+	size      uint64
+	index     *bbolt.DB
+	pending   []indexEntry
+	held      int // bytes in pending
 
 	free    func() (uint64, error) // returns the free bytes of the disk
 	checked uint64                 // the size at the last call of free
@@ -108,6 +109,7 @@ func (s *Spool) add(it Item) error {
 	p := indexEntry{key: strings.Clone(it.Key), offset: s.size}
 	if !it.Deleted {
 		it.Size, s.ttls = uint64(len(it.Value)), s.ttls || it.TTL != 0
+		s.ephemeral = s.ephemeral || it.Ephemeral || it.MaybeEphemeral
 		n, err := s.out.Write(appendItem(s.out.AvailableBuffer(), &it, &Item{}))
 		if err != nil {
 			return err
@@ -200,7 +202,7 @@ func (s *Spool) read(ctx context.Context, q Query) (Page, error) {
 // closes the spool. relist lists that store's keys a second time. It is called before a key is
 // deleted at a target because the spool lacks it.
 func (s *Spool) As(at Position, relist Relist) *Snapshot {
-	return &Snapshot{At: at, read: s.read, close: s.Close, relist: relist}
+	return &Snapshot{At: at, read: s.read, close: s.Close, relist: relist, ephemeral: s.ephemeral}
 }
 
 // Info implements Store.

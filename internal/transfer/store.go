@@ -55,6 +55,8 @@ type Item struct {
 	Held bool
 	// Ephemeral is true if the key's session or lease is known to delete it when it ends.
 	Ephemeral bool
+	// MaybeEphemeral is true if a session holds the key, and the source does not reveal its behavior.
+	MaybeEphemeral bool
 }
 
 // Content returns what the key contains. The item must have its value.
@@ -181,6 +183,9 @@ type Snapshot struct {
 	close func()
 	// relist is set if the snapshot is a copy of a single listing.
 	relist Relist
+	// LockPause is the time that the holders of the listed locks need to give them up, or 0 if it is unknown.
+	LockPause time.Duration
+	ephemeral bool // the listing has a key that may end with its session
 }
 
 // Relist lists a store's keys again, without values, to confirm that keys are absent before they
@@ -254,7 +259,8 @@ func (r retrying) Snapshot(ctx context.Context, look SnapshotOptions) (*Snapshot
 		return nil, err
 	}
 	read := func(ctx context.Context, q Query) (Page, error) { return retried(ctx, r.retry, s.read, q) }
-	wrapped := &Snapshot{At: s.At, read: read, close: s.close}
+	wrapped := new(*s)
+	wrapped.read = read
 	if s.relist != nil {
 		wrapped.relist = func(ctx context.Context, missing string) (*Spool, error) {
 			return retried(ctx, r.retry, s.relist, missing)

@@ -145,7 +145,9 @@ func (t *Task) sendOnce(ctx context.Context, from *Snapshot, fromInfo Info, toIn
 	for i, target := range t.To {
 		c := copier{from: from, mode: mode, to: recipient{Store: target, index: i, lacking: toInfo[i].lacking(), tally: t.Counter}}
 		targets.Go(func() error {
-			return c.run(sending, equalityOfSend(&fromInfo, &toInfo[i]), func(ctx context.Context, d *differ) error { return t.compareSelected(ctx, d, i) })
+			rules := equalityOfSend(&fromInfo, &toInfo[i])
+			rules.allowPermanent = t.Spec.AllowPermanent
+			return c.run(sending, rules, func(ctx context.Context, d *differ) error { return t.compareSelected(ctx, d, i) })
 		})
 	}
 	if err := targets.Wait(); err != nil || mode != command.ModeMove {

@@ -27,6 +27,7 @@ func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInf
 		deletions := &deletionCheck{source: from}
 		defer deletions.close()
 		rules := equalityOfSend(&fromInfo, &toInfo[i])
+		rules.allowPermanent = t.Spec.AllowPermanent
 		targets[i] = &differ{from: from, to: to, equality: rules, tally: t.Counter, found: func(pairs []pair) error {
 			return t.previewPairs(ctx, rules, i, pairs, deletions)
 		}}
@@ -68,6 +69,8 @@ func (t *Task) previewPair(rules equality, target int, p pair) {
 		r.Detail = "would be deleted at the target"
 	case rules.leavesOut(p):
 		r.Outcome = skippedAs(mode)
+	case p.to == nil && p.from.MaybeEphemeral:
+		r.Detail = MayEndWithSession
 	case p.to == nil:
 		r.Detail = "would be created"
 	case mode == command.ModeKeep || mode == command.ModeMove || rules.onlyHeld(p):

@@ -28,8 +28,8 @@ type unfenced struct {
 	interruptions uint64 // as of the last call of Info
 }
 
-func (*unfenced) Own(context.Context, command.Mirror) error { return nil }
-func (*unfenced) Release(context.Context, string) error     { return nil }
+func (*unfenced) Own(context.Context, command.Mirror) error   { return nil }
+func (*unfenced) Release(context.Context, string, bool) error { return nil }
 
 func (u *unfenced) Info(ctx context.Context) (Info, error) {
 	info, err := u.Store.Info(ctx)

@@ -23,7 +23,8 @@ const (
 	bitHeld
 	bitHashed
 	bitTTL       // older releases cannot decode this; see Request.TTLs
-	bitEphemeral // older releases ignore this
+	bitEphemeral // older releases ignore this and the next
+	bitMaybeEphemeral
 )
 
 const (
@@ -58,6 +59,8 @@ type Request struct {
 	Apply   *Batch          `json:",omitempty"`
 	Own     *command.Mirror `json:",omitempty"`
 	Release string          `json:",omitempty"`
+	// PauseLocks is as in command.MirrorSet.
+	PauseLocks bool `json:",omitempty"`
 
 	Items []Item `json:"-"`
 }
@@ -124,6 +127,9 @@ func appendItem(b []byte, it, prev *Item) []byte {
 	if it.Ephemeral {
 		bits |= bitEphemeral
 	}
+	if it.MaybeEphemeral {
+		bits |= bitMaybeEphemeral
+	}
 	if it.Held {
 		bits |= bitHeld
 	}
@@ -147,7 +153,7 @@ func takeItem(f *bytesutil.Fields, prev *Item) Item {
 	bits := f.Byte()
 	it := Item{
 		Deleted: bits&bitDeleted != 0, Held: bits&bitHeld != 0, Ephemeral: bits&bitEphemeral != 0, Key: string(f.Bytes()), Flags: f.Uvarint(),
-		Revision: prev.Revision + uint64(f.Varint()), Written: prev.Written + f.Varint(),
+		Revision: prev.Revision + uint64(f.Varint()), Written: prev.Written + f.Varint(), MaybeEphemeral: bits&bitMaybeEphemeral != 0,
 	}
 	if bits&bitTTL != 0 {
 		it.TTL = time.Duration(f.Uvarint())

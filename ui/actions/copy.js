@@ -46,6 +46,7 @@ export function copy(entries, { move = false, folder = "" } = {}) {
     if (inside) throw new Error(`Choose a folder outside of ${inside.Key}`);
     if (!move) [finished, done] = [0, 0]; // The sources still exist, and the destination may have changed.
     let ephemeral = 0;
+    let permanent = "";
     try {
       for (; finished < entries.length; finished++) {
         const { Key, Folder = false } = entries[finished];
@@ -54,6 +55,7 @@ export function copy(entries, { move = false, folder = "" } = {}) {
         for await (const step of steps(route, what, { reason, signal })) {
           total += step.Total ?? 0;
           ephemeral += step.Ephemeral ?? 0;
+          if (step.MaybeEphemeral) permanent = `. ${step.MaybeEphemeral} may end with its session, but its copy is permanent`;
           done += step.Keys - (step.Ephemeral ?? 0);
           say(`${did} ${number(done)} of ${plural(Math.max(done, total), "key")}…`);
         }
@@ -63,7 +65,7 @@ export function copy(entries, { move = false, folder = "" } = {}) {
       const advice = error.code === "source_changed" ? "" : " before the error. Try again for the remaining keys";
       throw Object.assign(error, done && { outcome: `${did} ${plural(done, "key")}${advice}.` });
     }
-    toast(`${did} ${plural(done, "key")}${leftOut(ephemeral)}`);
+    toast(`${did} ${plural(done, "key")}${leftOut(ephemeral)}${permanent}`);
     return targets[0];
   }
 

@@ -67,30 +67,32 @@ type consulEntry struct {
 
 // consulSession is a session, as encoded in Consul's API and in its snapshots.
 type consulSession struct {
-	ID       string
-	Behavior command.Behavior
+	ID        string
+	Behavior  command.Behavior
+	TTL       string
+	LockDelay time.Duration
 }
 
-// item converts the entry, given the behavior of each session by its ID.
-func (e *consulEntry) item(sessions map[string]command.Behavior) transfer.Item {
+// item converts the entry, given the known sessions by their IDs.
+func (e *consulEntry) item(sessions map[string]consulSession) transfer.Item {
+	s, known := sessions[e.Session]
 	return transfer.Item{
 		Key: e.Key, Value: e.Value, Flags: e.Flags, Revision: e.ModifyIndex,
-		Held: e.Session != "", Ephemeral: sessions[e.Session] == command.BehaviorDelete,
+		Held: e.Session != "", Ephemeral: s.Behavior == command.BehaviorDelete, MaybeEphemeral: e.Session != "" && !known,
 	}
 }
 
-// sessions returns the behavior of each session that the token may read. The keys of any other session count
-// as ordinary locks.
-func (c *consul) sessions(ctx context.Context) (map[string]command.Behavior, error) {
+// sessions returns the sessions that the token may read, by their IDs.
+func (c *consul) sessions(ctx context.Context) (map[string]consulSession, error) {
 	res, err := c.do(ctx, http.MethodGet, "/v1/session/list?consistent", nil)
 	if err != nil {
 		return nil, err
 	}
 	defer res.Body.Close()
-	all := map[string]command.Behavior{}
+	all := map[string]consulSession{}
 	switch res.StatusCode {
 	case http.StatusOK:
-		err = eachListed(c.link, json.NewDecoder(res.Body), func(s consulSession) error { all[s.ID] = s.Behavior; return nil })
+		err = eachListed(c.link, json.NewDecoder(res.Body), func(s consulSession) error { all[s.ID] = s; return nil })
 	case http.StatusForbidden, http.StatusNotFound:
 	default:
 		err = c.failure(res, responseText(res))
@@ -205,7 +207,8 @@ func (c *consul) Snapshot(ctx context.Context, _ transfer.SnapshotOptions) (*tra
 	var (
 		at       transfer.Position
 		keys     uint64
-		sessions map[string]command.Behavior // read at the first locked key
+		pause    time.Duration
+		sessions map[string]consulSession // read at the first locked key
 	)
 	spool, err := transfer.NewSpool(c.dir, func(add func(transfer.Item) error) (err error) {
 		add = c.names.Adding(distinct(add))
@@ -215,6 +218,9 @@ func (c *consul) Snapshot(ctx context.Context, _ transfer.SnapshotOptions) (*tra
 					if sessions, err = c.sessions(ctx); err != nil {
 						return err
 					}
+				}
+				if s, ok := sessions[e.Session]; ok {
+					pause = max(pause, (&command.Session{TTL: s.TTL, LockDelay: s.LockDelay}).GiveUpTime())
 				}
 				return add(e.item(sessions))
 			})
@@ -226,7 +232,9 @@ func (c *consul) Snapshot(ctx context.Context, _ transfer.SnapshotOptions) (*tra
 	}
 	at.Lineage = lineageOf(keys)
 	c.counted.Store(nil) // make the next call of Changes verify the key count
-	return spool.As(at, c.listKeys), nil
+	snapshot := spool.As(at, c.listKeys)
+	snapshot.LockPause = pause
+	return snapshot, nil
 }
 
 // listKeys implements transfer.Relist. Consul may omit a key from a listing if the token may not read it, but it rejects a

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
@@ -93,7 +92,7 @@ func readConsulState(r *bufio.Reader, add func(transfer.Item) error, left leftov
 	if err := d.Decode(&struct{ LastIndex uint64 }{}); err != nil {
 		return err
 	}
-	sessions := map[string]command.Behavior{} // Consul writes them before the keys
+	sessions := map[string]consulSession{} // Consul writes them before the keys
 	for {
 		kind, err := r.ReadByte()
 		switch {
@@ -113,7 +112,7 @@ func readConsulState(r *bufio.Reader, add func(transfer.Item) error, left leftov
 		case kind == consulSessionKind:
 			var s consulSession
 			err = d.Decode(&s)
-			sessions[s.ID] = s.Behavior
+			sessions[s.ID] = s
 			left.add("sessions", "")
 		case kind == consulRegistration:
 			var reg struct{ Service *struct{ ID string } }

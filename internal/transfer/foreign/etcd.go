@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/transfer"
@@ -93,6 +94,7 @@ func (e *etcd) Info(ctx context.Context) (transfer.Info, error) {
 	return transfer.Info{
 		Cluster: fmt.Sprintf("etcd %x", h.Cluster), Scope: e.names.Scope, Revision: h.Revision, NoFlags: true,
 		Index: h.Revision, Interruptions: e.link.Interruptions(),
+		LockPause: time.Minute, // the default TTL of etcd's lock clients
 	}, err
 }
 

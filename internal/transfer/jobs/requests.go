@@ -160,7 +160,7 @@ func (m *Manager) createMirror(ctx context.Context, r *record, t *task) error {
 	if err != nil && err != errChanged && !errors.Is(err, command.ErrOutcomeUnknown) { // the job was definitely not created
 		// Make the target's keys writable again. If this fails, an operator can do it with
 		// "holdfast mirrors" at the target.
-		_ = target.Release(ctx, r.Mirror)
+		_ = target.Release(ctx, r.Mirror, false)
 	}
 	return err
 }
@@ -257,8 +257,8 @@ func (m *Manager) Switch(ctx context.Context, id string, strict bool) (command.J
 }
 
 // End stops a job and deletes it. For a mirror, it first makes the target's keys writable again. If
-// abandon is true, it skips that step and the target stays read-only.
-func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon bool) error {
+// abandon is true, it skips that step and the target stays read-only. pauseLocks is as in command.MirrorSet.
+func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon, pauseLocks bool) error {
 	r, err := m.record(ctx, id)
 	if err != nil {
 		return err
@@ -271,7 +271,7 @@ func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon
 		t, err := m.open(ctx, r, &transfer.Counter{})
 		if err == nil {
 			defer t.close()
-			err = transfer.AsTarget(t.To[0], r.Mirror).Release(ctx, r.Mirror)
+			err = transfer.AsTarget(t.To[0], r.Mirror).Release(ctx, r.Mirror, pauseLocks)
 		}
 		if err != nil {
 			return command.ErrRemote.With("cannot release the target (--force removes the job anyway, but leaves the target's keys read-only): %v", err)

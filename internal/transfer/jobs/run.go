@@ -280,7 +280,7 @@ func (r *run) progress() command.JobProgress {
 		p.Notes = append(slices.Clip(p.Notes), r.mirror.Losses())
 	}
 	if r.mirror != nil {
-		p.Journaled, p.Ephemeral = r.mirror.Guarantees()
+		p.SourceGuarantees = r.mirror.Guarantees()
 	}
 	if r.failing > 0 {
 		p.State = command.JobWaiting

@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+const (
+	allowPermanent     = "allow-permanent"
+	allowPermanentHelp = "allow permanent copies of keys that end with their session or lease"
+	revealSessions     = "use a Consul token with session:read, or an export from a voter or learner"
+)
+
+// sessionKeys collects the keys among a job's results that end with their session, or may do so.
+type sessionKeys struct{ leftOut, unknown []string }
+
+func (s *sessionKeys) add(prefix string, k command.KeyResult) {
+	if k.Detail == transfer.EndsWithSession {
+		s.leftOut = append(s.leftOut, prefix+k.Key)
+	} else if strings.HasPrefix(k.Detail, transfer.MayEndWithSession) {
+		s.unknown = append(s.unknown, prefix+k.Key)
+	}
+}
+
+func (s *sessionKeys) hazard() string {
+	return "these keys may end with their session, but their copies are permanent: " + cliutil.Some(s.unknown, namesShown)
+}
+
+// guard requires --allow-permanent if a preview has found keys of unknown sessions.
+func (s *sessionKeys) guard(cmd *cobra.Command) error {
+	if len(s.unknown) == 0 {
+		return nil
+	}
+	return cliutil.Guard(cmd, allowPermanent, s.hazard(), revealSessions)
+}
+
+// warn names the keys on standard error, because a script may discard the job's results.
+func (s *sessionKeys) warn(cmd *cobra.Command, kind command.JobKind) {
+	if len(s.leftOut) > 0 {
+		remedy := "add --" + allowPermanent
+		if kind == command.JobMirror {
+			remedy = "run a send, or an import with --once, and " + remedy
+		}
+		cliutil.Warner(cmd)(fmt.Sprintf("the target lacks these keys, because they end with their session or lease: %s; to copy them, %s", cliutil.Some(s.leftOut, namesShown), remedy))
+	}
+	if len(s.unknown) > 0 {
+		cliutil.Warner(cmd)(s.hazard() + "; " + revealSessions)
+	}
+}
+
+// checksSessions reports whether a send must first look for keys of unknown sessions. A script outside
+// strict mode is warned afterwards instead.
+func (f *jobFlags) checksSessions(cmd *cobra.Command, spec *command.JobSpec) bool {
+	return spec.Kind == command.JobSend && (f.unknownSessions || spec.From.System == command.SystemConsul) && cliutil.MustConfirm(cmd, spec.AllowPermanent)
+}

@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+// wantDiagnostic runs a command, and checks its exit status and a part of its standard error.
+func wantDiagnostic(t *testing.T, status int, text string, args ...string) {
+	t.Helper()
+	if r := cli(t, "", args...); r.status != status || !strings.Contains(r.err, text) {
+		t.Errorf("%q: %+v, want status %d and %q", args, r, status, text)
+	}
+}
+
+// startMigration starts a source in which m/member ends with its session, and then the target. It returns the
+// source's address.
+func startMigration(t *testing.T) string {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "m/plain")
+	id := strings.TrimSpace(succeed(t, "session", "create", "--behavior", "delete", "--ttl", "1h").out)
+	l.request("PUT", "/v1/kv/m/member?acquire="+id, "")
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	return l.cfg.HTTP
+}
+
+func TestImport_NamesTheKeysThatItLeavesOut(t *testing.T) {
+	from := "consul://" + startMigration(t) + "/m/"
+	wantDiagnostic(t, 0, "m/member", "import", "--once", "--from", from, "--prefix", "once/", "--json")
+	succeed(t, "import", "--id", "m", "--from", from)
+	wantDiagnostic(t, 0, "m/member", "jobs", "switch", "m")
+	succeed(t, "import", "--once", "--from", from, "--prefix", "once/", "--allow-permanent")
+	succeed(t, "kv", "get", "once/member")
+}
+
+func TestImport_GuardsKeysOfUnknownSessions(t *testing.T) {
+	mux := http.NewServeMux()
+	mux.Handle("/", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: startMigration(t)}))
+	mux.HandleFunc("/v1/session/list", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "[]") }) // as without session:read
+	consul := httptest.NewServer(mux)
+	defer consul.Close()
+	file := filepath.Join(t.TempDir(), "edge.json")
+	if err := os.WriteFile(file, []byte(`[{"key":"m/member","value":"","maybe_ephemeral":true}]`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for i, from := range []string{"consul://" + consul.Listener.Addr().String(), file} {
+		args := []string{"import", "--once", "--yes", "--from", from, "--from-prefix", "m/", "--prefix"}
+		t.Setenv(cliutil.StrictVariable, "0")
+		wantDiagnostic(t, 0, "m/member", append(args, fmt.Sprint(i, "/warned/"))...)
+		t.Setenv(cliutil.StrictVariable, "1")
+		wantDiagnostic(t, 1, "m/member", append(args, fmt.Sprint(i, "/refused/"))...)
+		wantDiagnostic(t, 0, "", append(args, fmt.Sprint(i, "/allowed/"), "--allow-permanent")...)
+		succeed(t, "kv", "get", fmt.Sprint(i, "/allowed/member"))
+		if r := cli(t, "", "kv", "get", fmt.Sprint(i, "/refused/member")); r.status == 0 {
+			t.Errorf("%s: the key was written", from)
+		}
+	}
+}
+
+func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
+	from := "consul://" + startMigration(t) + "/m/"
+	succeed(t, "import", "--id", "timed", "--from", from, "--prefix", "timed/")
+	wantDiagnostic(t, 0, "paused for 1h0m", "jobs", "end", "timed")
+	wantDiagnostic(t, lockHeld, "", "lock", "--try", "timed/job", "--", "true")
+
+	t.Setenv(cliutil.StrictVariable, "1")
+	for _, args := range [][]string{{"jobs", "end"}, {"mirrors", "release"}} {
+		id, prefix := args[1], args[1]+"/"
+		succeed(t, "operator", "lock-pause", "end", "--yes")
+		succeed(t, "import", "--id", id, "--from", from, "--prefix", prefix)
+		if id == "release" {
+			_, row, _ := strings.Cut(succeed(t, "mirrors").out, "\n")
+			id = strings.Fields(row)[0]
+		}
+		wantDiagnostic(t, 1, "permanent", append(args, id, "--yes")...)
+		wantDiagnostic(t, 0, "lock-pause end", append(args, id, "--yes", "--allow-permanent")...)
+		wantDiagnostic(t, lockHeld, "", "lock", "--try", prefix+"job", "--", "true")
+		succeed(t, "lock", "--try", "elsewhere", "--", "true")
+		// A rebuild keeps only those pauses of keys that have no end.
+		file := filepath.Join(t.TempDir(), "own.snap")
+		succeed(t, "snapshot", "save", file)
+		r := succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home", "--json")
+		if !strings.Contains(r.out, `"LocksWithheld": true`) {
+			t.Errorf("%q: %+v", args, r)
+		}
+	}
+}
