@@ -51,3 +51,21 @@ func TestPastLocks_AssumesTheWorstOfAnInvalidRecord(t *testing.T) {
 		}
 	}
 }
+
+func TestAdvanceRevision_AssumesTheLongestTTLOfAnInvalidSession(t *testing.T) {
+	s, _ := promotable(t)
+	inOneEntry(t, s, func(b *Batch) {
+		if err := b.Set(SpaceSessions+"s", []byte("{"), 0); err != nil {
+			t.Error(err)
+		}
+	})
+	inOneEntry(t, s, func(b *Batch) {
+		if ok, err := b.AdvanceRevision(0); !ok || err != nil {
+			t.Errorf("the jump has failed: %v", err)
+		}
+		rec, _, err := b.Get(lockPauseKey)
+		if p := command.DecodeLockPause(rec.Value, ""); err != nil || p.Length != command.MaxLockPause {
+			t.Errorf("the pause is %+v, %v", p, err)
+		}
+	})
+}

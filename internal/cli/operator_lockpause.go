@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,8 +15,9 @@ import (
 )
 
 const (
-	locksStayPaused = "locks stay paused until you run holdfast operator lock-pause end; first make sure that all earlier holders have stopped"
-	unknownHolders  = "a lock can get a second holder if the first has no TTL, has a longer TTL than the recovered data records, or can still reach the old cluster; " +
+	recoverWithoutPause = "stop all holders of locks, and run the command with " + cliutil.StrictVariable + "=0"
+	locksStayPaused     = "locks stay paused until you run holdfast operator lock-pause end; first make sure that all earlier holders have stopped"
+	unknownHolders      = "a lock can get a second holder if the first has no TTL, has a longer TTL than the recovered data records, or can still reach the old cluster; " +
 		"unless all earlier holders have stopped, run holdfast operator lock-pause indefinite before clients connect"
 )
 
@@ -23,10 +26,13 @@ const (
 func guardEarlierHolders(cmd *cobra.Command, c *client.Client) error {
 	note := unknownHolders
 	if cliutil.Strict() {
-		if _, err := c.SetLockPause(cmd.Context(), command.IndefinitePause); err != nil {
-			return problem.New("try again, or stop all holders of locks and run the command without "+cliutil.StrictVariable, "cannot pause locks, so the recovery was not started: %w", err)
+		_, err := c.SetLockPause(cmd.Context(), command.IndefinitePause)
+		if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusNotFound || errors.Is(err, command.ErrCommandLevel) {
+			return problem.New(recoverWithoutPause, "the recovery was not started, because strict mode pauses locks, and for that all members need protocol version 8")
+		} else if err != nil {
+			return problem.New("try again, or "+recoverWithoutPause, "cannot pause locks, so the recovery was not started: %w", err)
 		}
-		note = locksStayPaused
+		note = "even if this command fails, " + locksStayPaused
 	}
 	fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
 	return nil

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -39,5 +41,17 @@ func wantIndefinitePause(t *testing.T, file string) {
 	r := succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home")
 	if !strings.Contains(r.out, "locks stay paused until") {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestRecovery_SaysHowToContinueIfLocksCannotBePaused(t *testing.T) {
+	t.Setenv(cliutil.StrictVariable, "1")
+	for code, status := range map[string]int{"not_found": http.StatusNotFound, "command_level": http.StatusConflict} {
+		old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Holdfast-Error", code)
+			w.WriteHeader(status)
+		}))
+		wantDiagnostic(t, 1, "protocol version 8; stop all holders of locks, and run the command with HOLDFAST_STRICT=0", "operator", "advance-revision", "--yes", "--http-addr", old.URL)
+		old.Close()
 	}
 }

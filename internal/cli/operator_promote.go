@@ -82,14 +82,19 @@ writes to a file and prepares the old nodes to join again.`,
 
 // confirmPromotion starts a promotion, and reports whether locks stay paused after it. They always do in strict mode.
 func confirmPromotion(cmd *cobra.Command, c *client.Client, site, confirm string, force bool) (plan command.PromotionPlan, paused bool, err error) {
-	if paused = strings.HasSuffix(confirm, command.ConfirmPauseLocks); !paused && cliutil.Strict() {
-		plan, _, err = c.PromoteSite(cmd.Context(), site, confirm+command.ConfirmPauseLocks, force)
-		if errors.Is(err, command.ErrPlanChanged) || errors.Is(err, command.ErrCommandLevel) {
-			err = fmt.Errorf("strict mode adds %s to the confirmation text, which needs protocol version 8: %w", command.ConfirmPauseLocks, err)
-		}
-		return plan, true, err
+	text, paused := strings.CutSuffix(confirm, command.ConfirmPauseLocks)
+	if paused = paused || cliutil.Strict(); paused {
+		confirm = text + command.ConfirmPauseLocks
 	}
 	plan, _, err = c.PromoteSite(cmd.Context(), site, confirm, force)
+	tooOld := errors.Is(err, command.ErrCommandLevel)
+	if paused && errors.Is(err, command.ErrPlanChanged) { // an older node takes the suffix for another plan
+		current, _, unknown := c.PromoteSite(cmd.Context(), site, "", force)
+		tooOld = unknown == nil && current.Confirm == text
+	}
+	if paused && tooOld {
+		err = problem.New(recoverWithoutPause+" and --confirm "+text, "the site was not promoted, because its nodes need protocol version 8 to pause locks")
+	}
 	return plan, paused, err
 }
 

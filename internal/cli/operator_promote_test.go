@@ -1,10 +1,14 @@
 package cli
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestPrintPlan_WarnsThatRestrictionsMayBeLost(t *testing.T) {
@@ -16,5 +20,38 @@ func TestPrintPlan_WarnsThatRestrictionsMayBeLost(t *testing.T) {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the plan does not mention %q:\n%s", want, &out)
 		}
+	}
+}
+
+func TestPromoteSite_PausesLocksInStrictMode(t *testing.T) {
+	for _, c := range []struct {
+		strict, given, accepted, want string
+		status                        int
+	}{
+		{"0", "plan", "plan", "second holder", 0},
+		{"0", "plan-pause-locks", "plan-pause-locks", locksStayPaused, 0},
+		{"1", "plan", "plan-pause-locks", locksStayPaused, 0},
+		{"1", "plan-pause-locks", "plan-pause-locks", locksStayPaused, 0},
+		// An older node does not know the suffix.
+		{"1", "plan", "plan", "HOLDFAST_STRICT=0", 1},
+		{"0", "plan-pause-locks", "plan", "--confirm plan", 1},
+		{"1", "outdated", "plan-pause-locks", "another plan", 1},
+	} {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			if text := r.URL.Query().Get("confirm"); text == "" || text == c.accepted {
+				fmt.Fprint(w, `{"Site":"east","Confirm":"plan"}`)
+				return
+			}
+			w.Header().Set("X-Holdfast-Error", "plan_changed")
+			w.WriteHeader(http.StatusConflict)
+			fmt.Fprint(w, `{"error":"plan_changed","message":"another plan"}`)
+		}))
+		t.Setenv(cliutil.StrictVariable, c.strict)
+		r := cli(t, "", "operator", "promote-site", "east", "--wait", "0", "--confirm", c.given, "--http-addr", node.URL)
+		if r.status != c.status || !strings.Contains(r.err, c.want) || c.given == "outdated" && strings.Contains(r.err, "protocol") {
+			t.Errorf("%+v: %+v", c, r)
+		}
+		node.Close()
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -169,11 +170,15 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, inf
 	if err := checkACLMode(cmd, c, archive); err != nil {
 		return client.Meta{}, err
 	}
-	brief, cancel := context.WithTimeout(ctx, quickPlanTime)
+	timeout := quickPlanTime
+	if cliutil.Strict() { // a slow response must not decide whether locks stay paused
+		timeout = max(timeout, 30*time.Second)
+	}
+	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if now, err := baseHeader(brief, c, command.BaseRequest{}); err != nil { // a cluster that cannot be read must still be restorable
+	if now, err := baseHeader(brief, c, command.BaseRequest{}); err != nil && !cliutil.Strict() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", unknownHolders)
-	} else if now.Cluster != command.ShortID(info.Cluster) || now.Revision < max(info.Revision, reached) {
+	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < max(info.Revision, reached) {
 		if err := guardEarlierHolders(cmd, c); err != nil {
 			return client.Meta{}, err
 		}
