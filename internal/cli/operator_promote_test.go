@@ -16,7 +16,7 @@ func TestPrintPlan_WarnsThatRestrictionsMayBeLost(t *testing.T) {
 	if err := printPlan(&out, &command.PromotionPlan{}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"lockouts", "revocations", "site policies", "Repeat"} {
+	for _, want := range []string{"ACL tokens", "lockouts", "revocations", "site policies", "Repeat"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the plan does not mention %q:\n%s", want, &out)
 		}
