@@ -62,6 +62,8 @@ type RestoredDir struct {
 	Index      uint64
 	// HasTokens is set if ACL tokens were restored.
 	HasTokens bool
+	// RequiresTLS is set if the new cluster requires TLS between nodes, as the old one did.
+	RequiresTLS bool `json:",omitempty"`
 	// Ephemeral is the number of keys that were left out because they end with their session.
 	Ephemeral uint64 `json:",omitempty"`
 	// LockPause is how long the new cluster grants no locks; see command.LockPause.
@@ -76,7 +78,8 @@ type RestoredDir struct {
 // The directory is verified and durable when RestoreDir returns nil. datadir.Create describes which
 // directories are accepted, and which files remain after an interruption.
 //
-// It takes the same records as a restore into an empty cluster does (see Restorable). Revisions
+// It takes the same records as a restore into an empty cluster does (see Restorable). It also keeps the
+// requirements of TLS and of token proofs, because there are no members yet that they could cut off. Revisions
 // continue epochGap above the source's, because the old cluster may have assigned revisions that the
 // source lacks, and clients may hold them as fencing tokens.
 //
@@ -196,7 +199,9 @@ func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
 		if err := json.Unmarshal(rec.Value, &r.Required); err != nil {
 			return command.ErrArchive.With("its list of required journals is invalid: %v", err)
 		}
-	} else if isSystem(rec.Key) {
+	} else if rec.Key == tlsSettingKey && string(rec.Value) == command.TLSRequired {
+		r.RequiresTLS = true
+	} else if isSystem(rec.Key) && rec.Key != SpaceSettings+command.SettingProofsRequired {
 		name := strings.TrimPrefix(rec.Key, SpaceSettings)
 		if !Restorable(rec.Key) || hasMembersName([]command.Member{d.voter}, name, string(rec.Value)) {
 			return nil

@@ -52,7 +52,7 @@ func TestRestoreDir_TakesDataAndLeavesTheOldCluster(t *testing.T) {
 	restored := map[string]bool{
 		"acl/token/a": true, command.SettingsOfLockouts + "east": true, command.SettingsOfEdges + "shop": true,
 		command.SettingsOfEdges + "n1": false, command.SettingTLS: false, command.SettingBackup: false,
-		command.SettingMirrors: false, command.SettingProofsRequired: false,
+		command.SettingMirrors: false, command.SettingProofsRequired: true,
 	}
 	inOneEntry(t, from, func(b *Batch) {
 		for name := range restored {
@@ -194,6 +194,22 @@ func TestRestoreDir_KeepsTheGuaranteesOfLocksAndJournals(t *testing.T) {
 	for _, key := range held {
 		if p.End(key) != command.Never {
 			t.Fatalf("%s is not withheld", key)
+		}
+	}
+}
+
+func TestRestoreDir_KeepsRequiringTLS(t *testing.T) {
+	for old, want := range map[string]string{command.TLSRequired: command.TLSRequired, command.TLSOptional: ""} {
+		from, snapshot := clusterWithSnapshot(t)
+		base, dir := from.Revision(), filepath.Join(t.TempDir(), "new")
+		inOneEntry(t, from, func(b *Batch) {
+			b.Put(command.Record{Key: tlsSettingKey, Value: []byte(old), CreateRevision: b.NextRevision()})
+		})
+		if _, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, sourceOf(t, from, snapshot, base)); err != nil {
+			t.Fatal(err)
+		}
+		if got, _, err := mustView(t, openTestState(t, StateConfig{Dir: dir})).Setting(command.SettingTLS); err != nil || string(got) != want {
+			t.Errorf("%s became %q, %v", old, got, err)
 		}
 	}
 }
