@@ -195,7 +195,7 @@ func (all SitePolicies) For(site string) *SitePolicy { return all.Select(site, n
 func (all SitePolicies) Select(site string, labels Labels) (best *SitePolicy) {
 	for i := range all {
 		switch p := &all[i]; {
-		case p.Site == site:
+		case p.Site == site && IsSiteName(site): // a pattern may stand for a future site
 			return p
 		case SelectsSite(p.Site, site, labels) && (best == nil || p.CompareSpecificity(best) > 0):
 			best = p

@@ -161,17 +161,33 @@ func (all SitePolicies) Bases(name string, sites SiteLabels) (bases []*SitePolic
 	if len(bases) > 0 {
 		return bases
 	}
-	// A pattern matches itself, so it can stand for the name of a future site.
-	pattern, labels := SplitSiteSelector(name)
-	for _, other := range all {
-		if otherPattern, _ := SplitSiteSelector(other.Site); SelectsSite(other.Site, otherPattern, labels) {
-			hides(commonSite(pattern, otherPattern), labels)
-		}
+	future, labels := all.FutureSites(name)
+	for _, site := range future {
+		hides(site, labels)
 	}
 	if bases = slices.DeleteFunc(bases, func(p *SitePolicy) bool { return p == nil }); len(bases) == 0 {
 		return []*SitePolicy{nil}
 	}
+	if len(bases) > 1 && SelectsByLabel(name) { // each site is checked when it gets the label
+		return slices.DeleteFunc(bases, (*SitePolicy).DeniesByDefault)
+	}
 	return bases
+}
+
+// DeniesByDefault reports whether p, which may be nil, gives no keys to the edges that have no other policy.
+func (p *SitePolicy) DeniesByDefault() bool { return p != nil && p.Site == "*" && p.NoKeys }
+
+// FutureSites returns names and labels that stand for the sites that a selector may match later: a typical
+// one, and one for each policy that may also select them. The names may be patterns, which match themselves.
+func (all SitePolicies) FutureSites(selector string) (sites []string, labels Labels) {
+	pattern, labels := SplitSiteSelector(selector)
+	sites = []string{pattern}
+	for _, other := range all {
+		if otherPattern, _ := SplitSiteSelector(other.Site); SelectsSite(other.Site, otherPattern, labels) {
+			sites = append(sites, commonSite(pattern, otherPattern))
+		}
+	}
+	return sites, labels
 }
 
 // commonSite returns a text that both patterns match, if there is one.

@@ -153,8 +153,7 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 		}
 	}
 	// Scripts of earlier releases widen sites on purpose, so that needs no permission by default.
-	fallback := before.Named("*")
-	strict := fallback != nil && fallback.NoKeys
+	strict := before.Named("*").DeniesByDefault()
 	byLabel := func(p *command.SitePolicy) bool { return p != nil && command.SelectsByLabel(p.Site) }
 	meter := newGainMeter(v)
 	for _, site := range sites.Names() {
@@ -169,7 +168,8 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 			plan.NeedsForce = plan.NeedsForce || unnamedKeys || byLabel(was) || byLabel(is)
 		}
 	}
-	if len(plan.Wider) == 0 && sites[name] == nil && !change.NamesKeys() {
+	// A site comes under the policy of a label only by a change of its labels, which has its own check.
+	if len(plan.Wider) == 0 && sites[name] == nil && (!change.NamesKeys() || !command.SelectsByLabel(name)) {
 		if plan.Wider, err = meter.measureFuture(name, before, after); err != nil {
 			return plan, err
 		}

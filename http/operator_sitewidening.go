@@ -71,19 +71,24 @@ func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.
 	return wider, nil
 }
 
-// measureFuture returns the keys that a site would gain if it joined later and matched the selector.
+// measureFuture returns the access that a site would gain if it joined later and matched the selector.
 func (m *gainMeter) measureFuture(selector string, before, after command.SitePolicies) ([]command.WiderSite, error) {
-	site, labels := command.SplitSiteSelector(selector) // a pattern matches itself
-	was, is := before.Select(site, labels), after.Select(site, labels)
-	if was.Subset(site).Includes(is.Subset(site)) {
-		return nil, nil
+	sites, labels := before.FutureSites(selector)
+	for _, site := range sites {
+		was, is := before.Select(site, labels), after.Select(site, labels)
+		if was.DeniesByDefault() && selector != "*" && !is.Subset(site).Covers("") {
+			continue // Every new site needs a first policy with prefixes.
+		}
+		wider, err := m.measure(sites[0], was, is)
+		if err != nil {
+			return nil, err
+		}
+		if wider != nil {
+			wider.Description = "a future " + wider.Description
+			return []command.WiderSite{*wider}, nil
+		}
 	}
-	wider, err := m.measure(site, was, is)
-	if wider == nil {
-		return nil, err
-	}
-	wider.Description = "a future " + wider.Description
-	return []command.WiderSite{*wider}, nil
+	return nil, nil
 }
 
 // newOverlaps describes the prefixes such as shops/{site} that p has, and the policies that it is based on

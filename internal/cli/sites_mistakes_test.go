@@ -87,3 +87,38 @@ func TestOperatorReadmit_AcceptsSelectors(t *testing.T) {
 	wantParts(t, run("--site shop-*,shpo-*"), 1, "shpo-*")
 	wantParts(t, run("cancel ring=canary"), 0, "of shop-1.")
 }
+
+func TestSitesSet_GuardsSitesThatHaveNotJoined(t *testing.T) {
+	startBootstrapped(t)
+	run := func(args string) cliResult { return cli(t, "", strings.Fields("sites "+args)...) }
+	run("set shop-* --prefix config/ --prefix shops/{site}/ --write-prefix shops/{site}/")
+	run("set * --no-keys")
+	for _, args := range []string{
+		"shop-9 --prefix shops/", "shop-8 --unrestricted", "shop-7 --write-prefix config/", "depot --unrestricted",
+		"*-berlin --replace --prefix shops/", "shop-* --prefix shops/",
+	} {
+		wantParts(t, run("set "+args), 1, "a future site", "--allow-wider")
+	}
+	wantParts(t, run("set depot-* --prefix config/"), 0, "!warning")
+	wantParts(t, run("set frozen=yes --read-only"), 0, "frozen=yes holds only config/, shops/{site}/; read-only")
+	wantParts(t, run("set frozen=yes --read-only --replace --allow-wider"), 0, "frozen=yes holds all keys; read-only")
+	run("label shop-1 a=b")
+	wantParts(t, run("label shop-22 a=b"), 0, "when such a site joins", "!did you mean")
+	wantParts(t, run("label shpo-1 a=b"), 0, "did you mean shop-1")
+}
+
+func TestConfirmNarrowing_NeedsAllowEmptyOnlyForAnEmptiedSite(t *testing.T) {
+	t.Setenv("HOLDFAST_STRICT", "1")
+	cmd := newSitesUnset()
+	cmd.SetIn(strings.NewReader(""))
+	cmd.SetErr(new(strings.Builder))
+	for empty, flag := range map[bool]string{false: "--allow-narrower", true: "--allow-empty"} {
+		plan := command.SitePolicyPlan{Narrower: []command.NarrowerSite{{Site: "shop-1", Keys: 3, Empty: empty}}}
+		if err := confirmNarrowing(cmd, plan, siteConsent{}); err == nil || !strings.Contains(err.Error(), flag) {
+			t.Errorf("got %v, want advice to give %s", err, flag)
+		}
+		if err := confirmNarrowing(cmd, plan, siteConsent{narrower: true}); (err != nil) != empty {
+			t.Errorf("empty %v with --allow-narrower: %v", empty, err)
+		}
+	}
+}

@@ -23,10 +23,11 @@ const (
 )
 
 // siteConsent holds the flags that accept the effects of a change of a site policy in advance.
-type siteConsent struct{ wider, empty bool }
+type siteConsent struct{ wider, narrower, empty bool }
 
 func (c *siteConsent) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&c.wider, "allow-wider", false, allowWiderHelp)
+	cmd.Flags().BoolVar(&c.narrower, "allow-narrower", false, "accept that the edges of a site then stop serving some of their keys")
 	cmd.Flags().BoolVar(&c.empty, "allow-empty", false, allowEmptyHelp)
 }
 
@@ -189,7 +190,7 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 		if err = confirmOverridden(cmd, plan); err != nil {
 			return err
 		}
-		if err = confirmNarrowing(cmd, plan, allow.empty); err != nil {
+		if err = confirmNarrowing(cmd, plan, allow); err != nil {
 			return err
 		}
 		if err = confirmWidening(cmd, plan, allow.wider); err == nil {
@@ -260,7 +261,7 @@ func confirmWidening(cmd *cobra.Command, plan command.SitePolicyPlan, allowWider
 
 // confirmNarrowing shows the sites whose edges lose keys, and returns an error unless the user accepts that.
 // Scripts of earlier releases withdraw prefixes on purpose, so only an emptied site needs the flag.
-func confirmNarrowing(cmd *cobra.Command, plan command.SitePolicyPlan, allowEmpty bool) error {
+func confirmNarrowing(cmd *cobra.Command, plan command.SitePolicyPlan, allow siteConsent) error {
 	if len(plan.Narrower) == 0 {
 		return nil
 	}
@@ -275,10 +276,14 @@ func confirmNarrowing(cmd *cobra.Command, plan command.SitePolicyPlan, allowEmpt
 	}
 	emptied := plan.Emptied()
 	switch {
-	case allowEmpty, emptied == nil && !cliutil.MustConfirm(cmd, false), cliutil.Confirm(cmd, false, "withdraw keys from "+sites) == nil:
+	case allow.empty, emptied == nil && !cliutil.MustConfirm(cmd, allow.narrower), cliutil.Confirm(cmd, false, "withdraw keys from "+sites) == nil:
 		return nil
 	case emptied == nil:
-		return problem.New("give --prefix for each prefix that the sites should keep, or repeat the change with --allow-empty", "nothing was changed")
+		advice := "if that is intended, repeat the change with --allow-narrower"
+		if cmd.Flags().Changed("prefix") {
+			advice = "give --prefix for each prefix that the sites should keep, or repeat the change with --allow-narrower"
+		}
+		return problem.New(advice, "nothing was changed, because the change would withdraw keys from %s", sites)
 	}
 	return problem.New("give the site a policy with --prefix first, or repeat the change with --allow-empty", "nothing was changed, because the edges of %s would hold no keys", emptied.Site)
 }
@@ -308,12 +313,15 @@ func unknownSiteWarning(name string, sites []listedSite, outcome string) string 
 	if !command.IsSiteName(name) {
 		return ""
 	}
+	stem := func(site string) string { return strings.TrimRight(site, "0123456789") }
 	var known []string
 	for _, site := range sites {
 		if site.Name == name {
 			return ""
 		}
-		known = append(known, site.Name)
+		if stem(site.Name) != stem(name) { // another number is another site, not a misspelling
+			known = append(known, site.Name)
+		}
 	}
 	return fmt.Sprintf("warning: no site is named %s; %s", name, cliutil.DidYouMean(name, known, "", outcome))
 }
@@ -397,14 +405,19 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client,
 		return conn.Line(cmd, all, "no site policies: every site may write everything")
 	}
 	rows := [][]string{{"POLICY", "ALLOWS", "APPLIES TO"}}
+	someLimitKeys := slices.ContainsFunc(all, func(p command.SitePolicy) bool { return limitsKeys(&p) })
 	for i := range all {
+		allows := all[i].Describe("")
+		if someLimitKeys && !limitsKeys(&all[i]) && !all[i].Unrestricted {
+			allows = "holds all keys; " + allows
+		}
 		var names []string
 		for _, site := range sites {
 			if !site.Home && all.Select(site.Name, site.Labels) == &all[i] {
 				names = append(names, site.Name)
 			}
 		}
-		rows = append(rows, []string{all[i].Site, all[i].Describe(""), cmp.Or(cliutil.Some(names, maxListedSites), "no current site")})
+		rows = append(rows, []string{all[i].Site, allows, cmp.Or(cliutil.Some(names, maxListedSites), "no current site")})
 	}
 	return wideTable(cmd, conn, all, rows, 0)
 }
