@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"archive/tar"
 	"bytes"
 	"compress/gzip"
 	"encoding/json"
@@ -44,13 +43,12 @@ func kindOf(head []byte) fileKind {
 		return etcdKind
 	case foreign.IsConsulSnapshot(bytes.NewReader(head)):
 		return consulKind
-	case bytes.HasPrefix(head, []byte("age-encryption.org/")):
+	case cliutil.IsEncrypted(head):
 		return encryptedKind
+	case cliutil.IsSnapshot(head):
+		return snapshotKind
 	}
-	if z, err := gzip.NewReader(bytes.NewReader(head)); err == nil {
-		if h, err := tar.NewReader(z).Next(); err == nil && h.Name == "meta.json" {
-			return snapshotKind
-		}
+	if _, err := gzip.NewReader(bytes.NewReader(head)); err == nil {
 		return gzipKind
 	}
 	if text, _ := cliutil.DecodeText(bytes.NewReader(head)); exportStart.MatchReader(text) {

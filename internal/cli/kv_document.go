@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -178,7 +177,6 @@ is replaced atomically, and only if its contents differ.
 	}
 	flags.add(cmd, "file")
 	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: yaml, json or env (default: from the name of --output, or else yaml)")
-	cmd.Flags().Bool("partial", false, "accept a document that lacks the keys that the token cannot read")
 	cmd.Flags().StringVar(&modeFlag, "mode", "", "permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
 	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
 	return cmd
@@ -192,9 +190,6 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 	}
 	return followTarget{
 		path: path,
-		onHidden: func() error {
-			return cliutil.Guard(cmd, "partial", fmt.Sprintf("the token cannot read all keys under %q, so the document may be incomplete", cmp.Or(prefix, "/")), "set --token to a token that can")
-		},
 		write: func(records []command.Record, _ client.Meta) error {
 			text, err := document.Render(format, records, prefix)
 			if err != nil || output != "-" && fileHolds(output, text) && (mode == 0 || hasMode(output, mode)) {

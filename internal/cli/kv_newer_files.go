@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -21,19 +20,12 @@ const revisionAttribute = "user.holdfast.revision"
 
 // recordRevision notes which revision path holds, if its file system has extended attributes.
 func recordRevision(path string, revision uint64) {
-	if recordedRevision(path) != revision {
-		_ = unix.Setxattr(path, revisionAttribute, strconv.AppendUint(nil, revision, 10), 0)
-	}
+	setFileNote(path, revisionAttribute, strconv.FormatUint(revision, 10))
 }
 
 // recordedRevision returns the revision that recordRevision has noted, or 0.
 func recordedRevision(path string) uint64 {
-	var text [20]byte
-	n, err := unix.Getxattr(path, revisionAttribute, text[:])
-	if err != nil {
-		return 0
-	}
-	revision, _ := strconv.ParseUint(string(text[:n]), 10, 64)
+	revision, _ := strconv.ParseUint(fileNote(path, revisionAttribute), 10, 64)
 	return revision
 }
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -69,6 +71,8 @@ type planSource struct {
 	records  []command.Record
 	skipped  []string
 	excludes []string // the patterns of --exclude
+	// emptyFolders holds the prefixes of the directories that exist, but have no files.
+	emptyFolders map[string]bool
 	// options returns the rules for the plan, given the keys that exist.
 	options func(stored []command.Record) keysync.Options
 	// ignores, unless nil, reports whether a stored key is outside the scope of the command.
@@ -203,14 +207,17 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	if err := checkTruncation(cmd, source, plan); err != nil {
 		return nil, err
 	}
+	if err := checkPartialSource(cmd, prefix, source, plan); err != nil {
+		return nil, err
+	}
 	if err := checkAttributes(cmd, plan); err != nil {
 		return nil, err
 	}
 	for _, change := range plan.Changes {
 		// A document names each of its values, but a directory may have a stray file.
-		if kind := cliutil.SecretKind(change.New.Value); kind != "" && change.Action == keysync.Create && !source.replaces {
-			hazard := fmt.Sprintf("the file for the new key %q looks like %s", change.Key, kind)
-			if err := cliutil.Guard(cmd, "", hazard, "leave the file out with --exclude, or create the key with holdfast kv put"); err != nil {
+		if kind := cliutil.StrayKind(change.Key, change.New.Value); kind != "" && kind != cliutil.StrayKind(change.Key, change.Old.Value) && !source.replaces {
+			hazard := fmt.Sprintf("the file for the key %q looks like %s", change.Key, kind)
+			if err := cliutil.Guard(cmd, "", hazard, "leave the file out with --exclude, or write the key with holdfast kv put"); err != nil {
 				return nil, err
 			}
 		}
@@ -238,6 +245,23 @@ func checkTruncation(cmd *cobra.Command, source planSource, plan *keysync.Plan) 
 	}
 	hazard := fmt.Sprintf("%s may be truncated, because %s; loading it deletes %s, such as %q", source.name, sign, units.Plural(len(deleted), "key"), deleted[0].Key)
 	return cliutil.Guard(cmd, "force", hazard, "check its end")
+}
+
+// checkPartialSource requires --force if the plan deletes a key that ACLs may have kept out of the source.
+func checkPartialSource(cmd *cobra.Command, prefix string, source planSource, plan *keysync.Plan) error {
+	if _, err := os.Stat(source.name); err != nil {
+		return nil // standard input has no notes
+	}
+	for _, c := range plan.Changes {
+		if c.Action != keysync.Delete {
+			continue
+		}
+		if path := partialSource(filepath.Join(source.name, strings.TrimPrefix(c.Key, prefix))); path != "" {
+			hazard := fmt.Sprintf("%s was written with a token that could not read all keys, and this command deletes those that it lacks, such as %q", path, c.Key)
+			return cliutil.Guard(cmd, "force", hazard, "fetch it again with a token that can")
+		}
+	}
+	return nil
 }
 
 // checkAttributes requires --force if the plan removes an attribute that a file cannot express.
@@ -277,6 +301,15 @@ func (f *planFlags) checkEmpty(cmd *cobra.Command, prefix string, source planSou
 	if source.replaces && !f.prune {
 		if emptied := document.Emptied(source.records, stored, prefix); len(emptied) > 0 {
 			return problem.New("remove the entry to keep those keys, or add --allow-empty to delete them", "nothing was changed, because an empty entry in %s would delete the keys under %s", source.name, cmp.Or(some(emptied), "/"))
+		}
+	}
+	pruned = slices.DeleteFunc(pruned, func(key string) bool {
+		return !slices.ContainsFunc(foldersAbove(key), func(folder string) bool { return source.emptyFolders[folder] })
+	})
+	if len(pruned) > 0 {
+		hazard := fmt.Sprintf("a subdirectory of %s is empty, so --prune deletes all of its keys: %s", source.name, some(pruned))
+		if err := cliutil.Guard(cmd, "allow-empty", hazard, "restore its files or remove the subdirectory"); err != nil {
+			return err
 		}
 	}
 	if len(blanked) > 0 {

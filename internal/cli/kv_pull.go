@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -39,6 +40,7 @@ func (f *followFlags) add(cmd *cobra.Command, target string) {
 	f.reads.addMode(cmd)
 	f.reads.addRev(cmd)
 	cmd.Flags().BoolVar(&f.all, "all", false, allHelp)
+	cmd.Flags().Bool("partial", false, "accept a "+target+" that lacks the keys that the token cannot read")
 	cmd.Flags().BoolVar(&f.watch, "watch", false, "keep the "+target+" current until interrupted")
 	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX")
 }
@@ -50,8 +52,6 @@ type followTarget struct {
 	dryRun bool
 	// complete makes the command fail unless the token can read all keys under the prefix.
 	complete bool
-	// onHidden, if set, decides whether the command may start although the token cannot read all keys.
-	onHidden func() error
 	write    func([]command.Record, client.Meta) error
 	// changes returns the changes by which write could undo the write of a later revision.
 	changes func([]command.Record) []fileChange
@@ -88,7 +88,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	if err != nil {
 		return err
 	}
-	started, written, filtered := false, false, false
+	started, written, filtered, partial := false, false, false, false
 	warnings := retryWarner{w: cmd.ErrOrStderr()}
 	// A node does not tell a client without a token that it has filtered a response.
 	anonymous := !f.conn.Authenticates()
@@ -106,8 +106,9 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 			} else if err != nil {
 				return err
 			}
-			if hidden && !written && target.onHidden != nil {
-				if err := target.onHidden(); err != nil {
+			if partial = hidden; hidden && !written && !target.complete {
+				hazard := fmt.Sprintf("the token cannot read all keys under %q, so the output may be incomplete", cmp.Or(prefix, "/"))
+				if err := cliutil.Guard(cmd, "partial", hazard, "set --token to a token that can"); err != nil {
 					return err
 				}
 			} else if err := checkVisible(cmd, prefix, hidden, target.complete); err != nil {
@@ -134,6 +135,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 			written = true
 			if !target.dryRun {
 				recordRevision(target.path, meta.Index)
+				setFileNote(target.path, hiddenKeysAttribute, strconv.FormatBool(partial))
 			}
 			warnings.succeeded()
 		case !f.watch || first && !empty:
@@ -251,6 +253,12 @@ a file when it sees that its key is deleted. Other files are deleted only with
 				return err
 			}
 			p.writer.Warn = cliutil.Warner(cmd)
+			p.writer.Protect = func(name string, next []byte) error {
+				if file := p.path(name); fileNote(file, pulledAttribute) != headDigest(file) {
+					return cliutil.CheckStrayFile(cmd.ErrOrStderr(), file, next)
+				}
+				return nil
+			}
 			return p.run(cmd, p.writer.Prefix, followTarget{
 				path:     p.writer.Dir,
 				dryRun:   p.writer.DryRun,
@@ -265,7 +273,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 	cmd.Flags().BoolVar(&p.writer.Prune, "prune", false, "delete the files under DIR that have no key")
 	cmd.Flags().BoolVar(&p.writer.DryRun, "dry-run", false, "show the changes without making them")
 	cmd.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt of --prune")
-	cmd.Flags().BoolVar(&p.force, "force", false, "allow --prune to delete most or all of the existing files")
+	cmd.Flags().BoolVar(&p.force, "force", false, "allow --prune to delete most or all of the existing files, or files that were pulled from another cluster")
 	cmd.Flags().StringVar(&p.mode, "mode", "", "permissions of all files in octal (default: 0600 for new files, and unchanged for others)")
 	return cmd
 }
@@ -305,13 +313,16 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		}
 	}
 	if p.last == nil && p.writer.Prune {
-		if err := p.confirmPrune(cmd, records); err != nil {
+		if err := p.confirmPrune(cmd, records, meta.ClusterID()); err != nil {
 			return err
 		}
 	}
 	r, err := p.writer.Write(records)
 	if err != nil {
 		return err
+	}
+	if !p.writer.DryRun {
+		p.noteOrigin(records, meta.ClusterID())
 	}
 	last := p.last
 	p.last = r
@@ -328,6 +339,18 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		return err
 	}
 	return problem.New("correct the causes above, or skip those names with --exclude", "%s could not be updated", units.Plural(len(r.Failed), "file"))
+}
+
+// noteOrigin records the cluster of the directory, and which of its protected files are only copies of keys.
+func (p *puller) noteOrigin(records []command.Record, cluster string) {
+	if cluster != "" {
+		setFileNote(p.writer.Dir, originAttribute, cluster)
+	}
+	for _, r := range records {
+		if name := strings.TrimPrefix(r.Key, p.writer.Prefix); p.writer.Holds(name, r.Value) && cliutil.IsProtected(r.Value) {
+			setFileNote(p.path(name), pulledAttribute, headDigest(p.path(name)))
+		}
+	}
 }
 
 // trial returns what the first write of records would do.
@@ -379,11 +402,17 @@ func (p *puller) isPopulated() (found bool) {
 	return found
 }
 
-// confirmPrune guards against a mistyped directory or prefix before any file is deleted.
-func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record) error {
+// confirmPrune guards against a mistyped directory, prefix or address before any file is deleted.
+func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record, cluster string) error {
 	r, err := p.trial(records)
 	if err != nil || len(r.Deleted) == 0 {
 		return err
+	}
+	if origin := fileNote(p.writer.Dir, originAttribute); origin != "" && cluster != "" && origin != cluster {
+		hazard := fmt.Sprintf("%s was pulled from cluster %s, but this is cluster %s, which has no key for %s", p.writer.Dir, origin, cluster, cliutil.Some(r.Deleted, namesShown))
+		if err := cliutil.Guard(cmd, "force", hazard, "check the address and the directory"); err != nil {
+			return err
+		}
 	}
 	if len(r.Updated)+r.Unchanged == 0 && !p.force && (len(r.Created) > 0 || !p.allowEmpty) {
 		err := problem.New("check the path and the prefix, or add --force", "none of the files in %s has a key under %q, so --prune would delete all %d of them", p.writer.Dir, cmp.Or(p.writer.Prefix, "/"), len(r.Deleted))

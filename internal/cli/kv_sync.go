@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"maps"
 	"path"
 	"strings"
 
@@ -44,7 +45,7 @@ the command prints a warning. After an interruption, run it again.`,
 				return err
 			}
 			return flags.run(cmd, prefix, planSource{
-				name: args[0], records: dir.Records, skipped: dir.Skipped, excludes: filter.Exclude,
+				name: args[0], records: dir.Records, skipped: dir.Skipped, excludes: filter.Exclude, emptyFolders: emptyFolders(dir),
 				ignores: func(key string) bool { return dir.Folders[key] || filter.Skips(strings.TrimPrefix(key, prefix)) },
 				options: func([]command.Record) keysync.Options {
 					return keysync.Options{KeepFlags: true, Delete: func(string) bool { return flags.prune }}
@@ -55,6 +56,27 @@ the command prints a warning. After an interruption, run it again.`,
 	flags.add(cmd, "directory")
 	addFilterFlags(cmd, &filter)
 	return cmd
+}
+
+// emptyFolders returns the prefixes of the directories that have no file at any depth.
+func emptyFolders(dir *keydir.Contents) map[string]bool {
+	empty := maps.Clone(dir.Folders)
+	for _, r := range dir.Records {
+		for _, folder := range foldersAbove(r.Key) {
+			delete(empty, folder)
+		}
+	}
+	return empty
+}
+
+// foldersAbove returns the prefixes of key that end in a slash.
+func foldersAbove(key string) (folders []string) {
+	for i, c := range key {
+		if c == '/' {
+			folders = append(folders, key[:i+1])
+		}
+	}
+	return folders
 }
 
 func addFilterFlags(cmd *cobra.Command, f *keydir.Filter) {

@@ -1,48 +1,35 @@
 package cliutil
 
 import (
-	"bytes"
-	"regexp"
+	"fmt"
+	"io"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
-
-// signatureSize is the number of bytes at the start of a file that identify its kind.
-const signatureSize = 8 << 10
-
-// protectedFiles are the kinds of files that may be the only copy of their data. An output of another
-// kind never replaces them, because its name was probably mistyped.
-var protectedFiles = []struct {
-	is string // completes "FILE is ..."
-	// matches recognizes the start of such a file, and accepts, unless nil, that of a replacement.
-	matches, accepts func(head []byte) bool
-}{
-	{"a secret key, without which encrypted backups cannot be read", isAgeKey, nil},
-	{"probably a cluster secret", isClusterSecret, isClusterSecret},
-	{"a private key", regexp.MustCompile(`^\s*-----BEGIN [A-Z ]*PRIVATE KEY-----`).Match, nil},
-	{"a node's database or an etcd snapshot", isBolt, nil},
-	{"a snapshot file or another compressed file", isGzip, isGzip},
-	{"an encrypted file", regexp.MustCompile(`^age-encryption\.org/`).Match, nil},
-	{"a set-aside file", regexp.MustCompile(`^\{"revision":\d+,"at":`).Match, nil},
-	{"a key export", regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match, regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match},
-}
-
-func isGzip(head []byte) bool { return bytes.HasPrefix(head, []byte("\x1f\x8b")) }
-
-func isBolt(head []byte) bool { return len(head) >= 20 && string(head[16:20]) == "\xed\xda\x0c\xed" }
 
 // checkOverwrite returns an error if an output that starts with head must not replace the file at path.
 func checkOverwrite(path string, head []byte) error {
 	if _, exists := statOutput(path); !exists {
 		return nil
 	}
-	old := FileHead(path)
-	for _, kind := range protectedFiles {
-		if kind.matches(old) && (kind.accepts == nil || !kind.accepts(head)) {
-			return problem.New("name another file, or delete this one first", "%s was not replaced, because it is %s", path, kind.is)
-		}
+	if kind := recognize(FileHead(path)); kind != nil && (kind.accepts == nil || !kind.accepts(head)) {
+		return problem.New("name another file, or delete this one first", "%s was not replaced, because it looks like %s", path, kind.name)
 	}
 	return nil
+}
+
+// CheckStrayFile returns an error if a command that fills a directory must keep a file that it has not written.
+// The value next would replace the file, and is nil for a deletion. Warnings are printed to w.
+func CheckStrayFile(w io.Writer, path string, next []byte) error {
+	kind := recognize(FileHead(path))
+	if kind == nil || kind == recognize(next) && !kind.irreplaceable {
+		return nil
+	}
+	err := fmt.Errorf("%s looks like %s; keep such a file outside the directory, or skip it with --exclude", path, kind.name)
+	if kind.mayBeValue(path) {
+		return WarnOrRefuse(w, err)
+	}
+	return err
 }
 
 // signature keeps the first signatureSize bytes that are written to it.

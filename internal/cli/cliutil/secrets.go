@@ -24,11 +24,8 @@ func MayBeCredential(text []byte) bool { return credentials.Match(text) }
 // SecretKind names the secret that a file's contents look like, or returns "". It knows the secrets that
 // give access to all of a cluster's data.
 func SecretKind(text []byte) string {
-	switch {
-	case isAgeKey(text):
-		return "the secret key of a backup"
-	case isClusterSecret(text):
-		return "a cluster secret"
+	if isAgeKey(text) || isClusterSecret(text) {
+		return StrayKind("", text)
 	}
 	return ""
 }

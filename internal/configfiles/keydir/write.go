@@ -30,6 +30,9 @@ type Writer struct {
 	DryRun bool
 	// Warn, unless nil, is told about a file whose owner or group could not be kept.
 	Warn func(message string)
+	// Protect, unless nil, is called before a regular file that this Writer has not written is replaced with
+	// next, or deleted, in which case next is nil. If it returns an error, the file is kept and listed as failed.
+	Protect func(name string, next []byte) error
 
 	// known holds the hash of each file that an earlier call has written or found to be current.
 	known map[string][sha256.Size]byte
@@ -77,6 +80,9 @@ func (w *Writer) Write(records []command.Record) (*Result, error) {
 	p.run()
 	return &p.Result, nil
 }
+
+// Holds reports whether Write has left the named file with the given value.
+func (w *Writer) Holds(name string, value []byte) bool { return w.known[name] == sha256.Sum256(value) }
 
 // pass holds the state of one call of Write.
 type pass struct {
@@ -220,8 +226,24 @@ func (p *pass) deleteKnown() {
 	}
 }
 
+// protect calls Protect if it applies to the named file.
+func (p *pass) protect(name string, next []byte) error {
+	if info, _ := p.root.Lstat(name); p.Protect == nil || info == nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	if sum, ok := p.known[name]; ok {
+		if value, err := p.root.ReadFile(name); err == nil && sha256.Sum256(value) == sum {
+			return nil
+		}
+	}
+	return p.Protect(name, next)
+}
+
 func (p *pass) deleteFile(name string) bool {
-	err := p.remove(name)
+	err := p.protect(name, nil)
+	if err == nil {
+		err = p.remove(name)
+	}
 	if p.check(name, err); err == nil {
 		p.Deleted = append(p.Deleted, name)
 		delete(p.known, name)
@@ -309,7 +331,12 @@ func (p *pass) update(name string, value []byte) error {
 		p.Unchanged++
 		p.known[name] = sha256.Sum256(value)
 		return nil
-	case !p.DryRun:
+	case old != nil:
+		if err := p.protect(name, value); err != nil {
+			return err
+		}
+	}
+	if !p.DryRun {
 		if err := p.replaceFile(name, value); err != nil {
 			return err
 		}

@@ -1,0 +1,96 @@
+package cliutil
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"path/filepath"
+	"regexp"
+)
+
+// signatureSize is the number of bytes at the start of a file that identify its kind.
+const signatureSize = 8 << 10
+
+// protectedFile is a kind of file that is secret, or may be the only copy of its data.
+type protectedFile struct {
+	name string // completes "FILE looks like ..."
+	// matches recognizes the start of such a file, and accepts, unless nil, that of an output that may replace it.
+	matches, accepts func(head []byte) bool
+	// common is true if applications also keep such data in keys, unless the file's name matches telltale.
+	common   bool
+	telltale *regexp.Regexp
+	// irreplaceable is true if the file is still needed after a newer one of its kind exists.
+	irreplaceable bool
+}
+
+const uuidPattern = `[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`
+
+var (
+	isBareToken = onlyLinesOf(uuidPattern).Match
+	isTokenJSON = regexp.MustCompile(`^\s*\{[^{]*"AccessorID":[^{]*"SecretID":\s*"` + uuidPattern).Match
+	tokenName   = regexp.MustCompile(`(?i)tok|secret|cred|acl|admin|root|bootstrap|management`)
+)
+
+// protectedFiles serves all commands that upload, replace or delete files. The first match counts.
+var protectedFiles = []protectedFile{
+	{name: "the secret key of a backup", matches: isAgeKey, irreplaceable: true},
+	{name: "a join token", matches: onlyLinesOf(`hfjoin_\S+`).Match},
+	{name: "a cluster secret", matches: isClusterSecret, accepts: isClusterSecret},
+	{name: "a saved token", matches: regexp.MustCompile(`(?m)^Accessor(ID:)? +\S+\s+Secret(ID:)? +` + uuidPattern).Match},
+	{name: "a saved token", matches: isTokenJSON, accepts: isTokenJSON},
+	{name: "a saved token", matches: isBareToken, accepts: isBareToken, common: true, telltale: tokenName},
+	{
+		name: "a saved token", matches: onlyLinesOf(`(export )?(HOLDFAST|CONSUL)_\w*TOKEN=\S+`).Match,
+		accepts: regexp.MustCompile(`^\w+=`).Match, common: true, telltale: tokenName,
+	},
+	{name: "a private key", matches: regexp.MustCompile(`^\s*-----BEGIN [A-Z ]*PRIVATE KEY-----`).Match, common: true},
+	{name: "a node's database or an etcd snapshot", matches: isBolt, irreplaceable: true},
+	{name: "a snapshot file", matches: IsSnapshot, accepts: isGzip, irreplaceable: true},
+	{name: "a compressed file", matches: isGzip, accepts: isGzip, common: true},
+	{name: "an encrypted file", matches: IsEncrypted},
+	{name: "a set-aside file", matches: regexp.MustCompile(`^\{"revision":\d+,"at":`).Match, irreplaceable: true},
+	{name: "a key export", matches: regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match, accepts: regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match},
+}
+
+// recognize returns the kind of a file that starts with head, or nil.
+func recognize(head []byte) *protectedFile {
+	for i := range protectedFiles {
+		if protectedFiles[i].matches(head[:min(len(head), signatureSize)]) {
+			return &protectedFiles[i]
+		}
+	}
+	return nil
+}
+
+// mayBeValue reports whether the file at path may well be ordinary configuration.
+func (k *protectedFile) mayBeValue(path string) bool {
+	return k.common && (k.telltale == nil || !k.telltale.MatchString(filepath.Base(path)))
+}
+
+// IsProtected reports whether a file with these contents is guarded against replacement and deletion.
+func IsProtected(contents []byte) bool { return recognize(contents) != nil }
+
+// StrayKind names the kind of a file that is probably not meant to become a key, or returns "".
+func StrayKind(path string, contents []byte) string {
+	if kind := recognize(contents); kind != nil && !kind.mayBeValue(path) {
+		return kind.name
+	}
+	return ""
+}
+
+// IsSnapshot reports whether head is the start of a snapshot file of Holdfast or Consul.
+func IsSnapshot(head []byte) bool {
+	z, err := gzip.NewReader(bytes.NewReader(head))
+	if err != nil {
+		return false
+	}
+	h, err := tar.NewReader(z).Next()
+	return err == nil && h.Name == "meta.json"
+}
+
+// IsEncrypted reports whether head is the start of a file that is encrypted with age.
+func IsEncrypted(head []byte) bool { return bytes.HasPrefix(head, []byte("age-encryption.org/")) }
+
+func isGzip(head []byte) bool { return bytes.HasPrefix(head, []byte("\x1f\x8b")) }
+
+func isBolt(head []byte) bool { return len(head) >= 20 && string(head[16:20]) == "\xed\xda\x0c\xed" }

@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+func needExtendedAttributes(t *testing.T) {
+	t.Helper()
+	if err := unix.Setxattr(t.TempDir(), revisionAttribute, []byte("1"), 0); err != nil {
+		t.Skip("the file system has no extended attributes:", err)
+	}
+}
+
+func TestProtectedFiles_AreNotUploadedReplacedOrPruned(t *testing.T) {
+	startBootstrapped(t)
+	t.Setenv(cliutil.StrictVariable, "1")
+	const id = "d209870b-c380-404b-b4e7-f38723b65051"
+	for _, key := range []string{"app/a", "app/b", "clash/token"} {
+		succeed(t, "kv", "put", key, "1")
+	}
+	for kind, text := range map[string]string{
+		"table":      succeed(t, "acl", "token", "create", "--policy=global-management").out,
+		"JSON":       succeed(t, "acl", "token", "create", "--policy=global-management", "--json").out,
+		"bare":       id + "\n",
+		"variable":   "export HOLDFAST_TOKEN=" + id + "\n",
+		"join token": "hfjoin_abc\n",
+		"snapshot":   succeed(t, "snapshot", "save", "-").out,
+		"secret":     succeed(t, "operator", "tls-secret").out,
+		"backup key": "AGE-SECRET-KEY-1\n",
+		"encrypted":  "age-encryption.org/v1\n",
+		"set-aside":  `{"revision":1,"at":0}`,
+	} {
+		t.Run(kind, func(t *testing.T) {
+			t.Chdir(dirWith(t, map[string]string{"a": "1", "b": "1", "token": text}))
+			wantLine(t, "kv sync . new/", 1, "looks like")
+			wantLine(t, "kv sync . clash/", 1, "looks like")
+			wantLine(t, "kv pull --prune --yes --force app/ .", 1, "looks like")
+			wantLine(t, "kv pull clash/ .", 1, "looks like")
+			wantLine(t, "kv export app/ -o token", 1, "name another file")
+			if !fileHolds("token", []byte(text)) {
+				t.Error("the file is lost")
+			}
+		})
+	}
+	wantLine(t, "kv sync "+dirWith(t, map[string]string{"tenant": id, "page.gz": "\x1f\x8b"})+" ordinary/", 0, "2 created")
+}
+
+func TestKVPull_RotatesAndPrunesTheSecretsThatItWrote(t *testing.T) {
+	needExtendedAttributes(t)
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b")
+	t.Chdir(t.TempDir())
+	t.Setenv(cliutil.StrictVariable, "1")
+	for _, change := range []string{"put app/k AGE-SECRET-KEY-1", "put app/k AGE-SECRET-KEY-2", "delete app/k"} {
+		wantLine(t, "kv "+change, 0, "")
+		wantLine(t, "kv pull --prune --yes app/ .", 0, "te k\n")
+	}
+}
+
+func TestKVPull_PartialDirectoryDoesNotPruneHiddenKeys(t *testing.T) {
+	startBootstrapped(t)
+	for _, key := range []string{"app/open/a", "app/open/b", "app/secret"} {
+		succeed(t, "kv", "put", key, "1")
+	}
+	token := " --token " + tokenFrom(t, "acl", "token", "create", "--write-prefix=app/open/").SecretID
+	t.Chdir(t.TempDir())
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantLine(t, "kv pull app/ d"+token, 1, "--partial")
+	wantLine(t, "kv pull --partial app/ d"+token, 0, "2 created")
+	wantLine(t, "kv render --partial app/ -o f.json"+token, 0, "")
+	needExtendedAttributes(t)
+	wantLine(t, "kv sync --prune --yes d app/", 1, "could not read all keys")
+	wantLine(t, "kv load --prune --yes f.json app/", 1, "could not read all keys")
+	wantLine(t, "kv pull app/ d", 0, "1 created")
+	wantLine(t, "kv put app/extra 1", 0, "")
+	wantLine(t, "kv sync --prune --yes d app/", 0, "1 deleted")
+}
+
+func TestKVPull_DoesNotPruneTheFilesOfAnotherCluster(t *testing.T) {
+	needExtendedAttributes(t)
+	t.Chdir(t.TempDir())
+	t.Setenv(cliutil.StrictVariable, "1")
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b", "app/c")
+	wantLine(t, "kv pull app/ d", 0, "")
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b")
+	wantLine(t, "kv pull --prune --yes app/ d", 1, "was pulled from cluster")
+	wantLine(t, "kv pull --prune --yes --force app/ d", 0, "1 deleted")
+}
+
+func TestKVSync_HoldsAnEmptiedSubdirectory(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/web/a", "app/web/b", "app/db/x/a")
+	t.Chdir(dirWith(t, map[string]string{"web/a": "1", "web/b": "1", "db/.keep": ""}))
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantLine(t, "kv sync --prune --yes . app/", 1, "--allow-empty")
+	if err := os.RemoveAll("db"); err != nil {
+		t.Fatal(err)
+	}
+	wantLine(t, "kv sync --prune --yes . app/", 0, "1 deleted")
+}
