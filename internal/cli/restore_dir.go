@@ -122,6 +122,9 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 
 func (f *undoFlags) printNextSteps(w io.Writer, r store.RestoredDir) error {
 	t, shared := f.target, "--datacenter "+r.NewCluster.Datacenter
+	if r.RequiresTLS {
+		shared += " --tls auto --tls-secret-file SECRET_FILE"
+	}
 	if r.HasTokens {
 		shared += " --acl"
 	}
@@ -143,6 +146,7 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 		}
 	}
 	note(r.HasTokens && f.files.isSnapshotFile(), unknownRevocations)
+	note(r.RequiresTLS, "the new cluster requires TLS between nodes, as the old one did; use --tls files instead if the nodes have their own certificates")
 	note(r.Ephemeral > 0, describeEphemeral(r.Ephemeral))
 	if command.IsIndefinite(r.LockPause) {
 		note(true, locksStayPaused)

@@ -99,9 +99,9 @@ func TestSitesSet_GuardsSitesThatHaveNotJoined(t *testing.T) {
 	} {
 		wantParts(t, run("set "+args), 1, "a future site", "--allow-wider")
 	}
-	wantParts(t, run("set depot-* --prefix config/"), 0, "!warning")
 	wantParts(t, run("set frozen=yes --read-only"), 0, "frozen=yes holds only config/, shops/{site}/; read-only")
 	wantParts(t, run("set frozen=yes --read-only --replace --allow-wider"), 0, "frozen=yes holds all keys; read-only")
+	wantParts(t, run("set depot-* --prefix config/"), 0, "!warning")
 	run("label shop-1 a=b")
 	wantParts(t, run("label shop-22 a=b"), 0, "when such a site joins", "!did you mean")
 	wantParts(t, run("label shpo-1 a=b"), 0, "did you mean shop-1")
