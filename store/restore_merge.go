@@ -56,9 +56,10 @@ func Restorable(key string) bool {
 }
 
 // InformsRestore reports whether a restore needs the record with this key, either to take it or to
-// derive from it which keys are ephemeral, which locks must pause and which writes must wait for journals.
+// derive from it which keys are ephemeral, which locks must pause, which writes must wait for journals, and
+// whether the data was protected by TLS.
 func InformsRestore(key string) bool {
-	return Restorable(key) || strings.HasPrefix(key, SpaceSessions) || key == lockPauseKey || key == requiredJournalsKey
+	return Restorable(key) || strings.HasPrefix(key, SpaceSessions) || key == lockPauseKey || key == requiredJournalsKey || key == tlsSettingKey
 }
 
 // replacedByRestore reports whether the snapshot file alone determines a record.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -104,7 +105,16 @@ func (s settingValues) restrictionsSince(earlier settingValues) []string {
 // checkRevokedAccess requires --allow-wider if a full restore of a running cluster brings back access that was
 // revoked. The cluster that the data came from knows of the revocations. For any other, only a journal does.
 func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
-	restored, err := readSettings(io.NewSectionReader(a.file, 0, a.file.Size()))
+	restored, requiredTLS := settingValues{}, false
+	_, err := store.ReplaySnapshot(bufio.NewReaderSize(io.NewSectionReader(a.file, 0, a.file.Size()), 64<<10), func(c *command.Change) error {
+		if restored.apply(c); c.Record.Key == store.SpaceSettings+command.SettingTLS {
+			requiredTLS = string(c.Record.Value) == command.TLSRequired
+		}
+		return nil
+	})
+	if err == nil && requiredTLS {
+		err = f.checkRequiresTLS(cmd, c)
+	}
 	if err != nil {
 		return err
 	}
@@ -134,6 +144,17 @@ func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a s
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", unknownRevocations)
 	}
 	return f.checkLaterRestrictions(cmd)
+}
+
+// checkRequiresTLS requires --allow-wider unless the cluster requires TLS between nodes, as the source did. A restore
+// cannot bring that setting along, because it would cut off the members that have no certificate.
+func (f *undoFlags) checkRequiresTLS(cmd *cobra.Command, c *client.Client) error {
+	setting, _, err := c.NodesNeedTLS(cmd.Context())
+	if err != nil || setting == command.TLSRequired {
+		return guardFailedRead(cmd, "whether this cluster requires TLS", err, "allow-wider")
+	}
+	return f.guardAccess(cmd, "the source required TLS between nodes, but this cluster does not, so a host without a certificate can join it and get all keys",
+		"start the nodes with --tls, and run holdfast operator tls required")
 }
 
 // checkLaterRestrictions compares the restored point in time with the newest state of the journal.

@@ -100,3 +100,12 @@ func TestRestrictionsSince_CoversLabelsLockoutsAndJoinTokens(t *testing.T) {
 		t.Errorf("lifted restrictions are reported: %q", got)
 	}
 }
+
+func TestRestore_GuardsDataOfAClusterThatRequiredTLS(t *testing.T) {
+	path, _ := newSnapshotFile(t, "tls=required")
+	startNodeWithKeys(t, newSingleNode(t))
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantLine(t, "restore --yes --from "+path, 1, "required TLS")
+	wantLine(t, "snapshot restore --yes "+path, 1, "required TLS")
+	wantLine(t, "snapshot restore --yes --allow-wider "+path, 0, "restored")
+}

@@ -28,7 +28,11 @@ func newSnapshotFile(t *testing.T, settings ...string) (path string, content []b
 	b.SetCluster(command.Cluster{ID: "c1", Datacenter: "dc1"})
 	b.Put(command.Record{Key: "a", Value: []byte("1"), CreateRevision: 1})
 	for _, name := range settings {
-		b.Put(command.Record{Key: store.SpaceSettings + name, Value: []byte("{}"), CreateRevision: 1})
+		name, value, ok := strings.Cut(name, "=")
+		if !ok {
+			value = "{}"
+		}
+		b.Put(command.Record{Key: store.SpaceSettings + name, Value: []byte(value), CreateRevision: 1})
 	}
 	b.Step()
 	if err := b.Publish(); err != nil {
