@@ -102,7 +102,8 @@ func TestSitePolicy_CanGiveNoKeysToEdgesWithoutAPolicy(t *testing.T) {
 		run(1, "sites "+args, "site shop-1 would stop serving", "--allow-empty")
 	}
 	run(0, "sites set state=moved --prefix other/ --allow-wider")
-	run(0, "sites label shop-1 state=moved --allow-wider", "warning: site shop-1 stops serving 1 key")
+	run(1, "sites label shop-1 state=moved --allow-wider", "would stop serving 1 key", "--allow-narrower")
+	run(0, "sites label shop-1 state=moved --allow-wider --allow-narrower", "warning: site shop-1 stops serving 1 key")
 	run(0, "sites label shop-1 --remove state --allow-wider")
 	run(0, "sites set shop-* --prefix other/ --allow-wider", "warning: site shop-1 would stop serving 1 key")
 	run(0, "sites unset shop-* --allow-empty")

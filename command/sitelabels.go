@@ -103,6 +103,8 @@ type LabelChange struct {
 	// AllowWider permits a change that puts the site under a policy with which it holds or may
 	// change more than before. Without it, such a change is rejected.
 	AllowWider bool `json:",omitempty"`
+	// AllowNarrower permits a change after which the site's edges stop serving some of their keys.
+	AllowNarrower bool `json:",omitempty"`
 	// AllowEmpty permits a change that puts a site with edges under a policy that gives them no keys.
 	AllowEmpty bool `json:",omitempty"`
 	// AllowTokenLoss permits a change after which the site rejects tokens that are bound to its old labels.

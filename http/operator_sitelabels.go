@@ -100,15 +100,14 @@ func planLabels(v command.View, site string, change *command.LabelChange) (plan 
 			return plan, errSubsetOfMember("Invalid labels", plan.Policy, &m)
 		}
 	}
-	if err == nil {
-		plan.WithdrawnKeys, err = keysWithdrawnByLabels(v, site, was, plan.Policy, change.AllowEmpty)
+	if err == nil && !change.AllowWider {
+		var wider *command.WiderSite
+		if wider, err = newGainMeter(v).measure(site, was, plan.Policy); wider != nil {
+			err = errWider("Invalid labels", "AllowWider", *wider)
+		}
 	}
-	if err != nil || change.AllowWider {
-		return plan, err
-	}
-	wider, err := newGainMeter(v).measure(site, was, plan.Policy)
-	if wider != nil {
-		err = errWider("Invalid labels", "AllowWider", *wider)
+	if err == nil { // This check comes last, because the CLI asks the user about its result.
+		plan.WithdrawnKeys, err = keysWithdrawnByLabels(v, site, was, plan.Policy, change)
 	}
 	return plan, err
 }

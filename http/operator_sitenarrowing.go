@@ -2,6 +2,7 @@ package http
 
 import (
 	"fmt"
+	nethttp "net/http"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -65,8 +66,8 @@ func (m *gainMeter) planLosses(sites command.SiteLabels, before, after command.S
 }
 
 // keysWithdrawnByLabels counts the keys that the edges of a site lose from a change of labels. It rejects
-// a change that would leave them with no keys, unless allowEmpty is set.
-func keysWithdrawnByLabels(v command.View, site string, was, is *command.SitePolicy, allowEmpty bool) (uint64, error) {
+// a change that withdraws keys without permission.
+func keysWithdrawnByLabels(v command.View, site string, was, is *command.SitePolicy, change *command.LabelChange) (uint64, error) {
 	loss, err := newGainMeter(v).measureLoss(site, was, is)
 	if loss == nil {
 		return 0, err
@@ -75,8 +76,14 @@ func keysWithdrawnByLabels(v command.View, site string, was, is *command.SitePol
 	if err != nil || !hasEdges[site] {
 		return 0, err
 	}
-	if loss.Empty && !allowEmpty {
+	if loss.Empty && !change.AllowEmpty {
 		return 0, errEmptied("Invalid labels", "AllowEmpty", loss)
+	}
+	if !change.AllowNarrower && !change.AllowEmpty {
+		return 0, &problem{
+			status: nethttp.StatusConflict, code: codeUnconfirmed, text: loss.Description, hintInText: true,
+			hint: "if that is intended, repeat the change with --allow-narrower (AllowNarrower in the API)",
+		}
 	}
 	return loss.Keys, nil
 }

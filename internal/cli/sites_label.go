@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -33,8 +34,9 @@ A label such as region=north selects sites wherever a pattern does. To require
 several labels, join them with +, as in region=north+ring=canary.
 
 Labels can select a site's policy. A change with which a site would hold or
-could change more than before is rejected, unless you give --allow-wider. Labels
-can be changed only through a member at the home site.`,
+could change more than before is rejected, unless you give --allow-wider. If its
+edges would stop serving keys, the command asks, or needs --allow-narrower without
+a terminal. Labels can be changed only through a member at the home site.`,
 		Example: `  holdfast sites label shop-17 region=north ring=canary
   holdfast sites label 'shop-2*,shop-30' region=south
   holdfast sites label ring=canary --remove ring`,
@@ -68,6 +70,7 @@ can be changed only through a member at the home site.`,
 	conn.AddReason(cmd)
 	cmd.Flags().StringSliceVar(&change.Remove, "remove", nil, "`key` of a label to remove (repeatable)")
 	cmd.Flags().BoolVar(&change.AllowWider, "allow-wider", false, allowWiderHelp)
+	cmd.Flags().BoolVar(&change.AllowNarrower, "allow-narrower", false, "accept that the edges of a site then stop serving some of their keys")
 	cmd.Flags().BoolVar(&change.AllowEmpty, "allow-empty", false, allowEmptyHelp)
 	cmd.Flags().BoolVar(&change.AllowTokenLoss, "allow-token-loss", false, "accept that a site then rejects the tokens that are bound to its old labels")
 	cmd.Flags().Bool("yes", false, "accept that none of the sites has a label that --remove names")
@@ -163,13 +166,27 @@ func labeledSites(ctx context.Context, c *client.Client) (sites []listedSite, er
 	return sites, nil
 }
 
+// labelSite applies a change to one site. It asks before it withdraws keys from the site's edges.
+func labelSite(cmd *cobra.Command, c *client.Client, name string, change command.LabelChange) (command.LabeledSite, error) {
+	site, _, err := c.LabelSite(cmd.Context(), name, change)
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == "unconfirmed" {
+		cliutil.Warner(cmd)(e.Message)
+		if cliutil.Confirm(cmd, false, "withdraw keys from "+name) != nil {
+			return site, problem.New("if that is intended, repeat the change with --allow-narrower", "the labels of %s were not changed, because it would stop serving keys", name)
+		}
+		change.AllowNarrower = true
+		site, _, err = c.LabelSite(cmd.Context(), name, change)
+	}
+	return site, err
+}
+
 // labelSites applies a change to each site, and prints the sites that it has changed. It stops at
 // the first error.
 func labelSites(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, sites []string, change command.LabelChange) (failure error) {
 	var done []command.LabeledSite
 	rows := [][]string{{"SITE", "LABELS", "POLICY", "ALLOWS"}}
 	for _, name := range sites {
-		site, _, err := c.LabelSite(cmd.Context(), name, change)
+		site, err := labelSite(cmd, c, name, change)
 		if failure = err; err != nil {
 			break
 		}

@@ -345,3 +345,19 @@ func TestSubset_UsesMostOfASlowLinkForAnAddedPrefix(t *testing.T) {
 		})
 	}
 }
+
+func TestSubset_LabelsWithdrawKeysOnlyWithConsent(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.limit("shop-*", "config/")
+		n1.limit("ring=canary", "config/canary/")
+		n1.put("config/a", "1")
+		w.startEdge("shop-1")
+		for _, allow := range []bool{false, true} {
+			site, _, err := n1.kv().LabelSite(w.ctx, "shop-1", command.LabelChange{Set: command.Labels{"ring": "canary"}, AllowNarrower: allow})
+			if (err == nil) != allow || allow && site.WithdrawnKeys != 1 {
+				w.Errorf("with AllowNarrower %t, got %+v, %v", allow, site, err)
+			}
+		}
+	})
+}
