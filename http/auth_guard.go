@@ -185,6 +185,11 @@ func (g *guard) identify() error {
 	if errors.Is(err, acl.ErrNotFound) {
 		p := &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: err.Error(), hint: "the token does not exist, has expired or was deleted; check that you sent its secret, not its accessor ID"}
 		p.local = g.x.s.isEdge() // It holds only the tokens that are valid at its site.
+		if e, ok := errors.AsType[*acl.ExpiredError](err); ok {
+			p.hintInText = true
+			p.hint = fmt.Sprintf("the token expired at %s, and this node's time is %s; get a new token, or set the node's clock if it is wrong",
+				e.Expires.UTC().Format(time.RFC3339), e.Now.UTC().Format(time.RFC3339))
+		}
 		var first uint64
 		if _, err := g.store.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 			first, err = acl.Bootstrapped(v)

@@ -204,3 +204,14 @@ func TestPermissionDenied_NamesMissingRuleInPlainText(t *testing.T) {
 		t.Error(w.Body)
 	}
 }
+
+func TestGuard_NamesTheExpiryOfATokenAndTheNodesTime(t *testing.T) {
+	s := newGuarded(t)
+	var token tokenReply
+	s.json(&token, s.root, "PUT", "/v1/acl/token", `{"ExpirationTTL": "1h"}`)
+	s.tokens.Now = func() time.Time { return time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC) }
+	times := "the token expired at " + token.ExpirationTime.UTC().Format(time.RFC3339) + ", and this node's time is 2200-01-01T00:00:00Z"
+	for accept, text := range map[string]string{"*/*": "ACL not found (", "application/json": `"message":"ACL not found","hint":"`} {
+		wantCode(t, accept, ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", token.SecretID, "Accept", accept), 403, text+times)
+	}
+}

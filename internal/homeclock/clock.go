@@ -26,6 +26,9 @@ const (
 	// maxSetback is the largest step back across a restart that is not taken for a correction of the
 	// host's clock. It bounds how early tokens expire after a start with a clock that was ahead.
 	maxSetback = day
+	// maxPause is the longest time that the monotonic clock is believed to have missed, as it does while a
+	// virtual machine is paused.
+	maxPause = day
 	// minSuspicious is the smallest unconfirmed jump ahead that is reported. A site is often off for a
 	// few days.
 	minSuspicious = 7 * day
@@ -126,6 +129,10 @@ func (s *state) now(host time.Time) time.Time {
 	}
 	if s.earliest.IsZero() {
 		return host
+	}
+	// This process has counted the time since the home site gave it, so a jump cannot be time without power.
+	if s.compared && host.Sub(s.earliest) > maxPause {
+		return s.earliest
 	}
 	known := s.earliest
 	if s.assumed.After(known) {

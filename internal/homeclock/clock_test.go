@@ -227,3 +227,22 @@ func TestSave_CarriesADayOfEachUnconfirmedJumpIntoAStartWithAnImpossibleClock(t 
 		})
 	}
 }
+
+func TestLatest_IgnoresALongJumpThatTheMonotonicClockContradicts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
+		clock := New(host)
+		clock.compare(t.Context(), &fakeHome{})
+		host.set(time.Hour)
+		wantOff(t, "after a pause of the machine, Latest", clock.Latest(), time.Hour)
+		host.set(200 * day)
+		if err := clock.Save(path, true, false); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * day)
+		wantOff(t, "after a jump, Latest", clock.Latest(), 0)
+		clock = New(host)
+		clock.Load(path)
+		wantOff(t, "after a restart, Latest", clock.Latest(), 200*day)
+	})
+}

@@ -262,11 +262,14 @@ func (r *Resolver) Time() time.Time {
 }
 
 func (r *Resolver) unlessExpired(i *Identity) (*Identity, error) {
-	if !i.Expires.IsZero() && i.Expired(r.Time()) {
+	if i.Expires.IsZero() {
+		return i, nil
+	}
+	if now := r.Time(); i.Expired(now) {
 		if r.Expired != nil {
 			r.Expired(i.Expires)
 		}
-		return nil, ErrNotFound
+		return nil, &ExpiredError{Expires: i.Expires, Now: now}
 	}
 	return i, nil
 }
@@ -284,6 +287,12 @@ func (r *Resolver) ByAccessor(v command.View, accessor string) (*Identity, error
 	}
 	return r.unlessExpired(i)
 }
+
+// ExpiredError is the ErrNotFound for a token that has expired. It has the same text, which clients match.
+type ExpiredError struct{ Expires, Now time.Time }
+
+func (*ExpiredError) Error() string { return ErrNotFound.Error() }
+func (*ExpiredError) Unwrap() error { return ErrNotFound }
 
 // errDeleted is the ErrNotFound for a token that the leader has reported as deleted.
 var errDeleted = fmt.Errorf("%w", ErrNotFound)
