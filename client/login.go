@@ -23,6 +23,10 @@ type Login struct {
 	BearerTokenFile string
 	// BearerToken returns the JWT. It is called at each login.
 	BearerToken func(context.Context) (string, error)
+	// FallbackTokenFile optionally names a file with the secret of a token from the same auth method, such
+	// as one that holdfast login --renew maintains. A client with [Config].Login reads it when it has no
+	// token and cannot log in, as at a site that is cut off. It does not do so if the JWT is rejected.
+	FallbackTokenFile string
 	// Meta is added to the description of each token.
 	Meta map[string]string
 }
@@ -66,11 +70,11 @@ func (c *Client) Login(ctx context.Context, l Login) (Token, Meta, error) {
 }
 
 // Logout deletes the client's token, which a login must have created. A client with [Config].Login
-// logs in again at its next request.
+// logs in again at its next request. It does not delete a token from FallbackTokenFile, which others share.
 func (c *Client) Logout(ctx context.Context) (Meta, error) {
 	r := request{method: http.MethodPost, path: "/v1/acl/logout", write: true, token: c.currentToken()}
 	if c.login != nil {
-		if r.token == "" {
+		if r.token == "" || c.login.isBorrowed(r.token) {
 			return Meta{}, nil
 		}
 		c.login.discard(r.token)
@@ -122,6 +126,9 @@ func (c *Client) lostToken(err error) bool {
 // loginPause is the time after a failed login in which no other is tried.
 const loginPause = time.Second
 
+// borrowedPause is the time after which a client that has taken a token from FallbackTokenFile tries to log in again.
+const borrowedPause = time.Minute
+
 // loginState holds the token of a client with Config.Login. Requests trigger its renewal, so an idle
 // client does nothing.
 type loginState struct {
@@ -130,6 +137,7 @@ type loginState struct {
 
 	mu               sync.Mutex
 	current          string        // guarded by mu, like all that follows
+	borrowed         string        // the last secret from FallbackTokenFile
 	root             string        // of current, and of all earlier tokens
 	renewAt, validTo time.Time     // of current
 	err              error         // of the last login
@@ -167,9 +175,17 @@ func (l *loginState) secret(ctx context.Context) (string, error) {
 
 // renew logs in. It leaves the old token to expire, because requests may still be using it.
 func (l *loginState) renew() {
-	ctx, cancel := context.WithTimeout(context.Background(), l.c.timeout*time.Duration(len(*l.c.servers.Load())))
+	timeout := l.c.timeout * time.Duration(len(*l.c.servers.Load()))
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	t, _, err := l.c.Login(ctx, l.how)
+	borrows := err != nil && failureOf(err) != final && !errors.Is(err, command.ErrForbidden) && l.how.FallbackTokenFile != "" && !l.hasToken()
+	if borrows {
+		t, err = l.borrow(timeout, err)
+	}
+	if _, site, named := strings.Cut(t.SecretID, "@"); named && t.PerSite {
+		t.Root = command.ExpandSite(t.Root, site) // as an edge reports it
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
@@ -186,10 +202,45 @@ func (l *loginState) renew() {
 		// The lifetime is measured locally, because the clocks of the client and the cluster may differ.
 		life := t.ExpirationTime.Sub(t.CreateTime)
 		l.current, l.root, l.renewAt, l.validTo = t.SecretID, t.Root, now.Add(life/2), now.Add(life*9/10)
+		if borrows { // Its age is unknown, so the node decides when it has expired.
+			l.borrowed, l.renewAt = t.SecretID, now.Add(min(life/2, borrowedPause))
+		}
 		l.c.shared.setToken(t.SecretID)
 	}
 	close(l.pending)
 	l.pending = nil
+}
+
+// borrow returns the token in FallbackTokenFile, if a node accepts it. Otherwise it returns loginErr with
+// the reason added, so that callers keep waiting for a login.
+func (l *loginState) borrow(timeout time.Duration, loginErr error) (t Token, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	text, err := readText(l.how.FallbackTokenFile)
+	r := read([]ReadOption{Stale()}).request("/v1/acl/token/self")
+	if r.token = strings.TrimSpace(string(text)); err == nil && r.token != "" {
+		t, _, err = call[Token](ctx, l.c, r)
+	}
+	if err == nil && (t.AuthMethod != l.how.AuthMethod || t.ExpirationTime == nil) {
+		err = fmt.Errorf("it has no token from the auth method %s", l.how.AuthMethod)
+	}
+	if err != nil {
+		return Token{}, fmt.Errorf("%s cannot be used (%s), and the login failed: %w", l.how.FallbackTokenFile, err.Error(), loginErr)
+	}
+	t.SecretID = r.token
+	return t, nil
+}
+
+func (l *loginState) hasToken() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Now().Before(l.validTo)
+}
+
+func (l *loginState) isBorrowed(secret string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return secret == l.borrowed
 }
 
 // discard makes the next request log in, unless the given secret has already been replaced.

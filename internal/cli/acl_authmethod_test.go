@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -59,4 +60,19 @@ func TestLoginFlags_WinOverATokenInTheEnvironment(t *testing.T) {
 	wantParts(t, cli(t, "", "kv", "get", "team/a"), 0, "1")
 	wantParts(t, cli(t, "", append(put, "b", "2", "--token", admin)...), 0, "warning: --token")
 	wantParts(t, cli(t, "", "kv", "get", "b"), 0, "2")
+}
+
+func TestLogin_RenewWaitsForTheLeaderAtItsStart(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusInternalServerError)
+		fmt.Fprint(w, `{"error":"no_leader","message":"No cluster leader"}`)
+	}))
+	defer node.Close()
+	dir := dirWith(t, map[string]string{"jwt": "jwt", "token": "earlier"})
+	sink := filepath.Join(dir, "token")
+	p := startProcess(t, "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file", filepath.Join(dir, "jwt"), "--token-sink-file", sink, "--renew")
+	if p.await("will try again"); !fileHolds(sink, []byte("earlier")) {
+		t.Error("the earlier token is gone")
+	}
 }

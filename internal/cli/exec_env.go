@@ -42,7 +42,7 @@ var protectedVariables = []string{
 // credentialVariables hold or locate the credentials of this process.
 var credentialVariables = []string{
 	cliutil.EnvName("token"), cliutil.EnvName("client-cert"), cliutil.EnvName("client-key"),
-	cliutil.EnvName("auth-method"), cliutil.EnvName("bearer-token-file"),
+	cliutil.EnvName("auth-method"), cliutil.EnvName("bearer-token-file"), cliutil.EnvName("fallback-token-file"),
 	"CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY",
 }
 

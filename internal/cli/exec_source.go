@@ -47,7 +47,7 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 		var cancel context.CancelFunc
 		late := fmt.Errorf("the keys could not be read within --timeout %v", timeout)
 		if s.logsIn {
-			late = fmt.Errorf("%w; a login works only while the node can reach the leader", late)
+			late = fmt.Errorf("%w; a login works only while the node can reach the leader (see --fallback-token-file)", late)
 		}
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, late)
 		defer cancel()

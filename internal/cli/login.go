@@ -33,9 +33,12 @@ func newLogin() *cobra.Command {
 short-lived ACL token. Print its secret, or write it to --token-sink-file.
 
 With --renew, keep running, and replace the file with a new token whenever half
-of the token's lifetime has passed. The JWT is read again each time.
+of the token's lifetime has passed. The JWT is read again each time. While the
+leader is unreachable, even at the start, the file keeps its last token.
 
-Other commands log in by themselves with --auth-method and --bearer-token-file.`,
+Other commands log in by themselves with --auth-method and --bearer-token-file.
+To let them start while their site is cut off, give them that file as
+--fallback-token-file.`,
 		Example: `  export HOLDFAST_TOKEN=$(holdfast login --method ci --bearer-token-file jwt)
   holdfast login --method k8s --bearer-token-file jwt \
     --token-sink-file /run/holdfast/token --renew`,
@@ -80,10 +83,13 @@ Other commands log in by themselves with --auth-method and --bearer-token-file.`
 				return t.ExpirationTime.Sub(t.CreateTime), conn.Line(cmd, t, "wrote token %s to %s; it expires at %s", t.AccessorID, sink, t.ExpirationTime.Local().Format(time.DateTime))
 			}
 			life, err := login()
-			if err == nil && renew {
-				keepLoggedIn(cmd, life, login)
+			if !renew || err != nil && !isUnavailable(err) {
+				return err
 			}
-			return err
+			if keepLoggedIn(cmd, life, login); root == nil {
+				return err // No login has succeeded.
+			}
+			return nil
 		},
 	}
 	fs := cmd.Flags()

@@ -3,6 +3,8 @@ package edge_test
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -93,5 +95,50 @@ func TestTokens_FollowTheLabelsOfSites(t *testing.T) {
 		label("shop2", "north")
 		label("east", "south")
 		expect("after the labels were changed", north, hosts[1])
+	})
+}
+
+func TestLogin_FallsBackToAnEarlierTokenAtASiteThatIsCutOff(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("shop/key", "value")
+		jwt := n1.addAuthMethod(command.TokenScopeSite).JWT("till", nil)
+		_, _, err := n1.kv().PutBindingRule(w.ctx, client.BindingRule{AuthMethod: "tills", BindType: "root", BindName: "{site}/"})
+		w.must(err)
+		e := w.startEdge("shop")
+		open := func(method, jwt string) *client.Client {
+			c, err := client.New(client.Config{Addresses: []string{e.cfg.HTTP}, HTTP: w.http, Login: &client.Login{AuthMethod: method, BearerToken: bearer(jwt), FallbackTokenFile: file}})
+			w.must(err)
+			return c
+		}
+		reads := func(c *client.Client) bool {
+			_, _, err := c.Get(w.ctx, "key")
+			return err == nil
+		}
+		earlier, err := open("tills", jwt).Secret(w.ctx)
+		w.must(errors.Join(err, os.WriteFile(file, []byte(earlier+"\n"), 0o600)))
+		if reads(open("tills", "rejected")) {
+			w.Errorf("the file made up for a rejected JWT")
+		}
+		time.Sleep(time.Minute)
+		w.cutOff("shop")
+		stop(e)
+		launch(e)
+		time.Sleep(time.Minute)
+		if reads(open("other", jwt)) {
+			w.Errorf("a token of another auth method was used")
+		}
+		c := open("tills", jwt)
+		if !reads(c) {
+			w.Fatalf("the earlier token was not used")
+		}
+		_, err = c.Logout(w.ctx) // It must not try to delete the shared token.
+		w.must(err)
+		w.heal()
+		w.within(5*time.Minute, "the client logs in", func() bool {
+			secret, err := c.Secret(w.ctx)
+			return err == nil && secret != earlier && reads(c)
+		})
 	})
 }

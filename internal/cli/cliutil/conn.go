@@ -34,6 +34,7 @@ type Conn struct {
 
 	// AuthMethod and BearerTokenFile make the client log in, unless it has a token. See Secret.
 	AuthMethod, BearerTokenFile string
+	FallbackTokenFile           string // see client.Login
 
 	flags *pflag.FlagSet // nil unless Add was called
 }
@@ -47,6 +48,7 @@ func (f *Conn) Add(cmd *cobra.Command) {
 		fs.StringVar(&f.RootSite, "root-site", "", "`site` whose keys to use if the token's root prefix or policies have {site} (default: the site of the first address)")
 		fs.StringVar(&f.AuthMethod, "auth-method", "", "`name` of the auth method to log in with; as a flag, it overrides a token in the environment")
 		fs.StringVar(&f.BearerTokenFile, "bearer-token-file", "", "`file` with the JWT to log in with")
+		fs.StringVar(&f.FallbackTokenFile, "fallback-token-file", "", "`file` with a token from an earlier login, for when --auth-method cannot reach the leader")
 		fs.StringVar(&f.TLS.CAFile, "ca-file", "", "`file` with the CA certificates that verify https:// addresses; does not turn on TLS")
 		fs.StringVar(&f.TLS.CAPath, "ca-path", "", "`directory` with the CA certificates that verify https:// addresses")
 		fs.StringVar(&f.TLS.CertFile, "client-cert", "", "`file` with the client certificate, for mTLS")
@@ -78,11 +80,11 @@ func (f *Conn) Open() (*client.Client, error) {
 		return nil, problem.New("check --root-site and HOLDFAST_ROOT_SITE", "%.80q is not the name of a site", f.RootSite)
 	}
 	var login *client.Login
-	if token == "" && (f.AuthMethod != "" || f.BearerTokenFile != "") {
+	if token == "" && (f.AuthMethod != "" || f.BearerTokenFile != "" || f.FallbackTokenFile != "") {
 		if f.AuthMethod == "" || f.BearerTokenFile == "" {
 			return nil, problem.New("set both, as flags or as HOLDFAST_AUTH_METHOD and HOLDFAST_BEARER_TOKEN_FILE", "a login needs --auth-method and --bearer-token-file")
 		}
-		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile}
+		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile, FallbackTokenFile: f.FallbackTokenFile}
 	}
 	c, err := client.New(client.Config{Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout, OnHealth: f.OnHealth})
 	if err != nil {
