@@ -182,6 +182,10 @@ func (w *review) checkBindingRule(setting string) {
 	var was, is BindingRule
 	_ = load(w.before, setting, &was, &was.Revisions) // a new rule has no earlier version
 	deleted := errors.Is(load(w.after, setting, &is, &is.Revisions), ErrNotFound)
+	if m, err := AuthMethodByName(w.before, is.AuthMethod); err == nil && m.TokenScope != command.TokenScopeSite && w.bindsPerSite(&is) && !w.bindsPerSite(&was) {
+		w.warn("the %s %s uses {site}, but the tokens of %s are valid at every site, so a token from one site can use the keys of another "+
+			"(run holdfast acl auth-method update %[3]s --token-scope site)", is.BindType, is.BindName, is.AuthMethod)
+	}
 	switch {
 	case was.BindType == "root" && is.BindType != "root":
 		others, _ := BindingRules(w.before, was.AuthMethod)
@@ -194,6 +198,16 @@ func (w *review) checkBindingRule(setting string) {
 	case managesACLs(w.boundBy(&is)) && !managesACLs(w.boundBy(&was)):
 		w.warn(`the binding rule has no selector, so every login of %s gets acl = "write"`, is.AuthMethod)
 	}
+}
+
+// bindsPerSite reports whether b gives a root prefix or a policy that depends on the site.
+func (w *review) bindsPerSite(b *BindingRule) bool {
+	for id := range w.boundBy(b) {
+		if p, err := PolicyByID(w.before, id); err == nil && p.PerSite {
+			return true
+		}
+	}
+	return b.PerSite
 }
 
 // boundBy returns the grants of the policy or role that b names.
