@@ -379,3 +379,26 @@ func TestKVFiles_KeepAnEmptyFileThatMayBeANewerValue(t *testing.T) {
 		}
 	}
 }
+
+func TestKVFiles_ReplacesItsOwnFilesWithALaterRevisionWhileCutOff(t *testing.T) {
+	if unix.Setxattr(t.TempDir(), revisionAttribute, []byte("1"), 0) != nil {
+		t.Skip("the file system has no extended attributes")
+	}
+	for _, command := range []string{"pull app/ DIR", "render --format env --output DIR/version app/"} {
+		for edited, want := range map[bool]int{false: 2, true: 1} {
+			c, dir := newFollowedCluster(t), t.TempDir()
+			file, args := filepath.Join(dir, "version"), strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --http-addr "+c.a.address)
+			cli(t, "", args...)
+			c.write()
+			c.set(c.a, cutOff)
+			if edited {
+				if err := os.Chtimes(file, time.Time{}, time.Now().Add(time.Hour)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if r := cli(t, "", args...); versionInFile(file)() != want {
+				t.Errorf("%s, edited %t: %+v", command, edited, r)
+			}
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,6 +30,28 @@ func recordedRevision(path string) uint64 {
 	return revision
 }
 
+// writtenAttribute holds the outputStamp of a file or directory after a write, and the revision that was written.
+const writtenAttribute = "user.holdfast.written"
+
+// outputStamp returns a text that changes if a file is modified, or the keys come from another cluster.
+func outputStamp(info os.FileInfo, meta client.Meta) string {
+	return fmt.Sprintf("%s %d ", meta.ClusterID(), info.ModTime().UnixNano())
+}
+
+// recordOutput notes that path has just been written from the listing that meta describes.
+func recordOutput(path string, meta client.Meta) {
+	if info, err := os.Stat(path); err == nil {
+		setFileNote(path, writtenAttribute, outputStamp(info, meta)+strconv.FormatUint(meta.Index, 10))
+	}
+}
+
+// isEarlierOutput reports whether path was written from a revision before that of meta, and not modified since.
+func isEarlierOutput(path string, info os.FileInfo, meta client.Meta) bool {
+	text, unmodified := strings.CutPrefix(fileNote(path, writtenAttribute), outputStamp(info, meta))
+	revision, err := strconv.ParseUint(text, 10, 64)
+	return unmodified && err == nil && revision < meta.Index
+}
+
 // fileTimeResolution is the coarsest resolution of modification times, that of FAT.
 const fileTimeResolution = 2 * time.Second
 
@@ -40,7 +63,7 @@ func (f *followFlags) protectNewerFiles(cmd *cobra.Command, l *client.Listing, t
 	behind := max(l.Meta.Index, l.Meta.Applied) < recordedRevision(target.path)
 	for _, c := range target.changes(l.Records) {
 		info, err := os.Stat(c.dated)
-		if err == nil && (info.Mode().IsRegular() || c.dated != c.path) && (behind || !info.ModTime().Add(fileTimeResolution).Before(l.FreshAsOf)) {
+		if err == nil && (info.Mode().IsRegular() || c.dated != c.path) && (behind || !info.ModTime().Add(fileTimeResolution).Before(l.FreshAsOf) && !isEarlierOutput(c.dated, info, l.Meta)) {
 			if c.dated != c.path {
 				c.path += " (missing)"
 			}

@@ -135,6 +135,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 			written = true
 			if !target.dryRun {
 				recordRevision(target.path, meta.Index)
+				recordOutput(target.path, meta)
 				setFileNote(target.path, hiddenKeysAttribute, strconv.FormatBool(partial))
 			}
 			warnings.succeeded()
@@ -323,6 +324,13 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 	}
 	if !p.writer.DryRun {
 		p.noteOrigin(records, meta.ClusterID())
+		noted := map[string]bool{".": true} // run notes the directory itself.
+		for _, name := range slices.Concat(r.Created, r.Updated, r.Deleted) {
+			for ; !noted[name]; name = path.Dir(name) {
+				noted[name] = true
+				recordOutput(p.path(name), meta)
+			}
+		}
 	}
 	last := p.last
 	p.last = r
