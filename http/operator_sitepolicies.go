@@ -133,6 +133,8 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 		bases = before.Bases(name, sites)
 		plan.Policy = change.Apply(bases[0])
 		err = cmp.Or(checkSitePolicy(v, plan.Policy), checkNewPlaceholders(plan.Policy, bases[0]))
+	case before.Named(name) == nil && !command.IsSiteName(name):
+		err = errNoSuchPolicy(nil)
 	case before.Named(name) == nil:
 		err = errNoSuchPolicy(before.Select(name, sites[name]))
 	}

@@ -219,7 +219,7 @@ func (r *Reader) gate(ctx context.Context, o command.ReadOptions, fresh bool) (a
 		// catch-up and lack any amount of data.
 		t, err := r.awaitReadIndex(ctx, true)
 		if err != nil {
-			return asOf, false, command.ErrNotReady.With("%v", err)
+			return asOf, false, command.ErrNotReady.With("it has no complete replica, because it is new or has lost its data (see holdfast status), and cannot get one yet: %v", err)
 		}
 		return t, true, nil
 	}

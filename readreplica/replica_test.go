@@ -3,6 +3,7 @@ package readreplica
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -352,7 +353,7 @@ func TestRead_FailsUntilReplicaWasComplete(t *testing.T) {
 		n := newFake(true)
 		n.reachable.Store(false)
 		r := New(Config{}, n)
-		if _, err := r.Read(t.Context(), stale, nothing); !errors.Is(err, command.ErrNotReady) {
+		if _, err := r.Read(t.Context(), stale, nothing); !errors.Is(err, command.ErrNotReady) || !strings.Contains(err.Error(), "no complete replica") {
 			t.Errorf("a copy that never met a leader: %v", err)
 		}
 		n.reachable.Store(true)

@@ -138,3 +138,11 @@ func TestTokenCreate_RejectsOrWarnsOfAMistakenRoot(t *testing.T) {
 	wantParts(t, create("--root shops/{shop}/"), 0, "warning: {shop}", "matched literally")
 	wantParts(t, create("--write-prefix shops/{shop}/"), 0, "warning: {shop}", "matched literally")
 }
+
+func TestSitesUnset_DoesNotTakeASelectorForASite(t *testing.T) {
+	startBootstrapped(t)
+	cli(t, "", "sites", "set", "*", "--no-keys")
+	for _, selector := range []string{"ring=canary", "shop-*"} {
+		wantParts(t, cli(t, "", "sites", "unset", selector), 1, "sites policies", "!--unrestricted")
+	}
+}
