@@ -302,6 +302,8 @@ type Meta struct {
 	// ExcludedSites is a comma-separated list of the first 20 awaited sites whose edges hold none of the
 	// written keys. Those edges confirm the revision without receiving the keys.
 	ExcludedSites string
+	// EmptySites is a comma-separated list of the first 20 selected sites that have labels but no nodes.
+	EmptySites string
 	// Held reports that an edge has limited a listing to the keys that it holds; see the Held option.
 	Held bool
 	// Edge reports that the responding node is an edge. It is set only by Sites, Edges,

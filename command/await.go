@@ -25,4 +25,6 @@ type Awaited struct {
 	// ExcludedSites is a comma-separated list of the first 20 awaited sites whose edges hold none of the
 	// written keys. Those edges confirm the revision without receiving the keys.
 	ExcludedSites string `json:",omitempty"`
+	// EmptySites is a comma-separated list of the first 20 selected sites that have labels but no nodes.
+	EmptySites string `json:",omitempty"`
 }

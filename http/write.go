@@ -128,6 +128,8 @@ func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
 		if p, err := x.s.awaitSites(x.r.Context(), w.sites.sites, revision, w.sites.wait); err != nil {
 			a.Await = command.AwaitTimeout
 			p.noteMissing(&a, revision)
+		} else {
+			a.EmptySites = x.emptySites(w.sites.sites, p)
 		}
 	}
 	return a
@@ -136,6 +138,9 @@ func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
 // awaitInHeaders is await for a response that has not begun, and reports the outcome in its headers.
 func (x *exchange) awaitInHeaders(w waits, revision uint64) {
 	a := x.await(w, revision)
+	if a.EmptySites != "" {
+		x.setHeader("X-Holdfast-Empty-Sites", a.EmptySites)
+	}
 	if a.ExcludedSites != "" {
 		x.setHeader("X-Holdfast-Excluded-Sites", a.ExcludedSites)
 	}

@@ -72,3 +72,12 @@ func (e *excludedSites) list() string {
 	}
 	return joinFirst(slices.Sorted(maps.Keys(e.subsets)))
 }
+
+// emptySites returns the value of command.Awaited.EmptySites after a wait that ended with progress p.
+func (x *exchange) emptySites(set siteSet, p siteProgress) string {
+	labels, _, _ := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.SiteLabels, error) { return command.ReadSiteLabels(v) })
+	return joinFirst(slices.DeleteFunc(labels.Names(), func(site string) bool {
+		_, hasNodes := p.bySite[site]
+		return hasNodes || !set.has(site, labels[site])
+	}))
+}

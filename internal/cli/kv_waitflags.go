@@ -62,7 +62,7 @@ func (f *waitFlags) wanted() bool { return f.journals != "" || f.sites != "" }
 
 // checkWrite calls check with the metadata of a single write.
 func (f *waitFlags) checkWrite(meta client.Meta) error {
-	a := command.Awaited{Await: command.AwaitDone, Journaled: meta.Journaled, MissingSites: meta.MissingSites, MissingCount: meta.MissingCount, ClonedEdges: meta.ClonedEdges, ExcludedSites: meta.ExcludedSites}
+	a := command.Awaited{Await: command.AwaitDone, Journaled: meta.Journaled, MissingSites: meta.MissingSites, MissingCount: meta.MissingCount, ClonedEdges: meta.ClonedEdges, ExcludedSites: meta.ExcludedSites, EmptySites: meta.EmptySites}
 	if meta.AwaitTimeout {
 		a.Await = command.AwaitTimeout
 	}
@@ -72,6 +72,9 @@ func (f *waitFlags) checkWrite(meta client.Meta) error {
 // check returns an error unless the node has confirmed that the journals and sites have the writes up
 // to index.
 func (f *waitFlags) check(a command.Awaited, index uint64) error {
+	if a.EmptySites != "" && f.sites != "all" { // It is not an error, because sites are labeled before they open.
+		fmt.Fprintf(f.stderr(), "warning: --await skipped the sites that have no nodes: %s\n", cliutil.Printable(strings.ReplaceAll(a.EmptySites, ",", ", ")))
+	}
 	if !f.wanted() || a.Await == command.AwaitDone {
 		return f.checkExcluded(a.ExcludedSites, index)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 )
 
 func TestAwait_NamesTheSitesThatHoldNoneOfTheKeys(t *testing.T) {
@@ -22,6 +23,22 @@ func TestAwait_NamesTheSitesThatHoldNoneOfTheKeys(t *testing.T) {
 			}
 			if _, meta, err := n1.kv().Put(w.ctx, key, nil, client.Await("", 0)); err != nil || meta.ExcludedSites != want {
 				w.Errorf("a put of %s excludes %q: %v", key, meta.ExcludedSites, err)
+			}
+		}
+	})
+}
+
+func TestAwait_NamesTheLabeledSitesWithoutNodes(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		w.startEdge("shop-1")
+		for _, site := range []string{"shop-1", "shop-9"} {
+			_, _, err := n1.kv().LabelSite(w.ctx, site, command.LabelChange{Set: command.Labels{"ring": "x"}})
+			w.must(err)
+		}
+		for sites, want := range map[string]string{"ring=x": "shop-9", "shop-1": ""} {
+			if _, meta, err := n1.kv().Put(w.ctx, "key", nil, client.Await(sites, 0)); err != nil || meta.EmptySites != want {
+				w.Errorf("waiting for %s skips %q: %v", sites, meta.EmptySites, err)
 			}
 		}
 	})
