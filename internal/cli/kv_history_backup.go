@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -59,28 +60,57 @@ func applyTimes(cmd *cobra.Command, c *client.Client, span *client.Span, opts []
 // continueInBackup adds the backup's changes to those from history, which begins at the revision
 // passed as oldest. It also returns a note if the result may still lack changes within span.
 func continueInBackup(ctx context.Context, c *client.Client, key string, span client.Span, changes []client.Change, oldest uint64, opts []client.ReadOption) (_ []client.Change, note string) {
-	compacted := func() bool { return oldest > max(span.From, 1) }
-	if len(changes) < span.Limit && compacted() {
-		rest := client.Span{From: span.From, To: min(cmp.Or(span.To, oldest), oldest), Limit: span.Limit - len(changes)}
-		if len(changes) > 0 {
-			rest.To = min(rest.To, changes[len(changes)-1].Index-1)
+	var restores string
+	if len(changes) < span.Limit && oldest > max(span.From, 1) {
+		read := func(s client.Span) ([]client.Change, client.Meta, error) {
+			return c.History(ctx, key, s, append(slices.Clip(opts), client.InBackup())...)
 		}
-		if rest.To < max(rest.From, 1) {
-			return changes, ""
-		}
-		older, meta, err := c.History(ctx, key, rest, append(slices.Clip(opts), client.InBackup())...)
+		older, meta, err := read(client.Span{From: span.From, To: min(cmp.Or(span.To, oldest), oldest), Limit: span.Limit})
 		if err != nil {
 			return changes, fmt.Sprintf("history before revision %d has been compacted, so older changes may be missing; holdfast journal print lists those that a journal has. %s",
 				oldest, whyNoBackup(ctx, c, err))
 		}
-		if changes, oldest = append(changes, older...), meta.Oldest; len(changes) < span.Limit && compacted() {
-			return changes, fmt.Sprintf("history and the backup reach back to revision %d without a gap, so older changes may be missing; holdfast backup status lists earlier intervals, if any", oldest)
+		// A full restore begins a new timeline, and the previous one ends just before it.
+		for changes = joinChanges(changes, older); len(changes) < span.Limit && meta.Oldest > max(span.From, 1); {
+			start := meta.Oldest
+			var restored []client.Change
+			if older, meta, err = read(client.Span{To: start - 1, Limit: span.Limit}); err == nil {
+				restored, _, err = read(client.Span{To: start, Limit: 1})
+			}
+			if err != nil || meta.Oldest >= start {
+				return changes, restores + fmt.Sprintf("history and the backup reach back to revision %d, so older changes may be missing; holdfast backup status lists earlier intervals, if any", start)
+			}
+			if ch, changed := changeOfRestore(key, start, older, restored); changed {
+				older = slices.Insert(older, 0, ch)
+				restores += fmt.Sprintf("revision %d is a full restore; ", start)
+			}
+			changes = slices.DeleteFunc(joinChanges(changes, older), func(ch client.Change) bool { return ch.Index < span.From })
 		}
 	}
 	if len(changes) >= span.Limit {
-		return changes, fmt.Sprintf("the list ends at --limit %d, so older changes may be missing", span.Limit)
+		return changes[:span.Limit], restores + fmt.Sprintf("the list ends at --limit %d, so older changes may be missing", span.Limit)
 	}
-	return changes, ""
+	return changes, strings.TrimSuffix(restores, "; ")
+}
+
+// joinChanges appends older to changes. Where they overlap, it keeps the changes of older.
+func joinChanges(changes, older []client.Change) []client.Change {
+	if len(older) == 0 {
+		return changes
+	}
+	if last := len(changes) - 1; last >= 0 && changes[last].Index == older[0].Index && older[0].Time.IsZero() {
+		return append(changes, older[1:]...) // A base records no time or author.
+	}
+	return append(slices.DeleteFunc(changes, func(ch client.Change) bool { return ch.Index <= older[0].Index }), older...)
+}
+
+// changeOfRestore returns the effect on key of a full restore at revision, given the newest changes before and after it.
+func changeOfRestore(key string, revision uint64, before, after []client.Change) (_ client.Change, changed bool) {
+	existed := len(before) > 0 && before[0].Op != client.OpDelete
+	if len(after) == 0 {
+		return client.Change{Index: revision, Op: client.OpDelete, Record: command.Record{Key: key}}, existed
+	}
+	return client.Change{Index: revision, Op: after[0].Op, Record: after[0].Record}, !existed || !before[0].Record.Copied().Equal(after[0].Record.Copied())
 }
 
 // whyNoBackup explains a failed read from the backup in one sentence.

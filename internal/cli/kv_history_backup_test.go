@@ -8,6 +8,31 @@ import (
 	"time"
 )
 
+func TestKVHistory_ListsTheChangesThatARestoreHasDiscarded(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "other")
+	file := filepath.Join(t.TempDir(), "file")
+	succeed(t, "backup", "set", "--to", filepath.Join(t.TempDir(), "backup"))
+	put := func(key, value string) { succeed(t, "kv", "put", key, value, "--journaled", "backup", "--wait", "1m") }
+	put("k", "1")
+	put("same", "1")
+	succeed(t, "snapshot", "save", file)
+	put("k", "2")
+	put("late", "1")
+	succeed(t, "snapshot", "restore", file)
+	put("other", "2")
+	for key, want := range map[string]string{"k": "put1 put2 put1 ", "late": "delete put1 ", "same": "put1 "} {
+		r, got := cli(t, "", "kv", "history", "--json", key), ""
+		var list []kvChange
+		_ = json.Unmarshal([]byte(r.out), &list)
+		for _, ch := range list {
+			got += string(ch.Op) + string(ch.KV.Value) + " "
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q: %s", key, got, want, r.err)
+		}
+	}
+}
+
 func TestKVHistory_ContinuesInTheBackup(t *testing.T) {
 	l := newSingleNode(t)
 	l.cfg.History.Age, l.cfg.History.Changes = time.Second, 5
