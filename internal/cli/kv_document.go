@@ -3,11 +3,9 @@ package cli
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"io"
 	"os"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -105,19 +103,11 @@ func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string, num
 	if p, ok := errors.AsType[*problem.Problem](err); ok {
 		return nil, problem.New(p.Remedy, "%s: %s", name, p.Cause)
 	}
-	truncation := func(deleted []command.Record) string {
-		switch {
-		case format == document.JSON, json.Valid(text), len(records) == 0: // JSON marks its end, and an empty file has a stricter check.
-		case !bytes.ContainsAny(text[len(text)-1:], "\r\n"):
-			return "its last line has no newline"
-		case allSet(cmd, "prune"):
-			if whole, _ := document.Render(format, slices.Concat(records, deleted), prefix); bytes.HasPrefix(whole, text) {
-				return "it looks like the output of holdfast kv render without its last lines"
-			}
-		}
-		return ""
+	endsInside := func(old, next []byte) bool {
+		return format != document.JSON && len(next) > 0 && len(next) < len(old) && bytes.HasPrefix(old, next) &&
+			bytes.HasSuffix(text, next) && !bytes.HasSuffix(text, []byte("\n"))
 	}
-	return &planSource{name: name, records: records, replaces: true, truncation: truncation}, err
+	return &planSource{name: name, records: records, replaces: true, endsInside: endsInside}, err
 }
 
 // formatOf returns the format that --format names, or else the one that path indicates, if any.

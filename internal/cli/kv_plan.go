@@ -80,8 +80,8 @@ type planSource struct {
 	// replaces is true if a new value can delete the keys of an old one, as a shorter list does. The
 	// token must then be able to read all keys under the prefix.
 	replaces bool
-	// truncation, unless nil, returns a sign that the source has lost the deleted keys by being cut off, or "".
-	truncation func(deleted []command.Record) string
+	// endsInside, unless nil, reports whether the source ends in the middle of the value old, which leaves next.
+	endsInside func(old, next []byte) bool
 }
 
 // planReport is the JSON output of kv sync and kv load.
@@ -236,14 +236,15 @@ func checkTruncation(cmd *cobra.Command, source planSource, plan *keysync.Plan) 
 			deleted = append(deleted, c.Old)
 		}
 	}
-	if len(deleted) == 0 || source.truncation == nil {
+	if len(deleted) == 0 || source.endsInside == nil {
 		return nil
 	}
-	sign := source.truncation(deleted)
-	if sign == "" {
+	cut := slices.IndexFunc(plan.Changes, func(c keysync.Change) bool { return source.endsInside(c.Old.Value, c.New.Value) })
+	if cut < 0 {
 		return nil
 	}
-	hazard := fmt.Sprintf("%s may be truncated, because %s; loading it deletes %s, such as %q", source.name, sign, units.Plural(len(deleted), "key"), deleted[0].Key)
+	hazard := fmt.Sprintf("%s may be truncated, because it ends in the middle of the stored value of %q; loading it deletes %s, such as %q",
+		source.name, plan.Changes[cut].Key, units.Plural(len(deleted), "key"), deleted[0].Key)
 	return cliutil.Guard(cmd, "force", hazard, "check its end")
 }
 
