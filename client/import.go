@@ -36,8 +36,8 @@ const (
 type ImportOptions struct {
 	// Prefix is prepended to every key.
 	Prefix string
-	// KeepTTLs stops the import with [command.ErrKeyExists] before it removes the TTL of a key, adds one
-	// to a locked key, or overwrites a locked key. Nodes below protocol version 8 ignore it.
+	// KeepTTLs stops the import with [command.ErrKeyExists] before it changes the TTL of an existing
+	// key, or overwrites a locked key. Nodes below protocol version 8 ignore it.
 	KeepTTLs bool
 	// BatchBytes and BatchRecords limit the size of one request. They also limit memory use,
 	// because a batch is held until it is acknowledged. Larger batches save round trips on

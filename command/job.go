@@ -168,6 +168,9 @@ type Job struct {
 	// Unmatched lists the prefixes in Except under which no store has a key. It is set only in the response
 	// that creates a preview.
 	Unmatched []string `json:",omitempty"`
+	// ACLModes has the ACL mode of the source and then of each target, or "" where it is unknown. It is set
+	// only in the response that creates the job.
+	ACLModes []ACLMode `json:",omitempty"`
 	JobProgress
 }
 

@@ -159,12 +159,8 @@ type aclModeSetting struct{ Mode command.ACLMode }
 
 // getACLMode serves GET /v1/acl/mode. The mode is "unknown" while none is recorded for existing tokens.
 func getACLMode(v command.View) (aclModeSetting, error) {
-	setting, _, err := command.ReadACLSetting(v)
-	first, firstErr := acl.Bootstrapped(v)
-	if first == 0 {
-		setting.Mode = cmp.Or(setting.Mode, command.ACLOff)
-	}
-	return aclModeSetting{cmp.Or(setting.Mode, "unknown")}, cmp.Or(err, firstErr)
+	mode, err := acl.RecordedMode(v)
+	return aclModeSetting{cmp.Or(mode, "unknown")}, err
 }
 
 // putACLMode serves PUT /v1/acl/mode.

@@ -432,6 +432,8 @@ func (up *upload) checkReplaced(c *chunk) error {
 				return err
 			case old.TTL != 0 && r.ttl == 0:
 				found.Add(command.ImportNotes{LostTTLs: 1, FirstLostTTL: r.Key})
+			case old.Session == "" && old.TTL != r.ttl:
+				found.Add(command.ImportNotes{ChangedTTL: r.Key})
 			case old.Session == "":
 			case old.TTL == 0 && r.ttl != 0:
 				found.Add(command.ImportNotes{ExpiringLock: r.Key})
@@ -453,6 +455,8 @@ func (up *upload) checkReplaced(c *chunk) error {
 		refusal = command.ErrKeyExists.With("%q may end with its session, but an imported copy is permanent", c.notes.MaybeEphemeral)
 	case found.LostTTLs > 0:
 		refusal = command.ErrKeyExists.With("%q has a TTL that its record lacks, so it would no longer expire", found.FirstLostTTL)
+	case found.ChangedTTL != "":
+		refusal = command.ErrKeyExists.With("%q would get the TTL of its record, which changes when it expires", found.ChangedTTL)
 	case found.ExpiringLock != "":
 		refusal = command.ErrKeyExists.With("%q would have both a lock and a TTL", found.ExpiringLock)
 	case found.OverwrittenLock != "":

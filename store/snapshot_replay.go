@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -53,10 +54,12 @@ func ReadSnapshot(r io.Reader, fn func(command.Record) error) (SnapshotInfo, err
 }
 
 // ReadSnapshotWithTimes is like ReadSnapshot, and also passes the second at which each key was first written. The time
-// is zero if the file does not record it. An ephemeral key has the session command.EphemeralSession.
+// is zero if the file does not record it. An ephemeral key has the session command.EphemeralSession. The result has
+// the ACLMode of a complete file too.
 func ReadSnapshotWithTimes(r io.Reader, fn func(rec command.Record, written time.Time) error) (SnapshotInfo, error) {
 	var times writeTimesDecoder
 	var sessions pastSessions
+	var mode command.ACLMode
 	a, err := readSnapshot(r, snapshotVisitor{
 		begin: func(*SnapshotInfo) error { return nil },
 		times: func(encoded []byte) { times.runs.Left = encoded },
@@ -65,6 +68,7 @@ func ReadSnapshotWithTimes(r io.Reader, fn func(rec command.Record, written time
 			if unix := times.next(); unix != 0 {
 				written = time.Unix(unix, 0)
 			}
+			NoteACLMode(rec, &mode)
 			if sessions.observe(rec); isSystem(rec.Key) {
 				return nil
 			}
@@ -75,11 +79,21 @@ func ReadSnapshotWithTimes(r io.Reader, fn func(rec command.Record, written time
 			return fn(marked, written)
 		},
 	})
+	a.info.ACLMode = a.info.ACLMode.AtLeast(mode)
 	return a.info, err
 }
 
+// NoteACLMode sets mode if rec is the setting that holds the cluster's ACL mode.
+func NoteACLMode(rec *command.Record, mode *command.ACLMode) {
+	if rec.Key == aclModeKey {
+		var s command.ACLSetting
+		_ = json.Unmarshal(rec.Value, &s) // the mode stays unknown
+		*mode = s.Mode
+	}
+}
+
 // WriteSnapshot writes a snapshot file of the state that results from the replayed changes, using
-// bounded memory. It reads the Cluster, Datacenter, Revision, Wall and Prefix fields of info after
+// bounded memory. It reads the Cluster, Datacenter, Revision, Wall, Prefix and ACLMode fields of info after
 // replay has returned, so replay may fill them in. It sets the other fields itself.
 func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scratch, replay Replay) error {
 	spool, err := newChangeSpool(tmp)
@@ -99,7 +113,7 @@ func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scr
 		return err
 	}
 	defer replaced.close()
-	empty := SnapshotInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall, Prefix: info.Prefix}
+	empty := SnapshotInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall, Prefix: info.Prefix, ACLMode: info.ACLMode}
 	meta := raft.SnapshotMeta{Version: 1, ID: fmt.Sprintf("0-0-%d", info.Wall.UnixMilli())}
 	live := func(fn func(schema.Position, *command.Record) error) error {
 		*info = empty

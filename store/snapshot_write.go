@@ -79,6 +79,8 @@ type SnapshotInfo struct {
 	// Prefix, if not empty, means that the file holds only the keys that start with it. Older
 	// releases did not record it.
 	Prefix string `json:",omitempty"`
+	// ACLMode is the cluster's ACL mode. Only the header of a file of one prefix has it, because any other file has the setting.
+	ACLMode command.ACLMode `json:",omitempty"`
 }
 
 // count adds rec to the totals, and raises the format to the one that rec requires.

@@ -119,10 +119,17 @@ func guardUnmatched(cmd *cobra.Command, spec *command.JobSpec, unmatched []strin
 type pruneTally []struct {
 	created, changed, deleted uint64
 	firstDeleted              string
+	// destroys is set if an existing key is replaced or deleted, and firstDestroyed is the first such key.
+	destroys       bool
+	firstDestroyed string
 }
 
 func (p pruneTally) add(k command.KeyResult) {
-	switch t := &p[k.Target]; {
+	t := &p[k.Target]
+	if k.To != nil && k.Outcome == command.OutcomeDifferent && !t.destroys {
+		t.destroys, t.firstDestroyed = true, k.Key
+	}
+	switch {
 	case k.From == nil:
 		t.deleted, t.firstDeleted = t.deleted+1, cmp.Or(t.firstDeleted, k.Key)
 	case k.To == nil:
@@ -272,7 +279,7 @@ func findKey(f *os.File, names foreign.Names, matches func(string) bool) (key st
 			return nil
 		}
 		key, found = strings.Clone(it.Key), true
-		return errors.New("one key is enough")
+		return errEnough
 	})
 	return key, found
 }

@@ -80,7 +80,7 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 	action := destructiveAction(spec)
 	lists := f.dryRun || action != "" && cliutil.MustConfirm(cmd, f.yes)
 	// A warning alone is not worth the wait for a script that has asked not to wait.
-	if lists || f.checksSessions(cmd, spec) || overwrites && !f.force && (!f.detach || cliutil.Strict()) {
+	if lists || f.checksSessions(cmd, spec) || overwrites && (!f.force || f.file.needsPreview(cmd)) && (!f.detach || cliutil.Strict()) {
 		if err := f.runPreview(cmd, spec, lists, preview); err != nil || f.dryRun {
 			return false, err
 		}
@@ -110,6 +110,9 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 	}
 	switch {
 	case err == nil, err == cliutil.ErrNo:
+		if err := f.file.guard(cmd, spec, tally); err != nil {
+			return err
+		}
 		if f.checksSessions(cmd, spec) {
 			if err := r.sessions.guard(cmd); err != nil {
 				return err

@@ -120,7 +120,11 @@ func completeEndpoint(f cliutil.Conn, e *command.Endpoint, n *transfer.Network) 
 
 // run performs the task, after asking for confirmation if it needs any.
 func (d *directTask) run(ctx context.Context) error {
-	if _, _, err := d.Check(ctx); err != nil { // no retries yet, so a wrong address fails at once
+	from, to, err := d.Check(ctx) // no retries yet, so a wrong address fails at once
+	if err != nil {
+		return err
+	}
+	if err := d.checkOrigin(from, to); err != nil {
 		return err
 	}
 	d.UseRetry(d.retryRemote)

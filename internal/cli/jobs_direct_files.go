@@ -37,11 +37,12 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 	var partial *partialFileError
 	extent := exportExtent{path: path, prefix: prefix}
 	spool, err := transfer.NewSpool("", func(add func(transfer.Item) error) (err error) {
-		d.notes, err = readKeys(f, names, func(it transfer.Item) error {
+		about, err := readKeys(f, names, func(it transfer.Item) error {
 			extent.add(it.Key)
 			d.flags.unknownSessions = d.flags.unknownSessions || it.MaybeEphemeral
 			return cmp.Or(cmd.Context().Err(), add(it))
 		})
+		d.notes, d.flags.file.origin = about.leftBehind, about.origin
 		if partial, _ = errors.AsType[*partialFileError](err); partial != nil {
 			return nil
 		}
@@ -58,6 +59,8 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 		d.export = extent
 	}
 	switch {
+	case d.flags.file.partial && d.Spec.Kind == command.JobCompare:
+		cliutil.Warner(cmd)(path + " is a partial export, and says nothing about the keys that it lacks")
 	case partial == nil:
 	case d.Spec.Mode == command.ModeRepair:
 		return nil, problem.New(fmt.Sprintf("use a complete snapshot file, or limit the repair to %q", partial.prefix), "%s %w, so a repair would delete all others", path, partial)
@@ -89,17 +92,25 @@ func isGzip(f io.ReaderAt) bool {
 	return string(magic[:]) == "\x1f\x8b"
 }
 
-// readKeys detects the format of f and calls add for each key in it. It returns notes about other
-// contents of the file, which are not transferred.
-func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (leftBehind []string, err error) {
+// keyFile describes a file whose keys have been read.
+type keyFile struct {
+	origin
+	// leftBehind has notes about other contents of the file, which are not transferred.
+	leftBehind []string
+}
+
+// readKeys detects the format of f and calls add for each key in it.
+func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (about keyFile, err error) {
 	whole := func() io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
 	switch {
 	case isBlank(whole()): // a repair from an empty file would delete all keys
-		return nil, errors.New("it is empty")
+		return about, errors.New("it is empty")
 	case foreign.IsEtcdSnapshot(f):
-		return foreign.ReadEtcdSnapshot(f, names.Adding(add))
+		about.leftBehind, err = foreign.ReadEtcdSnapshot(f, names.Adding(add))
+		return about, err
 	case foreign.IsConsulSnapshot(whole()):
-		return foreign.ReadConsulSnapshot(whole(), names.Adding(add))
+		about.leftBehind, err = foreign.ReadConsulSnapshot(whole(), names.Adding(add))
+		return about, err
 	case isGzip(f):
 		info, err := store.ReadSnapshotWithTimes(whole(), func(r command.Record, written time.Time) error {
 			if !names.Contains(r.Key) {
@@ -115,7 +126,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 		if err == nil && !info.Covers(names.Prefix) {
 			err = &partialFileError{info.Prefix}
 		}
-		return nil, err
+		return keyFile{origin: origin{cluster: info.Cluster, mode: info.ACLMode}}, err
 	}
 	names.MayBeOurs = true
 	add = names.Adding(add)
@@ -131,8 +142,8 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (l
 			err = add(it)
 		}
 		if err != nil {
-			return nil, err
+			return about, err
 		}
 	}
-	return nil, nil
+	return keyFile{origin: exportOrigin(f)}, nil
 }

@@ -118,9 +118,9 @@ func checkPut(cmd *cobra.Command, c *client.Client, key string, next command.Con
 	return lost.guard(cmd, "force", "repeat the key's --ttl and --flags")
 }
 
-// checkCopiedTTLs requires --yes if kv cp or kv mv overwrites a key with one that has another TTL.
+// checkCopiedTTLs requires --force if kv cp or kv mv overwrites a key with one that has another TTL.
 func checkCopiedTTLs(cmd *cobra.Command, c *client.Client, from, to string, recurse bool) error {
-	if allSet(cmd, "yes") { // The check downloads both prefixes.
+	if allSet(cmd, "force") { // The check downloads both prefixes.
 		return nil
 	}
 	eachTTL := func(ctx context.Context, name string, add func(suffix, ttl string)) error {
@@ -148,9 +148,9 @@ func checkCopiedTTLs(cmd *cobra.Command, c *client.Client, from, to string, recu
 				lost.addCopiedTTL(to+suffix, old, ttl)
 			}
 		})
-	}, "yes")
+	}, "force")
 	if err != nil {
 		return err
 	}
-	return lost.guard(cmd, "yes", "check FROM and TO")
+	return lost.guard(cmd, "force", "check FROM and TO")
 }

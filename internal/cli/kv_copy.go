@@ -89,6 +89,7 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&f.options.Overwrite, "overwrite", false, "replace target keys that have different contents")
 	cmd.Flags().BoolVar(&f.options.Atomic, "atomic", false, "fail instead of taking several steps if the prefix is large")
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	cmd.Flags().Bool("force", false, "confirm that --overwrite changes the TTL of a key")
 	if !f.empties {
 		cmd.Flags().BoolVar(&f.permanent, allowPermanent, false, "at an edge, allow permanent copies of keys that may end with a session of another site")
 	}

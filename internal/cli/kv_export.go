@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
@@ -35,7 +34,7 @@ The --output file is created or replaced only when the export is complete. A
 device or named pipe is written directly.
 
 The export fails if the token cannot read all of the keys. With --partial, it
-contains only the keys that the token can read.`,
+contains only the keys that the token can read, and is marked as partial.`,
 		Example: `  holdfast kv export app/ -o app.json
   holdfast kv export app/ --rev 1200 --format ndjson`,
 		Args: cliutil.Args(0, 1),
@@ -64,6 +63,10 @@ contains only the keys that the token can read.`,
 			if err := checkMissingSlash(cmd, c, prefix, "all"); err != nil {
 				return err
 			}
+			incomplete, err := omitsKeys(cmd, c, reads, prefix)
+			if err != nil {
+				return err
+			}
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {
 				p = cliutil.NewProgress(io.Discard) // the records on the terminal show the progress
@@ -73,9 +76,9 @@ contains only the keys that the token can read.`,
 				meta client.Meta
 			)
 			write := func(w io.Writer) error {
-				return writePairs(w, format == "ndjson", func(each func(client.Pair) error) error {
+				return writePairs(w, format == "ndjson", func(each func(exportRecord) error) error {
 					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
-						if err := each(pair); err != nil {
+						if err := each(exportRecord{pair, incomplete}); err != nil {
 							return err
 						}
 						seen.Records++
@@ -89,7 +92,7 @@ contains only the keys that the token can read.`,
 					if err != nil {
 						return err
 					}
-					return checkExportOrigin(cmd, output, meta.ClusterID())
+					return checkExportOrigin(cmd, output, origin{cluster: meta.ClusterID(), partial: incomplete})
 				})
 			}
 			messages, err := cliutil.WriteOutput(cmd, cmp.Or(output, "-"), write)
@@ -104,10 +107,10 @@ contains only the keys that the token can read.`,
 			if !cmd.Flags().Changed("rev") { // only current locks can be listed
 				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
 			}
+			recordExportOrigin(cmd, c, cmp.Or(output, "-"), meta.ClusterID())
 			if !toFile {
 				return nil
 			}
-			recordExportOrigin(output, meta.ClusterID())
 			if seen.Records == 0 && prefix != "" && !conn.JSON {
 				fmt.Fprintf(cmd.ErrOrStderr(), "note: found no key that begins with %q\n", prefix)
 			}
@@ -124,43 +127,20 @@ contains only the keys that the token can read.`,
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
-	cmd.Flags().Bool("force", false, "replace an export of another cluster, or one that has keys outside PREFIX")
+	cmd.Flags().Bool("force", false, "replace an export of another cluster, one that has keys outside PREFIX, or a complete one with a partial one")
 	cmd.Flags().Bool("all", false, "confirm an empty PREFIX, or one such as app that matches both app/ and apple/")
 	return cmd
 }
 
-// originAttribute is the extended attribute that holds the ID of the cluster from which a file was exported.
-// The contents cannot hold it, because they have Consul's format, and scripts compare those of two clusters.
-const originAttribute = "user.holdfast.cluster"
-
-// recordExportOrigin notes the cluster of an export, if its file system has extended attributes.
-func recordExportOrigin(path, cluster string) {
-	_ = unix.Setxattr(path, originAttribute, []byte(cluster), 0)
-}
-
-// checkExportOrigin requires --force to replace a file that is known to have the keys of another cluster.
-func checkExportOrigin(cmd *cobra.Command, path, cluster string) error {
-	var id [128]byte
-	n, err := unix.Getxattr(path, originAttribute, id[:])
-	if err != nil || n == 0 || string(id[:n]) == cluster || !fileHasKeys(path) {
-		return nil
-	}
-	hazard := fmt.Sprintf("the previous %s is an export of cluster %s, but this is cluster %s", path, id[:n], cluster)
-	if cluster == "" {
-		hazard = fmt.Sprintf("the previous %s is an export of cluster %s, and this node is too old to name its cluster", path, id[:n])
-	}
-	return cliutil.Guard(cmd, "force", hazard, "check the address and the file name")
-}
-
 // writePairs writes the pairs that records produces, as a JSON array or, if lines is set, as one
 // object per line. The array is closed only if records succeeds.
-func writePairs(w io.Writer, lines bool, records func(each func(client.Pair) error) error) error {
+func writePairs(w io.Writer, lines bool, records func(each func(exportRecord) error) error) error {
 	before, between, after := "[\n\t", ",\n\t", "\n]\n"
 	if lines {
 		before, between, after = "", "\n", "\n"
 	}
 	n := 0
-	err := records(func(p client.Pair) error {
+	err := records(func(p exportRecord) error {
 		b, err := json.Marshal(p)
 		if err != nil {
 			return err

@@ -57,7 +57,7 @@ If the leader or the connection is lost, unacknowledged records are retried
 until --timeout passes without progress. It is safe to repeat a failed import:
 records that were already imported change nothing.
 
-If a record would remove the TTL of its key, or change a locked key, the
+If a record would change the TTL of its key, or change a locked key, the
 import stops in a terminal and in strict mode, and otherwise warns. A record that
 is marked as ephemeral is left out, because its key ends with a session.
 
@@ -88,6 +88,9 @@ is marked as ephemeral is left out, because its key ends with a session.
 			defer func() { _ = in.Close() }()
 			c, err := conn.Open()
 			if err != nil {
+				return err
+			}
+			if err := checkImportOrigin(cmd, c, in.File(), prefix); err != nil {
 				return err
 			}
 			buffered := bufio.NewReader(in)
@@ -149,9 +152,10 @@ is marked as ephemeral is left out, because its key ends with a session.
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.add(cmd)
+	addOriginFlags(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")
-	cmd.Flags().Bool("force", false, "confirm removing TTLs, changing locked keys, or importing a set-aside file or keys that may end with a session")
+	cmd.Flags().Bool("force", false, "confirm changing TTLs or locked keys, or importing a set-aside file or keys that may end with a session")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd
@@ -165,8 +169,11 @@ func printImportNotes(cmd *cobra.Command, notes command.ImportNotes, confirmed b
 	if notes.LostTTLs > 0 && !confirmed {
 		cliutil.Warner(cmd)(fmt.Sprintf("the import has removed TTLs, so %s will no longer expire, such as %q", units.Plural(notes.LostTTLs, "key"), notes.FirstLostTTL))
 	}
+	if notes.ChangedTTL != "" && !confirmed {
+		cliutil.Warner(cmd)(fmt.Sprintf("the import has given existing keys another TTL, which changes when they expire, such as %q", notes.ChangedTTL))
+	}
 	if notes.Unchecked && !confirmed {
-		cliutil.Warner(cmd)("the node could not read some of the keys, so the import may have removed TTLs or overwritten locked keys")
+		cliutil.Warner(cmd)("the node could not read some of the keys, so the import may have changed TTLs or overwritten locked keys")
 	}
 	if notes.OverwrittenLock != "" && !confirmed {
 		cliutil.Warner(cmd)(fmt.Sprintf("the import has overwritten keys that a session holds, such as %q", notes.OverwrittenLock))

@@ -166,7 +166,7 @@ func TestImports_GuardHeldKeys(t *testing.T) {
 
 func TestOverwrite_GuardsTTLs(t *testing.T) {
 	startNodeWithKeys(t, newSingleNode(t))
-	for line, flag := range map[string]string{"send a/ --to here/b/ --mode overwrite --yes": " --force", "kv cp --overwrite a/k b/k": " --yes", "kv mv --overwrite --recurse a/ b/": " --yes"} {
+	for line, flag := range map[string]string{"send a/ --to here/b/ --mode overwrite --yes": " --force", "kv cp --overwrite a/k b/k": " --force", "kv mv --overwrite --recurse a/ b/": " --force"} {
 		for _, ttls := range [][2]string{{"", "--ttl 1h"}, {"--ttl 1h", ""}} {
 			reset := []string{"kv put a/k 1 --force " + ttls[0], "kv put b/k 2 --force " + ttls[1]}
 			wantNoWarning(t, reset...)
@@ -188,10 +188,11 @@ func TestKVLoad_GuardsATruncatedFile(t *testing.T) {
 		t.Chdir(dirWith(t, map[string]string{
 			name: whole, "line" + name: lines[0] + strings.TrimSuffix(lines[1], "2\n"), "end" + name: rendered[0] + rendered[1], "edited" + name: rendered[0] + rendered[2],
 		}))
-		for _, cut := range []string{"line", "end"} {
-			wantGuarded(t, load+cut+name+" app", "truncated")
-			wantNoWarning(t, load+name+" app", load+cut+name+" app --force", load+name+" app")
+		wantGuarded(t, load+"line"+name+" app", "truncated")
+		for _, accepted := range []string{"line" + name + " --force", "end" + name, "edited" + name} {
+			wantNoWarning(t, load+name+" app", load+accepted+" app")
 		}
-		wantNoWarning(t, load+"edited"+name+" app")
 	}
+	t.Chdir(dirWith(t, map[string]string{"three.yaml": "l: [1, 22, 3]", "two.yaml": "l: [1, 2]", "one.yaml": "l:\n- 1"}))
+	wantNoWarning(t, "kv load three.yaml list", "kv load two.yaml list", "kv load one.yaml list")
 }

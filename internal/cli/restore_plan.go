@@ -90,10 +90,7 @@ func foreignSource(ctx context.Context, c *client.Client, source, prefix string)
 	ctx, cancel := context.WithTimeout(ctx, quickPlanTime)
 	defer cancel()
 	keys, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Limit(1))
-	if source, target := command.ShortID(source), command.ShortID(meta.ClusterID()); target != "" && target != source {
-		hazard = fmt.Sprintf("the data is from cluster %s, but %s belongs to cluster %s", source, meta.Address, target)
-	}
-	return hazard, len(keys) > 0 || meta.Filtered, err
+	return origin{cluster: source}.foreignTo(meta.Address, meta.ClusterID()), len(keys) > 0 || meta.Filtered, err
 }
 
 // checkSourceCluster requires --allow-foreign to replace existing keys under prefix with those of another
@@ -142,18 +139,7 @@ func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.S
 }
 
 // checkPrefixSource requires --allow-empty if a prefix that has keys is restored from a source that has none under it.
-// It requires --allow-wider if the source has a stricter ACL mode, because the restore of a prefix does not raise the cluster's.
 func (f *undoFlags) checkPrefixSource(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) error {
-	if a.Keys > 0 && f.sourceMode.Enforces() {
-		current, _, err := c.ACLMode(cmd.Context()) // earlier versions have no mode
-		if err := guardFailedRead(cmd, "the cluster's ACL mode", err, "allow-wider"); err != nil {
-			return err
-		}
-		if (current == command.ACLAllow || current == command.ACLOff) && f.sourceMode.Compare(current) > 0 {
-			hazard := fmt.Sprintf("the source was saved in the ACL mode %s, but this cluster's mode is %s, so the restored keys need no token", f.sourceMode, current)
-			return cliutil.Guard(cmd, "allow-wider", hazard, "enforce ACLs in this cluster first")
-		}
-	}
 	if a.Keys > 0 {
 		return nil
 	}

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -47,6 +46,9 @@ func checkSource(cmd *cobra.Command, c *client.Client, info *store.SnapshotInfo,
 		keys, _, err := c.Count(cmd.Context(), prefix, client.Consistent())
 		return uint64(keys), err
 	})
+	if err == nil && info.Keys > 0 { // The file of a prefix has no settings, so it cannot raise the cluster's ACL mode.
+		err = origin{mode: info.ACLMode}.checkExposure(cmd, c)
+	}
 	if err != nil {
 		return err
 	}
@@ -59,20 +61,10 @@ func (f *undoFlags) keeps(key string) bool {
 	return f.output != "" || store.InformsRestore(key)
 }
 
-// noteACLMode records the source's ACL mode, which the snapshot file of a prefix omits.
-func (f *undoFlags) noteACLMode(c *command.Change) {
-	if c.Record.Key == store.SpaceSettings+command.SettingACLMode {
-		var s command.ACLSetting
-		_ = json.Unmarshal(c.Record.Value, &s) // the mode stays unknown
-		f.sourceMode = s.Mode
-	}
-}
-
 // fromJournal writes the selected point in time of a journal as a snapshot file.
 func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
 	err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
 		f.reached = r.Reached()
-		r.Observe = f.noteACLMode
 		info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{})
 		return err
 	})
@@ -191,12 +183,13 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 					}
 					return fn(c)
 				})
+				var mode command.ACLMode
 				info, err = store.ReplaySnapshot(plain, func(c *command.Change) error {
-					f.noteACLMode(c)
+					store.NoteACLMode(&c.Record, &mode)
 					return write(c)
 				})
 				if prefix != nil && info.Covers(*prefix) {
-					info.Prefix = *prefix
+					info.Prefix, info.ACLMode = *prefix, info.ACLMode.AtLeast(mode)
 				}
 				return err
 			})

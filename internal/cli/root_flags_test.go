@@ -39,9 +39,9 @@ var declaredCommands = map[string]commandFlags{
 	"kv mv":           {notEmpty: "await journaled"},
 	"kv history":      {args: []string{"a"}},
 	"kv watch":        {args: []string{"a"}},
-	"kv export":       {args: []string{"a"}, unobservable: "yes force"},                                                    // needs an earlier file
-	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch allow-empty force"}, // need a failing node, a large input, an empty one and a set-aside file
-	"txn":             {notEmpty: "await journaled", args: []string{"-"}, unobservable: "all force"},                       // needs a delete-tree
+	"kv export":       {args: []string{"a"}, unobservable: "yes force"},                                                                              // needs an earlier file
+	"kv import":       {notEmpty: "await journaled", args: []string{"-"}, unobservable: "timeout batch allow-empty force allow-foreign allow-wider"}, // need a failing node, a large input, an empty one and a set-aside file
+	"txn":             {notEmpty: "await journaled", args: []string{"-"}, unobservable: "all force"},                                                 // needs a delete-tree
 	"quota set":       {},
 	"backup require":  {notEmpty: "journaled"},
 	"quota list":      {},

@@ -22,6 +22,7 @@ type jobFlags struct {
 	detach, quiet bool
 	yes, dryRun   bool
 	force         bool
+	file          fileSource
 	// unknownSessions is set if the source is a file with keys that may end with their session.
 	unknownSessions bool
 }
@@ -40,10 +41,11 @@ func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be created, overwritten or deleted, without changing them")
 	cmd.Flags().Bool("all", false, allKeysHelp)
+	addOriginFlags(cmd)
 	cmd.Flags().BoolVar(&f.spec.AllowEmpty, "allow-empty", false, "allow deleting all of the target's keys under a prefix that is empty at the source, or a target such as env//")
 	cmd.Flags().StringArrayVar(&f.except, "except", nil, "key `prefix` to exclude (repeatable)")
 	cmd.Flags().Bool("allow-unmatched", false, "accept an --except prefix that matches no key")
-	cmd.Flags().BoolVar(&f.force, "force", false, "confirm overwriting TTLs or locked keys, deleting most of the target's keys, or deleting those after the end of an NDJSON export")
+	cmd.Flags().BoolVar(&f.force, "force", false, "confirm overwriting TTLs or locked keys, deleting most of the target's keys, or deleting those that a partial or truncated export may lack")
 	cmd.Flags().Var(&f.rate, "rate", "bandwidth limit in bytes per second, such as 10MiB (0 means no limit)")
 	cmd.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "list only the keys that need attention")
 }
@@ -85,12 +87,19 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if err := checkExcepts(cmd, c, &f.spec); err != nil {
 		return err
 	}
+	settled, err := checkJobExposure(cmd, c, &f.spec)
+	if err != nil {
+		return err
+	}
 	if proceed, err := f.confirm(cmd, &f.spec, func(r *jobReport) error { return runComparison(c, r) }); !proceed {
 		return err
 	}
 	job, err := c.StartJob(cmd.Context(), f.spec)
 	if err != nil {
 		return err
+	}
+	if hazard := jobExposure(&f.spec, job.ACLModes); hazard != "" && !settled {
+		cliutil.Warner(cmd)(hazard + "; enforce ACLs at the target, or confirm with --allow-wider")
 	}
 	if f.detach {
 		if job.Kind == command.JobSend && job.From.System != "" && !job.AllowPermanent {

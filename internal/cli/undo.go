@@ -30,7 +30,6 @@ type undoFlags struct {
 	when        pointInTimeFlags
 	waits       waitFlags // undo only
 	dryRun, yes bool
-	sourceMode  command.ACLMode     // the ACL mode of --from, once that has been read
 	output      string              // restore only: write this file instead of changing the cluster
 	target      store.RestoreTarget // restore only: write this data directory instead of changing a cluster
 	reached     uint64              // restore only: the highest revision in the journal, once that has been read

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/store"
 )
 
 // givenFlags returns those of the named flags that are on the command line, with their dashes.
@@ -153,8 +154,15 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, c *client.Client, prefix st
 	}
 	return start.Revision + 1, end, cliutil.Buffered(to, func(w io.Writer) error {
 		lines := json.NewEncoder(w)
-		_, err := r.ReplayMarked(ctx, start, end, &prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
-		return err
+		write := store.Under(&prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
+		var source origin
+		if _, err := r.ReplayMarked(ctx, start, end, nil, func(c *command.Change) error {
+			store.NoteACLMode(&c.Record, &source.mode)
+			return write(c)
+		}); err != nil {
+			return err
+		}
+		return source.checkExposure(cmd, c)
 	})
 }
 

@@ -19,6 +19,14 @@ func Identify(from Info, to ...Info) (all Identities) {
 	return all
 }
 
+// ACLModes returns the ACL modes of a source and its targets.
+func ACLModes(from Info, to ...Info) (modes []command.ACLMode) {
+	for _, info := range append([]Info{from}, to...) {
+		modes = append(modes, info.ACLMode)
+	}
+	return modes
+}
+
 // check returns an error if the stores differ from the known identities.
 func (known Identities) check(from Info, to ...Info) error {
 	now, side := Identify(from, to...), "source"

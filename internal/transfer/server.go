@@ -164,7 +164,9 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors}
 		info.Oldest, info.Restored = v.OldestRevision(), v.Restored()
 		info.TTLs = command.AllSupport(members, command.LevelFleets)
-		return cmp.Or(err, info.readGuarantees(v))
+		var modeErr error
+		info.ACLMode, modeErr = acl.RecordedMode(v)
+		return cmp.Or(err, modeErr, info.readGuarantees(v))
 	})
 	return info, err
 }

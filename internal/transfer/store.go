@@ -129,6 +129,8 @@ type Info struct {
 	// TTLs is true if the store reports and accepts Item.TTL. A cluster does once all of its members
 	// support command.LevelFleets.
 	TTLs bool `json:",omitempty"`
+	// ACLMode is the ACL mode of a cluster, or empty if it is unknown.
+	ACLMode command.ACLMode `json:",omitempty"`
 	// Mirrors lists the mirrors that own keys in the scope.
 	Mirrors []Owned `json:",omitempty"`
 	// LockPause is as in command.SourceGuarantees.

@@ -40,8 +40,6 @@ type Reader struct {
 	// read-only. If it is not nil, writers do not know about the reader and may delete files that
 	// expire meanwhile.
 	HoldErr error
-	// Observe, unless it is nil, sees every change that WriteSnapshot replays, even one that the file omits.
-	Observe func(*command.Change)
 
 	store Store
 	ids   Identities
@@ -227,15 +225,14 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 				}
 				return fn(c)
 			})
+			var mode command.ACLMode
 			info, err = r.Replay(ctx, p, p.Revision, nil, func(c *command.Change) error {
-				if r.Observe != nil {
-					r.Observe(c)
-				}
+				store.NoteACLMode(&c.Record, &mode)
 				return write(c)
 			})
 			info.Revision, info.Wall = p.Revision, p.Time
 			if prefix != nil {
-				info.Prefix = *prefix
+				info.Prefix, info.ACLMode = *prefix, mode
 			}
 			return err
 		})

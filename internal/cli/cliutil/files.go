@@ -303,6 +303,9 @@ func OpenSource(cmd *cobra.Command, path string) (*Source, error) {
 	return s, nil
 }
 
+// File returns the source if it is a regular file, and otherwise nil.
+func (s *Source) File() *os.File { return s.file }
+
 // openFile is like os.OpenFile, but returns when ctx is cancelled. Opening a named pipe blocks until it
 // is open at the other end too.
 func openFile(ctx context.Context, path string, flag int) (*os.File, error) {

@@ -94,6 +94,7 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 		m.logJob("job created", r, transfer.AuthorFields(by)...)
 	}
 	job := r.job(nil)
+	job.ACLModes = transfer.ACLModes(from, to...)
 	if err == nil && spec.IsPreview() {
 		job.Unmatched = m.unmatchedExcepts(ctx, r, credentials)
 	}

@@ -1,0 +1,222 @@
+package cli
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+// origin describes where copied keys come from. A field is zero if it is unknown. All commands that
+// copy keys between clusters share its checks, and copyMatrix in the tests lists which ones apply.
+type origin struct {
+	cluster string
+	mode    command.ACLMode
+	// partial is set for an export that lacks some of the keys under its prefix.
+	partial bool
+}
+
+// addOriginFlags adds the flags that confirm the hazards of an origin.
+func addOriginFlags(cmd *cobra.Command) {
+	cmd.Flags().Bool("allow-wider", false, "confirm copying protected keys to a store in which they need no token")
+	if name := cmd.Name(); name != "mirror" && name != "export" { // These read no files.
+		addAllowForeign(cmd)
+	}
+}
+
+// foreignTo describes the hazard if the target belongs to another cluster, and otherwise returns "".
+func (o origin) foreignTo(target, cluster string) string {
+	from, to := command.ShortID(o.cluster), command.ShortID(cluster)
+	if from == "" || to == "" || from == to {
+		return ""
+	}
+	return fmt.Sprintf("the data is from cluster %s, but %s belongs to cluster %s", from, target, to)
+}
+
+// exposedAt describes the hazard if the target has a weaker ACL mode, and otherwise returns "".
+func (o origin) exposedAt(target string, mode command.ACLMode) string {
+	if !mode.Valid() || o.mode.Compare(mode) <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("the source has stricter ACLs than %s, where the copied keys need no token", target)
+}
+
+// guardExposure requires --allow-wider for a result of exposedAt.
+func guardExposure(cmd *cobra.Command, hazard string) error {
+	if hazard == "" {
+		return nil
+	}
+	return cliutil.Guard(cmd, "allow-wider", hazard, "enforce ACLs at the target first")
+}
+
+// guardForeign requires --allow-foreign for a result of foreignTo, unless the key that the copy destroys is "".
+func guardForeign(cmd *cobra.Command, hazard, key string) error {
+	if hazard == "" || key == "" {
+		return nil
+	}
+	return cliutil.Guard(cmd, "allow-foreign", fmt.Sprintf("%s, where it replaces or deletes keys such as %q", hazard, key), foreignAdvice)
+}
+
+// checkExposure requires --allow-wider if c's cluster has a weaker ACL mode than the origin.
+func (o origin) checkExposure(cmd *cobra.Command, c *client.Client) error {
+	if !o.mode.Enforces() {
+		return nil
+	}
+	mode, _, err := c.ACLMode(cmd.Context()) // earlier versions have no mode
+	if err := guardFailedRead(cmd, "the cluster's ACL mode", err, "allow-wider"); err != nil {
+		return err
+	}
+	return guardExposure(cmd, o.exposedAt("this cluster", mode))
+}
+
+// jobExposure is like exposedAt for the stores of a job, whose modes are as in command.Job.ACLModes.
+// Consul and etcd report no mode, so their credentials stand in for it.
+func jobExposure(spec *command.JobSpec, modes []command.ACLMode) string {
+	if spec.Kind == command.JobCompare || len(modes) != 1+len(spec.To) {
+		return ""
+	}
+	source := origin{mode: modes[0]}
+	if spec.From.System != "" && spec.From.Credentials.Token != "" {
+		source.mode = command.ACLAllow
+	}
+	for i, e := range spec.To {
+		mode := modes[1+i]
+		if e.System != "" && e.Credentials == (command.Credentials{}) {
+			mode = command.ACLAllow
+		}
+		if hazard := source.exposedAt(e.String(), mode); hazard != "" {
+			return hazard
+		}
+	}
+	return ""
+}
+
+// checkJobExposure has a node read the ACL modes of a job's stores, if they could stop the command.
+// Unless it returns true, the caller warns once the job has started.
+func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) (settled bool, err error) {
+	remote := func(e command.Endpoint) bool { return !e.Local() }
+	if allSet(cmd, "allow-wider") || !remote(spec.From) && !slices.ContainsFunc(spec.To, remote) {
+		return true, nil
+	}
+	if !cliutil.MustConfirm(cmd, false) && !allSet(cmd, "dry-run") {
+		return false, nil
+	}
+	preview := previewOf(spec)
+	job, err := c.StartJob(cmd.Context(), preview)
+	if predatesPreviews(err, &preview) || errors.Is(err, command.ErrMirrored) {
+		return false, nil // An older node knows no modes, and a mirrored target already has the keys or rejects the job.
+	} else if err != nil {
+		return false, err
+	}
+	if err := c.EndJob(context.WithoutCancel(cmd.Context()), job.ID, false); err != nil {
+		return false, err
+	}
+	return true, guardExposure(cmd, jobExposure(spec, job.ACLModes))
+}
+
+// fileSource is the origin of a file that a directTask sends, with the hazard that foreignTo has found for each target.
+type fileSource struct {
+	origin
+	foreign []string
+}
+
+// checkOrigin checks the ACL modes of the task's stores, and prepares fileSource.guard.
+func (d *directTask) checkOrigin(from transfer.Info, to []transfer.Info) error {
+	file := &d.flags.file
+	file.foreign = make([]string, len(to))
+	for i, e := range d.Spec.To {
+		file.foreign[i] = file.foreignTo(e.String(), to[i].Cluster)
+	}
+	from.ACLMode = from.ACLMode.AtLeast(file.mode)
+	return guardExposure(d.report.cmd, jobExposure(&d.Spec, transfer.ACLModes(from, to...)))
+}
+
+// needsPreview reports whether guard could object even though --force is set.
+func (s *fileSource) needsPreview(cmd *cobra.Command) bool {
+	return strings.Join(s.foreign, "") != "" && !allSet(cmd, "allow-foreign")
+}
+
+// guard checks the keys that a preview has found to be replaced or deleted.
+func (s *fileSource) guard(cmd *cobra.Command, spec *command.JobSpec, tally pruneTally) error {
+	for i, hazard := range s.foreign {
+		t, prefix := &tally[i], spec.To[i].Prefix
+		if t.destroys {
+			if err := guardForeign(cmd, hazard, prefix+t.firstDestroyed); err != nil {
+				return err
+			}
+		}
+		if s.partial && t.deleted > 0 {
+			hazard := fmt.Sprintf("the file is a partial export, so the repair may delete keys that it never covered, such as %q", prefix+t.firstDeleted)
+			if err := cliutil.Guard(cmd, "force", hazard, "use a complete export, or holdfast kv import, which deletes nothing"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkImportOrigin checks the origin of the file that kv import reads. The argument prefix is added to its keys.
+func checkImportOrigin(cmd *cobra.Command, c *client.Client, f *os.File, prefix string) error {
+	if f == nil {
+		return nil
+	}
+	source := exportOrigin(f)
+	if err := source.checkExposure(cmd, c); err != nil || allSet(cmd, "allow-foreign") {
+		return err
+	}
+	var hazard, replaced string
+	if err := readForGuard(cmd, "whether the file replaces keys of another cluster", func(ctx context.Context) (err error) {
+		var hasKeys bool
+		if hazard, hasKeys, err = foreignSource(ctx, c, source.cluster, prefix); hazard != "" && hasKeys {
+			replaced, err = firstReplaced(ctx, c, f, prefix)
+		}
+		return err
+	}, "allow-foreign"); err != nil {
+		return err
+	}
+	return guardForeign(cmd, hazard, replaced)
+}
+
+// errEnough ends an export early.
+var errEnough = errors.New("one key is enough")
+
+// firstReplaced returns the first existing key that an import of f would change, or "".
+func firstReplaced(ctx context.Context, c *client.Client, f *os.File, prefix string) (key string, err error) {
+	hashed := func(p client.Pair) command.Content {
+		sum := sha256.Sum256(p.Value)
+		ttl, _ := time.ParseDuration(p.TTL)
+		return command.Content{Value: sum[:], Flags: p.Flags, TTL: ttl}
+	}
+	var extent exportExtent
+	imported := map[string]command.Content{}
+	for p, err := range parsePairs(io.NewSectionReader(f, 0, math.MaxInt64)) {
+		if err == nil && !p.Ephemeral { // The import reports a malformed record.
+			extent.add(p.Key)
+			imported[strings.TrimLeft(prefix+p.Key, "/")] = hashed(p)
+		}
+	}
+	_, err = c.Export(ctx, prefix+extent.shared, func(p client.Pair) error {
+		if next, ok := imported[p.Key]; !ok || next.Equal(hashed(p)) {
+			return nil
+		}
+		key = p.Key
+		return errEnough
+	}, client.Consistent(), client.Partial(), client.Held())
+	if key != "" {
+		return key, nil
+	}
+	return "", err
+}
