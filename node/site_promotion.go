@@ -86,7 +86,11 @@ func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 		return plan, err
 	}
 	if request.PauseLocks = confirm == plan.Confirm+command.ConfirmPauseLocks; request.PauseLocks {
-		if err := pm.checkPausesLocks(plan.Seed); err != nil {
+		_, members, err := pm.cluster.clusterTable()
+		if err == nil {
+			err = checkPausesLocks(plan.Seed, members)
+		}
+		if err != nil {
 			return plan, err
 		}
 	} else if confirm != plan.Confirm {
@@ -100,15 +104,15 @@ func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 	return plan, nil
 }
 
-// checkPausesLocks returns an error if the seed would ignore Promotion.PauseLocks.
-func (pm *promotion) checkPausesLocks(seed string) error {
-	_, members, err := pm.cluster.clusterTable()
+// checkPausesLocks returns an error if the seed would ignore Promotion.PauseLocks, or if another member
+// that remains in the cluster would ignore the pause as a later leader.
+func checkPausesLocks(seed string, members []command.Member) error {
 	for _, m := range members {
-		if m.Name == seed && m.Level < command.LevelFleets {
+		if (m.Name == seed || m.Role == command.RoleLearner) && m.Level < command.LevelFleets {
 			return command.ErrCommandLevel.With("%s runs version %s, which does not support pauses of locks", m.Name, m.Version)
 		}
 	}
-	return err
+	return nil
 }
 
 // sendPromotion asks the seed, which may be this node, to carry out the promotion.

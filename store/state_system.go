@@ -208,6 +208,10 @@ func levelOfSetting(s command.Setting) uint32 {
 	switch {
 	case command.IsFleetSetting(s.Name, s.Value):
 		return command.LevelFleets
+	case s.Name == command.SettingLockPause: // an older leader would ignore the pause
+		if p := command.DecodeLockPause(s.Value, ""); command.IsIndefinite(p.Length) || p.LastEnd() >= command.Never {
+			return command.LevelFleets
+		}
 	case strings.HasPrefix(s.Name, command.SettingsOfSites):
 		if needsLevelEdges(s.Name, string(s.Value)) {
 			return command.LevelEdges
