@@ -80,7 +80,7 @@ type RestoredDir struct {
 //
 // It takes the same records as a restore into an empty cluster does (see Restorable). It also keeps the
 // requirements of TLS and of token proofs, because there are no members yet that they could cut off. Revisions
-// continue epochGap above the source's, because the old cluster may have assigned revisions that the
+// continue at least epochGap above the source's, because the old cluster may have assigned revisions that the
 // source lacks, and clients may hold them as fencing tokens.
 //
 // It returns command.ErrArchive if the source has a record that no state could hold, and passes on
@@ -129,7 +129,7 @@ func (d *dirRestorer) restore(s *State) error {
 	if err := d.file.buildFrom(d.copyRecords); err != nil {
 		return err
 	}
-	d.file.snapshotRevision = max(d.result.Revision, d.from.Reached) + epochGap
+	d.file.snapshotRevision = rebuiltRevision(max(d.result.Revision, d.from.Reached), d.result.Wall, time.Now())
 	d.result.NewCluster.Datacenter = cmp.Or(d.to.Datacenter, d.result.Datacenter, defaultDatacenter)
 
 	b := s.Begin()

@@ -155,6 +155,7 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 		note(r.LocksWithheld, "locks that were held without a TTL stay unavailable; stop their holders, and then run holdfast operator lock-pause end")
 		note(true, unknownHolders)
 	}
+	note(true, fmt.Sprintf("if a fencing token above %d was ever issued, as after a site promotion that the source lacks, run holdfast operator advance-revision --after-rev TOKEN before clients connect", r.Index))
 	note(true, "the new cluster does not know the old one's idempotency keys, so stop any client that still retries a write from before the rebuild")
 	for _, required := range r.Required {
 		note(true, describeUnmet(required))
