@@ -107,6 +107,17 @@ func (c *Client) RemoveJournalRequirement(ctx context.Context, prefix string) er
 	return err
 }
 
+// AwaitRequiredJournals waits for journals as a write of all keys under prefix would, but writes nothing. Call it
+// if you skip a write because the key already has the wanted contents, which may come from a write that
+// failed with [command.ErrNotJournaled]. Nodes below protocol version 8 respond with status 404.
+func (c *Client) AwaitRequiredJournals(ctx context.Context, prefix string) error {
+	path, err := keyPath("/v1/journaled/", "prefix", prefix)
+	if err == nil {
+		_, err = c.doMeta(ctx, request{method: http.MethodPost, path: path}, new(bool)) // safe to repeat, so not marked as a write
+	}
+	return err
+}
+
 // AcknowledgeLosses clears the alert for ranges of revisions that can no longer be restored, and
 // returns those ranges. name selects the source: a journal's name, "backup" or "history". An empty
 // name selects all sources.

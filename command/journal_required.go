@@ -68,8 +68,36 @@ func (r JournalRequirement) Validate() error {
 	return nil
 }
 
-// AppliesTo reports whether c may change a key under the prefix.
+// barrierFlags marks the operation of a JournalBarrier. Checks have no other use for flags.
+const barrierFlags = 1<<64 - 1
+
+// JournalBarrier returns a command that waits like a write of all keys under prefix at the given revision.
+// A client that skips writes needs it, because the equal contents may come from a write that is not journaled.
+// It has the form of a check, so that it is authorized and forwarded like one, but members at LevelFleets
+// never append it to the log.
+func JournalBarrier(prefix string, revision uint64) Command {
+	op := TxnOp{Verb: VerbCheckIndex, Key: prefix, Index: revision, Flags: barrierFlags}
+	if prefix == "" {
+		op.Verb = VerbCheckTree
+	}
+	return &Txn{Ops: []TxnOp{op}}
+}
+
+// AsJournalBarrier returns the arguments of JournalBarrier, if c is its result.
+func AsJournalBarrier(c Command) (prefix string, revision uint64, ok bool) {
+	t, ok := c.(*Txn)
+	if !ok || len(t.Ops) != 1 {
+		return "", 0, false
+	}
+	op := &t.Ops[0]
+	return op.Key, op.Index, op.Flags == barrierFlags && (op.Verb == VerbCheckIndex || op.Verb == VerbCheckTree)
+}
+
+// AppliesTo reports whether c may change a key under the prefix, or is a JournalBarrier for such a key.
 func (r JournalRequirement) AppliesTo(c Command) bool {
+	if prefix, _, ok := AsJournalBarrier(c); ok {
+		return strings.HasPrefix(prefix, r.Prefix) || strings.HasPrefix(r.Prefix, prefix)
+	}
 	for op := range Ops(c) {
 		if op.Verb.Writes() && (strings.HasPrefix(op.Key, r.Prefix) || op.Verb.IsTree() && strings.HasPrefix(r.Prefix, op.Key)) {
 			return true

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -81,4 +82,36 @@ func (x *exchange) checkNotRequired(journal string) error {
 		return err
 	})
 	return err
+}
+
+// postJournaled serves POST /v1/journaled/PREFIX.
+func (s *Server) postJournaled(x *exchange) error {
+	if err := checkKey(x.pathArg()); err != nil {
+		return err
+	}
+	if g := x.guard; g != nil {
+		if err := g.need(acl.Read, acl.Key, g.identity().Root+x.pathArg()); err != nil {
+			return err
+		}
+	}
+	return x.replyOrFail(true, x.awaitRequired(x.pathArg()))
+}
+
+// awaitRequired waits until the journals that are required for keys under prefix have the current revision.
+func (x *exchange) awaitRequired(prefix string) error {
+	var barrier command.Command
+	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+		all, _, err := command.ReadJournalRequirements(v)
+		members, membersErr := v.Members()
+		onEdge := x.s.notOnEdge("reading the requirements") != nil
+		if len(all) > 0 || onEdge && command.AllSupport(members, command.LevelFleets) {
+			barrier = command.JournalBarrier(prefix, v.Revision())
+		}
+		return cmp.Or(err, membersErr)
+	})
+	if err != nil || barrier == nil {
+		return err
+	}
+	res, err := x.store.Propose(x.r.Context(), barrier)
+	return cmp.Or(err, res.Err)
 }

@@ -496,6 +496,9 @@ func (u *undoRun) end(err error) error {
 	if u.req.Apply && (err == nil || u.x.w.Written() || errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, context.Canceled)) {
 		u.log(err)
 	}
+	if u.req.Apply && err == nil { // an earlier run may have made some of the writes
+		err = u.x.awaitRequired(u.req.Prefix)
+	}
 	if u.req.Apply && err == nil && u.waits.wanted() && u.awaitReplication() != nil {
 		u.sum.Await = command.AwaitTimeout
 	}

@@ -70,6 +70,7 @@ var promisesOfRoutes = map[string]string{
 	"DELETE /v1/backup":                  "Idempotency-Key",
 	"PUT /v1/backup/required/*prefix":    "",
 	"DELETE /v1/backup/required/*prefix": "",
+	"POST /v1/journaled/*prefix":         "",
 	"DELETE /v1/backup/losses/*name":     "",
 
 	"GET /v1/jobs":             boundedRead,

@@ -77,6 +77,7 @@ func routes() []route {
 		{method: del, path: keyPath + "*key", params: deleteKey, handle: (*Server).deleteKey, rule: ruleData, edge: true, fast: true},
 
 		{method: put, path: "/v1/txn", params: txn, handle: (*Server).putTxn, rule: ruleData, edge: true},
+		{method: post, path: "/v1/journaled/*prefix", params: everywhere, handle: (*Server).postJournaled, rule: ruleData, edge: true},
 		{method: put, path: "/v1/copy", params: writes, handle: (*Server).putCopy, rule: ruleData, edge: true},
 		{method: put, path: "/v1/move", params: writes, handle: (*Server).putMove, rule: ruleData, edge: true},
 

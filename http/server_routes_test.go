@@ -45,11 +45,11 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		area = "agent"
 	}
 	enough, less := "write", "read"
-	if method == "GET" && area != "snapshot" {
+	if method == "GET" && area != "snapshot" || area == "journaled" {
 		enough, less = "read", "deny"
 	}
 	for rule, areas := range map[string][]string{
-		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "locks", "txn", "copy", "move", "transfer", "bulk", "history", "changes", "internal"},
+		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "locks", "txn", "journaled", "copy", "move", "transfer", "bulk", "history", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
 		`operator = "?" `:                     {"operator", "jobs", "mirrors", "site-policies", "site-labels", "quotas", "edges"},

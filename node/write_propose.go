@@ -57,6 +57,9 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	if err := command.Validate(c); err != nil {
 		return command.Result{}, err
 	}
+	if _, revision, ok := command.AsJournalBarrier(c); ok {
+		return command.Result{OK: true, Revision: revision, Err: pr.journals.awaitRequired(ctx, c, revision)}, nil
+	}
 	if err := pr.availability.awaitAvailability(ctx); err != nil {
 		return command.Result{}, notWritten(err)
 	}

@@ -45,6 +45,10 @@ func TestJournalRequirement_MakesEveryWriteWait(t *testing.T) {
 			}
 		}
 
+		for _, m := range a.members {
+			a.must(a.only(m.Name, "").AwaitRequiredJournals(a.ctx, "state/"))
+		}
+
 		t.Log("the backup fails")
 		a.must(os.Rename(dir, dir+".gone"))
 		a.must(os.WriteFile(dir, nil, 0o600))
@@ -54,6 +58,10 @@ func TestJournalRequirement_MakesEveryWriteWait(t *testing.T) {
 				t.Errorf("a put at %s: %v", m.Name, err)
 			}
 			a.wantTTL("state/"+m.Name, 0)
+			a.must(a.only(m.Name, "").AwaitRequiredJournals(a.ctx, "other"))
+			for _, prefix := range []string{"", "state/k"} {
+				wantError(t, a.only(m.Name, "").AwaitRequiredJournals(a.ctx, prefix), command.ErrNotJournaled, "")
+			}
 		}
 		_, _, err := a.kv.Copy(a.ctx, "other", "state/copy", client.CopyOptions{})
 		wantError(t, err, command.ErrNotJournaled, "")

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 
 	"github.com/spf13/cobra"
 
@@ -91,4 +93,18 @@ func unmetRequirements(ctx context.Context, c *client.Client) []command.JournalR
 		return nil
 	}
 	return command.UnmetRequirements(backup.Required, journals)
+}
+
+// awaitRequired ends a command that skips the keys under prefix which already have the wanted contents.
+// An earlier run may have written them, and then failed because a required journal did not confirm that.
+func awaitRequired(ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string) error {
+	err := c.AwaitRequiredJournals(ctx, prefix)
+	switch e, ok := errors.AsType[*client.Error](err); {
+	case err == nil, ok && e.Status == http.StatusNotFound: // the node is too old for requirements
+		return nil
+	case isUnreadable(err):
+		cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether any required journals have the unchanged keys: %v", err))
+		return nil
+	}
+	return problem.New("check holdfast journals, and then run the command again", "nothing is left to write, but the wait for required journals has failed: %w", err)
 }

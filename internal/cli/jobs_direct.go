@@ -23,8 +23,8 @@ import (
 )
 
 // directRetryTimeout is how long a directTask retries requests to a store that has responded
-// before.
-const directRetryTimeout = time.Minute
+// before. It is a variable so that tests can lower it.
+var directRetryTimeout = time.Minute
 
 // directTask is a send or comparison that runs in this process instead of as a job on a node. This
 // is needed for local files, which no node can read, and it lets users compare without operator

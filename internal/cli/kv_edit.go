@@ -123,6 +123,9 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 	if err != nil {
 		return true, problem.New("look for your text in "+filepath.Dir(e.file), "%s was not changed, because the edited file cannot be read: %w", e.base.Key, err)
 	}
+	// Ctrl-C in the editor has cancelled the command's context, but was not meant for this process.
+	ctx, stop := signal.NotifyContext(context.WithoutCancel(e.cmd.Context()), stopSignals()...)
+	defer stop()
 	value := e.valueOf(saved)
 	unchanged := bytes.Equal(value, e.base.Value)
 	switch {
@@ -133,13 +136,13 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 		}
 		return true, problem.New("your text is in "+e.file, "%s was not changed, because the editor %q failed: %w", e.base.Key, editor, editorErr)
 	case unchanged:
+		if err := awaitRequired(ctx, e.cmd, e.c, e.base.Key); err != nil {
+			return false, err
+		}
 		return false, e.conn.Line(e.cmd, editReport{writeReport: writeReport{OK: true, Index: e.base.ModifyRevision}}, "%s was not changed, because the file was not modified", e.base.Key)
 	case len(bytes.TrimSpace(value)) == 0 && !e.raw:
 		return false, problem.New("add --raw to store an empty value, or use holdfast kv delete", "%s was not changed, because the file is empty", e.base.Key)
 	}
-	// Ctrl-C in the editor has cancelled the command's context, but was not meant for this process.
-	ctx, stop := signal.NotifyContext(context.WithoutCancel(e.cmd.Context()), stopSignals()...)
-	defer stop()
 	meta, err := e.write(ctx, value, opts)
 	if err != nil {
 		// The suggested command reads the file as it is. Shortening it cannot damage the text.

@@ -152,6 +152,9 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 		if report.Index, err = f.apply(cmd, c, prefix, plan, opts); err != nil {
 			return err
 		}
+		if err := awaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
+			return err
+		}
 	}
 	return f.conn.Line(cmd, report, "%s", summarizePlan(report, plan))
 }
@@ -375,7 +378,7 @@ func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, p
 	case errors.Is(err, command.ErrOutcomeUnknown) || cmd.Context().Err() != nil:
 		return 0, problem.New("run the command again to finish", "at least %s: %w", progress, err)
 	case errors.Is(err, command.ErrNotJournaled):
-		return 0, problem.New("check the journals with holdfast journals, and then run the command again with --journaled", "%s: %w", progress, err)
+		return 0, problem.New("check the journals with holdfast journals, and then run the command again", "%s: %w", progress, err)
 	case applied == 0:
 		progress = "nothing was changed"
 	}

@@ -31,7 +31,7 @@ func TestKVSyncAndImport_DoNotDenyAWriteThatIsNotJournaled(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	r := cli(t, "", "kv", "sync", "--http-addr", server.URL, dir, "app/")
-	if r.status == 0 || !strings.Contains(r.err, "1 of 1 changes were applied") || !strings.Contains(r.err, "--journaled") {
+	if r.status == 0 || !strings.Contains(r.err, "1 of 1 changes were applied") || !strings.Contains(r.err, "holdfast journals") {
 		t.Errorf("%+v", r)
 	}
 }

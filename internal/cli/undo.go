@@ -186,6 +186,11 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			fmt.Fprintf(cmd.OutOrStdout(), "%s recreated, %s reverted, %s deleted, %s\n", units.Count(sum.Created), units.Count(sum.Reverted), units.Count(sum.Deleted), units.Plural(sum.Conflicts, "conflict"))
 		}
 	}
+	if !carriedOut && !f.dryRun { // otherwise the node has waited
+		if err := awaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
+			return err
+		}
+	}
 	if !f.conn.JSON && (carriedOut || resumed && !f.dryRun) {
 		fmt.Fprintln(cmd.OutOrStdout(), describeOutcome(sum))
 	}

@@ -24,11 +24,27 @@ func (c *call) propose(ctx context.Context, cmd command.Command) (command.Result
 	return res, cmp.Or(err, res.Err)
 }
 
+// awaitRequired serves an empty batch. It waits until the journals that the scope requires have the current revision.
+func (c *call) awaitRequired(ctx context.Context) error {
+	info, err := c.info(ctx, false)
+	if err != nil {
+		return err
+	}
+	for _, prefix := range info.Journaled {
+		if _, err := c.propose(ctx, command.JournalBarrier(c.scope.Prefix+prefix, info.Revision)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fenced bool, err error) {
 	if b.Mirror != "" {
 		if known, err := c.mayMirror(ctx, b.Mirror); !known {
 			return a, err == nil, err
 		}
+	} else if len(items) == 0 {
+		return a, false, c.awaitRequired(ctx)
 	}
 	t := &command.Transfer{Mirror: b.Mirror, Expect: b.Expect, Writes: make([]command.TransferWrite, 0, len(items))}
 	indexes := make([]int, 0, len(items)) // maps each write to its index in items

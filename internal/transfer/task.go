@@ -147,7 +147,11 @@ func (t *Task) sendOnce(ctx context.Context, from *Snapshot, fromInfo Info, toIn
 		targets.Go(func() error {
 			rules := equalityOfSend(&fromInfo, &toInfo[i])
 			rules.allowPermanent = t.Spec.AllowPermanent
-			return c.run(sending, rules, func(ctx context.Context, d *differ) error { return t.compareSelected(ctx, d, i) })
+			err := c.run(sending, rules, func(ctx context.Context, d *differ) error { return t.compareSelected(ctx, d, i) })
+			if err == nil && len(toInfo[i].Journaled) > 0 { // the equal keys may come from a write that is not journaled
+				_, err = target.Apply(sending, Batch{})
+			}
+			return err
 		})
 	}
 	if err := targets.Wait(); err != nil || mode != command.ModeMove {
