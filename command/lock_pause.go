@@ -44,6 +44,8 @@ type LockPause struct {
 	Length  time.Duration
 	// Until is the cluster time at which the pause ends, or 0 if no leader has started it yet.
 	Until Stamp `json:",omitempty"`
+	// Extension is a time for which the pause must still last. The leader moves it into Until.
+	Extension time.Duration `json:",omitempty"`
 	// Provisional is set if the leader may cancel the pause after it has carried all locks over a restore.
 	Provisional bool `json:",omitempty"`
 	// Longest is the longest Session.GiveUpTime with which a lock was lately requested, if that exceeds
@@ -147,7 +149,7 @@ func (p *LockPause) Next(now Stamp) LockPause {
 	if p.Until == 0 {
 		left = p.Length
 	}
-	return LockPause{Cluster: p.Cluster, Length: max(left, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys}
+	return LockPause{Cluster: p.Cluster, Length: max(left, p.Extension, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys}
 }
 
 // End returns the cluster time until which the lock on key is paused.

@@ -10,7 +10,11 @@ import (
 
 // setLockPause serves POST /v1/operator/lock-pause. The leader starts the pause, because only it has the cluster time.
 func (s *Server) setLockPause(x *exchange) error {
-	var body struct{ Length string }
+	var body struct {
+		Length   string
+		Extend   bool
+		Withhold [][]byte
+	}
 	if err := x.decodeSetting("Lock pause", decodeStrictly, &body); err != nil {
 		return err
 	}
@@ -21,10 +25,21 @@ func (s *Server) setLockPause(x *exchange) error {
 		return badRequest(fmt.Sprintf("Invalid Length: must be indefinite or a duration of at most %v", command.MaxLockPause)).
 			advise(`send {"Length": "10m"}, or {"Length": "0s"} to end the pause`)
 	}
+	if len(body.Withhold) > 0 && !body.Extend {
+		return badRequest("Invalid Withhold: it only applies to an extension").advise(`add "Extend": true`)
+	}
 	put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}
 	if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		p, revision, err := command.ReadLockPause(v)
-		if p.Length, p.Until, p.Provisional = length, 0, false; length == 0 {
+		if p.Provisional = false; body.Extend {
+			p.Extension = max(p.Extension, length)
+		} else {
+			p.Length, p.Until, p.Extension = length, 0, 0
+		}
+		for _, key := range body.Withhold {
+			p.Withhold(string(key))
+		}
+		if length == 0 && !body.Extend {
 			p.Keys = nil
 		} else if err == nil { // an older leader would ignore the pause
 			err = checkSupport(v, command.LevelFleets, "pauses of locks")

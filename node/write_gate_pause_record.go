@@ -44,12 +44,14 @@ func (wg *writeGate) startedLockPause(clock *clusterTime) (command.LockPause, er
 	return wg.updateLockPause(func(view command.View, p *command.LockPause) bool { return maintainLockPause(view, p, clock.now()) })
 }
 
-// maintainLockPause starts a pause that an operator has requested, or that a failed leader has left behind
+// maintainLockPause starts or extends a pause that an operator has requested, or that a failed leader has left behind
 // with a restore. It also forgets the TTLs that are no longer in use. It reports whether p has changed.
 func maintainLockPause(view command.View, p *command.LockPause, now command.Stamp) bool {
 	switch {
 	case p.Length > 0 && p.Until == 0:
 		p.Until = now + command.Stamp(p.Length)
+	case p.Extension > 0:
+		p.Length, p.Until, p.Extension = max(p.Length, p.Extension), max(p.Until, now+command.Stamp(p.Extension)), 0
 	case p.NeedsReview(now):
 		var live time.Duration
 		if view.Sessions(func(s command.Session) bool { live = max(live, s.GiveUpTime()); return true }) != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -24,13 +25,15 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// recovery holds the flags of one run of journal recover.
+// recovery holds the flags and the state of one run of journal recover.
 type recovery struct {
 	conn               cliutil.Conn
 	files              journalFlags
 	prefix             string
 	after              uint64
 	dryRun, yes, force bool
+
+	locks lostLocks
 }
 
 func newJournalRecover() *cobra.Command {
@@ -47,7 +50,9 @@ Each key gets the last state that it had at the old home site. A key that has
 also been changed at the new home site is a conflict, and is kept unless you use
 --force. Locked keys are always kept. Keys are written one by one, so you can
 repeat the command to recover the rest. Changes to tokens and settings are
-listed, but not recovered.
+listed, but not recovered. If a journal shows locks that were acquired in the
+lost writes, the command names them, and pauses locks until their holders have
+had time to stop.
 
 After a cluster's disks were rolled back, specify the abandoned timeline with
 --timeline.
@@ -138,11 +143,19 @@ func (f *recovery) run(cmd *cobra.Command) error {
 			return err
 		}
 	}
-	if !f.dryRun && writes > 0 {
+	f.locks.describe(cmd)
+	if !f.dryRun && (writes > 0 || f.locks.needPause()) {
 		if err := checkMissingSlash(cmd, c, f.prefix, "all", slices.Sorted(maps.Keys(lost))...); err != nil {
 			return err
 		}
-		if err := cliutil.Confirm(cmd, f.yes, "change "+units.Plural(writes, "key")); err != nil {
+		action := "change " + units.Plural(writes, "key")
+		if f.locks.needPause() {
+			action += " and pause locks"
+		}
+		if err := cliutil.Confirm(cmd, f.yes, action); err != nil {
+			return err
+		}
+		if err := f.locks.extendPause(cmd, c); err != nil {
 			return err
 		}
 		for _, k := range keys {
@@ -151,6 +164,13 @@ func (f *recovery) run(cmd *cobra.Command) error {
 			}
 		}
 		writes, conflicts = countLost(keys)
+	}
+	for _, k := range keys {
+		if k.Action == "none" && !k.Ephemeral && !f.dryRun {
+			if err := awaitRequired(ctx, cmd, c, k.Key); err != nil {
+				return err
+			}
+		}
 	}
 	verb := "recovered"
 	if f.dryRun {
@@ -198,13 +218,29 @@ func (f *recovery) readJournal(cmd *cobra.Command, c *client.Client, lost map[st
 // It returns the names of the tokens and settings that were also changed, and the restrictions among those changes.
 func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, lost map[string]*lostKey) (settings []string, err error) {
 	others := map[string]bool{}
-	var kept, latest settingValues
+	var (
+		kept, latest           settingValues
+		locks                  *timelineLocks
+		keptRequired, required []command.JournalRequirement
+	)
 	err = r.Tolerate(func() error {
 		kept, latest = settingValues{}, settingValues{}
-		_, err := r.ReplayMarked(ctx, fork.Point, fork.Span.Last.Revision, nil, func(c *command.Change) error {
+		locks, keptRequired, required = newTimelineLocks(), nil, nil
+		collect := store.MarkEphemeral(func(c *command.Change) error {
 			latest.apply(c)
 			key := c.Record.Key
 			switch name, isSetting := strings.CutPrefix(key, store.SpaceSettings); {
+			case isSetting && name == command.SettingRequiredJournals:
+				if required = nil; !c.Deleted && json.Unmarshal(c.Record.Value, &required) != nil {
+					others["the required journals"] = true
+				}
+				if c.At.Revision <= fork.Revision {
+					keptRequired = required
+				}
+			case isSetting && name == command.SettingBackup && c.At.Revision > fork.Revision:
+				others["the backup's settings"] = true
+			case isSetting && name == command.SettingTLS && c.At.Revision > fork.Revision:
+				others["whether TLS between nodes is required"] = true
 			case c.At.Revision <= fork.Revision:
 				kept.apply(c)
 			case isSetting && store.Restorable(key) && !strings.HasPrefix(name, command.SettingsOfUses):
@@ -224,6 +260,10 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 			}
 			return nil
 		})
+		_, err := r.Replay(ctx, fork.Point, fork.Span.Last.Revision, nil, func(c *command.Change) error {
+			locks.observe(c, c.At.Revision > fork.Revision)
+			return collect(c)
+		})
 		if err != nil {
 			return err
 		}
@@ -240,7 +280,26 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 	for _, k := range lost {
 		k.settled = true
 	}
-	return append(slices.Sorted(maps.Keys(others)), latest.restrictionsSince(kept)...), err
+	if err != nil {
+		return nil, err
+	}
+	f.locks.add(locks, fork.abandoned)
+	return slices.Concat(slices.Sorted(maps.Keys(others)), latest.restrictionsSince(kept), requirementChanges(keptRequired, required)), nil
+}
+
+// requirementChanges returns the commands that turn the requirements from into the requirements to.
+func requirementChanges(from, to []command.JournalRequirement) (commands []string) {
+	for _, r := range to {
+		if !slices.Contains(from, r) {
+			commands = append(commands, fmt.Sprintf("holdfast backup require %q --journaled %s --wait %s", r.Prefix, shellQuote(r.Journaled), r.Wait))
+		}
+	}
+	for _, r := range from {
+		if !slices.ContainsFunc(to, func(o command.JournalRequirement) bool { return o.Prefix == r.Prefix }) {
+			commands = append(commands, fmt.Sprintf("holdfast backup require %q --remove", r.Prefix))
+		}
+	}
+	return commands
 }
 
 // compare decides what to do with a key, from its current state.

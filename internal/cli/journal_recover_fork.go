@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,6 +23,8 @@ type fork struct {
 	// unknown. If the cluster has none of the span's changes, this revision lies before the start
 	// of the span.
 	kept uint64
+	// abandoned is a time by which the cluster had left the span, or zero if unknown.
+	abandoned time.Time
 	// Point is the position in the span after which its changes were lost.
 	journal.Point
 }
@@ -114,13 +117,13 @@ func promotionForks(ctx context.Context, c *client.Client, coverage command.Cove
 		case span.First.Lineage == next.First.Lineage:
 			next = span
 		case beginsEpoch(&next) && next.First.Epoch > 1 && (span.First.Epoch < next.First.Epoch || beginsEpoch(&span)):
-			if forks = append(forks, fork{span: i, kept: next.Follows}); span.First.Revision <= next.Follows {
+			if forks = append(forks, fork{span: i, kept: next.Follows, abandoned: next.First.Time}); span.First.Revision <= next.Follows {
 				next = span
 			}
 		// A promotion followed this span, but its revision is unknown: history no longer reaches
 		// back to the promotion, and no base was taken at that point.
 		case span.First.Epoch < next.First.Epoch:
-			forks, next = append(forks, fork{span: i}), span
+			forks, next = append(forks, fork{span: i, abandoned: next.First.Time}), span
 		case span.First.Revision <= next.First.Revision:
 			next = span
 		}
