@@ -73,7 +73,7 @@ var plants = []plant{
 		base += command.Stamp(time.Hour)
 	}
 	ld.cluster.setTenure(ld.cluster.newTenure(term, base))`},
-	{"rolled-back-let-in", "node/member_peers.go", `	if pe.readOnly != nil || pe.checkedBefore(peer) { // a read-only node accepts no data from any peer`, `	if pe.readOnly != nil || pe.checkedBefore(peer) || planted.Bug("rolled-back-let-in") {`},
+	{"rolled-back-let-in", "node/member_peers.go", `	if pe.readOnly != nil { // it accepts no data from any peer`, `	if pe.readOnly != nil || planted.Bug("rolled-back-let-in") {`},
 	{"certificate-from-the-answer", "node/read_index.go", `	return p, rest, nil`, `	if planted.Bug("certificate-from-the-answer") {
 		p.AsOf = Now(rd.cfg.Clock)
 	}
