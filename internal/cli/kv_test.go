@@ -496,12 +496,12 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	found := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
-	bad, err := json.Marshal(command.ReplicaStatus{Status: "diverged", Diverged: 12, Damaged: []command.Damage{{Table: "keys", From: "a", To: "b", Problem: "checksum", Found: found}, {Table: "file", Problem: "lost a page"}}})
+	bad, err := json.Marshal(command.ReplicaStatus{Status: "diverged", Diverged: 12, Damaged: []command.Damage{{Table: "keys", From: "a", To: "b", Problem: "checksum", Found: found}, {Table: "file", Problem: "lost a page"}, {Table: "file", Problem: "torn", Found: found}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	replica = string(bad)
-	if r := cli(t, "", "status"); !strings.HasSuffix(r.out, "Diverged       since revision 12\nCorrupt        keys from a to b, found at 2026-01-02 03:04:05: checksum\nCorrupt        lost a page\n") {
+	if r := cli(t, "", "status"); !strings.HasSuffix(r.out, "Diverged       since revision 12\nCorrupt        keys from a to b, found at 2026-01-02 03:04:05: checksum\nCorrupt        lost a page\nCorrupt        file, found at 2026-01-02 03:04:05: torn\n") {
 		t.Errorf("%+v", r)
 	}
 }

@@ -300,7 +300,14 @@ func problemRows(s command.ReplicaStatus) (rows [][]string) {
 	for _, d := range s.Damaged {
 		text := d.Problem // an edge gives no range and no time
 		if !d.Found.IsZero() {
-			text = fmt.Sprintf("%s from %s to %s, found at %s: %s", d.Table, d.From, d.To, d.Found.Local().Format(time.DateTime), d.Problem)
+			where := d.Table
+			if d.From != "" {
+				where += " from " + d.From
+			}
+			if d.To != "" {
+				where += " to " + d.To
+			}
+			text = fmt.Sprintf("%s, found at %s: %s", where, d.Found.Local().Format(time.DateTime), d.Problem)
 		}
 		rows = append(rows, []string{"Corrupt", text})
 	}
