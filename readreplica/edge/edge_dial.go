@@ -149,7 +149,7 @@ func (f *finder) explain(failures []attempt) error {
 	var refusal error
 	var causes []string
 	for _, a := range failures {
-		if _, refused := errors.AsType[*transport.RefusedError](a.err); refused && (refusal == nil || errors.Is(a.err, command.ErrRemoved)) {
+		if _, refused := errors.AsType[*transport.RefusedError](a.err); refused && (refusalIn(refusal) == "" || errors.Is(a.err, command.ErrRemoved)) {
 			refusal = a.err
 		}
 		if f.isListed(a.address) {

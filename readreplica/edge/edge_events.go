@@ -102,9 +102,10 @@ func (s *statusLog) failed(err error) {
 	}
 }
 
-// refusalIn returns the text of err if another node has rejected this one, and otherwise "".
+// refusalIn returns the text of err if another node has rejected this one, and otherwise "". A node that
+// cannot read its own state has not decided anything about this edge.
 func refusalIn(err error) string {
-	if refused, ok := errors.AsType[*transport.RefusedError](err); ok {
+	if refused, ok := errors.AsType[*transport.RefusedError](err); ok && !errors.Is(refused.Err, command.ErrDamaged) {
 		return refused.Err.Error()
 	}
 	return ""
@@ -140,7 +141,11 @@ func (s *statusLog) whyCutOff() string {
 	if refusal := refusalIn(s.failure); refusal != "" {
 		return "the cluster does not admit this edge: " + refusal
 	}
-	return "this site is cut off from the home site"
+	const cutOff = "this site is cut off from the home site"
+	if refused, ok := errors.AsType[*transport.RefusedError](s.failure); ok && refused.ByPeer {
+		return fmt.Sprintf("%s, and %s cannot feed this edge, because the replica of %[2]s is corrupt", cutOff, refused.Peer)
+	}
+	return cutOff
 }
 
 // noteWrite records that a write to the replica has failed, or that writes work again.
