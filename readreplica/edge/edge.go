@@ -95,6 +95,8 @@ type Edge struct {
 	copying, interrupted atomic.Bool
 	// doubt is set when a comparison has found a difference.
 	doubt atomic.Bool
+	// rolledBack is set while the replica is known to have revisions that the cluster has lost.
+	rolledBack atomic.Bool
 	// rewritten is the replica's generation that has last replaced revisions, or is about to.
 	rewritten  atomic.Uint64
 	confirms   flight.Group[node.ReadIndex]

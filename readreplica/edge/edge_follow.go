@@ -314,6 +314,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 		return u, err
 	}
 	if u.hasProof {
+		f.rolledBack.Store(false) // the cluster may have regained the revisions
 		f.reader.Prove(sent.Before(-min(u.proof, took)))
 	} else if asOf := f.from.currentRoute().FreshAsOf; !u.more && asOf.After(f.cfg.Replica.LastCertified()) {
 		f.cfg.Replica.Certify(asOf)

@@ -91,11 +91,17 @@ func (e *Edge) LastContact() (since time.Duration, ok bool) {
 	return time.Since(e.status.started), false
 }
 
+// rolledBackReason describes an edge while Edge.rolledBack is set.
+const rolledBackReason = "this edge serves changes that the cluster lost in a rollback or a site promotion, until it has synchronized"
+
 // problem returns the most serious fault of this edge itself, or "".
 func (e *Edge) problem() string {
 	text := e.status.writeProblem()
 	if err := e.cfg.Replica.Damaged(); err != nil {
 		text = cmp.Or(text, err.Error())
+	}
+	if e.rolledBack.Load() {
+		text = cmp.Or(text, rolledBackReason)
 	}
 	if text == "" && e.cfg.Problem != nil {
 		text = e.cfg.Problem()
@@ -108,6 +114,9 @@ func (e *Edge) degraded() string {
 	var reasons []string
 	if reason := e.whyNotCurrent(); reason != "" {
 		reasons = append(reasons, reason)
+	}
+	if e.rolledBack.Load() {
+		reasons = append(reasons, rolledBackReason)
 	}
 	if damage := e.cfg.Replica.Damaged(); damage != nil {
 		reasons = append(reasons, damage.Error())

@@ -47,6 +47,9 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	old, target := replica.State(), *p.Target
 	doubted := f.doubt.Load() || replica.Damaged() != nil
 	lost := p.Lost || p.LostAfter > 0
+	if lost {
+		f.rolledBack.Store(true)
+	}
 	rewrites := lost || f.doubt.Load()
 	keys := f.offered
 	if f.from.interleaves() && old.Head.Revision > 0 {
@@ -168,6 +171,7 @@ func (f *follower) commit(ctx context.Context, old *subset.State, head subset.He
 	if err := f.persist(ctx, save); err != nil {
 		return err
 	}
+	f.rolledBack.Store(false)
 	if held := f.cfg.Replica.State().Held; !slices.Equal(held, old.Held) {
 		f.log.Info("this edge now holds "+held.String(), "before", old.Held.String())
 	}
