@@ -2,6 +2,8 @@ package store
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -56,6 +58,8 @@ type AsideChange struct {
 	After uint64 `json:"after,omitempty"`
 	// Cluster is the short ID of the cluster. Earlier releases omit it.
 	Cluster string `json:"cluster,omitempty"`
+	// Incomplete is set in the last line if the file may lack changes, because the replica was corrupt.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // asidePage is the number of changes that are read under one view.
@@ -86,7 +90,9 @@ func (s *State) Outages() command.Outages { return s.current.Load().meta.Outages
 func SetLossAside(l *subset.Loss, path string) (Aside, error) {
 	return createAside(filepath.Dir(path), path, l.Common, func(w *asideWriter) error {
 		w.sessionsUnknown = true
-		return l.Each(w.write)
+		err := l.Each(w.write)
+		w.Incomplete = l.Incomplete()
+		return err
 	})
 }
 
@@ -122,7 +128,8 @@ func createAside(dir, path string, after uint64, fill func(*asideWriter) error) 
 	if w.Changes == 0 {
 		return w.Aside, nil
 	}
-	if err := w.out.Flush(); err != nil {
+	w.last.Incomplete = w.Incomplete
+	if err := cmp.Or(w.writeLast(), w.out.Flush()); err != nil {
 		return a, err
 	}
 	if err := atomicfile.Commit(f, path); err != nil {
@@ -226,6 +233,8 @@ type asideWriter struct {
 	keys    map[string]command.Position // of the last change that was written
 	// sessionsUnknown is set if the changes of ephemeral keys are not marked.
 	sessionsUnknown bool
+	// last is held back until the next change, because the last line says whether the file is incomplete.
+	last *AsideChange
 }
 
 // skips reports whether writing continues after err, and if so records that changes are missing.
@@ -242,16 +251,23 @@ func (w *asideWriter) write(c *command.Change) error {
 	if c.Deleted {
 		line.Op, line.Value = "delete", nil
 	}
-	b, err := json.Marshal(&line)
-	if err != nil {
+	if err := w.writeLast(); err != nil {
 		return err
 	}
+	line.Key, line.Value = strings.Clone(line.Key), bytes.Clone(line.Value)
+	w.last = &line
 	if w.Changes == 0 {
 		w.First = line.Revision
 	}
 	w.Changes++
 	w.First, w.Last = min(w.First, line.Revision), max(w.Last, line.Revision)
-	w.keys[strings.Clone(line.Key)] = c.At
-	_, err = w.out.Write(append(b, '\n'))
-	return err
+	w.keys[line.Key] = c.At
+	return nil
+}
+
+func (w *asideWriter) writeLast() error {
+	if w.last == nil {
+		return nil
+	}
+	return json.NewEncoder(w.out).Encode(w.last)
 }

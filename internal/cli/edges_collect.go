@@ -2,7 +2,11 @@ package cli
 
 import (
 	"context"
+	"crypto/sha256"
+	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -14,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 func newEdgesCollect() *cobra.Command {
@@ -52,6 +57,9 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 				return fmt.Errorf("fetch %s: %w", file.Name, err)
 			}
 			fmt.Fprintln(cmd.ErrOrStderr(), "saved", path)
+			if filepath.Ext(path) == datadir.KeptSuffix {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the changes that %s has set aside may be incomplete, because its replica was corrupt; search %s for the values that you miss\n", edge, path)
+			}
 			if saved = append(saved, path); remove {
 				if _, _, err := c.EdgeSetAside(ctx, edge, command.SetAsideRequest{File: file.Name, Delete: true}); err != nil {
 					return fmt.Errorf("delete %s at the edge: %w", file.Name, err)
@@ -66,7 +74,8 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 	})
 }
 
-// fetchSetAside makes a complete, durable and private copy of an edge's file.
+// fetchSetAside makes a complete, durable and private copy of an edge's file. It does not replace a
+// different file, which may be the only copy of other changes.
 func fetchSetAside(ctx context.Context, c *client.Client, edge string, file command.SetAsideFile, path string) error {
 	out, err := os.CreateTemp(filepath.Dir(path), ".collect-*")
 	if err != nil {
@@ -85,5 +94,26 @@ func fetchSetAside(ctx context.Context, c *client.Client, edge string, file comm
 			return err
 		}
 	}
+	if existing, err := sumOfFile(path); !errors.Is(err, fs.ErrNotExist) {
+		fetched, fetchedErr := sumOfFile(out.Name())
+		if err := errors.Join(err, fetchedErr); err != nil {
+			return err
+		}
+		if existing != fetched {
+			return problem.New("move it away, or give another directory", "%s already exists with different contents", path)
+		}
+	}
 	return atomicfile.Commit(out, path)
+}
+
+// sumOfFile returns the SHA-256 hash of a file.
+func sumOfFile(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = f.Close() }()
+	h := sha256.New()
+	_, err = io.Copy(h, f)
+	return string(h.Sum(nil)), err
 }

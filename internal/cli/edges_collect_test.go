@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -31,6 +32,27 @@ func TestEdgesCollect_DeletesOnlyAFileThatItHasSaved(t *testing.T) {
 			if (r.status == 0) != valid || (string(got) == data) != valid || deleted.Load() != (valid && remove) {
 				t.Errorf("%+v: saved %q, deleted %v: %+v", file, got, deleted.Load(), r)
 			}
+		}
+	}
+}
+
+func TestEdgesCollect_KeepsADifferentFileAndReportsCorruption(t *testing.T) {
+	for local, same := range map[string]bool{"lost": true, "mine": false} {
+		var deleted atomic.Bool
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			deleted.CompareAndSwap(false, r.Method == http.MethodPut)
+			w.Header().Set("Content-Type", "application/json")
+			_ = json.NewEncoder(w).Encode(command.SetAsideFiles{Files: []command.SetAsideFile{{Name: "a.db", Size: 4}}, Data: []byte("lost")})
+		}))
+		t.Cleanup(server.Close)
+		path := filepath.Join(t.TempDir(), "till.a.db")
+		if err := os.WriteFile(path, []byte(local), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		r := cli(t, "", "edges", "collect", "till", filepath.Dir(path), "--delete", "--http-addr", server.URL)
+		got, _ := os.ReadFile(path)
+		if string(got) != local || (r.status == 0) != same || deleted.Load() != same || strings.Contains(r.err, "incomplete") != same {
+			t.Errorf("%q became %q, deleted %v: %+v", local, got, deleted.Load(), r)
 		}
 	}
 }

@@ -120,7 +120,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	}
 	lost, incomplete := map[string]*lostKey{}, error(nil)
 	if info, statErr := os.Stat(f.files.location); statErr == nil && !info.IsDir() {
-		err = f.readSetAside(cmd, c, lost)
+		incomplete, err = f.readSetAside(cmd, c, lost)
 	} else {
 		incomplete, err = f.readJournal(cmd, c, lost)
 	}

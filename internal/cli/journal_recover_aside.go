@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"os"
@@ -21,12 +22,13 @@ import (
 // asideStart is how every line of a set-aside file begins.
 const asideStart = `{"revision":`
 
-// readSetAside adds the last change of each key in a set-aside file to the map lost.
-func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost map[string]*lostKey) error {
+// readSetAside adds the last change of each key in a set-aside file to the map lost. The result incomplete
+// is set if the file may lack changes.
+func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost map[string]*lostKey) (incomplete, err error) {
 	path := f.files.location
 	in, err := os.Open(path)
 	if err != nil {
-		return problem.File(path, err)
+		return nil, problem.File(path, err)
 	}
 	defer func() { _ = in.Close() }()
 	fork, cluster := uint64(math.MaxUint64), ""
@@ -35,7 +37,7 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 		err := d.Decode(&c)
 		if errors.Is(err, io.EOF) {
 			if n == 1 {
-				return problem.New("copy it again, because a set-aside file has at least one change", "%s is empty", path)
+				return nil, problem.New("copy it again, because a set-aside file has at least one change", "%s is empty", path)
 			}
 			break
 		}
@@ -44,12 +46,16 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 			ttl, err = time.ParseDuration(c.TTL)
 		}
 		if err != nil || c.Revision == 0 || c.Key == "" || c.Op != "put" && c.Op != "delete" {
-			return problem.New("give the location of a backup or journal, or a file that a node or holdfast rejoin has set aside",
+			return nil, problem.New("give the location of a backup or journal, or a file that a node or holdfast rejoin has set aside",
 				"%s is not a set-aside file: record %d is not a valid change", path, n)
 		}
 		// Files of earlier releases lack After. The result is the same after a promotion, which skips
 		// the revisions between the fork and the first lost change.
 		fork = min(fork, cmp.Or(c.After, c.Revision-1))
+		if c.Incomplete {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s may be incomplete, because the node's replica was corrupt; a key may be missing, or lack its last change\n", path)
+			incomplete = problem.New("recover the files of other nodes too, or search the node's set-aside-*.db for the values that you miss", "changes that the node could not read are not recovered")
+		}
 		cluster = cmp.Or(cluster, c.Cluster)
 		if strings.HasPrefix(c.Key, f.prefix) {
 			lost[c.Key] = &lostKey{
@@ -62,14 +68,14 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 	if allowed, _ := cmd.Flags().GetBool("allow-foreign"); !allowed {
 		hazard, _, err := foreignSource(cmd.Context(), target, cluster, f.prefix)
 		if hazard != "" {
-			return problem.New(foreignAdvice+", or add --allow-foreign if this cluster was rebuilt from that one", "%s", hazard)
+			return nil, problem.New(foreignAdvice+", or add --allow-foreign if this cluster was rebuilt from that one", "%s", hazard)
 		}
 		if err := guardFailedRead(cmd, "whether the file is from this cluster", err, "allow-foreign"); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	for _, k := range lost {
 		k.fork = cmp.Or(f.after, fork)
 	}
-	return nil
+	return incomplete, nil
 }

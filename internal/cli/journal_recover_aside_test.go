@@ -47,6 +47,13 @@ func TestJournalRecover_KeepsNewerValuesThanThoseOfASetAsideFile(t *testing.T) {
 			succeed(t, "kv", "list").wantOutput(t, "changed\nlost\nshared\n")
 			succeed(t, "kv", "get", "changed").wantOutput(t, "newer\n")
 			succeed(t, "kv", "get", "lost").wantOutput(t, "x\n")
+
+			if err := os.WriteFile(file, fmt.Appendf(nil, `{"revision":%d,"op":"put","key":"intact","value":"eA==","incomplete":true}`, revision), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if r := cli(t, "", "journal", "recover", file, "--yes"); r.status != 1 || !strings.Contains(r.out, "recovered 1 key;") || !strings.Contains(r.err, "incomplete") {
+				t.Errorf("an incomplete file: %+v", r)
+			}
 		})
 	}
 }

@@ -211,6 +211,12 @@ func TestRollback_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
 				if c.saved && !slices.Equal(got, []string{fmt.Sprint("put key=the only copy after ", common)}) {
 					w.Errorf("the node has set aside %q after revision %d", got, common)
 				}
+				files, _ := filepath.Glob(filepath.Join(h.cfg.DataDir, "set-aside-*.jsonl"))
+				for _, path := range files {
+					if b, err := os.ReadFile(path); bytes.Contains(b, []byte(`"incomplete":true`)) != c.kept {
+						w.Errorf("%s does not say whether it is incomplete: %v", path, err)
+					}
+				}
 				kept, _ := filepath.Glob(filepath.Join(h.cfg.DataDir, "set-aside-*.db"))
 				if len(kept) > 1 || len(kept) == 1 != c.kept {
 					w.Errorf("the node has kept %q", kept)
@@ -256,4 +262,33 @@ func (h *host) collect(e *host) {
 		ask(command.SetAsideRequest{File: file.Name, Delete: true})
 	}
 	w.within(time.Minute, "the edge has no files left", func() bool { return h.reports()[e.name].Problem == "" })
+}
+
+func TestRollback_DegradesAnEdgeUntilItHasSynchronized(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.add("n1", home, command.RoleVoter)
+		n1.cfg.LogStore, n1.cfg.BootstrapExpect = raftlog.Bolt, 1
+		w.start(n1)
+		e := w.startEdge("shop", n1)
+		stop(n1)
+		backup := w.TempDir()
+		w.must(os.CopyFS(backup, os.DirFS(n1.cfg.DataDir)))
+		w.start(n1)
+		n1.put("key", "lost")
+		w.awaitValue(settleTime, "key", "lost", e)
+		stop(e, n1)
+		time.Sleep(time.Minute)
+		n1.cfg.DataDir = backup
+		w.start(n1)
+		for i := range 100 {
+			n1.put(fmt.Sprint("new/", i), w.noise(6000))
+		}
+		w.throttle("shop", 20_000)
+		launch(e)
+		w.within(time.Minute, "the edge reports the rollback", func() bool {
+			return strings.Contains(n1.reports()[e.name].Problem, "rollback") && strings.Contains(e.status().Degraded, "rollback")
+		})
+		w.within(10*time.Minute, "the edge has synchronized", func() bool { return e.status().Degraded == "" })
+		w.awaitEqual(settleTime, "", n1, e)
+	})
 }

@@ -91,6 +91,9 @@ func (l *Loss) Each(fn func(*command.Change) error) (err error) {
 	return err
 }
 
+// Incomplete reports whether Each may have skipped changes, because the replica is corrupt.
+func (l *Loss) Incomplete() bool { return l.own.rd.file.damaged() != nil }
+
 // ifLost calls fn unless the upstream's history is known to have had the change.
 func (l *Loss) ifLost(own *command.Change, fn func(*command.Change) error) error {
 	shared := own.At.Revision <= l.Common
