@@ -8,6 +8,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
+// compactNoRoom stands for command.NoRoomForCopy, which a healthy learner may send with every probe for months.
+const compactNoRoom = "disk"
+
 // encodeCompact encodes a report for methodCompactProbe, in about a fifth of the size of its JSON.
 // Numbers are varints, and strings are prefixed with their length. New fields go at the end, where
 // older versions ignore them.
@@ -26,6 +29,9 @@ func (r *Report) encodeCompact() []byte {
 	if r.NoEdges {
 		noEdges = 1
 	}
+	if r.Problem == command.NoRoomForCopy {
+		return bytesutil.AppendText(append(b, noEdges), compactNoRoom)
+	}
 	return bytesutil.AppendText(append(b, noEdges), r.Problem)
 }
 
@@ -41,6 +47,9 @@ func decodeCompactReport(b []byte) (r Report, err error) {
 	r.NoEdges = len(f.Left) > 0 && f.Byte() == 1 // older versions do not send it
 	if len(f.Left) > 0 {                         // likewise
 		r.Problem = string(f.Bytes())
+	}
+	if r.Problem == compactNoRoom {
+		r.Problem = command.NoRoomForCopy
 	}
 	if err := f.Err(); err != nil {
 		return Report{}, fmt.Errorf("decode a member's report: %w", err)

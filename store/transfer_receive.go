@@ -43,12 +43,13 @@ func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (TransferStats
 	}
 	defer s.transfers.receiving.Unlock()
 	began := time.Now()
-	stats, err := s.receiveCopy(ctx, r)
+	in := s.newTransferReader(ctx, r)
+	stats, err := s.receiveCopy(in)
 	s.transfers.ended.Store(new(time.Now()))
 	if err == nil {
 		s.transfers.noSpace.Store(nil)
 	} else if disk.Full(err) {
-		err = s.recordSpaceFailure(err, time.Since(began))
+		err = s.recordSpaceFailure(err, time.Since(began), in.bytes)
 	}
 	if s.isClosed() {
 		s.dropIncoming() // Close skips this while a transfer is running
@@ -59,9 +60,8 @@ func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (TransferStats
 	return stats, nil
 }
 
-func (s *State) receiveCopy(ctx context.Context, r io.Reader) (stats TransferStats, err error) {
+func (s *State) receiveCopy(in *transferReader) (stats TransferStats, err error) {
 	start := time.Now()
-	in := s.newTransferReader(ctx, r)
 	h, err := in.header()
 	if err != nil {
 		return stats, err
@@ -184,6 +184,8 @@ func (s *State) dropIncoming() {
 const (
 	noSpacePauseFactor = 10
 	maxNoSpacePause    = time.Hour
+	// A learner downloads over the WAN, so its pause also grows with the bytes that it has wasted.
+	noSpacePausePerMiB = 5 * time.Minute
 	// The pause ends early once free space has grown by an eighth plus minSpaceGain bytes.
 	minSpaceGain = 1 << 20
 )
@@ -197,8 +199,12 @@ type spaceFailure struct {
 
 // recordSpaceFailure starts the pause after a transfer that ran out of space, and returns the error
 // to report.
-func (s *State) recordSpaceFailure(cause error, took time.Duration) error {
-	u := &spaceFailure{free: s.cfg.Disk.Free(), until: time.Now().Add(min(max(noSpacePauseFactor*took, spaceRetry), maxNoSpacePause))}
+func (s *State) recordSpaceFailure(cause error, took time.Duration, received uint64) error {
+	pause := max(noSpacePauseFactor*took, spaceRetry)
+	if s.cfg.PresentFirst {
+		pause = max(pause, time.Duration(received>>20)*noSpacePausePerMiB)
+	}
+	u := &spaceFailure{free: s.freeSpace(), until: time.Now().Add(min(pause, maxNoSpacePause))}
 	u.err = command.ErrDiskFull.With("the state transfer does not fit into %d MiB; free some space, or enlarge the disk: %v", u.free>>20, cause)
 	if s.transfers.noSpace.Swap(u) == nil {
 		s.log.Error("this node cannot catch up", "error", u.err)
@@ -210,8 +216,17 @@ func (s *State) recordSpaceFailure(cause error, took time.Duration) error {
 // because the last one did not fit and the disk has not gained space since.
 func (s *State) RoomForTransfer() error {
 	u := s.transfers.noSpace.Load()
-	if u == nil || time.Now().After(u.until) || s.cfg.Disk.Free() > u.free+u.free/8+minSpaceGain {
+	if u == nil || time.Now().After(u.until) || s.freeSpace() > u.free+u.free/8+minSpaceGain {
 		return nil
 	}
 	return u.err
+}
+
+// freeSpace returns the free bytes on the state's disk, or 0 if they are unknown.
+func (s *State) freeSpace() uint64 {
+	if s.cfg.Disk != nil {
+		return s.cfg.Disk.Free()
+	}
+	free, _ := disk.Free(s.cfg.Dir)
+	return free
 }

@@ -57,13 +57,13 @@ func TestRoomForCopy_WaitsForSpaceOrTimeout(t *testing.T) {
 	volume.Space = func(string) (uint64, error) { return free.Load() << 20, nil }
 	s := openTestState(t, StateConfig{Dir: dir, Disk: volume})
 	free.Store(800)
-	_ = s.recordSpaceFailure(syscall.ENOSPC, time.Minute)
+	_ = s.recordSpaceFailure(syscall.ENOSPC, time.Minute, 0)
 	for mib, want := range map[uint64]error{700: command.ErrDiskFull, 810: command.ErrDiskFull, 1000: nil} {
 		free.Store(mib)
 		if err := s.RoomForTransfer(); !errors.Is(err, want) {
 			t.Errorf("with %d MiB: %v, want %v", mib, err, want)
 		}
 	}
-	_ = s.recordSpaceFailure(syscall.EDQUOT, 0)
+	_ = s.recordSpaceFailure(syscall.EDQUOT, 0, 0)
 	eventually(t, "the end of the pause", func() bool { return s.RoomForTransfer() == nil })
 }

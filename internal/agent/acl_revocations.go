@@ -131,5 +131,7 @@ func (r *nodeRun) revocationsProblem() string {
 
 // memberProblem returns a member's command.ReplicaStatus.Problem.
 func (r *nodeRun) memberProblem() string {
-	return strings.Join(slices.DeleteFunc([]string{r.revocationsProblem(), r.portProblem(), r.asideFiles.problem(r.cfg.DataDir)}, func(s string) bool { return s == "" }), "; ")
+	dir := r.cfg.DataDir
+	problems := []string{r.revocationsProblem(), r.portProblem(), r.asideFiles.problem(dir, setAsideProblem), r.room.problem(dir, r.roomProblem)}
+	return strings.Join(slices.DeleteFunc(problems, func(s string) bool { return s == "" }), "; ")
 }

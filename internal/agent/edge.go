@@ -268,6 +268,9 @@ func (r *edgeRun) problem() string {
 	if problem := setAsideProblem(r.cfg.DataDir); problem != "" {
 		return problem + ", even under prefixes withdrawn since; run holdfast edges collect"
 	}
+	if r.replica.LacksRoomForSync() {
+		return command.NoRoomForCopy
+	}
 	return ""
 }
 

@@ -212,7 +212,7 @@ func (r *readOnlyRun) diagnose() error {
 	r.info.replacing = unwritable == nil && (r.cause.corrupt || diskBroken(r.cause) && r.recovery.unusableStarts > unusableStartsLimit)
 	switch {
 	case r.info.replacing:
-		r.readOnly = fmt.Errorf("%s (this learner keeps its data until it has fetched a new copy from the cluster)", causeOf(r.cause))
+		r.readOnly = fmt.Errorf("%s (%s)", causeOf(r.cause), command.AwaitsNewCopy)
 	case r.state == nil, unwritable == nil && errors.Is(r.cause, fs.ErrPermission):
 		return r.cause
 	case unwritable != nil && r.cause.corrupt:

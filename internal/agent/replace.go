@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // A learner whose data directory is corrupt or outdated joins the cluster again as a new member, like
@@ -28,7 +29,7 @@ func (r *readOnlyRun) replace() error {
 			return err // write nothing while the site is cut off
 		}
 		return r.dir.StageReplacement(id, r.fetch)
-	}, func() bool { return true })
+	}, func(error) bool { return true })
 	switch {
 	case err == nil:
 		r.log.Warn("rejoining the cluster as a new member", "former", r.info.self.ID, "because", causeOf(r.cause))
@@ -45,11 +46,12 @@ func (r *readOnlyRun) replace() error {
 
 // keepTrying calls try until it succeeds, the run ends, the cluster has removed the learner, or worthIt
 // returns false. It returns the last error.
-func (r *readOnlyRun) keepTrying(try func() error, worthIt func() bool) error {
+func (r *readOnlyRun) keepTrying(try func() error, worthIt func(error) bool) error {
 	backoff := retry.Backoff{Min: resetPause, Max: maxReplacePause}
 	for logged := ""; ; {
 		err := try()
-		if err == nil || r.ctx.Err() != nil || errors.Is(err, command.ErrRemoved) || !worthIt() {
+		r.replacementTooLarge.Store(isDiskFull(err))
+		if err == nil || r.ctx.Err() != nil || errors.Is(err, command.ErrRemoved) || !worthIt(err) {
 			return err
 		}
 		if text := err.Error(); text != logged {
@@ -61,6 +63,8 @@ func (r *readOnlyRun) keepTrying(try func() error, worthIt func() bool) error {
 		}
 	}
 }
+
+func isDiskFull(err error) bool { return disk.Full(err) || errors.Is(err, command.ErrDiskFull) }
 
 // maxReplacePause is the longest time between two attempts to fetch a new copy.
 const maxReplacePause = 4 * resetPause
@@ -105,16 +109,17 @@ func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
 			return err
 		}
 		return node.FetchState(r.ctx, r.nodeConfig, stateParts{fresh}, r.transport, source)
-	}, func() bool { return fresh.Err() == nil }); err != nil {
+	}, func(error) bool { return fresh.Err() == nil }); err != nil {
 		return 0, err
 	}
 	head := fresh.Head()
 	if own := r.info.identity; head.Cluster.ID != own.ClusterID || head.Cluster.Epoch < own.Epoch {
 		return 0, fmt.Errorf("%s has not caught up with epoch %d of this cluster", source, own.Epoch)
 	}
+	// If the lost changes do not fit, the new copy is kept, so that it is not downloaded again.
 	if r.state == nil {
 		r.startup.keepState()
-	} else if err := r.saveLost(fresh, source); errors.Is(err, command.ErrDamaged) {
+	} else if err := r.keepTrying(func() error { return r.saveLost(fresh, source) }, isDiskFull); errors.Is(err, command.ErrDamaged) {
 		r.log.Warn("cannot save the changes that the cluster may not have", "error", err)
 		r.startup.keepState()
 	} else if err != nil {

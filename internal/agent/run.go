@@ -147,8 +147,10 @@ type nodeRun struct {
 
 	// readOnly is the reason why this is a read-only run (see readonly.go), or nil.
 	readOnly error
-	// asideFiles finds the set-aside files of a member.
-	asideFiles asideWatch
+	// asideFiles finds the set-aside files of a member, and room calls roomProblem.
+	asideFiles, room dirWatch
+	// replacementTooLarge is set while a read-only run waits for disk space.
+	replacementTooLarge atomic.Bool
 
 	warnedOfClientCAs bool // used only by the startup steps
 

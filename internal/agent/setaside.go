@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -132,25 +131,6 @@ func setAsideProblem(dir string) string {
 	default:
 		return fmt.Sprintf("%s and %d more %s", names[0], len(names)-1, command.MayHaveLostChanges)
 	}
-}
-
-// asideWatch calls setAsideProblem in the background, because a member must keep sending its reports
-// while its disk is stalled. It is safe for concurrent use.
-type asideWatch struct {
-	looking atomic.Bool
-	last    atomic.Value // string
-}
-
-// problem returns the last result, and starts the next look at the directory.
-func (w *asideWatch) problem(dir string) string {
-	if !w.looking.Swap(true) {
-		go func() {
-			w.last.Store(setAsideProblem(dir))
-			w.looking.Store(false)
-		}()
-	}
-	text, _ := w.last.Load().(string)
-	return text
 }
 
 // asidePart is the size of the parts in which a set-aside file is sent. One must cross a slow link before the

@@ -136,7 +136,7 @@ func TestEdge_WithFullDiskStillLearnsOfItsRemoval(t *testing.T) {
 		w.start(e)
 		fill()
 		n1.put("large", w.noise(400<<10))
-		w.within(10*time.Second, "the write fails", func() bool { return n1.reports()[e.name].Problem != "" })
+		w.within(10*time.Second, "the write fails", func() bool { return strings.Contains(n1.reports()[e.name].Problem, command.EdgeCannotWrite) })
 		if status := e.status().Status; status == "level" {
 			w.Errorf("the status is %s", status)
 		}
@@ -167,7 +167,7 @@ func TestEdge_AppliesRevocationsThatItCannotStore(t *testing.T) {
 				}
 				value := w.noise(400 << 10)
 				n1.put("kept/large", value)
-				w.within(10*time.Second, "the write fails", func() bool { return n1.reports()[e.name].Problem != "" })
+				w.within(10*time.Second, "the write fails", func() bool { return strings.Contains(n1.reports()[e.name].Problem, command.EdgeCannotWrite) })
 				time.Sleep(10 * time.Second)
 
 				works := func() bool { _, _, err := e.as(token.SecretID).Get(w.ctx, "kept/key"); return err == nil }

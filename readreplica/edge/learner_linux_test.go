@@ -189,7 +189,7 @@ func TestLearner_KeepsRevocationsOnAFullDiskAndReportsTheirLoss(t *testing.T) {
 		})
 		h.expectTokens(command.ErrForbidden, deleted)
 		h.expectTokens(nil, kept)
-		if problem := h.status().Problem; problem != "" {
+		if problem := h.status().Problem; strings.Contains(problem, "revocations") {
 			w.Errorf("the status has the problem %q", problem)
 		}
 

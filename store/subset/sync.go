@@ -33,7 +33,7 @@ func (r *Replica) BeginExtension() (*Sync, error) { return r.beginSync(true) }
 
 func (r *Replica) beginSync(extend bool) (*Sync, error) {
 	s := &Sync{r: r}
-	if err := r.write(func(current *snapshot) (err error) {
+	if err := r.write(r.ifRoom(func(current *snapshot) (err error) {
 		if r.sync != nil {
 			return errSyncOpen
 		}
@@ -54,7 +54,7 @@ func (r *Replica) beginSync(extend bool) (*Sync, error) {
 		}
 		r.sync = s
 		return nil
-	}); err != nil {
+	})); err != nil {
 		return nil, fmt.Errorf("copy the replica for a synchronization: %w", err)
 	}
 	return s, nil
@@ -124,7 +124,7 @@ func (s *Sync) CommitNewest(head Head, held command.Subset) error { return s.com
 
 func (s *Sync) commit(head Head, held command.Subset, newest bool) error {
 	r := s.r
-	if err := s.write(func(current *snapshot) error {
+	if err := s.write(r.ifRoom(func(current *snapshot) error {
 		rd, err := r.work.file.read()
 		if err != nil {
 			return err
@@ -148,7 +148,7 @@ func (s *Sync) commit(head Head, held command.Subset, newest bool) error {
 			r.beginGeneration(next)
 		}
 		return err
-	}); err != nil {
+	})); err != nil {
 		return fmt.Errorf("replace the replica at revision %d: %w", head.Revision, err)
 	}
 	return nil

@@ -34,6 +34,10 @@ func (r reporter) addProblem(problem string) {
 		r.add(Warning, "copies", "run holdfast journal recover on each set-aside-*.jsonl in the node's data directory, then move the set-aside files away", "%s", problem)
 		return
 	}
+	if problem == command.NoRoomForCopy {
+		r.add(Warning, "disks", moreSpace, "the node has %s", problem)
+		return
+	}
 	r.add(Warning, "ports", portRemedy, "%s", problem)
 }
 
@@ -190,6 +194,9 @@ func (n Node) diagnoseDisk(r reporter) {
 		need = "a second copy of the replica while the edge synchronizes"
 	}
 	switch state := n.Replica.Disk; {
+	case state == command.DiskFailed && strings.Contains(n.Replica.Degraded, command.AwaitsNewCopy):
+		r.add(Critical, "copies", "make sure that the learner can reach the voters and has room for a second copy; it then recovers by itself, so keep its data directory",
+			"the learner is replacing its corrupt or outdated replica, and gets no updates until then")
 	case state == command.DiskFailed && n.Replica.Mode == "learner":
 		r.add(Critical, "disks", "read the node's log and the kernel log; the learner recovers by itself once its disk and its link work, so keep its data directory while its site is cut off", "the disk has %s", state)
 	case state.Down():
@@ -198,6 +205,7 @@ func (n Node) diagnoseDisk(r reporter) {
 		r.add(Critical, "disks", moreSpace, "the disk is full: %s are free", units.Bytes(uint64(free)))
 	case state == command.DiskSlow:
 		r.add(Warning, "disks", "move the data directory to a faster or dedicated disk", "the disk is slow: an append to the Raft log takes %.0f ms", 1000*n.gauges["holdfast_disk_append_seconds"])
+	case n.Replica.Problem == command.NoRoomForCopy: // addProblem reports it
 	case known && free < max(float64(minFree), n.gauges["holdfast_store_file_bytes"]):
 		r.add(Warning, "disks", moreSpace, "only %s are free, which may be too little for %s", units.Bytes(uint64(free)), need)
 	}

@@ -66,6 +66,10 @@ func TestDiagnose(t *testing.T) {
 			n2.Replica.Safeguards = map[string]bool{"client-ca": false, "allow-nodes": false}
 		}, "warning access n2"},
 		{func() { n2.Replica.LocksPaused = 9000 }, "warning locks n2"},
+		{func() { c.Sites[0].Servers[1].Problem = command.NoRoomForCopy }, "warning disks n2"},
+		{func() {
+			n2.Replica.Disk, n2.Replica.Degraded = command.DiskFailed, "torn (this learner keeps its data until it has fetched a new copy from the cluster)"
+		}, "critical copies n2, warning links n2"},
 		{func() { n2.Replica.Unguarded = true }, "critical access n2"},
 		{func() { n2.gauges["process_open_fds"] = 7e4 }, "warning limits n2"},
 		{func() { n2.gauges["holdfast_store_file_bytes"] = 2 << 40 }, "warning disks n2"},

@@ -1,0 +1,43 @@
+package subset
+
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/store/disk"
+)
+
+// noRoomPause is how long a copy that did not fit is not repeated, unless the disk gains space.
+const noRoomPause = 10 * time.Minute
+
+// spaceFailure records a copy of the replica that did not fit on the disk.
+type spaceFailure struct {
+	err   error
+	free  uint64 // free bytes after the copy was removed
+	until time.Time
+}
+
+// LacksRoomForSync reports whether the disk may be too small for a synchronization, which writes a
+// working copy and a new file next to the replica. The space that those already use counts as free.
+func (r *Replica) LacksRoomForSync() bool {
+	need := 2*disk.Allocated(r.path(replicaName)) - disk.Allocated(r.path(workName)) - disk.Allocated(r.path(newName))
+	free, err := disk.Free(r.dir)
+	return err == nil && free < uint64(max(need, 0))
+}
+
+// ifRoom wraps a write that copies the replica. After a copy that did not fit, it returns the same error
+// until the disk has more space, because every attempt fills the disk and wears it out.
+func (r *Replica) ifRoom(write func(*snapshot) error) func(*snapshot) error {
+	return func(s *snapshot) error {
+		if last := r.noRoom; time.Now().Before(last.until) && r.LacksRoomForSync() {
+			if free, _ := disk.Free(r.dir); free <= last.free+growthStep {
+				return last.err
+			}
+		}
+		err := write(s)
+		if r.noRoom = (spaceFailure{}); disk.Full(err) {
+			free, _ := disk.Free(r.dir)
+			r.noRoom = spaceFailure{err, free, time.Now().Add(noRoomPause)}
+		}
+		return err
+	}
+}
