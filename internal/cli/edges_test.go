@@ -50,6 +50,9 @@ func serveEdges(t *testing.T, edges []command.Edge, policies ...command.SitePoli
 
 func wantParts(t *testing.T, r cliResult, status int, parts ...string) {
 	t.Helper()
+	if len(parts) == 0 && r.status != status {
+		t.Errorf("want status %d, got %+v", status, r)
+	}
 	text := strings.Join(strings.Fields(r.out+r.err), " ")
 	for _, part := range parts {
 		if unwanted, ok := strings.CutPrefix(part, "!"); r.status != status || strings.Contains(text, unwanted) == ok {

@@ -38,6 +38,9 @@ func dirWith(t *testing.T, files map[string]string) string {
 // wantResult checks the exit status, and that the output or the messages contain all of parts.
 func (r cliResult) wantResult(t *testing.T, status int, parts ...string) {
 	t.Helper()
+	if len(parts) == 0 && r.status != status {
+		t.Errorf("want status %d, got %+v", status, r)
+	}
 	for _, p := range parts {
 		if r.status != status || !strings.Contains(r.out+r.err, p) {
 			t.Errorf("want status %d and %q, got %+v", status, p, r)
