@@ -46,7 +46,7 @@ type SitePolicy struct {
 	// ReadOnly or WritePrefixes is set, they are also the only prefixes that the site may change. A site with such a
 	// policy can have only edges, because members hold all keys.
 	Prefixes []string `json:",omitempty"`
-	// NoKeys makes the site's edges hold no keys. Unlike Prefixes it does not affect members, so the
+	// NoKeys makes the site's edges hold no keys, and rejects its first member. Unlike Prefixes it allows existing members, so the
 	// policy for * can have it, which then covers every edge that has no other policy.
 	NoKeys bool `json:",omitempty"`
 	// Unrestricted exempts the site from the less specific policies that select it.

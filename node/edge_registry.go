@@ -188,12 +188,12 @@ func (er *edgeRegistry) admitMember(m command.Member, hasData bool) error {
 }
 
 // admitWithoutKeys rejects the first member of a site whose policy p has NoKeys. At a site without edges,
-// it admits a former member that still has its data, and a member for which an operator has set a policy.
+// it admits a former member that still has its data.
 func (er *edgeRegistry) admitWithoutKeys(m command.Member, p *command.SitePolicy, hasData bool) error {
 	if slices.ContainsFunc(er.state.Members(), func(old command.Member) bool { return old.Site == m.Site }) {
 		return nil
 	}
-	if hasData || p.Site != "*" && p.RestrictsMembers() {
+	if hasData {
 		v, err := er.state.View()
 		if err != nil {
 			return err
@@ -204,8 +204,12 @@ func (er *edgeRegistry) admitWithoutKeys(m command.Member, p *command.SitePolicy
 			return err
 		}
 	}
-	return command.ErrForbidden.With("site %s gets no keys, because of the site policy %q, but a %s would hold all keys; start %s with --role edge, or run holdfast sites set %[1]s --unrestricted --allow-wider",
-		m.Site, p.Site, m.Role, m.Name)
+	flag := "--unrestricted"
+	if p.RestrictsMembers() {
+		flag = "--no-keys=false" // keeps the limits on writes
+	}
+	return command.ErrForbidden.With("site %s gets no keys, because of the site policy %q, but a %s would hold all keys; start %s with --role edge, or run holdfast sites set %[1]s %[5]s --allow-wider",
+		m.Site, p.Site, m.Role, m.Name, flag)
 }
 
 // edgeRemoval is the request of methodRemoveEdge.

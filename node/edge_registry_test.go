@@ -213,9 +213,10 @@ func TestJoin_RejectsNameOfEdgeAndSiteWithSubset(t *testing.T) {
 		c.addEdges("kiosk", "k1")
 		c.setPolicy(command.SitePolicy{Site: "*", NoKeys: true})
 		c.setPolicy(command.SitePolicy{Site: "closed", NoKeys: true})
-		c.setPolicy(command.SitePolicy{Site: "west", NoKeys: true, ReadOnly: true})
+		c.setPolicy(command.SitePolicy{Site: "west", ReadOnly: true})
+		c.setPolicy(command.SitePolicy{Site: "plant-*", NoKeys: true, ReadOnly: true})
 		for _, test := range []struct{ name, site, want string }{
-			{"n9", "new", "gets no keys"},
+			{"n9", "new", "gets no keys"}, {"p1", "plant-1", "plant-1 --no-keys=false --allow-wider"},
 			{"till", "west", "is an edge"}, {"s1", "shop-1", "can have only edges"}, {"k2", "kiosk", "gets no keys"}, {"c1", "closed", "gets no keys"},
 		} {
 			m := c.prepare(test.name, test.site, command.RoleLearner, nil)
