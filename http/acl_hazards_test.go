@@ -1,6 +1,7 @@
 package http
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/security/acl"
@@ -45,5 +46,31 @@ func TestAdmission_RejectsAnEmptyNode(t *testing.T) {
 		for _, node := range []string{`""`, "null"} {
 			wantCode(t, path, ask(t, s, "PUT", path, `{"Site": "east", "Node": `+node+`}`, "X-Consul-Token", s.root), 400, "whole site")
 		}
+	}
+}
+
+func TestACLChange_ChecksFutureLogins(t *testing.T) {
+	s := newLoginServer(t)
+	policy := func(name, prefix, access string) string {
+		return fmt.Sprintf(`{"Name": %q, "Rules": %q}`, name, fmt.Sprintf("key_prefix %q { policy = %q }", prefix, access))
+	}
+	create := func(path, body string) string {
+		var reply struct{ ID string }
+		s.json(&reply, s.root, "PUT", "/v1/acl/"+path, body)
+		return path + "/" + reply.ID
+	}
+	bind := func(name string) string {
+		return create("binding-rule", fmt.Sprintf(`{"AuthMethod": "k8s", "BindType": "policy", "BindName": %q}`, name))
+	}
+	grant, limit, team := create("policy", policy("grant", "x/", "read")), create("policy", policy("limit", "x/secret/", "deny")), create("policy", policy("ns-y", "y/", "read"))
+	bind("grant")
+	bind("ns-${value.ns}")
+	for _, test := range []struct{ method, path, body string }{
+		{"DELETE", bind("limit"), ""},
+		{"DELETE", limit, ""},
+		{"PUT", grant, policy("grant", "z/", "read")},
+		{"PUT", team, policy("ns-y", "z/", "read")},
+	} {
+		wantCode(t, test.path, ask(t, s, test.method, "/v1/acl/"+test.path+"?strict", test.body, "X-Consul-Token", s.root), 409, "a login of k8s")
 	}
 }

@@ -25,10 +25,11 @@ func (r *Resolver) Review(v command.View, c *command.SettingsChange) []string {
 			w.checkToken(name[len(spaceTokens):])
 		case strings.HasPrefix(name, spaceBindings):
 			w.checkBindingRule(name)
+			w.checkLogins()
 		case strings.HasPrefix(name, spacePolicies):
 			w.checkPolicy(name[len(spacePolicies):])
 		case strings.HasPrefix(name, spaceRoles) && change.Index > 0:
-			w.checkAllTokens()
+			w.checkAllHolders()
 		}
 	}
 	return w.warnings
@@ -94,37 +95,83 @@ func (w *review) grantsOf(r Records, hash string) grants {
 	return w.grants(r, policies...)
 }
 
-// checkToken warns, and returns true, if a token gains access by losing a policy that limits its other policies.
+// checkToken calls checkHolder for an existing token.
 func (w *review) checkToken(hash string) bool {
 	t, err := TokenBySecret(w.before, hash)
-	if err != nil {
+	return err == nil && w.checkHolder(fmt.Sprintf("the token %q", cmp.Or(t.Description, t.Accessor)), w.grantsOf(w.before, hash), w.grantsOf(w.after, hash))
+}
+
+func (w *review) authorizer(g grants) *Authorizer {
+	if w.resolver.Default == nil {
+		return g.authorizer(Deny)
+	}
+	return g.authorizer(w.resolver.Default(w.before))
+}
+
+// checkHolder warns, and returns true, if a token or a login gains access as a side effect: it loses a rule that
+// limited it, or other rules replace those of a policy. Adding a policy or a rule, or raising a grant, is deliberate.
+func (w *review) checkHolder(holder string, before, after grants) bool {
+	if maps.EqualFunc(before, after, slices.Equal) {
 		return false
 	}
-	before, after, kept := w.grantsOf(w.before, hash), w.grantsOf(w.after, hash), grants{}
-	var lost []Rule
+	kept := grants{}
+	for id := range before {
+		kept[id] = after[id]
+	}
+	was, rest, is := w.authorizer(before), w.authorizer(kept), w.authorizer(after)
 	for _, id := range slices.Sorted(maps.Keys(before)) {
-		if kept[id] = after[id]; after[id] == nil {
-			lost = append(lost, before[id]...)
+		lost := lostRules(before[id], after[id])
+		if len(lost) == 0 {
+			continue
 		}
-	}
-	defaultAccess := Deny
-	if w.resolver.Default != nil {
-		defaultAccess = w.resolver.Default(w.before)
-	}
-	was, rest, is := before.authorizer(defaultAccess), kept.authorizer(defaultAccess), after.authorizer(defaultAccess)
-	for _, r := range lost {
-		for _, access := range []Access{Read, Write} {
-			if r.Resource == Key && !was.May(access, Key, r.Name) && rest.May(access, Key, r.Name) && is.May(access, Key, r.Name) {
-				w.warn("the token %q gains %v access, because it loses the rule %v", cmp.Or(t.Description, t.Accessor), access, &r)
-				return true
-			}
+		if r, access := firstGain(lost, was, rest, is); r != nil {
+			w.warn("%s gains %v access, because it loses the rule %v", holder, access, r)
+			return true
+		}
+		if r, access := firstGain(after[id], was, is); r != nil {
+			w.warn("%s gains %v access, because the rule %v replaces %v", holder, access, r, &lost[0])
+			return true
 		}
 	}
 	return false
 }
 
-// checkAllTokens calls checkToken for each combination of policies and roles, until one has a hazard.
-func (w *review) checkAllTokens() {
+// lostRules returns the rules of a policy that its next version neither keeps nor raises to a higher grant.
+func lostRules(old, next []Rule) []Rule {
+	target := func(r Rule) Rule { return Rule{Resource: r.Resource, Name: r.Name, Prefix: r.Prefix} }
+	levels := map[Rule][]Access{}
+	for _, r := range next {
+		levels[target(r)] = append(levels[target(r)], r.Access)
+	}
+	return slices.DeleteFunc(slices.Clone(old), func(r Rule) bool {
+		return slices.ContainsFunc(levels[target(r)], func(a Access) bool { return a == r.Access || r.Access != Deny && a > r.Access })
+	})
+}
+
+// firstGain returns the first rule for keys or ACLs that covers an access which was denies and all of next allow.
+// It returns nil if there is none.
+func firstGain(rules []Rule, was *Authorizer, next ...*Authorizer) (*Rule, Access) {
+	for _, r := range rules {
+		if r.Resource != Key && r.Resource != ACL {
+			continue
+		}
+		names := []string{r.Name}
+		if r.Prefix {
+			names = append(names, r.Name+"\x00") // stands for the keys without a more specific rule
+		}
+		for _, name := range names {
+			for _, access := range []Access{Read, Write} {
+				if denies := func(a *Authorizer) bool { return !a.May(access, r.Resource, name) }; denies(was) && !slices.ContainsFunc(next, denies) {
+					return &r, access
+				}
+			}
+		}
+	}
+	return nil, None
+}
+
+// checkAllHolders checks the effect of a changed policy or role on tokens and future logins, until one has a hazard.
+func (w *review) checkAllHolders() {
 	all, _ := Tokens(w.before)
 	seen := map[string]bool{}
 	for _, t := range all {
@@ -134,14 +181,93 @@ func (w *review) checkAllTokens() {
 			}
 		}
 	}
+	before, after := w.grantsOf(w.before, Hash(anonymousSecret)), w.grantsOf(w.after, Hash(anonymousSecret))
+	for _, id := range slices.Sorted(maps.Keys(after)) {
+		if r, access := firstGain(after[id], w.authorizer(before), w.authorizer(after)); r != nil && r.Resource == Key {
+			w.warn("clients without a token gain %v access, because the anonymous token gets the rule %v", access, r)
+			return
+		}
+	}
+	w.checkLogins()
+}
+
+// checkLogins calls checkHolder for future logins. Their claims are unknown, so it checks each policy or role that
+// a binding rule can give, together with those that every login of the auth method gets, or that the same selector gives.
+func (w *review) checkLogins() {
+	type audience struct{ method, selector string }
+	type binding struct {
+		audience
+		before, after grants
+	}
+	var all []binding
+	before, after := map[audience]grants{}, map[audience]grants{}
+	named, rules := w.policiesByBindName(), map[string]*BindingRule{}
+	_ = each(w.before, spaceBindings, func(b *BindingRule) *Revisions { return &b.Revisions }, func(name string, b *BindingRule) { rules[spaceBindings+name] = b })
+	for setting, b := range rules {
+		var next BindingRule // empty if the rule is deleted
+		_ = load(w.after, setting, &next, &next.Revisions)
+		to := audience{b.AuthMethod, b.Selector}
+		start, _, templated := strings.Cut(b.BindName, "${")
+		for name, ids := range named[b.BindType] {
+			if name != b.BindName && !(templated && strings.HasPrefix(name, start)) {
+				continue
+			}
+			if next.BindType != b.BindType || next.BindName != b.BindName {
+				ids.after = named[next.BindType][next.BindName].after
+			}
+			one := binding{to, w.grants(w.before, ids.before...), w.grants(w.after, ids.after...)}
+			if all = append(all, one); !templated {
+				before[to], after[to] = union(before[to], one.before), union(after[to], one.after)
+			}
+		}
+	}
+	for _, b := range all {
+		every := audience{method: b.method}
+		if w.checkHolder("a login of "+b.method, union(b.before, before[b.audience], before[every]), union(b.after, after[b.audience], after[every])) {
+			return
+		}
+	}
+}
+
+// boundPolicies holds the IDs of the policies that a name in a binding rule stands for, before and after the change.
+type boundPolicies struct{ before, after []string }
+
+// policiesByBindName indexes the existing policies and roles by bind type and name. Renaming one unbinds it.
+func (w *review) policiesByBindName() map[string]map[string]boundPolicies {
+	named := map[string]map[string]boundPolicies{"policy": {}, "role": {}}
+	policies, _ := Policies(w.before)
+	for _, p := range policies {
+		ids := boundPolicies{before: []string{p.ID}}
+		if next, err := PolicyByID(w.after, p.ID); err == nil && next.Name == p.Name {
+			ids.after = ids.before
+		}
+		named["policy"][p.Name] = ids
+	}
+	roles, _ := Roles(w.before)
+	for _, role := range roles {
+		ids := boundPolicies{before: role.Policies}
+		if next, err := RoleByID(w.after, role.ID); err == nil && next.Name == role.Name {
+			ids.after = next.Policies
+		}
+		named["role"][role.Name] = ids
+	}
+	return named
+}
+
+func union(all ...grants) grants {
+	sum := grants{}
+	for _, g := range all {
+		maps.Copy(sum, g)
+	}
+	return sum
 }
 
 // checkPolicy warns of the new rules of a policy that cover other keys than they seem to, and of the
-// effect of deleting or emptying it.
+// effect of changing or deleting it.
 func (w *review) checkPolicy(id string) {
 	old, rules := w.grants(w.before, id)[id], w.grants(w.after, id)[id]
-	if old != nil && rules == nil {
-		w.checkAllTokens()
+	if _, err := PolicyByID(w.before, id); err == nil {
+		w.checkAllHolders()
 	}
 	for _, r := range rules {
 		prefix, _, hasStar := strings.Cut(r.Name, "*")
