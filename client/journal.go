@@ -64,7 +64,8 @@ func (c *Client) SetBackup(ctx context.Context, s *command.BackupSettings) error
 }
 
 // SetBackupStrictly is like [Client.SetBackup], but fails with the error code "unconfirmed" if the location is
-// inside a data directory. Nodes below protocol version 8 do not check that.
+// inside a data directory, or if a backup that was encrypted is turned on again without recipients.
+// Nodes below protocol version 8 do not check that.
 func (c *Client) SetBackupStrictly(ctx context.Context, s *command.BackupSettings) error {
 	return c.setBackup(ctx, s, true)
 }

@@ -94,6 +94,8 @@ type CoverageRecord struct {
 	// Off is true while the backup is turned off. Changes made during that time do not count as
 	// lost.
 	Off bool `json:",omitempty"`
+	// WasEncrypted is true if the backup had recipients when it was last turned off.
+	WasEncrypted bool `json:",omitempty"`
 	// Losses stay until an operator acknowledges them.
 	Losses []Loss `json:",omitempty"`
 }

@@ -24,8 +24,7 @@ type Backups interface {
 
 	Backup(ctx context.Context) (command.Backup, error)
 	CheckSettings(context.Context, *command.BackupSettings) error
-	// CheckPlacement returns an error if a location would be lost with a data directory.
-	CheckPlacement(ctx context.Context, location string) error
+	ReviewSettings(context.Context, *command.BackupSettings) (warnings []string, err error)
 	AcknowledgeLosses(ctx context.Context, name string) ([]command.Loss, error)
 	ForgetCoverage(ctx context.Context, name string) error
 
@@ -215,10 +214,14 @@ func (s *Server) putBackup(x *exchange) error {
 	if err := s.cfg.Backups.CheckSettings(x.r.Context(), &settings); err != nil {
 		return badRequest("invalid backup settings: " + err.Error()).advise("see holdfast backup set --help for the settings")
 	}
-	if strict { // otherwise the writer logs and reports the problem
-		if err := s.cfg.Backups.CheckPlacement(x.r.Context(), settings.To); err != nil {
-			return unconfirmed(err.Error())
-		}
+	warnings, err := s.cfg.Backups.ReviewSettings(x.r.Context(), &settings)
+	switch warning := strings.Join(warnings, "; "); {
+	case strict && err != nil:
+		return err
+	case strict && warning != "":
+		return unconfirmed(warning)
+	case warning != "":
+		x.log().Warn("the backup settings may be a mistake", "because", warning)
 	}
 	value, _ := json.Marshal(settings)
 	x.logAction("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)

@@ -183,7 +183,9 @@ type stubBackups struct {
 	awaited *uint64
 }
 
-func (stubBackups) CheckPlacement(context.Context, string) error                 { return nil }
+func (stubBackups) ReviewSettings(context.Context, *command.BackupSettings) ([]string, error) {
+	return nil, nil
+}
 func (stubBackups) CheckSettings(context.Context, *command.BackupSettings) error { return nil }
 func (stubBackups) ForgetCoverage(context.Context, string) error                 { return nil }
 

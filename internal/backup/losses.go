@@ -147,6 +147,11 @@ func (s *Service) AcknowledgeLosses(ctx context.Context, name string) ([]command
 // recorded losses. The record of the cluster's own backup is only marked as off, so that its files
 // are still expected if the backup is turned on again at the same location.
 func (s *Service) ForgetCoverage(ctx context.Context, name string) error {
+	if name == command.BackupJournal {
+		if err := s.rememberEncryption(ctx); err != nil {
+			return err
+		}
+	}
 	return s.changeRecords(ctx, func(r *storedRecord) bool {
 		had := r.setting == command.SettingsOfCoverage+name && r.Location != "" && !r.Off
 		if r.Off = name == command.BackupJournal; !r.Off {
@@ -154,4 +159,37 @@ func (s *Service) ForgetCoverage(ctx context.Context, name string) error {
 		}
 		return had
 	}, func(*storedRecord) {})
+}
+
+// rememberEncryption records whether the backup is encrypted, before its settings are removed.
+func (s *Service) rememberEncryption(ctx context.Context) error {
+	for {
+		settings, r, err := s.backupRecord(ctx)
+		if err != nil || settings == nil || r.WasEncrypted == (len(settings.Recipients) > 0) {
+			return err
+		}
+		r.WasEncrypted = len(settings.Recipients) > 0
+		res, err := s.Propose(ctx, r.Put(r.setting, r.revision))
+		if err = cmp.Or(err, res.Err); err != nil || res.OK {
+			return err
+		}
+	}
+}
+
+// backupRecord returns the backup's newest settings, which are nil while it is off, and its coverage record.
+func (s *Service) backupRecord(ctx context.Context) (settings *command.BackupSettings, r storedRecord, err error) {
+	if err = s.awaitReadable(ctx, readConsistent); err != nil {
+		return nil, r, err
+	}
+	if settings, err = s.settings(); err != nil {
+		return nil, r, err
+	}
+	v, err := s.state.View()
+	if err != nil {
+		return nil, r, err
+	}
+	defer v.Close()
+	r.setting = command.SettingsOfCoverage + command.BackupJournal
+	r.CoverageRecord, r.revision, err = command.ReadCoverageRecord(v, r.setting)
+	return settings, r, err
 }

@@ -102,13 +102,21 @@ func (s *Service) conflict(ctx context.Context, p *backupConfig, current *comman
 	return nil
 }
 
-// CheckPlacement returns an error if a location is inside a data directory on this host.
-func (s *Service) CheckPlacement(ctx context.Context, location string) error {
-	store, err := journal.Locate(location)
+// ReviewSettings returns a sentence for each likely mistake in valid settings: a location inside a data
+// directory on this host, and no encryption for a backup that had it before it was turned off.
+func (s *Service) ReviewSettings(ctx context.Context, next *command.BackupSettings) (warnings []string, err error) {
+	store, err := journal.Locate(next.To)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return checkBriefly(ctx, func(context.Context) error { return journal.CheckPlacement(store) })
+	if err := checkBriefly(ctx, func(context.Context) error { return journal.CheckPlacement(store) }); err != nil {
+		warnings = append(warnings, err.Error()+" (choose a place on another disk or host)")
+	}
+	current, record, err := s.backupRecord(ctx)
+	if current == nil && record.WasEncrypted && len(next.Recipients) == 0 {
+		warnings = append(warnings, "the backup was encrypted before it was turned off, but these settings write it in plain text (give --recipient again)")
+	}
+	return warnings, err
 }
 
 // checkBriefly returns the result of a check of a location, or nil after locationTimeout.

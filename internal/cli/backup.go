@@ -165,11 +165,11 @@ means that the settings are stored.`,
 	return cmd
 }
 
-// setBackupChecked stores the settings. A location inside a data directory needs a confirmation.
+// setBackupChecked stores the settings. A likely mistake that the node finds needs a confirmation.
 func setBackupChecked(cmd *cobra.Command, c *client.Client, s *command.BackupSettings) error {
 	err := c.SetBackupStrictly(cmd.Context(), s)
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == "unconfirmed" {
-		if err = cliutil.Guard(cmd, "override", e.Message, "choose a place on another disk or host"); err == nil {
+		if err = cliutil.Guard(cmd, "override", e.Message, "correct the settings"); err == nil {
 			return c.SetBackup(cmd.Context(), s)
 		}
 	}
