@@ -50,6 +50,11 @@ without --acl before you relax the mode.`,
 		if result.Mode = command.ACLMode(args[0]); !result.Mode.Valid() {
 			return problem.New("use off, allow or deny", "%.40q is not an ACL mode", args[0])
 		}
+		// Repeating the strictest mode needs no confirmation. It is still written, because the read may be stale.
+		if !yes && result.Mode == command.ACLDeny {
+			current, _, err := c.ACLMode(cmd.Context())
+			yes = err == nil && current == command.ACLDeny
+		}
 		if err := cliutil.Confirm(cmd, yes, aclModeEffects[result.Mode]); err != nil {
 			return err
 		}
