@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -47,6 +48,7 @@ configuration. Existing tokens are not changed.`,
 		Args:    cliutil.Args(1, 2),
 	})
 	addAllowClearing(update)
+	addAllowWiderGrants(update)
 	return group(cmd, create, newMethodList(), newMethodRead(), update, newMethodDelete())
 }
 
@@ -68,6 +70,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 			}
 			write, done = c.UpdateAuthMethod, "updated"
 		}
+		stored := m.Config
 		if len(args) == 2 {
 			if m.Config, err = readMethodConfig(cmd, args[1]); err != nil {
 				return err
@@ -79,6 +82,9 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 			}
 		}
 		if len(args) == 2 {
+			if err := checkReplacedTrust(cmd, stored, m.Config); err != nil {
+				return err
+			}
 			if err := checkIssuer(cmd, m.Config); err != nil {
 				return err
 			}
@@ -114,6 +120,34 @@ func withStaticKeys(cmd *cobra.Command, config map[string]any, path string) (map
 	maps.Copy(with, config)
 	with["JWTValidationPubKeys"] = keys
 	return with, nil
+}
+
+// checkReplacedTrust requires --allow-wider if a configuration drops or replaces the issuer or the audiences
+// of the stored one, which may be nil. The existing binding rules would then apply to other workloads.
+func checkReplacedTrust(cmd *cobra.Command, stored, next map[string]any) error {
+	decode := func(config map[string]any) (c login.Config) {
+		text, _ := json.Marshal(config)
+		_ = json.Unmarshal(text, &c) // the node rejects an invalid configuration
+		return c
+	}
+	exceeds := func(a, b []string) bool {
+		return slices.ContainsFunc(a, func(s string) bool { return !slices.Contains(b, s) })
+	}
+	was, is := decode(stored), decode(next)
+	var field string
+	switch {
+	case was.BoundIssuer != "" && is.BoundIssuer != was.BoundIssuer:
+		field = "BoundIssuer"
+	case was.OIDCDiscoveryURL != "" && is.OIDCDiscoveryURL != was.OIDCDiscoveryURL:
+		field = "OIDCDiscoveryURL"
+	case was.JWKSURL != "" && is.JWKSURL != was.JWKSURL:
+		field = "JWKSURL"
+	case exceeds(was.BoundAudiences, is.BoundAudiences) && (is.AllowAnyAudience || exceeds(is.BoundAudiences, was.BoundAudiences)):
+		field = "BoundAudiences"
+	default:
+		return nil
+	}
+	return cliutil.Guard(cmd, "allow-wider", "the file removes or replaces "+field+", so other workloads may get the access that the binding rules give", "check that the file belongs to this auth method")
 }
 
 // checkIssuer warns or asks if the keys of a configuration cannot be fetched. It does not fail by

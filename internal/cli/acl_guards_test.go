@@ -1,6 +1,10 @@
 package cli
 
 import (
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -39,6 +43,75 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		cli(t, "", "acl", "policy", "delete", "reader", "--yes").wantResult(t, 0)
 		t.Setenv(cliutil.StrictVariable, "")
 		cli(t, "", "acl", "policy", "delete", "limit").wantResult(t, 0, "app/secret/")
+	})
+	t.Run("an edited policy", func(t *testing.T) {
+		const grant, limit, other = `key_prefix "a/" { policy = "read" } `, `key_prefix "a/secret/" { policy = "deny" } `, `key_prefix "b/" { policy = "read" } `
+		put := func(rules string, flags ...string) cliResult {
+			return cli(t, rules, append([]string{"acl", "policy", "put", "edited", "-"}, flags...)...)
+		}
+		put(other).wantResult(t, 0)
+		put(grant).wantResult(t, 0) // no token has the policy yet
+		tokenFrom(t, "acl", "token", "create", "--policy=edited")
+		for _, test := range []struct {
+			from, to string
+			status   int
+		}{
+			{grant + limit, grant, 1},
+			{grant + limit, grant + strings.Replace(limit, "secret", "secrets", 1), 1},
+			{grant + `key_prefix "a/s" { policy = "deny" }`, grant + `key "a/s" { policy = "deny" }`, 1},
+			{grant, other, 1},
+			{grant, `acl = "write"`, 1},
+			{`operator = "read"`, other, 1},
+			{grant + limit, grant + limit + other, 0},
+			{grant + limit, strings.Replace(grant, "read", "write", 1) + limit, 0},
+			{grant + limit + other, other, 0},
+			{grant, `key_prefix "a/public/" { policy = "read" }`, 0},
+		} {
+			put(test.from, "--allow-wider").wantResult(t, 0)
+			if r := put(test.to); r.status != test.status || strings.Contains(r.err, "--allow-wider") != (test.status == 1) {
+				t.Errorf("%+v: %+v", test, r)
+			}
+		}
+		cli(t, "", "acl", "token", "update", "anonymous", "--policy=edited").wantResult(t, 0)
+		put(`key_prefix "a/public/" { policy = "read" } `+other).wantResult(t, 1, "without a token")
+	})
+	t.Run("another auth method's file", func(t *testing.T) {
+		public, _, _ := ed25519.GenerateKey(nil)
+		der, _ := x509.MarshalPKIXPublicKey(public)
+		write := func(args, fields string) cliResult {
+			config := fmt.Sprintf(`{"JWTValidationPubKeys": [%q], "JWTSupportedAlgs": ["EdDSA"], %s}`, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), fields)
+			return cli(t, config, strings.Fields("acl auth-method "+args+" ci -")...)
+		}
+		write("create", `"BoundIssuer": "ci", "BoundAudiences": ["prod"]`).wantResult(t, 0)
+		write("update", `"BoundAudiences": ["prod"]`).wantResult(t, 1, "BoundIssuer")
+		write("update", `"BoundIssuer": "ci", "BoundAudiences": ["test"]`).wantResult(t, 1, "BoundAudiences")
+		write("update", `"BoundIssuer": "ci", "BoundAudiences": ["prod", "new"]`).wantResult(t, 0)
+		write("update --allow-wider", `"BoundAudiences": ["test"]`).wantResult(t, 0)
+	})
+	t.Run("an unchanged mode", func(t *testing.T) {
+		cli(t, "", "acl", "mode", "deny", "--yes").wantResult(t, 0)
+		cli(t, "", "acl", "mode", "deny").wantResult(t, 0)
+		cli(t, "", "acl", "mode", "off").wantResult(t, 1, "--yes")
+	})
+	t.Run("a backup that was encrypted", func(t *testing.T) {
+		set := func(name string, flags ...string) cliResult {
+			return cli(t, "", append([]string{"backup", "set", "--wait=0", "--to", filepath.Join(filepath.Dir(l.cfg.DataDir), name)}, flags...)...)
+		}
+		off := func() { cli(t, "", "backup", "off", "--yes").wantResult(t, 0) }
+		set("first", "--recipient", strings.TrimSpace(cli(t, "", "journal", "keygen", filepath.Join(t.TempDir(), "key")).out)).wantResult(t, 0)
+		off()
+		off()
+		set("second").wantResult(t, 1, "was encrypted", "--override")
+		set("second", "--override").wantResult(t, 0)
+		set("third").wantResult(t, 0)
+		off()
+		set("fourth").wantResult(t, 0)
+		off()
+	})
+	t.Run("a list as one prefix", func(t *testing.T) {
+		for _, args := range []string{"sites set depot --prefix", "sites set depot --write-prefix", "quota set --keys=1", "acl token create --read-prefix", "backup require"} {
+			cli(t, "", append(strings.Fields(args), "a/,b/")...).wantResult(t, 1, "contains a comma")
+		}
 	})
 	t.Run("management without a token", func(t *testing.T) {
 		t.Setenv(cliutil.StrictVariable, "")

@@ -35,6 +35,9 @@ func (f *grantFlags) add(cmd *cobra.Command) {
 func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string) (all []client.Policy, err error) {
 	for i, access := range []string{"read", "write"} {
 		for _, prefix := range [][]string{f.read, f.write}[i] {
+			if err := checkSinglePrefix(cmd, prefix); err != nil {
+				return nil, err
+			}
 			switch {
 			case prefix == "/":
 				return nil, problem.New(`to grant access to all keys, attach a policy with a key_prefix "" rule`, "--%s-prefix cannot be the whole store", access)
@@ -61,6 +64,14 @@ func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string)
 		all = append(all, generatedPolicy("sessions", "session_prefix", "", "write"))
 	}
 	return all, nil
+}
+
+// checkSinglePrefix objects to a prefix such as "a/,b/", which was probably meant as a list.
+func checkSinglePrefix(cmd *cobra.Command, prefix string) error {
+	if !strings.Contains(prefix, "/,") {
+		return nil
+	}
+	return cliutil.Guard(cmd, "yes", fmt.Sprintf("%q is one prefix that contains a comma", prefix), "give each prefix separately")
 }
 
 // checkGrantedPrefix warns of granting a prefix such as "app". That is an error in strict mode if there

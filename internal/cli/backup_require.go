@@ -46,6 +46,9 @@ status" lists the prefixes.`,
 			}
 			return conn.Line(cmd, command.JournalRequirement{Prefix: prefix}, "removed the requirement of %q", prefix)
 		}
+		if err := checkSinglePrefix(cmd, prefix); err != nil {
+			return err
+		}
 		b, err := c.Backup(ctx)
 		if err != nil {
 			return err

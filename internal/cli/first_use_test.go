@@ -99,7 +99,7 @@ func TestCLI_ExplainsCommonMistakes(t *testing.T) {
 	if r := cli(t, "", "acl", "token", "create"); r.status != 0 || r.err != "" {
 		t.Errorf("acl token create must print no reminder to a script: %+v", r)
 	}
-	if r := cli(t, "", "sites", "set", "hme", "--read-only"); r.status != 0 || r.err != "warning: no site is named hme; did you mean home?\n" {
+	if r := cli(t, "", "sites", "set", "hme", "--read-only"); r.status != 0 || r.err != "warning: no site is named hme; did you mean home? If not, confirm with --yes\n" {
 		t.Errorf("sites set: %+v", r)
 	}
 	c, err := client.New(client.Config{Addresses: []string{l.cfg.HTTP}, Token: management})

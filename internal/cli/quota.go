@@ -66,6 +66,9 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 		if err != nil {
 			return err
 		}
+		if err := checkSinglePrefix(cmd, prefix); err != nil {
+			return err
+		}
 		if err := checkPlaceholderSupport(cmd.Context(), c, prefix); err != nil {
 			return err
 		}

@@ -73,7 +73,7 @@ a terminal. Labels can be changed only through a member at the home site.`,
 	cmd.Flags().BoolVar(&change.AllowNarrower, "allow-narrower", false, "accept that the edges of a site then stop serving some of their keys")
 	cmd.Flags().BoolVar(&change.AllowEmpty, "allow-empty", false, allowEmptyHelp)
 	cmd.Flags().BoolVar(&change.AllowTokenLoss, "allow-token-loss", false, "accept that a site then rejects the tokens that are bound to its old labels")
-	cmd.Flags().Bool("yes", false, "accept that none of the sites has a label that --remove names")
+	cmd.Flags().Bool("yes", false, "accept a site name that looks mistyped, and that none of the sites has a label that --remove names")
 	return cmd
 }
 
@@ -109,7 +109,9 @@ func selectSites(cmd *cobra.Command, sites []listedSite, list string) (names []s
 		case len(names) > found:
 		case command.IsSiteName(selector):
 			names = append(names, selector)
-			fmt.Fprintln(cmd.ErrOrStderr(), unknownSiteWarning(selector, sites, "the labels will apply when such a site joins"))
+			if err := checkSiteName(cmd, selector, sites, "the labels will apply when such a site joins"); err != nil {
+				return nil, err
+			}
 		default:
 			return nil, problem.New("holdfast sites lists the sites and their labels", "no site matches %q", selector)
 		}

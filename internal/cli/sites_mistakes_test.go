@@ -102,6 +102,9 @@ func TestSitesSet_GuardsSitesThatHaveNotJoined(t *testing.T) {
 	wantParts(t, run("set frozen=yes --read-only"), 0, "frozen=yes holds only config/, shops/{site}/; read-only")
 	wantParts(t, run("set frozen=yes --read-only --replace --allow-wider"), 0, "frozen=yes holds all keys; read-only")
 	wantParts(t, run("set depot-* --prefix config/"), 0, "!warning")
+	wantParts(t, run("set plant-* --read-only"), 0, "edges hold no keys; read-only")
+	wantParts(t, run("set plant-1 --no-keys=false"), 1, "--allow-wider")
+	wantParts(t, run("set plant-1 --no-keys=false --allow-wider"), 0, "plant-1 holds all keys; read-only")
 	run("label shop-1 a=b")
 	wantParts(t, run("label shop-22 a=b"), 0, "when such a site joins", "!did you mean")
 	wantParts(t, run("label shpo-1 a=b"), 0, "did you mean shop-1")
@@ -120,5 +123,18 @@ func TestConfirmNarrowing_NeedsAllowEmptyOnlyForAnEmptiedSite(t *testing.T) {
 		if err := confirmNarrowing(cmd, plan, siteConsent{narrower: true}); (err != nil) != empty {
 			t.Errorf("empty %v with --allow-narrower: %v", empty, err)
 		}
+	}
+}
+
+func TestSites_RejectAMisspelledNameInStrictMode(t *testing.T) {
+	startBootstrapped(t)
+	t.Setenv("HOLDFAST_STRICT", "1")
+	run := func(args string) cliResult { return cli(t, "", strings.Fields("sites "+args)...) }
+	run("label shop-1 a=b")
+	wantParts(t, run("set shpo-1 --read-only"), 1, "did you mean shop-1", "--yes")
+	wantParts(t, run("label shpo-1 a=b"), 1, "did you mean shop-1", "--yes")
+	wantParts(t, run("policies"), 0, "!shpo-1")
+	for _, args := range []string{"shop-2", "shpo-1 --yes", "shpo-1"} {
+		wantParts(t, run("set --read-only "+args), 0)
 	}
 }

@@ -86,12 +86,14 @@ warns and continues, but needs --allow-empty if their policy would have --no-key
 			if err != nil {
 				return err
 			}
+			if err := checkPolicyName(cmd, c, policy.Site); err != nil {
+				return err
+			}
 			if err := changeSitePolicy(cmd, &conn, c, policy.Site, change, allow); err != nil {
 				return err
 			}
-			warnOfPrefixes(cmd, "--prefix", policy.Prefixes)
-			warnOfPrefixes(cmd, "--write-prefix", policy.WritePrefixes)
-			return printSitePolicies(cmd, &conn, c, policy.Site)
+			warnOfPrefixes(cmd, slices.Concat(policy.Prefixes, policy.WritePrefixes))
+			return printSitePolicies(cmd, &conn, c)
 		},
 	}
 	conn.Add(cmd)
@@ -104,7 +106,7 @@ warns and continues, but needs --allow-empty if their policy would have --no-key
 	cmd.Flags().BoolVar(&replace, "replace", false, "clear the parts of the policy that the other flags do not name")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
 	allow.addFlags(cmd)
-	cmd.Flags().Bool("yes", false, "accept that the change does not reach sites with a more specific policy")
+	cmd.Flags().Bool("yes", false, "accept a name or prefix that looks mistyped, and that the change does not reach sites with a more specific policy")
 	return cmd
 }
 
@@ -129,6 +131,9 @@ func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolic
 		if _, err := command.CheckPlaceholders(prefix); err != nil {
 			return err
 		}
+		if err := checkSinglePrefix(cmd, prefix); err != nil {
+			return err
+		}
 		if command.MatchesLongerSites(prefix) && !allowWider {
 			return problem.New(fmt.Sprintf("write %q, or give --allow-wider if that is intended", prefix+"/"), overlappingPrefix, prefix)
 		}
@@ -144,16 +149,13 @@ func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolic
 // overlappingPrefix is the format of the message about a prefix for which command.MatchesLongerSites is true.
 const overlappingPrefix = "the prefix %q also gives a site the keys of the sites whose names begin with its own"
 
-// warnOfPrefixes warns of the values of a flag that are valid but probably mistaken.
-func warnOfPrefixes(cmd *cobra.Command, flag string, prefixes []string) {
+// warnOfPrefixes warns of the prefixes that are valid but probably mistaken.
+func warnOfPrefixes(cmd *cobra.Command, prefixes []string) {
 	for _, prefix := range prefixes {
 		if _, err := command.CheckPlaceholders(prefix); err != nil {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v\n", err)
 		} else if command.MatchesLongerSites(prefix) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+overlappingPrefix+"; end it with a slash\n", prefix)
-		}
-		if strings.Contains(prefix, "/,") {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %q is one prefix that contains a comma; repeat %s to give several\n", prefix, flag)
 		}
 	}
 }
@@ -307,23 +309,45 @@ func changeSitePolicyAtOlderNode(cmd *cobra.Command, c *client.Client, before co
 	return p, meta, err
 }
 
-// unknownSiteWarning returns a warning if a selector is a name, but not that of one of the sites. The
-// warning ends with outcome, unless a site has a similar name.
-func unknownSiteWarning(name string, sites []listedSite, outcome string) string {
+// checkPolicyName calls checkSiteName for the name of a new policy.
+func checkPolicyName(cmd *cobra.Command, c *client.Client, name string) error {
 	if !command.IsSiteName(name) {
-		return ""
+		return nil
 	}
+	all, _, err := c.SitePolicies(cmd.Context())
+	if err != nil {
+		return err
+	}
+	sites, _, err := allSites(cmd, c)
+	if err != nil || slices.ContainsFunc(sites, func(s listedSite) bool { return s.Name == name }) {
+		return err
+	}
+	if all.Named(name) != nil {
+		sites = nil // the spelling has been accepted before
+	}
+	return checkSiteName(cmd, name, sites, "the policy will apply when such a site joins")
+}
+
+// checkSiteName warns that none of the sites has a name, and of the outcome. If a site has a similar name,
+// the change probably misses that site, so it needs a confirmation.
+func checkSiteName(cmd *cobra.Command, name string, sites []listedSite, outcome string) error {
+	if suggestion := suggestSite(name, sites); suggestion != "" {
+		return cliutil.Guard(cmd, "yes", "no site is named "+name, suggestion)
+	}
+	cliutil.Warner(cmd)("no site is named " + name + "; " + outcome)
+	return nil
+}
+
+// suggestSite returns a question that suggests a site with a similar name, or "".
+func suggestSite(name string, sites []listedSite) string {
 	stem := func(site string) string { return strings.TrimRight(site, "0123456789") }
 	var known []string
 	for _, site := range sites {
-		if site.Name == name {
-			return ""
-		}
 		if stem(site.Name) != stem(name) { // another number is another site, not a misspelling
 			known = append(known, site.Name)
 		}
 	}
-	return fmt.Sprintf("warning: no site is named %s; %s", name, cliutil.DidYouMean(name, known, "", outcome))
+	return cliutil.DidYouMean(name, known, "", "")
 }
 
 func newSitesUnset() *cobra.Command {
@@ -349,7 +373,7 @@ asks. Without a terminal, it needs --allow-wider. See also holdfast sites set.`,
 			if err := changeSitePolicy(cmd, &conn, c, args[0], nil, allow); err != nil {
 				return err
 			}
-			return printSitePolicies(cmd, &conn, c, "")
+			return printSitePolicies(cmd, &conn, c)
 		},
 	}
 	conn.Add(cmd)
@@ -365,7 +389,7 @@ func newSitesPolicies() *cobra.Command {
 		Example: `  holdfast sites policies`,
 	}
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
-		return printSitePolicies(cmd, conn, c, "")
+		return printSitePolicies(cmd, conn, c)
 	})
 }
 
@@ -387,9 +411,8 @@ func sitesWithPolicies(cmd *cobra.Command, c *client.Client) ([]listedSite, erro
 	return sites, nil
 }
 
-// printSitePolicies prints the policies with their sites. It warns if justSet, the name of a policy
-// that was just set, is not that of a site.
-func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, justSet string) error {
+// printSitePolicies prints the policies with their sites.
+func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client) error {
 	all, _, err := c.SitePolicies(cmd.Context(), client.Stale())
 	if err != nil {
 		return err
@@ -397,9 +420,6 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client,
 	sites, err := sitesWithPolicies(cmd, c)
 	if err != nil {
 		return err
-	}
-	if warning := unknownSiteWarning(justSet, sites, "the policy will apply when such a site joins"); justSet != "" && warning != "" {
-		fmt.Fprintln(cmd.ErrOrStderr(), warning)
 	}
 	if len(all) == 0 {
 		return conn.Line(cmd, all, "no site policies: every site may write everything")

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -62,7 +63,7 @@ func warnOfUnmatchedSites(cmd *cobra.Command, c *client.Client, selectors []stri
 		switch {
 		case slices.ContainsFunc(sites, func(s listedSite) bool { return command.SelectsSite(selector, s.Name, s.Labels) }):
 		case command.IsSiteName(selector):
-			fmt.Fprintln(w, unknownSiteWarning(selector, sites, outcome))
+			fmt.Fprintf(w, "warning: no site is named %s; %s\n", selector, cmp.Or(suggestSite(selector, sites), outcome))
 		default:
 			fmt.Fprintf(w, "warning: no site matches %q yet; holdfast sites lists the sites and their labels\n", selector)
 		}
