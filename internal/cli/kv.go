@@ -333,7 +333,7 @@ flags, the command warns, and asks in a terminal.`,
 	waits.add(cmd)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
 	cmd.Flags().Bool("allow-empty", false, "accept an empty value although it erases the stored one, or an empty segment in KEY")
-	cmd.Flags().Bool("force", false, "confirm removing the TTL or the flags that the key has")
+	cmd.Flags().Bool("force", false, "confirm removing the TTL or the flags that the key has, or giving a TTL to a permanent key")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
 	cmd.Flags().Var(&ttl, "ttl", "time after which the key expires, such as 60s or 7d (default: never)")
 	return cmd

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,17 +17,26 @@ import (
 // lostAttributes collects the keys from which a command removes an attribute that its user has not mentioned.
 type lostAttributes struct {
 	ttls, flags []string
+	permanent   []string // keys that get their first TTL
 	// otherTTLs are the keys that get a different TTL from a copy, and held are the locked keys that it overwrites.
 	otherTTLs, held []string
 }
 
 // add records the write of next over old.
 func (l *lostAttributes) add(old *command.Record, next command.Content) {
+	l.addTTL(old, next.TTL)
 	if old.TTL != 0 && next.TTL == 0 {
 		l.ttls = append(l.ttls, old.Key)
 	}
 	if isClientFlags(old.Flags) && !isClientFlags(next.Flags) {
 		l.flags = append(l.flags, old.Key)
+	}
+}
+
+// addTTL records a write that gives old a TTL, unless ttl is 0.
+func (l *lostAttributes) addTTL(old *command.Record, ttl time.Duration) {
+	if old.ModifyRevision != 0 && old.TTL == 0 && ttl != 0 {
+		l.permanent = append(l.permanent, old.Key)
 	}
 }
 
@@ -66,6 +76,9 @@ func (l *lostAttributes) guard(cmd *cobra.Command, flag, advice string) error {
 	var losses []string
 	if len(l.ttls) > 0 {
 		losses = append(losses, "these keys lose their TTL, and will no longer expire: "+cliutil.Some(l.ttls, namesShown))
+	}
+	if len(l.permanent) > 0 {
+		losses = append(losses, "these keys are permanent, and will be deleted when the new TTL expires: "+cliutil.Some(l.permanent, namesShown))
 	}
 	if len(l.otherTTLs) > 0 {
 		losses = append(losses, "these keys get the source's TTL, which changes when they expire: "+cliutil.Some(l.otherTTLs, namesShown))
@@ -115,7 +128,22 @@ func checkPut(cmd *cobra.Command, c *client.Client, key string, next command.Con
 	if lost.add(&old, next); cmd.Flags().Changed("flags") {
 		lost.flags = nil
 	}
-	return lost.guard(cmd, "force", "repeat the key's --ttl and --flags")
+	return lost.guard(cmd, "force", "repeat the key's --ttl and --flags as they are")
+}
+
+// checkAddedTTL requires --force if kv renew or kv incr makes a permanent key expire.
+func checkAddedTTL(cmd *cobra.Command, c *client.Client, key string, ttl ttlFlag) error {
+	if ttl == 0 || allSet(cmd, "force") {
+		return nil
+	}
+	var lost lostAttributes
+	if err := checkExpiringLock(cmd, c, key, func(r command.Record) bool {
+		lost.addTTL(&r, time.Duration(ttl))
+		return r.Session != "" && r.TTL == 0
+	}); err != nil {
+		return err
+	}
+	return lost.guard(cmd, "force", "check the name of the key")
 }
 
 // checkCopiedTTLs requires --force if kv cp or kv mv overwrites a key with one that has another TTL.

@@ -44,6 +44,8 @@ func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
 			held = append(held, op.Key)
 		case op.Verb == command.VerbSet, op.Verb == command.VerbCAS && op.Index >= old.ModifyRevision:
 			lost.add(&old, command.Content{Flags: op.Flags, TTL: op.TTL})
+		case op.Verb.Writes() && op.Verb != command.VerbCAS:
+			lost.addTTL(&old, op.TTL)
 		}
 	}
 	// A transaction that names the session of a key comes from its holder.
@@ -53,7 +55,7 @@ func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
 	if err := guardHeldKeys(cmd, "", held...); err != nil {
 		return err
 	}
-	return lost.guard(cmd, "force", "repeat TTL and Flags in their operations")
+	return lost.guard(cmd, "force", "repeat their current TTL and Flags in the operations")
 }
 
 func checksSession(v command.Verb) bool {
