@@ -58,6 +58,7 @@ next base snapshot replaces all keys.`,
 				return incomplete
 			}
 			warnIfEndUnknown(cmd, r)
+			cliutil.ProtectOutput(cmd)
 			return cmp.Or(cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 				return printJournal(cmd.Context(), r, prefix, from, to, func(ch client.Change, ephemeral bool) error { return printChange(w, ch, ephemeral, asJSON) })
 			}), r.Err(), incomplete)
