@@ -9,6 +9,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -81,8 +82,20 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 	lists := f.dryRun || action != "" && cliutil.MustConfirm(cmd, f.yes)
 	// A warning alone is not worth the wait for a script that has asked not to wait.
 	if lists || f.checksSessions(cmd, spec) || overwrites && (!f.force || f.file.needsPreview(cmd)) && (!f.detach || cliutil.Strict()) {
-		if err := f.runPreview(cmd, spec, lists, preview); err != nil || f.dryRun {
+		var found command.JobCounts
+		began := time.Now()
+		if err := f.runPreview(cmd, spec, lists, func(r *jobReport) error {
+			err := preview(r)
+			found = r.counts
+			return err
+		}); err != nil || f.dryRun {
 			return false, err
+		}
+		// If all keys are equal, there is nothing to confirm. The job does not run, because it could destroy a later write.
+		allEqual := found.Equal > 0 && found.Unsettled()+found.Skipped == 0
+		if allEqual && lists && overwrites && spec.Kind == command.JobSend && spec.ID == "" && !f.detach {
+			done := command.JobProgress{State: command.JobDone, Counts: found, Seconds: time.Since(began).Seconds()}
+			return false, newJobReport(cmd, &f.conn, spec, f.quiet).summary(command.Job{JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done})
 		}
 	}
 	err = cliutil.Confirm(cmd, !lists, action)
