@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -31,6 +32,13 @@ func checkEmptyPrefix(cmd *cobra.Command, implied bool) error {
 		return cliutil.Guard(cmd, "all", "the prefix is empty, which means the whole store", "check for an unset shell variable")
 	}
 	return nil
+}
+
+// warnOfEmptySource reports a prefix without keys, which may be mistyped.
+func warnOfEmptySource(cmd *cobra.Command, prefix string) {
+	if prefix != "" {
+		cliutil.Warner(cmd)(fmt.Sprintf("found no key that begins with %q; check the prefix", prefix))
+	}
 }
 
 // checkJobSlashes requires --all if a job copies or deletes the keys of a prefix that lacks its slash.
@@ -161,23 +169,24 @@ func (p pruneTally) guard(cmd *cobra.Command, spec *command.JobSpec, equal uint6
 	return nil
 }
 
-// exportExtent estimates the prefix that a key export covers, because the format does not record it.
+// exportExtent estimates the prefix that a key export covers, because its origin may be lost, or the file edited.
 type exportExtent struct {
 	path   string
 	prefix string // the prefix that was read from the file
 	// shared is the longest run of whole segments with which all keys continue after prefix.
 	shared  string
 	hasKeys bool
-	// last is the greatest key. unterminated is set for NDJSON, which has no mark at its end.
-	last         string
+	// first and last are the least and the greatest key. unterminated is set for NDJSON, which has no mark at its end.
+	first, last  string
 	unterminated bool
 }
 
 func (e *exportExtent) add(key string) {
 	parent := func(s string) string { return s[:strings.LastIndexByte(s, '/')+1] }
 	if e.last = max(e.last, key); !e.hasKeys {
-		e.shared, e.hasKeys = parent(key), true
+		e.first, e.shared, e.hasKeys = key, parent(key), true
 	}
+	e.first = min(e.first, key)
 	for !strings.HasPrefix(key, e.shared) {
 		e.shared = parent(strings.TrimSuffix(e.shared, "/"))
 	}
@@ -186,18 +195,37 @@ func (e *exportExtent) add(key string) {
 // checkExportExtent requires --allow-empty if a repair would delete keys that its export file may never have covered.
 func (d *directTask) checkExportExtent(ctx context.Context) error {
 	e := &d.export
-	if e.shared == "" || !d.Spec.Prunes() || d.Spec.AllowEmpty {
+	if !e.hasKeys || !d.Spec.Prunes() || d.Spec.AllowEmpty {
 		return nil
 	}
+	// A file to which several exports were appended has the origin of the last one.
+	covered, recorded := strings.CutPrefix(d.flags.file.Prefix, e.prefix)
+	if recorded && strings.HasPrefix(e.first, covered) && strings.HasPrefix(e.last, covered) {
+		if err := d.guardOutside(ctx, covered, true); err != nil {
+			return err
+		}
+	}
+	return d.guardOutside(ctx, e.shared, false)
+}
+
+// guardOutside objects if a target has keys outside covered. If that extent is certain, it also stops a script.
+func (d *directTask) guardOutside(ctx context.Context, covered string, certain bool) error {
+	if covered == "" {
+		return nil
+	}
+	e := &d.export
 	for i, target := range d.To {
-		outside, err := transfer.FirstOutside(ctx, target, e.shared)
+		outside, err := transfer.FirstOutside(ctx, target, covered)
 		if err != nil {
 			return err
 		}
 		if outside == nil {
 			continue
 		}
-		hazard := fmt.Sprintf("%s has only keys that begin with %q, so the repair deletes all others, such as %q", e.path, e.prefix+e.shared, d.Spec.To[i].Prefix+outside.Key)
+		hazard := fmt.Sprintf("%s has only keys that begin with %q, so the repair deletes all others, such as %q", e.path, e.prefix+covered, d.Spec.To[i].Prefix+outside.Key)
+		if certain && !d.flags.dryRun {
+			return problem.New("limit the repair to that prefix, or confirm with --allow-empty", "%s", hazard)
+		}
 		if err := cliutil.Guard(d.report.cmd, "allow-empty", hazard, "limit the repair to that prefix"); err != nil {
 			return err
 		}

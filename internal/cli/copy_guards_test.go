@@ -39,6 +39,9 @@ func TestRepair_NoticesAnExportOfOnePrefix(t *testing.T) {
 	wantOnStderr(t, 1, `such as "other"`, "compare", part, "here", "--repair", "a-to-b", "--yes")
 	succeed(t, "compare", part, "here", "--prefix", "app/", "--repair", "a-to-b", "--yes")
 	t.Setenv(cliutil.StrictVariable, "")
+	// A copy has no recorded prefix, so its keys only suggest one.
+	part += ".copy"
+	editFile(t, part, succeed(t, "kv", "export", "app/").out)
 	wantOnStderr(t, 0, `only keys that begin with "app/"`, "import", "--from", part, "--mode", "repair")
 }
 

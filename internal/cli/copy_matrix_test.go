@@ -34,7 +34,7 @@ func copyMatrix() map[string]copyRow {
 
 		neverDeletes = copyCell{reason: "it deletes no key that the source lacks"}
 		oneCluster   = copyCell{reason: "the source and the target are the same cluster"}
-		plainFiles   = copyCell{reason: "configuration files are meant for any cluster, and have no ACL mode or TTL"}
+		plainFiles   = copyCell{reason: "configuration files may update any cluster, and have no TTL"}
 		named        = copyCell{reason: "the command line names the other cluster"}
 		exact        = copyCell{reason: "the user asks for the exact state of the source, which includes its TTLs"}
 		ownCluster   = copyCell{reason: "it needs --allow-foreign for any other cluster, even an empty one"}
@@ -43,8 +43,8 @@ func copyMatrix() map[string]copyRow {
 		"kv import @.json": {neverDeletes, foreign, wider, force, force, force, empty},
 		"kv cp --recurse --overwrite --yes src/@/ @/":               {denied, oneCluster, oneCluster, force, force, locked, neverDeletes},
 		"kv mv --recurse --overwrite --yes src/@/ @/":               {denied, oneCluster, oneCluster, force, force, locked, neverDeletes},
-		"kv load --prune --yes @.yaml @/":                           {force, plainFiles, plainFiles, plainFiles, force, locked, {says: "add --allow-empty"}},
-		"kv sync --prune --yes @ @/":                                {force, plainFiles, plainFiles, plainFiles, force, locked, {says: "add --allow-empty"}},
+		"kv load --prune --yes @.yaml @/":                           {force, plainFiles, wider, plainFiles, force, locked, {says: "add --allow-empty"}},
+		"kv sync --prune --yes @ @/":                                {force, plainFiles, wider, plainFiles, force, locked, {says: "add --allow-empty"}},
 		"send src/@/ --to TARGET/@/ --mode overwrite --yes":         {denied, named, wider, force, force, force, neverDeletes},
 		"send src/@/ --to TARGET/@/ --mode repair --yes":            {denied, named, wider, exact, exact, force, empty},
 		"send @/ --file @.json --to here --mode overwrite --yes":    {neverDeletes, foreign, wider, force, force, force, neverDeletes},
@@ -108,7 +108,9 @@ func newCopyFixture(t *testing.T) (f copyFixture) {
 	for _, key := range []string{"wider/k", "partial/a", "partial/k"} {
 		succeedLines(t, "kv put "+key+" 1", "kv put src/"+key+" 1")
 	}
-	succeedLines(t, "kv export wider/ -o wider.json", "snapshot save protected.snap", "restore --from protected.snap --prefix wider/ -o wider.snap")
+	redirectLine(t, "kv export wider/", "wider.json")
+	redirectLine(t, "kv render wider/", "wider.yaml")
+	succeedLines(t, "kv pull wider/ wider", "snapshot save protected.snap", "restore --from protected.snap --prefix wider/ -o wider.snap")
 	succeedLines(t, "kv pull partial/ partial --partial --token "+f.team, "kv render partial/ -o partial.yaml --partial --token "+f.team)
 	// This copy has no extended attributes.
 	if err := os.WriteFile("partial.json", []byte(succeedLines(t, "kv export partial/ --partial --token "+f.team)), 0o600); err != nil {
@@ -132,7 +134,7 @@ func (f copyFixture) prepare(t *testing.T, line, hazard string) string {
 	reset := map[string][]string{
 		"wider":   {"kv delete --recurse --yes wider/"},
 		"addttl":  {"kv put src/addttl/k 1 --ttl 1h"},
-		"dropttl": {"kv put src/dropttl/k 1", "kv put dropttl/k old --ttl 1h"},
+		"dropttl": {"kv put src/dropttl/k 1", "kv put --force dropttl/k old --ttl 1h"},
 		"held":    {"kv put src/held/k 1"},
 	}
 	succeedLines(t, "kv put --force "+hazard+"/k old")
@@ -144,6 +146,8 @@ func (f copyFixture) prepare(t *testing.T, line, hazard string) string {
 		source, line = f.protected, line+" --from-token "+token
 	case strings.Contains(line, "src/"):
 		line += " --http-addr " + f.protected + " --token " + token
+	case hazard == "partial" && strings.Contains(line, "--prune"):
+		line += " --allow-wider"
 	}
 	return strings.NewReplacer("@", hazard, "SOURCE", source, "TARGET", f.target).Replace(line)
 }

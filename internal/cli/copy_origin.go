@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"math"
 	"os"
@@ -17,21 +19,54 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
 // origin describes where copied keys come from. A field is zero if it is unknown. All commands that
 // copy keys between clusters share its checks, and copyMatrix in the tests lists which ones apply.
 type origin struct {
-	cluster string
-	mode    command.ACLMode
-	// partial is set for an export that lacks some of the keys under its prefix.
-	partial bool
+	Cluster  string
+	Mode     command.ACLMode
+	Prefix   string
+	Revision uint64
+	// Partial is set if the source lacks some of the keys under Prefix, and their names are unknown.
+	Partial bool
+	// Filter and Omitted describe the keys that the source is known to lack as of Revision. Omitted holds
+	// checksums of their names, because an attribute has little room. Filter applies only if Directory is set.
+	Directory bool
+	Filter    keydir.Filter
+	Omitted   []uint32
+	// Pruned lists the other places that have been made equal to the source, and so may be pruned again.
+	Pruned []string
+	// Keys is the number of keys in a rendered file.
+	Keys int
 }
+
+// maxOmitted keeps a record within the 4 KiB that ext4 has for all attributes of a file.
+const maxOmitted = 200
+
+// omits reports whether the source is known to lack the key whose name follows Prefix.
+func (o origin) omits(name string) bool {
+	return o.Directory && o.Filter.Skips(name) || slices.Contains(o.Omitted, crc32.ChecksumIEEE([]byte(name)))
+}
+
+// omit records that the source lacks the key whose name follows Prefix.
+func (o *origin) omit(name string) {
+	switch {
+	case o.omits(name):
+	case len(o.Omitted) < maxOmitted:
+		o.Omitted = append(o.Omitted, crc32.ChecksumIEEE([]byte(name)))
+	default:
+		o.Partial = true
+	}
+}
+
+const exposureHelp = "confirm copying protected keys to a store in which they need no token"
 
 // addOriginFlags adds the flags that confirm the hazards of an origin.
 func addOriginFlags(cmd *cobra.Command) {
-	cmd.Flags().Bool("allow-wider", false, "confirm copying protected keys to a store in which they need no token")
+	cmd.Flags().Bool("allow-wider", false, exposureHelp)
 	if name := cmd.Name(); name != "mirror" && name != "export" { // These read no files.
 		addAllowForeign(cmd)
 	}
@@ -39,7 +74,7 @@ func addOriginFlags(cmd *cobra.Command) {
 
 // foreignTo describes the hazard if the target belongs to another cluster, and otherwise returns "".
 func (o origin) foreignTo(target, cluster string) string {
-	from, to := command.ShortID(o.cluster), command.ShortID(cluster)
+	from, to := command.ShortID(o.Cluster), command.ShortID(cluster)
 	if from == "" || to == "" || from == to {
 		return ""
 	}
@@ -48,7 +83,7 @@ func (o origin) foreignTo(target, cluster string) string {
 
 // exposedAt describes the hazard if the target has a weaker ACL mode, and otherwise returns "".
 func (o origin) exposedAt(target string, mode command.ACLMode) string {
-	if !mode.Valid() || o.mode.Compare(mode) <= 0 {
+	if !mode.Valid() || o.Mode.Compare(mode) <= 0 {
 		return ""
 	}
 	return fmt.Sprintf("the source has stricter ACLs than %s, where the copied keys need no token", target)
@@ -72,7 +107,7 @@ func guardForeign(cmd *cobra.Command, hazard, key string) error {
 
 // checkExposure requires --allow-wider if c's cluster has a weaker ACL mode than the origin.
 func (o origin) checkExposure(cmd *cobra.Command, c *client.Client) error {
-	if !o.mode.Enforces() {
+	if !o.Mode.Enforces() {
 		return nil
 	}
 	mode, _, err := c.ACLMode(cmd.Context()) // earlier versions have no mode
@@ -88,9 +123,9 @@ func jobExposure(spec *command.JobSpec, modes []command.ACLMode) string {
 	if spec.Kind == command.JobCompare || len(modes) != 1+len(spec.To) {
 		return ""
 	}
-	source := origin{mode: modes[0]}
+	source := origin{Mode: modes[0]}
 	if spec.From.System != "" && spec.From.Credentials.Token != "" {
-		source.mode = command.ACLAllow
+		source.Mode = command.ACLAllow
 	}
 	for i, e := range spec.To {
 		mode := modes[1+i]
@@ -140,7 +175,7 @@ func (d *directTask) checkOrigin(from transfer.Info, to []transfer.Info) error {
 	for i, e := range d.Spec.To {
 		file.foreign[i] = file.foreignTo(e.String(), to[i].Cluster)
 	}
-	from.ACLMode = from.ACLMode.AtLeast(file.mode)
+	from.ACLMode = from.ACLMode.AtLeast(file.Mode)
 	return guardExposure(d.report.cmd, jobExposure(&d.Spec, transfer.ACLModes(from, to...)))
 }
 
@@ -158,7 +193,7 @@ func (s *fileSource) guard(cmd *cobra.Command, spec *command.JobSpec, tally prun
 				return err
 			}
 		}
-		if s.partial && t.deleted > 0 {
+		if s.Partial && t.deleted > 0 {
 			hazard := fmt.Sprintf("the file is a partial export, so the repair may delete keys that it never covered, such as %q", prefix+t.firstDeleted)
 			if err := cliutil.Guard(cmd, "force", hazard, "use a complete export, or holdfast kv import, which deletes nothing"); err != nil {
 				return err
@@ -180,7 +215,7 @@ func checkImportOrigin(cmd *cobra.Command, c *client.Client, f *os.File, prefix 
 	var hazard, replaced string
 	if err := readForGuard(cmd, "whether the file replaces keys of another cluster", func(ctx context.Context) (err error) {
 		var hasKeys bool
-		if hazard, hasKeys, err = foreignSource(ctx, c, source.cluster, prefix); hazard != "" && hasKeys {
+		if hazard, hasKeys, err = foreignSource(ctx, c, source.Cluster, prefix); hazard != "" && hasKeys {
 			replaced, err = firstReplaced(ctx, c, f, prefix)
 		}
 		return err
@@ -219,4 +254,42 @@ func firstReplaced(ctx context.Context, c *client.Client, f *os.File, prefix str
 		return key, nil
 	}
 	return "", err
+}
+
+// checkExportOrigin requires --force to replace an export of another cluster, or a complete export with a partial one.
+func checkExportOrigin(cmd *cobra.Command, path string, next origin) error {
+	if !fileHasKeys(path) {
+		return nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	var hazard string
+	switch previous := exportOrigin(f); {
+	case next.Partial && !previous.Partial:
+		hazard = fmt.Sprintf("this export omits some keys, but the previous %s is not marked as partial", path)
+	case previous.Cluster == "" || previous.Cluster == next.Cluster:
+		return nil
+	case next.Cluster == "":
+		hazard = fmt.Sprintf("the previous %s is an export of cluster %s, and this node is too old to name its cluster", path, previous.Cluster)
+	default:
+		hazard = fmt.Sprintf("the previous %s is an export of cluster %s, but this is cluster %s", path, previous.Cluster, next.Cluster)
+	}
+	return cliutil.Guard(cmd, "force", hazard, "check the address, the token and the file name")
+}
+
+// checkPulledOrigin requires --force if kv pull --prune makes the changes r in a directory from another cluster or prefix.
+func checkPulledOrigin(cmd *cobra.Command, dir string, next origin, r *keydir.Result) error {
+	var hazard string
+	switch previous, lost := originAt(dir), slices.Concat(r.Deleted, r.Updated); {
+	case len(r.Deleted) > 0 && previous.foreignTo(dir, next.Cluster) != "":
+		hazard = fmt.Sprintf("%s was pulled from cluster %s, but this is cluster %s, which has no key for %s", dir, previous.Cluster, next.Cluster, cliutil.Some(r.Deleted, namesShown))
+	case len(lost) > 0 && previous.Directory && previous.Prefix != next.Prefix:
+		hazard = fmt.Sprintf("%s was pulled from %q, and pulling %q replaces or deletes %s", dir, cmp.Or(previous.Prefix, "/"), cmp.Or(next.Prefix, "/"), cliutil.Some(lost, namesShown))
+	default:
+		return nil
+	}
+	return cliutil.Guard(cmd, "force", hazard, "check the address, the prefix and the directory")
 }

@@ -307,10 +307,10 @@ func TestKVFiles_KeepsFilesThatMayBeNewerThanTheKeys(t *testing.T) {
 				t.Fatal(err)
 			}
 			// The recorded revision shows that the file is newer, although its clock was slow.
-			if unix.Setxattr(t.TempDir(), revisionAttribute, []byte("1"), 0) == nil {
+			if unix.Setxattr(t.TempDir(), originAttribute, []byte("1"), 0) == nil {
 				want(c.a.address, cliutil.ExitUnavailable, 2, "add --stale")
 			}
-			_, _ = unix.Removexattr(file, revisionAttribute), unix.Removexattr(dir, revisionAttribute)
+			_, _ = unix.Removexattr(file, originAttribute), unix.Removexattr(dir, originAttribute)
 			want(c.a.address, 0, 1, "")
 		}
 	}
@@ -381,7 +381,7 @@ func TestKVFiles_KeepAnEmptyFileThatMayBeANewerValue(t *testing.T) {
 }
 
 func TestKVFiles_ReplacesItsOwnFilesWithALaterRevisionWhileCutOff(t *testing.T) {
-	if unix.Setxattr(t.TempDir(), revisionAttribute, []byte("1"), 0) != nil {
+	if unix.Setxattr(t.TempDir(), originAttribute, []byte("1"), 0) != nil {
 		t.Skip("the file system has no extended attributes")
 	}
 	for _, command := range []string{"pull app/ DIR", "render --format env --output DIR/version app/"} {

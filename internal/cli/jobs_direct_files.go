@@ -59,7 +59,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 		d.export = extent
 	}
 	switch {
-	case d.flags.file.partial && d.Spec.Kind == command.JobCompare:
+	case d.flags.file.Partial && d.Spec.Kind == command.JobCompare:
 		cliutil.Warner(cmd)(path + " is a partial export, and says nothing about the keys that it lacks")
 	case partial == nil:
 	case d.Spec.Mode == command.ModeRepair:
@@ -126,7 +126,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 		if err == nil && !info.Covers(names.Prefix) {
 			err = &partialFileError{info.Prefix}
 		}
-		return keyFile{origin: origin{cluster: info.Cluster, mode: info.ACLMode}}, err
+		return keyFile{origin: origin{Cluster: info.Cluster, Mode: info.ACLMode}}, err
 	}
 	names.MayBeOurs = true
 	add = names.Adding(add)

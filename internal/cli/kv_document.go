@@ -46,7 +46,12 @@ holdfast kv sync.`,
 			if name == "-" {
 				name = "standard input"
 			}
-			source, err := readDocument(cmd, args[0], name, format, prefix, number)
+			in, err := cliutil.OpenSource(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			defer func() { _ = in.Close() }()
+			source, err := readDocument(cmd, in, args[0], name, format, prefix, number)
 			if err != nil {
 				return err
 			}
@@ -65,13 +70,8 @@ holdfast kv sync.`,
 // maxDocument is the size of the largest file that kv load reads.
 const maxDocument = 32 << 20
 
-// readDocument returns the contents of the file at path. Messages refer to the file by name.
-func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string, number int) (*planSource, error) {
-	in, err := cliutil.OpenSource(cmd, path)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = in.Close() }()
+// readDocument returns the contents of in, which was opened from path. Messages refer to the file by name.
+func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag, prefix string, number int) (*planSource, error) {
 	format, err := formatOf(formatFlag, path)
 	if err != nil {
 		return nil, err
@@ -94,6 +94,11 @@ func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string, num
 	if err != nil {
 		return nil, problem.New(cliutil.SaveAsUTF8, "%s: %w", name, err)
 	}
+	if kind := cliutil.StrayKind(path, text); kind != "" {
+		if err := cliutil.Guard(cmd, "", name+" looks like "+kind, "check the file name, or store it with holdfast kv put or holdfast kv import"); err != nil {
+			return nil, err
+		}
+	}
 	if selects {
 		if text, err = document.SelectYAML(text, number); err != nil {
 			return nil, err
@@ -107,7 +112,7 @@ func readDocument(cmd *cobra.Command, path, name, formatFlag, prefix string, num
 		return format != document.JSON && len(next) > 0 && len(next) < len(old) && bytes.HasPrefix(old, next) &&
 			bytes.HasSuffix(text, next) && !bytes.HasSuffix(text, []byte("\n"))
 	}
-	return &planSource{name: name, records: records, replaces: true, endsInside: endsInside}, err
+	return &planSource{name: name, file: in.File(), records: records, replaces: true, endsInside: endsInside}, err
 }
 
 // formatOf returns the format that --format names, or else the one that path indicates, if any.
@@ -180,15 +185,18 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 	}
 	return followTarget{
 		path: path,
-		write: func(records []command.Record, _ client.Meta) error {
+		write: func(records []command.Record, _ client.Meta, wrote func(origin)) error {
 			text, err := document.Render(format, records, prefix)
-			if err != nil || output != "-" && fileHolds(output, text) && (mode == 0 || hasMode(output, mode)) {
-				return err
+			if err == nil && (output == "-" || !fileHolds(output, text) || mode != 0 && !hasMode(output, mode)) {
+				err = cliutil.WriteSharedOutput(cmd, output, mode, func(w io.Writer) error {
+					_, err := w.Write(text)
+					return err
+				})
 			}
-			return cliutil.WriteSharedOutput(cmd, output, mode, func(w io.Writer) error {
-				_, err := w.Write(text)
-				return err
-			})
+			if err == nil {
+				wrote(origin{Keys: len(records)})
+			}
+			return err
 		},
 		changes: func(records []command.Record) []fileChange {
 			if output == "-" || isEmptyFile(output) && !allowEmpty {

@@ -3,13 +3,14 @@ package cli
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
+	"errors"
 	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -92,7 +93,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 					if err != nil {
 						return err
 					}
-					return checkExportOrigin(cmd, output, origin{cluster: meta.ClusterID(), partial: incomplete})
+					return checkExportOrigin(cmd, output, origin{Cluster: meta.ClusterID(), Partial: incomplete})
 				})
 			}
 			messages, err := cliutil.WriteOutput(cmd, cmp.Or(output, "-"), write)
@@ -107,12 +108,12 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if !cmd.Flags().Changed("rev") { // only current locks can be listed
 				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
 			}
-			recordExportOrigin(cmd, c, cmp.Or(output, "-"), meta.ClusterID())
+			originRecorder(cmd, c, cmp.Or(output, "-"))(origin{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete})
+			if seen.Records == 0 {
+				warnOfEmptySource(cmd, prefix)
+			}
 			if !toFile {
 				return nil
-			}
-			if seen.Records == 0 && prefix != "" && !conn.JSON {
-				fmt.Fprintf(cmd.ErrOrStderr(), "note: found no key that begins with %q\n", prefix)
 			}
 			report := importReport{Records: seen.Records, Bytes: seen.Bytes, Index: meta.Index, Seconds: p.Elapsed().Seconds()}
 			return conn.LineTo(messages, report, "exported %s (%s) at index %d to %s in %s",
@@ -166,4 +167,27 @@ func writePairs(w io.Writer, lines bool, records func(each func(exportRecord) er
 	}
 	_, err = io.WriteString(w, after)
 	return err
+}
+
+// exportRecord is a record of an export file.
+type exportRecord struct {
+	client.Pair
+	// Partial is origin.Partial. Every record has it, because the format has no header.
+	Partial bool `json:"partial,omitempty"`
+}
+
+// omitsKeys reports whether an export of prefix succeeds only because of --partial or --held.
+func omitsKeys(cmd *cobra.Command, c *client.Client, reads readFlags, prefix string) (bool, error) {
+	if !reads.held && !allSet(cmd, "partial") {
+		return false, nil
+	}
+	reads.held = false
+	opts, err := reads.options(cmd)
+	if err == nil {
+		_, err = c.Export(cmd.Context(), prefix, func(client.Pair) error { return errEnough }, opts...)
+	}
+	if omits := errors.Is(err, command.ErrForbidden) || errors.Is(err, command.ErrOutsideSubset); omits || errors.Is(err, errEnough) {
+		return omits, nil
+	}
+	return false, err
 }

@@ -11,7 +11,7 @@ import (
 
 func needExtendedAttributes(t *testing.T) {
 	t.Helper()
-	if err := unix.Setxattr(t.TempDir(), revisionAttribute, []byte("1"), 0); err != nil {
+	if err := unix.Setxattr(t.TempDir(), originAttribute, []byte("1"), 0); err != nil {
 		t.Skip("the file system has no extended attributes:", err)
 	}
 }
@@ -76,7 +76,7 @@ func TestKVPull_PartialDirectoryDoesNotPruneHiddenKeys(t *testing.T) {
 	wantLine(t, "kv sync --prune --yes d app/", 1, "could not read all keys")
 	wantLine(t, "kv load --prune --yes f.json app/", 1, "could not read all keys")
 	wantLine(t, "kv pull app/ d", 0, "1 created")
-	wantLine(t, "kv put app/extra 1", 0, "")
+	editFile(t, "d/secret", "")
 	wantLine(t, "kv sync --prune --yes d app/", 0, "1 deleted")
 }
 

@@ -75,9 +75,9 @@ func TestWrites_GuardAttributesAndLocks(t *testing.T) {
 		"large": strings.Repeat(`{"key":"other"}`, 11_000) + `{"key":"ttl/k"}`,
 	}))
 	for _, line := range []string{"kv put ttl/k 2", "txn set", "kv sync dir ttl", "kv import large"} {
-		wantNoWarning(t, "kv put ttl/k 1 --ttl 1h", "kv put ttl/k 1 --ttl 2h")
+		wantNoWarning(t, "kv put ttl/k 1 --ttl 1h --force", "kv put ttl/k 1 --ttl 2h")
 		wantGuarded(t, line, "no longer expire")
-		wantNoWarning(t, "kv put ttl/k 1 --ttl 1h", line+" --force")
+		wantNoWarning(t, "kv put ttl/k 1 --ttl 1h --force", line+" --force")
 	}
 	wantNoWarning(t, "kv put f 1 --flags 7", "kv put f 1 --flags 0", "kv put f 1 --flags 7")
 	wantGuarded(t, "kv put f 2", "flags")
@@ -138,9 +138,7 @@ func TestKV_NamesWhatASiteLacks(t *testing.T) {
 
 func TestKVExport_GuardsTheFileOfAnotherCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if recordRevision(".", 1); recordedRevision(".") == 0 {
-		t.Skip("the file system has no extended attributes")
-	}
+	needExtendedAttributes(t)
 	startNodeWithKeys(t, newSingleNode(t), "app/a")
 	wantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f", "kv export app/ -o g")
 	startNodeWithKeys(t, newSingleNode(t), "app/a")

@@ -15,21 +15,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// revisionAttribute is the extended attribute that holds the revision of the keys in a file or directory.
-// Unlike a modification time, it does not depend on the host's clock.
-const revisionAttribute = "user.holdfast.revision"
-
-// recordRevision notes which revision path holds, if its file system has extended attributes.
-func recordRevision(path string, revision uint64) {
-	setFileNote(path, revisionAttribute, strconv.FormatUint(revision, 10))
-}
-
-// recordedRevision returns the revision that recordRevision has noted, or 0.
-func recordedRevision(path string) uint64 {
-	revision, _ := strconv.ParseUint(fileNote(path, revisionAttribute), 10, 64)
-	return revision
-}
-
 // writtenAttribute holds the outputStamp of a file or directory after a write, and the revision that was written.
 const writtenAttribute = "user.holdfast.written"
 
@@ -60,7 +45,7 @@ const fileTimeResolution = 2 * time.Second
 // listing that the leader has confirmed, or returns an error. With --stale it only warns.
 func (f *followFlags) protectNewerFiles(cmd *cobra.Command, l *client.Listing, target followTarget) error {
 	var newer []string
-	behind := max(l.Meta.Index, l.Meta.Applied) < recordedRevision(target.path)
+	behind := max(l.Meta.Index, l.Meta.Applied) < originAt(target.path).Revision
 	for _, c := range target.changes(l.Records) {
 		info, err := os.Stat(c.dated)
 		if err == nil && (info.Mode().IsRegular() || c.dated != c.path) && (behind || !info.ModTime().Add(fileTimeResolution).Before(l.FreshAsOf) && !isEarlierOutput(c.dated, info, l.Meta)) {

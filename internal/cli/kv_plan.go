@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -19,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -48,6 +48,7 @@ type planFlags struct {
 	prune, allowEmpty, yes, force bool
 
 	listedAt uint64 // the revision on which the plan is based
+	origins  []*planOrigin
 }
 
 func (f *planFlags) add(cmd *cobra.Command, source string) {
@@ -60,17 +61,19 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.atomic, "atomic", false, "change nothing unless all changes fit in one transaction")
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values, or an empty segment in PREFIX")
-	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, and allow --prune to delete most or all of the existing keys, or those that a truncated file may have lost")
+	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, or changing keys that pulled or rendered files never held, and allow --prune to delete most or all of the existing keys, or those that a truncated file may have lost")
+	fs.Bool("allow-wider", false, exposureHelp)
 	fs.BoolVar(&f.all, "all", false, allHelp)
 	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
 }
 
 // planSource is the desired state of a prefix.
 type planSource struct {
-	name     string // of the file or directory
-	records  []command.Record
-	skipped  []string
-	excludes []string // the patterns of --exclude
+	name    string // of the file or directory
+	records []command.Record
+	skipped []string
+	filter  keydir.Filter
+	file    *os.File // the document, if it is a regular file
 	// emptyFolders holds the prefixes of the directories that exist, but have no files.
 	emptyFolders map[string]bool
 	// options returns the rules for the plan, given the keys that exist.
@@ -149,7 +152,11 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 		if err := cliutil.Confirm(cmd, !ask, fmt.Sprintf("apply these changes, and delete %s", units.Plural(plan.Count(keysync.Delete), "key"))); err != nil {
 			return err
 		}
-		if report.Index, err = f.apply(cmd, c, prefix, plan, opts); err != nil {
+		report.Index, err = f.apply(cmd, c, prefix, plan, opts)
+		for _, o := range f.origins {
+			o.advance(cmd.Context(), c, source, f.prune && err == nil)
+		}
+		if err != nil {
 			return err
 		}
 		if err := awaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
@@ -175,7 +182,7 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	if err := checkVisible(cmd, prefix, hidden, f.prune); err != nil {
 		return nil, err
 	}
-	if err := checkExcludes(cmd, source.excludes, source.name, prefix, listed); err != nil {
+	if err := checkExcludes(cmd, source.filter.Exclude, source.name, prefix, listed); err != nil {
 		return nil, err
 	}
 	f.listedAt = max(meta.Index, meta.Applied)
@@ -210,8 +217,11 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	if err := checkTruncation(cmd, source, plan); err != nil {
 		return nil, err
 	}
-	if err := checkPartialSource(cmd, prefix, source, plan); err != nil {
-		return nil, err
+	f.origins = planOrigins(source, meta.ClusterID(), prefix, plan)
+	for _, o := range f.origins {
+		if err := o.check(cmd, c); err != nil {
+			return nil, err
+		}
 	}
 	if err := checkAttributes(cmd, plan); err != nil {
 		return nil, err
@@ -249,23 +259,6 @@ func checkTruncation(cmd *cobra.Command, source planSource, plan *keysync.Plan) 
 	hazard := fmt.Sprintf("%s may be truncated, because it ends in the middle of the stored value of %q; loading it deletes %s, such as %q",
 		source.name, plan.Changes[cut].Key, units.Plural(len(deleted), "key"), deleted[0].Key)
 	return cliutil.Guard(cmd, "force", hazard, "check its end")
-}
-
-// checkPartialSource requires --force if the plan deletes a key that ACLs may have kept out of the source.
-func checkPartialSource(cmd *cobra.Command, prefix string, source planSource, plan *keysync.Plan) error {
-	if _, err := os.Stat(source.name); err != nil {
-		return nil // standard input has no notes
-	}
-	for _, c := range plan.Changes {
-		if c.Action != keysync.Delete {
-			continue
-		}
-		if path := partialSource(filepath.Join(source.name, strings.TrimPrefix(c.Key, prefix))); path != "" {
-			hazard := fmt.Sprintf("%s was written with a token that could not read all keys, and this command deletes those that it lacks, such as %q", path, c.Key)
-			return cliutil.Guard(cmd, "force", hazard, "fetch it again with a token that can")
-		}
-	}
-	return nil
 }
 
 // checkAttributes requires --force if the plan removes an attribute that a file cannot express.

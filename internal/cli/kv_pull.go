@@ -42,17 +42,17 @@ func (f *followFlags) add(cmd *cobra.Command, target string) {
 	cmd.Flags().BoolVar(&f.all, "all", false, allHelp)
 	cmd.Flags().Bool("partial", false, "accept a "+target+" that lacks the keys that the token cannot read")
 	cmd.Flags().BoolVar(&f.watch, "watch", false, "keep the "+target+" current until interrupted")
-	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX")
+	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX, or --watch sees most of them disappear")
 }
 
 // followTarget is the file or directory that a command writes keys to.
 type followTarget struct {
 	// path names the file or directory. It is empty if nothing is stored.
-	path   string
-	dryRun bool
+	path string
 	// complete makes the command fail unless the token can read all keys under the prefix.
 	complete bool
-	write    func([]command.Record, client.Meta) error
+	// write calls wrote once it has stored keys, even if it then fails, with the parts of the origin that only it knows.
+	write func(records []command.Record, meta client.Meta, wrote func(origin)) error
 	// changes returns the changes by which write could undo the write of a later revision.
 	changes func([]command.Record) []fileChange
 }
@@ -93,6 +93,8 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	// A node does not tell a client without a token that it has filtered a response.
 	anonymous := !f.conn.Authenticates()
 	var previous []command.Record
+	record := originRecorder(cmd, c, cmp.Or(target.path, "-"))
+	held := 0 // the number of keys in the files, once a watch has written them or found the prefix empty
 	update := func(records []command.Record, meta client.Meta) error {
 		first := !started
 		newlyFiltered := meta.Filtered && !filtered
@@ -127,17 +129,18 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		// A mistyped prefix, or a cluster that was rebuilt and not yet restored, must not wipe the files.
 		empty := !f.allowEmpty && !slices.ContainsFunc(records, func(r command.Record) bool { return r.Key != prefix || r.Flags != 0 })
 		err := problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q", cmp.Or(prefix, "/"))
-		if !empty {
-			err = target.write(records, meta)
+		if empty {
+			held = cmp.Or(held, originAt(target.path).Keys)
+		} else if err = checkShrinkage(cmd, prefix, held, len(records)); err == nil {
+			err = target.write(records, meta, func(o origin) {
+				o.Cluster, o.Prefix, o.Revision, o.Partial = meta.ClusterID(), prefix, meta.Index, o.Partial || partial
+				record(o)
+				recordOutput(target.path, meta)
+			})
 		}
 		switch {
 		case err == nil:
-			written = true
-			if !target.dryRun {
-				recordRevision(target.path, meta.Index)
-				recordOutput(target.path, meta)
-				setFileNote(target.path, hiddenKeysAttribute, strconv.FormatBool(partial))
-			}
+			written, held = true, len(records)
 			warnings.succeeded()
 		case !f.watch || first && !empty:
 			return err
@@ -185,6 +188,14 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		return nil
 	}
 	return err
+}
+
+// checkShrinkage objects if a watch would drop most of its keys at once, as when an emptied prefix starts to fill again.
+func checkShrinkage(cmd *cobra.Command, prefix string, before, now int) error {
+	if before <= 2*now || allSet(cmd, "force") {
+		return nil
+	}
+	return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("the number of keys under %q has fallen from %d to %d, so an update drops most values", cmp.Or(prefix, "/"), before, now), "restore the keys")
 }
 
 // confirmDeleted returns an error unless the keys that are in before but not in now have been deleted.
@@ -262,10 +273,11 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			}
 			return p.run(cmd, p.writer.Prefix, followTarget{
 				path:     p.writer.Dir,
-				dryRun:   p.writer.DryRun,
 				complete: p.writer.Prune,
-				write:    func(records []command.Record, meta client.Meta) error { return p.write(cmd, records, meta) },
-				changes:  p.changes,
+				write: func(records []command.Record, meta client.Meta, wrote func(origin)) error {
+					return p.write(cmd, records, meta, wrote)
+				},
+				changes: p.changes,
 			})
 		},
 	}
@@ -274,7 +286,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 	cmd.Flags().BoolVar(&p.writer.Prune, "prune", false, "delete the files under DIR that have no key")
 	cmd.Flags().BoolVar(&p.writer.DryRun, "dry-run", false, "show the changes without making them")
 	cmd.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt of --prune")
-	cmd.Flags().BoolVar(&p.force, "force", false, "allow --prune to delete most or all of the existing files, or files that were pulled from another cluster")
+	cmd.Flags().BoolVar(&p.force, "force", false, "allow --prune to delete most or all of the existing files, or files that were pulled from another cluster or prefix")
 	cmd.Flags().StringVar(&p.mode, "mode", "", "permissions of all files in octal (default: 0600 for new files, and unchanged for others)")
 	return cmd
 }
@@ -307,7 +319,7 @@ func parseFileMode(text string) (fs.FileMode, error) {
 }
 
 // write updates the directory, and reports what has changed since the last call.
-func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client.Meta) error {
+func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client.Meta, wrote func(origin)) error {
 	if p.last == nil {
 		if err := checkExcludes(cmd, p.writer.Filter.Exclude, p.writer.Dir, p.writer.Prefix, records); err != nil {
 			return err
@@ -323,7 +335,7 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		return err
 	}
 	if !p.writer.DryRun {
-		p.noteOrigin(records, meta.ClusterID())
+		wrote(p.noteFiles(records))
 		noted := map[string]bool{".": true} // run notes the directory itself.
 		for _, name := range slices.Concat(r.Created, r.Updated, r.Deleted) {
 			for ; !noted[name]; name = path.Dir(name) {
@@ -349,16 +361,19 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 	return problem.New("correct the causes above, or skip those names with --exclude", "%s could not be updated", units.Plural(len(r.Failed), "file"))
 }
 
-// noteOrigin records the cluster of the directory, and which of its protected files are only copies of keys.
-func (p *puller) noteOrigin(records []command.Record, cluster string) {
-	if cluster != "" {
-		setFileNote(p.writer.Dir, originAttribute, cluster)
-	}
+// noteFiles records which protected files are only copies of keys, and returns what the directory covers.
+func (p *puller) noteFiles(records []command.Record) origin {
+	o := origin{Directory: true, Filter: p.writer.Filter}
 	for _, r := range records {
-		if name := strings.TrimPrefix(r.Key, p.writer.Prefix); p.writer.Holds(name, r.Value) && cliutil.IsProtected(r.Value) {
+		switch name := strings.TrimPrefix(r.Key, p.writer.Prefix); {
+		case strings.HasSuffix(r.Key, "/") && len(r.Value) == 0: // a directory
+		case !p.writer.Holds(name, r.Value):
+			o.omit(name)
+		case cliutil.IsProtected(r.Value):
 			setFileNote(p.path(name), pulledAttribute, headDigest(p.path(name)))
 		}
 	}
+	return o
 }
 
 // trial returns what the first write of records would do.
@@ -413,14 +428,11 @@ func (p *puller) isPopulated() (found bool) {
 // confirmPrune guards against a mistyped directory, prefix or address before any file is deleted.
 func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record, cluster string) error {
 	r, err := p.trial(records)
-	if err != nil || len(r.Deleted) == 0 {
+	if err != nil {
 		return err
 	}
-	if origin := fileNote(p.writer.Dir, originAttribute); origin != "" && cluster != "" && origin != cluster {
-		hazard := fmt.Sprintf("%s was pulled from cluster %s, but this is cluster %s, which has no key for %s", p.writer.Dir, origin, cluster, cliutil.Some(r.Deleted, namesShown))
-		if err := cliutil.Guard(cmd, "force", hazard, "check the address and the directory"); err != nil {
-			return err
-		}
+	if err := checkPulledOrigin(cmd, p.writer.Dir, origin{Cluster: cluster, Prefix: p.writer.Prefix}, r); err != nil || len(r.Deleted) == 0 {
+		return err
 	}
 	if len(r.Updated)+r.Unchanged == 0 && !p.force && (len(r.Created) > 0 || !p.allowEmpty) {
 		err := problem.New("check the path and the prefix, or add --force", "none of the files in %s has a key under %q, so --prune would delete all %d of them", p.writer.Dir, cmp.Or(p.writer.Prefix, "/"), len(r.Deleted))

@@ -45,7 +45,7 @@ the command prints a warning. After an interruption, run it again.`,
 				return err
 			}
 			return flags.run(cmd, prefix, planSource{
-				name: args[0], records: dir.Records, skipped: dir.Skipped, excludes: filter.Exclude, emptyFolders: emptyFolders(dir),
+				name: args[0], records: dir.Records, skipped: dir.Skipped, filter: filter, emptyFolders: emptyFolders(dir),
 				ignores: func(key string) bool { return dir.Folders[key] || filter.Skips(strings.TrimPrefix(key, prefix)) },
 				options: func([]command.Record) keysync.Options {
 					return keysync.Options{KeepFlags: true, Delete: func(string) bool { return flags.prune }}

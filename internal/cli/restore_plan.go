@@ -90,7 +90,7 @@ func foreignSource(ctx context.Context, c *client.Client, source, prefix string)
 	ctx, cancel := context.WithTimeout(ctx, quickPlanTime)
 	defer cancel()
 	keys, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Limit(1))
-	return origin{cluster: source}.foreignTo(meta.Address, meta.ClusterID()), len(keys) > 0 || meta.Filtered, err
+	return origin{Cluster: source}.foreignTo(meta.Address, meta.ClusterID()), len(keys) > 0 || meta.Filtered, err
 }
 
 // checkSourceCluster requires --allow-foreign to replace existing keys under prefix with those of another

@@ -47,7 +47,7 @@ func checkSource(cmd *cobra.Command, c *client.Client, info *store.SnapshotInfo,
 		return uint64(keys), err
 	})
 	if err == nil && info.Keys > 0 { // The file of a prefix has no settings, so it cannot raise the cluster's ACL mode.
-		err = origin{mode: info.ACLMode}.checkExposure(cmd, c)
+		err = origin{Mode: info.ACLMode}.checkExposure(cmd, c)
 	}
 	if err != nil {
 		return err

@@ -157,7 +157,7 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, c *client.Client, prefix st
 		write := store.Under(&prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
 		var source origin
 		if _, err := r.ReplayMarked(ctx, start, end, nil, func(c *command.Change) error {
-			store.NoteACLMode(&c.Record, &source.mode)
+			store.NoteACLMode(&c.Record, &source.Mode)
 			return write(c)
 		}); err != nil {
 			return err
