@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -81,13 +83,29 @@ func (c *Client) DestroySession(ctx context.Context, id string) (Meta, error) {
 // DestroySessionWith is like [Client.DestroySession], but accepts options such as [Journaled] and
 // [Await].
 func (c *Client) DestroySessionWith(ctx context.Context, id string, opts ...WriteOption) (Meta, error) {
+	return c.endSession(ctx, "/v1/session/destroy/"+id, opts)
+}
+
+// RevokeSession destroys the session of another client, which may still be running. Its locks and semaphores
+// stay unavailable for its TTL plus its lock delay, so that the client can notice. Below protocol version 8,
+// RevokeSession changes nothing and returns [command.ErrCommandLevel].
+func (c *Client) RevokeSession(ctx context.Context, id string, opts ...WriteOption) (Meta, error) {
+	meta, err := c.endSession(ctx, "/v1/session/revoke/"+id, opts)
+	if e, ok := err.(*Error); ok && (e.Code == "unknown_path" || errors.Is(e, command.ErrInvalidCommand)) {
+		err = command.ErrCommandLevel.With("%v", err)
+	}
+	return meta, err
+}
+
+func (c *Client) endSession(ctx context.Context, path string, opts []WriteOption) (Meta, error) {
 	o := write(opts)
 	// The request is idempotent, so it is not marked as a write and fails over like a read.
-	return c.doMeta(ctx, request{method: http.MethodPut, path: "/v1/session/destroy/" + id, query: o.query, wait: o.wait}, new(bool))
+	return c.doMeta(ctx, request{method: http.MethodPut, path: path, query: o.query, wait: o.wait}, new(bool))
 }
 
 // RenewSession restarts the TTL of a session and returns the session. It returns
-// [command.ErrSessionNotFound] if the session has expired or was destroyed.
+// [command.ErrSessionNotFound] if the session has expired or was destroyed, or if it must expire because
+// a recovery may have lost its locks.
 func (c *Client) RenewSession(ctx context.Context, id string) (Session, Meta, error) {
 	return c.oneSession(ctx, renewal(id, ""))
 }
@@ -151,8 +169,10 @@ func (c *Client) renewPeriodically(ctx context.Context, id, key string, ttl time
 			f.succeeded(Meta{}) // The leader has confirmed the renewal, however stale the node is.
 			renewed, next = sent, ttl/3
 			onRenewal(sent)
-		case time.Since(renewed) >= ttl || !isTemporary(err):
+		case !isTemporary(err):
 			return err
+		case time.Since(renewed) >= ttl:
+			return fmt.Errorf("no node could renew its session at the leader within the TTL of %v: %w", ttl, err)
 		default:
 			f.failed(err)
 			next = min(ttl/10, time.Second) - time.Since(sent)

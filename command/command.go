@@ -90,6 +90,7 @@ const (
 	KindSetSessionDeadlines Kind = 25
 	KindAdvanceRevision     Kind = 26
 	KindWithdraw            Kind = 27
+	KindSessionRevoke       Kind = 28
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all

@@ -208,6 +208,8 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = v
 	case KindSessionDestroy:
 		c = &SessionDestroy{ID: body.rest()}
+	case KindSessionRevoke:
+		c = &SessionDestroy{ID: body.rest(), Revoke: true}
 	case KindTxn:
 		if c, err = decodeTxn(&body); err != nil {
 			return nil, nil, err

@@ -34,6 +34,7 @@ var everyCommand = []Command{
 		NodeChecks: []string{"serfHealth"}, ServiceChecks: json.RawMessage(`[{"ID":"c"}]`),
 	}},
 	&SessionDestroy{ID: "s"},
+	&SessionDestroy{ID: "s", Revoke: true},
 	&Lock{Key: "a", Session: "s", Value: []byte("v"), Wait: true},
 	&Lock{Key: "a", Session: "s", Value: []byte{}, Keep: true},
 	&Withdraw{Key: "a", Session: "s", Mode: WithdrawWaiter},

@@ -48,6 +48,11 @@ type LockPause struct {
 	Extension time.Duration `json:",omitempty"`
 	// Provisional is set if the leader may cancel the pause after it has carried all locks over a restore.
 	Provisional bool `json:",omitempty"`
+	// Uncarried is set by a restore, until the leader has carried all locks over it or has set ExpireThrough.
+	Uncarried bool `json:",omitempty"`
+	// ExpireThrough is the last revision before the latest recovery that may have lost locks. It outlasts the
+	// pause; see Expires.
+	ExpireThrough uint64 `json:",omitempty"`
 	// Longest is the longest Session.GiveUpTime with which a lock was lately requested, if that exceeds
 	// MinLockPause. It outlasts the pause and the session, so that later pauses cover unknown holders.
 	Longest time.Duration `json:",omitempty"`
@@ -77,6 +82,13 @@ func (s *Session) GiveUpTime() time.Duration { return s.Lifetime() + s.LockDelay
 
 // Cover lengthens the pause to the time that the client of a session like s needs to give up its locks.
 func (p *LockPause) Cover(s Session) { p.Length = max(p.Length, MinLockPause, s.GiveUpTime()) }
+
+// Expires reports whether s can no longer be renewed. Its client may hold a lock that a recovery has lost, and
+// only a failed renewal makes it stop within the pause. A session without a TTL is exempt, because it would
+// keep its known locks forever once its client has abandoned it.
+func (p *LockPause) Expires(s Session) bool {
+	return s.Lifetime() > 0 && s.CreateRevision <= p.ExpireThrough
+}
 
 // IsIndefinite reports whether a pause of this length lasts until an operator ends it.
 func IsIndefinite(length time.Duration) bool { return length > IndefinitePause/2 }
@@ -149,7 +161,10 @@ func (p *LockPause) Next(now Stamp) LockPause {
 	if p.Until == 0 {
 		left = p.Length
 	}
-	return LockPause{Cluster: p.Cluster, Length: max(left, p.Extension, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys}
+	return LockPause{
+		Cluster: p.Cluster, Length: max(left, p.Extension, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys,
+		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough,
+	}
 }
 
 // End returns the cluster time until which the lock on key is paused.

@@ -1,6 +1,9 @@
 package command
 
-import "strings"
+import (
+	"regexp"
+	"strings"
+)
 
 // SemaphoreSuffix ends the name of the key that lists the holders of a semaphore. In Consul's recipe, each
 // contender locks PREFIX/SESSION, and adds itself to PREFIX/.lock. No session holds that list, but a
@@ -30,4 +33,16 @@ func CheckSemaphoreIdle(v View, key string) error {
 		return ErrKeyLocked.With("%q lists the holders of a semaphore that is in use", key)
 	}
 	return err
+}
+
+// uuidPattern matches the ID of a session.
+var uuidPattern = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
+
+// SessionsIn returns the session IDs in a list of holders, whose format differs between clients.
+func SessionsIn(list []byte) []string { return uuidPattern.FindAllString(string(list), -1) }
+
+// IsContenderKey reports whether key has the form PREFIX/SESSION.
+func IsContenderKey(key string) bool {
+	name := key[strings.LastIndexByte(key, '/')+1:]
+	return name != "" && uuidPattern.FindString(name) == name
 }

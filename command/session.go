@@ -55,11 +55,23 @@ type SessionCreate struct{ Session Session }
 // SessionDestroy atomically removes a session and releases or deletes its keys. Those keys cannot
 // be locked again until the session's LockDelay has passed. Destroying an unknown session succeeds
 // and changes nothing.
-type SessionDestroy struct{ ID string }
+type SessionDestroy struct {
+	ID string
+	// Revoke is set if the session's client may still be running. Its locks and semaphores then stay
+	// unavailable for Session.GiveUpTime, or until it releases them.
+	Revoke bool
+}
 
 // Kind implements Command.
-func (*SessionCreate) Kind() Kind  { return KindSessionCreate }
-func (*SessionDestroy) Kind() Kind { return KindSessionDestroy }
+func (*SessionCreate) Kind() Kind { return KindSessionCreate }
+
+// Kind implements Command.
+func (c *SessionDestroy) Kind() Kind {
+	if c.Revoke {
+		return KindSessionRevoke
+	}
+	return KindSessionDestroy
+}
 
 func (c *SessionCreate) append(b []byte) []byte  { return appendJSON(b, &c.Session) }
 func (c *SessionDestroy) append(b []byte) []byte { return append(b, c.ID...) }
@@ -79,9 +91,16 @@ type LockState struct {
 	Keys map[string]Record
 	// Semaphores holds the unlocked lists of holders of the semaphores that have a contender.
 	Semaphores map[string]Record
-	// Delays holds the end of each lock-delay by key. Some may have passed.
-	Delays map[string]Stamp
+	// Delays holds the lock-delays by key. Some may have passed.
+	Delays map[string]LockDelay
 	Pause  LockPause
+}
+
+// LockDelay describes the lock-delay of a key.
+type LockDelay struct {
+	Until Stamp
+	// AwaitsHolder is set if the key was deleted under its holder, or the holder's session was revoked.
+	AwaitsHolder bool
 }
 
 // EphemeralSession replaces the Session of a past record whose session had [BehaviorDelete], so that a

@@ -160,7 +160,11 @@ func (c *SessionCreate) traits() Traits {
 }
 
 func (c *SessionDestroy) traits() Traits {
-	return Traits{Right: RightEndSession, Growth: GrowsNothing, FromLearner: true, EndsSession: c.ID}
+	t := Traits{Right: RightEndSession, Growth: GrowsNothing, FromLearner: true, EndsSession: c.ID}
+	if c.Revoke {
+		t.Level = LevelFleets
+	}
+	return t
 }
 
 func (*AdvanceRevision) traits() Traits {

@@ -16,6 +16,9 @@ func put(b *store.Batch, c *command.Put) (command.Result, error) {
 		if err != nil || !command.Unchanged(c.Index, modified, exists) {
 			return command.Result{}, err
 		}
+		if no, err := displacesHolder(b, c.Key, c.Value); err != nil || no {
+			return command.Result{}, err
+		}
 		return set(b, c)
 	case command.PutAcquire:
 		return acquire(b, c)
@@ -54,6 +57,8 @@ func erase(b *store.Batch, key string, how deletion) error {
 	session, _, err := b.Holder(key)
 	if err == nil && session != "" {
 		err = protectHolder(b, key, session, how)
+	} else if err == nil {
+		err = protectListedHolders(b, key)
 	}
 	if err != nil {
 		return err

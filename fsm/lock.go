@@ -47,21 +47,26 @@ func setSessionDeadlines(b *store.Batch, c *command.SetSessionDeadlines) error {
 }
 
 // destroySession deletes a session, releases or deletes its keys, and removes it from all queues.
-func destroySession(b *store.Batch, id string) error {
+// revoke is as in command.SessionDestroy.
+func destroySession(b *store.Batch, id string, revoke bool) error {
 	s, ok, err := b.Session(id)
 	if err != nil || !ok {
 		return err
+	}
+	var awaited []byte
+	if revoke {
+		s.LockDelay, awaited = s.GiveUpTime(), []byte(id)
 	}
 	holds, err := keysUnder(b, lockIndexKey(id, ""))
 	if err != nil {
 		return err
 	}
 	for _, h := range holds {
-		if err := revokeLock(b, h[len(lockIndexKey(id, "")):], &s); err != nil {
+		if err := revokeLock(b, h[len(lockIndexKey(id, "")):], &s, awaited); err != nil {
 			return err
 		}
 	}
-	if err := revokeRetained(b, &s); err != nil {
+	if err := revokeRetained(b, &s, awaited); err != nil {
 		return err
 	}
 	if err := leaveQueues(b, id); err != nil {
@@ -77,7 +82,8 @@ func destroySession(b *store.Batch, id string) error {
 // revokeLock takes the lock on key from a session that is being destroyed. The session's client may
 // not have noticed yet, so no other session can acquire the lock until the lock-delay has passed.
 // If the client was never told that it holds the lock, there is no delay and its behavior does not apply.
-func revokeLock(b *store.Batch, key string, s *command.Session) error {
+// awaited is the session whose release ends the delay, or nil.
+func revokeLock(b *store.Batch, key string, s *command.Session, awaited []byte) error {
 	unclaimed, err := isUnclaimed(b, key)
 	if err != nil {
 		return err
@@ -93,7 +99,7 @@ func revokeLock(b *store.Batch, key string, s *command.Session) error {
 	if err != nil || s.LockDelay <= 0 {
 		return err
 	}
-	return putExpiring(b, store.SpaceDelays, key, s.LockDelay, nil)
+	return putExpiring(b, store.SpaceDelays, key, s.LockDelay, awaited)
 }
 
 func acquire(b *store.Batch, c *command.Put) (command.Result, error) {

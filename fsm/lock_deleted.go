@@ -74,6 +74,11 @@ func protectHolder(b *store.Batch, key, holder string, how deletion) error {
 		b.Put(command.Record{Key: retainedName(holder, key), CreateRevision: b.NextRevision()})
 		return b.Set(retainerName(key), []byte(holder), 0)
 	}
+	return awaitHolder(b, key, holder)
+}
+
+// awaitHolder starts a lock-delay that gives holder time to notice a delete.
+func awaitHolder(b *store.Batch, key, holder string) error {
 	s, _, err := b.Session(holder)
 	if err == nil {
 		err = deleteExpired(b, store.SpaceDelays, delaysPurged)
@@ -139,7 +144,7 @@ func releaseDeleted(b *store.Batch, key, session string) error {
 }
 
 // revokeRetained is like revokeLock for all locks that s retains.
-func revokeRetained(b *store.Batch, s *command.Session) error {
+func revokeRetained(b *store.Batch, s *command.Session, awaited []byte) error {
 	if !protectsHolders(b) {
 		return nil
 	}
@@ -149,7 +154,7 @@ func revokeRetained(b *store.Batch, s *command.Session) error {
 	for i := 0; i < len(names) && err == nil; i++ {
 		key := names[i][len(prefix):]
 		if err = releaseDeleted(b, key, s.ID); err == nil && s.LockDelay > 0 {
-			err = putExpiring(b, store.SpaceDelays, key, s.LockDelay, nil)
+			err = putExpiring(b, store.SpaceDelays, key, s.LockDelay, awaited)
 		}
 	}
 	return err

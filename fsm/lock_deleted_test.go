@@ -116,3 +116,17 @@ func TestDeletedLock_IsFreeInTheLogsOfOlderVersions(t *testing.T) {
 		m.wantHolder("b")
 	}
 }
+
+func TestRevokedSession_KeepsWaitersOutForItsTTLAndLockDelay(t *testing.T) {
+	for _, deleted := range []string{"k", "other"} {
+		m := protecting(t)
+		m.must(lockOf("a"))
+		m.must(&command.Delete{Key: deleted})
+		m.do(lockOf("b"))
+		m.must(&command.SessionDestroy{ID: "a", Revoke: true})
+		m.pass(24 * time.Second)
+		m.wantHolder("")
+		m.pass(2 * time.Second)
+		m.wantHolder("b")
+	}
+}

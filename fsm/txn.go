@@ -186,6 +186,11 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 	if what = op.Check(&old, exists); what != "" {
 		return nil, what, nil
 	}
+	if op.Verb == command.VerbCAS {
+		if no, err := displacesHolder(d.b, op.Key, op.Value); err != nil || no {
+			return nil, fmt.Sprintf("failed to set key %q due to lock delay", op.Key), err
+		}
+	}
 	if op.Verb == command.VerbDelete || op.Verb == command.VerbDeleteCAS {
 		if exists {
 			d.keys[op.Key] = nil

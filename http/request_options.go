@@ -83,7 +83,8 @@ func routeOptions() map[string]options {
 		"PUT /v1/txn":        idempotent,
 
 		"PUT /v1/session/create":      idempotent,
-		"PUT /v1/session/destroy/*id": idempotent, // naturally idempotent, as is renew
+		"PUT /v1/session/destroy/*id": idempotent, // naturally idempotent, as are revoke and renew
+		"PUT /v1/session/revoke/*id":  idempotent,
 		"PUT /v1/session/renew/*id":   idempotent,
 
 		"GET /v1/undo/*prefix":     plan,

@@ -47,6 +47,7 @@ var promisesOfRoutes = map[string]string{
 	"DELETE /v1/lock/*key":        "",
 	"PUT /v1/session/create":      waitingWrite + "Idempotency-Key",
 	"PUT /v1/session/destroy/*id": waitingWrite + "~Idempotency-Key",
+	"PUT /v1/session/revoke/*id":  waitingWrite + "~Idempotency-Key",
 	"PUT /v1/session/renew/*id":   "~Idempotency-Key",
 	"GET /v1/session/info/*id":    blockingRead,
 	"GET /v1/session/list":        blockingRead,

@@ -89,6 +89,7 @@ func routes() []route {
 		{method: del, path: "/v1/lock/*key", params: everywhere | set(paramSession, paramKeep), handle: (*Server).deleteLock, rule: ruleData, edge: true},
 		{method: put, path: "/v1/session/create", params: writes, handle: (*Server).createSession, rule: ruleData, edge: true},
 		{method: put, path: "/v1/session/destroy/*id", params: writes, handle: (*Server).destroySession, rule: ruleData, edge: true},
+		{method: put, path: "/v1/session/revoke/*id", params: writes, handle: (*Server).revokeSession, rule: ruleData, edge: true},
 		{method: put, path: "/v1/session/renew/*id", params: everywhere, handle: (*Server).renewSession, rule: ruleData, edge: true},
 		{method: get, path: "/v1/session/info/*id", params: reads, handle: (*Server).getSession, rule: ruleData, edge: true},
 		{method: get, path: "/v1/session/list", params: reads, handle: (*Server).getSessions, rule: ruleData, edge: true},

@@ -188,12 +188,17 @@ func (x *exchange) sessionOf() (string, error) {
 }
 
 // destroySession serves PUT /v1/session/destroy/ID.
-func (s *Server) destroySession(x *exchange) error {
+func (s *Server) destroySession(x *exchange) error { return x.endSession(false) }
+
+// revokeSession serves PUT /v1/session/revoke/ID. It is not a parameter of destroySession, so that an older node rejects it.
+func (s *Server) revokeSession(x *exchange) error { return x.endSession(true) }
+
+func (x *exchange) endSession(revoke bool) error {
 	id, err := x.sessionOf()
 	if err != nil {
 		return err
 	}
-	if _, err := x.propose(&command.SessionDestroy{ID: id}); err != nil {
+	if _, err := x.propose(&command.SessionDestroy{ID: id, Revoke: revoke}); err != nil {
 		return err
 	}
 	return x.replyValue(true)

@@ -84,6 +84,7 @@ func (c *lockCarrier) run() (err error) {
 	if p := c.after.Pause; p.Length > 0 && (err != nil || !p.Provisional) {
 		pause = pause.Next(c.clock.now())
 		pause.Inherit(p)
+		pause.Uncarried = pause.Uncarried || err != nil
 		pause.Length = max(pause.Length, p.Length)
 		pause.Until = c.clock.now() + command.Stamp(pause.Length)
 	}
@@ -169,8 +170,8 @@ func (c *lockCarrier) keepHolders(key string, rec command.Record) error {
 }
 
 // delay continues a lock-delay, by destroying a temporary session that holds the key.
-func (c *lockCarrier) delay(key string, until command.Stamp) error {
-	left := time.Duration(until - c.clock.now())
+func (c *lockCarrier) delay(key string, d command.LockDelay) error {
+	left := time.Duration(d.Until - c.clock.now())
 	if left <= 0 {
 		return nil
 	}
@@ -185,6 +186,10 @@ func (c *lockCarrier) delay(key string, until command.Stamp) error {
 	if rec.ModifyRevision == 0 {
 		s.Behavior = command.BehaviorDelete
 	}
+	end := &command.SessionDestroy{ID: s.ID}
+	if d.AwaitsHolder && command.IsContenderKey(key) { // an ordinary lock-delay would not keep its place in the semaphore
+		end.Revoke, s.LockDelay = true, max(left-s.Lifetime(), 0)
+	}
 	rec.Key, rec.Session = key, s.ID
-	return cmp.Or(c.commit(&command.SessionCreate{Session: s}), c.put(command.PutAcquire, rec), c.commit(&command.SessionDestroy{ID: s.ID}))
+	return cmp.Or(c.commit(&command.SessionCreate{Session: s}), c.put(command.PutAcquire, rec), c.commit(end))
 }

@@ -85,3 +85,22 @@ func TestRestore_AdmitsNoSecondHolderToASemaphoreIfTheLeaderFails(t *testing.T) 
 		c.awaitInSync()
 	})
 }
+
+func TestRestore_KeepsThePlaceOfAHolderWhoseSemaphoreWasDeleted(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		const first, second = "aaaaaaaa-0000-4000-8000-000000000000", "bbbbbbbb-0000-4000-8000-000000000000"
+		m := newCluster(t, nil).leader()
+		do := func(w command.Command, want bool) {
+			if res, err := m.n.Load().Propose(t.Context(), w); err != nil || res.OK != want {
+				t.Fatalf("%+v: %+v, %v", w, res, err)
+			}
+		}
+		do(&command.SessionCreate{Session: command.Session{ID: first, TTL: "1m"}}, true)
+		do(&command.Put{Key: "s/" + first, Mode: command.PutAcquire, Session: first}, true)
+		do(&command.DeleteTree{Prefix: "s/"}, true)
+		if _, err := m.restore(m.archive()); err != nil {
+			t.Fatal(err)
+		}
+		do(&command.Put{Key: "s/.lock", Mode: command.PutCAS, Value: []byte(second)}, false)
+	})
+}

@@ -25,6 +25,7 @@ type sessions struct {
 	gate interface {
 		expireSession(term uint64, id string) error
 		isRestoring() bool
+		checkRenewable(s command.Session) error
 		setSessionDeadlines(ctx context.Context, term uint64, deadlines ...command.SessionDeadline) error
 		submitOwn(c command.Command) error
 	}
@@ -107,6 +108,9 @@ func (ss *sessions) renew(ctx context.Context, id string) (command.Session, erro
 		session, missing := ss.session(id)
 		if missing != nil && (restoring || ss.gate.isRestoring()) {
 			return command.Session{}, command.ErrNotLeader.With("sessions are being carried over a restore")
+		}
+		if missing == nil {
+			missing = ss.gate.checkRenewable(session)
 		}
 		if missing != nil && !errors.Is(missing, command.ErrSessionNotFound) {
 			return command.Session{}, missing

@@ -45,9 +45,12 @@ func (wg *writeGate) startedLockPause(clock *clusterTime) (command.LockPause, er
 }
 
 // maintainLockPause starts or extends a pause that an operator has requested, or that a failed leader has left behind
-// with a restore. It also forgets the TTLs that are no longer in use. It reports whether p has changed.
+// with a restore, whose sessions must then expire. It also forgets the TTLs that are no longer in use.
+// It reports whether p has changed.
 func maintainLockPause(view command.View, p *command.LockPause, now command.Stamp) bool {
 	switch {
+	case p.Uncarried:
+		p.Uncarried, p.ExpireThrough = false, view.Revision()
 	case p.Length > 0 && p.Until == 0:
 		p.Until = now + command.Stamp(p.Length)
 	case p.Extension > 0:
@@ -62,6 +65,21 @@ func maintainLockPause(view command.View, p *command.LockPause, now command.Stam
 		return false
 	}
 	return true
+}
+
+// checkRenewable returns command.ErrSessionNotFound if a recovery may have lost a lock of s.
+func (wg *writeGate) checkRenewable(s command.Session) error {
+	clock := wg.cluster.tenure()
+	if clock == nil { // the entry with the pause may not be applied yet
+		return command.ErrNotLeader
+	}
+	p, err := wg.updateLockPause(func(view command.View, p *command.LockPause) bool {
+		return p.Uncarried && !wg.isRestoring() && maintainLockPause(view, p, clock.now())
+	})
+	if err == nil && p.Expires(s) {
+		return command.ErrSessionNotFound
+	}
+	return err
 }
 
 // recordGiveUpTime calls LockPause.Remember, and gives the journals a moment to store a new maximum. A rebuild

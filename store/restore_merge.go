@@ -358,7 +358,7 @@ func (s *State) preservedState() (p preservedState, err error) {
 // addLockPause protects the locks that are acquired from now on, in case the leader fails before it has
 // carried them over the restore. If the file is another cluster's, it also protects that cluster's locks.
 func (p *preservedState) addLockPause(file *restoredTotals, foreign bool) {
-	p.pause.Provisional = true
+	p.pause.Provisional, p.pause.Uncarried = true, true
 	if length := file.locks.pause.Length; foreign && length > 0 {
 		p.pause.Inherit(file.locks.pause)
 		p.pause.Length, p.pause.Provisional = max(p.pause.Length, length), false

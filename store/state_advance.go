@@ -43,7 +43,7 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	}); err != nil {
 		return false, err
 	}
-	pause.Until = b.meta.Stamp + command.Stamp(pause.Length)
+	pause.Until, pause.ExpireThrough = b.meta.Stamp+command.Stamp(pause.Length), from
 	b.meta.Forks = append(slices.Clone(b.meta.Forks), command.Fork{Epoch: b.Cluster().Epoch, Revision: from, Begins: from + jump, Advanced: true})
 	b.meta.Revision = from + jump - 1 // Step increments it
 	b.SetCluster(b.Cluster())         // edges receive the forks with this record

@@ -14,7 +14,7 @@ const lockPauseKey = SpaceSettings + command.SettingLockPause
 
 // LockState returns a copy of the current sessions, locks and lock-delays.
 func (s *State) LockState() (command.LockState, error) {
-	l := command.LockState{Sessions: map[string]command.Session{}, Keys: map[string]command.Record{}, Delays: map[string]command.Stamp{}}
+	l := command.LockState{Sessions: map[string]command.Session{}, Keys: map[string]command.Record{}, Delays: map[string]command.LockDelay{}}
 	v, err := s.view()
 	if err != nil {
 		return l, err
@@ -31,7 +31,7 @@ func (s *State) LockState() (command.LockState, error) {
 			return true
 		}),
 		v.Scan(delays, "", func(rec command.Record) bool {
-			l.Delays[strings.Clone(rec.Key[len(delays):])] = command.Stamp(binary.BigEndian.Uint64(rec.Value))
+			l.Delays[strings.Clone(rec.Key[len(delays):])] = command.LockDelay{Until: command.Stamp(binary.BigEndian.Uint64(rec.Value)), AwaitsHolder: len(rec.Value) > 8}
 			return true
 		}),
 	); err != nil {
@@ -112,7 +112,7 @@ func (b *Batch) pauseLocks(indefinite bool) error {
 		return err
 	}
 	now, _ := b.Stamp()
-	p.Until = now + command.Stamp(p.Length)
+	p.Until, p.ExpireThrough = now+command.Stamp(p.Length), b.Revision()
 	return b.Set(lockPauseKey, bytesutil.MustJSON(p), 0)
 }
 

@@ -199,5 +199,5 @@ func locks(c cluster) {
 	c.put("locks/deploy?acquire="+c.session("holder"), "")
 	c.at("w1").background("lock", "--ttl", "10m", "locks/deploy", "--", "sleep", "600")
 	p := c.editor().opens("locks/locks/").sees("locks/deploy holder holdfast lock", "127.0.0.1 at w1")
-	p.clicks("Destroy holder", "Destroy session").sees("no waiters").misses("holder")
+	p.clicks("Destroy holder", "Client has stopped: skip the TTL").sees("no waiters").misses("holder")
 }

@@ -142,7 +142,7 @@ func TestSession_GetsItsFullTimeAfterARollback(t *testing.T) {
 		a.write("k=2")
 		a.restartVoters(a.Backup)
 		time.Sleep(ttl / 4)
-		_, _, err = a.kv.RenewSession(a.ctx, id)
+		_, _, err = a.kv.Session(a.ctx, id, client.Consistent())
 		a.must(err)
 	})
 }

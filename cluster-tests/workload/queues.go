@@ -158,9 +158,7 @@ func tenures(ops []history.Op, sessions map[string]*lease, past timeline) (all [
 		session := sessions[t.Session]
 		t.until, _ = session.mayEnd(history.Never)
 		t.delayed = t.until + session.LockDelay
-		if promotion := past.lostBy(t.token); promotion != nil {
-			// The session may have survived, but the client reads the key after each renewal.
-			t.until, _ = session.mayEnd(promotion.op.Call)
+		if past.lostBy(t.token) != nil {
 			t.lost, t.delayed = true, t.until
 		}
 		if at, ok := released[[2]string{t.Key, t.Session}]; ok {
@@ -177,7 +175,7 @@ func (w *Queues) Check(ops []history.Op) []Anomaly { return w.checkAcross(ops, n
 
 // checkAcross makes no exception to mutual exclusion or to the order of fencing tokens. A promotion may lose
 // the latest sessions and locks. A lock that is acquired during a restore may appear lost to its holder, and
-// a session of that time may be lost if a fault interrupts the restore.
+// earlier sessions may fail to renew if a fault interrupts the restore. After a promotion, they must fail.
 func (*Queues) checkAcross(ops []history.Op, past timeline) []Anomaly {
 	found, sessions := broken(ops), leases(ops)
 	report := func(kind, text string, ops ...history.Op) { found = append(found, anomaly(kind, text, ops...)) }
@@ -198,9 +196,7 @@ func (*Queues) checkAcross(ops []history.Op, past timeline) []Anomaly {
 	for _, o := range ops {
 		switch out := o.Out.(type) {
 		case CreatedSession:
-			if r := cmp.Or(past.lostBy(out.Index), past.restoring(o, out.Index)); r != nil && (r.Kind == Promotion || r.Disturbed) {
-				sessions[out.ID].destroyed = min(sessions[out.ID].destroyed, r.op.Call)
-			}
+			found = append(found, sessions[out.ID].endAtRecoveries(out.Index, past)...)
 		case bool:
 			g, _ := o.In.(LockRequest)
 			if t := byRequest[g]; !out && !t.lost && o.Return < t.until {
@@ -217,4 +213,19 @@ func (*Queues) checkAcross(ops []history.Op, past timeline) []Anomaly {
 		}
 	}
 	return append(found, checkLeases(ops, sessions, nil)...)
+}
+
+// endAtRecoveries allows a session, which was created at the given revision, to end at any recovery that may
+// have lost its locks. It reports a renewal after a promotion.
+func (l *lease) endAtRecoveries(created uint64, past timeline) (found []Anomaly) {
+	for _, r := range past {
+		promoted := r.Kind == Promotion && created < r.At
+		if promoted || r.Kind == Restore && r.Disturbed && !r.op.Before(l.opened) {
+			l.destroyed = min(l.destroyed, r.op.Call)
+		}
+		if renewal := l.renewed[len(l.renewed)-1]; promoted && r.op.Before(renewal) {
+			found = append(found, anomaly("session outlived a promotion", "its client may hold a lock that was lost", r.op, renewal))
+		}
+	}
+	return found
 }

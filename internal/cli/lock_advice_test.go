@@ -56,3 +56,38 @@ func TestLocks_ListsALockWhoseKeyWasDeleted(t *testing.T) {
 	l.request("DELETE", "/v1/lock/l/k?session="+id, "")
 	want("", 0)
 }
+
+func TestLock_NamesAPauseOfLocks(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	succeed(t, "operator", "lock-pause", "indefinite", "--yes")
+	if r := cli(t, "", "lock", "--try", "k", "--", "true"); r.status != lockHeld || !strings.Contains(r.err, "until an operator ends the pause") {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestSessionDestroy_WaitsForTheHolderUnlessForced(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "a")
+	hold := func(flags ...string) string {
+		id := strings.TrimSpace(succeed(t, append([]string{"session", "create", "--lock-delay", "0"}, flags...)...).out)
+		l.request("PUT", "/v1/kv/k?acquire="+id, "")
+		return id
+	}
+	wantTry := func(status int) {
+		t.Helper()
+		if r := cli(t, "", "lock", "--try", "k", "--", "true"); r.status != status {
+			t.Fatalf("%+v, want the status %d", r, status)
+		}
+	}
+	id := hold("--ttl", "1h")
+	succeed(t, "session", "destroy", id)
+	wantTry(lockHeld)
+	l.request("PUT", "/v1/kv/k?release="+id, "")
+	wantTry(0)
+
+	t.Setenv("HOLDFAST_STRICT", "1")
+	succeed(t, "session", "destroy", "--force", hold("--ttl", "1h"))
+	wantTry(0)
+	cli(t, "", "session", "destroy", hold()).wantError(t)
+	wantTry(lockHeld)
+}

@@ -18,7 +18,8 @@ func newAdvanceRevision() *cobra.Command {
 tokens that it issued before the disks of all voters were rolled back. The leader
 does this by itself if a learner, edge, backup or journal reveals the rollback.
 
-Keys, sessions and history are kept. No locks are granted for the longest TTL
+Keys and history are kept. Sessions with a TTL can no longer be renewed, so
+their clients lose their locks. No locks are granted for the longest TTL
 and lock delay that the cluster has lately used, and at least 30 seconds, so
 that the holders of lost locks can stop. The jump cannot be undone.`,
 		Example: `  holdfast operator advance-revision

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -74,13 +75,18 @@ func newSessionDestroy() *cobra.Command {
 	var (
 		conn  cliutil.Conn
 		waits waitFlags
+		force bool
 	)
 	cmd := &cobra.Command{
 		Use:   "destroy ID",
 		Short: "Destroy a session and release its locks",
 		Long: `Destroy a session. The keys that it holds are released, or deleted if the
-session's behaviour is "delete", and cannot be locked again until its lock-delay
-has passed. Destroying a session that does not exist is not an error.`,
+session's behaviour is "delete". Destroying a session that does not exist is not
+an error.
+
+The session's client may be cut off and still running, so its locks and
+semaphores stay unavailable for the session's TTL plus its lock-delay. If you
+know that the client has stopped, use --force.`,
 		Example: `  holdfast session destroy adf4238a-882b-9ddc-4a9d-5b6758e4159e`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -97,15 +103,23 @@ has passed. Destroying a session that does not exist is not an error.`,
 			}
 			// Look the session up first, because destroying a missing session gets the same
 			// response.
-			_, _, absent := c.Session(cmd.Context(), args[0], client.Consistent())
-			meta, err := c.DestroySessionWith(cmd.Context(), args[0], opts...)
+			s, _, absent := c.Session(cmd.Context(), args[0], client.Consistent())
+			existed := !errors.Is(absent, command.ErrSessionNotFound)
+			var meta client.Meta
+			switch ttl, _ := time.ParseDuration(s.TTL); {
+			case force || !existed:
+				meta, err = c.DestroySessionWith(cmd.Context(), args[0], opts...)
+			case absent == nil && ttl == 0:
+				meta, err = destroyGuarded(cmd, c, args[0], "the session has no TTL", opts)
+			default:
+				meta, err = revokeSession(cmd, c, args[0], opts)
+			}
 			if err == nil {
 				err = waits.checkWrite(meta)
 			}
 			if err != nil {
 				return err
 			}
-			existed := !errors.Is(absent, command.ErrSessionNotFound)
 			report := destroyReport{writeReport{OK: true, Index: meta.Index}, existed}
 			if !existed {
 				return conn.Line(cmd, report, "there was no session %s; list the sessions with holdfast session list", args[0])
@@ -115,5 +129,26 @@ has passed. Destroying a session that does not exist is not an error.`,
 	}
 	conn.Add(cmd)
 	waits.add(cmd)
+	cmd.Flags().BoolVar(&force, "force", false, "free the locks after only the lock-delay, because the session's client has stopped")
 	return cmd
+}
+
+// revokeSession destroys a session, and gives its client time to stop if the cluster supports that.
+func revokeSession(cmd *cobra.Command, c *client.Client, id string, opts []client.WriteOption) (client.Meta, error) {
+	meta, err := c.RevokeSession(cmd.Context(), id, opts...)
+	if errors.Is(err, command.ErrCommandLevel) {
+		return destroyGuarded(cmd, c, id, "waiting for the session's TTL needs protocol version 8", opts)
+	}
+	if err == nil {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: any locks of the session stay unavailable for its TTL plus its lock-delay, so that its client can stop")
+	}
+	return meta, err
+}
+
+// destroyGuarded destroys a session whose client cannot be waited for, for the given reason.
+func destroyGuarded(cmd *cobra.Command, c *client.Client, id, reason string, opts []client.WriteOption) (client.Meta, error) {
+	if err := cliutil.Guard(cmd, "force", reason+", so its locks can get a second holder while its client is still running", "let the client end its session"); err != nil {
+		return client.Meta{}, err
+	}
+	return c.DestroySessionWith(cmd.Context(), id, opts...)
 }

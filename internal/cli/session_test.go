@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 )
 
@@ -20,7 +21,31 @@ func TestSessionDestroy_ReportsWhetherSessionExisted(t *testing.T) {
 	}))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
-	cli(t, "", "session", "destroy", "there").wantOutput(t, "destroyed session there at index 7\n")
+	cli(t, "", "session", "destroy", "there", "--force").wantOutput(t, "destroyed session there at index 7\n")
 	cli(t, "", "session", "destroy", "typo").wantOutput(t, "there was no session typo; list the sessions with holdfast session list\n")
 	cli(t, "", "session", "destroy", "typo", "--json").wantOutput(t, "{\n  \"OK\": true,\n  \"Index\": 7,\n  \"Existed\": false\n}\n")
+}
+
+func TestSessionDestroy_IsGuardedAtAnOlderNode(t *testing.T) {
+	mux := http.NewServeMux()
+	for route, body := range map[string]string{"/v1/session/info/s": `[{"ID":"s","TTL":"1m"}]`, "/v1/session/destroy/s": "true"} {
+		mux.HandleFunc(route, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Consul-Index", "7")
+			_, _ = io.WriteString(w, body)
+		})
+	}
+	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusNotFound)
+		_, _ = io.WriteString(w, `{"error":"unknown_path","message":"Invalid path"}`)
+	})
+	s := httptest.NewServer(mux)
+	defer s.Close()
+	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
+	for status, strict := range []string{"0", "1"} {
+		t.Setenv("HOLDFAST_STRICT", strict)
+		if r := cli(t, "", "session", "destroy", "s"); r.status != status || !strings.Contains(r.err, "second holder") {
+			t.Errorf("with strict=%s: %+v", strict, r)
+		}
+	}
 }

@@ -11,13 +11,19 @@ import { held, mayWrite, readable, sightOf, state } from "../kit/state.js";
 const page = 200; // sessions
 const waitersShown = 10;
 
-const end = (s) => dialog({
-  title: `Destroy the session ${s.Name || s.ID}?`,
-  writes: true,
-  content: notice("warn", s.Behavior === "delete" ? "The keys that it has locked will be deleted." : "Its locks will be released.",
-    `The client that owns it may keep working until it notices. Other clients can acquire the locks after ${span(s.LockDelay / 1e6)}.`),
-  choices: [{ label: "Destroy session", kind: "danger", run: ({ signal }) => write(`session/destroy/${encodeURIComponent(s.ID)}`, { signal }) }],
-});
+function end(s) {
+  const hasTTL = /[1-9]/.test(s.TTL);
+  const delay = span(s.LockDelay / 1e6);
+  const choice = (label, verb) => ({ label, kind: "danger", run: ({ signal }) => write(`session/${verb}/${encodeURIComponent(s.ID)}`, { signal }) });
+  return dialog({
+    title: `Destroy the session ${s.Name || s.ID}?`,
+    writes: true,
+    content: notice("warn", s.Behavior === "delete" ? "The keys that it has locked will be deleted." : "Its locks will be released.", hasTTL
+      ? `Its client may keep working until it notices, so other clients wait for the TTL of ${s.TTL} plus ${delay}. If you skip the TTL while the client is running, a lock can have two holders.`
+      : `The session has no TTL, so its client may never notice. Stop the client first, because other clients can acquire the locks after ${delay}.`),
+    choices: hasTTL ? [choice("Destroy session", "revoke"), choice("Client has stopped: skip the TTL", "destroy")] : [choice("Destroy session", "destroy")],
+  });
+}
 
 export default async function showLocks({ root, key: prefix, signal, live }) {
   const [ofKeys, ofSessions] = await Promise.all([sightOf("key_prefix", prefix), sightOf("session_prefix", "")]);

@@ -1,0 +1,66 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// In Consul's recipe for semaphores, a contender takes the place of any holder whose own key is not locked.
+// While a lock outlasts such a key (see lock_deleted.go), the list of holders must therefore not pass its place on.
+
+// displacesHolder reports whether list, as the new value of key, admits a session to a semaphore and omits
+// a contender that may still count itself as a holder.
+func displacesHolder(b *store.Batch, key string, list []byte) (bool, error) {
+	prefix, ok := strings.CutSuffix(key, command.SemaphoreSuffix)
+	if !ok || !protectsHolders(b) {
+		return false, nil
+	}
+	current, _, err := b.Get(key)
+	isNew := func(id string) bool { return !bytes.Contains(current.Value, []byte(id)) }
+	if err != nil || !slices.ContainsFunc(command.SessionsIn(list), isNew) {
+		return false, err
+	}
+	prefix += "/"
+	for _, space := range []string{store.KeptName(store.SpaceDelays, prefix), retainerName(prefix)} {
+		names, err := keysUnder(b, space)
+		if err != nil {
+			return false, err
+		}
+		for _, name := range names {
+			id := name[len(space):]
+			if strings.Contains(id, "/") || !command.IsContenderKey(name) || bytes.Contains(list, []byte(id)) {
+				continue
+			}
+			retainer, failed := retainerOf(b, prefix+id)
+			awaited, _, err := getExpiring(b, store.SpaceDelays, prefix+id)
+			if err = cmp.Or(failed, err); err != nil || retainer != "" || len(awaited) > 0 {
+				return true, err
+			}
+		}
+	}
+	return false, nil
+}
+
+// protectListedHolders keeps the places of a semaphore's holders if key, which is being deleted, lists them.
+func protectListedHolders(b *store.Batch, key string) error {
+	prefix, ok := strings.CutSuffix(key, command.SemaphoreSuffix)
+	if !ok || !protectsHolders(b) {
+		return nil
+	}
+	list, _, err := b.Get(key)
+	for _, id := range command.SessionsIn(list.Value) {
+		holder, _, err := b.Holder(prefix + "/" + id)
+		if holder == id {
+			err = awaitHolder(b, prefix+"/"+id, id)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return err
+}

@@ -1,0 +1,63 @@
+package fsm
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	firstContender  = "aaaaaaaa-0000-4000-8000-000000000000"
+	secondContender = "bbbbbbbb-0000-4000-8000-000000000000"
+)
+
+// heldSemaphore returns a machine in which firstContender holds the semaphore s.
+func heldSemaphore(t *testing.T) *machine {
+	m := protecting(t)
+	for _, id := range []string{firstContender, secondContender} {
+		m.must(&command.SessionCreate{Session: command.Session{ID: id, TTL: "10s", LockDelay: testLockDelay, Behavior: command.BehaviorDelete}})
+	}
+	m.must(&command.Put{Key: "s/" + firstContender, Mode: command.PutAcquire, Session: firstContender})
+	m.wantHolders(firstContender, true)
+	return m
+}
+
+// wantHolders replaces the list of holders by check-and-set.
+func (m *machine) wantHolders(list string, want bool) {
+	m.t.Helper()
+	op := command.TxnOp{Verb: command.VerbCAS, Key: "s/.lock", Value: []byte(list)}
+	b := m.s.Begin()
+	op.Index, _, _ = b.Modified(op.Key)
+	b.Discard()
+	if got := m.do(&command.Put{Key: op.Key, Mode: command.PutCAS, Index: op.Index, Value: op.Value}).OK || m.do(txnOf(op)).OK; got != want {
+		m.t.Fatalf("the write of the holders %q returned %v", list, got)
+	}
+}
+
+func TestSemaphore_WaitsForAHolderThatMayNotHaveNoticedItsLoss(t *testing.T) {
+	for name, loss := range map[string]command.Command{
+		"tree":     &command.DeleteTree{Prefix: "s/"},
+		"txn tree": txnOf(command.TxnOp{Verb: command.VerbDeleteTree, Key: "s"}),
+		"revoke":   &command.SessionDestroy{ID: firstContender, Revoke: true},
+		"list":     &command.Delete{Key: "s/.lock"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := heldSemaphore(t)
+			m.must(loss)
+			m.wantHolders("", true) // other holders can leave
+			m.pass(24 * time.Second)
+			m.wantHolders(secondContender, false)
+			m.pass(time.Second)
+			m.wantHolders(secondContender, true)
+		})
+	}
+}
+
+func TestSemaphore_IsFreeAtOnceAfterItsHolderHasLeft(t *testing.T) {
+	for _, leave := range []command.Command{&command.SessionDestroy{ID: firstContender}, &command.Delete{Key: "s/" + firstContender}} {
+		m := heldSemaphore(t)
+		m.must(leave)
+		m.wantHolders(secondContender, true)
+	}
+}
