@@ -152,14 +152,6 @@ func warnOfExpiringLock(cmd *cobra.Command, key string) error {
 		"%s would have both a lock and a TTL, and its expiry would interrupt the lock's holder", key))
 }
 
-// checkNewTTL applies checkExpiringLock to a command that gives key the TTL ttl, which may be 0.
-func checkNewTTL(cmd *cobra.Command, c *client.Client, key string, ttl ttlFlag) error {
-	if ttl == 0 {
-		return nil
-	}
-	return checkExpiringLock(cmd, c, key, func(r command.Record) bool { return r.Session != "" && r.TTL == 0 })
-}
-
 // trapSignals catches the signals that would otherwise terminate this process and leave the child
 // command running without the lock. The first signal cancels cmd's context, the second kills all
 // descendants, and a third has its default effect. The caller must call stop.
