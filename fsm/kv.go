@@ -78,6 +78,11 @@ func removeTree(b *store.Batch, prefix string) error { return eraseRange(b, pref
 // locked. An empty string means that there is no bound on that side. The holders of the keys in
 // unlocked have released them.
 func eraseRange(b *store.Batch, prefix, after, before string, unlocked []string) error {
+	if list := listWithoutContenders(prefix); list > after && (before == "" || list < before) {
+		if err := protectListedHolders(b, list); err != nil {
+			return err
+		}
+	}
 	return b.DeleteRange(prefix, after, before, func(key, session string) error {
 		if !slices.Contains(unlocked, key) {
 			if err := protectHolder(b, key, session, deletedIndirectly); err != nil {

@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"time"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -19,9 +17,6 @@ import (
 //
 // A client of Consul may never release a lock that it knows to be gone, and may keep its session. Its
 // lock gets a lock-delay instead, whose value names the session.
-
-// maxDeletionDelay limits that lock-delay, which outlasts the session. Changing it needs a new command level.
-const maxDeletionDelay = 2 * time.Minute
 
 // deletion says how a key is deleted.
 type deletion uint8
@@ -87,7 +82,7 @@ func awaitHolder(b *store.Batch, key, holder string) error {
 		return err
 	}
 	// A holder that is cut off gives up when its renewals have failed for the TTL.
-	return putExpiring(b, store.SpaceDelays, key, min(s.Lifetime()+s.LockDelay, maxDeletionDelay), []byte(holder))
+	return putExpiring(b, store.SpaceDelays, key, s.GiveUpTime(), []byte(holder))
 }
 
 // retainerOf returns the session that retains the lock on key, or "" if there is none.

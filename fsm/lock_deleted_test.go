@@ -130,3 +130,14 @@ func TestRevokedSession_KeepsWaitersOutForItsTTLAndLockDelay(t *testing.T) {
 		m.wantHolder("b")
 	}
 }
+
+func TestDeletedLock_WaitsForAllOfALongTTL(t *testing.T) {
+	m := protecting(t)
+	m.must(&command.SessionCreate{Session: command.Session{ID: "long", TTL: "1h", LockDelay: time.Second}})
+	m.wantAcquire("long", true)
+	m.must(&command.DeleteTree{})
+	m.pass(time.Hour)
+	m.wantAcquire("b", false)
+	m.pass(time.Second)
+	m.wantAcquire("b", true)
+}

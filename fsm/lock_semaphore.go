@@ -64,3 +64,13 @@ func protectListedHolders(b *store.Batch, key string) error {
 	}
 	return err
 }
+
+// listWithoutContenders returns the key of the list of holders that prefix matches without matching the keys
+// of its contenders, or "" if there can be none.
+func listWithoutContenders(prefix string) string {
+	i := strings.LastIndexByte(prefix, '/')
+	if i < 0 || i == len(prefix)-1 || !strings.HasPrefix(command.SemaphoreSuffix, prefix[i:]) {
+		return ""
+	}
+	return prefix[:i] + command.SemaphoreSuffix
+}

@@ -37,10 +37,12 @@ func (m *machine) wantHolders(list string, want bool) {
 
 func TestSemaphore_WaitsForAHolderThatMayNotHaveNoticedItsLoss(t *testing.T) {
 	for name, loss := range map[string]command.Command{
-		"tree":     &command.DeleteTree{Prefix: "s/"},
-		"txn tree": txnOf(command.TxnOp{Verb: command.VerbDeleteTree, Key: "s"}),
-		"revoke":   &command.SessionDestroy{ID: firstContender, Revoke: true},
-		"list":     &command.Delete{Key: "s/.lock"},
+		"tree":               &command.DeleteTree{Prefix: "s/"},
+		"txn tree":           txnOf(command.TxnOp{Verb: command.VerbDeleteTree, Key: "s"}),
+		"revoke":             &command.SessionDestroy{ID: firstContender, Revoke: true},
+		"list as a tree":     &command.DeleteTree{Prefix: "s/.lock"},
+		"list in a txn tree": txnOf(command.TxnOp{Verb: command.VerbDeleteTree, Key: "s/."}),
+		"list":               &command.Delete{Key: "s/.lock"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := heldSemaphore(t)
