@@ -29,15 +29,7 @@ type Pair struct {
 
 // LockedKeys returns up to 1,000 of the keys that start with prefix and are held by a session.
 func (c *Client) LockedKeys(ctx context.Context, prefix string, opts ...ReadOption) ([]string, Meta, error) {
-	path, err := keyPath("/v1/locks/", "prefix", prefix)
-	if err != nil {
-		return nil, Meta{}, err
-	}
-	type heldLock struct {
-		Key      string
-		Retained bool
-	}
-	response, meta, err := call[struct{ Locks []heldLock }](ctx, c, read(opts).request(path))
+	response, meta, err := c.listLocks(ctx, prefix, opts)
 	var keys []string
 	for _, lock := range response.Locks {
 		if !lock.Retained {

@@ -97,6 +97,40 @@ func (c *Client) RevokeSession(ctx context.Context, id string, opts ...WriteOpti
 	return meta, err
 }
 
+// RetainedLocks returns the sessions, by key, for which locks under prefix are kept although the key was deleted
+// or the session was revoked. A put with [Release] frees such a lock. An edge lists none. If there are too many
+// locks to list, RetainedLocks returns an error along with those that it has found.
+func (c *Client) RetainedLocks(ctx context.Context, prefix string, opts ...ReadOption) (map[string]string, Meta, error) {
+	list, meta, err := c.listLocks(ctx, prefix, opts)
+	sessions := map[string]string{}
+	for _, lock := range list.Locks {
+		if lock.Retained {
+			sessions[lock.Key] = lock.Session
+		}
+	}
+	if list.More {
+		err = fmt.Errorf("the cluster lists only the first %d locks", len(list.Locks))
+	}
+	return sessions, meta, err
+}
+
+// lockList is the response of GET /v1/locks.
+type lockList struct {
+	Locks []struct {
+		Key, Session string
+		Retained     bool
+	}
+	More bool
+}
+
+func (c *Client) listLocks(ctx context.Context, prefix string, opts []ReadOption) (lockList, Meta, error) {
+	path, err := keyPath("/v1/locks/", "prefix", prefix)
+	if err != nil {
+		return lockList{}, Meta{}, err
+	}
+	return call[lockList](ctx, c, read(opts).request(path))
+}
+
 func (c *Client) endSession(ctx context.Context, path string, opts []WriteOption) (Meta, error) {
 	o := write(opts)
 	// The request is idempotent, so it is not marked as a write and fails over like a read.

@@ -186,8 +186,8 @@ type View interface {
 	// Locks calls fn for each locked key under prefix, ordered by the session that holds it, until
 	// fn returns false.
 	Locks(prefix string, fn func(key, session string) bool) error
-	// RetainedLocks is like Locks for the locks that sessions keep although their keys were deleted, in the
-	// order of the keys. An edge does not know them.
+	// RetainedLocks is like Locks for the locks that are kept for a session although the key was deleted
+	// or the session was revoked. An edge does not know them.
 	RetainedLocks(prefix string, fn func(key, session string) bool) error
 	// SessionsRevision returns the last revision at which a session was created or destroyed.
 	SessionsRevision() uint64

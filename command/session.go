@@ -36,6 +36,9 @@ type Session struct {
 	// Root is the root prefix of the token that created the session. The session is hidden from
 	// tokens with a different root prefix.
 	Root string `json:"root,omitempty"`
+	// StandsFor is set in the temporary session with which the leader continues a lock-delay after a restore. It
+	// is the LockDelay.Awaited of that delay, so it is only used at LevelFleets.
+	StandsFor string `json:"stands_for,omitempty"`
 	// CreateRevision is set by the state machine. A session never changes.
 	CreateRevision uint64 `json:"-"`
 }
@@ -99,8 +102,8 @@ type LockState struct {
 // LockDelay describes the lock-delay of a key.
 type LockDelay struct {
 	Until Stamp
-	// AwaitsHolder is set if the key was deleted under its holder, or the holder's session was revoked.
-	AwaitsHolder bool
+	// Awaited is the last holder's session if it was revoked, or if the key was deleted under it.
+	Awaited string
 }
 
 // EphemeralSession replaces the Session of a past record whose session had [BehaviorDelete], so that a

@@ -53,7 +53,7 @@ func destroySession(b *store.Batch, id string, revoke bool) error {
 	if err != nil || !ok {
 		return err
 	}
-	var awaited []byte
+	awaited := []byte(s.StandsFor)
 	if revoke {
 		s.LockDelay, awaited = s.GiveUpTime(), []byte(id)
 	}
@@ -82,7 +82,7 @@ func destroySession(b *store.Batch, id string, revoke bool) error {
 // revokeLock takes the lock on key from a session that is being destroyed. The session's client may
 // not have noticed yet, so no other session can acquire the lock until the lock-delay has passed.
 // If the client was never told that it holds the lock, there is no delay and its behavior does not apply.
-// awaited is the session whose release ends the delay, or nil.
+// awaited is the session whose release ends the delay, if any.
 func revokeLock(b *store.Batch, key string, s *command.Session, awaited []byte) error {
 	unclaimed, err := isUnclaimed(b, key)
 	if err != nil {

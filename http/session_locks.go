@@ -18,7 +18,7 @@ const (
 type heldLock struct {
 	Key, Session string
 	Waiters      []command.Waiter
-	// Retained is set if the key was deleted while the session held the lock.
+	// Retained is set if the key was deleted, or the session was revoked, while the session held the lock.
 	Retained bool `json:",omitempty"`
 }
 

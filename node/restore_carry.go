@@ -186,10 +186,7 @@ func (c *lockCarrier) delay(key string, d command.LockDelay) error {
 	if rec.ModifyRevision == 0 {
 		s.Behavior = command.BehaviorDelete
 	}
-	end := &command.SessionDestroy{ID: s.ID}
-	if d.AwaitsHolder && command.IsContenderKey(key) { // an ordinary lock-delay would not keep its place in the semaphore
-		end.Revoke, s.LockDelay = true, max(left-s.Lifetime(), 0)
-	}
+	s.StandsFor = d.Awaited
 	rec.Key, rec.Session = key, s.ID
-	return cmp.Or(c.commit(&command.SessionCreate{Session: s}), c.put(command.PutAcquire, rec), c.commit(end))
+	return cmp.Or(c.commit(&command.SessionCreate{Session: s}), c.put(command.PutAcquire, rec), c.commit(&command.SessionDestroy{ID: s.ID}))
 }

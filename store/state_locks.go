@@ -31,7 +31,7 @@ func (s *State) LockState() (command.LockState, error) {
 			return true
 		}),
 		v.Scan(delays, "", func(rec command.Record) bool {
-			l.Delays[strings.Clone(rec.Key[len(delays):])] = command.LockDelay{Until: command.Stamp(binary.BigEndian.Uint64(rec.Value)), AwaitsHolder: len(rec.Value) > 8}
+			l.Delays[strings.Clone(rec.Key[len(delays):])] = lockDelayOf(rec)
 			return true
 		}),
 	); err != nil {
@@ -51,17 +51,29 @@ func (s *State) LockState() (command.LockState, error) {
 	return l, err
 }
 
-// RetainedLocks calls fn for each lock under a prefix that a session keeps although its key was deleted,
-// until fn returns false.
+func lockDelayOf(rec command.Record) command.LockDelay {
+	return command.LockDelay{Until: command.Stamp(binary.BigEndian.Uint64(rec.Value)), Awaited: string(rec.Value[8:])}
+}
+
+// RetainedLocks calls fn for each lock under a prefix that is kept for a session although its key was deleted
+// or the session was revoked, until fn returns false.
 func (v *View) RetainedLocks(prefix string, fn func(key, session string) bool) (err error) {
-	space := KeptName(SpaceRetained, "")
+	space, more := KeptName(SpaceRetained, ""), true
 	failed := v.Scan(space+prefix, "", func(rec command.Record) bool {
 		key, session := strings.Clone(rec.Key[len(space):]), string(rec.Value)
 		var live bool
 		live, err = v.exists(SpaceSessions + session) // a restore may have lost the session
-		return err == nil && (!live || fn(key, session))
+		more = err == nil && (!live || fn(key, session))
+		return more
 	})
-	return cmp.Or(failed, err)
+	if failed != nil || !more {
+		return cmp.Or(failed, err)
+	}
+	space = KeptName(SpaceDelays, "")
+	return v.Scan(space+prefix, "", func(rec command.Record) bool {
+		d := lockDelayOf(rec)
+		return d.Awaited == "" || d.Until <= v.version.meta.Stamp || fn(strings.Clone(rec.Key[len(space):]), d.Awaited)
+	})
 }
 
 // semaphores returns the unlocked lists of holders of the semaphores that have a contender among the locked keys.

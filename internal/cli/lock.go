@@ -124,6 +124,9 @@ func whyUnavailable(ctx context.Context, c *client.Client, key string) string {
 		if _, extent, ok := strings.Cut(fmt.Sprint(err), command.LocksPaused); ok {
 			return "is paused: " + command.LocksPaused + extent
 		}
+		if retained, _, _ := c.RetainedLocks(ctx, key, client.Consistent()); retained[key] != "" {
+			return describeRetention(retained[key])
+		}
 		return "has no holder now, but is in its lock delay, is kept for the session that held it when the key was deleted, is passing to another session, or is paused after a restore or a site promotion"
 	}
 	s, _, err := c.Session(ctx, rec.Session)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -90,4 +91,37 @@ func TestSessionDestroy_WaitsForTheHolderUnlessForced(t *testing.T) {
 	wantTry(0)
 	cli(t, "", "session", "destroy", hold()).wantError(t)
 	wantTry(lockHeld)
+}
+
+func TestSessionDestroy_ForceEndsOnlyThatSessionsWaits(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "a")
+	file := filepath.Join(t.TempDir(), "a.snap")
+	succeed(t, "snapshot", "save", file)
+	ids := map[string]string{}
+	for _, key := range []string{"revoked", "restored", "deleted"} {
+		ids[key] = strings.TrimSpace(succeed(t, "session", "create", "--ttl", "24h").out)
+		l.request("PUT", "/v1/kv/"+key+"?acquire="+ids[key], "")
+	}
+	for range 2 { // a repeat without --force must not end the wait
+		succeed(t, "session", "destroy", ids["revoked"])
+		succeed(t, "session", "destroy", ids["restored"])
+	}
+	l.request("DELETE", "/v1/kv/deleted?recurse", "")
+	free := func(key string) {
+		t.Helper()
+		if r := succeed(t, "operator", "lock-pause", "end", "--yes"); strings.Contains(r.out, "granted again") || !strings.Contains(r.err, ids[key]) {
+			t.Errorf("%s: %+v", key, r)
+		}
+		if r := cli(t, "", "lock", "--try", key, "--", "true"); r.status != lockHeld || !strings.Contains(r.err, ids[key]) {
+			t.Errorf("%s: %+v", key, r)
+		}
+		succeed(t, "session", "destroy", "--force", ids[key])
+		succeed(t, "lock", "--try", key, "--", "true")
+	}
+	free("revoked")
+	succeed(t, "restore", "--from", file, "--all", "--yes")
+	free("restored")
+	free("deleted")
+	cli(t, "", "operator", "lock-pause", "end", "--yes").wantOutput(t, "locks are granted again\n")
 }

@@ -3,7 +3,9 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -73,6 +75,22 @@ that long from now. With "indefinite", they are paused until you use "end".`,
 		if _, err := c.SetLockPause(cmd.Context(), length); err != nil {
 			return err
 		}
+		if length == 0 && noteRetainedLocks(cmd, c) {
+			result = "the pause has ended, but some locks may still wait for their last holder"
+		}
 		return conn.Line(cmd, struct{ OK bool }{true}, "%s", result)
 	})
+}
+
+// noteRetainedLocks names the locks that the end of a pause does not free, and reports whether there may be any.
+// Their holders have nothing to do with the recovery, so the operator has not confirmed that they have stopped.
+func noteRetainedLocks(cmd *cobra.Command, c *client.Client) bool {
+	retained, _, err := c.RetainedLocks(cmd.Context(), "", client.Consistent())
+	for _, key := range slices.Sorted(maps.Keys(retained)) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: the lock on %q %s\n", key, describeRetention(retained[key]))
+	}
+	if err != nil {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: cannot check all locks:", err)
+	}
+	return len(retained) > 0 || err != nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -86,7 +87,8 @@ an error.
 
 The session's client may be cut off and still running, so its locks and
 semaphores stay unavailable for the session's TTL plus its lock-delay. If you
-know that the client has stopped, use --force.`,
+know that the client has stopped, use --force. At a voter or learner, --force
+also ends the waits that an earlier destroy or the deletion of a key has started.`,
 		Example: `  holdfast session destroy adf4238a-882b-9ddc-4a9d-5b6758e4159e`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -121,6 +123,13 @@ know that the client has stopped, use --force.`,
 				return err
 			}
 			report := destroyReport{writeReport{OK: true, Index: meta.Index}, existed}
+			if force {
+				if freed, err := freeRetainedLocks(cmd, c, args[0], existed); err != nil {
+					return err
+				} else if len(freed) > 0 {
+					return conn.Line(cmd, report, "session %s has ended, and these locks no longer wait for it: %q", args[0], freed)
+				}
+			}
 			if !existed {
 				return conn.Line(cmd, report, "there was no session %s; list the sessions with holdfast session list", args[0])
 			}
@@ -133,6 +142,38 @@ know that the client has stopped, use --force.`,
 	return cmd
 }
 
+// freeRetainedLocks ends the waits for a session that has ended, and returns their keys. A repeated destroy must
+// not do that by itself, because a client may send one before its work has stopped. If the command has just
+// destroyed the session, an incomplete list of locks is only a warning.
+func freeRetainedLocks(cmd *cobra.Command, c *client.Client, id string, destroyed bool) (freed []string, _ error) {
+	retained, _, unlisted := c.RetainedLocks(cmd.Context(), "", client.Consistent())
+	for key, session := range retained {
+		if session != id {
+			continue
+		}
+		if _, _, err := c.Put(cmd.Context(), key, nil, client.Release(id)); err != nil {
+			return nil, fmt.Errorf("the session has ended, but the lock on %q may still wait for it: %w", key, err)
+		}
+		freed = append(freed, key)
+	}
+	remedy := "end a wait with PUT /v1/kv/KEY?release=" + id
+	switch {
+	case unlisted != nil && !destroyed:
+		return nil, problem.New(remedy, "cannot find all locks that wait for the session: %w", unlisted)
+	case unlisted != nil:
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot find all locks that wait for the session: %v; %s\n", unlisted, remedy)
+	case len(freed) == 0 && !destroyed:
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: no lock was freed; if one still waits for the session, use a voter or learner, and a token that may write its key")
+	}
+	slices.Sort(freed)
+	return freed, nil
+}
+
+// describeRetention completes the sentence "the lock on KEY ..." for a lock that is kept for a session.
+func describeRetention(id string) string {
+	return "has no holder, but waits for a session that was revoked or whose key was deleted (if its client has stopped, run holdfast session destroy --force " + id + ")"
+}
+
 // revokeSession destroys a session, and gives its client time to stop if the cluster supports that.
 func revokeSession(cmd *cobra.Command, c *client.Client, id string, opts []client.WriteOption) (client.Meta, error) {
 	meta, err := c.RevokeSession(cmd.Context(), id, opts...)
@@ -140,7 +181,7 @@ func revokeSession(cmd *cobra.Command, c *client.Client, id string, opts []clien
 		return destroyGuarded(cmd, c, id, "waiting for the session's TTL needs protocol version 8", opts)
 	}
 	if err == nil {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: any locks of the session stay unavailable for its TTL plus its lock-delay, so that its client can stop")
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: any locks of the session stay unavailable for its TTL plus its lock-delay, so that its client can stop; once it has, repeat the command with --force")
 	}
 	return meta, err
 }

@@ -15,6 +15,7 @@ func TestSessionDestroy_ReportsWhetherSessionExisted(t *testing.T) {
 		_, _ = io.WriteString(w, map[string]string{
 			"GET /v1/session/info/there?consistent=": `[{"ID":"there"}]`,
 			"GET /v1/session/info/typo?consistent=":  `[]`,
+			"GET /v1/locks/?consistent=":             `{}`,
 			"PUT /v1/session/destroy/there":          `true`,
 			"PUT /v1/session/destroy/typo":           `true`,
 		}[r.Method+" "+r.URL.RequestURI()])

@@ -49,7 +49,7 @@ export default async function showLocks({ root, key: prefix, signal, live }) {
       Locks.length === 0 ? empty(noLocks) : table("Locks", [["Key", "named"], "Held by", "Waiters (unordered)"],
         Locks.sort((a, b) => a.Key.localeCompare(b.Key)).map((lock) => [
           h("a.item", { href: link("key", lock.Key) }, icon("lock"), name(lock.Key)),
-          h("span", badge(called(lock.Session), "good"), lock.Retained && h("span.muted", " the key was deleted")),
+          h("span", badge(called(lock.Session), "good"), lock.Retained && h("span.muted", " the key was deleted or the session was revoked")),
           lock.Waiters.length ? waiters(lock.Waiters) : h("span.muted", "no waiters"),
         ])),
       h("h2", "Sessions"),
