@@ -39,7 +39,11 @@ that the holders of lost locks can stop. The jump cannot be undone.`,
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, struct{ Revision uint64 }{revision}, "the cluster is now at revision %d; locks are paused for at least 30s", revision)
+		pause := "locks are paused for at least 30s"
+		if cliutil.Strict() {
+			pause = locksStayPaused
+		}
+		return conn.Line(cmd, struct{ Revision uint64 }{revision}, "the cluster is now at revision %d; %s", revision, pause)
 	})
 }
 

@@ -21,7 +21,9 @@ func TestRecovery_KeepsLocksPausedInStrictMode(t *testing.T) {
 	for _, args := range [][]string{
 		{"operator", "advance-revision"}, {"restore", "--from", foreign, "--all", "--allow-foreign"}, {"snapshot", "restore", foreign, "--all", "--allow-foreign"},
 	} {
-		succeed(t, append(args, "--yes")...)
+		if r := succeed(t, append(args, "--yes")...); strings.Contains(r.out, "at least 30s") {
+			t.Errorf("%q reports a timed pause: %+v", args, r)
+		}
 		if r := cli(t, "", "lock", "--try", "job", "--", "true"); r.status != lockHeld {
 			t.Errorf("%q: %+v", args, r)
 		}
