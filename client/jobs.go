@@ -73,9 +73,13 @@ func (c *Client) SwitchJob(ctx context.Context, id string) (command.Job, error) 
 }
 
 // SwitchJobStrictly is like [Client.SwitchJob], but the job fails and the target stays read-only if a key
-// would lose its session, lease or TTL. Nodes below protocol version 8 do not make this check.
-func (c *Client) SwitchJobStrictly(ctx context.Context, id string) (command.Job, error) {
+// would lose its session, lease or TTL, or if a lock is reserved or has waiters. With force, the switchover proceeds,
+// and pauses locks as [Client.ReleaseMirrorStrictly] does. Nodes below protocol version 8 do neither.
+func (c *Client) SwitchJobStrictly(ctx context.Context, id string, force bool) (command.Job, error) {
 	r := request{method: http.MethodPut, path: jobsPath + "/" + id + "/switch", query: param("strict", "true"), write: true, wait: jobCheckTimeout}
+	if force {
+		r.query = param("force", "true").and(r.query)
+	}
 	return withoutMeta(callJSON[command.Job](ctx, c, r, nil))
 }
 

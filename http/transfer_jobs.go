@@ -21,7 +21,7 @@ type Jobs interface {
 	Create(ctx context.Context, by command.Author, spec command.JobSpec) (command.Job, error)
 	Pause(ctx context.Context, id string) (command.Job, error)
 	Resume(ctx context.Context, by command.Author, id string, renewed []command.JobRenewal) (command.Job, error)
-	Switch(ctx context.Context, id string, strict bool) (command.Job, error)
+	Switch(ctx context.Context, id string, strict, pauseLocks bool) (command.Job, error)
 	End(ctx context.Context, by command.Author, id string, abandon, pauseLocks bool) error
 }
 
@@ -43,7 +43,7 @@ func jobRoutes(everywhere params) []route {
 		{method: get, path: jobsPath + "/:id/results", params: everywhere | set(paramAfter), handle: jobHandler((*jobRequest).results), rule: ruleOperatorRead},
 		{method: put, path: jobsPath + "/:id/pause", params: everywhere, handle: jobHandler((*jobRequest).pause), rule: ruleOperatorWrite},
 		{method: put, path: jobsPath + "/:id/resume", params: everywhere, handle: jobHandler((*jobRequest).resume), rule: ruleOperatorWrite},
-		{method: put, path: jobsPath + "/:id/switch", params: everywhere | set(paramStrict), handle: jobHandler((*jobRequest).switchOver), rule: ruleOperatorWrite},
+		{method: put, path: jobsPath + "/:id/switch", params: everywhere | set(paramForce, paramStrict), handle: jobHandler((*jobRequest).switchOver), rule: ruleOperatorWrite},
 		{method: get, path: "/v1/mirrors", params: everywhere | set(paramStale, paramConsistent), handle: (*Server).getMirrors, rule: ruleOperatorRead},
 		{method: del, path: "/v1/mirrors/*id", params: everywhere | set(paramStrict), handle: (*Server).deleteMirror, rule: ruleOperatorWrite},
 		{method: post, path: transfer.Path, params: everywhere, handle: (*Server).postTransfer, rule: ruleData},
@@ -93,7 +93,13 @@ func (r *jobRequest) switchOver() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.changeState(func(ctx context.Context, id string) (command.Job, error) { return r.jobs.Switch(ctx, id, strict) })
+	force, err := r.x.q.boolean(paramForce)
+	if err != nil {
+		return nil, err
+	}
+	return r.changeState(func(ctx context.Context, id string) (command.Job, error) {
+		return r.jobs.Switch(ctx, id, strict && !force, strict)
+	})
 }
 
 // changeState applies change to the job, and records its old and new state in the audit log.

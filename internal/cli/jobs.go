@@ -114,17 +114,18 @@ func newJobsSwitch() *cobra.Command {
 	return cmd
 }
 
-func switchJob(j *namedJob, yes bool) error {
-	request := j.c.SwitchJob
-	if cliutil.MustConfirm(j.cmd, yes) {
-		request = j.c.SwitchJobStrictly
+func switchJob(j *namedJob, yes bool) (err error) {
+	if cliutil.Strict() || cliutil.MustConfirm(j.cmd, yes) {
+		_, err = j.c.SwitchJobStrictly(j.cmd.Context(), j.ID, yes)
+	} else {
+		_, err = j.c.SwitchJob(j.cmd.Context(), j.ID)
 	}
-	if _, err := request(j.cmd.Context(), j.ID); err != nil {
+	if err != nil {
 		return err
 	}
 	r := j.report(true)
 	r.notice("waiting for writes to the source to stop and for both sides to be equal")
-	err := r.follow(j.c, j.ID, nil)
+	err = r.follow(j.c, j.ID, nil)
 	if err == nil {
 		r.notice("both sides are equal, and %v is now writable", j.To[0])
 	}

@@ -94,3 +94,41 @@ func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
 		}
 	}
 }
+
+func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
+	source := newSingleNode(t)
+	startNodeWithKeys(t, source, "free/a", "timed/a", "held/a", "revoked/a", "deleted/a")
+	for _, id := range []string{"timed", "held", "revoked", "deleted"} {
+		session := strings.TrimSpace(succeed(t, "session", "create", "--ttl", "1h", "--lock-delay", "60s").out)
+		source.request("PUT", "/v1/kv/"+id+"/k?acquire="+session, "")
+		if id == "revoked" {
+			succeed(t, "session", "destroy", session)
+		}
+	}
+	source.request("DELETE", "/v1/kv/deleted/k?recurse", "")
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	wantSwitch := func(id, note string, lockStatus int) {
+		t.Helper()
+		if r := cli(t, "", "jobs", "switch", id, "--yes"); r.status != 0 || !strings.Contains(r.out, note) {
+			t.Errorf("%s: %+v, want %q", id, r, note)
+		}
+		wantDiagnostic(t, lockStatus, "", "lock", "--try", id+"/k", "--", "true")
+	}
+	for _, id := range []string{"free", "timed", "held", "revoked", "deleted"} {
+		succeed(t, "mirror", id+"/", "--id", id, "--from", "http://"+source.cfg.HTTP)
+	}
+	wantSwitch("timed", "paused for 1h1m", lockHeld)
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantSwitch("free", "done", 0)
+	for _, id := range []string{"held", "revoked", "deleted"} {
+		wantDiagnostic(t, 1, "second holder", "jobs", "switch", id)
+		wantSwitch(id, "lock-pause end", lockHeld)
+	}
+	// A rebuild keeps only those pauses of keys that have no end.
+	file := filepath.Join(t.TempDir(), "own.snap")
+	succeed(t, "snapshot", "save", file)
+	r := succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home", "--json")
+	if !strings.Contains(r.out, `"LocksWithheld": true`) {
+		t.Errorf("the pause ends by itself: %+v", r)
+	}
+}

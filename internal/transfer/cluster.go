@@ -55,7 +55,7 @@ func (c *Cluster) Snapshot(ctx context.Context, look SnapshotOptions) (*Snapshot
 		if err != nil {
 			return nil, err
 		}
-		s.At = r.At
+		s.At, s.LockInUse = r.At, r.LockInUse
 	}
 	s.read = func(ctx context.Context, q Query) (Page, error) {
 		r, err := c.call(ctx, Request{Query: &q, At: s.At})

@@ -3,8 +3,10 @@ package transfer
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -25,6 +27,36 @@ func (i *Info) readGuarantees(v command.View) error {
 		}
 	}
 	return cmp.Or(pauseErr, err)
+}
+
+// lockInUse returns the value of Snapshot.LockInUse.
+func (c *call) lockInUse(ctx context.Context) (name *string, err error) {
+	err = c.view(ctx, readConsistent, func(v command.View) error {
+		locks, ok := v.(interface {
+			LockInUse(command.Scope, time.Time) (string, bool, error)
+		})
+		if !ok {
+			return command.ErrInvalidJob.With("this node does not know all locks of the source: use the address of a voter")
+		}
+		key, found, err := locks.LockInUse(c.scope, time.Now())
+		if found {
+			name = &key
+		}
+		return err
+	})
+	return name, err
+}
+
+// describePause says how the target protects the source's locks after a switchover.
+func (m *Mirror) describePause() string {
+	switch prefix := m.toInfo.Scope.Prefix; {
+	case m.cursor.LockPause == 0:
+		return "the target cannot pause locks, so stop all holders and waiters at the source before you let clients in"
+	case m.PauseLocks:
+		return fmt.Sprintf("locks under %q stay paused until you run holdfast operator lock-pause end at the target; first stop all holders and waiters at the source", prefix)
+	default:
+		return fmt.Sprintf("locks under %q are paused for %v at the target; by then, stop all holders and waiters at the source", prefix, m.cursor.LockPause)
+	}
 }
 
 // sourceGuarantees returns the guarantees that the target should store with the cursor.
@@ -96,7 +128,7 @@ func (m *Mirror) checkJournaled() error {
 }
 
 // handOverGuarantees prepares the target for its release by a switchover. The source's locks are known
-// by then, so the target needs a pause only if one of them is held.
+// by then, so the target needs a pause only if one of them is in use.
 func (m *Mirror) handOverGuarantees(ctx context.Context) (err error) {
 	known := m.fromInfo.LockPause
 	if m.fromInfo, err = m.from.Info(ctx); err != nil {

@@ -118,8 +118,10 @@ type Mirror struct {
 	// Switch requests a switchover. As soon as a comparison finds both sides equal, Run makes the
 	// target writable for other clients and returns.
 	Switch bool
-	// Strict makes the switchover fail if a key would lose its session, lease or TTL.
+	// Strict makes the switchover fail if a key would lose its session, lease or TTL, or if a lock is in use.
 	Strict bool
+	// PauseLocks is as in command.MirrorSet.
+	PauseLocks bool
 	// Last is the lag that the previous run reported. Until the target responds, the lag is counted
 	// on from this value.
 	Last command.MirrorLag
@@ -138,7 +140,7 @@ type Mirror struct {
 	reached     Position                                 // the cursor's position before a resync cleared it
 	resyncTook  time.Duration                            // the duration of the last resync
 	needsResync bool                                     // the cursor cannot be trusted
-	locked      bool                                     // findLosses has found a locked key
+	locked      bool                                     // findLosses has found a lock in use
 	ending      []string                                 // the keys that findLosses has found to end with their session
 	guarantees  atomic.Pointer[command.SourceGuarantees] // see Guarantees
 	ephemeral   atomic.Bool
@@ -416,14 +418,14 @@ func (m *Mirror) compare(ctx context.Context, switched bool) error {
 	return t.Compare(ctx, SnapshotOptions{})
 }
 
-// Losses returns a note on the keys that a switchover has deleted or made permanent, or "" if there are none. It
-// is safe to call concurrently with Run.
+// Losses returns a note on the keys that a switchover has deleted or made permanent and on the locks that it
+// has paused, or "" if there are none. It is safe to call concurrently with Run.
 func (m *Mirror) Losses() string { return *cmp.Or(m.losses.Load(), new(string)) }
 
 // findLosses sets the result of Losses. The source has ended those keys so far, and nothing does at the target.
 // If reject is set, it returns an error instead.
 func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
-	from, err := m.from.Snapshot(ctx, SnapshotOptions{})
+	from, err := m.from.Snapshot(ctx, SnapshotOptions{Locks: true})
 	if err != nil {
 		return err
 	}
@@ -457,6 +459,14 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 		effects = append(effects, fmt.Sprintf("make keys permanent that have a session, lease or TTL at the source (%d, such as %q)", count, first))
 		notes = append(notes, fmt.Sprintf("keys that have lost their session, lease or TTL, and are now permanent at the target: %d, such as %q", count, first))
 	}
+	if key := from.LockInUse; key != nil && !m.locked {
+		if reject {
+			return command.ErrInvalidJob.With("the source has locks that are reserved for an earlier holder or have waiters (such as %q), and they could get a second holder: "+
+				"stop their clients and switch again once the locks are free, switch with --yes, or resume the job to keep mirroring", *key)
+		}
+		m.locked = true
+		notes = append(notes, fmt.Sprintf("the source has locks that are reserved for an earlier holder or have waiters, such as %q", *key))
+	}
 	if reject && len(effects) > 0 {
 		return command.ErrInvalidJob.With("the switchover would %s, and their locks could get a second holder: "+
 			"stop their clients and switch again, switch with --yes, or resume the job to keep mirroring", strings.Join(effects, " and "))
@@ -483,5 +493,9 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 	if err := m.deleteEphemeral(ctx); err != nil {
 		return false, err
 	}
-	return true, m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID, false) })
+	err = m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID, m.PauseLocks) })
+	if err == nil && m.locked {
+		m.losses.Store(new(strings.TrimPrefix(m.Losses()+"; "+m.describePause(), "; ")))
+	}
+	return true, err
 }

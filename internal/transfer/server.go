@@ -56,7 +56,9 @@ func (s *Server) Serve(ctx context.Context, r *Request) (reply *Reply, err error
 	reply = &Reply{}
 	switch {
 	case r.Snapshot != nil:
-		reply.At, err = c.position(ctx, *r.Snapshot)
+		if reply.At, err = c.position(ctx, *r.Snapshot); err == nil && r.Snapshot.Locks {
+			reply.LockInUse, err = c.lockInUse(ctx)
+		}
 	case r.Query != nil:
 		reply.Page, err = c.query(ctx, r.At, r.Query)
 		reply.Items = reply.Page.Items

@@ -168,6 +168,8 @@ type Owned struct {
 
 // SnapshotOptions selects the state that a snapshot shows. The zero value selects the newest state.
 type SnapshotOptions struct {
+	// Locks requests Snapshot.LockInUse.
+	Locks bool `json:",omitempty"`
 	// Revision, if nonzero, selects a past revision.
 	Revision uint64 `json:",omitempty"`
 	// Stale reads the replica of the node that receives the request, however stale it is.
@@ -187,6 +189,9 @@ type Snapshot struct {
 	relist Relist
 	// LockPause is the time that the holders of the listed locks need to give them up, or 0 if it is unknown.
 	LockPause time.Duration
+	// LockInUse, if not nil, is the full name of a lock that is held, reserved for an earlier holder or awaited.
+	// Other systems and older releases do not report it.
+	LockInUse *string
 	ephemeral bool // the listing has a key that may end with its session
 }
 

@@ -72,6 +72,8 @@ type Reply struct {
 	Page    Page     `json:",omitzero"`
 	Changes Changes  `json:",omitzero"`
 	Applied Applied  `json:",omitzero"`
+	// LockInUse is as in Snapshot.
+	LockInUse *string `json:",omitempty"`
 	// Fenced is true if the batch was not applied because the mirror's cursor was not the expected
 	// one.
 	Fenced bool `json:",omitempty"`

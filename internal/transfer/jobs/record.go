@@ -29,6 +29,8 @@ type record struct {
 	Paused, Switch bool
 	// StrictSwitch is transfer.Mirror.Strict.
 	StrictSwitch bool `json:",omitempty"`
+	// PauseLocks is transfer.Mirror.PauseLocks.
+	PauseLocks bool `json:",omitempty"`
 	// Replaced is set once a mirror with Spec.Replace has completed its first copy to Consul or etcd.
 	Replaced bool `json:",omitempty"`
 	// Order is a random ID that changes with each operator request, such as a pause or resume. The

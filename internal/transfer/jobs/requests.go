@@ -247,10 +247,10 @@ func (m *Manager) Resume(ctx context.Context, by command.Author, id string, rene
 }
 
 // Switch requests the switchover of a mirror. As soon as a comparison finds both sides equal, the
-// mirror makes its target writable for other clients and finishes.
-func (m *Manager) Switch(ctx context.Context, id string, strict bool) (command.Job, error) {
+// mirror makes its target writable for other clients and finishes. strict and pauseLocks are as in transfer.Mirror.
+func (m *Manager) Switch(ctx context.Context, id string, strict, pauseLocks bool) (command.Job, error) {
 	return m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
-		if r.Paused, r.Switch, r.StrictSwitch = false, true, strict; r.Spec.Kind != command.JobMirror {
+		if r.Paused, r.Switch, r.StrictSwitch, r.PauseLocks = false, true, strict, pauseLocks; r.Spec.Kind != command.JobMirror {
 			err = command.ErrInvalidJob.With("job %s is not a mirror", id)
 		}
 		return p, err

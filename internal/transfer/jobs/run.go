@@ -48,7 +48,10 @@ func (m *Manager) newRun(rec *record, last *command.MirrorLag, stop context.Canc
 	r.tally.Each, r.results.dir = r.results.add, m.Dir
 	if rec.Spec.Kind == command.JobMirror {
 		r.results.skipSuccesses = true
-		r.mirror = &transfer.Mirror{ID: rec.Mirror, Retry: r.retry, Counter: &r.tally, Known: rec.Stores, Switch: rec.Switch, Strict: rec.StrictSwitch, Last: *cmp.Or(last, &command.MirrorLag{})}
+		r.mirror = &transfer.Mirror{
+			ID: rec.Mirror, Retry: r.retry, Counter: &r.tally, Known: rec.Stores, Last: *cmp.Or(last, &command.MirrorLag{}),
+			Switch: rec.Switch, Strict: rec.StrictSwitch, PauseLocks: rec.PauseLocks,
+		}
 	}
 	m.forgetRuns(keptRuns)
 	m.mu.Lock()
