@@ -39,7 +39,7 @@ func TestProtectedFiles_AreNotUploadedReplacedOrPruned(t *testing.T) {
 			t.Chdir(dirWith(t, map[string]string{"a": "1", "b": "1", "token": text}))
 			wantLine(t, "kv sync . new/", 1, "looks like")
 			wantLine(t, "kv sync . clash/", 1, "looks like")
-			wantLine(t, "kv pull --prune --yes --force app/ .", 1, "looks like")
+			wantLine(t, "kv pull --prune --yes app/ .", 1, "looks like")
 			wantLine(t, "kv pull clash/ .", 1, "looks like")
 			wantLine(t, "kv export --force app/ -o token", 1, "name another file")
 			if !fileHolds("token", []byte(text)) {

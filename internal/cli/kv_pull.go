@@ -267,7 +267,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			p.writer.Warn = cliutil.Warner(cmd)
 			p.writer.Protect = func(name string, next []byte) error {
 				if file := p.path(name); fileNote(file, pulledAttribute) != headDigest(file) {
-					return cliutil.CheckStrayFile(cmd.ErrOrStderr(), file, next)
+					return cliutil.CheckStrayFile(cmd, file, next)
 				}
 				return nil
 			}
@@ -286,7 +286,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 	cmd.Flags().BoolVar(&p.writer.Prune, "prune", false, "delete the files under DIR that have no key")
 	cmd.Flags().BoolVar(&p.writer.DryRun, "dry-run", false, "show the changes without making them")
 	cmd.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt of --prune")
-	cmd.Flags().BoolVar(&p.force, "force", false, "allow --prune to delete most or all of the existing files, or files that were pulled from another cluster or prefix")
+	cmd.Flags().BoolVar(&p.force, "force", false, "confirm replacing or deleting a saved token or private key, and allow --prune to delete most or all of the existing files, or files that were pulled from another cluster or prefix")
 	cmd.Flags().StringVar(&p.mode, "mode", "", "permissions of all files in octal (default: 0600 for new files, and unchanged for others)")
 	return cmd
 }
@@ -296,8 +296,8 @@ func (p *puller) configure(prefix, dir string) (err error) {
 	switch {
 	case p.watch && w.DryRun:
 		return problem.New("remove one of them", "--dry-run cannot be used with --watch")
-	case (p.yes || p.force) && !w.Prune:
-		return problem.New("add --prune, or remove the flag", "--yes and --force only apply to --prune")
+	case p.yes && !w.Prune:
+		return problem.New("add --prune, or remove the flag", "--yes only applies to --prune")
 	}
 	if w.Mode, err = parseFileMode(p.mode); err != nil {
 		return err

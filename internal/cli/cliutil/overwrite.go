@@ -1,8 +1,7 @@
 package cliutil
 
 import (
-	"fmt"
-	"io"
+	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -19,17 +18,17 @@ func checkOverwrite(path string, head []byte) error {
 }
 
 // CheckStrayFile returns an error if a command that fills a directory must keep a file that it has not written.
-// The value next would replace the file, and is nil for a deletion. Warnings are printed to w.
-func CheckStrayFile(w io.Writer, path string, next []byte) error {
+// The value next would replace the file, and is nil for a deletion.
+func CheckStrayFile(cmd *cobra.Command, path string, next []byte) error {
 	kind := recognize(FileHead(path))
 	if kind == nil || kind == recognize(next) && !kind.irreplaceable {
 		return nil
 	}
-	err := fmt.Errorf("%s looks like %s; keep such a file outside the directory, or skip it with --exclude", path, kind.name)
-	if kind.mayBeValue(path) {
-		return WarnOrRefuse(w, err)
+	hazard := path + " looks like " + kind.name
+	if kind.token || kind.mayBeValue(path) {
+		return Guard(cmd, "force", hazard, "keep such a file outside the directory, skip it with --exclude")
 	}
-	return err
+	return problem.New("keep such a file outside the directory, or skip it with --exclude", "%s", hazard)
 }
 
 // signature keeps the first signatureSize bytes that are written to it.

@@ -19,6 +19,8 @@ type protectedFile struct {
 	// common is true if applications also keep such data in keys, unless the file's name matches telltale.
 	common   bool
 	telltale *regexp.Regexp
+	// token is true for a credential that can be issued again, and that kv pull may have delivered.
+	token bool
 	// irreplaceable is true if the file is still needed after a newer one of its kind exists.
 	irreplaceable bool
 }
@@ -34,13 +36,13 @@ var (
 // protectedFiles serves all commands that upload, replace or delete files. The first match counts.
 var protectedFiles = []protectedFile{
 	{name: "the secret key of a backup", matches: isAgeKey, irreplaceable: true},
-	{name: "a join token", matches: onlyLinesOf(`hfjoin_\S+`).Match},
+	{name: "a join token", token: true, matches: onlyLinesOf(`hfjoin_\S+`).Match},
 	{name: "a cluster secret", matches: isClusterSecret, accepts: isClusterSecret},
-	{name: "a saved token", matches: regexp.MustCompile(`(?m)^Accessor(ID:)? +\S+\s+Secret(ID:)? +` + uuidPattern).Match},
-	{name: "a saved token", matches: isTokenJSON, accepts: isTokenJSON},
-	{name: "a saved token", matches: isBareToken, accepts: isBareToken, common: true, telltale: tokenName},
+	{name: "a saved token", token: true, matches: regexp.MustCompile(`(?m)^Accessor(ID:)? +\S+\s+Secret(ID:)? +` + uuidPattern).Match},
+	{name: "a saved token", token: true, matches: isTokenJSON, accepts: isTokenJSON},
+	{name: "a saved token", token: true, matches: isBareToken, accepts: isBareToken, common: true, telltale: tokenName},
 	{
-		name: "a saved token", matches: onlyLinesOf(`(export )?(HOLDFAST|CONSUL)_\w*TOKEN=\S+`).Match,
+		name: "a saved token", token: true, matches: onlyLinesOf(`(export )?(HOLDFAST|CONSUL)_\w*TOKEN=\S+`).Match,
 		accepts: regexp.MustCompile(`^\w+=`).Match, common: true, telltale: tokenName,
 	},
 	{name: "a private key", matches: regexp.MustCompile(`^\s*-----BEGIN [A-Z ]*PRIVATE KEY-----`).Match, common: true},
