@@ -261,16 +261,26 @@ func checkReplacedExport(cmd *cobra.Command, path, prefix string) error {
 	return nil
 }
 
-// confirmEmptySave is called before an export without keys is saved to path. It warns or
-// asks if that replaces a file that has keys, which may be their last copy.
-func confirmEmptySave(cmd *cobra.Command, path string) error {
-	if !fileHasKeys(path) {
+// guardFewerKeys requires --force if a file loses most of its keys. The loss of all keys has its own checks.
+func guardFewerKeys(cmd *cobra.Command, path string, before, now uint64) error {
+	if now == 0 || before <= 2*now {
 		return nil
+	}
+	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s has %d keys, but its replacement has only %d", path, before, now), "check for deleted keys, name another file")
+}
+
+// checkExportSize is called before an export with the given number of keys is saved to path. It objects
+// if that drops most or all keys of the previous file, which may be their last copy.
+func checkExportSize(cmd *cobra.Command, path string, keys uint64) error {
+	var before uint64
+	findKeyInFile(path, func(string) bool { before++; return false })
+	if keys > 0 || before == 0 {
+		return guardFewerKeys(cmd, path, before, keys)
 	}
 	return cliutil.Guard(cmd, "yes", fmt.Sprintf("there are no keys to save, but the previous %s has keys", path), "check the address and the prefix")
 }
 
-// confirmEmptySnapshot is like confirmEmptySave, but also stops a script. A scheduled save would
+// confirmEmptySnapshot stops even a script from replacing keys with none. A scheduled save would
 // otherwise destroy the last snapshot file while a lost cluster is being rebuilt.
 func confirmEmptySnapshot(cmd *cobra.Command, path string) error {
 	if !fileHasKeys(path) {

@@ -87,13 +87,13 @@ contains only the keys that the token can read, and is marked as partial.`,
 						p.Show(seen)
 						return nil
 					}, opts...)
-					if err == nil && seen.Records == 0 {
-						err = confirmEmptySave(cmd, output)
+					if err == nil {
+						err = checkExportOrigin(cmd, output, origin{Cluster: meta.ClusterID(), Partial: incomplete})
 					}
 					if err != nil {
 						return err
 					}
-					return checkExportOrigin(cmd, output, origin{Cluster: meta.ClusterID(), Partial: incomplete})
+					return checkExportSize(cmd, output, seen.Records)
 				})
 			}
 			messages, err := cliutil.WriteOutput(cmd, cmp.Or(output, "-"), write)
@@ -128,7 +128,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
-	cmd.Flags().Bool("force", false, "replace an export of another cluster, one that has keys outside PREFIX, or a complete one with a partial one")
+	cmd.Flags().Bool("force", false, "replace an export of another cluster, one that has keys outside PREFIX or over twice as many keys, or a complete one with a partial one")
 	cmd.Flags().Bool("all", false, "confirm an empty PREFIX, or one such as app that matches both app/ and apple/")
 	return cmd
 }
