@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -203,10 +204,14 @@ func (s *fileSource) guard(cmd *cobra.Command, spec *command.JobSpec, tally prun
 	return nil
 }
 
-// checkImportOrigin checks the origin of the file that kv import reads. The argument prefix is added to its keys.
-func checkImportOrigin(cmd *cobra.Command, c *client.Client, f *os.File, prefix string) error {
-	if f == nil {
-		return nil
+// checkImportOrigin checks the origin of the input of kv import. The argument prefix is added to its keys.
+func checkImportOrigin(cmd *cobra.Command, c *client.Client, in *cliutil.Source, prefix string) error {
+	f := in.File()
+	if f == nil { // A pipe can be read only once, so its start is kept for the import.
+		var start bytes.Buffer
+		source := origin{}.withFirstRecord(io.TeeReader(in.Reader, &start))
+		in.Reader = io.MultiReader(&start, in.Reader)
+		return source.checkExposure(cmd, c)
 	}
 	source := exportOrigin(f)
 	if err := source.checkExposure(cmd, c); err != nil || allSet(cmd, "allow-foreign") {

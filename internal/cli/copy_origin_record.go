@@ -93,29 +93,41 @@ func originRecorder(cmd *cobra.Command, c *client.Client, path string) func(orig
 			o.Mode, o.Pruned = last.Mode, last.Pruned
 		}
 		if o.Cluster != asked {
-			ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
-			defer cancel()
-			if mode, _, err := c.ACLMode(ctx); err == nil {
-				o.Mode = mode
-			} else if errors.Is(err, command.ErrForbidden) {
-				o.Mode = o.Mode.AtLeast(command.ACLAllow)
-			}
+			o.Mode, _ = sourceMode(cmd, c, o.Mode)
 		}
 		last, asked = o, o.Cluster
 		write(o)
 	}
 }
 
+// sourceMode returns the ACL mode of c's cluster. If that cannot be read, the result is at least known.
+func sourceMode(cmd *cobra.Command, c *client.Client, known command.ACLMode) (command.ACLMode, error) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	defer cancel()
+	switch mode, _, err := c.ACLMode(ctx); {
+	case err == nil:
+		return mode, nil
+	case errors.Is(err, command.ErrForbidden):
+		return known.AtLeast(command.ACLAllow), nil
+	default:
+		return known, err
+	}
+}
+
 // exportOrigin returns the origin that an export file records.
 func exportOrigin(f *os.File) origin {
-	text, _ := cliutil.DecodeText(io.NewSectionReader(f, 0, math.MaxInt64))
+	return originOf(f).withFirstRecord(io.NewSectionReader(f, 0, math.MaxInt64))
+}
+
+// withFirstRecord adds the parts of an origin that the records of an export carry.
+func (o origin) withFirstRecord(export io.Reader) origin {
+	text, _ := cliutil.DecodeText(export)
 	records := json.NewDecoder(text)
 	if isArray, _ := beginsArray(text); isArray {
 		_, _ = records.Token()
 	}
 	var first exportRecord
 	_ = records.Decode(&first) // The reader of the keys reports a malformed file.
-	o := originOf(f)
-	o.Partial = first.Partial
+	o.Partial, o.Mode = first.Partial, o.Mode.AtLeast(first.Mode)
 	return o
 }

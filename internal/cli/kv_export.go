@@ -68,6 +68,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if err != nil {
 				return err
 			}
+			mode := exportedMode(cmd, c)
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {
 				p = cliutil.NewProgress(io.Discard) // the records on the terminal show the progress
@@ -79,7 +80,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			write := func(w io.Writer) error {
 				return writePairs(w, format == "ndjson", func(each func(exportRecord) error) error {
 					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
-						if err := each(exportRecord{pair, incomplete}); err != nil {
+						if err := each(exportRecord{pair, incomplete, mode}); err != nil {
 							return err
 						}
 						seen.Records++
@@ -174,6 +175,23 @@ type exportRecord struct {
 	client.Pair
 	// Partial is origin.Partial. Every record has it, because the format has no header.
 	Partial bool `json:"partial,omitempty"`
+	// Mode is origin.Mode. Unlike an extended attribute, it survives a pipe or a copy of the file.
+	Mode command.ACLMode `json:"acl_mode,omitempty"`
+}
+
+// exportedMode returns exportRecord.Mode. It is empty outside strict mode, where scripts rely on Consul's format.
+func exportedMode(cmd *cobra.Command, c *client.Client) command.ACLMode {
+	if !cliutil.Strict() {
+		return ""
+	}
+	mode, err := sourceMode(cmd, c, "")
+	if err != nil && !isUnreadable(err) && !cannotConnect(err) { // A site that is cut off must still be able to export.
+		cliutil.Warner(cmd)("the export does not record whether ACLs protect its keys: " + err.Error())
+	}
+	if !mode.Enforces() {
+		return ""
+	}
+	return mode
 }
 
 // omitsKeys reports whether an export of prefix succeeds only because of --partial or --held.

@@ -90,7 +90,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if err != nil {
 				return err
 			}
-			if err := checkImportOrigin(cmd, c, in.File(), prefix); err != nil {
+			if err := checkImportOrigin(cmd, c, in, prefix); err != nil {
 				return err
 			}
 			buffered := bufio.NewReader(in)
