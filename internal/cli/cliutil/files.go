@@ -40,9 +40,13 @@ func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 	if err := CheckOutsideDataDir(cmd, path); err != nil {
 		return cmd.OutOrStdout(), err
 	}
+	const remedy = "restrict it with chmod o-r"
+	if err := checkPrivate(path, remedy); err != nil && Strict() {
+		return cmd.OutOrStdout(), err
+	}
 	messages, err = writeOutput(cmd, path, atomicfile.Options{Privacy: atomicfile.Private}, write)
 	if err == nil {
-		warnIfPublic(cmd, path, "restrict it with chmod o-r")
+		warnIfPublic(cmd, path, remedy)
 	}
 	return messages, err
 }
@@ -73,9 +77,17 @@ func WriteSharedOutput(cmd *cobra.Command, path string, mode fs.FileMode, write 
 
 // warnIfPublic warns if the mode of the output file at path lets all users read it.
 func warnIfPublic(cmd *cobra.Command, path, remedy string) {
-	if info, ok := statOutput(path); ok && info.Mode()&0o004 != 0 {
-		Warner(cmd)(fmt.Sprintf("%s has mode %04o, which lets all users read it; %s", path, info.Mode().Perm(), remedy))
+	if err := checkPrivate(path, remedy); err != nil {
+		Warner(cmd)(err.Error())
 	}
+}
+
+// checkPrivate returns an error if all users can read the output file at path.
+func checkPrivate(path, remedy string) error {
+	if info, ok := statOutput(path); ok && info.Mode()&0o004 != 0 {
+		return problem.New(remedy, "%s has mode %04o, which lets all users read it", path, info.Mode().Perm())
+	}
+	return nil
 }
 
 // statOutput describes the file that an output to path would replace, if there is one.

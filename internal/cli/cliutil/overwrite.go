@@ -11,7 +11,7 @@ func checkOverwrite(path string, head []byte) error {
 	if _, exists := statOutput(path); !exists {
 		return nil
 	}
-	if kind := recognize(FileHead(path)); kind != nil && (kind.accepts == nil || !kind.accepts(head)) {
+	if kind := recognizeFile(path); kind != nil && (kind.accepts == nil || !kind.accepts(head)) {
 		return problem.New("name another file, or delete this one first", "%s was not replaced, because it looks like %s", path, kind.name)
 	}
 	return nil
@@ -20,7 +20,7 @@ func checkOverwrite(path string, head []byte) error {
 // CheckStrayFile returns an error if a command that fills a directory must keep a file that it has not written.
 // The value next would replace the file, and is nil for a deletion.
 func CheckStrayFile(cmd *cobra.Command, path string, next []byte) error {
-	kind := recognize(FileHead(path))
+	kind := recognizeFile(path)
 	if kind == nil || kind == recognize(next) && !kind.irreplaceable {
 		return nil
 	}

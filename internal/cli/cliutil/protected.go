@@ -51,6 +51,7 @@ var protectedFiles = []protectedFile{
 	{name: "a compressed file", matches: isGzip, accepts: isGzip, common: true},
 	{name: "an encrypted file", matches: IsEncrypted},
 	{name: "a set-aside file", matches: regexp.MustCompile(`^\{"revision":\d+,"at":`).Match, irreplaceable: true},
+	{name: journalFile.name, matches: regexp.MustCompile(`^\{\s*"Format": \d+,\s*"Cluster": ".*",\s*"Writer":`).Match, irreplaceable: true},
 	{name: "a key export", matches: regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match, accepts: regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match},
 }
 
@@ -62,6 +63,20 @@ func recognize(head []byte) *protectedFile {
 		}
 	}
 	return nil
+}
+
+// The bases and segments of a journal are recognized by name, because a base looks like any snapshot file.
+var (
+	journalFile     = protectedFile{name: "a file of a backup or journal", irreplaceable: true}
+	journalFileName = regexp.MustCompile(`-\d{12,}-\d{12,}-\d{8}T.*\.(base|segment)\b`)
+)
+
+// recognizeFile returns the kind of the file at path, or nil.
+func recognizeFile(path string) *protectedFile {
+	if target, err := filepath.EvalSymlinks(path); err == nil && journalFileName.MatchString(filepath.Base(target)) {
+		return &journalFile
+	}
+	return recognize(FileHead(path))
 }
 
 // mayBeValue reports whether the file at path may well be ordinary configuration.
