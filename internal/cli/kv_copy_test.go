@@ -10,7 +10,11 @@ import (
 
 // serveInTurn responds to each request with the next of the bodies, and then drops the connection.
 func serveInTurn(t *testing.T, bodies ...string) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/acl/policies" {
+			_, _ = io.WriteString(w, "[]")
+			return
+		}
 		if len(bodies) == 0 {
 			panic(http.ErrAbortHandler)
 		}

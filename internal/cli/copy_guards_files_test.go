@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+func TestKVPull_GuardsASavedTokenInACopiedDirectory(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "deleted/a", "changed/app.token")
+	for _, line := range []string{"kv pull --prune --yes deleted/ ", "kv pull changed/ "} {
+		files := map[string]string{"a": "1", "app.token": "d209870b-c380-404b-b4e7-f38723b65051\n"}
+		t.Setenv(cliutil.StrictVariable, "")
+		wantLine(t, line+dirWith(t, files), 0, "a saved token")
+		t.Setenv(cliutil.StrictVariable, "1")
+		wantLine(t, line+dirWith(t, files), 1, "--force")
+		wantLine(t, line+dirWith(t, files)+" --force", 0, "te app.token")
+	}
+}
+
+func TestOutput_GuardsAFileWithManyMoreKeys(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a/1")
+	t.Chdir(t.TempDir())
+	for _, line := range []string{"kv export a/ -o e", "snapshot save s"} {
+		t.Setenv(cliutil.StrictVariable, "1")
+		succeedLines(t, "kv put a/2 1", line+"2", "kv put a/3 1", line, line+"3", "kv delete a/2", "kv delete a/3")
+		wantLine(t, line+" --yes", 1, "has 3 keys")
+		wantNoWarning(t, line+"2", line+"3 --force")
+		t.Setenv(cliutil.StrictVariable, "")
+		wantLine(t, line, 0, "has 3 keys")
+	}
+}
+
+func TestOutput_KeepsPublicFilesAndFilesOfABackup(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a/1")
+	manifest, _ := json.MarshalIndent(journal.Manifest{}, "", "  ")
+	const stem = "70ec2848-e1-t1.3-000000000002-000000000003-20261229T104215.582321634Z-1s-057c73c89f9a287487b1b79c5f66b958-cd9b2a1f79c15326"
+	files := map[string]string{"manifest.json": string(manifest), stem + ".base": "\x1f\x8b", stem + ".segment": "x"}
+	t.Chdir(dirWith(t, files))
+	for _, line := range []string{"kv export a/ -o ", "snapshot save "} {
+		t.Setenv(cliutil.StrictVariable, "")
+		for name := range files {
+			wantLine(t, line+name, 1, "a backup or journal")
+		}
+		t.Setenv(cliutil.StrictVariable, "1")
+		editFile(t, "public", "old")
+		if err := os.Chmod("public", 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if wantLine(t, line+"public", 1, "all users"); !fileHolds("public", []byte("old")) {
+			t.Error(line, "has replaced the public file")
+		}
+	}
+}
+
+func TestKVExport_StrictRecordsCarryTheACLMode(t *testing.T) {
+	startBootstrapped(t)
+	eventually(t, "the mode is recorded", func() bool { return strings.Contains(cli(t, "", "acl", "mode").out, "deny") })
+	if strings.Contains(succeedLines(t, "kv put a/1 "+strings.Repeat("x", 2*headSize), "kv put a/2 1", "kv export a/"), "acl_mode") {
+		t.Error("the format has changed outside strict mode")
+	}
+	t.Setenv(cliutil.StrictVariable, "1")
+	exports := []string{succeedLines(t, "kv export a/"), succeedLines(t, "kv export a/ --format ndjson")}
+	cli(t, exports[0], "kv", "import").wantResult(t, 0, "2 records")
+	startNodeWithKeys(t, newSingleNode(t))
+	for _, export := range exports {
+		t.Chdir(dirWith(t, map[string]string{"copy": export}))
+		wantLine(t, "kv import copy", 1, "--allow-wider")
+		wantLine(t, "send a/ --file copy --to here", 1, "--allow-wider")
+		cli(t, export, "kv", "import").wantResult(t, 1, "--allow-wider")
+		cli(t, export, "kv", "import", "--allow-wider").wantResult(t, 0, "2 records")
+	}
+}
+
+func TestKVCopy_GuardsKeysThatLeaveADenyRule(t *testing.T) {
+	startBootstrapped(t)
+	cli(t, `key_prefix "app/" {policy="read"} key_prefix "app/secret/" {policy="deny"} key_prefix "new/" {policy="read"}`, "acl", "policy", "put", "team", "-")
+	writer := tokenFrom(t, "acl", "token", "create", "--write-prefix=app/").SecretID
+	succeedLines(t, "kv put app/a 1", "kv put app/secret/x 1")
+	wantLine(t, "kv cp app/secret/x app/lax", 0, `policy "team"`)
+	t.Setenv(cliutil.StrictVariable, "1")
+	for _, line := range []string{"kv cp app/secret/x app/", "kv cp --recurse app/ new/", "kv mv --recurse app/secret/ app/secrets/"} {
+		wantLine(t, line+" --yes", 1, "--allow-wider")
+	}
+	wantNoWarning(t, "kv cp app/a new/", "kv cp app/secret/x app/secret/y", "kv cp --recurse app/ closed/",
+		"kv cp app/a app/b --token "+writer, "kv mv --recurse app/secret/ app/secrets/ --allow-wider")
+}
