@@ -135,7 +135,7 @@ var importMap = []rule{
 		"it issues JWTs for tests"},
 	{"readreplica/edge", []string{
 		"command", "internal/homeclock", "internal/security/acl", "internal/util/bytesutil", "internal/util/flight", "internal/util/retry",
-		"internal/util/wake", "node", "readreplica", "store/subset", "transport",
+		"internal/util/wake", "node", "readreplica", "store/disk", "store/subset", "transport",
 	},
 		"it reaches a member's store only through interfaces, and knows nothing about HTTP"},
 	{"internal/security/pki", []string{

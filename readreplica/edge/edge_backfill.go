@@ -9,11 +9,15 @@ import (
 )
 
 // backfill fetches one page of the history that a synchronization has left out. It reports whether it
-// has, which is false if nothing is missing or the upstream cannot send it yet.
+// has, which is false if nothing is missing, the disk lacks room, or the upstream cannot send it yet.
 func (f *follower) backfill(ctx context.Context) (fetched bool, err error) {
 	replica := f.cfg.Replica
 	ranges := replica.Unfilled()
-	if len(ranges) == 0 || !f.from.interleaves() {
+	waits := len(ranges) > 0 && !f.hasRoomForHistory()
+	if waited := f.historyWaits.Swap(waits); waits && !waited {
+		f.log.Warn(noRoomForHistory)
+	}
+	if len(ranges) == 0 || waits || !f.from.interleaves() {
 		return false, nil
 	}
 	older := subset.OlderVersions{Oldest: ranges[0].Oldest}

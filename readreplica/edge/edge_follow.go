@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -115,6 +116,8 @@ type follower struct {
 	fed     []fedEdge
 	// unwritable is set while a write is being retried.
 	unwritable bool
+	// expendable is set while a full disk ends the synchronization, so that its working copy can be removed.
+	expendable bool
 	// reported is the last report that was sent, and pathless the time since which the upstream has had
 	// no path to a member.
 	reported []byte
@@ -215,7 +218,8 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 		if records := f.counts.changes.Load() - applied; !caughtUp && records > 0 && from > 0 {
 			f.status.caughtUp(command.CatchUp{Kind: command.CopyDelta, Records: records, Seconds: time.Since(began).Seconds()})
 		}
-		if caughtUp = true; !replica.State().Held.Includes(f.offered) && f.from.interleaves() {
+		noRoom := f.roomForPrefixes.check(replica)
+		if caughtUp = true; !replica.State().Held.Includes(f.offered) && f.from.interleaves() && (noRoom == nil || f.once) {
 			if err := f.extend(ctx); err != nil {
 				return fmt.Errorf("fetch the added prefixes from %s: %w", f.from.link.Peer.Name, err)
 			}
@@ -226,7 +230,7 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 			f.copying.Store(false)
 			f.interrupted.Store(false)
 		}
-		if f.status.setLevel(true); f.status.writeProblem() != "" {
+		if f.status.setLevel(noRoom == nil); f.status.writeProblem() != "" {
 			f.status.noteWrite(nil) // the edge has caught up, so its disk accepts writes again
 			f.rerouted.Notify()
 		}
@@ -382,6 +386,9 @@ func (f *follower) store(ctx context.Context, head subset.Head, changes []comman
 		f.applying.Store(time.Now().UnixNano())
 		defer f.applying.Store(0)
 		err := f.cfg.Replica.Apply(next)
+		if disk.Full(err) && len(changes) > 0 && f.syncing == nil {
+			f.cfg.Replica.DiscardWork() // an interrupted download must not keep updates out
+		}
 		// The replica has taken the catalog in any case, and may have a newer one at the next attempt.
 		next.Catalog = subset.CatalogDiff{}
 		return err
@@ -403,6 +410,8 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 		return err
 	case f.unwritable:
 		return nil // this is a catalog that has arrived during the retries, and it has taken effect
+	case f.expendable && disk.Full(err):
+		return err
 	}
 	f.unwritable = true
 	defer func() { f.unwritable = false }()

@@ -68,7 +68,7 @@ func (f *finder) betterSibling(ctx context.Context, u *upstream) *upstream {
 	fed := e.server.fed()
 	hasData := e.cfg.Replica.State().Head.Revision > 0
 	mine := claim{
-		hasData: hasData && e.status.writeProblem() == "", fresh: r.Fresh, feeds: len(fed) > 0, complete: e.isComplete(),
+		hasData: hasData && e.canRelay(), fresh: r.Fresh, feeds: len(fed) > 0, complete: e.isComplete(),
 		copying: !hasData && e.copying.Load(), interrupted: e.interrupted.Load(), id: e.cfg.Self.ID,
 	}
 	siblings := f.survey(ctx, fed)

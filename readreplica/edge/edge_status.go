@@ -103,8 +103,14 @@ func (e *Edge) problem() string {
 	if e.rolledBack.Load() {
 		text = cmp.Or(text, rolledBackReason)
 	}
+	if err := e.roomForPrefixes.problem(); err != nil {
+		text = cmp.Or(text, err.Error())
+	}
 	if text == "" && e.cfg.Problem != nil {
 		text = e.cfg.Problem()
+	}
+	if e.historyWaits.Load() {
+		text = cmp.Or(text, noRoomForHistory)
 	}
 	return text
 }
@@ -117,6 +123,9 @@ func (e *Edge) degraded() string {
 	}
 	if e.rolledBack.Load() {
 		reasons = append(reasons, rolledBackReason)
+	}
+	if err := e.roomForPrefixes.problem(); err != nil {
+		reasons = append(reasons, err.Error())
 	}
 	if damage := e.cfg.Replica.Damaged(); damage != nil {
 		reasons = append(reasons, damage.Error())

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -30,6 +31,8 @@ type syncer struct {
 	lost bool
 	// lostAfter is the last revision before those, or 0 if the upstream does not know it.
 	lostAfter uint64
+	// overflowed is set if the disk has become full during the download.
+	overflowed bool
 	// latest is the highest revision at which the upstream may have read a range.
 	latest uint64
 	// skipped covers the keys of which the upstream has left out changes during this round of comparisons,
@@ -82,7 +85,15 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	s.newest = f.from.interleaves() && (unfilled || !repairs)
 	s.advancesReplica = !p.Lost && target.Revision == old.Head.Revision && target.Lineage != command.Lineage{}
 	s.shared = s.advancesReplica && !lost
-	if err := s.run(ctx, replica.BeginSync, keys, segments(keys, old.Held)); err != nil {
+	begin := func() (*subset.Sync, error) {
+		if err := f.roomForSync.check(replica); err != nil && !f.once {
+			return nil, err
+		}
+		return replica.BeginSync()
+	}
+	if err := s.run(ctx, begin, keys, segments(keys, old.Held)); s.overflowed {
+		return f.abandon(&f.roomForSync, "a synchronization", err)
+	} else if err != nil {
 		return err
 	}
 	if doubted {
@@ -99,7 +110,13 @@ func (f *follower) extend(ctx context.Context) error {
 	state := f.cfg.Replica.State()
 	f.status.setLevel(false)
 	s := &syncer{follower: f, head: state.Head, newest: true, advancesReplica: true, shared: true}
-	return s.run(ctx, f.cfg.Replica.BeginExtension, f.offered, f.offered.Except(state.Held))
+	f.expendable = true // waiting for space at any step would stop the updates of the other keys
+	err := s.run(ctx, f.cfg.Replica.BeginExtension, f.offered, f.offered.Except(state.Held))
+	if f.expendable = false; disk.Full(err) {
+		added := slices.DeleteFunc(slices.Clone(f.offered), state.Held.Covers)
+		return f.abandon(&f.roomForPrefixes, "the added prefixes ("+added.String()+")", err)
+	}
+	return err
 }
 
 // run synchronizes some ranges, after which the replica holds the given keys.
@@ -119,7 +136,10 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 	s.copying.Store(true)
 	s.syncing = s
 	defer func() { s.syncing = nil }()
-	if err := s.reconcileAll(ctx, ranges); err != nil {
+	expendable := s.expendable
+	s.expendable = true
+	err = s.reconcileAll(ctx, ranges)
+	if s.expendable, s.overflowed = expendable, disk.Full(err); err != nil {
 		return err
 	}
 	s.unfinished.page, s.unfinished.pageAt = nil, resumePoint{}
@@ -172,7 +192,9 @@ func (f *follower) commit(ctx context.Context, old *subset.State, head subset.He
 		return err
 	}
 	f.rolledBack.Store(false)
+	f.roomForSync.reset()
 	if held := f.cfg.Replica.State().Held; !slices.Equal(held, old.Held) {
+		f.roomForPrefixes.reset()
 		f.log.Info("this edge now holds "+held.String(), "before", old.Held.String())
 	}
 	return nil

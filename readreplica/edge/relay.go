@@ -94,7 +94,7 @@ func (r *relay) checkUnregistered(edge command.Hello) error {
 func (r *relay) route() route {
 	e := r.edge
 	var above route
-	if u := e.upstream.Load(); u != nil && !e.isStalled() && e.status.writeProblem() == "" {
+	if u := e.upstream.Load(); u != nil && !e.isStalled() && e.canRelay() {
 		above = u.currentRoute()
 		above.RoundTrip += u.link.RoundTrip()
 	}

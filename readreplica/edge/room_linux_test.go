@@ -73,3 +73,77 @@ func TestReplica_ReportsAndAwaitsRoomForANewCopy(t *testing.T) {
 		})
 	}
 }
+
+func TestEdge_GivesUpADownloadThatDoesNotFit(t *testing.T) {
+	for _, c := range []struct {
+		name                             string
+		keys, versions                   int
+		withdraw, sibling, afterAnOutage bool
+	}{
+		{name: "working copy", keys: 80},
+		{name: "new file", keys: 40},
+		{name: "withdrawn", keys: 80, withdraw: true},
+		{name: "relay", keys: 80, sibling: true},
+		{name: "history", versions: 80},
+		{name: "outage", keys: 80, afterAnOutage: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				if c.afterAnOutage {
+					w.keepHistory(1)
+				}
+				n1 := w.startHome(1)
+				n1.limit("shop", "config/")
+				n1.put("config/price", "old")
+				shop := w.addEdges("shop", 2)
+				e := shop[0]
+				dir := onDisk(e, "64m")
+				filler := filepath.Join(dir, "filler")
+				w.must(os.WriteFile(filler, make([]byte, 58<<20), 0o600))
+				if w.start(e); c.sibling {
+					w.start(shop[1])
+				}
+				prefix := "big/"
+				if c.afterAnOutage {
+					prefix = "config/"
+					stop(e)
+				}
+				for i := range c.keys {
+					n1.put(fmt.Sprint(prefix, i), w.noise(100<<10))
+				}
+				n1.rewrite("big/menu", c.versions, 100<<10)
+				if n1.limit("shop", "config/", "big/"); c.afterAnOutage {
+					time.Sleep(2 * time.Minute) // the history is compacted
+					launch(e)
+				}
+				time.Sleep(time.Minute)
+				before := wanBytes(e)
+				if n1.put("config/price", "new"); !c.afterAnOutage {
+					w.awaitValue(5*time.Second, "config/price", "new", e)
+				}
+				if c.sibling {
+					w.awaitEqual(time.Second, prefix, n1, shop[1])
+				}
+				time.Sleep(3 * time.Minute)
+				free, err := disk.Free(dir)
+				w.must(err)
+				if used, problem := wanBytes(e)-before, n1.reports()[e.name].Problem; used > 1<<20 || free < 2<<20 || !strings.Contains(problem, "too little disk space for") {
+					w.Fatalf("the edge has downloaded %d more bytes, leaves %d free, and reports %q", used, free, problem)
+				}
+
+				if c.withdraw {
+					n1.limit("shop", "config/")
+				} else {
+					w.must(os.Remove(filler))
+				}
+				w.within(time.Minute, "the edge recovers", func() bool {
+					s := e.status()
+					return s.Status == "level" && s.HistoryFrom == 0 && len(s.Edge.Fetching) == 0 && n1.reports()[e.name].Problem == ""
+				})
+				if !c.withdraw {
+					w.awaitEqual(time.Second, prefix, n1, e)
+				}
+			})
+		})
+	}
+}

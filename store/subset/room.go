@@ -18,10 +18,27 @@ type spaceFailure struct {
 
 // LacksRoomForSync reports whether the disk may be too small for a synchronization, which writes a
 // working copy and a new file next to the replica. The space that those already use counts as free.
-func (r *Replica) LacksRoomForSync() bool {
-	need := 2*disk.Allocated(r.path(replicaName)) - disk.Allocated(r.path(workName)) - disk.Allocated(r.path(newName))
+func (r *Replica) LacksRoomForSync() bool { return !r.HasRoomToGrow(0) }
+
+// HasRoomToGrow reports whether a synchronization would still fit if the replica were n bytes larger.
+func (r *Replica) HasRoomToGrow(n int64) bool {
+	need := 3*n + 2*disk.Allocated(r.path(replicaName)) - disk.Allocated(r.path(workName)) - disk.Allocated(r.path(newName))
 	free, err := disk.Free(r.dir)
-	return err == nil && free < uint64(max(need, 0))
+	return err != nil || free >= uint64(max(need, 0))
+}
+
+// FreeSpace returns the free bytes on the replica's disk, or 0 if they are unknown.
+func (r *Replica) FreeSpace() uint64 {
+	free, _ := disk.Free(r.dir)
+	return free
+}
+
+// DiscardWork frees the space of the working copy, if there is one, and ends its Sync.
+func (r *Replica) DiscardWork() {
+	_ = r.write(func(*snapshot) error { // fails only if the replica is closed
+		r.eraseWork()
+		return nil
+	})
 }
 
 // ifRoom wraps a write that copies the replica. After a copy that did not fit, it returns the same error
