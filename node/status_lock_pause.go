@@ -1,6 +1,7 @@
 package node
 
 import (
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -39,6 +40,12 @@ func (ev *eventLog) recordLockPause() {
 		if err != nil {
 			return // lock requests report this error
 		}
+		if p.ExpireThrough != w.pause.ExpireThrough && p.Until > t.now() {
+			if view, err := ev.state.View(); err == nil {
+				ev.recordEndlessSessions(view, p.ExpireThrough)
+				view.Close()
+			}
+		}
 		w.settings = new(settings)
 		w.pause = p
 	}
@@ -54,4 +61,25 @@ func (ev *eventLog) recordLockPause() {
 		ev.log.Info("locks are granted again")
 	}
 	w.paused = left > 0
+}
+
+const (
+	endlessSessions       = "sessions without a TTL have survived a recovery; any lock that they acquired in the lost writes can get a second holder when the pause ends"
+	endlessSessionsRemedy = "run holdfast journal recover, or run holdfast operator lock-pause indefinite and stop their clients"
+	maxLoggedSessions     = 20
+)
+
+// recordEndlessSessions logs the sessions without a TTL that were created up to the given revision. They can
+// still be renewed, so their clients do not notice the recovery.
+func (ev *eventLog) recordEndlessSessions(view command.View, through uint64) {
+	var ids []string
+	_ = view.Sessions(func(s command.Session) bool { // requests for sessions report this error
+		if s.Lifetime() == 0 && s.CreateRevision <= through {
+			ids = append(ids, s.ID)
+		}
+		return true
+	})
+	if len(ids) > 0 {
+		ev.log.Warn(endlessSessions, "count", len(ids), "sessions", strings.Join(ids[:min(len(ids), maxLoggedSessions)], ","), "remedy", endlessSessionsRemedy)
+	}
 }

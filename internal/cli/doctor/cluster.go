@@ -142,7 +142,11 @@ func (n Node) diagnose(r reporter) {
 		r.addProblem(n.Replica.Problem)
 	}
 	if left := time.Duration(n.Replica.LocksPaused) * time.Millisecond; left > 0 {
-		r.add(Warning, "locks", command.LockPauseRemedy, "%s", command.DescribeLockPause(left))
+		remedy := command.LockPauseRemedy
+		if !command.IsIndefinite(left) {
+			remedy += "; if the leader's log names sessions without a TTL, do not wait, but run holdfast journal recover or holdfast operator lock-pause indefinite"
+		}
+		r.add(Warning, "locks", remedy, "%s", command.DescribeLockPause(left))
 	}
 	if n.Replica.Unguarded {
 		r.add(Critical, "access", "restart the node with --acl", "the cluster uses ACLs, but this node allows all reads")

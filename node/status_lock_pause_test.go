@@ -1,0 +1,25 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// survivorsView is a view with sessions from before and after a recovery at revision 5.
+type survivorsView struct{ command.View }
+
+func (survivorsView) Sessions(fn func(command.Session) bool) error {
+	fn(command.Session{ID: "old", CreateRevision: 5})
+	fn(command.Session{ID: "expiring", TTL: "10s", CreateRevision: 4})
+	fn(command.Session{ID: "new", CreateRevision: 6})
+	return nil
+}
+
+func TestEventLog_NamesSessionsThatNoPauseStops(t *testing.T) {
+	s := newEventScript(t)
+	s.ev.recordEndlessSessions(survivorsView{}, 4)
+	s.expect(0)
+	s.ev.recordEndlessSessions(survivorsView{}, 5)
+	s.expect(0, "[WARN] "+endlessSessions+`: count=1 sessions=old remedy="`+endlessSessionsRemedy+`"`)
+}
