@@ -32,10 +32,13 @@ func (v *View) LockInUse(scope command.Scope, at time.Time) (key string, found b
 	if pause.End(scope.Prefix) > now {
 		visit(scope.Prefix, "")
 	}
-	delays := KeptName(SpaceDelays, "")
+	delays, retained := KeptName(SpaceDelays, ""), KeptName(SpaceRetained, "")
 	err = cmp.Or(
 		v.Locks(scope.Prefix, visit),
-		v.RetainedLocks(scope.Prefix, visit),
+		v.Scan(retained+scope.Prefix, "", func(rec command.Record) bool {
+			live, err := v.exists(SpaceSessions + string(rec.Value)) // an unreadable session counts as live
+			return !live && err == nil || visit(rec.Key[len(retained):], "")
+		}),
 		v.Scan(delays+scope.Prefix, "", func(rec command.Record) bool {
 			return command.Stamp(binary.BigEndian.Uint64(rec.Value)) <= now || visit(rec.Key[len(delays):], "")
 		}),
