@@ -60,6 +60,9 @@ a terminal. Labels can be changed only through a member at the home site.`,
 			if err == nil {
 				err = confirmRemovedKeys(cmd, known, sites, change.Remove)
 			}
+			if err == nil {
+				err = confirmOutrankedPolicies(cmd, c, known, sites, change)
+			}
 			if err != nil {
 				return err
 			}
@@ -73,7 +76,7 @@ a terminal. Labels can be changed only through a member at the home site.`,
 	cmd.Flags().BoolVar(&change.AllowNarrower, "allow-narrower", false, "accept that the edges of a site then stop serving some of their keys")
 	cmd.Flags().BoolVar(&change.AllowEmpty, "allow-empty", false, allowEmptyHelp)
 	cmd.Flags().BoolVar(&change.AllowTokenLoss, "allow-token-loss", false, "accept that a site then rejects the tokens that are bound to its old labels")
-	cmd.Flags().Bool("yes", false, "accept a site name that looks mistyped, and that none of the sites has a label that --remove names")
+	cmd.Flags().Bool("yes", false, "accept a site name that looks mistyped, a label whose policy would not apply, and that none of the sites has a label that --remove names")
 	return cmd
 }
 
@@ -136,6 +139,45 @@ func confirmRemovedKeys(cmd *cobra.Command, known []listedSite, selected, remove
 		if err := cliutil.Guard(cmd, "yes", fmt.Sprintf("none of the sites has the label %q", key), advice); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// confirmOutrankedPolicies returns an error if a new label selects a policy over which another takes
+// precedence, unless the user accepts that. For a label that the site already has, it only warns.
+func confirmOutrankedPolicies(cmd *cobra.Command, c *client.Client, known []listedSite, selected []string, change command.LabelChange) error {
+	policies, _, err := c.SitePolicies(cmd.Context())
+	if err != nil {
+		return err
+	}
+	old, isNew := command.SiteLabels{}, false
+	for _, site := range known {
+		old[site.Name] = site.Labels
+	}
+	for _, p := range policies {
+		_, required := command.SplitSiteSelector(p.Site)
+		var sites []string
+		for _, site := range selected {
+			labels, err := change.Apply(old[site])
+			if err != nil || !command.SelectsSite(p.Site, site, labels) { // The node reports invalid labels.
+				continue
+			}
+			winner := policies.Select(site, labels)
+			_, used := command.SplitSiteSelector(winner.Site)
+			for key := range change.Set {
+				if required[key] != "" && used[key] == "" && winner.Describe(site) != p.Describe(site) {
+					sites = append(sites, fmt.Sprintf("%s (policy %s)", site, winner.Site))
+					isNew = isNew || !command.SelectsSite(p.Site, site, old[site])
+					break
+				}
+			}
+		}
+		if len(sites) > 0 {
+			cliutil.Warner(cmd)(fmt.Sprintf("the policy %s would not apply to %s, because only one policy applies to a site", p.Site, cliutil.Some(sites, maxListedSites)))
+		}
+	}
+	if yes, _ := cmd.Flags().GetBool("yes"); isNew && cliutil.Confirm(cmd, yes, "set the labels anyway") != nil {
+		return problem.New("use holdfast sites set with the site's name or with both labels joined by +, or confirm with --yes", "no labels were changed, because another policy takes precedence")
 	}
 	return nil
 }

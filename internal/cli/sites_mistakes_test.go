@@ -138,3 +138,16 @@ func TestSites_RejectAMisspelledNameInStrictMode(t *testing.T) {
 		wantParts(t, run("set --read-only "+args), 0)
 	}
 }
+
+func TestSitesLabel_GuardsALabelWhosePolicyWouldNotApply(t *testing.T) {
+	startBootstrapped(t)
+	run := func(args string) cliResult { return cli(t, "", strings.Fields("sites "+args)...) }
+	run("label shop-1 region=north")
+	run("set region=north --prefix config/")
+	run("set state=frozen --prefix config/ --read-only")
+	wantParts(t, run("label shop-1 state=frozen"), 1, "state=frozen would not apply to shop-1", "region=north", "--yes")
+	wantParts(t, run("label shop-1 ring=canary"), 0, "!warning", "!frozen")
+	wantParts(t, run("label shop-1 state=frozen --yes"), 0, "would not apply")
+	run("set region=north+state=frozen --read-only")
+	wantParts(t, run("label shop-1 state=frozen"), 0, "!warning", "read-only")
+}
