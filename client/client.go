@@ -52,8 +52,8 @@ type Config struct {
 	// Login, if not nil, is used instead of Token. The client then logs in at its first request, and
 	// again before each token expires. Watches, caches, sessions and locks continue with the new token.
 	Login *Login
-	// RootSite matters only for a token with {site} in its root prefix, whose keys differ from site
-	// to site. It names the site whose keys the client uses; the nodes of other sites refuse its
+	// RootSite matters only for a token that uses {site}, and for a login that binds its token to a
+	// site. It names the site whose keys the client uses; the nodes of other sites refuse its
 	// requests. If it is empty, that is the site of the first address. The client then cannot fail
 	// over until that address has responded once, unless the token was created for a single site.
 	// A first address that is a proxy or a load balancer needs RootSite.

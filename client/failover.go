@@ -189,6 +189,10 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 	}
 	if refusal, ok := rejection.(*Error); ok {
 		refusal.inconclusive = refusal.local && len(unreached) > 0
+		if refusal.inconclusive && r.isLogin {
+			// The client's own site is down, which callers must not take for a rejected JWT.
+			return &UnreachableError{Tries: append(unreached, Try{Address: refusal.Address, Err: errors.New(refusal.Message)})}
+		}
 	}
 	if rejection != nil {
 		return rejection

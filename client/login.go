@@ -66,6 +66,7 @@ func (c *Client) Login(ctx context.Context, l Login) (Token, Meta, error) {
 	if err == nil && (t.SecretID == "" || t.ExpirationTime == nil) {
 		err = fmt.Errorf("%s responded to a login without a token that expires", meta.Address)
 	}
+	c.rootSite.note(meta.rootSite)
 	return t, meta, err
 }
 
@@ -112,15 +113,14 @@ func (c *Client) tokenFor(r *request) string {
 // needsLogin reports whether the token for r is yet to be obtained from Config.Login.
 func (c *Client) needsLogin(r *request) bool { return c.login != nil && r.token == "" && !r.isLogin }
 
-// lostToken reports whether err says that a token from Config.Login has expired, was deleted, or is
-// bound to another site than that of the node. The request then had no effect, and can succeed after
-// another login.
+// lostToken reports whether err says that a token from Config.Login has expired or was deleted.
+// The request then had no effect, and can succeed after another login.
 func (c *Client) lostToken(err error) bool {
 	e, ok := err.(*Error)
 	if !ok || c.login == nil || e.Status != http.StatusForbidden {
 		return false
 	}
-	return strings.TrimPrefix(e.Message, "Permission denied: ") == "ACL not found" || strings.Contains(e.Message, "' is not valid at site ")
+	return strings.TrimPrefix(e.Message, "Permission denied: ") == "ACL not found"
 }
 
 // loginPause is the time after a failed login in which no other is tried.
@@ -223,6 +223,9 @@ func (l *loginState) borrow(timeout time.Duration, loginErr error) (t Token, err
 	}
 	if err == nil && (t.AuthMethod != l.how.AuthMethod || t.ExpirationTime == nil) {
 		err = fmt.Errorf("it has no token from the auth method %s", l.how.AuthMethod)
+	}
+	if e, ok := err.(*Error); ok && e.Status == http.StatusForbidden && e.Hint != "" {
+		err = fmt.Errorf("%w: %s", err, e.Hint) // It has the token's expiry and the node's time.
 	}
 	if err != nil {
 		return Token{}, fmt.Errorf("%s cannot be used (%s), and the login failed: %w", l.how.FallbackTokenFile, err.Error(), loginErr)

@@ -54,10 +54,15 @@ func (s *Server) postLogin(x *exchange) error {
 		return err
 	}
 	reply, err := x.passLogin(l)
-	if err == nil && reply.PerSite {
-		// Only the token shows whether the binding rules give this workload a root prefix with {site}.
-		if named == "" {
+	if err == nil && (reply.PerSite || len(reply.Sites) > 0) {
+		// Only the token shows whether it is bound to this site, or has a root prefix with {site}.
+		switch {
+		case named != "":
+		case reply.PerSite:
 			err = x.requireRootSite("name of the auth method")
+		case headerValue(x.r.Header, headerRootSite) == unknownRootSite:
+			err = refusedHere("", "the auth method binds tokens to the site of the login, and the client's first address, which decides its site, "+
+				"did not serve the login; to use another node of the same site, name the site with --root-site (RootSite in the Go client)")
 		}
 		if err == nil {
 			err = x.checkRootSite()

@@ -53,15 +53,45 @@ func TestLogin_BindsTheTokenToItsSite(t *testing.T) {
 				}
 			}
 		}
+	})
+}
 
-		// A client that fails over to another site logs in there.
-		c, err := client.New(client.Config{Addresses: []string{hosts[4].cfg.HTTP, n1.cfg.HTTP}, HTTP: w.http, Login: &how})
+func TestLogin_StaysAtItsSite(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		how := client.Login{AuthMethod: "tills", BearerToken: bearer(n1.addAuthMethod(command.TokenScopeSite).JWT("till", nil)), FallbackTokenFile: file}
+		e := w.startEdge("shop")
+		clients := map[string]*client.Client{}
+		for name, site := range map[string]string{"known": "", "unknown": "", "named": "shop"} {
+			c, err := client.New(client.Config{Addresses: []string{e.cfg.HTTP, n1.cfg.HTTP}, HTTP: w.http, Login: &how, RootSite: site})
+			w.must(err)
+			clients[name] = c
+		}
+		secret, err := clients["known"].Secret(w.ctx)
 		w.must(err)
-		_, _, err = c.Get(w.ctx, "key")
-		w.must(err)
-		stop(hosts[4])
-		_, _, err = c.Get(w.ctx, "key")
-		w.must(err)
+		time.Sleep(time.Minute)
+		expect := func(name string, reads bool) {
+			w.Helper()
+			if token, _, err := clients[name].Login(w.ctx, how); err == nil || errors.Is(err, command.ErrForbidden) {
+				w.Errorf("%s site: got a token for %q and %v, want a temporary error", name, token.Sites, err)
+			}
+			if _, meta, err := clients[name].Get(w.ctx, "key"); (err == nil) != reads || reads && meta.Site != "shop" {
+				w.Errorf("%s site: a read at %q returned %v", name, meta.Site, err)
+			}
+		}
+		stop(e)
+		for name := range clients {
+			expect(name, false)
+		}
+		w.cutOff("shop")
+		launch(e)
+		time.Sleep(time.Minute)
+		expect("known", true) // It has kept its token.
+		w.must(os.WriteFile(file, []byte(secret), 0o600))
+		expect("unknown", true)
+		expect("named", true)
 	})
 }
 
