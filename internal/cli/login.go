@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -34,7 +35,8 @@ short-lived ACL token. Print its secret, or write it to --token-sink-file.
 
 With --renew, keep running, and replace the file with a new token whenever half
 of the token's lifetime has passed. The JWT is read again each time. While the
-leader is unreachable, even at the start, the file keeps its last token.
+leader is unreachable, even at the start, the file keeps its last token. It
+also keeps a valid token until the node has stored the new one on its disk.
 
 Other commands log in by themselves with --auth-method and --bearer-token-file.
 To let them start while their site is cut off, give them that file as
@@ -75,12 +77,13 @@ To let them start while their site is cut off, give them that file as
 			}
 			var root *string // of the first token
 			login := func() (time.Duration, error) {
-				t, err := loginToFile(cmd, c, how, sink, root)
+				began := time.Now()
+				t, err := loginToFile(cmd, &conn, c, how, sink, root)
 				if err != nil {
 					return 0, err
 				}
 				root = &t.Root
-				return t.ExpirationTime.Sub(t.CreateTime), conn.Line(cmd, t, "wrote token %s to %s; it expires at %s", t.AccessorID, sink, t.ExpirationTime.Local().Format(time.DateTime))
+				return t.ExpirationTime.Sub(t.CreateTime) - time.Since(began), conn.Line(cmd, t, "wrote token %s to %s; it expires at %s", t.AccessorID, sink, t.ExpirationTime.Local().Format(time.DateTime))
 			}
 			life, err := login()
 			if !renew || err != nil && !isUnavailable(err) {
@@ -104,23 +107,75 @@ To let them start while their site is cut off, give them that file as
 // loginToFile logs in, and atomically replaces the file at path with the secret. It returns the token
 // without its secret. It creates its temporary file first, so that a wrong path costs no token. If root
 // is not nil, the token must have that root prefix, because the file's readers would not notice a change.
-func loginToFile(cmd *cobra.Command, c *client.Client, how client.Login, path string, root *string) (client.Token, error) {
+func loginToFile(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, how client.Login, path string, root *string) (client.Token, error) {
 	if there, err := os.Lstat(path); err == nil && !there.Mode().IsRegular() {
 		return client.Token{}, problem.New("name a regular file, or a new one", "%s is not a regular file", path)
 	}
 	var t client.Token
 	err := cliutil.ReplaceFile(path, atomicfile.Options{Privacy: atomicfile.Secret, Warn: cliutil.Warner(cmd)}, func(w io.Writer) (err error) {
-		if t, _, err = c.Login(cmd.Context(), how); err != nil {
+		var meta client.Meta
+		if t, meta, err = c.Login(cmd.Context(), how); err != nil {
 			return err
 		}
 		if root != nil && t.Root != *root {
 			return problem.New("restart this command and the programs that read the file", "the login now gives the root prefix %q instead of %q", t.Root, *root)
+		}
+		if err := awaitTokenStored(cmd, conn, meta.Address, path, &t); err != nil {
+			return err
 		}
 		_, err = io.WriteString(w, t.SecretID)
 		return err
 	})
 	t.SecretID = ""
 	return t, err
+}
+
+// tokenStoreWait is how long a node may take to store a new token before login reports it.
+const tokenStoreWait = 5 * time.Second
+
+// awaitTokenStored waits until the node at address has stored next, for as long as the file at path has
+// a valid token that the node has stored. A node with a full disk accepts a new token, but forgets it
+// when it restarts. Without --renew, the wait ends after tokenStoreWait.
+func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path string, next *client.Token) error {
+	text, _ := os.ReadFile(path) // A file that cannot be read has no token to keep.
+	secret := strings.TrimSpace(string(text))
+	if id, _, _ := strings.Cut(secret, "@"); command.ParseUUID(id) == (command.UUID{}) {
+		return nil
+	}
+	conf, _, err := conn.Secure()
+	if err != nil {
+		return err
+	}
+	node, err := client.New(client.Config{Addresses: []string{address}, Token: secret, TLS: conf, DialTimeout: conn.DialTimeout})
+	if err != nil {
+		return err
+	}
+	defer node.Close()
+	renew, _ := cmd.Flags().GetBool("renew")
+	began, warned, left := time.Now(), false, next.ExpirationTime.Sub(next.CreateTime)
+	for backoff := (retry.Backoff{Min: 50 * time.Millisecond, Max: time.Second}); ; {
+		switch old, meta, err := node.Token(cmd.Context(), "self", client.Stale()); {
+		case err != nil && isUnavailable(err) && !errors.Is(err, command.ErrNoLeader): // The node may be restarting.
+		case err != nil, old.AuthMethod != next.AuthMethod, old.ExpirationTime == nil, meta.Applied < old.CreateIndex, meta.Applied >= next.CreateIndex:
+			return context.Cause(cmd.Context())
+		default:
+			left = min(left, old.ExpirationTime.Sub(next.CreateTime)) // Both times are from the leader's clock.
+		}
+		switch waited := time.Since(began); {
+		case waited >= left-min(left/2, time.Minute): // The file's readers need time to notice the change.
+			return nil
+		case waited >= tokenStoreWait && !warned:
+			late := problem.New("check its disk and its link with holdfast status", "the node at %s has not stored the new token, and would not know it after a restart without its link", address)
+			if !renew {
+				return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), late)
+			}
+			cliutil.Warner(cmd)(path + " keeps its token while that is valid, because " + late.Error())
+			warned = true
+		}
+		if !backoff.Wait(cmd.Context()) {
+			return context.Cause(cmd.Context())
+		}
+	}
 }
 
 // keepLoggedIn calls login whenever half of the last token's lifetime has passed, until the command
