@@ -88,6 +88,7 @@ func (n *Node) Start() {
 		n.joiner.identityLoop,
 		n.joiner.run,
 		n.peers.run,
+		n.verifier.connectToVoters,
 		n.verifier.offerLineages,
 		n.peers.pruneLoop,
 		n.disk.run,

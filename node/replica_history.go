@@ -59,6 +59,23 @@ func (vf *verifier) BeforeAppend(leader string) error {
 	return nil
 }
 
+// connectToVoters opens the connections for the comparison while a restarted learner waits to hear from
+// the leader. On a slow link, the leader's first request would otherwise time out during the handshakes.
+func (vf *verifier) connectToVoters() {
+	revision := vf.state.Revision()
+	if revision == 0 || !vf.historyInDoubt("") {
+		return
+	}
+	ctx, cancel := context.WithTimeout(vf.ctx, appendHold)
+	defer cancel()
+	var calls sync.WaitGroup
+	voters, _ := vf.cluster.voters()
+	for _, id := range voters {
+		calls.Go(func() { _, _ = vf.compareAt(ctx, id, revision) }) // only the leader's response will count
+	}
+	calls.Wait()
+}
+
 // sharesHistory reports whether this node's state may be taken for the cluster's.
 func (vf *verifier) sharesHistory(ctx context.Context) bool {
 	leader := vf.cluster.leaderID()

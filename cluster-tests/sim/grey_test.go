@@ -66,3 +66,17 @@ func TestReadiness_DoesNotReturnAfterOneResponseOverASlowLink(t *testing.T) {
 		t.Errorf("%s\nhistory and logs: %s", out, out.dir)
 	}
 }
+
+// With these seeds the nodes use TLS, so a connection takes three round trips to open. The learner must
+// not wait for the leader's connection before it opens its own.
+func TestProgress_DistantLearnerRestartsWithTLS(t *testing.T) {
+	faults, err := fault.Named("grey-far-3s-restart")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, seed := range []uint64{81, 1798549092} {
+		if out := simulate(t, progressScenario(seed, faults[0])); len(out.failures) > 0 {
+			t.Errorf("%s\nhistory and logs: %s", out, out.dir)
+		}
+	}
+}
