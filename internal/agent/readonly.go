@@ -134,10 +134,15 @@ func (r *readOnlyRun) openState() error {
 	var state *store.State
 	if err := r.startup.step("read the state", func() (err error) {
 		state, err = store.OpenStateReadOnly(store.StateConfig{Dir: r.cfg.DataDir, MinMarker: r.recovery.applied, Log: r.log.Named("store")})
-		if err == nil {
-			r.replay(state)
+		if err != nil {
+			return err
 		}
-		return err
+		marker, _ := state.Marker()
+		r.replay(state, marker)
+		if applied, _ := state.Applied(); applied < marker {
+			r.log.Warn("the latest changes cannot be recovered from this disk, so reads may return older data than before", "applied", applied, "known-index", marker)
+		}
+		return nil
 	}); err != nil {
 		r.log.Debug("cannot read the state", "error", err)
 		return nil
@@ -147,12 +152,11 @@ func (r *readOnlyRun) openState() error {
 	return nil
 }
 
-// replay applies the Raft log to the state in memory, as far towards the commit marker as it can.
-func (r *readOnlyRun) replay(state *store.State) {
+// replay applies the Raft log to the state in memory, as far towards the given index as it can.
+func (r *readOnlyRun) replay(state *store.State, index uint64) {
 	applied, term := state.Applied()
-	marker, _ := state.Marker()
 	machine := fsm.New(state, func(error) {}) // the response has the error too
-	for _, l := range raftlog.Salvage(r.cfg.DataDir, cmp.Or(r.dir.Identity().LogStore, r.cfg.LogStore), applied, term, marker) {
+	for _, l := range raftlog.Salvage(r.cfg.DataDir, cmp.Or(r.dir.Identity().LogStore, r.cfg.LogStore), applied, term, index) {
 		if l.Type != raft.LogCommand && l.Type != raft.LogConfiguration {
 			continue
 		}
@@ -162,9 +166,6 @@ func (r *readOnlyRun) replay(state *store.State) {
 		if _, failed := machine.Apply(l).(error); failed {
 			break
 		}
-	}
-	if applied, _ = state.Applied(); applied < marker {
-		r.log.Warn("the latest changes cannot be recovered from this disk, so reads may return older data than before", "applied", applied, "known-index", marker)
 	}
 }
 

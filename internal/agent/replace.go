@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 // A learner whose data directory is corrupt or outdated joins the cluster again as a new member, like
@@ -143,7 +144,7 @@ func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
 	}
 	if common := fresh.Outages().LostAfter(own.Revision, wall.UnixNano()); common > 0 && !promoted {
 		r.otherHistory.Store(true)
-		return r.startup.setAside(r.ctx, r.state, common)
+		return r.withWholeLog(func(state *store.State) error { return r.startup.setAside(r.ctx, state, common) })
 	}
 	if !promoted && theirs.Revision >= own.Revision && !r.otherHistory.Load() {
 		if differs, err := node.DiffersAt(r.ctx, r.transport, source, own.Revision, own.Lineage); !differs {
@@ -151,5 +152,22 @@ func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
 		}
 		r.otherHistory.Store(true)
 	}
-	return r.startup.saveUnreplicated(r.state, r.asking(source), r.transport)
+	return r.withWholeLog(func(state *store.State) error {
+		return r.startup.saveUnreplicated(state, r.asking(source), r.transport)
+	})
+}
+
+// withWholeLog calls use with a state that includes the entries after the commit marker, if it can be
+// read. Those entries are never served, but any of them may have been acknowledged.
+func (r *readOnlyRun) withWholeLog(use func(*store.State) error) error {
+	whole, err := store.OpenStateReadOnly(store.StateConfig{Dir: r.cfg.DataDir})
+	if err != nil {
+		return use(r.state)
+	}
+	defer whole.Close()
+	r.replay(whole, raftlog.End)
+	if whole.Err() != nil || whole.Revision() <= r.state.Revision() {
+		return use(r.state)
+	}
+	return use(whole)
 }

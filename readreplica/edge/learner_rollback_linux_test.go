@@ -12,8 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -84,6 +88,60 @@ func TestLearner_ServesAndKeepsLostWritesUntilItCanSaveThem(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The link can fail after a learner has received an entry, and before it has heard of the commit.
+func TestLearner_SavesLostWritesThatItHasNotApplied(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.add("n1", home, command.RoleVoter)
+		n1.cfg.LogStore, n1.cfg.BootstrapExpect = raftlog.Bolt, 1
+		w.start(n1)
+		h := w.add("east-1", "east", command.RoleLearner, n1)
+		h.cfg.LogStore = raftlog.Bolt
+		w.start(h)
+		n1.put("key", "kept")
+		stop(n1)
+		backup := w.TempDir()
+		w.must(os.CopyFS(backup, os.DirFS(n1.cfg.DataDir)))
+		w.start(n1)
+		n1.put("key", "applied")
+		w.awaitValue(settleTime, "key", "applied", h)
+		stop(h)
+		n1.put("key", "received")
+		stop(n1)
+		h.appendLogOf(n1)
+
+		n1.cfg.DataDir = backup
+		w.start(n1)
+		launch(h)
+		w.awaitValue(2*time.Minute, "key", "kept", h)
+		if saved := h.setAside(); len(saved) != 2 || !strings.HasPrefix(saved[1], "put key=received") {
+			w.Errorf("the learner has set aside %q, want both lost writes", saved)
+		}
+	})
+}
+
+// appendLogOf adds the entries that only the leader has to the host's Raft log. Both must be stopped.
+func (h *host) appendLogOf(leader *host) {
+	open := func(of *host) (*raftlog.Logs, uint64, func() error) {
+		id, err := datadir.ReadIdentity(of.cfg.DataDir)
+		h.w.must(err)
+		dir, err := datadir.Open(of.cfg.DataDir, id, hclog.NewNullLogger())
+		h.w.must(err)
+		logs, err := dir.OpenLogs(raftlog.Bolt)
+		h.w.must(err)
+		_, last, err := logs.Bounds()
+		h.w.must(err)
+		return logs, last, func() error { return errors.Join(logs.Close(), dir.Close()) }
+	}
+	from, last, closeFrom := open(leader)
+	to, have, closeTo := open(h)
+	for i := have + 1; i <= last; i++ {
+		var l raft.Log
+		h.w.must(from.Log.GetLog(i, &l))
+		h.w.must(to.Log.StoreLog(&l))
+	}
+	h.w.must(errors.Join(closeFrom(), closeTo()))
 }
 
 // breakDisk makes the host's file system at dir "read-only" or "full", and returns a function that repairs

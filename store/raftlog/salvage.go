@@ -1,6 +1,13 @@
 package raftlog
 
-import "github.com/hashicorp/raft"
+import (
+	"math"
+
+	"github.com/hashicorp/raft"
+)
+
+// End is the bound with which Salvage reads as far as the log is intact.
+const End = math.MaxUint64
 
 // Salvage returns the entries of the log in dir with after < index <= to, without writing to the
 // disk. The log must not be open, and may be corrupt elsewhere. term is the term of the entry at
@@ -20,7 +27,7 @@ func Salvage(dir, kind string, after, term, to uint64) []*raft.Log {
 		}
 	}}
 	c.check(kind)
-	if conflict || uint64(len(entries)) != to-after {
+	if conflict || to != End && uint64(len(entries)) != to-after {
 		return nil
 	}
 	return entries
