@@ -186,6 +186,8 @@ type BackupSettings struct {
 type Backup struct {
 	// Settings is nil if no backup is configured.
 	Settings *BackupSettings
+	// ModifyIndex is the revision at which Settings last changed, or 0 if no backup is configured.
+	ModifyIndex uint64 `json:",omitempty"`
 	// Node and Site name the member that writes the backup. They are empty while no member does.
 	Node, Site string
 	Journal    *Journal     `json:",omitempty"`

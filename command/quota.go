@@ -38,6 +38,8 @@ type Quota struct {
 	Site string `json:",omitempty"`
 	QuotaLimits
 	QuotaUsage
+	// ModifyIndex is the revision at which the limits last changed. It is 0 for an allowance.
+	ModifyIndex uint64 `json:",omitempty"`
 }
 
 // ValidatePerSiteQuota returns an error unless prefix has exactly one {site}, followed by a slash.
@@ -103,13 +105,15 @@ func ExceededQuota(err error) (prefix string, ok bool) {
 }
 
 // QuotaSet creates or replaces the quota of a prefix, or removes it if both limits are 0. The result is
-// not OK if there is no quota to remove, or if the cluster would have more than MaxQuotas.
+// not OK if there is no quota to remove, if CAS does not match, or if the cluster would have more than MaxQuotas.
 type QuotaSet struct {
 	Prefix string
 	Limits QuotaLimits
 	// PerSite makes {site} in Prefix a placeholder. Without it, as in the entries of earlier versions,
 	// that text is matched literally.
 	PerSite bool `json:",omitempty"`
+	// CAS, if set, is the ModifyIndex that the quota must have. 0 means that it must not exist.
+	CAS *uint64 `json:",omitempty"`
 }
 
 // Kind implements Command.

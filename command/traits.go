@@ -134,7 +134,7 @@ func (*Expire) traits() Traits {
 
 func (c *QuotaSet) traits() Traits {
 	t := Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelQuotas}
-	if c.PerSite {
+	if c.PerSite || c.CAS != nil {
 		t.Level = LevelFleets
 	}
 	return t

@@ -39,6 +39,25 @@ func (m *machine) quotas() []command.Quota {
 	return all
 }
 
+func TestQuotaSet_ChecksTheModifyIndex(t *testing.T) {
+	m := newMachine(t)
+	set := func(keys, index uint64, want bool) {
+		t.Helper()
+		c := quotaOf("a/", keys, 0)
+		c.CAS = &index
+		if res := m.do(c); res.OK != want || res.Err != nil {
+			t.Fatalf("a limit of %d keys at index %d: got %+v", keys, index, res)
+		}
+	}
+	set(1, 0, true)
+	set(2, 0, false)
+	first := m.quotas()[0].ModifyIndex
+	set(2, first, true)
+	set(0, first, false)
+	set(0, m.quotas()[0].ModifyIndex, true)
+	set(3, first, false)
+}
+
 func TestQuota_RejectsOnlyWritesThatGrowBeyondIt(t *testing.T) {
 	set := func(key string) command.TxnOp { return command.TxnOp{Verb: command.VerbSet, Key: key} }
 	long := strings.Repeat("v", 20)

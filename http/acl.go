@@ -190,15 +190,38 @@ func (x *exchange) deleteACL(change func(v command.View) (*command.SettingsChang
 	return x.replyValue(true)
 }
 
-// checkCAS implements check-and-set for an ACL object. The argument is the object's current modify
+// checkCAS implements check-and-set for an ACL object or a setting. The argument is its current modify
 // index. checkCAS returns a conflict error if the request has a cas parameter with a different
 // value.
 func (x *exchange) checkCAS(at uint64) error {
 	index, err := x.q.number(paramCAS)
 	if err == nil && x.q.has(paramCAS) && index != at {
-		err = &problem{status: nethttp.StatusConflict, code: codeChanged, text: "The object was modified after the given index", hint: "read it again and retry the change"}
+		err = errChanged()
 	}
 	return err
+}
+
+func errChanged() error {
+	return &problem{status: nethttp.StatusConflict, code: codeChanged, text: "The object was modified after the given index", hint: "read it again and retry the change"}
+}
+
+// checkSettingCAS applies checkCAS to the named setting, whose modify index is 0 while it is empty. If
+// the request has a cas parameter, it returns the revision that the state machine must still find.
+func (x *exchange) checkSettingCAS(name string) (revision uint64, err error) {
+	if !x.q.has(paramCAS) {
+		return 0, nil
+	}
+	_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
+		var value []byte
+		if value, revision, err = v.Setting(name); err != nil {
+			return err
+		}
+		if len(value) == 0 {
+			return x.checkCAS(0)
+		}
+		return x.checkCAS(revision)
+	})
+	return revision, err
 }
 
 // checkTokenSupport returns an error if any member runs a version that cannot apply ACL changes.

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -47,8 +48,8 @@ func backupRoutes() []route {
 		{method: del, path: "/v1/journal/state/*name", params: everywhere, handle: (*Server).forgetJournal, rule: ruleOperatorWrite},
 
 		{method: get, path: "/v1/backup", params: everywhere, handle: (*Server).getBackup, rule: ruleOperatorRead},
-		{method: put, path: "/v1/backup", params: everywhere | set(paramStrict), handle: (*Server).putBackup, rule: ruleACLWrite},
-		{method: del, path: "/v1/backup", params: everywhere, handle: (*Server).deleteBackup, rule: ruleACLWrite},
+		{method: put, path: "/v1/backup", params: everywhere | set(paramStrict, paramCAS), handle: (*Server).putBackup, rule: ruleACLWrite},
+		{method: del, path: "/v1/backup", params: everywhere | set(paramCAS), handle: (*Server).deleteBackup, rule: ruleACLWrite},
 		{method: put, path: "/v1/backup/required/*prefix", params: everywhere, handle: (*Server).putJournalRequirement, rule: ruleACLWrite},
 		{method: del, path: "/v1/backup/required/*prefix", params: everywhere, handle: (*Server).deleteJournalRequirement, rule: ruleACLWrite},
 		{method: del, path: "/v1/backup/losses/*name", params: everywhere, handle: (*Server).acknowledgeLosses, rule: ruleOperatorWrite},
@@ -177,6 +178,10 @@ func (s *Server) forgetJournal(x *exchange) error {
 // of which revisions the journal could restore. Otherwise a later journal with the same name would
 // report those revisions as lost.
 func (s *Server) removeJournal(x *exchange, name, setting string) error {
+	revision, err := x.checkSettingCAS(setting)
+	if err != nil {
+		return err
+	}
 	if err := x.checkNotRequired(name); err != nil {
 		return err
 	}
@@ -184,7 +189,20 @@ func (s *Server) removeJournal(x *exchange, name, setting string) error {
 		return err
 	}
 	x.logAction("removing a journal; its files are kept", "journal", name)
-	return x.proposeAndReply(&command.SettingPut{Name: setting}, "")
+	return x.putSetting(setting, nil, revision)
+}
+
+// putSetting writes a setting and responds with true. revision is the result of checkSettingCAS.
+func (x *exchange) putSetting(name string, value []byte, revision uint64) error {
+	c, err := x.idempotent(&command.SettingPut{Name: name, Value: value, CAS: x.q.has(paramCAS), Index: revision})
+	if err != nil {
+		return err
+	}
+	if res, err := x.propose(c); err != nil || !res.OK {
+		return cmp.Or(err, errChanged())
+	}
+	x.out = append(x.out[:0], "true"...)
+	return x.replyJSON(nethttp.StatusOK)
 }
 
 func (x *exchange) knowsJournals(names []string) error {
@@ -211,6 +229,10 @@ func (s *Server) putBackup(x *exchange) error {
 	if err := x.decodeSetting("Backup", decodeStrictly, &settings); err != nil {
 		return err
 	}
+	revision, err := x.checkSettingCAS(command.SettingBackup)
+	if err != nil {
+		return err
+	}
 	if err := s.cfg.Backups.CheckSettings(x.r.Context(), &settings); err != nil {
 		return badRequest("invalid backup settings: " + err.Error()).advise("see holdfast backup set --help for the settings")
 	}
@@ -225,7 +247,7 @@ func (s *Server) putBackup(x *exchange) error {
 	}
 	value, _ := json.Marshal(settings)
 	x.logAction("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)
-	return x.proposeAndReply(&command.SettingPut{Name: command.SettingBackup, Value: value}, "")
+	return x.putSetting(command.SettingBackup, value, revision)
 }
 
 func (s *Server) deleteBackup(x *exchange) error {

@@ -18,8 +18,8 @@ const quotasPath = "/v1/quotas"
 func quotaRoutes(everywhere params) []route {
 	return []route{
 		{method: nethttp.MethodGet, path: quotasPath, params: everywhere, handle: (*Server).getQuotas, rule: ruleData},
-		{method: nethttp.MethodPut, path: quotasPath + "/*prefix", params: everywhere, handle: (*Server).putQuota, rule: ruleOperatorWrite},
-		{method: nethttp.MethodDelete, path: quotasPath + "/*prefix", params: everywhere, handle: (*Server).deleteQuota, rule: ruleOperatorWrite},
+		{method: nethttp.MethodPut, path: quotasPath + "/*prefix", params: everywhere | set(paramCAS), handle: (*Server).putQuota, rule: ruleOperatorWrite},
+		{method: nethttp.MethodDelete, path: quotasPath + "/*prefix", params: everywhere | set(paramCAS), handle: (*Server).deleteQuota, rule: ruleOperatorWrite},
 	}
 }
 
@@ -99,6 +99,14 @@ func (x *exchange) changeQuota(limits command.QuotaLimits, described string, imp
 			return badRequest("Invalid quota: " + err.Error()).advise("a quota for each site has a prefix such as shops/{site}/")
 		}
 	}
+	setting := command.SettingsOfQuotas + prefix
+	revision, err := x.checkSettingCAS(setting)
+	if err != nil {
+		return err
+	}
+	if x.q.has(paramCAS) {
+		c.CAS = &revision
+	}
 	x.object = &auditObject{ID: prefix, Name: described}
 	if x.auditing() {
 		x.noteChange("quota", x.quotaForAudit(prefix), limitsForAudit(limits))
@@ -107,7 +115,8 @@ func (x *exchange) changeQuota(limits command.QuotaLimits, described string, imp
 	case err != nil:
 		return err
 	case !res.OK:
-		return impossible
+		_, err := x.checkSettingCAS(setting)
+		return cmp.Or(err, impossible)
 	}
 	x.logAction("changed a quota", "prefix", prefix, "now", described)
 	return x.replyValue(true)

@@ -67,8 +67,8 @@ var promisesOfRoutes = map[string]string{
 	"PUT /v1/journal/state/*name":        "",
 	"DELETE /v1/journal/state/*name":     "",
 	"GET /v1/backup":                     boundedRead,
-	"PUT /v1/backup":                     "Idempotency-Key",
-	"DELETE /v1/backup":                  "Idempotency-Key",
+	"PUT /v1/backup":                     "cas Idempotency-Key",
+	"DELETE /v1/backup":                  "cas Idempotency-Key",
 	"PUT /v1/backup/required/*prefix":    "",
 	"DELETE /v1/backup/required/*prefix": "",
 	"POST /v1/journaled/*prefix":         "",
@@ -145,8 +145,8 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/site-labels":            boundedRead,
 	"GET /v1/site-policies":          boundedRead,
 	"GET /v1/quotas":                 boundedRead,
-	"PUT /v1/quotas/*prefix":         "",
-	"DELETE /v1/quotas/*prefix":      "",
+	"PUT /v1/quotas/*prefix":         "cas",
+	"DELETE /v1/quotas/*prefix":      "cas",
 	"PUT /v1/site-labels/*name":      "",
 	"PUT /v1/site-policies/*name":    "cas ~dry_run",
 	"DELETE /v1/site-policies/*name": "cas ~dry_run",
@@ -284,6 +284,8 @@ func askWithOption(t *testing.T, rt route, option string) *httptest.ResponseReco
 		"/v1/move":         `{"From": "a", "To": "b"}`,
 		"/v1/acl/mode":     `{"Mode": "deny"}`,
 		"/v1/operator/tls": `{"Nodes": "optional"}`,
+
+		"/v1/quotas/*prefix": `{"MaxKeys": 1}`,
 	}[rt.path], "{}")
 	if base, open := rt.base(); open && strings.HasPrefix(base, "/v1/acl/") {
 		target, body = base, `{"Name": "x"}`

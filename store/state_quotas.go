@@ -96,7 +96,7 @@ func (o *overlay) loadQuotas(m *schema.Meta, known *quotaTable) (quotaTable, err
 	t := quotaTable{loaded: true}
 	var bad error
 	err := o.scanRecords(spaceQuotas, "", func(rec command.Record) bool {
-		q := command.Quota{Prefix: strings.Clone(rec.Key[len(spaceQuotas):])}
+		q := command.Quota{Prefix: strings.Clone(rec.Key[len(spaceQuotas):]), ModifyIndex: rec.ModifyRevision}
 		var stored storedQuota
 		if bad = json.Unmarshal(rec.Value, &stored); bad != nil {
 			bad = command.ErrDamaged.With("quota %q: %v", q.Prefix, bad)
@@ -212,9 +212,9 @@ func (b *Batch) SetQuota(c *command.QuotaSet) (ok bool, err error) {
 		return false, err
 	}
 	name := spaceQuotas + c.Prefix
-	_, exists, err := b.Modified(name)
+	revision, exists, err := b.Modified(name)
 	switch remove := c.Limits == (command.QuotaLimits{}); {
-	case err != nil, !exists && (remove || b.quotas.size() >= command.MaxQuotas):
+	case err != nil, c.CAS != nil && *c.CAS != revision, !exists && (remove || b.quotas.size() >= command.MaxQuotas):
 		return false, err
 	case remove:
 		b.Delete(name)

@@ -99,6 +99,57 @@ func editToken(c cluster) {
 	p.clicks("Save").sees("This token no longer exists")
 }
 
+// overtakenBy makes another administrator's request arrive just before the web UI's next write.
+func (p person) overtakenBy(method, path, body string) person {
+	p.t.Helper()
+	return p.until(fmt.Sprintf(`((send) => {
+		window.fetch = async (url, options) => {
+			if (options.method) {
+				window.fetch = send;
+				await send("/v1/" + %q, { method: %q, body: %q, headers: options.headers });
+			}
+			return send(url, options);
+		};
+	})(fetch)`, path, method, body))
+}
+
+func TestAdmin_FormsKeepConcurrentChanges(t *testing.T) {
+	skipUnlessAll(t)
+	c := startCluster(t).at("e1")
+	const rejected = "Nothing was written"
+	t.Run("quota", func(t *testing.T) {
+		p := c.in(t).editor().opens("admin/quotas").clicks("New quota…").types("Prefix", "a/").types("Maximum number of keys", "9")
+		p.overtakenBy("PUT", "quotas/a/", `{"MaxKeys":5}`).clicks("Create").sees(rejected).saves("Cancel")
+		p.clicks("Edit a/").types("Maximum number of keys", "9").overtakenBy("PUT", "quotas/a/", `{"MaxKeys":5,"MaxBytes":4096}`)
+		p.clicks("Save").sees(overtaken).saves("Save").sees("0 of 9", "of 4.0 KiB")
+		p.clicks("Delete a/").overtakenBy("PUT", "quotas/a/", `{"MaxKeys":1}`).clicks("Delete").sees(rejected)
+	})
+	t.Run("same field", func(t *testing.T) {
+		c := c.in(t)
+		c.ask("PUT", "quotas/b/", `{"MaxKeys":5}`)
+		p := c.editor().opens("admin/quotas").clicks("Edit b/").types("Maximum size", "1 MiB")
+		c.ask("PUT", "quotas/b/", `{"MaxKeys":1}`)
+		p.clicks("Save").sees(overtaken).types("Maximum number of keys", "6").clicks("Save").sees("would undo")
+	})
+	t.Run("site policy", func(t *testing.T) {
+		c := c.in(t)
+		c.ask("PUT", "site-policies/shop-*", `{"ReadOnly":true,"HistoryAge":"1h"}`)
+		p := c.editor().opens("admin/site-policies").clicks("Edit shop-*").types("Prefixes that its edges hold", "config/")
+		p.overtakenBy("PUT", "site-policies/shop-*", `{"HistoryAge":"2h"}`).clicks("Save").sees(overtaken).saves("Save")
+		c.answers("site-policies?", `"HistoryAge":"2h`)
+	})
+	t.Run("backup", func(t *testing.T) {
+		to := filepath.Join(c.dir, "backup")
+		keep := func(days int) string { return fmt.Sprintf(`{"To":%q,"Keep":"%dd","BaseEvery":"12h"}`, to, days) }
+		p := c.in(t).editor().opens("admin/backup").clicks("Set up the backup…").types("Location", to).saves("Create")
+		p.clicks("Edit the backup…").types("Retention", "40d").overtakenBy("PUT", "backup", keep(30)).clicks("Save").sees(overtaken)
+		p.until(`document.querySelector("dialog [type=checkbox]").click()`).saves("Save").sees("Retention 40d", "12h")
+		p.clicks("Stop…").types("To confirm, type stop", "stop").overtakenBy("PUT", "backup", keep(50)).clicks("Stop the backup").sees(rejected).saves("Cancel")
+		p.sees("Retention 50d").clicks("Stop…").types("To confirm, type stop", "stop").saves("Stop the backup")
+		p.clicks("Set up the backup…").types("Location", to).types("Retention", "50d").saves("Create")
+	})
+}
+
 func confirmMistakes(c cluster) {
 	p := c.editor().opens("admin/policies").clicks("New policy…").types("Name", "limit").types("Rules", `key "a/" { policy = "deny" }`)
 	p.clicks("Create").sees("does not protect", "Nothing was written").saves("Create")

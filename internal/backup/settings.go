@@ -149,17 +149,24 @@ func (p *backupConfig) open(ctx context.Context) (*journal.Reader, error) {
 }
 
 // settings returns the backup settings in this node's replica, or nil if no backup is configured.
-func (s *Service) settings() (settings *command.BackupSettings, err error) {
+func (s *Service) settings() (*command.BackupSettings, error) {
+	settings, _, err := s.settingsWithRevision()
+	return settings, err
+}
+
+// settingsWithRevision is like settings, but also returns the revision at which they last changed.
+func (s *Service) settingsWithRevision() (settings *command.BackupSettings, revision uint64, err error) {
 	v, err := s.state.View()
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer v.Close()
-	value, _, err := v.Setting(command.SettingBackup)
-	if err == nil && len(value) > 0 {
-		err = json.Unmarshal(value, &settings)
+	value, revision, err := v.Setting(command.SettingBackup)
+	if err != nil || len(value) == 0 {
+		return nil, 0, err
 	}
-	return settings, err
+	err = json.Unmarshal(value, &settings)
+	return settings, revision, err
 }
 
 // requirements returns the prefixes that require journals, from this node's replica.

@@ -42,7 +42,7 @@ func (s *Service) isOutdated(j *command.Journal) bool {
 // Backup returns the status of the backup as last reported to the leader, and the intervals that
 // can be restored from history, the backup and other journals.
 func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
-	if b.Settings, err = s.settings(); err != nil {
+	if b.Settings, b.ModifyIndex, err = s.settingsWithRevision(); err != nil {
 		return b, err
 	}
 	if b.Required, err = s.requirements(); err != nil {

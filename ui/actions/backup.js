@@ -1,6 +1,7 @@
 // Configuring and stopping the continuous backup.
 
-import { get } from "../kit/api.js";
+import { consistent } from "../kit/admin.js";
+import { get, indexOf } from "../kit/api.js";
 import { dialog, typed } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
 import { flagField, folded, linesField, sideBySide, textField } from "../kit/fields.js";
@@ -9,7 +10,10 @@ import { checkedSender, deleteRecord, editRecord, objector, send } from "./recor
 
 const noun = "backup configuration";
 
-const load = async (_, signal) => (await get("backup", {}, signal)).Settings;
+async function load(_, signal) {
+  const { Settings, ModifyIndex } = await get("backup", consistent, signal);
+  return Settings && { ...Settings, ModifyIndex };
+}
 
 /** editBackup edits the settings of the backup, or sets one up if current is null. */
 export function editBackup(current) {
@@ -28,16 +32,19 @@ export function editBackup(current) {
     noun, title: isNew ? "Set up the backup" : "Edit the backup", record: settings, isNew, load, wide: true,
     fields: [to, keep, every, at, recipients, identity],
     content: [to.node, sideBySide(keep, every, at), folded("Encryption", settings.Recipients, recipients, identity), override.node],
-    async save(json, signal) {
+    async save({ ModifyIndex, ...json }, signal) {
       if (json.Keep !== settings.Keep && /^\d\d?m$/.test(json.Keep)) object(`the retention ${json.Keep} is in minutes, not months`);
-      const put = (Override) => (Override ? send : sendChecked)("PUT", "backup", { json: { ...json, Override }, signal });
+      let cas = isNew ? 0 : ModifyIndex;
+      const put = (Override) => (Override ? send : sendChecked)("PUT", "backup", { json: { ...json, Override }, query: { cas }, signal });
       const { Override } = override.read();
       // The first attempt has no override, so that the user sees what would be overridden.
-      await put(false).catch((error) => {
+      const written = await put(false).catch((error) => {
         if (Override && error.message === shown) return;
         shown = error.message;
         throw Override && error.code === "bad_request" ? Object.assign(error, { hint: "Correct the settings, or save again to override this check." }) : error;
       });
+      // An index above that of the first attempt belongs to someone else's change.
+      if (Override && written) cas = Math.min(indexOf(written), (await load(json, signal))?.ModifyIndex ?? Infinity);
       if (Override) await put(true);
       toast("Saved the backup's settings");
     },

@@ -12,6 +12,12 @@ const noun = "quota";
 
 const load = async ({ Prefix }, signal) => (await get("quotas", consistent, signal)).find((quota) => quota.Prefix === Prefix && !quota.From);
 
+/** change writes a quota with a check-and-set, or without one while a member is too old for it. */
+function change(method, prefix, cas, options) {
+  const attempt = (query) => send(method, path("quotas", prefix), { ...options, query });
+  return attempt({ cas }).catch((error) => (error.code === "command_level" ? attempt({}) : Promise.reject(error)));
+}
+
 /** editQuota edits a quota, or creates one if none is given. A new one starts with the values of `like`. */
 export function editQuota(existing, like) {
   const [quota, isNew] = [existing ?? { Prefix: like?.Prefix ?? "", MaxKeys: like?.MaxKeys ?? 0, MaxBytes: like?.MaxBytes ?? 0 }, !existing];
@@ -26,16 +32,17 @@ export function editQuota(existing, like) {
       prefix.node, sideBySide(keys, bytes),
       h("p.muted", !isNew && !quota.PerSite && `The prefix now has ${plural(quota.Keys, "key")} and ${size(quota.Bytes)}. `, "A limit below the usage deletes nothing, but writes that add to the usage are rejected."),
     ],
-    async save({ Prefix, MaxKeys, MaxBytes }, signal) {
+    async save({ Prefix, MaxKeys, MaxBytes, ModifyIndex }, signal) {
       const hazard = Prefix ? prefixHazard(Prefix) : "the prefix is empty, so the quota limits the whole store";
       if (isNew && hazard) object(hazard, Prefix);
-      await send("PUT", path("quotas", Prefix), { json: { MaxKeys, MaxBytes }, signal });
+      await change("PUT", Prefix, isNew ? 0 : ModifyIndex, { json: { MaxKeys, MaxBytes }, signal });
       toast("Saved the quota");
     },
   });
 }
 
 export const deleteQuota = (quota) => deleteRecord({
-  noun, title: "Delete this quota?", record: quota, target: path("quotas", quota.Prefix), load,
+  noun, title: "Delete this quota?", record: quota, load,
+  remove: (signal) => change("DELETE", quota.Prefix, quota.ModifyIndex, { signal }),
   content: h("p", quota.Prefix ? ["The keys under ", h("code", name(quota.Prefix))] : "All keys", " are kept, and this quota no longer limits them."),
 });

@@ -76,26 +76,43 @@ function describe(value) {
  *
  * Only the fields that the user has changed are applied to the record, so all other properties stay as they are, even
  * those that the form does not know. load(record, signal) reads the latest version first. If another administrator has
- * changed it, the form shows that change and writes nothing until the user saves again. For a new record, load only
- * checks that its name is unused, and may be omitted. save(record, signal) writes the record.
+ * changed it, the form shows that change and writes nothing until the user saves again. It never saves a field that both
+ * have changed. For a new record, load only checks that its name is unused, and may be omitted.
+ *
+ * save(record, signal, check) writes the record with a check-and-set. If the record has no ModifyIndex, save must call
+ * check after it has obtained an index, which repeats the comparison.
  */
 export function editRecord({ noun, record, isNew, fields, content, load, save, ...options }) {
   const initial = fields.map((f) => f.read());
   const theirs = h("div");
   let base = record;
 
-  async function run({ signal }) {
-    const changes = readAll(fields.filter((f, i) => !same(f.read(), initial[i])));
+  async function checkLatest(changes, signal) {
     const latest = load && await latestOf(load, { ...base, ...changes }, signal);
     if (isNew && latest) throw conflict(`This ${noun} already exists`, "Cancel, and edit the existing one.");
-    if (!isNew && !latest) throw conflict(`This ${noun} no longer exists`);
-    const changed = isNew ? [] : differences(base, latest);
-    base = latest ?? base;
-    if (changed.length === 0) return save({ ...base, ...changes }, signal);
-    fill(theirs, table("Their changes", ["Changed meanwhile", "New value", "If you save again"], changed.map((property) =>
-      [h("strong", property), h("code.whole", describe(latest[property])), property in changes ? "yours replaces it" : "it is kept"])));
+    if (isNew) return;
+    if (!latest) throw conflict(`This ${noun} no longer exists`);
+    // The fields still show the original record, so an edited list would bring back an entry that was removed since.
+    const changed = differences(record, latest);
+    const clashes = changed.filter((property) => property in changes && !same(changes[property], latest[property]));
+    const reviewed = differences(base, latest).length === 0;
+    base = latest;
+    if (reviewed && clashes.length === 0) return;
+    fill(theirs, table("Their changes", ["Changed meanwhile", "New value", "Outcome"], changed.map((property) =>
+      [h("strong", property), h("code.whole", describe(latest[property])), clashes.includes(property) ? "yours would undo it" : "it is kept"])));
     requestAnimationFrame(() => theirs.scrollIntoView({ block: "nearest" }));
-    throw conflict(`Someone else changed this ${noun} while you were editing`, "Review their changes above, then save again or cancel.");
+    throw conflict(`Someone else changed this ${noun} while you were editing`,
+      clashes.length > 0 ? "Cancel, and edit their version." : "Review their changes above, then save again or cancel.");
+  }
+
+  async function run({ signal }) {
+    const changes = readAll(fields.filter((f, i) => !same(f.read(), initial[i])));
+    const check = () => checkLatest(changes, signal);
+    await check();
+    return save({ ...base, ...changes }, signal, check).catch(async (error) => {
+      if (error.code === "changed") await check();
+      throw error;
+    });
   }
 
   return dialog({
@@ -105,10 +122,10 @@ export function editRecord({ noun, record, isNew, fields, content, load, save, .
   });
 }
 
-/** deleteRecord asks for confirmation and deletes a record, unless it has changed since the user saw it. remove(signal) replaces the request. */
+/** deleteRecord asks for confirmation and deletes a record, unless it has changed since the user saw it. remove(signal, check) replaces the request. */
 export function deleteRecord({ noun, record, target, load, remove, label = "Delete", done = `Deleted the ${noun}`, ...options }) {
   const change = target?.startsWith("acl/") ? checkedSender() : send;
-  async function run({ signal }) {
+  async function check(signal) {
     const latest = await latestOf(load, record, signal);
     if (!latest) throw conflict(`This ${noun} no longer exists`);
     // A list may leave out some properties, so the index decides if there is one.
@@ -116,7 +133,11 @@ export function deleteRecord({ noun, record, target, load, remove, label = "Dele
       emit("administered");
       throw conflict(`Someone else has just changed this ${noun}`, "Cancel, and review it first.");
     }
-    await (remove ? remove(signal) : change("DELETE", target, { query: { cas: record.ModifyIndex }, signal }));
+    return latest.ModifyIndex;
+  }
+  async function run({ signal }) {
+    const cas = await check(signal);
+    await (remove ? remove(signal, () => check(signal)) : change("DELETE", target, { query: { cas }, signal }));
     toast(done);
   }
   return dialog({ writes: true, ...options, choices: [{ label, kind: "danger", run }] });

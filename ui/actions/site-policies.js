@@ -46,9 +46,10 @@ function siteNotice(title, sites, property) {
  */
 function sender(preview) {
   let shown;
-  return async (method, name, json, signal) => {
+  return async (method, name, json, signal, check) => {
     const target = path("site-policies", name);
     const { Policy, Wider = [], Narrower = [], Overridden = {}, Index } = await (await request(target, { method, body: JSON.stringify(json), query: { dry_run: true }, signal })).json();
+    await check(); // Index covers only the changes after the preview.
     const affected = [...Wider, ...Narrower];
     const missed = Object.entries(Overridden).map(([site, policy]) => ({ Description: `${site} follows the policy ${policy}`, Keys: 0 }));
     const outcome = JSON.stringify([Policy, Index, affected.map(({ Site }) => Site)]);
@@ -78,11 +79,11 @@ export function editSitePolicy(policy = { ReadOnly: true }) {
   return editRecord({
     noun, title: isNew ? "New site policy" : `Edit the site policy ${policy.Site}`, record: policy, isNew, load, fields,
     content: [fields.map((f) => f.node), preview],
-    async save(json, signal) {
+    async save(json, signal, check) {
       const hazards = prefixesOf(json).filter((prefix) => !prefixesOf(policy).includes(prefix)).map(prefixHazard).filter(Boolean);
       if (hazards.length > 0) object(hazards.join("; "), json);
       if (json.Prefixes?.length > 0 || json.Unrestricted) delete json.NoKeys;
-      await change("PUT", json.Site, json, signal);
+      await change("PUT", json.Site, json, signal, check);
       toast(`Saved the site policy ${json.Site}`);
     },
   });
@@ -93,7 +94,7 @@ export function deleteSitePolicy(policy) {
   const change = sender(preview);
   return deleteRecord({
     noun, title: `Delete the site policy ${policy.Site}?`, record: policy, load,
-    remove: (signal) => change("DELETE", policy.Site, undefined, signal),
+    remove: (signal, check) => change("DELETE", policy.Site, undefined, signal, check),
     content: [notice("warn", "Its sites fall back to the next policy that matches them.", "If there is none, they may change every key, and their edges fetch all keys."), preview],
   });
 }
