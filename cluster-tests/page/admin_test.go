@@ -156,6 +156,9 @@ func confirmMistakes(c cluster) {
 	c.ask("PUT", "acl/token", `{"Policies":[{"Name":"limit"},{"Name":"global-management"}]}`)
 	p.clicks("Delete limit").clicks("Delete").sees("gains read access").saves("Delete")
 	p.opens("admin/quotas").clicks("New quota…").types("Maximum number of keys", "1").clicks("Create").sees("limits the whole store").saves("Cancel")
+	p.opens("admin/site-policies").clicks("New site policy…").types("Site or pattern", "wset").clicks("Create").sees("no site is named wset").saves("Cancel")
+	c.put("private/a", "1")
+	p.opens("keys/private/").clicks("Copy…").sees("ACL rules and site policies").saves("Cancel")
 }
 
 func editSitePolicies(c cluster) {
@@ -169,7 +172,7 @@ func editSitePolicies(c cluster) {
 	c.ask("PUT", "site-policies/shop-*", `{"ReadOnly":true}`)
 	p.clicks("Save").sees(overtaken).saves("Save").sees("shop-* config/ none")
 	c.at("n1").ask("PUT", "site-labels/shop-1", `{"Set":{"ring":"canary"}}`)
-	p.clicks("New site policy…").types("Site or pattern", "shop-2").saves("Create").sees("shop-2 config/ none")
+	p.clicks("New site policy…").types("Site or pattern", "shop-2").clicks("Create").sees("no site is named shop-2").saves("Create").sees("shop-2 config/ none")
 	p.clicks("Delete shop-2").saves("Delete")
 	p.clicks("Delete shop-*").clicks("Delete").sees("site shop-1 would hold more keys").saves("Delete").sees("No site is restricted")
 }
@@ -270,6 +273,19 @@ func TestAdmin_BackupSnapshotsAndJobsWithoutACLs(t *testing.T) {
 	c.has("app/a", "changed")
 	p.types("To confirm, type replace everything", "replace everything").saves("Restore").sees("Restored whole.snap")
 	c.has("app/a", "1", "app/new", missing)
+}
+
+func TestAdmin_WarnsOfAJobToAStoreWithWeakerACLs(t *testing.T) {
+	skipUnlessAll(t)
+	c := startCluster(t, "--acl")
+	c.put("app/a", "1")
+	open := cluster{t: t, node: c.node}
+	target := fmt.Sprintf("127.0.0.1:%d", *port+9)
+	open.background("agent", "--node", "open", "--site", "home", "--home", "--bootstrap-expect", "1", "--data-dir", filepath.Join(c.dir, "open"),
+		"--http", target, "--raft", fmt.Sprintf("127.0.0.1:%d", *port+19))
+	eventually(t, func() error { return open.command("kv", "put", "--http-addr", target, "ready", "1").Run() })
+	p := c.editor().opens("jobs/").clicks("Start a job…").types("Source prefix", "app/").chooses("Target store", "holdfast").types("Target addresses", "http://"+target)
+	p.clicks("Start").sees("stricter ACLs").types("To confirm, type start", "start").saves("Start the job").sees("send done")
 }
 
 func TestAdmin_AtEdgeAndCutOffSite(t *testing.T) {

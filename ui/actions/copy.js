@@ -75,7 +75,8 @@ export function copy(entries, { move = false, folder = "" } = {}) {
     content: [
       field(several ? "Destination folder" : "New name (full path)", input({ name: "to", value: several ? folder : entries[0].Key, autofocus: true })),
       h("label", h("input", { type: "checkbox", name: "overwrite" }), " Overwrite existing keys"),
-      h("p.muted", "The history stays with the old name. ",
+      h("p", "The ACL rules and site policies of the new name apply, so keys that are denied now may become readable."),
+      h("p.muted", "An overwritten key gets the TTL of its source, or none. The history stays with the old name. ",
         (several || entries[0].Folder) && "A folder of up to 10,000 keys and 4 MiB is written in one atomic step. For a larger one, keep this tab open."),
       reasonField(undefined, false),
     ],

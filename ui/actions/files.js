@@ -1,6 +1,6 @@
 // Export and import of a folder, in the format of `holdfast kv export`.
 
-import { path, read, records, request } from "../kit/api.js";
+import { get, path, read, records, request } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
 import { download, fill, h } from "../kit/dom.js";
 import { lastPart, leftOut, name, plural } from "../kit/format.js";
@@ -63,7 +63,8 @@ async function firstKey(file) {
   }
 }
 
-export function importFolder(prefix) {
+export async function importFolder(prefix) {
+  const acls = await get("acl/mode").catch(() => null);
   const example = h("p.muted", { role: "status" });
   const under = select({ name: "under", onchange: choose }, { [prefix]: `Add the prefix ${prefix}`, "": "Keep the names in the file (an export has full paths)" }, prefix);
   let [first, chosen] = ["", false];
@@ -89,7 +90,8 @@ export function importFolder(prefix) {
       field("Export file (JSON or NDJSON)", h("input", { type: "file", name: "file", required: true, autofocus: true, onchange: look })),
       prefix && field("Key names", under),
       example,
-      notice("info", "Existing keys with the same names are overwritten, even if they are locked.", "Their old values stay in the history. Other keys are not changed."),
+      notice("info", "Existing keys with the same names are overwritten, even if they are locked.", "Check which cluster the file is from. The old values stay in the history, and other keys are not changed."),
+      (!state.guarded || acls?.Mode === "allow") && notice("warn", "This cluster allows reads without a token.", "Keys that needed a token when they were exported may need none here."),
       h("label", h("input", { type: "checkbox", name: "changeTTLs" }), " Allow adding and removing TTLs"),
       reasonField("", false),
     ],

@@ -71,19 +71,24 @@ function endpointField(side) {
   return { node: h("div.stack", store.node, prefix.node, remote), prefix: prefix.control, read };
 }
 
-/** preview runs the comparison that lists what a job would change, and removes that comparison again. */
-async function preview({ Kind, Mode, From, To, Except, Rate }, signal, say) {
+/**
+ * preview runs the comparison that lists what a job would change, and removes that comparison again. It returns null as
+ * soon as it knows that the job needs no confirmation.
+ */
+async function preview(spec, signal, say) {
+  const { Kind, Mode, From, To, Except, Rate } = spec;
   // The request is not aborted, because the comparison could then not be removed.
   let job = await (await send("POST", "jobs", { json: { Kind: "compare", Mode: Kind === "mirror" ? "repair" : Mode || "keep", From, To, Except, Rate } })).json();
-  const { Unmatched = [] } = job;
+  const warnings = doubts(spec, job);
   try {
+    if (!destruction(spec) && warnings.length === 0) return null;
     while (job.State !== "done") {
       if (job.State === "failed" || job.State === "waiting") throw new Error(`The preview failed: ${job.Problem}`);
       say(`Compared ${plural(job.Counts.Equal + job.Counts.Different, "key")}…`);
       await pause(300, signal);
       job = await get(targetOf(job), {}, signal);
     }
-    return { ...job.Counts, Unmatched, list: await results(job, signal) };
+    return { ...job.Counts, warnings, list: await results(job, signal) };
   } finally {
     await request(targetOf(job), { method: "DELETE" }).catch(() => {}); // The comparison then stays in the list of jobs.
   }
@@ -96,19 +101,32 @@ async function create(spec, signal) {
 
 const isFolder = ({ Prefix }) => Prefix === "" || Prefix.endsWith("/");
 
-/** doubts returns warnings about the likely mistakes in a job, given the excluded prefixes that match no key. */
-const doubts = (spec, unmatched) => [
-  ...unmatched.map((except) => notice("warn", `No key starts with ${spec.From.Prefix}${except}, so it leaves nothing out.`, "Check its spelling, and omit the source prefix.")),
+/** exposes reports whether a job's target has weaker ACLs than its source. For Consul and etcd, credentials stand in for the mode. */
+function exposes({ From, To: [to] }, [source, target]) {
+  const rank = (mode) => ["off", "allow", "deny"].indexOf(mode);
+  if (From.System && From.Credentials.Token) source = "allow";
+  if (to.System && !Object.values(to.Credentials).some(Boolean)) target = "allow";
+  return rank(target) >= 0 && rank(source) > rank(target);
+}
+
+/** doubts returns warnings about the likely mistakes in a job, given what the node reports when its preview starts. */
+const doubts = (spec, { Unmatched = [], ACLModes = [] } = {}) => [
+  exposes(spec, ACLModes) && notice("bad", "The source has stricter ACLs than the target.", "The copied keys need no token there."),
+  spec.To[0].Prefix.includes("//") && notice("warn", "The target prefix has an empty segment."),
+  spec.Kind === "send" && spec.From.System === "consul" && notice("warn", "Keys that end with their session may get permanent copies.", "To leave them out, the source token needs session:read."),
+  ...Unmatched.map((except) => notice("warn", `No key starts with ${spec.From.Prefix}${except}, so it leaves nothing out.`, "Check its spelling, and omit the source prefix.")),
   ...[...new Set([spec.From, ...spec.To].filter((end) => !isFolder(end)).map((end) => end.Prefix))].map((prefix) =>
     notice("warn", `The prefix ${prefix} does not end with a slash.`, `It also matches keys such as ${prefix}2/key.`)),
-  ...spec.From.Prefix === "" ? [notice("warn", "The source prefix is empty.", "The job covers every key of the source.")] : [],
-];
+  spec.From.Prefix === "" && notice("warn", "The source prefix is empty.", "The job covers every key of the source."),
+].filter(Boolean);
 
 /** confirmStart shows the preview of a destructive or doubtful job, and resolves to true if the user has started the job. */
-const confirmStart = (spec, { Different, Equal, list }, warnings) => dialog({
+const confirmStart = (spec, { Different, Equal, list, warnings }) => dialog({
   title: destruction(spec) ? `Start a job that ${destruction(spec)}?` : "Start this job?", writes: true, wide: true, cancel: "Back",
   content: [
     warnings,
+    destruction(spec)?.startsWith("overwrites") && notice("warn", "Locked keys are overwritten too, and keys can gain or lose a TTL.",
+      Different > Equal && "Most keys differ, so check that the source is complete and both prefixes are right."),
     facts({ ...route(spec), "Keys to change": number(Different), "Equal keys": number(Equal) }),
     list,
     Different > resultsShown && h("p.muted", "Only the first changes are shown."),
@@ -148,12 +166,13 @@ export function startJob() {
   async function run({ signal, say }) {
     const spec = { ...readAll([id, kind, ...ofKind[kind.control.value], ...more]), From: from.read(), To: [to.read()] };
     if (isFolder(spec.From) && !isFolder(spec.To[0])) spec.To[0].Prefix += "/"; // Otherwise it would run into the rest of each key.
-    const plain = !destruction(spec) && !spec.Except?.length && doubts(spec, []).length === 0;
-    if (plain || spec.Kind === "compare") return create(spec, signal);
-    const found = await preview(spec, signal, say);
-    const warnings = doubts(spec, found.Unmatched);
-    if (!destruction(spec) && warnings.length === 0) return create(spec, signal);
-    if (!await confirmStart(spec, found, warnings)) throw new Error("The job was not started");
+    const plain = !destruction(spec) && !spec.Except?.length && doubts(spec).length === 0;
+    const local = !spec.From.Addresses && !spec.To[0].Addresses;
+    if ((plain && local) || spec.Kind === "compare") return create(spec, signal);
+    // A target that is a mirror has no preview. It already has the keys, or rejects the job.
+    const found = await preview(spec, signal, say).catch((error) => (plain && error.code === "mirrored" ? null : Promise.reject(error)));
+    if (!found) return create(spec, signal);
+    if (!await confirmStart(spec, found)) throw new Error("The job was not started");
   }
 
   return dialog({
@@ -200,11 +219,15 @@ function switchJob(job) {
 
 function endJob(job) {
   const owns = job.Kind === "mirror" && job.State !== "done";
+  const losses = [
+    job.Ephemeral && notice("warn", "Copies of keys that end with their session or lease become permanent."),
+    job.Journaled && notice("warn", "Writes wait for a backup or journal at the source.", "At the target, they wait only after you have run holdfast backup require there."),
+  ];
   const force = flagField("force", "Do not contact the target, and leave its keys read-only");
   return change(job, {
     label: "End", kind: "danger", method: "DELETE", done: `Ended ${job.ID}`, options: () => ({ query: force.read() }),
     content: owns
-      ? [notice("warn", "The target becomes writable in its current state, even if it is behind.", "To wait until both sides are equal, switch over instead."), force.node, typed(job.ID)]
+      ? [notice("warn", "The target becomes writable in its current state, even if it is behind.", "To wait until both sides are equal, switch over instead."), losses, force.node, typed(job.ID)]
       : h("p", "The job stops and is removed from the list. Keys that it has already written are kept."),
   });
 }

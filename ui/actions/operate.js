@@ -70,7 +70,8 @@ export async function promote(site) {
     content: [
       table("Members", ["Site", "Node", "Reachable", "Revision", "Last known in sync", "Cut off for", "Note"], plan.Members.map((m) => standing(m, plan))),
       h("p", `Epoch ${plan.Epoch} begins. ${plan.Seed} becomes the only voter and continues with the data of ${plan.Source}: revision ${number(plan.Revision)}, plus any later entries in that node's log.`),
-      notice("bad", "May be lost:", `every write that was acknowledged at ${plan.HomeSite} after `, moment(plan.Certified, "the cluster was created"), "."),
+      notice("bad", "May be lost:", `every write that was acknowledged at ${plan.HomeSite} after `, moment(plan.Certified, "the cluster was created"),
+        ". Afterwards, repeat any ACL revocations, lockouts and changes of site policies that were made since then."),
       plan.HomeReached.length > 0 && notice("warn", "These voters of the old home site are reachable, and will be overridden:", plan.HomeReached.join(", ")),
       h("p", "If the old home site is still running, it accepts writes until it first contacts the new one. Those writes are not merged, but you can save them with ", h("code", "holdfast rejoin"), "."),
       h("p", "A lock can get a second holder if the first is still running. To keep locks paused until you have stopped those holders, use ", h("code", "holdfast operator promote-site"), " instead."),

@@ -14,6 +14,14 @@ const load = async ({ Site }, signal) => (await get("site-policies", consistent,
 
 const prefixesOf = ({ Prefixes = [], WritePrefixes = [] }) => [...Prefixes, ...WritePrefixes];
 
+/** isUnknownSite reports whether name is not a pattern or a label, and no site has it. */
+async function isUnknownSite(name, signal) {
+  if (/[*=]/.test(name)) return false;
+  const list = (target, query) => get(target, query, signal).catch(() => null); // The user can still confirm the name.
+  const [sites, labels, edges] = await Promise.all([list("sites"), list("site-labels"), list("edges", { site: name })]);
+  return !sites?.some((site) => site.Name === name) && !labels?.[name] && !edges?.Edges.length;
+}
+
 function modeOf({ ReadOnly, WritePrefixes, Unrestricted }) {
   if (ReadOnly) return "none";
   if (Unrestricted) return "all";
@@ -81,6 +89,7 @@ export function editSitePolicy(policy = { ReadOnly: true }) {
     content: [fields.map((f) => f.node), preview],
     async save(json, signal, check) {
       const hazards = prefixesOf(json).filter((prefix) => !prefixesOf(policy).includes(prefix)).map(prefixHazard).filter(Boolean);
+      if (isNew && await isUnknownSite(json.Site, signal)) hazards.push(`no site is named ${json.Site}`);
       if (hazards.length > 0) object(hazards.join("; "), json);
       if (json.Prefixes?.length > 0 || json.Unrestricted) delete json.NoKeys;
       await change("PUT", json.Site, json, signal, check);
