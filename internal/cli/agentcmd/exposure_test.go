@@ -31,6 +31,17 @@ func TestAgent_ReportsOpenPorts(t *testing.T) {
 	}
 }
 
+func TestAgent_WarnsOfHTTPSWithoutAuthentication(t *testing.T) {
+	const voter = "agent --node n2 --site home --home --role voter --join n1:8300 --tls auto --require-tls --https 10.0.0.1:8501 "
+	t.Setenv("HOLDFAST_TLS_SECRET", strings.Repeat("0123456789abcdef", 4))
+	for flags, want := range map[string]bool{"": true, "--acl": false, "--client-ca ca.pem": false, "--allow-clients 10.0.0.0/8": false} {
+		cfg, _, err := ReadConfig(t.Context(), append(strings.Fields(voter+flags), "--data-dir", t.TempDir()))
+		if got := strings.Join(cfg.Warnings, "\n"); err != nil || strings.Contains(got, "read and write all keys") != want {
+			t.Errorf("%s: got warnings %q and error %v", flags, got, err)
+		}
+	}
+}
+
 func TestAgent_ReportsIneffectiveSafeguards(t *testing.T) {
 	dir := t.TempDir()
 	for variable, want := range map[string]string{
