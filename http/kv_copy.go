@@ -78,10 +78,24 @@ func (x *exchange) copyKeys(move bool) error {
 		if failure, err = x.commitStep(&step, w); err != nil {
 			return err
 		} else if failure == "" {
-			return x.replyValue(step.Result)
+			return x.replyStep(&req, step.Result)
 		}
 	}
 	return command.ErrContended.With("%s", failure)
+}
+
+// replyStep responds to a committed step. After the last of several, it first reads the source again,
+// because a condition on so large a prefix would hold up all other writes.
+func (x *exchange) replyStep(req *keycopy.Request, res command.CopyResult) error {
+	if req.Progress != "" && res.After == "" && !res.SourceChanged {
+		if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
+			res.SourceChanged, err = req.ChangedDuringLastStep(v)
+			return err
+		}); err != nil {
+			return command.ErrOutcomeUnknown.With("the last step was applied, but the source could not be checked for changes: %v", err)
+		}
+	}
+	return x.replyValue(res)
 }
 
 // commitStep commits a step and sets the index of its result. If a key has changed since the plan,

@@ -64,6 +64,21 @@ func (r *Request) planOneOfSeveral(v command.View, res *command.CopyResult) (err
 	return err
 }
 
+// ChangedDuringLastStep reports whether the source has changed since the last of several steps was planned.
+// The view v must include the writes of that step.
+func (r *Request) ChangedDuringLastStep(v command.View) (changed bool, err error) {
+	if r.Move {
+		err = v.ScanKeys(r.From, "", func(string, uint64) bool { changed = true; return false })
+		return changed, err
+	}
+	p, err := parseProgress(r.Progress, v)
+	if err != nil {
+		return false, err
+	}
+	p.handled = p.total
+	return r.copyMissedChanges(v, p)
+}
+
 // overlaps reports whether any target key is under the source prefix. If the keys go up from a/b/ to
 // a/, that is true only for the keys under a/b/b/.
 func (r *Request) overlaps(v command.View) (bool, error) {

@@ -97,3 +97,23 @@ func TestPlan_FindsObstaclesOfLaterStepsBeforeTheFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestChangedDuringLastStep_SeesWritesAfterThePlan(t *testing.T) {
+	for _, move := range []bool{false, true} {
+		for key, want := range map[string]bool{"other": false, "a/0": true, "a/new": true} {
+			c := newLargeCluster(t)
+			r := Request{CopyRequest: command.CopyRequest{From: "a/", To: "b/", Recurse: true, InSteps: true}, Move: move}
+			first, _ := c.step(r.CopyRequest, move)
+			r.After, r.Progress = first.After, first.Progress
+			last, err := c.plan(r.CopyRequest, move)
+			if err != nil || last.Result.SourceChanged || !c.apply(&command.Put{Key: key}) || !c.apply(&command.Txn{Ops: last.Ops}) {
+				t.Fatal("the last step has failed:", err)
+			}
+			var changed bool
+			err = c.read(func(v command.View) (err error) { changed, err = r.ChangedDuringLastStep(v); return err })
+			if _, lost := c.state.Get(key); err != nil || lost != nil || changed != want {
+				t.Errorf("move = %t, key %s: got %t, %v, %v", move, key, changed, err, lost)
+			}
+		}
+	}
+}
