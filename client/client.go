@@ -81,6 +81,9 @@ type Config struct {
 	// stop being up to date, when the kind of problem changes, and when all of them have recovered.
 	// Calls do not overlap. They delay those followers, so OnHealth must not block or stop one.
 	OnHealth func(FollowerHealth)
+	// OnRightsLost, if not nil, is called when the token loses the right to read some keys under a watched prefix, so
+	// that the watch omits their changes. Calls may overlap, and must not block. It needs protocol version 8.
+	OnRightsLost func(prefix string)
 }
 
 // Client is a client of one Holdfast cluster. Create it with [New].
@@ -158,6 +161,7 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, allowsForSize: allowsForSize, http: cfg.HTTP, shared: shared}
 	c.rootSite.note(cfg.RootSite)
 	c.cluster.surveyor, c.cluster.addresses = make(chan struct{}, 1), map[string]addressCluster{}
+	c.health.rightsLost = cfg.OnRightsLost
 	c.health.report, c.health.problems = cfg.OnHealth, map[*follower]FollowerHealth{}
 	if cfg.Login != nil {
 		if cfg.Token != "" {

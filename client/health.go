@@ -33,7 +33,8 @@ func (h FollowerHealth) severity() int {
 
 // healthReporter combines the health of a client's followers, and reports when the worst changes.
 type healthReporter struct {
-	report func(FollowerHealth) // nil if Config.OnHealth is
+	report     func(FollowerHealth) // nil if Config.OnHealth is
+	rightsLost func(prefix string)  // Config.OnRightsLost
 
 	mu       sync.Mutex
 	problems map[*follower]FollowerHealth // guarded by mu

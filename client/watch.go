@@ -225,6 +225,9 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 			}
 			return dog.cause(unexpectedEOF(err))
 		}
+		if r.rightsLost && w.c.health.rightsLost != nil && !w.onlyLists {
+			w.c.health.rightsLost(w.prefix)
+		}
 		if len(r.data) > 0 {
 			// Time spent in fn does not count toward the idle timeout.
 			dog.timer.Stop()

@@ -17,11 +17,12 @@ type eventReader struct {
 	r *bufio.Reader
 	// These fields and data describe the last event that was read. An event without an ID leaves
 	// the previous ID in place.
-	id, name string
-	data     []byte // valid until the next event
-	isItem   bool   // data is an item of package compact, and not JSON
-	line     []byte
-	begun    bool // set once a valid event line or comment has arrived
+	id, name   string
+	data       []byte // valid until the next event
+	isItem     bool   // data is an item of package compact, and not JSON
+	rightsLost bool   // the event is the server's comment that it now hides more keys
+	line       []byte
+	begun      bool // set once a valid event line or comment has arrived
 }
 
 // errNoEvents means that the response body is not a stream of server-sent events.
@@ -30,7 +31,7 @@ var errNoEvents = errors.New("no event")
 // next reads one event. An event without data is a heartbeat, which may update the ID. next returns
 // io.EOF if the stream ends, even in the middle of an event.
 func (e *eventReader) next() error {
-	e.name, e.data, e.isItem = "", e.data[:0], false
+	e.name, e.data, e.isItem, e.rightsLost = "", e.data[:0], false, false
 	id := e.id
 	for {
 		line, err := e.readLine()
@@ -49,6 +50,8 @@ func (e *eventReader) next() error {
 		field, value, _ := bytes.Cut(line, []byte(":"))
 		value = bytes.TrimPrefix(value, []byte(" "))
 		switch string(field) {
+		case "":
+			e.rightsLost = string(value) == "rights lost"
 		case "id":
 			id = string(value)
 		case "event":

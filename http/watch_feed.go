@@ -216,6 +216,7 @@ func (f *feed) resume(id string) (err error) {
 // connection.
 func (f *feed) run() error {
 	s, ctx := f.x.s, f.x.r.Context()
+	who := f.x.identity()
 	// Send the position first, so that a client that is disconnected before the first event knows
 	// where to resume.
 	if f.send(f.heartbeat(nil)) != nil {
@@ -238,6 +239,13 @@ func (f *feed) run() error {
 			b = f.heartbeat(b)
 		}
 		b, err = f.withinSubset(b, err)
+		if now := f.x.identity(); now != who {
+			// This is a comment, because older clients would take an event for a change.
+			if now.HidesMoreThan(who.Authorizer, f.full) && f.send([]byte(": rights lost\n\n")) != nil {
+				return nil
+			}
+			who = now
+		}
 		gone, some := false, len(b) > 0
 		if some {
 			gone = f.send(b) != nil

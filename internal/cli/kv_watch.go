@@ -44,9 +44,8 @@ missing or repeating a change. To resume later, pass a line's ID to --after.
 
 ` + followHelp + `
 
-Every 15 seconds, the command checks its token, and warns if it has lost the
-right to read some keys. A loss that begins and ends between two checks is not
-reported.
+The command warns if its token loses the right to read some keys. At a node
+below protocol version 8, it may miss a loss that lasts less than 15 seconds.
 
 If the cluster was rebuilt from a snapshot file, rolled back to a backup, or
 moved to a home site that lacks changes already printed, the command reports
@@ -69,6 +68,9 @@ it has missed.`,
 			conn.OnHealth = func(h client.FollowerHealth) {
 				unhealthy.Store(!h.OK())
 				reportKeys(stderr)(h)
+			}
+			conn.OnRightsLost = func(prefix string) {
+				fmt.Fprintf(stderr, "warning: the token has lost the right to read some keys under %q, so their changes are omitted\n", prefix)
 			}
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {

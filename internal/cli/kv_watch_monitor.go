@@ -20,8 +20,8 @@ type watchChecker interface {
 	Authorize(ctx context.Context, accessor string, permissions ...client.Permission) ([]client.Decision, client.Meta, error)
 }
 
-// watchMonitor tells the user when the token of kv watch loses rights. The stream cannot show that,
-// because the server omits the keys that the token may not read.
+// watchMonitor tells the user when the token of kv watch lacks rights. The stream itself reports only
+// a loss that happens while it is connected, and the streams of older nodes report none.
 type watchMonitor struct {
 	client watchChecker
 	prefix string

@@ -65,3 +65,21 @@ func TestWatchMonitor_ReportsEachProblemOnce(t *testing.T) {
 		})
 	}
 }
+
+func TestKVWatch_ReportsABriefLossOfRights(t *testing.T) {
+	startBootstrapped(t)
+	const rules = `key_prefix "w/" {policy="read"} key "w/never" {policy="deny"} `
+	setRules := func(more string) { cli(t, rules+more, "acl", "policy", "put", "w", "-") }
+	setRules("")
+	p := startProcess(t, "kv", "watch", "--init", "w/", "--token", tokenFrom(t, "acl", "token", "create", "--policy=w").SecretID)
+	p.await("sync")
+	for _, denied := range []string{"other", "w/hidden"} {
+		setRules(`key "` + denied + `" {policy="deny"}`)
+		succeedLines(t, "kv put "+denied+" 1", "kv put w/during "+denied)
+		p.await("= " + excerpt([]byte(denied)))
+		setRules("")
+		if strings.Contains(p.printed(), "lost the right") != (denied != "other") {
+			t.Errorf("wrong warnings after %s was denied", denied)
+		}
+	}
+}

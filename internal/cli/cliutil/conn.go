@@ -25,6 +25,8 @@ type Conn struct {
 	DialTimeout time.Duration               // zero means the client's default; no flag sets it
 	OnHealth    func(client.FollowerHealth) // see client.Config; no flag sets it
 
+	OnRightsLost func(prefix string) // see client.Config; no flag sets it
+
 	Addresses []string
 	Token     string
 	RootSite  string
@@ -86,7 +88,7 @@ func (f *Conn) Open() (*client.Client, error) {
 		}
 		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile, FallbackTokenFile: f.FallbackTokenFile}
 	}
-	c, err := client.New(client.Config{Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout, OnHealth: f.OnHealth})
+	c, err := client.New(client.Config{Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout, OnHealth: f.OnHealth, OnRightsLost: f.OnRightsLost})
 	if err != nil {
 		return nil, problem.New("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
 	}

@@ -91,6 +91,17 @@ func (a *Authorizer) decideScope(access Access, r Resource, s command.Scope) Dec
 	return Decision{Allowed: true, Rule: rule}
 }
 
+// HidesMoreThan reports whether a denies reading any possible key under prefix that earlier allows.
+func (a *Authorizer) HidesMoreThan(earlier *Authorizer, prefix string) bool {
+	before, now := &earlier.trees[Key], &a.trees[Key]
+	lost := func(was, is *Rule) bool {
+		return allows(earlier.granted(Key, was), Read) && !allows(a.granted(Key, is), Read)
+	}
+	return slices.ContainsFunc(slices.Concat([]*Rule{{Name: prefix}}, before.under(prefix), now.under(prefix)), func(r *Rule) bool {
+		return lost(before.match(r.Name), now.match(r.Name)) || lost(before.matchPrefix(r.Name), now.matchPrefix(r.Name))
+	})
+}
+
 // Uniform reports whether the requested access is decided the same way for all names that start
 // with prefix. If so, the result named allowed is that common decision, and a listing does not need
 // to check each name.
