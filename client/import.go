@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"regexp"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -39,6 +40,10 @@ type ImportOptions struct {
 	// KeepTTLs stops the import with [command.ErrKeyExists] before it changes the TTL of an existing
 	// key, or overwrites a locked key. Nodes below protocol version 8 ignore it.
 	KeepTTLs bool
+	// KeepNewer makes a retry leave out a record if history shows that an unacknowledged attempt has written it, and
+	// that its key has changed since. The record counts as acknowledged. This costs one consistent read at the
+	// start, and has no effect on keys whose history the client cannot read.
+	KeepNewer bool
 	// BatchBytes and BatchRecords limit the size of one request. They also limit memory use,
 	// because a batch is held until it is acknowledged. Larger batches save round trips on
 	// high-latency links.
@@ -105,7 +110,8 @@ func (e *ImportError) Unwrap() error { return e.Err }
 //
 // After a temporary failure, Import sends the unacknowledged records again, to the next server if
 // there is one, until it has made no progress for o.Patience. A record may therefore be written
-// twice, and the second write overwrites any change that another client made to the key in between.
+// twice, and the second write overwrites any change that another client made to the key in between,
+// unless o.KeepNewer detects that change.
 func (c *Client) Import(ctx context.Context, pairs iter.Seq2[Pair, error], o ImportOptions) (ImportResult, error) {
 	path, err := keyPath("/v1/bulk/", "prefix", o.Prefix)
 	if err != nil {
@@ -158,6 +164,8 @@ type mark struct {
 	end   int // offset in batch.lines at which the record ends
 	bytes int // size of the key and the value
 	key   string
+	// superseded is set if the record was written and then replaced, so that it must not be sent again.
+	superseded bool
 }
 
 func (b *batch) add(p Pair) error {
@@ -175,12 +183,24 @@ func (b *batch) add(p Pair) error {
 
 func (b *batch) reset() { b.lines, b.ends = b.lines[:0], b.ends[:0] }
 
-// from returns the encoded records after the first n.
-func (b *batch) from(n int) []byte {
-	if n == 0 {
-		return b.lines
+// line returns the encoded record at position i.
+func (b *batch) line(i int) []byte {
+	if i == 0 {
+		return b.lines[:b.ends[0].end]
 	}
-	return b.lines[b.ends[n-1].end:]
+	return b.lines[b.ends[i-1].end:b.ends[i].end]
+}
+
+// from returns the encoded records after the first n, except those that are superseded. It also
+// returns their positions, followed by the length of the batch.
+func (b *batch) from(n int) (body []byte, positions []int) {
+	body = make([]byte, 0, len(b.lines))
+	for i := n; i < len(b.ends); i++ {
+		if !b.ends[i].superseded {
+			body, positions = append(body, b.line(i)...), append(positions, i)
+		}
+	}
+	return body, append(positions, len(b.ends))
 }
 
 // importer holds the state of one call to Import.
@@ -190,6 +210,8 @@ type importer struct {
 	o     ImportOptions
 	waits writeOptions
 	done  ImportResult
+	// since is the first revision that the current batch may have written, or zero if that is unknown.
+	since uint64
 }
 
 // send sends the batch, retrying until all of its records are acknowledged, and then empties it.
@@ -213,7 +235,15 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 				m.o.Progress(m.done)
 			}
 		}
-		err := m.try(ctx, b, &acked, acknowledge)
+		var err error
+		if m.o.KeepNewer && m.since == 0 {
+			m.readRevision(ctx, b.ends[acked].key)
+		} else if m.o.KeepNewer && unsure > acked {
+			err = m.markSuperseded(ctx, b, acked)
+		}
+		if err == nil {
+			err = m.try(ctx, b, &acked, acknowledge)
+		}
 		if err == nil && acked < len(b.ends) {
 			err = fmt.Errorf("the server acknowledged only %d of %d records, but reported no error", acked-before, len(b.ends)-before)
 		}
@@ -249,7 +279,53 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 			return stop
 		}
 	}
+	if m.since > 0 {
+		m.since = max(m.since, m.done.Index+1)
+	}
 	b.reset()
+	return nil
+}
+
+// storedKey returns the key to which the server writes a record.
+func (m *importer) storedKey(key string) string { return strings.TrimLeft(m.o.Prefix+key, "/") }
+
+// readRevision sets m.since if it can. A stale read would make an earlier write look like one of this import.
+func (m *importer) readRevision(ctx context.Context, key string) {
+	ctx, cancel := context.WithTimeout(ctx, min(probeTimeout, m.o.Patience/2))
+	defer cancel()
+	if _, meta, err := m.c.Keys(ctx, m.storedKey(key), "", Consistent(), Held(), Limit(1)); err == nil {
+		m.since = max(meta.Index, meta.Applied) + 1
+	}
+}
+
+// markSuperseded searches history for the records that ImportOptions.KeepNewer leaves out. It returns only temporary errors.
+func (m *importer) markSuperseded(ctx context.Context, b *batch, acked int) error {
+	positions, prefix := map[string][]int{}, m.storedKey(b.ends[acked].key)
+	for i, e := range b.ends {
+		key := m.storedKey(e.key)
+		positions[key] = append(positions[key], i)
+		for !strings.HasPrefix(key, prefix) || !utf8.ValidString(prefix) {
+			prefix = prefix[:len(prefix)-1]
+		}
+	}
+	written := map[string]bool{}
+	_, _, err := m.c.Changes(ctx, prefix, Span{From: m.since}, func(c Change) error {
+		key := c.Record.Key
+		if len(positions[key]) != 1 { // The later change of a repeated key may be the import's own.
+			return nil
+		}
+		var p Pair
+		i := positions[key][0]
+		_ = json.Unmarshal(b.line(i), &p) // add has encoded it
+		ttl, _ := time.ParseDuration(p.TTL)
+		same := c.Op != OpDelete && c.Record.Copied().Equal(command.Content{Value: p.Value, Flags: p.Flags, TTL: ttl})
+		written[key] = written[key] || same
+		b.ends[i].superseded = written[key] && !same && !c.Expired()
+		return nil
+	}, Consistent(), Held())
+	if err != nil && !errors.Is(err, command.ErrKeyNotFound) && canRetryImport(err) {
+		return err
+	}
 	return nil
 }
 
@@ -262,8 +338,12 @@ func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge fu
 		contentType: "application/x-ndjson", accept: "application/x-ndjson, application/json",
 	}
 	return m.c.failover(ctx, r, func(s server) (bool, error) {
-		skipped := *acked
-		r.body = b.from(skipped)
+		var positions []int
+		if r.body, positions = b.from(*acked); len(r.body) == 0 {
+			m.done.Awaited = command.Awaited{}
+			acknowledge(len(b.ends), 0)
+			return false, nil
+		}
 		ctx, dog := newWatchdog(ctx, m.c.timeout+m.waits.wait)
 		defer dog.stop()
 		res, sent, err := m.c.send(ctx, s, r, dog)
@@ -276,7 +356,9 @@ func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge fu
 		m.done.Awaited = command.Awaited{}
 		err = readProgress(s, res, watchedReader{res.Body, dog}, &m.done, func(n int, index uint64) {
 			m.c.seen.note(index)
-			acknowledge(skipped+n, index)
+			if 0 <= n && n < len(positions) {
+				acknowledge(positions[n], index)
+			}
 		})
 		return true, dog.cause(err)
 	})
