@@ -14,8 +14,10 @@ const signatureSize = 8 << 10
 // protectedFile is a kind of file that is secret, or may be the only copy of its data.
 type protectedFile struct {
 	name string // completes "FILE looks like ..."
-	// matches recognizes the start of such a file, and accepts, unless nil, that of an output that may replace it.
-	matches, accepts func(head []byte) bool
+	// matches reports whether a file that starts with head is of this kind.
+	matches func(head []byte) bool
+	// accepts reports whether an output that starts with head may replace such a file. If it is nil, no output may.
+	accepts func(head []byte) bool
 	// common is true if applications also keep such data in keys, unless the file's name matches telltale.
 	common   bool
 	telltale *regexp.Regexp
