@@ -24,7 +24,7 @@ type pair struct {
 
 // pairFields lists the known fields of a record. Besides the fields of pair, it has the read-only
 // fields that GET /v1/kv returns, which an upload ignores.
-var pairFields = bytes.Fields([]byte("key flags value ttl ephemeral maybe_ephemeral partial acl_mode namespace partition LockIndex CreateIndex ModifyIndex Session Expires"))
+var pairFields = bytes.Fields([]byte("key flags value ttl ephemeral maybe_ephemeral partial acl_mode more_records namespace partition LockIndex CreateIndex ModifyIndex Session Expires"))
 
 // noValue is a sentinel for a record that has no value field at all, as opposed to a null value. It
 // is recognized by its address.

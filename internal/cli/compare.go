@@ -82,7 +82,7 @@ Holdfast side that has no token or CA of its own.
 				return err
 			}
 			d.From, d.To, d.notes = from.store, []transfer.Store{to.store}, nil
-			d.Spec.To = []command.Endpoint{to.endpoint}
+			d.source, d.Spec.To = from.endpoint, []command.Endpoint{to.endpoint}
 			d.Spec.From.System, d.Spec.From.Credentials = from.endpoint.System, from.endpoint.Credentials
 			if a.endpoint.System != "" || b.endpoint.System != "" {
 				d.report.notice("note: TTLs are not compared, because the keys of Consul and etcd have none")

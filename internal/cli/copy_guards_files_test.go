@@ -89,3 +89,22 @@ func TestKVCopy_GuardsKeysThatLeaveADenyRule(t *testing.T) {
 	wantNoWarning(t, "kv cp app/a new/", "kv cp app/secret/x app/secret/y", "kv cp --recurse app/ closed/",
 		"kv cp app/a app/b --token "+writer, "kv mv --recurse app/secret/ app/secrets/ --allow-wider")
 }
+
+func TestCopies_GuardTheCombinedPoliciesOfAToken(t *testing.T) {
+	startBootstrapped(t)
+	cli(t, `key_prefix "app/secret/" {policy="deny"}`, "acl", "policy", "put", "hide", "-")
+	cli(t, `key_prefix "new/" {policy="read"}`, "acl", "policy", "put", "show", "-")
+	succeedLines(t, "kv put app/a 1", "kv put app/secret/x 1", "acl role put reader --policy show")
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantNoWarning(t, "kv cp app/secret/x new/x")
+	accessor := tokenFrom(t, "acl", "token", "create", "--policy=hide", "--role=reader").AccessorID
+	t.Chdir(t.TempDir())
+	succeedLines(t, "kv export app/ -o f.json")
+	for _, line := range []string{
+		"kv cp app/secret/x new/x", "send app/ --to here/new/", "mirror app/ --to here/new/m/",
+		"send app/ --file f.json --to here/new/", "compare here/new/r/ here/app/ --repair b-to-a --yes", "kv import f.json --prefix new/",
+	} {
+		wantLine(t, line, 1, accessor)
+	}
+	wantNoWarning(t, "send app/ --to here/new/ --except app/secret/", "send app/ --to here/closed/", "send app/ --to here/new/ --allow-wider")
+}

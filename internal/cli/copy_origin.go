@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 )
 
 // origin describes where copied keys come from. A field is zero if it is unknown. All commands that
@@ -63,7 +64,7 @@ func (o *origin) omit(name string) {
 	}
 }
 
-const exposureHelp = "confirm copying protected keys to a store in which they need no token"
+const exposureHelp = "confirm copying protected keys to a place where more clients can read them"
 
 // addOriginFlags adds the flags that confirm the hazards of an origin.
 func addOriginFlags(cmd *cobra.Command) {
@@ -214,6 +215,11 @@ func checkImportOrigin(cmd *cobra.Command, c *client.Client, in *cliutil.Source,
 		return source.checkExposure(cmd, c)
 	}
 	source := exportOrigin(f)
+	if prefix != "" {
+		if err := checkDenyRules(cmd, c, "", prefix, keysOfFile(f, foreign.Names{})); err != nil {
+			return err
+		}
+	}
 	if err := source.checkExposure(cmd, c); err != nil || allSet(cmd, "allow-foreign") {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -108,6 +109,31 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) error {
 		}
 	}
 	return nil
+}
+
+// warnOfNewerKey warns if the newest key that changes delete was written after the source, which has no origin, was
+// last modified. It never refuses, because that is also how an unchanged Git checkout removes a stray key.
+func warnOfNewerKey(cmd *cobra.Command, c *client.Client, source planSource, prefix string, changes []keysync.Change) {
+	var newest command.Record
+	for _, change := range changes {
+		if change.Action == keysync.Delete && change.Old.ModifyRevision > newest.ModifyRevision {
+			newest = change.Old
+		}
+	}
+	info, err := source.file.Stat()
+	// Deleting a file modifies the nearest directory that is left.
+	for dir := strings.TrimPrefix(newest.Key, prefix); err != nil && !source.replaces && dir != path.Dir(dir); {
+		dir = path.Dir(dir)
+		info, err = os.Stat(filepath.Join(source.name, dir))
+	}
+	if err != nil || newest.Key == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	defer cancel()
+	if last, _, _ := c.History(ctx, newest.Key, client.Span{Limit: 1}); len(last) > 0 && last[0].Time.Sub(info.ModTime()) > fileTimeResolution {
+		cliutil.Warner(cmd)(fmt.Sprintf("this command deletes %q, which was written after %s was last modified", newest.Key, source.name))
+	}
 }
 
 // advance updates the record after a plan has been applied in whole or in part, so that the next plan does

@@ -78,7 +78,7 @@ func (o origin) writeTo(f *os.File) {
 
 // originRecorder returns a function that adds the ACL mode of c's cluster to an origin, and records it at
 // path. If path is "-", it uses the file to which standard output is redirected, if there is one.
-func originRecorder(cmd *cobra.Command, c *client.Client, path string) func(origin) {
+func originRecorder(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, path string) func(origin) {
 	write := func(o origin) { o.writeAt(path) }
 	if path == "-" {
 		out, _ := cliutil.DataOutput(cmd).(*os.File)
@@ -93,24 +93,25 @@ func originRecorder(cmd *cobra.Command, c *client.Client, path string) func(orig
 			o.Mode, o.Pruned = last.Mode, last.Pruned
 		}
 		if o.Cluster != asked {
-			o.Mode, _ = sourceMode(cmd, c, o.Mode)
+			o.Mode = sourceMode(cmd, conn, c, o.Mode)
 		}
 		last, asked = o, o.Cluster
 		write(o)
 	}
 }
 
-// sourceMode returns the ACL mode of c's cluster. If that cannot be read, the result is at least known.
-func sourceMode(cmd *cobra.Command, c *client.Client, known command.ACLMode) (command.ACLMode, error) {
+// sourceMode returns the ACL mode of c's cluster. If that cannot be read, it falls back to known, and assumes
+// that ACLs are enforced if the command has a token. It never fails, because a site that is cut off must be able to export.
+func sourceMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, known command.ACLMode) command.ACLMode {
 	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
 	defer cancel()
 	switch mode, _, err := c.ACLMode(ctx); {
 	case err == nil:
-		return mode, nil
-	case errors.Is(err, command.ErrForbidden):
-		return known.AtLeast(command.ACLAllow), nil
+		return mode
+	case errors.Is(err, command.ErrForbidden), conn.Authenticates():
+		return known.AtLeast(command.ACLAllow)
 	default:
-		return known, err
+		return known
 	}
 }
 

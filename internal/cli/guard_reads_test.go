@@ -101,3 +101,30 @@ func TestMirror_ChecksATakeover(t *testing.T) {
 	wantLine(t, "mirror app/ --except app/secrte"+takeover, 1, "--allow-unmatched")
 	wantNoWarning(t, "mirror app/"+takeover)
 }
+
+func TestKVExport_AssumesACLsIfTheModeIsUnreadable(t *testing.T) {
+	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if !strings.HasPrefix(r.URL.Path, "/v1/bulk/") {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+		fmt.Fprintln(w, `[{"key":"a/1","flags":0,"value":""}]`)
+		return true
+	})
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantLine(t, "kv export a/ --token t", 0, `"acl_mode":"allow"`)
+}
+
+func TestKVImport_ReportsAnExportThatIsCutAtALineEnd(t *testing.T) {
+	startStrictWithKeys(t, "a/1 a/2")
+	whole := succeed(t, "kv", "export", "a/", "--format=ndjson").out
+	editFile(t, "whole", whole)
+	editFile(t, "cut", strings.SplitAfter(whole, "\n")[0])
+	for line, status := range map[string]int{"kv import ": 1, "send a/ --to here/b/ --file ": 0} {
+		t.Setenv(cliutil.StrictVariable, "")
+		wantLine(t, line+"cut", 0, "truncated")
+		t.Setenv(cliutil.StrictVariable, "1")
+		wantLine(t, line+"cut", status, "truncated")
+		wantNoWarning(t, line+"whole")
+	}
+	wantNoWarning(t, "kv import cut --force")
+}

@@ -37,6 +37,9 @@ type directTask struct {
 	stale   bool
 	notes   []string
 	export  exportExtent // set if the task reads an export file
+	// source is the endpoint that the task copies from. If that is a file, fileKeys is set.
+	source   command.Endpoint
+	fileKeys keyLister
 	// probes has a function for each store, which reports whether an excluded prefix may match keys there.
 	probes  []func(except string) bool
 	began   time.Time
@@ -45,7 +48,7 @@ type directTask struct {
 }
 
 func (f *jobFlags) newDirectTask(cmd *cobra.Command) *directTask {
-	d := &directTask{flags: f, began: time.Now(), Task: transfer.Task{Spec: f.spec, Counter: &transfer.Counter{}}}
+	d := &directTask{flags: f, source: f.spec.From, began: time.Now(), Task: transfer.Task{Spec: f.spec, Counter: &transfer.Counter{}}}
 	d.report = newJobReport(cmd, &f.conn, &d.Spec, f.quiet)
 	d.Counter.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary reports the error
 	d.network = transfer.Network{Limits: transfer.NewLimit(f.spec.Rate), Count: d.Counter.Wire, Reason: f.spec.Reason}
@@ -125,6 +128,9 @@ func (d *directTask) run(ctx context.Context) error {
 		return err
 	}
 	if err := d.checkOrigin(from, to); err != nil {
+		return err
+	}
+	if err := d.checkDenyRules(); err != nil {
 		return err
 	}
 	d.UseRetry(d.retryRemote)

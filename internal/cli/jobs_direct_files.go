@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -34,6 +35,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 		return found
 	})
 	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}
+	d.fileKeys = keysOfFile(f, names)
 	var partial *partialFileError
 	extent := exportExtent{path: path, prefix: prefix}
 	spool, err := transfer.NewSpool("", func(add func(transfer.Item) error) (err error) {
@@ -43,6 +45,12 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 			return cmp.Or(cmd.Context().Err(), add(it))
 		})
 		d.notes, d.flags.file.origin = about.leftBehind, about.origin
+		if errors.Is(err, errTruncatedExport) {
+			cliutil.Warner(cmd)(path + ": " + err.Error())
+			d.flags.file.origin = exportOrigin(f)
+			d.flags.file.Partial = true
+			return nil
+		}
 		if partial, _ = errors.AsType[*partialFileError](err); partial != nil {
 			return nil
 		}
@@ -68,6 +76,14 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s %v, and says nothing about the others\n", path, partial)
 	}
 	return spool, nil
+}
+
+// keysOfFile returns a keyLister for the keys of f. It leaves reporting a malformed file to the copy itself.
+func keysOfFile(f *os.File, names foreign.Names) keyLister {
+	return func(context.Context) (keys []string, _ error) {
+		_, _ = readKeys(f, names, func(it transfer.Item) error { keys = append(keys, names.Prefix+it.Key); return nil })
+		return keys, nil
+	}
 }
 
 // partialFileError means that all keys of a snapshot file have been read, but that the file does not

@@ -90,7 +90,7 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&f.options.Atomic, "atomic", false, "fail instead of taking several steps if the prefix is large")
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	cmd.Flags().Bool("force", false, "confirm that --overwrite changes the TTL of a key")
-	cmd.Flags().Bool("allow-wider", false, "confirm a target at which an ACL policy can read keys that it denies at the source")
+	cmd.Flags().Bool("allow-wider", false, "confirm a target at which a token can read keys that it is denied at the source")
 	if !f.empties {
 		cmd.Flags().BoolVar(&f.permanent, allowPermanent, false, "at an edge, allow permanent copies of keys that may end with a session of another site")
 	}
@@ -138,7 +138,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 			return err
 		}
 	}
-	if err := checkDenyRules(cmd, c, from, to, o.Recurse); err != nil {
+	if err := checkDenyRules(cmd, c, from, to, copiedKeys(c, from, o.Recurse)); err != nil {
 		return err
 	}
 	progress := cliutil.NewProgress(cmd.ErrOrStderr())

@@ -9,19 +9,33 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// checkDenyRules requires --allow-wider if a policy denies a key, but grants its copy. It checks
-// nothing if the token cannot read the policies.
-func checkDenyRules(cmd *cobra.Command, c *client.Client, from, to string, recurse bool) error {
+// keyLister returns the full names of the keys that a command copies.
+type keyLister func(context.Context) ([]string, error)
+
+// copiedKeys returns a keyLister for the key from or, with recurse, for all keys that start with it.
+func copiedKeys(c *client.Client, from string, recurse bool) keyLister {
+	return func(ctx context.Context) (keys []string, err error) {
+		if keys = []string{strings.TrimLeft(from, "/")}; recurse {
+			keys, _, err = c.Keys(ctx, keys[0], "", client.Consistent())
+		}
+		return keys, err
+	}
+}
+
+// checkDenyRules requires --allow-wider if a policy, a role or a token is denied a key, but may read its copy.
+// It checks nothing if the command's token cannot read the policies.
+func checkDenyRules(cmd *cobra.Command, c *client.Client, from, to string, list keyLister) error {
 	if allSet(cmd, "allow-wider") {
 		return nil
 	}
 	var hazard string
 	if err := readForGuard(cmd, "the deny rules of the ACL policies", func(ctx context.Context) (err error) {
-		hazard, err = escapedDenyRule(ctx, c, strings.TrimLeft(from, "/"), strings.TrimLeft(to, "/"), recurse)
+		hazard, err = escapedDenyRule(ctx, c, strings.TrimLeft(from, "/"), strings.TrimLeft(to, "/"), list)
 		return err
 	}, "allow-wider"); err != nil || hazard == "" {
 		return err
@@ -29,39 +43,128 @@ func checkDenyRules(cmd *cobra.Command, c *client.Client, from, to string, recur
 	return cliutil.Guard(cmd, "allow-wider", hazard, "add a deny rule for the target first")
 }
 
+// renamedTargets returns the targets at which a job gives other names to keys of this cluster, or of a file.
+func renamedTargets(spec *command.JobSpec) []command.Endpoint {
+	return slices.DeleteFunc(slices.Clone(spec.To), func(to command.Endpoint) bool {
+		return spec.Kind == command.JobCompare || !spec.From.Local() || !to.Local() || to.Prefix == spec.From.Prefix
+	})
+}
+
+// checkJobDenyRules calls checkDenyRules for those keys of list that a job selects.
+func checkJobDenyRules(cmd *cobra.Command, c *client.Client, spec *command.JobSpec, list keyLister) error {
+	scope, named := command.Scope{Prefix: spec.From.Prefix, Except: spec.Except}, slices.Sorted(slices.Values(spec.Keys))
+	selected := func(ctx context.Context) ([]string, error) {
+		keys, err := list(ctx)
+		return slices.DeleteFunc(keys, func(key string) bool {
+			_, isNamed := slices.BinarySearch(named, strings.TrimPrefix(key, scope.Prefix))
+			return !scope.Contains(key) || len(named) > 0 && !isNamed
+		}), err
+	}
+	for _, to := range renamedTargets(spec) {
+		if err := checkDenyRules(cmd, c, scope.Prefix, to.Prefix, selected); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkDenyRules is like checkJobDenyRules for a task that runs in this process.
+func (d *directTask) checkDenyRules() error {
+	spec, list := d.Spec, d.fileKeys
+	if spec.From = d.source; len(renamedTargets(&spec)) == 0 {
+		return nil
+	}
+	c, err := d.flags.conn.Open()
+	if err != nil {
+		return err
+	}
+	if list == nil {
+		list = copiedKeys(c, spec.From.Prefix, true)
+	}
+	if err = checkJobDenyRules(d.report.cmd, c, &spec, list); cannotConnect(err) {
+		return nil // The task has connected with the TLS flags of its target, which c lacks.
+	}
+	return err
+}
+
 // escapedDenyRule describes the first key to which checkDenyRules objects, or returns "".
-func escapedDenyRule(ctx context.Context, c *client.Client, from, to string, recurse bool) (string, error) {
-	policies, _, err := c.Policies(ctx)
+func escapedDenyRule(ctx context.Context, c *client.Client, from, to string, list keyLister) (string, error) {
+	readers, err := deniedReaders(ctx, c, from)
+	if err != nil || len(readers) == 0 {
+		return "", err
+	}
+	keys, err := list(ctx)
 	if err != nil {
 		return "", err
 	}
-	keys, listed := []string{from}, !recurse
-	for _, p := range policies {
-		if acl.IsBuiltin(p.ID) {
-			continue
-		}
-		if p, _, err = c.Policy(ctx, p.Name); err != nil && !isUnreadable(err) {
-			return "", err
-		}
-		rules, _, _ := acl.Parse(p.Rules) // The node has validated them.
-		if !slices.ContainsFunc(rules, func(r acl.Rule) bool {
-			return r.Resource == acl.Key && r.Access == acl.Deny && (strings.HasPrefix(r.Name, from) || strings.HasPrefix(from, r.Name))
-		}) {
-			continue
-		}
-		if !listed {
-			if keys, _, err = c.Keys(ctx, from, "", client.Consistent()); err != nil {
-				return "", err
-			}
-			listed = true
-		}
-		// With these defaults, only an explicit rule denies the source or grants the target.
-		source, target := acl.New(rules, acl.Read), acl.New(rules, acl.Deny)
+	byDefault := acl.Deny
+	if mode, _, err := c.ACLMode(ctx); err != nil && !isUnreadable(err) {
+		return "", err
+	} else if mode == command.ACLAllow {
+		byDefault = acl.Read
+	}
+	for _, r := range readers {
+		// Only an explicit rule counts as denying the source.
+		source, target := acl.New(r.rules, acl.Read), acl.New(r.rules, byDefault)
 		for _, key := range keys {
-			if copied := to + strings.TrimPrefix(key, from); !source.May(acl.Read, acl.Key, key) && target.May(acl.Read, acl.Key, copied) {
-				return fmt.Sprintf("the policy %q denies access to %q, but lets its tokens read %q", p.Name, key, copied), nil
+			copied := to + strings.TrimPrefix(key, from)
+			if !source.May(acl.Read, acl.Key, key) && strings.HasPrefix(copied, r.root) && target.May(acl.Read, acl.Key, copied) {
+				return fmt.Sprintf("the rules of %s deny access to %q, but allow reading %q", r.name, key, copied), nil
 			}
 		}
 	}
 	return "", nil
+}
+
+// deniedReader is a policy, a role or a token, with the combined rules of its policies.
+type deniedReader struct {
+	name, root string
+	rules      []acl.Rule
+}
+
+// deniedReaders returns a reader for each combination of policies that may deny a key under prefix.
+func deniedReaders(ctx context.Context, c *client.Client, prefix string) (readers []deniedReader, err error) {
+	rules, seen := map[string][]acl.Rule{}, map[string]bool{}
+	add := func(name, root string, policies []client.Link) {
+		r, combination := deniedReader{name: name, root: root}, root
+		for _, p := range policies {
+			r.rules, combination = append(r.rules, rules[p.ID]...), combination+" "+p.ID
+		}
+		if !seen[combination] && slices.ContainsFunc(r.rules, func(r acl.Rule) bool {
+			return r.Resource == acl.Key && r.Access == acl.Deny && (strings.HasPrefix(r.Name, prefix) || strings.HasPrefix(prefix, r.Name))
+		}) {
+			readers, seen[combination] = append(readers, r), true
+		}
+	}
+	policies, _, err := c.Policies(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range policies {
+		if p, _, err = c.Policy(ctx, p.Name); err != nil && !isUnreadable(err) {
+			return nil, err
+		}
+		rules[p.ID], _, _ = acl.Parse(p.Rules) // The node has validated them.
+		add(fmt.Sprintf("policy %q", p.Name), "", []client.Link{{ID: p.ID}})
+	}
+	if len(readers) == 0 {
+		return nil, nil
+	}
+	roles, _, err := c.Roles(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ofRole := map[string][]client.Link{}
+	for _, r := range roles {
+		ofRole[r.ID] = r.Policies
+		add(fmt.Sprintf("role %q", r.Name), "", r.Policies)
+	}
+	tokens, _, err := c.Tokens(ctx)
+	for _, t := range tokens {
+		for _, r := range t.Roles {
+			t.Policies = append(t.Policies, ofRole[r.ID]...)
+		}
+		add("token "+t.AccessorID, t.Root, t.Policies)
+	}
+	return readers, err
 }

@@ -32,7 +32,13 @@ The default format is a JSON array, as written by "consul kv export". --format
 ndjson writes one JSON object per line. "holdfast kv import" reads both.
 
 The --output file is created or replaced only when the export is complete. A
-device or named pipe is written directly.
+device or named pipe is written directly. Replacing a file causes a warning, or
+needs --force in strict mode, in each of these cases:
+
+  - The file is an export of another cluster.
+  - The file has keys outside PREFIX.
+  - The file has more than twice as many keys as the new export.
+  - The file is complete, and the new export is partial.
 
 The export fails if the token cannot read all of the keys. With --partial, it
 contains only the keys that the token can read, and is marked as partial.`,
@@ -68,7 +74,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if err != nil {
 				return err
 			}
-			mode := exportedMode(cmd, c)
+			mode := exportedMode(cmd, conn, c)
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {
 				p = cliutil.NewProgress(io.Discard) // the records on the terminal show the progress
@@ -80,7 +86,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			write := func(w io.Writer) error {
 				return writePairs(w, format == "ndjson", func(each func(exportRecord) error) error {
 					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
-						if err := each(exportRecord{pair, incomplete, mode}); err != nil {
+						if err := each(exportRecord{Pair: pair, Partial: incomplete, Mode: mode}); err != nil {
 							return err
 						}
 						seen.Records++
@@ -109,7 +115,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if !cmd.Flags().Changed("rev") { // only current locks can be listed
 				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
 			}
-			originRecorder(cmd, c, cmp.Or(output, "-"))(origin{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete})
+			originRecorder(cmd, conn, c, cmp.Or(output, "-"))(origin{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete})
 			if seen.Records == 0 {
 				warnOfEmptySource(cmd, prefix)
 			}
@@ -129,7 +135,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
-	cmd.Flags().Bool("force", false, "replace an export of another cluster, one that has keys outside PREFIX or over twice as many keys, or a complete one with a partial one")
+	cmd.Flags().Bool("force", false, "replace the --output file even if it may hold keys that the new export lacks")
 	cmd.Flags().Bool("all", false, "confirm an empty PREFIX, or one such as app that matches both app/ and apple/")
 	return cmd
 }
@@ -142,7 +148,7 @@ func writePairs(w io.Writer, lines bool, records func(each func(exportRecord) er
 		before, between, after = "", "\n", "\n"
 	}
 	n := 0
-	err := records(func(p exportRecord) error {
+	write := func(p exportRecord) error {
 		b, err := json.Marshal(p)
 		if err != nil {
 			return err
@@ -157,7 +163,23 @@ func writePairs(w io.Writer, lines bool, records func(each func(exportRecord) er
 		}
 		_, err = w.Write(b)
 		return err
+	}
+	var held *exportRecord // A record is written once it is known whether another follows.
+	marks := lines && cliutil.Strict()
+	err := records(func(p exportRecord) (err error) {
+		if !marks {
+			return write(p)
+		}
+		if held != nil {
+			held.More = true
+			err = write(*held)
+		}
+		held = &p
+		return err
 	})
+	if err == nil && held != nil {
+		err = write(*held)
+	}
 	switch {
 	case err != nil:
 		return err
@@ -177,17 +199,16 @@ type exportRecord struct {
 	Partial bool `json:"partial,omitempty"`
 	// Mode is origin.Mode. Unlike an extended attribute, it survives a pipe or a copy of the file.
 	Mode command.ACLMode `json:"acl_mode,omitempty"`
+	// More is set in strict mode on each NDJSON record except the last, so that a reader notices a missing end.
+	More bool `json:"more_records,omitempty"`
 }
 
 // exportedMode returns exportRecord.Mode. It is empty outside strict mode, where scripts rely on Consul's format.
-func exportedMode(cmd *cobra.Command, c *client.Client) command.ACLMode {
+func exportedMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) command.ACLMode {
 	if !cliutil.Strict() {
 		return ""
 	}
-	mode, err := sourceMode(cmd, c, "")
-	if err != nil && !isUnreadable(err) && !cannotConnect(err) { // A site that is cut off must still be able to export.
-		cliutil.Warner(cmd)("the export does not record whether ACLs protect its keys: " + err.Error())
-	}
+	mode := sourceMode(cmd, conn, c, "")
 	if !mode.Enforces() {
 		return ""
 	}

@@ -140,7 +140,7 @@ func TestKVFiles_HoldEmptyInput(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "name"), []byte("\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cli(t, "", "kv", "sync", dir, "app").wantError(t, "only empty values")
+	cli(t, "", "kv", "sync", "--prune", dir, "app").wantError(t, "only empty values")
 	load(all).wantResult(t, 0, "no changes")
 
 	load("{db: {}, hosts: []}").wantResult(t, 0, "1 deleted")

@@ -1,8 +1,11 @@
 package cli
 
 import (
+	"net/http"
 	"os"
+	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -100,4 +103,57 @@ func TestKVSync_HoldsAnEmptiedSubdirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantLine(t, "kv sync --prune --yes . app/", 0, "1 deleted")
+}
+
+func TestKVSync_EmptiesItsOnlyFileButHoldsSeveral(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "one/a", "two/a", "two/b")
+	wantLine(t, "kv sync "+dirWith(t, map[string]string{"a": "", "b": ""})+" two/", 1, "only empty values")
+	line := "kv sync " + dirWith(t, map[string]string{"a": ""}) + " one/"
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantLine(t, line, 1, "--allow-empty")
+	t.Setenv(cliutil.StrictVariable, "")
+	wantLine(t, line, 0, "--allow-empty")
+}
+
+func TestKVPull_PrunesTheSecretsThatAnEarlierReleaseWrote(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b")
+	for _, strict := range []string{"", "1"} {
+		t.Setenv(cliutil.StrictVariable, strict)
+		for _, secret := range []string{"-----BEGIN PRIVATE KEY-----", "AGE-SECRET-KEY-1", "age-encryption.org/v1"} {
+			cli(t, secret, "kv", "put", "app/k", "-")
+			succeedLines(t, "kv delete app/k")
+			wantLine(t, "kv pull --prune --yes app/ "+dirWith(t, map[string]string{"a": "1", "b": "1", "k": secret}), 0, "1 deleted")
+		}
+		wantLine(t, "kv pull --prune --yes app/ "+dirWith(t, map[string]string{"a": "1", "b": "1", "k": "age-encryption.org/v2"}), 1, "looks like")
+	}
+}
+
+func TestKVPull_KeepsOnlyIrreplaceableFilesWithoutHistory(t *testing.T) {
+	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if strings.HasPrefix(r.URL.Path, "/v1/history/") {
+			w.WriteHeader(http.StatusMisdirectedRequest)
+		}
+		_, _ = w.Write([]byte(`[{"Key":"app/a","Value":"MQ=="}]`))
+		return true
+	})
+	for secret, status := range map[string]int{"-----BEGIN PRIVATE KEY-----": 0, "age-encryption.org/v1": 0, "AGE-SECRET-KEY-1": 1} {
+		wantLine(t, "kv pull --prune --consistent --token t app/ "+dirWith(t, map[string]string{"a": "1", "k": secret}), status, "looks like")
+	}
+}
+
+func TestPrune_WarnsOfAKeyThatIsNewerThanItsSource(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b")
+	t.Chdir(dirWith(t, map[string]string{"d/a": "1", "d/b": "1", "f.env": "a=1\nb=1\n"}))
+	t.Setenv(cliutil.StrictVariable, "1")
+	for verb, path := range map[string]string{"sync": "d", "load": "f.env"} {
+		for _, age := range []time.Duration{0, time.Hour} {
+			succeedLines(t, "kv put app/sub/new 1")
+			if err := os.Chtimes(path, time.Time{}, time.Now().Add(-age)); err != nil {
+				t.Fatal(err)
+			}
+			if r := succeed(t, "kv", verb, "--prune", "--yes", path, "app/"); strings.Contains(r.err, "was last modified") != (age > 0) {
+				t.Errorf("%s at the age %v: %+v", path, age, r)
+			}
+		}
+	}
 }

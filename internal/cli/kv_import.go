@@ -54,8 +54,9 @@ The value is base64, or null for an empty value. A record with no value and an
 unknown field stops the import, because the field may be a misspelling.
 
 If the leader or the connection is lost, unacknowledged records are retried
-until --timeout passes without progress. It is safe to repeat a failed import:
-records that were already imported change nothing.
+until --timeout passes without progress. A retry leaves out a record if history
+shows that it was written, and that another client has changed its key since.
+Running the command again is a new import, which writes all records.
 
 If a record would change the TTL of its key, or change a locked key, the
 import stops in a terminal and in strict mode, and otherwise warns. A record that
@@ -113,6 +114,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 			done, err := c.Import(cmd.Context(), unsure.watch(parsePairs(counted)), client.ImportOptions{
 				Prefix:     prefix,
 				KeepTTLs:   cliutil.MustConfirm(cmd, force),
+				KeepNewer:  true,
 				BatchBytes: int(batch),
 				WaitFor:    opts,
 				Patience:   timeout,
@@ -127,7 +129,12 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if _, malformed := errors.AsType[*formatError](err); malformed {
 				return wrongFile(stoppedImport(err, done), path, recorded.head, exportKind)
 			}
-			if err != nil {
+			if errors.Is(err, errTruncatedExport) {
+				mistake := problem.New("import the complete export, or confirm with --force", "imported %s, but %w", units.Plural(done.Records-done.Ephemeral, "record"), errTruncatedExport)
+				if !force && cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake) != nil {
+					return mistake
+				}
+			} else if err != nil {
 				return stoppedImport(err, done)
 			}
 			if err := waits.check(done.Awaited, done.Index); err != nil && done.Records > 0 {
@@ -155,7 +162,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 	addOriginFlags(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")
-	cmd.Flags().Bool("force", false, "confirm changing TTLs or locked keys, or importing a set-aside file or keys that may end with a session")
+	cmd.Flags().Bool("force", false, "confirm changing TTLs or locked keys, or importing a set-aside file, a truncated export or keys that may end with a session")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd
@@ -231,6 +238,9 @@ func (e *formatError) Error() string {
 	return fmt.Sprintf("byte %d of the input: %s", e.offset, e.reason)
 }
 
+// errTruncatedExport follows the last record of an NDJSON export if that record has exportRecord.More.
+var errTruncatedExport = errors.New("the export is truncated: its last record says that more follow")
+
 // parsePairs parses a JSON array of records, or a stream of records. It holds only one record in
 // memory at a time, and stops at the first error.
 func parsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
@@ -262,15 +272,20 @@ func parsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 			fail(err)
 			return
 		}
+		var last json.RawMessage
 		for !inArray || d.More() {
 			var raw json.RawMessage
 			if err := d.Decode(&raw); err != nil {
 				if !inArray && errors.Is(err, io.EOF) {
+					if end := (exportRecord{}); json.Unmarshal(last, &end) == nil && end.More {
+						yield(client.Pair{}, errTruncatedExport)
+					}
 					return
 				}
 				fail(err)
 				return
 			}
+			last = raw
 			p, reason := parsePair(raw)
 			if reason != "" {
 				yield(p, &formatError{offset: skipped + d.InputOffset() - int64(len(raw)), reason: reason})

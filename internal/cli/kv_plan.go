@@ -222,6 +222,9 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		if err := o.check(cmd, c); err != nil {
 			return nil, err
 		}
+		if o.Revision == 0 && !f.force {
+			warnOfNewerKey(cmd, c, source, prefix, o.changes)
+		}
 	}
 	if err := checkAttributes(cmd, plan); err != nil {
 		return nil, err
@@ -292,7 +295,9 @@ func (f *planFlags) checkEmpty(cmd *cobra.Command, prefix string, source planSou
 		}
 	}
 	some := func(keys []string) string { return cliutil.Printable(cliutil.Some(keys, namesShown)) }
-	if erased := slices.Concat(blanked, pruned); len(erased) > 0 && !slices.ContainsFunc(source.records, document.HasValue) {
+	// A script may well empty its only value, such as a block list. A document that also lacks other keys looks truncated.
+	onlyValue := len(source.records) == 1 && len(pruned) == 0 && (!source.replaces || len(stored) == 1)
+	if erased := slices.Concat(blanked, pruned); len(erased) > 0 && !onlyValue && !slices.ContainsFunc(source.records, document.HasValue) {
 		return problem.New("check its contents, or add --allow-empty", "nothing was changed, because %s has only empty values, and would erase %s", source.name, some(erased))
 	}
 	if source.replaces && !f.prune {

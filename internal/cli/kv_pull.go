@@ -33,6 +33,8 @@ type followFlags struct {
 	conn                   cliutil.Conn
 	reads                  readFlags
 	watch, allowEmpty, all bool
+
+	client *client.Client // set by run
 }
 
 func (f *followFlags) add(cmd *cobra.Command, target string) {
@@ -88,12 +90,13 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	if err != nil {
 		return err
 	}
+	f.client = c
 	started, written, filtered, partial := false, false, false, false
 	warnings := retryWarner{w: cmd.ErrOrStderr()}
 	// A node does not tell a client without a token that it has filtered a response.
 	anonymous := !f.conn.Authenticates()
 	var previous []command.Record
-	record := originRecorder(cmd, c, cmp.Or(target.path, "-"))
+	record := originRecorder(cmd, f.conn, c, cmp.Or(target.path, "-"))
 	held := 0 // the number of keys in the files, once a watch has written them or found the prefix empty
 	update := func(records []command.Record, meta client.Meta) error {
 		first := !started
@@ -267,7 +270,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			p.writer.Warn = cliutil.Warner(cmd)
 			p.writer.Protect = func(name string, next []byte) error {
 				if file := p.path(name); fileNote(file, pulledAttribute) != headDigest(file) {
-					return cliutil.CheckStrayFile(cmd, file, next)
+					return cliutil.CheckStrayFile(cmd, file, next, func() (bool, bool) { return p.wasPulled(cmd.Context(), name) })
 				}
 				return nil
 			}
@@ -361,7 +364,23 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 	return problem.New("correct the causes above, or skip those names with --exclude", "%s could not be updated", units.Plural(len(r.Failed), "file"))
 }
 
-// noteFiles records which protected files are only copies of keys, and returns what the directory covers.
+// versionsSearched is the number of a key's earlier values that wasPulled compares with a file.
+const versionsSearched = 100
+
+// wasPulled reports whether the named file holds an earlier value of its key. That identifies the files of
+// releases that did not set pulledAttribute. The result known is false if history is too short to tell.
+func (p *puller) wasPulled(ctx context.Context, name string) (pulled, known bool) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	changes, meta, err := p.client.History(ctx, p.writer.Prefix+name, client.Span{Limit: versionsSearched}, client.Stale())
+	pulled = slices.ContainsFunc(changes, func(c client.Change) bool { return c.Op != client.OpDelete && fileHolds(p.path(name), c.Record.Value) })
+	complete := (err == nil || errors.Is(err, command.ErrKeyNotFound)) && meta.Oldest <= 1 && len(changes) < versionsSearched
+	// If the directory has an origin, noteFiles has marked the files that came from keys.
+	return pulled, pulled || complete || originAt(p.writer.Dir).Revision != 0
+}
+
+// noteFiles sets pulledAttribute on each protected file that holds its key's value, so that a later pull may replace
+// or delete that file. It returns the origin of the directory, which lists the keys that could not be written.
 func (p *puller) noteFiles(records []command.Record) origin {
 	o := origin{Directory: true, Filter: p.writer.Filter}
 	for _, r := range records {

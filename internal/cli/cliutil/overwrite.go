@@ -18,14 +18,19 @@ func checkOverwrite(path string, head []byte) error {
 }
 
 // CheckStrayFile returns an error if a command that fills a directory must keep a file that it has not written.
-// The value next would replace the file, and is nil for a deletion.
-func CheckStrayFile(cmd *cobra.Command, path string, next []byte) error {
+// The value next would replace the file, and is nil for a deletion. For a protected file, wasPulled reports
+// whether an earlier run wrote it, and whether that result is certain.
+func CheckStrayFile(cmd *cobra.Command, path string, next []byte, wasPulled func() (pulled, known bool)) error {
 	kind := recognizeFile(path)
 	if kind == nil || kind == recognize(next) && !kind.irreplaceable {
 		return nil
 	}
+	pulled, known := wasPulled()
+	if pulled {
+		return nil
+	}
 	hazard := path + " looks like " + kind.name
-	if kind.token || kind.mayBeValue(path) {
+	if kind.token || kind.mayBeValue(path) || !known && !kind.irreplaceable {
 		return Guard(cmd, "force", hazard, "keep such a file outside the directory, skip it with --exclude")
 	}
 	return problem.New("keep such a file outside the directory, or skip it with --exclude", "%s", hazard)

@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+func TestKVImport_KeepsAWriteBetweenTwoAttempts(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "p/c")
+	succeedLines(t, "kv put p/c mistake")
+	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(os.Getenv("HOLDFAST_HTTP_ADDR"), "http://")})
+	var interrupted atomic.Bool
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut && !interrupted.Swap(true) {
+			l.request("PUT", r.URL.Path, `{"key":"a","value":"MQ=="} {"key":"b","value":"MQ=="}`)
+			l.request("PUT", "/v1/kv/p/b", "newer")
+			panic(http.ErrAbortHandler)
+		}
+		node.ServeHTTP(w, r)
+	}))
+	defer proxy.Close()
+	const input = `{"key":"a","value":"MQ=="} {"key":"b","value":"MQ=="} {"key":"c","value":"MQ=="}`
+	cli(t, input, "kv", "import", "--prefix=p/", "--http-addr", proxy.URL).wantResult(t, 0, "3 records", "1 retry")
+	wantLine(t, "kv render --format=env p/", 0, "a=1\nb=newer\nc=1\n")
+}
