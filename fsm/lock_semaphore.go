@@ -21,8 +21,7 @@ func displacesHolder(b *store.Batch, key string, list []byte) (bool, error) {
 		return false, nil
 	}
 	current, _, err := b.Get(key)
-	isNew := func(id string) bool { return !bytes.Contains(current.Value, []byte(id)) }
-	if err != nil || !slices.ContainsFunc(command.SessionsIn(list), isNew) {
+	if err != nil || len(sessionsOnlyIn(list, current.Value)) == 0 {
 		return false, err
 	}
 	prefix += "/"
@@ -44,6 +43,42 @@ func displacesHolder(b *store.Batch, key string, list []byte) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+// displacesHolder is like the function of that name, but includes the waits that the transaction's deletes will start.
+func (d *draft) displacesHolder(key string, list []byte) (bool, error) {
+	prefix, ok := strings.CutSuffix(key, command.SemaphoreSuffix)
+	if !ok || !protectsHolders(d.b) {
+		return false, nil
+	}
+	stored, _, failed := d.b.Get(key)
+	drafted, _, err := d.Get(key)
+	if err = cmp.Or(failed, err); err != nil || len(sessionsOnlyIn(list, stored.Value)) == 0 {
+		return false, err
+	}
+	for _, id := range sessionsOnlyIn(stored.Value, list) {
+		own := prefix + "/" + id
+		holder, _, failed := d.b.Holder(own)
+		rec, _, err := d.Get(own)
+		if err = cmp.Or(failed, err); err != nil {
+			return false, err
+		}
+		switch how := d.deletionOf(own); {
+		case holder != id, how == deletedByHolder:
+		case drafted.CreateRevision != stored.CreateRevision:
+			return true, nil
+		case rec.Session != id:
+			if outlasts, _, err := outlastsDeletion(d.b, own, id, how); err != nil || outlasts {
+				return true, err
+			}
+		}
+	}
+	return displacesHolder(d.b, key, list)
+}
+
+// sessionsOnlyIn returns the sessions that list names and other does not.
+func sessionsOnlyIn(list, other []byte) []string {
+	return slices.DeleteFunc(command.SessionsIn(list), func(id string) bool { return bytes.Contains(other, []byte(id)) })
 }
 
 // protectListedHolders keeps the places of a semaphore's holders if key, which is being deleted, lists them.

@@ -63,3 +63,21 @@ func TestSemaphore_IsFreeAtOnceAfterItsHolderHasLeft(t *testing.T) {
 		m.wantHolders(secondContender, true)
 	}
 }
+
+func TestSemaphore_PassesInATransactionOnlyAfterAnUnlock(t *testing.T) {
+	own := "s/" + firstContender
+	for _, del := range []command.TxnOp{
+		{Verb: command.VerbDeleteTree, Key: "s/"}, {Verb: command.VerbDelete, Key: "s/.lock"}, {Verb: command.VerbDeleteTree, Key: own},
+	} {
+		m := heldSemaphore(t)
+		admit := command.TxnOp{Verb: command.VerbCAS, Key: "s/.lock", Value: []byte(secondContender)}
+		if del.Key == own {
+			admit.Index = m.s.Revision()
+		}
+		if m.do(txnOf(del, admit)).OK {
+			t.Errorf("a transaction that deletes %s has displaced the holder", del.Key)
+		} else if !m.do(txnOf(command.TxnOp{Verb: command.VerbUnlock, Key: own, Session: firstContender}, del, admit)).OK {
+			t.Errorf("the holder cannot delete %s and pass its place on", del.Key)
+		}
+	}
+}

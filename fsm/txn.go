@@ -187,7 +187,7 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 		return nil, what, nil
 	}
 	if op.Verb == command.VerbCAS {
-		if no, err := displacesHolder(d.b, op.Key, op.Value); err != nil || no {
+		if no, err := d.displacesHolder(op.Key, op.Value); err != nil || no {
 			return nil, fmt.Sprintf("failed to set key %q due to lock delay", op.Key), err
 		}
 	}
