@@ -91,6 +91,7 @@ const (
 	KindAdvanceRevision     Kind = 26
 	KindWithdraw            Kind = 27
 	KindSessionRevoke       Kind = 28
+	KindSessionExpire       Kind = 29
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all

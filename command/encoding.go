@@ -210,6 +210,8 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = &SessionDestroy{ID: body.rest()}
 	case KindSessionRevoke:
 		c = &SessionDestroy{ID: body.rest(), Revoke: true}
+	case KindSessionExpire:
+		c = &SessionDestroy{ID: body.rest(), Expired: true}
 	case KindTxn:
 		if c, err = decodeTxn(&body); err != nil {
 			return nil, nil, err

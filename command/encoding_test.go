@@ -35,6 +35,7 @@ var everyCommand = []Command{
 	}},
 	&SessionDestroy{ID: "s"},
 	&SessionDestroy{ID: "s", Revoke: true},
+	&SessionDestroy{ID: "s", Expired: true},
 	&Lock{Key: "a", Session: "s", Value: []byte("v"), Wait: true},
 	&Lock{Key: "a", Session: "s", Value: []byte{}, Keep: true},
 	&Withdraw{Key: "a", Session: "s", Mode: WithdrawWaiter},

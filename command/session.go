@@ -63,6 +63,9 @@ type SessionDestroy struct {
 	// Revoke is set if the session's client may still be running. Its locks and semaphores then stay
 	// unavailable for Session.GiveUpTime, or until it releases them.
 	Revoke bool
+	// Expired is set if the TTL has run out, once the cluster has used LevelFleets. Without Revoke and Expired,
+	// the command counts as the client's own, and frees the locks whose keys were deleted.
+	Expired bool
 }
 
 // Kind implements Command.
@@ -72,6 +75,9 @@ func (*SessionCreate) Kind() Kind { return KindSessionCreate }
 func (c *SessionDestroy) Kind() Kind {
 	if c.Revoke {
 		return KindSessionRevoke
+	}
+	if c.Expired {
+		return KindSessionExpire
 	}
 	return KindSessionDestroy
 }

@@ -161,7 +161,7 @@ func (c *SessionCreate) traits() Traits {
 
 func (c *SessionDestroy) traits() Traits {
 	t := Traits{Right: RightEndSession, Growth: GrowsNothing, FromLearner: true, EndsSession: c.ID}
-	if c.Revoke {
+	if c.Revoke || c.Expired {
 		t.Level = LevelFleets
 	}
 	return t

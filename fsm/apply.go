@@ -78,7 +78,7 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 	case *command.SessionCreate:
 		err = createSession(b, &c.Session)
 	case *command.SessionDestroy:
-		err = destroySession(b, c.ID, c.Revoke)
+		err = destroySession(b, *c)
 	case *command.SetSessionDeadlines:
 		err = setSessionDeadlines(b, c)
 	case *command.Lock:

@@ -39,6 +39,9 @@ func putExpiring(b *store.Batch, space, name string, d time.Duration, value []by
 		Key: store.KeptName(space, name), Value: append(binary.BigEndian.AppendUint64(nil, until), value...), CreateRevision: b.NextRevision(),
 	})
 	b.Put(command.Record{Key: queueName(space, until, name), CreateRevision: b.NextRevision()})
+	if space == store.SpaceDelays && len(value) > 0 {
+		b.Put(command.Record{Key: awaitedName(string(value), name), CreateRevision: b.NextRevision()})
+	}
 	return nil
 }
 
@@ -68,6 +71,9 @@ func deleteExpiring(b *store.Batch, space, name string) error {
 		return err
 	}
 	until := binary.BigEndian.Uint64(rec.Value)
+	if value := rec.Value[8:]; space == store.SpaceDelays && len(value) > 0 {
+		b.Delete(awaitedName(string(value), name))
+	}
 	b.Delete(rec.Key)
 	b.Delete(queueName(space, until, name))
 	return nil

@@ -47,15 +47,19 @@ func setSessionDeadlines(b *store.Batch, c *command.SetSessionDeadlines) error {
 }
 
 // destroySession deletes a session, releases or deletes its keys, and removes it from all queues.
-// revoke is as in command.SessionDestroy.
-func destroySession(b *store.Batch, id string, revoke bool) error {
+func destroySession(b *store.Batch, c command.SessionDestroy) error {
+	id := c.ID
 	s, ok, err := b.Session(id)
 	if err != nil || !ok {
 		return err
 	}
 	awaited := []byte(s.StandsFor)
-	if revoke {
+	if c.Revoke {
 		s.LockDelay, awaited = s.GiveUpTime(), []byte(id)
+	} else if !c.Expired {
+		if err := releaseAllDeleted(b, id); err != nil {
+			return err
+		}
 	}
 	holds, err := keysUnder(b, lockIndexKey(id, ""))
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 //	"k/" + key                  the session that retains the lock
 //
 // A client of Consul may never release a lock that it knows to be gone, and may keep its session. Its
-// lock gets a lock-delay instead, whose value names the session.
+// lock gets a lock-delay instead, whose value names the session. An empty record "s/" + session + "/" + key under
+// store.SpaceDelays exists for as long as that delay, so that the client can end it by destroying the session.
 
 // deletion says how a key is deleted.
 type deletion uint8
@@ -32,6 +33,8 @@ func protectsHolders(b *store.Batch) bool { return b.HasUsedLevel(command.LevelF
 func retainedName(session, key string) string {
 	return store.SpaceRetained + "s/" + session + "/" + key
 }
+
+func awaitedName(session, key string) string { return store.SpaceDelays + "s/" + session + "/" + key }
 
 func retainerName(key string) string { return store.SpaceRetained + "k/" + key }
 
@@ -136,6 +139,20 @@ func releaseDeleted(b *store.Batch, key, session string) error {
 		return err
 	}
 	return holderChanged(b, key)
+}
+
+// releaseAllDeleted calls releaseDeleted for each lock that is kept for session.
+func releaseAllDeleted(b *store.Batch, session string) error {
+	for _, prefix := range []string{awaitedName(session, ""), retainedName(session, "")} {
+		names, err := keysUnder(b, prefix)
+		for i := 0; i < len(names) && err == nil; i++ {
+			err = releaseDeleted(b, names[i][len(prefix):], session)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // revokeRetained is like revokeLock for all locks that s retains.

@@ -52,8 +52,9 @@ func TestDeletedLock_StaysWithItsQueuedHolder(t *testing.T) {
 			"unlock":  func(m *machine) { m.unlock("a") },
 			"release": func(m *machine) { m.do(&command.Put{Key: "k", Mode: command.PutRelease, Session: "a"}) },
 			"relock":  func(m *machine) { m.must(lockOf("a")); m.wantHolder("a"); m.unlock("a") },
-			"destroy": func(m *machine) {
-				m.must(&command.SessionDestroy{ID: "a"})
+			"destroy": func(m *machine) { m.must(&command.SessionDestroy{ID: "a"}) },
+			"expiry": func(m *machine) {
+				m.must(&command.SessionDestroy{ID: "a", Expired: true})
 				m.pass(testLockDelay - time.Second)
 				m.wantHolder("")
 			},
@@ -140,4 +141,18 @@ func TestDeletedLock_WaitsForAllOfALongTTL(t *testing.T) {
 	m.wantAcquire("b", false)
 	m.pass(time.Second)
 	m.wantAcquire("b", true)
+}
+
+func TestDeletedLock_IsFreeOnceItsClientDestroysTheSession(t *testing.T) {
+	for end, free := range map[command.SessionDestroy]bool{{ID: "a"}: true, {ID: "a", Revoke: true}: false, {ID: "a", Expired: true}: false} {
+		m := protecting(t)
+		m.wantAcquire("a", true)
+		m.must(&command.DeleteTree{})
+		m.must(&end)
+		m.wantAcquire("b", free)
+	}
+	m := heldSemaphore(t)
+	m.must(&command.DeleteTree{})
+	m.must(&command.SessionDestroy{ID: firstContender})
+	m.wantHolders(secondContender, true)
 }

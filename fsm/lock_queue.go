@@ -130,14 +130,14 @@ func unlock(b *store.Batch, c *command.Unlock) (command.Result, error) {
 		if err := releaseDeleted(b, c.Key, c.Session); err != nil {
 			return command.Result{}, err
 		}
-		return command.Result{}, destroySession(b, c.Session, false)
+		return command.Result{}, destroySession(b, command.SessionDestroy{ID: c.Session})
 	}
 	if err := vacate(b, c.Key, holder); err != nil {
 		return command.Result{}, err
 	}
 	from, err := nodeOf(b, holder)
 	if err == nil {
-		err = destroySession(b, holder, false)
+		err = destroySession(b, command.SessionDestroy{ID: holder})
 	}
 	if err != nil {
 		return command.Result{}, err

@@ -118,6 +118,8 @@ type StateReader interface {
 
 	// HasResults reports whether the result of any write with an idempotency key is stored.
 	HasResults() bool
+	// HasUsedLevel reports whether a command of the given level or a higher one has been applied.
+	HasUsedLevel(level uint32) bool
 	// DataBytes returns the size of the live keys and values.
 	DataBytes() uint64
 	// Damaged returns the corruption that has been found. CorruptionFound is signaled at each new finding.

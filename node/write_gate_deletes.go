@@ -191,7 +191,8 @@ func (wg *writeGate) checkRoomToDelete(need uint64, advice string) error {
 
 // expireSession destroys a session whose TTL has run out, if this node still leads in term.
 func (wg *writeGate) expireSession(term uint64, id string) error {
-	w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, &command.SessionDestroy{ID: id})}
+	c := &command.SessionDestroy{ID: id, Expired: wg.state.HasUsedLevel(command.LevelFleets)}
+	w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, c)}
 	_, err := wg.submitWithRoom(wg.ctx, w, 0)
 	if errors.Is(err, command.ErrDiskFull) && wg.deletes.shouldLogRejection(time.Now()) {
 		wg.log.Error("an expired session keeps its locks until there is enough disk space to delete it", "session", id, "error", err)

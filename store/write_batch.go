@@ -394,6 +394,9 @@ func (b *Batch) UseLevel(level uint32) {
 // HasUsedLevel reports whether UseLevel has recorded the given level or a higher one.
 func (b *Batch) HasUsedLevel(level uint32) bool { return b.meta.Level >= level }
 
+// HasUsedLevel is like Batch.HasUsedLevel for the committed state.
+func (s *State) HasUsedLevel(level uint32) bool { return s.current.Load().meta.Level >= level }
+
 // OnceBytes returns the total size of the records under SpaceOnce.
 func (b *Batch) OnceBytes() uint64 { return b.meta.OnceBytes }
 

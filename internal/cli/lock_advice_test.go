@@ -80,13 +80,16 @@ func TestSessionDestroy_WaitsForTheHolderUnlessForced(t *testing.T) {
 			t.Fatalf("%+v, want the status %d", r, status)
 		}
 	}
+	wantDiagnostic(t, 0, "second holder", "session", "destroy", hold("--ttl", "1h")) // a script may end its own session
+	wantTry(0)
+
+	t.Setenv("HOLDFAST_STRICT", "1")
 	id := hold("--ttl", "1h")
 	succeed(t, "session", "destroy", id)
 	wantTry(lockHeld)
 	l.request("PUT", "/v1/kv/k?release="+id, "")
 	wantTry(0)
 
-	t.Setenv("HOLDFAST_STRICT", "1")
 	succeed(t, "session", "destroy", "--force", hold("--ttl", "1h"))
 	wantTry(0)
 	cli(t, "", "session", "destroy", hold()).wantError(t)
@@ -103,10 +106,12 @@ func TestSessionDestroy_ForceEndsOnlyThatSessionsWaits(t *testing.T) {
 		ids[key] = strings.TrimSpace(succeed(t, "session", "create", "--ttl", "24h").out)
 		l.request("PUT", "/v1/kv/"+key+"?acquire="+ids[key], "")
 	}
+	t.Setenv("HOLDFAST_STRICT", "1")
 	for range 2 { // a repeat without --force must not end the wait
 		succeed(t, "session", "destroy", ids["revoked"])
 		succeed(t, "session", "destroy", ids["restored"])
 	}
+	t.Setenv("HOLDFAST_STRICT", "0")
 	l.request("DELETE", "/v1/kv/deleted?recurse", "")
 	free := func(key string) {
 		t.Helper()

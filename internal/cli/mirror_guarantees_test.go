@@ -102,7 +102,7 @@ func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
 		session := strings.TrimSpace(succeed(t, "session", "create", "--ttl", "1h", "--lock-delay", "60s").out)
 		source.request("PUT", "/v1/kv/"+id+"/k?acquire="+session, "")
 		if id == "revoked" {
-			succeed(t, "session", "destroy", session)
+			source.request("PUT", "/v1/session/revoke/"+session, "")
 		}
 	}
 	source.request("DELETE", "/v1/kv/deleted/k?recurse", "")

@@ -85,8 +85,9 @@ func newSessionDestroy() *cobra.Command {
 session's behaviour is "delete". Destroying a session that does not exist is not
 an error.
 
-The session's client may be cut off and still running, so its locks and
-semaphores stay unavailable for the session's TTL plus its lock-delay. If you
+The session's client may be cut off and still running. On a terminal and in
+strict mode, its locks and semaphores therefore stay unavailable for the
+session's TTL plus its lock-delay. Otherwise the command only warns. If you
 know that the client has stopped, use --force. At a voter or learner, --force
 also ends the waits that an earlier destroy or the deletion of a key has started.`,
 		Example: `  holdfast session destroy adf4238a-882b-9ddc-4a9d-5b6758e4159e`,
@@ -113,6 +114,8 @@ also ends the waits that an earlier destroy or the deletion of a key has started
 				meta, err = c.DestroySessionWith(cmd.Context(), args[0], opts...)
 			case absent == nil && ttl == 0:
 				meta, err = destroyGuarded(cmd, c, args[0], "the session has no TTL", opts)
+			case !cliutil.MustConfirm(cmd, false): // a script may be the session's own client, and lock again at once
+				meta, err = destroyGuarded(cmd, c, args[0], "a script waits for the session's TTL only in strict mode", opts)
 			default:
 				meta, err = revokeSession(cmd, c, args[0], opts)
 			}
