@@ -143,5 +143,6 @@ func TestMigrateEtcd(t *testing.T) {
 	c.expectStatus(1, "compare here "+store+" --b-token root:wrong", "USER:PASSWORD")
 	c.expectStatus(0, "jobs resume e --remote-token root:a:b")
 	has("e/k", "")
-	c.expectStatus(0, "jobs switch e", "1 equal", "users are not copied: 1 (root)", "e/%FF  ends with its session")
+	c.expectStatus(0, "jobs switch e", "1 equal", "users are not copied: 1 (root)", `such as "e/%FF"`)
+	has("e/%FF", "1")
 }

@@ -14,7 +14,7 @@ import (
 const (
 	allowPermanent     = "allow-permanent"
 	allowPermanentHelp = "allow permanent copies of keys that end with their session or lease"
-	revealSessions     = "use a Consul token with session:read, or an export from a voter or learner"
+	revealSessions     = "leave them out with --except; a Consul token with session:read, or an export from a voter or learner, does that for sessions"
 )
 
 // sessionKeys collects the keys among a job's results that end with their session, or may do so.
@@ -29,7 +29,7 @@ func (s *sessionKeys) add(prefix string, k command.KeyResult) {
 }
 
 func (s *sessionKeys) hazard() string {
-	return "these keys may end with their session, but their copies are permanent: " + cliutil.Some(s.unknown, namesShown)
+	return "these keys may end with their session or lease, but their copies are permanent: " + cliutil.Some(s.unknown, namesShown)
 }
 
 // guard requires --allow-permanent if a preview has found keys of unknown sessions.
@@ -47,7 +47,7 @@ func (s *sessionKeys) warn(cmd *cobra.Command, kind command.JobKind) {
 		if kind == command.JobMirror {
 			remedy = "run a send, or an import with --once, and " + remedy
 		}
-		cliutil.Warner(cmd)(fmt.Sprintf("the target lacks these keys, because they end with their session or lease: %s; to copy them, %s", cliutil.Some(s.leftOut, namesShown), remedy))
+		cliutil.Warner(cmd)(fmt.Sprintf("the target lacks these keys, because they end with their session: %s; to copy them, %s", cliutil.Some(s.leftOut, namesShown), remedy))
 	}
 	if len(s.unknown) > 0 {
 		cliutil.Warner(cmd)(s.hazard() + "; " + revealSessions)
@@ -57,5 +57,5 @@ func (s *sessionKeys) warn(cmd *cobra.Command, kind command.JobKind) {
 // checksSessions reports whether a send must first look for keys of unknown sessions. A script outside
 // strict mode is warned afterwards instead.
 func (f *jobFlags) checksSessions(cmd *cobra.Command, spec *command.JobSpec) bool {
-	return spec.Kind == command.JobSend && (f.unknownSessions || spec.From.System == command.SystemConsul) && cliutil.MustConfirm(cmd, spec.AllowPermanent)
+	return spec.Kind == command.JobSend && (f.unknownSessions || spec.From.System != "") && cliutil.MustConfirm(cmd, spec.AllowPermanent)
 }

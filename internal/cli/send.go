@@ -106,7 +106,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	}
 	if f.detach {
 		if job.Kind == command.JobSend && job.From.System != "" && !job.AllowPermanent {
-			cliutil.Warner(cmd)("the job leaves out any keys that end with their session or lease; holdfast jobs follow " + job.ID + " names them")
+			cliutil.Warner(cmd)("the job leaves out any keys that end with their session, and makes those with a lease permanent; holdfast jobs follow " + job.ID + " names them")
 		}
 		return f.conn.Line(cmd, job, "%s", job.ID)
 	}

@@ -53,9 +53,10 @@ type Item struct {
 	// Held is true if the key is locked by a session, is attached to an etcd lease, or has a TTL that
 	// the store does not report.
 	Held bool
-	// Ephemeral is true if the key's session or lease is known to delete it when it ends.
+	// Ephemeral is true if the key's session is known to delete it when it ends.
 	Ephemeral bool
 	// MaybeEphemeral is true if a session holds the key, and the source does not reveal its behavior.
+	// It is also true for a key with an etcd lease, which may only be the expiry of ordinary data.
 	MaybeEphemeral bool
 }
 

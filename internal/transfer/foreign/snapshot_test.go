@@ -29,7 +29,7 @@ func must(t *testing.T, err error) {
 type state map[string]string
 
 func (s state) add(it transfer.Item) error {
-	if s[it.Key] = fmt.Sprintf("%q %d %v", it.Value, it.Flags, it.Held && it.Ephemeral); it.Deleted {
+	if s[it.Key] = fmt.Sprintf("%q %d %v", it.Value, it.Flags, it.Held && (it.Ephemeral || it.MaybeEphemeral)); it.Deleted {
 		delete(s, it.Key)
 	}
 	return nil
