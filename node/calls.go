@@ -57,7 +57,7 @@ const (
 	methodAwaitJournals   uint8 = 73  // journalWait -> journal names; leader only
 	methodJournals        uint8 = 74  // nothing -> []command.Journal; leader only
 	methodRequired        uint8 = 75  // revision -> []command.JournalRequirement; sent to the leader
-	methodWitness         uint8 = 76  // command.Witness -> nothing; leader only
+	methodWitness         uint8 = 76  // command.Witness -> nothing; forwarded to the leader
 	methodJobs            uint8 = 90  // the request and response of Config.Jobs
 	methodAdmission       uint8 = 100 // admissionChange -> command.LockoutResult; leader only
 	methodReadmission     uint8 = 101 // readmissionChange -> command.Readmission; leader only
@@ -235,7 +235,9 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case methodRequired:
 		return answerWith(ctx, req, n.journals.requirementsAt)
 	case methodWitness:
-		return answerWith(ctx, req, n.rollbacks.answerWitness)
+		return answerWith(ctx, req, func(ctx context.Context, w command.Witness) (struct{}, error) {
+			return struct{}{}, n.rollbacks.ReportWitness(ctx, w)
+		})
 	case methodJournals:
 		return answerWith(ctx, req, n.journals.listJournals)
 	case methodTail:

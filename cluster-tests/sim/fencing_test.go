@@ -117,6 +117,36 @@ func TestFencingTokens_RiseAfterARollbackThatAWitnessReveals(t *testing.T) {
 	}
 }
 
+func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
+	t.Parallel()
+	for witness, p := range map[string]plan{"learner": {voters: 1, sites: map[string]int{"east": 1}}, "edge": {voters: 1, edges: edgePlan{open: 1}}} {
+		t.Run(witness, func(t *testing.T) {
+			withPair(t, p, plan{}, func(t *testing.T, a, _ *side) {
+				wantLock := func(key, ttl string, want bool) {
+					t.Helper()
+					kv := a.only(a.members[1].Name, "")
+					id, _, err := kv.CreateSession(a.ctx, client.Session{TTL: ttl})
+					a.must(err)
+					if ok, _, err := kv.Put(a.ctx, key, nil, client.Acquire(id)); ok != want || err != nil {
+						t.Errorf("the acquire of %s returned %v, %v", key, ok, err)
+					}
+				}
+				a.restartVoters(a.Backup)
+				a.lastToken()
+				wantLock("long", "3m", true)
+				wantLock("endless", "", true)
+				time.Sleep(5 * time.Second)
+				a.restartVoters(a.RollBackDisk)
+				time.Sleep(90 * time.Second)
+				wantLock("long", "", false)
+				time.Sleep(3 * time.Minute)
+				wantLock("long", "", true)
+				wantLock("endless", "", false)
+			})
+		})
+	}
+}
+
 // wantSetAside checks that a node has saved the writes of lastToken at least the given number of times.
 func (s *side) wantSetAside(m *member, times int) {
 	s.t.Helper()

@@ -144,7 +144,9 @@ func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
 	}
 	if common := fresh.Outages().LostAfter(own.Revision, wall.UnixNano()); common > 0 && !promoted {
 		r.otherHistory.Store(true)
-		return r.withWholeLog(func(state *store.State) error { return r.startup.setAside(r.ctx, state, common) })
+		return r.withWholeLog(func(state *store.State) error {
+			return r.startup.setAside(r.ctx, state, common, node.WitnessAt(r.transport, source))
+		})
 	}
 	if !promoted && theirs.Revision >= own.Revision && !r.otherHistory.Load() {
 		if differs, err := node.DiffersAt(r.ctx, r.transport, source, own.Revision, own.Lineage); !differs {

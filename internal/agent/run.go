@@ -270,8 +270,10 @@ func (r *nodeRun) configureNode() error {
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader,
 		OwnCA: cfg.TLS.Mode == TLSAuto, TrustedCAs: r.certificates.caFingerprints,
 		MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, CheckTokens: checkTokens, Problem: r.memberProblem, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, Edges: edgeFeed{r},
-		SetAside: func(ctx context.Context, after uint64) error { return r.startup.setAside(ctx, r.state, after) },
-		Tracer:   r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
+		SetAside: func(ctx context.Context, after uint64) error {
+			return r.startup.setAside(ctx, r.state, after, r.node.ReportWitness)
+		},
+		Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
 	return nil
 }

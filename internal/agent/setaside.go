@@ -41,7 +41,14 @@ func asideNames(dir string) []string {
 
 // setAside writes the state's changes after the revision common to a file in the data directory, unless
 // there is such a file already. If some changes are corrupt, it also keeps the state file.
-func (s *startup) setAside(ctx context.Context, state *store.State, common uint64) error {
+// It first calls report with the locks among the changes.
+func (s *startup) setAside(ctx context.Context, state *store.State, common uint64, report func(context.Context, command.Witness) error) error {
+	if err := command.ReportLostLocks(ctx, state.View, common, func(ctx context.Context, w command.Witness) error {
+		w.Name = s.cfg.Node
+		return report(ctx, w)
+	}); err != nil {
+		s.log.Warn(command.UnreportedLocks, "error", err)
+	}
 	dir, name := s.cfg.DataDir, asideName(time.Now())+changesSuffix
 	aside, err := state.SetAside(ctx, common, filepath.Join(dir, name))
 	if err != nil {

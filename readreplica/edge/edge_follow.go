@@ -151,6 +151,9 @@ func (f *follower) begin(ctx context.Context) error {
 		if err != nil {
 			return errors.Join(err, ctx.Err())
 		}
+		if plan.Lost || plan.LostAfter > 0 {
+			f.reportLocks(ctx, plan.LostAfter) // the new catalog lacks their sessions
+		}
 		// The catalog comes first, so that a withdrawn token or prefix stops working at once. A corrupt
 		// file may reject even that, and then gets it with its repair.
 		if err := f.apply(ctx, &u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrDamaged)) {
