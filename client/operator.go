@@ -235,12 +235,13 @@ func (c *Client) AutopilotState(ctx context.Context) (AutopilotState, Meta, erro
 
 // ExtendLockPause makes the cluster grant no locks for at least the given time, up to [command.MaxLockPause]. It
 // never shortens a pause. The locks on the withheld keys stay paused until [Client.SetLockPause] ends the pause.
-func (c *Client) ExtendLockPause(ctx context.Context, length time.Duration, withheld ...string) (Meta, error) {
+// The call has no effect if it repeats the last cause that was not empty.
+func (c *Client) ExtendLockPause(ctx context.Context, cause string, length time.Duration, withheld ...string) (Meta, error) {
 	keys := make([][]byte, len(withheld))
 	for i, key := range withheld {
 		keys[i] = []byte(key)
 	}
 	r := request{method: http.MethodPost, path: "/v1/operator/lock-pause", write: true}
-	_, meta, err := callJSON[bool](ctx, c, r, map[string]any{"Length": length.String(), "Extend": true, "Withhold": keys})
+	_, meta, err := callJSON[bool](ctx, c, r, map[string]any{"Length": length.String(), "Extend": true, "Cause": cause, "Withhold": keys})
 	return meta, err
 }

@@ -46,6 +46,8 @@ type LockPause struct {
 	Until Stamp `json:",omitempty"`
 	// Extension is a time for which the pause must still last. The leader moves it into Until.
 	Extension time.Duration `json:",omitempty"`
+	// Cause identifies the lost writes for which the pause was last extended, so that a repeated recovery has no effect.
+	Cause string `json:",omitempty"`
 	// Provisional is set if the leader may cancel the pause after it has carried all locks over a restore.
 	Provisional bool `json:",omitempty"`
 	// Uncarried is set by a restore, until the leader has carried all locks over it or has set ExpireThrough.

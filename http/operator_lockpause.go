@@ -13,6 +13,7 @@ func (s *Server) setLockPause(x *exchange) error {
 	var body struct {
 		Length   string
 		Extend   bool
+		Cause    string
 		Withhold [][]byte
 	}
 	if err := x.decodeSetting("Lock pause", decodeStrictly, &body); err != nil {
@@ -28,9 +29,18 @@ func (s *Server) setLockPause(x *exchange) error {
 	if len(body.Withhold) > 0 && !body.Extend {
 		return badRequest("Invalid Withhold: it only applies to an extension").advise(`add "Extend": true`)
 	}
+	if body.Cause != "" && !body.Extend || len(body.Cause) > command.MaxKey {
+		return badRequest("Invalid Cause: it only applies to an extension, and cannot be longer than a key").advise(`add "Extend": true, or shorten it`)
+	}
 	put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}
 	if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		p, revision, err := command.ReadLockPause(v)
+		if body.Cause != "" {
+			if p.Cause == body.Cause {
+				length, body.Withhold = 0, nil
+			}
+			p.Cause = body.Cause
+		}
 		if p.Provisional = false; body.Extend {
 			p.Extension = max(p.Extension, length)
 		} else {

@@ -283,6 +283,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 	if err != nil {
 		return nil, err
 	}
+	f.locks.cause += fmt.Sprintf("%d-%.16s ", fork.Revision, fork.Span.Last.Lineage)
 	f.locks.add(locks, fork.abandoned)
 	return slices.Concat(slices.Sorted(maps.Keys(others)), latest.restrictionsSince(kept), requirementChanges(keptRequired, required)), nil
 }

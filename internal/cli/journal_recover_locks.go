@@ -66,6 +66,7 @@ func (t *timelineLocks) observe(c *command.Change, lost bool) {
 // lostLocks describes the holders that the cluster does not know of, and the pause that they need.
 type lostLocks struct {
 	names   []string // quoted
+	cause   string   // as in command.LockPause
 	pause   time.Duration
 	endless []string // the locks whose holders have no TTL
 }
@@ -104,10 +105,10 @@ func (l *lostLocks) describe(cmd *cobra.Command) {
 			cliutil.Some(slices.Compact(l.names), shownSteps))
 	}
 	if l.pause > 0 {
-		fmt.Fprintf(w, "note: the recovery pauses all locks for at least %v, so that the holders of lost locks can stop; %s\n", l.pause, command.LockPauseRemedy)
+		fmt.Fprintf(w, "note: unless it is repeated, the recovery pauses all locks for at least %v, so that the holders of lost locks can stop; %s\n", l.pause, command.LockPauseRemedy)
 	}
 	if len(l.endless) > 0 {
-		fmt.Fprintln(w, "note: the recovery pauses the lost locks that were held without a TTL until you run holdfast operator lock-pause end")
+		fmt.Fprintln(w, "note: unless it is repeated, the recovery pauses the lost locks that were held without a TTL until you run holdfast operator lock-pause end")
 	}
 }
 
@@ -116,7 +117,7 @@ func (l *lostLocks) extendPause(cmd *cobra.Command, c *client.Client) error {
 	if !l.needPause() {
 		return nil
 	}
-	_, err := c.ExtendLockPause(cmd.Context(), l.pause, l.endless...)
+	_, err := c.ExtendLockPause(cmd.Context(), l.cause, l.pause, l.endless...)
 	switch {
 	case err == nil:
 		return nil
