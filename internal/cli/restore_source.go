@@ -36,7 +36,10 @@ func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use fun
 	return withScratchFile(func(w io.Writer) (err error) {
 		info, err = write(cmd, prefix, w)
 		return err
-	}, func(file *io.SectionReader) error { return use(snapshotFile{info, file}) })
+	}, func(file *io.SectionReader) error {
+		f.source = snapshotFile{info, file}
+		return use(f.source)
+	})
 }
 
 // checkSource rejects a restore of prefix that would delete keys which the snapshot file does not

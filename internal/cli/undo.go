@@ -34,6 +34,7 @@ type undoFlags struct {
 	target      store.RestoreTarget // restore only: write this data directory instead of changing a cluster
 	reached     uint64              // restore only: the highest revision in the journal, once that has been read
 	superseded  *journal.Point      // the selected point of the journal, unless it is the newest
+	source      snapshotFile        // set by withSnapshotFile
 }
 
 func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
@@ -177,6 +178,9 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 		if err := cliutil.Confirm(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
+			return err
+		}
+		if err := guardForeignLocks(cmd, c, f.source, prefix); err != nil {
 			return err
 		}
 		if sum, err = f.applyPlan(cmd, c, prefix, pinned(o, plan), preview); err != nil {

@@ -1,0 +1,56 @@
+package cli
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// foreignLocks returns the locks and semaphores that are held in a, if it is from another cluster.
+func foreignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) (held []string, err error) {
+	if a.Keys == 0 {
+		return nil, nil
+	}
+	if hazard, _, unknown := foreignSource(cmd.Context(), c, a.Cluster, prefix); hazard == "" && unknown == nil {
+		return nil, nil
+	}
+	_, err = store.ReplaySnapshot(bufio.NewReader(io.NewSectionReader(a.file, 0, a.file.Size())), func(ch *command.Change) error {
+		if key := ch.Record.Key; ch.Record.Session != "" {
+			held = append(held, strings.Clone(key))
+			// The file does not name the session of an ephemeral key, so Record.Semaphore would miss it.
+			if i := strings.LastIndexByte(key, '/'); i >= 0 && command.IsContenderKey(key) {
+				held = append(held, key[:i]+command.SemaphoreSuffix)
+			}
+		}
+		return nil
+	})
+	slices.Sort(held)
+	return slices.Compact(held), err
+}
+
+// guardForeignLocks pauses the foreignLocks in strict mode, and otherwise objects. No timed pause would
+// do, because the file of a prefix has no sessions, and the holders may still renew them at the source.
+func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) error {
+	held, err := foreignLocks(cmd, c, a, prefix)
+	if err != nil || len(held) == 0 {
+		return err
+	}
+	hazard := "these locks were held in the source cluster: " + cliutil.Some(held, namesShown)
+	if !cliutil.Strict() {
+		return cliutil.Guard(cmd, "", hazard+"; they are free here, and can get a second holder", "stop their holders, or use strict mode, which pauses these locks")
+	}
+	if err := (&lostLocks{endless: held}).extendPause(cmd, c); err != nil {
+		return err
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "note: %s; these %s\n", cliutil.Printable(hazard), locksStayPaused)
+	return nil
+}
