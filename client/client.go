@@ -349,6 +349,8 @@ type request struct {
 	isProbe bool
 	// lockKey is the key of the lock that makes the request, which then goes only to the followed cluster.
 	lockKey string
+	// retriesFrom is set in a retry of a write, to the highest revision that the client had seen before the first attempt.
+	retriesFrom uint64
 	// idempotencyKey, if not empty, makes a write safe to repeat.
 	idempotencyKey string
 	wait           time.Duration // how long the server may hold the request
@@ -409,7 +411,7 @@ func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error)
 		}
 	}
 	var unknown error // the error of an earlier attempt that may have taken effect
-	for failed := 0; ; {
+	for failed, seen := 0, c.seen.revision.Load(); ; r.retriesFrom = seen {
 		a, err := c.tryAll(ctx, r, v)
 		switch {
 		case mayHaveHappened(err):
@@ -482,6 +484,13 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		if r.lockKey != "" {
 			if err := c.checkCluster(ctx, s, r.lockKey); err != nil {
 				return false, err
+			}
+		}
+		if r.retriesFrom > 0 {
+			if c.hasLeftHistory(ctx, s, r) {
+				return false, errOtherCluster
+			} else if ctx.Err() != nil {
+				return true, ctx.Err() // The outcome is still unknown, so the retries continue.
 			}
 		}
 		buf := responseBuffers.Get().(*[]byte)

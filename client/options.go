@@ -189,7 +189,8 @@ func Release(session string) WriteOption {
 // Once makes a write safe to retry by giving it a random idempotency key. If the outcome of an
 // attempt is unknown, the client sends the write again, to any server, until it learns the outcome.
 // The cluster applies the write only once and returns the original result for each retry. If no
-// server can confirm the outcome, the error is still [command.ErrOutcomeUnknown].
+// server can confirm the outcome, the error is still [command.ErrOutcomeUnknown]. That is also the result if the
+// revisions show a rebuild or a promotion since the client's last response.
 //
 // The cluster remembers the result for 15 minutes by default, which costs about as much as a small
 // write. Once applies to Put, Delete, DeleteTree, Increment, Renew and Txn.

@@ -33,10 +33,7 @@ func (c *Client) revisionElsewhere(ctx context.Context, r request, except string
 	if check.except == except && time.Since(check.at) < checkInterval {
 		return check.revision
 	}
-	probe := request{method: http.MethodGet, path: "/v1/kv/", query: "keys=&limit=1&stale="}
-	if strings.HasPrefix(r.path, probe.path) {
-		probe.path = r.path // An edge may hold nothing else.
-	}
+	probe := revisionProbe(r)
 	servers := *c.servers.Load()
 	revisions := make(chan uint64, len(servers))
 	bounded, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -61,4 +58,23 @@ func (c *Client) revisionElsewhere(ctx context.Context, r request, except string
 		check.except, check.at, check.revision = except, time.Now(), highest
 	}
 	return highest
+}
+
+// revisionProbe returns a cheap read that shows the revision of a node which can serve r.
+func revisionProbe(r request) request {
+	probe := request{method: http.MethodGet, path: "/v1/kv/", query: "keys=&limit=1&stale="}
+	if strings.HasPrefix(r.path, probe.path) {
+		probe.path = r.path // An edge may hold nothing else.
+	}
+	return probe
+}
+
+// rebuildGap is half of the number of revisions that a rebuild or a promotion skips at least.
+const rebuildGap = 1 << 31
+
+// hasLeftHistory reports whether the revision at s has jumped since the first attempt of the write r. A
+// rebuilt cluster may have that write without its idempotency key, and would apply it again.
+func (c *Client) hasLeftHistory(ctx context.Context, s server, r request) bool {
+	meta, err := c.readHeaders(ctx, s, revisionProbe(r))
+	return err == nil && meta.Applied > r.retriesFrom+rebuildGap
 }
