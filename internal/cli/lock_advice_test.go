@@ -130,3 +130,16 @@ func TestSessionDestroy_ForceEndsOnlyThatSessionsWaits(t *testing.T) {
 	free("deleted")
 	cli(t, "", "operator", "lock-pause", "end", "--yes").wantOutput(t, "locks are granted again\n")
 }
+
+func TestTxn_GuardsADeleteThatPassesALockToAnotherSession(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "a")
+	holder, other := strings.TrimSpace(succeed(t, "session", "create").out), strings.TrimSpace(succeed(t, "session", "create").out)
+	l.request("PUT", "/v1/kv/k?acquire="+holder, "")
+	t.Setenv("HOLDFAST_STRICT", "1")
+	for status, id := range []string{holder, other} {
+		if r := cli(t, `[{"KV":{"Verb":"delete","Key":"k"}},{"KV":{"Verb":"lock","Key":"k","Session":"`+id+`"}}]`, "txn", "-"); r.status != status {
+			t.Errorf("%+v, want the status %d", r, status)
+		}
+	}
+}

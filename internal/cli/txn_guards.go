@@ -50,7 +50,10 @@ func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
 	}
 	// A transaction that names the session of a key comes from its holder.
 	held = slices.DeleteFunc(held, func(key string) bool {
-		return slices.ContainsFunc(ops, func(op client.TxnOp) bool { return op.Key == key && checksSession(op.Verb) })
+		holder := stored[key].Session // empty if the key was not read
+		return slices.ContainsFunc(ops, func(op client.TxnOp) bool {
+			return op.Key == key && checksSession(op.Verb) && (holder == "" || holder == op.Session)
+		})
 	})
 	if err := guardHeldKeys(cmd, "", held...); err != nil {
 		return err
