@@ -23,8 +23,8 @@ const (
 	minReported = time.Minute
 	// maxDrift bounds how far the monotonic clock may run ahead during a long outage.
 	maxDrift = day
-	// maxSetback is the largest step back across a restart that is not taken for a correction of the
-	// host's clock. It bounds how early tokens expire after a start with a clock that was ahead.
+	// maxSetback is the largest step back that is not taken for a correction of the host's clock, if
+	// nothing else tells. It bounds how early tokens expire after a start with an impossible clock.
 	maxSetback = day
 	// maxPause is the longest time that the monotonic clock is believed to have missed, as it does while a
 	// virtual machine is paused.
@@ -68,9 +68,9 @@ type state struct {
 	// doubted is the part of assumed that comes from jumps of the host's clock that the home site has
 	// not confirmed. The first maxSetback of each jump does not count.
 	doubted time.Duration
-	// recorded is the time that the previous run has saved plus the time for which the node has run
-	// since. It is zero once the home site has given its time.
-	recorded time.Time
+	// proven is the time of the replica's last freshness proof plus the time for which the node has run
+	// since its start. It is zero once the home site has given its time.
+	proven time.Time
 	// asked is set once this process has tried to get the time from the home site, and compared once
 	// that has succeeded.
 	asked, compared bool
@@ -98,8 +98,8 @@ func (c *Clock) read() (s state, host time.Time) {
 	if !s.assumed.IsZero() {
 		s.assumed = s.assumed.Add(elapsed)
 	}
-	if !s.recorded.IsZero() {
-		s.recorded = s.recorded.Add(elapsed)
+	if !s.proven.IsZero() {
+		s.proven = s.proven.Add(elapsed)
 	}
 	return s, c.host.Wall().Round(0)
 }
@@ -138,7 +138,11 @@ func (s *state) now(host time.Time) time.Time {
 	if s.assumed.After(known) {
 		known = s.assumed
 	}
-	if host.Before(s.earliest.Add(-Tolerance)) || !s.assumed.IsZero() && host.Sub(known) > maxLeap {
+	behind := s.earliest.Sub(host)
+	if behind > Tolerance && behind <= maxDrift { // as after a correction by hand
+		return s.earliest
+	}
+	if behind > maxDrift || !s.assumed.IsZero() && host.Sub(known) > maxLeap {
 		// Nothing shows any more whether the node was off during a jump or the clock was wrong.
 		if credible := s.assumed.Add(-s.doubted); credible.After(s.earliest) {
 			return credible
@@ -170,22 +174,25 @@ func (c *Clock) Now() time.Time {
 	return s.now(host)
 }
 
-// Latest is like Now, but a restart does not take it back by up to a day while the node is cut off, as
-// it would on a host that starts with the time that it last saved. Tokens expire by this time, so that
-// they stay expired. A plausible clock that has gone back further is taken to have been corrected.
+// Latest is like Now, but is not before the last time from the home site plus the time for which the node
+// has run since. Tokens expire by this time. It does not keep a later time that only the host's clock has
+// shown, because correcting that clock must make tokens work again.
 func (c *Clock) Latest() time.Time {
 	if c == nil {
 		return time.Now()
 	}
 	s, host := c.read()
-	return s.latest(host)
+	if latest := s.latest(host); latest.After(s.earliest) {
+		return latest
+	}
+	return s.earliest
 }
 
 func (s *state) latest(host time.Time) time.Time {
-	if now := s.now(host); s.asked || now.After(s.recorded) || s.recorded.Sub(now) > maxSetback {
+	if now := s.now(host); s.asked || now.After(s.proven) || s.proven.Sub(now) > maxSetback {
 		return now
 	}
-	return s.recorded
+	return s.proven
 }
 
 // Earliest returns a time that has certainly been reached at the home site. If the home site cannot
@@ -255,9 +262,9 @@ func (c *Clock) Seed(written, proven time.Time) {
 		}
 		if s.assumed.IsZero() || proven.After(s.assumed) && proven.Sub(s.assumed) <= maxLeap {
 			s.assumed, s.doubted = proven, 0
-			if !s.earliest.IsZero() && !s.compared {
-				s.recorded = proven
-			}
+		}
+		if !s.earliest.IsZero() && !s.compared {
+			s.proven = proven
 		}
 	})
 }
@@ -292,10 +299,6 @@ func (c *Clock) Problem() string {
 				"unless the node was off for that long, tokens and certificates expire too early, so set the clock", roughly(jump))
 		}
 		return ""
-	}
-	if s.now(host).Equal(host) { // the home site's time does not contradict the clock, so the record may be wrong instead
-		return fmt.Sprintf("the host's clock is about %s behind the time that it showed before a restart, by which tokens still expire: "+
-			"set the clock; if it is right, tokens expire that much too early until the node reaches the home site", roughly(correction))
 	}
 	direction, reference, risk := "behind", "the last time that this node knew", ", and may accept tokens that expired while it was off or could not write to its disk"
 	if correction < 0 {

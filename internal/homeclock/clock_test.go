@@ -83,35 +83,46 @@ func TestClock_DistrustsAnImpossibleClockAfterARestart(t *testing.T) {
 	}
 }
 
-func TestLatest_GoesBackAfterARestartOnlyIfTheClockWasCorrected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
-		clock := New(host)
-		clock.compare(t.Context(), &fakeHome{})
-		for _, c := range []struct {
-			skew, want time.Duration
-			problem    string
-		}{
-			{200 * day, 200 * day, "jumped"},
-			{200*day - time.Hour, 200 * day, "before a restart"},
-			{time.Hour, time.Hour, ""},
-			{-30 * year, time.Hour, "may accept tokens that expired"},
-			{0, time.Hour, "before a restart"},
-		} {
-			if err := clock.Save(path, true, true); err != nil {
-				t.Fatal(err)
-			}
-			host.set(c.skew)
-			clock = New(host)
-			clock.Load(path)
-			wantOff(t, "Latest", clock.Latest(), c.want)
-			if p := clock.Problem(); !strings.Contains(p, c.problem) || (p == "") != (c.problem == "") {
-				t.Errorf("with a skew of %v, the problem is %q", c.skew, p)
-			}
+func TestLatest_FollowsACorrectedClockButNotBelowTheMeasuredTime(t *testing.T) {
+	for _, ahead := range []time.Duration{time.Hour, 23 * time.Hour, 200 * day} {
+		for _, corrected := range []time.Duration{time.Minute, 0, -time.Second, -time.Hour} {
+			synctest.Test(t, func(t *testing.T) {
+				path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
+				clock := New(host)
+				clock.compare(t.Context(), &fakeHome{})
+				proven := time.Now()
+				restart := func() {
+					time.Sleep(time.Hour)
+					if err := clock.Save(path, true, false); err != nil {
+						t.Fatal(err)
+					}
+					clock = New(host)
+					clock.Load(path)
+					clock.Seed(proven, proven)
+				}
+				restart()
+				host.set(ahead)
+				restart()
+				wantOff(t, "before the correction, Latest", clock.Latest(), ahead)
+				host.set(corrected)
+				wantOff(t, "after the correction, Latest", clock.Latest(), max(corrected, 0))
+				restart()
+				wantOff(t, "after a restart, Latest", clock.Latest(), max(corrected, 0))
+			})
 		}
-		clock.compare(t.Context(), &fakeHome{})
-		wantOff(t, "Latest", clock.Latest(), 0)
-	})
+	}
+}
+
+func TestExpired_AsksForASyncAgainAfterTheClockWasCorrected(t *testing.T) {
+	clock := New(new(skewedHost))
+	clock.Expired(time.Now().Add(day))
+	<-clock.Urgent()
+	if err := clock.Save(filepath.Join(t.TempDir(), "clock"), true, false); err != nil {
+		t.Fatal(err)
+	}
+	if clock.Expired(time.Now()); len(clock.Urgent()) == 0 {
+		t.Error("no sync was requested")
+	}
 }
 
 func TestFollow_CorrectsEveryJumpAndIsOtherwiseQuiet(t *testing.T) {

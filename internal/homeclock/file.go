@@ -38,9 +38,6 @@ func (c *Clock) load(path string) bool {
 		if len(b) >= fileSize && binary.BigEndian.Uint32(b[fileSize-4:]) == bytesutil.CRC32C(0, b[:fileSize-4]) {
 			s.doubted = time.Duration(binary.BigEndian.Uint64(b[baseSize:])) * time.Millisecond
 		}
-		if !s.earliest.IsZero() { // otherwise nothing has kept the host's clock from being years ahead
-			s.recorded = s.assumed
-		}
 	})
 	return true
 }
@@ -50,6 +47,9 @@ func (c *Clock) load(path string) bool {
 // that frequent calls do not wear out a flash disk. A power loss may then leave an earlier time.
 func (c *Clock) Save(path string, create, sync bool) error {
 	s := c.update(func(s *state, host time.Time) { s.assume(s.latest(host)) })
+	if s.assumed.Add(Tolerance).Before(time.Unix(0, c.synced.Load())) {
+		c.synced.Store(0) // the clock was corrected, so earlier expiries are still to come
+	}
 	b := appendTime(appendTime(make([]byte, 4, fileSize), s.earliest), s.assumed)
 	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
 	b = binary.BigEndian.AppendUint64(b, uint64(s.doubted.Milliseconds()))
