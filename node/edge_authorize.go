@@ -60,8 +60,8 @@ func (az *authorizer) checkEdgeRequest(edge command.EdgeOrigin, subset command.S
 	return checkEdgeSessions(v, edge.Site, c)
 }
 
-// checkEdgeSessions returns command.ErrForbidden if c creates or uses a session that does not
-// belong to an edge of the site.
+// checkEdgeSessions returns command.ErrForbidden if c creates a session that does not belong to an edge
+// of the site, or uses one that checkEdgeSession rejects.
 func checkEdgeSessions(v command.View, site string, c command.Command) error {
 	traits := command.TraitsOf(c)
 	if s := traits.CreatesSession; s != nil {
@@ -85,7 +85,7 @@ func checkEdgeSessions(v command.View, site string, c command.Command) error {
 }
 
 // checkEdgeSession returns command.ErrForbidden if a session exists, and does not belong to an edge
-// of the site.
+// or a learner of the site. A learner's session counts, because its client may fail over to an edge.
 func checkEdgeSession(v command.View, site, id string) error {
 	session, err := v.Session(id)
 	if errors.Is(err, command.ErrSessionNotFound) {
@@ -93,9 +93,14 @@ func checkEdgeSession(v command.View, site, id string) error {
 	} else if err != nil {
 		return err
 	}
-	own, err := isEdgeOf(v, session.Node, site)
-	if err == nil && !own {
-		return command.ErrForbidden.With("site %s may not use session %s, which does not belong to one of its edges", site, id)
+	if own, err := isEdgeOf(v, session.Node, site); own || err != nil {
+		return err
+	}
+	members, err := v.Members()
+	if err == nil && !slices.ContainsFunc(members, func(m command.Member) bool {
+		return m.Name == session.Node && m.Site == site && m.Role == command.RoleLearner
+	}) {
+		return command.ErrForbidden.With("site %s may not use session %s, which does not belong to one of its edges or learners", site, id)
 	}
 	return err
 }

@@ -272,3 +272,41 @@ func TestReports_NameTheEdgesThatAreGone(t *testing.T) {
 		}
 	})
 }
+
+func TestLock_MovesFromAFrozenLearnerToAnEdgeOfItsSite(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.startHomeWithACLs()
+		learner := w.startLearner("east")
+		e := w.startEdge("east", learner)
+		lock := func() (*client.Lock, error) {
+			c, err := client.New(client.Config{Addresses: []string{learner.cfg.HTTP, e.cfg.HTTP}, HTTP: w.http, Token: w.token})
+			if err != nil {
+				return nil, err
+			}
+			return c.Lock(w.ctx, "job", client.LockOptions{})
+		}
+		for phase := range 5 { // of the renewals
+			w.within(time.Hour, "the learner feeds the edge", func() bool { return e.upstream() == learner.name })
+			held, err := lock()
+			w.must(err)
+			waited := make(chan error, 1)
+			go func() {
+				next, err := lock()
+				if err == nil {
+					err = next.Unlock(w.ctx)
+				}
+				waited <- err
+			}()
+			time.Sleep(time.Duration(phase)*time.Second + 900*time.Millisecond)
+			learner.hang()
+			time.Sleep(time.Minute)
+			if len(waited) > 0 {
+				w.Error("the waiter has stopped waiting")
+			}
+			w.must(held.Unlock(w.ctx))
+			w.within(2*time.Second, "the waiter has had the lock", func() bool { return len(waited) > 0 })
+			w.must(<-waited)
+			learner.process.Resume()
+		}
+	})
+}
