@@ -119,6 +119,13 @@ func (v *View) Setting(name string) (value []byte, revision uint64, err error) {
 	return rec.Value, rec.ModifyRevision, err
 }
 
+// SettingDeleted reports whether the retained history shows that a setting's last change was a delete.
+func (v *View) SettingDeleted(name string) bool {
+	key := SpaceSettings + name
+	l, ok, err := v.locate(key, v.buffered(key), true)
+	return err == nil && ok && l.deleted
+}
+
 // Settings calls fn for each setting whose name begins with a prefix and is greater than after, in the order of their
 // names, until fn returns false.
 func (v *View) Settings(prefix, after string, fn func(command.Setting) bool) error {

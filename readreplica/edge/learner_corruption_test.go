@@ -64,8 +64,8 @@ func TestLearner_LosesOnlyTheKeysOnATornPage(t *testing.T) {
 						w.Errorf("page %d: a valid token gets %v", at/size, err)
 					}
 				}
-				if _, _, err := h.as(revoked.SecretID).Get(w.ctx, served, client.Stale()); !errors.Is(err, command.ErrNoLeader) {
-					w.Errorf("page %d: the deleted token gets %v, want it to be unknown", at/size, err)
+				if _, _, err := h.as(revoked.SecretID).Get(w.ctx, served, client.Stale()); !errors.Is(err, command.ErrForbidden) && !errors.Is(err, command.ErrNoLeader) {
+					w.Errorf("page %d: the deleted token gets %v, want it to be rejected or unknown", at/size, err)
 				}
 			}
 			stop(h)

@@ -104,7 +104,7 @@ type parsedPolicy struct {
 // Resolve returns the identity for a secret. If secret is empty, it uses the names in the client's
 // certificate, and falls back to the anonymous token. It returns ErrNotFound if the token has
 // expired, or exists neither locally nor at the leader. If the leader cannot be asked, it does so only
-// for a token that it has resolved before.
+// for a token that it has resolved before, or whose deletion is in the local history.
 func (r *Resolver) Resolve(ctx context.Context, secret string, certified []string) (*Identity, error) {
 	if secret == "" && len(certified) > 0 {
 		if id, err := r.resolveCertificate(ctx, certified); !errors.Is(err, ErrNotFound) {
@@ -118,7 +118,7 @@ func (r *Resolver) Resolve(ctx context.Context, secret string, certified []strin
 	if id == nil {
 		var err error
 		id, err = r.find(ctx, known, func(v command.View) (*Identity, error) { return r.identify(v, Hash(secret)) })
-		if errors.As(err, new(unconfirmed)) && r.hasSeen(sum) {
+		if errors.As(err, new(unconfirmed)) && (r.hasSeen(sum) || r.hasDeletion(ctx, Hash(secret))) {
 			return nil, ErrNotFound // the token is not one that has yet to arrive, so it was deleted
 		} else if err != nil {
 			return nil, err
@@ -127,6 +127,16 @@ func (r *Resolver) Resolve(ctx context.Context, secret string, certified []strin
 		known.put(func() { known.bySecret[sum] = id })
 	}
 	return r.unlessExpired(id)
+}
+
+// hasDeletion reports whether the local history has the deletion of a token. An edge has no such history.
+func (r *Resolver) hasDeletion(ctx context.Context, hash string) (deleted bool) {
+	err := r.Read(ctx, false, func(v command.View) error {
+		history, ok := v.(interface{ SettingDeleted(name string) bool })
+		deleted = ok && history.SettingDeleted(spaceTokens+hash)
+		return nil
+	})
+	return err == nil && deleted
 }
 
 func (r *Resolver) hasSeen(sum [sha256.Size]byte) bool {
