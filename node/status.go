@@ -144,7 +144,9 @@ const corruptReason = "state.db has a corrupt page or record, so reads of some k
 // its disk has failed. That is the case if no other member of its site gets newer data, because there is none
 // or the site is cut off, and while it fetches a new copy, as for any state transfer.
 func (re *reporter) servesDespiteDisk(s command.NodeStatus) bool {
-	cutOff := s.LeaderID == "" || re.availability.results(time.Now()).failure != nil
+	// A probe also fails if the leader responds that the cluster has lost this node's history.
+	failure := re.availability.results(time.Now()).failure
+	cutOff := (s.LeaderID == "" || failure != nil) && !errors.Is(failure, command.ErrAhead)
 	replacing := re.readOnly != nil && re.readOnly.Replacing
 	self := re.cfg.Self
 	alone := !slices.ContainsFunc(re.state.Members(), func(m command.Member) bool { return m.Site == self.Site && m.Name != self.Name })

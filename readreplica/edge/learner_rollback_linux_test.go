@@ -35,7 +35,9 @@ func TestLearner_ServesAndKeepsLostWritesUntilItCanSaveThem(t *testing.T) {
 					h := w.add("east-1", "east", command.RoleLearner, n1)
 					h.cfg.LogStore = raftlog.Bolt
 					dir := onDisk(h, "400m")
-					w.start(h)
+					peer := w.add("east-2", "east", command.RoleLearner, n1)
+					peer.cfg.LogStore = raftlog.Bolt
+					w.start(h, peer)
 					n1.put("key", "kept")
 					stop(n1)
 					backup := w.TempDir()
@@ -73,6 +75,18 @@ func TestLearner_ServesAndKeepsLostWritesUntilItCanSaveThem(t *testing.T) {
 						if got := h.get("key", client.Consistent()); got == "lost" {
 							w.Error("a consistent read returns the lost value")
 						}
+						w.awaitValue(settleTime, "key", "kept", peer)
+						throughout(20*time.Second, time.Second/2, func() {
+							if status, _ := h.request("GET", "/readyz", "", "", ""); status != 503 {
+								w.Fatalf("beside a current peer, /readyz responds with %d: %+v", status, h.status())
+							}
+						})
+						w.cutOff("east")
+						w.within(time.Minute, "the learner is ready while it is cut off", func() bool {
+							status, _ := h.request("GET", "/readyz", "", "", "")
+							return status == 200
+						})
+						w.heal()
 						repair()
 					}
 					w.awaitValue(2*time.Minute, "key", "kept", h)
