@@ -56,7 +56,7 @@ func causedByDisk(err error) bool {
 			return true
 		}
 	}
-	return disk.Full(err) || errors.Is(err, command.ErrDiskFull) || errors.Is(err, fs.ErrPermission)
+	return isDiskFull(err) || errors.Is(err, fs.ErrPermission)
 }
 
 // runMember performs one run of a member. A learner whose data directory is unusable continues with a
