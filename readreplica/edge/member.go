@@ -236,13 +236,6 @@ func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte,
 		}
 		w.Name = "an edge at site " + site
 		return toJSON[any](nil, m.member.ReportWitness(ctx, w))
-	case queryOutages:
-		v, err := m.member.View()
-		if err != nil {
-			return nil, err
-		}
-		defer v.Close()
-		return toJSON(v.(MemberView).Outages(), nil)
 	case querySession:
 		return toJSON[any](nil, m.checkSession(ctx, site, q.Arg))
 	}

@@ -21,6 +21,7 @@ import (
 type catalogs struct {
 	home     string
 	members  []command.Member
+	outages  command.Outages
 	policies command.SitePolicies
 	labels   command.SiteLabels
 	tokens   *acl.Distribution
@@ -121,7 +122,7 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 			return false, err
 		}
 	}
-	if t.members {
+	if t.members || !slices.Equal(c.outages, v.Outages()) {
 		if err := c.updateCluster(v); err != nil {
 			return false, err
 		}
@@ -192,9 +193,9 @@ func readSetting(v MemberView, name string) (found *command.Setting, err error) 
 }
 
 func (c *catalogs) updateCluster(v MemberView) (err error) {
-	c.home = v.Cluster().HomeSite
+	c.home, c.outages = v.Cluster().HomeSite, v.Outages()
 	c.members, err = v.Members()
-	info := subset.ClusterInfo{Cluster: v.Cluster(), Members: c.members, Forks: v.Forks()}
+	info := subset.ClusterInfo{Cluster: v.Cluster(), Members: c.members, Forks: v.Forks(), Outages: c.outages}
 	c.place(acl.Everywhere, subset.EntryCluster, &subset.Entry{Value: bytesutil.MustJSON(info)})
 	return err
 }

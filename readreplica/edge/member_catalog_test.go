@@ -32,6 +32,7 @@ func newFakeState() *fakeState {
 
 func (f *fakeState) Cluster() command.Cluster           { return command.Cluster{HomeSite: f.home} }
 func (f *fakeState) Members() ([]command.Member, error) { return nil, nil }
+func (f *fakeState) Outages() command.Outages           { return nil }
 func (f *fakeState) Forks() []command.Fork              { return nil }
 
 func (f *fakeState) Setting(name string) ([]byte, uint64, error) {

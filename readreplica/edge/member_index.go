@@ -45,6 +45,9 @@ func (x *index) advance(v MemberView) (err error) {
 	head := v.Head()
 	switch lineage, unknown := v.LineageAt(x.head.Revision); {
 	case x.generation > 0 && head.Revision == x.head.Revision && head.Lineage == x.head.Lineage:
+		if !slices.Equal(x.outages, v.Outages()) { // they change without a revision
+			_, err = x.update(v, touched{})
+		}
 	case x.generation == 0 || unknown != nil || lineage != x.head.Lineage || head.Revision-x.head.Revision > maxIndexStep:
 		err = x.restart(v, head)
 	default:

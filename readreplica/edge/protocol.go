@@ -183,7 +183,6 @@ const (
 	queryEdges    = "edges"    // site pattern -> command.Edges
 	queryLogin    = "login"    // command.Login as JSON -> the leader's response
 	queryWitness  = "witness"  // command.Witness as JSON -> null
-	queryOutages  = "outages"  // nothing -> command.Outages
 	querySession  = "session"  // session ID -> null, or command.ErrOutsideSubset
 )
 

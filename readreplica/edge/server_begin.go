@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -46,27 +45,9 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	if result.Target != nil && p.Head.Revision > 0 {
-		result.LostAfter = ss.lostAfter(ctx, p.Head)
-	}
 	ss.waiting = false
 	ss.setPlaced(result.Target == nil)
 	return toJSON(result, ss.trackReport(&p.Report))
-}
-
-// outagesTimeout limits how long a relay's slow link to the home site can delay a plan.
-const outagesTimeout = 5 * time.Second
-
-// lostAfter returns plan.LostAfter for an edge at h. A relay that is cut off cannot tell, and must still
-// feed the edge, which then relies on comparing its keys.
-func (ss *session) lostAfter(ctx context.Context, h subset.Head) uint64 {
-	if !ss.source.route().Home {
-		return 0
-	}
-	ctx, cancel := context.WithTimeout(ctx, outagesTimeout)
-	defer cancel()
-	outages, _ := fromJSON[command.Outages](ss.source.query(ctx, ss.peer.Site, query{Kind: queryOutages}))
-	return outages.LostAfter(h.Revision, h.Wall)
 }
 
 // reportWitness tells the leader of an edge's position, which a rollback may have lost.
@@ -119,6 +100,7 @@ func (ss *session) plan(ctx context.Context, p *position, confirmed bool) (resul
 	}
 	if result.Target != nil {
 		f.head = *result.Target
+		result.LostAfter = o.catalog.Cluster().Outages.LostAfter(p.Head.Revision, p.Head.Wall)
 	} else if f.complete = slices.Equal(p.Held, o.subset); f.complete {
 		f.acked = progress{revision: p.Head.Revision, catalog: p.Catalog, generation: o.generation, subset: o.subset}
 	}

@@ -48,11 +48,14 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 		overwritten bool
 		// corrupt is set if the edge has a corrupt key, and withdrawn if the cluster no longer offers it the keys.
 		corrupt, withdrawn bool
+		// relayed is set if the edge gets the new history from a sibling that has restarted without a link.
+		relayed bool
 	}{
 		"ahead":         {writes: 1, rolledBack: true},
 		"overtaken":     {writes: 20, rolledBack: true},
 		"compacted":     {writes: 40, rolledBack: true, compacted: true},
 		"overwritten":   {writes: 40, rolledBack: true, compacted: true, overwritten: true},
+		"relayed":       {writes: 40, rolledBack: true, compacted: true, overwritten: true, relayed: true},
 		"corrupt":       {writes: 20, rolledBack: true, corrupt: true},
 		"withdrawn":     {writes: 20, rolledBack: true, withdrawn: true},
 		"merely behind": {writes: 40, compacted: true, overwritten: true},
@@ -66,6 +69,10 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 				n1.cfg.LogStore, n1.cfg.BootstrapExpect = raftlog.Bolt, 1 // its files are small
 				w.start(n1)
 				e := w.startEdge("shop", n1)
+				var relay *host
+				if c.relayed {
+					relay = w.startEdge("shop", n1)
+				}
 				n1.put("new", "superseded")
 				n1.put("deleted", "kept")
 				n1.put("bystander", "to be corrupted")
@@ -115,6 +122,15 @@ func TestRollback_MakesAnEdgeSetItsNewerChangesAside(t *testing.T) {
 				if c.withdrawn {
 					held = "new"
 					n1.limit("shop", held)
+				}
+				if c.relayed {
+					stop(e)
+					w.heal()
+					w.awaitEqual(settleTime, held, n1, relay)
+					stop(relay)
+					w.cutOff("shop")
+					launch(relay, e)
+					w.awaitEqual(settleTime, held, n1, e)
 				}
 				w.heal()
 				w.awaitEqual(settleTime, held, n1, e)

@@ -30,6 +30,8 @@ type ClusterInfo struct {
 	Cluster command.Cluster
 	Members []command.Member
 	Forks   []command.Fork `json:",omitempty"`
+	// Outages lets a relay recognize a sibling's lost history even while the site is cut off.
+	Outages command.Outages `json:",omitempty"`
 }
 
 // Entry is one named value of a catalog.
