@@ -41,8 +41,8 @@ type ImportOptions struct {
 	// key, or overwrites a locked key. Nodes below protocol version 8 ignore it.
 	KeepTTLs bool
 	// KeepNewer makes a retry leave out a record if history shows that an unacknowledged attempt has written it, and
-	// that its key has changed since. The record counts as acknowledged. This costs one consistent read at the
-	// start, and has no effect on keys whose history the client cannot read.
+	// that its key has changed since. The record counts as acknowledged once any required journals have it. This costs
+	// one consistent read at the start, and has no effect on keys whose history the client cannot read.
 	KeepNewer bool
 	// BatchBytes and BatchRecords limit the size of one request. They also limit memory use,
 	// because a batch is held until it is acknowledged. Larger batches save round trips on
@@ -239,7 +239,9 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 		if m.o.KeepNewer && m.since == 0 {
 			m.readRevision(ctx, b.ends[acked].key)
 		} else if m.o.KeepNewer && unsure > acked {
-			err = m.markSuperseded(ctx, b, acked)
+			if err = m.markSuperseded(ctx, b, acked); err == nil {
+				err = m.awaitSuperseded(ctx, b.ends[acked:])
+			}
 		}
 		if err == nil {
 			err = m.try(ctx, b, &acked, acknowledge)
@@ -325,6 +327,22 @@ func (m *importer) markSuperseded(ctx context.Context, b *batch, acked int) erro
 	}, Consistent(), Held())
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) && canRetryImport(err) {
 		return err
+	}
+	return nil
+}
+
+// awaitSuperseded waits for the required journals of the records that are not sent again, as their write would.
+func (m *importer) awaitSuperseded(ctx context.Context, records []mark) error {
+	for _, r := range records {
+		if !r.superseded {
+			continue
+		}
+		err := m.c.AwaitRequiredJournals(ctx, m.storedKey(r.key))
+		if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusNotFound { // the node is too old for requirements
+			return nil
+		} else if err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -111,6 +111,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 			p.Show(state(""))
 			force, _ := cmd.Flags().GetBool("force")
 			unsure := maybeEphemeralCheck{refuse: cliutil.MustConfirm(cmd, force)}
+			warned := false
 			done, err := c.Import(cmd.Context(), unsure.watch(parsePairs(counted)), client.ImportOptions{
 				Prefix:     prefix,
 				KeepTTLs:   cliutil.MustConfirm(cmd, force),
@@ -119,7 +120,14 @@ is marked as ephemeral is left out, because its key ends with a session.
 				WaitFor:    opts,
 				Patience:   timeout,
 				Progress:   func(r client.ImportResult) { last = r; p.Show(state("")) },
-				Retrying:   func(err error, _ time.Duration) { p.Show(state(err.Error())) },
+				Retrying: func(err error, _ time.Duration) {
+					if errors.Is(err, command.ErrNotJournaled) && !warned {
+						warned = true
+						p.Clear()
+						cliutil.Warner(cmd)(fmt.Sprintf("retrying until --timeout has passed: %v", err))
+					}
+					p.Show(state(err.Error()))
+				},
 			})
 			p.Clear()
 			printImportNotes(cmd, done.ImportNotes, force)
@@ -199,6 +207,13 @@ func stoppedImport(err error, done client.ImportResult) error {
 	}
 	if at := new(client.ImportError); errors.As(err, &at) && at.Unsure > 0 { // sent but not acknowledged
 		there = fmt.Sprintf("%s records were imported, and up to %s more may have been", units.Count(done.Records), units.Count(at.Unsure))
+		if errors.Is(err, command.ErrNotJournaled) { // The node stops at the first such write, which may be only part of a batch.
+			more := "1 more is"
+			if at.Unsure > 1 {
+				more = fmt.Sprintf("some or all of the next %s are", units.Count(at.Unsure))
+			}
+			there = fmt.Sprintf("imported %s, and %s committed and visible to clients", units.Plural(done.Records, "record"), more)
+		}
 	}
 	return problem.New(there+"; "+remedyOf(err), "the import stopped at %w", err)
 }

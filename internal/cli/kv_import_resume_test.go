@@ -30,3 +30,30 @@ func TestKVImport_KeepsAWriteBetweenTwoAttempts(t *testing.T) {
 	cli(t, input, "kv", "import", "--prefix=p/", "--http-addr", proxy.URL).wantResult(t, 0, "3 records", "1 retry")
 	wantLine(t, "kv render --format=env p/", 0, "a=1\nb=newer\nc=1\n")
 }
+
+func TestKVImport_AwaitsJournalsForRecordsThatItDoesNotResend(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "other")
+	node := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(os.Getenv("HOLDFAST_HTTP_ADDR"), "http://")})
+	const record = `{"key":"t/a","value":"MQ=="}`
+	for _, input := range []string{record, record + `{"key":"u/b","value":"MQ=="}`} {
+		var written atomic.Bool
+		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPut && !written.Swap(true) {
+				l.request("PUT", r.URL.Path, input)
+				l.request("PUT", "/v1/kv/t/a", "newer")
+			} else if !strings.HasPrefix(r.URL.Path, "/v1/journaled/t/") {
+				node.ServeHTTP(w, r)
+				return
+			}
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusGatewayTimeout)
+			_, _ = w.Write([]byte(`{"error":"not_journaled","message":"no journal"}`))
+		}))
+		t.Cleanup(proxy.Close)
+		r := cli(t, input, "kv", "import", "--timeout=2s", "--http-addr", proxy.URL)
+		if r.status != 2 || strings.Count(r.err, "warning: retrying") != 1 || !strings.Contains(r.err, "committed") {
+			t.Errorf("%s: %+v", input, r)
+		}
+	}
+}
