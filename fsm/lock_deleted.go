@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"bytes"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -59,6 +61,10 @@ func outlastsDeletion(b *store.Batch, key, holder string, how deletion) (outlast
 		return true, retained, err
 	}
 	rec, _, err := b.Get(key)
+	if list := rec.Semaphore(); list != "" && rec.Flags == consulSemaphoreFlags {
+		holders, _, err := b.Get(list)
+		return bytes.Contains(holders.Value, []byte(holder)), false, err
+	}
 	return rec.Flags == consulLockFlags, false, err // Consul's own lock clients never delete a key that is held
 }
 

@@ -13,6 +13,10 @@ import (
 // In Consul's recipe for semaphores, a contender takes the place of any holder whose own key is not locked.
 // While a lock outlasts such a key (see lock_deleted.go), the list of holders must therefore not pass its place on.
 
+// consulSemaphoreFlags mark the keys of Consul's own semaphore clients, which leave the list of holders before
+// they delete their key. Other clients may give up their place by the delete alone.
+const consulSemaphoreFlags = 0xe0f69a2baa414de0
+
 // displacesHolder reports whether list, as the new value of key, admits a session to a semaphore and omits
 // a contender that may still count itself as a holder.
 func displacesHolder(b *store.Batch, key string, list []byte) (bool, error) {

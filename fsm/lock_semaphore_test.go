@@ -81,3 +81,18 @@ func TestSemaphore_PassesInATransactionOnlyAfterAnUnlock(t *testing.T) {
 		}
 	}
 }
+
+func TestSemaphore_WaitsForAListedConsulClientWhoseKeyIsDeleted(t *testing.T) {
+	own := "s/" + firstContender
+	for _, del := range []command.Command{&command.Delete{Key: own}, txnOf(command.TxnOp{Verb: command.VerbDelete, Key: own})} {
+		for list, free := range map[string]bool{firstContender: false, "": true} {
+			m := heldSemaphore(t)
+			m.must(&command.Put{Key: own, Flags: consulSemaphoreFlags})
+			m.wantHolders(list, true)
+			m.must(del)
+			m.wantHolders(secondContender, free)
+			m.pass(25 * time.Second)
+			m.wantHolders(secondContender, true)
+		}
+	}
+}
