@@ -35,6 +35,20 @@ func CheckSemaphoreIdle(v View, key string) error {
 	return err
 }
 
+// OmitsRetainedHolder reports whether list, as the value of key, names holders of a semaphore but omits a
+// contender whose place is kept after a delete or a revocation. A check-and-set cannot add holders in that way.
+func OmitsRetainedHolder(v View, key string, list []byte) (omits bool, err error) {
+	prefix, ok := strings.CutSuffix(key, SemaphoreSuffix)
+	if !ok || !uuidPattern.Match(list) {
+		return false, nil
+	}
+	err = v.RetainedLocks(prefix+"/", func(contender, session string) bool {
+		omits = contender == prefix+"/"+session && !strings.Contains(string(list), session)
+		return !omits
+	})
+	return omits, err
+}
+
 // uuidPattern matches the ID of a session.
 var uuidPattern = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 

@@ -126,3 +126,22 @@ func TestCopies_KeepTheHoldersOfASemaphoreInUse(t *testing.T) {
 		}
 	}
 }
+
+func TestRestore_SkipsTheHoldersOfADeletedSemaphore(t *testing.T) {
+	l, file := newSingleNode(t), filepath.Join(t.TempDir(), "a.snap")
+	startNodeWithKeys(t, l, "app/config")
+	l.request("PUT", "/v1/kv/app/sem/.lock", "aaaaaaaa-0000-4000-8000-000000000000")
+	succeedLines(t, "snapshot save "+file, "kv cp app/sem/.lock earlier")
+	id := strings.TrimSpace(succeed(t, "session", "create", "--ttl", "10m").out)
+	l.request("PUT", "/v1/kv/app/sem/"+id+"?acquire="+id, "")
+	l.request("PUT", "/v1/kv/app/sem/.lock", id)
+	succeedLines(t, "kv cp app/sem/.lock latest")
+	l.request("DELETE", "/v1/kv/app/?recurse", "")
+	if r := cli(t, "", "restore", "--from", file, "--prefix", "app/", "--yes"); !strings.Contains(r.out, "1 conflict") {
+		t.Errorf("restore: %+v", r)
+	}
+	if r := cli(t, "", "kv", "cp", "earlier", "app/sem/.lock"); r.status == 0 || !strings.Contains(r.err, "semaphore") {
+		t.Errorf("kv cp: %+v", r)
+	}
+	succeedLines(t, "kv get app/config", "kv cp latest app/sem/.lock")
+}

@@ -309,7 +309,7 @@ func (r *run) checkConflicts(v command.View) error {
 			}
 		}
 		s.Conflict, it.meanwhile = r.conflictOf(it), nil
-		if err := command.CheckSemaphoreIdle(v, s.Key); errors.Is(err, command.ErrKeyLocked) {
+		if inUse, err := it.disturbsSemaphore(v); inUse {
 			s.Conflict = command.ConflictLocked
 		} else if err != nil {
 			return err
@@ -336,6 +336,17 @@ func (r *run) checkConflicts(v command.View) error {
 	}
 	r.listed = listed
 	return nil
+}
+
+// disturbsSemaphore reports whether the step would replace the holders of a semaphore that may be in use.
+func (it *item) disturbsSemaphore(v command.View) (bool, error) {
+	switch err := command.CheckSemaphoreIdle(v, it.step.Key); {
+	case errors.Is(err, command.ErrKeyLocked):
+		return true, nil
+	case err != nil, it.then == nil:
+		return false, err
+	}
+	return command.OmitsRetainedHolder(v, it.step.Key, it.then.Value)
 }
 
 // dependsOnHistory reports whether readLastChange can change the result of conflictOf.
