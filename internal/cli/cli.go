@@ -33,6 +33,9 @@ import (
 
 // Main runs the command in os.Args and returns its exit status.
 func Main() int {
+	if os.Args[0] == watchdogName {
+		return runWatchdog()
+	}
 	if zone, err := units.LocalZone(); err == nil { // otherwise warnAboutZone reports the error
 		time.Local = zone
 	}

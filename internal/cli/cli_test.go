@@ -35,6 +35,9 @@ const fakeAgents = "TEST_FAKE_AGENTS"
 var subprocesses = map[string]func(value string) error{}
 
 func TestMain(m *testing.M) {
+	if os.Args[0] == watchdogName {
+		os.Exit(Main())
+	}
 	cliutil.Version = "0.0.0-test"
 	if os.Getenv(fakeAgents) != "" {
 		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -211,8 +211,8 @@ func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, suspension t
 	child := exec.CommandContext(l.Context(), line[0], line[1:]...)
 	// The child is the user's own program, and may use the terminal.
 	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), termsafe.Unwrap(cmd.OutOrStdout()), termsafe.Unwrap(cmd.ErrOrStderr())
-	child.Env = append(os.Environ(),
-		"HOLDFAST_LOCK_KEY="+l.Key, "HOLDFAST_LOCK_SESSION="+l.Session, fmt.Sprint("HOLDFAST_LOCK_FENCE=", l.Fence))
+	session := "HOLDFAST_LOCK_SESSION=" + l.Session
+	child.Env = append(os.Environ(), "HOLDFAST_LOCK_KEY="+l.Key, session, fmt.Sprint("HOLDFAST_LOCK_FENCE=", l.Fence))
 	if rootSite != "" {
 		child.Env = append(child.Env, cliutil.EnvName("root-site")+"="+rootSite)
 	}
@@ -225,9 +225,11 @@ func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, suspension t
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	trackDescendants()
+	dog := startWatchdog(session, cmd.ErrOrStderr())
 	endLimit := limitSuspension(suspension)
 	err := child.Start()
 	if err == nil {
+		dog.watch(child.Process.Pid)
 		// Forward an interrupt of this process to the child command.
 		stop := context.AfterFunc(cmd.Context(), func() { signalDescendants(syscall.SIGTERM) })
 		err = child.Wait()
@@ -239,6 +241,7 @@ func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, suspension t
 	if killed {
 		awaitDescendants(0)
 	}
+	dog.stop()
 	// Unlocking takes a read and two writes, each of which may cross a long link.
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), 3*client.DefaultTimeout)
 	defer cancel()

@@ -16,6 +16,10 @@ type process struct {
 	stopped     bool // by a signal; set only on Linux
 }
 
+func (p process) in(list []process) bool {
+	return slices.ContainsFunc(list, func(o process) bool { return o.pid == p.pid && o.started == p.started })
+}
+
 // inherited returns the descendants that this process had before it started a command. A shell that
 // replaces itself with this program leaves it children, such as a logger, which must not be stopped.
 var inherited = sync.OnceValue(func() []process { return descendantsExcept(nil) })
@@ -36,14 +40,25 @@ func descendants() (pids []int) {
 }
 
 // descendantsExcept returns the descendants of this process, without the given ones and theirs.
-func descendantsExcept(spared []process) (found []process) {
-	all := processes()
-	for from := []int{os.Getpid()}; len(from) > 0; from = from[1:] {
-		for _, p := range all {
-			if p.parent == from[0] && !slices.ContainsFunc(spared, func(s process) bool { return s.pid == p.pid && s.started == p.started }) {
-				found, from = append(found, p), append(from, p.pid)
-			}
+func descendantsExcept(spared []process) []process {
+	self := os.Getpid()
+	return processTrees(func(p process) bool { return p.parent == self && int64(p.pid) != watchdogPID.Load() }, spared)
+}
+
+// processTrees returns the processes that isRoot selects and their descendants, without the spared ones and theirs.
+func processTrees(isRoot func(process) bool, spared []process) (found []process) {
+	children := map[int][]process{}
+	for _, p := range processes() {
+		switch {
+		case p.in(spared):
+		case isRoot(p):
+			found = append(found, p)
+		default:
+			children[p.parent] = append(children[p.parent], p)
 		}
+	}
+	for i := 0; i < len(found); i++ {
+		found = append(found, children[found[i].pid]...)
 	}
 	return found
 }

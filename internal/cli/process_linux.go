@@ -16,6 +16,15 @@ func becomeSubreaper() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 // killedWithParent makes the kernel kill a child when the thread that started it exits.
 func killedWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
 
+// ownBinary returns a path of the running binary that stays valid if an upgrade replaces the file.
+func ownBinary() (string, error) { return "/proc/self/exe", nil }
+
+// hasInEnvironment reports whether a process was started with entry in its environment.
+func hasInEnvironment(pid int, entry string) bool {
+	env, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
+	return err == nil && bytes.Contains(append([]byte{0}, env...), []byte("\x00"+entry+"\x00"))
+}
+
 // hideMemory keeps other processes of the same user from reading the environment and the memory of
 // this one, which hold the ACL token.
 func hideMemory() { _ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) }

@@ -6,18 +6,28 @@ import (
 	"testing"
 )
 
-func TestLock_TakesItsCommandWithItWhenItIsKilled(t *testing.T) {
-	startBootstrapped(t)
-	p := startProcess(t, "lock", "l", "--", "sh", "-c", `trap "" TERM; echo "$$ started"; exec sleep 600`)
-	p.await("started")
-	var child int
-	if _, err := fmt.Sscan(p.printed(), &child); err != nil {
-		t.Fatal(err)
+func TestWatchdog_KillsTheProcessesOfTheCommand(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "app/k")
+	const work = `sh -c 'trap "" TERM; echo "$$ started"; exec sleep 600'`
+	for name, args := range map[string][]string{
+		"command": {"lock", "a", "--", "sh", "-c", "exec " + work},
+		"script":  {"lock", "b", "--", "sh", "-c", work + "; true"},
+		"daemon":  {"lock", "c", "--", "sh", "-c", "(" + work + " &); sleep 600"},
+		"exec":    {"exec", "--prefix", "app/", "--restart", "--", "sh", "-c", work + "; true"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := startProcess(t, args...)
+			p.await("started")
+			var child int
+			if _, err := fmt.Sscan(p.printed(), &child); err != nil {
+				t.Fatal(err)
+			}
+			if err := p.cmd.Process.Kill(); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, "the work has ended", func() bool {
+				return !slices.ContainsFunc(processes(), func(p process) bool { return p.pid == child })
+			})
+		})
 	}
-	if err := p.cmd.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the command has ended", func() bool {
-		return !slices.ContainsFunc(processes(), func(p process) bool { return p.pid == child })
-	})
 }

@@ -5,6 +5,7 @@ package cli
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"os/exec"
 	"syscall"
 	"time"
@@ -14,6 +15,10 @@ import (
 func becomeSubreaper() {}
 
 func killedWithParent() *syscall.SysProcAttr { return nil }
+
+func ownBinary() (string, error) { return os.Executable() }
+
+func hasInEnvironment(int, string) bool { return false }
 
 func hideMemory() {}
 
