@@ -38,7 +38,7 @@ type SitePolicy struct {
 	// Site selects the sites: it is a name, a pattern in which * matches any text, or a label such
 	// as region=north. See ValidateSiteSelector.
 	Site string
-	// ReadOnly forbids all changes.
+	// ReadOnly forbids all changes. WritePrefixes apply again once it is cleared.
 	ReadOnly bool `json:",omitempty"`
 	// WritePrefixes are the only key prefixes that the site may change. In each, {site} stands for the site's name.
 	WritePrefixes []string `json:",omitempty"`
@@ -47,7 +47,7 @@ type SitePolicy struct {
 	// policy can have only edges, because members hold all keys.
 	Prefixes []string `json:",omitempty"`
 	// NoKeys makes the site's edges hold no keys, and rejects its first member. Unlike Prefixes it allows existing members, so the
-	// policy for * can have it, which then covers every edge that has no other policy.
+	// policy for * can have it, which then covers every edge that has no other policy. Prefixes apply again once it is cleared.
 	NoKeys bool `json:",omitempty"`
 	// Unrestricted exempts the site from the less specific policies that select it.
 	Unrestricted bool `json:",omitempty"`
@@ -71,22 +71,17 @@ func (p *SitePolicy) HistoryLimit() time.Duration {
 
 // Validate returns an error that says what is wrong with the policy, or nil.
 func (p *SitePolicy) Validate() error {
-	kinds := 0
-	for _, set := range []bool{p.ReadOnly, len(p.WritePrefixes) > 0, p.Unrestricted} {
-		if set {
-			kinds++
-		}
-	}
+	limitsWrites := p.ReadOnly || len(p.WritePrefixes) > 0
 	if err := ValidateSiteSelector(p.Site); err != nil {
 		return err
 	}
 	switch {
-	case kinds > 1, kinds == 0 && len(p.Prefixes) == 0 && !p.NoKeys:
-		return errors.New("a policy must have prefixes, or exactly one of read-only, write prefixes and unrestricted")
+	case limitsWrites && p.Unrestricted, !limitsWrites && !p.Unrestricted && len(p.Prefixes) == 0 && !p.NoKeys:
+		return errors.New("a policy must have prefixes, or exactly one of unrestricted and a limit on writes (read-only or write prefixes)")
 	case p.Unrestricted && len(p.Prefixes) > 0:
 		return errors.New("an unrestricted site cannot be limited to prefixes")
-	case p.NoKeys && (p.Unrestricted || len(p.Prefixes) > 0):
-		return errors.New("a site whose edges hold no keys cannot have prefixes or be unrestricted")
+	case p.NoKeys && p.Unrestricted:
+		return errors.New("a site whose edges hold no keys cannot be unrestricted")
 	case p.HistoryAge != "" && p.HistoryLimit() < MinHistoryAge:
 		return fmt.Errorf("the history age %.80q is not a duration of at least one minute, such as 10m or 24h", p.HistoryAge)
 	case len(p.Prefixes) > MaxSubsetPrefixes:
@@ -118,10 +113,10 @@ func (p *SitePolicy) Matches(site string) bool { return MatchSite(p.Site, site) 
 // AllowsPrefix reports whether a site may change all keys that begin with a prefix, which may be a whole key.
 func (p *SitePolicy) AllowsPrefix(site, prefix string) bool {
 	writable := p.WritePrefixes
-	if len(writable) == 0 && !p.ReadOnly {
+	if len(writable) == 0 && !p.NoKeys {
 		writable = p.Prefixes
 	}
-	return p.Unrestricted || slices.ContainsFunc(writable, func(allowed string) bool {
+	return p.Unrestricted || !p.ReadOnly && slices.ContainsFunc(writable, func(allowed string) bool {
 		return strings.HasPrefix(prefix, strings.ReplaceAll(allowed, SitePlaceholder, site))
 	})
 }
@@ -147,8 +142,7 @@ func (p *SitePolicy) Describe(site string) string {
 	var parts []string
 	if p.NoKeys {
 		parts = append(parts, "edges hold no keys")
-	}
-	if len(p.Prefixes) > 0 {
+	} else if len(p.Prefixes) > 0 {
 		parts = append(parts, "holds only "+strings.Join(p.Prefixes, ", "))
 	}
 	switch {

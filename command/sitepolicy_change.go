@@ -21,17 +21,20 @@ type SitePolicyChange struct {
 }
 
 // Apply returns the policy that results from changing base, which may be nil. A field that the
-// change sets also clears the fields of base that exclude it.
+// change sets also clears the fields of base that would make it ineffective. ReadOnly and NoKeys
+// keep the prefixes, so that clearing them restores the earlier limits.
 func (c *SitePolicyChange) Apply(base *SitePolicy) *SitePolicy {
 	var p SitePolicy
 	if base != nil && !c.Replace && !valueOr(c.Unrestricted, false) {
 		p = *base
+	} else if base != nil && !c.Replace && base.Site == c.Site { // Unrestricted inherits nothing from another policy.
+		p.HistoryAge = base.HistoryAge
 	}
 	if valueOr(c.ReadOnly, false) || len(valueOr(c.WritePrefixes, nil)) > 0 {
-		p.ReadOnly, p.WritePrefixes, p.Unrestricted = false, nil, false
+		p.ReadOnly, p.Unrestricted = false, false
 	}
 	if valueOr(c.NoKeys, false) || len(valueOr(c.Prefixes, nil)) > 0 {
-		p.NoKeys, p.Prefixes, p.Unrestricted = false, nil, false
+		p.NoKeys, p.Unrestricted = false, false
 	}
 	return &SitePolicy{
 		Site: c.Site, ReadOnly: valueOr(c.ReadOnly, p.ReadOnly), WritePrefixes: valueOr(c.WritePrefixes, p.WritePrefixes),

@@ -24,7 +24,7 @@ func TestSitePolicies_TheMostSpecificOneApplies(t *testing.T) {
 func TestSitePolicy_RejectsInvalidPolicies(t *testing.T) {
 	prefix := func(p string) SitePolicy { return SitePolicy{Site: "east", WritePrefixes: []string{p}} }
 	for _, p := range []SitePolicy{
-		{Site: "east"}, {Site: "", ReadOnly: true}, {Site: "shop-?", ReadOnly: true}, {Site: "east", ReadOnly: true, WritePrefixes: []string{"a"}},
+		{Site: "east"}, {Site: "", ReadOnly: true}, {Site: "shop-?", ReadOnly: true}, {Site: "east", Unrestricted: true, WritePrefixes: []string{"a"}},
 		{Site: strings.Repeat("s", MaxSettingName), ReadOnly: true}, {Site: strings.Repeat("s", 64), ReadOnly: true},
 		{Site: "-east", ReadOnly: true}, {Site: ".*", ReadOnly: true},
 		prefix(""), prefix("/a"), prefix("\x00"), prefix("{node}/"), prefix("east/*"),

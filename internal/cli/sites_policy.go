@@ -301,6 +301,18 @@ func changeSitePolicyAtOlderNode(cmd *cobra.Command, c *client.Client, before co
 	if !allowWider && !change.NamesKeys() && slices.ContainsFunc(bases, func(was *command.SitePolicy) bool { return !was.Subset(name).Includes(next.Subset(name)) }) {
 		return nil, meta, problem.New("if that is intended, repeat the change with --allow-wider", "nothing was changed, because the edges of %s would hold more keys; this node is too old to count them", name)
 	}
+	if p != nil && p.ReadOnly && len(p.WritePrefixes) > 0 {
+		hazard := "this node is too old to keep the write prefixes of a read-only site: " + strings.Join(p.WritePrefixes, ", ")
+		if err := cliutil.Guard(cmd, "yes", hazard, "use an upgraded node"); err != nil {
+			return nil, meta, err
+		}
+		p.WritePrefixes = nil
+	}
+	if gain := command.SiteGain(name, bases[0], next); gain != "" {
+		if err := cliutil.Guard(cmd, "allow-wider", name+" would "+gain, "preview the change at an upgraded node"); err != nil {
+			return nil, meta, err
+		}
+	}
 	if p == nil {
 		meta, err = c.DeleteSitePolicy(cmd.Context(), name)
 	} else {

@@ -28,7 +28,7 @@ function modeOf({ ReadOnly, WritePrefixes, Unrestricted }) {
   return WritePrefixes ? "prefixes" : "held";
 }
 
-/** writesField edits the three properties that say what a site may change, which exclude each other. */
+/** writesField edits the three properties that say what a site may change. A read-only site keeps its write prefixes. */
 function writesField(policy) {
   const prefixes = linesField(policy, "WritePrefixes", "Prefixes that it may change", { rows: 3, required: true, hint: "One per line. {site} stands for the name of the site." });
   const mode = select({ onchange: update }, modes, modeOf(policy));
@@ -38,7 +38,7 @@ function writesField(policy) {
   update();
   return {
     node: h("div.stack", field("The site may change", mode), prefixes.node),
-    read: () => ({ ReadOnly: mode.value === "none", Unrestricted: mode.value === "all", WritePrefixes: [], ...mode.value === "prefixes" && prefixes.read() }),
+    read: () => ({ ReadOnly: mode.value === "none", Unrestricted: mode.value === "all", ...mode.value !== "none" && { WritePrefixes: [] }, ...mode.value === "prefixes" && prefixes.read() }),
   };
 }
 
@@ -91,7 +91,7 @@ export function editSitePolicy(policy = { ReadOnly: true }) {
       const hazards = prefixesOf(json).filter((prefix) => !prefixesOf(policy).includes(prefix)).map(prefixHazard).filter(Boolean);
       if (isNew && await isUnknownSite(json.Site, signal)) hazards.push(`no site is named ${json.Site}`);
       if (hazards.length > 0) object(hazards.join("; "), json);
-      if (json.Prefixes?.length > 0 || json.Unrestricted) delete json.NoKeys;
+      if (json.Prefixes?.length > 0 && String(json.Prefixes) !== String(policy.Prefixes) || json.Unrestricted) delete json.NoKeys;
       await change("PUT", json.Site, json, signal, check);
       toast(`Saved the site policy ${json.Site}`);
     },

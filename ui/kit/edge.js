@@ -15,5 +15,5 @@ export async function describeEdge({ site, guarded, user }, maySeeStatus, signal
   if (user?.Root || (guarded && !user && !status)) return { ...edge, subset: null };
   if (status && !edge.subset.includes("<hidden>")) return edge;
   const policies = await get("site-policies", {}, signal).catch(denied); // An edge has only the policy of its own site.
-  return { ...edge, subset: policies && (policies[0]?.Prefixes ?? (policies[0]?.NoKeys ? [] : [""])).map((prefix) => prefix.replaceAll("{site}", site)) };
+  return { ...edge, subset: policies && (policies[0]?.NoKeys ? [] : policies[0]?.Prefixes ?? [""]).map((prefix) => prefix.replaceAll("{site}", site)) };
 }
