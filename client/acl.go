@@ -113,6 +113,8 @@ type Decision struct {
 	Permission
 	Allow bool
 	Why   string `json:",omitempty"`
+	// Partly is set if a prefix is denied as a whole, but some names under it are allowed.
+	Partly bool `json:",omitempty"`
 	// Site is the site at which the decision holds. It is set if the token uses {site}, and by AuthorizeAt.
 	Site string `json:",omitempty"`
 }
@@ -125,7 +127,7 @@ func (c *Client) BootstrapACL(ctx context.Context, secret string) (Token, Meta, 
 }
 
 // ACLMode returns the ACL mode that all nodes of the cluster enforce at least. It is "unknown" during an
-// upgrade from a version that recorded none.
+// upgrade from a version that recorded none. Any token may read it.
 func (c *Client) ACLMode(ctx context.Context) (command.ACLMode, Meta, error) {
 	v, meta, err := call[struct{ Mode command.ACLMode }](ctx, c, getRequest("/v1/acl/mode"))
 	return v.Mode, meta, err

@@ -341,6 +341,8 @@ type authorization struct {
 	Allow                     bool
 	// Why is the ACL rule that decided the result.
 	Why string `json:",omitempty"`
+	// Partly is set if a prefix is denied as a whole, but some names under it are allowed.
+	Partly bool `json:",omitempty"`
 	// Mirror is the ID of a mirror that blocks the write although the token allows it.
 	Mirror string `json:",omitempty"`
 	// Site is the site at which the result holds, if the token uses {site} or the request has named one.
@@ -376,9 +378,14 @@ func (s *Server) authorizeAll(x *exchange) error {
 	if err := x.decodeACLBody("Authorization request", &asked); err != nil {
 		return err
 	}
-	who := x.guard.identity()
+	who, callerRoot := x.guard.identity(), ""
 	if accessor := strings.ToLower(x.q.get(paramAccessor)); accessor != "" && accessor != who.Accessor {
-		err := cmp.Or(x.guard.need(acl.Read, acl.ACL, ""), s.notOnEdge("checking another token"))
+		var err error
+		if accessor == acl.Anonymous { // Any client could ask the same by omitting its token.
+			callerRoot = who.Root
+		} else {
+			err = cmp.Or(x.guard.need(acl.Read, acl.ACL, ""), s.notOnEdge("checking another token"))
+		}
 		if err == nil {
 			_, err = x.store.Read(x.r.Context(), command.ReadOptions{}, func(v command.View) (err error) {
 				who, err = s.tokens.ByAccessor(v, accessor)
@@ -416,7 +423,7 @@ func (s *Server) authorizeAll(x *exchange) error {
 		}
 		if r == acl.Key {
 			// Leading slashes are ignored, as in all other requests.
-			a.Segment = strings.TrimLeft(a.Segment, "/")
+			a.Segment = callerRoot + strings.TrimLeft(a.Segment, "/")
 		}
 		if root := who.Root; root != "" {
 			switch {
@@ -431,6 +438,8 @@ func (s *Server) authorizeAll(x *exchange) error {
 		d := who.Decide(access, r, a.Segment)
 		if prefix {
 			d = who.DecideTree(access, r, a.Segment)
+			_, uniform := who.Uniform(access, r, a.Segment)
+			a.Partly = !uniform
 		}
 		if a.Allow = d.Allowed; d.Rule != nil {
 			a.Why = d.Rule.String()

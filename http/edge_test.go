@@ -33,6 +33,7 @@ func TestEdge_RejectsRoutesThatItDoesNotDeclare(t *testing.T) {
 	for request, status := range map[string]int{
 		"GET /v1/acl/token/self": 200, "GET /v1/acl/token/" + other: 421,
 		"POST /v1/internal/acl/authorize": 200, "POST /v1/internal/acl/authorize?accessor=" + other: 421,
+		"GET /v1/acl/mode": 200, "POST /v1/internal/acl/authorize?accessor=00000000-0000-0000-0000-000000000002": 200,
 		"GET /v1/sites": 200, "GET /v1/edges": 200, "GET /v1/site-policies": 200, "GET /v1/site-labels": 200, "GET /metrics": 200, "GET /readyz": 200,
 		"PUT /v1/kv/a": 200, "PUT /v1/kv/a?journaled=vault": 421, "GET /v1/nothing": 404, "POST /v1/sites": 405,
 	} {

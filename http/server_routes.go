@@ -118,7 +118,7 @@ func routes() []route {
 		{method: get, path: "/v1/operator/autopilot/health", params: everywhere, handle: (*Server).getAutopilotHealth, rule: ruleOperatorRead, edge: true},
 		{method: get, path: "/v1/operator/autopilot/state", params: everywhere, handle: (*Server).getAutopilotState, rule: ruleOperatorRead},
 		{method: get, path: "/v1/operator/tls", params: current, handle: settingsHandler(readTLS), rule: ruleOperatorRead},
-		{method: get, path: aclModePath, params: current, handle: settingsHandler(getACLMode), rule: ruleACLRead},
+		{method: get, path: aclModePath, params: current, handle: settingsHandler(getACLMode), rule: ruleToken, edge: true},
 		{method: put, path: aclModePath, params: everywhere, handle: (*Server).putACLMode, rule: ruleACLWrite},
 		{method: put, path: "/v1/operator/tls", params: everywhere, handle: (*Server).putTLS, rule: ruleOperatorWrite},
 		{method: get, path: readmissionsPath, params: current, handle: settingsHandler(listReadmissions), rule: ruleOperatorRead},

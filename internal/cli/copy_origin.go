@@ -216,7 +216,7 @@ func checkImportOrigin(cmd *cobra.Command, c *client.Client, in *cliutil.Source,
 	}
 	source := exportOrigin(f)
 	if prefix != "" {
-		if err := checkDenyRules(cmd, c, "", prefix, keysOfFile(f, foreign.Names{})); err != nil {
+		if err := checkDenyRules(cmd, c, "", prefix, keysOfFile(f, foreign.Names{}), source.Mode.Enforces()); err != nil {
 			return err
 		}
 	}

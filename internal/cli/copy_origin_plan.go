@@ -72,6 +72,16 @@ func planOrigins(source planSource, cluster, prefix string, plan *keysync.Plan) 
 	return origins
 }
 
+// sourceKeys is a keyLister for the names that the written keys had at their origin.
+func (o *planOrigin) sourceKeys(context.Context) (keys []string, _ error) {
+	for _, change := range o.changes {
+		if change.Action != keysync.Delete {
+			keys = append(keys, o.Prefix+o.folder+strings.TrimPrefix(change.Key, o.target))
+		}
+	}
+	return keys, nil
+}
+
 // check guards the changes that disclose keys, or destroy a state that the files never held.
 func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) error {
 	if o.Revision == 0 || len(o.changes) == 0 {
@@ -79,6 +89,10 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) error {
 	}
 	if o.Cluster != o.cluster {
 		if err := o.checkExposure(cmd, c); err != nil {
+			return err
+		}
+	} else if !o.returns() && o.Mode.Enforces() {
+		if err := checkDenyRules(cmd, c, o.Prefix+o.folder, o.target, o.sourceKeys, true); err != nil {
 			return err
 		}
 	}

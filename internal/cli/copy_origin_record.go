@@ -101,15 +101,15 @@ func originRecorder(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, pat
 }
 
 // sourceMode returns the ACL mode of c's cluster. If that cannot be read, it falls back to known, and assumes
-// that ACLs are enforced if the command has a token. It never fails, because a site that is cut off must be able to export.
+// the strictest mode if the command has a token. It never fails, because a site that is cut off must be able to export.
 func sourceMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, known command.ACLMode) command.ACLMode {
 	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
 	defer cancel()
 	switch mode, _, err := c.ACLMode(ctx); {
-	case err == nil:
+	case err == nil && mode.Valid():
 		return mode
 	case errors.Is(err, command.ErrForbidden), conn.Authenticates():
-		return known.AtLeast(command.ACLAllow)
+		return command.ACLDeny
 	default:
 		return known
 	}

@@ -111,7 +111,7 @@ func TestKVExport_AssumesACLsIfTheModeIsUnreadable(t *testing.T) {
 		return true
 	})
 	t.Setenv(cliutil.StrictVariable, "1")
-	wantLine(t, "kv export a/ --token t", 0, `"acl_mode":"allow"`)
+	wantLine(t, "kv export a/ --token t", 0, `"acl_mode":"deny"`)
 }
 
 func TestKVImport_ReportsAnExportThatIsCutAtALineEnd(t *testing.T) {

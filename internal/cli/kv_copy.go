@@ -138,7 +138,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 			return err
 		}
 	}
-	if err := checkDenyRules(cmd, c, from, to, copiedKeys(c, from, o.Recurse)); err != nil {
+	if err := checkDenyRules(cmd, c, from, to, copiedKeys(c, from, o.Recurse), true); err != nil {
 		return err
 	}
 	progress := cliutil.NewProgress(cmd.ErrOrStderr())

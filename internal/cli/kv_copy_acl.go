@@ -28,10 +28,16 @@ func copiedKeys(c *client.Client, from string, recurse bool) keyLister {
 }
 
 // checkDenyRules requires --allow-wider if a policy, a role or a token is denied a key, but may read its copy.
-// It checks nothing if the command's token cannot read the policies.
-func checkDenyRules(cmd *cobra.Command, c *client.Client, from, to string, list keyLister) error {
+// That check needs a token that can read the policies. It also calls checkPublished if protected is set, which
+// means that the keys are stored in this cluster, or come from one with ACLs.
+func checkDenyRules(cmd *cobra.Command, c *client.Client, from, to string, list keyLister, protected bool) error {
 	if allSet(cmd, "allow-wider") {
 		return nil
+	}
+	if protected {
+		if err := checkPublished(cmd, c, from, to, list); err != nil {
+			return err
+		}
 	}
 	var hazard string
 	if err := readForGuard(cmd, "the deny rules of the ACL policies", func(ctx context.Context) (err error) {
@@ -43,6 +49,51 @@ func checkDenyRules(cmd *cobra.Command, c *client.Client, from, to string, list 
 	return cliutil.Guard(cmd, "allow-wider", hazard, "add a deny rule for the target first")
 }
 
+// checkPublished requires --allow-wider if reading a key needs a token, but reading its copy does not.
+func checkPublished(cmd *cobra.Command, c *client.Client, from, to string, list keyLister) error {
+	var hazard string
+	if err := readForGuard(cmd, "which keys can be read without a token", func(ctx context.Context) (err error) {
+		hazard, err = publishedKey(ctx, c, strings.TrimLeft(from, "/"), strings.TrimLeft(to, "/"), list)
+		return err
+	}, "allow-wider"); err != nil || hazard == "" {
+		return err
+	}
+	return cliutil.Guard(cmd, "allow-wider", hazard, "check the target")
+}
+
+// publishedKey describes the first key to which checkPublished objects, or returns "".
+func publishedKey(ctx context.Context, c *client.Client, from, to string, list keyLister) (string, error) {
+	read := func(resource, name string) client.Permission {
+		return client.Permission{Resource: resource, Access: "read", Segment: name}
+	}
+	trees, _, err := c.Authorize(ctx, client.Anonymous, read("key_prefix", from), read("key_prefix", to))
+	if err != nil || len(trees) != 2 || trees[0].Allow || !trees[1].Allow && !trees[1].Partly {
+		return "", err
+	}
+	keys, err := list(ctx)
+	if err != nil {
+		return "", err
+	}
+	const batchBytes = 32 << 10 // A node accepts this much even if every character is escaped.
+	for len(keys) > 0 {
+		var asked []client.Permission
+		for size := 0; size < batchBytes && len(keys) > 0; keys = keys[1:] {
+			asked = append(asked, read("key", keys[0]), read("key", to+strings.TrimPrefix(keys[0], from)))
+			size += 2*len(keys[0]) + len(to) + 16
+		}
+		decisions, _, err := c.Authorize(ctx, client.Anonymous, asked...)
+		if err != nil {
+			return "", err
+		}
+		for ; len(decisions) >= 2; decisions = decisions[2:] {
+			if source, target := decisions[0], decisions[1]; !source.Allow && target.Allow {
+				return fmt.Sprintf("%q is protected, but its copy %q can be read without a token", source.Segment, target.Segment), nil
+			}
+		}
+	}
+	return "", nil
+}
+
 // renamedTargets returns the targets at which a job gives other names to keys of this cluster, or of a file.
 func renamedTargets(spec *command.JobSpec) []command.Endpoint {
 	return slices.DeleteFunc(slices.Clone(spec.To), func(to command.Endpoint) bool {
@@ -51,7 +102,7 @@ func renamedTargets(spec *command.JobSpec) []command.Endpoint {
 }
 
 // checkJobDenyRules calls checkDenyRules for those keys of list that a job selects.
-func checkJobDenyRules(cmd *cobra.Command, c *client.Client, spec *command.JobSpec, list keyLister) error {
+func checkJobDenyRules(cmd *cobra.Command, c *client.Client, spec *command.JobSpec, list keyLister, protected bool) error {
 	scope, named := command.Scope{Prefix: spec.From.Prefix, Except: spec.Except}, slices.Sorted(slices.Values(spec.Keys))
 	selected := func(ctx context.Context) ([]string, error) {
 		keys, err := list(ctx)
@@ -61,7 +112,7 @@ func checkJobDenyRules(cmd *cobra.Command, c *client.Client, spec *command.JobSp
 		}), err
 	}
 	for _, to := range renamedTargets(spec) {
-		if err := checkDenyRules(cmd, c, scope.Prefix, to.Prefix, selected); err != nil {
+		if err := checkDenyRules(cmd, c, scope.Prefix, to.Prefix, selected, protected); err != nil {
 			return err
 		}
 	}
@@ -81,7 +132,7 @@ func (d *directTask) checkDenyRules() error {
 	if list == nil {
 		list = copiedKeys(c, spec.From.Prefix, true)
 	}
-	if err = checkJobDenyRules(d.report.cmd, c, &spec, list); cannotConnect(err) {
+	if err = checkJobDenyRules(d.report.cmd, c, &spec, list, d.fileKeys == nil || d.flags.file.Mode.Enforces()); cannotConnect(err) {
 		return nil // The task has connected with the TLS flags of its target, which c lacks.
 	}
 	return err

@@ -11,7 +11,7 @@ import (
 // serveInTurn responds to each request with the next of the bodies, and then drops the connection.
 func serveInTurn(t *testing.T, bodies ...string) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/v1/acl/policies" {
+		if strings.Contains(r.URL.Path, "/acl/") {
 			_, _ = io.WriteString(w, "[]")
 			return
 		}

@@ -87,7 +87,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if err := checkExcepts(cmd, c, &f.spec); err != nil {
 		return err
 	}
-	if err := checkJobDenyRules(cmd, c, &f.spec, copiedKeys(c, f.spec.From.Prefix, true)); err != nil {
+	if err := checkJobDenyRules(cmd, c, &f.spec, copiedKeys(c, f.spec.From.Prefix, true), true); err != nil {
 		return err
 	}
 	settled, err := checkJobExposure(cmd, c, &f.spec)
