@@ -40,6 +40,10 @@ snapshot file, a key export, or a Consul or etcd snapshot. Two nodes of the same
 cluster are read at the same revision. --token and --ca-file apply to each
 Holdfast side that has no token or CA of its own.
 
+A key that ends with its session differs from a permanent key. The command only
+warns of this if the permanent key belongs to a mirror, or if it runs in a script
+outside strict mode.
+
 ` + endpointHelp,
 		Example: `  holdfast compare here https://other:8501 --prefix app/ --b-token-file token
 
@@ -87,7 +91,19 @@ Holdfast side that has no token or CA of its own.
 			if a.endpoint.System != "" || b.endpoint.System != "" {
 				d.report.notice("note: TTLs are not compared, because the keys of Consul and etcd have none")
 			}
-			return d.run(cmd.Context())
+			var outlived []string
+			d.AcceptsOutlived = func(key string, mirrored bool) bool {
+				if !mirrored && cliutil.MustConfirm(cmd, false) {
+					return false
+				}
+				outlived = append(outlived, a.endpoint.Prefix+key)
+				return true // Scripts of earlier releases verify permanent copies of such keys.
+			}
+			err := d.run(cmd.Context())
+			if len(outlived) > 0 {
+				cliutil.Warner(cmd)("these keys count as equal, but end with their session on one side only: " + cliutil.Some(outlived, namesShown))
+			}
+			return err
 		},
 	}
 	f.addDirect(cmd)
@@ -95,6 +111,7 @@ Holdfast side that has no token or CA of its own.
 	b.flags.add(cmd, "b")
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to compare, for each side whose address has no prefix")
 	cmd.Flags().StringVar(&repair, "repair", "", "repair direction: a-to-b makes B match A, including deletions; b-to-a is the reverse")
+	cmd.Flags().BoolVar(&f.spec.AllowPermanent, allowPermanent, false, allowPermanentHelp)
 	cmd.Flags().BoolVar(&stale, "stale", false, "compare the nodes' local replicas, which works without a leader")
 	return cmd
 }

@@ -13,6 +13,8 @@ type equality struct {
 	// sessions is set if a copy must not be held by a session unless its source is. A send needs that.
 	// A comparison does not, because it does not say which side is the copy.
 	sessions bool
+	// acceptsOutlived, which a comparison sets, decides on a pair that differs only as pair.outlived describes.
+	acceptsOutlived func(pair) bool
 	// allowPermanent is as in command.JobSpec.
 	allowPermanent bool
 	// keepLocks is set for a send to a store at which Item.Held always means a lock, and never a lease or a TTL.
@@ -61,7 +63,12 @@ func (e equality) same(p pair) bool {
 	if p.from == nil || p.to == nil {
 		return p.from == p.to
 	}
-	return e.diff(p) == 0
+	return e.diff(p) == 0 && (e.acceptsOutlived == nil || !p.outlived() || e.acceptsOutlived(p))
+}
+
+// outlived reports whether one item ends with its session, and no session holds the other. Both must exist.
+func (p pair) outlived() bool {
+	return p.from.Held != p.to.Held && (p.from.Ephemeral || p.to.Ephemeral)
 }
 
 // onlyHeld reports whether the copy differs only in being held, which no write of a transfer corrects.
@@ -119,6 +126,8 @@ func (e equality) result(p pair, target int, outcome command.Outcome) command.Ke
 		r.Detail = "flags differ"
 	case differing&command.AttrTTL != 0:
 		r.Detail = "TTLs differ"
+	case differing == 0 && e.acceptsOutlived != nil:
+		r.Detail = "ends with its session on one side only"
 	default:
 		r.Detail = "the target has the value, but it is locked or expires there"
 	}

@@ -415,6 +415,7 @@ func (m *Mirror) resync(ctx context.Context) error {
 
 func (m *Mirror) compare(ctx context.Context, switched bool) error {
 	t := Task{From: m.from, To: []Store{m.to}, Counter: m.Counter, Known: m.Known, switched: switched}
+	t.Spec.AllowPermanent = true
 	return t.Compare(ctx, SnapshotOptions{})
 }
 

@@ -18,6 +18,9 @@ type Task struct {
 	To      []Store
 	Counter *Counter
 	Known   Identities
+	// AcceptsOutlived decides whether a comparison counts a key as equal that ends with its session on one side only.
+	// If it is nil, that requires the other side to be mirrored, because a mirror also copies the delete.
+	AcceptsOutlived func(key string, mirrored bool) bool
 
 	switched bool // a comparison accepts that the target lacks the keys that end with their session
 }
@@ -105,6 +108,19 @@ func (t *Task) compareOnce(ctx context.Context, look SnapshotOptions, from *Snap
 	defer to.Close()
 	t.Counter.resetComparison()
 	rules := equalityOf(&fromInfo, &toInfo[0])
+	if !t.Spec.AllowPermanent {
+		rules.acceptsOutlived = func(p pair) bool {
+			permanent := &toInfo[0]
+			if p.to.Held {
+				permanent = &fromInfo
+			}
+			mirrored := slices.ContainsFunc(permanent.Mirrors, func(m Owned) bool { return m.Contains(permanent.Scope.Prefix + p.key()) })
+			if t.AcceptsOutlived == nil {
+				return mirrored
+			}
+			return t.AcceptsOutlived(p.key(), mirrored)
+		}
+	}
 	d := differ{from: from, to: to, equality: rules, tally: t.Counter, found: func(pairs []pair) error {
 		for _, p := range pairs {
 			if !t.switched || p.to != nil || !p.from.Ephemeral {
