@@ -194,7 +194,7 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 				})
 			}
 			if err == nil {
-				wrote(origin{Keys: len(records)})
+				wrote(renderedOrigin(format, records, prefix))
 			}
 			return err
 		},
@@ -208,6 +208,18 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 			return []fileChange{{output, output}}
 		},
 	}
+}
+
+// renderedOrigin describes a rendered file. A .env file omits the keys whose variables have other names,
+// because loading it does not bring those keys back.
+func renderedOrigin(format document.Format, records []command.Record, prefix string) origin {
+	o := origin{Keys: len(records)}
+	for _, r := range records {
+		if name := r.Key[len(prefix):]; format == document.Env && document.VariableName(name) != name {
+			o.omit(name)
+		}
+	}
+	return o
 }
 
 // hasMode reports whether the file at path has the given permissions.

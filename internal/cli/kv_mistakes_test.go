@@ -107,7 +107,7 @@ func TestOutput_KeepsFilesThatCannotBeRecreated(t *testing.T) {
 		}
 	}
 	for own, line := range writers {
-		for _, file := range []string{"snap", "export", "age.key", "tls.key", "state.db"} {
+		for _, file := range []string{"snap", "age.key", "tls.key", "state.db"} {
 			if file != own {
 				keeps(line, file, "name another file")
 			}

@@ -97,6 +97,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	anonymous := !f.conn.Authenticates()
 	var previous []command.Record
 	record := originRecorder(cmd, f.conn, c, cmp.Or(target.path, "-"))
+	warnedOfLoss := false
 	held := 0 // the number of keys in the files, once a watch has written them or found the prefix empty
 	update := func(records []command.Record, meta client.Meta) error {
 		first := !started
@@ -138,6 +139,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 			err = target.write(records, meta, func(o origin) {
 				o.Cluster, o.Prefix, o.Revision, o.Partial = meta.ClusterID(), prefix, meta.Index, o.Partial || partial
 				record(o)
+				warnedOfLoss = warnedOfLoss || warnOfDroppedAttributes(cmd, o, records)
 				recordOutput(target.path, meta)
 			})
 		}
@@ -191,6 +193,20 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		return nil
 	}
 	return err
+}
+
+// warnOfDroppedAttributes names the written keys that have a TTL or flags, and reports whether there are any.
+func warnOfDroppedAttributes(cmd *cobra.Command, o origin, records []command.Record) bool {
+	var keys []string
+	for _, r := range records {
+		if (r.TTL != 0 || isClientFlags(r.Flags)) && (!o.Directory || !o.omits(strings.TrimPrefix(r.Key, o.Prefix))) {
+			keys = append(keys, r.Key)
+		}
+	}
+	if len(keys) > 0 {
+		cliutil.Warner(cmd)("the output lacks the TTLs or flags of " + cliutil.Some(keys, namesShown) + "; holdfast kv export keeps them")
+	}
+	return len(keys) > 0
 }
 
 // checkShrinkage objects if a watch would drop most of its keys at once, as when an emptied prefix starts to fill again.

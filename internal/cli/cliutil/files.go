@@ -178,7 +178,7 @@ func ReplaceFile(path string, o atomicfile.Options, write func(io.Writer) error)
 	err = atomicfile.Replace(atomicfile.Host, target, o, func(w io.Writer) error {
 		var head signature
 		if writeErr = Buffered(io.MultiWriter(w, &head), write); writeErr == nil {
-			writeErr = checkOverwrite(path, head)
+			writeErr = checkOverwrite(path, head, o.Warn)
 		}
 		return writeErr
 	})

@@ -1,17 +1,24 @@
 package cliutil
 
 import (
+	"os"
+
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // checkOverwrite returns an error if an output that starts with head must not replace the file at path.
-func checkOverwrite(path string, head []byte) error {
+func checkOverwrite(path string, head []byte, warn func(string)) error {
 	if _, exists := statOutput(path); !exists {
 		return nil
 	}
 	if kind := recognizeFile(path); kind != nil && (kind.accepts == nil || !kind.accepts(head)) {
+		if kind.scratch && warn != nil && !Strict() && !term.IsTerminal(int(os.Stdin.Fd())) {
+			warn("the previous " + path + " looks like " + kind.name + ", and is replaced with another kind of data")
+			return nil
+		}
 		return problem.New("name another file, or delete this one first", "%s was not replaced, because it looks like %s", path, kind.name)
 	}
 	return nil

@@ -25,6 +25,8 @@ type protectedFile struct {
 	token bool
 	// irreplaceable is true if the file is still needed after a newer one of its kind exists.
 	irreplaceable bool
+	// scratch is true if scripts may reuse such a file for another output, so they are only warned outside strict mode.
+	scratch bool
 }
 
 const uuidPattern = `[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`
@@ -54,7 +56,7 @@ var protectedFiles = []protectedFile{
 	{name: "an encrypted file", matches: IsEncrypted},
 	{name: "a set-aside file", matches: regexp.MustCompile(`^\{"revision":\d+,"at":`).Match, irreplaceable: true},
 	{name: journalFile.name, matches: regexp.MustCompile(`^\{\s*"Format": \d+,\s*"Cluster": ".*",\s*"Writer":`).Match, irreplaceable: true},
-	{name: "a key export", matches: regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match, accepts: regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match},
+	{name: "a key export", scratch: true, matches: regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match, accepts: regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match},
 }
 
 // recognize returns the kind of a file that starts with head, or nil.

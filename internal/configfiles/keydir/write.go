@@ -309,8 +309,12 @@ func (p *pass) makeDir(dir string) (exists bool, err error) {
 		return info != nil, nil
 	}
 	p.changed[path.Dir(dir)] = true
-	if err = p.root.Mkdir(dir, dirMode(p.Mode)); err == nil {
-		err = p.root.Chmod(dir, dirMode(p.Mode)) // regardless of the umask, as for files
+	if err := p.root.Mkdir(dir, dirMode(p.Mode)); err != nil {
+		return false, err
+	}
+	parent, err := p.root.Stat(path.Dir(dir))
+	if err == nil {
+		err = p.root.Chmod(dir, dirMode(p.Mode)|parent.Mode()&fs.ModeSetgid) // regardless of the umask, as for files
 	}
 	return err == nil, err
 }

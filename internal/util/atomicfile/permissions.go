@@ -14,7 +14,7 @@ var ErrOwnership = errors.New("this user cannot give a new file the same owner a
 
 // inherit gives f the permissions of the file at path, which old describes.
 func inherit(f *os.File, path string, old fs.FileInfo, o Options) error {
-	mode := cmp.Or(o.Mode, old.Mode().Perm())
+	mode := cmp.Or(o.Mode, old.Mode()&(fs.ModePerm|fs.ModeSetgid))
 	if o.Privacy == Secret && mode&0o007 != 0 {
 		mode &= 0o700
 	}
