@@ -43,6 +43,11 @@ func rescueNewest(t *tree, spare *spare) (*rescued, error) {
 	for _, commit := range commits {
 		t.pageSize = uint64(commit.PageSize)
 		res, err := rescue(t, commit, spare, slices.Contains(unlisted, commit))
+		if listed == 1 && errors.Is(err, errInconsistent) && res.meta.commit == 0 && len(res.remains.gaps) == 0 && !slices.Contains(unlisted, commit) {
+			if first := rescueFirst(t); first != nil {
+				return first, nil
+			}
+		}
 		switch {
 		case err != nil && !errors.Is(err, errInconsistent):
 			return nil, err
@@ -57,6 +62,18 @@ func rescueNewest(t *tree, spare *spare) (*rescued, error) {
 		}
 	}
 	return cmp.Or(unconfirmed, nothing), nil
+}
+
+// rescueFirst is for a new file whose remaining header is from a step of its construction, and therefore
+// leads to no meta record. It returns the commit that has completed the file, or nil.
+func rescueFirst(t *tree) *rescued {
+	for _, root := range t.findRoots() {
+		if res, err := rescue(t, root, nil, false); err == nil && res.confirmed {
+			res.commit.Pages = uint64(len(t.data)) / t.pageSize
+			return res
+		}
+	}
+	return nil
 }
 
 // findCommits returns the valid meta pages of a file whose page size is unknown.

@@ -455,3 +455,34 @@ func readFile(t *testing.T, path string) []byte {
 	must(t, err)
 	return data
 }
+
+func TestView_ListsTheReadableLocksOfACorruptReplica(t *testing.T) {
+	r := openHolding(t, t.TempDir(), "")
+	u := next(r, "a", "locked", "b", "to be corrupted", "c", "locked", "d", "locked")
+	for i := range u.Changes {
+		u.Changes[i].Record.Session = "session"
+	}
+	must(t, r.Apply(u))
+	must(t, r.Apply(next(r, "d", "released")))
+	corruptText(t, r.Path(), "to be corrupted")
+	for _, r := range []*Replica{r, open(t, crashed(t, r))} {
+		var keys string
+		wantError(t, view(t, r).Locks("", func(key, _ string) bool { keys += key; return true }), command.ErrDamaged)
+		if keys != "ac" {
+			t.Errorf("got the locks %q, want a and c", keys)
+		}
+	}
+}
+
+func TestOpen_SurvivesATornHeaderOfANewFileWithoutASpare(t *testing.T) {
+	for page := range 2 {
+		r := openHolding(t, t.TempDir(), "a", "b")
+		must(t, r.Apply(next(r, "a", "value")))
+		must(t, r.Apply(Update{Head: r.State().Head, Catalog: subsetDiff("a")}))
+		must(t, r.Adopt(r.State().Head, command.Subset{"a"}))
+		data, dir := readFile(t, r.Path()), t.TempDir()
+		clear(data[page*os.Getpagesize():][:os.Getpagesize()])
+		storetest.Write(t, filepath.Join(dir, replicaName), data)
+		wantContents(t, open(t, dir), contents(t, r))
+	}
+}

@@ -2,7 +2,9 @@ package subset
 
 import (
 	"cmp"
+	"errors"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -214,16 +216,28 @@ func (v *View) prefixRevision(prefix string, rev uint64) (uint64, error) {
 }
 
 // Locks calls fn for each locked key under prefix, in the order of the sessions that hold them,
-// until fn returns false. The sessions may belong to other sites.
+// until fn returns false. The sessions may belong to other sites. If some keys are corrupt, Locks lists
+// the locks that it can read, and then returns command.ErrDamaged.
 func (v *View) Locks(prefix string, fn func(key, session string) bool) error {
 	type lock struct{ key, session string }
 	var locks []lock
-	if err := v.peekRecords(prefix, func(r *command.Record) {
+	add := func(r *command.Record) {
 		if r.Session != "" {
 			locks = append(locks, lock{r.Key, r.Session})
 		}
-	}); err != nil {
-		return err
+	}
+	err := v.peekRecords(prefix, add)
+	if errors.Is(err, command.ErrDamaged) {
+		locks = nil
+		last := ""
+		salvage(v.s.reader.tree, v.s.meta.totals.records, func(c command.Change) bool {
+			if key := c.Record.Key; key != last && c.Record.Session != "" && strings.HasPrefix(key, prefix) {
+				current, _ := v.Get(key) // empty if the key is not served, or a newer version is lost
+				add(&current)
+			}
+			last = c.Record.Key
+			return true
+		})
 	}
 	slices.SortStableFunc(locks, func(a, b lock) int { return cmp.Compare(a.session, b.session) })
 	for _, l := range locks {
@@ -231,5 +245,5 @@ func (v *View) Locks(prefix string, fn func(key, session string) bool) error {
 			break
 		}
 	}
-	return nil
+	return err
 }
