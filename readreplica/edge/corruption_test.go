@@ -109,6 +109,17 @@ func TestEdge_RepairsACorruptKeyFromASiblingWhileCutOff(t *testing.T) {
 		edges[1].corrupt("to be corrupted")
 		launch(edges...)
 		w.awaitValue(settleTime, "k", "to be corrupted", edges...)
+
+		w.heal()
+		stop(edges[1])
+		edges[1].corrupt("to be corrupted")
+		w.leader().put("later", "value") // the sibling no longer knows the lineage of the edge's revision
+		w.awaitValue(time.Minute, "later", "value", edges[0])
+		launch(edges[1])
+		w.awaitValue(settleTime, "k", "to be corrupted", edges...)
+		if kept, _ := filepath.Glob(filepath.Join(edges[1].cfg.DataDir, "set-aside-*")); len(kept) > 0 {
+			w.Errorf("the edge has kept %q without a rollback", kept)
+		}
 	})
 }
 

@@ -71,20 +71,20 @@ func TestEdge_WithFullDiskHandsOverAndDownloadsOnce(t *testing.T) {
 func TestEdge_SynchronizesOnceItsFullDiskHasRoom(t *testing.T) {
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
-		n1.put("key", "to be corrupted")
+		n1.put("lost/key", "to be corrupted")
 		e := w.addEdges("shop-1", 1)[0]
 		fill, free := onSmallDisk(e)
 		w.start(e)
 		stop(e)
-		e.corrupt("to be corrupted")
+		e.corrupt("lost/key") // a value could be repaired in place
 		fill()
 		launch(e)
 		w.within(time.Minute, "the repair lacks room", func() bool {
-			_, _, _ = e.kv().Get(w.ctx, "key") // this finds the corruption
+			_, _, _ = e.kv().Get(w.ctx, "lost/key") // this finds the corruption
 			return strings.Contains(n1.reports()[e.name].Problem, "for a synchronization")
 		})
 		free()
-		w.awaitValue(settleTime, "key", "to be corrupted", e)
+		w.awaitValue(settleTime, "lost/key", "to be corrupted", e)
 	})
 }
 
@@ -185,6 +185,9 @@ func TestEdge_AppliesRevocationsThatItCannotStore(t *testing.T) {
 					}
 				}
 				expectRevoked()
+				if problem := n1.reports()[e.name].Problem; strings.Contains(problem, "withdrawn prefix") != (fault == "read-only") {
+					w.Errorf("the edge reports %q", problem)
+				}
 				w.cutOff("shop")
 				if fault == "full" {
 					stop(e)

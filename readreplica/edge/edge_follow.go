@@ -118,6 +118,8 @@ type follower struct {
 	unwritable bool
 	// expendable is set while a full disk ends the synchronization, so that its working copy can be removed.
 	expendable bool
+	// patching is set while corrupt records are fetched. No file can take updates meanwhile.
+	patching bool
 	// reported is the last report that was sent, and pathless the time since which the upstream has had
 	// no path to a member.
 	reported []byte
@@ -405,7 +407,8 @@ func (f *follower) store(ctx context.Context, head subset.Head, changes []comman
 // persist calls write until it succeeds or the link is done. Retrying here keeps the data in memory,
 // whereas a new link would download it again. Meanwhile the edge reports its problem, keeps its catalog
 // up to date, and offers its siblings no path, so that another takes over. It then has to begin again,
-// so persist returns errRestart if write has succeeded only after a failure.
+// so persist returns errRestart if write has succeeded only after a failure. It also does so if the site's
+// subset changes, because the write may no longer be needed.
 func (f *follower) persist(ctx context.Context, write func() error) error {
 	err := write()
 	switch {
@@ -416,6 +419,7 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 	case f.expendable && disk.Full(err):
 		return err
 	}
+	wanted := f.cfg.Replica.State().Wanted()
 	f.unwritable = true
 	defer func() { f.unwritable = false }()
 	for backoff := (retry.Backoff{Min: 250 * time.Millisecond, Max: remoteWait}); isDiskFault(err); err = write() {
@@ -427,6 +431,10 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 		}
 		if err := f.refreshCatalog(ctx); err != nil {
 			return err
+		}
+		if !slices.Equal(wanted, f.cfg.Replica.State().Wanted()) {
+			f.dropUnfinished()
+			return errRestart
 		}
 		if !backoff.Wait(ctx) {
 			return err

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -18,6 +19,7 @@ const (
 	// minSpaceGain is the number of bytes, beyond an eighth, by which free space must grow to end the pause.
 	minSpaceGain = 256 << 10
 
+	noRoomToErase    = "too little disk space to erase withdrawn keys; this edge no longer serves them, and erases them when it has more space"
 	noRoomForHistory = "too little disk space for older history; this edge follows its keys, and fetches the history when it has more space"
 )
 
@@ -70,9 +72,7 @@ func (w *roomWait) reset() { w.last.Store(nil) }
 // data that did not fit.
 func (f *follower) abandon(wait *roomWait, what string, cause error) error {
 	f.cfg.Replica.DiscardWork()
-	// An update may have been dropped, so the feed must continue at the replica's own position.
-	f.unfinished.changes, f.unfinished.parts = nil, nil
-	f.unfinished.page, f.unfinished.pageAt = nil, resumePoint{}
+	f.dropUnfinished()
 	err := fmt.Errorf("too little disk space for %s; free some space, or narrow the site policy: %w", what, cause)
 	wait.begin(f.cfg.Replica, err)
 	f.log.Error("removed a download that does not fit on the disk", "error", err)
@@ -80,6 +80,28 @@ func (f *follower) abandon(wait *roomWait, what string, cause error) error {
 		return err
 	}
 	return errRestart
+}
+
+// dropUnfinished makes the feed continue at the replica's own position, after an update may have been dropped.
+func (f *follower) dropUnfinished() {
+	f.unfinished.changes, f.unfinished.parts = nil, nil
+	f.unfinished.page, f.unfinished.pageAt = nil, resumePoint{}
+}
+
+// patch tries to repair corrupt records without a copy of the replica, and reports whether it has.
+func (f *follower) patch(ctx context.Context, head subset.Head) bool {
+	f.patching = true
+	err := f.cfg.Replica.Patch(head, func(sel command.Versions) ([]command.Change, error) {
+		p, err := f.nextPage(ctx, []command.Versions{sel}, false)
+		return p.changes, err
+	})
+	if f.patching = false; err != nil {
+		f.log.Warn("cannot repair the replica in place", "error", err)
+		return false
+	}
+	f.counts.repairs.Add(1)
+	f.log.Info("repaired the corrupt records in place", "from", f.from.link.Peer.Name)
+	return true
 }
 
 // hasRoomForHistory reports whether the next page of history leaves room for a synchronization. It is

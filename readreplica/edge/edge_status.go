@@ -94,17 +94,26 @@ func (e *Edge) LastContact() (since time.Duration, ok bool) {
 // rolledBackReason describes an edge while Edge.rolledBack is set.
 const rolledBackReason = "this edge serves changes that the cluster lost in a rollback or a site promotion, until it has synchronized"
 
+// forgetfulReason describes an edge whose disk does not even take revocations.
+const forgetfulReason = "this edge cannot record revocations, so after a restart it may serve a withdrawn prefix and " + command.MayAcceptDeletedToken
+
 // problem returns the most serious fault of this edge itself, or "".
 func (e *Edge) problem() string {
 	text := e.status.writeProblem()
 	if err := e.cfg.Replica.Damaged(); err != nil {
 		text = cmp.Or(text, err.Error())
 	}
+	if text != "" && e.cfg.Replica.MayForgetRevocations() {
+		text = forgetfulReason + "; " + text // an upstream shortens a long report
+	}
 	if e.rolledBack.Load() {
 		text = cmp.Or(text, rolledBackReason)
 	}
 	if err := e.roomForPrefixes.problem(); err != nil {
 		text = cmp.Or(text, err.Error())
+	}
+	if e.cfg.Replica.HasWithdrawnKeys() {
+		text = cmp.Or(text, noRoomToErase)
 	}
 	if text == "" && e.cfg.Problem != nil {
 		text = e.cfg.Problem()
@@ -131,7 +140,7 @@ func (e *Edge) degraded() string {
 		reasons = append(reasons, damage.Error())
 	}
 	if len(reasons) > 0 && e.cfg.Replica.MayForgetRevocations() {
-		reasons = append(reasons, "this edge cannot record revocations, so after a restart it may accept a deleted token until it has a link")
+		reasons = append(reasons, forgetfulReason)
 	}
 	return strings.Join(reasons, "; ")
 }

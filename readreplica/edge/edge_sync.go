@@ -72,6 +72,9 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 			return f.commit(ctx, old, target, func() error { return replica.Adopt(target, keys) })
 		}
 		if target.Revision == old.Head.Revision {
+			if compacted && replica.LacksRoomForSync() {
+				return errRestart // the next comparison may show that no copy is needed
+			}
 			rewrites = !compacted // the difference is wrong data
 		} else {
 			rewrites = target.Oldest <= old.Head.Revision+1 // clients could continue from an unverified revision
@@ -85,7 +88,10 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	repairs := p.Lost || target.Revision == old.Head.Revision
 	s.newest = f.from.interleaves() && (unfilled || !repairs)
 	s.advancesReplica = !p.Lost && target.Revision == old.Head.Revision && target.Lineage != command.Lineage{}
-	s.shared = s.advancesReplica && !lost
+	s.shared = !lost && (s.advancesReplica || target.Revision == old.Head.Revision && f.knowsOutages())
+	if s.shared && !rewrites && replica.Damaged() != nil && replica.LacksRoomForSync() && f.patch(ctx, target) {
+		return errRestart
+	}
 	begin := func() (*subset.Sync, error) {
 		if err := f.roomForSync.check(replica); err != nil && !f.once {
 			return nil, err
@@ -103,6 +109,12 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	f.doubt.Store(false)
 	f.status.verified()
 	return nil
+}
+
+// knowsOutages reports whether the upstream recognizes a lost history even without lineages.
+func (f *follower) knowsOutages() bool {
+	members := f.cfg.Replica.State().Cluster().Members
+	return f.from.interleaves() && len(members) > 0 && !slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets })
 }
 
 // extend fetches the prefixes that the upstream offers and the replica lacks. The edge keeps following

@@ -285,7 +285,7 @@ func (f *follower) callWhileFollowing(ctx context.Context, method uint8, req []b
 // followUntil keeps up with the upstream until done is closed. If the upstream cannot send updates
 // during a synchronization, it only keeps the upstream informed.
 func (f *follower) followUntil(ctx context.Context, done <-chan struct{}) (err error) {
-	if !f.from.interleaves() {
+	if !f.from.interleaves() || f.patching {
 		<-done
 		return f.sendReport(ctx)
 	}

@@ -147,3 +147,90 @@ func TestEdge_GivesUpADownloadThatDoesNotFit(t *testing.T) {
 		})
 	}
 }
+
+// startCramped starts an edge whose disk has room for updates, but not for a second copy of its replica.
+func (w *world) startCramped() (n1, e *host, free func()) {
+	n1 = w.startHome(1)
+	n1.limit("shop", "config/", "secret/")
+	n1.put("secret/key", "to be withdrawn")
+	n1.put("config/key", "to be corrupted")
+	for i := range 30 {
+		n1.put(fmt.Sprint("config/large/", i), w.noise(100<<10))
+	}
+	e = w.addEdges("shop", 1)[0]
+	dir := onDisk(e, "16m")
+	w.start(e)
+	w.within(time.Minute, "the edge has its history", func() bool { return e.status().HistoryFrom == 0 })
+	space, err := disk.Free(dir)
+	w.must(err)
+	filler := filepath.Join(dir, "filler")
+	w.must(os.WriteFile(filler, make([]byte, space-2<<20), 0o600))
+	return n1, e, func() { w.must(os.Remove(filler)) }
+}
+
+func TestEdge_FollowsWithoutRoomToEraseWithdrawnKeys(t *testing.T) {
+	for _, undo := range []bool{false, true} {
+		simulate(t, func(w *world) {
+			n1, e, free := w.startCramped()
+			n1.limit("shop", "config/")
+			for _, value := range []string{"before a restart", "after it"} {
+				n1.put("config/key", value)
+				w.awaitValue(settleTime, "config/key", value, e)
+				w.within(settleTime, "the edge reports the keys", func() bool { return strings.Contains(n1.reports()[e.name].Problem, "erase") })
+				stop(e)
+				launch(e)
+			}
+			if n1.put("secret/key", "changed"); undo {
+				n1.limit("shop", "config/", "secret/")
+			}
+			n1.put("config/key", "last")
+			w.awaitValue(settleTime, "config/key", "last", e)
+			if _, _, err := e.kv().Get(w.ctx, "secret/key"); err == nil {
+				w.Error("the edge serves a key that it has not followed")
+			}
+			if free(); undo {
+				w.awaitValue(time.Minute, "secret/key", "changed", e)
+			}
+			w.within(time.Minute, "the report ends", func() bool { return n1.reports()[e.name].Problem == "" })
+			if b, err := os.ReadFile(filepath.Join(e.cfg.DataDir, "replica.db")); err != nil || !undo && strings.Contains(string(b), "to be withdrawn") {
+				w.Errorf("the withdrawn key has not been erased: %v", err)
+			}
+		})
+	}
+}
+
+func TestEdge_RepairsARecordWithoutRoomForACopy(t *testing.T) {
+	for _, running := range []bool{false, true} {
+		simulate(t, func(w *world) {
+			n1, e, _ := w.startCramped()
+			if !running {
+				stop(e)
+			}
+			e.corrupt("to be corrupted")
+			if n1.put("config/price", "new"); !running {
+				launch(e)
+			}
+			w.awaitValue(settleTime, "config/key", "to be corrupted", e)
+			n1.put("config/price", "newer")
+			w.awaitEqual(settleTime, "config/", n1, e)
+			w.cutOff("shop")
+			stop(e)
+			launch(e)
+			if w.awaitValue(settleTime, "config/price", "newer", e); len(e.status().Damaged) > 0 {
+				w.Error("the file is still corrupt")
+			}
+		})
+	}
+}
+
+func TestEdge_RepairsItselfOnceANarrowerPolicyFits(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1, e, _ := w.startCramped()
+		stop(e)
+		e.corrupt("config/key")
+		launch(e)
+		w.within(time.Minute, "the repair lacks room", func() bool { return strings.Contains(n1.reports()[e.name].Problem, command.EdgeCannotWrite) })
+		n1.limit("shop", "config/key")
+		w.awaitValue(settleTime, "config/key", "to be corrupted", e)
+	})
+}

@@ -16,7 +16,8 @@ const format = 1
 // expiryFormat is the format of a file that has had a key with a TTL.
 const expiryFormat = 2
 
-// backfillFormat is the format of a file while it lacks some history. It has expiryFormat afterwards.
+// backfillFormat is the format of a file while it lacks some history or has withdrawn keys. It has
+// expiryFormat afterwards.
 const backfillFormat = 3
 
 // meta describes one commit of the replica's file.
@@ -32,7 +33,12 @@ type meta struct {
 	// compacted is the position in the index at which compaction continues.
 	compacted command.Position
 	unfilled  unfilled
+	// unerased is set if the file may have keys that are no longer held. Only a rewrite clears it.
+	unerased bool
 }
+
+// unerasedMark follows the held prefixes in the meta record if unerased is set. No subset has such a prefix.
+const unerasedMark = "\x00\x00"
 
 func (m *meta) numbers() []*uint64 {
 	return []*uint64{&m.commit, &m.generation, &m.keys, &m.totals.records, &m.totals.versions, &m.totals.sum}
@@ -47,6 +53,9 @@ func (w *writer) putMeta(m *meta) {
 			w.putFormat(expiryFormat)
 		}
 	}
+	if m.unerased {
+		w.putFormat(backfillFormat)
+	}
 	m.commit, m.totals = rand.Uint64(), w.totals
 	w.put([]byte{tableMeta}, m.encode())
 }
@@ -59,6 +68,9 @@ func (m *meta) encode() (b []byte) {
 	for _, prefix := range m.held {
 		b = bytesutil.AppendText(b, prefix)
 	}
+	if m.unerased {
+		b = bytesutil.AppendText(b, unerasedMark)
+	}
 	return m.unfilled.append(b)
 }
 
@@ -68,9 +80,12 @@ func (m *meta) decode(f *bytesutil.Fields) {
 	}
 	m.head, m.certified, m.compacted = DecodeHead(f), f.Varint(), DecodePosition(f)
 	for len(f.Left) > 0 {
-		if prefix := string(f.Bytes()); prefix == unfilledMark {
+		switch prefix := string(f.Bytes()); prefix {
+		case unfilledMark:
 			m.unfilled = decodeUnfilled(f)
-		} else {
+		case unerasedMark:
+			m.unerased = true
+		default:
 			m.held = append(m.held, prefix)
 		}
 	}

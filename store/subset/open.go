@@ -94,8 +94,8 @@ func (r *Replica) loadOrCreate() (*snapshot, error) {
 	return s, err
 }
 
-// load opens and verifies the existing file.
-func (r *Replica) load() (*snapshot, error) {
+// openExisting checks the pages of the existing file, and opens it for writing.
+func (r *Replica) openExisting() (*file, error) {
 	path := r.path(replicaName)
 	// The last process may have stopped before it had synced its last commit or rename.
 	if err := syncWritable(path); err != nil {
@@ -111,7 +111,12 @@ func (r *Replica) load() (*snapshot, error) {
 		}
 		return nil, command.ErrDamaged.With("%s: %v", replicaName, err)
 	}
-	f, err := openDurable(path, hclog.NewNullLogger()) // the caller logs corruption
+	return openDurable(path, hclog.NewNullLogger()) // the caller logs corruption
+}
+
+// load opens and verifies the existing file.
+func (r *Replica) load() (*snapshot, error) {
+	f, err := r.openExisting()
 	if err != nil {
 		return nil, err
 	}

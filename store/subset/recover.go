@@ -112,8 +112,8 @@ func (r *Replica) setInMemory(head Head, d CatalogDiff) {
 
 // Check looks for a disk that is full or read-only, and recovers from faults as far as that needs no
 // upstream. It confines corruption that a read has found to the records that are lost, and once the
-// disk allows it, opens the file for writing and stores a catalog that is only in memory. Check should
-// be called every few seconds. It is cheap unless it has something to recover from.
+// disk allows it, opens the file for writing, stores a catalog that is only in memory, and erases withdrawn
+// keys. Check should be called every few seconds. It is cheap unless it has something to recover from.
 func (r *Replica) Check() {
 	r.writing.Lock()
 	defer r.writing.Unlock()
@@ -134,7 +134,7 @@ func (r *Replica) Check() {
 	if r.forgetful.Load() {
 		r.saveUnstored()
 	}
-	r.setDiskError(cmp.Or(err, checkDisk(r.dir)))
+	r.setDiskError(cmp.Or(err, r.eraseWithdrawn(), checkDisk(r.dir)))
 }
 
 // confine replaces a snapshot whose file has become corrupt with one of its remains. If it cannot

@@ -31,8 +31,9 @@ type Replica struct {
 	stored *storedCatalog
 	// unconfined is the reader whose corruption Check has failed to confine.
 	unconfined *reader
-	// noRoom describes the last copy for a synchronization, if it did not fit.
-	noRoom spaceFailure
+	// noRoom describes the last copy for a synchronization, if it did not fit, and noRoomToErase the last
+	// one without the withdrawn keys.
+	noRoom, noRoomToErase spaceFailure
 
 	// publishing is held while current is replaced and while the head file is written, so that the
 	// file never pairs a freshness proof with an older head.

@@ -34,7 +34,7 @@ func (r *Replica) rewriteFrom(m meta, catalog *Catalog, origins ...origin) (*sna
 		}
 	}
 	m.keys, m.totals, m.compacted = 0, totals{}, command.Position{Revision: m.head.Oldest}
-	m.certified = r.certified.Load()
+	m.certified, m.unerased = r.certified.Load(), false
 	defer os.Remove(r.path(newName)) // exists only after an error
 	if err := r.build(origins, &m, catalog); err != nil {
 		return nil, err

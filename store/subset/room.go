@@ -1,8 +1,10 @@
 package subset
 
 import (
+	"slices"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -11,9 +13,10 @@ const noRoomPause = 10 * time.Minute
 
 // spaceFailure records a copy of the replica that did not fit on the disk.
 type spaceFailure struct {
-	err   error
-	free  uint64 // free bytes after the copy was removed
-	until time.Time
+	err    error
+	free   uint64 // free bytes after the copy was removed
+	until  time.Time
+	wanted command.Subset
 }
 
 // LacksRoomForSync reports whether the disk may be too small for a synchronization, which writes a
@@ -42,19 +45,42 @@ func (r *Replica) DiscardWork() {
 }
 
 // ifRoom wraps a write that copies the replica. After a copy that did not fit, it returns the same error
-// until the disk has more space, because every attempt fills the disk and wears it out.
-func (r *Replica) ifRoom(write func(*snapshot) error) func(*snapshot) error {
+// until the disk has more space or the subset changes, because every attempt fills the disk and wears it out.
+func (r *Replica) ifRoom(last *spaceFailure, write func(*snapshot) error) func(*snapshot) error {
 	return func(s *snapshot) error {
-		if last := r.noRoom; time.Now().Before(last.until) && r.LacksRoomForSync() {
+		if time.Now().Before(last.until) && slices.Equal(last.wanted, s.Wanted()) && r.LacksRoomForSync() {
 			if free, _ := disk.Free(r.dir); free <= last.free+growthStep {
 				return last.err
 			}
 		}
 		err := write(s)
-		if r.noRoom = (spaceFailure{}); disk.Full(err) {
+		if *last = (spaceFailure{}); disk.Full(err) {
 			free, _ := disk.Free(r.dir)
-			r.noRoom = spaceFailure{err, free, time.Now().Add(noRoomPause)}
+			*last = spaceFailure{err, free, time.Now().Add(noRoomPause), s.Wanted()}
 		}
 		return err
 	}
+}
+
+// HasWithdrawnKeys reports whether the file still has keys that Adopt had no room to erase.
+func (r *Replica) HasWithdrawnKeys() bool { return r.current.Load().meta.unerased }
+
+// eraseWithdrawn rewrites the file without the keys that are no longer held, if it has any and there is room.
+func (r *Replica) eraseWithdrawn() error {
+	s := r.current.Load()
+	if !s.meta.unerased || r.sync != nil || s.isRescued() || r.Damaged() != nil {
+		return nil
+	}
+	err := r.ifRoom(&r.noRoomToErase, func(s *snapshot) error {
+		next, err := r.rewrite(s.reader.tree, s.meta, s.Catalog)
+		if err == nil {
+			r.publish(next)
+			r.log.Info("erased the withdrawn keys")
+		}
+		return err
+	})(s)
+	if disk.Full(err) || r.Damaged() != nil {
+		return nil
+	}
+	return err
 }

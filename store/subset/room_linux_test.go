@@ -16,10 +16,10 @@ func TestReplica_RepeatsACopyOnlyWithMoreRoom(t *testing.T) {
 	if err := errors.Join(os.WriteFile(r.path(replicaName), make([]byte, 2<<20), 0o600), os.WriteFile(r.path("filler"), make([]byte, 1<<20), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	attempts := 0
+	attempts, s := 0, newSnapshot(nil, meta{}, nil, decodeCatalog(nil))
 	expect := func(want int) {
 		t.Helper()
-		if err := r.ifRoom(func(*snapshot) error { attempts++; return syscall.ENOSPC })(nil); !errors.Is(err, syscall.ENOSPC) || attempts != want {
+		if err := r.ifRoom(&r.noRoom, func(*snapshot) error { attempts++; return syscall.ENOSPC })(s); !errors.Is(err, syscall.ENOSPC) || attempts != want {
 			t.Fatalf("%d attempts, want %d: %v", attempts, want, err)
 		}
 	}

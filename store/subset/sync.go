@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 var (
@@ -33,7 +34,7 @@ func (r *Replica) BeginExtension() (*Sync, error) { return r.beginSync(true) }
 
 func (r *Replica) beginSync(extend bool) (*Sync, error) {
 	s := &Sync{r: r}
-	if err := r.write(r.ifRoom(func(current *snapshot) (err error) {
+	if err := r.write(r.ifRoom(&r.noRoom, func(current *snapshot) (err error) {
 		if r.sync != nil {
 			return errSyncOpen
 		}
@@ -124,7 +125,7 @@ func (s *Sync) CommitNewest(head Head, held command.Subset) error { return s.com
 
 func (s *Sync) commit(head Head, held command.Subset, newest bool) error {
 	r := s.r
-	if err := s.write(r.ifRoom(func(current *snapshot) error {
+	if err := s.write(r.ifRoom(&r.noRoom, func(current *snapshot) error {
 		rd, err := r.work.file.read()
 		if err != nil {
 			return err
@@ -167,7 +168,7 @@ func (s *Sync) Close() error {
 
 // Adopt is like the Commit of a Sync that has changed nothing, except that the compaction point does
 // not decrease. It rewrites the file only if keys are withdrawn, or if the file has changes after
-// the new head.
+// the new head. Without room for that, withdrawn keys are only hidden, and Check erases them later.
 func (r *Replica) Adopt(head Head, held command.Subset) error {
 	if err := r.write(func(s *snapshot) error {
 		if r.sync != nil {
@@ -186,17 +187,38 @@ func (r *Replica) Adopt(head Head, held command.Subset) error {
 
 func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot, error) {
 	withdrawn := !slices.Equal(s.Held.Intersect(held), s.Held)
+	ahead := false
 	if err := s.reader.eachIndexed(command.EndOf(head.Revision), func(command.Position, string) bool {
-		withdrawn = true
+		ahead = true
 		return false
 	}); err != nil {
 		return nil, err
 	}
-	if withdrawn {
-		return r.rewrite(s.reader.tree, meta{head: head, held: held, generation: s.Generation + 1, totals: s.meta.totals, unfilled: s.meta.unfilled.within(held)}, s.Catalog)
+	keys := s.meta.keys
+	if withdrawn || ahead {
+		next, err := r.rewrite(s.reader.tree, meta{head: head, held: held, generation: s.Generation + 1, totals: s.meta.totals, unfilled: s.meta.unfilled.within(held)}, s.Catalog)
+		if ahead || !disk.Full(err) {
+			return next, err
+		}
+		c := s.reader.versions()
+		for _, sel := range s.Held.Except(held) {
+			sel.Revision = head.Revision
+			c.eachKey(sel, func() bool {
+				if !c.deleted {
+					keys--
+				}
+				return true
+			})
+		}
+		if c.err() != nil {
+			return nil, c.err()
+		}
 	}
 	rd, m, err := r.commit(func(_ *writer, m *meta) error {
 		m.head, m.held, m.generation = head, held, s.Generation+1
+		if withdrawn {
+			m.keys, m.unfilled, m.unerased = keys, m.unfilled.within(held), true
+		}
 		if m.compacted.Revision > head.Revision {
 			m.compacted = command.Position{Revision: head.Revision + 1}
 		}

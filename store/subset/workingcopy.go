@@ -25,13 +25,17 @@ func (r *Replica) newWorkingCopy() (*workingCopy, error) {
 	})
 }
 
-// copyOnce adds the readable versions of s, unless an earlier call has done that.
+// copyOnce adds the readable versions of s that have not been withdrawn, unless an earlier call has done that.
 func (w *workingCopy) copyOnce(s *snapshot) error {
 	if w.copied {
 		return nil
 	}
 	b := w.batch()
-	salvage(s.reader.tree, s.meta.totals.records, b.add)
+	wanted := s.Wanted()
+	salvage(s.reader.tree, s.meta.totals.records, func(c command.Change) bool {
+		withdrawn := len(wanted) > 0 && !wanted.Covers(c.Record.Key)
+		return withdrawn || b.add(c)
+	})
 	w.copied = true
 	return b.flush()
 }
