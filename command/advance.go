@@ -1,12 +1,16 @@
 package command
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
 	"strings"
 	"time"
 )
+
+// MinJump is the least by which revisions jump in a recovery.
+const MinJump = 1 << 30
 
 // MaxAdvance is the highest AdvanceRevision.After. It leaves room for millions of further jumps below
 // 2^53, above which JSON numbers are not exact.
@@ -31,6 +35,14 @@ type Witness struct {
 	Lineage string `json:",omitempty"`
 	// Locks lists the locks that may have been acquired in the lost revisions.
 	Locks []WitnessedLock `json:",omitempty"`
+
+	// The remaining fields are set by journals, which leave it to the leader to tell which revisions are lost.
+
+	// Time is the time of Revision, and Longest is LockPause.Longest at that revision.
+	Time    time.Time     `json:",omitzero"`
+	Longest time.Duration `json:",omitempty"`
+	// Unreadable is set if the writer cannot read its files, so that the locks are unknown.
+	Unreadable bool `json:",omitempty"`
 }
 
 // WitnessedLock is a lock that is held in a witness's replica.
@@ -39,6 +51,26 @@ type WitnessedLock struct {
 	// Session has only its ID if Unknown is set, as for another site's session at an edge.
 	Session Session
 	Unknown bool `json:",omitempty"`
+	// Revision is a revision at or before which the lock was acquired.
+	Revision uint64
+	// Admitted is set if Key belongs to a contender that holds its semaphore.
+	Admitted bool `json:",omitempty"`
+	// ReadOnly is set by the member that feeds an edge, if the edge's site may not write the lock.
+	ReadOnly bool `json:",omitempty"`
+}
+
+// Name returns the key of the lock, or of the semaphore for which it contends.
+func (l *WitnessedLock) Name() string {
+	rec := Record{Key: string(l.Key), Session: l.Session.ID}
+	return cmp.Or(rec.Semaphore(), rec.Key)
+}
+
+// NoteAdmission updates a contender's lock from list, the record of Name. A contender may be admitted to
+// the semaphore long after it has locked its own key.
+func (l *WitnessedLock) NoteAdmission(list Record) {
+	if l.Name() != string(l.Key) && bytes.Contains(list.Value, []byte(l.Session.ID)) {
+		l.Admitted, l.Revision = true, max(l.Revision, list.ModifyRevision)
+	}
 }
 
 // witnessTimeout limits how long a replica delays its repair to report its locks.
@@ -58,9 +90,13 @@ func ReportLostLocks(ctx context.Context, open func() (View, error), common uint
 	err = v.Locks("", func(key, _ string) bool { keys = append(keys, strings.Clone(key)); return true })
 	for _, key := range keys {
 		rec, failed := v.Get(key)
-		if err = cmp.Or(err, failed); rec.ModifyRevision > common {
-			s, missing := v.Session(rec.Session)
-			w.Locks = append(w.Locks, WitnessedLock{[]byte(key), Session{ID: strings.Clone(rec.Session), TTL: s.TTL, LockDelay: s.LockDelay}, missing != nil})
+		s, missing := v.Session(rec.Session)
+		s = Session{ID: strings.Clone(rec.Session), TTL: s.TTL, LockDelay: s.LockDelay}
+		l := WitnessedLock{Key: []byte(key), Session: s, Unknown: missing != nil, Revision: rec.ModifyRevision}
+		list, _ := v.Get(l.Name()) // a semaphore may have no list yet
+		l.NoteAdmission(list)
+		if err = cmp.Or(err, failed); l.Revision > common {
+			w.Locks = append(w.Locks, l)
 		}
 	}
 	if v.Close(); len(w.Locks) == 0 {

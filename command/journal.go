@@ -110,6 +110,9 @@ type JournalAck struct {
 	// if RetainedFrom is zero.
 	Coverage     Coverage  `json:",omitempty"`
 	RetainedFrom time.Time `json:",omitzero"`
+	// Abandoned reports the locks at the end of a timeline that the cluster does not continue. If it is set,
+	// the leader ignores the other fields.
+	Abandoned *Witness `json:",omitempty"`
 }
 
 // Journal is the leader's view of a journal.

@@ -20,6 +20,12 @@ const LockPauseReason = "holders from before a restore, a rollback, a site promo
 // LockPauseRemedy tells an operator what to do about a pause.
 const LockPauseRemedy = "wait, or make sure that those holders have stopped and run holdfast operator lock-pause end"
 
+// UnknownLocks explains LockPause.Unknown, and UnknownLocksRemedy tells an operator what to do about it.
+const (
+	UnknownLocks       = "a backup or journal has lost writes that its writer cannot read, so any lock may have a holder that the cluster does not know"
+	UnknownLocksRemedy = "list those locks with holdfast journal recover --dry-run and the identity file, stop their holders, and run holdfast operator lock-pause end"
+)
+
 const (
 	// MinLockPause is the default TTL of lock clients plus the default lock-delay.
 	MinLockPause = 30 * time.Second
@@ -62,6 +68,8 @@ type LockPause struct {
 	// the next call is due, or 0 if it has not been scheduled.
 	Recent time.Duration `json:",omitempty"`
 	Review Stamp         `json:",omitempty"`
+	// Unknown is set from the report of a Witness that is Unreadable until an operator ends the pause.
+	Unknown bool `json:",omitempty"`
 	// Keys lists the locks that have a pause of their own.
 	Keys []PausedKeys `json:",omitempty"`
 }
@@ -72,6 +80,8 @@ type PausedKeys struct {
 	IsPrefix bool     `json:",omitempty"`
 	Except   []string `json:",omitempty"` // as in Scope
 	Until    Stamp
+	// Holder, if it is set, is the session that ends this pause by releasing the key.
+	Holder string `json:",omitempty"`
 }
 
 func (k *PausedKeys) contains(key string) bool {
@@ -122,21 +132,28 @@ func (p *LockPause) Forget(live time.Duration, now Stamp) {
 	p.Recent, p.Review = live, now+ttlMemory
 }
 
-// Withhold pauses the lock on key until an operator ends the pause. If Keys is full, its last element
-// is widened to a prefix that includes the key.
-func (p *LockPause) Withhold(key string) {
+// Withhold pauses the lock on key until an operator ends the pause.
+func (p *LockPause) Withhold(key string) { p.PauseKey(key, "", Never) }
+
+// PauseKey pauses the lock on key until the given time, or until holder releases it. If Keys is full, its
+// last element is widened to a prefix that includes the key. PauseKey reports whether p has changed.
+func (p *LockPause) PauseKey(key, holder string, until Stamp) bool {
 	switch {
-	case p.End(key) == Never:
+	case slices.ContainsFunc(p.Keys, func(k PausedKeys) bool {
+		return k.contains(key) && k.Until >= until && (k.Holder == "" || k.Holder == holder)
+	}):
+		return false
 	case len(p.Keys) < MaxPausedKeys:
-		p.Keys = append(p.Keys, PausedKeys{Key: []byte(key), Until: Never})
+		p.Keys = append(p.Keys, PausedKeys{Key: []byte(key), Until: until, Holder: holder})
 	default:
 		last := &p.Keys[len(p.Keys)-1]
 		prefix := string(last.Key)
 		for !strings.HasPrefix(key, prefix) {
 			prefix = prefix[:len(prefix)-1]
 		}
-		*last = PausedKeys{Key: []byte(prefix), IsPrefix: true, Until: Never}
+		*last = PausedKeys{Key: []byte(prefix), IsPrefix: true, Until: max(last.Until, until)}
 	}
+	return true
 }
 
 // Inherit adds the parts of o that do not depend on its cluster's time.
@@ -148,7 +165,7 @@ func (p *LockPause) Inherit(o LockPause) {
 	}
 	for _, k := range o.Keys {
 		same := func(have PausedKeys) bool {
-			return have.Until == Never && have.IsPrefix == k.IsPrefix && slices.Equal(have.Key, k.Key)
+			return have.Until == Never && have.IsPrefix == k.IsPrefix && have.Holder == k.Holder && slices.Equal(have.Key, k.Key)
 		}
 		if k.Until == Never && !slices.ContainsFunc(p.Keys, same) {
 			p.Keys = append(p.Keys, k)
@@ -165,7 +182,7 @@ func (p *LockPause) Next(now Stamp) LockPause {
 	}
 	return LockPause{
 		Cluster: p.Cluster, Length: max(left, p.Extension, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys,
-		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough,
+		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown,
 	}
 }
 

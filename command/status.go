@@ -172,6 +172,8 @@ type ReplicaStatus struct {
 	FaultyLinks []FaultyLink `json:",omitempty"`
 	// LocksPaused is for how many more milliseconds no locks are granted. Only the leader sets it.
 	LocksPaused int64 `json:",omitempty"`
+	// LocksUnknown is LockPause.Unknown. Only the leader sets it.
+	LocksUnknown bool `json:",omitempty"`
 	// ClockProblem says how the clock of a learner or an edge is wrong or suspicious.
 	ClockProblem string `json:",omitempty"`
 	// Problem describes a fault that does not affect replication: an address on which a learner or an
@@ -312,9 +314,11 @@ type NodeStatus struct {
 	FaultyLinks []FaultyLink
 	// LocksPaused is for how much longer this node, as the leader, grants no locks.
 	LocksPaused time.Duration
-	Disk        Disk
-	Started     time.Time
-	Version     string
+	// LocksUnknown is LockPause.Unknown, if this node is the leader.
+	LocksUnknown bool
+	Disk         Disk
+	Started      time.Time
+	Version      string
 	// LeaderChanges counts the changes of leader that this process has seen. ElectionsForced counts
 	// how often this node forced its own election because the voters found that there was no
 	// leader.

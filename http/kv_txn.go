@@ -222,15 +222,22 @@ func (t *txn) read() error {
 	}
 	x.releaseBody() // a read may wait for minutes, and must not hold up writes
 	var revision uint64
+	var inDoubt bool
 	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 		revision = v.Revision()
 		if err := t.precheck(v); err != nil || len(t.errors) > 0 {
 			return err
 		}
+		if inDoubt = t.checksLockInDoubt(v, opts.Mode == command.ReadStale); inDoubt {
+			return nil
+		}
 		return t.evaluate(v)
 	})
 	if err != nil {
 		return x.failRead(&info, err)
+	}
+	if inDoubt {
+		return t.write()
 	}
 	x.readHeaders(&info, 0)
 	// Wait until the sites and journals have the state that was read.
@@ -239,6 +246,21 @@ func (t *txn) read() error {
 		return t.appendErrors()
 	}
 	return t.respond(func() error { return x.pageAt(revision, t.evaluate) })
+}
+
+// checksLockInDoubt reports whether the transaction checks a holder from before a recovery. Only the leader can
+// confirm such a lock. A stale read relies on the replica, unless that shows that the check must fail.
+func (t *txn) checksLockInDoubt(v command.View, stale bool) bool {
+	return slices.ContainsFunc(t.ops, func(op command.TxnOp) bool {
+		if op.Verb != command.VerbCheckSession || op.Session == "" {
+			return false
+		}
+		// An edge has neither the pause nor the sessions of other sites.
+		pause, _, _ := command.ReadLockPause(v)
+		s, _ := v.Session(op.Session)
+		rec, _ := v.Get(op.Key)
+		return pause.Expires(s) || pause.End(op.Key) >= command.Never || !stale && v.Revision() >= cmp.Or(s.CreateRevision, rec.ModifyRevision)+command.MinJump
+	})
 }
 
 // trees returns the prefixes that the transaction lists.

@@ -50,7 +50,7 @@ func (s *Server) setLockPause(x *exchange) error {
 			p.Withhold(string(key))
 		}
 		if length == 0 && !body.Extend {
-			p.Keys = nil
+			p.Keys, p.Unknown = nil, false
 		} else if err == nil { // an older leader would ignore the pause
 			err = checkSupport(v, command.LevelFleets, "pauses of locks")
 		}

@@ -123,7 +123,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	}
 	n.tasks = taskLeases{env: e, state: p.State, cluster: &n.cluster, authorizer: &n.authorizer, router: &n.router}
 	n.journals = journalTracker{
-		env: e, state: p.State, cluster: &n.cluster, router: &n.router, guard: &n.guard, writes: &n.writes,
+		env: e, state: p.State, cluster: &n.cluster, router: &n.router, guard: &n.guard, writes: &n.writes, rollbacks: &n.rollbacks,
 	}
 }
 

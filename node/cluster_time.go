@@ -62,6 +62,7 @@ type clusterTime struct {
 	since   time.Duration // start of the leadership, on the monotonic clock
 	elapsed func() time.Duration
 
+	locksUnknown atomic.Bool // command.LockPause.Unknown, for reporting
 	// These cluster times are only for reporting; see knownLockPause.
 	locksPausedUntil, witnessesAwaitedUntil atomic.Int64
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
-	"fmt"
 	"sync"
 	"sync/atomic"
 
@@ -75,50 +74,6 @@ func (rb *rollbackDetector) answerWitness(ctx context.Context, w command.Witness
 		return struct{}{}, err
 	}
 	return struct{}{}, rb.coverLocks(w)
-}
-
-// coverLocks extends the pause that follows a jump to the holders that only w knows. The leader cannot verify
-// them, so it never starts a pause for them. It logs the locks that it cannot cover.
-func (rb *rollbackDetector) coverLocks(w command.Witness) error {
-	clock := rb.cluster.tenure()
-	if clock == nil {
-		return command.ErrNotLeader
-	}
-	var uncovered, withheld []string
-	now := clock.now()
-	_, err := rb.gate.updateLockPause(func(view command.View, p *command.LockPause) (changed bool) {
-		uncovered, withheld = nil, nil
-		if maintainLockPause(view, p, now) {
-			return true
-		}
-		for _, l := range w.Locks {
-			rec := command.Record{Key: string(l.Key), Session: l.Session.ID}
-			if current, _ := view.Get(rec.Key); current.Session == rec.Session {
-				continue
-			}
-			if s, err := view.Session(rec.Session); err == nil {
-				l.Session, l.Unknown = s, false
-			}
-			switch name, need := cmp.Or(rec.Semaphore(), rec.Key), min(l.Session.GiveUpTime(), command.MaxLockPause); {
-			case l.Unknown || p.Until <= now || w.Revision >= rb.state.LastJump() || len(name) > command.MaxKey:
-				uncovered = append(uncovered, name)
-			case l.Session.Lifetime() == 0:
-				withheld, changed = append(withheld, name), changed || p.End(name) != command.Never
-				p.Withhold(name)
-			case need > p.Length:
-				p.Length, p.Until, changed = need, p.Until+command.Stamp(need-p.Length), true
-			}
-		}
-		return changed
-	})
-	warn := func(text, remedy string, keys []string) {
-		if err == nil && len(keys) > 0 {
-			rb.log.Warn(text, "witness", fmt.Sprintf("%.128s", w.Name), "count", len(keys), "keys", fmt.Sprintf("%.256q", keys[:min(len(keys), maxLoggedSessions)]), "remedy", remedy)
-		}
-	}
-	warn("locks were acquired without a TTL in the lost writes, and stay paused", "stop their holders, and run holdfast operator lock-pause end", withheld)
-	warn("locks were acquired in the lost writes, and can get a second holder", "stop their earlier holders", uncovered)
-	return err
 }
 
 // noteGreeting remembers the revision of a peer that is ahead, which may replace its state before it
@@ -219,6 +174,6 @@ func (rb *rollbackDetector) jumpPast(w command.Witness) error {
 	}
 	rb.jumps++
 	log.Warn("the cluster has lost revisions, as after a rollback of all voters' disks; advanced the revision and paused locks", "new-revision", res.Revision)
-	log.Warn("a lost lock can get a second holder when the pause ends, if its session has no TTL or a longer one than the pause, and no learner or edge reports it", "remedy", endlessSessionsRemedy)
+	log.Warn("a lost lock can get a second holder when the pause ends, if its session has no TTL or a longer one than the pause, and no learner, edge, backup or journal reports it", "remedy", endlessSessionsRemedy)
 	return nil
 }

@@ -92,7 +92,9 @@ func (re *reporter) Status() command.NodeStatus {
 		}
 	}
 	links, now := re.cluster.links(), time.Now()
-	s.LocksPaused = re.cluster.tenure().knownLockPause()
+	if t := re.cluster.tenure(); t != nil {
+		s.LocksPaused, s.LocksUnknown = t.knownLockPause(), t.locksUnknown.Load()
+	}
 	s.Degraded, s.FaultyLinks = re.availability.problem(links, now).text, re.cluster.describeLinks(links.Faulty(re.id))
 	if re.pauser.Paused() {
 		s.Degraded = "replication to this node is paused"

@@ -17,11 +17,8 @@ type lockPauseWatch struct {
 	paused   bool
 }
 
-// knownLockPause returns for how much longer locks are paused, without reading the state. It returns 0 if t is nil.
+// knownLockPause returns for how much longer locks are paused, without reading the state.
 func (t *clusterTime) knownLockPause() time.Duration {
-	if t == nil {
-		return 0
-	}
 	until := max(t.locksPausedUntil.Load(), t.witnessesAwaitedUntil.Load())
 	return max(time.Duration(until-int64(t.now())), 0)
 }
@@ -54,6 +51,7 @@ func (ev *eventLog) recordLockPause() {
 		until = w.pause.LastEnd()
 	}
 	t.locksPausedUntil.Store(int64(until))
+	t.locksUnknown.Store(w.pause.Unknown)
 	left := t.knownLockPause()
 	if left > 0 && !w.paused {
 		ev.log.Warn("locks are paused; attempts to acquire one fail", "detail", command.DescribeLockPause(left), "remedy", command.LockPauseRemedy)

@@ -61,10 +61,8 @@ type writeGate struct {
 func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	for {
 		if !wg.restoring.Load() || !mayChangeLocks(w) {
-			if left, err := wg.lockPauseLeft(ctx, w); err != nil {
-				return command.Result{}, err
-			} else if left > 0 {
-				return wg.refuseLock(w.Command, left)
+			if res, refused, err := wg.enforceLockPause(ctx, w); refused || err != nil {
+				return res, err
 			}
 			if err := wg.pauseReleasedLocks(w.Command); err != nil {
 				return command.Result{}, err

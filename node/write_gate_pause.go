@@ -3,6 +3,8 @@ package node
 import (
 	"bytes"
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -10,16 +12,17 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// lockPauseLeft returns for how long a command.LockPause, or the wait for the witnesses of a
-// rollback, still keeps w from being committed. If w may proceed, it first makes sure that later pauses
+// enforceLockPause refuses w if it acquires or relies on a lock that is in doubt, because of a command.LockPause
+// or during the wait for the witnesses of a rollback. If w may proceed, it first makes sure that later pauses
 // cover the sessions of w.
-func (wg *writeGate) lockPauseLeft(ctx context.Context, w groupcommit.Write) (time.Duration, error) {
-	if !mayAcquire(w.Command) {
-		return 0, nil
+func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) (res command.Result, refused bool, err error) {
+	conditional, err := wg.examineReleases(w.Command)
+	if err != nil || !conditional && !usesLocks(w.Command) {
+		return res, false, err
 	}
 	clock := wg.cluster.tenure()
 	if clock == nil { // the entry with the pause may not be applied yet
-		return 0, command.ErrNotLeader
+		return res, false, command.ErrNotLeader
 	}
 	heard := wg.rollbacks.awaitWitnesses(ctx)
 	var awaited command.Stamp
@@ -28,28 +31,62 @@ func (wg *writeGate) lockPauseLeft(ctx context.Context, w groupcommit.Write) (ti
 	}
 	clock.witnessesAwaitedUntil.Store(int64(awaited))
 	var left, giveUp time.Duration
+	var expired []command.TxnError
 	p, err := wg.updateLockPause(func(view command.View, p *command.LockPause) bool {
 		now := clock.now()
 		if maintainLockPause(view, p, now) {
 			return true
 		}
 		p.Until = max(p.Until, awaited)
-		left, giveUp = examineLocks(view, w.Command, p, now)
+		left, giveUp, expired = examineLocks(view, w.Command, p, now)
 		return false
 	})
-	switch {
-	case err != nil, left > 0 && wg.hasResultOf(w.Once):
-		return 0, err
-	case left == 0 && giveUp > max(p.Recent, command.MinLockPause):
-		return 0, wg.recordGiveUpTime(ctx, giveUp, clock.now())
+	switch refused = left > 0 || len(expired) > 0; {
+	case err != nil, refused && wg.hasResultOf(w.Once):
+		return res, false, err
+	case refused:
+		res, err = wg.refuseLock(w.Command, left, expired)
+	case giveUp > max(p.Recent, command.MinLockPause):
+		err = wg.recordGiveUpTime(ctx, giveUp, clock.now())
 	}
-	return left, nil
+	return res, refused, err
 }
 
-// mayAcquire reports whether c acquires a lock or writes the list of a semaphore's holders.
-func mayAcquire(c command.Command) bool {
+// examineReleases ends the pauses of the lost locks that their holders release with c. It reports whether a
+// release is the condition of a write.
+func (wg *writeGate) examineReleases(c command.Command) (conditional bool, err error) {
 	for op := range command.Ops(c) {
-		if op.Verb == command.VerbLock || listsHolders(&op) {
+		if op.Verb != command.VerbUnlock || op.Session == "" {
+			continue
+		}
+		key, session, value := op.Key, op.Session, op.Value
+		if _, err := wg.updateLockPause(func(view command.View, p *command.LockPause) bool {
+			conditional = conditional || writesWithRelease(view, c, key, value)
+			before := len(p.Keys)
+			p.Keys = slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Holder == session && string(k.Key) == key })
+			return len(p.Keys) < before
+		}); err != nil {
+			return false, err
+		}
+	}
+	return conditional, nil
+}
+
+// writesWithRelease reports whether c, which releases key with the given value, does more than give up locks.
+func writesWithRelease(view command.View, c command.Command, key string, value []byte) bool {
+	for op := range command.Ops(c) {
+		if op.Verb.Writes() && op.Verb != command.VerbUnlock && !listsHolders(&op) && (op.Key != key || op.Verb.Puts() || op.Verb.IsTree()) {
+			return true
+		}
+	}
+	current, _ := view.Get(key) // the state machine reports this error
+	return len(value) > 0 && !bytes.Equal(value, current.Value)
+}
+
+// usesLocks reports whether c acquires or checks a lock, or writes the list of a semaphore's holders.
+func usesLocks(c command.Command) bool {
+	for op := range command.Ops(c) {
+		if op.Verb == command.VerbLock || op.Verb == command.VerbCheckSession && op.Session != "" || listsHolders(&op) {
 			return true
 		}
 	}
@@ -60,19 +97,33 @@ func listsHolders(op *command.TxnOp) bool {
 	return (op.Verb == command.VerbSet || op.Verb == command.VerbCAS) && strings.HasSuffix(op.Key, command.SemaphoreSuffix)
 }
 
-// examineLocks returns for how long p keeps c from acquiring its locks and semaphores, and the longest
-// Session.GiveUpTime of the sessions that would hold the locks.
-func examineLocks(view command.View, c command.Command, p *command.LockPause, now command.Stamp) (left, giveUp time.Duration) {
+// examineLocks returns for how long p keeps c from using its locks and semaphores, the longest Session.GiveUpTime
+// of the sessions that would acquire locks, and the operations that rely on a holder that p expires.
+func examineLocks(view command.View, c command.Command, p *command.LockPause, now command.Stamp) (left, giveUp time.Duration, expired []command.TxnError) {
+	i := -1
 	for op := range command.Ops(c) {
+		i++
 		rest := time.Duration(p.End(op.Key) - now)
-		if op.Verb == command.VerbLock {
-			s, _ := view.Session(op.Session) // the state machine rejects a session that it cannot find
-			left, giveUp = max(left, rest), max(giveUp, s.GiveUpTime())
-		} else if rest > left && listsHolders(&op) && addsHolder(view, op.Key, op.Value) {
+		if rest > left && listsHolders(&op) && addsHolder(view, op.Key, op.Value) {
 			left = rest
 		}
+		if op.Verb != command.VerbLock && op.Verb != command.VerbCheckSession && (op.Verb != command.VerbUnlock || !writesWithRelease(view, c, op.Key, op.Value)) {
+			continue
+		}
+		s, _ := view.Session(op.Session) // the state machine rejects a session that it cannot find
+		if op.Verb == command.VerbLock {
+			left, giveUp = max(left, rest), max(giveUp, s.GiveUpTime())
+		}
+		if rec, _ := view.Get(op.Key); rec.Session == op.Session && op.Session != "" {
+			if left = max(left, rest); rec.Semaphore() != "" {
+				left = max(left, time.Duration(p.End(rec.Semaphore())-now))
+			}
+			if p.Expires(s) {
+				expired = append(expired, command.TxnError{Op: i, What: fmt.Sprintf("failed session check for key %q, session %q was invalidated by a recovery", op.Key, op.Session)})
+			}
+		}
 	}
-	return left, giveUp
+	return left, giveUp, expired
 }
 
 // addsHolder reports whether a new list of a semaphore's holders may name a contender that the current one
@@ -86,11 +137,17 @@ func addsHolder(view command.View, key string, list []byte) (adds bool) {
 	return adds || err != nil
 }
 
-// refuseLock returns the outcome of c during a pause. A single attempt gets false, as it does during a
+// refuseLock returns the outcome of c, given the results of examineLocks. A single attempt gets false, as it does during a
 // lock-delay, because Consul's lock clients give up after an error.
-func (wg *writeGate) refuseLock(c command.Command, left time.Duration) (command.Result, error) {
+func (wg *writeGate) refuseLock(c command.Command, left time.Duration, expired []command.TxnError) (command.Result, error) {
 	if lock, ok := c.(*command.Lock); ok && !lock.Wait || c.Kind() == command.KindPut {
 		return command.Result{Revision: wg.state.Revision()}, nil
+	}
+	if len(expired) > 0 && c.Kind() == command.KindTxn {
+		return command.Result{Revision: wg.state.Revision(), Txn: &command.TxnResult{Errors: expired}}, nil
+	}
+	if left == 0 {
+		return command.Result{}, command.ErrSessionNotFound
 	}
 	return command.Result{}, command.ErrBusy.With("%s", command.DescribeLockPause(left))
 }

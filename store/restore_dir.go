@@ -40,6 +40,8 @@ type RestoreSource struct {
 	// Reached is the highest revision that the old cluster is known to have assigned. It matters if
 	// an earlier revision is restored.
 	Reached uint64
+	// Pause covers the locks that the old cluster has granted after such a revision.
+	Pause command.LockPause
 }
 
 // RestoreTarget describes the directory that RestoreDir writes, and its node.
@@ -91,7 +93,7 @@ func RestoreDir(ctx context.Context, to RestoreTarget, from RestoreSource) (Rest
 	id := datadir.NewIdentity(to.Node, to.Site)
 	id.ClusterID, id.Epoch = hex.EncodeToString(cluster[:]), 1
 	d := &dirRestorer{
-		ctx: ctx, to: to, from: from,
+		ctx: ctx, to: to, from: from, locks: pastLocks{pause: from.Pause},
 		voter: command.Member{ID: id.ID, Name: id.Name, Site: id.Site, Role: command.RoleVoter, Level: command.Level},
 	}
 	d.result.NewCluster = command.Cluster{ID: id.ClusterID, HomeSite: id.Site, Epoch: id.Epoch}

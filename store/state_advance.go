@@ -10,7 +10,7 @@ import (
 const (
 	// advanceGap divides every jump of revisions within a history. It is less than epochGap, so that a
 	// promotion or a rebuild also passes a jump that the surviving data has missed.
-	advanceGap = epochGap / 4
+	advanceGap = command.MinJump
 	// maxJumpTarget keeps revisions exact in JSON numbers.
 	maxJumpTarget = 1 << 52
 )

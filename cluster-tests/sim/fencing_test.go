@@ -117,34 +117,116 @@ func TestFencingTokens_RiseAfterARollbackThatAWitnessReveals(t *testing.T) {
 	}
 }
 
+// wantAcquire tries to lock key for a new session at the first voter, and returns the session.
+func (s *side) wantAcquire(key, ttl string, want bool) string {
+	s.t.Helper()
+	kv := s.only(s.members[0].Name, "")
+	id, _, err := kv.CreateSession(s.ctx, client.Session{TTL: ttl})
+	s.must(err)
+	if ok, _, err := kv.Put(s.ctx, key, nil, client.Acquire(id)); ok != want || err != nil {
+		s.t.Errorf("the acquire of %s returned %v, %v", key, ok, err)
+	}
+	return id
+}
+
+// wantUsable tries, at each node, the requests that depend on a session's lock.
+func (s *side) wantUsable(key, id string, want bool) {
+	s.t.Helper()
+	op := func(v command.Verb) client.TxnOp { return client.TxnOp{Verb: v, Key: key, Session: id} }
+	set := client.TxnOp{Verb: command.VerbSet, Key: "data"}
+	txns := [][]client.TxnOp{{op(command.VerbCheckSession)}, {op(command.VerbCheckSession), set}}
+	if !want {
+		txns = append(txns, []client.TxnOp{op(command.VerbLock)}, []client.TxnOp{op(command.VerbUnlock), set})
+	}
+	for _, m := range s.members {
+		for _, ops := range txns {
+			ctx, cancel := context.WithTimeout(s.ctx, 2*time.Second)
+			res, _, err := s.only(m.Name, "").Txn(ctx, ops)
+			if cancel(); (err == nil && len(res.Errors) == 0) != want {
+				s.t.Errorf("%v at %s returned %+v, %v", ops, m.Name, res, err)
+			}
+		}
+	}
+}
+
 func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
 	t.Parallel()
-	for witness, p := range map[string]plan{"learner": {voters: 1, sites: map[string]int{"east": 1}}, "edge": {voters: 1, edges: edgePlan{open: 1}}} {
+	learner, edge := plan{voters: 1, sites: map[string]int{"east": 1}}, plan{voters: 1, edges: edgePlan{open: 1}}
+	for witness, p := range map[string]plan{
+		"learner": learner, "late learner": learner, "edge": edge, "late edge": edge,
+		"backup": {voters: 1}, "encrypted backup": {voters: 1}, "journal": {voters: 1},
+	} {
 		t.Run(witness, func(t *testing.T) {
 			withPair(t, p, plan{}, func(t *testing.T, a, _ *side) {
-				wantLock := func(key, ttl string, want bool) {
-					t.Helper()
-					kv := a.only(a.members[1].Name, "")
-					id, _, err := kv.CreateSession(a.ctx, client.Session{TTL: ttl})
-					a.must(err)
-					if ok, _, err := kv.Put(a.ctx, key, nil, client.Acquire(id)); ok != want || err != nil {
-						t.Errorf("the acquire of %s returned %v, %v", key, ok, err)
-					}
+				switch dir := filepath.Join(t.TempDir(), "files"); witness {
+				case "backup":
+					a.must(a.kv.SetBackup(a.ctx, &command.BackupSettings{To: dir}))
+				case "encrypted backup":
+					a.must(a.kv.SetBackup(a.ctx, &command.BackupSettings{To: dir, Recipients: []string{"age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"}}))
+				case "journal":
+					ctx, stop := context.WithCancel(a.ctx)
+					var running sync.WaitGroup
+					running.Go(func() {
+						journal.NewWriter(journal.Config{Name: "j", Source: a.as(""), Store: journal.Dir(dir)}).Run(ctx)
+					})
+					defer running.Wait()
+					defer stop()
 				}
+				kv, late, readable := a.only(a.members[0].Name, ""), strings.HasPrefix(witness, "late"), witness != "encrypted backup"
+				release := func(key, id string) {
+					_, _, err := kv.Put(a.ctx, key, nil, client.Release(id))
+					a.must(err)
+				}
+				a.lastToken()
+				kept, displaced := a.wantAcquire("kept", "", true), a.wantAcquire("disputed", "", true)
 				a.restartVoters(a.Backup)
 				a.lastToken()
-				wantLock("long", "3m", true)
-				wantLock("endless", "", true)
+				release("disputed", displaced)
+				a.wantAcquire("disputed", "15s", true)
+				a.wantAcquire("long", "3m", true)
+				endless := a.wantAcquire("endless", "", true)
 				time.Sleep(5 * time.Second)
+				if late {
+					a.must(a.kill(a.members[1]))
+				}
 				a.restartVoters(a.RollBackDisk)
+				if late {
+					a.fencingToken()
+					_, _, err := kv.AdvanceRevision(a.ctx, 0)
+					a.must(err)
+					time.Sleep(40 * time.Second)
+					a.must(a.Start(a.ctx, a.members[1].Name))
+				}
 				time.Sleep(90 * time.Second)
-				wantLock("long", "", false)
+				a.wantAcquire("long", "", false)
 				time.Sleep(3 * time.Minute)
-				wantLock("long", "", true)
-				wantLock("endless", "", false)
+				a.wantAcquire("long", "", readable && !strings.HasSuffix(witness, "edge")) // an edge does not know the TTL
+				a.wantAcquire("endless", "", false)
+				release("endless", endless)
+				a.wantAcquire("endless", "", readable)
+				a.wantUsable("kept", kept, readable)
+				a.wantUsable("disputed", displaced, false)
 			})
 		})
 	}
+}
+
+func TestLockPause_NeverConfirmsASessionThatCannotBeRenewed(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{voters: 1, sites: map[string]int{"east": 1}, edges: edgePlan{open: 1}}, plan{}, func(t *testing.T, a, _ *side) {
+		a.lastToken()
+		kv, id := a.only(a.members[0].Name, ""), a.wantAcquire("k", "1h", true)
+		_, _, err := kv.AdvanceRevision(a.ctx, 0)
+		a.must(err)
+		a.must(a.awaitInSync(recoverTime))
+		a.wantUsable("k", id, false)
+		_, err = kv.SetLockPause(a.ctx, 0)
+		a.must(err)
+		a.wantUsable("k", id, false)
+		if ok, _, err := kv.Put(a.ctx, "k", nil, client.Release(id)); !ok {
+			t.Errorf("a plain release failed: %v", err)
+		}
+	})
 }
 
 // wantSetAside checks that a node has saved the writes of lastToken at least the given number of times.

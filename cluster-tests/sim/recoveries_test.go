@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"sync"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // TestSimRecoveries restores, undoes and promotes while clients use locks, TTLs, counters and feeds.
@@ -67,6 +69,13 @@ func (x *recoveryRun) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	operating, stop := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer stop()
+	for _, n := range workload.Members(x.env.Learners()) {
+		watching.Go(func() { freeWithheldLocks(operating, n) })
+	}
 	err = x.recoverRepeatedly(ctx)
 	run.Stop()
 	if x.out.requests = len(x.env.History.Ops("")); err != nil {
@@ -83,6 +92,16 @@ func (x *recoveryRun) run(ctx context.Context) error {
 		x.out.failures = append(x.out.failures, a.String())
 	}
 	return errors.Join(err, workload.CheckInSync(limited, x.env.Members()), x.c.checkEdges(x.alive, true))
+}
+
+// freeWithheldLocks acts as the operator of a promoted node. Edges report lost locks whose sessions they do not
+// know, and the status shows their indefinite pause once the timed pause has let all holders stop.
+func freeWithheldLocks(ctx context.Context, n *workload.Node) {
+	for ; ctx.Err() == nil; time.Sleep(2 * time.Second) {
+		if s, err := n.Status(ctx); err == nil && command.IsIndefinite(time.Duration(s.LocksPaused)*time.Millisecond) {
+			_, _ = n.Do(ctx, http.MethodPost, "/v1/operator/lock-pause", []byte(`{"Length":"0s"}`)) // the next round retries
+		}
+	}
 }
 
 // recoverRepeatedly runs each kind of recovery, and requires all workloads to continue afterwards.

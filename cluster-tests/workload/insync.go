@@ -28,6 +28,8 @@ type Status struct {
 	Diverged uint64
 	// Edge is set only on an edge.
 	Edge command.EdgeState
+
+	LocksPaused int64 // in milliseconds
 }
 
 // Status fetches the node's replica status.

@@ -60,7 +60,7 @@ func (s *Service) check(ctx context.Context, p *backupConfig, w *journal.Writer,
 	defer r.Close()
 	c.Revision = revision
 	c.Keys, err = s.trialRestore(ctx, r, revision)
-	if c.Restored = err == nil; errors.Is(err, journal.ErrNoKey) && p.identityFile == "" {
+	if c.Restored = err == nil; errors.Is(err, journal.ErrNoKey) && p.IdentityFile == "" {
 		err = r.VerifyNewest(ctx)
 	}
 	if errors.Is(err, command.ErrJournal) || len(r.Skipped) > 0 {

@@ -19,8 +19,7 @@ import (
 // backupConfig is the parsed form of command.BackupSettings.
 type backupConfig struct {
 	journal.Config
-	checkAt      time.Duration // time of the nightly check, as an offset from midnight UTC
-	identityFile string
+	checkAt time.Duration // time of the nightly check, as an offset from midnight UTC
 }
 
 func parseSettings(s *command.BackupSettings) (p backupConfig, err error) {
@@ -33,7 +32,7 @@ func parseSettings(s *command.BackupSettings) (p backupConfig, err error) {
 	if dir, ok := p.Store.(journal.Dir); ok && !filepath.IsAbs(string(dir)) {
 		return wrong("invalid location", relative)
 	}
-	if p.identityFile = s.IdentityFile; s.IdentityFile != "" && !filepath.IsAbs(s.IdentityFile) {
+	if p.IdentityFile = s.IdentityFile; s.IdentityFile != "" && !filepath.IsAbs(s.IdentityFile) {
 		return wrong("invalid identity file", relative)
 	}
 	if p.BaseEvery, err = units.ParseSpan(s.BaseEvery); err != nil {
@@ -141,7 +140,7 @@ func sameSettings(a, b command.BackupSettings) bool {
 
 // open opens the backup for reading, with the keys from the identity file.
 func (p *backupConfig) open(ctx context.Context) (*journal.Reader, error) {
-	ids, err := journal.ReadIdentities(p.identityFile)
+	ids, err := journal.ReadIdentities(p.IdentityFile)
 	if err != nil {
 		return nil, err
 	}

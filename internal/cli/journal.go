@@ -189,6 +189,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		}
 		cfg.Source, cfg.Log = c, hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Output: cmd.ErrOrStderr(), JSONFormat: conn.JSON})
 		cfg.Log.Info("following", "nodes", strings.Join(c.Addresses(), ","), "to", files.location)
+		cfg.IdentityFile = files.identityFile
 		w := journal.NewWriter(cfg)
 		w.Run(cmd.Context())
 		ack, _ := w.Status()

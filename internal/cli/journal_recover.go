@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -220,12 +221,13 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 	others := map[string]bool{}
 	var (
 		kept, latest           settingValues
-		locks                  *timelineLocks
+		locks                  *journal.Locks
+		keptLongest            time.Duration
 		keptRequired, required []command.JournalRequirement
 	)
 	err = r.Tolerate(func() error {
 		kept, latest = settingValues{}, settingValues{}
-		locks, keptRequired, required = newTimelineLocks(), nil, nil
+		locks, keptRequired, required = journal.NewLocks(), nil, nil
 		collect := store.MarkEphemeral(func(c *command.Change) error {
 			latest.apply(c)
 			key := c.Record.Key
@@ -261,7 +263,9 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 			return nil
 		})
 		_, err := r.Replay(ctx, fork.Point, fork.Span.Last.Revision, nil, func(c *command.Change) error {
-			locks.observe(c, c.At.Revision > fork.Revision)
+			if locks.Observe(c); c.At.Revision <= fork.Revision {
+				keptLongest = locks.Longest
+			}
 			return collect(c)
 		})
 		if err != nil {
@@ -284,7 +288,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 		return nil, err
 	}
 	f.locks.cause += fmt.Sprintf("%d-%.16s ", fork.Revision, fork.Span.Last.Lineage)
-	f.locks.add(locks, fork.abandoned)
+	f.locks.add(locks, fork, keptLongest)
 	return slices.Concat(slices.Sorted(maps.Keys(others)), latest.restrictionsSince(kept), requirementChanges(keptRequired, required)), nil
 }
 

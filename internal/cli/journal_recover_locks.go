@@ -1,67 +1,23 @@
 package cli
 
 import (
-	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/store"
 )
 
 // forkClockMargin allows for the difference between this host's clock and the cluster's.
 const forkClockMargin = 5 * time.Minute
-
-// timelineLocks follows the sessions and locks of a timeline.
-type timelineLocks struct {
-	sessions map[string]command.Session
-	held     map[string]heldLock // by key
-	// longest is the latest command.LockPause.Longest, and kept is its value at the fork.
-	longest, kept time.Duration
-}
-
-type heldLock struct {
-	name    string // the key, or its semaphore
-	session string
-	lost    bool // it was acquired after the fork
-}
-
-func newTimelineLocks() *timelineLocks {
-	return &timelineLocks{sessions: map[string]command.Session{}, held: map[string]heldLock{}}
-}
-
-// observe must be called for each change, in order. lost is set for those after the fork.
-func (t *timelineLocks) observe(c *command.Change, lost bool) {
-	rec := &c.Record
-	switch id, isSession := strings.CutPrefix(rec.Key, store.SpaceSessions); {
-	case isSession && c.Deleted:
-		delete(t.sessions, id)
-	case isSession:
-		var s command.Session
-		_ = json.Unmarshal(rec.Value, &s) // an invalid session counts as one without a TTL
-		t.sessions[strings.Clone(id)] = s
-	case rec.Key == store.SpaceSettings+command.SettingLockPause:
-		if t.longest = command.DecodeLockPause(rec.Value, "").Longest; !lost {
-			t.kept = t.longest
-		}
-	case rec.Key[0] == 0:
-	case c.Deleted || rec.Session == "":
-		delete(t.held, rec.Key)
-	case t.held[rec.Key].session != rec.Session:
-		t.held[strings.Clone(rec.Key)] = heldLock{strings.Clone(cmp.Or(rec.Semaphore(), rec.Key)), strings.Clone(rec.Session), lost}
-	}
-}
 
 // lostLocks describes the holders that the cluster does not know of, and the pause that they need.
 type lostLocks struct {
@@ -71,26 +27,25 @@ type lostLocks struct {
 	endless []string // the locks whose holders have no TTL
 }
 
-// add adds the holders at the end of a timeline that was abandoned no later than ended, which is zero if unknown.
-func (l *lostLocks) add(t *timelineLocks, ended time.Time) {
+// add adds the holders at the end of a timeline that the cluster left at k, when t.Longest had the value kept.
+func (l *lostLocks) add(t *journal.Locks, k fork, kept time.Duration) {
 	var pause time.Duration
-	if t.longest > t.kept { // a TTL is recorded before its lock, which the journal may lack
-		pause = t.longest
+	if t.Longest > kept { // a TTL is recorded before its lock, which the journal may lack
+		pause = t.Longest
 	}
-	for _, key := range slices.Sorted(maps.Keys(t.held)) {
-		h := t.held[key]
-		if !h.lost {
+	for _, h := range t.Held() {
+		if h.Revision <= k.Revision {
 			continue
 		}
-		l.names = append(l.names, strconv.Quote(h.name))
-		if s := t.sessions[h.session]; s.Lifetime() == 0 {
-			l.endless = append(l.endless, h.name)
+		l.names = append(l.names, strconv.Quote(h.Name()))
+		if h.Session.Lifetime() == 0 {
+			l.endless = append(l.endless, h.Name())
 		} else {
-			pause = max(pause, s.GiveUpTime())
+			pause = max(pause, h.Session.GiveUpTime())
 		}
 	}
-	if !ended.IsZero() {
-		pause -= max(time.Since(ended)-forkClockMargin, 0).Truncate(time.Second)
+	if !k.abandoned.IsZero() {
+		pause -= max(time.Since(k.abandoned)-forkClockMargin, 0).Truncate(time.Second)
 	}
 	l.pause = min(max(l.pause, pause), command.MaxLockPause)
 }

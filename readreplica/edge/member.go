@@ -234,12 +234,27 @@ func (m *memberSource) query(ctx context.Context, site string, q query) ([]byte,
 		if err != nil {
 			return nil, err
 		}
-		w.Name = "an edge at site " + site
-		return toJSON[any](nil, m.member.ReportWitness(ctx, w))
+		return toJSON[any](nil, m.reportWitness(ctx, site, w))
 	case querySession:
 		return toJSON[any](nil, m.checkSession(ctx, site, q.Arg))
 	}
 	return nil, command.ErrNotOnEdge.With("%s does not know the query %q", m.self.Name, q.Kind)
+}
+
+// reportWitness passes on the fields of w that an edge may set, and marks the locks that its site may not write.
+func (m *memberSource) reportWitness(ctx context.Context, site string, w command.Witness) error {
+	v, _, err := m.refresh(func(x *index, _ MemberView) error {
+		policy := x.policyOf(site)
+		for i := range w.Locks {
+			w.Locks[i].ReadOnly = policy != nil && !policy.AllowsPrefix(site, w.Locks[i].Name())
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	v.Close()
+	return m.member.ReportWitness(ctx, command.Witness{Name: "an edge at site " + site, Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage, Locks: w.Locks})
 }
 
 // checkSession returns command.ErrOutsideSubset if a session exists but belongs to another site.

@@ -10,16 +10,17 @@ import (
 )
 
 // RestoreDir writes a data directory with the state at p. See store.RestoreDir. It reads the base
-// once, and the segments after it twice.
+// once, and the segments after it twice. If p is not the newest point, it also reads that for its locks.
 //
 // The first attempt skips the checksums of the segments, which would take a quarter of the time.
 // The lineage at p is a hash of all changes, and proves them just as well. Only the checksums can
 // tell which file is corrupt, though, so if the segments seem wrong, RestoreDir starts over with them.
 func (r *Reader) RestoreDir(ctx context.Context, p Point, to store.RestoreTarget) (restored store.RestoredDir, err error) {
 	var s *dirSource
+	pause := r.pauseAfter(ctx, p)
 	attempt := func() (err error) {
 		s = &dirSource{Reader: r, ctx: ctx, p: p}
-		from := store.RestoreSource{Replay: s.replay, Replaced: s.replaced, Reached: r.Reached()}
+		from := store.RestoreSource{Replay: s.replay, Replaced: s.replaced, Reached: r.Reached(), Pause: pause}
 		restored, err = store.RestoreDir(ctx, to, from)
 		return err
 	}

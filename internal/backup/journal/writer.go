@@ -46,6 +46,8 @@ type Config struct {
 	Source     Source
 	Store      Store
 	Recipients Recipients
+	// IdentityFile, if it is set, has the keys with which the writer can read its encrypted files.
+	IdentityFile string
 	// Interval is how long changes are collected into one segment. The segment is written sooner if
 	// a client is waiting for one of its changes.
 	Interval time.Duration
@@ -93,6 +95,8 @@ type Writer struct {
 	// undeletable is the name of a redundant file whose deletion the store has rejected. Only
 	// maintenance uses it.
 	undeletable string
+	// reported is the lineage for which reportLocks last succeeded.
+	reported string
 
 	mu       sync.Mutex
 	ack      command.JournalAck // guarded by mu
@@ -208,6 +212,9 @@ func (w *Writer) resume(ctx context.Context) error {
 			// here to free space.
 			_ = cmp.Or(w.expire(ctx, c), w.sweep(ctx))
 		}
+		return err
+	}
+	if err := w.reportLocks(ctx); err != nil {
 		return err
 	}
 	w.cfg.Log.Warn("starting a new timeline, because the cluster was restored or its history no longer reaches the last backed-up revision", "because", err)

@@ -141,6 +141,9 @@ func (n Node) diagnose(r reporter) {
 	if n.Replica.Problem != "" {
 		r.addProblem(n.Replica.Problem)
 	}
+	if n.Replica.LocksUnknown {
+		r.add(Warning, "locks", command.UnknownLocksRemedy, "%s", command.UnknownLocks)
+	}
 	if left := time.Duration(n.Replica.LocksPaused) * time.Millisecond; left > 0 {
 		remedy := command.LockPauseRemedy
 		if !command.IsIndefinite(left) {

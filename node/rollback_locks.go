@@ -1,0 +1,148 @@
+package node
+
+import (
+	"bytes"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// coverLocks pauses the locks whose holders only w knows, and logs those that it cannot cover. The leader
+// cannot verify w, so it may extend a pause of all locks, but never starts one.
+func (rb *rollbackDetector) coverLocks(w command.Witness) error {
+	clock := rb.cluster.tenure()
+	if clock == nil {
+		return command.ErrNotLeader
+	}
+	var c lockCover
+	now := clock.now()
+	_, err := rb.gate.updateLockPause(func(view command.View, p *command.LockPause) bool {
+		if maintainLockPause(view, p, now) {
+			return true
+		}
+		c = lockCover{view: view, pause: p, now: now, jump: rb.state.LastJump()}
+		if common, lost := rb.divergence(view, w); lost {
+			c.addWitness(w, common)
+		}
+		return c.changed
+	})
+	if err != nil {
+		return err
+	}
+	log := rb.log.With("witness", fmt.Sprintf("%.128s", w.Name))
+	warn := func(text, remedy string, keys []string) {
+		if len(keys) > 0 {
+			log.Warn(text, "count", len(keys), "keys", fmt.Sprintf("%.256q", keys[:min(len(keys), maxLoggedSessions)]), "remedy", remedy)
+		}
+	}
+	warn("locks were acquired in the lost writes, and stay paused because a holder may have no TTL", "stop their holders, and run holdfast operator lock-pause end", c.withheld)
+	warn("locks were acquired in the lost writes, and can get a second holder", "stop their earlier holders", c.uncovered)
+	if c.unknown {
+		log.Warn(command.UnknownLocks, "remedy", command.UnknownLocksRemedy)
+	}
+	return nil
+}
+
+// divergence returns a revision up to which w shares the cluster's history, which is 0 if none is known, and
+// whether w has lost writes. A journal also reports after a restore or a compaction, which lose no locks.
+func (rb *rollbackDetector) divergence(view command.View, w command.Witness) (common uint64, lost bool) {
+	history, ok := view.(interface {
+		Forks() []command.Fork
+		Outages() command.Outages
+	})
+	if !ok {
+		return 0, true
+	}
+	if lost = w.Time.IsZero(); !lost { // a replica reports only if it has lost writes
+		common = history.Outages().LostAfter(w.Revision, w.Time.UnixNano())
+		own, err := rb.state.LineageAt(w.Revision)
+		lost = err == nil && w.Lineage != hex.EncodeToString(own[:]) || err != nil && common > 0
+	}
+	for _, f := range history.Forks() {
+		if f.Revision < w.Revision && w.Revision < f.Begins {
+			return max(common, f.Committed), true
+		}
+	}
+	return common, lost
+}
+
+// lockCover adds the report of one witness to a pause.
+type lockCover struct {
+	view  command.View
+	pause *command.LockPause
+	now   command.Stamp
+	jump  uint64 // the first revision after the last recovery
+
+	changed, unknown    bool
+	withheld, uncovered []string
+}
+
+func (c *lockCover) addWitness(w command.Witness, common uint64) {
+	p := c.pause
+	p.Keys = slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= c.now })
+	if w.Unreadable {
+		c.changed, c.unknown, p.Unknown = !p.Unknown, true, true
+		c.extend(command.MaxLockPause)
+	} else if w.Longest > p.Longest { // a TTL is recorded before its lock, which the journal may lack
+		c.extend(w.Longest)
+	}
+	for _, l := range w.Locks {
+		if l.Revision > common && !c.isKnown(l) && (w.Revision >= c.jump || !c.addLock(l)) {
+			c.uncovered = append(c.uncovered, l.Name())
+		}
+	}
+}
+
+// extend lengthens the pause of all locks, unless it has ended.
+func (c *lockCover) extend(length time.Duration) {
+	if p, length := c.pause, min(length, command.MaxLockPause); p.Until > c.now && length > p.Length {
+		p.Length, p.Until, c.changed = length, p.Until+command.Stamp(length-p.Length), true
+	}
+}
+
+// isKnown reports whether the cluster has l too. A record that cannot be read counts as missing.
+func (c *lockCover) isKnown(l command.WitnessedLock) bool {
+	current, _ := c.view.Get(string(l.Key))
+	list, _ := c.view.Get(l.Name())
+	return current.Session == l.Session.ID && (!l.Admitted || bytes.Contains(list.Value, []byte(l.Session.ID)))
+}
+
+// addLock pauses a lost lock for as long as its holder may be running, and reports whether it could.
+func (c *lockCover) addLock(l command.WitnessedLock) bool {
+	p, name, holder := c.pause, l.Name(), l.Session.ID
+	if s, err := c.view.Session(holder); err == nil {
+		l.Session, l.Unknown = s, false
+	}
+	current, _ := c.view.Get(name)
+	rival, err := c.view.Session(current.Session)
+	held, late := err == nil, p.Until <= c.now
+	regranted := held && rival.CreateRevision >= c.jump
+	need := min(l.Session.GiveUpTime(), command.MaxLockPause)
+	until := c.now + command.Stamp(need)
+	switch {
+	case held && !regranted && rival.Lifetime() == 0: // the displaced holder is back, and will never expire
+		until, holder = command.Never, ""
+	case l.Unknown || l.Session.Lifetime() == 0:
+		until = command.Never
+	case !late:
+		c.extend(need)
+		return true
+	case p.Until > 0: // the holder has been unable to renew since the pause began
+		until = p.Until + command.Stamp(need-p.Length)
+	}
+	switch {
+	case until <= c.now:
+		return true
+	case max(len(name), len(holder)) > command.MaxKey, late && (regranted || l.ReadOnly):
+		return false
+	case late && len(p.Keys) >= command.MaxPausedKeys: // a common prefix could include any key
+		return p.End(name) >= until
+	case until == command.Never:
+		c.withheld = append(c.withheld, name)
+	}
+	c.changed = p.PauseKey(name, holder, until) || c.changed
+	return true
+}
