@@ -26,6 +26,7 @@ type Login struct {
 	// FallbackTokenFile optionally names a file with the secret of a token from the same auth method, such
 	// as one that holdfast login --renew maintains. A client with [Config].Login reads it when it has no
 	// token and cannot log in, as at a site that is cut off. It does not do so if the JWT is rejected.
+	// If the first address is down, a login takes its site from this token, even if it has expired.
 	FallbackTokenFile string
 	// Meta is added to the description of each token.
 	Meta map[string]string
@@ -55,6 +56,12 @@ func (l *Login) jwt(ctx context.Context) (string, error) {
 func (c *Client) Login(ctx context.Context, l Login) (Token, Meta, error) {
 	if err := l.check(); err != nil {
 		return Token{}, Meta{}, err
+	}
+	if l.FallbackTokenFile != "" && c.RootSite() == "" {
+		text, _ := readText(l.FallbackTokenFile) // It is missing before the first login.
+		if _, site, _ := strings.Cut(strings.TrimSpace(string(text)), "@"); command.NamePattern.MatchString(site) {
+			c.rootSite.earlier.Store(&site)
+		}
 	}
 	jwt, err := l.jwt(ctx)
 	if err != nil {

@@ -16,7 +16,12 @@ const (
 // rootSite keeps a client whose token uses {site} at one site: Config.RootSite, or else the site of
 // its first address. The token has other keys or other rights at any other site, whose nodes
 // refuse a request that has headerRootSite. The zero value is ready to use.
-type rootSite struct{ name atomic.Pointer[string] }
+type rootSite struct {
+	name atomic.Pointer[string]
+	// earlier is the site of the token in Login.FallbackTokenFile. It does not overrule the first address,
+	// because the file may have been copied from another site.
+	earlier atomic.Pointer[string]
+}
 
 // note records the site that a response names, unless one is recorded already.
 func (r *rootSite) note(site string) {
@@ -41,6 +46,9 @@ func (c *Client) expectedRootSite(s *server) string {
 	}
 	if s.base.Host == c.seeds[0].base.Host {
 		return firstRootSite
+	}
+	if site := c.rootSite.earlier.Load(); site != nil {
+		return *site
 	}
 	return unknownRootSite
 }

@@ -17,6 +17,9 @@ type Login struct {
 	// Site is the site of the node that received the login. A member sets it only for an edge that it
 	// feeds, from the edge's link. The leader verifies that, and otherwise sets it to the member's site.
 	Site string `json:",omitempty"`
+	// RefusesSiteRoot and RefusesSiteScope say that the receiving node would refuse a token with {site} in its
+	// root prefix, or one that is bound to its site. The leader returns such a token unstored and without a secret.
+	RefusesSiteRoot, RefusesSiteScope bool `json:",omitempty"`
 }
 
 // The scopes of the tokens that an auth method creates.

@@ -53,21 +53,25 @@ func (s *Server) postLogin(x *exchange) error {
 	if err := x.checkNamedSite(named); err != nil {
 		return err
 	}
-	reply, err := x.passLogin(l)
-	if err == nil && (reply.PerSite || len(reply.Sites) > 0) {
-		// Only the token shows whether it is bound to this site, or has a root prefix with {site}.
-		switch {
-		case named != "":
-		case reply.PerSite:
-			err = x.requireRootSite("name of the auth method")
-		case headerValue(x.r.Header, headerRootSite) == unknownRootSite:
-			err = refusedHere("", "the auth method binds tokens to the site of the login, and the client's first address, which decides its site, "+
+	// Only the leader knows whether the token is bound to this site, or has a root prefix with {site}.
+	var rootErr, scopeErr error
+	expected := headerValue(x.r.Header, headerRootSite)
+	if named == "" {
+		if rootErr = x.requireRootSite("name of the auth method"); expected == unknownRootSite {
+			scopeErr = refusedHere("", "the auth method binds tokens to the site of the login, and the client's first address, which decides its site, "+
 				"did not serve the login; to use another node of the same site, name the site with --root-site (RootSite in the Go client)")
 		}
-		if err == nil {
-			err = x.checkRootSite()
+	}
+	scopeErr = cmp.Or(scopeErr, x.checkExpectedSite())
+	l.RefusesSiteRoot, l.RefusesSiteScope = cmp.Or(rootErr, scopeErr) != nil, scopeErr != nil
+	reply, err := x.passLogin(l)
+	if err == nil && (reply.PerSite || len(reply.Sites) > 0) {
+		if reply.PerSite {
+			err = rootErr
 		}
-		if err != nil {
+		if err = cmp.Or(err, scopeErr); err == nil {
+			x.setHeader(headerRootSite, s.status.Status().Site)
+		} else if reply.SecretID != "" { // An older node on the way has dropped the refusal.
 			_, _ = x.passLogin(command.Login{Logout: reply.SecretID}) // otherwise it expires unused
 		}
 	}
@@ -75,7 +79,8 @@ func (s *Server) postLogin(x *exchange) error {
 		x.failedLogin = &failedLogin{l.AuthMethod, err.Error()}
 		return err
 	}
-	if reply.PerSite || named != "" {
+	// A client that tracks its site can then learn it from a saved secret, even after the token has expired.
+	if reply.PerSite || named != "" || len(reply.Sites) > 0 && expected != "" {
 		reply.SecretID += "@" + s.status.Status().Site
 	}
 	return x.replyValue(reply)
@@ -179,11 +184,16 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 		t       acl.Token
 		reply   tokenReply
 		version uint64
+		refused bool
 	)
 	err = s.readTokens(ctx, false, func(v command.View) (err error) {
 		t = newLoginToken(m, claims, l, secret)
 		if version, err = grant(v, m, claims, &t); err != nil {
 			return err
+		}
+		if refused = t.PerSite && l.RefusesSiteRoot || len(t.Sites) > 0 && l.RefusesSiteScope; refused {
+			reply.PerSite, reply.Sites = t.PerSite, t.Sites
+			return nil
 		}
 		if err := s.workloads.admit(v, term, &t); err != nil {
 			return err
@@ -194,6 +204,9 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 	})
 	if err != nil {
 		return nil, err
+	}
+	if refused {
+		return &reply, nil
 	}
 	if err := s.storeLogin(ctx, &t, version); err != nil {
 		return nil, err

@@ -84,12 +84,18 @@ func (x *exchange) requireRootSite(credential string) error {
 // checkRootSite sets headerRootSite, or rejects the request if its header names another site. It must
 // only be called for a token that uses {site}.
 func (x *exchange) checkRootSite() error {
-	if expected := headerValue(x.r.Header, headerRootSite); expected != firstRootSite && expected != unknownRootSite {
-		if err := x.checkNamedSite(expected); err != nil {
-			return err
-		}
+	if err := x.checkExpectedSite(); err != nil {
+		return err
 	}
 	x.setHeader(headerRootSite, x.s.status.Status().Site)
+	return nil
+}
+
+// checkExpectedSite rejects the request if headerRootSite names another site.
+func (x *exchange) checkExpectedSite() error {
+	if expected := headerValue(x.r.Header, headerRootSite); expected != firstRootSite && expected != unknownRootSite {
+		return x.checkNamedSite(expected)
+	}
 	return nil
 }
 

@@ -130,7 +130,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	if err != nil {
 		return cliutil.WithStatus(execFailed, err)
 	}
-	source := &envSource{c: c, logsIn: conn.AuthMethod != "", flags: flags, inherited: flags.inherit(os.Environ(), token), line: line, log: cmd.ErrOrStderr()}
+	source := &envSource{c: c, needsLeader: conn.AuthMethod != "" && conn.FallbackTokenFile == "", flags: flags, inherited: flags.inherit(os.Environ(), token), line: line, log: cmd.ErrOrStderr()}
 	defer source.close()
 	env, err := source.open(cmd.Context())
 	if err != nil {

@@ -29,12 +29,12 @@ var errKeysUnavailable = errors.New("cannot read the keys")
 
 // envSource builds the environment of a command from keys, and follows their changes.
 type envSource struct {
-	c         *client.Client
-	flags     *execFlags
-	inherited map[string]string
-	line      []string
-	log       io.Writer
-	logsIn    bool // the client gets its token from a login
+	c           *client.Client
+	flags       *execFlags
+	inherited   map[string]string
+	line        []string
+	log         io.Writer
+	needsLeader bool // the client gets its token from a login, and has no fallback
 
 	caches []*client.Cache // one for each prefix
 	// required records for each prefix whether it had keys at the start.
@@ -46,7 +46,7 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 	if timeout := s.flags.timeout; timeout > 0 {
 		var cancel context.CancelFunc
 		late := fmt.Errorf("the keys could not be read within --timeout %v", timeout)
-		if s.logsIn {
+		if s.needsLeader {
 			late = fmt.Errorf("%w; a login works only while the node can reach the leader (see --fallback-token-file)", late)
 		}
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, late)

@@ -47,6 +47,7 @@ To let them start while their site is cut off, give them that file as
 		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			how := client.Login{AuthMethod: cmp.Or(method, conn.AuthMethod), BearerTokenFile: conn.BearerTokenFile, Meta: map[string]string{}}
+			how.FallbackTokenFile = cmp.Or(conn.FallbackTokenFile, sink) // Client.Login takes only the site from it.
 			for _, pair := range meta {
 				key, value, ok := strings.Cut(pair, "=")
 				if !ok {

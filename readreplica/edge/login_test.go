@@ -172,3 +172,30 @@ func TestLogin_FallsBackToAnEarlierTokenAtASiteThatIsCutOff(t *testing.T) {
 		})
 	})
 }
+
+func TestLogin_TakesItsSiteFromAnEarlierToken(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		how := client.Login{AuthMethod: "tills", BearerToken: bearer(n1.addAuthMethod(command.TokenScopeSite).JWT("till", nil)), FallbackTokenFile: file}
+		shop := w.startSite("shop", 2)
+		login := func(earlier string, want ...string) uint64 {
+			w.Helper()
+			c, err := client.New(client.Config{Addresses: []string{shop[0].cfg.HTTP, n1.cfg.HTTP, shop[1].cfg.HTTP}, HTTP: w.http})
+			w.must(errors.Join(err, os.WriteFile(file, []byte(earlier), 0o600)))
+			token, _, err := c.Login(w.ctx, how)
+			if !slices.Equal(token.Sites, want) {
+				w.Errorf("after %q: got a token for %q and %v, want %q", earlier, token.Sites, err, want)
+			}
+			return token.CreateIndex
+		}
+		first := login("expired@depot", "shop") // The first address decides, because the file may be from a cloned disk.
+		stop(shop[0])
+		for range 10 {
+			login("expired")
+		}
+		if last := login("expired@shop\n", "shop"); last >= first+10 {
+			w.Errorf("refused logins have advanced the revision from %d to %d", first, last)
+		}
+	})
+}

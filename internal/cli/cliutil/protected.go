@@ -32,7 +32,7 @@ type protectedFile struct {
 const uuidPattern = `[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`
 
 var (
-	isBareToken = onlyLinesOf(uuidPattern).Match
+	isBareToken = onlyLinesOf(uuidPattern + `(@[\w.-]+)?`).Match
 	isTokenJSON = regexp.MustCompile(`^\s*\{[^{]*"AccessorID":[^{]*"SecretID":\s*"` + uuidPattern).Match
 	tokenName   = regexp.MustCompile(`(?i)tok|secret|cred|acl|admin|root|bootstrap|management`)
 )
