@@ -184,7 +184,9 @@ func (g *guard) identify() error {
 	who, err := g.x.s.tokens.Resolve(ctx, secret, names)
 	if errors.Is(err, acl.ErrNotFound) {
 		p := &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: err.Error(), hint: "the token does not exist, has expired or was deleted; check that you sent its secret, not its accessor ID"}
-		p.local = g.x.s.isEdge() // It holds only the tokens that are valid at its site.
+		if p.local = g.x.s.isEdge(); p.local { // It holds only the tokens that are valid at its site.
+			p.hint = "the token is not valid at this edge's site, has expired or was deleted; check its sites, and that you sent its secret, not its accessor ID"
+		}
 		if e, ok := errors.AsType[*acl.ExpiredError](err); ok {
 			p.hintInText = true
 			p.hint = fmt.Sprintf("the token expired at %s, and this node's time is %s; get a new token, or set the node's clock if it is wrong",

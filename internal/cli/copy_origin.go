@@ -32,6 +32,8 @@ type origin struct {
 	Mode     command.ACLMode
 	Prefix   string
 	Revision uint64
+	// Site is the site that {site} stood for in the token, if any.
+	Site string
 	// Partial is set if the source lacks some of the keys under Prefix, and their names are unknown.
 	Partial bool
 	// Filter and Omitted describe the keys that the source is known to lack as of Revision. Omitted holds
@@ -291,12 +293,14 @@ func checkExportOrigin(cmd *cobra.Command, path string, next origin) error {
 	return cliutil.Guard(cmd, "force", hazard, "check the address, the token and the file name")
 }
 
-// checkPulledOrigin requires --force if kv pull --prune makes the changes r in a directory from another cluster or prefix.
+// checkPulledOrigin requires --force if kv pull --prune makes the changes r in a directory from another cluster, site or prefix.
 func checkPulledOrigin(cmd *cobra.Command, dir string, next origin, r *keydir.Result) error {
 	var hazard string
 	switch previous, lost := originAt(dir), slices.Concat(r.Deleted, r.Updated); {
 	case len(r.Deleted) > 0 && previous.foreignTo(dir, next.Cluster) != "":
 		hazard = fmt.Sprintf("%s was pulled from cluster %s, but this is cluster %s, which has no key for %s", dir, previous.Cluster, next.Cluster, cliutil.Some(r.Deleted, namesShown))
+	case len(lost) > 0 && previous.Site != "" && next.Site != "" && previous.Site != next.Site:
+		hazard = fmt.Sprintf("%s was pulled at site %s, and pulling at %s replaces or deletes %s", dir, previous.Site, next.Site, cliutil.Some(lost, namesShown))
 	case len(lost) > 0 && previous.Directory && previous.Prefix != next.Prefix:
 		hazard = fmt.Sprintf("%s was pulled from %q, and pulling %q replaces or deletes %s", dir, cmp.Or(previous.Prefix, "/"), cmp.Or(next.Prefix, "/"), cliutil.Some(lost, namesShown))
 	default:

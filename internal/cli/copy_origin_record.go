@@ -95,6 +95,7 @@ func originRecorder(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, pat
 		if o.Cluster != asked {
 			o.Mode = sourceMode(cmd, conn, c, o.Mode)
 		}
+		o.Site = c.RootSite()
 		last, asked = o, o.Cluster
 		write(o)
 	}

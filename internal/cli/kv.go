@@ -311,6 +311,9 @@ flags, the command warns, and asks in a terminal.`,
 			if err := cmp.Or(checkEmptySegment(cmd, args[0], "allow-empty"), checkPut(cmd, c, args[0], content, cas)); err != nil {
 				return err
 			}
+			if command.HasSitePlaceholder(args[0]) {
+				cliutil.Warner(cmd)("{site} is stored literally in the name of a key; to reach a site, write its name instead")
+			}
 			opts = append(opts, client.Flags(flags), client.TTL(time.Duration(ttl)))
 			if cmd.Flags().Changed("cas") {
 				opts = append(opts, client.CAS(cas))

@@ -305,7 +305,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 	cmd.Flags().BoolVar(&p.writer.Prune, "prune", false, "delete the files under DIR that have no key")
 	cmd.Flags().BoolVar(&p.writer.DryRun, "dry-run", false, "show the changes without making them")
 	cmd.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt of --prune")
-	cmd.Flags().BoolVar(&p.force, "force", false, "confirm replacing or deleting a saved token or private key, and allow --prune to delete most or all of the existing files, or files that were pulled from another cluster or prefix")
+	cmd.Flags().BoolVar(&p.force, "force", false, "confirm replacing or deleting a saved token or private key, and allow --prune to delete most or all of the existing files, or files that were pulled from another cluster, site or prefix")
 	cmd.Flags().StringVar(&p.mode, "mode", "", "permissions of all files in octal (default: 0600 for new files, and unchanged for others)")
 	return cmd
 }
@@ -466,7 +466,7 @@ func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record, clus
 	if err != nil {
 		return err
 	}
-	if err := checkPulledOrigin(cmd, p.writer.Dir, origin{Cluster: cluster, Prefix: p.writer.Prefix}, r); err != nil || len(r.Deleted) == 0 {
+	if err := checkPulledOrigin(cmd, p.writer.Dir, origin{Cluster: cluster, Prefix: p.writer.Prefix, Site: p.client.RootSite()}, r); err != nil || len(r.Deleted) == 0 {
 		return err
 	}
 	if len(r.Updated)+r.Unchanged == 0 && !p.force && (len(r.Created) > 0 || !p.allowEmpty) {

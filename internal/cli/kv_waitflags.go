@@ -39,6 +39,11 @@ func (f *waitFlags) options(cmd *cobra.Command) (opts []client.WriteOption, err 
 		return nil, problem.New("add one of them, or remove --wait", "--wait only applies to --journaled and --await")
 	case waits && f.wait <= 0:
 		return nil, problem.New("use a duration such as 5s", "--wait must be positive, not %v", f.wait)
+	case f.sites == "site:":
+		if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check for an unset shell variable, or use --await all", "--await site: names no site, and so waits for all")); err != nil {
+			return nil, err
+		}
+		fallthrough
 	case f.sites == "all":
 		opts = append(opts, client.Await("", f.wait))
 	case f.sites != "":

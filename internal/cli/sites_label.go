@@ -61,6 +61,9 @@ a terminal. Labels can be changed only through a member at the home site.`,
 				err = confirmRemovedKeys(cmd, known, sites, change.Remove)
 			}
 			if err == nil {
+				err = confirmLabelCase(cmd, known, sites, change.Set)
+			}
+			if err == nil {
 				err = confirmOutrankedPolicies(cmd, c, known, sites, change)
 			}
 			if err != nil {
@@ -76,7 +79,7 @@ a terminal. Labels can be changed only through a member at the home site.`,
 	cmd.Flags().BoolVar(&change.AllowNarrower, "allow-narrower", false, "accept that the edges of a site then stop serving some of their keys")
 	cmd.Flags().BoolVar(&change.AllowEmpty, "allow-empty", false, allowEmptyHelp)
 	cmd.Flags().BoolVar(&change.AllowTokenLoss, "allow-token-loss", false, "accept that a site then rejects the tokens that are bound to its old labels")
-	cmd.Flags().Bool("yes", false, "accept a site name that looks mistyped, a label whose policy would not apply, and that none of the sites has a label that --remove names")
+	cmd.Flags().Bool("yes", false, "accept a site name or label that looks mistyped, a label whose policy would not apply, and that none of the sites has a label that --remove names")
 	return cmd
 }
 
@@ -138,6 +141,21 @@ func confirmRemovedKeys(cmd *cobra.Command, known []listedSite, selected, remove
 		advice := cliutil.DidYouMean(key, keys, "", "holdfast sites lists the labels")
 		if err := cliutil.Guard(cmd, "yes", fmt.Sprintf("none of the sites has the label %q", key), advice); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// confirmLabelCase reports a new label that differs only in case from that of a site which is not selected.
+func confirmLabelCase(cmd *cobra.Command, known []listedSite, selected []string, set command.Labels) error {
+	for key, value := range set {
+		if slices.ContainsFunc(known, func(s listedSite) bool { return s.Labels[key] == value }) {
+			continue
+		}
+		for _, site := range known {
+			if other := site.Labels[key]; strings.EqualFold(other, value) && !slices.Contains(selected, site.Name) {
+				return cliutil.Guard(cmd, "yes", fmt.Sprintf("%s=%s is a different label than %[1]s=%[3]s, which %s has", key, value, other, site.Name), "use the same case")
+			}
 		}
 	}
 	return nil
