@@ -17,6 +17,8 @@ type AuthMethod struct {
 	// TokenRateLimit is the number of requests per second that each node serves for all tokens with
 	// the same issuer and subject. In an update, nil keeps the limit and 0 removes it.
 	TokenRateLimit *float64 `json:",omitempty"`
+	// Warnings names the grants with {site} that need the scope "site". Only [Client.AuthMethods] sets it.
+	Warnings []string `json:",omitempty"`
 	// Config has the fields of Consul's jwt method, such as JWKSURL and BoundAudiences.
 	Config                   map[string]any `json:",omitempty"`
 	CreateIndex, ModifyIndex uint64         `json:",omitempty"`

@@ -53,20 +53,20 @@ func aclRoutes(everywhere, reads, writes params) []route {
 		{method: post, path: logoutPath, params: everywhere, handle: (*Server).postLogout, rule: ruleOpen, edge: true},
 	}
 	for _, k := range []struct {
-		path, list      string
-		get, put, drop  handlerFunc
-		all             handlerFunc
-		filters, writes params
+		path, list     string
+		get, put, drop handlerFunc
+		all            handlerFunc
+		filters        params
 	}{
-		{"/v1/acl/policy/*id", "/v1/acl/policies", (*Server).getPolicy, (*Server).putPolicy, (*Server).deletePolicy, (*Server).getPolicies, set(paramPolicy), grants},
-		{"/v1/acl/role/*id", "/v1/acl/roles", (*Server).getRole, (*Server).putRole, (*Server).deleteRole, (*Server).getRoles, set(paramPolicy), grants},
-		{"/v1/acl/auth-method/*name", "/v1/acl/auth-methods", (*Server).getAuthMethod, (*Server).putAuthMethod, (*Server).deleteAuthMethod, (*Server).getAuthMethods, set(), writes},
-		{"/v1/acl/binding-rule/*id", "/v1/acl/binding-rules", (*Server).getBindingRule, (*Server).putBindingRule, (*Server).deleteBindingRule, (*Server).getBindingRules, set(paramAuthMethod), grants},
+		{"/v1/acl/policy/*id", "/v1/acl/policies", (*Server).getPolicy, (*Server).putPolicy, (*Server).deletePolicy, (*Server).getPolicies, set(paramPolicy)},
+		{"/v1/acl/role/*id", "/v1/acl/roles", (*Server).getRole, (*Server).putRole, (*Server).deleteRole, (*Server).getRoles, set(paramPolicy)},
+		{"/v1/acl/auth-method/*name", "/v1/acl/auth-methods", (*Server).getAuthMethod, (*Server).putAuthMethod, (*Server).deleteAuthMethod, (*Server).getAuthMethods, set()},
+		{"/v1/acl/binding-rule/*id", "/v1/acl/binding-rules", (*Server).getBindingRule, (*Server).putBindingRule, (*Server).deleteBindingRule, (*Server).getBindingRules, set(paramAuthMethod)},
 	} {
 		all = append(all,
 			route{method: get, path: k.path, params: reads, handle: k.get, rule: ruleACLRead},
-			route{method: put, path: k.path, params: k.writes, handle: k.put, rule: ruleACLWrite},
-			route{method: del, path: k.path, params: k.writes, handle: k.drop, rule: ruleACLWrite},
+			route{method: put, path: k.path, params: grants, handle: k.put, rule: ruleACLWrite},
+			route{method: del, path: k.path, params: grants, handle: k.drop, rule: ruleACLWrite},
 			route{method: get, path: k.list, params: reads | k.filters, handle: k.all, rule: ruleACLRead},
 		)
 	}

@@ -18,7 +18,7 @@ func unconfirmed(warning string) error {
 	return &problem{status: nethttp.StatusConflict, code: codeUnconfirmed, text: warning, hint: hintUnconfirmed}
 }
 
-// changeGrants is changeACL for a change of a token, a policy, a role or a binding rule. Unless the request has the
+// changeGrants is changeACL for a change of a token, or of a record that gives it rights. Unless the request has the
 // force parameter, it checks the change for hazards. They are only logged without the strict parameter, because
 // Consul's clients cannot confirm them.
 func (x *exchange) changeGrants(change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {

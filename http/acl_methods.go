@@ -35,6 +35,7 @@ type methodReply struct {
 	TokenNameFormat          string          `json:",omitempty"`
 	TokenRateLimit           *float64        `json:",omitempty"` // nil keeps the value, too
 	Config                   json.RawMessage `json:",omitempty"`
+	Warnings                 []string        `json:",omitempty"` // only in the list
 	CreateIndex, ModifyIndex uint64
 	Namespace, Partition     string `json:",omitempty"`
 }
@@ -120,10 +121,12 @@ func (s *Server) getAuthMethod(x *exchange) error {
 func (s *Server) getAuthMethods(x *exchange) error {
 	return x.replyACL(func(v command.View) (any, error) {
 		all, err := acl.AuthMethods(v)
-		replies := make([]*methodReply, 0, len(all))
+		replies, unscoped := make([]*methodReply, 0, len(all)), acl.UnscopedLogins(v)
 		for _, m := range all {
 			m.Config = nil
-			replies = append(replies, methodReplyOf(m))
+			r := methodReplyOf(m)
+			r.Warnings = unscoped[m.Name]
+			replies = append(replies, r)
 		}
 		return replies, err
 	})
@@ -145,7 +148,7 @@ func (s *Server) putAuthMethod(x *exchange) error {
 		return err
 	}
 	x.object = &auditObject{m.Name, m.DisplayName}
-	at, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
+	at, err := x.changeGrants(func(v command.View) (*command.SettingsChange, error) {
 		if err := checkSupport(v, command.LevelLogins, "auth methods"); err != nil {
 			return nil, err
 		}

@@ -332,6 +332,7 @@ func newTokenUpdate() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	flags.add(cmd)
+	cmd.Flags().Bool("allow-token-loss", false, "accept that the sites which --site no longer selects then reject the token")
 	addAllowWiderGrants(cmd)
 	addAllowClearing(cmd)
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
@@ -356,6 +357,11 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 		var t client.Token
 		if accessor != "" {
 			if t, _, err = c.Token(cmd.Context(), accessor, client.Consistent()); err != nil {
+				return err
+			}
+		}
+		if accessor != "" {
+			if err := checkTokenKeepsSites(cmd, c, t.Sites, flags.sites); err != nil {
 				return err
 			}
 		}

@@ -70,7 +70,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 			}
 			write, done = c.UpdateAuthMethod, "updated"
 		}
-		stored := m.Config
+		stored, oldScope := m.Config, m.TokenScope
 		if len(args) == 2 {
 			if m.Config, err = readMethodConfig(cmd, args[1]); err != nil {
 				return err
@@ -99,8 +99,11 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 			}
 			m.TokenScope = *scope
 		}
-		if m, _, err = write(cmd.Context(), m); err != nil {
+		if m, _, err = putChecked(cmd, write, m); err != nil {
 			return err
+		}
+		if oldScope != "" && m.TokenScope != oldScope {
+			cliutil.Warner(cmd)(fmt.Sprintf("the tokens of earlier logins keep the scope %q until they expire; to revoke one, run holdfast acl token delete", oldScope))
 		}
 		return conn.Line(cmd, m, "%s auth method %s", done, m.Name)
 	})

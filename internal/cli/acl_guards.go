@@ -3,10 +3,12 @@ package cli
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -38,4 +40,29 @@ func deleteChecked(cmd *cobra.Command, remove func(context.Context, string) (cli
 		return id, meta, err
 	}, id)
 	return meta, err
+}
+
+// checkTokenKeepsSites requires --allow-token-loss if a site would reject a token whose selectors change from old to next.
+func checkTokenKeepsSites(cmd *cobra.Command, c *client.Client, old, next []string) error {
+	if len(old) == 0 {
+		old = []string{"*"}
+	}
+	lost := slices.DeleteFunc(slices.Clone(old), func(s string) bool { return slices.Contains(next, s) })
+	if len(next) == 0 || len(lost) == 0 {
+		return nil
+	}
+	// If the sites cannot be listed, as in an older cluster, each dropped selector counts as a loss.
+	if sites, err := labeledSites(cmd.Context(), c); err == nil {
+		lost = nil
+		for _, site := range sites {
+			selects := func(s string) bool { return command.SelectsSite(s, site.Name, site.Labels) }
+			if slices.ContainsFunc(old, selects) && !slices.ContainsFunc(next, selects) {
+				lost = append(lost, site.Name)
+			}
+		}
+	}
+	if len(lost) == 0 {
+		return nil
+	}
+	return cliutil.Guard(cmd, "allow-token-loss", "--site replaces the token's sites, so it stops working at "+cliutil.Some(lost, namesShown), "list every site that needs the token")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/security/login/logintest"
 )
 
 func TestAdministration_StopsLikelyMistakes(t *testing.T) {
@@ -43,6 +44,51 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		cli(t, "", "acl", "policy", "delete", "reader", "--yes").wantResult(t, 0)
 		t.Setenv(cliutil.StrictVariable, "")
 		cli(t, "", "acl", "policy", "delete", "limit").wantResult(t, 0, "app/secret/")
+	})
+	t.Run("logins that are valid at every site", func(t *testing.T) {
+		const plain, perSite, remedy = `key "x" { policy = "read" } `, `key_prefix "{site}/" { policy = "read" }`, "--token-scope site"
+		issuer, dir := logintest.New("https://issuer.test"), t.TempDir()
+		jwt, sink := filepath.Join(dir, "jwt"), filepath.Join(dir, "sink")
+		if err := os.WriteFile(jwt, []byte(issuer.JWT("till", nil)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		run := func(in, line string, status int, parts ...string) {
+			t.Helper()
+			cli(t, in, strings.Fields(line)...).wantResult(t, status, parts...)
+		}
+		run(fmt.Sprintf(`{"JWTValidationPubKeys": [%q], "JWTSupportedAlgs": ["ES256"], "BoundAudiences": [%q], "ClaimMappings": {"sub": "sub"}}`,
+			issuer.PublicKey(), logintest.Audience), "acl auth-method create tills -", 0)
+		run(plain, "acl policy put till -", 0)
+		run(perSite, "acl policy put unbound -", 0)
+		run("", "acl role put till --policy=till", 0)
+		run("", "acl binding-rule create --method=tills --bind-type=role --bind-name=till", 0)
+		run("", "acl binding-rule create --method=tills --bind-type=policy --bind-name=of-${value.sub} --selector=value.sub==other", 0)
+		run(perSite, "acl policy put of-till -", 1, remedy)
+		run("", "acl role put till --policy=till --policy=unbound", 1, remedy)
+		run(plain+perSite, "acl policy put till -", 1, remedy)
+		run(plain+perSite, "acl policy put till - --allow-wider", 0)
+		run("", "acl auth-method update tills --description=unrelated", 0)
+		doctorSays(t, remedy, true)
+		login := "login --method=tills --bearer-token-file=" + jwt + " --token-sink-file=" + sink
+		run("", login, 0)
+		run("", "acl auth-method update tills --token-scope=site", 0, "until they expire")
+		doctorSays(t, remedy, false)
+		doctorSays(t, "still valid at every site", true)
+		run("", "acl auth-method update tills --token-scope=cluster", 1, remedy)
+		run("", login, 0)
+		if secret, _ := os.ReadFile(sink); !strings.Contains(string(secret), "@") {
+			t.Error("the file does not name the token's site")
+		}
+	})
+	t.Run("a token that loses a site", func(t *testing.T) {
+		wantLine(t, "sites label shop-1,shop-2 ring=canary --yes", 0, "")
+		wantLine(t, "sites label shop-2 ring=Canary", 1, "ring=canary")
+		wantLine(t, "kv put k v --await site:", 1, "names no site")
+		update := "acl token update " + tokenFrom(t, "acl", "token", "create", "--policy=global-management", "--site=shop-*").AccessorID
+		wantLine(t, update+" --site=shops-*", 1, "shop-1")
+		wantLine(t, update+" --site=shop-2", 1, "shop-1")
+		wantLine(t, update+" --site=ring=canary", 0, "")
+		wantLine(t, update+" --site=shop-2 --allow-token-loss", 0, "")
 	})
 	t.Run("an edited policy", func(t *testing.T) {
 		const grant, limit, other = `key_prefix "a/" { policy = "read" } `, `key_prefix "a/secret/" { policy = "deny" } `, `key_prefix "b/" { policy = "read" } `

@@ -23,6 +23,10 @@ type Placeholders struct {
 	SitePolicies, Policies, Tokens, BindingRules []string `json:",omitempty"`
 	// OlderEdges lists the edges that may reject a token, or a login, with {site} in its root prefix.
 	OlderEdges []string `json:",omitempty"`
+	// UnscopedMethods lists the auth methods that grant {site} without binding their tokens to a site.
+	UnscopedMethods []string `json:",omitempty"`
+	// UnscopedTokens lists the tokens that were issued before their auth method began to bind them.
+	UnscopedTokens []string `json:",omitempty"`
 }
 
 // fetch examines the settings. older is set if any member is below command.LevelFleets, and so does
@@ -90,6 +94,9 @@ func (p *Placeholders) fetchACLs(ctx context.Context, c *client.Client, older bo
 		}
 	}
 	rules, _, err := c.BindingRules(ctx, "")
+	if err != nil {
+		return err
+	}
 	for _, b := range rules {
 		if command.MentionsSite(b.Selector) {
 			p.BindingRules = append(p.BindingRules, b.ID)
@@ -101,6 +108,17 @@ func (p *Placeholders) fetchACLs(ctx context.Context, c *client.Client, older bo
 	for _, e := range edges {
 		if e.Older && slices.ContainsFunc(perSite, e.MayRejectSiteRoot) {
 			p.OlderEdges = append(p.OlderEdges, e.Name)
+		}
+	}
+	methods, _, err := c.AuthMethods(ctx)
+	for _, m := range methods {
+		if len(m.Warnings) > 0 {
+			p.UnscopedMethods = append(p.UnscopedMethods, m.Name)
+		}
+		for _, t := range tokens {
+			if m.TokenScope == command.TokenScopeSite && t.AuthMethod == m.Name && len(t.Sites) == 0 {
+				p.UnscopedTokens = append(p.UnscopedTokens, t.AccessorID)
+			}
 		}
 	}
 	return err
@@ -125,6 +143,8 @@ func (p Placeholders) diagnose(r reporter) {
 		{p.Policies, "{site} is matched literally in these ACL policies", upgraded + "save them again with holdfast acl policy put"},
 		{p.Tokens, "{site} is matched literally in the root prefix of these tokens, so all sites share their keys", upgraded + "replace the tokens"},
 		{p.BindingRules, "{site} is matched literally in the selector of these binding rules", "remove it with holdfast acl binding-rule update --selector"},
+		{p.UnscopedMethods, "a token from one site can use the keys of another, because these auth methods grant {site} with the scope cluster", "run holdfast acl auth-method update NAME --token-scope site"},
+		{p.UnscopedTokens, "these tokens are older than the scope of their auth method, and are still valid at every site", "let them expire, or run holdfast acl token delete"},
 		{p.OlderEdges, "edges below protocol version 8 reject the tokens and logins with {site} in their root prefix, and these edges or their relays are that old", "upgrade them, or create a token for each of their sites"},
 		{p.SitePolicies, "a prefix misspells {site}, or also covers the keys of sites with longer names, in these site policies", "set them again with prefixes such as shops/{site}/"},
 	} {

@@ -23,6 +23,7 @@ func TestPlaceholders_FindsTheSettingsWithoutEffect(t *testing.T) {
 		"/v1/quotas":               `[{"Prefix": "a/{site}/"}, {"Prefix": "b/{site}/", "PerSite": true}, {"Prefix": "c/"}]`,
 		"/v1/site-policies":        `[{"Site": "open", "Prefixes": ["a/{site}"]}, {"Site": "dollar", "WritePrefixes": ["${site}/"]}, {"Site": "good", "Prefixes": ["{site}/"]}]`,
 		"/v1/acl/tokens":           `[{"AccessorID": "old", "Root": "{site}/"}, {"AccessorID": "good", "Root": "{site}/", "PerSite": true}]`,
+		"/v1/acl/auth-methods":     "[]",
 		"/v1/acl/binding-rules":    `[{"ID": "old", "Selector": "value.a == \"{site}\""}, {"ID": "good", "BindName": "{site}/"}]`,
 		"/v1/acl/policy/name/old":  `{"Name": "old", "Rules": "key_prefix \"{site}/\" { policy = \"deny\" }"}`,
 		"/v1/acl/policy/name/good": `{"Name": "good", "Rules": "# {site}\noperator = \"read\""}`,
@@ -52,7 +53,7 @@ func TestPlaceholders_NamesTheEdgesThatRejectARootForEachSite(t *testing.T) {
 		{`[]`, `[{"BindName": "shops/{site}/"}]`, "till scanner"},
 		{`[{}]`, `[{"BindName": "shops/"}]`, ""},
 	} {
-		node := fixedBodies{"/v1/quotas": "[]", "/v1/site-policies": "[]", "/v1/acl/policies": "[]", "/v1/acl/tokens": c.tokens, "/v1/acl/binding-rules": c.rules}
+		node := fixedBodies{"/v1/quotas": "[]", "/v1/site-policies": "[]", "/v1/acl/policies": "[]", "/v1/acl/auth-methods": "[]", "/v1/acl/tokens": c.tokens, "/v1/acl/binding-rules": c.rules}
 		dial := func(string) (*client.Client, error) {
 			return client.New(client.Config{HTTP: &http.Client{Transport: node}})
 		}

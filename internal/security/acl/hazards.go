@@ -32,24 +32,92 @@ func (r *Resolver) Review(v command.View, c *command.SettingsChange) []string {
 			w.checkAllHolders()
 		}
 	}
+	if slices.ContainsFunc(c.Changes, affectsLogins) {
+		before, after := UnscopedLogins(v), UnscopedLogins(w.after)
+		for _, method := range slices.Sorted(maps.Keys(after)) {
+			if i := slices.IndexFunc(after[method], func(s string) bool { return !slices.Contains(before[method], s) }); i >= 0 {
+				w.warn("%s", after[method][i])
+			}
+		}
+	}
 	return w.warnings
 }
 
-// changedRecords shows records as they would be after a change. It serves only the lookups of load.
+// affectsLogins reports whether c changes a record that UnscopedLogins reads.
+func affectsLogins(c command.SettingChange) bool {
+	return slices.ContainsFunc([]string{spaceMethods, spaceBindings, spacePolicies, spaceRoles}, func(space string) bool { return strings.HasPrefix(c.Name, space) })
+}
+
+// UnscopedLogins returns, by auth method, a sentence for each policy, role or root prefix with {site} that a
+// login can get in a token that is valid at every site. It skips the records that it cannot read.
+func UnscopedLogins(r Records) map[string][]string {
+	methods, _ := AuthMethods(r)
+	if methods = slices.DeleteFunc(methods, func(m *AuthMethod) bool { return m.TokenScope == command.TokenScopeSite }); len(methods) == 0 {
+		return nil
+	}
+	perSite, names := map[string]bool{}, map[string][]string{} // by policy ID, and by bind type
+	policies, _ := Policies(r)
+	for _, p := range policies {
+		if p.PerSite {
+			perSite[p.ID], names["policy"] = true, append(names["policy"], p.Name)
+		}
+	}
+	roles, _ := Roles(r)
+	for _, role := range roles {
+		if slices.ContainsFunc(role.Policies, func(id string) bool { return perSite[id] }) {
+			names["role"] = append(names["role"], role.Name)
+		}
+	}
+	found := map[string][]string{}
+	for _, m := range methods {
+		rules, _ := BindingRules(r, m.Name)
+		for _, b := range rules {
+			candidates := names[b.BindType]
+			if b.PerSite {
+				candidates = []string{b.BindName}
+			}
+			for _, name := range candidates {
+				if b.mayBind(name) {
+					found[m.Name] = append(found[m.Name], fmt.Sprintf("the %s %s uses {site}, but the tokens of %s are valid at every site, so a token from "+
+						"one site can use the keys of another (the auth method needs --token-scope site)", b.BindType, name, m.Name))
+				}
+			}
+		}
+	}
+	return found
+}
+
+// mayBind reports whether some claims could turn b.BindName into name.
+func (b *BindingRule) mayBind(name string) bool {
+	start, rest, templated := strings.Cut(b.BindName, "${")
+	return name == b.BindName || templated && strings.HasPrefix(name, start) && strings.HasSuffix(name, rest[strings.LastIndex(rest, "}")+1:])
+}
+
+// changedRecords shows records as they would be after a change. It serves only load and each, and omits revisions.
 type changedRecords struct {
 	Records
 	changes []command.SettingChange
 }
 
-func (r changedRecords) Settings(name, after string, fn func(command.Setting) bool) error {
-	i := slices.IndexFunc(r.changes, func(c command.SettingChange) bool { return c.Name == name })
-	if i < 0 {
-		return r.Records.Settings(name, after, fn)
+func (r changedRecords) Settings(prefix, after string, fn func(command.Setting) bool) error {
+	values := map[string][]byte{}
+	err := r.Records.Settings(prefix, after, func(s command.Setting) bool {
+		values[strings.Clone(s.Name)] = slices.Clone(s.Value)
+		return true
+	})
+	for _, c := range r.changes {
+		if c.Delete {
+			delete(values, c.Name)
+		} else if strings.HasPrefix(c.Name, prefix) && c.Name > after {
+			values[c.Name] = c.Value
+		}
 	}
-	if !r.changes[i].Delete {
-		fn(command.Setting{Name: name, Value: r.changes[i].Value})
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if !fn(command.Setting{Name: name, Value: values[name]}) {
+			break
+		}
 	}
-	return nil
+	return err
 }
 
 // review compares the records before and after a change.
@@ -207,9 +275,9 @@ func (w *review) checkLogins() {
 		var next BindingRule // empty if the rule is deleted
 		_ = load(w.after, setting, &next, &next.Revisions)
 		to := audience{b.AuthMethod, b.Selector}
-		start, _, templated := strings.Cut(b.BindName, "${")
+		templated := strings.Contains(b.BindName, "${")
 		for name, ids := range named[b.BindType] {
-			if name != b.BindName && !(templated && strings.HasPrefix(name, start)) {
+			if !b.mayBind(name) {
 				continue
 			}
 			if next.BindType != b.BindType || next.BindName != b.BindName {
@@ -308,10 +376,6 @@ func (w *review) checkBindingRule(setting string) {
 	var was, is BindingRule
 	_ = load(w.before, setting, &was, &was.Revisions) // a new rule has no earlier version
 	deleted := errors.Is(load(w.after, setting, &is, &is.Revisions), ErrNotFound)
-	if m, err := AuthMethodByName(w.before, is.AuthMethod); err == nil && m.TokenScope != command.TokenScopeSite && w.bindsPerSite(&is) && !w.bindsPerSite(&was) {
-		w.warn("the %s %s uses {site}, but the tokens of %s are valid at every site, so a token from one site can use the keys of another "+
-			"(run holdfast acl auth-method update %[3]s --token-scope site)", is.BindType, is.BindName, is.AuthMethod)
-	}
 	switch {
 	case was.BindType == "root" && is.BindType != "root":
 		others, _ := BindingRules(w.before, was.AuthMethod)
@@ -324,16 +388,6 @@ func (w *review) checkBindingRule(setting string) {
 	case managesACLs(w.boundBy(&is)) && !managesACLs(w.boundBy(&was)):
 		w.warn(`the binding rule has no selector, so every login of %s gets acl = "write"`, is.AuthMethod)
 	}
-}
-
-// bindsPerSite reports whether b gives a root prefix or a policy that depends on the site.
-func (w *review) bindsPerSite(b *BindingRule) bool {
-	for id := range w.boundBy(b) {
-		if p, err := PolicyByID(w.before, id); err == nil && p.PerSite {
-			return true
-		}
-	}
-	return b.PerSite
 }
 
 // boundBy returns the grants of the policy or role that b names.
