@@ -29,9 +29,8 @@ type supervisor struct {
 	killAfter time.Duration
 	log       io.Writer
 
-	witness  *witness
-	watchdog *watchdog
-	pid      int
+	witness *witness
+	pid     int
 	// killAt is set once the command has been asked to exit, and kill fires at that time.
 	killAt time.Time
 	kill   <-chan time.Time
@@ -55,8 +54,6 @@ func (s *supervisor) run(ctx context.Context, updates <-chan []string) error {
 	s.witness = startWitness()
 	defer s.witness.stop()
 	trackDescendants()
-	s.watchdog = startWatchdog("", s.log)
-	defer s.watchdog.stop()
 	hideMemory()
 	if err := s.start(); err != nil {
 		return err
@@ -103,7 +100,6 @@ func (s *supervisor) start() error {
 	if s.pid, err = syscall.ForkExec(path, s.line, &syscall.ProcAttr{Env: s.env, Files: []uintptr{0, 1, 2}}); err != nil {
 		return cannotRun(s.line[0], err)
 	}
-	s.watchdog.watch(s.pid)
 	return nil
 }
 

@@ -7,13 +7,12 @@ import (
 )
 
 func TestWatchdog_KillsTheProcessesOfTheCommand(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/k")
+	startBootstrapped(t)
 	const work = `sh -c 'trap "" TERM; echo "$$ started"; exec sleep 600'`
 	for name, args := range map[string][]string{
 		"command": {"lock", "a", "--", "sh", "-c", "exec " + work},
 		"script":  {"lock", "b", "--", "sh", "-c", work + "; true"},
 		"daemon":  {"lock", "c", "--", "sh", "-c", "(" + work + " &); sleep 600"},
-		"exec":    {"exec", "--prefix", "app/", "--restart", "--", "sh", "-c", work + "; true"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := startProcess(t, args...)

@@ -31,7 +31,7 @@ type watchdog struct {
 	input io.Writer
 }
 
-// startWatchdog must be called before the command is started. marker is empty, or an entry that only the command's
+// startWatchdog must be called before the command is started. marker is an entry that only the command's
 // environment has. If no watchdog is needed or can be started, the result is nil, and its methods do nothing.
 func startWatchdog(marker string, log io.Writer) *watchdog {
 	if os.Getpid() == 1 { // The kernel kills the rest of a container.
