@@ -67,7 +67,10 @@ func TestWatchdog_RestartsLeaderThatRejectsAllWrites(t *testing.T) {
 		if leader.n.Load().Raft().State() != raft.Leader {
 			_ = other.n.Load().TransferLeader(c.timeoutContext(), leader.name)
 		}
-		other.mustPut("after", "1")
+		// If the election that the leader asks for fails, only its restart lets writes through.
+		if _, err := other.put("after", "1"); err != nil && len(leader.n.Load().Fatal()) == 0 {
+			t.Fatal(err)
+		}
 		return false
 	})
 	speak()
