@@ -85,7 +85,6 @@ func (c *lockCover) addWitness(w command.Witness, common uint64) {
 	p.Keys = slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= c.now })
 	if w.Unreadable {
 		c.changed, c.unknown, p.Unknown = !p.Unknown, true, true
-		c.extend(command.MaxLockPause)
 	} else if w.Longest > p.Longest { // a TTL is recorded before its lock, which the journal may lack
 		c.extend(w.Longest)
 	}

@@ -172,7 +172,7 @@ func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
 					defer running.Wait()
 					defer stop()
 				}
-				kv, late, readable := a.only(a.members[0].Name, ""), strings.HasPrefix(witness, "late"), witness != "encrypted backup"
+				kv, late := a.only(a.members[0].Name, ""), strings.HasPrefix(witness, "late")
 				release := func(key, id string) {
 					_, _, err := kv.Put(a.ctx, key, nil, client.Release(id))
 					a.must(err)
@@ -198,13 +198,20 @@ func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
 					a.must(a.Start(a.ctx, a.members[1].Name))
 				}
 				time.Sleep(90 * time.Second)
+				if witness == "encrypted backup" {
+					a.wantAcquire("unrelated", "", true)
+					if s, _, err := kv.ReplicaStatus(a.ctx); err != nil || !s.LocksUnknown {
+						t.Errorf("the status does not report unknown locks: %+v, %v", s, err)
+					}
+					return
+				}
 				a.wantAcquire("long", "", false)
 				time.Sleep(3 * time.Minute)
-				a.wantAcquire("long", "", readable && !strings.HasSuffix(witness, "edge")) // an edge does not know the TTL
+				a.wantAcquire("long", "", !strings.HasSuffix(witness, "edge")) // an edge does not know the TTL
 				a.wantAcquire("endless", "", false)
 				release("endless", endless)
-				a.wantAcquire("endless", "", readable)
-				a.wantUsable("kept", kept, readable)
+				a.wantAcquire("endless", "", true)
+				a.wantUsable("kept", kept, true)
 				a.wantUsable("disputed", displaced, false)
 			})
 		})
