@@ -94,12 +94,22 @@ jepsen: image-context ## run every workload under every fault on real processes 
 
 race: ## run all tests with the race detector, including the clusters' processes
 	go test -race -parallel 2 -timeout 20m $(UNIT)
-	go test -race -timeout 20m ./cluster-tests/sim -seeds 20
+	$(MAKE) --no-print-directory race-sim SEEDS=20
 	go test -race -short -timeout 45m ./cluster-tests
 
 race-quick: ## run the race detector on the most concurrent packages
 	go test -race -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica/... ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
-	go test -race -timeout 20m ./cluster-tests/sim -seeds 8
+	$(MAKE) --no-print-directory race-sim SEEDS=8
+
+# The race detector of Go 1.26 can crash if two threads fire the timers of one testing/synctest bubble at once.
+# The simulation therefore runs as two halves with one CPU each.
+RACE_SIM = go test -race -cpu 1 -timeout 30m ./cluster-tests/sim -seeds $(SEEDS)
+SIM_HALF = '^Test(Progress|Sim)'
+.PHONY: race-sim
+race-sim:
+	$(RACE_SIM) -run $(SIM_HALF) & first=$$!; \
+	second=0; $(RACE_SIM) -skip $(SIM_HALF) || second=$$?; \
+	wait $$first && exit $$second
 
 .PHONY: docs
 docs: monitoring ## regenerate the reference pages, and check all links
