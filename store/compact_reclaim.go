@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 const (
@@ -75,5 +76,11 @@ func (s *State) releaseFreePages() (more bool, err error) {
 			return err
 		})
 	})
+	if file.punched.Done {
+		// The free pages included those of the previous transaction, which OpenStateReadOnly needs if
+		// the newest header is torn. One more commit makes the current transaction the previous one.
+		err = file.update(func(tx *writeTx, local *schema.Local) error { return putLocal(tx.Tx, *local) })
+		file.punched.Done = err == nil
+	}
 	return more, err
 }

@@ -3,16 +3,17 @@ package store
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
+	"golang.org/x/sys/unix"
 )
 
 func allocatedBytes(t *testing.T, s *State) int64 {
@@ -98,5 +99,30 @@ func TestReleaseFreePages_IsInvisibleToConcurrentReaders(t *testing.T) {
 	done.Store(true)
 	if err := <-failed; err != nil {
 		t.Error(err)
+	}
+}
+
+func TestReleaseFreePages_LeavesATransactionToFallBackTo(t *testing.T) {
+	s := openTestState(t, StateConfig{})
+	for i := range 60 {
+		putKey(t, s, fmt.Sprint("k", i), strings.Repeat("v", 300))
+		mustFlush(t, s)
+	}
+	for range 3 {
+		if _, err := s.releaseFreePages(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for header := range 2 {
+		dir := copyOfFiles(t, s)
+		path := filepath.Join(dir, datadir.StateFile)
+		torn, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		clear(torn[header*os.Getpagesize():][:512])
+		storetest.Write(t, path, torn)
+		rec, err := openReadOnly(t, dir).Get("k59")
+		wantValue(t, rec, err, strings.Repeat("v", 300))
 	}
 }
