@@ -1,6 +1,18 @@
 package transfer
 
-import "github.com/holdfast-db/holdfast/command"
+import (
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// ConsulAt is followed by an address in the Info.Cluster of Consul, which reveals no cluster ID.
+const ConsulAt = "consul at "
+
+// MayBeSameCluster reports whether two values of Info.Cluster may identify one cluster.
+func MayBeSameCluster(a, b string) bool {
+	return a == b || strings.HasPrefix(a, ConsulAt) && strings.HasPrefix(b, ConsulAt)
+}
 
 // Identity identifies the keys of a store by cluster ID and full prefix. A job checks it because an
 // address may later lead to another cluster, and a new token may have another root prefix. If the

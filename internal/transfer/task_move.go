@@ -23,6 +23,9 @@ func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, fromInfo *Info, 
 	c := copier{to: recipient{Store: t.From, source: true, tally: t.Counter}}
 	return c.batching(ctx, func(ctx context.Context) error {
 		return t.eachSelected(ctx, from, func(items []Item) error {
+			if _, _, err := t.Check(ctx); err != nil { // another cluster may have started a mirror into a target
+				return err
+			}
 			items, err := t.safeToDelete(ctx, items, targets, fromInfo, toInfo)
 			for i := range items {
 				c.add(ctx, Item{Key: items[i].Key, Deleted: true}, &items[i])

@@ -173,7 +173,7 @@ func (c *consul) probe(ctx context.Context) (index uint64, h http.Header, err er
 
 // Info implements transfer.Store. Consul has no cluster ID, so its address serves as the ID.
 func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
-	info := transfer.Info{Cluster: "consul at " + c.link.Addresses[0], Scope: c.names.Scope, MinWait: consulWait}
+	info := transfer.Info{Cluster: transfer.ConsulAt + c.link.Addresses[0], Scope: c.names.Scope, MinWait: consulWait}
 	if !validInPath(c.names.Prefix) {
 		return info, command.ErrInvalidJob.With("Consul cannot list the prefix %q, because it has an empty, \".\" or \"..\" path segment", c.names.Prefix)
 	}
@@ -195,8 +195,17 @@ func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
 	info.Cluster = cmp.Or(res.Header.Get("X-Holdfast-Cluster"), info.Cluster)
 	// Holdfast filters Consul-style listings without saying so. Its transfer endpoint rejects a token that cannot read the
 	// whole scope. Releases without that endpoint cannot be checked.
-	if _, err := c.link.Call(ctx, &transfer.Request{Scope: c.names.Scope}); err != nil && !errors.Is(err, transfer.ErrNoTransfers) {
+	reply, err := c.link.Call(ctx, &transfer.Request{Scope: c.names.Scope})
+	if errors.Is(err, transfer.ErrNoTransfers) {
+		return info, nil
+	} else if err != nil {
 		return info, err
+	}
+	root := strings.TrimSuffix(reply.Info.Scope.Prefix, info.Scope.Prefix)
+	for _, m := range reply.Info.Mirrors {
+		m.Scope, _ = m.Intersect(command.Scope{Prefix: root})
+		m.Prefix = strings.TrimPrefix(m.Prefix, root)
+		info.Mirrors = append(info.Mirrors, m)
 	}
 	return info, nil
 }

@@ -85,7 +85,11 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	if err != nil {
 		return command.Job{}, err
 	}
-	if r.Stores = transfer.Identify(from, to...); spec.Kind == command.JobMirror {
+	r.Stores = transfer.Identify(from, to...)
+	if err := m.checkConflicts(ctx, r); err != nil {
+		return command.Job{}, err
+	}
+	if spec.Kind == command.JobMirror {
 		err = m.createMirror(ctx, r, t)
 	} else {
 		err = m.change(ctx, r.newRequest(command.JobProgress{})...)
@@ -235,6 +239,9 @@ func (m *Manager) Resume(ctx context.Context, by command.Author, id string, rene
 	var resumed *record
 	job, err := m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
 		resumed, r.Author, r.Paused, r.Switch = r, by, false, false
+		if err := m.checkConflicts(ctx, r); err != nil {
+			return p, err
+		}
 		if slices.ContainsFunc(renewed, func(n command.JobRenewal) bool { return n != command.JobRenewal{} }) {
 			err = m.renew(ctx, r, renewed)
 		}

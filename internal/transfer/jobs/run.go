@@ -128,6 +128,9 @@ func (r *run) work(ctx context.Context) {
 }
 
 func (r *run) perform(ctx context.Context, t *transfer.Task) error {
+	if err := r.retry(ctx, func() error { return r.m.checkConflicts(ctx, r.record) }); err != nil {
+		return err
+	}
 	if source, ok := t.From.(foreign.Store); ok && t.Spec.Kind != command.JobCompare {
 		notes := source.LeftBehind(ctx)
 		r.mu.Lock()
