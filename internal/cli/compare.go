@@ -86,6 +86,7 @@ outside strict mode.
 				return err
 			}
 			d.From, d.To, d.notes = from.store, []transfer.Store{to.store}, nil
+			f.compared = &from.endpoint
 			d.source, d.Spec.To = from.endpoint, []command.Endpoint{to.endpoint}
 			d.Spec.From.System, d.Spec.From.Credentials = from.endpoint.System, from.endpoint.Credentials
 			if a.endpoint.System != "" || b.endpoint.System != "" {

@@ -130,10 +130,15 @@ type pruneTally []struct {
 	// destroys is set if an existing key is replaced or deleted, and firstDestroyed is the first such key.
 	destroys       bool
 	firstDestroyed string
+	// doubtful is the first change that rests on a partial or outdated mirror.
+	doubtful *command.KeyResult
 }
 
 func (p pruneTally) add(k command.KeyResult) {
 	t := &p[k.Target]
+	if t.doubtful == nil && (k.Detail == transfer.WouldRevertOwner || k.Detail == transfer.WouldDeleteUncovered) {
+		t.doubtful = new(k)
+	}
 	if k.To != nil && k.Outcome == command.OutcomeDifferent && !t.destroys {
 		t.destroys, t.firstDestroyed = true, k.Key
 	}

@@ -136,6 +136,9 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 				return err
 			}
 		}
+		if err := f.checkMirroredSource(cmd, spec, tally); err != nil {
+			return err
+		}
 		return lost.guard(cmd, "force", "leave them out with --except")
 	case !lists && destructiveAction(spec) != "" && spec.Mode != command.ModeMove && predatesPreviews(err, &comparison):
 		return cliutil.Guard(cmd, "force", "the node is too old to check which keys the job overwrites or deletes", "list the differences with holdfast compare")

@@ -74,6 +74,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if err != nil {
 				return err
 			}
+			incomplete = incomplete || warnOfPartialMirror(cmd, conn, c, prefix)
 			mode := exportedMode(cmd, conn, c)
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {

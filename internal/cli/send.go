@@ -25,6 +25,8 @@ type jobFlags struct {
 	file          fileSource
 	// unknownSessions is set if the source is a file with keys that may end with their session.
 	unknownSessions bool
+	// compared is the source of holdfast compare, whose spec has no source address.
+	compared *command.Endpoint
 }
 
 func (f *jobFlags) add(cmd *cobra.Command) {

@@ -17,6 +17,10 @@ const WouldOverwriteHeld = "would be overwritten, although it is locked or expir
 // preview reports each change that Send would make now, and writes nothing.
 func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error {
 	t.Counter.resetComparison()
+	coverage, err := readMirrorCoverage(ctx, from, fromInfo)
+	if err != nil {
+		return err
+	}
 	targets := make([]*differ, len(t.To))
 	for i, target := range t.To {
 		to, err := target.Snapshot(ctx, SnapshotOptions{Live: true})
@@ -28,8 +32,9 @@ func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInf
 		defer deletions.close()
 		rules := equalityOfSend(&fromInfo, &toInfo[i])
 		rules.allowPermanent = t.Spec.AllowPermanent
+		doubt := coverage.doubts(&toInfo[i])
 		targets[i] = &differ{from: from, to: to, equality: rules, tally: t.Counter, found: func(pairs []pair) error {
-			return t.previewPairs(ctx, rules, i, pairs, deletions)
+			return t.previewPairs(ctx, rules, i, pairs, deletions, doubt)
 		}}
 		if err := t.compareSelected(ctx, targets[i], i); err != nil {
 			return err
@@ -43,30 +48,30 @@ func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInf
 
 // previewPairs reports how copier.resolve would handle the differing pairs. Like resolve, it
 // confirms deletes with a second read.
-func (t *Task) previewPairs(ctx context.Context, rules equality, target int, pairs []pair, deletions *deletionCheck) error {
+func (t *Task) previewPairs(ctx context.Context, rules equality, target int, pairs []pair, deletions *deletionCheck, doubt func(pair) string) error {
 	var absent []pair
 	for _, p := range pairs {
 		if p.from != nil {
-			t.previewPair(rules, target, p)
+			t.previewPair(rules, target, p, doubt(p))
 		} else if t.effectiveMode() == command.ModeRepair {
 			absent = append(absent, p)
 		}
 	}
 	deletable, err := deletions.filter(ctx, absent, target, t.Counter)
 	for _, p := range deletable {
-		t.previewPair(rules, target, p)
+		t.previewPair(rules, target, p, doubt(p))
 	}
 	return cmp.Or(err, ctx.Err())
 }
 
-// previewPair reports the change that would resolve one difference.
-func (t *Task) previewPair(rules equality, target int, p pair) {
+// previewPair reports the change that would resolve one difference. If doubt is set, it describes a delete or an overwrite.
+func (t *Task) previewPair(rules equality, target int, p pair, doubt string) {
 	r := rules.result(p, target, command.OutcomeDifferent)
 	switch mode := t.effectiveMode(); {
 	case rules.endsLock(p):
 		r.Outcome = command.OutcomeConflict
 	case p.from == nil:
-		r.Detail = "would be deleted at the target"
+		r.Detail = cmp.Or(doubt, "would be deleted at the target")
 	case rules.leavesOut(p):
 		r.Outcome = skippedAs(mode)
 	case p.to == nil && p.from.MaybeEphemeral:
@@ -78,7 +83,7 @@ func (t *Task) previewPair(rules equality, target int, p pair) {
 	case p.to.Held:
 		r.Detail = WouldOverwriteHeld
 	default:
-		r.Detail = "would be overwritten"
+		r.Detail = cmp.Or(doubt, "would be overwritten")
 	}
 	t.Counter.add(r, 0)
 }

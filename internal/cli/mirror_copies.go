@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+const mirrorCopyAdvice = "leave such keys out with --except, use holdfast send --mode keep to add only the missing keys"
+
+// checkMirroredSource requires --force if a preview has found that a mirror's copy would destroy keys that it may
+// never have received.
+func (f *jobFlags) checkMirroredSource(cmd *cobra.Command, spec *command.JobSpec, tally pruneTally) error {
+	for i := range tally {
+		if k := tally[i].doubtful; k != nil {
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), mirrorCopyAdvice)
+		}
+	}
+	// A target that is reached as Consul or etcd does not know its mirror, but the cluster that runs the job does.
+	from, to := spec.From, spec.To[0]
+	if f.compared != nil {
+		from = *f.compared
+	}
+	if from.Local() || !to.Local() || !tally[0].destroys {
+		return nil
+	}
+	c, err := f.conn.Open()
+	if err != nil {
+		return err
+	}
+	var jobs []command.Job
+	if err := readForGuard(cmd, "whether the source is a mirror", func(ctx context.Context) (err error) {
+		jobs, err = c.Jobs(ctx)
+		return err
+	}, "force"); err != nil {
+		return err
+	}
+	overlap := func(a, b command.Endpoint) bool {
+		return command.Scope{Prefix: a.Prefix, Except: spec.Except}.Overlaps(command.Scope{Prefix: b.Prefix})
+	}
+	for _, j := range jobs {
+		if j.Kind != command.JobMirror || j.State == command.JobDone || j.To[0].System == "" || !overlap(to, j.From) || !overlap(from, j.To[0]) {
+			continue
+		}
+		if j.To[0].System == from.System || slices.Contains(j.To[0].Addresses, from.Addresses[0]) {
+			hazard := fmt.Sprintf("the source may be a partial or outdated copy made by mirror %s, and replaces or deletes keys such as %q", j.ID, to.Prefix+tally[0].firstDestroyed)
+			return cliutil.Guard(cmd, "force", hazard, mirrorCopyAdvice)
+		}
+	}
+	return nil
+}
+
+// warnOfPartialMirror warns and returns true if the keys under prefix are a mirror's copy of only some of the owner's keys.
+func warnOfPartialMirror(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string) bool {
+	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
+	defer cancel()
+	d := directTask{flags: &jobFlags{conn: conn}, stale: true}
+	defer d.close()
+	token, _ := c.Secret(ctx) // avoids a second login; openScope reports a failure
+	store, err := d.openScope(command.Endpoint{Credentials: command.Credentials{Token: token}}, command.Scope{Prefix: strings.TrimLeft(prefix, "/")}, "", true)
+	if err != nil || !transfer.IsPartialMirror(ctx, store) {
+		return false
+	}
+	cliutil.Warner(cmd)(fmt.Sprintf("the output is partial, because the keys under %q come from a mirror that does not cover the whole prefix; holdfast mirrors names their owner", prefix))
+	return true
+}
