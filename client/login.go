@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Login describes how to exchange a JWT for an ACL token. See [Config].Login and [Client.Login].
@@ -25,7 +26,8 @@ type Login struct {
 	BearerToken func(context.Context) (string, error)
 	// FallbackTokenFile optionally names a file with the secret of a token from the same auth method, such
 	// as one that holdfast login --renew maintains. A client with [Config].Login reads it when it has no
-	// token and cannot log in, as at a site that is cut off. It does not do so if the JWT is rejected.
+	// token and cannot log in within three seconds, as at a site that is cut off. A slow login continues
+	// in the background. The client does not use the token once the JWT is rejected.
 	// If the first address is down, a login takes its site from this token, even if it has expired.
 	FallbackTokenFile string
 	// Meta is added to the description of each token.
@@ -136,11 +138,16 @@ const loginPause = time.Second
 // borrowedPause is the time after which a client that has taken a token from FallbackTokenFile tries to log in again.
 const borrowedPause = time.Minute
 
+// borrowAfter is how long a client without a token waits for a login before it tries FallbackTokenFile.
+const borrowAfter = 3 * time.Second
+
 // loginState holds the token of a client with Config.Login. Requests trigger its renewal, so an idle
 // client does nothing.
 type loginState struct {
 	c   *Client
 	how Login
+	// rejected is set if the last login was refused. Only the current login uses it.
+	rejected bool
 
 	mu               sync.Mutex
 	current          string        // guarded by mu, like all that follows
@@ -149,7 +156,7 @@ type loginState struct {
 	renewAt, validTo time.Time     // of current
 	err              error         // of the last login
 	retryAt          time.Time     // after err
-	pending          chan struct{} // closed when the current login ends, or nil
+	pending          chan struct{} // closed when the current login ends or a token is borrowed; nil between logins
 }
 
 // secret returns a valid secret. It waits for a login only if it has none, so that a slow or failing
@@ -177,19 +184,52 @@ func (l *loginState) secret(ctx context.Context) (string, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.current, l.err
+	if l.err == nil || time.Now().Before(l.validTo) {
+		return l.current, nil
+	}
+	return "", l.err
 }
 
 // renew logs in. It leaves the old token to expire, because requests may still be using it.
 func (l *loginState) renew() {
 	timeout := l.c.timeout * time.Duration(len(*l.c.servers.Load()))
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
+	var early sync.WaitGroup
+	var borrowedEarly string
+	early.Go(func() { borrowedEarly = l.borrowDuringLogin(ctx) })
 	t, _, err := l.c.Login(ctx, l.how)
-	borrows := err != nil && failureOf(err) != final && !errors.Is(err, command.ErrForbidden) && l.how.FallbackTokenFile != "" && !l.hasToken()
-	if borrows {
-		t, err = l.borrow(timeout, err)
+	cancel()
+	early.Wait()
+	l.rejected = err != nil && (failureOf(err) == final || errors.Is(err, command.ErrForbidden))
+	if l.rejected {
+		l.discard(borrowedEarly)
 	}
+	borrows := err != nil && !l.rejected && l.mayBorrow()
+	if loginErr := err; borrows {
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		if t, err = l.borrow(ctx); err != nil { // Wrapping loginErr keeps the callers waiting for a login.
+			err = fmt.Errorf("%s cannot be used (%s), and the login failed: %w", l.how.FallbackTokenFile, err.Error(), loginErr)
+		}
+	}
+	l.publish(t, borrows, err, nil)
+}
+
+// borrowDuringLogin lets requests use the token in FallbackTokenFile if a login is slow. It returns that
+// token's secret, or "" if it has taken none. ctx must end when the login does.
+func (l *loginState) borrowDuringLogin(ctx context.Context) string {
+	if l.rejected || !retry.Sleep(ctx, borrowAfter) || !l.mayBorrow() {
+		return ""
+	}
+	t, err := l.borrow(ctx)
+	if err == nil {
+		l.publish(t, true, nil, make(chan struct{}))
+	}
+	return t.SecretID
+}
+
+// publish passes a token or an error to the waiting requests. pending is nil unless the login continues.
+func (l *loginState) publish(t Token, borrows bool, err error, pending chan struct{}) {
 	if _, site, named := strings.Cut(t.SecretID, "@"); named && t.PerSite {
 		t.Root = command.ExpandSite(t.Root, site) // as an edge reports it
 	}
@@ -215,16 +255,13 @@ func (l *loginState) renew() {
 		l.c.shared.setToken(t.SecretID)
 	}
 	close(l.pending)
-	l.pending = nil
+	l.pending = pending
 }
 
-// borrow returns the token in FallbackTokenFile, if a node accepts it. Otherwise it returns loginErr with
-// the reason added, so that callers keep waiting for a login.
-func (l *loginState) borrow(timeout time.Duration, loginErr error) (t Token, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
+// borrow returns the token in FallbackTokenFile, if a node accepts it.
+func (l *loginState) borrow(ctx context.Context) (t Token, err error) {
 	text, err := readText(l.how.FallbackTokenFile)
-	r := read([]ReadOption{Stale()}).request("/v1/acl/token/self")
+	r := read([]ReadOption{Stale(), withPings}).request("/v1/acl/token/self")
 	if r.token = strings.TrimSpace(string(text)); err == nil && r.token != "" {
 		t, _, err = call[Token](ctx, l.c, r)
 	}
@@ -235,16 +272,16 @@ func (l *loginState) borrow(timeout time.Duration, loginErr error) (t Token, err
 		err = fmt.Errorf("%w: %s", err, e.Hint) // It has the token's expiry and the node's time.
 	}
 	if err != nil {
-		return Token{}, fmt.Errorf("%s cannot be used (%s), and the login failed: %w", l.how.FallbackTokenFile, err.Error(), loginErr)
+		return Token{}, err
 	}
 	t.SecretID = r.token
 	return t, nil
 }
 
-func (l *loginState) hasToken() bool {
+func (l *loginState) mayBorrow() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return time.Now().Before(l.validTo)
+	return l.how.FallbackTokenFile != "" && !time.Now().Before(l.validTo)
 }
 
 func (l *loginState) isBorrowed(secret string) bool {

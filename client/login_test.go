@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -97,4 +99,44 @@ func TestLogin_KeepsTheTokenWhileRenewalFails(t *testing.T) {
 			t.Errorf("after the expiry, got %q, %v", got, err)
 		}
 	})
+}
+
+// slowLoginNode accepts every token at once, and responds to a login with its status after ten seconds.
+type slowLoginNode int
+
+func (status slowLoginNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	w.Header().Set("Content-Type", "application/json")
+	if r.URL.Path == "/v1/acl/login" {
+		time.Sleep(10 * time.Second)
+		if w.WriteHeader(int(status)); status != http.StatusOK {
+			fmt.Fprintf(w, `{"error":%q,"message":"no"}`, map[slowLoginNode]string{403: "forbidden", 500: "no_leader"}[status])
+			return w.Result(), nil
+		}
+	}
+	fmt.Fprint(w, `{"SecretID":"new","AuthMethod":"m","CreateTime":"2030-01-01T00:00:00Z","ExpirationTime":"2030-01-01T01:00:00Z"}`)
+	return w.Result(), nil
+}
+
+func TestLogin_UsesTheFallbackTokenDuringASlowLogin(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(file, []byte("saved"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for node, want := range map[slowLoginNode]string{200: "new", 500: "saved", 403: ""} {
+		synctest.Test(t, func(t *testing.T) {
+			c, err := New(Config{HTTP: &http.Client{Transport: node}, Login: &Login{AuthMethod: "m", BearerTokenFile: file, FallbackTokenFile: file}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			began := time.Now()
+			if got, err := c.Secret(t.Context()); got != "saved" || time.Since(began) > 5*time.Second {
+				t.Errorf("status %d: got %q, %v after %v", node, got, err, time.Since(began))
+			}
+			time.Sleep(20 * time.Second)
+			if got, err := c.Secret(t.Context()); got != want {
+				t.Errorf("status %d: after the login, got %q, %v", node, got, err)
+			}
+		})
+	}
 }

@@ -55,6 +55,11 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 	for _, prefix := range s.flags.prefixes {
 		cache, err := s.c.Cache(ctx, prefix, client.CacheOptions{})
 		if err != nil {
+			if err == context.Cause(ctx) && !s.needsLeader { // No attempt has ended, so err names no cause.
+				if _, loginErr := s.c.Secret(ctx); loginErr != nil {
+					err = fmt.Errorf("%w: the login has not completed, and no node has accepted --fallback-token-file", err)
+				}
+			}
 			return nil, err
 		}
 		s.caches = append(s.caches, cache)
