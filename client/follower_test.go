@@ -218,3 +218,15 @@ func TestFollow_DoesNotMoveToASiteWhereItsTokenHasOtherKeys(t *testing.T) {
 		})
 	}
 }
+
+func TestHealthReporter_ReportsEachCauseOnce(t *testing.T) {
+	reports, f := 0, &follower{}
+	r := healthReporter{report: func(FollowerHealth) { reports++ }, problems: map[*follower]FollowerHealth{}}
+	down, denied := context.DeadlineExceeded, &Error{Code: "forbidden"}
+	for _, err := range []error{down, denied, down, denied, nil, denied} {
+		r.set(f, FollowerHealth{Err: err})
+	}
+	if reports != 4 {
+		t.Errorf("got %d reports, want 4", reports)
+	}
+}

@@ -1,6 +1,10 @@
 package client
 
-import "sync"
+import (
+	"errors"
+	"slices"
+	"sync"
+)
 
 // FollowerHealth tells whether a client's caches, watches, locks and calls of [Client.Follow] are up
 // to date. See Config.OnHealth.
@@ -39,6 +43,7 @@ type healthReporter struct {
 	mu       sync.Mutex
 	problems map[*follower]FollowerHealth // guarded by mu
 	reported int                          // the severity of the last report; guarded by mu
+	causes   []string                     // the error codes that were reported with that severity; guarded by mu
 }
 
 func (r *healthReporter) set(f *follower, h FollowerHealth) {
@@ -58,10 +63,17 @@ func (r *healthReporter) set(f *follower, h FollowerHealth) {
 			worst = problem
 		}
 	}
-	if worst.severity() != r.reported {
-		r.reported = worst.severity()
-		r.report(worst)
+	var cause string // empty if no node has responded
+	if e, ok := errors.AsType[*Error](worst.Err); ok {
+		cause = e.Code
 	}
+	if worst.severity() != r.reported {
+		r.reported, r.causes = worst.severity(), nil
+	} else if worst.Err == nil || slices.Contains(r.causes, cause) {
+		return
+	}
+	r.causes = append(r.causes, cause)
+	r.report(worst)
 }
 
 // forget drops the problem of a follower that has ended. That is no recovery, so it reports nothing.
