@@ -327,6 +327,18 @@ func TestKVFiles_WatchWaitsForANodeAtItsStart(t *testing.T) {
 	}
 }
 
+func TestKVWatch_WaitsForANodeAtItsStartInStrictMode(t *testing.T) {
+	c := newFollowedCluster(t)
+	c.set(c.a, down)
+	args := []string{"kv", "watch", "--init", "app/", "--http-addr", c.a.address}
+	wantParts(t, cli(t, "", args...), cliutil.ExitUnavailable)
+	t.Setenv("HOLDFAST_STRICT", "1")
+	p := startProcess(t, args...)
+	p.await("warning: waiting for the cluster")
+	c.set(c.a, healthy)
+	p.await("version = 1")
+}
+
 func TestKVPull_DoesNotPruneFilesThatMayBeNewerThanTheKeys(t *testing.T) {
 	c, dir := newFollowedCluster(t), dirWith(t, map[string]string{"version": "1", "added": "later"})
 	c.set(c.a, cutOff)

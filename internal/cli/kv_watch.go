@@ -77,6 +77,11 @@ it has missed.`,
 				return err
 			}
 			prefix := strings.Join(args, "")
+			if cliutil.Strict() { // Scripts of earlier releases may rely on an immediate exit.
+				if err := awaitFirstNode(cmd.Context(), c, prefix, opts, stderr); err != nil || cmd.Context().Err() != nil {
+					return err
+				}
+			}
 			if all, _ := cmd.Flags().GetBool("all"); !all && len(args) > 0 {
 				if err := checkWatchedPrefix(cmd, c, prefix, stderr); err != nil {
 					return err
@@ -109,6 +114,23 @@ it has missed.`,
 	cmd.Flags().BoolVar(&start.Init, "init", false, "print all current keys first, followed by a \"sync\" line")
 	cmd.Flags().StringVar(&start.After, "after", "", "ID of the last line received, to resume after it")
 	return cmd
+}
+
+// awaitFirstNode waits until a node can serve prefix, or ctx is done. It fails if none is available within
+// startTimeout, and leaves all other errors to the watch.
+func awaitFirstNode(ctx context.Context, c *client.Client, prefix string, opts []client.ReadOption, stderr io.Writer) error {
+	served := errors.New("a node serves the prefix")
+	waiting := retryWarner{w: stderr, prefix: "waiting for the cluster: "}
+	for deadline := time.Now().Add(startTimeout); ; retry.Sleep(ctx, watchRestartDelay) {
+		err := c.Follow(ctx, prefix, func(*client.Listing) error { return served }, append(slices.Clip(opts), client.Limit(1))...)
+		if ctx.Err() != nil || !isUnavailable(err) {
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return err
+		}
+		waiting.warn(err)
+	}
 }
 
 // checkWatchedPrefix objects to a prefix that would print the values of other keys. It never asks,
@@ -164,7 +186,7 @@ func (w *keyWatch) run(ctx context.Context, start client.Start) error {
 		case !errors.Is(err, command.ErrCompacted) && !errors.Is(err, command.ErrOutsideSubset):
 			return err
 		}
-		fmt.Fprintf(w.log, "holdfast: %v; printing the current keys\n", lost)
+		fmt.Fprintf(w.log, "holdfast: %v; printing the current keys once a node serves them\n", lost)
 		err = w.resync(ctx)
 	}
 	return nil // an interrupt is the normal way to stop

@@ -80,7 +80,7 @@ func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
 	if r.out != "9  -  put     a = one\n2  -  put     a = one\n3  -  sync\n" || len(asked) != 2 || asked[1] != "/v1/changes/?init=" {
 		t.Errorf("asked for %q:\n%s", asked, r.out)
 	}
-	if first, _, _ := strings.Cut(r.err, "\n"); first != "holdfast: revision 9.0 is not part of this cluster's history: the cluster is at revision 3; printing the current keys" {
+	if first, _, _ := strings.Cut(r.err, "\n"); first != "holdfast: revision 9.0 is not part of this cluster's history: the cluster is at revision 3; printing the current keys once a node serves them" {
 		t.Errorf("it says %s", r.err)
 	}
 	if !strings.Contains(r.err, "warning: waiting for the cluster") {
