@@ -121,6 +121,11 @@ func loginToFile(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, how c
 		if root != nil && t.Root != *root {
 			return problem.New("restart this command and the programs that read the file", "the login now gives the root prefix %q instead of %q", t.Root, *root)
 		}
+		old, _ := os.ReadFile(path) // A file that cannot be read names no site.
+		if was, is := siteOfSecret(string(old)), siteOfSecret(t.SecretID); was != "" && was != is {
+			// It is not an error, because the file may have been copied from another site with a disk image.
+			cliutil.Warner(cmd)("replacing the token of site " + was + " in " + path + " with one of " + cmp.Or(is, "no particular site") + "; check --http-addr")
+		}
 		if err := awaitTokenStored(cmd, conn, meta.Address, path, &t); err != nil {
 			return err
 		}
@@ -129,6 +134,14 @@ func loginToFile(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, how c
 	})
 	t.SecretID = ""
 	return t, err
+}
+
+// siteOfSecret returns the site in a secret of the form SECRET@SITE, or "".
+func siteOfSecret(secret string) string {
+	if _, site, _ := strings.Cut(strings.TrimSpace(secret), "@"); command.NamePattern.MatchString(site) {
+		return site
+	}
+	return ""
 }
 
 // tokenStoreWait is how long a node may take to store a new token before login reports it.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 )
@@ -65,5 +66,17 @@ func TestLogin_RenewKeepsAValidTokenUntilTheNodeHasStoredTheNext(t *testing.T) {
 		if checks.Load() < 3 || !fileHolds(sink, []byte(next)) {
 			t.Errorf("%s: want the new token after 3 checks, got %d checks", end, checks.Load())
 		}
+	}
+}
+
+func TestLogin_WarnsBeforeReplacingTheTokenOfAnotherSite(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"SecretID":"new@shop-2","ExpirationTime":"2030-01-01T00:00:00Z"}`)
+	}))
+	defer node.Close()
+	t.Chdir(dirWith(t, map[string]string{"jwt": "jwt", "token": "old@shop-1"}))
+	r := cli(t, "", "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file=jwt", "--token-sink-file=token")
+	if r.status != 0 || !strings.Contains(r.err, "token of site shop-1") {
+		t.Errorf("%+v", r)
 	}
 }
