@@ -306,6 +306,10 @@ type Meta struct {
 	// ExcludedSites is a comma-separated list of the first 20 awaited sites whose edges hold none of the
 	// written keys. Those edges confirm the revision without receiving the keys.
 	ExcludedSites string
+	// ExcludedKeys is a comma-separated list of the first 5 written keys that no awaited site holds, URL-encoded.
+	ExcludedKeys string
+	// UncheckedSites is a comma-separated list of the first 20 awaited sites whose policies the node does not know.
+	UncheckedSites string
 	// EmptySites is a comma-separated list of the first 20 selected sites that have labels but no nodes.
 	EmptySites string
 	// Held reports that an edge has limited a listing to the keys that it holds; see the Held option.

@@ -64,6 +64,10 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.MissingCount = int(number(value))
 		case "X-Holdfast-Cloned-Edges":
 			m.ClonedEdges = value
+		case "X-Holdfast-Excluded-Keys":
+			m.ExcludedKeys = value
+		case "X-Holdfast-Unchecked-Sites":
+			m.UncheckedSites = value
 		case "X-Holdfast-Empty-Sites":
 			m.EmptySites = value
 		case "X-Holdfast-Excluded-Sites":

@@ -25,6 +25,10 @@ type Awaited struct {
 	// ExcludedSites is a comma-separated list of the first 20 awaited sites whose edges hold none of the
 	// written keys. Those edges confirm the revision without receiving the keys.
 	ExcludedSites string `json:",omitempty"`
+	// ExcludedKeys is a comma-separated list of the first 5 written keys that no awaited site holds, URL-encoded.
+	ExcludedKeys string `json:",omitempty"`
+	// UncheckedSites is a comma-separated list of the first 20 awaited sites whose policies the node does not know.
+	UncheckedSites string `json:",omitempty"`
 	// EmptySites is a comma-separated list of the first 20 selected sites that have labels but no nodes.
 	EmptySites string `json:",omitempty"`
 }

@@ -130,6 +130,7 @@ func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
 			p.noteMissing(&a, revision)
 		} else {
 			a.EmptySites = x.emptySites(w.sites.sites, p)
+			a.ExcludedKeys, a.UncheckedSites = w.sites.excluded.keyList(p), w.sites.excluded.unchecked(p)
 		}
 	}
 	return a
@@ -138,6 +139,12 @@ func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
 // awaitInHeaders is await for a response that has not begun, and reports the outcome in its headers.
 func (x *exchange) awaitInHeaders(w waits, revision uint64) {
 	a := x.await(w, revision)
+	if a.ExcludedKeys != "" {
+		x.setHeader("X-Holdfast-Excluded-Keys", a.ExcludedKeys)
+	}
+	if a.UncheckedSites != "" {
+		x.setHeader("X-Holdfast-Unchecked-Sites", a.UncheckedSites)
+	}
 	if a.EmptySites != "" {
 		x.setHeader("X-Holdfast-Empty-Sites", a.EmptySites)
 	}

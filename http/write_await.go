@@ -200,14 +200,15 @@ func pollInterval(took time.Duration, nodes int) time.Duration {
 
 // siteProgress holds the applied revisions of the members and edges of some sites.
 type siteProgress struct {
-	byNode map[string]uint64 // by ID
-	bySite map[string]uint64 // the minimum over the site's nodes
-	labels command.SiteLabels
-	cloned map[string]bool // the names of the cloned edges
+	byNode    map[string]uint64 // by ID
+	bySite    map[string]uint64 // the minimum over the site's nodes
+	labels    command.SiteLabels
+	cloned    map[string]bool // the names of the cloned edges
+	withEdges map[string]bool // the sites that have an edge
 }
 
 func newSiteProgress() siteProgress {
-	return siteProgress{byNode: map[string]uint64{}, bySite: map[string]uint64{}, labels: command.SiteLabels{}, cloned: map[string]bool{}}
+	return siteProgress{byNode: map[string]uint64{}, bySite: map[string]uint64{}, labels: command.SiteLabels{}, cloned: map[string]bool{}, withEdges: map[string]bool{}}
 }
 
 func (p siteProgress) add(site string, labels command.Labels, id string, applied uint64) {
@@ -294,6 +295,7 @@ func (s *Server) addEdges(ctx context.Context, set siteSet, p siteProgress) erro
 		for _, e := range all.Edges {
 			if set.has(e.Site, e.Labels) {
 				p.add(e.Site, e.Labels, e.ID, e.Applied)
+				p.withEdges[e.Site] = true
 				if e.Cloned {
 					p.cloned[e.Name] = true
 				}

@@ -2,7 +2,9 @@ package http
 
 import (
 	"maps"
+	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -10,20 +12,29 @@ import (
 // An edge confirms every revision, including those whose keys are outside its subset. A client that has
 // named the edge's site would take that for the arrival of its keys, so the response names such sites.
 
-// excludedSites finds the awaited sites whose edges hold none of the keys that a request writes. A nil
-// value finds none.
+// maxExcludedKeys and maxExcludedKeyLength keep the header that names keys small enough for proxies.
+const maxExcludedKeys, maxExcludedKeyLength = 5, 200
+
+// excludedSites finds the awaited sites whose edges hold none of the keys that a request writes, and the keys
+// that none of them holds. A nil value finds none.
 type excludedSites struct {
 	root    string
 	subsets map[string]command.Subset // of the sites that hold none of the keys so far
 	hasKeys bool
+
+	checked map[string]command.Subset // of all awaited remote sites with edges
+	held    command.Subset            // the union of checked
+	keys    []string                  // the first keys outside held, encoded
+	known   []string                  // at an edge, the only sites for which it knows what they hold
 }
 
 // newExcludedSites returns an excludedSites for the sites in set. An edge knows only the policy of its
 // own site, and a node that cannot read its state knows none, which must not fail the write.
 func (x *exchange) newExcludedSites(set siteSet) *excludedSites {
+	ownSite := x.s.status.Status().Site
 	e, _, _ := readFrom(x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (*excludedSites, error) {
 		policies, err := command.ReadSitePolicies(v)
-		if err != nil || len(policies) == 0 {
+		if err != nil || len(policies) == 0 && !x.s.isEdge() {
 			return nil, err
 		}
 		labels, err := command.ReadSiteLabels(v)
@@ -36,6 +47,11 @@ func (x *exchange) newExcludedSites(set siteSet) *excludedSites {
 			if site != v.Cluster().HomeSite && set.has(site, labels[site]) {
 				e.subsets[site] = policies.Select(site, labels[site]).Subset(site)
 			}
+		}
+		e.checked = maps.Clone(e.subsets)
+		e.held = command.NewSubset(slices.Concat(slices.Collect(maps.Values(e.subsets))...)...)
+		if x.s.isEdge() {
+			e.known = []string{ownSite, v.Cluster().HomeSite}
 		}
 		return e, err
 	})
@@ -59,10 +75,40 @@ func (e *excludedSites) add(key string, tree bool) {
 	if e == nil {
 		return
 	}
-	key, e.hasKeys = e.root+key, true
-	maps.DeleteFunc(e.subsets, func(_ string, s command.Subset) bool {
-		return s.Covers(key) || tree && len(s.Intersect(command.Subset{key})) > 0
-	})
+	e.hasKeys = true
+	full := e.root + key
+	holds := func(s command.Subset) bool {
+		return s.Covers(full) || tree && len(s.Intersect(command.Subset{full})) > 0
+	}
+	maps.DeleteFunc(e.subsets, func(_ string, s command.Subset) bool { return holds(s) })
+	if len(e.keys) < maxExcludedKeys && !holds(e.held) {
+		name := strings.ReplaceAll(url.PathEscape(key), "%2F", "/")
+		if len(name) > maxExcludedKeyLength {
+			name = name[:maxExcludedKeyLength] + "..."
+		}
+		e.keys = append(e.keys, name)
+	}
+}
+
+// keyList returns the value of command.Awaited.ExcludedKeys after a wait that ended with progress p.
+func (e *excludedSites) keyList(p siteProgress) string {
+	if e == nil {
+		return ""
+	}
+	for site := range p.bySite {
+		if _, ok := e.checked[site]; !ok { // It may hold every key.
+			return ""
+		}
+	}
+	return strings.Join(e.keys, ",")
+}
+
+// unchecked returns the value of command.Awaited.UncheckedSites after a wait that ended with progress p.
+func (e *excludedSites) unchecked(p siteProgress) string {
+	if e == nil || !e.hasKeys || e.known == nil {
+		return ""
+	}
+	return joinFirst(slices.DeleteFunc(slices.Sorted(maps.Keys(p.withEdges)), func(site string) bool { return slices.Contains(e.known, site) }))
 }
 
 // list returns the value of command.Awaited.ExcludedSites.

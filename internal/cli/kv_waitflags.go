@@ -68,6 +68,7 @@ func (f *waitFlags) wanted() bool { return f.journals != "" || f.sites != "" }
 // checkWrite calls check with the metadata of a single write.
 func (f *waitFlags) checkWrite(meta client.Meta) error {
 	a := command.Awaited{Await: command.AwaitDone, Journaled: meta.Journaled, MissingSites: meta.MissingSites, MissingCount: meta.MissingCount, ClonedEdges: meta.ClonedEdges, ExcludedSites: meta.ExcludedSites, EmptySites: meta.EmptySites}
+	a.ExcludedKeys, a.UncheckedSites = meta.ExcludedKeys, meta.UncheckedSites
 	if meta.AwaitTimeout {
 		a.Await = command.AwaitTimeout
 	}
@@ -79,6 +80,12 @@ func (f *waitFlags) checkWrite(meta client.Meta) error {
 func (f *waitFlags) check(a command.Awaited, index uint64) error {
 	if a.EmptySites != "" && f.sites != "all" { // It is not an error, because sites are labeled before they open.
 		fmt.Fprintf(f.stderr(), "warning: --await skipped the sites that have no nodes: %s\n", cliutil.Printable(strings.ReplaceAll(a.EmptySites, ",", ", ")))
+	}
+	if a.ExcludedKeys != "" { // It is not an error, because a transaction may also write keys for the home site.
+		fmt.Fprintf(f.stderr(), "warning: the write has keys that no awaited site holds, such as %s; check holdfast sites policies\n", cliutil.Printable(strings.ReplaceAll(a.ExcludedKeys, ",", ", ")))
+	}
+	if a.UncheckedSites != "" && f.sites != "all" {
+		fmt.Fprintf(f.stderr(), "warning: this edge cannot check whether the edges of %s hold the written keys; to check that, write through a node at the home site\n", cliutil.Printable(strings.ReplaceAll(a.UncheckedSites, ",", ", ")))
 	}
 	if !f.wanted() || a.Await == command.AwaitDone {
 		return f.checkExcluded(a.ExcludedSites, index)

@@ -28,6 +28,26 @@ func TestAwait_NamesTheSitesThatHoldNoneOfTheKeys(t *testing.T) {
 	})
 }
 
+func TestAwait_NamesTheKeysThatNoAwaitedSiteHolds(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.limit("shop-*", "config/", "shops/{site}/")
+		w.startEdge("shop-1")
+		e := w.startEdge("shop-2")
+		ops := []client.TxnOp{{Verb: command.VerbSet, Key: "config/a"}, {Verb: command.VerbSet, Key: "shops/shop-2/a,b"}}
+		for sites, want := range map[string]string{"shop-1": "shops/shop-2/a%2Cb", "shop-*": "", "": ""} {
+			if _, meta, err := n1.kv().Txn(w.ctx, ops, client.Await(sites, 0)); err != nil || meta.ExcludedKeys != want || meta.UncheckedSites != "" {
+				w.Errorf("waiting for %q: %+v, %v", sites, meta, err)
+			}
+		}
+		for sites, want := range map[string]string{"shop-1": "shop-1", "shop-*": "shop-1", "shop-2": ""} {
+			if _, meta, err := e.kv().Txn(w.ctx, ops, client.Await(sites, 0)); err != nil || meta.UncheckedSites != want || meta.ExcludedKeys != "" {
+				w.Errorf("waiting for %q at an edge: %+v, %v", sites, meta, err)
+			}
+		}
+	})
+}
+
 func TestAwait_NamesTheLabeledSitesWithoutNodes(t *testing.T) {
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)
