@@ -98,6 +98,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	var previous []command.Record
 	record := originRecorder(cmd, f.conn, c, cmp.Or(target.path, "-"))
 	warnedOfLoss := false
+	partialMirror := false
 	held := 0 // the number of keys in the files, once a watch has written them or found the prefix empty
 	update := func(records []command.Record, meta client.Meta) error {
 		first := !started
@@ -130,6 +131,9 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 			}
 		}
 		previous = records
+		if first && !partial {
+			partialMirror = warnOfPartialMirror(cmd, f.conn, c, prefix)
+		}
 		// A mistyped prefix, or a cluster that was rebuilt and not yet restored, must not wipe the files.
 		empty := !f.allowEmpty && !slices.ContainsFunc(records, func(r command.Record) bool { return r.Key != prefix || r.Flags != 0 })
 		err := problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q", cmp.Or(prefix, "/"))
@@ -137,7 +141,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 			held = cmp.Or(held, originAt(target.path).Keys)
 		} else if err = checkShrinkage(cmd, prefix, held, len(records)); err == nil {
 			err = target.write(records, meta, func(o origin) {
-				o.Cluster, o.Prefix, o.Revision, o.Partial = meta.ClusterID(), prefix, meta.Index, o.Partial || partial
+				o.Cluster, o.Prefix, o.Revision, o.Partial = meta.ClusterID(), prefix, meta.Index, o.Partial || partial || partialMirror
 				record(o)
 				warnedOfLoss = warnedOfLoss || warnOfDroppedAttributes(cmd, o, records)
 				recordOutput(target.path, meta)

@@ -43,4 +43,5 @@ func TestRepair_ChecksWhatAMirrorCovers(t *testing.T) {
 	wantLine(t, send+" p/ --mode overwrite", 1, "mirror")
 	wantNoWarning(t, send+"/p2/ p/ --mode repair", send+" n/ --mode repair --except n/secret/", send+" p/ --mode repair --force", "kv export p/ --http-addr "+b)
 	wantLine(t, "kv export n/ --http-addr "+b, 0, `"partial":true`)
+	wantLine(t, "kv pull k/ dir --http-addr "+b, 0, "partial")
 }
