@@ -40,6 +40,9 @@ func applyTimes(cmd *cobra.Command, c *client.Client, span *client.Span, opts []
 		return uncovered, err
 	}
 	if !until.IsZero() {
+		if since.After(until) {
+			return uncovered, problem.New("swap the two times", "--since is later than --until")
+		}
 		found, err := revisionAt(cmd.Context(), c, until, opts)
 		if err != nil {
 			return uncovered, err

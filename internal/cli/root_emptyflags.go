@@ -79,7 +79,7 @@ var flagsWithOwnEmptyCheck = flagsByCommand{
 	"import":          {"prefix", "from-prefix"},
 	"journal recover": {"prefix"},
 	"restore":         {"prefix"},
-	"sites set":       {"prefix", "write-prefix"},
+	"sites set":       {"prefix", "write-prefix", "history-age"},
 }
 
 // flagsThatNeedValues lists the flags for which an empty value is an error even outside strict mode.
