@@ -32,19 +32,23 @@ type origin struct {
 	Mode     command.ACLMode
 	Prefix   string
 	Revision uint64
+	// Root is the root prefix of the token, to which Prefix is relative. It is "/" if the token has none.
+	Root string `json:",omitzero"`
 	// Site is the site that {site} stood for in the token, if any.
-	Site string
+	Site string `json:",omitzero"`
 	// Partial is set if the source lacks some of the keys under Prefix, and their names are unknown.
-	Partial bool
+	Partial bool `json:",omitzero"`
 	// Filter and Omitted describe the keys that the source is known to lack as of Revision. Omitted holds
 	// checksums of their names, because an attribute has little room. Filter applies only if Directory is set.
-	Directory bool
-	Filter    keydir.Filter
-	Omitted   []uint32
+	Directory bool          `json:",omitzero"`
+	Filter    keydir.Filter `json:",omitzero"`
+	Omitted   []uint32      `json:",omitzero"`
 	// Pruned lists the other places that have been made equal to the source, and so may be pruned again.
-	Pruned []string
+	Pruned []string `json:",omitzero"`
 	// Keys is the number of keys in a rendered file.
-	Keys int
+	Keys int `json:",omitzero"`
+	// Inherited is set if the record was found under the file's name, and so may describe an earlier file.
+	Inherited bool `json:"-"`
 }
 
 // maxOmitted keeps a record within the 4 KiB that ext4 has for all attributes of a file.
@@ -83,6 +87,45 @@ func (o origin) foreignTo(target, cluster string) string {
 		return ""
 	}
 	return fmt.Sprintf("the data is from cluster %s, but %s belongs to cluster %s", from, target, to)
+}
+
+// rerootedAt describes the hazard if a token with another root takes the origin's prefix from for its own
+// prefix to, and the two name different keys. Otherwise it returns "".
+func (o origin) rerootedAt(name, root, from, to string) string {
+	if o.Root == "" || root == "" || o.Root == root || strings.TrimLeft(o.Root+from, "/") == strings.TrimLeft(root+to, "/") {
+		return ""
+	}
+	return fmt.Sprintf("%s comes from a token with the root prefix %q, but this command works under %q", o.subject(name), o.Root, root)
+}
+
+// subject returns the words by which a message refers to the named file.
+func (o origin) subject(name string) string {
+	if o.Inherited {
+		return name + " (or the file that it replaced)"
+	}
+	return name
+}
+
+// currentRoot returns the root of c's token, if the origin has one to compare it with. The flag skips a failed read.
+func (o origin) currentRoot(cmd *cobra.Command, c *client.Client, flag string) (string, error) {
+	if o.Root == "" {
+		return "", nil
+	}
+	root, err := tokenRoot(cmd.Context(), c)
+	return root, guardFailedRead(cmd, "the token's root prefix", err, flag)
+}
+
+// checkReplacedRoot guards replacing the origin's files at path with the keys under prefix in another root.
+// Like sourceMode, it tolerates a failed read.
+func (o origin) checkReplacedRoot(cmd *cobra.Command, c *client.Client, path, prefix string) error {
+	if o.Root == "" {
+		return nil
+	}
+	root, _ := tokenRoot(cmd.Context(), c)
+	if hazard := o.rerootedAt("the previous "+path, root, o.Prefix, prefix); hazard != "" {
+		return cliutil.Guard(cmd, "force", hazard, "check the token, or move the previous output away")
+	}
+	return nil
 }
 
 // exposedAt describes the hazard if the target has a weaker ACL mode, and otherwise returns "".
@@ -178,6 +221,10 @@ func (d *directTask) checkOrigin(from transfer.Info, to []transfer.Info) error {
 	file.foreign = make([]string, len(to))
 	for i, e := range d.Spec.To {
 		file.foreign[i] = file.foreignTo(e.String(), to[i].Cluster)
+		if to[i].Cluster == file.Cluster {
+			root := cmp.Or(strings.TrimSuffix(to[i].Scope.Prefix, e.Prefix), "/")
+			file.foreign[i] = file.rerootedAt("the file", root, d.source.Prefix, e.Prefix)
+		}
 	}
 	from.ACLMode = from.ACLMode.AtLeast(file.Mode)
 	return guardExposure(d.report.cmd, jobExposure(&d.Spec, transfer.ACLModes(from, to...)))
@@ -225,10 +272,15 @@ func checkImportOrigin(cmd *cobra.Command, c *client.Client, in *cliutil.Source,
 	if err := source.checkExposure(cmd, c); err != nil || allSet(cmd, "allow-foreign") {
 		return err
 	}
+	root, err := source.currentRoot(cmd, c, "allow-foreign")
+	if err != nil {
+		return err
+	}
 	var hazard, replaced string
 	if err := readForGuard(cmd, "whether the file replaces keys of another cluster", func(ctx context.Context) (err error) {
 		var hasKeys bool
-		if hazard, hasKeys, err = foreignSource(ctx, c, source.Cluster, prefix); hazard != "" && hasKeys {
+		hazard, hasKeys, err = foreignSource(ctx, c, source.Cluster, prefix)
+		if hazard = cmp.Or(hazard, source.rerootedAt("the file", root, "", prefix)); hazard != "" && hasKeys {
 			replaced, err = firstReplaced(ctx, c, f, prefix)
 		}
 		return err
@@ -269,8 +321,8 @@ func firstReplaced(ctx context.Context, c *client.Client, f *os.File, prefix str
 	return "", err
 }
 
-// checkExportOrigin requires --force to replace an export of another cluster, or a complete export with a partial one.
-func checkExportOrigin(cmd *cobra.Command, path string, next origin) error {
+// checkExportOrigin requires --force to replace an export of another cluster or root, or a complete export with a partial one.
+func checkExportOrigin(cmd *cobra.Command, c *client.Client, path string, next origin) error {
 	if !fileHasKeys(path) {
 		return nil
 	}
@@ -284,7 +336,7 @@ func checkExportOrigin(cmd *cobra.Command, path string, next origin) error {
 	case next.Partial && !previous.Partial:
 		hazard = fmt.Sprintf("this export omits some keys, but the previous %s is not marked as partial", path)
 	case previous.Cluster == "" || previous.Cluster == next.Cluster:
-		return nil
+		return previous.checkReplacedRoot(cmd, c, path, next.Prefix)
 	case next.Cluster == "":
 		hazard = fmt.Sprintf("the previous %s is an export of cluster %s, and this node is too old to name its cluster", path, previous.Cluster)
 	default:
@@ -293,8 +345,8 @@ func checkExportOrigin(cmd *cobra.Command, path string, next origin) error {
 	return cliutil.Guard(cmd, "force", hazard, "check the address, the token and the file name")
 }
 
-// checkPulledOrigin requires --force if kv pull --prune makes the changes r in a directory from another cluster, site or prefix.
-func checkPulledOrigin(cmd *cobra.Command, dir string, next origin, r *keydir.Result) error {
+// checkPulledOrigin requires --force if kv pull --prune makes the changes r in a directory from another cluster, site, root or prefix.
+func checkPulledOrigin(cmd *cobra.Command, c *client.Client, dir string, next origin, r *keydir.Result) error {
 	var hazard string
 	switch previous, lost := originAt(dir), slices.Concat(r.Deleted, r.Updated); {
 	case len(r.Deleted) > 0 && previous.foreignTo(dir, next.Cluster) != "":
@@ -303,6 +355,8 @@ func checkPulledOrigin(cmd *cobra.Command, dir string, next origin, r *keydir.Re
 		hazard = fmt.Sprintf("%s was pulled at site %s, and pulling at %s replaces or deletes %s", dir, previous.Site, next.Site, cliutil.Some(lost, namesShown))
 	case len(lost) > 0 && previous.Directory && previous.Prefix != next.Prefix:
 		hazard = fmt.Sprintf("%s was pulled from %q, and pulling %q replaces or deletes %s", dir, cmp.Or(previous.Prefix, "/"), cmp.Or(next.Prefix, "/"), cliutil.Some(lost, namesShown))
+	case len(lost) > 0:
+		return previous.checkReplacedRoot(cmd, c, dir, next.Prefix)
 	default:
 		return nil
 	}

@@ -27,15 +27,19 @@ type planOrigin struct {
 	path string
 	// folder is the part of a pulled directory that the command reads, and target is the prefix to which that goes.
 	folder, target string
-	cluster        string // of the target
+	cluster, root  string // of the target
 	changes        []keysync.Change
 }
 
 // place identifies the target in origin.Pruned.
-func (o *planOrigin) place() string { return o.cluster + "/" + o.target }
+func (o *planOrigin) place() string {
+	return o.cluster + "/" + strings.TrimLeft(o.root, "/") + o.target
+}
 
 // returns reports whether the keys go back to where they came from.
-func (o *planOrigin) returns() bool { return o.Cluster == o.cluster && o.Prefix+o.folder == o.target }
+func (o *planOrigin) returns() bool {
+	return o.Cluster == o.cluster && o.Prefix+o.folder == o.target && (o.root == "" || o.root == o.Root)
+}
 
 // planOrigins groups the changes of a plan by the rendered file, or the nearest pulled directory, that they come from.
 func planOrigins(source planSource, cluster, prefix string, plan *keysync.Plan) (origins []*planOrigin) {
@@ -83,10 +87,11 @@ func (o *planOrigin) sourceKeys(context.Context) (keys []string, _ error) {
 }
 
 // check guards the changes that disclose keys, or destroy a state that the files never held.
-func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) error {
-	if o.Revision == 0 || len(o.changes) == 0 {
-		return nil
+func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
+	if o.root, err = o.currentRoot(cmd, c, "force"); err != nil || o.Revision == 0 || len(o.changes) == 0 {
+		return err
 	}
+	rerooted := o.rerootedAt(o.path, o.root, o.Prefix+o.folder, o.target) != "" && !slices.Contains(o.Pruned, o.place())
 	if o.Cluster != o.cluster {
 		if err := o.checkExposure(cmd, c); err != nil {
 			return err
@@ -107,6 +112,8 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) error {
 		switch {
 		case deletes && o.Partial:
 			reason = "comes from a command that could not read all keys, or lacks too many to record"
+		case rerooted && change.Action != keysync.Create:
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("this command %ss %q under %q, but %s comes from a token with the root prefix %q", change.Action, change.Key, o.root, o.subject(o.path), o.Root), "check the token")
 		case !o.returns():
 			if deletes && allSet(cmd, "prune") && (omitted || !slices.Contains(o.Pruned, o.place())) {
 				reason = fmt.Sprintf("comes from %q in cluster %s", cmp.Or(o.Prefix, "/"), command.ShortID(o.Cluster))
@@ -119,7 +126,7 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) error {
 			reason = "never held the current value of that key"
 		}
 		if reason != "" {
-			return cliutil.Guard(cmd, "force", fmt.Sprintf("this command %ss %q, but %s %s", change.Action, change.Key, o.path, reason), "fetch all current keys, and repeat your edits")
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("this command %ss %q, but %s %s", change.Action, change.Key, o.subject(o.path), reason), "fetch all current keys, and repeat your edits")
 		}
 	}
 	return nil

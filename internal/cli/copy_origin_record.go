@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -8,7 +9,11 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net/http"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -23,6 +28,9 @@ import (
 const (
 	// originAttribute holds the origin of an export, a rendered file or a pulled directory, as JSON.
 	originAttribute = "user.holdfast.origin"
+	// entryAttribute, followed by a file's name, holds a second copy of its origin on its directory. Most editors
+	// save by renaming a new file, which has no attributes.
+	entryAttribute = "user.holdfast.entry."
 	// pulledAttribute holds the headDigest of a protected file that kv pull has written, and so may delete.
 	pulledAttribute = "user.holdfast.pulled"
 )
@@ -55,12 +63,77 @@ func originAt(path string) (o origin) {
 	return o
 }
 
-// originOf is like originAt for an open file, which may be nil.
+// originOf is like originAt for an open file, which may be nil. It falls back to the record on the file's directory.
 func originOf(f *os.File) (o origin) {
 	var text [maxNote]byte
 	n, _ := unix.Fgetxattr(int(f.Fd()), originAttribute, text[:])
 	_ = json.Unmarshal(text[:max(n, 0)], &o)
+	return o.orInherited(pathOf(f))
+}
+
+// pathOf returns a path that leads to f, which may be a redirected standard stream, or "" if there is none.
+func pathOf(f *os.File) string {
+	opened, err := f.Stat()
+	if err != nil {
+		return ""
+	}
+	for _, path := range []string{fmt.Sprintf("/proc/self/fd/%d", f.Fd()), f.Name()} {
+		if named, err := os.Stat(path); err == nil && os.SameFile(opened, named) {
+			return path
+		}
+	}
+	return ""
+}
+
+// directoryEntry returns the directory and the entryAttribute of path, if that leads to a regular file.
+func directoryEntry(path string) (dir, attribute string, ok bool) {
+	path, _ = filepath.EvalSymlinks(path)
+	info, err := os.Stat(path)
+	return filepath.Dir(path), entryAttribute + filepath.Base(path), err == nil && info.Mode().IsRegular()
+}
+
+// orInherited returns o or, if that is unknown, the origin that was last recorded for a file at path.
+func (o origin) orInherited(path string) origin {
+	if dir, attribute, ok := directoryEntry(path); ok && o.Revision == 0 {
+		o.Inherited = json.Unmarshal([]byte(fileNote(dir, attribute)), &o) == nil
+	}
 	return o
+}
+
+// writeEntry records the origin of the file at path on its directory.
+func (o origin) writeEntry(path string) {
+	if dir, attribute, ok := directoryEntry(path); ok {
+		text := string(o.encode())
+		trimEntries(dir, attribute, len(attribute)+len(text)+len(fileNote(dir, originAttribute)))
+		setFileNote(dir, attribute, text)
+	}
+}
+
+// maxDirectoryNotes leaves room for access lists in the 4 KiB that ext4 has for all attributes of a directory.
+const maxDirectoryNotes = 3 << 10
+
+// trimEntries removes the entryAttributes of missing files from dir, and then those of the oldest files until the
+// reserved number of bytes is free. It ignores the attribute keep.
+func trimEntries(dir, keep string, reserved int) {
+	var list [maxNote]byte
+	n, _ := unix.Listxattr(dir, list[:])
+	var entries []string
+	modified := map[string]int64{}
+	for attribute := range strings.SplitSeq(string(list[:max(n, 0)]), "\x00") {
+		if name, ok := strings.CutPrefix(attribute, entryAttribute); ok && attribute != keep {
+			if info, err := os.Stat(filepath.Join(dir, name)); err != nil {
+				_ = unix.Removexattr(dir, attribute)
+			} else {
+				entries, modified[attribute] = append(entries, attribute), info.ModTime().UnixNano()
+			}
+		}
+	}
+	slices.SortFunc(entries, func(a, b string) int { return cmp.Compare(modified[b], modified[a]) })
+	for _, attribute := range entries {
+		if reserved += len(attribute) + len(fileNote(dir, attribute)); reserved > maxDirectoryNotes {
+			_ = unix.Removexattr(dir, attribute)
+		}
+	}
 }
 
 func (o origin) encode() []byte {
@@ -69,14 +142,18 @@ func (o origin) encode() []byte {
 }
 
 func (o origin) writeAt(path string) {
-	setFileNote(path, originAttribute, string(o.encode()))
+	text := string(o.encode())
+	trimEntries(path, "", len(text))
+	setFileNote(path, originAttribute, text)
+	o.writeEntry(path)
 }
 
 func (o origin) writeTo(f *os.File) {
 	_ = unix.Fsetxattr(int(f.Fd()), originAttribute, o.encode(), 0)
+	o.writeEntry(pathOf(f))
 }
 
-// originRecorder returns a function that adds the ACL mode of c's cluster to an origin, and records it at
+// originRecorder returns a function that adds the ACL mode and the root of c to an origin, and records it at
 // path. If path is "-", it uses the file to which standard output is redirected, if there is one.
 func originRecorder(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, path string) func(origin) {
 	write := func(o origin) { o.writeAt(path) }
@@ -94,11 +171,25 @@ func originRecorder(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, pat
 		}
 		if o.Cluster != asked {
 			o.Mode = sourceMode(cmd, conn, c, o.Mode)
+			if last.Root = ""; o.Mode.Enforces() {
+				last.Root, _ = tokenRoot(cmd.Context(), c)
+			}
 		}
-		o.Site = c.RootSite()
+		o.Site, o.Root = c.RootSite(), last.Root
 		last, asked = o, o.Cluster
 		write(o)
 	}
+}
+
+// tokenRoot returns origin.Root for c's token. A node that is cut off can report it too.
+func tokenRoot(ctx context.Context, c *client.Client) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	token, _, err := c.Token(ctx, "self", client.Stale())
+	if e, ok := errors.AsType[*client.Error](err); err != nil && (!ok || e.Status != http.StatusUnauthorized) { // That status means that ACLs are off.
+		return "", err
+	}
+	return cmp.Or(strings.ReplaceAll(token.Root, command.SitePlaceholder, c.RootSite()), "/"), nil
 }
 
 // sourceMode returns the ACL mode of c's cluster. If that cannot be read, it falls back to known, and assumes

@@ -67,6 +67,9 @@ holdfast kv sync.`,
 	return cmd
 }
 
+// partialComment starts a partial YAML or .env document in strict mode. Unlike an origin, it survives a pipe or a copy.
+const partialComment = "# holdfast: partial, because not all keys could be read"
+
 // maxDocument is the size of the largest file that kv load reads.
 const maxDocument = 32 << 20
 
@@ -99,6 +102,7 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 			return nil, err
 		}
 	}
+	partial := bytes.HasPrefix(text, []byte(partialComment)) || bytes.Contains(text, []byte("\n"+partialComment))
 	if selects {
 		if text, err = document.SelectYAML(text, number); err != nil {
 			return nil, err
@@ -112,7 +116,7 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 		return format != document.JSON && len(next) > 0 && len(next) < len(old) && bytes.HasPrefix(old, next) &&
 			bytes.HasSuffix(text, next) && !bytes.HasSuffix(text, []byte("\n"))
 	}
-	return &planSource{name: name, file: in.File(), records: records, replaces: true, endsInside: endsInside}, err
+	return &planSource{name: name, file: in.File(), records: records, replaces: true, partial: partial, endsInside: endsInside}, err
 }
 
 // formatOf returns the format that --format names, or else the one that path indicates, if any.
@@ -183,10 +187,15 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 	if output == "-" {
 		path = ""
 	}
+	marked := func(text []byte) []byte { return append([]byte(partialComment+"\n"), text...) }
 	return followTarget{
 		path: path,
-		write: func(records []command.Record, _ client.Meta, wrote func(origin)) error {
+		write: func(records []command.Record, meta client.Meta, wrote func(origin)) error {
 			text, err := document.Render(format, records, prefix)
+			if meta.Filtered && format != document.JSON && cliutil.Strict() {
+				text = marked(text)
+			}
+			wasProtected := originAt(path).Mode.Enforces()
 			if err == nil && (output == "-" || !fileHolds(output, text) || mode != 0 && !hasMode(output, mode)) {
 				err = cliutil.WriteSharedOutput(cmd, output, mode, func(w io.Writer) error {
 					_, err := w.Write(text)
@@ -195,6 +204,9 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 			}
 			if err == nil {
 				wrote(renderedOrigin(format, records, prefix))
+				if cliutil.Strict() && mode == 0 && !wasProtected && originAt(path).Mode.Enforces() {
+					cliutil.WarnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets")
+				}
 			}
 			return err
 		},
@@ -202,7 +214,7 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 			if output == "-" || isEmptyFile(output) && !allowEmpty {
 				return nil
 			}
-			if text, err := document.Render(format, records, prefix); err != nil || fileHolds(output, text) {
+			if text, err := document.Render(format, records, prefix); err != nil || fileHolds(output, text) || fileHolds(output, marked(text)) {
 				return nil
 			}
 			return []fileChange{{output, output}}

@@ -64,6 +64,9 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if err := checkEmptyPrefix(cmd, false); err != nil {
 				return err
 			}
+			if err := cliutil.CheckReplaceable(output); err != nil {
+				return err
+			}
 			if err := checkReplacedExport(cmd, output, prefix); err != nil {
 				return err
 			}
@@ -96,7 +99,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 						return nil
 					}, opts...)
 					if err == nil {
-						err = checkExportOrigin(cmd, output, origin{Cluster: meta.ClusterID(), Partial: incomplete})
+						err = checkExportOrigin(cmd, c, output, origin{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Partial: incomplete})
 					}
 					if err != nil {
 						return err

@@ -74,6 +74,7 @@ type planSource struct {
 	skipped []string
 	filter  keydir.Filter
 	file    *os.File // the document, if it is a regular file
+	partial bool     // set if the document has partialComment
 	// emptyFolders holds the prefixes of the directories that exist, but have no files.
 	emptyFolders map[string]bool
 	// options returns the rules for the plan, given the keys that exist.
@@ -222,8 +223,14 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		if err := o.check(cmd, c); err != nil {
 			return nil, err
 		}
-		if o.Revision == 0 && !f.force {
+		if (o.Revision == 0 || o.Inherited) && !f.force {
 			warnOfNewerKey(cmd, c, source, prefix, o.changes)
+		}
+	}
+	if deletes := plan.Count(keysync.Delete); source.partial && deletes > 0 && !f.origins[0].Partial {
+		hazard := fmt.Sprintf("a comment marks %s as partial, so this command deletes %s that it may never have covered", source.name, units.Plural(deletes, "key"))
+		if err := cliutil.Guard(cmd, "force", hazard, "fetch all current keys, and repeat your edits"); err != nil {
+			return nil, err
 		}
 	}
 	if err := checkAttributes(cmd, plan); err != nil {

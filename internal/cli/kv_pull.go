@@ -97,6 +97,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	anonymous := !f.conn.Authenticates()
 	var previous []command.Record
 	record := originRecorder(cmd, f.conn, c, cmp.Or(target.path, "-"))
+	earlier := originAt(target.path).orInherited(target.path)
 	warnedOfLoss := false
 	partialMirror := false
 	held := 0 // the number of keys in the files, once a watch has written them or found the prefix empty
@@ -130,10 +131,17 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 				return client.ErrListAgain
 			}
 		}
-		previous = records
 		if first && !partial {
 			partialMirror = warnOfPartialMirror(cmd, f.conn, c, prefix)
 		}
+		// Another prefix may be a deliberate overlay, and confirmPrune checks a complete target.
+		replaces := func(c fileChange) bool { _, err := os.Stat(c.path); return err == nil }
+		if !written && !target.complete && earlier.Root != "" && earlier.Prefix == prefix && slices.ContainsFunc(target.changes(records), replaces) {
+			if err := earlier.checkReplacedRoot(cmd, c, target.path, prefix); err != nil {
+				return err
+			}
+		}
+		previous, meta.Filtered = records, meta.Filtered || partial || partialMirror
 		// A mistyped prefix, or a cluster that was rebuilt and not yet restored, must not wipe the files.
 		empty := !f.allowEmpty && !slices.ContainsFunc(records, func(r command.Record) bool { return r.Key != prefix || r.Flags != 0 })
 		err := problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q", cmp.Or(prefix, "/"))
@@ -470,7 +478,7 @@ func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record, clus
 	if err != nil {
 		return err
 	}
-	if err := checkPulledOrigin(cmd, p.writer.Dir, origin{Cluster: cluster, Prefix: p.writer.Prefix, Site: p.client.RootSite()}, r); err != nil || len(r.Deleted) == 0 {
+	if err := checkPulledOrigin(cmd, p.client, p.writer.Dir, origin{Cluster: cluster, Prefix: p.writer.Prefix, Site: p.client.RootSite()}, r); err != nil || len(r.Deleted) == 0 {
 		return err
 	}
 	if len(r.Updated)+r.Unchanged == 0 && !p.force && (len(r.Created) > 0 || !p.allowEmpty) {

@@ -46,7 +46,7 @@ func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 	}
 	messages, err = writeOutput(cmd, path, atomicfile.Options{Privacy: atomicfile.Private}, write)
 	if err == nil {
-		warnIfPublic(cmd, path, remedy)
+		WarnIfPublic(cmd, path, remedy)
 	}
 	return messages, err
 }
@@ -70,13 +70,13 @@ func WriteSharedOutput(cmd *cobra.Command, path string, mode fs.FileMode, write 
 	_, missing := os.Stat(path)
 	_, err := writeOutput(cmd, path, o, write)
 	if err == nil && missing != nil && mode == 0 {
-		warnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets, or to 0644 if it does not")
+		WarnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets, or to 0644 if it does not")
 	}
 	return err
 }
 
-// warnIfPublic warns if the mode of the output file at path lets all users read it.
-func warnIfPublic(cmd *cobra.Command, path, remedy string) {
+// WarnIfPublic warns if the mode of the output file at path lets all users read it.
+func WarnIfPublic(cmd *cobra.Command, path, remedy string) {
 	if err := checkPrivate(path, remedy); err != nil {
 		Warner(cmd)(err.Error())
 	}

@@ -24,6 +24,9 @@ func checkOverwrite(path string, head []byte, warn func(string)) error {
 	return nil
 }
 
+// CheckReplaceable returns an error if no flag can allow ordinary data to replace the file at path.
+func CheckReplaceable(path string) error { return checkOverwrite(path, nil, func(string) {}) }
+
 // CheckStrayFile returns an error if a command that fills a directory must keep a file that it has not written.
 // The value next would replace the file, and is nil for a deletion. For a protected file, wasPulled reports
 // whether an earlier run wrote it, and whether that result is certain.
