@@ -195,7 +195,7 @@ func (f *migrateFlags) compareSides(cmd *cobra.Command, when string, list func(c
 	if err != nil {
 		return nil, err
 	}
-	spec := command.JobSpec{Kind: command.JobCompare, From: f.spec.From, To: f.spec.To, Except: f.spec.Except, Rate: f.spec.Rate}
+	spec := command.JobSpec{Kind: command.JobCompare, From: f.spec.From, To: f.spec.To, Except: f.spec.Except, Rate: f.spec.Rate, AllowPermanent: f.spec.AllowPermanent}
 	r := newJobReport(cmd, &f.conn, &spec, true)
 	r.silent, r.only, r.heading = list == nil, list, when
 	return r, runComparison(c, r)
