@@ -27,7 +27,7 @@ func TestKVSyncAndImport_DoNotDenyAWriteThatIsNotJournaled(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "a"), []byte("1"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if r := cli(t, `{"key":"a"}`, "kv", "import", "--http-addr", server.URL, "--timeout", "1ms"); r.status == 0 || !strings.Contains(r.err, "up to 1 more may have been") {
+	if r := cli(t, `{"key":"a"}`, "kv", "import", "--http-addr", server.URL, "--timeout", "1ms"); r.status == 0 || !strings.Contains(r.err, "1 more is committed") {
 		t.Errorf("%+v", r)
 	}
 	r := cli(t, "", "kv", "sync", "--http-addr", server.URL, dir, "app/")
