@@ -160,6 +160,9 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 		if err != nil {
 			return err
 		}
+		if report.Transactions > 1 && f.waits.sites != "" && f.waits.sites != "all" {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: --await has checked that the sites hold the keys of only the last of %d transactions; check holdfast sites policies\n", report.Transactions)
+		}
 		if err := awaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
 			return err
 		}
