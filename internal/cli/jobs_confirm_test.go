@@ -15,7 +15,7 @@ import (
 func newJobStub(t *testing.T, differences []command.KeyResult) *stubNode {
 	started, listed := 0, false
 	return newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
-		if strings.HasPrefix(r.URL.Path, "/v1/acl/") {
+		if strings.Contains(r.URL.Path, "/acl/") {
 			http.Error(w, "ACL support disabled", http.StatusUnauthorized)
 			return true
 		}
