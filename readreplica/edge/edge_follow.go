@@ -116,6 +116,8 @@ type follower struct {
 	fed     []fedEdge
 	// unwritable is set while a write is being retried.
 	unwritable bool
+	// overtaken is set if the last refreshCatalog found that the edge must synchronize to a later revision.
+	overtaken bool
 	// expendable is set while a full disk ends the synchronization, so that its working copy can be removed.
 	expendable bool
 	// patching is set while corrupt records are fetched. No file can take updates meanwhile.
@@ -408,7 +410,7 @@ func (f *follower) store(ctx context.Context, head subset.Head, changes []comman
 // whereas a new link would download it again. Meanwhile the edge reports its problem, keeps its catalog
 // up to date, and offers its siblings no path, so that another takes over. It then has to begin again,
 // so persist returns errRestart if write has succeeded only after a failure. It also does so if the site's
-// subset changes, because the write may no longer be needed.
+// subset changes or the edge can no longer continue from its revision, because the write may no longer be needed.
 func (f *follower) persist(ctx context.Context, write func() error) error {
 	err := write()
 	switch {
@@ -419,7 +421,7 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 	case f.expendable && disk.Full(err):
 		return err
 	}
-	wanted := f.cfg.Replica.State().Wanted()
+	wanted, placed := f.cfg.Replica.State().Wanted(), f.from.placed.Load()
 	f.unwritable = true
 	defer func() { f.unwritable = false }()
 	for backoff := (retry.Backoff{Min: 250 * time.Millisecond, Max: remoteWait}); isDiskFault(err); err = write() {
@@ -432,7 +434,7 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 		if err := f.refreshCatalog(ctx); err != nil {
 			return err
 		}
-		if !slices.Equal(wanted, f.cfg.Replica.State().Wanted()) {
+		if !slices.Equal(wanted, f.cfg.Replica.State().Wanted()) || placed && f.overtaken {
 			f.dropUnfinished()
 			return errRestart
 		}
@@ -458,6 +460,7 @@ func isDiskFault(err error) bool {
 // has been removed.
 func (f *follower) refreshCatalog(ctx context.Context) error {
 	plan, u, err := f.sendPosition(ctx)
+	f.overtaken = plan.Target != nil && plan.Target.Revision > f.cfg.Replica.State().Head.Revision
 	if errors.Is(err, command.ErrNotReady) {
 		return nil
 	} else if err != nil {

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -86,6 +87,19 @@ func (f *follower) abandon(wait *roomWait, what string, cause error) error {
 func (f *follower) dropUnfinished() {
 	f.unfinished.changes, f.unfinished.parts = nil, nil
 	f.unfinished.page, f.unfinished.pageAt = nil, resumePoint{}
+}
+
+// makeRoom gives up the withdrawn prefixes and the history that a synchronization to target would drop at
+// its end, so that the replica can free their space first. It returns errRestart if there were any.
+func (f *follower) makeRoom(ctx context.Context, old *subset.State, target subset.Head) error {
+	head := old.Head
+	if target.Revision > head.Revision && f.knowsOutages() { // otherwise the history may have to be set aside
+		compaction{target.Oldest, target.Buried}.applyTo(&head)
+	}
+	if head.Oldest == old.Head.Oldest && slices.Equal(old.Served(), old.Held) {
+		return nil
+	}
+	return cmp.Or(f.persist(ctx, func() error { return f.cfg.Replica.Adopt(head, old.Served()) }), errRestart)
 }
 
 // patch tries to repair corrupt records without a copy of the replica, and reports whether it has.

@@ -103,6 +103,9 @@ func (e *Edge) problem() string {
 	if err := e.cfg.Replica.Damaged(); err != nil {
 		text = cmp.Or(text, err.Error())
 	}
+	if text != "" && e.cfg.Replica.HasWithdrawnKeys() {
+		text = "withdrawn keys are not erased yet; " + text
+	}
 	if text != "" && e.cfg.Replica.MayForgetRevocations() {
 		text = forgetfulReason + "; " + text // an upstream shortens a long report
 	}

@@ -92,6 +92,11 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	if s.shared && !rewrites && replica.Damaged() != nil && replica.LacksRoomForSync() && f.patch(ctx, target) {
 		return errRestart
 	}
+	if !lost && !doubted && replica.LacksRoomForSync() {
+		if err := f.makeRoom(ctx, old, target); err != nil {
+			return err
+		}
+	}
 	begin := func() (*subset.Sync, error) {
 		if err := f.roomForSync.check(replica); err != nil && !f.once {
 			return nil, err

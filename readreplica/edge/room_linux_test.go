@@ -234,3 +234,43 @@ func TestEdge_RepairsItselfOnceANarrowerPolicyFits(t *testing.T) {
 		w.awaitValue(settleTime, "config/key", "to be corrupted", e)
 	})
 }
+
+func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
+	for _, remedy := range []string{"withdrawal", "late withdrawal", "shorter history"} {
+		t.Run(remedy, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				if remedy != "withdrawal" {
+					w.keepHistory(1)
+				}
+				n1 := w.startHome(1)
+				n1.limit("shop", "config/", "big/")
+				for i := range 50 { // more than fits into the reserve
+					n1.put(fmt.Sprint("config/", i), w.noise(30<<10))
+				}
+				e := w.addEdges("shop", 1)[0]
+				onDisk(e, "12m")
+				w.start(e)
+				time.Sleep(5 * time.Second) // until the edge has checked its disk
+				for i := range 400 {
+					if remedy == "shorter history" {
+						i = 0
+					} else {
+						time.Sleep(100 * time.Millisecond) // compaction must not overtake the edge yet
+					}
+					n1.put(fmt.Sprint("big/", i), w.noise(30<<10))
+				}
+				w.within(time.Minute, "the disk is full", func() bool { return strings.Contains(n1.reports()[e.name].Problem, command.EdgeCannotWrite) })
+				for i := range 50 {
+					n1.put(fmt.Sprint("config/", i), w.noise(30<<10))
+				}
+				time.Sleep(2 * time.Minute) // a short history is compacted
+				if remedy != "shorter history" {
+					n1.limit("shop", "config/")
+				}
+				n1.put("config/last", "value")
+				w.awaitValue(time.Minute, "config/last", "value", e)
+				w.awaitEqual(time.Second, "config/", n1, e)
+			})
+		})
+	}
+}

@@ -116,7 +116,7 @@ func empty(path string) error {
 // entry may be an operator's only copy of a backup, an export or a secret.
 var isNodeData = regexp.MustCompile(`^(` +
 	`(state|stable|log|rewrite)\.db|log|marker|ballast|incoming|archives|replacement|restoring|diverged|unsynced|delta\.copy|` +
-	`identity\.(json|spare)|siblings\.json|replica\.(db|head|spare|settings|unstored|work|new)|` +
+	`identity\.(json|spare)|siblings\.json|replica\.(db|head|spare|settings|unstored|reserve|work|new)|` +
 	`\.(clock|revocations|acl-reset|job-key-.*|holdfast-tmp-.*)` +
 	`)(\.(tmp|new|part|sums|spare|probe|damaged-\d+))*$`).MatchString
 

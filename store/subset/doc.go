@@ -26,6 +26,7 @@
 //	replica.spare     a second copy of the records that all keys depend on; synced if a commit may withdraw access
 //	replica.settings  a second copy of the policies and other common entries of a catalog that is too large for the spare
 //	replica.unstored  reserved space for changes of the catalog that cannot be committed
+//	replica.reserve   reserved space for the commits that free space on a full disk
 //	replica.work      the working copy of a Sync; removed by Open
 //	replica.new       the next replica.db while it is built; removed by Open
 //

@@ -23,6 +23,7 @@ const (
 	spareName    = "replica.spare"
 	settingsName = "replica.settings"
 	unstoredName = "replica.unstored"
+	reserveName  = "replica.reserve"
 	workName     = "replica.work"
 	newName      = "replica.new"
 	fileMode     = 0o600

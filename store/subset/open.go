@@ -168,7 +168,8 @@ func (r *Replica) Erase() error {
 	if !r.closed.Load() {
 		return errors.New("cannot erase a replica that is open")
 	}
-	if err := removeFiles(r.path(replicaName), r.path(headName), r.path(spareName), r.path(settingsName), r.path(unstoredName), r.path(workName), r.path(newName)); err != nil {
+	if err := removeFiles(r.path(replicaName), r.path(headName), r.path(spareName), r.path(settingsName), r.path(unstoredName),
+		r.path(reserveName), r.path(workName), r.path(newName)); err != nil {
 		return err
 	}
 	return atomicfile.Sync(r.dir)

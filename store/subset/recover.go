@@ -134,7 +134,10 @@ func (r *Replica) Check() {
 	if r.forgetful.Load() {
 		r.saveUnstored()
 	}
-	r.setDiskError(cmp.Or(err, r.eraseWithdrawn(), checkDisk(r.dir)))
+	r.setDiskError(cmp.Or(err, r.reclaim(), r.eraseWithdrawn(), checkDisk(r.dir)))
+	if r.work == nil {
+		r.fillReserve(reserveSize)
+	}
 }
 
 // confine replaces a snapshot whose file has become corrupt with one of its remains. If it cannot

@@ -34,6 +34,8 @@ type Replica struct {
 	// noRoom describes the last copy for a synchronization, if it did not fit, and noRoomToErase the last
 	// one without the withdrawn keys.
 	noRoom, noRoomToErase spaceFailure
+	// reclaimed is set once reclaim has finished in the current generation.
+	reclaimed bool
 
 	// publishing is held while current is replaced and while the head file is written, so that the
 	// file never pairs a freshness proof with an older head.

@@ -170,15 +170,18 @@ func (s *Sync) Close() error {
 // not decrease. It rewrites the file only if keys are withdrawn, or if the file has changes after
 // the new head. Without room for that, withdrawn keys are only hidden, and Check erases them later.
 func (r *Replica) Adopt(head Head, held command.Subset) error {
-	if err := r.write(func(s *snapshot) error {
+	if err := r.write(func(*snapshot) error {
 		if r.sync != nil {
 			return errSyncOpen
 		}
-		next, err := r.adopt(s, s.successor(head), command.NewSubset(held...))
-		if err == nil {
-			r.beginGeneration(next)
-		}
-		return err
+		return r.withReserve(func() error {
+			s := r.current.Load() // a failed attempt may have replaced it
+			next, err := r.adopt(s, s.successor(head), command.NewSubset(held...))
+			if err == nil {
+				r.beginGeneration(next)
+			}
+			return err
+		})
 	}); err != nil {
 		return fmt.Errorf("move the replica to revision %d: %w", head.Revision, err)
 	}
@@ -232,6 +235,7 @@ func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot,
 
 // beginGeneration ends a synchronization by publishing its result.
 func (r *Replica) beginGeneration(next *snapshot) {
+	r.reclaimed = false
 	r.eraseWork()
 	r.publish(next)
 	r.watches.WakeAll()
