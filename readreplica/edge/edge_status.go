@@ -144,6 +144,8 @@ func (e *Edge) degraded() string {
 	}
 	if len(reasons) > 0 && e.cfg.Replica.MayForgetRevocations() {
 		reasons = append(reasons, forgetfulReason)
+	} else if e.cfg.Replica.MayHaveLostRevocations() {
+		reasons = append(reasons, "replica.unstored was corrupt, so this edge may serve a withdrawn prefix and "+command.MayAcceptDeletedToken)
 	}
 	return strings.Join(reasons, "; ")
 }

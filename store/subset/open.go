@@ -81,7 +81,7 @@ func (r *Replica) open() error {
 		s.reader.file.note(damage)
 	}
 	r.loadUnstored(spare)
-	r.forgetful.Store(r.unstoredFile().Reserve() != nil)
+	r.prepareUnstored()
 	return nil
 }
 

@@ -131,6 +131,7 @@ func (r *Replica) Check() {
 	case r.Damaged() == nil && r.stored != nil:
 		err = r.applyRecords(s, &Update{Head: s.Head})
 	}
+	r.repairUnstored()
 	if r.forgetful.Load() {
 		r.saveUnstored()
 	}

@@ -29,6 +29,8 @@ type Replica struct {
 	detached bool
 	// stored is the catalog in the file while the current one exists only in memory, and otherwise nil.
 	stored *storedCatalog
+	// unstoredLost is set from when Open could not read replica.unstored until Check has repaired it.
+	unstoredLost bool
 	// unconfined is the reader whose corruption Check has failed to confine.
 	unconfined *reader
 	// noRoom describes the last copy for a synchronization, if it did not fit, and noRoomToErase the last
@@ -51,6 +53,7 @@ type Replica struct {
 	current         atomic.Pointer[snapshot]
 	closed          atomic.Bool
 	forgetful       atomic.Bool // see MayForgetRevocations
+	forgot          atomic.Bool // see MayHaveLostRevocations
 	diskError       atomic.Pointer[error]
 	certified       atomic.Int64 // Unix nanoseconds
 	settingsChanges atomic.Uint64
@@ -108,6 +111,7 @@ func (r *Replica) Certify(wall time.Time) {
 	if r.closed.Load() || wall.IsZero() {
 		return
 	}
+	r.forgot.Store(false)
 	r.certified.Store(wall.UnixNano())
 	_ = r.saveProgress(r.current.Load()) // after a restart, an older time only overstates the staleness
 }

@@ -139,3 +139,21 @@ func TestOpen_KeepsRevocationsThatACorruptFileCouldNotStore(t *testing.T) {
 		}
 	}
 }
+
+func TestOpen_ReportsLostRevocationsUntilTheNextProof(t *testing.T) {
+	r := openHolding(t, t.TempDir(), "")
+	must(t, r.Apply(next(r, "k", "v")))
+	restart := func(want bool) {
+		t.Helper()
+		r.Check()
+		if r = open(t, crashed(t, r)); r.MayHaveLostRevocations() != want {
+			t.Fatalf("want a report of lost revocations: %v", want)
+		}
+	}
+	restart(false)
+	storetest.Write(t, r.path(unstoredName), make([]byte, 2*unstoredSlot))
+	restart(true)
+	restart(true)
+	r.Certify(time.Unix(100, 0))
+	restart(false)
+}

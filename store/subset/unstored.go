@@ -2,6 +2,8 @@ package subset
 
 import (
 	"encoding/binary"
+	"errors"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -106,6 +108,30 @@ func (r *Replica) loadUnstored(spare *spare) {
 	}
 	r.setInMemory(s.Head.WithCatalogOf(u.head), u.diff)
 }
+
+// prepareUnstored reserves the file, and notes whether it is corrupt. A new file gets an empty record, so
+// that it differs from one whose content is lost.
+func (r *Replica) prepareUnstored() {
+	file := r.unstoredFile()
+	_, err := file.Read()
+	if errors.Is(err, fs.ErrNotExist) {
+		err = file.Write(nil)
+	}
+	r.unstoredLost = err != nil
+	r.forgot.Store(err != nil && r.State().Head.Revision > 0)
+	r.forgetful.Store(file.Reserve() != nil)
+}
+
+// repairUnstored overwrites a corrupt file once the next restart need not warn of it. The caller holds writing.
+func (r *Replica) repairUnstored() {
+	if r.unstoredLost && !r.forgot.Load() && r.stored == nil {
+		r.unstoredLost = r.unstoredFile().Write(nil) != nil
+	}
+}
+
+// MayHaveLostRevocations reports whether the record of uncommitted revocations was unreadable at Open, and
+// the replica has had no freshness proof since.
+func (r *Replica) MayHaveLostRevocations() bool { return r.forgot.Load() }
 
 // MayForgetRevocations reports whether a change of the catalog that cannot be committed would be lost
 // in a restart, because not even the reserved space can be written.
