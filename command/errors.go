@@ -111,6 +111,10 @@ var (
 	// have not confirmed it in time.
 	ErrNotJournaled = sentinel("not_journaled", "the write is committed, but not journaled",
 		"check the journals with holdfast journals; to write without them, run holdfast backup require PREFIX --remove")
+	// ErrLockUnconfirmed means that an earlier attempt of a transaction was committed, but that a lock which it
+	// acquired has since been lost, or is in doubt after a recovery.
+	ErrLockUnconfirmed = sentinel("lock_unconfirmed", "the transaction is committed, but its lock may no longer be held",
+		"do not repeat the writes; acquire the lock again before you rely on it")
 	// ErrUnknownJournal means that no journal has the given name. Nothing was changed.
 	ErrUnknownJournal = sentinel("unknown_journal", "no such journal", "list the journals with holdfast journals")
 	// ErrNoMoment means that neither history nor a backup contains the requested point in time.

@@ -77,6 +77,7 @@ var errorTable = map[string]errorRow{
 	command.ErrArchive.Code:        {status: nethttp.StatusInternalServerError},
 
 	command.ErrSessionNotFound.Code: {status: nethttp.StatusNotFound},
+	command.ErrLockUnconfirmed.Code: {status: nethttp.StatusGone, detail: true},
 	command.ErrKeyReused.Code:       {status: nethttp.StatusUnprocessableEntity},
 	command.ErrOnceFull.Code:        {status: nethttp.StatusTooManyRequests},
 

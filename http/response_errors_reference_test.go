@@ -155,8 +155,9 @@ var ownErrorDocs = []errorDoc{
 // writtenAfter lists the codes after which a write may have taken effect.
 var writtenAfter = map[string]string{
 	command.ErrOutcomeUnknown.Code: "**maybe**", command.ErrPeer.Code: "**maybe**", codeCancelled: "**maybe**", codeInternal: "**maybe**",
-	command.ErrNotJournaled.Code: "**yes**",
-	command.ErrNotAnswered.Code:  "**yes**",
+	command.ErrLockUnconfirmed.Code: "**yes**",
+	command.ErrNotJournaled.Code:    "**yes**",
+	command.ErrNotAnswered.Code:     "**yes**",
 
 	// The CLI reports an unsatisfied --journaled with this code.
 	command.ErrRevisionNotReached.Code: "**yes** with --journaled; otherwise no",

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,7 +15,7 @@ import (
 
 // enforceLockPause refuses w if it acquires or relies on a lock that is in doubt, because of a command.LockPause
 // or during the wait for the witnesses of a rollback. If w may proceed, it first makes sure that later pauses
-// cover the sessions of w.
+// cover the sessions of w. It also refuses to confirm a lost lock to a retry; see replayUnconfirmed.
 func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) (res command.Result, refused bool, err error) {
 	conditional, err := wg.examineReleases(w.Command)
 	if err != nil || !conditional && !usesLocks(w.Command) {
@@ -32,6 +33,11 @@ func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 	clock.witnessesAwaitedUntil.Store(int64(awaited))
 	var left, giveUp time.Duration
 	var expired []command.TxnError
+	var acquired map[string]string
+	repeated, lost := wg.hasResultOf(w.Once), false
+	if repeated {
+		acquired = acquiredLocks(w.Command)
+	}
 	p, err := wg.updateLockPause(func(view command.View, p *command.LockPause) bool {
 		now := clock.now()
 		if maintainLockPause(view, p, now) {
@@ -39,17 +45,61 @@ func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 		}
 		p.Until = max(p.Until, awaited)
 		left, giveUp, expired = examineLocks(view, w.Command, p, now)
+		for key, session := range acquired {
+			rec, _ := view.Get(key) // a lock that cannot be read is not confirmed
+			lost = lost || rec.Session != session
+		}
 		return false
 	})
 	switch refused = left > 0 || len(expired) > 0; {
-	case err != nil, refused && wg.hasResultOf(w.Once):
+	case err != nil:
 		return res, false, err
+	case (refused || lost) && repeated:
+		if refused = len(acquired) > 0; refused {
+			res, err = wg.replayUnconfirmed(ctx, w)
+		}
 	case refused:
 		res, err = wg.refuseLock(w.Command, left, expired)
 	case giveUp > max(p.Recent, command.MinLockPause):
 		err = wg.recordGiveUpTime(ctx, giveUp, clock.now())
 	}
 	return res, refused, err
+}
+
+// acquiredLocks returns, by key, the sessions of the locks that c acquires and does not give up again.
+func acquiredLocks(c command.Command) map[string]string {
+	locks := map[string]string{}
+	for op := range command.Ops(c) {
+		if op.Verb == command.VerbLock {
+			locks[op.Key] = op.Session
+		} else if op.Verb == command.VerbUnlock || op.Verb.Deletes() {
+			maps.DeleteFunc(locks, func(key, _ string) bool { return key == op.Key || op.Verb.IsTree() && strings.HasPrefix(key, op.Key) })
+		}
+	}
+	return locks
+}
+
+// replayUnconfirmed returns the stored result of w, whose lock is lost or in doubt, unless that result would
+// confirm the lock. It proposes w without its ID, or else the sender could take the result from its own replica.
+func (wg *writeGate) replayUnconfirmed(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+	p, _, err := command.DecodeProposal(w.Encoded)
+	if err != nil {
+		return command.Result{}, err
+	}
+	p.ID = command.ID{}
+	w.Encoded = command.AppendProposal(nil, &p)
+	before := wg.state.Revision()
+	res, err := wg.submitEvenIfFull(ctx, w)
+	switch {
+	case err != nil || !res.OK:
+	case res.Revision > before: // the stored result had expired, so make the sender retry, which examines the new one
+		return command.Result{}, command.ErrNotLeader
+	case w.Command.Kind() == command.KindTxn:
+		res.Txn, res.Err = nil, command.ErrLockUnconfirmed.With("the transaction was committed at revision %d, but its lock may no longer be held", res.Revision)
+	default:
+		res.OK = false
+	}
+	return res, err
 }
 
 // examineReleases ends the pauses of the lost locks that their holders release with c. It reports whether a
