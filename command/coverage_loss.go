@@ -70,7 +70,7 @@ func (c Coverage) SameShape(o Coverage) bool {
 }
 
 // Loss is an interval that can no longer be restored from its source, although its retention period
-// had not ended.
+// had not ended. In a list of unrecovered writes, it is an interval that only its source still has.
 type Loss struct {
 	Interval
 	// Noticed is when the cluster detected the loss.
@@ -98,6 +98,8 @@ type CoverageRecord struct {
 	WasEncrypted bool `json:",omitempty"`
 	// Losses stay until an operator acknowledges them.
 	Losses []Loss `json:",omitempty"`
+	// Unrecovered lists the writes that the source has and the cluster has lost, until they are acknowledged.
+	Unrecovered []Loss `json:",omitempty"`
 }
 
 // ReadCoverageRecord returns the record in a setting and the revision of its last change. It
@@ -145,6 +147,15 @@ func (r *CoverageRecord) Update(location string, c Coverage, retainedFrom, now t
 
 // maxLosses is the maximum number of losses in a CoverageRecord.
 const maxLosses = 32
+
+// AddUnrecovered records writes that the cluster has lost, and reports whether the record has changed.
+func (r *CoverageRecord) AddUnrecovered(lost Interval, now time.Time) bool {
+	if len(r.Unrecovered) >= maxLosses || slices.ContainsFunc(r.Unrecovered, func(l Loss) bool { return l.Last.Lineage == lost.Last.Lineage }) {
+		return false
+	}
+	r.Unrecovered = append(r.Unrecovered, Loss{lost, now.UTC()})
+	return true
+}
 
 // AddLosses records lost intervals. An interval is merged into the last loss if it directly follows
 // that loss, or if the record is full.

@@ -111,7 +111,7 @@ type JournalAck struct {
 	Coverage     Coverage  `json:",omitempty"`
 	RetainedFrom time.Time `json:",omitzero"`
 	// Abandoned reports the locks at the end of a timeline that the cluster does not continue. If it is set,
-	// the leader ignores the other fields.
+	// the leader ignores the other fields, except Coverage.
 	Abandoned *Witness `json:",omitempty"`
 }
 
@@ -201,6 +201,9 @@ type Backup struct {
 	Required []JournalRequirement `json:",omitempty"`
 	// Losses lists the losses that no operator has acknowledged yet.
 	Losses []Loss `json:",omitempty"`
+	// Unrecovered lists the writes that the cluster has lost in a rollback or a site promotion, and that the
+	// backup or a journal has. Each interval may begin before the first lost write.
+	Unrecovered []Loss `json:",omitempty"`
 }
 
 // BackupCheck is the result of a trial restore.

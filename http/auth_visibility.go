@@ -211,6 +211,7 @@ func (x *exchange) visibleBackup(b command.Backup) command.Backup {
 		return b
 	}
 	b.Coverage, b.Losses = withoutLineages(b.Coverage), x.visibleLosses(b.Losses)
+	b.Unrecovered = x.visibleLosses(b.Unrecovered)
 	if b.Journal != nil {
 		b.Journal = &x.visibleJournals([]command.Journal{*b.Journal})[0]
 	}

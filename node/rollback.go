@@ -37,6 +37,7 @@ type rollbackDetector struct {
 	survey    *edgeSurvey
 	gate      interface {
 		updateLockPause(change func(command.View, *command.LockPause) bool) (command.LockPause, error)
+		submitOwn(c command.Command) error
 	}
 	journals interface {
 		listJournals(context.Context, struct{}) ([]command.Journal, error)
@@ -176,4 +177,35 @@ func (rb *rollbackDetector) jumpPast(w command.Witness) error {
 	log.Warn("the cluster has lost revisions, as after a rollback of all voters' disks; advanced the revision and paused locks", "new-revision", res.Revision)
 	log.Warn("a lost lock can get a second holder when the pause ends, if its session has no TTL or a longer one than the pause, and no learner, edge, backup or journal reports it", "remedy", endlessSessionsRemedy)
 	return nil
+}
+
+// recordUnrecovered notes in the coverage record of the journal w that it has writes which the cluster has lost, if it does.
+func (rb *rollbackDetector) recordUnrecovered(w command.Witness, has command.Coverage) error {
+	if err := command.CheckJournalName(w.Name); err != nil || len(has) == 0 {
+		return err
+	}
+	span, setting := has[len(has)-1], command.SettingsOfCoverage+w.Name
+	if span.Source, span.Name = command.SourceJournal, w.Name; w.Name == command.BackupJournal {
+		span.Source = command.SourceBackup
+	}
+	span.Last, span.Until = command.Moment{Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage, Time: w.Time}, w.Time
+	const attempts = 5 // the write is a check-and-set
+	for range attempts {
+		view, err := rb.state.View()
+		if err != nil {
+			return err
+		}
+		_, lost := rb.divergence(view, w)
+		record, revision, err := command.ReadCoverageRecord(view, setting)
+		view.Close()
+		if !lost || err == nil && !record.AddUnrecovered(span, rb.cfg.Clock.Wall()) {
+			return nil
+		} else if err == nil {
+			err = rb.gate.submitOwn(record.Put(setting, revision))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return command.ErrBusy.With("cannot record the lost writes that %s has", span.Label())
 }

@@ -31,12 +31,15 @@ const (
 // journalTracker runs on the leader, and tracks how much each journal has stored.
 type journalTracker struct {
 	*env
-	rollbacks interface{ coverLocks(command.Witness) error }
-	state     StateReader
-	cluster   *clusterView
-	router    *router
-	guard     interface{ View() (command.View, error) }
-	writes    commandProposer
+	rollbacks interface {
+		coverLocks(command.Witness) error
+		recordUnrecovered(command.Witness, command.Coverage) error
+	}
+	state   StateReader
+	cluster *clusterView
+	router  *router
+	guard   interface{ View() (command.View, error) }
+	writes  commandProposer
 
 	acked, wanted wake.Signal
 	required      atomic.Pointer[cachedRequirements]
@@ -91,7 +94,10 @@ func (jr *journalTracker) AckJournal(ctx context.Context, name string, ack comma
 func (jr *journalTracker) recordAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
 	if w := a.Ack.Abandoned; w != nil {
 		w.Name = a.Name
-		return 0, jr.rollbacks.coverLocks(*w)
+		if err := jr.rollbacks.coverLocks(*w); err != nil {
+			return 0, err
+		}
+		return 0, jr.rollbacks.recordUnrecovered(*w, a.Ack.Coverage)
 	}
 	if err := jr.registerJournal(ctx, a.Name); err != nil {
 		return 0, err

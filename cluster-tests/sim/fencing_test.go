@@ -198,6 +198,15 @@ func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
 					a.must(a.Start(a.ctx, a.members[1].Name))
 				}
 				time.Sleep(90 * time.Second)
+				if len(a.members) == 1 {
+					for _, want := range []int{1, 0} {
+						if b, err := kv.Backup(a.ctx); err != nil || len(b.Unrecovered) != want || len(b.Losses) > 0 {
+							t.Errorf("want %d unrecovered timelines and no losses, got %+v, %v", want, b, err)
+						}
+						_, err := kv.AcknowledgeLosses(a.ctx, "")
+						a.must(err)
+					}
+				}
 				if witness == "encrypted backup" {
 					a.wantAcquire("unrelated", "", true)
 					if s, _, err := kv.ReplicaStatus(a.ctx); err != nil || !s.LocksUnknown {
@@ -233,6 +242,40 @@ func TestLockPause_NeverConfirmsASessionThatCannotBeRenewed(t *testing.T) {
 		if ok, _, err := kv.Put(a.ctx, "k", nil, client.Release(id)); !ok {
 			t.Errorf("a plain release failed: %v", err)
 		}
+	})
+}
+
+func TestLock_IsConfirmedToARetryOnlyWhileItIsHeld(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{voters: 3, sites: map[string]int{"east": 1}}, plan{}, func(t *testing.T, a, _ *side) {
+		a.lastToken()
+		kv, id := a.only(a.members[0].Name, ""), a.wantAcquire("k", "1h", true)
+		retry := func(want bool) {
+			t.Helper()
+			for _, m := range a.members {
+				at := a.only(m.Name, "")
+				if ok, _, err := at.Put(a.ctx, "k", nil, client.Acquire(id), client.IdempotencyKey("put")); ok != want || err != nil {
+					t.Errorf("the acquire at %s returned %v, %v", m.Name, ok, err)
+				}
+				_, _, err := at.Txn(a.ctx, []client.TxnOp{{Verb: command.VerbLock, Key: "k", Session: id}, {Verb: command.VerbSet, Key: "other"}}, client.IdempotencyKey("txn"))
+				if want {
+					a.must(err)
+				} else {
+					wantError(t, err, command.ErrLockUnconfirmed, "committed")
+				}
+				_, _, err = at.Put(a.ctx, "another", nil, client.Acquire(id), client.IdempotencyKey("put"))
+				wantError(t, err, command.ErrKeyReused, "")
+			}
+		}
+		retry(true)
+		for _, pause := range []time.Duration{time.Hour, 0} {
+			_, err := kv.SetLockPause(a.ctx, pause)
+			a.must(err)
+			retry(pause == 0)
+		}
+		_, _, err := kv.Put(a.ctx, "k", nil, client.Release(id))
+		a.must(err)
+		retry(false)
 	})
 }
 

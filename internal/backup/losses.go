@@ -133,10 +133,10 @@ func (s *Service) AcknowledgeLosses(ctx context.Context, name string) ([]command
 		if name != "" && r.source() != name {
 			return false
 		}
-		had := len(r.Losses) > 0
-		r.Losses, known = nil, true
+		had := len(r.Losses)+len(r.Unrecovered) > 0
+		r.Losses, r.Unrecovered, known = nil, nil, true
 		return had
-	}, func(was *storedRecord) { cleared = append(cleared, was.Losses...) })
+	}, func(was *storedRecord) { cleared = append(append(cleared, was.Losses...), was.Unrecovered...) })
 	if err == nil && !known {
 		err = command.ErrUnknownJournal.With("%.80q", name)
 	}

@@ -245,7 +245,10 @@ func newBackupAcknowledge() *cobra.Command {
 		Long: `When history, the backup or a journal loses points in time before their
 retention ends, the cluster raises an alert that stays until you acknowledge it.
 NAME is "history", "backup" or the name of a journal. Without NAME, all losses
-are acknowledged. The command lists the losses that it acknowledges.`,
+are acknowledged. The command lists the losses that it acknowledges.
+
+It also clears the warning of "holdfast doctor" about writes that only the
+backup or a journal has after a rollback or a site promotion.`,
 		Example: `  holdfast backup acknowledge
   holdfast backup acknowledge history`,
 		Args: cliutil.Args(0, 1),

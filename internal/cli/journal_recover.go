@@ -35,6 +35,8 @@ type recovery struct {
 	dryRun, yes, force bool
 
 	locks lostLocks
+	// whole holds the end of each timeline whose lost changes have all been read, and affect only keys.
+	whole []command.Moment
 }
 
 func newJournalRecover() *cobra.Command {
@@ -176,11 +178,30 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	verb := "recovered"
 	if f.dryRun {
 		verb = "would recover"
+	} else if conflicts == 0 {
+		f.acknowledge(cmd, c)
 	}
 	if err := f.conn.Line(cmd, keys, "%s %s; %s", verb, units.Plural(writes, "key"), units.Plural(conflicts, "conflict")); err != nil || f.dryRun || conflicts == 0 {
 		return cmp.Or(err, incomplete)
 	}
 	return problem.New("use --force to overwrite the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
+}
+
+// acknowledge clears the warning about the unrecovered writes of each journal that has no other losses.
+func (f *recovery) acknowledge(cmd *cobra.Command, c *client.Client) {
+	b, _ := c.Backup(cmd.Context()) // the token may only have access to keys, and then the warning stays
+	for _, l := range b.Unrecovered {
+		sameSource := func(o command.Loss) bool { return o.Name == l.Name }
+		remains := func(o command.Loss) bool {
+			return sameSource(o) && !slices.ContainsFunc(f.whole, func(m command.Moment) bool { return m.Revision == o.Last.Revision && m.Time.Equal(o.Last.Time) })
+		}
+		if !slices.ContainsFunc(b.Losses, sameSource) && !slices.ContainsFunc(b.Unrecovered, remains) {
+			if _, err := c.AcknowledgeLosses(cmd.Context(), l.Name); err == nil {
+				continue
+			}
+		}
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: once you need no more of the lost writes in %s, run holdfast backup acknowledge %s\n", l.Label(), l.Name)
+	}
 }
 
 // readJournal adds the keys that the journal changed after each fork to the map lost. The result
@@ -210,6 +231,8 @@ func (f *recovery) readJournal(cmd *cobra.Command, c *client.Client, lost map[st
 		if reached := r.Quarantined(span.Timeline); reached > span.Last.Revision {
 			incomplete = problem.New("to recover them, find the missing files and remove the prefix quarantine- from the quarantined files' names",
 				"revisions %d to %d of timeline %d are not recovered, because a repair quarantined them", span.Last.Revision+1, reached, span.Timeline.Number)
+		} else if len(settings) == 0 && f.prefix == "" && f.after == 0 {
+			f.whole = append(f.whole, span.Last)
 		}
 	}
 	return incomplete, nil

@@ -68,7 +68,7 @@ func (t *Locks) Held() (locks []command.WitnessedLock) {
 // A report of locks is split into requests of about reportSize bytes, in which a lock needs lockOverhead besides its key.
 const reportSize, lockOverhead = 16 << 10, 256
 
-// reportLocks tells the cluster of the locks at the end of the newest timeline, which a recovery may have lost.
+// reportLocks tells the cluster of the end of the newest timeline and its locks, which a recovery may have lost.
 // It must succeed before the next timeline begins, because no writer looks at this one again.
 func (w *Writer) reportLocks(ctx context.Context) error {
 	ack, _ := w.Status()
@@ -85,7 +85,7 @@ func (w *Writer) reportLocks(ctx context.Context) error {
 	} else {
 		held, report.Longest = locks.Held(), locks.Longest
 	}
-	for more := report.Unreadable || report.Longest > 0 || len(held) > 0; more; more = len(held) > 0 {
+	for more := true; more; more = len(held) > 0 {
 		n := 0
 		for size := 0; n < len(held) && size < reportSize; n++ {
 			size += len(held[n].Key) + lockOverhead

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -35,6 +36,8 @@ type Backups struct {
 	// can be, and that no operator has acknowledged.
 	Coverage command.Coverage `json:",omitempty"`
 	Losses   []command.Loss   `json:",omitempty"`
+	// Unrecovered is as in command.Backup.
+	Unrecovered []command.Loss `json:",omitempty"`
 }
 
 func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
@@ -48,7 +51,7 @@ func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
 		return err
 	}
 	b.Set, b.Journals = backup.Settings != nil, map[string]string{}
-	b.Coverage, b.Losses = backup.Coverage, backup.Losses
+	b.Coverage, b.Losses, b.Unrecovered = backup.Coverage, backup.Losses, backup.Unrecovered
 	if check := backup.Check; check != nil {
 		b.Checked, b.Failed, b.Restored = check.Time, check.Problem != "", check.Restored
 	}
@@ -87,6 +90,12 @@ func (b Backups) diagnose(r reporter) {
 	const status = "fix the problem that holdfast backup status shows"
 	for i := range b.Losses {
 		r.add(Critical, "backups", "find the cause and save a snapshot, then run holdfast backup acknowledge", "lost backup coverage: %s", b.Losses[i].Describe())
+	}
+	for i := range b.Unrecovered {
+		l := &b.Unrecovered[i]
+		remedy := fmt.Sprintf("run holdfast journal recover LOCATION --timeline %d, and repeat the changes of settings that it names; to dismiss the rest, run holdfast backup acknowledge %s", l.Timeline, l.Name)
+		r.add(Warning, "backups", remedy, "%s has writes up to revision %d that the cluster lost in a rollback or a site promotion; "+
+			"settings such as journal requirements and revocations may be among them", l.Label(), l.Last.Revision)
 	}
 	if b.Unmet > 0 {
 		r.add(Critical, "backups", command.MissingJournalRemedy, "a required backup or journal does not exist, so writes fail under %d of the prefixes in holdfast backup status", b.Unmet)
