@@ -64,7 +64,7 @@ func (jr *journalTracker) awaitRequired(ctx context.Context, c command.Command, 
 		all, err = askLeader(ctx, jr.router, methodRequired, revision, jr.requirementsAt)
 	}
 	if err != nil {
-		return command.ErrNotJournaled.With("cannot find out which journals revision %d requires: %v", revision, err)
+		return command.ErrNotJournaled.With("revision %d is committed, but the journals that it requires are unknown: %v", revision, err)
 	}
 	for _, r := range all {
 		if !r.AppliesTo(c) {
@@ -73,7 +73,7 @@ func (jr *journalTracker) awaitRequired(ctx context.Context, c command.Command, 
 		names, need := command.ParseJournaled(r.Journaled)
 		wait := max(r.Timeout()-time.Since(began), min(r.Timeout(), journalPoll))
 		if have := jr.AwaitJournals(ctx, names, need, revision, wait); len(have) < need {
-			return command.ErrNotJournaled.With("revision %d requires %s, and within %s it was confirmed by %s%s",
+			return command.ErrNotJournaled.With("revision %d is committed and requires %s, but within %s it was confirmed by %s%s",
 				revision, r.Journaled, r.Wait, cmp.Or(strings.Join(have, ","), "no journal"), jr.describeMissing(names))
 		}
 	}

@@ -163,7 +163,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		return err
 	}
 	resumed := o.Index > 0
-	if sum.Changes()+sum.Conflicts == 0 && !preview.partial && plan.Selection == nil && o.Change == 0 && !resumed {
+	if sum.Changes()+sum.Conflicts == 0 && sum.Ephemeral == 0 && !preview.partial && plan.Selection == nil && o.Change == 0 && !resumed {
 		if err := checkPrefixExists(cmd, c, prefix, plan); err != nil {
 			return err
 		}
