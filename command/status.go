@@ -174,6 +174,8 @@ type ReplicaStatus struct {
 	LocksPaused int64 `json:",omitempty"`
 	// LocksUnknown is LockPause.Unknown. Only the leader sets it.
 	LocksUnknown bool `json:",omitempty"`
+	// LocksWithheld is set by the leader if some locks, but not all, are paused indefinitely.
+	LocksWithheld bool `json:",omitempty"`
 	// ClockProblem says how the clock of a learner or an edge is wrong or suspicious.
 	ClockProblem string `json:",omitempty"`
 	// Problem describes a fault that does not affect replication: an address on which a learner or an
@@ -316,9 +318,11 @@ type NodeStatus struct {
 	LocksPaused time.Duration
 	// LocksUnknown is LockPause.Unknown, if this node is the leader.
 	LocksUnknown bool
-	Disk         Disk
-	Started      time.Time
-	Version      string
+	// LocksWithheld is as in ReplicaStatus.
+	LocksWithheld bool
+	Disk          Disk
+	Started       time.Time
+	Version       string
 	// LeaderChanges counts the changes of leader that this process has seen. ElectionsForced counts
 	// how often this node forced its own election because the voters found that there was no
 	// leader.

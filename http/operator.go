@@ -3,6 +3,7 @@ package http
 import (
 	"cmp"
 	nethttp "net/http"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -93,6 +94,18 @@ func (s *Server) promoteSite(x *exchange) error {
 	}
 	force, err := x.q.boolean(paramForce)
 	force = force || err != nil // any value that does not mean false counts
+	var revision uint64
+	var pause string // stays empty if the replica cannot be read
+	_, _ = s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		p, _, err := command.ReadLockPause(v)
+		if command.IsIndefinite(p.Length) {
+			pause = command.PauseIndefinite
+		} else if err == nil && !command.HasUsedSessions(v) && p.Length+p.Longest == 0 && len(p.Keys) == 0 {
+			pause = command.PauseNone
+		}
+		revision = v.Revision()
+		return err
+	})
 	plan, err := s.operator.PromoteSite(x.r.Context(), site, x.q.get(paramConfirm), force)
 	if err != nil {
 		return err
@@ -100,6 +113,9 @@ func (s *Server) promoteSite(x *exchange) error {
 	if x.q.get(paramConfirm) != "" {
 		x.noteChange("home site", plan.HomeSite, plan.Site)
 		x.logAction("an operator confirmed the promotion of a site", "site", plan.Site)
+	}
+	if revision == plan.Revision && !strings.HasSuffix(x.q.get(paramConfirm), command.ConfirmPauseLocks) {
+		plan.LockPause = pause
 	}
 	plan.Unreachable, plan.HomeReached = orNone(plan.Unreachable), orNone(plan.HomeReached)
 	for i := range plan.Members {

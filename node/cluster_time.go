@@ -62,7 +62,8 @@ type clusterTime struct {
 	since   time.Duration // start of the leadership, on the monotonic clock
 	elapsed func() time.Duration
 
-	locksUnknown atomic.Bool // command.LockPause.Unknown, for reporting
+	locksUnknown  atomic.Bool // command.LockPause.Unknown, for reporting
+	locksWithheld atomic.Bool // command.ReplicaStatus.LocksWithheld
 	// These cluster times are only for reporting; see knownLockPause.
 	locksPausedUntil, witnessesAwaitedUntil atomic.Int64
 }

@@ -94,6 +94,7 @@ func (re *reporter) Status() command.NodeStatus {
 	links, now := re.cluster.links(), time.Now()
 	if t := re.cluster.tenure(); t != nil {
 		s.LocksPaused, s.LocksUnknown = t.knownLockPause(), t.locksUnknown.Load()
+		s.LocksWithheld = t.locksWithheld.Load()
 	}
 	s.Degraded, s.FaultyLinks = re.availability.problem(links, now).text, re.cluster.describeLinks(links.Faulty(re.id))
 	if re.pauser.Paused() {

@@ -50,6 +50,7 @@ func (ev *eventLog) recordLockPause() {
 	if until <= t.now() { // a pause of all locks matters more than a longer one of some
 		until = w.pause.LastEnd()
 	}
+	t.locksWithheld.Store(!command.IsIndefinite(w.pause.Length) && w.pause.LastEnd() >= command.Never)
 	t.locksPausedUntil.Store(int64(until))
 	t.locksUnknown.Store(w.pause.Unknown)
 	left := t.knownLockPause()

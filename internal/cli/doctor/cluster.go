@@ -150,6 +150,9 @@ func (n Node) diagnose(r reporter) {
 			remedy += "; if the leader's log names sessions without a TTL, do not wait, but run holdfast journal recover or holdfast operator lock-pause indefinite"
 		}
 		r.add(Warning, "locks", remedy, "%s", command.DescribeLockPause(left))
+		if n.Replica.LocksWithheld && !command.IsIndefinite(left) {
+			r.add(Warning, "locks", "stop their holders, and run holdfast operator lock-pause end", "some locks stay paused after the timed pause, until an operator ends their pause")
+		}
 	}
 	if n.Replica.Unguarded {
 		r.add(Critical, "access", "restart the node with --acl", "the cluster uses ACLs, but this node allows all reads")
