@@ -437,7 +437,8 @@ func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error)
 // idempotent write, even if the outcome of an earlier attempt was unknown. Any other rejection says
 // nothing about earlier attempts.
 func decided(err error) bool {
-	return err == nil || errors.Is(err, command.ErrKeyReused) || errors.Is(err, command.ErrInvalidSession) || errors.Is(err, command.ErrNotJournaled)
+	return err == nil || errors.Is(err, command.ErrKeyReused) || errors.Is(err, command.ErrInvalidSession) || errors.Is(err, command.ErrNotJournaled) ||
+		errors.Is(err, command.ErrLockUnconfirmed)
 }
 
 // doMeta is like do, but returns only the Meta.
