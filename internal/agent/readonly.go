@@ -73,7 +73,7 @@ func runMember(ctx context.Context, cfg Config, host Host, rec *recovery) error 
 	}
 	rec.problem = nil // serve without delay
 	rec.unusableStarts++
-	r := &readOnlyRun{nodeRun: newNodeRun(ctx, cfg, host, rec), cause: cause}
+	r := &readOnlyRun{nodeRun: newNodeRun(ctx, cfg, host, rec), cause: cause, refusals: map[string]int{}}
 	r.otherHistory.Store(errors.Is(cause, command.ErrAhead))
 	return r.run()
 }
@@ -84,6 +84,8 @@ type readOnlyRun struct {
 	cause *unusable
 	// otherHistory is set once the new copy is known to lack changes that this run has served.
 	otherHistory atomic.Bool
+	// refusals counts, by address, how often a member could not supply a new copy.
+	refusals map[string]int
 }
 
 func (r *readOnlyRun) run() (err error) {

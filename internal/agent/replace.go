@@ -71,14 +71,16 @@ func isDiskFull(err error) bool { return disk.Full(err) || errors.Is(err, comman
 const maxReplacePause = 4 * resetPause
 
 // findSource returns the address of a member that confirms that a majority of the voters has the
-// cluster's data.
+// cluster's data. It prefers the members that have refused a copy least often.
 func (r *readOnlyRun) findSource() (addr string, err error) {
 	// Without a state, a pause preserves nothing, and the learner cannot serve a request to resume.
 	if r.state != nil && r.dir.Identity().Paused {
 		return "", command.ErrPaused
 	}
 	err = errors.New("no --join address is given")
-	for _, addr := range r.memberAddresses() {
+	addresses := r.memberAddresses()
+	slices.SortStableFunc(addresses, func(a, b string) int { return r.refusals[a] - r.refusals[b] })
+	for _, addr := range addresses {
 		if addr == r.info.self.RaftAddr {
 			continue
 		}
@@ -109,12 +111,18 @@ func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
 		if source, err = r.findSource(); err != nil {
 			return err
 		}
-		return node.FetchState(r.ctx, r.nodeConfig, stateParts{fresh}, r.transport, source)
+		err = node.FetchState(r.ctx, r.nodeConfig, stateParts{fresh}, r.transport, source)
+		// After a broken link, the same member is the most likely to be able to continue the transfer.
+		if _, refused := errors.AsType[*command.Error](err); refused && !errors.Is(err, command.ErrPeer) {
+			r.refusals[source]++
+		}
+		return err
 	}, func(error) bool { return fresh.Err() == nil }); err != nil {
 		return 0, err
 	}
 	head := fresh.Head()
 	if own := r.info.identity; head.Cluster.ID != own.ClusterID || head.Cluster.Epoch < own.Epoch {
+		r.refusals[source]++
 		return 0, fmt.Errorf("%s has not caught up with epoch %d of this cluster", source, own.Epoch)
 	}
 	// If the lost changes do not fit, the new copy is kept, so that it is not downloaded again.
