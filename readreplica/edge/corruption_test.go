@@ -30,8 +30,12 @@ func (h *host) corruptIn(name, text string) {
 	if !bytes.Contains(data, []byte(text)) {
 		h.w.Fatalf("the replica of %s does not contain %q", h, text)
 	}
-	_, err = f.WriteAt(bytes.ReplaceAll(data, []byte(text), []byte("\x01"+text[1:])), 0)
-	h.w.must(err)
+	for i, b := range bytes.ReplaceAll(data, []byte(text), []byte("\x01"+text[1:])) {
+		if b != data[i] { // a full disk has no room to fill the file's holes
+			_, err = f.WriteAt([]byte{b}, int64(i))
+			h.w.must(err)
+		}
+	}
 }
 
 // expectDamaged fails the test unless err says that stored data is corrupt.

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -176,7 +177,10 @@ func (s *statusLog) faultLocked() error { return cmp.Or(s.writeError, s.diskErro
 func (s *statusLog) writeProblem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.faultLocked(); err != nil {
+	if err := s.faultLocked(); disk.Full(err) {
+		// The remedy precedes the error, because an upstream shortens a long report.
+		return fmt.Sprintf("%s (free some space, narrow the site policy for a while, or shorten its --history-age): %v", command.EdgeCannotWrite, err)
+	} else if err != nil {
 		return fmt.Sprintf("%s: %v", command.EdgeCannotWrite, err)
 	}
 	return ""

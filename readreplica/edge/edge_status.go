@@ -97,6 +97,13 @@ const rolledBackReason = "this edge serves changes that the cluster lost in a ro
 // forgetfulReason describes an edge whose disk does not even take revocations.
 const forgetfulReason = "this edge cannot record revocations, so after a restart it may serve a withdrawn prefix and " + command.MayAcceptDeletedToken
 
+// needsSetAsideSpace reports whether the edge lacks disk space that its set-aside files would free. Until a
+// repair ends, such a file may be only a second name of the replica.
+func (e *Edge) needsSetAsideSpace() bool {
+	cramped := e.status.diskState() == command.DiskFull || e.roomForPrefixes.problem() != nil
+	return cramped && e.cfg.Replica.Damaged() == nil && e.cfg.Problem != nil && strings.Contains(e.cfg.Problem(), command.MayHaveLostChanges)
+}
+
 // problem returns the most serious fault of this edge itself, or "".
 func (e *Edge) problem() string {
 	text := e.status.writeProblem()
@@ -120,6 +127,8 @@ func (e *Edge) problem() string {
 	}
 	if text == "" && e.cfg.Problem != nil {
 		text = e.cfg.Problem()
+	} else if e.needsSetAsideSpace() {
+		text = "a set-aside file takes disk space, so run holdfast edges collect --delete; " + text
 	}
 	if e.historyWaits.Load() {
 		text = cmp.Or(text, noRoomForHistory)

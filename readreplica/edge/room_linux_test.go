@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
@@ -236,7 +237,7 @@ func TestEdge_RepairsItselfOnceANarrowerPolicyFits(t *testing.T) {
 }
 
 func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
-	for _, remedy := range []string{"withdrawal", "late withdrawal", "shorter history"} {
+	for _, remedy := range []string{"withdrawal", "late withdrawal", "shorter history", "withdrawal after corruption"} {
 		t.Run(remedy, func(t *testing.T) {
 			simulate(t, func(w *world) {
 				if remedy != "withdrawal" {
@@ -248,7 +249,7 @@ func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
 					n1.put(fmt.Sprint("config/", i), w.noise(30<<10))
 				}
 				e := w.addEdges("shop", 1)[0]
-				onDisk(e, "12m")
+				dir := onDisk(e, "12m")
 				w.start(e)
 				time.Sleep(5 * time.Second) // until the edge has checked its disk
 				for i := range 400 {
@@ -264,6 +265,28 @@ func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
 					n1.put(fmt.Sprint("config/", i), w.noise(30<<10))
 				}
 				time.Sleep(2 * time.Minute) // a short history is compacted
+				if remedy == "withdrawal after corruption" {
+					stop(e)
+					e.corrupt("big/100")
+					_ = os.WriteFile(filepath.Join(dir, "filler"), make([]byte, 12<<20), 0o600) // takes the last free bytes
+					launch(e)
+					n1.limit("shop", "config/") // still too large for a repair
+					time.Sleep(time.Minute)
+					_, _, err := e.kv().Get(w.ctx, "config/2")
+					w.must(err)
+					if problem := n1.reports()[e.name].Problem; !strings.Contains(problem, "narrow the site policy") {
+						w.Errorf("the report names no remedy: %q", problem)
+					}
+					n1.limit("shop", "config/49")
+					w.awaitEqual(time.Minute, "config/49", n1, e)
+					n1.limit("shop", "config/")
+					w.within(time.Minute, "the report names the next step", func() bool { return strings.Contains(n1.reports()[e.name].Problem, "collect --delete") })
+					kept, _ := filepath.Glob(filepath.Join(e.cfg.DataDir, datadir.AsidePrefix+"*"))
+					if len(kept) != 1 {
+						w.Fatalf("the edge has kept %v, want the corrupt file", kept)
+					}
+					w.must(os.Remove(kept[0])) // as holdfast edges collect does
+				}
 				if remedy != "shorter history" {
 					n1.limit("shop", "config/")
 				}

@@ -43,6 +43,14 @@ func (r *Replica) withReserve(write func() error) error {
 	return err
 }
 
+// lendReserve gives the space of the reserve to the repair of a corrupt file, from which nothing can be
+// deleted in place. If the repair is abandoned, dropWork takes the space back.
+func (r *Replica) lendReserve() {
+	if r.Damaged() != nil && r.LacksRoomForSync() && os.Truncate(r.path(reserveName), 0) == nil {
+		r.reserveLent = true
+	}
+}
+
 // reclaim deletes withdrawn and obsolete versions in place if there was no room for a copy without them.
 // Later commits reuse their pages. It then returns the free pages to the file system, so that a copy may fit.
 func (r *Replica) reclaim() error {

@@ -38,6 +38,8 @@ type Replica struct {
 	noRoom, noRoomToErase spaceFailure
 	// reclaimed is set once reclaim has finished in the current generation.
 	reclaimed bool
+	// reserveLent is set while a repair uses the space of the reserve.
+	reserveLent bool
 
 	// publishing is held while current is replaced and while the head file is written, so that the
 	// file never pairs a freshness proof with an older head.

@@ -41,6 +41,7 @@ func (r *Replica) beginSync(extend bool) (*Sync, error) {
 		if r.work != nil && r.work.file.damaged() != nil {
 			_ = r.dropWork() // newWorkingCopy replaces the file
 		}
+		r.lendReserve()
 		if r.work == nil {
 			r.work, err = r.newWorkingCopy()
 		}
@@ -236,6 +237,7 @@ func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot,
 // beginGeneration ends a synchronization by publishing its result.
 func (r *Replica) beginGeneration(next *snapshot) {
 	r.reclaimed = false
+	r.reserveLent = false // Check refills the reserve once that leaves room for updates
 	r.eraseWork()
 	r.publish(next)
 	r.watches.WakeAll()

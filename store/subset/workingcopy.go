@@ -46,7 +46,12 @@ func (r *Replica) dropWork() error {
 		r.work.file.release()
 		r.work, r.sync = nil, nil
 	}
-	return removeFiles(r.path(workName))
+	err := removeFiles(r.path(workName))
+	if r.reserveLent {
+		r.reserveLent = false
+		r.fillReserve(0)
+	}
+	return err
 }
 
 // eraseWork is like dropWork, but logs a failure.
