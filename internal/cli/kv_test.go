@@ -222,7 +222,7 @@ func TestKV_ReadFlagsReachTheNode(t *testing.T) {
 		"kv get k --min-index 7 --wait 2s": "min_index=7&wait=2s",
 		"kv list k --stale --separator /":  "keys=&separator=%2F&stale=",
 		"kv list k --long --stale":         "recurse=&stale=",
-		"kv export --consistent":           "consistent= stale=", // the second request lists the locks
+		"kv export --consistent":           " consistent= stale=", // the other requests list the mirrors and the locks
 		"kv get k":                         "",
 	} {
 		n.queries = nil
