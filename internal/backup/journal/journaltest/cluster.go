@@ -88,9 +88,11 @@ func (c *Cluster) JournalBase(ctx context.Context, want command.BaseRequest, beg
 	return c.Base(ctx, want, begin)
 }
 
-// AckJournal implements journal.Source. It blocks until ctx is done, because no client ever waits
-// for the journal.
-func (*Cluster) AckJournal(ctx context.Context, _ string, _ command.JournalAck) (uint64, error) {
-	<-ctx.Done()
+// AckJournal implements journal.Source. It accepts the report of an abandoned timeline at once, as a leader
+// does. Otherwise it blocks until ctx is done, because no client ever waits for the journal.
+func (*Cluster) AckJournal(ctx context.Context, _ string, ack command.JournalAck) (uint64, error) {
+	if ack.Abandoned == nil {
+		<-ctx.Done()
+	}
 	return 0, ctx.Err()
 }
