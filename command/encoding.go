@@ -231,7 +231,11 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		body.json(v)
 		c = v
 	case KindLock:
-		c = &Lock{Keep: body.Byte() == 1, Wait: body.Byte() == 1, Key: body.string(), Session: body.string(), Value: body.Bytes()}
+		v := &Lock{Keep: body.Byte() == 1, Wait: body.Byte() == 1, Key: body.string(), Session: body.string(), Value: body.Bytes()}
+		if v.Resume = string(body.Left) == "\x01"; v.Resume {
+			body.Left = nil
+		}
+		c = v
 	case KindUnlock:
 		c = &Unlock{Key: body.string(), Session: body.string()}
 	case KindWithdraw:

@@ -22,6 +22,9 @@ type Lock struct {
 	Value []byte
 	Keep  bool
 	Wait  bool
+	// Resume marks a repetition within one request. It fails with ErrKeyNotFound if the session has
+	// neither the lock nor a place in the queue. It requires LevelFleets.
+	Resume bool
 }
 
 // Unlock atomically releases the lock on Key without a lock-delay, passes it to the next waiter, and
@@ -66,7 +69,11 @@ func (c *Lock) append(b []byte) []byte {
 	b = appendBool(appendBool(b, c.Keep), c.Wait)
 	b = bytesutil.AppendText(b, c.Key)
 	b = bytesutil.AppendText(b, c.Session)
-	return bytesutil.AppendText(b, c.Value)
+	b = bytesutil.AppendText(b, c.Value)
+	if c.Resume {
+		b = append(b, 1)
+	}
+	return b
 }
 
 func (c *Unlock) append(b []byte) []byte {

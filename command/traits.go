@@ -175,8 +175,12 @@ func (*SetSessionDeadlines) traits() Traits {
 	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelFleets}
 }
 
-func (*Lock) traits() Traits {
-	return Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Level: LevelQueues}
+func (c *Lock) traits() Traits {
+	t := Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Level: LevelQueues}
+	if c.Resume {
+		t.Level = LevelFleets
+	}
+	return t
 }
 
 func (c *Unlock) traits() Traits {

@@ -64,6 +64,11 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 	if holder == c.Session {
 		return command.Result{OK: true}, q.claim(holder)
 	}
+	if c.Resume {
+		if left, err := hasLeft(b, c); err != nil || left {
+			return command.Result{Err: command.ErrKeyNotFound}, err
+		}
+	}
 	if holder == "" {
 		if ok, err := q.tryLock(c); err != nil || ok {
 			return command.Result{OK: ok}, err
@@ -93,6 +98,15 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 		q.save()
 	}
 	return command.Result{Queued: true}, nil
+}
+
+// hasLeft reports whether the session of c has no place in the queue, and does not retain the lock.
+func hasLeft(b *store.Batch, c *command.Lock) (bool, error) {
+	if _, known, err := ticketOf(b, ticketName(c.Session, c.Key)); err != nil || known {
+		return false, err
+	}
+	retainer, err := retainerOf(b, c.Key)
+	return retainer != c.Session, err
 }
 
 // tryLock gives a key without a holder to the session of c, unless that session has to wait.

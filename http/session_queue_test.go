@@ -56,6 +56,28 @@ func TestPutLock_ReportsOnlyALockThatNeedsNoClaim(t *testing.T) {
 	}
 }
 
+func TestPutLock_ReportsAHandoverThatPrecedesAnError(t *testing.T) {
+	for cause, held := range map[error]bool{command.ErrForbidden: true, command.ErrStopping: true, command.ErrBusy: false, command.ErrNotJournaled: false} {
+		synctest.Test(t, func(t *testing.T) {
+			n, joined := newFakeNode(), false
+			n.propose = func(_ context.Context, c command.Command) (command.Result, error) {
+				if c.Kind() == command.KindWithdraw {
+					return command.Result{OK: true}, nil
+				} else if joined {
+					return command.Result{}, cause
+				}
+				joined = true
+				return command.Result{Queued: true}, nil
+			}
+			if res := ask(t, newTestServer(t, n), "PUT", "/v1/lock/k?session=s&wait=1m", ""); held {
+				want(t, res, 200, "true")
+			} else if res.Code == 200 {
+				t.Errorf("%v: the response is %s", cause, res.Body)
+			}
+		})
+	}
+}
+
 func TestPutLock_RejectsAKeyThatTheEdgeDoesNotHold(t *testing.T) {
 	_, s := shopEdge(t)
 	if res := ask(t, s, "PUT", "/v1/lock/out/a?session=s&wait=1m", ""); res.Code != 421 {
@@ -85,7 +107,8 @@ func TestPutLock_WithdrawsAWaiterWhoseTokenIsRevoked(t *testing.T) {
 			}()
 			synctest.Wait()
 			s.revoke(accessor, how)
-			if <-done; w.Code != 403 || !withdrawn {
+			revoked := time.Now()
+			if <-done; w.Code != 403 || !withdrawn || time.Since(revoked) > 0 {
 				t.Errorf("%s: status %d, withdrawn: %v", how, w.Code, withdrawn)
 			}
 		})

@@ -14,6 +14,8 @@ const (
 	queuedLinger = time.Second
 	// freshnessRecheck is the least time between two checks of whether a waiter is still fresh.
 	freshnessRecheck = 100 * time.Millisecond
+	// withdrawTimeout is how long a withdrawal may delay an error after which the client tries another node.
+	withdrawTimeout = time.Second
 )
 
 // lockWaiter is one request for a lock. A fresh waiter (see command.LockFreshness) becomes the holder without
@@ -37,7 +39,7 @@ func (w *lockWaiter) run() (held bool, err error) {
 		w.unlist(queuedLinger)
 	}
 	if err != nil && w.lock.Wait {
-		w.abandon(err)
+		return w.abandon(err)
 	}
 	return held, err
 }
@@ -49,7 +51,10 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	defer stop()
 	leaderless, began := x.s.leaderless.Wait(), time.Now()
 	w.fresh = true
-	res, err := x.propose(c)
+	res, err := w.propose()
+	if errors.Is(err, command.ErrKeyNotFound) { // the session has left the queue
+		return false, false, nil
+	}
 	if err != nil || res.OK || !c.Wait {
 		return res.OK, false, err
 	}
@@ -63,7 +68,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	if w.fresh = res.Queued || res.Fresh; w.fresh && !withdraws {
 		x.pending.deadline = time.Now().Add(max(time.Until(x.start.Add(command.LockFreshness)), 0) + freshnessRecheck)
 	}
-	if err := x.sleep(changed, leaderless); err != nil {
+	if err := x.sleep(changed, leaderless, command.WithRoot(c, w.root)); err != nil {
 		return false, false, err
 	}
 	if x.s.stopping.Err() != nil {
@@ -78,7 +83,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 		return true, false, nil
 	case !turn && w.fresh && withdraws:
 		res, err := x.propose(w.withdrawal(command.WithdrawIfFresh))
-		if errors.Is(err, command.ErrCommandLevel) || errors.Is(err, command.ErrInvalidCommand) {
+		if needsUpgrade(err) {
 			return false, true, nil // a node is too old, so wait until the session is no longer fresh
 		}
 		return res.OK, false, err
@@ -87,18 +92,55 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	}
 }
 
-// abandon withdraws a waiter whose token was revoked or whose client has gone. If that fails, the session
-// delays the others like one whose node has crashed.
-func (w *lockWaiter) abandon(cause error) {
-	x := w.x
-	if p, ok := errors.AsType[*problem](cause); w.unlist != nil && (ok && p.code == codeForbidden || errors.Is(cause, command.ErrForbidden)) {
-		_, _ = x.s.unguarded.Propose(x.s.stopping, command.WithRoot(w.withdrawal(command.WithdrawWaiter), w.root))
-		return
+// propose proposes the lock. Only the first command of a request joins the queue, so that a later one does
+// not bring back a session that has left.
+func (w *lockWaiter) propose() (command.Result, error) {
+	if w.unlist != nil {
+		resumed := *w.lock
+		resumed.Resume = true
+		if res, err := w.x.propose(&resumed); !needsUpgrade(err) {
+			return res, err
+		}
 	}
-	ctx := context.WithoutCancel(x.r.Context())
-	if x.r.Context().Err() != nil && (w.fresh || w.leavesValue(ctx)) {
-		_, _ = x.store.Propose(ctx, w.withdrawal(command.WithdrawIfFresh))
+	return w.x.propose(w.lock)
+}
+
+// abandon withdraws a waiter whose request has failed. If that fails too, the session delays the others like
+// one whose node has crashed. It returns cause unless the handover came first, in which case the client must be
+// told that it holds the lock. A release would be unsafe, because another request may have told it so already.
+func (w *lockWaiter) abandon(cause error) (held bool, err error) {
+	x, ctx := w.x, context.WithoutCancel(w.x.r.Context())
+	var res command.Result
+	switch waited := w.unlist != nil; {
+	case waited && isForbidden(cause):
+		res, err = x.s.unguarded.Propose(x.s.stopping, command.WithRoot(w.withdrawal(command.WithdrawWaiter), w.root))
+	case x.r.Context().Err() != nil:
+		if w.fresh || w.leavesValue(ctx) {
+			_, _ = x.store.Propose(ctx, w.withdrawal(command.WithdrawIfFresh))
+		}
+	case errors.Is(cause, command.ErrNotJournaled), errors.Is(cause, command.ErrBusy), errors.Is(cause, command.ErrSessionNotFound):
+		// The leader withholds the lock until a journal has it, or because of a recovery.
+	case waited && w.fresh && x.s.knowsLeader():
+		ctx, cancel := context.WithTimeout(ctx, withdrawTimeout)
+		defer cancel()
+		res, err = x.store.Propose(ctx, w.withdrawal(command.WithdrawIfFresh))
 	}
+	if err != nil || !res.OK {
+		return false, cause
+	}
+	x.indexHeader(res.Revision)
+	return res.Err == nil, res.Err
+}
+
+// isForbidden reports whether this node or the leader has denied a request.
+func isForbidden(err error) bool {
+	p, ok := errors.AsType[*problem](err)
+	return ok && p.code == codeForbidden || errors.Is(err, command.ErrForbidden)
+}
+
+// needsUpgrade reports whether a command was rejected because a node is too old for it.
+func needsUpgrade(err error) bool {
+	return errors.Is(err, command.ErrCommandLevel) || errors.Is(err, command.ErrInvalidCommand)
 }
 
 // leavesValue reports whether the client seems to have died with a value in the queue. After any

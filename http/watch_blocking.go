@@ -142,20 +142,27 @@ func (x *exchange) readAndSleep(t command.Target, needsLeader bool, read func() 
 	}
 	x.resetReply()
 	x.out = nil // free the buffer, because thousands of queries may be asleep
-	err = x.sleep(changed, leaderless)
+	err = x.sleep(changed, leaderless, nil)
 	x.out = make([]byte, 0, initialBuffer)
 	return true, err
 }
 
 // sleep blocks until the target changes, the leader is lost, the wait ends or the server stops. It
-// returns an error if the token is revoked or the request is canceled.
-func (x *exchange) sleep(changed, leaderless <-chan struct{}) error {
+// returns an error if the token is revoked or the request is canceled. If the request waits for a
+// write, it also returns an error when the token no longer allows that write.
+func (x *exchange) sleep(changed, leaderless <-chan struct{}, write command.Command) error {
 	over := time.NewTimer(time.Until(x.pending.deadline))
 	defer over.Stop()
 	for {
 		token, err := x.watchToken()
 		if err != nil {
 			return err
+		}
+		if write != nil && x.guard != nil {
+			if err := x.guard.mayPropose(x.r.Context(), write); isForbidden(err) {
+				token.stop()
+				return err
+			}
 		}
 		select {
 		case <-changed:

@@ -11,12 +11,12 @@ false, and does not lock again with a session whose release it has given up on.
 
 Bounds: 1 lock and 3 clients. The numbers of requests, sessions and handovers are unlimited.
 
-code: fsm/lock_queue.go lock tryLock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
+code: fsm/lock_queue.go lock hasLeft tryLock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
 code: fsm/lock_queue_records.go add first leaveQueues
 code: fsm/lock.go acquire destroySession revokeLock
 code: fsm/lock_deleted.go protectHolder releaseDeleted revokeRetained
 code: client/lock.go lockWithNewSession abandon unlock
-code: http/session_queue_wait.go attempt abandon needsNoClaim
+code: http/session_queue_wait.go attempt propose abandon needsNoClaim
 
 variant: NO_CLAIM breaks one_holder
 variant: NO_LOCK_DELAY breaks one_holder
@@ -111,6 +111,7 @@ inline leave(releases) {
 }
 
 #define become(state) client[me] = state; turn[me] = false; noClaim[me] = false; wasFresh[me] = false
+#define hasLeft       (!ticket[me] && holder != me && retainer != me)
 #define ready         (client[me] == idle || client[me] == refused)
 
 active proctype leader() {
@@ -135,7 +136,8 @@ end:	do
 active [3] proctype session() {
 end:	do
 	/* attempt proposes Lock, sleeps, reads the replica, and decides. */
-	:: d_step { me != 3 && !expired[me] && (ready || client[me] == retrying) ->
+	:: d_step { client[me] == retrying && hasLeft -> reachable(!expired[me], "a waiter has left during its request"); become(toldFalse) }
+	:: d_step { me != 3 && !expired[me] && (ready || client[me] == retrying && !hasLeft) ->
 		noClaim[me] = !waiting[me]; lock(true);
 		if
 		:: holder == me -> become(granted)
@@ -148,6 +150,8 @@ end:	do
 		:: wasFresh[me] -> become(withdrawing)
 		:: !wasFresh[me] || NO_WITHDRAWAL -> become(toldFalse)
 		fi }
+	:: d_step { client[me] == sleeping || client[me] == retrying -> leave(phase == unclaimed) } /* DELETE with keep */
+	:: d_step { client[me] == sleeping || client[me] == retrying -> become(withdrawing) }      /* the request fails */
 	:: d_step { client[me] == withdrawing ->
 		reachable(holds(me), "a handover overtakes a withdrawal");
 		withdrawIfFresh(); client[me] = (holds(me) -> granted : toldFalse) }

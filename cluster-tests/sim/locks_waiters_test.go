@@ -60,6 +60,21 @@ func TestLock_SkipsAWaiterThatHasGone(t *testing.T) {
 	})
 }
 
+func TestLock_SkipsAWaiterThatLeavesDuringItsRequest(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		for _, node := range []string{"n2", "e1", "y1"} {
+			for _, release := range []time.Duration{time.Second, 4 * time.Second} {
+				holder, w, released := c.arrive("n1"), c.rawWaiterAt(node), make(chan struct{})
+				time.AfterFunc(500*time.Millisecond, func() { rawWaiter{c, "n3", w.session}.expect("false", "DELETE", "&keep", time.Minute) })
+				time.AfterFunc(release, func() { defer close(released); holder.unlock() })
+				w.expect("false", "PUT", "&wait=15s", time.Minute)
+				<-released
+				w.expect("false", "DELETE", "", time.Minute)
+			}
+		}
+	})
+}
+
 func TestLock_KeepsThePlaceOfAWaiterThatPolls(t *testing.T) {
 	withLockCluster(t, func(t *testing.T, c lockCluster) {
 		holder, poller := c.arrive("n1"), c.rawWaiterAt("e1")
