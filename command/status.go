@@ -416,9 +416,12 @@ const MayHaveLostChanges = "may have changes that the cluster lost"
 // MayAcceptDeletedToken is part of each ReplicaStatus.Problem that concerns a learner's revocations.
 const MayAcceptDeletedToken = "may accept a deleted token until it has a link"
 
+// NoRoom is part of each problem of a learner or an edge whose disk is too small, but not yet full.
+const NoRoom = "too little disk space"
+
 // NoRoomForCopy is the problem of a learner or an edge that may be unable to repair or replace its replica.
 // It has no numbers, so that the node's report does not change.
-const NoRoomForCopy = "too little disk space for a new copy of the data, which a repair or a long outage requires"
+const NoRoomForCopy = NoRoom + " for a new copy of the data, which a repair or a long outage requires"
 
 // AwaitsNewCopy is part of the ReplicaStatus.Degraded of a learner that is replacing its data directory.
 // Such a learner reports DiskFailed, although its disk accepts writes.

@@ -79,7 +79,7 @@ a terminal. Labels can be changed only through a member at the home site.`,
 	cmd.Flags().BoolVar(&change.AllowNarrower, "allow-narrower", false, "accept that the edges of a site then stop serving some of their keys")
 	cmd.Flags().BoolVar(&change.AllowEmpty, "allow-empty", false, allowEmptyHelp)
 	cmd.Flags().BoolVar(&change.AllowTokenLoss, "allow-token-loss", false, "accept that a site then rejects the tokens that are bound to its old labels")
-	cmd.Flags().Bool("yes", false, "accept a site name or label that looks mistyped, a label whose policy would not apply, and that none of the sites has a label that --remove names")
+	cmd.Flags().Bool("yes", false, "accept a site name or label that looks mistyped, a label whose policy would not apply, a withdrawal from an edge that is low on space, and that none of the sites has a label that --remove names")
 	return cmd
 }
 
@@ -230,10 +230,17 @@ func labeledSites(ctx context.Context, c *client.Client) (sites []listedSite, er
 
 // labelSite applies a change to one site. It asks before it withdraws keys from the site's edges.
 func labelSite(cmd *cobra.Command, c *client.Client, name string, change command.LabelChange) (command.LabeledSite, error) {
+	allowed := change.AllowNarrower
+	change.AllowNarrower = false // The refusal shows whether keys would be withdrawn.
 	site, _, err := c.LabelSite(cmd.Context(), name, change)
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == "unconfirmed" {
-		cliutil.Warner(cmd)(e.Message)
-		if cliutil.Confirm(cmd, false, "withdraw keys from "+name) != nil {
+		if !allowed {
+			cliutil.Warner(cmd)(e.Message)
+		}
+		if err := checkRoomToWidenAgain(cmd, c, command.NarrowerSite{Site: name}); err != nil {
+			return site, err
+		}
+		if cliutil.Confirm(cmd, allowed, "withdraw keys from "+name) != nil {
 			return site, problem.New("if that is intended, repeat the change with --allow-narrower", "the labels of %s were not changed, because it would stop serving keys", name)
 		}
 		change.AllowNarrower = true

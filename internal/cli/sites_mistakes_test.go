@@ -151,3 +151,32 @@ func TestSitesLabel_GuardsALabelWhosePolicyWouldNotApply(t *testing.T) {
 	run("set region=north+state=frozen --read-only")
 	wantParts(t, run("label shop-1 state=frozen"), 0, "!warning", "read-only")
 }
+
+func TestSitesSet_GuardsAWithdrawalThatAnEdgeHasNoRoomToReverse(t *testing.T) {
+	t.Setenv("HOLDFAST_STRICT", "1")
+	for _, c := range []struct {
+		site, problem string
+		guarded       bool
+	}{
+		{"shop-1", command.NoRoomForCopy, true}, {"shop-1", command.EdgeCannotWrite, true},
+		{"shop-1", "", false}, {"shop-2", command.NoRoomForCopy, false},
+	} {
+		newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+			switch {
+			case strings.HasSuffix(r.URL.Path, "/edges"):
+				fmt.Fprintf(w, `{"Edges":[{"Name":"till","Site":%q,"Problem":%q}]}`, c.site, c.problem)
+			case r.URL.Query().Has("dry_run"):
+				fmt.Fprint(w, `{"Narrower":[{"Site":"shop-1","Keys":3}]}`)
+			case r.Method == http.MethodGet:
+				fmt.Fprint(w, "[]")
+			default:
+				return false
+			}
+			return true
+		})
+		r := cli(t, "", "sites", "set", "shop-*", "--prefix", "config/", "--allow-narrower")
+		if (r.status != 0) != c.guarded || strings.Contains(r.err, "till may be unable") != c.guarded {
+			t.Errorf("%+v: %+v", c, r)
+		}
+	}
+}

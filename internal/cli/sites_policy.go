@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -109,7 +110,7 @@ warns and continues, but needs --allow-empty if their policy would have --no-key
 	cmd.Flags().BoolVar(&replace, "replace", false, "clear the parts of the policy that the other flags do not name")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the less specific policies that select it")
 	allow.addFlags(cmd)
-	cmd.Flags().Bool("yes", false, "accept a name or prefix that looks mistyped, and that the change does not reach sites with a more specific policy")
+	cmd.Flags().Bool("yes", false, "accept a name or prefix that looks mistyped, a withdrawal from an edge that is low on space, and that the change does not reach sites with a more specific policy")
 	return cmd
 }
 
@@ -195,6 +196,9 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 		if err = confirmOverridden(cmd, plan); err != nil {
 			return err
 		}
+		if err = checkRoomToWidenAgain(cmd, c, plan.Narrower...); err != nil {
+			return err
+		}
 		if err = confirmNarrowing(cmd, plan, allow); err != nil {
 			return err
 		}
@@ -262,6 +266,32 @@ func confirmWidening(cmd *cobra.Command, plan command.SitePolicyPlan, allowWider
 		return nil
 	}
 	return problem.New("if that is intended, repeat the change with --allow-wider", "nothing was changed, because the change would widen %s", sites)
+}
+
+// checkRoomToWidenAgain objects to withdrawing keys from an edge that may lack the disk space to fetch them again.
+func checkRoomToWidenAgain(cmd *cobra.Command, c *client.Client, sites ...command.NarrowerSite) error {
+	if len(sites) == 0 {
+		return nil
+	}
+	var all command.Edges
+	if err := readForGuard(cmd, "the disk space of the edges", func(ctx context.Context) (err error) {
+		all, _, err = c.Edges(ctx, client.EdgeFilter{})
+		return err
+	}, "yes"); err != nil {
+		return err
+	}
+	var cramped []string
+	for _, e := range all.Edges {
+		if (strings.Contains(e.Problem, command.NoRoom) || strings.Contains(e.Problem, command.EdgeCannotWrite)) &&
+			slices.ContainsFunc(sites, func(n command.NarrowerSite) bool { return n.Site == e.Site }) {
+			cramped = append(cramped, e.Name)
+		}
+	}
+	if len(cramped) == 0 {
+		return nil
+	}
+	hazard := cliutil.Some(cramped, maxListedSites) + " may be unable to fetch the withdrawn keys again, because that needs disk space for three copies of the site's data"
+	return cliutil.Guard(cmd, "yes", hazard, "withdraw only keys that the site can do without")
 }
 
 // confirmNarrowing shows the sites whose edges lose keys, and returns an error unless the user accepts that.
@@ -394,6 +424,7 @@ asks. Without a terminal, it needs --allow-wider. See also holdfast sites set.`,
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	allow.addFlags(cmd)
+	cmd.Flags().Bool("yes", false, "accept a withdrawal from an edge that is low on space")
 	return cmd
 }
 

@@ -179,7 +179,7 @@ func (s *statusLog) writeProblem() string {
 	defer s.mu.Unlock()
 	if err := s.faultLocked(); disk.Full(err) {
 		// The remedy precedes the error, because an upstream shortens a long report.
-		return fmt.Sprintf("%s (free some space, narrow the site policy for a while, or shorten its --history-age): %v", command.EdgeCannotWrite, err)
+		return fmt.Sprintf("%s (free some space, narrow the site policy, or shorten its --history-age): %v", command.EdgeCannotWrite, err)
 	} else if err != nil {
 		return fmt.Sprintf("%s: %v", command.EdgeCannotWrite, err)
 	}

@@ -20,8 +20,8 @@ const (
 	// minSpaceGain is the number of bytes, beyond an eighth, by which free space must grow to end the pause.
 	minSpaceGain = 256 << 10
 
-	noRoomToErase    = "too little disk space to erase withdrawn keys; this edge no longer serves them, and erases them when it has more space"
-	noRoomForHistory = "too little disk space for older history; this edge follows its keys, and fetches the history when it has more space"
+	noRoomToErase    = command.NoRoom + " to erase withdrawn keys; this edge no longer serves them, and erases them when it has more space"
+	noRoomForHistory = command.NoRoom + " for older history; this edge follows its keys, and fetches the history when it has more space"
 )
 
 // spaceFailure records a download that did not fit on the disk.
@@ -74,7 +74,7 @@ func (w *roomWait) reset() { w.last.Store(nil) }
 func (f *follower) abandon(wait *roomWait, what string, cause error) error {
 	f.cfg.Replica.DiscardWork()
 	f.dropUnfinished()
-	err := fmt.Errorf("too little disk space for %s; free some space, or narrow the site policy: %w", what, cause)
+	err := fmt.Errorf("%s for %s; free some space, or narrow the site policy: %w", command.NoRoom, what, cause)
 	wait.begin(f.cfg.Replica, err)
 	f.log.Error("removed a download that does not fit on the disk", "error", err)
 	if f.rerouted.Notify(); f.once {
