@@ -107,8 +107,10 @@ func (e *Edge) needsSetAsideSpace() bool {
 // problem returns the most serious fault of this edge itself, or "".
 func (e *Edge) problem() string {
 	text := e.status.writeProblem()
-	if err := e.cfg.Replica.Damaged(); err != nil {
-		text = cmp.Or(text, err.Error())
+	if err := e.cfg.Replica.Damaged(); err != nil && text == "" {
+		text = err.Error()
+	} else if err != nil {
+		text = "the replica is corrupt; " + text
 	}
 	if text != "" && e.cfg.Replica.HasWithdrawnKeys() {
 		text = "withdrawn keys are not erased yet; " + text

@@ -274,8 +274,8 @@ func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
 					time.Sleep(time.Minute)
 					_, _, err := e.kv().Get(w.ctx, "config/2")
 					w.must(err)
-					if problem := n1.reports()[e.name].Problem; !strings.Contains(problem, "narrow the site policy") {
-						w.Errorf("the report names no remedy: %q", problem)
+					if problem := n1.reports()[e.name].Problem; !strings.Contains(problem, "narrow the site policy") || !strings.Contains(problem, "corrupt") {
+						w.Errorf("the report lacks the corruption or the remedy: %q", problem)
 					}
 					n1.limit("shop", "config/49")
 					w.awaitEqual(time.Minute, "config/49", n1, e)
