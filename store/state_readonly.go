@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,9 +13,12 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/marker"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -22,10 +26,11 @@ import (
 
 var errReadOnly = errors.New("the state is open only for reading")
 
-// OpenStateReadOnly opens the state in cfg.Dir without writing to the disk. It serves whatever is
+// OpenStateReadOnly opens the state in cfg.Dir without changing its files. It serves whatever is
 // intact in a directory that OpenState rejects or cannot write to:
 //
 //   - If the newest header of the file or its metadata is corrupt, it reads the previous transaction.
+//   - If both headers are corrupt, it reads a temporary copy with rebuilt ones.
 //   - It rebuilds a corrupt branch page in memory, and rescues settings; see StateConfig.Rescue.
 //   - It hides a partial flush instead of rolling it back.
 //   - It ignores a corrupt commit marker, checksum file or saved delta.
@@ -73,7 +78,12 @@ func salvageStateFile(path string, reserve int64) (*stateVersion, error) {
 	err := pages.Guard(func() (err error) {
 		// The mapping must cover all pages that the header names, even if the file is truncated.
 		options := &bbolt.Options{ReadOnly: true, Timeout: time.Second, InitialMmapSize: int(reserve), NoStatistics: true}
-		if f.db, err = bbolt.Open(path, 0, options); err != nil {
+		f.db, err = bbolt.Open(path, 0, options)
+		if errors.Is(err, bolterrors.ErrInvalid) || errors.Is(err, bolterrors.ErrChecksum) || errors.Is(err, bolterrors.ErrVersionMismatch) {
+			options.OpenFile = func(string, int, fs.FileMode) (*os.File, error) { return copyWithHeaders(path) }
+			f.db, err = bbolt.Open(path, 0, options)
+		}
+		if err != nil {
 			return err
 		}
 		return f.db.View(func(tx *bbolt.Tx) error { f.sums = pages.Salvage(path, tx, schema.IsIntact); return nil })
@@ -104,6 +114,34 @@ func salvageStateFile(path string, reserve int64) (*stateVersion, error) {
 		ver.ahead = true
 	}
 	return ver, nil
+}
+
+// copyWithHeaders returns a temporary copy of a state file that has no intact header, with rebuilt headers.
+// The copy is next to the file or in the system's temporary directory, and leaves room for a replacement.
+func copyWithHeaders(path string) (*os.File, error) {
+	torn, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer torn.Close()
+	headers := pages.RebuildHeaders(torn)
+	if headers == nil {
+		return nil, errors.New("its headers are corrupt, and cannot be rebuilt")
+	}
+	m, _ := boltfile.ParseMeta(headers)
+	start, size := int64(len(headers)), int64(m.Pages)*m.PageSize
+	for _, dir := range []string{filepath.Dir(path), os.TempDir()} {
+		if free, _ := disk.Free(dir); free < 3*uint64(size) {
+			continue
+		}
+		if f, err := createUnlinked(dir); err == nil {
+			if _, err = io.Copy(f, io.MultiReader(bytes.NewReader(headers), io.NewSectionReader(torn, start, size-start))); err == nil {
+				return f, nil
+			}
+			_ = f.Close()
+		}
+	}
+	return nil, errors.New("its headers are corrupt, and there is no room for a copy with rebuilt ones")
 }
 
 // pointsAfter reports whether the pointer of any key refers to a change after the given revision.

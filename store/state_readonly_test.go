@@ -141,3 +141,32 @@ func TestOpenState_ReportsTornPageAsCorruptionWhileChecksumsAreBehind(t *testing
 		}
 	}
 }
+
+func TestOpenStateReadOnly_ServesAFileThatHasLostBothHeaders(t *testing.T) {
+	s := openTestState(t, StateConfig{})
+	for i := range 30 {
+		value := strings.Repeat("v", 1000*i)
+		putKey(t, s, fmt.Sprint("k", i), value)
+		mustFlush(t, s)
+		if i == 20 {
+			s = reopen(t, s)
+		}
+		dir := t.TempDir()
+		if err := os.CopyFS(dir, os.DirFS(s.cfg.Dir)); err != nil {
+			t.Fatal(err)
+		}
+		path := filepath.Join(dir, datadir.StateFile)
+		torn, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		clear(torn[:2*os.Getpagesize()])
+		storetest.Write(t, path, torn)
+		before := storetest.Tree(t, path)
+		rec, err := openReadOnly(t, dir).Get(fmt.Sprint("k", i))
+		wantValue(t, rec, err, value)
+		if storetest.Tree(t, path) != before {
+			t.Fatal("the file was changed")
+		}
+	}
+}

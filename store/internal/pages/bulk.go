@@ -2,7 +2,6 @@ package pages
 
 import (
 	"bytes"
-	"hash/fnv"
 	"os"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -104,20 +103,7 @@ func (b *BulkFile) Seal(tables []BulkBucket) error {
 	}
 	metas := make([]byte, 2*b.pageSize)
 	for i := range 2 {
-		page := metas[i*b.pageSize:]
-		boltfile.ByteOrder.PutUint64(page, uint64(i))
-		boltfile.ByteOrder.PutUint16(page[8:], boltfile.MetaPage)
-		meta := page[boltfile.PageHeader:]
-		boltfile.ByteOrder.PutUint32(meta, boltfile.Magic)
-		boltfile.ByteOrder.PutUint32(meta[4:], boltfile.Version)
-		boltfile.ByteOrder.PutUint32(meta[8:], uint32(b.pageSize))
-		boltfile.ByteOrder.PutUint64(meta[16:], root)
-		boltfile.ByteOrder.PutUint64(meta[32:], free)
-		boltfile.ByteOrder.PutUint64(meta[40:], b.pages)
-		boltfile.ByteOrder.PutUint64(meta[48:], uint64(i)) // transaction ID
-		sum := fnv.New64a()
-		_, _ = sum.Write(meta[:56])
-		boltfile.ByteOrder.PutUint64(meta[56:], sum.Sum64())
+		encodeHeader(metas[i*b.pageSize:], uint64(i), boltfile.Meta{PageSize: int64(b.pageSize), Root: root, Freelist: free, Pages: b.pages, TxID: uint64(i)})
 	}
 	_, err = b.f.WriteAt(metas, 0)
 	return err
