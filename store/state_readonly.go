@@ -117,7 +117,7 @@ func salvageStateFile(path string, reserve int64) (*stateVersion, error) {
 }
 
 // copyWithHeaders returns a temporary copy of a state file that has no intact header, with rebuilt headers.
-// The copy is next to the file or in the system's temporary directory, and leaves room for a replacement.
+// The copy is next to the file, in the temporary directory or in memory, and leaves room for a replacement.
 func copyWithHeaders(path string) (*os.File, error) {
 	torn, err := os.Open(path)
 	if err != nil {
@@ -130,7 +130,7 @@ func copyWithHeaders(path string) (*os.File, error) {
 	}
 	m, _ := boltfile.ParseMeta(headers)
 	start, size := int64(len(headers)), int64(m.Pages)*m.PageSize
-	for _, dir := range []string{filepath.Dir(path), os.TempDir()} {
+	for _, dir := range []string{filepath.Dir(path), os.TempDir(), "/dev/shm"} {
 		if free, _ := disk.Free(dir); free < 3*uint64(size) {
 			continue
 		}
