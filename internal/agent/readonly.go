@@ -216,6 +216,9 @@ func (r *readOnlyRun) diagnose() error {
 	switch {
 	case r.info.replacing:
 		r.readOnly = fmt.Errorf("%s (%s)", causeOf(r.cause), command.AwaitsNewCopy)
+	case r.state == nil && unwritable != nil && !errors.Is(unwritable, fs.ErrPermission):
+		r.info.replacing = true // once the disk accepts writes
+		r.readOnly = fmt.Errorf("%s cannot be read, and %w (%s)", datadir.StateFile, unwritable, command.AwaitsNewCopy)
 	case r.state == nil, unwritable == nil && errors.Is(r.cause, fs.ErrPermission):
 		return r.cause
 	case unwritable != nil && r.cause.corrupt:

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -38,4 +39,33 @@ func TestLearner_FetchesANewCopyFromAnotherMemberIfOneRefuses(t *testing.T) {
 			w.awaitValue(2*time.Minute, "key", h.cfg.Node, h)
 		}
 	})
+}
+
+func TestLearner_WithoutDataWaitsForItsDisk(t *testing.T) {
+	for _, disk := range []string{"read-only", "full"} {
+		t.Run(disk, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.add("n1", home, command.RoleVoter)
+				n1.cfg.LogStore, n1.cfg.BootstrapExpect = raftlog.Bolt, 1
+				w.start(n1)
+				h := w.add("east-1", "east", command.RoleLearner, n1)
+				h.cfg.LogStore = raftlog.Bolt
+				dir := onDisk(h, "400m")
+				w.start(h)
+				n1.put("key", "value")
+				stop(h)
+				w.must(os.Truncate(filepath.Join(h.cfg.DataDir, datadir.StateFile), 0))
+				repair := func() { h.remount(0) }
+				if disk == "full" {
+					repair = h.breakDisk(dir, disk)
+				} else {
+					h.remount(syscall.MS_RDONLY)
+				}
+				launch(h)
+				time.Sleep(time.Minute)
+				repair()
+				w.awaitValue(2*time.Minute, "key", "value", h)
+			})
+		})
+	}
 }
