@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
@@ -160,13 +161,24 @@ func TestOpenStateReadOnly_ServesAFileThatHasLostBothHeaders(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		clear(torn[:2*os.Getpagesize()])
+		size := os.Getpagesize()
+		m, _ := boltfile.ParseMeta(torn)
+		if other, _ := boltfile.ParseMeta(torn[size:]); other.TxID > m.TxID {
+			m = other
+		}
+		clear(torn[:2*size])
 		storetest.Write(t, path, torn)
 		before := storetest.Tree(t, path)
 		rec, err := openReadOnly(t, dir).Get(fmt.Sprint("k", i))
 		wantValue(t, rec, err, value)
 		if storetest.Tree(t, path) != before {
 			t.Fatal("the file was changed")
+		}
+		if i > 0 { // Without the root page, the previous transaction remains.
+			clear(torn[int(m.Root)*size:][:size])
+			storetest.Write(t, path, torn)
+			rec, err = openReadOnly(t, dir).Get(fmt.Sprint("k", i-1))
+			wantValue(t, rec, err, value[1000:])
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 // maxHeaderGuesses limits RebuildHeaders to a few seconds.
 const maxHeaderGuesses = 1 << 24
 
-// RebuildHeaders returns the two meta pages for a state file that has lost both, or nil if it cannot. They are
-// adjacent, so one torn flash page can destroy them together. The checksum file has the checksum of
-// the last header, which identifies the right root page and freelist among those in the file.
+// RebuildHeaders returns the two meta pages for a state file that has lost both, the newer one first, or nil if it
+// cannot. They are adjacent, so one torn flash page can destroy them together. The checksum file has the checksum
+// of each header, which identifies its root page and freelist among those in the file.
 func RebuildHeaders(file *os.File) []byte {
 	k, err := ReadChecksumFile(file.Name() + ChecksumSuffix)
 	if err != nil || k.Size == 0 {
@@ -35,23 +35,34 @@ func RebuildHeaders(file *os.File) []byte {
 			roots = append(roots, id)
 		}
 	}
-	m, guesses := boltfile.Meta{PageSize: int64(size), TxID: k.TxID}, 0
-	for m.Pages = uint64(len(k.sums)); m.Pages > 2; m.Pages-- {
-		for _, m.Root = range roots {
-			for _, m.Freelist = range freelists {
-				if guesses++; guesses > maxHeaderGuesses {
-					return nil
-				}
-				if encodeHeader(page, 0, m) == k.last {
-					both := make([]byte, 2*size)
-					encodeHeader(both, 0, m)
-					encodeHeader(both[size:], 1, m)
-					return both
+	var found []boltfile.Meta
+	find := func(tx, sum uint64) {
+		m, guesses := boltfile.Meta{PageSize: int64(size), TxID: tx}, 0
+		for m.Pages = uint64(len(k.sums)); m.Pages > 2; m.Pages-- {
+			for _, m.Root = range roots {
+				for _, m.Freelist = range freelists {
+					if encodeHeader(page, 0, m) == sum {
+						found = append(found, m)
+						return
+					}
+					if guesses++; guesses > maxHeaderGuesses {
+						return
+					}
 				}
 			}
 		}
 	}
-	return nil
+	find(k.TxID, k.last)
+	if len(k.former) > 0 { // the tear may also have destroyed the root or the metadata of the last transaction
+		find(k.TxID-1, k.former[len(k.former)-1])
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	both := make([]byte, 2*size)
+	encodeHeader(both, 0, found[0])
+	encodeHeader(both[size:], 1, found[len(found)-1])
+	return both
 }
 
 // encodeHeader writes m as the meta page with the given ID, and returns its checksum.
