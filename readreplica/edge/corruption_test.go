@@ -241,7 +241,8 @@ func TestLearner_KeepsAnUnreadableStateFileAndRecoversWithTheLink(t *testing.T) 
 	}{
 		"header 0":     {func(b []byte) []byte { clear(b[:size]); return b }, ""},
 		"header 1":     {func(b []byte) []byte { clear(b[size:][:size]); return b }, ""},
-		"both headers": {func(b []byte) []byte { clear(b[:2*size]); return b }, "no valid header"},
+		"both headers": {func(b []byte) []byte { clear(b[:2*size]); return b }, ""},
+		"all pages":    {func(b []byte) []byte { clear(b); return b }, "no valid header"},
 		"truncated":    {func(b []byte) []byte { return b[:2*size] }, "is truncated"},
 	} {
 		t.Run(name, func(t *testing.T) {
