@@ -8,12 +8,9 @@
 package homeclock
 
 import (
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 const (
@@ -71,6 +68,14 @@ type state struct {
 	// proven is the time of the replica's last freshness proof plus the time for which the node has run
 	// since its start. It is zero once the home site has given its time.
 	proven time.Time
+	// recorded is the latest time that this run has loaded or saved, plus the time for which the node has
+	// run since. It is zero once the home site has given its time.
+	recorded time.Time
+	// shown is the time on the host's clock at that instant.
+	shown time.Time
+	// corrected is set once the host's clock has been set back while this process runs. A restart can
+	// take a clock back by accident, but a step on a running host comes from an operator or from NTP.
+	corrected bool
 	// asked is set once this process has tried to get the time from the home site, and compared once
 	// that has succeeded.
 	asked, compared bool
@@ -92,16 +97,15 @@ func (c *Clock) read() (s state, host time.Time) {
 	s = *c.state.Load()
 	elapsed := c.host.Steady() - s.steady
 	s.steady += elapsed
-	if !s.earliest.IsZero() {
-		s.earliest = s.earliest.Add(elapsed)
+	for _, t := range [...]*time.Time{&s.earliest, &s.assumed, &s.proven, &s.recorded, &s.shown} {
+		if !t.IsZero() {
+			*t = t.Add(elapsed)
+		}
 	}
-	if !s.assumed.IsZero() {
-		s.assumed = s.assumed.Add(elapsed)
-	}
-	if !s.proven.IsZero() {
-		s.proven = s.proven.Add(elapsed)
-	}
-	return s, c.host.Wall().Round(0)
+	host = c.host.Wall().Round(0)
+	s.corrected = s.corrected || s.shown.Sub(host) > Tolerance && s.earliest.Sub(host) <= maxDrift
+	s.shown = host
+	return s, host
 }
 
 // update changes the state with fn, and returns the new state.
@@ -174,9 +178,9 @@ func (c *Clock) Now() time.Time {
 	return s.now(host)
 }
 
-// Latest is like Now, but is not before the last time from the home site plus the time for which the node
-// has run since. Tokens expire by this time. It does not keep a later time that only the host's clock has
-// shown, because correcting that clock must make tokens work again.
+// Latest returns the time by which tokens expire. It is like Now, but is never before Earliest, and a
+// restart does not take it back by up to a day, as it would on a host that starts with the time that it
+// last saved. Setting the clock back while the node runs does, so that a correction makes tokens work again.
 func (c *Clock) Latest() time.Time {
 	if c == nil {
 		return time.Now()
@@ -189,10 +193,23 @@ func (c *Clock) Latest() time.Time {
 }
 
 func (s *state) latest(host time.Time) time.Time {
-	if now := s.now(host); s.asked || now.After(s.proven) || s.proven.Sub(now) > maxSetback {
+	now := s.now(host)
+	if s.asked {
 		return now
 	}
-	return s.proven
+	latest := notBefore(now, s.proven)
+	if !s.corrected {
+		latest = notBefore(latest, s.recorded)
+	}
+	return latest
+}
+
+// notBefore returns floor if t is before it by at most maxSetback, and t otherwise.
+func notBefore(t, floor time.Time) time.Time {
+	if t.Before(floor) && floor.Sub(t) <= maxSetback {
+		return floor
+	}
+	return t
 }
 
 // Earliest returns a time that has certainly been reached at the home site. If the home site cannot
@@ -282,44 +299,3 @@ func (c *Clock) Correction() time.Duration {
 // Corrects reports whether the node departs from the host's clock by enough to call that clock wrong.
 // c may be nil.
 func (c *Clock) Corrects() bool { return c.Correction().Abs() >= minReported }
-
-// Problem describes what is wrong or suspicious about the host's clock, or returns "". The text does not change
-// as time passes. c may be nil.
-func (c *Clock) Problem() string {
-	if c == nil {
-		return ""
-	}
-	s, host := c.read()
-	correction := s.latest(host).Sub(host)
-	if correction.Abs() < minReported {
-		s.assume(s.latest(host))
-		// A home site that runs an earlier version could never confirm the jump.
-		if jump := s.doubted + maxSetback; jump >= minSuspicious && (s.compared || !s.asked) {
-			return fmt.Sprintf("the host's clock has jumped about %s ahead since the home site last confirmed the time: "+
-				"unless the node was off for that long, tokens and certificates expire too early, so set the clock", roughly(jump))
-		}
-		return ""
-	}
-	direction, reference, risk := "behind", "the last time that this node knew", ", and may accept tokens that expired while it was off or could not write to its disk"
-	if correction < 0 {
-		direction = "ahead of"
-	}
-	if s.checked(host) {
-		reference, risk = "the home site's", ""
-	}
-	return fmt.Sprintf("the host's clock is about %s %s %s, so the node does not use it%s: set the clock, and run NTP", roughly(correction.Abs()), direction, reference, risk)
-}
-
-// roughly formats a duration of at least a minute in one unit.
-func roughly(d time.Duration) string {
-	unit, name := time.Minute, "minute"
-	switch {
-	case d >= 2*year:
-		unit, name = year, "year"
-	case d >= 2*day:
-		unit, name = day, "day"
-	case d >= 2*time.Hour:
-		unit, name = time.Hour, "hour"
-	}
-	return units.Plural(int(d.Round(unit)/unit), name)
-}

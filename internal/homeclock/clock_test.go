@@ -83,6 +83,46 @@ func TestClock_DistrustsAnImpossibleClockAfterARestart(t *testing.T) {
 	}
 }
 
+func TestLatest_GoesBackOnlyForACorrectionAndReportsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
+		clock := New(host)
+		clock.compare(t.Context(), &fakeHome{})
+		const restarted, running = true, false
+		for _, c := range []struct {
+			restart    bool
+			skew, want time.Duration
+			problem    string
+		}{
+			{restarted, 200 * day, 200 * day, "jumped"},
+			{restarted, 200*day - time.Hour, 200 * day, "before a restart"},
+			{restarted, 3 * time.Hour, 3 * time.Hour, "gone back"},
+			{restarted, -30 * year, 3 * time.Hour, "may accept tokens that expired"},
+			{running, time.Hour, 3 * time.Hour, "before a restart"}, // the host restores a time that it has saved
+			{restarted, 9 * year, 3 * time.Hour, "may accept tokens that expired"},
+			{running, time.Hour, time.Hour, "gone back"},
+			{restarted, time.Minute, time.Hour, "before a restart"},
+			{running, time.Minute - 10*time.Second, time.Minute - 10*time.Second, "gone back"},
+			{running, time.Minute, time.Minute, "gone back"},
+			{restarted, time.Minute, time.Minute, ""},
+		} {
+			if err := clock.Save(path, true, true); err != nil {
+				t.Fatal(err)
+			}
+			if host.set(c.skew); c.restart {
+				clock = New(host)
+				clock.Load(path)
+			}
+			wantOff(t, "Latest", clock.Latest(), c.want)
+			if p := clock.Problem(); !strings.Contains(p, c.problem) || (p == "") != (c.problem == "") {
+				t.Errorf("with a skew of %v, the problem is %q, want %q", c.skew, p, c.problem)
+			}
+		}
+		clock.compare(t.Context(), &fakeHome{})
+		wantOff(t, "Latest", clock.Latest(), 0)
+	})
+}
+
 func TestLatest_FollowsACorrectedClockButNotBelowTheMeasuredTime(t *testing.T) {
 	for _, ahead := range []time.Duration{time.Hour, 23 * time.Hour, 200 * day} {
 		for _, corrected := range []time.Duration{time.Minute, 0, -time.Second, -time.Hour} {
@@ -207,7 +247,7 @@ func TestSave_CarriesADayOfEachUnconfirmedJumpIntoAStartWithAnImpossibleClock(t 
 	}{
 		"one jump":        {[]time.Duration{200 * day}, "jumped about 200 days ahead", day},
 		"then a restart":  {[]time.Duration{200 * day, 200 * day}, "jumped about 200 days ahead", day},
-		"then corrected":  {[]time.Duration{200 * day, 0}, "", 0},
+		"then corrected":  {[]time.Duration{200 * day, 0}, "gone back", 0},
 		"off every night": {[]time.Duration{day / 2, day, 3 * day / 2, 2 * day}, "", 2 * day},
 		"off for 3 days":  {[]time.Duration{3 * day}, "", day},
 	} {

@@ -38,6 +38,7 @@ func (c *Clock) load(path string) bool {
 		if len(b) >= fileSize && binary.BigEndian.Uint32(b[fileSize-4:]) == bytesutil.CRC32C(0, b[:fileSize-4]) {
 			s.doubted = time.Duration(binary.BigEndian.Uint64(b[baseSize:])) * time.Millisecond
 		}
+		s.record()
 	})
 	return true
 }
@@ -46,7 +47,10 @@ func (c *Clock) load(path string) bool {
 // It creates the file only if create is true. Unless sync is true, it only overwrites the file, so
 // that frequent calls do not wear out a flash disk. A power loss may then leave an earlier time.
 func (c *Clock) Save(path string, create, sync bool) error {
-	s := c.update(func(s *state, host time.Time) { s.assume(s.latest(host)) })
+	s := c.update(func(s *state, host time.Time) {
+		s.assume(s.latest(host))
+		s.record()
+	})
 	if s.assumed.Add(Tolerance).Before(time.Unix(0, c.synced.Load())) {
 		c.synced.Store(0) // the clock was corrected, so earlier expiries are still to come
 	}
@@ -55,6 +59,14 @@ func (c *Clock) Save(path string, create, sync bool) error {
 	b = binary.BigEndian.AppendUint64(b, uint64(s.doubted.Milliseconds()))
 	b = binary.BigEndian.AppendUint32(b, bytesutil.CRC32C(0, b))
 	return errors.Join(write(path, b, create, sync), write(path+spareSuffix, b, create, sync))
+}
+
+// record raises recorded to the assumed time, unless the home site has given its time to this process.
+func (s *state) record() {
+	// Without any time from the home site, nothing has kept the host's clock from being years ahead.
+	if !s.compared && !s.earliest.IsZero() && s.assumed.After(s.recorded) {
+		s.recorded = s.assumed
+	}
 }
 
 func write(path string, b []byte, create, sync bool) error {

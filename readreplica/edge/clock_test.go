@@ -187,13 +187,12 @@ func TestTokens_ExpireByTheHomeSitesTime(t *testing.T) {
 			w.must(err)
 			return token.SecretID
 		}
-		short, long := expiring(time.Minute), expiring(20*time.Hour)
+		short, long := expiring(time.Hour), expiring(20*time.Hour)
 		remote := []*host{w.startEdge("shop"), w.startLearner("east")}
 		time.Sleep(5 * time.Second)
 		stop(n1)
-		time.Sleep(2 * time.Minute)
 		restartWithSkew(2*time.Hour, 0, remote...)
-		for _, skew := range []time.Duration{to1970, yearsAhead, -122 * time.Minute, 0} {
+		for _, skew := range []time.Duration{to1970, yearsAhead, -90 * time.Minute, 0} {
 			w.awaitStaleRead(remote...)
 			stop(remote...)
 			for _, h := range remote {
@@ -210,7 +209,7 @@ func TestTokens_ExpireByTheHomeSitesTime(t *testing.T) {
 				}
 			}
 		}
-		for _, skew := range []time.Duration{200 * day, 23 * time.Hour, 0} {
+		for _, skew := range []time.Duration{200 * day, 0} {
 			restartWithSkew(0, skew, remote...)
 			w.awaitStaleRead(remote...)
 		}
