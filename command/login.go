@@ -17,9 +17,12 @@ type Login struct {
 	// Site is the site of the node that received the login. A member sets it only for an edge that it
 	// feeds, from the edge's link. The leader verifies that, and otherwise sets it to the member's site.
 	Site string `json:",omitempty"`
-	// RefusesSiteRoot and RefusesSiteScope say that the receiving node would refuse a token with {site} in its
-	// root prefix, or one that is bound to its site. The leader returns such a token unstored and without a secret.
-	RefusesSiteRoot, RefusesSiteScope bool `json:",omitempty"`
+	// RefusesSiteRoot is set if the client has not named the receiving node's site as its own. The leader then
+	// creates no token with {site} in its root prefix. It only describes the token, so that the node can explain the refusal.
+	RefusesSiteRoot bool `json:",omitempty"`
+	// RefusesSiteScope does the same for a token that would be bound to the site. It is set if the client
+	// has named another site, or has failed over before it learned its own.
+	RefusesSiteScope bool `json:",omitempty"`
 }
 
 // The scopes of the tokens that an auth method creates.

@@ -152,7 +152,7 @@ func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
 	}
 	if common := fresh.Outages().LostAfter(own.Revision, wall.UnixNano()); common > 0 && !promoted {
 		r.otherHistory.Store(true)
-		return r.withWholeLog(func(state *store.State) error {
+		return r.withSalvagedState(func(state *store.State) error {
 			return r.startup.setAside(r.ctx, state, common, node.WitnessAt(r.transport, source))
 		})
 	}
@@ -162,14 +162,15 @@ func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
 		}
 		r.otherHistory.Store(true)
 	}
-	return r.withWholeLog(func(state *store.State) error {
+	return r.withSalvagedState(func(state *store.State) error {
 		return r.startup.saveUnreplicated(state, r.asking(source), r.transport)
 	})
 }
 
-// withWholeLog calls use with a state that includes the entries after the commit marker, if it can be
-// read. Those entries are never served, but any of them may have been acknowledged.
-func (r *readOnlyRun) withWholeLog(use func(*store.State) error) error {
+// withSalvagedState calls use with a state that includes the entries after the commit marker, if it can be
+// read. Those entries are never served, but any of them may have been acknowledged. Unlike
+// WithReplayedState, it writes nothing and tolerates a corrupt log, because the disk has failed.
+func (r *readOnlyRun) withSalvagedState(use func(*store.State) error) error {
 	whole, err := store.OpenStateReadOnly(store.StateConfig{Dir: r.cfg.DataDir})
 	if err != nil {
 		return use(r.state)

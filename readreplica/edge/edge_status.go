@@ -94,8 +94,8 @@ func (e *Edge) LastContact() (since time.Duration, ok bool) {
 // rolledBackReason describes an edge while Edge.rolledBack is set.
 const rolledBackReason = "this edge serves changes that the cluster lost in a rollback or a site promotion, until it has synchronized"
 
-// forgetfulReason describes an edge whose disk does not even take revocations.
-const forgetfulReason = "this edge cannot record revocations, so after a restart it may serve a withdrawn prefix and " + command.MayAcceptDeletedToken
+// cannotRecordReason describes an edge whose disk does not even take revocations.
+const cannotRecordReason = "this edge cannot record revocations, so after a restart it may serve a withdrawn prefix and " + command.MayAcceptDeletedToken
 
 // needsSetAsideSpace reports whether the edge lacks disk space that its set-aside files would free. Until a
 // repair ends, such a file may be only a second name of the replica.
@@ -116,7 +116,7 @@ func (e *Edge) problem() string {
 		text = "withdrawn keys are not erased yet; " + text
 	}
 	if text != "" && e.cfg.Replica.MayForgetRevocations() {
-		text = forgetfulReason + "; " + text // an upstream shortens a long report
+		text = cannotRecordReason + "; " + text // an upstream shortens a long report
 	}
 	if e.rolledBack.Load() {
 		text = cmp.Or(text, rolledBackReason)
@@ -154,7 +154,7 @@ func (e *Edge) degraded() string {
 		reasons = append(reasons, damage.Error())
 	}
 	if len(reasons) > 0 && e.cfg.Replica.MayForgetRevocations() {
-		reasons = append(reasons, forgetfulReason)
+		reasons = append(reasons, cannotRecordReason)
 	} else if e.cfg.Replica.MayHaveLostRevocations() {
 		reasons = append(reasons, "replica.unstored was corrupt, so this edge may serve a withdrawn prefix and "+command.MayAcceptDeletedToken)
 	}

@@ -132,10 +132,14 @@ func (r *Replica) Check() {
 		err = r.applyRecords(s, &Update{Head: s.Head})
 	}
 	r.repairUnstored()
-	if r.forgetful.Load() {
+	if r.cannotRecordRevocations.Load() {
 		r.saveUnstored()
 	}
-	r.setDiskError(cmp.Or(err, r.reclaim(), r.eraseWithdrawn(), checkDisk(r.dir)))
+	// Each step runs even after an error, because it may free the space that an earlier one lacked.
+	reclaimErr := r.reclaim()
+	eraseErr := r.eraseWithdrawn()
+	diskErr := checkDisk(r.dir)
+	r.setDiskError(cmp.Or(err, reclaimErr, eraseErr, diskErr))
 	if r.work == nil {
 		r.fillReserve(reserveSize)
 	}

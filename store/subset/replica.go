@@ -29,8 +29,8 @@ type Replica struct {
 	detached bool
 	// stored is the catalog in the file while the current one exists only in memory, and otherwise nil.
 	stored *storedCatalog
-	// unstoredLost is set from when Open could not read replica.unstored until Check has repaired it.
-	unstoredLost bool
+	// unstoredNeedsRepair is set from when Open could not read replica.unstored until Check has repaired it.
+	unstoredNeedsRepair bool
 	// unconfined is the reader whose corruption Check has failed to confine.
 	unconfined *reader
 	// noRoom describes the last copy for a synchronization, if it did not fit, and noRoomToErase the last
@@ -52,14 +52,14 @@ type Replica struct {
 	// settingsDigest is the digest of the entries in the settings file, or 0.
 	settingsDigest uint64
 
-	current         atomic.Pointer[snapshot]
-	closed          atomic.Bool
-	forgetful       atomic.Bool // see MayForgetRevocations
-	forgot          atomic.Bool // see MayHaveLostRevocations
-	diskError       atomic.Pointer[error]
-	certified       atomic.Int64 // Unix nanoseconds
-	settingsChanges atomic.Uint64
-	watches         watch.Table
+	current                 atomic.Pointer[snapshot]
+	closed                  atomic.Bool
+	cannotRecordRevocations atomic.Bool // see MayForgetRevocations
+	mayHaveLostRevocations  atomic.Bool
+	diskError               atomic.Pointer[error]
+	certified               atomic.Int64 // Unix nanoseconds
+	settingsChanges         atomic.Uint64
+	watches                 watch.Table
 }
 
 // storedCatalog wraps a catalog, which may itself be nil.
@@ -113,7 +113,7 @@ func (r *Replica) Certify(wall time.Time) {
 	if r.closed.Load() || wall.IsZero() {
 		return
 	}
-	r.forgot.Store(false)
+	r.mayHaveLostRevocations.Store(false)
 	r.certified.Store(wall.UnixNano())
 	_ = r.saveProgress(r.current.Load()) // after a restart, an older time only overstates the staleness
 }

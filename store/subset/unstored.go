@@ -91,7 +91,7 @@ func (r *Replica) saveUnstored() {
 		u := unstored{commit: s.meta.commit, base: r.stored.Digest(), head: s.Head, diff: s.Catalog.DiffFrom(r.stored.Catalog)}
 		err = u.write(file, r.stored.Catalog)
 	}
-	if was := r.forgetful.Swap(err != nil); err != nil && !was {
+	if was := r.cannotRecordRevocations.Swap(err != nil); err != nil && !was {
 		r.log.Debug("cannot record revocations", "error", err)
 	}
 }
@@ -117,22 +117,22 @@ func (r *Replica) prepareUnstored() {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = file.Write(nil)
 	}
-	r.unstoredLost = err != nil
-	r.forgot.Store(err != nil && r.State().Head.Revision > 0)
-	r.forgetful.Store(file.Reserve() != nil)
+	r.unstoredNeedsRepair = err != nil
+	r.mayHaveLostRevocations.Store(err != nil && r.State().Head.Revision > 0)
+	r.cannotRecordRevocations.Store(file.Reserve() != nil)
 }
 
 // repairUnstored overwrites a corrupt file once the next restart need not warn of it. The caller holds writing.
 func (r *Replica) repairUnstored() {
-	if r.unstoredLost && !r.forgot.Load() && r.stored == nil {
-		r.unstoredLost = r.unstoredFile().Write(nil) != nil
+	if r.unstoredNeedsRepair && !r.mayHaveLostRevocations.Load() && r.stored == nil {
+		r.unstoredNeedsRepair = r.unstoredFile().Write(nil) != nil
 	}
 }
 
 // MayHaveLostRevocations reports whether the record of uncommitted revocations was unreadable at Open, and
 // the replica has had no freshness proof since.
-func (r *Replica) MayHaveLostRevocations() bool { return r.forgot.Load() }
+func (r *Replica) MayHaveLostRevocations() bool { return r.mayHaveLostRevocations.Load() }
 
 // MayForgetRevocations reports whether a change of the catalog that cannot be committed would be lost
 // in a restart, because not even the reserved space can be written.
-func (r *Replica) MayForgetRevocations() bool { return r.forgetful.Load() }
+func (r *Replica) MayForgetRevocations() bool { return r.cannotRecordRevocations.Load() }
