@@ -61,6 +61,19 @@ func (s *side) lastToken() uint64 {
 	return token
 }
 
+// startJournalWriter writes a journal to dir. stop ends the writer and waits for it.
+func (s *side) startJournalWriter(dir string) (stop func()) {
+	ctx, cancel := context.WithCancel(s.ctx)
+	var running sync.WaitGroup
+	running.Go(func() {
+		journal.NewWriter(journal.Config{Name: "j", Source: s.as(""), Store: journal.Dir(dir)}).Run(ctx)
+	})
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
 func (s *side) awaitJournal() {
 	s.await(func() string {
 		all, err := s.kv.Journals(s.ctx)
@@ -82,12 +95,7 @@ func TestFencingTokens_RiseAfterARollbackThatAWitnessReveals(t *testing.T) {
 				case "backup":
 					a.must(a.kv.SetBackup(a.ctx, &command.BackupSettings{To: dir}))
 				case "journal":
-					ctx, stop := context.WithCancel(a.ctx)
-					var running sync.WaitGroup
-					running.Go(func() {
-						journal.NewWriter(journal.Config{Name: "j", Source: a.as(""), Store: journal.Dir(dir)}).Run(ctx)
-					})
-					defer running.Wait()
+					stop := a.startJournalWriter(dir)
 					defer stop()
 				}
 				isNode := len(a.members) > p.voters
@@ -164,12 +172,7 @@ func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
 				case "encrypted backup":
 					a.must(a.kv.SetBackup(a.ctx, &command.BackupSettings{To: dir, Recipients: []string{"age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"}}))
 				case "journal":
-					ctx, stop := context.WithCancel(a.ctx)
-					var running sync.WaitGroup
-					running.Go(func() {
-						journal.NewWriter(journal.Config{Name: "j", Source: a.as(""), Store: journal.Dir(dir)}).Run(ctx)
-					})
-					defer running.Wait()
+					stop := a.startJournalWriter(dir)
 					defer stop()
 				}
 				kv, late := a.only(a.members[0].Name, ""), strings.HasPrefix(witness, "late")
