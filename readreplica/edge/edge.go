@@ -98,7 +98,7 @@ type Edge struct {
 	// rolledBack is set while the replica is known to have revisions that the cluster has lost.
 	rolledBack atomic.Bool
 	// roomForPrefixes delays fetching added prefixes, and roomForSync every other synchronization.
-	roomForPrefixes, roomForSync roomWait
+	roomForPrefixes, roomForSync subset.RoomWait
 	// historyWaits is set while older history is not fetched for lack of disk space.
 	historyWaits atomic.Bool
 	// rewritten is the replica's generation that has last replaced revisions, or is about to.

@@ -225,7 +225,7 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 		if records := f.counts.changes.Load() - applied; !caughtUp && records > 0 && from > 0 {
 			f.status.caughtUp(command.CatchUp{Kind: command.CopyDelta, Records: records, Seconds: time.Since(began).Seconds()})
 		}
-		noRoom := f.roomForPrefixes.check(replica)
+		noRoom := f.roomForPrefixes.Check(replica)
 		if caughtUp = true; !replica.State().Held.Includes(f.offered) && f.from.interleaves() && (noRoom == nil || f.once) {
 			if err := f.extend(ctx); err != nil {
 				return fmt.Errorf("fetch the added prefixes from %s: %w", f.from.link.Peer.Name, err)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -24,58 +23,14 @@ const (
 	noRoomForHistory = command.NoRoom + " for older history; this edge follows its keys, and fetches the history when it has more space"
 )
 
-// spaceFailure records a download that did not fit on the disk.
-type spaceFailure struct {
-	err    error
-	wanted command.Subset
-	free   uint64 // after the working copy was removed
-	at     time.Time
-	pause  time.Duration
-	// retried is set once the next attempt has begun.
-	retried atomic.Bool
-}
-
-// roomWait delays a download after one that did not fit. It is safe for concurrent use.
-type roomWait struct{ last atomic.Pointer[spaceFailure] }
-
-// begin starts the pause.
-func (w *roomWait) begin(r *subset.Replica, err error) {
-	next := &spaceFailure{err: err, wanted: r.State().Wanted(), free: r.FreeSpace(), at: time.Now(), pause: minNoRoomPause}
-	if last := w.last.Load(); last != nil {
-		next.pause = min(2*last.pause, maxNoRoomPause)
-	}
-	w.last.Store(next)
-}
-
-// problem returns the error of the last download, unless that has been retried.
-func (w *roomWait) problem() error {
-	if last := w.last.Load(); last != nil && !last.retried.Load() {
-		return last.err
-	}
-	return nil
-}
-
-// check is like problem, but first ends the pause if another attempt may succeed.
-func (w *roomWait) check(r *subset.Replica) error {
-	switch last := w.last.Load(); {
-	case last == nil:
-	case !slices.Equal(last.wanted, r.State().Wanted()):
-		w.reset()
-	case time.Since(last.at) >= last.pause, r.FreeSpace() > last.free+last.free/8+minSpaceGain:
-		last.retried.Store(true)
-	}
-	return w.problem()
-}
-
-func (w *roomWait) reset() { w.last.Store(nil) }
-
 // abandon removes a working copy that has filled the disk, and delays the next attempt. what names the
 // data that did not fit.
-func (f *follower) abandon(wait *roomWait, what string, cause error) error {
+func (f *follower) abandon(wait *subset.RoomWait, what string, cause error) error {
 	f.cfg.Replica.DiscardWork()
 	f.dropUnfinished()
 	err := fmt.Errorf("%s for %s; free some space, or narrow the site policy: %w", command.NoRoom, what, cause)
-	wait.begin(f.cfg.Replica, err)
+	free := f.cfg.Replica.FreeSpace()
+	wait.Begin(f.cfg.Replica, err, subset.RoomRetry{FreeAbove: free + free/8 + minSpaceGain, MinPause: minNoRoomPause, MaxPause: maxNoRoomPause})
 	f.log.Error("removed a download that does not fit on the disk", "error", err)
 	if f.rerouted.Notify(); f.once {
 		return err
@@ -130,5 +85,5 @@ func (f *follower) hasRoomForHistory() bool {
 
 // canRelay reports whether the disk takes all of the site's keys. Otherwise a sibling must take over.
 func (e *Edge) canRelay() bool {
-	return e.status.writeProblem() == "" && e.roomForPrefixes.problem() == nil
+	return e.status.writeProblem() == "" && e.roomForPrefixes.Problem() == nil
 }

@@ -100,7 +100,7 @@ const cannotRecordReason = "this edge cannot record revocations, so after a rest
 // needsSetAsideSpace reports whether the edge lacks disk space that its set-aside files would free. Until a
 // repair ends, such a file may be only a second name of the replica.
 func (e *Edge) needsSetAsideSpace() bool {
-	cramped := e.status.diskState() == command.DiskFull || e.roomForPrefixes.problem() != nil
+	cramped := e.status.diskState() == command.DiskFull || e.roomForPrefixes.Problem() != nil
 	return cramped && e.cfg.Replica.Damaged() == nil && e.cfg.Problem != nil && strings.Contains(e.cfg.Problem(), command.MayHaveLostChanges)
 }
 
@@ -121,7 +121,7 @@ func (e *Edge) problem() string {
 	if e.rolledBack.Load() {
 		text = cmp.Or(text, rolledBackReason)
 	}
-	if err := e.roomForPrefixes.problem(); err != nil {
+	if err := e.roomForPrefixes.Problem(); err != nil {
 		text = cmp.Or(text, err.Error())
 	}
 	if e.cfg.Replica.HasWithdrawnKeys() {
@@ -147,7 +147,7 @@ func (e *Edge) degraded() string {
 	if e.rolledBack.Load() {
 		reasons = append(reasons, rolledBackReason)
 	}
-	if err := e.roomForPrefixes.problem(); err != nil {
+	if err := e.roomForPrefixes.Problem(); err != nil {
 		reasons = append(reasons, err.Error())
 	}
 	if damage := e.cfg.Replica.Damaged(); damage != nil {

@@ -98,7 +98,7 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 		}
 	}
 	begin := func() (*subset.Sync, error) {
-		if err := f.roomForSync.check(replica); err != nil && !f.once {
+		if err := f.roomForSync.Check(replica); err != nil && !f.once {
 			return nil, err
 		}
 		return replica.BeginSync()
@@ -227,9 +227,9 @@ func (f *follower) commit(ctx context.Context, old *subset.State, head subset.He
 		return err
 	}
 	f.rolledBack.Store(false)
-	f.roomForSync.reset()
+	f.roomForSync.Reset()
 	if held := f.cfg.Replica.State().Held; !slices.Equal(held, old.Held) {
-		f.roomForPrefixes.reset()
+		f.roomForPrefixes.Reset()
 		f.log.Info("this edge now holds "+held.String(), "before", old.Held.String())
 	}
 	return nil

@@ -55,7 +55,7 @@ func (r *Replica) lendReserve() {
 // Later commits reuse their pages. It then returns the free pages to the file system, so that a copy may fit.
 func (r *Replica) reclaim() error {
 	s := r.current.Load()
-	if r.reclaimed || !s.meta.unerased && r.noRoom.err == nil || s.isRescued() || r.Damaged() != nil {
+	if r.reclaimed || !s.meta.unerased && r.noRoom.Problem() == nil || s.isRescued() || r.Damaged() != nil {
 		return nil
 	}
 	// The steps begin small, and grow as the earlier ones free pages.

@@ -35,7 +35,7 @@ type Replica struct {
 	unconfined *reader
 	// noRoom describes the last copy for a synchronization, if it did not fit, and noRoomToErase the last
 	// one without the withdrawn keys.
-	noRoom, noRoomToErase spaceFailure
+	noRoom, noRoomToErase RoomWait
 	// reclaimed is set once reclaim has finished in the current generation.
 	reclaimed bool
 	// reserveLent is set while a repair uses the space of the reserve.

@@ -1,23 +1,13 @@
 package subset
 
 import (
-	"slices"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // noRoomPause is how long a copy that did not fit is not repeated, unless the disk gains space.
 const noRoomPause = 10 * time.Minute
-
-// spaceFailure records a copy of the replica that did not fit on the disk.
-type spaceFailure struct {
-	err    error
-	free   uint64 // free bytes after the copy was removed
-	until  time.Time
-	wanted command.Subset
-}
 
 // LacksRoomForSync reports whether the disk may be too small for a synchronization, which writes a
 // working copy and a new file next to the replica. The space that those already use counts as free.
@@ -45,18 +35,15 @@ func (r *Replica) DiscardWork() {
 }
 
 // ifRoom wraps a write that copies the replica. After a copy that did not fit, it returns the same error
-// until the disk has more space or the subset changes, because every attempt fills the disk and wears it out.
-func (r *Replica) ifRoom(last *spaceFailure, write func(*snapshot) error) func(*snapshot) error {
+// until the wait ends or a whole synchronization would fit.
+func (r *Replica) ifRoom(wait *RoomWait, write func(*snapshot) error) func(*snapshot) error {
 	return func(s *snapshot) error {
-		if time.Now().Before(last.until) && slices.Equal(last.wanted, s.Wanted()) && r.LacksRoomForSync() {
-			if free, _ := disk.Free(r.dir); free <= last.free+growthStep {
-				return last.err
-			}
+		if err := wait.Check(r); err != nil && r.LacksRoomForSync() {
+			return err
 		}
 		err := write(s)
-		if *last = (spaceFailure{}); disk.Full(err) {
-			free, _ := disk.Free(r.dir)
-			*last = spaceFailure{err, free, time.Now().Add(noRoomPause), s.Wanted()}
+		if wait.Reset(); disk.Full(err) {
+			wait.Begin(r, err, RoomRetry{FreeAbove: r.FreeSpace() + growthStep, MinPause: noRoomPause, MaxPause: noRoomPause})
 		}
 		return err
 	}

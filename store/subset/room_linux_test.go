@@ -17,6 +17,7 @@ func TestReplica_RepeatsACopyOnlyWithMoreRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	attempts, s := 0, newSnapshot(nil, meta{}, nil, decodeCatalog(nil))
+	r.current.Store(s)
 	expect := func(want int) {
 		t.Helper()
 		if err := r.ifRoom(&r.noRoom, func(*snapshot) error { attempts++; return syscall.ENOSPC })(s); !errors.Is(err, syscall.ENOSPC) || attempts != want {
