@@ -419,6 +419,9 @@ const MayAcceptDeletedToken = "may accept a deleted token until it has a link"
 // NoRoom is part of each problem of a learner or an edge whose disk is too small, but not yet full.
 const NoRoom = "too little disk space"
 
+// NoRoomForPrefixes is part of the problem of an edge whose disk cannot take the prefixes that its site has gained.
+const NoRoomForPrefixes = NoRoom + " for the added prefixes"
+
 // NoRoomForCopy is the problem of a learner or an edge that may be unable to repair or replace its replica.
 // It has no numbers, so that the node's report does not change.
 const NoRoomForCopy = NoRoom + " for a new copy of the data, which a repair or a long outage requires"

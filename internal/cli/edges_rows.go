@@ -101,16 +101,20 @@ var edgeHeadings = []string{"SITE", "EDGE", "UPSTREAM", "STATE", "REVISION", "ST
 
 func edgeRow(e command.Edge, indent string) []string {
 	return []string{
-		e.Site, indent + e.Name, e.Upstream, displayState(stateOf(e)), revisionOrUnknown(e.Applied),
+		e.Site, indent + e.Name, e.Upstream, displayState(stateOf(e)), describeRevision(e.Applied, e),
 		secondsOrUnknown(e.Staleness), secondsOrUnknown(e.LastContact), e.Version, e.Labels.String(), e.Problem,
 	}
 }
 
-func revisionOrUnknown(revision uint64) string {
-	if revision == 0 {
-		return "unknown"
+// describeRevision formats the revision that all of the edges have. An edge that lacks a prefix has none.
+func describeRevision(revision uint64, edges ...command.Edge) string {
+	switch {
+	case revision > 0:
+		return fmt.Sprint(revision)
+	case slices.ContainsFunc(edges, func(e command.Edge) bool { return strings.Contains(e.Problem, command.NoRoomForPrefixes) }):
+		return "prefix does not fit"
 	}
-	return fmt.Sprint(revision)
+	return "unknown"
 }
 
 func flatEdgeRows(edges []command.Edge) [][]string {
@@ -175,7 +179,7 @@ func (s edgeSite) row() []string {
 			staleness = e.Staleness
 		}
 	}
-	return []string{s.name(), describeStates(s), strings.Join(members, ", "), revisionOrUnknown(applied), secondsOrUnknown(staleness)}
+	return []string{s.name(), describeStates(s), strings.Join(members, ", "), describeRevision(applied, s...), secondsOrUnknown(staleness)}
 }
 
 // describeStates counts edges by their state, as in "2 in sync, 1 unreachable".

@@ -23,12 +23,12 @@ const (
 	noRoomForHistory = command.NoRoom + " for older history; this edge follows its keys, and fetches the history when it has more space"
 )
 
-// abandon removes a working copy that has filled the disk, and delays the next attempt. what names the
+// abandon removes a working copy that has filled the disk, and delays the next attempt. problem names the
 // data that did not fit.
-func (f *follower) abandon(wait *subset.RoomWait, what string, cause error) error {
+func (f *follower) abandon(wait *subset.RoomWait, problem string, cause error) error {
 	f.cfg.Replica.DiscardWork()
 	f.dropUnfinished()
-	err := fmt.Errorf("%s for %s; free some space, or narrow the site policy: %w", command.NoRoom, what, cause)
+	err := fmt.Errorf("%s; free some space, or narrow the site policy: %w", problem, cause)
 	free := f.cfg.Replica.FreeSpace()
 	wait.Begin(f.cfg.Replica, err, subset.RoomRetry{FreeAbove: free + free/8 + minSpaceGain, MinPause: minNoRoomPause, MaxPause: maxNoRoomPause})
 	f.log.Error("removed a download that does not fit on the disk", "error", err)

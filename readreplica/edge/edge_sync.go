@@ -104,7 +104,7 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 		return replica.BeginSync()
 	}
 	if err := s.run(ctx, begin, keys, segments(keys, old.Held)); s.overflowed {
-		return f.abandon(&f.roomForSync, "a synchronization", err)
+		return f.abandon(&f.roomForSync, command.NoRoom+" for a synchronization", err)
 	} else if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (f *follower) extend(ctx context.Context) error {
 	err := s.run(ctx, f.cfg.Replica.BeginExtension, f.offered, f.offered.Except(state.Held))
 	if f.expendable = false; disk.Full(err) {
 		added := slices.DeleteFunc(slices.Clone(f.offered), state.Held.Covers)
-		return f.abandon(&f.roomForPrefixes, "the added prefixes ("+added.String()+")", err)
+		return f.abandon(&f.roomForPrefixes, command.NoRoomForPrefixes+" ("+added.String()+")", err)
 	}
 	return err
 }
