@@ -231,12 +231,21 @@ func TestSitePlaceholder_KeepsAClientAtItsSiteIfOnlyPoliciesUseIt(t *testing.T) 
 		{"shop-1", "*", 403, "shop-1"}, // the denial keeps the client from trying its next address
 		{"shop-2", "shop-1", 403, ""},
 		{"shop-2", "shop-2", 200, "shop-2"},
-		{"shop-2", "?", 200, ""}, // its first address is down, and may be at the same site
+		{"shop-2", "?", 403, ""}, // its first address is down, and may be at another site
 		{"shop-2", "", 200, ""},
 	} {
 		w := ask(t, leader.at(c.site), "PUT", "/v1/kv/shops/shop-2/a", "v", "X-Consul-Token", secret, headerRootSite, c.expected)
 		if got := w.Header().Get(headerRootSite); w.Code != c.status || got != c.learned {
 			t.Errorf("%+v: got %d with the site %q", c, w.Code, got)
+		}
+	}
+	shop := leader.at("shop-2")
+	for _, expected := range []string{"", "*", "?"} {
+		put := func(secret string) int {
+			return ask(t, shop, "PUT", "/v1/kv/shops/shop-2/a", "v", "X-Consul-Token", secret, headerRootSite, expected, "X-Forwarded-For", "10.0.0.1").Code
+		}
+		if unnamed, named := put(secret), put(secret+"@shop-2"); unnamed != 403 || named != 200 {
+			t.Errorf("%q through a proxy: got %d, and %d with the site in the secret", expected, unnamed, named)
 		}
 	}
 }

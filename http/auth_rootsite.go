@@ -10,8 +10,9 @@ import (
 // failing over cannot give a client another site's keys, each request must say which site it means:
 // in headerRootSite, or after an @ in its secret or in the auth method of its login.
 //
-// If only a token's policies have {site}, a name means the same key everywhere, so a request need not
-// name its site. A client that does is still kept there, because it would have another site's rights elsewhere.
+// If only a token's policies have {site}, it has another site's rights elsewhere, and a listing returns that
+// site's keys. The same rules apply, except to a direct request without headerRootSite. Its client has chosen
+// this node, and refusing it would let one edit of a policy lock out all of Consul's clients.
 
 // headerRootSite names the site that {site} stands for in the root prefix of a request's token. A
 // client returns it with its later requests.
@@ -40,18 +41,16 @@ func (x *exchange) checkTokenSite() error {
 	if err := x.checkNamedSite(named); err != nil {
 		return err
 	}
-	switch who, expected := x.identity(), headerValue(x.r.Header, headerRootSite); {
-	case who.PerSite:
-		if named == "" && !who.IsForOneSite() {
-			if err := x.requireRootSite("token's secret"); err != nil {
-				return err
-			}
-		}
-		return x.checkRootSite()
-	case who.DependsOnSite() && expected != "" && expected != unknownRootSite:
-		return x.checkRootSite()
+	who := x.identity()
+	if !who.DependsOnSite() || !who.PerSite && headerValue(x.r.Header, headerRootSite) == "" && !proxied(x.r.Header) {
+		return nil
 	}
-	return nil
+	if named == "" && !who.IsForOneSite() {
+		if err := x.requireRootSite("token's secret"); err != nil {
+			return err
+		}
+	}
+	return x.checkRootSite()
 }
 
 // checkNamedSite rejects the request if the client has named a site, and this node is at another.
@@ -72,10 +71,10 @@ func (x *exchange) requireRootSite(credential string) error {
 	// The texts have a remedy too, because Consul's clients get no hint.
 	switch expected := headerValue(x.r.Header, headerRootSite); {
 	case expected == unknownRootSite:
-		return refusedHere(hint, "the token's root prefix has other keys at each site, and the client's first address, which decides its site, "+
+		return refusedHere(hint, "the token has other keys at each site, and the client's first address, which decides its site, "+
 			"did not respond; append @ and the name of the client's own site to the %s", credential)
 	case expected == "", expected == firstRootSite && proxied(x.r.Header): // a proxy may lead to another site each time
-		return refusedHere(hint, "the token's root prefix has other keys at each site, and the request names no site; "+
+		return refusedHere(hint, "the token has other keys at each site, and the request names no site; "+
 			"if the client belongs to this one, append @%s to the %s", x.s.status.Status().Site, credential)
 	}
 	return nil
