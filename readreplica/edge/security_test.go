@@ -237,25 +237,34 @@ func TestTokens_ThatASiteLacksAreRejectedPromptlyWhileCutOff(t *testing.T) {
 	})
 }
 
-func TestLearner_TellsADeletedTokenFromAnUnknownOneWhileCutOff(t *testing.T) {
-	simulate(t, func(w *world) {
-		n1 := w.startHomeWithACLs()
-		h := w.startLearner("east")
-		deleted := n1.createToken("deleted")
-		_, err := n1.kv().DeleteToken(w.ctx, deleted.AccessorID)
-		w.must(err)
-		n1.put("key", "value")
-		w.awaitValue(settleTime, "key", "value", h)
-		w.cutOff("east")
-		unknown := n1.createToken("unknown")
-		for range 2 {
-			for secret, want := range map[string]int{deleted.SecretID: 403, unknown.SecretID: 500} {
-				if status, text := h.request("GET", "/v1/kv/key", "", "X-Consul-Token", secret); status != want {
-					w.Errorf("got %d %s, want %d", status, text, want)
+func TestReplica_TellsADeletedTokenFromAnUnknownOneWhileCutOff(t *testing.T) {
+	for role, start := range map[string]func(*world) *host{
+		"learner": func(w *world) *host { return w.startLearner("east") },
+		"edge":    func(w *world) *host { return w.startEdge("east") },
+	} {
+		t.Run(role, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHomeWithACLs()
+				h := start(w)
+				deleted := n1.createToken("deleted")
+				n1.put("key", "old")
+				w.awaitValue(settleTime, "key", "old", h)
+				_, err := n1.kv().DeleteToken(w.ctx, deleted.AccessorID)
+				w.must(err)
+				n1.put("key", "value")
+				w.awaitValue(settleTime, "key", "value", h)
+				w.cutOff("east")
+				unknown := n1.createToken("unknown")
+				for range 2 {
+					for secret, want := range map[string]int{deleted.SecretID: 403, unknown.SecretID: 500} {
+						if status, text := h.request("GET", "/v1/kv/key", "", "X-Consul-Token", secret); status != want {
+							w.Errorf("got %d %s, want %d", status, text, want)
+						}
+					}
+					restartWithSkew(0, 0, h)
+					w.awaitStaleRead(h)
 				}
-			}
-			restartWithSkew(0, 0, h)
-			w.awaitStaleRead(h)
-		}
-	})
+			})
+		})
+	}
 }

@@ -23,6 +23,7 @@ const (
 	spareName    = "replica.spare"
 	settingsName = "replica.settings"
 	unstoredName = "replica.unstored"
+	deletedName  = "replica.deleted"
 	reserveName  = "replica.reserve"
 	workName     = "replica.work"
 	newName      = "replica.new"

@@ -46,6 +46,7 @@ func (r *Replica) open() error {
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
+	r.loadDeletedTokens()
 	settings := readSettings(r.path(settingsName))
 	r.settingsDigest = settings.Digest()
 	spare := readSpare(r.path(spareName), settings)
@@ -169,7 +170,7 @@ func (r *Replica) Erase() error {
 		return errors.New("cannot erase a replica that is open")
 	}
 	if err := removeFiles(r.path(replicaName), r.path(headName), r.path(spareName), r.path(settingsName), r.path(unstoredName),
-		r.path(reserveName), r.path(workName), r.path(newName)); err != nil {
+		r.path(deletedName), r.path(reserveName), r.path(workName), r.path(newName)); err != nil {
 		return err
 	}
 	return atomicfile.Sync(r.dir)

@@ -53,6 +53,7 @@ type Replica struct {
 	settingsDigest uint64
 
 	current                 atomic.Pointer[snapshot]
+	deleted                 atomic.Pointer[fingerprints]
 	closed                  atomic.Bool
 	cannotRecordRevocations atomic.Bool // see MayForgetRevocations
 	mayHaveLostRevocations  atomic.Bool
@@ -177,6 +178,7 @@ func (r *Replica) replace(s *snapshot) {
 	old := r.current.Swap(s)
 	if old.Generation != s.Generation || outdatesSettings(old.Catalog, s.Catalog) {
 		r.settingsChanges.Add(1)
+		r.noteDeletedTokens(old.Catalog, s.Catalog)
 	}
 	close(old.replaced)
 	old.reader.release()

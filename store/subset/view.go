@@ -16,6 +16,7 @@ import (
 // It is not safe for concurrent use. The records and changes that it returned stay valid after Close.
 type View struct {
 	s        *snapshot
+	deleted  *fingerprints
 	partial  bool
 	unfilled bool // see AllowUnfilled
 	closed   bool
@@ -27,7 +28,7 @@ var _ command.View = (*View)(nil)
 func (r *Replica) View() (*View, error) {
 	for !r.closed.Load() {
 		if s := r.current.Load(); s.reader.acquire() {
-			return &View{s: s}, nil
+			return &View{s: s, deleted: r.deleted.Load()}, nil
 		}
 	}
 	return nil, command.ErrStopping

@@ -129,7 +129,7 @@ func (r *Resolver) Resolve(ctx context.Context, secret string, certified []strin
 	return r.unlessExpired(id)
 }
 
-// hasDeletion reports whether the local history has the deletion of a token. An edge has no such history.
+// hasDeletion reports whether the local history has the deletion of a token.
 func (r *Resolver) hasDeletion(ctx context.Context, hash string) (deleted bool) {
 	err := r.Read(ctx, false, func(v command.View) error {
 		history, ok := v.(interface{ SettingDeleted(name string) bool })
