@@ -83,6 +83,8 @@ type state struct {
 	// if the two disagreed.
 	offset time.Duration
 	wrong  bool
+	// lead is the offset of a wrong clock, as far as it can still apply. It outlasts a restart.
+	lead time.Duration
 }
 
 // New returns a Clock that knows nothing yet, and so follows the host's clock.
@@ -103,9 +105,20 @@ func (c *Clock) read() (s state, host time.Time) {
 		}
 	}
 	host = c.host.Wall().Round(0)
-	s.corrected = s.corrected || s.shown.Sub(host) > Tolerance && s.earliest.Sub(host) <= maxDrift
-	s.shown = host
+	s.observe(host)
 	return s, host
+}
+
+// observe notes the time on the host's clock, and whether that clock has gone back.
+func (s *state) observe(host time.Time) {
+	switch ahead := host.Sub(s.assumed); {
+	case s.earliest.Sub(host) > maxDrift: // the clock has not been set yet
+	case s.shown.Sub(host) > Tolerance:
+		s.corrected, s.lead = true, 0
+	case s.lead > 0 && ahead < s.lead-Tolerance:
+		s.lead = max(ahead, 0)
+	}
+	s.shown = host
 }
 
 // update changes the state with fn, and returns the new state.
@@ -134,6 +147,8 @@ func (s *state) now(host time.Time) time.Time {
 	if s.earliest.IsZero() {
 		return host
 	}
+	// A clock that was behind is not advanced, because that would lock clients out if it has been set since.
+	host = host.Add(-max(s.lead, 0))
 	// This process has counted the time since the home site gave it, so a jump cannot be time without power.
 	if s.compared && host.Sub(s.earliest) > maxPause {
 		return s.earliest
@@ -262,7 +277,10 @@ func (c *Clock) Set(r Reading) (accepted bool) {
 	c.update(func(s *state, host time.Time) {
 		home, past := r.home.Add(s.steady-r.received), s.earliest.Add(-maxDrift)
 		if accepted = !home.Before(past) || host.Before(past); accepted {
-			*s = state{steady: s.steady, earliest: home, assumed: home, asked: true, compared: true, offset: host.Sub(home), wrong: !r.agrees(s.steady, host)}
+			*s = state{steady: s.steady, earliest: home, assumed: home, asked: true, compared: true, offset: host.Sub(home), shown: host}
+			if !r.agrees(s.steady, host) {
+				s.wrong, s.lead = true, s.offset
+			}
 		}
 	})
 	return accepted

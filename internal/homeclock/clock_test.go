@@ -22,8 +22,9 @@ func (h *skewedHost) set(skew time.Duration) { h.skew.Store(int64(skew)) }
 func (h *skewedHost) Wall() time.Time        { return time.Now().Add(time.Duration(h.skew.Load())) }
 func (h *skewedHost) Steady() time.Duration  { return time.Since(time.Unix(0, 0)) }
 
-// fakeHome is a home site with the true time, or one that fails if err is set.
+// fakeHome is a home site that gives its time, or fails if err is set.
 type fakeHome struct {
+	skewedHost
 	err   error
 	asked atomic.Int64
 }
@@ -31,7 +32,7 @@ type fakeHome struct {
 func (*fakeHome) KnowsLeader() bool { return true }
 func (h *fakeHome) HomeTime(context.Context) (time.Time, error) {
 	h.asked.Add(1)
-	return time.Now(), h.err
+	return h.Wall(), h.err
 }
 
 func wantOff(t *testing.T, what string, got time.Time, want time.Duration) {
@@ -151,6 +152,65 @@ func TestLatest_FollowsACorrectedClockButNotBelowTheMeasuredTime(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestLoad_KeepsTheErrorThatTheHomeSiteHasMeasured(t *testing.T) {
+	const off = 2 * time.Hour
+	for _, c := range []struct {
+		measured, skew, want time.Duration
+		problem              string
+	}{
+		{9 * time.Hour, 9 * time.Hour, 0, "9 hours ahead"},
+		{60 * day, 60 * day, 0, "60 days ahead"},
+		{9 * year, 9 * year, 0, "9 years ahead"},
+		{9 * time.Hour, 6 * time.Hour, -off, "8 hours ahead"},
+		{9 * time.Hour, 0, -off, "may accept tokens"},
+		{-time.Hour, -time.Hour, -time.Hour, "was about 60 minutes behind"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
+			host.set(c.measured)
+			clock := New(host)
+			clock.compare(t.Context(), &fakeHome{})
+			for _, off := range []time.Duration{off, 0} {
+				if err := clock.Save(path, true, false); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(off)
+				host.set(c.skew)
+				clock = New(host)
+				clock.Load(path)
+				wantOff(t, "Latest", clock.Latest(), c.want)
+				if p := clock.Problem(); !strings.Contains(p, c.problem) {
+					t.Errorf("the problem is %q, want %q", p, c.problem)
+				}
+			}
+			host.set(-10 * time.Second)
+			wantOff(t, "with the clock set by hand, Latest", clock.Latest(), -10*time.Second)
+		})
+	}
+}
+
+func TestProblem_ReportsAJumpOfARunningHost(t *testing.T) {
+	host := new(skewedHost)
+	clock := New(host)
+	clock.compare(t.Context(), &fakeHome{})
+	host.set(3 * time.Hour)
+	if p := clock.Problem(); !strings.Contains(p, "jumped about 3 hours") {
+		t.Errorf("the problem is %q", p)
+	}
+}
+
+func TestFollow_SoonNoticesThatTheLeadersClockWasCorrected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock, home := New(new(skewedHost)), new(fakeHome)
+		home.set(8 * time.Hour)
+		go clock.Follow(t.Context(), home, hclog.NewNullLogger())
+		time.Sleep(10 * time.Second)
+		home.set(0)
+		time.Sleep(25 * time.Second)
+		wantOff(t, "Latest", clock.Latest(), 0)
+	})
 }
 
 func TestExpired_AsksForASyncAgainAfterTheClockWasCorrected(t *testing.T) {

@@ -10,11 +10,11 @@ import (
 )
 
 // The file holds a CRC-32C of the next two fields, which are state.earliest and state.assumed in Unix
-// milliseconds, or 0 for a zero time. Then come state.doubted in milliseconds and a CRC-32C of all that
-// precedes it. Earlier versions read and overwrite only the first baseSize bytes. All are big-endian.
+// milliseconds, or 0 for a zero time. Then come state.doubted and state.lead in milliseconds, and a CRC-32C of
+// all that precedes it. Earlier versions read and overwrite only the first baseSize bytes. All are big-endian.
 const (
 	baseSize = 4 + 8 + 8
-	fileSize = baseSize + 8 + 4
+	fileSize = baseSize + 8 + 8 + 4
 )
 
 // spareSuffix is appended to the name of the file to name its second copy.
@@ -37,6 +37,7 @@ func (c *Clock) load(path string) bool {
 		s.earliest, s.assumed = decodeTime(b[4:]), decodeTime(b[12:])
 		if len(b) >= fileSize && binary.BigEndian.Uint32(b[fileSize-4:]) == bytesutil.CRC32C(0, b[:fileSize-4]) {
 			s.doubted = time.Duration(binary.BigEndian.Uint64(b[baseSize:])) * time.Millisecond
+			s.lead = time.Duration(binary.BigEndian.Uint64(b[baseSize+8:])) * time.Millisecond
 		}
 		s.record()
 	})
@@ -57,6 +58,7 @@ func (c *Clock) Save(path string, create, sync bool) error {
 	b := appendTime(appendTime(make([]byte, 4, fileSize), s.earliest), s.assumed)
 	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
 	b = binary.BigEndian.AppendUint64(b, uint64(s.doubted.Milliseconds()))
+	b = binary.BigEndian.AppendUint64(b, uint64(s.lead.Milliseconds()))
 	b = binary.BigEndian.AppendUint32(b, bytesutil.CRC32C(0, b))
 	return errors.Join(write(path, b, create, sync), write(path+spareSuffix, b, create, sync))
 }

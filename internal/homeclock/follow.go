@@ -19,8 +19,8 @@ type Home interface {
 const (
 	// pollPeriod is how often Follow checks whether the host's clock has jumped.
 	pollPeriod = time.Second
-	// comparePeriod is the time between comparisons with the home site. wrongPeriod replaces it while
-	// the clocks disagree, because the fault may be the leader's.
+	// comparePeriod is the time between comparisons with the home site. While the clocks disagree, that
+	// time grows from pollPeriod to wrongPeriod, because the fault may be the leader's.
 	comparePeriod = time.Hour
 	wrongPeriod   = time.Minute
 	askTimeout    = 30 * time.Second
@@ -33,6 +33,7 @@ func (c *Clock) Follow(ctx context.Context, home Home, log hclog.Logger) {
 	var logged string
 	var due time.Duration // on the monotonic clock
 	failed, backoff := false, retry.Backoff{Min: pollPeriod, Max: comparePeriod}
+	recheck := retry.Backoff{Min: pollPeriod, Max: wrongPeriod}
 	for ok := true; ok; ok = retry.Sleep(ctx, pollPeriod) {
 		if s, host := c.read(); (s.steady >= due || !failed && !s.checked(host)) && home.KnowsLeader() {
 			failed = !c.compare(ctx, home)
@@ -40,9 +41,10 @@ func (c *Clock) Follow(ctx context.Context, home Home, log hclog.Logger) {
 			case failed:
 				due = s.steady + backoff.Next()
 			case s.wrong:
-				due = s.steady + wrongPeriod
+				due = s.steady + recheck.Next()
 			default:
 				due = s.steady + comparePeriod
+				recheck.Reset()
 			}
 			if !failed {
 				backoff.Reset()

@@ -40,6 +40,14 @@ func (s *state) suspicion(now time.Time) string {
 		return fmt.Sprintf("the host's clock has jumped about %s ahead since the home site last confirmed the time: "+
 			"unless the node was off for that long, tokens and certificates expire too early, so set the clock", roughly(jump))
 	}
+	if jump := now.Sub(s.earliest); s.compared && jump >= minReported {
+		return fmt.Sprintf("the host's clock has jumped about %s ahead while the node was running: "+
+			"unless the host was paused for that long, tokens and certificates expire too early, so set the clock", roughly(jump))
+	}
+	if !s.compared && s.lead <= -minReported && s.lead > -maxLeap {
+		return fmt.Sprintf("the host's clock was about %s behind the home site's before a restart: "+
+			"unless it has been set since, the node accepts tokens that have expired, so check the clock", roughly(-s.lead))
+	}
 	if setback := s.recorded.Sub(now); setback >= minReported {
 		return fmt.Sprintf("the host's clock has gone back about %s, which the home site has not confirmed: "+
 			"unless that was a correction, the node accepts tokens that have expired, so check the clock", roughly(setback))
