@@ -157,7 +157,11 @@ func putSetting(b *store.Batch, c *command.SettingPut) (command.Result, error) {
 	if c.CAS {
 		p.Mode = command.PutCAS
 	}
-	return put(b, &p)
+	res, err := put(b, &p)
+	if err == nil && res.OK && c.Name == command.SettingLockPause {
+		err = pauseChanged(b)
+	}
+	return res, err
 }
 
 // changeSettings applies all changes if all conditions hold, and otherwise none.

@@ -135,9 +135,21 @@ func applyAsTxn(b *store.Batch, verb command.Verb, c *command.Put) (command.Resu
 	return command.Result{OK: true}, d.apply()
 }
 
-// lockDelayLeft returns the rest of the lock-delay of key, or 0 if it has none.
-func lockDelayLeft(b *store.Batch, key string) (time.Duration, error) {
-	return timeLeft(b, store.SpaceDelays, key)
+// mustWait reports whether a pause or a previous holder keeps session from becoming the holder of key. Every
+// acquisition and handover must pass it. left is the rest of the wait, or 0 while a session retains the lock.
+func mustWait(b *store.Batch, key, session string) (wait bool, left time.Duration, err error) {
+	if left, err = pauseLeft(b, key); err != nil || left > 0 {
+		return true, left, err
+	}
+	if retainer, err := retainerOf(b, key); err != nil || retainer != "" {
+		return retainer != session, 0, err
+	}
+	exempt, delayed, err := getExpiring(b, store.SpaceDelays, key)
+	if err != nil || !delayed || session != "" && string(exempt) == session {
+		return false, 0, err
+	}
+	left, err = timeLeft(b, store.SpaceDelays, key)
+	return true, left, err
 }
 
 // putLocked stores rec and updates the lock index to match. The before argument is the session that

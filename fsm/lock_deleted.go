@@ -110,15 +110,6 @@ func retainerOf(b *store.Batch, key string) (string, error) {
 	return session, nil
 }
 
-// mustWait reports whether a previous holder keeps session from locking key, which has no holder now.
-func mustWait(b *store.Batch, key, session string) (bool, error) {
-	if retainer, err := retainerOf(b, key); err != nil || retainer != "" {
-		return retainer != session, err
-	}
-	exempt, delayed, err := getExpiring(b, store.SpaceDelays, key)
-	return delayed && string(exempt) != session, err
-}
-
 // endRetention deletes the records by which session retains the lock on key, and reports whether it had any.
 func endRetention(b *store.Batch, key, session string) (bool, error) {
 	if retainer, err := retainerOf(b, key); err != nil || retainer == "" || retainer != session {

@@ -50,9 +50,17 @@ func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 	if ok, err := hasSession(b, c.Session); err != nil || !ok {
 		return command.Result{Err: command.ErrInvalidSession.With("%q", c.Session)}, err
 	}
+	if left, err := pauseLeft(b, c.Key); err != nil || left > 0 {
+		return command.Result{Err: command.ErrBusy.With("%s", command.DescribeLockPause(left))}, err
+	}
 	if err := markQueueUser(b, c.Session); err != nil {
 		return command.Result{}, err
 	}
+	return lockOrWait(b, c)
+}
+
+// lockOrWait claims or acquires the lock for the session of c, or puts it into the queue.
+func lockOrWait(b *store.Batch, c *command.Lock) (command.Result, error) {
 	q, err := loadQueue(b, c.Key)
 	if err != nil {
 		return command.Result{}, err
@@ -112,15 +120,15 @@ func hasLeft(b *store.Batch, c *command.Lock) (bool, error) {
 // tryLock gives a key without a holder to the session of c, unless that session has to wait.
 func (q *queue) tryLock(c *command.Lock) (bool, error) {
 	b := q.b
+	if wait, _, err := mustWait(b, c.Key, c.Session); err != nil || wait {
+		return false, err
+	}
 	if retainer, err := retainerOf(b, c.Key); err != nil {
 		return false, err
 	} else if retainer == c.Session {
 		return true, setHolder(b, c)
 	}
 	if _, waiting, err := q.first(); err != nil || waiting {
-		return false, err
-	}
-	if delayed, err := mustWait(b, c.Key, c.Session); err != nil || delayed {
 		return false, err
 	}
 	if b.HasUsedLevel(command.LevelFleets) {
@@ -240,15 +248,20 @@ func nodeOf(b *store.Batch, session string) (string, error) {
 
 // advanceLocks applies a command.AdvanceLocks.
 func advanceLocks(b *store.Batch) error {
+	return eachDueQueue(b, now(b), maxAdvanced, (*queue).advance)
+}
+
+// eachDueQueue calls fn for up to limit queues whose deadline is at or before the given cluster time.
+func eachDueQueue(b *store.Batch, by uint64, limit int, fn func(*queue) error) error {
 	var due []string
 	// Collect the keys first, because the batch must not change during its own scan.
 	err := b.ScanKeys(store.SpaceDeadlines, func(name string) bool {
 		at, key := store.ParseDeadline(name)
-		if uint64(at) > now(b) {
+		if uint64(at) > by {
 			return false
 		}
 		due = append(due, key)
-		return len(due) < maxAdvanced
+		return len(due) < limit
 	})
 	if err != nil {
 		return err
@@ -256,7 +269,7 @@ func advanceLocks(b *store.Batch) error {
 	for _, key := range due {
 		q, err := loadQueue(b, key)
 		if err == nil {
-			err = q.advance()
+			err = fn(&q)
 		}
 		if err != nil {
 			return err
@@ -284,8 +297,8 @@ func (q *queue) advance() error {
 	return q.handOver()
 }
 
-// handOver gives a free lock to the first waiter, unless a session retains it, or a lock-delay or an open
-// turn comes first.
+// handOver gives a free lock to the first waiter, unless a session retains it, or a pause, a lock-delay or an
+// open turn comes first.
 func (q *queue) handOver() error {
 	b := q.b
 	w, waiting, err := q.first()
@@ -296,18 +309,13 @@ func (q *queue) handOver() error {
 		q.delete()
 		return nil
 	}
-	retainer, err := retainerOf(b, q.key)
-	if err != nil {
-		return err
-	}
-	delay, err := lockDelayLeft(b, q.key)
-	switch {
+	switch wait, left, err := mustWait(b, q.key, ""); { // no waiter is exempt from a lock-delay
 	case err != nil:
 		return err
-	case retainer != "":
+	case left > 0:
+		q.enter(phaseFree, left)
+	case wait:
 		q.enter(phaseHeld, 0)
-	case delay > 0:
-		q.enter(phaseFree, delay)
 	case q.openAt != 0 && q.openAt <= now(b):
 		length := shortOpenTurn
 		if q.missed {

@@ -245,7 +245,7 @@ func (d *draft) write(op *command.TxnOp) (_ *command.Record, what string, err er
 	return drafted, "", nil
 }
 
-// mustWait reports whether a previous holder keeps op from locking its key. That includes the holder of
+// mustWait reports whether a pause or a previous holder keeps op from locking its key. That includes the holder of
 // a key that this transaction has deleted.
 func (d *draft) mustWait(op *command.TxnOp) (bool, error) {
 	holder, _, err := d.b.Holder(op.Key)
@@ -257,7 +257,8 @@ func (d *draft) mustWait(op *command.TxnOp) (bool, error) {
 			return true, err
 		}
 	}
-	return mustWait(d.b, op.Key, op.Session)
+	wait, _, err := mustWait(d.b, op.Key, op.Session)
+	return wait, err
 }
 
 // deletionOf says how the transaction has taken key from its holder.

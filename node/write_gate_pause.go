@@ -103,8 +103,11 @@ func (wg *writeGate) replayUnconfirmed(ctx context.Context, w groupcommit.Write)
 }
 
 // examineReleases ends the pauses of the lost locks that their holders release with c. It reports whether a
-// release is the condition of a write.
+// release is the condition of a write, or c is a withdrawal, which releases no lock but may confirm one.
 func (wg *writeGate) examineReleases(c command.Command) (conditional bool, err error) {
+	if c != nil && c.Kind() == command.KindWithdraw {
+		return true, nil
+	}
 	for op := range command.Ops(c) {
 		if op.Verb != command.VerbUnlock || op.Session == "" {
 			continue
@@ -124,6 +127,9 @@ func (wg *writeGate) examineReleases(c command.Command) (conditional bool, err e
 
 // writesWithRelease reports whether c, which releases key with the given value, does more than give up locks.
 func writesWithRelease(view command.View, c command.Command, key string, value []byte) bool {
+	if c.Kind() == command.KindWithdraw { // its result confirms the lock
+		return true
+	}
 	for op := range command.Ops(c) {
 		if op.Verb.Writes() && op.Verb != command.VerbUnlock && !listsHolders(&op) && (op.Key != key || op.Verb.Puts() || op.Verb.IsTree()) {
 			return true

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 func (c *cluster) lockPause() (p command.LockPause) {
@@ -58,6 +59,20 @@ func TestPromoteSite_CanKeepLocksPaused(t *testing.T) {
 		east.mustPut("a", "1")
 		if p := c.lockPause(); p.End("k") < command.Never {
 			t.Errorf("the pause is %+v", p)
+		}
+	})
+}
+
+func TestLockPause_IsNeitherEndedNorBypassedByAWithdrawal(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		c.propose(&command.SessionCreate{Session: command.Session{ID: "s", Behavior: command.BehaviorRelease}})
+		c.propose(&command.Lock{Key: "k", Session: "s"})
+		p := c.lockPause()
+		p.PauseKey("k", "s", command.Never)
+		c.propose(&command.SettingPut{Name: command.SettingLockPause, Value: bytesutil.MustJSON(p)})
+		if res, _ := c.leader().n.Load().Propose(t.Context(), &command.Withdraw{Key: "k", Session: "s"}); res.OK || len(c.lockPause().Keys) == 0 {
+			t.Errorf("the result is %+v, and the pause is %+v", res, c.lockPause())
 		}
 	})
 }

@@ -7,13 +7,15 @@ a lost response, a crash or a leader change, and that request can go on proposin
 deadlines pass at any time, with two assumptions: a client stops using an expired session before the lock-delay ends,
 and needsNoClaim stops being true before its waiter stops being fresh. The key can be deleted at any time, except
 under client 3. Like the Go client, a client that has given up on a request ends its session before it relies on a
-false, and does not lock again with a session whose release it has given up on.
+false, and does not lock again with a session whose release it has given up on. A pause of locks can begin and end
+at any time.
 
 Bounds: 1 lock and 3 clients. The numbers of requests, sessions and handovers are unlimited.
 
 code: fsm/lock_queue.go lock hasLeft tryLock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
 code: fsm/lock_queue_records.go add first leaveQueues
-code: fsm/lock.go acquire destroySession revokeLock
+code: fsm/lock.go acquire destroySession revokeLock mustWait
+code: fsm/lock_pause.go pauseLeft pauseChanged
 code: fsm/lock_deleted.go protectHolder releaseDeleted revokeRetained
 code: client/lock.go lockWithNewSession abandon unlock
 code: http/session_queue_wait.go attempt propose abandon needsNoClaim
@@ -23,6 +25,7 @@ variant: NO_LOCK_DELAY breaks one_holder
 variant: NO_WITHDRAWAL breaks false_means_not_held
 variant: NOT_RESERVED breaks served_in_order
 variant: NO_DEADLINE breaks queue_can_move
+variant: HANDOVER_IN_PAUSE breaks pause_holds
 variant: NOT_RETAINED breaks one_holder
 variant: SESSION_KEPT_AFTER_FALSE breaks false_means_not_held
 variant: SESSION_KEPT_AFTER_RELEASE breaks one_holder
@@ -32,6 +35,7 @@ variant: SESSION_KEPT_AFTER_RELEASE breaks one_holder
 property(one_holder);           /* at most one client believes that it holds the lock */
 property(false_means_not_held); /* after false, a session gets at most a turn that it would have to claim */
 property(served_in_order);      /* no session overtakes a waiter, except in an open turn */
+property(pause_holds);          /* no session gets the lock or a turn during a pause */
 property(queue_can_move);       /* a free lock with waiters has a deadline, at which the leader advances it */
 
 mtype = { absent, held, free, open, unclaimed, idle, sleeping, retrying, withdrawing, granted, holding, refused, closing };
@@ -39,11 +43,11 @@ mtype = { absent, held, free, open, unclaimed, idle, sleeping, retrying, withdra
 /* The replicated state. A ticket is reduced to its rank, and delay names the client that caused a lock-delay. */
 byte holder, retainer, delay, ticket[4];
 mtype phase = absent;
-bool expired[4], waiting[4], fresh[4];
+bool paused, expired[4], waiting[4], fresh[4];
 #define ahead(a, b) (a != b && waiting[a] && (!ticket[b] || ticket[a] < ticket[b]))
 #define first       (waiting[1] && !ahead(2, 1) -> 1 : (waiting[2] -> 2 : 0))
 #define holds(s)    (holder == s && phase != unclaimed || retainer == s)
-#define blocked     (delay || retainer)
+#define blocked     (paused || delay || retainer)
 
 /* Each client, and the node that serves its request. */
 #define me _pid
@@ -64,6 +68,7 @@ inline dropTicket(s) {
 }
 
 inline setHolder(s) {
+	check(pause_holds, !paused);
 	check(served_in_order, s == 3 && phase == open || !ahead(1, s) && !ahead(2, s));
 	holder = s; turn[holder] = (client[holder] == sleeping)
 }
@@ -73,10 +78,10 @@ inline holderChanged() { phase = (phase == absent || NO_DEADLINE && phase == hel
 inline handOver() {
 	if
 	:: !first -> phase = absent
-	:: first && retainer -> phase = held
-	:: first && delay -> phase = free
+	:: first && retainer && !paused -> phase = held
+	:: first && (delay || paused) -> phase = free
 	:: first && !blocked && phase != open -> phase = open
-	:: first && !blocked -> /* grant */
+	:: first && (!blocked || HANDOVER_IN_PAUSE && !delay && !retainer) -> /* grant */
 		setHolder(first);
 		if
 		:: fresh[holder] -> dropTicket(holder); phase = held
@@ -85,7 +90,7 @@ inline handOver() {
 	fi
 }
 
-inline lock(wait) {
+inline lock(wait) { /* during a pause it fails, as does a request that is given up */
 	if
 	:: holder == me && phase == unclaimed -> reachable(true, "a waiter claims the lock"); dropTicket(me); phase = held
 	:: retainer == me -> reachable(first, "a holder locks its deleted key again"); holder = me; retainer = 0
@@ -123,6 +128,7 @@ end:	do
 		:: holder -> phase = held
 		:: else -> handOver()
 		fi }
+	:: d_step { reachable(paused && first && !holder, "a pause holds up the queue"); paused = !paused }
 	:: d_step { delay && !expired[delay] -> reachable(first, "a lock-delay holds up the queue"); delay = 0 }
 	:: d_step { holder && holder != 3 -> /* the key is deleted */
 		retainer = (phase == unclaimed || NOT_RETAINED -> 0 : holder); holder = 0; holderChanged() }
@@ -137,7 +143,7 @@ active [3] proctype session() {
 end:	do
 	/* attempt proposes Lock, sleeps, reads the replica, and decides. */
 	:: d_step { client[me] == retrying && hasLeft -> reachable(!expired[me], "a waiter has left during its request"); become(toldFalse) }
-	:: d_step { me != 3 && !expired[me] && (ready || client[me] == retrying && !hasLeft) ->
+	:: d_step { me != 3 && !expired[me] && !paused && (ready || client[me] == retrying && !hasLeft) ->
 		noClaim[me] = !waiting[me]; lock(true);
 		if
 		:: holder == me -> become(granted)
@@ -155,7 +161,7 @@ end:	do
 	:: d_step { client[me] == withdrawing ->
 		reachable(holds(me), "a handover overtakes a withdrawal");
 		withdrawIfFresh(); client[me] = (holds(me) -> granted : toldFalse) }
-	:: d_step { me != 3 && !expired[me] && ready -> lock(false); client[me] = (holder == me -> granted : toldFalse) }
+	:: d_step { me != 3 && !expired[me] && ready && !paused -> lock(false); client[me] = (holder == me -> granted : toldFalse) }
 	:: d_step { me == 3 && !expired[me] && ready && !holder && !blocked && (!first || phase == open || NOT_RESERVED) ->
 		reachable(first, "a client of Consul uses an open turn");
 		setHolder(me); holderChanged(); client[me] = granted }
@@ -164,7 +170,7 @@ end:	do
 
 	/* The client gives up on a request, which goes on without it. */
 	:: d_step { me != 3 && client[me] != holding && client[me] != closing -> become(idle); abandoned[me] = true }
-	:: d_step { abandoned[me] && !expired[me] -> lock(true) }
+	:: d_step { abandoned[me] && !expired[me] && !paused -> lock(true) }
 	:: d_step { abandoned[me] -> withdrawIfFresh() }
 	:: d_step { abandoned[me] -> leave(phase == unclaimed) }
 	:: d_step { client[me] == holding -> releasing[me] = true; client[me] = (SESSION_KEPT_AFTER_RELEASE -> idle : closing) }
