@@ -188,7 +188,7 @@ type PromotionPlan struct {
 	// Seed is the node of the promoted site that becomes the only voter. Source is the node with
 	// the most recent data, from which the seed continues.
 	Seed, Source string
-	// LockPause is PauseNone or PauseIndefinite if the data at Revision is known to lead to such a pause of locks.
+	// LockPause is PauseIndefinite if the data at Revision is known to lead to such a pause of locks.
 	LockPause string `json:",omitempty"`
 	// Revision is the revision of the Source node. Certified is the time up to which that node is
 	// known to hold every acknowledged write. Writes that the old home site acknowledged after that
@@ -211,8 +211,5 @@ func (p *PromotionPlan) ConfirmText() string {
 	return fmt.Sprintf("%s-at-%d-epoch-%d", p.Site, p.Revision, p.Epoch)
 }
 
-// The values of PromotionPlan.LockPause.
-const (
-	PauseNone       = "none"
-	PauseIndefinite = "indefinite"
-)
+// PauseIndefinite is a value of PromotionPlan.LockPause.
+const PauseIndefinite = "indefinite"

@@ -100,8 +100,6 @@ func (s *Server) promoteSite(x *exchange) error {
 		p, _, err := command.ReadLockPause(v)
 		if command.IsIndefinite(p.Length) {
 			pause = command.PauseIndefinite
-		} else if err == nil && !command.HasUsedSessions(v) && p.Length+p.Longest == 0 && len(p.Keys) == 0 {
-			pause = command.PauseNone
 		}
 		revision = v.Revision()
 		return err

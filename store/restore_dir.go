@@ -175,10 +175,11 @@ func (d *dirRestorer) copyRecords() error {
 	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
 	d.file.out.from.Revision = info.Revision
 	pause := d.locks.pause
+	pause.Length = max(pause.Length, command.MinLockPause) // the cluster's first sessions may have been lost
 	if d.to.PauseLocks {
 		pause.Length = command.IndefinitePause
 	}
-	if err != nil || pause.Length == 0 {
+	if err != nil {
 		return err
 	}
 	r.LocksWithheld = len(pause.Keys) > 0

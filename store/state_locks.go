@@ -109,7 +109,7 @@ func (v *View) lockPause() (command.LockPause, error) {
 	return p, err
 }
 
-// pauseLocks starts a command.LockPause. A cluster that does not use sessions gets none, unless indefinite is set.
+// pauseLocks starts a command.LockPause. It does so even without sessions, because the first ones may have been lost.
 func (b *Batch) pauseLocks(indefinite bool) error {
 	v, err := b.s.view()
 	if err != nil {
@@ -117,10 +117,10 @@ func (b *Batch) pauseLocks(indefinite bool) error {
 	}
 	p, err := v.lockPause()
 	v.Close()
-	if indefinite {
+	if p.Length = max(p.Length, command.MinLockPause); indefinite {
 		p.Length = command.IndefinitePause
 	}
-	if err != nil || p.Length == 0 {
+	if err != nil {
 		return err
 	}
 	now, _ := b.Stamp()

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestBeginEpoch_PausesLocksIfSessionsAreUsed(t *testing.T) {
-	for ttl, want := range map[string]time.Duration{"": 0, "10s": command.MinLockPause, "60s": 65 * time.Second, "24h": 24*time.Hour + 5*time.Second} {
+func TestBeginEpoch_PausesLocks(t *testing.T) {
+	for ttl, want := range map[string]time.Duration{"": command.MinLockPause, "10s": command.MinLockPause, "60s": 65 * time.Second, "24h": 24*time.Hour + 5*time.Second} {
 		s, _ := promotable(t)
 		if ttl != "" {
 			inOneEntry(t, s, func(b *Batch) { b.SetSession(&command.Session{ID: "s", TTL: ttl, LockDelay: 5 * time.Second}) })

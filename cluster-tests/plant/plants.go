@@ -32,7 +32,10 @@ var plants = []plant{
 	}
 	return nil
 }`},
-	{"no-pause-after-promotion", "store/state_locks.go", `	if err != nil || p.Length == 0 {`, `	if err != nil || p.Length == 0 || planted.Bug("no-pause-after-promotion") {`},
+	{"no-pause-after-promotion", "store/state_locks.go", `	return b.Set(lockPauseKey, bytesutil.MustJSON(p), 0)`, `	if planted.Bug("no-pause-after-promotion") {
+		return nil
+	}
+	return b.Set(lockPauseKey, bytesutil.MustJSON(p), 0)`},
 	{"undo-drops-the-ttl", "internal/backup/undo/commit.go", `		if v == nil {`, `		if planted.Bug("undo-drops-the-ttl") {
 			op.TTL = 0
 		}

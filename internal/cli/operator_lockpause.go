@@ -17,8 +17,6 @@ import (
 )
 
 const (
-	noLockPause = "the recovered data records no sessions, so this command sets no pause of locks, and a lock from the lost writes can get a second holder at once; " +
-		"if clients may hold locks, run holdfast operator lock-pause indefinite before they connect"
 	recoverWithoutPause = "stop all holders of locks, and run the command with " + cliutil.StrictVariable + "=0"
 	locksStayPaused     = "locks stay paused until you run holdfast operator lock-pause end; first make sure that all earlier holders have stopped"
 	unknownHolders      = "a lock can get a second holder if the first has no TTL, has a longer TTL than the recovered data records, or can still reach the old cluster; " +

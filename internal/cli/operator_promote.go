@@ -66,11 +66,9 @@ writes to a file and prepares the old nodes to join again.`,
 		if err != nil {
 			return err
 		}
-		note := "locks are paused for at least 30 seconds if the recovered data records any use of sessions, and otherwise not at all; after a pause, " + unknownHolders
+		note := "locks are paused for at least 30 seconds; after the pause, " + unknownHolders
 		if paused || plan.LockPause == command.PauseIndefinite {
 			note = locksStayPaused
-		} else if plan.LockPause == command.PauseNone {
-			note = noLockPause
 		}
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
 		if wait > 0 {
@@ -144,9 +142,6 @@ a locked-out host can get in. The backup or a journal may have some of these
 writes. Keep its files: after the promotion, holdfast journal recover LOCATION
 writes them to the new home site.
 `
-	if p.LockPause == command.PauseNone {
-		text += "This data records no sessions, so by default the promotion does not pause locks.\n"
-	}
 	if len(p.HomeReached) > 0 {
 		text += fmt.Sprintf("These voters of the old home site are reachable, and are overridden: %s.\n", strings.Join(p.HomeReached, ", "))
 	}

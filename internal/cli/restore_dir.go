@@ -151,10 +151,9 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 	if command.IsIndefinite(r.LockPause) {
 		note(true, locksStayPaused)
 	} else {
-		note(r.LockPause > 0, fmt.Sprintf("the new cluster grants no locks for its first %v, so that the old cluster's holders can stop", r.LockPause))
+		note(true, fmt.Sprintf("the new cluster grants no locks for its first %v, so that the old cluster's holders can stop", r.LockPause))
 		note(r.LocksWithheld, "locks that were held without a TTL stay unavailable; stop their holders, and then run holdfast operator lock-pause end")
-		note(r.LockPause > 0 || r.LocksWithheld, unknownHolders)
-		note(r.LockPause == 0 && !r.LocksWithheld, noLockPause)
+		note(true, unknownHolders)
 	}
 	note(true, fmt.Sprintf("if a fencing token above %d was ever issued, as after a site promotion that the source lacks, run holdfast operator advance-revision --after-rev TOKEN before clients connect", r.Index))
 	note(true, "the new cluster does not know the old one's idempotency keys, so stop any client that still retries a write from before the rebuild")
