@@ -189,6 +189,8 @@ type View interface {
 	// RetainedLocks is like Locks for the locks that are kept for a session although the key was deleted
 	// or the session was revoked. An edge does not know them.
 	RetainedLocks(prefix string, fn func(key, session string) bool) error
+	// Unclaimed reports whether key names a waiter that has yet to claim the lock. An edge does not know that.
+	Unclaimed(key string) (bool, error)
 	// SessionsRevision returns the last revision at which a session was created or destroyed.
 	SessionsRevision() uint64
 	// Setting returns the value of a cluster setting and its revision. The revision is 0 if the

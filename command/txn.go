@@ -398,3 +398,11 @@ func (r *reader) txnResult() *TxnResult {
 	}
 	return t
 }
+
+// ChecksHolder reports whether op requires a session to hold the lock on its key.
+func (op *TxnOp) ChecksHolder() bool { return op.Verb == VerbCheckSession && op.Session != "" }
+
+// DescribeUnclaimed explains why op fails although its key names its session.
+func (op *TxnOp) DescribeUnclaimed() string {
+	return fmt.Sprintf("failed session check for key %q, session %q has not claimed the lock", op.Key, op.Session)
+}

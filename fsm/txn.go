@@ -169,11 +169,25 @@ func (d *draft) do(op *command.TxnOp, give func(command.Record) bool) (what stri
 		return what, err
 	}
 	recs, what, err := op.Read(d)
+	if err == nil && what == "" {
+		what, err = d.checkClaimed(op)
+	}
 	for _, rec := range recs {
 		rec.Value = bytes.Clone(rec.Value)
 		give(rec)
 	}
 	return what, err
+}
+
+// checkClaimed fails a check-session whose key names a waiter that has yet to claim the lock.
+func (d *draft) checkClaimed(op *command.TxnOp) (what string, err error) {
+	if !op.ChecksHolder() || !protectsHolders(d.b) {
+		return "", nil
+	}
+	if unclaimed, err := isUnclaimed(d.b, op.Key); err != nil || !unclaimed {
+		return "", err
+	}
+	return op.DescribeUnclaimed(), nil
 }
 
 // write evaluates an operation that writes one key, and returns the key's record if the operation is a

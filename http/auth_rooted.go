@@ -210,6 +210,8 @@ func (v rootedView) Locks(prefix string, fn func(key, session string) bool) erro
 	return v.view.Locks(v.n.root+prefix, func(key, session string) bool { return key == v.n.root || fn(key[len(v.n.root):], session) })
 }
 
+func (v rootedView) Unclaimed(key string) (bool, error) { return v.view.Unclaimed(v.n.root + key) }
+
 func (v rootedView) RetainedLocks(prefix string, fn func(key, session string) bool) error {
 	return v.view.RetainedLocks(v.n.root+prefix, func(key, session string) bool { return key == v.n.root || fn(key[len(v.n.root):], session) })
 }

@@ -178,6 +178,13 @@ func (v guardedView) Locks(prefix string, fn func(key, session string) bool) err
 	return v.view.Locks(prefix, func(key, session string) bool { return !v.g.mayRead(key) || fn(key, session) })
 }
 
+func (v guardedView) Unclaimed(key string) (bool, error) {
+	if err := v.g.need(acl.Read, acl.Key, key); err != nil {
+		return false, err
+	}
+	return v.view.Unclaimed(key)
+}
+
 func (v guardedView) RetainedLocks(prefix string, fn func(key, session string) bool) error {
 	return v.view.RetainedLocks(prefix, func(key, session string) bool { return !v.g.mayRead(key) || fn(key, session) })
 }

@@ -239,6 +239,9 @@ func (t *txn) read() error {
 	if inDoubt {
 		return t.write()
 	}
+	if err := t.checkHoldersAtLeader(opts.Mode); err != nil {
+		return err
+	}
 	x.readHeaders(&info, 0)
 	// Wait until the sites and journals have the state that was read.
 	x.awaitInHeaders(w, revision)
@@ -248,11 +251,32 @@ func (t *txn) read() error {
 	return t.respond(func() error { return x.pageAt(revision, t.evaluate) })
 }
 
+// checkHoldersAtLeader has the leader repeat the checks of holders in a consistent read at an edge, whose replica
+// does not show whether a lock has been claimed. A read-only site may not ask, and relies on the replica.
+func (t *txn) checkHoldersAtLeader(mode command.ReadMode) error {
+	if t.x.s.cfg.Edge == nil || mode != command.ReadConsistent {
+		return nil
+	}
+	for i := 0; i < len(t.ops) && len(t.errors) == 0; i++ {
+		if !t.ops[i].ChecksHolder() {
+			continue
+		}
+		res, err := t.x.store.Propose(t.x.r.Context(), &command.Txn{Ops: t.ops[i : i+1]})
+		if err = cmp.Or(err, res.Err); err != nil && !isForbidden(err) {
+			return err
+		}
+		if res.Txn != nil && len(res.Txn.Errors) > 0 {
+			t.errors = append(t.errors, command.TxnError{Op: t.indexes[i], What: res.Txn.Errors[0].What})
+		}
+	}
+	return nil
+}
+
 // checksLockInDoubt reports whether the transaction checks a holder from before a recovery. Only the leader can
 // confirm such a lock. A stale read relies on the replica, unless that shows that the check must fail.
 func (t *txn) checksLockInDoubt(v command.View, stale bool) bool {
 	return slices.ContainsFunc(t.ops, func(op command.TxnOp) bool {
-		if op.Verb != command.VerbCheckSession || op.Session == "" {
+		if !op.ChecksHolder() {
 			return false
 		}
 		// An edge has neither the pause nor the sessions of other sites.
@@ -295,6 +319,13 @@ func (t *txn) precheck(v command.View) error {
 		}
 		for _, e := range res.Errors {
 			t.errors = append(t.errors, command.TxnError{Op: t.indexes[i], What: e.What})
+		}
+		if op := &t.ops[i]; op.ChecksHolder() && len(res.Errors) == 0 {
+			if unclaimed, err := v.Unclaimed(op.Key); err != nil {
+				return err
+			} else if unclaimed {
+				t.errors = append(t.errors, command.TxnError{Op: t.indexes[i], What: op.DescribeUnclaimed()})
+			}
 		}
 	}
 	return nil

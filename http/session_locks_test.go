@@ -39,6 +39,8 @@ func (v fakeView) Locks(prefix string, fn func(key, session string) bool) error 
 	return v.Scan(prefix, "", func(rec command.Record) bool { return rec.Session == "" || fn(rec.Key, rec.Session) })
 }
 
+func (fakeView) Unclaimed(string) (bool, error) { return false, nil }
+
 func (fakeView) RetainedLocks(string, func(key, session string) bool) error { return nil }
 
 // hold makes session the holder of the lock on an existing key.

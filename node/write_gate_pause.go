@@ -142,7 +142,7 @@ func writesWithRelease(view command.View, c command.Command, key string, value [
 // usesLocks reports whether c acquires or checks a lock, or writes the list of a semaphore's holders.
 func usesLocks(c command.Command) bool {
 	for op := range command.Ops(c) {
-		if op.Verb == command.VerbLock || op.Verb == command.VerbCheckSession && op.Session != "" || listsHolders(&op) {
+		if op.Verb == command.VerbLock || op.ChecksHolder() || listsHolders(&op) {
 			return true
 		}
 	}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"encoding/binary"
+	"errors"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -26,6 +27,15 @@ const (
 
 // QueueUnclaimed is the first byte of a record under SpaceQueues whose lock has yet to be claimed.
 const QueueUnclaimed = 3
+
+// Unclaimed reports whether key names a waiter that has yet to claim the lock.
+func (v *View) Unclaimed(key string) (bool, error) {
+	rec, err := v.Get(SpaceQueues + key)
+	if errors.Is(err, command.ErrKeyNotFound) {
+		return false, nil
+	}
+	return err == nil && rec.Value[0] == QueueUnclaimed, err
+}
 
 // DeadlineName returns the name of a record under SpaceDeadlines. The names sort by time.
 func DeadlineName(at command.Stamp, key string) string {

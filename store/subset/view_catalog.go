@@ -82,6 +82,9 @@ func (v *View) Settings(prefix, after string, fn func(command.Setting) bool) err
 // RetainedLocks lists nothing, because an edge has no records of such locks.
 func (v *View) RetainedLocks(string, func(key, session string) bool) error { return nil }
 
+// Unclaimed returns false, because an edge has no records of queues.
+func (v *View) Unclaimed(string) (bool, error) { return false, nil }
+
 // MirrorCursor returns nil, because an edge has no cursors of mirrors.
 func (v *View) MirrorCursor(string) ([]byte, error) { return nil, nil }
 
