@@ -232,8 +232,8 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = v
 	case KindLock:
 		v := &Lock{Keep: body.Byte() == 1, Wait: body.Byte() == 1, Key: body.string(), Session: body.string(), Value: body.Bytes()}
-		if v.Resume = string(body.Left) == "\x01"; v.Resume {
-			body.Left = nil
+		if o := body.Left; len(o) == 1 && o[0] != 0 && o[0] <= lockResume|lockAttended {
+			v.Resume, v.Attended, body.Left = o[0]&lockResume != 0, o[0]&lockAttended != 0, nil
 		}
 		c = v
 	case KindUnlock:

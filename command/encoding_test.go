@@ -38,7 +38,7 @@ var everyCommand = []Command{
 	&SessionDestroy{ID: "s", Expired: true},
 	&Lock{Key: "a", Session: "s", Value: []byte("v"), Wait: true},
 	&Lock{Key: "a", Session: "s", Value: []byte{}, Keep: true},
-	&Lock{Key: "a", Session: "s", Value: []byte("v"), Wait: true, Resume: true},
+	&Lock{Key: "a", Session: "s", Value: []byte("v"), Wait: true, Resume: true, Attended: true},
 	&Withdraw{Key: "a", Session: "s", Mode: WithdrawWaiter},
 	&Unlock{Key: "a", Session: "s"},
 	&AdvanceLocks{},

@@ -25,7 +25,14 @@ type Lock struct {
 	// Resume marks a repetition within one request. It fails with ErrKeyNotFound if the session has
 	// neither the lock nor a place in the queue. It requires LevelFleets.
 	Resume bool
+	// Attended promises that the node withdraws a fresh waiter before it reports false, and honors
+	// Result.NeedsJournal. It requires LevelFleets. Once the cluster has used that level, any other waiter, such as
+	// that of an older edge, is never fresh.
+	Attended bool
 }
+
+// The bits of the optional last byte of an encoded Lock.
+const lockResume, lockAttended = 1, 2
 
 // Unlock atomically releases the lock on Key without a lock-delay, passes it to the next waiter, and
 // destroys Session, which thereby leaves all queues. The key keeps its value and flags. Result.OK
@@ -70,8 +77,15 @@ func (c *Lock) append(b []byte) []byte {
 	b = bytesutil.AppendText(b, c.Key)
 	b = bytesutil.AppendText(b, c.Session)
 	b = bytesutil.AppendText(b, c.Value)
+	var options byte
 	if c.Resume {
-		b = append(b, 1)
+		options |= lockResume
+	}
+	if c.Attended {
+		options |= lockAttended
+	}
+	if options != 0 {
+		b = append(b, options)
 	}
 	return b
 }

@@ -177,7 +177,7 @@ func (*SetSessionDeadlines) traits() Traits {
 
 func (c *Lock) traits() Traits {
 	t := Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Level: LevelQueues}
-	if c.Resume {
+	if c.Resume || c.Attended {
 		t.Level = LevelFleets
 	}
 	return t

@@ -105,7 +105,7 @@ func lockOrWait(b *store.Batch, c *command.Lock) (command.Result, error) {
 	if q != before {
 		q.save()
 	}
-	return command.Result{Queued: true}, nil
+	return command.Result{Queued: startsFresh(b, c)}, nil
 }
 
 // hasLeft reports whether the session of c has no place in the queue, and does not retain the lock.
@@ -376,6 +376,9 @@ func (q *queue) claim(holder string) error {
 	}
 	return err
 }
+
+// startsFresh reports whether a waiter that joins with c may get the lock without a claim.
+func startsFresh(b *store.Batch, c *command.Lock) bool { return c.Attended || !protectsHolders(b) }
 
 // isFresh reports whether a waiter that arrived at the given time gets the lock without a claim.
 func isFresh(b *store.Batch, arrived uint64) bool {

@@ -133,7 +133,11 @@ func (q *queue) add(c *command.Lock) (added bool, err error) {
 	if !q.exists() || ticket <= q.served {
 		q.served = ticket - 1
 	}
-	value := binary.AppendUvarint(binary.AppendUvarint(nil, now(b)), uint64(len(b.Author())))
+	arrived := now(b)
+	if !startsFresh(b, c) {
+		arrived -= uint64(command.LockFreshness) // isFresh is also correct if this wraps around
+	}
+	value := binary.AppendUvarint(binary.AppendUvarint(nil, arrived), uint64(len(b.Author())))
 	value = command.Append(append(value, b.Author()...), c)
 	b.Put(command.Record{Key: waiterName(q.key, ticket), Value: value, CreateRevision: b.NextRevision()})
 	return true, nil

@@ -289,3 +289,16 @@ func TestLockQueue_KeepsTheKeyOfASessionThatNeverClaimedIt(t *testing.T) {
 		t.Errorf("the record is %+v", rec)
 	}
 }
+
+// An older edge reports false without a withdrawal, and reports true without a claim after Result.Queued.
+func TestLock_MakesTheWaiterOfAnOlderEdgeClaim(t *testing.T) {
+	m := protecting(t)
+	m.must(lockOf("a"))
+	if m.do(&command.Lock{Key: "k", Session: "b", Wait: true}).Queued {
+		t.Error("the edge may skip the claim")
+	}
+	m.unlock("a")
+	m.wantHolder("b")
+	m.pass(claimTimeout)
+	m.wantHolder("")
+}

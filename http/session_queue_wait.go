@@ -95,10 +95,11 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 // propose proposes the lock. Only the first command of a request joins the queue, so that a later one does
 // not bring back a session that has left.
 func (w *lockWaiter) propose() (command.Result, error) {
-	if w.unlist != nil {
-		resumed := *w.lock
-		resumed.Resume = true
-		if res, err := w.x.propose(&resumed); !needsUpgrade(err) {
+	members, _, _ := readFrom(w.x, command.ReadOptions{Mode: command.ReadStale}, command.View.Members) // the leader checks too
+	if w.lock.Wait && command.AllSupport(members, command.LevelFleets) {
+		c := *w.lock
+		c.Attended, c.Resume = true, w.unlist != nil
+		if res, err := w.x.propose(&c); !needsUpgrade(err) {
 			return res, err
 		}
 	}

@@ -12,7 +12,7 @@ at any time.
 
 Bounds: 1 lock and 3 clients. The numbers of requests, sessions and handovers are unlimited.
 
-code: fsm/lock_queue.go lock hasLeft tryLock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
+code: fsm/lock_queue.go lock lockOrWait startsFresh hasLeft tryLock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
 code: fsm/lock_queue_records.go add first leaveQueues
 code: fsm/lock.go acquire destroySession revokeLock mustWait
 code: fsm/lock_pause.go pauseLeft pauseChanged
@@ -23,6 +23,7 @@ code: http/session_queue_wait.go attempt propose abandon needsNoClaim
 variant: NO_CLAIM breaks one_holder
 variant: NO_LOCK_DELAY breaks one_holder
 variant: NO_WITHDRAWAL breaks false_means_not_held
+variant: OLD_EDGE_TRUSTED breaks false_means_not_held
 variant: NOT_RESERVED breaks served_in_order
 variant: NO_DEADLINE breaks queue_can_move
 variant: HANDOVER_IN_PAUSE breaks pause_holds
@@ -90,14 +91,14 @@ inline handOver() {
 	fi
 }
 
-inline lock(wait) { /* during a pause it fails, as does a request that is given up */
+inline lock(wait, attended) { /* during a pause it fails, as does a request that is given up */
 	if
 	:: holder == me && phase == unclaimed -> reachable(true, "a waiter claims the lock"); dropTicket(me); phase = held
 	:: retainer == me -> reachable(first, "a holder locks its deleted key again"); holder = me; retainer = 0
 	:: !holder && !first && !blocked -> setHolder(me); dropTicket(me); phase = absent
 	:: holder != me && retainer != me && (holder || first || blocked) && wait && !waiting[me] ->
 		reachable(ticket[me] == 1 && waiting[3 - me], "a waiter gets its old place back");
-		ticket[me] = (ticket[me] -> ticket[me] : ticket[3 - me] + 1); waiting[me] = true; fresh[me] = true;
+		ticket[me] = (ticket[me] -> ticket[me] : ticket[3 - me] + 1); waiting[me] = true; fresh[me] = attended;
 		phase = (phase == absent || phase == held -> (holder -> held : free) : phase)
 	:: else
 	fi
@@ -144,7 +145,7 @@ end:	do
 	/* attempt proposes Lock, sleeps, reads the replica, and decides. */
 	:: d_step { client[me] == retrying && hasLeft -> reachable(!expired[me], "a waiter has left during its request"); become(toldFalse) }
 	:: d_step { me != 3 && !expired[me] && !paused && (ready || client[me] == retrying && !hasLeft) ->
-		noClaim[me] = !waiting[me]; lock(true);
+		noClaim[me] = !waiting[me]; lock(true, true);
 		if
 		:: holder == me -> become(granted)
 		:: else -> client[me] = sleeping; wasFresh[me] = fresh[me]
@@ -161,7 +162,9 @@ end:	do
 	:: d_step { client[me] == withdrawing ->
 		reachable(holds(me), "a handover overtakes a withdrawal");
 		withdrawIfFresh(); client[me] = (holds(me) -> granted : toldFalse) }
-	:: d_step { me != 3 && !expired[me] && ready && !paused -> lock(false); client[me] = (holder == me -> granted : toldFalse) }
+	:: d_step { me != 3 && !expired[me] && ready && !paused -> lock(false, false); client[me] = (holder == me -> granted : toldFalse) }
+	:: d_step { me != 3 && !expired[me] && ready && !paused -> /* an older edge never withdraws its waiter */
+		lock(true, OLD_EDGE_TRUSTED); client[me] = (holder == me -> granted : toldFalse) }
 	:: d_step { me == 3 && !expired[me] && ready && !holder && !blocked && (!first || phase == open || NOT_RESERVED) ->
 		reachable(first, "a client of Consul uses an open turn");
 		setHolder(me); holderChanged(); client[me] = granted }
@@ -170,7 +173,8 @@ end:	do
 
 	/* The client gives up on a request, which goes on without it. */
 	:: d_step { me != 3 && client[me] != holding && client[me] != closing -> become(idle); abandoned[me] = true }
-	:: d_step { abandoned[me] && !expired[me] && !paused -> lock(true) }
+	:: d_step { abandoned[me] && !expired[me] && !paused -> lock(true, true) }
+	:: d_step { abandoned[me] && !expired[me] && !paused -> lock(true, false) }
 	:: d_step { abandoned[me] -> withdrawIfFresh() }
 	:: d_step { abandoned[me] -> leave(phase == unclaimed) }
 	:: d_step { client[me] == holding -> releasing[me] = true; client[me] = (SESSION_KEPT_AFTER_RELEASE -> idle : closing) }
