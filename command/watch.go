@@ -16,7 +16,7 @@ const (
 	TargetSessions                        // the creation and destruction of sessions
 	TargetMembers                         // the members and the cluster's identity
 	TargetSettings                        // the changes of settings for which OutdatesSettings is true
-	TargetHolder                          // the keys that one session holds after the change, and the end of that session
+	TargetHolder                          // the keys that one session holds after the change, and the end of that session or of its place in a queue
 	TargetLockDeadlines                   // the deadlines of the queues of locks
 	TargetExpiry                          // the deadlines of keys with a TTL
 	TargetAnySetting                      // all changes of settings, including new ACL tokens

@@ -44,6 +44,7 @@ var promisesOfRoutes = map[string]string{
 	"POST /v1/syntax/yaml":    "",
 
 	"PUT /v1/lock/*key":           "",
+	"DELETE /v1/lock-queue/*key":  "",
 	"DELETE /v1/lock/*key":        "",
 	"PUT /v1/session/create":      waitingWrite + "Idempotency-Key",
 	"PUT /v1/session/destroy/*id": waitingWrite + "~Idempotency-Key",

@@ -86,7 +86,8 @@ func routes() []route {
 
 		{method: get, path: "/v1/locks/*prefix", params: reads | set(paramHeld), handle: (*Server).getLocks, rule: ruleData, edge: true},
 		{method: put, path: "/v1/lock/*key", params: everywhere | set(paramSession, paramWait, paramKeep), handle: (*Server).putLock, rule: ruleData, edge: true},
-		{method: del, path: "/v1/lock/*key", params: everywhere | set(paramSession, paramKeep), handle: (*Server).deleteLock, rule: ruleData, edge: true},
+		{method: del, path: "/v1/lock/*key", params: everywhere | set(paramSession), handle: (*Server).deleteLock, rule: ruleData, edge: true},
+		{method: del, path: "/v1/lock-queue/*key", params: everywhere | set(paramSession), handle: (*Server).deleteWaiter, rule: ruleData, edge: true},
 		{method: put, path: "/v1/session/create", params: writes, handle: (*Server).createSession, rule: ruleData, edge: true},
 		{method: put, path: "/v1/session/destroy/*id", params: writes, handle: (*Server).destroySession, rule: ruleData, edge: true},
 		{method: put, path: "/v1/session/revoke/*id", params: writes, handle: (*Server).revokeSession, rule: ruleData, edge: true},

@@ -49,7 +49,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		enough, less = "read", "deny"
 	}
 	for rule, areas := range map[string][]string{
-		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "locks", "txn", "journaled", "copy", "move", "transfer", "bulk", "history", "changes", "internal"},
+		`key_prefix "" { policy = "?" } `:     {"kv", "search", "lock", "lock-queue", "locks", "txn", "journaled", "copy", "move", "transfer", "bulk", "history", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
 		`operator = "?" `:                     {"operator", "jobs", "mirrors", "site-policies", "site-labels", "quotas", "edges"},
@@ -104,7 +104,7 @@ func tryTokens(t *testing.T, method, path string) {
 	switch area {
 	case "changes":
 		query = "?from=1&token="
-	case "lock":
+	case "lock", "lock-queue":
 		query = "?session=" + id + "&token="
 	}
 	served := func(who, secret string, want bool) {

@@ -53,28 +53,35 @@ func (s *Server) putLock(x *exchange) error {
 }
 
 // deleteLock serves DELETE /v1/lock/KEY. It releases the lock or leaves its queue, destroys the
-// session, and responds with true if the session held the lock. With keep it only leaves the queue, because
-// a delayed release could otherwise take the lock from the same session after it has acquired it again.
+// session, and responds with true if the session held the lock.
 func (s *Server) deleteLock(x *exchange) error {
 	key, session, err := x.lockParams()
 	if err != nil {
 		return err
 	}
-	var c command.Command = &command.Unlock{Key: key, Session: session}
-	keep, err := x.q.boolean(paramKeep)
+	res, err := x.propose(&command.Unlock{Key: key, Session: session})
+	return x.replyOrFail(res.OK, err)
+}
+
+// deleteWaiter serves DELETE /v1/lock-queue/KEY. It leaves the queue and keeps the session. It releases no lock, because
+// a delayed release could take the lock from the same session after it has acquired it again. It is a route of its
+// own because an older node would ignore a parameter of deleteLock, and destroy the session.
+func (s *Server) deleteWaiter(x *exchange) error {
+	key, session, err := x.lockParams()
 	if err != nil {
 		return err
-	} else if keep {
-		c = &command.Withdraw{Key: key, Session: session, Mode: command.WithdrawWaiter}
 	}
-	res, err := x.propose(c)
+	res, err := x.propose(&command.Withdraw{Key: key, Session: session, Mode: command.WithdrawWaiter})
 	if err != nil {
 		return err
 	}
-	if keep && res.OK {
-		return reworded(command.ErrKeyLocked, "The session holds the lock, and keep only leaves the queue").advise("release the lock without keep")
+	if res.OK {
+		return reworded(command.ErrKeyLocked, "The session holds the lock, so it cannot leave the queue").advise("release the lock with DELETE /v1/lock/KEY")
 	}
-	return x.replyValue(res.OK)
+	if left, ok := s.queued.LoadAndDelete([2]string{key, session}); ok {
+		close(left.(chan struct{}))
+	}
+	return x.replyValue(false)
 }
 
 // lockParams returns the key and the session of a request to a lock's queue.

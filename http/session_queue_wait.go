@@ -49,10 +49,13 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	x, c := w.x, w.lock
 	changed, stop := x.store.Watch(command.Target{Kind: command.TargetHolder, Key: c.Session})
 	defer stop()
+	place, left := [2]string{c.Key, c.Session}, make(chan struct{})
+	x.s.queued.Store(place, left)
+	defer x.s.queued.CompareAndDelete(place, left)
 	leaderless, began := x.s.leaderless.Wait(), time.Now()
 	w.fresh = true
 	res, err := w.propose()
-	if errors.Is(err, command.ErrKeyNotFound) { // the session has left the queue
+	if w.hasLeft(err) {
 		return false, false, nil
 	}
 	if err != nil || res.OK || !c.Wait {
@@ -64,7 +67,7 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	}
 	// Only a short wait ends with a withdrawal, because that rules out a downgrade.
 	withdraws, end := first && w.wait < command.LockFreshness, x.start.Add(w.wait)
-	x.pending = pending{deadline: end}
+	x.pending = pending{deadline: end, left: left}
 	if w.fresh = res.Queued || res.Fresh; w.fresh && !withdraws {
 		x.pending.deadline = time.Now().Add(max(time.Until(x.start.Add(command.LockFreshness)), 0) + freshnessRecheck)
 	}
@@ -90,6 +93,11 @@ func (w *lockWaiter) attempt() (held, again bool, err error) {
 	default:
 		return false, turn || w.fresh, nil
 	}
+}
+
+// hasLeft reports whether err means that the session has left the queue, or has ended, during the request.
+func (w *lockWaiter) hasLeft(err error) bool {
+	return errors.Is(err, command.ErrKeyNotFound) || w.unlist != nil && errors.Is(err, command.ErrInvalidSession)
 }
 
 // propose proposes the lock. Only the first command of a request joins the queue, so that a later one does

@@ -21,7 +21,8 @@ const (
 
 // pending is the state that a blocking query keeps between its reads.
 type pending struct {
-	deadline time.Time // when the wait ends
+	deadline time.Time       // when the wait ends
+	left     <-chan struct{} // closed when a lock's waiter leaves its queue through this node
 	// revision and history are those of the first read.
 	revision, history uint64
 }
@@ -167,6 +168,7 @@ func (x *exchange) sleep(changed, leaderless <-chan struct{}, write command.Comm
 		select {
 		case <-changed:
 		case <-leaderless:
+		case <-x.pending.left:
 		case <-over.C:
 		case <-x.s.stopping.Done():
 		case <-token.changed:

@@ -47,6 +47,9 @@ func (s *State) wakeWatches(changes []*schema.Change) {
 				if c.Deleted {
 					w.Target(command.Target{Kind: command.TargetHolder, Key: key[len(SpaceSessions):]})
 				}
+			case c.Deleted && strings.HasPrefix(key, SpaceTickets):
+				session, _, _ := strings.Cut(key[len(SpaceTickets):], "/")
+				w.Target(command.Target{Kind: command.TargetHolder, Key: session})
 			case strings.HasPrefix(key, SpaceDeadlines):
 				w.Target(command.Target{Kind: command.TargetLockDeadlines})
 			case strings.HasPrefix(key, spaceExpiryQueue):

@@ -157,7 +157,7 @@ end:	do
 		:: wasFresh[me] -> become(withdrawing)
 		:: !wasFresh[me] || NO_WITHDRAWAL -> become(toldFalse)
 		fi }
-	:: d_step { client[me] == sleeping || client[me] == retrying -> leave(phase == unclaimed) } /* DELETE with keep */
+	:: d_step { client[me] == sleeping || client[me] == retrying -> leave(phase == unclaimed) } /* deleteWaiter */
 	:: d_step { client[me] == sleeping || client[me] == retrying -> become(withdrawing) }      /* the request fails */
 	:: d_step { client[me] == withdrawing ->
 		reachable(holds(me), "a handover overtakes a withdrawal");

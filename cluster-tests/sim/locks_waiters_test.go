@@ -27,12 +27,19 @@ func (c lockCluster) rawWaiterAt(node string) rawWaiter {
 	return rawWaiter{c, node, id}
 }
 
+// leave is the method with which expect sends DELETE /v1/lock-queue.
+const leave = "LEAVE"
+
 // expect checks the response to a request, which is empty if the request is canceled after timeout.
 func (w rawWaiter) expect(want, method, query string, timeout time.Duration) {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.ctx, timeout)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, method, "http://"+at(w.node, httpPort)+"/v1/lock/"+lockKey+"?session="+w.session+query, strings.NewReader("raw"))
+	route := "/v1/lock/"
+	if method == leave {
+		method, route = http.MethodDelete, "/v1/lock-queue/"
+	}
+	r, err := http.NewRequestWithContext(ctx, method, "http://"+at(w.node, httpPort)+route+lockKey+"?session="+w.session+query, strings.NewReader("raw"))
 	w.must(err)
 	var body []byte
 	if res, err := w.api.Do(r); err == nil {
@@ -49,12 +56,12 @@ func TestLock_SkipsAWaiterThatHasGone(t *testing.T) {
 		for _, node := range []string{"n2", "e1", "y1"} {
 			holder, left := c.arrive("n1"), c.rawWaiterAt(node)
 			left.expect("false", "PUT", "&wait=3s", time.Minute)
-			left.expect("false", "DELETE", "&keep", time.Minute)
+			left.expect("false", leave, "", time.Minute)
 			c.rawWaiterAt(node).expect("false", "PUT", "&wait=200ms", time.Second)
 			c.rawWaiterAt(node).expect("", "PUT", "&wait=10s", 200*time.Millisecond)
 			c.serveInOrder(time.Second, holder, c.arrive("n3"))
 			left.expect("true", "PUT", "", time.Minute)
-			left.expect("The session holds the lock, and keep only leaves the queue", "DELETE", "&keep", time.Minute)
+			left.expect("The session holds the lock, so it cannot leave the queue", leave, "", time.Minute)
 			left.expect("true", "DELETE", "", time.Minute)
 		}
 	})
@@ -65,13 +72,69 @@ func TestLock_SkipsAWaiterThatLeavesDuringItsRequest(t *testing.T) {
 		for _, node := range []string{"n2", "e1", "y1"} {
 			for _, release := range []time.Duration{time.Second, 4 * time.Second} {
 				holder, w, released := c.arrive("n1"), c.rawWaiterAt(node), make(chan struct{})
-				time.AfterFunc(500*time.Millisecond, func() { rawWaiter{c, "n3", w.session}.expect("false", "DELETE", "&keep", time.Minute) })
+				time.AfterFunc(500*time.Millisecond, func() { rawWaiter{c, "n3", w.session}.expect("false", leave, "", time.Minute) })
 				time.AfterFunc(release, func() { defer close(released); holder.unlock() })
 				w.expect("false", "PUT", "&wait=15s", time.Minute)
 				<-released
 				w.expect("false", "DELETE", "", time.Minute)
 			}
 		}
+	})
+}
+
+func TestLock_EndsTheRequestOfAWaiterThatHasGone(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		defer c.arrive("n1").unlock()
+		for node, other := range map[string]string{"n2": "n3", "e1": "n3", "y1": "y1"} {
+			for _, after := range []time.Duration{500 * time.Millisecond, 4 * time.Second} {
+				for _, how := range []string{"DELETE", leave} {
+					w, done := c.rawWaiterAt(node), make(chan struct{})
+					time.AfterFunc(after, func() { defer close(done); rawWaiter{c, other, w.session}.expect("false", how, "", time.Minute) })
+					w.expect("false", "PUT", "&wait=1m", after+time.Second)
+					<-done
+				}
+			}
+		}
+	})
+}
+
+func TestLock_IsNotConfirmedBeforeItsClaim(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		holder, w := c.arrive("n1"), c.rawWaiterAt("n2")
+		w.expect("false", "PUT", "&wait=3s", time.Minute)
+		holder.unlock()
+		check := `{"KV":{"Verb":"check-session","Key":"` + lockKey + `","Session":"` + w.session + `"}}`
+		for _, want := range []int{http.StatusConflict, http.StatusOK} {
+			for _, node := range []string{"n2", "e1", "y1"} {
+				for query, ops := range map[string]string{"?consistent": check, "": check + `,{"KV":{"Verb":"set","Key":"` + lockKey + `2"}}`} {
+					r, err := http.NewRequestWithContext(c.ctx, "PUT", "http://"+at(node, httpPort)+"/v1/txn"+query, strings.NewReader("["+ops+"]"))
+					c.must(err)
+					res, err := c.api.Do(r)
+					c.must(err)
+					if c.must(res.Body.Close()); res.StatusCode != want {
+						t.Errorf("%s at %s: status %d, want %d", ops, node, res.StatusCode, want)
+					}
+				}
+			}
+			w.expect("true", "PUT", "", time.Minute)
+		}
+	})
+}
+
+func TestLock_WaitsForTheEndOfAPause(t *testing.T) {
+	withLockCluster(t, func(t *testing.T, c lockCluster) {
+		api := c.clientAt(c.api.Transport, "n1")
+		holder, next := c.arrive("n1"), c.arrive("n2")
+		_, err := api.SetLockPause(c.ctx, command.IndefinitePause)
+		c.must(err)
+		holder.unlock()
+		time.Sleep(3 * time.Second)
+		if rec, _, err := api.Get(c.ctx, lockKey); err != nil || rec.Session != "" {
+			t.Errorf("the holder is %q: %v", rec.Session, err)
+		}
+		_, err = api.SetLockPause(c.ctx, 0)
+		c.must(err)
+		next.unlock()
 	})
 }
 
