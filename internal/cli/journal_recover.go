@@ -34,7 +34,8 @@ type recovery struct {
 	after              uint64
 	dryRun, yes, force bool
 
-	locks lostLocks
+	locks    lostLocks
+	required lostRequirements
 	// whole holds the end of each timeline whose lost changes have all been read, and affect only keys.
 	whole []command.Moment
 }
@@ -53,9 +54,9 @@ Each key gets the last state that it had at the old home site. A key that has
 also been changed at the new home site is a conflict, and is kept unless you use
 --force. Locked keys are always kept. Keys are written one by one, so you can
 repeat the command to recover the rest. Changes to tokens and settings are
-listed, but not recovered. If a journal shows locks that were acquired in the
-lost writes, the command names them, and pauses locks until their holders have
-had time to stop.
+listed, but not recovered, except for prefixes that "holdfast backup require"
+has added. If a journal shows locks that were acquired in the lost writes, the
+command names them, and pauses locks until their holders have had time to stop.
 
 After a cluster's disks were rolled back, specify the abandoned timeline with
 --timeline.
@@ -147,19 +148,19 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		}
 	}
 	f.locks.describe(cmd)
-	if !f.dryRun && (writes > 0 || f.locks.needPause()) {
+	f.required.compare(cmd, c)
+	if !f.dryRun && (writes+len(f.required) > 0 || f.locks.needPause()) {
 		if err := checkMissingSlash(cmd, c, f.prefix, "all", slices.Sorted(maps.Keys(lost))...); err != nil {
 			return err
 		}
-		action := "change " + units.Plural(writes, "key")
-		if f.locks.needPause() {
-			action += " and pause locks"
-		}
-		if err := cliutil.Confirm(cmd, f.yes, action); err != nil {
+		if err := cliutil.Confirm(cmd, f.yes, f.describe(writes)); err != nil {
 			return err
 		}
 		if err := f.locks.extendPause(cmd, c); err != nil {
 			return err
+		}
+		if err := f.required.restore(cmd, c); err != nil {
+			incomplete, f.whole = cmp.Or(incomplete, err), nil
 		}
 		for _, k := range keys {
 			if err := k.write(ctx, c); err != nil {
@@ -185,6 +186,18 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		return cmp.Or(err, incomplete)
 	}
 	return problem.New("use --force to overwrite the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
+}
+
+// describe returns the action that the user must confirm.
+func (f *recovery) describe(writes int) string {
+	action := "change " + units.Plural(writes, "key")
+	if len(f.required) > 0 {
+		action += " and require journals"
+	}
+	if f.locks.needPause() {
+		action += " and pause locks"
+	}
+	return action
 }
 
 // acknowledge clears the warning about the unrecovered writes of each journal that has no other losses.
@@ -312,22 +325,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 	}
 	f.locks.cause += fmt.Sprintf("%d-%.16s ", fork.Revision, fork.Span.Last.Lineage)
 	f.locks.add(locks, fork, keptLongest)
-	return slices.Concat(slices.Sorted(maps.Keys(others)), latest.restrictionsSince(kept), requirementChanges(keptRequired, required)), nil
-}
-
-// requirementChanges returns the commands that turn the requirements from into the requirements to.
-func requirementChanges(from, to []command.JournalRequirement) (commands []string) {
-	for _, r := range to {
-		if !slices.Contains(from, r) {
-			commands = append(commands, fmt.Sprintf("holdfast backup require %q --journaled %s --wait %s", r.Prefix, shellQuote(r.Journaled), r.Wait))
-		}
-	}
-	for _, r := range from {
-		if !slices.ContainsFunc(to, func(o command.JournalRequirement) bool { return o.Prefix == r.Prefix }) {
-			commands = append(commands, fmt.Sprintf("holdfast backup require %q --remove", r.Prefix))
-		}
-	}
-	return commands
+	return slices.Concat(slices.Sorted(maps.Keys(others)), latest.restrictionsSince(kept), f.required.add(keptRequired, required, f.prefix)), nil
 }
 
 // compare decides what to do with a key, from its current state.

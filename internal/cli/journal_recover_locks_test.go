@@ -49,6 +49,7 @@ func TestJournalRecover_ProtectsLostLocksAndNamesLostRequirements(t *testing.T) 
 	wantPause("for another 5h", false)
 	succeed(t, "journal", "recover", backup, "--timeline", "1", "--yes")
 	wantPause("for another 5h", true)
+	succeed(t, "backup", "require", "a/", "--remove") // fails unless the requirement is back
 	succeed(t, "operator", "lock-pause", "end", "--yes")
 	succeed(t, "journal", "recover", backup, "--timeline", "1", "--yes")
 	wantPause("for another 5h", false)
