@@ -13,7 +13,7 @@ import (
 // A session that uses command.Lock has command.Unlock for that purpose, so it retains the lock without the
 // key until it releases the lock or ends. These records under store.SpaceRetained describe that:
 //
-//	"s/" + session + "/"        empty; the session uses command.Lock
+//	"s/" + session + "/"        the session uses command.Lock; empty, or when it last withdrew a fresh waiter
 //	"s/" + session + "/" + key  empty; the session retains the lock on key
 //	"k/" + key                  the session that retains the lock
 //
@@ -44,6 +44,9 @@ func retainerName(key string) string { return store.SpaceRetained + "k/" + key }
 func markQueueUser(b *store.Batch, session string) error {
 	if !protectsHolders(b) {
 		return nil
+	}
+	if _, marked, err := b.Modified(retainedName(session, "")); err != nil || marked {
+		return err
 	}
 	return b.Set(retainedName(session, ""), nil, 0)
 }

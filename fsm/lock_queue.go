@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"encoding/binary"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -85,7 +86,7 @@ func lockOrWait(b *store.Batch, c *command.Lock) (command.Result, error) {
 	if !c.Wait {
 		return command.Result{}, nil
 	}
-	if refusal, err := b.QuotaRefusal(c.Key, len(c.Value)); err != nil {
+	if refusal, err := joinRefusal(b, c); err != nil {
 		return command.Result{}, err
 	} else if refusal != nil {
 		return command.Result{Err: refusal}, nil
@@ -106,6 +107,18 @@ func lockOrWait(b *store.Batch, c *command.Lock) (command.Result, error) {
 		q.save()
 	}
 	return command.Result{Queued: startsFresh(b, c)}, nil
+}
+
+// joinRefusal returns the reason why c may not join a queue, or nil. Just after a withdrawal, another request of the
+// session may still take it for a fresh waiter, and would report a turn without claiming it.
+func joinRefusal(b *store.Batch, c *command.Lock) (*command.Error, error) {
+	if !startsFresh(b, c) {
+		rec, _, err := b.Get(retainedName(c.Session, ""))
+		if withdrawn, n := binary.Uvarint(rec.Value); err != nil || n > 0 && isFresh(b, withdrawn) {
+			return command.ErrBusy.With("the session has just left a queue through another node"), err
+		}
+	}
+	return b.QuotaRefusal(c.Key, len(c.Value))
 }
 
 // hasLeft reports whether the session of c has no place in the queue, and does not retain the lock.
@@ -195,6 +208,11 @@ func withdraw(b *store.Batch, c *command.Withdraw) (held bool, err error) {
 	retainer, err := retainerOf(b, c.Key)
 	if err != nil {
 		return false, err
+	}
+	if fresh { // see joinRefusal
+		if err := b.Set(retainedName(c.Session, ""), binary.AppendUvarint(nil, now(b)), 0); err != nil {
+			return false, err
+		}
 	}
 	leaves := c.Mode != command.WithdrawIfFresh
 	if leaves || fresh {

@@ -302,3 +302,16 @@ func TestLock_MakesTheWaiterOfAnOlderEdgeClaim(t *testing.T) {
 	m.pass(claimTimeout)
 	m.wantHolder("")
 }
+
+func TestLock_DelaysAnOlderEdgeAfterAWithdrawal(t *testing.T) {
+	m := protecting(t)
+	m.must(lockOf("a"))
+	m.do(&command.Lock{Key: "k", Session: "b", Wait: true, Attended: true})
+	m.do(&command.Withdraw{Key: "k", Session: "b"})
+	for _, want := range []error{command.ErrBusy, command.ErrBusy, nil} {
+		if err := m.do(lockOf("b")).Err; !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+		m.pass(command.LockFreshness / 2)
+	}
+}

@@ -80,7 +80,7 @@ func TestRestore_GivesNoLockToASecondHolder(t *testing.T) {
 					lock("revoked", "brief")
 					do(&command.SessionDestroy{ID: "brief"})
 					lock("handed-over", "first")
-					do(&command.Lock{Key: "handed-over", Session: "new", Wait: true})
+					do(&command.Lock{Key: "handed-over", Session: "new", Wait: true, Attended: true})
 					do(&command.Unlock{Key: "handed-over", Session: "first"})
 				}
 				if _, err := c.followers()[0].restore(archive); err != nil {

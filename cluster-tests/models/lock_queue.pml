@@ -12,7 +12,7 @@ at any time.
 
 Bounds: 1 lock and 3 clients. The numbers of requests, sessions and handovers are unlimited.
 
-code: fsm/lock_queue.go lock lockOrWait startsFresh hasLeft tryLock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
+code: fsm/lock_queue.go lock lockOrWait startsFresh joinRefusal hasLeft tryLock unlock withdraw advance handOver grant claim holderChanged reservedForQueue
 code: fsm/lock_queue_records.go add first leaveQueues
 code: fsm/lock.go acquire destroySession revokeLock mustWait
 code: fsm/lock_pause.go pauseLeft pauseChanged
@@ -24,6 +24,7 @@ variant: NO_CLAIM breaks one_holder
 variant: NO_LOCK_DELAY breaks one_holder
 variant: NO_WITHDRAWAL breaks false_means_not_held
 variant: OLD_EDGE_TRUSTED breaks false_means_not_held
+variant: REJOINS_AT_ONCE breaks one_holder
 variant: NOT_RESERVED breaks served_in_order
 variant: NO_DEADLINE breaks queue_can_move
 variant: HANDOVER_IN_PAUSE breaks pause_holds
@@ -174,7 +175,7 @@ end:	do
 	/* The client gives up on a request, which goes on without it. */
 	:: d_step { me != 3 && client[me] != holding && client[me] != closing -> become(idle); abandoned[me] = true }
 	:: d_step { abandoned[me] && !expired[me] && !paused -> lock(true, true) }
-	:: d_step { abandoned[me] && !expired[me] && !paused -> lock(true, false) }
+	:: d_step { abandoned[me] && !expired[me] && !paused && (!noClaim[me] || REJOINS_AT_ONCE) -> lock(true, false) } /* joinRefusal */
 	:: d_step { abandoned[me] -> withdrawIfFresh() }
 	:: d_step { abandoned[me] -> leave(phase == unclaimed) }
 	:: d_step { client[me] == holding -> releasing[me] = true; client[me] = (SESSION_KEPT_AFTER_RELEASE -> idle : closing) }

@@ -92,7 +92,7 @@ func search(t *testing.T, model, variant string, gccFlags ...string) (report str
 	}
 	run("spin", "-a", "model.pml")
 	run("gcc", append([]string{"-w", "-DSAFETY", "-DMEMLIM=1024", "-o", "pan", "pan.c"}, gccFlags...)...)
-	return run("./pan", "-m200000", "-w22"), func() string { return run("spin", "-t", "-p", "model.pml") }
+	return run("./pan", "-m1000000", "-w22"), func() string { return run("spin", "-t", "-p", "model.pml") }
 }
 
 // checkReport returns an error unless a search was exhaustive, found no violation, and reached every
