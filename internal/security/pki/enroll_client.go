@@ -82,6 +82,9 @@ type enrolledSource struct {
 	// renewed is set once this source has obtained a certificate. That certificate has all the hosts
 	// that the issuer allows.
 	renewed bool
+	// waiting is set while the cluster lists the node as waiting for a readmission. Only a renewal ends
+	// that, even if a corrected clock has made the certificate valid again.
+	waiting bool
 }
 
 func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
@@ -96,7 +99,7 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	due := !usable || s.cfg.Token != "" && !allows(s.have.Name.Role, s.cfg.role())
 	// Startup does not wait for a routine renewal, because the site may be cut off.
 	if !due && !starting {
-		due = stale || !s.have.valid.contains(now) || !now.Before(s.have.renewAt()) || s.lacksHosts()
+		due = stale || s.waiting || !s.have.valid.contains(now) || !now.Before(s.have.renewAt()) || s.lacksHosts()
 		// A certificate issued after a change of node ID names the previous ID as its predecessor.
 		// Once the new ID is a member, renew the certificate to drop that reference. Otherwise the
 		// reference would get the node rejected if autopilot removed the node temporarily.
@@ -106,7 +109,7 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	if due {
 		var next *Credentials
 		if next, problem = s.renew(ctx, now, stale); problem == nil {
-			s.have, s.key, s.renewed = next, nil, true
+			s.have, s.key, s.renewed, s.waiting = next, nil, true, false
 		} else if !usable {
 			return nil, problem
 		}
@@ -299,6 +302,7 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 		return nil, err
 	}
 	if response.Waiting {
+		s.waiting = true
 		return nil, errNotReadmitted
 	}
 	if response.Elsewhere {

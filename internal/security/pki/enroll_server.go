@@ -228,8 +228,8 @@ func (k *Keeper) checkNames(name Name, hosts, granted []string, from net.Addr) e
 // in it. It compares node names instead of IDs, because a node that rejoins keeps its name but gets a
 // new ID.
 //
-// The certificate of a learner or an edge may have wrong dates, which mayRenew then returns. One that
-// has expired needs a readmission. One that is not yet valid was issued while a clock was ahead. It
+// The certificate may have wrong dates, which mayRenew then returns. One that has expired needs a
+// readmission, which a voter cannot get. One that is not yet valid was issued while a clock was ahead. It
 // needs none, because it would become valid by itself.
 func (k *Keeper) mayRenew(cs tls.ConnectionState, name Name, admission Admission) (had Name, dates *datesError, err error) {
 	invalid := k.verify(cs)
@@ -239,7 +239,7 @@ func (k *Keeper) mayRenew(cs tls.ConnectionState, name Name, admission Admission
 	if had, err = NameOf(cs.PeerCertificates[0]); err != nil {
 		return had, nil, err
 	}
-	if dates != nil && (had.Role == command.RoleVoter || dates.expired && k.cfg.Readmissions == nil) {
+	if dates != nil && dates.expired && (had.Role == command.RoleVoter || k.cfg.Readmissions == nil) {
 		return had, nil, invalid
 	}
 	if had.Site != name.Site || !allows(had.Role, name.Role) || command.NameOfID(had.Node) != command.NameOfID(name.Node) {

@@ -64,6 +64,11 @@ func (t *Trust) signedTime(cs tls.ConnectionState, response *enrollResponse) boo
 	})
 }
 
+// SuspectClock makes a learner or an edge ask the voters for the time, at a limited rate. Call it when a
+// peer rejects the node's certificate. A node that got both its time and its certificate while the voters'
+// clocks were ahead has no other sign that they have been corrected.
+func (k *Keeper) SuspectClock() { wake.TrySend(k.misdated, struct{}{}) }
+
 // watchClock asks the voters for the time whenever the dates of a certificate suggest that the clock is
 // wrong. It returns when ctx is done.
 func (k *Keeper) watchClock(ctx context.Context) {
@@ -114,6 +119,8 @@ func (k *Keeper) correctClock(ctx context.Context) {
 		if clock.Set(reading) {
 			return
 		}
+		k.cfg.Log.Warn("ignoring a voter's time, which is long before this host's clock and the time that the home site gave earlier; set the clock that is wrong",
+			"voter-time", reading.Time().UTC().Format(time.RFC3339))
 	}
 }
 

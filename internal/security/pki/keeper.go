@@ -105,8 +105,7 @@ type Keeper struct {
 	source  source
 	current atomic.Pointer[Credentials]
 	stale   chan struct{} // signaled when a peer's CAs differ from this node's
-	// misdated is signaled when a peer's certificate has wrong dates, and corrected when the clock has
-	// been corrected.
+	// misdated is signaled by SuspectClock, and corrected when the clock has been corrected.
 	misdated, corrected chan struct{}
 	// reserved is a set of reservation values, one for each host name seen in a voter's
 	// certificate. This node does not issue certificates for those names to other sites; see
@@ -197,6 +196,9 @@ func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 	old := k.current.Load()
 	next, err := k.source.load(ctx, k.Now(), stale)
 	if next != nil && next != old {
+		if old != nil && k.Now().Before(old.valid.from) {
+			k.cfg.Log.Warn("replacing a certificate that is not yet valid, probably because its issuer's clock was ahead", "valid-from", old.valid.from.UTC().Format(time.RFC3339))
+		}
 		k.reserveHosts(next.Name, next.Certificate.Leaf)
 		k.current.Store(next)
 		k.cfg.Last.Store(next)
@@ -290,7 +292,7 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 	leaf := cs.PeerCertificates[0]
 	err := c.verify(cs.PeerCertificates, k.Now())
 	if _, ok := errors.AsType[*datesError](err); ok {
-		wake.TrySend(k.misdated, struct{}{})
+		k.SuspectClock()
 	}
 	var name Name
 	if err == nil {

@@ -80,7 +80,7 @@ func (e *datesError) Error() string {
 		subject = "the CA of " + subject
 	}
 	if e.expired {
-		return fmt.Sprintf("%s has expired: it was valid until %s, which has passed by this host's clock", subject, e.until.UTC().Format(time.RFC3339))
+		return fmt.Sprintf("%s has expired: it was valid until %s, which has passed by the clock that this node uses", subject, e.until.UTC().Format(time.RFC3339))
 	}
 	return fmt.Sprintf("%s is not yet valid: it is valid from %s, so the clock of this host or of the issuer is probably wrong", subject, e.from.UTC().Format(time.RFC3339))
 }

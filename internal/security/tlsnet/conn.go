@@ -3,6 +3,7 @@ package tlsnet
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -56,8 +57,19 @@ func (c *Conn) Read(b []byte) (int, error) {
 	n, err := c.tls.Read(b)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		err = io.EOF
+	} else if rejectedCertificate(err) { // in TLS 1.3, a client learns this only after its handshake
+		c.net.cfg.Keeper.SuspectClock()
+		err = fmt.Errorf("%w (check the clocks of both nodes; the peer's log has the reason)", err)
 	}
 	return n, err
+}
+
+// rejectedCertificate reports whether err is the alert with which a peer rejects this node's certificate.
+// Package tls does not export the type of a received alert, so this compares the text.
+func rejectedCertificate(err error) bool {
+	const badCertificate = tls.AlertError(42)
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error" && op.Err.Error() == badCertificate.Error()
 }
 
 // maxChunk is the most that Write encrypts at a time. It bounds the data that is buffered after a
