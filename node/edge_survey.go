@@ -41,8 +41,9 @@ type edgeSurvey struct {
 
 // registeredEdges caches the registry until a setting changes.
 type registeredEdges struct {
-	changed uint64       // State.SettingsChanged before the records were read
-	records []storedEdge // ordered by site and name
+	changed      uint64       // State.SettingsChanged before the records were read
+	records      []storedEdge // ordered by site and name
+	readmissions command.Readmissions
 }
 
 // edgeReports holds the reports of one or more members. It is the response of methodEdgeReports and
@@ -68,8 +69,16 @@ func (es *edgeSurvey) Edges(ctx context.Context, sites string) (command.Edges, e
 	all.Edges, all.Silent = make([]command.Edge, len(records)), slices.Clone(reports.Silent)
 	for i, r := range records {
 		all.Edges[i] = edgeOf(r.EdgeRecord, reports.of(r.EdgeRecord))
+		if e := &all.Edges[i]; !e.Connected() && !e.Cloned && es.awaitsReadmission(r.ID) {
+			e.Problem = "its certificate has expired: run 'holdfast operator readmit'"
+		}
 	}
 	return all, nil
+}
+
+// awaitsReadmission reports whether an edge was waiting for a readmission at the last call of registered.
+func (es *edgeSurvey) awaitsReadmission(id string) bool {
+	return slices.ContainsFunc(es.registry.Load().readmissions.Waiting, func(n command.ExpiredNode) bool { return n.ID == id })
 }
 
 func edgeOf(r command.EdgeRecord, report command.EdgeReport) command.Edge {
@@ -88,6 +97,9 @@ func (es *edgeSurvey) registered(sites string) (matching []storedEdge, err error
 		defer view.Close()
 		cached = &registeredEdges{changed: changed}
 		if cached.records, err = readStoredEdges(view); err != nil {
+			return nil, err
+		}
+		if cached.readmissions, err = command.StoredReadmissions(view); err != nil {
 			return nil, err
 		}
 		slices.SortStableFunc(cached.records, func(a, b storedEdge) int { return cmp.Compare(a.Site, b.Site) })

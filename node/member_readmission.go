@@ -80,13 +80,14 @@ func (lo *lockouts) changeReadmission(ctx context.Context, c readmissionChange) 
 		expired = []command.ExpiredNode{*c.Expired}
 	}
 	nodes, nodesErr := readmissibleNodes(view, expired)
+	members, membersErr := view.Members()
 	view.Close()
-	if err := cmp.Or(storedErr, nodesErr); err != nil {
+	if err := cmp.Or(storedErr, nodesErr, membersErr); err != nil {
 		return result, err
 	}
 	switch {
 	case c.Readmit != nil:
-		return lo.readmit(ctx, *c.Readmit, stored, nodes)
+		return lo.readmit(ctx, *c.Readmit, stored, nodes, members)
 	case c.Expired != nil:
 		return lo.checkReadmitted(ctx, *c.Expired, stored, nodes)
 	case c.Renewed != "":
@@ -121,7 +122,7 @@ func readmissibleNodes(v command.View, expired []command.ExpiredNode) ([]command
 
 // readmit records a readmission, and deletes the records that have become obsolete. nodes is the
 // result of readmissibleNodes.
-func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequest, stored command.Readmissions, nodes []command.Member) (r command.Readmission, err error) {
+func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequest, stored command.Readmissions, nodes, members []command.Member) (r command.Readmission, err error) {
 	i := slices.IndexFunc(nodes, func(m command.Member) bool {
 		return (request.Site == "" || request.Site == m.Site) && (request.Node == "" || request.Node == m.Name || request.Node == m.ID)
 	})
@@ -130,7 +131,7 @@ func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequ
 	case !lo.cfg.OwnCA:
 		return r, command.ErrNoTarget.With("the cluster does not issue certificates, because it does not run with --tls auto: with --tls files, replace the node's certificate files")
 	case i < 0:
-		return r, command.ErrNoTarget.With("no learner or edge matches %q: a node that was removed or locked out needs a new join token", cmp.Or(request.Node, request.Site))
+		return r, explainNoReadmission(request, slices.Concat(nodes, members))
 	}
 	now := time.Now() // the clock by which certificates expire
 	r = command.Readmission{Site: nodes[i].Site, Until: now.Add(ttl).UTC().Truncate(time.Second)}
@@ -153,6 +154,20 @@ func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequ
 	}
 	lo.log.Info("readmitted a node or site", "name", r.Name(), "until", r.Until.Format(time.RFC3339))
 	return r, nil
+}
+
+// explainNoReadmission returns the error for a request that matches no learner or edge among the known nodes.
+func explainNoReadmission(r command.ReadmissionRequest, known []command.Member) error {
+	i := slices.IndexFunc(known, func(m command.Member) bool {
+		return r.Node == m.Name || r.Node == m.ID || r.Node == "" && r.Site == m.Site
+	})
+	switch {
+	case i < 0:
+		return command.ErrNoTarget.With("no learner or edge matches %q: check the name with 'holdfast sites' or 'holdfast edges'; a node that is no longer listed needs a new join token", cmp.Or(r.Node, r.Site))
+	case known[i].Role.MayVote():
+		return command.ErrNoTarget.With("%s at site %s is a voter or a spare, which cannot be readmitted: it renews its own certificate if it has the cluster secret, and otherwise needs a new join token", known[i].Name, known[i].Site)
+	}
+	return command.ErrNoTarget.With("%s is at site %s, not at %s", known[i].Name, known[i].Site, r.Site)
 }
 
 // maxReadmissionChanges limits the settings that one readmission changes. The next one deletes the

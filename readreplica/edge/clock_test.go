@@ -243,6 +243,9 @@ func TestReadmit_RenewsOnlyTheExpiredCertificatesThatItCovers(t *testing.T) {
 		}
 		w.within(3*time.Minute, "all nodes are waiting", func() bool { return waiting() == "east1 shop-1 shop-2 shop-3 " })
 		w.within(time.Second, "the learner says why", func() bool { return strings.Contains(east.status().TLS.Problem, "operator readmit") })
+		if all, _, err := n1.kv().Edges(w.ctx, client.EdgeFilter{}); err != nil || !strings.Contains(all.Edges[0].Problem, "operator readmit") {
+			w.Errorf("the list of edges: %+v, %v", all, err)
+		}
 
 		_, _, err := n1.kv().LockOut(w.ctx, command.LockoutRequest{Node: lockedOut.name})
 		w.must(err)
@@ -250,6 +253,13 @@ func TestReadmit_RenewsOnlyTheExpiredCertificatesThatItCovers(t *testing.T) {
 		w.must(err)
 		if _, _, err := n1.kv().Readmit(w.ctx, command.ReadmissionRequest{Node: removed.name}); !errors.Is(err, command.ErrNoTarget) {
 			w.Errorf("the readmission of a removed edge: %v", err)
+		}
+		for want, r := range map[string]command.ReadmissionRequest{
+			"a voter or a spare": {Node: n1.name}, "is at site east": {Node: east.name, Site: "shop"}, "'holdfast sites'": {Site: "shpo"},
+		} {
+			if _, _, err := n1.kv().Readmit(w.ctx, r); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), want) {
+				w.Errorf("%+v: %v, want %q", r, err, want)
+			}
 		}
 		_, _, err = n1.kv().Readmit(w.ctx, command.ReadmissionRequest{Site: "shop"})
 		w.must(err)
