@@ -271,12 +271,12 @@ func (r Reading) agrees(steady time.Duration, host time.Time) bool {
 }
 
 // Set corrects the clock by a reading, and reports whether it has done so. It ignores a reading
-// that is long before an earlier one, unless the host's clock is there too. The clock at the home
-// site is then the wrong one, and following it would revive expired tokens.
+// that is long before an earlier one, unless the host's clock is there too or is known to be far ahead.
+// Otherwise the clock at the home site is the wrong one, and following it would revive expired tokens.
 func (c *Clock) Set(r Reading) (accepted bool) {
 	c.update(func(s *state, host time.Time) {
 		home, past := r.home.Add(s.steady-r.received), s.earliest.Add(-maxDrift)
-		if accepted = !home.Before(past) || host.Before(past); accepted {
+		if accepted = !home.Before(past) || host.Before(past) || s.lead > maxDrift; accepted {
 			*s = state{steady: s.steady, earliest: home, assumed: home, asked: true, compared: true, offset: host.Sub(home), shown: host}
 			if !r.agrees(s.steady, host) {
 				s.wrong, s.lead = true, s.offset

@@ -264,6 +264,25 @@ func TestSet_IgnoresAHomeSiteThatHasGoneBackInTime(t *testing.T) {
 	})
 }
 
+func TestSet_FollowsACorrectionAtHomeIfTheHostIsKnownToBeAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		host, home, path := new(skewedHost), new(fakeHome), filepath.Join(t.TempDir(), "clock")
+		host.set(5 * year)
+		home.set(25 * day)
+		running, restarted := New(host), New(host)
+		running.compare(t.Context(), home)
+		if err := running.Save(path, true, false); err != nil {
+			t.Fatal(err)
+		}
+		restarted.Load(path)
+		home.set(0)
+		for what, clock := range map[string]*Clock{"a running node": running, "a restarted node": restarted} {
+			clock.compare(t.Context(), home)
+			wantOff(t, what, clock.Now(), 0)
+		}
+	})
+}
+
 func TestLoad_ReadsTheReleasedFormatAndIgnoresCorruption(t *testing.T) {
 	sample, _ := hex.DecodeString("ad1ee5a1" + "000001a000000000" + "000001a000001000")
 	synctest.Test(t, func(t *testing.T) {
