@@ -3,6 +3,9 @@ package transfer
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -21,18 +24,48 @@ func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, fromInfo *Info, 
 		targets = append(targets, s)
 	}
 	c := copier{to: recipient{Store: t.From, source: true, tally: t.Counter}}
-	return c.batching(ctx, func(ctx context.Context) error {
+	moved := map[string]bool{}
+	err := c.batching(ctx, func(ctx context.Context) error {
 		return t.eachSelected(ctx, from, func(items []Item) error {
 			if _, _, err := t.Check(ctx); err != nil { // another cluster may have started a mirror into a target
 				return err
 			}
 			items, err := t.safeToDelete(ctx, items, targets, fromInfo, toInfo)
 			for i := range items {
+				moved[strings.Clone(items[i].Key)] = true
 				c.add(ctx, Item{Key: items[i].Key, Deleted: true}, &items[i])
 			}
 			return err
 		})
 	})
+	_, _, now := t.Check(ctx)
+	if errors.Is(now, command.ErrMirrored) && len(moved) > 0 {
+		if err := t.rollBackMove(ctx, from, moved); err != nil {
+			return command.ErrInvalidJob.With("a mirror was started during the move and may delete the moved keys, so undo their deletion at the source; the job could not: %v", err)
+		}
+		return command.ErrInvalidJob.With("a mirror was started during the move and may delete the moved keys, so they were written back to the source: %v", now)
+	}
+	return cmp.Or(err, now)
+}
+
+// rollBackMove creates the moved keys at the source again, except those that another client has created since.
+func (t *Task) rollBackMove(ctx context.Context, from *Snapshot, moved map[string]bool) error {
+	c := copier{from: from, to: recipient{Store: t.From, tally: &Counter{}}, mode: command.ModeKeep}
+	err := c.batching(ctx, func(ctx context.Context) error {
+		return t.eachSelected(ctx, from, func(items []Item) error {
+			var pairs []pair
+			for i := range items {
+				if moved[items[i].Key] {
+					pairs = append(pairs, pair{from: &items[i]})
+				}
+			}
+			return c.resolve(ctx, equality{}, pairs)
+		})
+	})
+	if written := c.to.tally.Counts().Sent; err == nil && written < uint64(len(moved)) {
+		return fmt.Errorf("only %d of %d keys were written back", written, len(moved))
+	}
+	return err
 }
 
 // safeToDelete returns the source items that have an equal copy at every target and are not locked.

@@ -48,3 +48,22 @@ func TestSend_RejectsOverlappingTargetsAndChangedIdentities(t *testing.T) {
 	}
 	b.want("x/y/k=1")
 }
+
+// Another cluster starts a mirror of the same keys before each request of a move in turn. That mirror deletes all that the source lacks.
+func TestMove_RollsBackIfItsTargetBecomesAMirror(t *testing.T) {
+	for turn, requests := 1, 1; turn <= requests; turn++ {
+		a, b := newNode(t, "a"), newNode(t, "b")
+		a.put("k=1")
+		requests = 0
+		a.before = func(*Request) {
+			if requests++; requests == turn {
+				must(t, b.under("").Own(t.Context(), command.Mirror{ID: "m"}))
+			}
+		}
+		b.before = a.before
+		task := Task{Spec: command.JobSpec{Kind: command.JobSend, Mode: command.ModeMove}, From: a.under(""), To: []Store{b.under("")}, Counter: &Counter{}}
+		if err := task.Send(t.Context()); turn <= requests && (err == nil || a.all("")["k"] != "1") {
+			t.Errorf("after a mirror before request %d, the source has %v: %v", turn, a.all(""), err)
+		}
+	}
+}
