@@ -71,7 +71,7 @@ func (c *Client) SetBackupStrictly(ctx context.Context, s *command.BackupSetting
 }
 
 func (c *Client) setBackup(ctx context.Context, s *command.BackupSettings, strict bool) error {
-	r := request{method: http.MethodDelete, path: "/v1/backup", write: true}
+	r := withModifyIndex(ctx, request{method: http.MethodDelete, path: "/v1/backup", write: true})
 	if strict {
 		r.query.Set("strict", "true")
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/http"
+	"strconv"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -24,7 +25,7 @@ func (c *Client) SetQuota(ctx context.Context, prefix string, limits command.Quo
 	if err != nil {
 		return Meta{}, err
 	}
-	return withoutValue(callJSON[bool](ctx, c, request{method: http.MethodPut, path: path, write: true}, limits))
+	return withoutValue(callJSON[bool](ctx, c, withModifyIndex(ctx, request{method: http.MethodPut, path: path, write: true}), limits))
 }
 
 // DeleteQuota removes the quota that has exactly the given prefix. It returns
@@ -35,4 +36,19 @@ func (c *Client) DeleteQuota(ctx context.Context, prefix string) (Meta, error) {
 		return Meta{}, err
 	}
 	return c.delete(ctx, path)
+}
+
+type modifyIndexKey struct{}
+
+// WithModifyIndex returns a context with which [Client.SetQuota] and [Client.SetBackup] fail with
+// the error code "changed" unless the setting has the given index. Zero means that it must not exist. It needs protocol version 8.
+func WithModifyIndex(ctx context.Context, index uint64) context.Context {
+	return context.WithValue(ctx, modifyIndexKey{}, index)
+}
+
+func withModifyIndex(ctx context.Context, r request) request {
+	if index, ok := ctx.Value(modifyIndexKey{}).(uint64); ok {
+		r.query.Set("cas", strconv.FormatUint(index, 10))
+	}
+	return r
 }

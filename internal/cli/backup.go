@@ -125,15 +125,7 @@ means that the settings are stored.`,
 		if given.Override && b.Coverage == nil { // only older releases omit Coverage
 			return problem.New("upgrade all nodes first", "the node's version does not support --override")
 		}
-		// The first attempt has no override, so that the operator sees what would be overridden.
-		if err = setBackupChecked(cmd, c, s); cliutil.ErrorCode(err) == "bad_request" && given.Override {
-			fmt.Fprintln(cmd.ErrOrStderr(), cliutil.Printable(err.Error()))
-			err = cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override this check")
-		}
-		if s.Override = given.Override; err == nil && s.Override {
-			err = c.SetBackup(ctx, s)
-		}
-		if err != nil {
+		if err := storeBackup(cmd, c, b, &given, yes); err != nil {
 			return err
 		}
 		if b, err = awaitBackup(ctx, c, wait, func(b *command.Backup, waited time.Duration) bool {
@@ -165,12 +157,35 @@ means that the settings are stored.`,
 	return cmd
 }
 
+// storeBackup applies the given settings to those of b.
+func storeBackup(cmd *cobra.Command, c *client.Client, b command.Backup, given *command.BackupSettings, yes bool) error {
+	// The first attempt has no override, so that the operator sees what would be overridden.
+	err := ifUnchanged(cmd.Context(), b.ModifyIndex, func(ctx context.Context) error {
+		return setBackupChecked(ctx, cmd, c, mergeBackupSettings(cmd, b.Settings, given))
+	})
+	switch {
+	case !given.Override:
+		return err
+	case err == nil:
+		b, err = c.Backup(cmd.Context())
+	case cliutil.ErrorCode(err) == "bad_request":
+		fmt.Fprintln(cmd.ErrOrStderr(), cliutil.Printable(err.Error()))
+		err = cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override this check")
+	}
+	if err != nil {
+		return err
+	}
+	s := mergeBackupSettings(cmd, b.Settings, given)
+	s.Override = true
+	return ifUnchanged(cmd.Context(), b.ModifyIndex, func(ctx context.Context) error { return c.SetBackup(ctx, s) })
+}
+
 // setBackupChecked stores the settings. A likely mistake that the node finds needs a confirmation.
-func setBackupChecked(cmd *cobra.Command, c *client.Client, s *command.BackupSettings) error {
-	err := c.SetBackupStrictly(cmd.Context(), s)
+func setBackupChecked(ctx context.Context, cmd *cobra.Command, c *client.Client, s *command.BackupSettings) error {
+	err := c.SetBackupStrictly(ctx, s)
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == "unconfirmed" {
 		if err = cliutil.Guard(cmd, "override", e.Message, "correct the settings"); err == nil {
-			return c.SetBackup(cmd.Context(), s)
+			return c.SetBackup(ctx, s)
 		}
 	}
 	return err
@@ -213,7 +228,7 @@ func newBackupOff() *cobra.Command {
 	}
 	withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		ctx := cmd.Context()
-		before, err := c.Backup(ctx) // without a prompt, this only improves the message
+		before, err := c.Backup(ctx) // without a prompt, a failed read does not stop the command
 		if cliutil.MustConfirm(cmd, yes) {
 			if err == nil && before.Settings != nil {
 				err = cliutil.Confirm(cmd, false, cliutil.Printable(fmt.Sprintf("stop the backup to %s, so that later changes are not backed up", before.Settings.To)))
@@ -222,7 +237,12 @@ func newBackupOff() *cobra.Command {
 				return err
 			}
 		}
-		if err := c.SetBackup(ctx, nil); err != nil {
+		if stop := func(ctx context.Context) error { return c.SetBackup(ctx, nil) }; err == nil {
+			err = ifUnchanged(ctx, before.ModifyIndex, stop)
+		} else {
+			err = stop(ctx)
+		}
+		if err != nil {
 			return err
 		}
 		b, err := c.Backup(ctx)

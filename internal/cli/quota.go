@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"math"
 	"slices"
@@ -86,7 +87,10 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 		if !given("keys") && !given("bytes") || q.QuotaLimits == (command.QuotaLimits{}) {
 			return problem.New("give --keys or --bytes above 0, or remove the quota with holdfast quota delete", "no limit was given")
 		}
-		if _, err := c.SetQuota(cmd.Context(), prefix, q.QuotaLimits); err != nil {
+		if err := ifUnchanged(cmd.Context(), q.ModifyIndex, func(ctx context.Context) error {
+			_, err := c.SetQuota(ctx, prefix, q.QuotaLimits)
+			return err
+		}); err != nil {
 			return err
 		}
 		all, _, err := c.Quotas(cmd.Context(), client.Consistent())
