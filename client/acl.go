@@ -115,6 +115,8 @@ type Decision struct {
 	Why   string `json:",omitempty"`
 	// Partly is set if a prefix is denied as a whole, but some names under it are allowed.
 	Partly bool `json:",omitempty"`
+	// ExposedTo is set by [Client.AuthorizeCopy].
+	ExposedTo string `json:",omitempty"`
 	// Site is the site at which the decision holds. It is set if the token uses {site}, and by AuthorizeAt.
 	Site string `json:",omitempty"`
 }
@@ -237,6 +239,16 @@ func (c *Client) AuthorizeAt(ctx context.Context, site, accessor string, permiss
 	r.query.SetNonEmpty("accessor", accessor)
 	r.query.SetNonEmpty("site", site)
 	return callJSON[[]Decision](ctx, c, r, permissions)
+}
+
+// AuthorizeCopy returns a decision for the prefix from, and then one for each key that is about to be copied to the prefix to.
+// ExposedTo names a reader that is denied the key, but may read its copy. For the prefix, it means that this is possible.
+func (c *Client) AuthorizeCopy(ctx context.Context, from, to string, keys ...string) ([]Decision, Meta, error) {
+	asked := []any{struct{ Resource, Access, Segment, CopyTo string }{"key_prefix", "read", from, to}}
+	for _, key := range keys {
+		asked = append(asked, Permission{"key", "read", key})
+	}
+	return callJSON[[]Decision](ctx, c, request{method: http.MethodPost, path: "/v1/internal/acl/authorize", contentType: "application/json"}, asked)
 }
 
 // ACLCheck says how a node treats a change of ACLs that probably grants more than intended. By default it

@@ -343,6 +343,10 @@ type authorization struct {
 	Why string `json:",omitempty"`
 	// Partly is set if a prefix is denied as a whole, but some names under it are allowed.
 	Partly bool `json:",omitempty"`
+	// CopyTo, in the first check, is the prefix to which Segment is about to be copied. ExposedTo then names
+	// a reader that is denied a key, but may read its copy. In the first check, it means that this is possible.
+	CopyTo    *string `json:",omitempty"`
+	ExposedTo string  `json:",omitempty"`
 	// Mirror is the ID of a mirror that blocks the write although the token allows it.
 	Mirror string `json:",omitempty"`
 	// Site is the site at which the result holds, if the token uses {site} or the request has named one.
@@ -376,6 +380,9 @@ func (x *exchange) identityAtAskedSite(who *acl.Identity) (at *acl.Identity, sit
 func (s *Server) authorizeAll(x *exchange) error {
 	var asked []authorization
 	if err := x.decodeACLBody("Authorization request", &asked); err != nil {
+		return err
+	}
+	if err := x.findExposures(asked); err != nil {
 		return err
 	}
 	who, callerRoot := x.guard.identity(), ""

@@ -17,6 +17,7 @@ var kindTransfer = []string{transfer.ContentType}
 func (s *Server) Transfers(a command.Author) *transfer.Server {
 	t := &transfer.Server{Node: s.unguarded, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Slots: s.pageSlots, Log: s.log}
 	if s.checksTokens() {
+		t.Anonymous = func(v command.View) (*acl.Identity, error) { return s.tokens.ByAccessor(v, acl.Anonymous) }
 		t.Who = func(ctx context.Context) (*acl.Identity, error) {
 			who, err := s.tokens.ResolveAccessor(ctx, a.Accessor)
 			if errors.Is(err, acl.ErrNotFound) {

@@ -1,19 +1,14 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
-	"math"
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +17,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/transfer"
-	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 )
 
 // origin describes where copied keys come from. A field is zero if it is unknown. All commands that
@@ -88,6 +82,9 @@ func (o origin) foreignTo(target, cluster string) string {
 	}
 	return fmt.Sprintf("the data is from cluster %s, but %s belongs to cluster %s", from, target, to)
 }
+
+// unknownOrigin, followed by the target, is the hazard of an export that names no cluster.
+const unknownOrigin = "the input does not record its origin, so it may not be meant for "
 
 // rerootedAt describes the hazard if a token with another root takes the origin's prefix from for its own
 // prefix to, and the two name different keys. Otherwise it returns "".
@@ -164,6 +161,20 @@ func (o origin) checkExposure(cmd *cobra.Command, c *client.Client) error {
 	return guardExposure(cmd, o.exposedAt("this cluster", mode))
 }
 
+// checkReaders requires --allow-wider if a rule in c's cluster, which has the given ID, lets more clients read the copied keys.
+func (o origin) checkReaders(cmd *cobra.Command, c *client.Client, cluster, from, to string, list keyLister) error {
+	remote := o.Cluster != cluster && o.Mode == command.ACLDeny
+	if remote {
+		if err := checkPublished(cmd, c, from, to, list, false); err != nil {
+			return err
+		}
+	}
+	if from == to {
+		return nil
+	}
+	return checkDenyRules(cmd, c, from, to, list, o.Mode.Enforces() && !remote)
+}
+
 // jobExposure is like exposedAt for the stores of a job, whose modes are as in command.Job.ACLModes.
 // Consul and etcd report no mode, so their credentials stand in for it.
 func jobExposure(spec *command.JobSpec, modes []command.ACLMode) string {
@@ -221,12 +232,14 @@ func (d *directTask) checkOrigin(from transfer.Info, to []transfer.Info) error {
 	file.foreign = make([]string, len(to))
 	for i, e := range d.Spec.To {
 		file.foreign[i] = file.foreignTo(e.String(), to[i].Cluster)
-		if to[i].Cluster == file.Cluster {
+		if file.Cluster == "" && d.export.hasKeys {
+			file.foreign[i] = unknownOrigin + e.String()
+		} else if to[i].Cluster == file.Cluster {
 			root := cmp.Or(strings.TrimSuffix(to[i].Scope.Prefix, e.Prefix), "/")
 			file.foreign[i] = file.rerootedAt("the file", root, d.source.Prefix, e.Prefix)
 		}
 	}
-	from.ACLMode = from.ACLMode.AtLeast(file.Mode)
+	from.Cluster, from.ACLMode = cmp.Or(from.Cluster, file.Cluster), from.ACLMode.AtLeast(file.Mode)
 	return guardExposure(d.report.cmd, jobExposure(&d.Spec, transfer.ACLModes(from, to...)))
 }
 
@@ -254,73 +267,6 @@ func (s *fileSource) guard(cmd *cobra.Command, spec *command.JobSpec, tally prun
 	return nil
 }
 
-// checkImportOrigin checks the origin of the input of kv import. The argument prefix is added to its keys.
-func checkImportOrigin(cmd *cobra.Command, c *client.Client, in *cliutil.Source, prefix string) error {
-	f := in.File()
-	if f == nil { // A pipe can be read only once, so its start is kept for the import.
-		var start bytes.Buffer
-		source := origin{}.withFirstRecord(io.TeeReader(in.Reader, &start))
-		in.Reader = io.MultiReader(&start, in.Reader)
-		return source.checkExposure(cmd, c)
-	}
-	source := exportOrigin(f)
-	if prefix != "" {
-		if err := checkDenyRules(cmd, c, "", prefix, keysOfFile(f, foreign.Names{}), source.Mode.Enforces()); err != nil {
-			return err
-		}
-	}
-	if err := source.checkExposure(cmd, c); err != nil || allSet(cmd, "allow-foreign") {
-		return err
-	}
-	root, err := source.currentRoot(cmd, c, "allow-foreign")
-	if err != nil {
-		return err
-	}
-	var hazard, replaced string
-	if err := readForGuard(cmd, "whether the file replaces keys of another cluster", func(ctx context.Context) (err error) {
-		var hasKeys bool
-		hazard, hasKeys, err = foreignSource(ctx, c, source.Cluster, prefix)
-		if hazard = cmp.Or(hazard, source.rerootedAt("the file", root, "", prefix)); hazard != "" && hasKeys {
-			replaced, err = firstReplaced(ctx, c, f, prefix)
-		}
-		return err
-	}, "allow-foreign"); err != nil {
-		return err
-	}
-	return guardForeign(cmd, hazard, replaced)
-}
-
-// errEnough ends an export early.
-var errEnough = errors.New("one key is enough")
-
-// firstReplaced returns the first existing key that an import of f would change, or "".
-func firstReplaced(ctx context.Context, c *client.Client, f *os.File, prefix string) (key string, err error) {
-	hashed := func(p client.Pair) command.Content {
-		sum := sha256.Sum256(p.Value)
-		ttl, _ := time.ParseDuration(p.TTL)
-		return command.Content{Value: sum[:], Flags: p.Flags, TTL: ttl}
-	}
-	var extent exportExtent
-	imported := map[string]command.Content{}
-	for p, err := range parsePairs(io.NewSectionReader(f, 0, math.MaxInt64)) {
-		if err == nil && !p.Ephemeral { // The import reports a malformed record.
-			extent.add(p.Key)
-			imported[strings.TrimLeft(prefix+p.Key, "/")] = hashed(p)
-		}
-	}
-	_, err = c.Export(ctx, prefix+extent.shared, func(p client.Pair) error {
-		if next, ok := imported[p.Key]; !ok || next.Equal(hashed(p)) {
-			return nil
-		}
-		key = p.Key
-		return errEnough
-	}, client.Consistent(), client.Partial(), client.Held())
-	if key != "" {
-		return key, nil
-	}
-	return "", err
-}
-
 // checkExportOrigin requires --force to replace an export of another cluster or root, or a complete export with a partial one.
 func checkExportOrigin(cmd *cobra.Command, c *client.Client, path string, next origin) error {
 	if !fileHasKeys(path) {
@@ -335,8 +281,10 @@ func checkExportOrigin(cmd *cobra.Command, c *client.Client, path string, next o
 	switch previous := exportOrigin(f); {
 	case next.Partial && !previous.Partial:
 		hazard = fmt.Sprintf("this export omits some keys, but the previous %s is not marked as partial", path)
-	case previous.Cluster == "" || previous.Cluster == next.Cluster:
+	case previous.Cluster == next.Cluster:
 		return previous.checkReplacedRoot(cmd, c, path, next.Prefix)
+	case previous.Cluster == "":
+		hazard = fmt.Sprintf("the previous %s does not record its origin, so it may be an export of another cluster", path)
 	case next.Cluster == "":
 		hazard = fmt.Sprintf("the previous %s is an export of cluster %s, and this node is too old to name its cluster", path, previous.Cluster)
 	default:

@@ -96,8 +96,9 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
 		if err := o.checkExposure(cmd, c); err != nil {
 			return err
 		}
-	} else if !o.returns() && o.Mode.Enforces() {
-		if err := checkDenyRules(cmd, c, o.Prefix+o.folder, o.target, o.sourceKeys, true); err != nil {
+	}
+	if !o.returns() && o.Mode.Enforces() {
+		if err := o.checkReaders(cmd, c, o.cluster, o.Prefix+o.folder, o.target, o.sourceKeys); err != nil {
 			return err
 		}
 	}
@@ -132,16 +133,19 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
 	return nil
 }
 
-// warnOfNewerKey warns if the newest key that changes delete was written after the source, which has no origin, was
+// warnOfNewerKey warns if the newest key with the given action was written after the source, which has no origin, was
 // last modified. It never refuses, because that is also how an unchanged Git checkout removes a stray key.
-func warnOfNewerKey(cmd *cobra.Command, c *client.Client, source planSource, prefix string, changes []keysync.Change) {
+func warnOfNewerKey(cmd *cobra.Command, c *client.Client, source planSource, prefix string, changes []keysync.Change, action keysync.Action) {
 	var newest command.Record
 	for _, change := range changes {
-		if change.Action == keysync.Delete && change.Old.ModifyRevision > newest.ModifyRevision {
+		if change.Action == action && change.Old.ModifyRevision > newest.ModifyRevision {
 			newest = change.Old
 		}
 	}
 	info, err := source.file.Stat()
+	if !source.replaces {
+		info, err = os.Stat(filepath.Join(source.name, strings.TrimPrefix(newest.Key, prefix)))
+	}
 	// Deleting a file modifies the nearest directory that is left.
 	for dir := strings.TrimPrefix(newest.Key, prefix); err != nil && !source.replaces && dir != path.Dir(dir); {
 		dir = path.Dir(dir)
@@ -153,7 +157,7 @@ func warnOfNewerKey(cmd *cobra.Command, c *client.Client, source planSource, pre
 	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
 	defer cancel()
 	if last, _, _ := c.History(ctx, newest.Key, client.Span{Limit: 1}); len(last) > 0 && last[0].Time.Sub(info.ModTime()) > fileTimeResolution {
-		cliutil.Warner(cmd)(fmt.Sprintf("this command deletes %q, which was written after %s was last modified", newest.Key, source.name))
+		cliutil.Warner(cmd)(fmt.Sprintf("this command %ss %q, which was written after %s was last modified", action, newest.Key, source.name))
 	}
 }
 

@@ -220,7 +220,10 @@ func (o origin) withFirstRecord(export io.Reader) origin {
 		_, _ = records.Token()
 	}
 	var first exportRecord
-	_ = records.Decode(&first) // The reader of the keys reports a malformed file.
+	_ = records.Decode(&first)       // The reader of the keys reports a malformed file.
+	if m := first.Origin; m != nil { // An attribute may describe earlier contents of the file.
+		o.Cluster, o.Prefix, o.Root, o.Inherited = m.Cluster, m.Prefix, m.Root, false
+	}
 	o.Partial, o.Mode = first.Partial, o.Mode.AtLeast(first.Mode)
 	return o
 }

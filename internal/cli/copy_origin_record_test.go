@@ -90,3 +90,27 @@ func TestMessages_NameTheMistake(t *testing.T) {
 	}
 	wantNoWarning(t, "kv put app/a 2", "kv render app/ -o public.yaml")
 }
+
+func TestOrigin_OfAnExportSurvivesAPipeAndACopy(t *testing.T) {
+	startStrictWithACLs(t, "b/app/k", "a/app/k")
+	a := "--token=" + tokenFrom(t, "acl", "token", "create", "--write-prefix=a/", "--root=a/").SecretID
+	b := "--token=" + tokenFrom(t, "acl", "token", "create", "--write-prefix=b/", "--root=b/").SecretID
+	export := succeedLines(t, "kv export app/ "+a)
+	editFile(t, "copy", export)
+	cli(t, export, "kv", "import", b).wantResult(t, 1, `root prefix "a/"`)
+	wantLine(t, "kv import copy "+b, 1, `root prefix "a/"`)
+	wantNoWarning(t, "kv put a/app/k changed", "kv import copy "+a)
+	t.Setenv(cliutil.StrictVariable, "")
+	cli(t, export, "kv", "import", b).wantResult(t, 0, `root prefix "a/"`)
+}
+
+func TestOrigin_UnknownIsNotTakenAsSafe(t *testing.T) {
+	startStrictWithACLs(t, "app/k")
+	const export = `[{"key":"app/k","value":"MQ=="}]`
+	editFile(t, "f", export)
+	cli(t, export, "kv", "import").wantResult(t, 1, "does not record")
+	for _, line := range []string{"kv import f", "send app/ --file f --to here --mode repair --yes", "kv export app/ -o f"} {
+		wantLine(t, line, 1, "does not record")
+	}
+	wantNoWarning(t, "kv import f --prefix new/", "kv import f --allow-foreign", "kv import f")
+}

@@ -11,8 +11,10 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
+
+// authorizeBytes limits the names in a request. A node accepts this much even if every character is escaped.
+const authorizeBytes = 32 << 10
 
 // keyLister returns the full names of the keys that a command copies.
 type keyLister func(context.Context) ([]string, error)
@@ -28,20 +30,23 @@ func copiedKeys(c *client.Client, from string, recurse bool) keyLister {
 }
 
 // checkDenyRules requires --allow-wider if a policy, a role or a token is denied a key, but may read its copy.
-// That check needs a token that can read the policies. It also calls checkPublished if protected is set, which
+// It also calls checkPublished if protected is set, which
 // means that the keys are stored in this cluster, or come from one with ACLs.
 func checkDenyRules(cmd *cobra.Command, c *client.Client, from, to string, list keyLister, protected bool) error {
 	if allSet(cmd, "allow-wider") {
 		return nil
 	}
 	if protected {
-		if err := checkPublished(cmd, c, from, to, list); err != nil {
+		if err := checkPublished(cmd, c, from, to, list, true); err != nil {
 			return err
 		}
 	}
 	var hazard string
 	if err := readForGuard(cmd, "the deny rules of the ACL policies", func(ctx context.Context) (err error) {
 		hazard, err = escapedDenyRule(ctx, c, strings.TrimLeft(from, "/"), strings.TrimLeft(to, "/"), list)
+		if err != nil && strings.Contains(err.Error(), `"CopyTo"`) {
+			cliutil.Warner(cmd)("the node is too old to check whether the copied keys leave a deny rule")
+		}
 		return err
 	}, "allow-wider"); err != nil || hazard == "" {
 		return err
@@ -50,10 +55,11 @@ func checkDenyRules(cmd *cobra.Command, c *client.Client, from, to string, list 
 }
 
 // checkPublished requires --allow-wider if reading a key needs a token, but reading its copy does not.
-func checkPublished(cmd *cobra.Command, c *client.Client, from, to string, list keyLister) error {
+// Unless local is set, the keys come from another cluster, and all count as protected.
+func checkPublished(cmd *cobra.Command, c *client.Client, from, to string, list keyLister, local bool) error {
 	var hazard string
 	if err := readForGuard(cmd, "which keys can be read without a token", func(ctx context.Context) (err error) {
-		hazard, err = publishedKey(ctx, c, strings.TrimLeft(from, "/"), strings.TrimLeft(to, "/"), list)
+		hazard, err = publishedKey(ctx, c, local, strings.TrimLeft(from, "/"), strings.TrimLeft(to, "/"), list)
 		return err
 	}, "allow-wider"); err != nil || hazard == "" {
 		return err
@@ -62,22 +68,21 @@ func checkPublished(cmd *cobra.Command, c *client.Client, from, to string, list 
 }
 
 // publishedKey describes the first key to which checkPublished objects, or returns "".
-func publishedKey(ctx context.Context, c *client.Client, from, to string, list keyLister) (string, error) {
+func publishedKey(ctx context.Context, c *client.Client, local bool, from, to string, list keyLister) (string, error) {
 	read := func(resource, name string) client.Permission {
 		return client.Permission{Resource: resource, Access: "read", Segment: name}
 	}
 	trees, _, err := c.Authorize(ctx, client.Anonymous, read("key_prefix", from), read("key_prefix", to))
-	if err != nil || len(trees) != 2 || trees[0].Allow || !trees[1].Allow && !trees[1].Partly {
+	if err != nil || len(trees) != 2 || local && trees[0].Allow || !trees[1].Allow && !trees[1].Partly {
 		return "", err
 	}
 	keys, err := list(ctx)
 	if err != nil {
 		return "", err
 	}
-	const batchBytes = 32 << 10 // A node accepts this much even if every character is escaped.
 	for len(keys) > 0 {
 		var asked []client.Permission
-		for size := 0; size < batchBytes && len(keys) > 0; keys = keys[1:] {
+		for size := 0; size < authorizeBytes && len(keys) > 0; keys = keys[1:] {
 			asked = append(asked, read("key", keys[0]), read("key", to+strings.TrimPrefix(keys[0], from)))
 			size += 2*len(keys[0]) + len(to) + 16
 		}
@@ -86,7 +91,7 @@ func publishedKey(ctx context.Context, c *client.Client, from, to string, list k
 			return "", err
 		}
 		for ; len(decisions) >= 2; decisions = decisions[2:] {
-			if source, target := decisions[0], decisions[1]; !source.Allow && target.Allow {
+			if source, target := decisions[0], decisions[1]; (!local || !source.Allow) && target.Allow {
 				return fmt.Sprintf("%q is protected, but its copy %q can be read without a token", source.Segment, target.Segment), nil
 			}
 		}
@@ -140,82 +145,23 @@ func (d *directTask) checkDenyRules() error {
 
 // escapedDenyRule describes the first key to which checkDenyRules objects, or returns "".
 func escapedDenyRule(ctx context.Context, c *client.Client, from, to string, list keyLister) (string, error) {
-	readers, err := deniedReaders(ctx, c, from)
-	if err != nil || len(readers) == 0 {
+	decisions, _, err := c.AuthorizeCopy(ctx, from, to)
+	if err != nil || len(decisions) != 1 || decisions[0].ExposedTo == "" {
 		return "", err
 	}
 	keys, err := list(ctx)
-	if err != nil {
-		return "", err
-	}
-	byDefault := acl.Deny
-	if mode, _, err := c.ACLMode(ctx); err != nil && !isUnreadable(err) {
-		return "", err
-	} else if mode == command.ACLAllow {
-		byDefault = acl.Read
-	}
-	for _, r := range readers {
-		// Only an explicit rule counts as denying the source.
-		source, target := acl.New(r.rules, acl.Read), acl.New(r.rules, byDefault)
-		for _, key := range keys {
-			copied := to + strings.TrimPrefix(key, from)
-			if !source.May(acl.Read, acl.Key, key) && strings.HasPrefix(copied, r.root) && target.May(acl.Read, acl.Key, copied) {
-				return fmt.Sprintf("the rules of %s deny access to %q, but allow reading %q", r.name, key, copied), nil
+	for err == nil && len(keys) > 0 {
+		n := 0
+		for size := 0; size < authorizeBytes && n < len(keys); n++ {
+			size += len(keys[n]) + 8
+		}
+		decisions, _, err = c.AuthorizeCopy(ctx, from, to, keys[:n]...)
+		for i, key := range keys[:n] {
+			if len(decisions) > n && decisions[i+1].ExposedTo != "" {
+				return fmt.Sprintf("the rules of %s deny access to %q, but allow reading %q", decisions[i+1].ExposedTo, key, to+strings.TrimPrefix(key, from)), nil
 			}
 		}
+		keys = keys[n:]
 	}
-	return "", nil
-}
-
-// deniedReader is a policy, a role or a token, with the combined rules of its policies.
-type deniedReader struct {
-	name, root string
-	rules      []acl.Rule
-}
-
-// deniedReaders returns a reader for each combination of policies that may deny a key under prefix.
-func deniedReaders(ctx context.Context, c *client.Client, prefix string) (readers []deniedReader, err error) {
-	rules, seen := map[string][]acl.Rule{}, map[string]bool{}
-	add := func(name, root string, policies []client.Link) {
-		r, combination := deniedReader{name: name, root: root}, root
-		for _, p := range policies {
-			r.rules, combination = append(r.rules, rules[p.ID]...), combination+" "+p.ID
-		}
-		if !seen[combination] && slices.ContainsFunc(r.rules, func(r acl.Rule) bool {
-			return r.Resource == acl.Key && r.Access == acl.Deny && (strings.HasPrefix(r.Name, prefix) || strings.HasPrefix(prefix, r.Name))
-		}) {
-			readers, seen[combination] = append(readers, r), true
-		}
-	}
-	policies, _, err := c.Policies(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range policies {
-		if p, _, err = c.Policy(ctx, p.Name); err != nil && !isUnreadable(err) {
-			return nil, err
-		}
-		rules[p.ID], _, _ = acl.Parse(p.Rules) // The node has validated them.
-		add(fmt.Sprintf("policy %q", p.Name), "", []client.Link{{ID: p.ID}})
-	}
-	if len(readers) == 0 {
-		return nil, nil
-	}
-	roles, _, err := c.Roles(ctx)
-	if err != nil {
-		return nil, err
-	}
-	ofRole := map[string][]client.Link{}
-	for _, r := range roles {
-		ofRole[r.ID] = r.Policies
-		add(fmt.Sprintf("role %q", r.Name), "", r.Policies)
-	}
-	tokens, _, err := c.Tokens(ctx)
-	for _, t := range tokens {
-		for _, r := range t.Roles {
-			t.Policies = append(t.Policies, ofRole[r.ID]...)
-		}
-		add("token "+t.AccessorID, t.Root, t.Policies)
-	}
-	return readers, err
+	return "", err
 }

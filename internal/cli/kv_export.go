@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -79,6 +80,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			}
 			incomplete = incomplete || warnOfPartialMirror(cmd, conn, c, prefix)
 			mode := exportedMode(cmd, conn, c)
+			mark := markOf(cmd, c, prefix, mode)
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {
 				p = cliutil.NewProgress(io.Discard) // the records on the terminal show the progress
@@ -90,9 +92,10 @@ contains only the keys that the token can read, and is marked as partial.`,
 			write := func(w io.Writer) error {
 				return writePairs(w, format == "ndjson", func(each func(exportRecord) error) error {
 					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
-						if err := each(exportRecord{Pair: pair, Partial: incomplete, Mode: mode}); err != nil {
+						if err := each(exportRecord{Pair: pair, Partial: incomplete, Mode: mode, Origin: mark}); err != nil {
 							return err
 						}
+						mark = nil
 						seen.Records++
 						seen.Bytes += uint64(len(pair.Key) + len(pair.Value))
 						p.Show(seen)
@@ -203,8 +206,36 @@ type exportRecord struct {
 	Partial bool `json:"partial,omitempty"`
 	// Mode is origin.Mode. Unlike an extended attribute, it survives a pipe or a copy of the file.
 	Mode command.ACLMode `json:"acl_mode,omitempty"`
+	// Origin is set in strict mode on the first record.
+	Origin *originMark `json:"origin,omitempty"`
 	// More is set in strict mode on each NDJSON record except the last, so that a reader notices a missing end.
 	More bool `json:"more_records,omitempty"`
+}
+
+// originMark holds the parts of an origin that the checks of an export use. It has no revision, so
+// exports of unchanged keys are equal.
+type originMark struct {
+	Cluster string `json:"cluster"`
+	Prefix  string `json:"prefix"`
+	Root    string `json:"root,omitempty"`
+}
+
+// markOf returns exportRecord.Origin, which is nil if any part of it cannot be read.
+func markOf(cmd *cobra.Command, c *client.Client, prefix string, mode command.ACLMode) *originMark {
+	if !cliutil.Strict() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
+	defer cancel()
+	_, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Held(), client.Limit(1))
+	mark := originMark{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/")}
+	if err == nil && mode.Enforces() {
+		mark.Root, err = tokenRoot(ctx, c)
+	}
+	if err != nil || mark.Cluster == "" {
+		return nil
+	}
+	return &mark
 }
 
 // exportedMode returns exportRecord.Mode. It is empty outside strict mode, where scripts rely on Consul's format.

@@ -156,4 +156,6 @@ func TestPrune_WarnsOfAKeyThatIsNewerThanItsSource(t *testing.T) {
 			}
 		}
 	}
+	succeedLines(t, "kv put app/a later")
+	wantLine(t, "kv load f.env app/", 0, `updates "app/a", which was written after`)
 }

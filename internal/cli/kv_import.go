@@ -91,7 +91,8 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if err != nil {
 				return err
 			}
-			if err := checkImportOrigin(cmd, c, in, prefix); err != nil {
+			check := importCheck{cmd: cmd, c: c, prefix: prefix}
+			if err := check.start(in); err != nil {
 				return err
 			}
 			buffered := bufio.NewReader(in)
@@ -112,7 +113,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 			force, _ := cmd.Flags().GetBool("force")
 			unsure := maybeEphemeralCheck{refuse: cliutil.MustConfirm(cmd, force)}
 			warned := false
-			done, err := c.Import(cmd.Context(), unsure.watch(parsePairs(counted)), client.ImportOptions{
+			done, err := c.Import(cmd.Context(), unsure.watch(check.watch(parsePairs(counted))), client.ImportOptions{
 				Prefix:     prefix,
 				KeepTTLs:   cliutil.MustConfirm(cmd, force),
 				KeepNewer:  true,

@@ -227,7 +227,8 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 			return nil, err
 		}
 		if (o.Revision == 0 || o.Inherited) && !f.force {
-			warnOfNewerKey(cmd, c, source, prefix, o.changes)
+			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Delete)
+			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Update)
 		}
 	}
 	if deletes := plan.Count(keysync.Delete); source.partial && deletes > 0 && !f.origins[0].Partial {

@@ -324,7 +324,7 @@ func TestKVImport_ResumesAfterFailure(t *testing.T) {
 				_, _ = fmt.Fprintf(&input, `{"key":"k%02d","value":"eA=="}`+"\n", i)
 			}
 			var report importReport
-			r := cli(t, input.String(), "kv", "import", "--batch", "400", "--json")
+			r := cli(t, input.String(), "kv", "import", "--batch", "400", "--json", "--allow-foreign")
 			if json.Unmarshal([]byte(r.out), &report) != nil || report.Records != 100 || report.Retries != 1 {
 				t.Errorf("%+v", r)
 			}
@@ -361,7 +361,7 @@ func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n.bulk = nil
-			cli(t, c.input, "kv", "import").wantError(t, "the import stopped", c.want, "import the file again")
+			cli(t, c.input, "kv", "import", "--allow-foreign").wantError(t, "the import stopped", c.want, "import the file again")
 		})
 	}
 	cli(t, "", "kv", "import", t.TempDir()).wantError(t, "is a directory")

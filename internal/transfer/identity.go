@@ -31,9 +31,13 @@ func Identify(from Info, to ...Info) (all Identities) {
 	return all
 }
 
-// ACLModes returns the ACL modes of a source and its targets.
+// ACLModes returns the ACL modes of a source and its targets. A target in another cluster counts as
+// command.ACLAllow if it may make protected keys public.
 func ACLModes(from Info, to ...Info) (modes []command.ACLMode) {
 	for _, info := range append([]Info{from}, to...) {
+		if info.SomePublic && !from.AllPublic && info.Cluster != from.Cluster {
+			info.ACLMode = command.ACLAllow
+		}
 		modes = append(modes, info.ACLMode)
 	}
 	return modes

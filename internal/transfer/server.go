@@ -27,8 +27,10 @@ type Node interface {
 type Server struct {
 	Node Node
 	// Who returns the client's current identity and permissions. It is nil if ACLs are disabled.
-	Who    func(context.Context) (*acl.Identity, error)
-	Author command.Author
+	Who func(context.Context) (*acl.Identity, error)
+	// Anonymous returns the identity of a client without a token. It is nil if ACLs are disabled.
+	Anonymous func(command.View) (*acl.Identity, error)
+	Author    command.Author
 	// MaxValue and CheckKey are the node's limits on the values and keys that clients write.
 	MaxValue uint64
 	CheckKey func(key string) error
@@ -166,6 +168,13 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors}
 		info.Oldest, info.Restored = v.OldestRevision(), v.Restored()
 		info.TTLs = command.AllSupport(members, command.LevelFleets)
+		if c.Anonymous != nil {
+			if who, err := c.Anonymous(v); err == nil { // Otherwise no request without a token succeeds.
+				_, uniform := who.Uniform(acl.Read, acl.Key, c.scope.Prefix)
+				info.AllPublic = who.DecideScope(acl.Read, c.scope).Allowed
+				info.SomePublic = info.AllPublic || !uniform
+			}
+		}
 		var modeErr error
 		info.ACLMode, modeErr = acl.RecordedMode(v)
 		return cmp.Or(err, modeErr, info.readGuarantees(v))

@@ -132,6 +132,8 @@ type Info struct {
 	TTLs bool `json:",omitempty"`
 	// ACLMode is the ACL mode of a cluster, or empty if it is unknown.
 	ACLMode command.ACLMode `json:",omitempty"`
+	// SomePublic and AllPublic say which keys of the scope a cluster with ACLs lets clients read without a token.
+	SomePublic, AllPublic bool `json:",omitempty"`
 	// Mirrors lists the mirrors that own keys in the scope.
 	Mirrors []Owned `json:",omitempty"`
 	// LockPause is as in command.SourceGuarantees.

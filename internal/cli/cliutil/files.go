@@ -359,26 +359,35 @@ func SpoolToFile(cmd *cobra.Command, path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if in.file != nil {
-		return in.file, nil
+	if err = in.Spool(cmd); err != nil {
+		_ = in.Close()
 	}
-	defer func() { _ = in.Close() }()
+	return in.file, err
+}
+
+// Spool replaces a source that can be read only once with a private temporary file that has its contents.
+func (s *Source) Spool(cmd *cobra.Command) error {
+	if s.file != nil {
+		return nil
+	}
 	f, err := os.CreateTemp("", "holdfast-*")
 	if err != nil {
-		return nil, problem.File(os.TempDir(), err)
+		return problem.File(os.TempDir(), err)
 	}
 	_ = os.Remove(f.Name())
-	if _, err = io.Copy(f, in.Reader); err == nil {
+	if s.Size, err = io.Copy(f, s.Reader); err == nil {
 		_, err = f.Seek(0, io.SeekStart)
 	}
 	if err != nil {
 		_ = f.Close()
 		if cmd.Context().Err() != nil {
-			return nil, context.Cause(cmd.Context())
+			return context.Cause(cmd.Context())
 		}
-		return nil, problem.New("free some space in "+os.TempDir()+", or set TMPDIR", "cannot copy %s to a temporary file: %w", path, err)
+		return problem.New("free some space in "+os.TempDir()+", or set TMPDIR", "cannot copy the input to a temporary file: %w", err)
 	}
-	return f, nil
+	_ = s.Close()
+	s.Reader, s.file, s.end = f, f, f.Close
+	return nil
 }
 
 // ReadInput returns the contents of a file, or of standard input if path is "-".

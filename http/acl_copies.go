@@ -1,0 +1,55 @@
+package http
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+)
+
+// findExposures sets ExposedTo if the request describes a copy. A client without acl:read learns
+// no names, and gets results only for keys that it could really copy.
+func (x *exchange) findExposures(asked []authorization) error {
+	if len(asked) == 0 || asked[0].CopyTo == nil {
+		return nil
+	}
+	if err := x.s.notOnEdge("checking other tokens"); err != nil {
+		return err
+	}
+	who, seesRules := x.guard.identity(), x.guard.need(acl.Read, acl.ACL, "") == nil
+	from, to := who.Root+asked[0].Segment, who.Root+*asked[0].CopyTo
+	under := from
+	if !seesRules && !who.DecideTree(acl.Read, acl.Key, from).Allowed {
+		under = ""
+	}
+	readers, err := x.deniedReaders(under)
+	for i := range asked {
+		key := who.Root + asked[i].Segment
+		copied := to + strings.TrimPrefix(key, from)
+		visible := seesRules || who.May(acl.Read, acl.Key, key) && who.May(acl.Write, acl.Key, copied)
+		switch at := slices.IndexFunc(readers, func(r acl.DeniedReader) bool { return i == 0 || visible && r.Gains(key, copied) }); {
+		case at < 0:
+		case seesRules:
+			asked[i].ExposedTo = readers[at].Name
+		default:
+			asked[i].ExposedTo = "another client"
+		}
+	}
+	return err
+}
+
+func (x *exchange) deniedReaders(prefix string) (readers []acl.DeniedReader, err error) {
+	_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{}, func(v command.View) error {
+		byDefault := acl.Deny
+		mode, err := acl.RecordedMode(v)
+		if mode == command.ACLAllow {
+			byDefault = acl.Read
+		}
+		if err == nil {
+			readers, err = acl.DeniedReaders(v, prefix, byDefault)
+		}
+		return err
+	})
+	return readers, err
+}

@@ -1,0 +1,145 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"iter"
+	"math"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+)
+
+// importCheck checks the origin of the input of kv import.
+type importCheck struct {
+	origin
+	cmd     *cobra.Command
+	c       *client.Client
+	prefix  string // is added to each key
+	cluster string // of the target
+	streams bool   // the input can be read only once, so the checks can only warn
+}
+
+// start runs the checks that precede the import. It first copies a pipe to a file if they could stop the command.
+func (k *importCheck) start(in *cliutil.Source) error {
+	if cliutil.MustConfirm(k.cmd, allSet(k.cmd, "allow-wider", "allow-foreign")) {
+		if err := in.Spool(k.cmd); err != nil {
+			return err
+		}
+	}
+	f := in.File()
+	if k.streams = f == nil; k.streams {
+		var start bytes.Buffer
+		k.origin = origin{}.withFirstRecord(io.TeeReader(in.Reader, &start))
+		in.Reader = io.MultiReader(&start, in.Reader)
+	} else {
+		k.origin = exportOrigin(f)
+	}
+	if err := k.checkExposure(k.cmd, k.c); err != nil {
+		return err
+	}
+	hazard, replaced, err := k.findReplaced(f)
+	if !cliutil.MustConfirm(k.cmd, false) && cannotConnect(err) { // The import itself retries until --timeout.
+		cliutil.Warner(k.cmd)("cannot check which keys the import replaces, because no node responds")
+		return nil
+	}
+	if err == nil && !k.streams {
+		err = k.checkReaders(k.cmd, k.c, k.cluster, "", k.prefix, keysOfFile(f, foreign.Names{}))
+	}
+	if err != nil {
+		return err
+	}
+	if k.streams && hazard != "" {
+		return cliutil.Guard(k.cmd, "allow-foreign", hazard+", where it may replace keys", foreignAdvice)
+	}
+	return guardForeign(k.cmd, hazard, replaced)
+}
+
+// findReplaced describes the hazard if the target has keys, and may not be the input's origin. Unless f is nil,
+// it also returns the first key that the import changes there.
+func (k *importCheck) findReplaced(f *os.File) (hazard, replaced string, err error) {
+	root, err := k.currentRoot(k.cmd, k.c, "allow-foreign")
+	if err != nil || allSet(k.cmd, "allow-foreign") && !k.Mode.Enforces() {
+		return "", "", err
+	}
+	err = readForGuard(k.cmd, "whether the file replaces keys of another cluster", func(ctx context.Context) error {
+		keys, meta, err := k.c.Keys(ctx, k.prefix, "", client.Stale(), client.Limit(1))
+		if k.cluster = meta.ClusterID(); err != nil || len(keys) == 0 && !meta.Filtered || allSet(k.cmd, "allow-foreign") {
+			return err
+		}
+		if hazard = cmp.Or(k.foreignTo(meta.Address, k.cluster), k.rerootedAt("the file", root, "", k.prefix)); k.Cluster == "" {
+			hazard = unknownOrigin + meta.Address
+		}
+		if hazard != "" && f != nil {
+			replaced, err = firstReplaced(ctx, k.c, f, k.prefix)
+		}
+		return err
+	}, "allow-foreign")
+	return hazard, replaced, err
+}
+
+// watch passes pairs on. If they come from a stream, it warns of those that more clients can then read.
+func (k *importCheck) watch(pairs iter.Seq2[client.Pair, error]) iter.Seq2[client.Pair, error] {
+	if !k.streams || allSet(k.cmd, "allow-wider") || k.prefix == "" && !k.Mode.Enforces() {
+		return pairs
+	}
+	const batch = 100_000
+	return func(yield func(client.Pair, error) bool) {
+		var keys []string
+		check := func() { // The import reports a node that cannot be reached.
+			_ = k.checkReaders(k.cmd, k.c, k.cluster, "", k.prefix, func(context.Context) ([]string, error) { return keys, nil })
+			keys = nil
+		}
+		for p, err := range pairs {
+			if err != nil || len(keys) == batch {
+				check()
+			}
+			if keys = append(keys, p.Key); !yield(p, err) {
+				return
+			}
+		}
+		check()
+	}
+}
+
+// errEnough ends an export early.
+var errEnough = errors.New("one key is enough")
+
+// firstReplaced returns the first existing key that an import of f would change, or "".
+func firstReplaced(ctx context.Context, c *client.Client, f *os.File, prefix string) (key string, err error) {
+	hashed := func(p client.Pair) command.Content {
+		sum := sha256.Sum256(p.Value)
+		ttl, _ := time.ParseDuration(p.TTL)
+		return command.Content{Value: sum[:], Flags: p.Flags, TTL: ttl}
+	}
+	var extent exportExtent
+	imported := map[string]command.Content{}
+	for p, err := range parsePairs(io.NewSectionReader(f, 0, math.MaxInt64)) {
+		if err == nil && !p.Ephemeral { // The import reports a malformed record.
+			extent.add(p.Key)
+			imported[strings.TrimLeft(prefix+p.Key, "/")] = hashed(p)
+		}
+	}
+	_, err = c.Export(ctx, prefix+extent.shared, func(p client.Pair) error {
+		if next, ok := imported[p.Key]; !ok || next.Equal(hashed(p)) {
+			return nil
+		}
+		key = p.Key
+		return errEnough
+	}, client.Consistent(), client.Partial(), client.Held())
+	if key != "" {
+		return key, nil
+	}
+	return "", err
+}

@@ -1,0 +1,58 @@
+package acl
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// DeniedReader is a policy, a role or a token that has a deny rule for keys.
+type DeniedReader struct {
+	Name, root     string
+	source, target *Authorizer
+}
+
+// Gains reports whether an explicit rule denies key to the reader, although it may read the key named copied.
+func (d DeniedReader) Gains(key, copied string) bool {
+	return !d.source.May(Read, Key, key) && strings.HasPrefix(copied, d.root) && d.target.May(Read, Key, copied)
+}
+
+// DeniedReaders returns a reader for each combination of policies that may deny a key under prefix.
+func DeniedReaders(r Records, prefix string, byDefault Access) (readers []DeniedReader, err error) {
+	rules, seen := map[string][]Rule{}, map[string]bool{}
+	add := func(name, root string, policies []string) {
+		var all []Rule
+		for _, id := range policies {
+			all = append(all, rules[id]...)
+		}
+		if combination := fmt.Sprint(root, policies); !seen[combination] && slices.ContainsFunc(all, func(r Rule) bool {
+			return r.Resource == Key && r.Access == Deny && (strings.HasPrefix(r.Name, prefix) || strings.HasPrefix(prefix, r.Name))
+		}) {
+			readers, seen[combination] = append(readers, DeniedReader{name, root, New(all, Read), New(all, byDefault)}), true
+		}
+	}
+	policies, err := Policies(r)
+	for _, p := range policies {
+		rules[p.ID], _, _ = Parse(p.Rules) // They were validated when they were stored.
+		add(fmt.Sprintf("policy %q", p.Name), "", []string{p.ID})
+	}
+	if err != nil || len(readers) == 0 {
+		return nil, err
+	}
+	roles, rolesErr := Roles(r)
+	ofRole := map[string][]string{}
+	for _, role := range roles {
+		ofRole[role.ID] = role.Policies
+		add(fmt.Sprintf("role %q", role.Name), "", role.Policies)
+	}
+	tokens, err := Tokens(r)
+	for _, t := range tokens {
+		ids := slices.Clone(t.Policies)
+		for _, id := range t.Roles {
+			ids = append(ids, ofRole[id]...)
+		}
+		add("token "+t.Accessor, t.Root, ids)
+	}
+	return readers, cmp.Or(rolesErr, err)
+}
