@@ -475,7 +475,11 @@ func (u *undoRun) open() {
 		x.w.Header()["Content-Type"] = kindNDJSON
 		x.indexHeader(u.req.Index)
 		x.beginStream()
+		cluster := u.plan.To.Cluster
 		u.plan.To, u.plan.Index = withoutLineage(u.plan.To), u.req.Index
+		if u.plan.Source == "archive" { // The client has uploaded it.
+			u.plan.To.Cluster = cluster
+		}
 		u.line(struct{ Plan command.UndoPlan }{u.plan})
 	}
 }

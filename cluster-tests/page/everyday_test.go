@@ -25,7 +25,7 @@ func TestWebUI_EverydayTasks(t *testing.T) {
 		"keyboard and search": keyboardAndSearch, "rights": rights, "locks": locks, "line ends": lineEnds, "mirrored": mirrored,
 		"flags in conflicts": flagsInConflicts, "folder changes before delete": folderChangesBeforeDelete, "export comes back": exportComesBack,
 		"enter is safe": enterIsSafe, "indent and copy": indentAndCopy, "line numbers": lineNumbers, "tree and counts": treeAndCounts,
-		"source changes": sourceChanges, "lifetimes": lifetimes,
+		"source changes": sourceChanges, "lifetimes": lifetimes, "copy exposes": copyExposes,
 	} {
 		t.Run(name, func(t *testing.T) { job(c.in(t)) })
 	}
@@ -109,7 +109,7 @@ func rearrange(c cluster) {
 	p.types("Destination folder", "from/dir/x").clicks("Move").sees("cannot be copied or moved into itself")
 	p.types("Destination folder", "to").clicks("Move").sees("to/dir/007", "Moved 1 key before the error")
 	c.has("to/dir/007", "taken", "to/dir/129", missing, "from/dir/129", "ok")
-	p.clicks("Overwrite existing keys", "Move").sees("Moved 132 keys")
+	p.clicks("Overwrite existing keys", "Move").sees("overwrites 1 key, such as to/dir/007").clicks("Move").sees("Moved 132 keys")
 	c.has("to/dir/007", "ok", "to/dir/129", "ok", "to/dir/large", large)
 	c.answers("kv/from/?keys", `["from/b"]`)
 	c.answers("kv/to/a?", `"Flags":18446744073709551615`)

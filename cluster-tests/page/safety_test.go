@@ -50,7 +50,8 @@ func exportComesBack(c cluster) {
 	p := c.editor().opens("keys/round/")
 	export := p.downloads("Export", "round.json")
 	c.put(key, "spoilt")
-	p.clicks("Import…").uploads("round.json", "\uFEFF"+export).sees("The first key becomes round/ +").clicks("Import").sees("View before the import")
+	p.clicks("Import…").uploads("round.json", "\uFEFF"+export).sees("The first key becomes round/ +").clicks("Import")
+	p.sees("overwrites 1 key", "does not record its origin").clicks("Import").sees("View before the import")
 	c.answers("kv/round/?count", `"Keys":1,`)
 	c.answers("kv/"+key+"?", `"Flags":18446744073709551615,"Value":"AP8NCg=="`)
 }
@@ -59,11 +60,21 @@ func lifetimes(c cluster) {
 	c.put("life/ttl?ttl=1h", "old", "life/sub/lock?acquire="+c.session("life"), "")
 	p := c.editor().opens("keys/life/")
 	p.clicks("Import…").uploads("life.json", `{"key":"life/ttl","value":"bmV3"}{"key":"life/e","ephemeral":true}`).sees("The first key becomes life/ttl")
-	p.clicks("Import").sees("would no longer expire")
+	p.clicks("Import").sees("overwrites 1 key").clicks("Import").sees("would no longer expire")
 	c.has("life/ttl", "old")
 	p.clicks("Allow adding and removing TTLs", "Import").sees("Imported 1 key", "Left out 1 key")
 	c.has("life/ttl", "new")
 	p.clicks("Delete…").sees("A session holds life/sub/lock", "To confirm, type")
+}
+
+func copyExposes(c cluster) {
+	c.put("shown/secret/k", "v")
+	c.ask("PUT", "acl/policy", fmt.Sprintf(`{"Name": "shown", "Rules": %q}`, `key_prefix "shown/" {policy="read"} key_prefix "shown/secret/" {policy="deny"}`))
+	c.answers("acl/policies?", `"shown"`)
+	p := c.editor().opens("key/shown/secret/k").clicks("Copy…").types("New name (full path)", "shown/k")
+	p.clicks("Copy").sees("deny access to shown/secret/k, but allow reading shown/k")
+	c.has("shown/k", missing)
+	p.clicks("Copy").sees("Copied 1 key")
 }
 
 func mirrored(c cluster) {

@@ -5,6 +5,8 @@ import { dialog, reasonField } from "../kit/dialog.js";
 import { h } from "../kit/dom.js";
 import { lastPart, leftOut, number, plural } from "../kit/format.js";
 import { field, input, toast } from "../kit/parts.js";
+import { exposes, keysUnder, overwrites, review } from "./effects.js";
+import { objector } from "./records.js";
 
 const asFolder = (text) => text.replace(/[^/]$/, "$&/");
 
@@ -33,18 +35,25 @@ function targetOf(entry, to, several) {
   return target;
 }
 
+function checksOf({ Key, Folder }, target, overwrite, signal) {
+  const list = async () => (Folder ? keysUnder(Key, signal) : [Key]);
+  return [exposes(Key, target, list, signal), overwrite && list().then((keys) => overwrites(keys.map((key) => target + key.slice(Key.length)), signal))];
+}
+
 /** copy asks for a destination and copies or moves the entries there. It returns the new name of the first entry. */
 export function copy(entries, { move = false, folder = "" } = {}) {
   const several = entries.length > 1;
   const [route, verb, did] = move ? ["move", "Move", "Moved"] : ["copy", "Copy", "Copied"];
   let finished = 0; // the entries that are done, which another attempt must not repeat
   let done = 0;
+  const object = objector();
 
   async function run({ to, overwrite, reason, signal, say }) {
     const targets = entries.map((entry) => targetOf(entry, to, several));
     const inside = several && entries.find((entry) => entry.Folder && asFolder(to).startsWith(entry.Key));
     if (inside) throw new Error(`Choose a folder outside of ${inside.Key}`);
     if (!move) [finished, done] = [0, 0]; // The sources still exist, and the destination may have changed.
+    await review(object, entries.flatMap((entry, i) => (i < finished ? [] : checksOf(entry, targets[i], overwrite, signal))), to);
     let ephemeral = 0;
     let permanent = "";
     try {
@@ -75,7 +84,7 @@ export function copy(entries, { move = false, folder = "" } = {}) {
     content: [
       field(several ? "Destination folder" : "New name (full path)", input({ name: "to", value: several ? folder : entries[0].Key, autofocus: true })),
       h("label", h("input", { type: "checkbox", name: "overwrite" }), " Overwrite existing keys"),
-      h("p", "The ACL rules and site policies of the new name apply, so keys that are denied now may become readable."),
+      h("p", "The ACL rules and site policies of the new name apply."),
       h("p.muted", "An overwritten key gets the TTL of its source, or none. The history stays with the old name. ",
         (several || entries[0].Folder) && "A folder of up to 10,000 keys and 4 MiB is written in one atomic step. For a larger one, keep this tab open."),
       reasonField(undefined, false),

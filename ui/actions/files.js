@@ -7,6 +7,8 @@ import { lastPart, leftOut, name, plural } from "../kit/format.js";
 import { field, linkButton, notice, select, toast } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { held, holdsAll, pulse, state } from "../kit/state.js";
+import { exposes, overwrites, review } from "./effects.js";
+import { objector } from "./records.js";
 
 const asideStart = '{"revision":'; // the first bytes of a set-aside file
 
@@ -29,10 +31,27 @@ async function inUTF8(file) {
 /** hintFor replaces the node's hint about a TTL, which names a header. */
 const hintFor = (code, hint) => (code === "key_exists" ? "Correct the ttl of its record, or select Allow adding and removing TTLs." : hint);
 
-async function upload({ file, under = "", changeTTLs, reason, signal, say }) {
+/** checksOf returns the checks for an import of file. */
+async function checksOf(file, under, signal) {
+  const text = await (await inUTF8(file)).text();
+  const valuesOf = (property) => text.matchAll(new RegExp(String.raw`"${property}"\s*:\s*("(?:[^"\\]|\\.)*")`, "gi"));
+  const first = (property) => JSON.parse(valuesOf(property).next().value?.[1] ?? '""');
+  const keys = Array.from(valuesOf("key"), (match) => JSON.parse(match[1]));
+  const here = (await read(path("kv", under), { ...held(under), keys: true, limit: 1 }, signal)).headers.get("X-Holdfast-Cluster");
+  const [cluster, root, sourceMode] = ["cluster", "root", "acl_mode"].map(first);
+  const origin = cluster ? `is from ${cluster === here ? "this" : "another"} cluster${root.length > 1 ? `, under the root prefix ${root}` : ""}` : "does not record its origin";
+  return [
+    overwrites(keys.map((key) => under + key), signal).then((found) => found && `${found}, and the file ${origin}`),
+    exposes("", under, () => keys, signal, sourceMode === "deny" && cluster !== here),
+    sourceMode && !state.guarded && "the file is from a cluster with ACLs, but its keys need no token here",
+  ];
+}
+
+async function upload(object, { file, under = "", changeTTLs, reason, signal, say }) {
   if (await file.slice(0, asideStart.length).text() === asideStart) {
     throw Object.assign(new Error("This is a set-aside file, and importing it would overwrite newer values"), { hint: "Use holdfast journal recover." });
   }
+  await review(object, await checksOf(file, under, signal).catch((error) => [Promise.reject(error)]), [file.name, under]);
   await pulse();
   const before = state.revision;
   let last = { Done: 0 };
@@ -90,11 +109,11 @@ export async function importFolder(prefix) {
       field("Export file (JSON or NDJSON)", h("input", { type: "file", name: "file", required: true, autofocus: true, onchange: look })),
       prefix && field("Key names", under),
       example,
-      notice("info", "Existing keys with the same names are overwritten, even if they are locked.", "Check which cluster the file is from. The old values stay in the history, and other keys are not changed."),
+      notice("info", "Existing keys with the same names are overwritten, even if they are locked.", "The old values stay in the history, and other keys are not changed."),
       (!state.guarded || acls?.Mode === "allow") && notice("warn", "This cluster allows reads without a token.", "Keys that needed a token when they were exported may need none here."),
       h("label", h("input", { type: "checkbox", name: "changeTTLs" }), " Allow adding and removing TTLs"),
       reasonField("", false),
     ],
-    choices: [{ label: "Import", risky: () => true, run: upload }],
+    choices: [{ label: "Import", risky: () => true, run: upload.bind(null, objector()) }],
   });
 }

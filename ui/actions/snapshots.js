@@ -1,6 +1,6 @@
 // Saving a snapshot file, and restoring the cluster from one.
 
-import { Refusal, count, get, indexOf, records, request } from "../kit/api.js";
+import { Refusal, count, get, indexOf, read, records, request } from "../kit/api.js";
 import { dialog, typed } from "../kit/dialog.js";
 import { download, h } from "../kit/dom.js";
 import { name, number, plural, size } from "../kit/format.js";
@@ -46,9 +46,11 @@ export function saveSnapshot() {
 async function compare({ file, signal, say }) {
   say("Verifying the file…");
   const steps = [];
+  let source;
   for await (const line of records(await request("restore/", { method: "POST", query: { force: true, max_steps: stepsShown }, body: file, signal }))) {
     if (line.Errors?.length) throw new Refusal(line.Errors[0].status, line.Errors[0]);
-    if (line.Summary) return { file, steps, ...line.Summary };
+    source ??= line.Plan?.To.Cluster;
+    if (line.Summary) return { file, steps, source, ...line.Summary };
     if (line.Key && steps.length < stepsShown) steps.push(line);
     if (line.Progress) say(`Found ${plural(line.Progress.Keys, "difference")}…`);
   }
@@ -66,9 +68,10 @@ export async function restoreSnapshot() {
     choices: [{ label: "Show the changes", run: compare }],
   });
   if (!plan) return;
-  const { file, steps, Created, Reverted, Deleted } = plan;
+  const { file, steps, source, Created, Reverted, Deleted } = plan;
   // A cluster that cannot be read must still be restorable.
-  const [current, acls] = await Promise.all([count(""), get("acl/mode")].map((reply) => reply.catch(() => null)));
+  const [current, acls, listing] = await Promise.all([count(""), get("acl/mode"), read("kv/", { keys: true, limit: 1 })].map((reply) => reply.catch(() => null)));
+  const isOurs = source && listing?.headers.get("X-Holdfast-Cluster")?.startsWith(source);
   const deletesMost = current && 2 * Deleted > current.Keys;
   async function run({ signal }) {
     const reply = await send("PUT", "snapshot", { body: file, signal });
@@ -79,12 +82,13 @@ export async function restoreSnapshot() {
     writes: true,
     wide: true,
     content: [
+      !isOurs && notice("bad", source && listing ? `The file is from another cluster, ${source}.` : "The file may be from another cluster."),
       facts({ "Keys restored": number(Created), "Keys rolled back": number(Reverted), "Keys deleted": number(Deleted) }),
       steps.length > 0 && h("div.preview", table("Changes", ["Key", ["Change", "tight"]], steps.map((step) => [name(step.Key), badge(...effects[step.Action])]))),
       Created + Reverted + Deleted > steps.length && h("p.muted", `The first ${steps.length} changes are shown.`),
       notice("bad", "All history is discarded, and so are writes made since this comparison.", "The restore can be undone only from a backup, a journal or another snapshot."),
       notice("warn", "Tokens, policies, roles and settings are replaced too, so revoked access can come back.", state.guarded && "If your token is not in the file, you will need one that is. ",
-        "To list those changes, and to check that the file is from this cluster, run ", h("code", "holdfast snapshot restore --dry-run"), "."),
+        "To list those changes, run ", h("code", "holdfast snapshot restore --dry-run"), "."),
       deletesMost && notice("bad", "This deletes most of the cluster's keys.", "Check that the file is of this cluster, and not of only one prefix."),
       ["off", "allow"].includes(acls?.Mode) && notice("warn", `This cluster's ACL mode is ${acls.Mode}.`, "Keys that needed a token when the file was saved may need none afterwards."),
       typed("replace everything"),

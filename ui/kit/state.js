@@ -92,7 +92,7 @@ export async function keepPulsing() {
   }
 }
 
-const anonymous = "00000000-0000-0000-0000-000000000002";
+export const anonymous = "00000000-0000-0000-0000-000000000002";
 
 /** identify determines whether the node has ACLs enabled, and loads the record of this tab's token. */
 export function identify() {
