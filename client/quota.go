@@ -40,7 +40,7 @@ func (c *Client) DeleteQuota(ctx context.Context, prefix string) (Meta, error) {
 
 type modifyIndexKey struct{}
 
-// WithModifyIndex returns a context with which [Client.SetQuota] and [Client.SetBackup] fail with
+// WithModifyIndex returns a context with which [Client.SetQuota], [Client.SetBackup] and [Client.SetJournalRequirement] fail with
 // the error code "changed" unless the setting has the given index. Zero means that it must not exist. It needs protocol version 8.
 func WithModifyIndex(ctx context.Context, index uint64) context.Context {
 	return context.WithValue(ctx, modifyIndexKey{}, index)

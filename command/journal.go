@@ -199,6 +199,8 @@ type Backup struct {
 	Coverage Coverage `json:",omitempty"`
 	// Required lists the prefixes whose writes wait for the backup or for other journals.
 	Required []JournalRequirement `json:",omitempty"`
+	// RequiredIndex is the revision at which Required last changed.
+	RequiredIndex uint64 `json:",omitempty"`
 	// Losses lists the losses that no operator has acknowledged yet.
 	Losses []Loss `json:",omitempty"`
 	// Unrecovered lists the writes that the cluster has lost in a rollback or a site promotion, and that the

@@ -50,7 +50,7 @@ func backupRoutes() []route {
 		{method: get, path: "/v1/backup", params: everywhere, handle: (*Server).getBackup, rule: ruleOperatorRead},
 		{method: put, path: "/v1/backup", params: everywhere | set(paramStrict, paramCAS), handle: (*Server).putBackup, rule: ruleACLWrite},
 		{method: del, path: "/v1/backup", params: everywhere | set(paramCAS), handle: (*Server).deleteBackup, rule: ruleACLWrite},
-		{method: put, path: "/v1/backup/required/*prefix", params: everywhere, handle: (*Server).putJournalRequirement, rule: ruleACLWrite},
+		{method: put, path: "/v1/backup/required/*prefix", params: everywhere | set(paramCAS), handle: (*Server).putJournalRequirement, rule: ruleACLWrite},
 		{method: del, path: "/v1/backup/required/*prefix", params: everywhere, handle: (*Server).deleteJournalRequirement, rule: ruleACLWrite},
 		{method: del, path: "/v1/backup/losses/*name", params: everywhere, handle: (*Server).acknowledgeLosses, rule: ruleOperatorWrite},
 

@@ -45,7 +45,7 @@ func (x *exchange) changeJournalRequirement(prefix string, r *command.JournalReq
 	_, err := x.changeSettings(x.store, maxACLAttempts, func(v command.View) (*command.SettingsChange, error) {
 		all, revision, err := command.ReadJournalRequirements(v)
 		i, exists := slices.BinarySearchFunc(all, prefix, func(r command.JournalRequirement, prefix string) int { return strings.Compare(r.Prefix, prefix) })
-		switch {
+		switch err = cmp.Or(err, x.checkCAS(revision)); {
 		case err != nil:
 			return nil, err
 		case r == nil && !exists:

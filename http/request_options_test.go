@@ -70,7 +70,7 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/backup":                     boundedRead,
 	"PUT /v1/backup":                     "cas Idempotency-Key",
 	"DELETE /v1/backup":                  "cas Idempotency-Key",
-	"PUT /v1/backup/required/*prefix":    "",
+	"PUT /v1/backup/required/*prefix":    "cas",
 	"DELETE /v1/backup/required/*prefix": "",
 	"POST /v1/journaled/*prefix":         "",
 	"DELETE /v1/backup/losses/*name":     "",

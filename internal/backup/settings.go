@@ -169,12 +169,11 @@ func (s *Service) settingsWithRevision() (settings *command.BackupSettings, revi
 }
 
 // requirements returns the prefixes that require journals, from this node's replica.
-func (s *Service) requirements() ([]command.JournalRequirement, error) {
+func (s *Service) requirements() ([]command.JournalRequirement, uint64, error) {
 	v, err := s.state.View()
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer v.Close()
-	all, _, err := command.ReadJournalRequirements(v)
-	return all, err
+	return command.ReadJournalRequirements(v)
 }

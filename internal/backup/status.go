@@ -45,7 +45,7 @@ func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
 	if b.Settings, b.ModifyIndex, err = s.settingsWithRevision(); err != nil {
 		return b, err
 	}
-	if b.Required, err = s.requirements(); err != nil {
+	if b.Required, b.RequiredIndex, err = s.requirements(); err != nil {
 		return b, err
 	}
 	records, err := s.records()

@@ -61,7 +61,7 @@ status" lists the prefixes.`,
 		}
 		setIfGiven(cmd, "journaled", &r.Journaled, *journaled)
 		setIfGiven(cmd, "wait", &r.Wait, wait.String())
-		if err := c.SetJournalRequirement(ctx, r); err != nil {
+		if err := ifUnchanged(ctx, b.RequiredIndex, func(ctx context.Context) error { return c.SetJournalRequirement(ctx, r) }); err != nil {
 			return err
 		}
 		if keys, _, err := c.Count(ctx, prefix); err == nil && keys == 0 {

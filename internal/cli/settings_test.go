@@ -11,6 +11,7 @@ func TestSettings_KeepAConcurrentChange(t *testing.T) {
 		"quota set a/ --keys 5":          `[{"Prefix":"a/","MaxBytes":9,"ModifyIndex":7}]`,
 		"backup set --keep 40d --wait 0": `{"Settings":{"To":"/b"},"ModifyIndex":7}`,
 		"backup off --yes":               `{"Settings":{"To":"/b"},"ModifyIndex":7}`,
+		"backup require a/ --wait 1s":    `{"RequiredIndex":7}`,
 	} {
 		for code, status := range map[string]int{"changed": 1, "bad_request": 0, "command_level": 0} { // The last two come from older members.
 			newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
