@@ -14,7 +14,8 @@ import (
 // putJournalRequirement serves PUT /v1/backup/required/PREFIX.
 func (s *Server) putJournalRequirement(x *exchange) error {
 	var body struct{ Journaled, Wait string }
-	if err := cmp.Or(checkKey(x.pathArg()), x.decodeSetting("Requirement", decodeStrictly, &body)); err != nil {
+	_, badCAS := x.q.number(paramCAS)
+	if err := cmp.Or(badCAS, checkKey(x.pathArg()), x.decodeSetting("Requirement", decodeStrictly, &body)); err != nil {
 		return err
 	}
 	r := command.JournalRequirement{Prefix: x.pathArg(), Journaled: body.Journaled, Wait: cmp.Or(body.Wait, command.DefaultJournalWait.String())}
