@@ -255,3 +255,26 @@ func TestSite_RestartsOnAReadOnlyDiskWithoutItsLockFile(t *testing.T) {
 		}
 	})
 }
+
+func TestEdge_WithFullDiskAppliesRevocationsAtOnce(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeWithACLs()
+		n1.put("key", "value")
+		e := w.addEdges("shop", 1)[0]
+		fill, _ := onSmallDisk(e)
+		w.start(e)
+		fill()
+		n1.put("large", w.noise(400<<10))
+		for _, name := range []string{"a", "b", "c"} {
+			token := n1.createToken(name, "shop")
+			works := func() bool { _, _, err := e.as(token.SecretID).Get(w.ctx, "key"); return err == nil }
+			time.Sleep(10 * time.Second)
+			w.within(settleTime, "the token works", works)
+			_, err := n1.kv().DeleteToken(w.ctx, token.AccessorID)
+			w.must(err)
+			if time.Sleep(time.Second); works() {
+				w.Fatal("the deleted token works")
+			}
+		}
+	})
+}

@@ -148,7 +148,7 @@ func (f *follower) begin(ctx context.Context) error {
 	f.from.placed.Store(false)
 	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: 200 * time.Millisecond}
 	for {
-		plan, u, err := f.sendPosition(ctx)
+		plan, u, err := f.sendPosition(ctx, 0)
 		if errors.Is(err, command.ErrNotReady) && f.from.link.PeerIsEdge && f.stillLeadsHome(ctx) && backoff.Wait(ctx) {
 			continue // the relay is fetching the data, and a second copy would only slow it down
 		}
@@ -182,12 +182,12 @@ func (f *follower) begin(ctx context.Context) error {
 }
 
 // sendPosition sends the edge's position, which makes the upstream continue from there. It returns the
-// upstream's plan, and the update that brings the catalog up to date.
-func (f *follower) sendPosition(ctx context.Context) (_ plan, u update, _ error) {
+// upstream's plan, and the update that brings the catalog up to date. wait is as in position.
+func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ plan, u update, _ error) {
 	state := f.cfg.Replica.State()
-	p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Resume: f.unfinished.feedPoint(), Report: f.report()}
+	p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Resume: f.unfinished.feedPoint(), Wait: wait, Report: f.report()}
 	p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, bytesutil.MustJSON(p.Report)
-	plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), 0))
+	plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), wait))
 	if u, err = decodeUpdate(plan.Catalog, err); err != nil {
 		return plan, u, err
 	} else if u.head == nil {
@@ -431,14 +431,19 @@ func (f *follower) persist(ctx context.Context, write func() error) error {
 		if f.once {
 			return err
 		}
-		if err := f.refreshCatalog(ctx); err != nil {
+		// The upstream holds the request during the pause, so that a revocation arrives at once.
+		began, pause, catalog := time.Now(), backoff.Next(), f.cfg.Replica.State().Catalog.Digest()
+		if err := f.refreshCatalog(ctx, pause-backoff.Min); err != nil {
 			return err
 		}
 		if !slices.Equal(wanted, f.cfg.Replica.State().Wanted()) || placed && f.overtaken {
 			f.dropUnfinished()
 			return errRestart
 		}
-		if !backoff.Wait(ctx) {
+		if catalog != f.cfg.Replica.State().Catalog.Digest() {
+			pause = backoff.Min
+		}
+		if !retry.Sleep(ctx, pause-time.Since(began)) {
 			return err
 		}
 	}
@@ -457,9 +462,9 @@ func isDiskFault(err error) bool {
 }
 
 // refreshCatalog gets the catalog without any changes of keys. The response also tells the edge if it
-// has been removed.
-func (f *follower) refreshCatalog(ctx context.Context) error {
-	plan, u, err := f.sendPosition(ctx)
+// has been removed. wait is as in position.
+func (f *follower) refreshCatalog(ctx context.Context, wait time.Duration) error {
+	plan, u, err := f.sendPosition(ctx, wait)
 	f.overtaken = plan.Target != nil && plan.Target.Revision > f.cfg.Replica.State().Head.Revision
 	if errors.Is(err, command.ErrNotReady) {
 		return nil

@@ -63,7 +63,7 @@ func (e *Edge) reportPause(ctx context.Context, u *upstream) error {
 	for {
 		digest, err := u.link.Call(ctx, methodReport, bytesutil.MustJSON(f.report()), 0)
 		if err == nil && !bytes.Equal(digest, binary.BigEndian.AppendUint64(nil, e.cfg.Replica.State().Catalog.Digest())) {
-			err = f.refreshCatalog(ctx)
+			err = f.refreshCatalog(ctx, 0)
 		}
 		if err != nil && !errors.Is(err, errRestart) {
 			return err

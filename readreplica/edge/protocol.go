@@ -107,6 +107,9 @@ type position struct {
 	Doubt bool `json:",omitempty"`
 	// Resume identifies the changes after Head that the edge has received, but could not apply yet.
 	Resume resumePoint `json:",omitzero"`
+	// Wait is how long the upstream may delay its plan while the edge's catalog is current. Upstreams
+	// below command.LevelFleets ignore it.
+	Wait   time.Duration `json:",omitempty"`
 	Report report
 }
 

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -25,6 +27,7 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	ss.awaitCatalogChange(ctx, &p)
 	ss.setPlaced(false)
 	result, err := ss.plan(ctx, &p, false)
 	if errors.Is(err, errUnconfirmed) {
@@ -48,6 +51,20 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	ss.waiting = false
 	ss.setPlaced(result.Target == nil)
 	return toJSON(result, ss.trackReport(&p.Report))
+}
+
+// awaitCatalogChange waits for up to p.Wait until the site's catalog differs from the edge's.
+func (ss *session) awaitCatalogChange(ctx context.Context, p *position) {
+	for end := time.Now().Add(min(p.Wait, remoteWait)); time.Now().Before(end); {
+		o, err := ss.open()
+		if err != nil {
+			return // plan reports it
+		}
+		differs := o.catalog.Digest() != p.Catalog
+		if o.view.Close(); differs || !retry.SleepOr(ctx, time.Until(end), o.changed) {
+			return
+		}
+	}
 }
 
 // reportWitness tells the leader of an edge's position, which a rollback may have lost.
