@@ -79,8 +79,12 @@ func (c *Client) failoverPinging(ctx context.Context, r request, received func()
 // requests reach s only because the current server refuses them.
 func (c *Client) startAfter(s server) {
 	servers := *c.servers.Load()
-	next := int64((slices.IndexFunc(servers, func(other server) bool { return other.address == s.address }) + 1) % len(servers))
-	if c.current.Swap(next) != next {
+	c.startAt((slices.IndexFunc(servers, func(other server) bool { return other.address == s.address }) + 1) % len(servers))
+}
+
+// startAt makes later requests start at the server with the given index.
+func (c *Client) startAt(i int) {
+	if c.current.Swap(int64(i)) != int64(i) {
 		c.moved.Notify()
 	}
 }

@@ -202,3 +202,18 @@ func TestJournalRequests_LeaveAHangingNodeBeforeWritesTimeOut(t *testing.T) {
 		})
 	}
 }
+
+func TestLock_RenewsAtAnyAddressThatResponds(t *testing.T) {
+	for _, addresses := range []string{"edge freezes ok", "freezes hangs1 hangs2 hangs3 ok"} {
+		synctest.Test(t, func(t *testing.T) {
+			var nodes idleNodes
+			c := nodes.client(addresses, nil)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			time.AfterFunc(9*time.Second, func() { nodes.frozen.Store(true) })
+			if err := c.renewPeriodically(ctx, "s", "k", 15*time.Second, func(time.Time) {}); err != nil {
+				t.Errorf("%s: %v", addresses, err)
+			}
+		})
+	}
+}

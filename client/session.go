@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -194,7 +195,7 @@ func (c *Client) renewPeriodically(ctx context.Context, id, key string, ttl time
 		sent := time.Now()
 		// Limit each attempt, so that a server that hangs leaves time to try the next one.
 		bounded, cancel := context.WithTimeout(ctx, min(ttl/3, ttl-time.Since(renewed)))
-		_, _, err := c.oneSession(bounded, renewal(id, key))
+		err := c.renewAnywhere(bounded, renewal(id, key), ttl/10)
 		cancel()
 		switch {
 		case ctx.Err() != nil:
@@ -211,6 +212,41 @@ func (c *Client) renewPeriodically(ctx context.Context, id, key string, ttl time
 			f.failed(err)
 			next = min(ttl/10, time.Second) - time.Since(sent)
 		}
+	}
+	return nil
+}
+
+// errRenewed ends a renewal because another server has carried it out.
+var errRenewed = errors.New("another server has renewed the session")
+
+// renewAnywhere sends the renewal r. While it has no response, it also asks all servers at the given
+// interval, and moves the client to the first that succeeds. Trying them in turn could outlast the
+// session, and a short timeout for each would fail on a slow link.
+func (c *Client) renewAnywhere(ctx context.Context, r request, interval time.Duration) error {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	// These requests have no deadline, at which each would move the client past its server.
+	extra, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	var first sync.Once
+	ask := func(i int, s server) {
+		only := r
+		only.only = &s
+		for retry.Sleep(extra, interval) {
+			if _, _, err := c.oneSession(extra, only); err == nil {
+				first.Do(func() { end(errRenewed); c.startAt(i) })
+			}
+		}
+	}
+	if servers := *c.servers.Load(); len(servers) > 1 {
+		for i, s := range servers {
+			requests.Go(func() { ask(i, s) })
+		}
+	}
+	if _, _, err := c.oneSession(ctx, r); !errors.Is(err, errRenewed) {
+		return err
 	}
 	return nil
 }
