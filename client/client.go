@@ -54,10 +54,13 @@ type Config struct {
 	Login *Login
 	// RootSite matters only for a token that uses {site}, and for a login that binds its token to a
 	// site. It names the site whose keys the client uses; the nodes of other sites refuse its
-	// requests. If it is empty, that is the site of the first address. The client then cannot fail
-	// over until that address has responded once, unless the token was created for a single site.
+	// requests. If it is empty, that is the site of the first address. Requests that depend on the site then
+	// fail until that address, or a node of the same site and subnet, has responded once.
 	// A first address that is a proxy or a load balancer needs RootSite.
 	RootSite string
+	// OnRootSiteNeeded, if not nil, is called once if the client has several addresses, but without
+	// RootSite could not have started while the first is down. It must not block.
+	OnRootSiteNeeded func(site string)
 	// Reason is an optional note, such as a ticket number, that the cluster records in the history
 	// of every key that this client changes. It must be a single line of at most command.MaxReason
 	// bytes.
@@ -107,6 +110,8 @@ type Client struct {
 	rebuilt  rebuildCheck
 	seen     revisionTracker
 	rootSite rootSite
+	// followed has as its keys the addresses whose responses a follower has used.
+	followed sync.Map
 	cluster  followedCluster
 	watches  watchGroups
 	// lastPings maps an address to a channel that holds the time of its last successful ping. The channel
@@ -159,7 +164,9 @@ func New(cfg Config) (*Client, error) {
 		shared = &sharedConns{cfg: cfg, token: cfg.Token, dial: dialTo(dialer, cfg.TLS), pools: map[string]*multiplex.Pool{}}
 	}
 	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, allowsForSize: allowsForSize, http: cfg.HTTP, shared: shared}
-	c.rootSite.note(cfg.RootSite)
+	if c.rootSite.note(cfg.RootSite); cfg.RootSite == "" {
+		c.rootSite.warn = cfg.OnRootSiteNeeded
+	}
 	c.cluster.surveyor, c.cluster.addresses = make(chan struct{}, 1), map[string]addressCluster{}
 	c.health.rightsLost = cfg.OnRightsLost
 	c.health.report, c.health.problems = cfg.OnHealth, map[*follower]FollowerHealth{}
@@ -321,8 +328,9 @@ type Meta struct {
 	// a rebuild. The node gets no more updates.
 	WrongCluster bool
 
-	rootSite string // the value of headerRootSite
-	cluster  string // the cluster's ID, if the response states it
+	rootSite  string // the value of headerRootSite
+	siteNodes string // the value of headerSiteNodes
+	cluster   string // the cluster's ID, if the response states it
 }
 
 // request describes an API request independently of the server and the connection that carry it.
@@ -590,7 +598,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		return nil, wrote.Load(), err
 	}
 	if res.StatusCode >= 300 && res.StatusCode != r.acceptStatus {
-		c.rootSite.note(res.Header.Get(headerRootSite))
+		c.learnSite(parseMeta(s, res.Header))
 		err = readError(s, res)
 		_ = res.Body.Close()
 		return nil, true, err

@@ -42,9 +42,10 @@ type Error struct {
 	// foreign is set if the response came from a server other than Holdfast, so the request had no
 	// effect.
 	foreign bool
-	// local is set if the refusal concerns only the node that gave it, or that node's site. The field
-	// inconclusive is set too if another server, which might have accepted the request, did not respond.
-	local, inconclusive bool
+	// local is set if the refusal concerns only the node that gave it, or that node's site.
+	local bool
+	// unreached is set with local if other servers, which might have accepted the request, did not respond.
+	unreached *UnreachableError
 	// notFound holds the metadata of a 404 response for a missing key, and is nil otherwise.
 	notFound *Meta
 }
@@ -74,7 +75,7 @@ func (e *Error) temporary() bool {
 	if e.Code == command.ErrQuotaExceeded.Code {
 		return false
 	}
-	return e.inconclusive || e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout
+	return e.unreached != nil || e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout
 }
 
 // UnreachableError is returned when no Holdfast node responded to a request: each server could not

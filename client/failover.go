@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -148,7 +147,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		s := servers[(first+i)%len(servers)]
 		sent, err := false, errOtherCluster
 		if r.scope == firstSeed || !c.cluster.skips(s) {
-			sent, err = try(s)
+			sent, err = c.tryLearningSite(s, try)
 		}
 		if err == nil {
 			return nil
@@ -172,7 +171,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		}
 		if fromNode && apiErr.local {
 			// The node is healthy, so later requests start there again.
-			rejection = cmp.Or(rejection, err)
+			rejection = c.preferredRefusal(rejection, apiErr)
 			continue
 		}
 		c.skipServer(s)
@@ -187,9 +186,8 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 			unreached = append(unreached, Try{Address: s.address, Err: err})
 		}
 	}
-	if refusal, ok := rejection.(*Error); ok {
-		refusal.inconclusive = refusal.local && len(unreached) > 0
-		if refusal.inconclusive && r.isLogin {
+	if refusal, ok := rejection.(*Error); ok && refusal.local && len(unreached) > 0 {
+		if refusal.unreached = (&UnreachableError{Tries: unreached}); r.isLogin {
 			// The client's own site is down, which callers must not take for a rejected JWT.
 			return &UnreachableError{Tries: append(unreached, Try{Address: refusal.Address, Err: errors.New(refusal.Message)})}
 		}
@@ -198,6 +196,26 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		return rejection
 	}
 	return &UnreachableError{Tries: unreached}
+}
+
+// preferredRefusal chooses between an earlier error, which may be nil, and a local refusal. The refusal of
+// a node that has served the client says more than that of a node which may be at another site.
+func (c *Client) preferredRefusal(earlier error, refusal *Error) error {
+	if earlier == nil || c.isStrangersRefusal(earlier) && !c.isStrangersRefusal(refusal) {
+		return refusal
+	}
+	return earlier
+}
+
+// isStrangersRefusal reports whether err is the local refusal of a node that has never served a follower.
+func (c *Client) isStrangersRefusal(err error) bool {
+	e, ok := err.(*Error) // errors.As would also match inside an UnreachableError.
+	if !ok || !e.local {
+		return false
+	}
+	served, _ := c.cluster.state(e.Address)
+	_, followed := c.followed.Load(e.Address) // Older nodes do not state their cluster.
+	return !served && !followed
 }
 
 // skipServer makes later requests start at the server after s. It does nothing if the client has

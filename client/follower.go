@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"sync"
@@ -64,6 +65,7 @@ func (m Meta) freshAsOf(sent time.Time) time.Time {
 // succeeded records that the follower has used a response.
 func (f *follower) succeeded(m Meta) {
 	f.failures, f.stale = 0, m.isStale()
+	f.c.followed.LoadOrStore(m.Address, true)
 	if f.stopSurvey == nil && len(*f.c.servers.Load()) > 1 && f.c.cluster.isKnown() {
 		ctx, cancel := context.WithCancel(context.Background())
 		var survey sync.WaitGroup
@@ -81,6 +83,9 @@ func (f *follower) succeeded(m Meta) {
 // timeout, because an immediate retry usually repairs a broken connection.
 func (f *follower) failed(err error) {
 	if f.failures++; f.failures > 1 || errors.Is(err, context.DeadlineExceeded) {
+		if e, ok := errors.AsType[*Error](err); ok && e.unreached != nil && f.c.isStrangersRefusal(e) {
+			err = fmt.Errorf("%w; %s is up, but does not serve this client (%s)", e.unreached, e.Address, e.Message)
+		}
 		f.c.health.set(f, FollowerHealth{Err: err})
 	}
 }

@@ -74,6 +74,8 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.ExcludedSites = value
 		case "X-Holdfast-Held":
 			m.Held = value == "true"
+		case headerSiteNodes:
+			m.siteNodes = value
 		case headerRootSite:
 			m.rootSite = value
 		case "X-Holdfast-Edge":

@@ -89,7 +89,7 @@ func (c *Client) tryMonotonic(ctx context.Context, r *request, try func() (Meta,
 				return 0, 0, err
 			}
 		}
-		c.rootSite.note(meta.rootSite)
+		c.learnSite(meta)
 		return meta.Index, meta.Applied, err
 	}
 	seen := c.seen.revision.Load()

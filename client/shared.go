@@ -155,7 +155,7 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 	a, sent, err := pool.Do(ctx, &ask, plain)
 	if err == nil && a.Status >= 300 && a.Status != r.acceptStatus {
 		res := a.Response()
-		c.rootSite.note(res.Header.Get(headerRootSite))
+		c.learnSite(parseMeta(s, res.Header))
 		err = readError(s, res)
 	}
 	return a, sent, err

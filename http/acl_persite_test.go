@@ -231,7 +231,8 @@ func TestSitePlaceholder_KeepsAClientAtItsSiteIfOnlyPoliciesUseIt(t *testing.T) 
 		{"shop-1", "*", 403, "shop-1"}, // the denial keeps the client from trying its next address
 		{"shop-2", "shop-1", 403, ""},
 		{"shop-2", "shop-2", 200, "shop-2"},
-		{"shop-2", "?", 403, ""}, // its first address is down, and may be at another site
+		{"shop-2", "?", 200, ""}, // its first address may be at another site, so it learns none
+		{"shop-1", "?", 403, ""},
 		{"shop-2", "", 200, ""},
 	} {
 		w := ask(t, leader.at(c.site), "PUT", "/v1/kv/shops/shop-2/a", "v", "X-Consul-Token", secret, headerRootSite, c.expected)
@@ -241,11 +242,26 @@ func TestSitePlaceholder_KeepsAClientAtItsSiteIfOnlyPoliciesUseIt(t *testing.T) 
 	}
 	shop := leader.at("shop-2")
 	for _, expected := range []string{"", "*", "?"} {
-		put := func(secret string) int {
-			return ask(t, shop, "PUT", "/v1/kv/shops/shop-2/a", "v", "X-Consul-Token", secret, headerRootSite, expected, "X-Forwarded-For", "10.0.0.1").Code
+		list := func(secret string) int {
+			return ask(t, shop, "GET", "/v1/kv/?keys", nil, "X-Consul-Token", secret, headerRootSite, expected, "X-Forwarded-For", "10.0.0.1").Code
 		}
-		if unnamed, named := put(secret), put(secret+"@shop-2"); unnamed != 403 || named != 200 {
+		if unnamed, named := list(secret), list(secret+"@shop-2"); unnamed != 403 || named == 403 {
 			t.Errorf("%q through a proxy: got %d, and %d with the site in the secret", expected, unnamed, named)
+		}
+	}
+}
+
+func TestSitePlaceholder_RefusesOnlyListsThatDifferIfTheClientsSiteIsUnknown(t *testing.T) {
+	leader := newGuarded(t)
+	secret, _ := leader.token(shopRules + ` key_prefix "config/" { policy = "read" } key "config/secret" { policy = "deny" }`)
+	for path, refused := range map[string]bool{
+		"kv/config/a": false, "kv/config/?recurse": false, "kv/shops/shop-2/a": false, "kv/shops/shop-2/?keys": false,
+		"kv/?recurse": true, "kv/shops/?keys": true, "kv/shops/shop-2?count": true, "kv/shops/shop-1/?keys": true,
+		"changes/shops/": true, "bulk/shops/?partial": true, "search/?q=a": true, "locks/": true, "session/list": true,
+	} {
+		w := ask(t, leader.at("shop-2"), "GET", "/v1/"+path, nil, "X-Consul-Token", secret, headerRootSite, "?")
+		if (w.Code == 403) != refused || w.Header().Get(headerRootSite) != "" {
+			t.Errorf("%s: %d %s %v", path, w.Code, w.Body, w.Header())
 		}
 	}
 }

@@ -113,7 +113,7 @@ func (x *exchange) authorize(rt *route) error {
 	}
 	first := g.identity().Used(x.s.tokens.Time(), func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
 	x.login = (first || x.r.URL.Path == selfPath) && g.identity().Accessor != acl.Anonymous
-	if err := x.checkTokenSite(); err != nil {
+	if err := x.checkTokenSite(rt); err != nil {
 		return err
 	}
 	if root := g.identity().Root; root != "" {

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	nethttp "net/http"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // A token with {site} in its root prefix has other keys under the same names at each site. So that
@@ -11,12 +14,16 @@ import (
 // in headerRootSite, or after an @ in its secret or in the auth method of its login.
 //
 // If only a token's policies have {site}, it has another site's rights elsewhere, and a listing returns that
-// site's keys. The same rules apply, except to a direct request without headerRootSite. Its client has chosen
-// this node, and refusing it would let one edit of a policy lock out all of Consul's clients.
+// site's keys. Only such listings must name a site, except in a direct request without headerRootSite. Its client
+// has chosen this node, and refusing it would let one edit of a policy lock out all of Consul's clients.
 
 // headerRootSite names the site that {site} stands for in the root prefix of a request's token. A
 // client returns it with its later requests.
 const headerRootSite = "X-Holdfast-Root-Site"
+
+// headerSiteNodes holds this node's site, its advertised address, and those of the site's other nodes.
+// It lets a client find the site of a first address that is down.
+const headerSiteNodes = "X-Holdfast-Site-Nodes"
 
 // The values of headerRootSite from a client that has not yet learned its site.
 const (
@@ -36,7 +43,7 @@ func cutSite(presented string) (secret, site string) {
 }
 
 // checkTokenSite rejects the request if its token may be meant for another site.
-func (x *exchange) checkTokenSite() error {
+func (x *exchange) checkTokenSite(rt *route) error {
 	_, named := cutSite(x.presentedSecret())
 	if err := x.checkNamedSite(named); err != nil {
 		return err
@@ -46,11 +53,74 @@ func (x *exchange) checkTokenSite() error {
 		return nil
 	}
 	if named == "" && !who.IsForOneSite() {
-		if err := x.requireRootSite("token's secret"); err != nil {
-			return err
-		}
+		return x.checkUnnamedSite(rt)
 	}
 	return x.checkRootSite()
+}
+
+// checkUnnamedSite is checkTokenSite for a token that is valid at several sites, and whose secret names none.
+func (x *exchange) checkUnnamedSite(rt *route) error {
+	expected, hasRoot := headerValue(x.r.Header, headerRootSite), x.identity().PerSite
+	lists := !hasRoot && x.listsBySite(rt)
+	if expected == unknownRootSite || expected == firstRootSite && hasRoot || lists {
+		x.describeSite()
+	}
+	switch err := x.requireRootSite("token's secret"); {
+	case err == nil:
+		return x.checkRootSite()
+	case hasRoot || lists:
+		return err
+	}
+	return nil // The response names no site, because the client may belong to another.
+}
+
+// listsBySite reports whether {site} in the token's policies can select what the request returns.
+// Any other request names its keys, so a site either denies it or gives it the same meaning.
+func (x *exchange) listsBySite(rt *route) bool {
+	switch {
+	case rt.path == "/v1/session/list", rt.path == quotasPath:
+		return true
+	case rt.method == nethttp.MethodPut && rt.path == "/v1/bulk/*prefix":
+		return false
+	case !strings.HasSuffix(rt.path, "*prefix") && !x.q.has(paramRecurse) && !x.q.has(paramKeys) && !x.q.has(paramCount):
+		return false
+	}
+	who := x.identity()
+	prefix := who.Root + x.pathArg()
+	if allowed, uniform := who.Uniform(acl.Read, acl.Key, prefix); allowed && uniform && !x.q.has(paramHeld) {
+		return false // nothing is left out
+	}
+	return who.ListsBySite(prefix, x.s.status.Status().Site)
+}
+
+// describeSite sets headerSiteNodes. It reads the local replica, so it works at a site that is cut off.
+func (x *exchange) describeSite() {
+	self := x.s.status.Status()
+	if self.HTTPAddr == "" || proxied(x.r.Header) {
+		return
+	}
+	fields := []string{self.Site, self.HTTPAddr}
+	add := func(site, address string) {
+		if site == self.Site && address != self.HTTPAddr {
+			fields = append(fields, address)
+		}
+	}
+	// An incomplete list only keeps the client from learning its site.
+	_ = x.s.readTokens(x.r.Context(), false, func(v command.View) error {
+		if !x.s.isEdge() { // A member would have to decode the edges of all sites.
+			members, err := v.Members()
+			for _, m := range members {
+				add(m.Site, m.HTTPAddr)
+			}
+			return err
+		}
+		edges, err := command.ReadEdges(v)
+		for _, e := range edges {
+			add(e.Site, e.HTTP)
+		}
+		return err
+	})
+	x.setHeader(headerSiteNodes, strings.Join(fields, " "))
 }
 
 // checkNamedSite rejects the request if the client has named a site, and this node is at another.

@@ -38,12 +38,17 @@ type Conn struct {
 	AuthMethod, BearerTokenFile string
 	FallbackTokenFile           string // see client.Login
 
-	flags *pflag.FlagSet // nil unless Add was called
+	flags      *pflag.FlagSet    // nil unless Add was called
+	warnOfSite func(site string) // nil unless Add was called
 }
 
 // Add adds the connection flags and --json to cmd.
 func (f *Conn) Add(cmd *cobra.Command) {
 	f.flags = cmd.Flags()
+	f.warnOfSite = func(site string) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this command cannot start while its first address is down, because no other address can confirm its site; "+
+			"set HOLDFAST_ROOT_SITE=%s, or list the IP addresses that the site's nodes advertise in one subnet\n", Plain(site))
+	}
 	InSection(cmd.Flags(), ConnectionFlags, func(fs *pflag.FlagSet) {
 		fs.StringSliceVar(&f.Addresses, "http-addr", []string{client.DefaultAddress}, "comma-separated `addresses` of nodes, tried in order until one can serve the request")
 		fs.StringVar(&f.Token, "token", "", "ACL token to send with each request")
@@ -88,7 +93,7 @@ func (f *Conn) Open() (*client.Client, error) {
 		}
 		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile, FallbackTokenFile: f.FallbackTokenFile}
 	}
-	c, err := client.New(client.Config{Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout, OnHealth: f.OnHealth, OnRightsLost: f.OnRightsLost})
+	c, err := client.New(client.Config{Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, OnRootSiteNeeded: f.warnOfSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout, OnHealth: f.OnHealth, OnRightsLost: f.OnRightsLost})
 	if err != nil {
 		return nil, problem.New("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
 	}

@@ -86,6 +86,22 @@ type siteIdentities struct {
 // DependsOnSite reports whether the token's root or any of its policies uses {site}.
 func (i *Identity) DependsOnSite() bool { return i.sites != nil }
 
+// ListsBySite reports whether {site} can affect which keys under prefix the token may read. site is the
+// identity's site. A prefix that spells out that site does not count, because no other site serves it.
+func (i *Identity) ListsBySite(prefix, site string) bool {
+	return i.sites != nil && slices.ContainsFunc(i.sites.perSite, func(r Rule) bool {
+		// An edge has only the expanded rules, so any mention of the site counts as a placeholder.
+		name := command.ExpandSite(r.Name, site)
+		stem, _, found := strings.Cut(name, site)
+		if r.Resource != Key || !found {
+			return false
+		}
+		end := strings.LastIndex(name, site) + len(site)
+		spelledOut := strings.HasPrefix(prefix, name[:min(end+1, len(name))])
+		return !spelledOut && (strings.HasPrefix(stem, prefix) || strings.HasPrefix(prefix, stem))
+	})
+}
+
 // At returns the identity that the token has at a site. The Resolver returns identities for its own
 // site, so only the leader needs At, for the requests that other nodes forward.
 func (i *Identity) At(site string) (*Identity, error) {
