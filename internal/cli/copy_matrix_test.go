@@ -34,7 +34,7 @@ func copyMatrix() map[string]copyRow {
 
 		neverDeletes = copyCell{reason: "it deletes no key that the source lacks"}
 		oneCluster   = copyCell{reason: "the source and the target are the same cluster"}
-		plainFiles   = copyCell{reason: "configuration files may update any cluster, and have no TTL"}
+		plainFiles   = copyCell{reason: "configuration files have no TTL"}
 		named        = copyCell{reason: "the command line names the other cluster"}
 		exact        = copyCell{reason: "the user asks for the exact state of the source, which includes its TTLs"}
 		ownCluster   = copyCell{reason: "it needs --allow-foreign for any other cluster, even an empty one"}
@@ -43,8 +43,8 @@ func copyMatrix() map[string]copyRow {
 		"kv import @.json": {neverDeletes, foreign, wider, force, force, force, empty},
 		"kv cp --recurse --overwrite --yes src/@/ @/":               {denied, oneCluster, oneCluster, force, force, locked, neverDeletes},
 		"kv mv --recurse --overwrite --yes src/@/ @/":               {denied, oneCluster, oneCluster, force, force, locked, neverDeletes},
-		"kv load --prune --yes @.yaml @/":                           {force, plainFiles, wider, plainFiles, force, locked, {says: "add --allow-empty"}},
-		"kv sync --prune --yes @ @/":                                {force, plainFiles, wider, plainFiles, force, locked, {says: "add --allow-empty"}},
+		"kv load --prune --yes @.yaml @/":                           {force, foreign, wider, plainFiles, force, locked, {says: "add --allow-empty"}},
+		"kv sync --prune --yes @ @/":                                {force, foreign, wider, plainFiles, force, locked, {says: "add --allow-empty"}},
 		"send src/@/ --to TARGET/@/ --mode overwrite --yes":         {denied, named, wider, force, force, force, neverDeletes},
 		"send src/@/ --to TARGET/@/ --mode repair --yes":            {denied, named, wider, exact, exact, force, empty},
 		"send @/ --file @.json --to here --mode overwrite --yes":    {neverDeletes, foreign, wider, force, force, force, neverDeletes},
@@ -87,7 +87,7 @@ func newCopyFixture(t *testing.T) (f copyFixture) {
 		t.Skip("the file system has no extended attributes:", err)
 	}
 	startNodeWithKeys(t, newSingleNode(t), "foreign/k")
-	succeedLines(t, "kv export foreign/ -o foreign.json", "snapshot save foreign.snap")
+	succeedLines(t, "kv export foreign/ -o foreign.json", "snapshot save foreign.snap", "kv pull foreign/ foreign", "kv render foreign/ -o foreign.yaml")
 
 	l := newSingleNode(t)
 	l.cfg, _ = parseAgent(t, "--node=n1", "--site=home", "--home", "--bootstrap-expect=1", "--log-level=error", "--acl",

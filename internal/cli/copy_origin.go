@@ -25,7 +25,9 @@ type origin struct {
 	Cluster  string
 	Mode     command.ACLMode
 	Prefix   string
-	Revision uint64
+	Revision uint64 `json:",omitzero"`
+	// Earlier holds the values that Revision had before the last few runs of kv sync or kv load, newest first.
+	Earlier []uint64 `json:",omitzero"`
 	// Root is the root prefix of the token, to which Prefix is relative. It is "/" if the token has none.
 	Root string `json:",omitzero"`
 	// Site is the site that {site} stood for in the token, if any.
@@ -39,8 +41,12 @@ type origin struct {
 	Omitted   []uint32      `json:",omitzero"`
 	// Pruned lists the other places that have been made equal to the source, and so may be pruned again.
 	Pruned []string `json:",omitzero"`
+	// Stored lists the other places that the source has been written to, and so may be updated again.
+	Stored []string `json:",omitzero"`
 	// Keys is the number of keys in a rendered file.
 	Keys int `json:",omitzero"`
+	// Digest is the contentDigest of a rendered file when it was last written or loaded.
+	Digest string `json:",omitzero"`
 	// Inherited is set if the record was found under the file's name, and so may describe an earlier file.
 	Inherited bool `json:"-"`
 }
@@ -291,22 +297,4 @@ func checkExportOrigin(cmd *cobra.Command, c *client.Client, path string, next o
 		hazard = fmt.Sprintf("the previous %s is an export of cluster %s, but this is cluster %s", path, previous.Cluster, next.Cluster)
 	}
 	return cliutil.Guard(cmd, "force", hazard, "check the address, the token and the file name")
-}
-
-// checkPulledOrigin requires --force if kv pull --prune makes the changes r in a directory from another cluster, site, root or prefix.
-func checkPulledOrigin(cmd *cobra.Command, c *client.Client, dir string, next origin, r *keydir.Result) error {
-	var hazard string
-	switch previous, lost := originAt(dir), slices.Concat(r.Deleted, r.Updated); {
-	case len(r.Deleted) > 0 && previous.foreignTo(dir, next.Cluster) != "":
-		hazard = fmt.Sprintf("%s was pulled from cluster %s, but this is cluster %s, which has no key for %s", dir, previous.Cluster, next.Cluster, cliutil.Some(r.Deleted, namesShown))
-	case len(lost) > 0 && previous.Site != "" && next.Site != "" && previous.Site != next.Site:
-		hazard = fmt.Sprintf("%s was pulled at site %s, and pulling at %s replaces or deletes %s", dir, previous.Site, next.Site, cliutil.Some(lost, namesShown))
-	case len(lost) > 0 && previous.Directory && previous.Prefix != next.Prefix:
-		hazard = fmt.Sprintf("%s was pulled from %q, and pulling %q replaces or deletes %s", dir, cmp.Or(previous.Prefix, "/"), cmp.Or(next.Prefix, "/"), cliutil.Some(lost, namesShown))
-	case len(lost) > 0:
-		return previous.checkReplacedRoot(cmd, c, dir, next.Prefix)
-	default:
-		return nil
-	}
-	return cliutil.Guard(cmd, "force", hazard, "check the address, the prefix and the directory")
 }

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -41,10 +40,19 @@ func (o *planOrigin) returns() bool {
 	return o.Cluster == o.cluster && o.Prefix+o.folder == o.target && (o.root == "" || o.root == o.Root)
 }
 
+// isNewPrefix reports whether the keys go to another prefix of their cluster for the first time.
+func (o *planOrigin) isNewPrefix() bool {
+	from := o.Cluster + "/" + strings.TrimLeft(o.Root, "/") + o.Prefix + o.folder
+	return o.Cluster == o.cluster && !slices.Contains(slices.Concat(o.Stored, o.Pruned, []string{from}), o.place())
+}
+
 // planOrigins groups the changes of a plan by the rendered file, or the nearest pulled directory, that they come from.
 func planOrigins(source planSource, cluster, prefix string, plan *keysync.Plan) (origins []*planOrigin) {
 	if source.replaces {
-		return []*planOrigin{{origin: originOf(source.file), path: source.name, target: prefix, cluster: cluster, changes: plan.Changes}}
+		for _, o := range source.origins {
+			origins = append(origins, &planOrigin{origin: o, path: source.name, target: prefix, cluster: cluster, changes: plan.Changes})
+		}
+		return origins
 	}
 	found := map[string]*planOrigin{}
 	var nearest func(dir, folder, target string) *planOrigin
@@ -80,7 +88,7 @@ func planOrigins(source planSource, cluster, prefix string, plan *keysync.Plan) 
 func (o *planOrigin) sourceKeys(context.Context) (keys []string, _ error) {
 	for _, change := range o.changes {
 		if change.Action != keysync.Delete {
-			keys = append(keys, o.Prefix+o.folder+strings.TrimPrefix(change.Key, o.target))
+			keys = append(keys, o.Prefix+o.nameOf(change.Key))
 		}
 	}
 	return keys, nil
@@ -88,10 +96,9 @@ func (o *planOrigin) sourceKeys(context.Context) (keys []string, _ error) {
 
 // check guards the changes that disclose keys, or destroy a state that the files never held.
 func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
-	if o.root, err = o.currentRoot(cmd, c, "force"); err != nil || o.Revision == 0 || len(o.changes) == 0 {
+	if o.root, err = o.currentRoot(cmd, c, "force"); err != nil || o.Revision == 0 && o.Cluster == "" || len(o.changes) == 0 {
 		return err
 	}
-	rerooted := o.rerootedAt(o.path, o.root, o.Prefix+o.folder, o.target) != "" && !slices.Contains(o.Pruned, o.place())
 	if o.Cluster != o.cluster {
 		if err := o.checkExposure(cmd, c); err != nil {
 			return err
@@ -102,35 +109,108 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
 			return err
 		}
 	}
-	// Only history shows a deletion. If it is unavailable, the key is created again, which destroys nothing.
-	earlier := sync.OnceValue(func() map[string]command.Record {
-		records, _, _ := c.List(cmd.Context(), o.target, client.AtRevision(o.Revision, lookupTimeout))
-		return recordsByKey(records)
-	})
-	for _, change := range o.changes {
-		omitted, deletes := o.omits(o.folder+strings.TrimPrefix(change.Key, o.target)), change.Action == keysync.Delete
-		var reason string
-		switch {
-		case deletes && o.Partial:
-			reason = "comes from a command that could not read all keys, or lacks too many to record"
-		case rerooted && change.Action != keysync.Create:
-			return cliutil.Guard(cmd, "force", fmt.Sprintf("this command %ss %q under %q, but %s comes from a token with the root prefix %q", change.Action, change.Key, o.root, o.subject(o.path), o.Root), "check the token")
-		case !o.returns():
-			if deletes && allSet(cmd, "prune") && (omitted || !slices.Contains(o.Pruned, o.place())) {
-				reason = fmt.Sprintf("comes from %q in cluster %s", cmp.Or(o.Prefix, "/"), command.ShortID(o.Cluster))
+	if err := o.checkForeign(cmd); err != nil || allSet(cmd, "force") {
+		return err
+	}
+	listings := map[uint64]map[string]command.Record{}
+	past := func(revision uint64, key string) (command.Record, bool) {
+		if _, asked := listings[revision]; !asked {
+			listings[revision] = nil
+			if records, _, err := c.List(cmd.Context(), o.target, client.AtRevision(revision, lookupTimeout)); err == nil {
+				listings[revision] = recordsByKey(records)
 			}
-		case change.Action == keysync.Create:
-			if !omitted && earlier()[change.Key].Key != "" {
-				reason = "is older than the deletion of that key"
-			}
-		case omitted || change.Old.ModifyRevision > o.Revision:
-			reason = "never held the current value of that key"
 		}
-		if reason != "" {
-			return cliutil.Guard(cmd, "force", fmt.Sprintf("this command %ss %q, but %s %s", change.Action, change.Key, o.subject(o.path), reason), "fetch all current keys, and repeat your edits")
+		return listings[revision][key], listings[revision] != nil
+	}
+	for _, change := range o.changes {
+		if reason, advice := o.objection(change, allSet(cmd, "prune"), past); reason != "" {
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("this command %ss %q, but %s %s", change.Action, change.Key, o.subject(o.path), reason), advice)
 		}
 	}
 	return nil
+}
+
+// checkForeign requires --allow-foreign to destroy keys in another cluster. The deletions of --prune need --force instead.
+func (o *planOrigin) checkForeign(cmd *cobra.Command) error {
+	for _, change := range o.changes {
+		if change.Action == keysync.Update || change.Action == keysync.Delete && !allSet(cmd, "prune") {
+			return guardForeign(cmd, o.foreignTo("the target", o.cluster), change.Key)
+		}
+	}
+	return nil
+}
+
+// pastReader returns a key as of a revision. The record is zero if the key did not exist, or if known is false.
+type pastReader func(revision uint64, key string) (r command.Record, known bool)
+
+// nameOf returns the name that follows Prefix at the origin, for a key of the target.
+func (o *planOrigin) nameOf(key string) string { return o.folder + strings.TrimPrefix(key, o.target) }
+
+// objection returns the reason why a change needs --force, or "".
+func (o *planOrigin) objection(change keysync.Change, prunes bool, past pastReader) (reason, advice string) {
+	const refetch, remove = "move your edits away, fetch all current keys, and repeat the edits", "remove the file or entry"
+	name := o.nameOf(change.Key)
+	omitted, deletes, confirmed := o.omits(name), change.Action == keysync.Delete, slices.Contains(o.Pruned, o.place())
+	switch note := keyNoteAt(filepath.Join(o.path, name)); {
+	case deletes && o.Partial:
+		return "comes from a command that could not read all keys, or lacks too many to record", refetch
+	case change.Action != keysync.Create && !confirmed && o.rerootedAt(o.path, o.root, o.Prefix+o.folder, o.target) != "":
+		return fmt.Sprintf("comes from a token with the root prefix %q instead of %q", o.Root, o.root), "check the token"
+	case note.Name == name && (note.Prefix != o.Prefix || note.Cluster != o.Cluster):
+		return fmt.Sprintf("has that file from an earlier pull of %q in cluster %s", cmp.Or(note.Prefix, "/"), command.ShortID(note.Cluster)), "use one directory for each prefix"
+	case !o.returns():
+		if deletes && prunes && (omitted || !confirmed) || change.Action != keysync.Create && o.isNewPrefix() {
+			return fmt.Sprintf("comes from %q in cluster %s", cmp.Or(o.Prefix, "/"), command.ShortID(o.Cluster)), "check the prefix and the path"
+		}
+	case o.Revision == 0: // A comment has no revision.
+	case change.Action == keysync.Create:
+		// Without a note or history, the key is created again, which destroys nothing.
+		if last, _ := past(o.Revision, change.Key); (note.Name == name || !omitted && last.Key != "") && !o.corrects(change, past) {
+			return "has a value from before the deletion of that key", remove
+		}
+	case omitted || change.Old.ModifyRevision > o.Revision && !o.corrects(change, past):
+		return "never held the current value of that key", refetch
+	}
+	return "", ""
+}
+
+// corrects reports whether a key has been rolled back to a state that the files held, and has since been edited in them.
+// Without such an edit, the change would only repeat the write that was rolled back.
+func (o *planOrigin) corrects(change keysync.Change, past pastReader) bool {
+	same := func(a, b command.Record) bool {
+		return (a.Key == "") == (b.Key == "") && a.Content().Equal(b.Content())
+	}
+	last, known := past(o.Revision, change.Key)
+	switch {
+	case !known || same(last, change.New):
+		return false
+	case same(last, change.Old):
+		return last.Key != ""
+	}
+	return slices.ContainsFunc(o.Earlier, func(revision uint64) bool {
+		held, known := past(revision, change.Key)
+		return known && same(held, change.Old)
+	})
+}
+
+// maxEarlier is the number of runs of kv sync or kv load whose rollback corrects recognizes.
+const maxEarlier = 4
+
+// noteStored returns the origin after the plan has been applied to it, and marks the files as free of local edits if it has succeeded.
+func (o *planOrigin) noteStored(source planSource, succeeded bool) origin {
+	next := o.origin
+	if slices.ContainsFunc(o.changes, func(c keysync.Change) bool { return o.omits(o.nameOf(c.Key)) }) {
+		next.Earlier = nil // The files never held the earlier states of that key.
+	} else if len(o.changes) > 0 {
+		next.Earlier = append([]uint64{o.Revision}, o.Earlier[:min(len(o.Earlier), maxEarlier-1)]...)
+	}
+	if succeeded {
+		next.Digest = source.digest
+		for _, change := range o.changes {
+			o.noteKey(o.path, change.New)
+		}
+	}
+	return next
 }
 
 // warnOfNewerKey warns if the newest key with the given action was written after the source, which has no origin, was
@@ -163,7 +243,7 @@ func warnOfNewerKey(cmd *cobra.Command, c *client.Client, source planSource, pre
 
 // advance updates the record after a plan has been applied in whole or in part, so that the next plan does
 // not take these writes for those of another client. The argument pruned is set if --prune has succeeded.
-func (o *planOrigin) advance(ctx context.Context, c *client.Client, source planSource, pruned bool) {
+func (o *planOrigin) advance(ctx context.Context, c *client.Client, source planSource, succeeded, pruned bool) {
 	if o.Revision == 0 {
 		return
 	}
@@ -174,6 +254,7 @@ func (o *planOrigin) advance(ctx context.Context, c *client.Client, source planS
 		if err != nil {
 			return
 		}
+		next = o.noteStored(source, succeeded)
 		next.Revision, next.Omitted = meta.Index, nil
 		if root, _ := filepath.Abs(source.name); root == o.path {
 			next.Filter.Hidden = o.Filter.Hidden || source.filter.Hidden
@@ -189,6 +270,8 @@ func (o *planOrigin) advance(ctx context.Context, c *client.Client, source planS
 		}
 	} else if pruned && !slices.Contains(o.Pruned, o.place()) {
 		next.Pruned = append(next.Pruned, o.place())
+	} else if succeeded && o.isNewPrefix() {
+		next.Stored = append(next.Stored, o.place())
 	}
 	if source.file != nil {
 		next.writeTo(source.file)

@@ -153,21 +153,31 @@ func (o origin) writeTo(f *os.File) {
 	o.writeEntry(pathOf(f))
 }
 
-// originRecorder returns a function that adds the ACL mode and the root of c to an origin, and records it at
-// path. If path is "-", it uses the file to which standard output is redirected, if there is one.
+// originRecorder returns a function that completes an origin with originReader, and records it with recordOrigin.
 func originRecorder(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, path string) func(origin) {
-	write := func(o origin) { o.writeAt(path) }
-	if path == "-" {
-		out, _ := cliutil.DataOutput(cmd).(*os.File)
-		if info, err := out.Stat(); err != nil || !info.Mode().IsRegular() {
-			return func(origin) {}
-		}
-		write = func(o origin) { o.writeTo(out) }
-	}
-	last, asked := originAt(path), "" // A watch asks each cluster for its mode only once.
 	return func(o origin) {
+		recordOrigin(cmd, path, func() origin { return originReader(cmd, conn, c, path)(o) })
+	}
+}
+
+// recordOrigin records an origin at path. If path is "-", it uses the file to which standard output is redirected, if there is one.
+func recordOrigin(cmd *cobra.Command, path string, read func() origin) {
+	if path != "-" {
+		read().writeAt(path)
+		return
+	}
+	out, _ := cliutil.DataOutput(cmd).(*os.File)
+	if info, err := out.Stat(); err == nil && info.Mode().IsRegular() {
+		read().writeTo(out)
+	}
+}
+
+// originReader returns a function that adds the ACL mode and the root of c to the next origin of path.
+func originReader(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, path string) func(origin) origin {
+	last, asked := originAt(path), "" // A watch asks each cluster for its mode only once.
+	return func(o origin) origin {
 		if o.Cluster == last.Cluster && o.Prefix == last.Prefix {
-			o.Mode, o.Pruned = last.Mode, last.Pruned
+			o.Mode, o.Pruned, o.Stored = last.Mode, last.Pruned, last.Stored
 		}
 		if o.Cluster != asked {
 			o.Mode = sourceMode(cmd, conn, c, o.Mode)
@@ -177,7 +187,7 @@ func originRecorder(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, pat
 		}
 		o.Site, o.Root = c.RootSite(), last.Root
 		last, asked = o, o.Cluster
-		write(o)
+		return o
 	}
 }
 

@@ -67,9 +67,6 @@ holdfast kv sync.`,
 	return cmd
 }
 
-// partialComment starts a partial YAML or .env document in strict mode. Unlike an origin, it survives a pipe or a copy.
-const partialComment = "# holdfast: partial, because not all keys could be read"
-
 // maxDocument is the size of the largest file that kv load reads.
 const maxDocument = 32 << 20
 
@@ -103,6 +100,7 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 		}
 	}
 	partial := bytes.HasPrefix(text, []byte(partialComment)) || bytes.Contains(text, []byte("\n"+partialComment))
+	origins := documentOrigins(originOf(in.File()), text)
 	if selects {
 		if text, err = document.SelectYAML(text, number); err != nil {
 			return nil, err
@@ -116,7 +114,7 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 		return format != document.JSON && len(next) > 0 && len(next) < len(old) && bytes.HasPrefix(old, next) &&
 			bytes.HasSuffix(text, next) && !bytes.HasSuffix(text, []byte("\n"))
 	}
-	return &planSource{name: name, file: in.File(), records: records, replaces: true, partial: partial, endsInside: endsInside}, err
+	return &planSource{name: name, file: in.File(), records: records, replaces: true, partial: partial, origins: origins, digest: contentDigest(file), endsInside: endsInside}, err
 }
 
 // formatOf returns the format that --format names, or else the one that path indicates, if any.
@@ -171,29 +169,38 @@ is replaced atomically, and only if its contents differ.
 			if mode != 0 && output == "-" {
 				return problem.New("name a file with --output", "--mode does not apply to standard output")
 			}
-			return flags.run(cmd, prefix, renderTarget(cmd, cmp.Or(format, document.YAML), prefix, output, mode, flags.allowEmpty))
+			return flags.run(cmd, prefix, flags.renderTarget(cmd, cmp.Or(format, document.YAML), prefix, output, mode))
 		},
 	}
 	flags.add(cmd, "file")
 	cmd.Flags().StringVar(&formatFlag, "format", "", "format of the document: yaml, json or env (default: from the name of --output, or else yaml)")
 	cmd.Flags().StringVar(&modeFlag, "mode", "", "permissions of the file in octal (default: unchanged; a new file gets 0600 in strict mode, and otherwise follows the umask)")
+	cmd.Flags().Bool("force", false, "confirm replacing a file that has local edits, or comes from another cluster, site or prefix")
 	cmd.Flags().StringVarP(&output, "output", "o", "-", "`file` to write, or - for standard output")
 	return cmd
 }
 
 // renderTarget returns the target that writes keys as one document to output.
-func renderTarget(cmd *cobra.Command, format document.Format, prefix, output string, mode os.FileMode, allowEmpty bool) followTarget {
+func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, prefix, output string, mode os.FileMode) followTarget {
 	path := output
 	if output == "-" {
 		path = ""
 	}
-	marked := func(text []byte) []byte { return append([]byte(partialComment+"\n"), text...) }
+	differs := func(records []command.Record) bool {
+		if output == "-" || isEmptyFile(output) && !f.allowEmpty {
+			return false
+		}
+		text, err := document.Render(format, records, prefix)
+		current, _ := cutOriginComments(regularContents(output))
+		return err == nil && !fileHolds(output, text) && !bytes.Equal(bytes.TrimPrefix(current, []byte(partialComment+"\n")), text)
+	}
 	return followTarget{
-		path: path,
+		path:  path,
+		typed: format != document.Env,
 		write: func(records []command.Record, meta client.Meta, wrote func(origin)) error {
 			text, err := document.Render(format, records, prefix)
-			if meta.Filtered && format != document.JSON && cliutil.Strict() {
-				text = marked(text)
+			if format != document.JSON && cliutil.Strict() {
+				text = f.source(origin{Partial: meta.Filtered}).withComments(format, text)
 			}
 			wasProtected := originAt(path).Mode.Enforces()
 			if err == nil && (output == "-" || !fileHolds(output, text) || mode != 0 && !hasMode(output, mode)) {
@@ -203,7 +210,7 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 				})
 			}
 			if err == nil {
-				wrote(renderedOrigin(format, records, prefix))
+				wrote(renderedOrigin(format, records, prefix, text))
 				if cliutil.Strict() && mode == 0 && !wasProtected && originAt(path).Mode.Enforces() {
 					cliutil.WarnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets")
 				}
@@ -211,21 +218,24 @@ func renderTarget(cmd *cobra.Command, format document.Format, prefix, output str
 			return err
 		},
 		changes: func(records []command.Record) []fileChange {
-			if output == "-" || isEmptyFile(output) && !allowEmpty {
-				return nil
-			}
-			if text, err := document.Render(format, records, prefix); err != nil || fileHolds(output, text) || fileHolds(output, marked(text)) {
+			if !differs(records) {
 				return nil
 			}
 			return []fileChange{{output, output}}
+		},
+		replaced: func(records []command.Record) []replacedFile {
+			if !differs(records) {
+				return nil
+			}
+			return []replacedFile{replacedDocument(output)}
 		},
 	}
 }
 
 // renderedOrigin describes a rendered file. A .env file omits the keys whose variables have other names,
 // because loading it does not bring those keys back.
-func renderedOrigin(format document.Format, records []command.Record, prefix string) origin {
-	o := origin{Keys: len(records)}
+func renderedOrigin(format document.Format, records []command.Record, prefix string, text []byte) origin {
+	o := origin{Keys: len(records), Digest: contentDigest(text)}
 	for _, r := range records {
 		if name := r.Key[len(prefix):]; format == document.Env && document.VariableName(name) != name {
 			o.omit(name)

@@ -182,7 +182,8 @@ func TestKVLoad_GuardsATruncatedFile(t *testing.T) {
 	for name, whole := range map[string]string{"f.env": "c=33\nb=22\na=11\n", "f.yaml": "c: 33\nb: 22\na: 11\n"} {
 		t.Chdir(dirWith(t, map[string]string{name: strings.TrimSpace(whole)}))
 		wantNoWarning(t, load+name+" app")
-		lines, rendered := strings.SplitAfter(whole, "\n"), strings.SplitAfter(succeed(t, "kv", "render", "app", "--format", name[2:]).out, "\n")
+		text, _ := cutOriginComments([]byte(succeed(t, "kv", "render", "app", "--format", name[2:]).out))
+		lines, rendered := strings.SplitAfter(whole, "\n"), strings.SplitAfter(string(text), "\n")
 		t.Chdir(dirWith(t, map[string]string{
 			name: whole, "line" + name: lines[0] + strings.TrimSuffix(lines[1], "2\n"), "end" + name: rendered[0] + rendered[1], "edited" + name: rendered[0] + rendered[2],
 		}))

@@ -63,6 +63,7 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values, or an empty segment in PREFIX")
 	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, or changing keys that pulled or rendered files never held, and allow --prune to delete most or all of the existing keys, or those that a truncated file may have lost")
 	fs.Bool("allow-wider", false, exposureHelp)
+	addAllowForeign(cmd)
 	fs.BoolVar(&f.all, "all", false, allHelp)
 	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
 }
@@ -75,6 +76,8 @@ type planSource struct {
 	filter  keydir.Filter
 	file    *os.File // the document, if it is a regular file
 	partial bool     // set if the document has partialComment
+	origins []origin // of the document
+	digest  string   // the contentDigest of the document
 	// emptyFolders holds the prefixes of the directories that exist, but have no files.
 	emptyFolders map[string]bool
 	// options returns the rules for the plan, given the keys that exist.
@@ -155,7 +158,7 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 		}
 		report.Index, err = f.apply(cmd, c, prefix, plan, opts)
 		for _, o := range f.origins {
-			o.advance(cmd.Context(), c, source, f.prune && err == nil)
+			o.advance(cmd.Context(), c, source, err == nil, f.prune && err == nil)
 		}
 		if err != nil {
 			return err

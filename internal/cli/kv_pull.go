@@ -35,6 +35,8 @@ type followFlags struct {
 	watch, allowEmpty, all bool
 
 	client *client.Client // set by run
+	// source returns the origin of the listing that is being written, with the parts that only the target knows from o.
+	source func(o origin) origin
 }
 
 func (f *followFlags) add(cmd *cobra.Command, target string) {
@@ -57,6 +59,12 @@ type followTarget struct {
 	write func(records []command.Record, meta client.Meta, wrote func(origin)) error
 	// changes returns the changes by which write could undo the write of a later revision.
 	changes func([]command.Record) []fileChange
+	// replaced returns the files that write would replace or delete.
+	replaced func([]command.Record) []replacedFile
+	// stopPruning makes write keep the files that have no key. It is nil if the target deletes none.
+	stopPruning func()
+	// typed is set if the target keeps the types that kv load has stored in flags.
+	typed bool
 }
 
 // fileChange is a file that would be replaced, deleted or created. The modification time of dated
@@ -96,9 +104,8 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	// A node does not tell a client without a token that it has filtered a response.
 	anonymous := !f.conn.Authenticates()
 	var previous []command.Record
-	record := originRecorder(cmd, f.conn, c, cmp.Or(target.path, "-"))
-	earlier := originAt(target.path).orInherited(target.path)
-	warnedOfLoss := false
+	readOrigin := originReader(cmd, f.conn, c, target.path)
+	reported := map[string]bool{droppedTypes: target.typed || !cliutil.Strict()}
 	partialMirror := false
 	held := 0 // the number of keys in the files, once a watch has written them or found the prefix empty
 	update := func(records []command.Record, meta client.Meta) error {
@@ -134,24 +141,26 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		if first && !partial {
 			partialMirror = warnOfPartialMirror(cmd, f.conn, c, prefix)
 		}
-		// Another prefix may be a deliberate overlay, and confirmPrune checks a complete target.
-		replaces := func(c fileChange) bool { _, err := os.Stat(c.path); return err == nil }
-		if !written && !target.complete && earlier.Root != "" && earlier.Prefix == prefix && slices.ContainsFunc(target.changes(records), replaces) {
-			if err := earlier.checkReplacedRoot(cmd, c, target.path, prefix); err != nil {
-				return err
-			}
-		}
 		previous, meta.Filtered = records, meta.Filtered || partial || partialMirror
+		f.source = func(o origin) origin {
+			o.Cluster, o.Prefix, o.Revision, o.Partial = meta.ClusterID(), prefix, meta.Index, o.Partial || partial || partialMirror
+			return readOrigin(o)
+		}
 		// A mistyped prefix, or a cluster that was rebuilt and not yet restored, must not wipe the files.
 		empty := !f.allowEmpty && !slices.ContainsFunc(records, func(r command.Record) bool { return r.Key != prefix || r.Flags != 0 })
 		err := problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q", cmp.Or(prefix, "/"))
+		holds := empty // A watch outlasts the error even at its start.
 		if empty {
 			held = cmp.Or(held, originAt(target.path).Keys)
-		} else if err = checkShrinkage(cmd, prefix, held, len(records)); err == nil {
+		} else if err = checkShrinkage(cmd, prefix, held, len(records)); err == nil && !written {
+			err = f.checkReplaced(cmd, target, records)
+			holds = err != nil
+		}
+		if err == nil {
 			err = target.write(records, meta, func(o origin) {
-				o.Cluster, o.Prefix, o.Revision, o.Partial = meta.ClusterID(), prefix, meta.Index, o.Partial || partial || partialMirror
-				record(o)
-				warnedOfLoss = warnedOfLoss || warnOfDroppedAttributes(cmd, o, records)
+				o.Prefix = prefix
+				recordOrigin(cmd, cmp.Or(target.path, "-"), func() origin { return f.source(o) })
+				warnOfDroppedAttributes(cmd, o, records, reported)
 				recordOutput(target.path, meta)
 			})
 		}
@@ -159,7 +168,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		case err == nil:
 			written, held = true, len(records)
 			warnings.succeeded()
-		case !f.watch || first && !empty:
+		case !f.watch || first && !holds:
 			return err
 		default:
 			warnings.warn(err)
@@ -207,18 +216,25 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	return err
 }
 
-// warnOfDroppedAttributes names the written keys that have a TTL or flags, and reports whether there are any.
-func warnOfDroppedAttributes(cmd *cobra.Command, o origin, records []command.Record) bool {
-	var keys []string
-	for _, r := range records {
-		if (r.TTL != 0 || isClientFlags(r.Flags)) && (!o.Directory || !o.omits(strings.TrimPrefix(r.Key, o.Prefix))) {
-			keys = append(keys, r.Key)
+const droppedTypes = "note: the output lacks the types of %s; holdfast kv render keeps them in YAML and JSON\n"
+
+// warnOfDroppedAttributes names the written keys that have more than a value. It prints each message once, and adds it to reported.
+func warnOfDroppedAttributes(cmd *cobra.Command, o origin, records []command.Record, reported map[string]bool) {
+	report := func(message string, has func(command.Record) bool) {
+		var keys []string
+		for _, r := range records {
+			if !reported[message] && has(r) && (!o.Directory || !o.omits(strings.TrimPrefix(r.Key, o.Prefix))) {
+				keys = append(keys, r.Key)
+			}
+		}
+		if len(keys) > 0 {
+			reported[message] = true
+			fmt.Fprintf(cmd.ErrOrStderr(), message, cliutil.Printable(cliutil.Some(keys, namesShown)))
 		}
 	}
-	if len(keys) > 0 {
-		cliutil.Warner(cmd)("the output lacks the TTLs or flags of " + cliutil.Some(keys, namesShown) + "; holdfast kv export keeps them")
-	}
-	return len(keys) > 0
+	report("warning: the output lacks the TTLs or flags of %s; holdfast kv export keeps them\n", func(r command.Record) bool { return r.TTL != 0 || isClientFlags(r.Flags) })
+	report("warning: %s may end with a session, but keys that are created from the output are permanent\n", func(r command.Record) bool { return r.Session != "" })
+	report(droppedTypes, func(r command.Record) bool { return r.Flags != 0 && !isClientFlags(r.Flags) })
 }
 
 // checkShrinkage objects if a watch would drop most of its keys at once, as when an emptied prefix starts to fill again.
@@ -297,6 +313,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			}
 			p.writer.Warn = cliutil.Warner(cmd)
 			p.writer.Protect = func(name string, next []byte) error {
+				p.warnIfPublic(cmd, name, next)
 				if file := p.path(name); fileNote(file, pulledAttribute) != headDigest(file) {
 					return cliutil.CheckStrayFile(cmd, file, next, func() (bool, bool) { return p.wasPulled(cmd.Context(), name) })
 				}
@@ -308,7 +325,9 @@ a file when it sees that its key is deleted. Other files are deleted only with
 				write: func(records []command.Record, meta client.Meta, wrote func(origin)) error {
 					return p.write(cmd, records, meta, wrote)
 				},
-				changes: p.changes,
+				changes:     p.changes,
+				replaced:    func(records []command.Record) []replacedFile { return p.replaced(cmd.Context(), records) },
+				stopPruning: func() { p.writer.Prune = false },
 			})
 		},
 	}
@@ -317,7 +336,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 	cmd.Flags().BoolVar(&p.writer.Prune, "prune", false, "delete the files under DIR that have no key")
 	cmd.Flags().BoolVar(&p.writer.DryRun, "dry-run", false, "show the changes without making them")
 	cmd.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt of --prune")
-	cmd.Flags().BoolVar(&p.force, "force", false, "confirm replacing or deleting a saved token or private key, and allow --prune to delete most or all of the existing files, or files that were pulled from another cluster, site or prefix")
+	cmd.Flags().BoolVar(&p.force, "force", false, "confirm replacing or deleting local edits, a saved token or private key, or files from another cluster, site or prefix, and allow --prune to delete most or all of the existing files")
 	cmd.Flags().StringVar(&p.mode, "mode", "", "permissions of all files in octal (default: 0600 for new files, and unchanged for others)")
 	return cmd
 }
@@ -357,9 +376,11 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		}
 	}
 	if p.last == nil && p.writer.Prune {
-		if err := p.confirmPrune(cmd, records, meta.ClusterID()); err != nil {
+		if err := p.confirmPrune(cmd, records); err != nil {
 			return err
 		}
+	} else if p.last == nil {
+		p.reportLeftovers(cmd, records)
 	}
 	r, err := p.writer.Write(records)
 	if err != nil {
@@ -410,7 +431,7 @@ func (p *puller) wasPulled(ctx context.Context, name string) (pulled, known bool
 // noteFiles sets pulledAttribute on each protected file that holds its key's value, so that a later pull may replace
 // or delete that file. It returns the origin of the directory, which lists the keys that could not be written.
 func (p *puller) noteFiles(records []command.Record) origin {
-	o := origin{Directory: true, Filter: p.writer.Filter}
+	o := p.source(origin{Directory: true, Filter: p.writer.Filter})
 	for _, r := range records {
 		switch name := strings.TrimPrefix(r.Key, p.writer.Prefix); {
 		case strings.HasSuffix(r.Key, "/") && len(r.Value) == 0: // a directory
@@ -418,6 +439,9 @@ func (p *puller) noteFiles(records []command.Record) origin {
 			o.omit(name)
 		case cliutil.IsProtected(r.Value):
 			setFileNote(p.path(name), pulledAttribute, headDigest(p.path(name)))
+			fallthrough
+		default:
+			o.noteKey(p.writer.Dir, r)
 		}
 	}
 	return o
@@ -427,6 +451,43 @@ func (p *puller) noteFiles(records []command.Record) origin {
 func (p *puller) trial(records []command.Record) (*keydir.Result, error) {
 	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: p.writer.Prune, DryRun: true}
 	return w.Write(records)
+}
+
+// replaced implements followTarget.replaced.
+func (p *puller) replaced(ctx context.Context, records []command.Record) (files []replacedFile) {
+	r, err := p.trial(records)
+	if err != nil {
+		return nil // The write fails in the same way.
+	}
+	for i, name := range slices.Concat(r.Deleted, r.Updated) {
+		if file := p.path(name); keyNoteAt(file).Name == "" && cliutil.StrayKind(file, regularContents(file)) != "" {
+			continue // Writer.Protect has a stricter check.
+		}
+		inHistory := func() bool { pulled, _ := p.wasPulled(ctx, name); return pulled }
+		files = append(files, replacedIn(p.writer.Dir, name, i < len(r.Deleted), inHistory))
+	}
+	return files
+}
+
+// reportLeftovers names the files of earlier pulls that have no key.
+func (p *puller) reportLeftovers(cmd *cobra.Command, records []command.Record) {
+	if originAt(p.writer.Dir).Revision == 0 {
+		return
+	}
+	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: true, DryRun: true}
+	if r, err := w.Write(records); err == nil {
+		if left := slices.DeleteFunc(r.Deleted, func(name string) bool { return keyNoteAt(p.path(name)).Name != name }); len(left) > 0 {
+			fmt.Fprintln(cmd.ErrOrStderr(), describeSkipped(left, "kept "+units.Plural(len(left), "file")+" from an earlier pull that --prune would delete: "))
+		}
+	}
+}
+
+// warnIfPublic warns in strict mode when a file that all users can read first gets the value of a protected key.
+func (p *puller) warnIfPublic(cmd *cobra.Command, name string, value []byte) {
+	o, note := p.source(origin{}), keyNoteAt(p.path(name))
+	if cliutil.Strict() && len(value) > 0 && p.writer.Mode == 0 && o.Mode.Enforces() && (note.Cluster != o.Cluster || note.Prefix != o.Prefix) {
+		cliutil.WarnIfPublic(cmd, p.path(name), "set --mode to 0600 if it holds secrets")
+	}
 }
 
 // changes implements followTarget.changes.
@@ -473,12 +534,9 @@ func (p *puller) isPopulated() (found bool) {
 }
 
 // confirmPrune guards against a mistyped directory, prefix or address before any file is deleted.
-func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record, cluster string) error {
+func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record) error {
 	r, err := p.trial(records)
-	if err != nil {
-		return err
-	}
-	if err := checkPulledOrigin(cmd, p.client, p.writer.Dir, origin{Cluster: cluster, Prefix: p.writer.Prefix, Site: p.client.RootSite()}, r); err != nil || len(r.Deleted) == 0 {
+	if err != nil || len(r.Deleted) == 0 {
 		return err
 	}
 	if len(r.Updated)+r.Unchanged == 0 && !p.force && (len(r.Created) > 0 || !p.allowEmpty) {

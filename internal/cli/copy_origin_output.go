@@ -1,0 +1,137 @@
+package cli
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+// keyAttribute holds the keyNote of a file in a pulled directory, as JSON.
+const keyAttribute = "user.holdfast.key"
+
+// keyNote names the key that a file was last known to equal. The origin of its directory describes only the latest pull.
+type keyNote struct{ Cluster, Prefix, Name, Digest string }
+
+func keyNoteAt(path string) (n keyNote) {
+	_ = json.Unmarshal([]byte(fileNote(path, keyAttribute)), &n)
+	return n
+}
+
+// noteKey records that the file for r, in the directory dir that has the origin o, holds r's value.
+func (o origin) noteKey(dir string, r command.Record) {
+	if name, ok := strings.CutPrefix(r.Key, o.Prefix); ok {
+		text, _ := json.Marshal(keyNote{o.Cluster, o.Prefix, name, contentDigest(r.Value)})
+		if info, err := os.Lstat(filepath.Join(dir, name)); err == nil && info.Mode().IsRegular() {
+			setFileNote(filepath.Join(dir, name), keyAttribute, string(text))
+		}
+	}
+}
+
+func contentDigest(contents []byte) string { return fmt.Sprintf("%.12x", sha256.Sum256(contents)) }
+
+// regularContents returns the contents of path, or nil unless it is a readable regular file of at most maxDocument bytes.
+func regularContents(path string) (contents []byte) {
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() <= maxDocument {
+		contents, _ = os.ReadFile(path)
+	}
+	return contents
+}
+
+// replacedFile is an existing file that kv pull or kv render is about to replace or delete.
+type replacedFile struct {
+	origin
+	path string
+	// was and becomes follow the prefixes of the old and the new origin in the file's key. A document has neither.
+	was, becomes string
+	deleted      bool
+	// edited reports whether the file has contents that were never stored.
+	edited func() bool
+}
+
+// replacedDocument describes the earlier output of kv render at path.
+func replacedDocument(path string) replacedFile {
+	text := regularContents(path)
+	origins := documentOrigins(originAt(path).orInherited(path), text)
+	o := origins[len(origins)-1]
+	return replacedFile{origin: o, path: path, edited: func() bool { return o.Digest != "" && o.Digest != contentDigest(text) }}
+}
+
+// replacedIn describes the named file of dir. The function inHistory reports whether its key has had its contents.
+func replacedIn(dir, name string, deleted bool, inHistory func() bool) replacedFile {
+	f := replacedFile{path: filepath.Join(dir, name), becomes: name, deleted: deleted}
+	// The nearest pulled directory owns the file. Above dir, that holds only for a file that it has written.
+	note := keyNoteAt(f.path)
+	for at, _ := filepath.Abs(f.path); f.Revision == 0 && at != filepath.Dir(at) && len(f.was) < max(len(name), len(note.Name)); at = filepath.Dir(at) {
+		f.origin, f.was = originAt(filepath.Dir(at)), filepath.Join(filepath.Base(at), f.was)
+	}
+	if note.Name == f.was || note.Name == name {
+		f.Cluster, f.Prefix, f.was = note.Cluster, note.Prefix, note.Name
+	}
+	f.edited = func() bool {
+		// An editor that saves by renaming drops the note, but a read-only file may never have had one.
+		info, err := os.Lstat(f.path)
+		if err != nil || !info.Mode().IsRegular() || info.Size() == 0 || note.Digest == "" && (deleted || info.Mode()&0o200 == 0) {
+			return false
+		}
+		return note.Digest != contentDigest(regularContents(f.path)) && !inHistory()
+	}
+	return f
+}
+
+// hazard explains why the keys of next should not take the file's place, or returns "". The result otherOwner is set
+// if the file belongs to another token root, or to another site whose files would be pruned.
+func (f replacedFile) hazard(next origin, prunes bool) (hazard string, otherOwner bool) {
+	name, from, to := f.subject(f.path), f.Prefix+f.was, next.Prefix+f.becomes
+	switch rerooted := f.rerootedAt(name, next.Root, from, to); {
+	case f.Cluster == "" && f.Revision == 0:
+	case f.Site != "" && next.Site != "" && f.Site != next.Site:
+		return fmt.Sprintf("%s was pulled at site %s, but this is site %s", name, f.Site, next.Site), prunes || rerooted != ""
+	case rerooted != "":
+		return rerooted, prunes || from == to
+	case f.foreignTo(name, next.Cluster) != "":
+		return fmt.Sprintf("%s was pulled from cluster %s, but this is cluster %s", name, f.Cluster, next.Cluster), false
+	case from != to && (f.Root == next.Root || f.Root == "" || next.Root == ""):
+		return fmt.Sprintf("%s was pulled from %q, but this command reads %q", name, cmp.Or(f.Prefix, "/"), cmp.Or(next.Prefix, "/")), false
+	}
+	return "", false
+}
+
+// checkReplaced requires --force if the first write of kv pull or kv render destroys local edits, or files of another
+// origin. A watch may start unattended, so it only warns, unless the files have another owner. In strict
+// mode it then stops pruning, if that would delete files of another origin.
+func (f *followFlags) checkReplaced(cmd *cobra.Command, target followTarget, records []command.Record) error {
+	if allSet(cmd, "force") {
+		return nil
+	}
+	var first, advice string
+	for _, file := range target.replaced(records) {
+		hazard, otherOwner := file.hazard(f.source(origin{}), target.complete)
+		switch {
+		case hazard != "" && (otherOwner || !f.watch):
+			return cliutil.Guard(cmd, "force", hazard+", so the file would be replaced or deleted", "check the address, the token, the prefix and the path")
+		case hazard != "" && file.deleted && cliutil.Strict():
+			target.stopPruning()
+			first = hazard + ", so --prune is ignored unless --force is set"
+		case first != "":
+		case hazard != "":
+			first = hazard + ", so the file is replaced or deleted"
+		case file.Revision != 0 && file.edited():
+			first, advice = file.path+" has local edits, which this command discards", "store them or move the file away"
+		}
+	}
+	if first != "" && !f.watch {
+		return cliutil.Guard(cmd, "force", first, advice)
+	} else if first != "" {
+		cliutil.Warner(cmd)(first)
+	}
+	return nil
+}
