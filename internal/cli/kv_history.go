@@ -81,8 +81,11 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 				defer fmt.Fprintln(cmd.ErrOrStderr(), "note:", cliutil.Printable(note))
 			}
 			if err != nil && len(changes) == 0 {
-				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w",
-					&rewordedError{fmt.Sprintf("key %q does not exist, and has no changes in history", args[0]), err})
+				text := fmt.Sprintf("key %q does not exist, and has no changes in history", args[0])
+				if note != "" {
+					text, err = text+", but older changes may be missing", errors.Join(err, cliutil.ErrPartial)
+				}
+				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", &rewordedError{text, err})
 			}
 			changes = slices.DeleteFunc(changes, func(ch client.Change) bool { return !ch.Time.IsZero() && ch.Time.Before(since) })
 			list := make([]kvChange, len(changes))

@@ -131,12 +131,18 @@ func Codes(status int) []string {
 
 // ErrorReport is the JSON form of a failure. Code is stable across releases.
 type ErrorReport struct {
-	Error struct{ Code, Message string }
+	Error struct {
+		Code, Message string
+		Partial       bool `json:",omitempty"`
+	}
 }
+
+// ErrPartial marks a negative result that rests on incomplete data. It sets Partial in an ErrorReport.
+var ErrPartial = errors.New("the result is partial")
 
 // NewErrorReport returns the JSON form of err.
 func NewErrorReport(err error) (r ErrorReport) {
-	r.Error.Code, r.Error.Message = ErrorCode(err), Explain(err)
+	r.Error.Code, r.Error.Message, r.Error.Partial = ErrorCode(err), Explain(err), errors.Is(err, ErrPartial)
 	return r
 }
 
