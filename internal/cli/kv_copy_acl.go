@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,9 +42,13 @@ func checkDenyRules(cmd *cobra.Command, c *client.Client, from, to string, list 
 			return err
 		}
 	}
-	var hazard string
+	hazard, advice := "", "add a deny rule for the target first"
 	if err := readForGuard(cmd, "the deny rules of the ACL policies", func(ctx context.Context) (err error) {
 		hazard, err = escapedDenyRule(ctx, c, strings.TrimLeft(from, "/"), strings.TrimLeft(to, "/"), list)
+		if errors.Is(err, command.ErrNotOnEdge) {
+			hazard, advice = "an edge cannot check whether the copied keys leave a deny rule", "send the command to a voter or a learner"
+			return nil
+		}
 		if err != nil && strings.Contains(err.Error(), `"CopyTo"`) {
 			cliutil.Warner(cmd)("the node is too old to check whether the copied keys leave a deny rule")
 		}
@@ -51,7 +56,7 @@ func checkDenyRules(cmd *cobra.Command, c *client.Client, from, to string, list 
 	}, "allow-wider"); err != nil || hazard == "" {
 		return err
 	}
-	return cliutil.Guard(cmd, "allow-wider", hazard, "add a deny rule for the target first")
+	return cliutil.Guard(cmd, "allow-wider", hazard, advice)
 }
 
 // checkPublished requires --allow-wider if reading a key needs a token, but reading its copy does not.
