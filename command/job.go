@@ -137,9 +137,14 @@ type JobSpec struct {
 // IsPreview reports whether the job is a comparison that previews a send.
 func (s *JobSpec) IsPreview() bool { return s.Kind == JobCompare && s.Mode != "" }
 
+// DeletesAbsent reports whether the job deletes keys only because the source lacks them: all such keys, or those in Keys.
+func (s *JobSpec) DeletesAbsent() bool {
+	return s.Replace || s.Kind == JobSend && s.Mode == ModeRepair && s.FirstRevision == 0
+}
+
 // Prunes reports whether the job begins by deleting every key of the target that the source lacks.
 func (s *JobSpec) Prunes() bool {
-	return s.Replace || s.Kind == JobSend && s.Mode == ModeRepair && len(s.Keys) == 0 && s.FirstRevision == 0
+	return s.DeletesAbsent() && len(s.Keys) == 0
 }
 
 // JobState is the stage that a job is in.

@@ -346,6 +346,7 @@ func (a *snapshotReader) readState(file io.Reader, size int64) error {
 			}
 			last = at
 			found.count(&rec)
+			NoteMirrored(&rec, &a.info.Mirrored)
 			if err := a.to.record(at, &rec); err != nil {
 				return err
 			}

@@ -83,6 +83,17 @@ func ReadSnapshotWithTimes(r io.Reader, fn func(rec command.Record, written time
 	return a.info, err
 }
 
+// NoteMirrored sets scopes if rec is the setting that lists the cluster's mirrors.
+func NoteMirrored(rec *command.Record, scopes *[]command.Scope) {
+	if rec.Key == mirrorsKey {
+		mirrors, _ := command.DecodeMirrors(rec.Value) // the scopes stay unknown
+		*scopes = nil
+		for i := range mirrors {
+			*scopes = append(*scopes, mirrors[i].Scope)
+		}
+	}
+}
+
 // NoteACLMode sets mode if rec is the setting that holds the cluster's ACL mode.
 func NoteACLMode(rec *command.Record, mode *command.ACLMode) {
 	if rec.Key == aclModeKey {
@@ -93,7 +104,7 @@ func NoteACLMode(rec *command.Record, mode *command.ACLMode) {
 }
 
 // WriteSnapshot writes a snapshot file of the state that results from the replayed changes, using
-// bounded memory. It reads the Cluster, Datacenter, Revision, Wall, Prefix and ACLMode fields of info after
+// bounded memory. It reads the Cluster, Datacenter, Revision, Wall, Prefix, ACLMode and Mirrored fields of info after
 // replay has returned, so replay may fill them in. It sets the other fields itself.
 func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scratch, replay Replay) error {
 	spool, err := newChangeSpool(tmp)
@@ -113,7 +124,7 @@ func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scr
 		return err
 	}
 	defer replaced.close()
-	empty := SnapshotInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall, Prefix: info.Prefix, ACLMode: info.ACLMode}
+	empty := SnapshotInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall, Prefix: info.Prefix, ACLMode: info.ACLMode, Mirrored: info.Mirrored}
 	meta := raft.SnapshotMeta{Version: 1, ID: fmt.Sprintf("0-0-%d", info.Wall.UnixMilli())}
 	live := func(fn func(schema.Position, *command.Record) error) error {
 		*info = empty

@@ -81,6 +81,9 @@ type SnapshotInfo struct {
 	Prefix string `json:",omitempty"`
 	// ACLMode is the cluster's ACL mode. Only the header of a file of one prefix has it, because any other file has the setting.
 	ACLMode command.ACLMode `json:",omitempty"`
+	// Mirrored lists the scopes that mirrors copied into the cluster. WriteSnapshot puts it in the header,
+	// because its file may lack the setting.
+	Mirrored []command.Scope `json:",omitempty"`
 }
 
 // count adds rec to the totals, and raises the format to the one that rec requires.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -17,7 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
-	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -143,6 +144,7 @@ func (p pruneTally) add(k command.KeyResult) {
 		t.destroys, t.firstDestroyed = true, k.Key
 	}
 	switch {
+	case k.Outcome == command.OutcomeMissing:
 	case k.From == nil:
 		t.deleted, t.firstDeleted = t.deleted+1, cmp.Or(t.firstDeleted, k.Key)
 	case k.To == nil:
@@ -152,104 +154,45 @@ func (p pruneTally) add(k command.KeyResult) {
 	}
 }
 
-// guard requires --force if the job deletes most keys of a target, as it does if the source is unrelated
-// or incomplete. The argument equal is the sum of the equal keys of all targets.
-func (p pruneTally) guard(cmd *cobra.Command, spec *command.JobSpec, equal uint64) error {
-	sourceKeys := equal
+// sizes returns the number of previewed keys that the source and one target have. The argument equal is the
+// sum of the equal keys of all targets.
+func (p pruneTally) sizes(target int, equal uint64) (atSource, atTarget uint64) {
+	atSource = equal
 	for _, t := range p {
-		sourceKeys += t.created + t.changed
+		atSource += t.created + t.changed
 	}
-	if sourceKeys == 0 { // The job has a stricter check for an empty source.
+	atSource /= uint64(len(p))
+	return atSource, atSource - min(p[target].created, atSource) + p[target].deleted
+}
+
+// guardMostDeleted requires --force if the job deletes most keys of a target, as it does if the source is unrelated
+// or incomplete, or has been moved there. The argument equal is as in sizes.
+func (f *jobFlags) guardMostDeleted(cmd *cobra.Command, spec *command.JobSpec, tally pruneTally, equal uint64, preview func(*jobReport) error) error {
+	if f.force || !spec.DeletesAbsent() && (spec.FirstRevision == 0 || spec.Mode == command.ModeMove) {
 		return nil
 	}
-	sourceKeys /= uint64(len(p))
-	for i, t := range p {
-		if kept := sourceKeys - min(t.created, sourceKeys); t.deleted > kept {
-			hazard := fmt.Sprintf("this deletes %d of the %d keys at %v, such as %q", t.deleted, t.deleted+kept, spec.To[i], spec.To[i].Prefix+t.firstDeleted)
+	whole, counted := tally, spec.Prunes()
+	for i, t := range tally {
+		if _, keys := whole.sizes(i, equal); !counted && 2*t.deleted > keys { // The keys that are not selected count too.
+			all := previewOf(spec)
+			all.Mode, all.Keys, all.FirstRevision = command.ModeRepair, nil, 0
+			r := newJobReport(cmd, &f.conn, &all, false)
+			whole = make(pruneTally, len(tally))
+			r.out, r.heading, r.observe = bufio.NewWriter(io.Discard), "preview", whole.add
+			if err := preview(r); err != nil && err != cliutil.ErrNo {
+				return err
+			}
+			equal, counted = r.counts.Equal, true
+		}
+		switch atSource, keys := whole.sizes(i, equal); {
+		case t.deleted == 0, atSource == 0 && spec.DeletesAbsent(): // The job has a stricter check for an empty source.
+		case 2*t.deleted > keys, atSource == 0:
+			hazard := fmt.Sprintf("this deletes %d of the %d keys at %v, such as %q", t.deleted, keys, spec.To[i], spec.To[i].Prefix+t.firstDeleted)
 			if err := cliutil.Guard(cmd, "force", hazard, "check that the source is complete and both prefixes are right"); err != nil {
 				return err
 			}
-		}
-	}
-	return nil
-}
-
-// exportExtent estimates the prefix that a key export covers, because its origin may be lost, or the file edited.
-type exportExtent struct {
-	path   string
-	prefix string // the prefix that was read from the file
-	// shared is the longest run of whole segments with which all keys continue after prefix.
-	shared  string
-	hasKeys bool
-	// first and last are the least and the greatest key. unterminated is set for NDJSON, which has no mark at its end.
-	first, last  string
-	unterminated bool
-}
-
-func (e *exportExtent) add(key string) {
-	parent := func(s string) string { return s[:strings.LastIndexByte(s, '/')+1] }
-	if e.last = max(e.last, key); !e.hasKeys {
-		e.first, e.shared, e.hasKeys = key, parent(key), true
-	}
-	e.first = min(e.first, key)
-	for !strings.HasPrefix(key, e.shared) {
-		e.shared = parent(strings.TrimSuffix(e.shared, "/"))
-	}
-}
-
-// checkExportExtent requires --allow-empty if a repair would delete keys that its export file may never have covered.
-func (d *directTask) checkExportExtent(ctx context.Context) error {
-	e := &d.export
-	if !e.hasKeys || !d.Spec.Prunes() || d.Spec.AllowEmpty {
-		return nil
-	}
-	// A file to which several exports were appended has the origin of the last one.
-	covered, recorded := strings.CutPrefix(d.flags.file.Prefix, e.prefix)
-	if recorded && strings.HasPrefix(e.first, covered) && strings.HasPrefix(e.last, covered) {
-		if err := d.guardOutside(ctx, covered, true); err != nil {
-			return err
-		}
-	}
-	return d.guardOutside(ctx, e.shared, false)
-}
-
-// guardOutside objects if a target has keys outside covered. If that extent is certain, it also stops a script.
-func (d *directTask) guardOutside(ctx context.Context, covered string, certain bool) error {
-	if covered == "" {
-		return nil
-	}
-	e := &d.export
-	for i, target := range d.To {
-		outside, err := transfer.FirstOutside(ctx, target, covered)
-		if err != nil {
-			return err
-		}
-		if outside == nil {
-			continue
-		}
-		hazard := fmt.Sprintf("%s has only keys that begin with %q, so the repair deletes all others, such as %q", e.path, e.prefix+covered, d.Spec.To[i].Prefix+outside.Key)
-		if certain && !d.flags.dryRun {
-			return problem.New("limit the repair to that prefix, or confirm with --allow-empty", "%s", hazard)
-		}
-		if err := cliutil.Guard(d.report.cmd, "allow-empty", hazard, "limit the repair to that prefix"); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkExportEnd requires --force if a repair deletes keys that a truncated export would have lost.
-func (d *directTask) checkExportEnd(ctx context.Context) error {
-	e := &d.export
-	if !e.unterminated || !e.hasKeys || !d.Spec.Prunes() {
-		return nil
-	}
-	for i, target := range d.To {
-		if later, err := transfer.FirstAfter(ctx, target, e.last); err != nil {
-			return err
-		} else if later != nil {
-			hazard := fmt.Sprintf("%s may be truncated: it ends at %q, so the repair deletes all later keys, such as %q", e.path, e.prefix+e.last, d.Spec.To[i].Prefix+later.Key)
-			return cliutil.Guard(d.report.cmd, "force", hazard, "use an export with --format json, whose end can be verified")
+		case spec.FirstRevision != 0 && !f.conn.JSON:
+			fmt.Fprintf(cmd.ErrOrStderr(), "note: this range of revisions deletes %s at %v\n", units.Plural(t.deleted, "key"), spec.To[i])
 		}
 	}
 	return nil

@@ -36,7 +36,7 @@ func TestRepair_NoticesAnExportOfOnePrefix(t *testing.T) {
 	part := filepath.Join(t.TempDir(), "app.json")
 	succeed(t, "kv", "export", "app/", "-o", part)
 	t.Setenv(cliutil.StrictVariable, "1")
-	wantOnStderr(t, 1, `such as "other"`, "compare", part, "here", "--repair", "a-to-b", "--yes")
+	wantOnStderr(t, 1, `such as "other"`, "compare", part, "here", "--repair", "a-to-b", "--yes", "--all")
 	succeed(t, "compare", part, "here", "--prefix", "app/", "--repair", "a-to-b", "--yes")
 	t.Setenv(cliutil.StrictVariable, "")
 	// A copy has no recorded prefix, so its keys only suggest one.

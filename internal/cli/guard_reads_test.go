@@ -119,11 +119,11 @@ func TestKVImport_ReportsAnExportThatIsCutAtALineEnd(t *testing.T) {
 	whole := succeed(t, "kv", "export", "a/", "--format=ndjson").out
 	editFile(t, "whole", whole)
 	editFile(t, "cut", strings.SplitAfter(whole, "\n")[0])
-	for line, status := range map[string]int{"kv import ": 1, "send a/ --to here/b/ --file ": 0} {
+	for _, line := range []string{"kv import ", "send a/ --to here/b/ --file "} {
 		t.Setenv(cliutil.StrictVariable, "")
 		wantLine(t, line+"cut", 0, "truncated")
 		t.Setenv(cliutil.StrictVariable, "1")
-		wantLine(t, line+"cut", status, "truncated")
+		wantLine(t, line+"cut", 1, "truncated")
 		wantNoWarning(t, line+"whole")
 	}
 	wantNoWarning(t, "kv import cut --force")

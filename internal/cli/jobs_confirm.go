@@ -63,9 +63,9 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 		if err := checkEmptySegment(cmd, spec.To[suspect].Prefix, "allow-empty"); err != nil {
 			return false, err
 		}
-		spec.AllowEmpty = spec.AllowEmpty && spec.Prunes() // Otherwise the flag only confirmed the target.
+		spec.AllowEmpty = spec.AllowEmpty && spec.DeletesAbsent() // Otherwise the flag only confirmed the target.
 	}
-	if spec.AllowEmpty && !spec.Prunes() {
+	if spec.AllowEmpty && !spec.DeletesAbsent() {
 		return false, rejectGiven(cmd, "unless a whole prefix is repaired or replaced", "allow-empty")
 	}
 	if spec.Kind != command.JobCompare && len(spec.Keys) == 0 {
@@ -75,13 +75,13 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 		}
 	}
 	overwrites := spec.Prunes() || spec.Mode == command.ModeOverwrite || spec.Mode == command.ModeRepair
-	if f.force && !overwrites {
+	if f.force && !overwrites && !f.file.Partial {
 		return false, rejectGiven(cmd, "unless keys are overwritten, repaired or replaced", "force")
 	}
 	action := destructiveAction(spec)
 	lists := f.dryRun || action != "" && cliutil.MustConfirm(cmd, f.yes)
 	// A warning alone is not worth the wait for a script that has asked not to wait.
-	if lists || f.checksSessions(cmd, spec) || overwrites && (!f.force || f.file.needsPreview(cmd)) && (!f.detach || cliutil.Strict()) {
+	if lists || f.gaps.needPreview(cmd) || f.checksSessions(cmd, spec) || overwrites && (!f.force || f.file.needsPreview(cmd)) && (!f.detach || cliutil.Strict()) {
 		var found command.JobCounts
 		began := time.Now()
 		if err := f.runPreview(cmd, spec, lists, func(r *jobReport) error {
@@ -109,6 +109,9 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 	var lost lostAttributes
 	r.observe = func(k command.KeyResult) {
 		tally.add(k)
+		if k.From == nil && k.To != nil {
+			f.gaps.addDelete(spec.To[k.Target].Prefix, k.Key)
+		}
 		lost.addPreviewed(spec, k)
 	}
 	if r.heading = "preview"; !lists {
@@ -123,6 +126,9 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 	}
 	switch {
 	case err == nil, err == cliutil.ErrNo:
+		if err := f.gaps.guard(cmd); err != nil {
+			return err
+		}
 		if err := f.file.guard(cmd, spec, tally); err != nil {
 			return err
 		}
@@ -131,10 +137,8 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 				return err
 			}
 		}
-		if spec.Prunes() {
-			if err := tally.guard(cmd, spec, r.counts.Equal); err != nil {
-				return err
-			}
+		if err := f.guardMostDeleted(cmd, spec, tally, r.counts.Equal, preview); err != nil {
+			return err
 		}
 		if err := f.checkMirroredSource(cmd, spec, tally); err != nil {
 			return err

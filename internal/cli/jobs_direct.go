@@ -37,6 +37,8 @@ type directTask struct {
 	stale   bool
 	notes   []string
 	export  exportExtent // set if the task reads an export file
+	// mirrored is as in store.SnapshotInfo, if the task reads a snapshot file.
+	mirrored []command.Scope
 	// source is the endpoint that the task copies from. If that is a file, fileKeys is set.
 	source   command.Endpoint
 	fileKeys keyLister
@@ -134,12 +136,7 @@ func (d *directTask) run(ctx context.Context) error {
 		return err
 	}
 	d.UseRetry(d.retryRemote)
-	if err := d.checkExportExtent(ctx); err != nil {
-		return err
-	}
-	if err := d.checkExportEnd(ctx); err != nil {
-		return err
-	}
+	d.flags.gaps = d.fileGaps(to)
 	unmatched := slices.Clone(d.Spec.Except)
 	for _, matches := range d.probes {
 		unmatched = slices.DeleteFunc(unmatched, matches)

@@ -44,9 +44,8 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 			d.flags.unknownSessions = d.flags.unknownSessions || it.MaybeEphemeral
 			return cmp.Or(cmd.Context().Err(), add(it))
 		})
-		d.notes, d.flags.file.origin = about.leftBehind, about.origin
-		if errors.Is(err, errTruncatedExport) {
-			cliutil.Warner(cmd)(path + ": " + err.Error())
+		d.notes, d.flags.file.origin, d.mirrored = about.leftBehind, about.origin, about.mirrored
+		if extent.truncated = errors.Is(err, errTruncatedExport); extent.truncated {
 			d.flags.file.origin = exportOrigin(f)
 			d.flags.file.Partial = true
 			return nil
@@ -66,16 +65,29 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 		extent.unterminated = !isArray
 		d.export = extent
 	}
-	switch {
-	case d.flags.file.Partial && d.Spec.Kind == command.JobCompare:
-		cliutil.Warner(cmd)(path + " is a partial export, and says nothing about the keys that it lacks")
-	case partial == nil:
-	case d.Spec.Mode == command.ModeRepair:
-		return nil, problem.New(fmt.Sprintf("use a complete snapshot file, or limit the repair to %q", partial.prefix), "%s %w, so a repair would delete all others", path, partial)
-	default:
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s %v, and says nothing about the others\n", path, partial)
+	return spool, d.checkPartialFile(cmd, &extent, partial)
+}
+
+// checkPartialFile reports a file that is known to lack keys. fileGaps checks the deletes that follow from that.
+func (d *directTask) checkPartialFile(cmd *cobra.Command, e *exportExtent, partial *partialFileError) error {
+	warn, repairs := cliutil.Warner(cmd), d.Spec.DeletesAbsent()
+	if covered := e.recorded(d.flags.file.origin); covered != "" && e.prefix != "" && !repairs {
+		partial = &partialFileError{e.prefix + covered}
 	}
-	return spool, nil
+	switch {
+	case e.truncated && d.Spec.Kind != command.JobCompare:
+		return cliutil.Guard(cmd, "force", e.path+": "+errTruncatedExport.Error(), "use the complete export")
+	case e.truncated:
+		warn(e.path + ": " + errTruncatedExport.Error())
+	case d.flags.file.Partial && !repairs:
+		warn(e.path + " is a partial export, and says nothing about the keys that it lacks")
+	case partial == nil:
+	case repairs:
+		return problem.New(fmt.Sprintf("use a complete snapshot file, or limit the repair to %q", partial.prefix), "%s %w, so a repair would delete all others", e.path, partial)
+	default:
+		warn(fmt.Sprintf("%s %v, and says nothing about the others", e.path, partial))
+	}
+	return nil
 }
 
 // keysOfFile returns a keyLister for the keys of f. It leaves reporting a malformed file to the copy itself.
@@ -113,6 +125,7 @@ type keyFile struct {
 	origin
 	// leftBehind has notes about other contents of the file, which are not transferred.
 	leftBehind []string
+	mirrored   []command.Scope
 }
 
 // readKeys detects the format of f and calls add for each key in it.
@@ -142,7 +155,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 		if err == nil && !info.Covers(names.Prefix) {
 			err = &partialFileError{info.Prefix}
 		}
-		return keyFile{origin: origin{Cluster: info.Cluster, Mode: info.ACLMode}}, err
+		return keyFile{origin: origin{Cluster: info.Cluster, Mode: info.ACLMode}, mirrored: info.Mirrored}, err
 	}
 	names.MayBeOurs = true
 	add = names.Adding(add)

@@ -70,7 +70,7 @@ with empty data directories.`,
 			}
 			return f.withSnapshotFile(cmd, folder, func(a snapshotFile) error {
 				if f.output == "" {
-					if err := checkSource(cmd, c, &a.SnapshotInfo, prefix); err != nil {
+					if err := checkSource(cmd, c, a, prefix); err != nil {
 						return err
 					}
 				} else if err := checkSavedSiblings(cmd, a, prefix); err != nil {

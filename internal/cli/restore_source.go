@@ -43,8 +43,8 @@ func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use fun
 }
 
 // checkSource rejects a restore of prefix that would delete keys which the snapshot file does not
-// cover. The node checks this too, unless it runs an older release. It then calls checkSourceCluster.
-func checkSource(cmd *cobra.Command, c *client.Client, info *store.SnapshotInfo, prefix string) error {
+// cover. The node checks this too, unless it runs an older release. It then checks a file of another cluster.
+func checkSource(cmd *cobra.Command, c *client.Client, info snapshotFile, prefix string) error {
 	err := info.CheckRestore(prefix, func(prefix string) (uint64, error) {
 		keys, _, err := c.Count(cmd.Context(), prefix, client.Consistent())
 		return uint64(keys), err
@@ -55,7 +55,10 @@ func checkSource(cmd *cobra.Command, c *client.Client, info *store.SnapshotInfo,
 	if err != nil {
 		return err
 	}
-	return checkSourceCluster(cmd, c, info.Cluster, prefix)
+	if err := checkSourceCluster(cmd, c, info.Cluster, prefix); err != nil {
+		return err
+	}
+	return checkRestoredMirror(cmd, c, info, prefix)
 }
 
 // keeps reports whether the record with this key goes into the snapshot file. A file that is sent

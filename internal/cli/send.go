@@ -23,6 +23,7 @@ type jobFlags struct {
 	yes, dryRun   bool
 	force         bool
 	file          fileSource
+	gaps          sourceGaps
 	// unknownSessions is set if the source is a file with keys that may end with their session.
 	unknownSessions bool
 	// compared is the source of holdfast compare, whose spec has no source address.
@@ -115,6 +116,9 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	r := newJobReport(cmd, &f.conn, &job.JobSpec, f.quiet)
 	err = r.follow(c, job.ID, func(j command.Job) bool { return j.State == command.JobFollowing })
 	if job.Kind == command.JobMirror && (err == nil || err == cliutil.ErrNo) {
+		if r.counts == (command.JobCounts{WireBytes: r.counts.WireBytes}) {
+			warnOfEmptySource(cmd, job.From.Prefix)
+		}
 		r.notice("job %[1]s keeps replicating changes; to finish it with both sides equal, run holdfast jobs switch %[1]s", job.ID)
 	}
 	return err

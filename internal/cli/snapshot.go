@@ -194,10 +194,11 @@ or the outcome is unknown.`,
 			if err != nil {
 				return err
 			}
-			if err := checkSource(cmd, c, &r.SnapshotInfo, ""); err != nil {
+			source := snapshotFile{r.SnapshotInfo, io.NewSectionReader(f, 0, int64(r.Size))}
+			if err := checkSource(cmd, c, source, ""); err != nil {
 				return err
 			}
-			if err := flags.checkRevokedAccess(cmd, c, snapshotFile{r.SnapshotInfo, io.NewSectionReader(f, 0, int64(r.Size))}); err != nil {
+			if err := flags.checkRevokedAccess(cmd, c, source); err != nil {
 				return err
 			}
 			if flags.dryRun || cliutil.MustConfirm(cmd, flags.yes) {

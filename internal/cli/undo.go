@@ -97,7 +97,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 				return f.undoFromJournal(cmd, c, args[0], o)
 			}
 			return f.withSnapshotFile(cmd, &args[0], func(a snapshotFile) error {
-				if err := checkSource(cmd, c, &a.SnapshotInfo, args[0]); err != nil {
+				if err := checkSource(cmd, c, a, args[0]); err != nil {
 					return err
 				}
 				if err := f.checkPrefixSource(cmd, c, a, args[0]); err != nil {

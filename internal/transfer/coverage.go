@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -22,45 +21,44 @@ func (t *Task) CheckReplace(ctx context.Context) error {
 // rejectEmptySource returns an error if the task would delete all keys of a target because the source
 // has none. The usual cause is a mistyped prefix, the wrong cluster or a failed export.
 func (t *Task) rejectEmptySource(ctx context.Context, from *Snapshot, _ Info, toInfo []Info) error {
-	if !t.Spec.Prunes() || t.Spec.AllowEmpty {
+	if !t.Spec.DeletesAbsent() || t.Spec.AllowEmpty {
 		return nil
 	}
 	if empty, err := from.isEmpty(ctx); err != nil || !empty {
 		return err
 	}
+	selected := "all keys"
+	if len(t.Spec.Keys) > 0 {
+		selected = "all listed keys"
+	}
 	for i, target := range t.To {
-		if it, err := firstItem(ctx, target, Range{}); err != nil {
+		if it, err := t.firstSelected(ctx, target); err != nil {
 			return err
 		} else if it != nil {
-			return command.ErrInvalidJob.With("the source has no keys under its prefix, so all keys under the target's prefix would be deleted, such as %q: "+
-				"check the source and its prefix, or use --allow-empty to delete them", toInfo[i].Scope.Prefix+it.Key)
+			return command.ErrInvalidJob.With("the source has no keys under its prefix, so %s under the target's prefix would be deleted, such as %q: "+
+				"check the source and its prefix, or use --allow-empty to delete them", selected, toInfo[i].Scope.Prefix+it.Key)
 		}
 	}
 	return nil
 }
 
-// FirstOutside returns the first key of a store that does not begin with prefix, or nil if all do.
-func FirstOutside(ctx context.Context, store Store, prefix string) (*Item, error) {
+// firstSelected returns the first key of a store that is in Spec.Keys, or its very first key if there is no list.
+func (t *Task) firstSelected(ctx context.Context, store Store) (first *Item, err error) {
+	if len(t.Spec.Keys) == 0 {
+		return firstItem(ctx, store, Range{})
+	}
 	s, err := store.Snapshot(ctx, SnapshotOptions{Live: true})
 	if err != nil {
 		return nil, err
 	}
 	defer s.Close()
-	for _, from := range []string{"", boundAfter(prefix + string(utf8.MaxRune))} {
-		p, err := s.read(ctx, Query{Range: Range{From: from}, Limit: 1})
-		if err != nil {
-			return nil, err
+	err = t.eachSelected(ctx, s, func(items []Item) error {
+		for i := 0; i < len(items) && first == nil; i++ {
+			first = nilIfDeleted(&items[i])
 		}
-		if len(p.Items) > 0 && !strings.HasPrefix(p.Items[0].Key, prefix) {
-			return &p.Items[0], nil
-		}
-	}
-	return nil, nil
-}
-
-// FirstAfter returns the first key of a store that follows key, or nil if there is none.
-func FirstAfter(ctx context.Context, store Store, key string) (*Item, error) {
-	return firstItem(ctx, store, Range{From: boundAfter(key)})
+		return nil
+	})
+	return first, err
 }
 
 // probeTimeout limits IsUnused, which only serves a warning.

@@ -226,11 +226,13 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 				return fn(c)
 			})
 			var mode command.ACLMode
+			var mirrored []command.Scope
 			info, err = r.Replay(ctx, p, p.Revision, nil, func(c *command.Change) error {
 				store.NoteACLMode(&c.Record, &mode)
+				store.NoteMirrored(&c.Record, &mirrored)
 				return write(c)
 			})
-			info.Revision, info.Wall = p.Revision, p.Time
+			info.Revision, info.Wall, info.Mirrored = p.Revision, p.Time, mirrored
 			if prefix != nil {
 				info.Prefix, info.ACLMode = *prefix, mode
 			}

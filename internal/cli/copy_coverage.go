@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// sourceGap is a set of keys that a file may never have covered, so that their absence does not justify a delete.
+type sourceGap struct {
+	// contains takes a key without the command's prefix.
+	contains             func(key string) bool
+	hazard, advice, flag string
+	// certain makes the gap stop a script even outside strict mode.
+	certain bool
+	// deleted is the full name of the first key in the gap that the command would delete.
+	deleted string
+}
+
+// sourceGaps checks the deletes of a preview, so it does not depend on how a command selects its keys.
+type sourceGaps []*sourceGap
+
+func (gaps sourceGaps) addDelete(prefix, key string) {
+	for _, g := range gaps {
+		if g.deleted == "" && g.contains(key) {
+			g.deleted = prefix + key
+		}
+	}
+}
+
+// needPreview reports whether guard could object.
+func (gaps sourceGaps) needPreview(cmd *cobra.Command) bool {
+	return slices.ContainsFunc(gaps, func(g *sourceGap) bool { return !allSet(cmd, g.flag) })
+}
+
+// guard requires the flag of each gap in which a key would be deleted.
+func (gaps sourceGaps) guard(cmd *cobra.Command) error {
+	for _, g := range gaps {
+		if g.deleted == "" || allSet(cmd, g.flag) {
+			continue
+		}
+		hazard := fmt.Sprintf("%s, such as %q", g.hazard, g.deleted)
+		if g.certain && !allSet(cmd, "dry-run") {
+			return problem.New(g.advice+", or confirm with --"+g.flag, "%s", hazard)
+		}
+		if err := cliutil.Guard(cmd, g.flag, hazard, g.advice); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mirrorGaps returns the keys under prefix that are outside the mirrored scopes, if any of those overlaps prefix.
+func mirrorGaps(mirrored []command.Scope, prefix, flag string) sourceGaps {
+	if !slices.ContainsFunc(mirrored, command.Scope{Prefix: prefix}.Overlaps) {
+		return nil
+	}
+	return sourceGaps{{
+		contains: func(key string) bool {
+			return !slices.ContainsFunc(mirrored, func(s command.Scope) bool { return s.Contains(prefix + key) })
+		},
+		hazard: "the source was saved from a partial mirror, so this deletes keys that it may never have received",
+		advice: "use a prefix that the mirror covered completely", flag: flag,
+	}}
+}
+
+// checkRestoredMirror guards the keys that a restore of prefix deletes because another cluster did not mirror them.
+func checkRestoredMirror(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) error {
+	flag := "allow-empty"
+	if prefix == "" && cmd.Name() == "restore" {
+		flag = "all"
+	}
+	gaps := mirrorGaps(a.Mirrored, prefix, flag)
+	if !gaps.needPreview(cmd) {
+		return nil
+	}
+	foreign, hasKeys, err := foreignSource(cmd.Context(), c, a.Cluster, prefix)
+	if foreign != "" && hasKeys {
+		_, _, err = c.Undo(cmd.Context(), prefix, client.UndoOptions{
+			Archive: io.NewSectionReader(a.file, 0, a.file.Size()), Force: true, DryRun: true,
+			Step: func(s command.UndoStep) error {
+				if s.Action == command.UndoDelete {
+					gaps.addDelete(prefix, strings.TrimPrefix(s.Key, prefix))
+				}
+				return nil
+			},
+		})
+	}
+	if err := guardFailedRead(cmd, "which keys the restore deletes", err, flag); err != nil {
+		return err
+	}
+	return gaps.guard(cmd)
+}
+
+// fileGaps returns the gaps of the file that the task reads, if it is a repair.
+func (d *directTask) fileGaps(to []transfer.Info) (gaps sourceGaps) {
+	if !d.Spec.DeletesAbsent() {
+		return nil
+	}
+	// At the place where it was saved, a snapshot file also covers the keys that were not mirrored.
+	if slices.ContainsFunc(to, func(i transfer.Info) bool {
+		return i.Cluster != d.flags.file.Cluster || i.Scope.Prefix != d.source.Prefix
+	}) {
+		gaps = mirrorGaps(d.mirrored, d.source.Prefix, "force")
+	}
+	e := &d.export
+	for i, covered := range slices.Compact([]string{e.recorded(d.flags.file.origin), e.shared}) {
+		if covered != "" {
+			gaps = append(gaps, &sourceGap{
+				contains: func(key string) bool { return !strings.HasPrefix(key, covered) },
+				hazard:   fmt.Sprintf("%s has only keys that begin with %q, so the repair deletes all others", e.path, e.prefix+covered),
+				advice:   "limit the repair to that prefix", flag: "allow-empty", certain: i == 0,
+			})
+		}
+	}
+	if e.unterminated && e.hasKeys {
+		gaps = append(gaps, &sourceGap{
+			contains: func(key string) bool { return key > e.last },
+			hazard:   fmt.Sprintf("%s may be truncated: it ends at %q, so the repair deletes all later keys", e.path, e.prefix+e.last),
+			advice:   "use an export with --format json, whose end can be verified", flag: "force",
+		})
+	}
+	return gaps
+}
+
+// exportExtent estimates the prefix that a key export covers, because its origin may be lost, or the file edited.
+type exportExtent struct {
+	path   string
+	prefix string // the prefix that was read from the file
+	// shared is the longest run of whole segments with which all keys continue after prefix.
+	shared  string
+	hasKeys bool
+	// first and last are the least and the greatest key. unterminated is set for NDJSON, which has no mark at its end.
+	first, last  string
+	unterminated bool
+	// truncated is set if the last record says that more follow.
+	truncated bool
+}
+
+func (e *exportExtent) add(key string) {
+	parent := func(s string) string { return s[:strings.LastIndexByte(s, '/')+1] }
+	if e.last = max(e.last, key); !e.hasKeys {
+		e.first, e.shared, e.hasKeys = key, parent(key), true
+	}
+	e.first = min(e.first, key)
+	for !strings.HasPrefix(key, e.shared) {
+		e.shared = parent(strings.TrimSuffix(e.shared, "/"))
+	}
+}
+
+// recorded returns the text by which the origin's prefix is longer than e.prefix, if that fits the keys. A file to
+// which several exports were appended has the origin of only one.
+func (e *exportExtent) recorded(o origin) string {
+	if covered, ok := strings.CutPrefix(o.Prefix, e.prefix); ok && strings.HasPrefix(e.first, covered) && strings.HasPrefix(e.last, covered) {
+		return covered
+	}
+	return ""
+}

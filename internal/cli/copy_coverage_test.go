@@ -1,0 +1,117 @@
+package cli
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// TestCoverage_GuardsEveryCommandThatDeletes crosses each kind of source that lacks keys with each command that
+// deletes the keys which its source lacks. Add new sources, commands and ways to select keys here.
+func TestCoverage_GuardsEveryCommandThatDeletes(t *testing.T) {
+	const keys = "m/in/a m/in/b m/in/c m/z/x"
+	t.Chdir(dirWith(t, map[string]string{"keys": strings.ReplaceAll(keys, " ", "\n"), "covered": "m/in/a", "empty.json": "[]"}))
+	empty, except, narrow, owner := newSingleNode(t), newSingleNode(t), newSingleNode(t), newSingleNode(t)
+	for _, l := range []*singleNode{empty, except, narrow} {
+		startNodeWithKeys(t, l)
+	}
+	startNodeWithKeys(t, owner, strings.Fields(keys)...)
+	t.Setenv("HOLDFAST_STRICT", "1")
+	expand := strings.NewReplacer("EMPTY", empty.cfg.HTTP, "EXCEPT", except.cfg.HTTP, "NARROW", narrow.cfg.HTTP, "OWNER", owner.cfg.HTTP,
+		"BACKUP", filepath.Join(filepath.Dir(except.cfg.DataDir), "backup")).Replace
+	for _, line := range []string{
+		"mirror m/ --except m/z/ --to http://EXCEPT", "mirror m/in/ --to http://NARROW", "backup set --to BACKUP --http-addr EXCEPT",
+		"snapshot save empty.snap --http-addr EMPTY", "snapshot save except.snap --http-addr EXCEPT", "snapshot save narrow.snap --http-addr NARROW",
+		"snapshot save full.snap", "restore --from full.snap --prefix m/in/ -o prefix.snap", "restore --from except.snap --prefix m/ -o derived.snap",
+		"kv export m/in/ -o prefix.json", "kv export m/ -o except.json --http-addr EXCEPT", "send m/ --to here/copy/",
+	} {
+		succeed(t, strings.Fields(expand(line))...)
+	}
+	records := strings.SplitAfter(succeed(t, "kv", "export", "m/", "--format", "ndjson").out, "\n")
+	if err := os.WriteFile("cut.json", []byte(strings.Join(records[:3], "")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	live := []string{
+		"send m/ --http-addr SOURCE --to http://OWNER --mode repair",
+		"send m/ --http-addr SOURCE --to http://OWNER --mode repair --keys keys", "compare http://SOURCE here --prefix m/ --repair a-to-b",
+		"mirror m/ --http-addr SOURCE --to http://OWNER/copy/ --replace", "import --from http://SOURCE/m/ --prefix m/ --once --mode repair",
+	}
+	file := []string{
+		"send m/ --file SOURCE --to here --mode repair", "send m/ --file SOURCE --to here --mode repair --keys keys",
+		"compare SOURCE here --prefix m/ --repair a-to-b", "compare here SOURCE --prefix m/ --repair b-to-a",
+		"import --from SOURCE --from-prefix m/ --prefix m/ --mode repair",
+	}
+	backup := []string{"restore --from SOURCE --prefix m/", "undo m/ --from SOURCE --force", "restore --from SOURCE"}
+	snapshot := slices.Concat(file, backup, []string{"snapshot restore SOURCE"})
+	const mirrored, noKeys = "may never have received", "has no key"
+	for _, source := range []struct {
+		name, cause string
+		commands    []string
+	}{
+		{"EMPTY", noKeys, live}, {"EXCEPT", mirrored, live}, {"NARROW", mirrored, live},
+		{"empty.json", noKeys, file}, {"prefix.json", "has only keys", file}, {"except.json", "partial export", file}, {"cut.json", "truncated", file},
+		{"empty.snap", "delete", snapshot}, {"prefix.snap", "holds only", snapshot}, {"except.snap", mirrored, snapshot}, {"narrow.snap", mirrored, snapshot},
+		{"derived.snap", mirrored, slices.Concat(file, backup[:2])}, {"BACKUP", mirrored, backup},
+	} {
+		for _, line := range source.commands {
+			line = strings.ReplaceAll(line, "SOURCE", source.name) + " --yes"
+			if !strings.HasPrefix(line, "mirror") {
+				line += " --allow-foreign"
+			}
+			if source.name == "except.json" { // Its keys also share a longer prefix.
+				line += " --allow-empty"
+			}
+			r := cli(t, "", strings.Fields(expand(line))...)
+			if left := strings.Fields(succeed(t, "kv", "list").out); r.status != 1 || !strings.Contains(r.err, source.cause) || len(left) != 8 {
+				t.Errorf("%s leaves %d keys: %+v", line, len(left), r)
+				succeed(t, "restore", "--from", "full.snap", "--prefix", "m/", "--yes")
+			}
+		}
+	}
+	wantLine(t, "send m/ --file cut.json --to here/a/", 1, "truncated")
+	wantLine(t, "send m/ --file cut.json --to here/a/ --force", 0, "3 sent")
+	wantLine(t, "send m/ --file prefix.json --to here/b/", 0, "says nothing about")
+	wantLine(t, "mirror typo/ --to here/c/", 0, "found no key")
+	wantNoWarning(t, "send m/ --file prefix.json --to here --mode repair --keys covered --yes", "restore --from except.snap --prefix m/in/ --allow-foreign --yes",
+		expand("kv put m/z/own 1 --http-addr EXCEPT"), expand("compare except.snap here --prefix m/z/ --repair a-to-b --allow-empty --yes --http-addr EXCEPT"))
+	wantLine(t, "restore --from except.snap --prefix m/ --allow-foreign --allow-empty --yes", 0, "changed 1 key")
+	wantLine(t, "send m/ --file empty.json --to here --mode repair --keys covered --allow-empty --yes", 0, "1 deleted")
+}
+
+func TestSend_CountsTheDeletesOfASelection(t *testing.T) {
+	startStrictWithKeys(t, "m/a m/b m/c m/d")
+	const replay = "send m/ --to here/n/ --mode overwrite --yes --first-rev 2"
+	wantNoWarning(t, "send m/ --to here/n/", "kv delete m/d")
+	wantLine(t, replay, 0, "deletes 1 key at")
+	wantNoWarning(t, "kv delete m/c")
+	cli(t, "m/c", strings.Fields("send m/ --to here/n/ --mode repair --yes --keys -")...).wantResult(t, 0, "1 deleted")
+	wantNoWarning(t, "send m/ --to here/n/ --mode move --yes")
+	wantLine(t, replay, 1, "deletes 2 of the 2 keys")
+	wantNoWarning(t, "kv put m/other 1")
+	cli(t, "m/a\nm/b", strings.Fields("send m/ --to here/n/ --mode repair --yes --keys -")...).wantResult(t, 1, "deletes 2 of the 2 keys")
+	wantLine(t, replay+" --force", 0, "2 deleted")
+}
+
+func TestCopy_SaysThatAnEdgeCannotCheckDenyRules(t *testing.T) {
+	newStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusMisdirectedRequest)
+		_, _ = w.Write([]byte(`{"Error":"` + command.ErrNotOnEdge.Code + `","Message":"no"}`))
+		return true
+	})
+	t.Setenv("HOLDFAST_STRICT", "1")
+	wantLine(t, "kv cp a b", 1, "an edge cannot check")
+}
+
+func TestKVHistory_MarksAPartialNotFoundInJSON(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	t.Chdir(t.TempDir())
+	succeed(t, "snapshot", "save", "s")
+	succeed(t, "snapshot", "restore", "s")
+	wantLine(t, "kv history gone --json", 1, `"Partial":true`)
+}
