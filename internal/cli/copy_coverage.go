@@ -113,6 +113,13 @@ func (d *directTask) fileGaps(to []transfer.Info) (gaps sourceGaps) {
 		gaps = mirrorGaps(d.mirrored, d.source.Prefix, "force")
 	}
 	e := &d.export
+	if d.flags.file.Partial && !e.truncated {
+		gaps = append(gaps, &sourceGap{
+			contains: func(string) bool { return true },
+			hazard:   "the file is a partial export, so the repair may delete keys that it never covered",
+			advice:   "use a complete export, or holdfast kv import, which deletes nothing", flag: "force",
+		})
+	}
 	for i, covered := range slices.Compact([]string{e.recorded(d.flags.file.origin), e.shared}) {
 		if covered != "" {
 			gaps = append(gaps, &sourceGap{

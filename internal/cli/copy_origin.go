@@ -263,12 +263,6 @@ func (s *fileSource) guard(cmd *cobra.Command, spec *command.JobSpec, tally prun
 				return err
 			}
 		}
-		if s.Partial && t.deleted > 0 {
-			hazard := fmt.Sprintf("the file is a partial export, so the repair may delete keys that it never covered, such as %q", prefix+t.firstDeleted)
-			if err := cliutil.Guard(cmd, "force", hazard, "use a complete export, or holdfast kv import, which deletes nothing"); err != nil {
-				return err
-			}
-		}
 	}
 	return nil
 }
