@@ -146,6 +146,8 @@ func (f copyFixture) prepare(t *testing.T, line, hazard string) string {
 		source, line = f.protected, line+" --from-token "+token
 	case strings.Contains(line, "src/"):
 		line += " --http-addr " + f.protected + " --token " + token
+	case hazard == "partial" && strings.Contains(line, ".json") && strings.Contains(line, "repair"): // The file records no origin.
+		line += " --allow-foreign"
 	case hazard == "partial" && strings.Contains(line, "--prune"):
 		line += " --allow-wider"
 	}
