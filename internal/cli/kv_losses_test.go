@@ -74,7 +74,7 @@ func TestWrites_GuardAttributesAndLocks(t *testing.T) {
 		"own":   fmt.Sprintf(`[{"KV":{"Verb":"check-session","Key":"d/k","Session":%q}},{"KV":{"Verb":"delete","Key":"d/k"}}]`, session),
 		"large": strings.Repeat(`{"key":"other"}`, 11_000) + `{"key":"ttl/k"}`,
 	}))
-	for _, line := range []string{"kv put ttl/k 2", "txn set", "kv sync dir ttl", "kv import large"} {
+	for _, line := range []string{"kv put ttl/k 2", "txn set", "kv sync dir ttl", "kv import large --allow-foreign"} {
 		wantNoWarning(t, "kv put ttl/k 1 --ttl 1h --force", "kv put ttl/k 1 --ttl 2h")
 		wantGuarded(t, line, "no longer expire")
 		wantNoWarning(t, "kv put ttl/k 1 --ttl 1h --force", line+" --force")
