@@ -131,6 +131,9 @@ is marked as ephemeral is left out, because its key ends with a session.
 				},
 			})
 			p.Clear()
+			if check.skipped && done.Records > 0 {
+				cliutil.Warner(cmd)("could not check which keys the import replaces, because no node responded at its start")
+			}
 			printImportNotes(cmd, done.ImportNotes, force)
 			if key := unsure.first.Load(); key != nil && !force {
 				cliutil.Warner(cmd)(maybeEphemeralError(*key).Error())

@@ -29,6 +29,7 @@ type importCheck struct {
 	prefix  string // is added to each key
 	cluster string // of the target
 	streams bool   // the input can be read only once, so the checks can only warn
+	skipped bool   // no node responded before the import
 }
 
 // start runs the checks that precede the import. It first copies a pipe to a file if they could stop the command.
@@ -51,7 +52,7 @@ func (k *importCheck) start(in *cliutil.Source) error {
 	}
 	hazard, replaced, err := k.findReplaced(f)
 	if !cliutil.MustConfirm(k.cmd, false) && cannotConnect(err) { // The import itself retries until --timeout.
-		cliutil.Warner(k.cmd)("cannot check which keys the import replaces, because no node responds")
+		k.skipped = true
 		return nil
 	}
 	if err == nil && !k.streams {
