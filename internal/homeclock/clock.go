@@ -115,6 +115,8 @@ func (s *state) observe(host time.Time) {
 	case s.earliest.Sub(host) > maxDrift: // the clock has not been set yet
 	case s.shown.Sub(host) > Tolerance:
 		s.corrected, s.lead = true, 0
+	case s.lead > 0 && ahead < s.lead-maxSetback: // the clock was corrected while the node was off
+		s.lead = 0
 	case s.lead > 0 && ahead < s.lead-Tolerance:
 		s.lead = max(ahead, 0)
 	}

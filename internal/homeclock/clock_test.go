@@ -165,6 +165,8 @@ func TestLoad_KeepsTheErrorThatTheHomeSiteHasMeasured(t *testing.T) {
 		{9 * year, 9 * year, 0, "9 years ahead"},
 		{9 * time.Hour, 6 * time.Hour, -off, "8 hours ahead"},
 		{9 * time.Hour, 0, -off, "may accept tokens"},
+		{60 * day, 0, 0, ""}, // corrected while the node was off
+		{60 * day, 58 * day, 58 * day, "jumped about 58 days"},
 		{-time.Hour, -time.Hour, -time.Hour, "was about 60 minutes behind"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -189,6 +191,23 @@ func TestLoad_KeepsTheErrorThatTheHomeSiteHasMeasured(t *testing.T) {
 			wantOff(t, "with the clock set by hand, Latest", clock.Latest(), -10*time.Second)
 		})
 	}
+}
+
+func TestLoad_CountsTheDaysWithoutPowerOnACorrectedClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path, host := filepath.Join(t.TempDir(), "clock"), new(skewedHost)
+		host.set(60 * day)
+		clock := New(host)
+		clock.compare(t.Context(), &fakeHome{})
+		if err := clock.Save(path, true, false); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(3 * day)
+		host.set(0)
+		clock = New(host)
+		clock.Load(path)
+		wantOff(t, "Latest", clock.Latest(), 0)
+	})
 }
 
 func TestProblem_ReportsAJumpOfARunningHost(t *testing.T) {
