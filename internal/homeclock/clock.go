@@ -239,9 +239,20 @@ func (c *Clock) Earliest() time.Time {
 	return s.earliest
 }
 
-// HasPassed reports whether t is long before a time that the home site has given.
-func (c *Clock) HasPassed(t time.Time) bool {
+// Confirmed reports whether the home site has given its time since the node started, and since the
+// host's clock last jumped.
+func (c *Clock) Confirmed() bool {
+	s, host := c.read()
+	return s.checked(host)
+}
+
+// HasPassed reports whether t is long before a time that the home site has given or, if it has given
+// none, before fallback.
+func (c *Clock) HasPassed(t, fallback time.Time) bool {
 	s, _ := c.read()
+	if s.earliest.IsZero() {
+		return t.Before(fallback)
+	}
 	return t.Before(s.earliest.Add(-maxDrift))
 }
 

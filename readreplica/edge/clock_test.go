@@ -135,6 +135,21 @@ func TestWrongClock_SiteReconnectsWithCertificateFiles(t *testing.T) {
 	})
 }
 
+func TestWrongClock_SiteReconnectsIfOnlyTheVotersSeemExpired(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.useTLSFiles()
+		n1 := w.startHome(1)
+		n1.put("key", "value")
+		stop(n1)
+		time.Sleep(20 * day) // the site's certificates expire that much later
+		w.start(n1)
+		remote := []*host{w.startEdge("shop"), w.startLearner("east")}
+		time.Sleep(10 * time.Second)
+		restartWithSkew(0, 15*day, remote...)
+		w.awaitConnected(remote...)
+	})
+}
+
 // The files may come from an agent that needs the home site too.
 func TestCertificateFiles_MayBeMissingWhenASiteRestarts(t *testing.T) {
 	simulate(t, func(w *world) {

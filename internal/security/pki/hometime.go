@@ -128,11 +128,11 @@ func (k *Keeper) correctClock(ctx context.Context) {
 // that comes from a voter whose certificate is valid at t.
 //
 // The key of a voter's expired certificate must not be enough to turn a clock back to the time at
-// which that certificate was valid. So the clock goes back only if that makes the node's own
-// certificate valid, and never to a time that is known to have passed.
+// which that certificate was valid. So the clock never goes back to a time that is known to have passed,
+// and goes back from a confirmed time only if that makes the node's own certificate valid.
 func (c *Credentials) believes(t time.Time, clock *homeclock.Clock) bool {
 	now := clock.Now()
-	return t.After(now) || c.valid.contains(t) && !c.valid.contains(now) && !clock.HasPassed(t)
+	return t.After(now) || !clock.HasPassed(t, c.valid.from) && (!clock.Confirmed() || c.valid.contains(t) && !c.valid.contains(now))
 }
 
 // askTime asks the node at address for the time, and verifies that the node has a voter's certificate

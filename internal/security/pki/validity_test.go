@@ -94,19 +94,25 @@ func (bubbleHost) Steady() time.Duration { return time.Since(time.Unix(0, 0)) }
 
 func TestCredentials_BelieveAnUnsignedTimeOnlyIfItIsSafe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := homeclock.New(bubbleHost{})
-		clock.Seed(time.Now().Add(-20*day), time.Time{})
+		fresh, restarted, confirmed := homeclock.New(bubbleHost{}), homeclock.New(bubbleHost{}), homeclock.New(bubbleHost{})
+		restarted.Seed(time.Now().Add(-20*day), time.Time{})
+		reading, _ := confirmed.Measure(func() (time.Time, error) { return time.Now(), nil })
+		confirmed.Set(reading)
 		for what, c := range map[string]struct {
-			own  validity
-			told time.Duration
-			want bool
+			clock *homeclock.Clock
+			own   validity
+			told  time.Duration
+			want  bool
 		}{
-			"back, while its certificate is valid":         {days(-15, 15), -10, false},
-			"back, to when its certificate was valid":      {days(-35, -5), -10, true},
-			"back, to before a time that has passed":       {days(-35, -5), -30, false},
-			"forward, to when its certificate has expired": {days(-15, 15), 60, true},
+			"back, while its certificate is valid":         {restarted, days(-15, 15), -10 * day, true},
+			"back, from a confirmed time":                  {confirmed, days(-15, 15), -time.Hour, false},
+			"back, on a new node":                          {fresh, days(-15, 15), -10 * day, true},
+			"back, to before a new node's certificate":     {fresh, days(-15, 15), -20 * day, false},
+			"back, to when its certificate was valid":      {restarted, days(-35, -5), -10 * day, true},
+			"back, to before a time that has passed":       {restarted, days(-35, -5), -30 * day, false},
+			"forward, to when its certificate has expired": {restarted, days(-15, 15), 60 * day, true},
 		} {
-			if got := (&Credentials{valid: c.own}).believes(time.Now().Add(c.told*day), clock); got != c.want {
+			if got := (&Credentials{valid: c.own}).believes(time.Now().Add(c.told), c.clock); got != c.want {
 				t.Errorf("%s: got %v", what, got)
 			}
 		}
