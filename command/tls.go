@@ -66,6 +66,9 @@ type TLSState struct {
 	// Invalid is true if the certificate or its CA has expired or is not yet valid. Other nodes then
 	// reject this node, which still serves stale reads.
 	Invalid bool `json:",omitempty"`
+	// Lifetime is the lifetime of the certificates that the node issues, as a Go duration. It is empty
+	// if the node does not have the cluster secret.
+	Lifetime string `json:",omitempty"`
 	// Authorities lists the fingerprints of the trusted CAs.
 	Authorities []string `json:",omitempty"`
 	// Problem is the reason why the certificate could not be renewed. It is empty while no renewal

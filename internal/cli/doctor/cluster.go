@@ -68,6 +68,7 @@ func (c Cluster) diagnose(r reporter) {
 	c.Quotas.diagnose(r)
 	c.Logins.diagnose(r)
 	c.diagnoseAccess(r)
+	c.diagnoseLifetimes(r)
 	voters, versions := 0, map[string][]string{}
 	for _, s := range c.servers() {
 		versions[s.Version] = append(versions[s.Version], s.Name)
@@ -103,11 +104,7 @@ func (c Cluster) diagnose(r reporter) {
 		r.add(Note, "quorum", "run three or five voters", "with %d voters, the cluster tolerates the loss of only %d, as it would with %d", voters, (voters-1)/2, voters-1)
 	}
 	if len(versions) > 1 {
-		var each []string
-		for _, v := range slices.Sorted(maps.Keys(versions)) {
-			each = append(each, v+" on "+strings.Join(versions[v], ", "))
-		}
-		r.add(Warning, "versions", "finish the rolling upgrade", "versions differ: %s", strings.Join(each, "; "))
+		r.add(Warning, "versions", "finish the rolling upgrade", "versions differ: %s", describeValues(versions))
 	}
 	var first Node
 	for _, n := range c.Nodes {
@@ -120,6 +117,29 @@ func (c Cluster) diagnose(r reporter) {
 	if first.ClusterID != "" && !slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Replica.TLS != nil }) {
 		r.add(Note, "certificates", "start the nodes with --tls auto", "traffic between nodes is not encrypted")
 	}
+}
+
+// diagnoseLifetimes reports if the lifetime of a certificate depends on the node that issues it.
+func (c Cluster) diagnoseLifetimes(r reporter) {
+	lifetimes := map[string][]string{}
+	for _, n := range c.Nodes {
+		if tls := n.Replica.TLS; tls != nil && tls.Lifetime != "" {
+			lifetimes[tls.Lifetime] = append(lifetimes[tls.Lifetime], n.Name)
+		}
+	}
+	if len(lifetimes) > 1 {
+		r.add(Warning, "certificates", "give every node that has the cluster secret the same --tls-cert-lifetime",
+			"nodes issue certificates with different lifetimes, so any site may get the shortest: %s", describeValues(lifetimes))
+	}
+}
+
+// describeValues lists each value with the names of the nodes that have it.
+func describeValues(nodes map[string][]string) string {
+	var each []string
+	for _, v := range slices.Sorted(maps.Keys(nodes)) {
+		each = append(each, v+" on "+strings.Join(nodes[v], ", "))
+	}
+	return strings.Join(each, "; ")
 }
 
 func (n Node) diagnose(r reporter) {

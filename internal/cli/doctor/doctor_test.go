@@ -54,6 +54,8 @@ func TestDiagnose(t *testing.T) {
 		{func() { n2.Replica.TLS = &command.TLSState{Invalid: true, Problem: "not yet valid"} }, "critical certificates n2"},
 		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, 2) }, "warning certificates n2"},
 		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, -2) }, "critical certificates n2"},
+		{func() { c.Nodes[0].Replica.TLS.Lifetime, n2.Replica.TLS.Lifetime = "8760h0m0s", "720h0m0s" }, "warning certificates cluster"},
+		{func() { c.Nodes[0].Replica.TLS.Lifetime, n2.Replica.TLS.Lifetime = "720h0m0s", "720h0m0s" }, ""},
 		{func() { n2.Replica.Staleness = 60_000 }, "warning lag n2"},
 		{func() { n2.Replica.Diverged = 7 }, "critical copies n2"},
 		{func() { n2.Replica.TLS.Name = "holdfast://east/voter/n2" }, ""},

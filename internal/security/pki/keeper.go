@@ -276,6 +276,9 @@ func (k *Keeper) State() command.TLSState {
 	if err := c.checkDates(k.Now()); err != nil {
 		s.Invalid, s.Problem = true, cmp.Or(s.Problem, err.Error())
 	}
+	if _, issues := k.source.(*secretSource); issues {
+		s.Lifetime = cmp.Or(k.cfg.Lifetime, Lifetime).String()
+	}
 	for _, a := range c.Authorities {
 		s.Authorities = append(s.Authorities, Fingerprint(a))
 	}
