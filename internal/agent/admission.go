@@ -82,12 +82,6 @@ func isRemovedEdge(v command.View, id string) bool {
 	return r.CheckBarred(id) != nil
 }
 
-// homeSite implements pki.Config.HomeSite.
-func (a *nodeAdmission) homeSite() (site string) {
-	_ = a.info.read(func(v command.View) error { site = v.Cluster().HomeSite; return nil })
-	return site
-}
-
 // isEdge implements pki.Config.IsEdge.
 func (a *nodeAdmission) isEdge(id string) (registered bool) {
 	_ = a.info.read(func(v command.View) error {

@@ -202,14 +202,21 @@ func (r *edgeRun) serve() {
 		r.log.Info("stopping", "cause", stopCause(r.ctx))
 	case r.err = <-served:
 	case err := <-followed:
-		r.erase = errors.Is(err, command.ErrRemoved)
-		r.err = problem.New("to add this host again, start it with an empty --data-dir", "%w", err)
+		r.rejected(err)
+	case err := <-r.certificates.removed():
+		r.rejected(err)
 	}
 	bounded, cancel := context.WithTimeout(context.Background(), requestsLimit)
 	defer cancel()
 	if err := r.api.Shutdown(bounded); err != nil {
 		r.log.Warn("some requests were interrupted by the shutdown", "error", err)
 	}
+}
+
+// rejected records that the run ends because the cluster has rejected the edge for good.
+func (r *edgeRun) rejected(err error) {
+	r.erase = errors.Is(err, command.ErrRemoved)
+	r.err = problem.New("to add this host again, start it with an empty --data-dir", "%w", err)
 }
 
 // loadSiblings returns the list that saveSiblings has stored. The list is only a hint, so a file that

@@ -442,6 +442,7 @@ func (r *nodeRun) serve(watch func() error) {
 	case <-r.ctx.Done():
 		r.log.Info("stopping", "cause", stopCause(r.ctx))
 	case r.err = <-r.node.Fatal():
+	case r.err = <-r.certificates.removed():
 	case r.err = <-watched:
 	case r.err = <-served:
 	}

@@ -100,7 +100,7 @@ func (r *nodeRun) obtainCertificate() error {
 		Secret: cfg.Secret, SecretFile: cfg.SecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
 		Cluster: r.members, IsEdge: c.admission.isEdge, Members: r.memberAddresses, Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.notifyChanged, Log: c.log,
 		HasData: r.hasData(), Clock: r.clock(), Lifetime: cfg.Lifetime, CheckNode: c.admission.CheckNode, Readmissions: c.admission,
-		HomeSite: c.admission.homeSite,
+		OwnCluster: c.admission.cluster, HasRemoved: c.admission.hasRemoved,
 	}
 	if cfg.Mode == TLSFiles {
 		keep.CertFile, keep.KeyFile, keep.CAFile = cfg.CertFile, cfg.KeyFile, cfg.CAFile

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 const (
@@ -291,11 +292,10 @@ func TestReadmit_RenewsOnlyTheExpiredCertificatesThatItCovers(t *testing.T) {
 		time.Sleep(time.Minute)
 		w.heal()
 		time.Sleep(90 * time.Second)
-		for _, h := range []*host{lockedOut, removed, east} {
-			if s := h.status().TLS; !s.Invalid {
-				w.Errorf("%s has a valid certificate: %+v", h, s)
-			}
+		if s := east.status().TLS; !s.Invalid {
+			w.Errorf("%s has a valid certificate: %+v", east, s)
 		}
+		w.awaitExitAsRemoved(lockedOut, removed)
 		if got := waiting(); got != "east1 " {
 			w.Errorf("waiting: %s", got)
 		}
@@ -305,6 +305,44 @@ func TestReadmit_RenewsOnlyTheExpiredCertificatesThatItCovers(t *testing.T) {
 			w.Errorf("still waiting: %s", waiting())
 		}
 	})
+}
+
+// awaitExitAsRemoved waits until each host has exited because of its removal, and left no edge's replica.
+func (w *world) awaitExitAsRemoved(hosts ...*host) {
+	w.Helper()
+	for _, h := range hosts {
+		if w.within(time.Minute, h.name+" exits", h.hasExited); !errors.Is(h.err, command.ErrRemoved) || subset.Exists(h.cfg.DataDir) {
+			w.Errorf("%s has exited with %v; it has a replica: %v", h, h.err, subset.Exists(h.cfg.DataDir))
+		}
+		stop(h)
+	}
+}
+
+func TestLockOut_StopsExpiredNodesOnlyInTheirOwnCluster(t *testing.T) {
+	for _, otherCluster := range []bool{false, true} {
+		simulate(t, func(w *world) {
+			w.useTLS()
+			n1 := w.startHome(1)
+			n1.put("key", "value")
+			remote := []*host{w.startEdge("shop"), w.startLearner("east")}
+			time.Sleep(5 * time.Second)
+			stop(w.hosts...)
+			if time.Sleep(2 * pki.Lifetime); otherCluster {
+				w.must(os.RemoveAll(n1.cfg.DataDir))
+			}
+			w.start(n1)
+			for _, h := range remote {
+				_, _, err := n1.kv().LockOut(w.ctx, command.LockoutRequest{Site: h.cfg.Site, Force: true})
+				w.must(err)
+			}
+			if launch(remote...); otherCluster {
+				time.Sleep(time.Minute)
+				w.awaitStaleRead(remote...)
+			} else {
+				w.awaitExitAsRemoved(remote...)
+			}
+		})
+	}
 }
 
 func TestReadmit_WorksThroughAVoterThatDoesNotLead(t *testing.T) {

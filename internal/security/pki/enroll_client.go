@@ -58,6 +58,8 @@ type enrollResponse struct {
 	Elsewhere bool `json:"elsewhere,omitempty"`
 	// Waiting is set with Refusal if the certificate has expired, and the node is not readmitted yet.
 	Waiting bool `json:"waiting,omitempty"`
+	// RemovedFrom is set with Refusal if that cluster has removed or locked out the holder of the certificate.
+	RemovedFrom command.Cluster `json:"removed_from,omitzero"`
 	// Time and Signatures respond to a request for the time; see Keeper.tellTime.
 	Time       time.Time `json:"time,omitzero"`
 	Signatures [][]byte  `json:"signatures,omitempty"`
@@ -193,6 +195,9 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 			if errors.Is(err, errNotReadmitted) {
 				return nil, errNotReadmitted
 			}
+			if errors.Is(err, command.ErrRemoved) {
+				return nil, err
+			}
 			if errors.Is(err, errRejected) {
 				// A member that runs an earlier version rejects every certificate with wrong dates.
 				if rejection = fmt.Errorf("%w (asked %s)", err, address); s.have == nil || s.have.valid.contains(now) {
@@ -301,6 +306,14 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 	if err := exchange(conn, ask, &response); err != nil {
 		return nil, err
 	}
+	if byCertificate && s.have.Name.Node == s.cfg.ID && s.cfg.believesRemoval(response.RemovedFrom, conn.ConnectionState().PeerCertificates[0]) {
+		return nil, fmt.Errorf("%w: %w", errRejected, command.ErrRemoved.With("%s", strings.TrimPrefix(response.Refusal, command.ErrRemoved.Message+": ")))
+	}
+	return s.accept(&response, now)
+}
+
+// accept returns the credentials in a response, or the reason why it has none.
+func (s *enrolledSource) accept(response *enrollResponse, now time.Time) (*Credentials, error) {
 	if response.Waiting {
 		s.waiting = true
 		return nil, errNotReadmitted
@@ -315,7 +328,7 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 	if err != nil {
 		return nil, err
 	}
-	return newCredentials(response.Chain, key, newTrust(authorities), now)
+	return newCredentials(response.Chain, s.key, newTrust(authorities), now)
 }
 
 // explainHandshake adds the likely cause to the error of a failed TLS handshake. A node that runs

@@ -62,6 +62,7 @@ func (k *Keeper) Enroll(ctx context.Context, conn *tls.Conn, admission Admission
 		response, err = &enrollResponse{Refusal: err.Error(), Waiting: true}, nil
 	case err != nil:
 		response = &enrollResponse{Refusal: err.Error(), Elsewhere: errors.Is(err, errNoSecret) || errors.Is(err, ErrTryElsewhere)}
+		response.RemovedFrom = k.cfg.removedFrom(conn.ConnectionState(), err)
 	default:
 		k.cfg.Log.Info("issued a node certificate", "for", name, "address", conn.RemoteAddr())
 	}
@@ -179,10 +180,10 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 // checkVoterSite rejects the use of a join token for a voter's certificate outside the home site. Such a
 // node could not join, but its host would keep a certificate that site policies do not confine.
 func (k *Keeper) checkVoterSite(name Name) error {
-	if name.Role != command.RoleVoter || k.cfg.HomeSite == nil {
+	if name.Role != command.RoleVoter || k.cfg.OwnCluster == nil {
 		return nil
 	}
-	home := k.cfg.HomeSite()
+	home := k.cfg.OwnCluster().HomeSite
 	if home == "" && k.cfg.Role.MayVote() { // the cluster is still forming
 		home = k.cfg.Site
 	}

@@ -63,8 +63,10 @@ type Config struct {
 	// IsEdge, if set, reports whether an edge with the given ID is registered. Renewals treat such an
 	// edge like a member.
 	IsEdge func(id string) bool
-	// HomeSite, if set, returns the home site, or "" if this node does not know it.
-	HomeSite func() string
+	// OwnCluster, if set, describes this node's cluster. It returns the zero value if that is unknown.
+	OwnCluster func() command.Cluster
+	// HasRemoved, if set, reports whether a removal or a lockout names the holder of a certificate or its site.
+	HasRemoved func(command.Credential, command.Enrollment) bool
 	// CheckNode, if set, is Admission.CheckNode. The node takes no time from a voter that it rejects.
 	CheckNode func(command.Credential, command.Enrollment) error
 	// Readmissions, if set, decides whether this node renews a certificate that has expired.
@@ -107,6 +109,7 @@ type Keeper struct {
 	stale   chan struct{} // signaled when a peer's CAs differ from this node's
 	// misdated is signaled by SuspectClock, and corrected when the clock has been corrected.
 	misdated, corrected chan struct{}
+	removed             chan error // see Removed
 	// reserved is a set of reservation values, one for each host name seen in a voter's
 	// certificate. This node does not issue certificates for those names to other sites; see
 	// checkReserved.
@@ -118,7 +121,7 @@ type Keeper struct {
 
 // New returns a Keeper without credentials. Call Begin to obtain them.
 func New(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, stale: make(chan struct{}, 1), misdated: make(chan struct{}, 1), corrected: make(chan struct{}, 1)}
+	k := &Keeper{cfg: cfg, stale: make(chan struct{}, 1), misdated: make(chan struct{}, 1), corrected: make(chan struct{}, 1), removed: make(chan error, 1)}
 	if cfg.Last == nil {
 		k.cfg.Last = new(atomic.Pointer[Credentials])
 	}
@@ -206,6 +209,9 @@ func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 		if k.cfg.Changed != nil {
 			k.cfg.Changed()
 		}
+	}
+	if errors.Is(err, command.ErrRemoved) && k.Check() != nil {
+		wake.TrySend(k.removed, err)
 	}
 	warning, problem := k.diagnose(err)
 	k.mu.Lock()
