@@ -19,8 +19,8 @@ func (c *Client) Readmissions(ctx context.Context) (command.Readmissions, Meta, 
 	return call[command.Readmissions](ctx, c, getRequest(readmissionsPath))
 }
 
-// CancelReadmission deletes the readmission named "SITE" or "SITE/NODE". Certificates that were
-// renewed under it stay valid.
+// CancelReadmission deletes the readmission named "SITE/NODE", or all those at "SITE". Certificates
+// that were renewed meanwhile stay valid.
 func (c *Client) CancelReadmission(ctx context.Context, name string) (Meta, error) {
 	return c.delete(ctx, readmissionsPath+"/"+name)
 }

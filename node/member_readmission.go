@@ -24,8 +24,8 @@ func (n *Node) Readmit(ctx context.Context, r command.ReadmissionRequest) (comma
 	return n.lockouts.askReadmission(ctx, readmissionChange{Readmit: &r})
 }
 
-// CancelReadmission deletes the readmission with the given name. Certificates that were renewed
-// under it stay valid.
+// CancelReadmission deletes the readmission of a node, or all those at a site. Certificates that were
+// renewed meanwhile stay valid.
 func (n *Node) CancelReadmission(ctx context.Context, name string) error {
 	_, err := n.lockouts.askReadmission(ctx, readmissionChange{Cancel: name})
 	return err
@@ -81,21 +81,39 @@ func (lo *lockouts) changeReadmission(ctx context.Context, c readmissionChange) 
 	}
 	nodes, nodesErr := readmissibleNodes(view, expired)
 	members, membersErr := view.Members()
+	locked, _ := command.Lockouts(view) // they only explain a rejection
 	view.Close()
 	if err := cmp.Or(storedErr, nodesErr, membersErr); err != nil {
 		return result, err
 	}
 	switch {
 	case c.Readmit != nil:
-		return lo.readmit(ctx, *c.Readmit, stored, nodes, members)
+		return lo.readmit(ctx, *c.Readmit, stored, nodes, members, locked)
 	case c.Expired != nil:
 		return lo.checkReadmitted(ctx, *c.Expired, stored, nodes)
 	case c.Renewed != "":
 		return result, lo.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfExpiredNodes + c.Renewed, Delete: true})
-	case !slices.ContainsFunc(stored.Readmitted, func(r command.Readmission) bool { return r.Name() == c.Cancel }):
-		return result, command.ErrNoTarget.With("there is no readmission named %q", c.Cancel)
 	}
-	return result, lo.changeSettings(ctx, command.SettingChange{Name: command.ReadmissionSetting(c.Cancel), Delete: true})
+	return result, lo.cancelReadmissions(ctx, c.Cancel, stored.Readmitted)
+}
+
+// cancelReadmissions deletes the readmission of a node, or all those at a site.
+func (lo *lockouts) cancelReadmissions(ctx context.Context, name string, stored []command.Readmission) error {
+	var changes []command.SettingChange
+	for _, r := range stored {
+		if r.Name() == name || r.Site == name {
+			changes = append(changes, command.SettingChange{Name: command.ReadmissionSetting(r.Name()), Delete: true})
+		}
+	}
+	if len(changes) == 0 {
+		return command.ErrNoTarget.With("there is no readmission named %q", name)
+	}
+	for some := range slices.Chunk(changes, maxReadmissionChanges) {
+		if err := lo.changeSettings(ctx, some...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // readmissibleNodes returns the cluster's learners and edges, and those of the expired nodes that are
@@ -122,7 +140,7 @@ func readmissibleNodes(v command.View, expired []command.ExpiredNode) ([]command
 
 // readmit records a readmission, and deletes the records that have become obsolete. nodes is the
 // result of readmissibleNodes.
-func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequest, stored command.Readmissions, nodes, members []command.Member) (r command.Readmission, err error) {
+func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequest, stored command.Readmissions, nodes, members []command.Member, locked []command.Lockout) (r command.Readmission, err error) {
 	i := slices.IndexFunc(nodes, func(m command.Member) bool {
 		return (request.Site == "" || request.Site == m.Site) && (request.Node == "" || request.Node == m.Name || request.Node == m.ID)
 	})
@@ -131,7 +149,7 @@ func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequ
 	case !lo.cfg.OwnCA:
 		return r, command.ErrNoTarget.With("the cluster does not issue certificates, because it does not run with --tls auto: with --tls files, replace the node's certificate files")
 	case i < 0:
-		return r, explainNoReadmission(request, slices.Concat(nodes, members))
+		return r, explainNoReadmission(request, slices.Concat(nodes, members), locked)
 	}
 	now := time.Now() // the clock by which certificates expire
 	r = command.Readmission{Site: nodes[i].Site, Until: now.Add(ttl).UTC().Truncate(time.Second)}
@@ -157,11 +175,17 @@ func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequ
 }
 
 // explainNoReadmission returns the error for a request that matches no learner or edge among the known nodes.
-func explainNoReadmission(r command.ReadmissionRequest, known []command.Member) error {
+func explainNoReadmission(r command.ReadmissionRequest, known []command.Member, locked []command.Lockout) error {
 	i := slices.IndexFunc(known, func(m command.Member) bool {
 		return r.Node == m.Name || r.Node == m.ID || r.Node == "" && r.Site == m.Site
 	})
+	j := slices.IndexFunc(locked, func(l command.Lockout) bool {
+		named := slices.ContainsFunc(l.Removed, func(id string) bool { return r.Node == id || r.Node == command.NameOfID(id) })
+		return (r.Site == "" || r.Site == l.Site) && (r.Node == "" || r.Node == l.Node || named)
+	})
 	switch {
+	case i < 0 && j >= 0:
+		return command.ErrNoTarget.With("%s was locked out at %s, so it cannot be readmitted: if you control the host, start it with an empty data directory and a new join token", locked[j].Name(), locked[j].Time.Format(time.RFC3339))
 	case i < 0:
 		return command.ErrNoTarget.With("no learner or edge matches %q: check the name with 'holdfast sites' or 'holdfast edges'; a node that is no longer listed needs a new join token", cmp.Or(r.Node, r.Site))
 	case known[i].Role.MayVote():

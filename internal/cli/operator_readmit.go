@@ -179,7 +179,7 @@ func newReadmitCancel() *cobra.Command {
 		Short: "End a readmission early",
 		Long: `End a readmission early. Certificates that were renewed under it stay valid. To
 invalidate them, use "holdfast operator lockout". SITE may be a list of names,
-patterns and labels.`,
+patterns and labels. Cancelling a site also ends the readmissions of its nodes.`,
 		Example: `  holdfast operator readmit cancel shop-17`,
 		Args:    cliutil.Args(1, 1),
 	}
@@ -191,6 +191,12 @@ patterns and labels.`,
 			return problem.New("holdfast operator readmit list shows the names", "%w", err)
 		} else if err != nil {
 			return err
+		}
+		if site, _, ok := strings.Cut(args[0], "/"); ok {
+			all, _, _ := c.Readmissions(cmd.Context()) // the cancellation has succeeded in any case
+			if slices.ContainsFunc(all.Readmitted, func(r command.Readmission) bool { return r.Name() == site }) {
+				cliutil.Warner(cmd)("the node is still readmitted with its site: to end that, run holdfast operator readmit cancel " + site)
+			}
 		}
 		return conn.Line(cmd, struct{ Cancelled string }{args[0]}, "Cancelled the readmission of %s.", args[0])
 	})
@@ -211,7 +217,8 @@ func cancelReadmissions(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client
 		if !slices.Contains(sites, r.Site) {
 			continue
 		}
-		if _, err := c.CancelReadmission(cmd.Context(), r.Name()); err != nil {
+		// A node's readmission may have ended with that of its site.
+		if _, err := c.CancelReadmission(cmd.Context(), r.Name()); err != nil && cliutil.ErrorCode(err) != command.ErrNoTarget.Code {
 			return fmt.Errorf("stopped at %s, after cancelling %d: %w", r.Name(), len(names), err)
 		}
 		names = append(names, r.Name())

@@ -31,3 +31,21 @@ func TestOperatorReadmit_SaysWhetherANodeHasAsked(t *testing.T) {
 		})
 	}
 }
+
+func TestOperatorReadmitCancel_NamesTheReadmissionsThatStillApply(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodDelete {
+			fmt.Fprint(w, "true")
+			return
+		}
+		fmt.Fprint(w, `{"Readmitted":[{"Site":"a","Node":"e1"},{"Site":"b"}]}`)
+	}))
+	defer node.Close()
+	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
+	for name, want := range map[string]string{"b/e2": "readmit cancel b", "a/e3": "", "c": ""} {
+		got := fmt.Sprint(cli(t, "", "operator", "readmit", "cancel", name))
+		if !strings.Contains(got, want) || strings.Contains(got, "still") != (want != "") {
+			t.Errorf("%s: got %s, want %q", name, got, want)
+		}
+	}
+}

@@ -272,6 +272,7 @@ func TestReadmit_RenewsOnlyTheExpiredCertificatesThatItCovers(t *testing.T) {
 		}
 		for want, r := range map[string]command.ReadmissionRequest{
 			"a voter or a spare": {Node: n1.name}, "is at site east": {Node: east.name, Site: "shop"}, "'holdfast sites'": {Site: "shpo"},
+			"shop/shop-2 was locked out": {Node: lockedOut.name},
 		} {
 			if _, _, err := n1.kv().Readmit(w.ctx, r); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), want) {
 				w.Errorf("%+v: %v, want %q", r, err, want)
@@ -283,11 +284,16 @@ func TestReadmit_RenewsOnlyTheExpiredCertificatesThatItCovers(t *testing.T) {
 
 		// Neither a readmission that was cancelled nor one that has ended counts.
 		w.cutOff("east")
-		for _, r := range []command.ReadmissionRequest{{Node: east.name, TTL: "1m"}, {Site: "east"}} {
+		for _, r := range []command.ReadmissionRequest{{Node: east.name}, {Site: "east"}} {
 			_, _, err = n1.kv().Readmit(w.ctx, r)
 			w.must(err)
 		}
 		_, err = n1.kv().CancelReadmission(w.ctx, "east")
+		w.must(err)
+		if all, _, err := n1.kv().Readmissions(w.ctx); err != nil || len(all.Readmitted) != 1 {
+			w.Errorf("readmitted: %+v, %v; want only shop", all.Readmitted, err)
+		}
+		_, _, err = n1.kv().Readmit(w.ctx, command.ReadmissionRequest{Site: "east", TTL: "1m"})
 		w.must(err)
 		time.Sleep(time.Minute)
 		w.heal()
