@@ -120,7 +120,13 @@ func (c *followedCluster) serve(node *followedNode, w http.ResponseWriter, r *ht
 	}
 	w.Header().Set("X-Consul-Index", fmt.Sprint(n.applied))
 	record := func(revision int) map[string]any {
-		return map[string]any{"Key": "app/version", "Value": fmt.Append(nil, revision), "ModifyIndex": revision, "Session": "s", "LockIndex": 1}
+		record := map[string]any{"Key": "app/version", "Value": fmt.Append(nil, revision), "ModifyIndex": revision}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.locked {
+			record["Session"], record["LockIndex"] = "s", 1
+		}
+		return record
 	}
 	change := func(revision int) any { return map[string]any{"Index": revision, "Op": "put", "KV": record(revision)} }
 	send := func(v any) { _ = json.NewEncoder(w).Encode(v) }
