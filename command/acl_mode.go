@@ -11,6 +11,9 @@ import (
 // that has tokens, or whose keys a voter protects until it has some. Earlier versions ignore it.
 const SettingACLMode = SettingsOfTokens + "mode"
 
+// SettingACLBootstrap names the setting that exists once a cluster of any version has tokens.
+const SettingACLBootstrap = SettingsOfTokens + "bootstrap"
+
 // ACLMode says whether ACLs are enforced, and how requests are treated that no rule matches.
 type ACLMode string
 

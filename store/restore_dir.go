@@ -121,6 +121,7 @@ type dirRestorer struct {
 
 	sessions pastSessions
 	locks    pastLocks
+	hasMode  bool // the source has recorded an ACL mode
 }
 
 // restore builds the state file, and swaps it into the empty state s.
@@ -184,7 +185,17 @@ func (d *dirRestorer) copyRecords() error {
 	}
 	r.LocksWithheld = len(pause.Keys) > 0
 	r.LockPause, pause.Cluster, pause.Until = pause.Length, r.NewCluster.ID, command.Stamp(pause.Length) // the cluster time starts at 0
-	return d.file.record(schema.Position{Rev: max(d.file.last.Rev, 1), K: d.file.last.K + 1}, new(lockPauseRecord(pause)))
+	if r.HasTokens && !d.hasMode {
+		if err := d.appendRecord(command.Record{Key: aclModeKey, Value: unrecordedACLMode(), CreateRevision: 1}); err != nil {
+			return err
+		}
+	}
+	return d.appendRecord(lockPauseRecord(pause))
+}
+
+// appendRecord adds a record that the source lacks.
+func (d *dirRestorer) appendRecord(rec command.Record) error {
+	return d.file.record(schema.Position{Rev: max(d.file.last.Rev, 1), K: d.file.last.K + 1}, &rec)
 }
 
 // record adds a record to the file, unless it describes the old cluster and not its data.
@@ -193,6 +204,7 @@ func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
 		return err
 	}
 	r := &d.result
+	d.hasMode = d.hasMode || rec.Key == aclModeKey
 	d.locks.observe(rec)
 	if d.sessions.observe(rec); d.sessions.isEphemeral(rec) {
 		r.Ephemeral++

@@ -378,6 +378,12 @@ func restoredACLMode(current, file command.ACLMode, foreign bool) command.ACLMod
 	return current
 }
 
+// unrecordedACLMode returns the setting for restored tokens of a version that recorded no mode.
+func unrecordedACLMode() []byte {
+	value, _ := json.Marshal(command.ACLSetting{WasEnforced: true}) // plain fields cannot fail to encode
+	return value
+}
+
 // addACLMode adds the snapshot file's ACL mode, unless the cluster has one. If an earlier version has
 // written the file, its tokens count as enforced, so that a node without --acl does not expose its keys.
 func (p *preservedState) addACLMode(file *restoredTotals, foreign bool) {
@@ -385,7 +391,7 @@ func (p *preservedState) addACLMode(file *restoredTotals, foreign bool) {
 	// A mode without tokens only reflects the flags of the voters, so it counts neither in the file nor in the cluster.
 	bootstrapped := slices.ContainsFunc(p.tokens, func(rec command.Record) bool { return !strings.HasPrefix(rec.Key, spaceUses) })
 	if value == nil && !bootstrapped {
-		value, _ = json.Marshal(command.ACLSetting{WasEnforced: true}) // plain fields cannot fail to encode
+		value = unrecordedACLMode()
 	}
 	var current, saved command.ACLSetting
 	switch i := slices.IndexFunc(p.records, func(rec command.Record) bool { return rec.Key == aclModeKey }); {

@@ -94,12 +94,18 @@ func NoteMirrored(rec *command.Record, scopes *[]command.Scope) {
 	}
 }
 
-// NoteACLMode sets mode if rec is the setting that holds the cluster's ACL mode.
+// NoteACLMode sets mode if rec is the setting that holds the cluster's ACL mode. Tokens of a version that
+// recorded no mode count as command.ACLDeny.
 func NoteACLMode(rec *command.Record, mode *command.ACLMode) {
-	if rec.Key == aclModeKey {
+	switch {
+	case rec.Key == aclModeKey:
 		var s command.ACLSetting
-		_ = json.Unmarshal(rec.Value, &s) // the mode stays unknown
-		*mode = s.Mode
+		// A record without a value is the delete of the setting.
+		if json.Unmarshal(rec.Value, &s) != nil || s.Mode != "" {
+			*mode = s.Mode
+		}
+	case rec.Key == SpaceSettings+command.SettingACLBootstrap && *mode == "":
+		*mode = command.ACLDeny
 	}
 }
 

@@ -34,7 +34,7 @@ const (
 	spaceNames     = "acl/certificate/"
 	spacePolicies  = "acl/policy/"
 	spaceRoles     = "acl/role/"
-	bootstrapped   = "acl/bootstrap"
+	bootstrapped   = command.SettingACLBootstrap
 	// nameIndexSuffix turns the prefix of a kind of record into the prefix of its index by name. It
 	// replaces the trailing slash, so that "acl/policy/" becomes "acl/policy-name/".
 	nameIndexSuffix = "-name/"
