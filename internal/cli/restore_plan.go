@@ -174,20 +174,23 @@ func checkACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) e
 	warn := cliutil.Warner(cmd)
 	switch {
 	case len(acl.ValidTokens(settings, time.Now())) == 0:
-	case cliutil.Strict() && (saved.Mode == "" || current == command.ACLOff && saved.Mode.Enforces()) && mayHaveTokens(cmd.Context(), c):
+	case saved.Mode != "" && saved.Mode.Compare(current) <= 0:
+	case current == command.ACLOff && !mayHaveTokens(cmd.Context(), c):
+		warn(fmt.Sprintf("the restore turns ACLs on, so clients then need the snapshot file's tokens; the ACL mode becomes %s",
+			cmp.Or(string(saved.Mode), "deny, unless the voters run with --acl-default allow")))
+	case cliutil.Strict() && (saved.Mode == "" || current == command.ACLOff):
 		hazard := fmt.Sprintf("the snapshot file is from a cluster with ACLs, but this cluster stays in the ACL mode %s, so the restored keys need no token", current)
 		if err := cliutil.Guard(cmd, "allow-wider", hazard, "run holdfast acl mode deny first"); err != nil {
 			return err
 		}
 	case saved.Mode == "":
 		warn(fmt.Sprintf("the snapshot file has tokens but no ACL mode, and this cluster's mode is %s; if its keys must need a token, run holdfast acl mode deny", current))
-	case saved.Mode.Compare(current) <= 0:
 	case current == command.ACLAllow:
 		warn("the snapshot file was saved in the ACL mode deny, and this cluster's mode is allow; a file of another cluster raises the mode to deny, " +
 			"but the keys of this cluster's own file need no token until you run holdfast acl mode deny")
 	default:
-		warn(fmt.Sprintf("the snapshot file was saved in the ACL mode %s, and this cluster's mode is off; a cluster without tokens takes the file's mode, "+
-			"but in any other the keys need no token until you run holdfast acl mode %[1]s", saved.Mode))
+		warn(fmt.Sprintf("the snapshot file was saved in the ACL mode %s, and this cluster's mode stays off, "+
+			"so the keys need no token until you run holdfast acl mode %[1]s", saved.Mode))
 	}
 	_, err = archive.Seek(0, io.SeekStart)
 	return err

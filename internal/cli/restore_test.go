@@ -199,3 +199,11 @@ func TestRestore_WarnsOfAStricterACLMode(t *testing.T) {
 		}
 	}
 }
+
+func TestRestore_SaysThatItTurnsACLsOn(t *testing.T) {
+	startBootstrapped(t)
+	file := filepath.Join(t.TempDir(), "all.snap")
+	succeed(t, "snapshot", "save", file)
+	startNodeWithKeys(t, newSingleNode(t))
+	wantOnStderr(t, 0, "the ACL mode becomes deny", "snapshot", "restore", file, "--yes")
+}
