@@ -131,8 +131,13 @@ func (c *Client) BootstrapACL(ctx context.Context, secret string) (Token, Meta, 
 // ACLMode returns the ACL mode that all nodes of the cluster enforce at least. It is "unknown" during an
 // upgrade from a version that recorded none. Any token may read it.
 func (c *Client) ACLMode(ctx context.Context) (command.ACLMode, Meta, error) {
-	v, meta, err := call[struct{ Mode command.ACLMode }](ctx, c, getRequest("/v1/acl/mode"))
+	v, meta, err := c.ACLStatus(ctx)
 	return v.Mode, meta, err
+}
+
+// ACLStatus is like ACLMode, and also reports whether an upgrade or a recovery has left the cluster more open than it was.
+func (c *Client) ACLStatus(ctx context.Context) (command.ACLStatus, Meta, error) {
+	return call[command.ACLStatus](ctx, c, getRequest("/v1/acl/mode"))
 }
 
 // SetACLMode turns ACLs on or off for the whole cluster. It needs a token with acl write permission, even

@@ -58,7 +58,22 @@ type ACLSetting struct {
 	// Unflagged is set if no voter's flags are as strict as Mode. The setting then needs LevelFleets,
 	// because an older version would follow only its flags.
 	Unflagged bool `json:",omitempty"`
+	// ChosenAt is a lower bound of the revision at which an operator last set the mode, or 0 if it only follows from flags.
+	ChosenAt uint64 `json:",omitempty"`
 }
+
+// ACLStatus is the cluster's ACL mode, with the reasons why the cluster may be more open than intended.
+type ACLStatus struct {
+	Mode ACLMode
+	// Assumed is set if ACLs are off only because the voters were upgraded without --acl.
+	Assumed bool `json:",omitempty"`
+}
+
+// AssumedOff and AssumedOffRemedy describe ACLStatus.Assumed.
+const (
+	AssumedOff       = "the cluster has ACL tokens, but serves all keys without one, because its voters were upgraded without --acl"
+	AssumedOffRemedy = "with a management token, run holdfast acl mode deny, or holdfast acl mode off if this is intended"
+)
 
 // ReadACLSetting returns the cluster's ACLSetting and its revision, which is 0 if there is none.
 func ReadACLSetting(v SettingsReader) (s ACLSetting, revision uint64, err error) {
@@ -72,7 +87,7 @@ func ReadACLSetting(v SettingsReader) (s ACLSetting, revision uint64, err error)
 // WithFlags returns the setting after the member with the given name has reported its flags.
 func (s ACLSetting) WithFlags(members []Member, name string, flags ACLMode) ACLSetting {
 	var modes []ACLMode
-	next := ACLSetting{Flags: map[string]ACLMode{}}
+	next := ACLSetting{Flags: map[string]ACLMode{}, ChosenAt: s.ChosenAt}
 	for _, m := range members {
 		if !m.Role.MayVote() {
 			continue

@@ -21,6 +21,8 @@ type enforcement struct {
 	cached atomic.Pointer[cachedMode]
 	// ofLeader is leaderChecksTokens or leaderIgnoresTokens, or 0 until askLeaderAboutTokens has succeeded.
 	ofLeader atomic.Int32
+	// warned is set once command.AssumedOff has been logged.
+	warned atomic.Bool
 }
 
 // cachedMode is the node's mode while StatusSource.SettingsChanged has one particular value.
@@ -63,6 +65,9 @@ func (s *Server) readACLMode(changed uint64, last *cachedMode) *cachedMode {
 		return cmp.Or(last, &cachedMode{mode: s.cfg.ACL.flags()})
 	}
 	mode, err := s.modeIn(v)
+	if mode == command.ACLOff && acl.IsAssumedOff(v) && !s.enforcement.warned.Swap(true) {
+		s.log.Error(command.AssumedOff, "remedy", command.AssumedOffRemedy)
+	}
 	v.Close()
 	if err != nil && last != nil {
 		return last
@@ -154,13 +159,14 @@ func (x *exchange) guardRequest(rt *route) error {
 	return err
 }
 
-// aclModeSetting is the body of the route aclModePath.
+// aclModeSetting is the body of a PUT to aclModePath.
 type aclModeSetting struct{ Mode command.ACLMode }
 
 // getACLMode serves GET /v1/acl/mode. The mode is "unknown" while none is recorded for existing tokens.
-func getACLMode(v command.View) (aclModeSetting, error) {
+func getACLMode(v command.View) (command.ACLStatus, error) {
 	mode, err := acl.RecordedMode(v)
-	return aclModeSetting{cmp.Or(mode, "unknown")}, err
+	status := command.ACLStatus{Mode: cmp.Or(mode, "unknown"), Assumed: acl.IsAssumedOff(v)}
+	return status, err
 }
 
 // putACLMode serves PUT /v1/acl/mode.
@@ -183,7 +189,7 @@ func (s *Server) putACLMode(x *exchange) error {
 			return nil, err
 		}
 		x.object = &auditObject{Name: string(wanted.Mode)}
-		setting.Mode = wanted.Mode
+		setting.Mode, setting.ChosenAt = wanted.Mode, v.Revision()+1
 		setting = setting.WithFlags(members, self, s.cfg.ACL.flags())
 		if names := setting.StricterThan(wanted.Mode); len(names) > 0 {
 			return nil, &problem{

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"context"
 	"maps"
 	"net/url"
 	"slices"
@@ -9,8 +10,29 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
+// Access describes the restrictions that an upgrade or a recovery may have lifted.
+type Access command.ACLStatus
+
+// fetchAccess ignores errors, because older versions lack the route, and the other checks report a node that fails.
+func fetchAccess(ctx context.Context, dial Dial, address string) Access {
+	c, err := dial(address)
+	if err != nil {
+		return Access{}
+	}
+	defer c.Close()
+	status, _, _ := c.ACLStatus(ctx)
+	return Access(status)
+}
+
+func (a Access) diagnose(r reporter) {
+	if a.Assumed {
+		r.add(Warning, "access", command.AssumedOffRemedy, "%s", command.AssumedOff)
+	}
+}
+
 // diagnoseAccess reports the members through which a restriction can be bypassed.
 func (c Cluster) diagnoseAccess(r reporter) {
+	c.Access.diagnose(r)
 	for _, site := range c.Sites {
 		nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool {
 			return !slices.ContainsFunc(site.Servers, func(s command.Server) bool { return s.Name == n.Name })

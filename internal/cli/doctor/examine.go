@@ -26,6 +26,7 @@ type Cluster struct {
 	Placeholders Placeholders `json:",omitzero"`
 	Logins       Logins       `json:",omitzero"`
 	Quotas       Quotas       `json:",omitzero"`
+	Access       Access       `json:",omitzero"`
 	// Readmissions and Lockouts are examined only if the cluster uses TLS.
 	Readmissions Readmissions `json:",omitzero"`
 	Lockouts     Lockouts     `json:",omitzero"`
@@ -119,6 +120,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		if err := c.Placeholders.fetch(ctx, dial, c.Nodes[i].Address, older, c.Edges.All); err != nil {
 			c.Placeholders.Unexamined, c.Placeholders.denied = cliutil.Plain(err.Error()), errors.Is(err, command.ErrForbidden)
 		}
+		c.Access = fetchAccess(ctx, dial, c.Nodes[i].Address)
 		if err := c.Quotas.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
 			c.Quotas.Unexamined = cliutil.Plain(err.Error())
 		}

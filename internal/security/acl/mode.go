@@ -15,3 +15,11 @@ func RecordedMode(v command.View) (command.ACLMode, error) {
 	}
 	return setting.Mode, cmp.Or(err, firstErr)
 }
+
+// IsAssumedOff returns command.ACLStatus.Assumed. A bootstrap records a mode that enforces ACLs, so only
+// an upgrade or an operator can leave tokens with the mode off.
+func IsAssumedOff(v command.View) bool {
+	setting, _, _ := command.ReadACLSetting(v) // RecordedMode reports these errors
+	first, _ := Bootstrapped(v)
+	return first > 0 && setting.Mode == command.ACLOff && setting.ChosenAt == 0
+}
