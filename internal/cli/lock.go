@@ -25,6 +25,9 @@ import (
 // killed.
 const lockKillAfter = 5 * time.Second
 
+// leftoverGrace is how long processes such as a logger have to exit by themselves after the child command.
+const leftoverGrace = time.Second
+
 // lockLost is the exit status when the lock was lost while the child command ran. lockHeld is the
 // exit status when --try was given and another session holds the lock.
 const (
@@ -47,6 +50,10 @@ value and flags.
 If the lock is lost or holdfast receives a termination signal, COMMAND and its
 child processes get SIGTERM. Any that remain get SIGKILL 5 seconds after the
 lock is lost or COMMAND exits, or on a second signal.
+
+If COMMAND exits and leaves processes running, they continue without the lock,
+and holdfast warns. In strict mode, or if a signal has killed COMMAND, they are
+stopped in the same way before the lock is released.
 
 A job that stays suspended (Ctrl-Z) for two thirds of --ttl, or for --lock-delay
 (at least 1s), loses the lock, and COMMAND is killed before it can resume. On
@@ -204,6 +211,25 @@ func maxSuspension(ttl, lockDelay time.Duration) time.Duration {
 	return min(ttl*2/3, max(lockDelay, time.Second))
 }
 
+// handleLeftovers stops the processes that the named command has left running. It only warns outside strict
+// mode if the command was not killed, because a script may start a daemon on purpose.
+func handleLeftovers(cmd *cobra.Command, name string, killed bool) {
+	left := descendants()
+	for end := time.Now().Add(leftoverGrace); len(left) > 0 && time.Now().Before(end); left = descendants() {
+		time.Sleep(10 * time.Millisecond)
+	}
+	if len(left) == 0 {
+		return
+	}
+	found := fmt.Sprintf("%s has left processes running, such as pid %d", name, left[0])
+	if !killed && !cliutil.Strict() {
+		cliutil.Warner(cmd)(found + "; they continue without the lock, so make the command wait for them if they need it")
+		return
+	}
+	cliutil.Warner(cmd)(found + "; stopping them before the lock is released")
+	stopDescendants(lockKillAfter)
+}
+
 // runLocked runs a child command while holding l, and then releases l. If the lock is in the
 // keys of a site, rootSite names it, so that the child uses the same keys. The child is killed if it
 // stays suspended for the given time.
@@ -232,7 +258,9 @@ func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, suspension t
 		dog.watch(child.Process.Pid)
 		// Forward an interrupt of this process to the child command.
 		stop := context.AfterFunc(cmd.Context(), func() { signalDescendants(syscall.SIGTERM) })
-		err = child.Wait()
+		if err = child.Wait(); cmd.Context().Err() == nil && l.Context().Err() == nil {
+			handleLeftovers(cmd, line[0], child.ProcessState.ExitCode() < 0)
+		}
 		if !stop() || l.Context().Err() != nil {
 			stopDescendants(lockKillAfter)
 		}

@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"slices"
+	"syscall"
 	"testing"
 )
 
@@ -28,5 +29,31 @@ func TestWatchdog_KillsTheProcessesOfTheCommand(t *testing.T) {
 				return !slices.ContainsFunc(processes(), func(p process) bool { return p.pid == child })
 			})
 		})
+	}
+}
+
+func TestLock_StopsOrReportsTheProcessesThatOutliveTheCommand(t *testing.T) {
+	startBootstrapped(t)
+	for _, c := range []struct {
+		strict, end string
+		status      int
+		survives    bool
+	}{
+		{"0", "exit 0", 0, true}, {"0", "kill -9 $$", 137, false}, {"1", "exit 1", 1, false},
+	} {
+		t.Setenv("HOLDFAST_STRICT", c.strict)
+		p := startProcess(t, "lock", "k", "--", "sh", "-c", "sleep 600 & echo $!; "+c.end)
+		p.wantExit(c.status, "has left processes running")
+		var child int
+		if _, err := fmt.Sscan(p.printed(), &child); err != nil {
+			t.Fatal(err)
+		}
+		survives := slices.ContainsFunc(processes(), func(p process) bool { return p.pid == child })
+		if survives {
+			_ = syscall.Kill(child, syscall.SIGKILL)
+		}
+		if survives != c.survives {
+			t.Errorf("%+v: survives is %v", c, survives)
+		}
 	}
 }
