@@ -165,7 +165,11 @@ func putLocked(b *store.Batch, before string, rec *command.Record) error {
 	if rec.Session == "" {
 		return nil
 	}
-	b.Put(command.Record{Key: lockIndexKey(rec.Session, rec.Key), CreateRevision: b.NextRevision()})
+	hold := command.Record{Key: lockIndexKey(rec.Session, rec.Key), CreateRevision: b.NextRevision()}
+	if protectsHolders(b) && (rec.Flags == consulLockFlags || rec.Flags == consulSemaphoreFlags) {
+		hold.Flags = rec.Flags // for outlastsDeletion, because any put replaces the key's own flags
+	}
+	b.Put(hold)
 	if _, err := endRetention(b, rec.Key, rec.Session); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
@@ -63,7 +64,12 @@ func outlastsDeletion(b *store.Batch, key, holder string, how deletion) (outlast
 	if _, retained, err = b.Modified(retainedName(holder, "")); err != nil || retained || how == deletedIndirectly {
 		return true, retained, err
 	}
+	hold, _, err := b.Get(lockIndexKey(holder, key))
+	if err != nil {
+		return false, false, err
+	}
 	rec, _, err := b.Get(key)
+	rec.Flags = cmp.Or(hold.Flags, rec.Flags)
 	if list := rec.Semaphore(); list != "" && rec.Flags == consulSemaphoreFlags {
 		holders, _, err := b.Get(list)
 		return bytes.Contains(holders.Value, []byte(holder)), false, err

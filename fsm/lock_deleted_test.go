@@ -156,3 +156,15 @@ func TestDeletedLock_IsFreeOnceItsClientDestroysTheSession(t *testing.T) {
 	m.must(&command.SessionDestroy{ID: firstContender})
 	m.wantHolders(secondContender, true)
 }
+
+func TestDeletedLock_IsDelayedAfterAPutHasDroppedItsFlags(t *testing.T) {
+	m := protecting(t)
+	m.must(&command.Put{Key: "k", Mode: command.PutAcquire, Session: "a", Flags: consulLockFlags})
+	m.must(&command.Put{Key: "k"})
+	m.must(&command.Delete{Key: "k"})
+	m.wantAcquire("b", false)
+	m.pass(25 * time.Second)
+	m.wantAcquire("b", true)
+	m.must(&command.Delete{Key: "k"}) // b has used no flags, so this is its release
+	m.wantAcquire("a", true)
+}

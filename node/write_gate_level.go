@@ -16,6 +16,9 @@ import (
 // members support it. It does so once per term. After an error, w must not be submitted.
 func (wg *writeGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) error {
 	_, needed := w.Command.(*command.Lock)
+	if put, ok := w.Command.(*command.Put); ok { // the lock index records the flags of Consul's lock clients
+		needed = put.Mode == command.PutAcquire && put.Flags != 0
+	}
 	if !needed && !w.Deletes && w.Restore == "" {
 		return nil
 	}
