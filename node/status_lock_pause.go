@@ -15,6 +15,7 @@ type lockPauseWatch struct {
 	settings *uint64 // the value of SettingsChanged when the pause was last read
 	pause    command.LockPause
 	paused   bool
+	until    command.Stamp // the end of the pause at the last observation
 }
 
 // knownLockPause returns for how much longer locks are paused, without reading the state.
@@ -23,7 +24,7 @@ func (t *clusterTime) knownLockPause() time.Duration {
 	return max(time.Duration(until-int64(t.now())), 0)
 }
 
-// recordLockPause updates the leader's knownLockPause, and logs when a pause begins and ends.
+// recordLockPause updates the leader's knownLockPause, and logs when a pause begins, is extended and ends.
 func (ev *eventLog) recordLockPause() {
 	t, w := ev.cluster.tenure(), &ev.locks
 	if t != w.tenure {
@@ -53,13 +54,17 @@ func (ev *eventLog) recordLockPause() {
 	t.locksWithheld.Store(!command.IsIndefinite(w.pause.Length) && w.pause.LastEnd() >= command.Never)
 	t.locksPausedUntil.Store(int64(until))
 	t.locksUnknown.Store(w.pause.Unknown)
-	left := t.knownLockPause()
-	if left > 0 && !w.paused {
+	ev.logLockPause(t.knownLockPause(), until)
+}
+
+func (ev *eventLog) logLockPause(left time.Duration, until command.Stamp) {
+	w := &ev.locks
+	if left > 0 && (!w.paused || until > w.until) {
 		ev.log.Warn("locks are paused; attempts to acquire one fail", "detail", command.DescribeLockPause(left), "remedy", command.LockPauseRemedy)
 	} else if left == 0 && w.paused {
 		ev.log.Info("locks are granted again")
 	}
-	w.paused = left > 0
+	w.paused, w.until = left > 0, until
 }
 
 const (

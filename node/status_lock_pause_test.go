@@ -2,6 +2,7 @@ package node
 
 import (
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -22,4 +23,13 @@ func TestEventLog_NamesSessionsThatNoPauseStops(t *testing.T) {
 	s.expect(0)
 	s.ev.recordEndlessSessions(survivorsView{}, 5)
 	s.expect(0, "[WARN] "+endlessSessions+`: count=1 sessions=old remedy="`+endlessSessionsRemedy+`"`)
+}
+
+func TestEventLog_LogsEachExtensionOfALockPauseOnce(t *testing.T) {
+	s := newEventScript(t)
+	for _, length := range []time.Duration{30 * time.Second, 2 * time.Minute} {
+		s.ev.logLockPause(length, command.Stamp(length))
+		s.ev.logLockPause(length-time.Second, command.Stamp(length))
+		s.expect(0, `[WARN] locks are paused; attempts to acquire one fail: detail="`+command.DescribeLockPause(length)+`" remedy="`+command.LockPauseRemedy+`"`)
+	}
 }
