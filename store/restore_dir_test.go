@@ -198,6 +198,21 @@ func TestRestoreDir_KeepsTheGuaranteesOfLocksAndJournals(t *testing.T) {
 	}
 }
 
+func TestRestoreDir_PausesLocksAlthoughTheDataHasNoSessions(t *testing.T) {
+	for strict, want := range map[bool]time.Duration{false: command.MinLockPause, true: command.IndefinitePause} {
+		source := RestoreSource{Replay: func(func(*command.Change) error) (SnapshotInfo, error) { return SnapshotInfo{Revision: 1}, nil }}
+		dir := filepath.Join(t.TempDir(), "new")
+		got, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home", PauseLocks: strict}, source)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p, _, err := command.ReadLockPause(mustView(t, openTestState(t, StateConfig{Dir: dir})))
+		if got.LockPause != want || p.End("k") != command.Stamp(want) {
+			t.Errorf("reported a pause of %v and stored %+v, %v; want %v", got.LockPause, p, err, want)
+		}
+	}
+}
+
 func TestRestoreDir_KeepsRequiringTLS(t *testing.T) {
 	for old, want := range map[string]string{command.TLSRequired: command.TLSRequired, command.TLSOptional: ""} {
 		from, snapshot := clusterWithSnapshot(t)
