@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"slices"
 	"strings"
 	"time"
 )
@@ -35,17 +36,18 @@ type Witness struct {
 	Lineage string `json:",omitempty"`
 	// Locks lists the locks that may have been acquired in the lost revisions.
 	Locks []WitnessedLock `json:",omitempty"`
-
-	// The remaining fields are set by journals, which leave it to the leader to tell which revisions are lost.
-
-	// Time is the time of Revision, and Longest is LockPause.Longest at that revision.
-	Time    time.Time     `json:",omitzero"`
+	// Longest is LockPause.Longest at Revision. It also covers the holders that Locks does not list.
 	Longest time.Duration `json:",omitempty"`
-	// Unreadable is set if the writer cannot read its files, so that the locks are unknown.
+	// Unreadable is set if the locks are unknown, because a writer cannot read its files or an edge is too old.
 	Unreadable bool `json:",omitempty"`
+	// Time is the time of Revision. Only journals set it, which leave it to the leader to tell which revisions are lost.
+	Time time.Time `json:",omitzero"`
 }
 
-// WitnessedLock is a lock that is held in a witness's replica.
+// ConcernsLocks reports whether w may call for a longer pause of locks.
+func (w *Witness) ConcernsLocks() bool { return len(w.Locks) > 0 || w.Longest > 0 || w.Unreadable }
+
+// WitnessedLock is a lock that is held or retained in a witness's replica.
 type WitnessedLock struct {
 	Key []byte
 	// Session has only its ID if Unknown is set, as for another site's session at an edge.
@@ -73,36 +75,71 @@ func (l *WitnessedLock) NoteAdmission(list Record) {
 	}
 }
 
+// DeletedLocks lists the latest locks whose keys were deleted while they were held. Edges and journals lack the
+// records of retained locks, so they must assume that such a delete was not the holder's release.
+type DeletedLocks []WitnessedLock
+
+// Add appends l. The list is bounded, so that a client that releases many locks by deleting them does not
+// fill LockPause.Keys, which would pause unrelated keys.
+func (d *DeletedLocks) Add(l WitnessedLock) {
+	*d = append((*d)[max(len(*d)+1-MaxPausedKeys/2, 0):], l)
+}
+
+// Remove drops the lock on key, which has been acquired again.
+func (d *DeletedLocks) Remove(key string) {
+	*d = slices.DeleteFunc(*d, func(l WitnessedLock) bool { return string(l.Key) == key })
+}
+
 // witnessTimeout limits how long a replica delays its repair to report its locks.
 const witnessTimeout = 5 * time.Second
 
 // UnreportedLocks is the log message for an error of ReportLostLocks.
 const UnreportedLocks = "cannot tell the leader of the locks in the lost writes, so they can get a second holder"
 
-// ReportLostLocks calls report if a replica has locked keys that have changed after the revision common.
+// ReportLostLocks calls report if a replica knows of locks that may have been acquired after the revision common.
 func ReportLostLocks(ctx context.Context, open func() (View, error), common uint64, report func(context.Context, Witness) error) error {
 	v, err := open()
 	if err != nil {
 		return err
 	}
-	w := Witness{Epoch: v.Cluster().Epoch, Revision: v.Revision()}
-	var keys []string
-	err = v.Locks("", func(key, _ string) bool { keys = append(keys, strings.Clone(key)); return true })
-	for _, key := range keys {
-		rec, failed := v.Get(key)
-		s, missing := v.Session(rec.Session)
-		s = Session{ID: strings.Clone(rec.Session), TTL: s.TTL, LockDelay: s.LockDelay}
-		l := WitnessedLock{Key: []byte(key), Session: s, Unknown: missing != nil, Revision: rec.ModifyRevision}
-		list, _ := v.Get(l.Name()) // a semaphore may have no list yet
-		l.NoteAdmission(list)
-		if err = cmp.Or(err, failed); l.Revision > common {
-			w.Locks = append(w.Locks, l)
-		}
-	}
-	if v.Close(); len(w.Locks) == 0 {
+	w, err := witnessOf(v, common)
+	if v.Close(); !w.ConcernsLocks() {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, witnessTimeout)
 	defer cancel()
 	return cmp.Or(report(ctx, w), err)
+}
+
+// witnessOf returns as much as it can read, also with an error.
+func witnessOf(v View, common uint64) (Witness, error) {
+	pause, _, err := ReadLockPause(v)
+	w := Witness{Epoch: v.Cluster().Epoch, Revision: v.Revision(), Longest: pause.Longest}
+	var locks []WitnessedLock
+	add := func(key, session string) bool {
+		locks = append(locks, WitnessedLock{Key: []byte(key), Session: Session{ID: strings.Clone(session)}})
+		return true
+	}
+	err = cmp.Or(err, v.Locks("", add))
+	held := len(locks)
+	err = cmp.Or(err, v.RetainedLocks("", add))
+	for i, l := range locks {
+		s, missing := v.Session(l.Session.ID)
+		l.Session.TTL, l.Session.LockDelay = s.TTL, s.LockDelay
+		if i < held {
+			rec, failed := v.Get(string(l.Key))
+			l.Revision, l.Unknown, err = rec.ModifyRevision, missing != nil, cmp.Or(err, failed)
+		} else {
+			l.Revision = v.OldestRevision() // in case the delete is no longer in history
+			_ = v.KeyHistory(string(l.Key), func(c Change) bool { l.Revision = c.At.Revision; return false })
+			if missing != nil { // the session has probably ended, so its lock must not wait for an operator
+				l.Session.TTL = max(w.Longest, MinLockPause).String()
+			}
+		}
+		list, _ := v.Get(l.Name()) // a semaphore may have no list yet
+		if l.NoteAdmission(list); l.Revision > common {
+			w.Locks = append(w.Locks, l)
+		}
+	}
+	return w, err
 }

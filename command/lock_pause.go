@@ -22,8 +22,8 @@ const LockPauseRemedy = "wait, or make sure that those holders have stopped and 
 
 // UnknownLocks explains LockPause.Unknown, and UnknownLocksRemedy tells an operator what to do about it.
 const (
-	UnknownLocks       = "a backup or journal has lost writes that its writer cannot read, so any lock may have a holder that the cluster does not know"
-	UnknownLocksRemedy = "list those locks with holdfast journal recover --dry-run and the identity file, stop their holders, and run holdfast operator lock-pause end"
+	UnknownLocks       = "an older edge, or a backup or journal that its writer cannot read, has lost writes and cannot report their locks, so any lock may have a holder that the cluster does not know"
+	UnknownLocksRemedy = "run holdfast operator lock-pause indefinite, stop the clients that may hold locks (holdfast journal recover --dry-run with the identity file lists those in a backup), and run holdfast operator lock-pause end"
 )
 
 const (

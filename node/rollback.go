@@ -71,7 +71,7 @@ func WitnessAt(t Caller, addr string) func(context.Context, command.Witness) err
 }
 
 func (rb *rollbackDetector) answerWitness(ctx context.Context, w command.Witness) (struct{}, error) {
-	if err := rb.examine(ctx, w); err != nil || len(w.Locks) == 0 {
+	if err := rb.examine(ctx, w); err != nil || !w.ConcernsLocks() {
 		return struct{}{}, err
 	}
 	return struct{}{}, rb.coverLocks(w)

@@ -10,6 +10,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
+// unknownLocksPause is the length of the pause if a witness cannot tell which locks were lost. It covers common
+// TTLs and gives an operator time to extend it, whereas command.MaxLockPause would stop all locks for a day.
+const unknownLocksPause = 5 * time.Minute
+
 // coverLocks pauses the locks whose holders only w knows, and logs those that it cannot cover. The leader
 // cannot verify w, so it may extend a pause of all locks, but never starts one.
 func (rb *rollbackDetector) coverLocks(w command.Witness) error {
@@ -85,6 +89,7 @@ func (c *lockCover) addWitness(w command.Witness, common uint64) {
 	p.Keys = slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= c.now })
 	if w.Unreadable {
 		c.changed, c.unknown, p.Unknown = !p.Unknown, true, true
+		c.extend(unknownLocksPause)
 	} else if w.Longest > p.Longest { // a TTL is recorded before its lock, which the journal may lack
 		c.extend(w.Longest)
 	}

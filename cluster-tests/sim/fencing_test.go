@@ -211,6 +211,8 @@ func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
 					}
 				}
 				if witness == "encrypted backup" {
+					a.wantAcquire("long", "", false)
+					time.Sleep(4 * time.Minute)
 					a.wantAcquire("unrelated", "", true)
 					if s, _, err := kv.ReplicaStatus(a.ctx); err != nil || !s.LocksUnknown {
 						t.Errorf("the status does not report unknown locks: %+v, %v", s, err)
@@ -225,6 +227,46 @@ func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
 				a.wantAcquire("endless", "", true)
 				a.wantUsable("kept", kept, true)
 				a.wantUsable("disputed", displaced, false)
+			})
+		})
+	}
+}
+
+func TestLockPause_CoversLostLocksThatOutlastTheirKeyOrSession(t *testing.T) {
+	t.Parallel()
+	for witness, p := range map[string]plan{
+		"learner": {voters: 1, sites: map[string]int{"east": 1}}, "edge": {voters: 1, edges: edgePlan{open: 1}}, "backup": {voters: 1},
+	} {
+		t.Run(witness, func(t *testing.T) {
+			withPair(t, p, plan{}, func(t *testing.T, a, _ *side) {
+				if witness == "backup" {
+					a.must(a.kv.SetBackup(a.ctx, &command.BackupSettings{To: filepath.Join(t.TempDir(), "files")}))
+				}
+				kv := a.only(a.members[0].Name, "")
+				a.lastToken()
+				endless := a.wantAcquire("kept", "", true)
+				a.restartVoters(a.Backup)
+				a.lastToken()
+				_, _, err := kv.Put(a.ctx, "deleted/endless", nil, client.Acquire(endless))
+				a.must(err)
+				a.wantAcquire("deleted/timed", "2m", true)
+				ended := a.wantAcquire("deleted/ended", "", true)
+				_, _, err = kv.Txn(a.ctx, []client.TxnOp{{Verb: command.VerbDeleteTree, Key: "deleted/"}})
+				a.must(err)
+				_, err = kv.DestroySession(a.ctx, ended)
+				a.must(err)
+				_, err = kv.RevokeSession(a.ctx, a.wantAcquire("revoked", "4m", true))
+				a.must(err)
+				time.Sleep(5 * time.Second)
+				a.restartVoters(a.RollBackDisk)
+				time.Sleep(90 * time.Second)
+				a.wantAcquire("deleted/timed", "", false)
+				time.Sleep(2 * time.Minute)
+				a.wantAcquire("revoked", "", false)
+				time.Sleep(2 * time.Minute)
+				for key, free := range map[string]bool{"deleted/timed": true, "revoked": true, "deleted/ended": true, "deleted/endless": false} {
+					a.wantAcquire(key, "", free)
+				}
 			})
 		})
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -201,23 +200,6 @@ func (s *syncer) setAside(old subset.Head, keys command.Subset) error {
 		}
 		return s.cfg.SetAside(old, l)
 	})
-}
-
-// reportLocks tells the leader of the locks that the replica has got after the revision common.
-func (f *follower) reportLocks(ctx context.Context, common uint64) {
-	open := func() (command.View, error) {
-		v, err := f.cfg.Replica.View()
-		if err == nil {
-			v.AllowPartial()
-		}
-		return v, err
-	}
-	if err := command.ReportLostLocks(ctx, open, common, func(ctx context.Context, w command.Witness) error {
-		_, err := f.ask(ctx, query{queryWitness, string(bytesutil.MustJSON(w))})
-		return err
-	}); err != nil {
-		f.log.Warn(command.UnreportedLocks, "error", err)
-	}
 }
 
 // commit completes a synchronization by calling save.

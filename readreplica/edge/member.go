@@ -254,7 +254,10 @@ func (m *memberSource) reportWitness(ctx context.Context, site string, w command
 		return err
 	}
 	v.Close()
-	return m.member.ReportWitness(ctx, command.Witness{Name: "an edge at site " + site, Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage, Locks: w.Locks})
+	return m.member.ReportWitness(ctx, command.Witness{
+		Name: "an edge at site " + site, Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage,
+		Locks: w.Locks, Longest: w.Longest, Unreadable: w.Unreadable,
+	})
 }
 
 // checkSession returns command.ErrOutsideSubset if a session exists but belongs to another site.

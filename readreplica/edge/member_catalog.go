@@ -80,7 +80,20 @@ func withName(set map[string]bool, name string) map[string]bool {
 
 // concernsEdges reports whether a change of a setting may change the catalog of any site.
 func concernsEdges(name string) bool {
-	return acl.IsDistributed(name) || strings.HasPrefix(name, command.SettingsOfSites) || name == command.SettingTLS
+	return acl.IsDistributed(name) || strings.HasPrefix(name, command.SettingsOfSites) || name == command.SettingTLS || name == command.SettingLockPause
+}
+
+// longestOnly reduces a command.SettingLockPause to the part that an edge reports as a witness, or to nil if
+// that is empty. The rest names the keys of other sites.
+func longestOnly(s *command.Setting) *command.Setting {
+	if s == nil {
+		return nil
+	}
+	p := command.DecodeLockPause(s.Value, "")
+	if p.Longest == 0 {
+		return nil
+	}
+	return &command.Setting{Name: s.Name, Value: bytesutil.MustJSON(command.LockPause{Cluster: p.Cluster, Longest: p.Longest}), ModifyRevision: s.ModifyRevision}
 }
 
 // readCatalogs computes the catalogs from all settings and sessions of v.
@@ -141,6 +154,8 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 			err = c.tokens.Put(*s)
 		case name == command.SettingTLS, strings.HasPrefix(name, command.SettingsOfLockouts):
 			c.placeSetting(acl.Everywhere, name, s) // an edge checks its upstreams against them, too
+		case name == command.SettingLockPause:
+			c.placeSetting(acl.Everywhere, name, longestOnly(s))
 		case strings.HasPrefix(name, command.SettingsOfEdges), strings.HasPrefix(name, command.SettingsOfJoinTokens):
 			err = c.updateSettingOfSite(v, name, s, sites)
 		case strings.HasPrefix(name, command.SettingsOfSitePolicies):

@@ -31,13 +31,16 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	ss.setPlaced(false)
 	result, err := ss.plan(ctx, &p, false)
 	if errors.Is(err, errUnconfirmed) {
-		if err = ss.reportWitness(ctx, p.Head); err == nil {
+		if err = ss.reportWitness(ctx, p.Head, false); err == nil {
 			_, err = ss.readConsistently(ctx)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s is behind this edge or has a different history, and cannot reach the leader: %v", ss.name, err)
 		}
 		result, err = ss.plan(ctx, &p, true)
+	}
+	if err == nil && result.Lost && !p.Reconciles { // such an edge is too old to report its locks
+		err = ss.reportWitness(ctx, p.Head, true)
 	}
 	if errors.Is(err, command.ErrNotReady) || err == nil && result.Later {
 		// The edge waits for this relay and asks again, so it must not appear to be unreachable.
@@ -68,8 +71,8 @@ func (ss *session) awaitCatalogChange(ctx context.Context, p *position) {
 }
 
 // reportWitness tells the leader of an edge's position, which a rollback may have lost.
-func (ss *session) reportWitness(ctx context.Context, h subset.Head) error {
-	w := command.Witness{Epoch: h.Epoch, Revision: h.Revision}
+func (ss *session) reportWitness(ctx context.Context, h subset.Head, locksUnknown bool) error {
+	w := command.Witness{Epoch: h.Epoch, Revision: h.Revision, Unreadable: locksUnknown}
 	// A catalog that is very far ahead may be from a later epoch than h.Epoch.
 	if h.CatalogRevision > h.Revision && h.CatalogRevision-h.Revision < 1<<31 {
 		w.Revision = h.CatalogRevision

@@ -21,6 +21,7 @@ type Locks struct {
 	sessions map[string]command.Session
 	held     map[string]command.WitnessedLock // by key
 	lists    map[string]command.Record        // the holders of semaphores, by key
+	deleted  command.DeletedLocks
 }
 
 // NewLocks returns a Locks that has observed no changes.
@@ -39,6 +40,7 @@ func (t *Locks) Observe(c *command.Change) {
 	switch id, isSession := strings.CutPrefix(rec.Key, store.SpaceSessions); {
 	case isSession && c.Deleted:
 		delete(t.sessions, id)
+		t.deleted = slices.DeleteFunc(t.deleted, func(l command.WitnessedLock) bool { return l.Session.ID == id })
 	case isSession:
 		var s command.Session
 		_ = json.Unmarshal(rec.Value, &s) // an invalid session counts as one without a TTL
@@ -47,16 +49,22 @@ func (t *Locks) Observe(c *command.Change) {
 		t.Longest = command.DecodeLockPause(rec.Value, "").Longest
 	case rec.Key[0] == 0:
 	case c.Deleted || rec.Session == "":
+		l := t.held[rec.Key]
+		if _, live := t.sessions[l.Session.ID]; live && c.Deleted {
+			t.deleted.Add(l)
+		}
 		delete(t.held, rec.Key)
 	case t.held[rec.Key].Session.ID != rec.Session:
+		t.deleted.Remove(rec.Key)
 		t.held[strings.Clone(rec.Key)] = command.WitnessedLock{Key: []byte(rec.Key), Session: command.Session{ID: strings.Clone(rec.Session)}, Revision: c.At.Revision}
 	}
 }
 
-// Held returns the locks that are held after the last change, ordered by key.
+// Held returns the locks that are held or may be retained after the last change, ordered by key.
 func (t *Locks) Held() (locks []command.WitnessedLock) {
-	for _, key := range slices.Sorted(maps.Keys(t.held)) {
-		l := t.held[key]
+	all := append(slices.Collect(maps.Values(t.held)), t.deleted...)
+	slices.SortFunc(all, func(a, b command.WitnessedLock) int { return bytes.Compare(a.Key, b.Key) })
+	for _, l := range all {
 		s := t.sessions[l.Session.ID]
 		l.Session.TTL, l.Session.LockDelay = s.TTL, s.LockDelay
 		l.NoteAdmission(t.lists[l.Name()])

@@ -1,0 +1,55 @@
+package edge
+
+import (
+	"context"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// reportLocks tells the leader of the locks that the replica has got after the revision common.
+func (f *follower) reportLocks(ctx context.Context, common uint64) {
+	open := func() (command.View, error) {
+		v, err := f.cfg.Replica.View()
+		if err == nil {
+			v.AllowPartial()
+		}
+		return witnessView{v, common}, err
+	}
+	if err := command.ReportLostLocks(ctx, open, common, func(ctx context.Context, w command.Witness) error {
+		_, err := f.ask(ctx, query{queryWitness, string(bytesutil.MustJSON(w))})
+		return err
+	}); err != nil {
+		f.log.Warn(command.UnreportedLocks, "error", err)
+	}
+}
+
+// witnessView infers the retained locks from the history after the revision common.
+type witnessView struct {
+	command.View
+	common uint64
+}
+
+// RetainedLocks calls fn for the command.DeletedLocks under prefix.
+func (v witnessView) RetainedLocks(prefix string, fn func(key, session string) bool) error {
+	var deleted command.DeletedLocks
+	after := command.EndOf(max(v.common, v.OldestRevision(), v.Restored()))
+	err := v.ChangesAfter(prefix, after, v.Revision(), func(c command.Change) bool {
+		if c.Record.Session != "" {
+			deleted.Remove(c.Record.Key)
+		} else if c.Deleted {
+			before, _ := v.ChangeAt(c.Prev) // empty if it is no longer in history
+			if rec := before.Record; rec.Session != "" {
+				deleted.Add(command.WitnessedLock{Key: []byte(rec.Key), Session: command.Session{ID: strings.Clone(rec.Session)}})
+			}
+		}
+		return true
+	})
+	for _, l := range deleted {
+		if !fn(string(l.Key), l.Session.ID) {
+			break
+		}
+	}
+	return err
+}
