@@ -22,7 +22,7 @@ var aclModeEffects = map[command.ACLMode]string{
 }
 
 func newACLMode() *cobra.Command {
-	var yes bool
+	var yes, force bool
 	cmd := &cobra.Command{
 		Use:   "mode [off|allow|deny]",
 		Short: "Show or change whether the cluster enforces ACLs",
@@ -39,6 +39,7 @@ without --acl before you relax the mode.`,
 		ValidArgs: []string{"off", "allow", "deny"},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	cmd.Flags().BoolVar(&force, "force", false, "set the mode even if older edges cannot enforce it; they then get no more updates")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		var result struct{ Mode command.ACLMode }
 		if len(args) == 0 {
@@ -49,6 +50,10 @@ without --acl before you relax the mode.`,
 		}
 		if result.Mode = command.ACLMode(args[0]); !result.Mode.Valid() {
 			return problem.New("use off, allow or deny", "%.40q is not an ACL mode", args[0])
+		}
+		edges, _, _ := c.Edges(cmd.Context(), client.EdgeFilter{}) // warnOfOldACLMode reports a failure
+		if err := checkEdgesEnforce(edges.Edges, result.Mode, force, cliutil.Warner(cmd)); err != nil {
+			return err
 		}
 		// Repeating the strictest mode needs no confirmation. It is still written, because the read may be stale.
 		if !yes && result.Mode == command.ACLDeny {
@@ -65,6 +70,36 @@ without --acl before you relax the mode.`,
 		return conn.Line(cmd, result, "The cluster's ACL mode is %s. Each node follows it once it has received the change, unless its own flags are stricter.", result.Mode)
 	})
 }
+
+// checkEdgesEnforce requires --force if an edge is known to ignore the mode, and names those that may.
+func checkEdgesEnforce(edges []command.Edge, mode command.ACLMode, force bool, warn func(string)) error {
+	if !mode.Enforces() {
+		return nil
+	}
+	var open, older []string
+	for _, e := range edges {
+		if strings.Contains(e.Problem, command.IgnoresACLs) {
+			open = append(open, e.Site+"/"+e.Name)
+		} else if e.Older {
+			older = append(older, e.Site+"/"+e.Name)
+		}
+	}
+	if len(older) > 0 {
+		warn(fmt.Sprintf("older edges follow only their own flags: %s; upgrade them, or check that they run with --acl --acl-default %s", cliutil.Some(older, shownNodes), mode))
+	}
+	if len(open) == 0 {
+		return nil
+	}
+	hazard := "older edges without --acl keep serving their keys to anyone, and get no more updates once the mode is set: " + cliutil.Some(open, shownNodes)
+	if !force {
+		return problem.New("upgrade them or restart them with --acl, or confirm with --force", "the mode was not set, because %s", hazard)
+	}
+	warn(hazard)
+	return nil
+}
+
+// shownNodes is the number of nodes that a warning about the ACL mode names.
+const shownNodes = 20
 
 // warnOfOldACLMode names the members and edges that cannot receive or store a change of the mode.
 func warnOfOldACLMode(cmd *cobra.Command, c *client.Client) {
@@ -97,14 +132,13 @@ func oldACLModeWarnings(sites []command.Site, edges []command.Edge) (warnings []
 			unwritable = append(unwritable, e.Site+"/"+e.Name)
 		}
 	}
-	const shown = 20
 	if len(unreachable) > 0 {
 		warnings = append(warnings, fmt.Sprintf("%s may still serve clients with the previous ACL mode: %s; check holdfast sites and holdfast edges",
-			units.Plural(len(unreachable), "unreachable node"), cliutil.Some(unreachable, shown)))
+			units.Plural(len(unreachable), "unreachable node"), cliutil.Some(unreachable, shownNodes)))
 	}
 	if len(unwritable) > 0 {
 		warnings = append(warnings, fmt.Sprintf("%s cannot write to disk, and may return to the previous ACL mode after a restart without a link: %s; repair the disk, or stop the node",
-			units.Plural(len(unwritable), "node"), cliutil.Some(unwritable, shown)))
+			units.Plural(len(unwritable), "node"), cliutil.Some(unwritable, shownNodes)))
 	}
 	return warnings
 }

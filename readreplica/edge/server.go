@@ -129,6 +129,8 @@ type session struct {
 	nudged atomic.Bool
 	// level is the edge's command level, or 0 if that is below command.LevelExpiry.
 	level atomic.Uint32
+	// ignoresACLs is set once the edge has reported command.IgnoresACLs, and probed once it has had the chance to.
+	ignoresACLs, probed atomic.Bool
 	// lostTTL is set once a TTL has been withheld from the edge.
 	lostTTL atomic.Bool
 	// toldFresh is route.Fresh as of the last welcome, or the last report of a paused edge.
@@ -296,6 +298,9 @@ func (ss *session) open() (*offer, error) {
 	record := recordIn(o.catalog, ss.peer.Name)
 	if err = record.CheckBarred(ss.peer.ID); err == nil && record.ID != ss.peer.ID {
 		err = ss.source.checkUnregistered(ss.peer)
+	}
+	if err == nil {
+		err = ss.checkEnforces(o)
 	}
 	if err != nil {
 		o.view.Close()

@@ -42,6 +42,9 @@ func (ss *session) begin(ctx context.Context, req []byte) ([]byte, error) {
 	if err == nil && result.Lost && !p.Reconciles { // such an edge is too old to report its locks
 		err = ss.reportWitness(ctx, p.Head, true)
 	}
+	if err == nil {
+		result, err = ss.restrict(ctx, &p, result)
+	}
 	if errors.Is(err, command.ErrNotReady) || err == nil && result.Later {
 		// The edge waits for this relay and asks again, so it must not appear to be unreachable.
 		if ss.feed.acked, ss.feed.offered = (progress{}), (progress{}); !ss.waiting {

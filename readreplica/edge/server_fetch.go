@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -129,7 +130,10 @@ func (ss *session) trackReport(r *report) error {
 	}
 	defer o.view.Close()
 	ss.track(ss, r, o.catalog)
-	return nil
+	if strings.Contains(r.Problem, command.IgnoresACLs) {
+		ss.ignoresACLs.Store(true)
+	}
+	return ss.checkEnforces(o)
 }
 
 // nextUpdate returns the update that brings the edge closer to the current state. If there is no
