@@ -67,6 +67,10 @@ type ACLStatus struct {
 	Mode ACLMode
 	// Assumed is set if ACLs are off only because the voters were upgraded without --acl.
 	Assumed bool `json:",omitempty"`
+	// LostMode is the strictest KeptMode in force, if it is stricter than Mode.
+	LostMode ACLMode `json:",omitempty"`
+	// NarrowedSites counts the sites from which SettingsOfKeptSubsets withholds keys.
+	NarrowedSites int `json:",omitempty"`
 }
 
 // AssumedOff and AssumedOffRemedy describe ACLStatus.Assumed.

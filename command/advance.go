@@ -34,6 +34,10 @@ type Witness struct {
 	Epoch, Revision uint64
 	// Lineage is in hexadecimal, or empty if it is unknown.
 	Lineage string `json:",omitempty"`
+	// Site is set for an edge, by the member that passes its report on.
+	Site string `json:",omitempty"`
+	// Restrictions are those that a replica enforces at Revision.
+	Restrictions Restrictions `json:",omitzero"`
 	// Locks lists the locks that may have been acquired in the lost revisions.
 	Locks []WitnessedLock `json:",omitempty"`
 	// Longest is LockPause.Longest at Revision. It also covers the holders that Locks does not list.

@@ -93,6 +93,7 @@ func (s *Server) readACLMode(changed uint64, last *cachedMode) *cachedMode {
 func (s *Server) modeIn(v command.View) (command.ACLMode, error) {
 	flags := s.cfg.ACL.flags()
 	setting, err := s.latestACLSetting(v)
+	flags = flags.AtLeast(s.keptMode(v, setting))
 	if setting.Mode != "" || flags.Enforces() {
 		return flags.AtLeast(setting.Mode), err
 	}
@@ -101,6 +102,16 @@ func (s *Server) modeIn(v command.View) (command.ACLMode, error) {
 		return command.ACLOff, nil
 	}
 	return "", cmp.Or(err, firstErr)
+}
+
+// keptMode returns this node's command.KeptMode, or "". An edge has only that of its site. Errors are ignored,
+// because they would keep the node from following the cluster's mode.
+func (s *Server) keptMode(v command.View, setting command.ACLSetting) command.ACLMode {
+	mode, _ := command.ReadKeptMode(v, command.SettingsOfKeptModes, setting)
+	if mode != "" && !s.isEdge() {
+		mode, _ = command.ReadKeptMode(v, command.KeptModeOfLearner(s.status.Status().Name), setting)
+	}
+	return mode
 }
 
 // latestACLSetting returns the setting in v, or the leader's if the node has learned of a change that it cannot apply.
@@ -112,6 +123,12 @@ func (s *Server) latestACLSetting(v command.View) (setting command.ACLSetting, e
 		}
 	}
 	setting, _, err = command.ReadACLSetting(records)
+	// Only an operator relaxes the mode of a cluster with tokens. Without a later choice, the leader has lost the mode.
+	if own, _, _ := command.ReadACLSetting(v); own.Mode.Enforces() && own.Mode.Compare(setting.Mode) > 0 && setting.ChosenAt <= own.ChosenAt {
+		if first, _ := acl.Bootstrapped(v); first > 0 {
+			return own, err
+		}
+	}
 	return setting, err
 }
 
@@ -166,6 +183,7 @@ type aclModeSetting struct{ Mode command.ACLMode }
 func getACLMode(v command.View) (command.ACLStatus, error) {
 	mode, err := acl.RecordedMode(v)
 	status := command.ACLStatus{Mode: cmp.Or(mode, "unknown"), Assumed: acl.IsAssumedOff(v)}
+	err = cmp.Or(err, status.ReadLosses(v))
 	return status, err
 }
 

@@ -103,7 +103,8 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 			put.Value, described = bytesutil.MustJSON(plan.Policy), plan.Policy.Describe("")
 		}
 		x.object = &auditObject{ID: name, Name: described}
-		return &command.SettingsChange{Changes: []command.SettingChange{put, guard}}, nil
+		released, err := command.ReleaseKeptSubsets(v, change)
+		return &command.SettingsChange{Changes: append(released, put, guard)}, err
 	})
 	if err != nil {
 		return err

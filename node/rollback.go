@@ -71,7 +71,10 @@ func WitnessAt(t Caller, addr string) func(context.Context, command.Witness) err
 }
 
 func (rb *rollbackDetector) answerWitness(ctx context.Context, w command.Witness) (struct{}, error) {
-	if err := rb.examine(ctx, w); err != nil || !w.ConcernsLocks() {
+	if err := rb.examine(ctx, w); err != nil {
+		return struct{}{}, err
+	}
+	if err := rb.keepRestrictions(w); err != nil || !w.ConcernsLocks() {
 		return struct{}{}, err
 	}
 	return struct{}{}, rb.coverLocks(w)

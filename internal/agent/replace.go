@@ -107,7 +107,7 @@ func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
 	}
 	defer func() { err = errors.Join(err, fresh.Close()) }()
 	var source string
-	if err := r.keepTrying(func() (err error) {
+	transfer := func() (err error) {
 		if source, err = r.findSource(); err != nil {
 			return err
 		}
@@ -117,7 +117,9 @@ func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
 			r.refusals[source]++
 		}
 		return err
-	}, func(error) bool { return fresh.Err() == nil }); err != nil {
+	}
+	isUsable := func(error) bool { return fresh.Err() == nil }
+	if err := r.keepTrying(transfer, isUsable); err != nil {
 		return 0, err
 	}
 	head := fresh.Head()
@@ -134,9 +136,26 @@ func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
 	} else if err != nil {
 		return 0, err
 	}
+	// The copy predates the command.KeptMode that saveLost may have caused.
+	if r.state != nil && (command.Restrictions{Mode: aclModeOf(r.state)}).StricterMode(aclModeOf(fresh)) {
+		if err := r.keepTrying(transfer, isUsable); err != nil {
+			return 0, err
+		}
+	}
 	_, proposed := fresh.Stamp()
 	fresh.Certify(proposed) // so that it is served even if the link fails again now
 	return head.Cluster.Epoch, fresh.Err()
+}
+
+// aclModeOf returns the ACL mode in a state, or "" if it has none or cannot be read.
+func aclModeOf(state *store.State) command.ACLMode {
+	v, err := state.View()
+	if err != nil {
+		return ""
+	}
+	defer v.Close()
+	setting, _, _ := command.ReadACLSetting(v)
+	return setting.Mode
 }
 
 // saveLost sets aside the changes that the fresh state from source lacks after a site promotion or a

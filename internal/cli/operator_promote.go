@@ -135,7 +135,7 @@ jump ahead by about 4 billion, so that none is used twice.
 
 May be lost: every write that was acknowledged at %s after %s.
 `, p.Site, p.HomeSite, p.Epoch, p.Seed, p.Source, p.Revision, p.HomeSite, formatTime(p.Certified))
-	text += `That includes deleted ACL tokens and restricted ACL policies, as well as
+	text += `That includes the ACL mode, deleted ACL tokens and restricted ACL policies, and
 lockouts, join token revocations, site policies and backup require. Repeat any
 that were made after that time as soon as the promotion is complete: until then,
 a locked-out host can get in. The backup or a journal may have some of these

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"os"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 // expectAnonymous waits until the hosts respond with the status to a read without a token.
@@ -208,5 +210,72 @@ func TestACLMode_FollowsTheVotersBeforeTheBootstrap(t *testing.T) {
 		w.bootstrapAt(n1)
 		w.expectAnonymous(http.StatusForbidden, w.hosts...)
 		w.awaitValue(settleTime, "key", "value", learner, edge)
+	})
+}
+
+func TestRecovery_LeavesWitnessesTheirRestrictions(t *testing.T) {
+	t.Run("rollback", func(t *testing.T) { testKeptRestrictions(t, false) })
+	t.Run("promotion", func(t *testing.T) { testKeptRestrictions(t, true) })
+}
+
+func testKeptRestrictions(t *testing.T, promote bool) {
+	simulate(t, func(w *world) {
+		w.configure = func(cfg *agent.Config) { cfg.LogStore = raftlog.Bolt } // its files are small
+		n1 := w.startHome(1)
+		n1.put("key", "value")
+		n1.put("secret", "value")
+		restartWithACL(agent.ACL{Enabled: true, Allow: true}, n1)
+		w.bootstrapAt(n1)
+		learner, standby := w.startLearner("east"), w.startLearner("west")
+		edge := w.startEdge("shop", n1)
+		witnesses := []*host{learner, edge}
+		set := func(mode command.ACLMode, prefixes ...string) {
+			_, err := n1.kv().SetSitePolicy(w.ctx, command.SitePolicy{Site: "shop", Prefixes: prefixes})
+			w.must(err)
+			_, err = n1.kv().SetACLMode(w.ctx, mode)
+			w.must(err)
+		}
+		expect := func(anonymous, secret int, want command.ACLStatus) {
+			w.Helper()
+			time.Sleep(time.Minute)
+			w.expectAnonymous(anonymous, witnesses...)
+			if got, _ := edge.request(http.MethodGet, "/v1/kv/secret?stale&token="+w.token, "", "", ""); got != secret {
+				w.Errorf("the edge responds for the secret with %d, want %d", got, secret)
+			}
+			if got, _, err := n1.kv().ACLStatus(w.ctx); err != nil || got != want {
+				w.Errorf("got %+v, %v, want %+v", got, err, want)
+			}
+		}
+		set(command.ACLAllow, "key", "secret")
+		expect(http.StatusOK, http.StatusOK, command.ACLStatus{Mode: command.ACLAllow})
+		w.cutOff("west")
+		stop(n1)
+		backup := w.TempDir()
+		w.must(os.CopyFS(backup, os.DirFS(n1.cfg.DataDir)))
+		w.start(n1)
+		set(command.ACLDeny, "key")
+		expect(http.StatusForbidden, http.StatusMisdirectedRequest, command.ACLStatus{Mode: command.ACLDeny})
+
+		stop(n1)
+		if promote {
+			w.heal()
+			w.cutOff("east") // or the promotion would take its state
+			time.Sleep(time.Minute)
+			plan, _, err := standby.kv().PromoteSite(w.ctx, "west", "", false)
+			w.must(err)
+			_, _, err = standby.kv().PromoteSite(w.ctx, "west", plan.Confirm, false)
+			w.must(err)
+			time.Sleep(time.Minute)
+			w.heal()
+			n1, witnesses = standby, []*host{edge} // the learner is fenced
+		} else {
+			n1.cfg.DataDir = backup
+			w.start(n1)
+		}
+		expect(http.StatusForbidden, http.StatusMisdirectedRequest, command.ACLStatus{Mode: command.ACLAllow, LostMode: command.ACLDeny, NarrowedSites: 1})
+		w.expectAnonymous(http.StatusOK, n1) // a witness cannot lock out other sites
+
+		set(command.ACLAllow, "key", "secret")
+		expect(http.StatusOK, http.StatusOK, command.ACLStatus{Mode: command.ACLAllow})
 	})
 }

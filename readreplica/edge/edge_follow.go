@@ -186,6 +186,7 @@ func (f *follower) begin(ctx context.Context) error {
 func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ plan, u update, _ error) {
 	state := f.cfg.Replica.State()
 	p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Resume: f.unfinished.feedPoint(), Wait: wait, Report: f.report()}
+	p.Restrictions = restrictionsIn(state.Catalog)
 	p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, bytesutil.MustJSON(p.Report)
 	plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), wait))
 	if u, err = decodeUpdate(plan.Catalog, err); err != nil {

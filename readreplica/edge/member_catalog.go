@@ -158,7 +158,7 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 			c.placeSetting(acl.Everywhere, name, longestOnly(s))
 		case strings.HasPrefix(name, command.SettingsOfEdges), strings.HasPrefix(name, command.SettingsOfJoinTokens):
 			err = c.updateSettingOfSite(v, name, s, sites)
-		case strings.HasPrefix(name, command.SettingsOfSitePolicies):
+		case strings.HasPrefix(name, command.SettingsOfSitePolicies), strings.HasPrefix(name, command.SettingsOfKept):
 			allSites = true
 		case isLabels:
 			sites[labeled], err = true, c.updateLabels(labeled, s)
@@ -299,7 +299,12 @@ func (c *catalogs) updateSite(v MemberView, name string) (changed bool, err erro
 		c.place(name, policies+policy.Site, &subset.Entry{Value: bytesutil.MustJSON(policy), ModifyRevision: 1})
 	}
 	old := s.subset
-	s.subset = policy.Subset(name)
+	if s.subset, err = command.WithKeptSubset(v, name, policy.Subset(name)); err != nil {
+		return false, err
+	}
+	if err := c.copySetting(v, name, command.KeptModeOfEdges(name)); err != nil {
+		return false, err
+	}
 	c.place(name, subset.EntrySubset, &subset.Entry{Value: bytesutil.MustJSON(s.subset)})
 	c.tokens.PutSite(name, c.labels[name])
 	return !slices.Equal(old, s.subset), c.copySetting(v, name, command.SettingsOfSiteLabels+name)

@@ -99,6 +99,8 @@ type position struct {
 	Head    subset.Head
 	Held    command.Subset
 	Catalog uint64 // digest
+	// Restrictions are those in the edge's catalog. Edges below command.LevelFleets do not send them.
+	Restrictions command.Restrictions `json:",omitzero"`
 	// Reconciles is set if the edge can close a catalogGap. Edges below command.LevelFleets cannot.
 	Reconciles bool `json:",omitempty"`
 	// Synced is set if the edge has just carried out the plan that it got on this link.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -13,6 +15,20 @@ func aclSettingIn(c *subset.Catalog) (s command.ACLSetting) {
 	e, _ := c.Get(subset.EntryOfSetting + command.SettingACLMode)
 	_ = json.Unmarshal(e.Value, &s) // a cluster without tokens has no mode
 	return s
+}
+
+// restrictionsIn returns the restrictions that an edge with the catalog c enforces.
+func restrictionsIn(c *subset.Catalog) command.Restrictions {
+	setting := aclSettingIn(c)
+	r := command.Restrictions{Mode: setting.Mode}
+	c.Scan(subset.EntryOfSetting+command.SettingsOfKeptModes, "", func(e subset.Entry) bool {
+		r.Mode = r.Mode.AtLeast(setting.Kept(e.Value))
+		return true
+	})
+	if _, known := c.Get(subset.EntrySubset); known && !c.Subset().Covers("") {
+		r.Limited, r.Keys = true, c.Subset()
+	}
+	return r
 }
 
 // requiresACLs reports whether an operator has turned ACLs on. A cluster that was merely upgraded keeps
@@ -41,5 +57,24 @@ func (ss *session) restrict(ctx context.Context, p *position, planned plan) (pla
 		// An older edge reports command.IgnoresACLs only once it has the catalog.
 		return plan{Catalog: planned.Catalog, Later: true}, nil
 	}
-	return planned, nil
+	if !p.Reconciles && len(p.Held) > 0 && !p.Held.Covers("") { // an older edge reports only the prefixes that it holds
+		p.Restrictions = command.Restrictions{Limited: true, Keys: p.Held}
+	}
+	at := max(p.Head.Revision, p.Head.CatalogRevision)
+	lost := planned.Lost || planned.LostAfter > 0 ||
+		slices.ContainsFunc(o.catalog.Cluster().Forks, func(f command.Fork) bool { return f.Revision < at && at < f.Begins })
+	if !lost || !p.Restrictions.Mode.Enforces() && !p.Restrictions.Limited {
+		return planned, nil
+	}
+	if p.Restrictions.StricterMode(restrictionsIn(o.catalog).Mode) || p.Restrictions.Withholds(o.catalog.Subset()) {
+		w := command.Witness{Epoch: p.Head.Epoch, Revision: at, Restrictions: p.Restrictions}
+		if _, err = ss.source.query(ctx, ss.peer.Site, query{queryWitness, string(bytesutil.MustJSON(w))}); err == nil {
+			_, err = ss.readConsistently(ctx)
+		}
+		if err != nil {
+			return plan{}, fmt.Errorf("the cluster has lost restrictions that this edge has, and %s cannot tell the leader: %v", ss.name, err)
+		}
+	}
+	// Even without a report, the first plan may predate that of a sibling.
+	return ss.plan(ctx, p, planned.Target != nil)
 }

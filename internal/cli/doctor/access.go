@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // Access describes the restrictions that an upgrade or a recovery may have lifted.
@@ -27,6 +28,13 @@ func fetchAccess(ctx context.Context, dial Dial, address string) Access {
 func (a Access) diagnose(r reporter) {
 	if a.Assumed {
 		r.add(Warning, "access", command.AssumedOffRemedy, "%s", command.AssumedOff)
+	}
+	if a.LostMode != "" {
+		r.add(Critical, "access", command.LostModeRemedy, "a promotion or a rollback has lost the ACL mode %s; the nodes that had it keep it, but the others are in the mode %s", a.LostMode, a.Mode)
+	}
+	if a.NarrowedSites > 0 {
+		r.add(Warning, "access", command.LostSubsetRemedy+"; the leader has logged the sites",
+			"a promotion or a rollback has lost a narrower policy of %s, whose edges keep their narrower prefixes", units.Plural(a.NarrowedSites, "site"))
 	}
 }
 

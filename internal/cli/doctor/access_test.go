@@ -8,6 +8,8 @@ import (
 func TestAccess_ReportsLiftedRestrictions(t *testing.T) {
 	for remedy, access := range map[string]Access{
 		"acl mode deny": {Mode: "off", Assumed: true},
+		"set the mode":  {Mode: "off", LostMode: "deny"},
+		"sites set":     {Mode: "deny", NarrowedSites: 1},
 	} {
 		var got []Finding
 		Cluster{Access: access}.diagnoseAccess(reporter{all: &got})

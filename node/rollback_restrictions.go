@@ -1,0 +1,73 @@
+package node
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// keepRestrictions records the restrictions that w enforces and the cluster has lost. See command.SettingsOfKept.
+func (rb *rollbackDetector) keepRestrictions(w command.Witness) error {
+	if !w.Restrictions.Mode.Enforces() && !w.Restrictions.Limited {
+		return nil
+	}
+	v, err := rb.state.View()
+	if err != nil {
+		return err
+	}
+	since := min(w.Revision, v.Revision()) + 1 // a choice from here on is certainly later than the lost one
+	mode, modeErr := lostMode(v, w, since)
+	keys, keysErr := lostSubset(v, w, since)
+	v.Close()
+	if err := cmp.Or(modeErr, keysErr); err != nil || mode == nil && keys == nil {
+		return err
+	}
+	if mode != nil {
+		rb.log.Error("the cluster has lost a stricter ACL mode, which only its witnesses keep", "witness", w.Name, "mode", w.Restrictions.Mode, "remedy", command.LostModeRemedy)
+	}
+	if keys != nil {
+		rb.log.Error("the cluster has lost a narrower site policy, whose prefixes the site's edges keep", "site", w.Site, "remedy", command.LostSubsetRemedy)
+	}
+	return rb.gate.submitOwn(&command.SettingsChange{Changes: slices.Concat(mode, keys)})
+}
+
+// lostMode returns the change that keeps the ACL mode of w, unless an operator has set one at or after since.
+func lostMode(v command.View, w command.Witness, since uint64) ([]command.SettingChange, error) {
+	name := command.KeptModeOfEdges(w.Site)
+	if w.Site == "" {
+		members, err := v.Members()
+		if !slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == w.Name && !m.Role.MayVote() }) {
+			return nil, err
+		}
+		name = command.KeptModeOfLearner(w.Name)
+	}
+	current, _, err := command.ReadACLSetting(v)
+	kept, keptErr := command.ReadKeptMode(v, name, current)
+	if err = cmp.Or(err, keptErr); err != nil || current.ChosenAt >= since || !w.Restrictions.StricterMode(current.Mode.AtLeast(kept)) {
+		return nil, err
+	}
+	return []command.SettingChange{{Name: name, Value: bytesutil.MustJSON(command.KeptMode{Mode: w.Restrictions.Mode, Since: since})}}, nil
+}
+
+// lostSubset returns the change that keeps the subset of the edge w, unless its policy has changed at or after since.
+func lostSubset(v command.View, w command.Witness, since uint64) ([]command.SettingChange, error) {
+	if !command.IsSiteName(w.Site) || w.Site == v.Cluster().HomeSite || len(w.Restrictions.Keys) > command.MaxSubsetPrefixes {
+		return nil, nil
+	}
+	policies, err := command.ReadSitePolicies(v)
+	labels, labelsErr := command.ReadLabels(v, w.Site)
+	policy := policies.Select(w.Site, labels)
+	keys, keysErr := command.WithKeptSubset(v, w.Site, policy.Subset(w.Site))
+	if err = cmp.Or(err, labelsErr, keysErr); err != nil || !w.Restrictions.Withholds(keys) {
+		return nil, err
+	}
+	if policy != nil {
+		if _, at, err := v.Setting(command.SettingsOfSitePolicies + policy.Site); err != nil || at >= since {
+			return nil, err
+		}
+	}
+	keys = keys.Intersect(command.NewSubset(w.Restrictions.Keys...))
+	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + w.Site, Value: bytesutil.MustJSON(keys)}}, nil
+}
