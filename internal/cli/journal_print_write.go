@@ -38,7 +38,8 @@ keys of its first base snapshot, which have no timestamp.
 
 With --json, each change is one line that includes the full value, in the format
 that "holdfast journal write" reads. A line whose Op is "reset" means that the
-next base snapshot replaces all keys.`,
+next base snapshot replaces all keys. A "gap" line means that files are missing
+before the following changes, and the command then fails.`,
 		Example: `  holdfast journal print /srv/journal --prefix app/ --since '1h ago'`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -77,6 +78,9 @@ next base snapshot replaces all keys.`,
 // opReset is the operation of the line that separates two timelines.
 const opReset client.Op = "reset"
 
+// opGap is the operation of the line that stands for missing changes.
+const opGap client.Op = "gap"
+
 func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, show func(ch client.Change, ephemeral bool) error) error {
 	wanted := func(t time.Time) bool { return !t.Before(from) && (to.IsZero() || !t.After(to)) }
 	started := false
@@ -109,10 +113,17 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 			ch.Record.Session = session
 			return show(ch, c.Record.Session == command.EphemeralSession)
 		}))
-		if _, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: first}, Span: s}, s.Last.Revision, nil, func(c *command.Change) error {
+		each := func(c *command.Change) error {
 			session = c.Record.Session
 			return marked(c)
-		}); err != nil {
+		}
+		_, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: first}, Span: s}, s.Last.Revision, nil, each)
+		if err == nil && r.Err() != nil && (to.IsZero() || to.After(s.Last.Time)) {
+			err = r.ReplayOrphans(ctx, i, func(end command.Moment) error {
+				return show(client.Change{Index: end.Revision, Op: opGap, Time: end.Time}, false)
+			}, each)
+		}
+		if err != nil {
 			return withKeyRemedy(err)
 		}
 	}
@@ -210,6 +221,8 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 			case err == io.EOF:
 				return
 			case err != nil:
+			case op == opGap:
+				err = fmt.Errorf("changes up to revision %d are missing; to apply the later changes without them, remove this line", line.Index)
 			case at.Year() < 1969 || at.Year() > 2200:
 				err = fmt.Errorf("the year %d is out of range", at.Year())
 			case op == opReset:
