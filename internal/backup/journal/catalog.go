@@ -115,6 +115,12 @@ func (c *Catalog) newest() *Span {
 	return &c.Spans[len(c.Spans)-1]
 }
 
+// reaches reports whether the newest span belongs to timeline t, and ends at or after revision.
+func (c *Catalog) reaches(t Timeline, revision uint64) bool {
+	s := c.newest()
+	return s != nil && s.Timeline == t && s.Last.Revision >= revision
+}
+
 // List returns the catalog of the journal in s.
 //
 // A listing that is concurrent with a merge can miss both the merged segment and its parts, and a

@@ -26,7 +26,6 @@ func (w *Writer) maintain(ctx context.Context, t Timeline) error {
 	for pause := min(period, firstMaintenance); retry.Sleep(ctx, pause); pause = period {
 		err := w.maintainOnce(ctx, t)
 		if errors.Is(err, errReload) {
-			w.cfg.Log.Warn("files are missing, or another writer has used the location; reading it again")
 			return err
 		}
 		w.recordResult(ctx, partMaintenance, err)
@@ -46,7 +45,7 @@ func (w *Writer) maintainOnce(ctx context.Context, t Timeline) error {
 		return err
 	}
 	c, s := v.Catalog, v.newest()
-	if s == nil || s.Timeline != t || s.Last.Revision < ack.Durable.Revision {
+	if !c.reaches(t, ack.Durable.Revision) {
 		return errReload
 	}
 	if err := w.renewClaim(ctx, &v); err != nil {

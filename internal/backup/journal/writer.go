@@ -204,9 +204,12 @@ func (w *Writer) resume(ctx context.Context) error {
 	g, following := errgroup.WithContext(ctx)
 	pages := make(chan page, 8)
 	g.Go(func() error { w.fetch(following, s.Last, pages); return nil })
-	g.Go(func() error { return w.write(following, s, pages) })
+	g.Go(func() error { return w.write(following, c, pages) })
 	g.Go(func() error { return w.maintain(following, s.Timeline) })
 	if err = g.Wait(); !errors.Is(err, command.ErrCompacted) {
+		if errors.Is(err, errReload) {
+			w.cfg.Log.Warn("files are missing, or another writer has used the location; reading it again")
+		}
 		if ctx.Err() == nil && !errors.Is(err, command.ErrJournal) {
 			// A full store makes each run fail before maintenance starts, so delete expired files
 			// here to free space.
@@ -318,11 +321,17 @@ func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page
 	}
 }
 
-// write collects pages into segments that extend the span s, and stores them.
-func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end error) {
+// write collects pages into segments that extend the newest span of c, and stores them.
+func (w *Writer) write(ctx context.Context, c *Catalog, pages <-chan page) (end error) {
+	s, watch := c.newest(), watchDir(w.cfg.Store, c)
+	defer watch.close()
 	segment := newSegment(s.Last, w.cfg.Recipients)
 	var due <-chan time.Time
 	for late := false; ; {
+		// An idle writer gets here too, because it receives an empty page every second.
+		if err := watch.check(ctx, segment.from.Revision, false); err != nil {
+			return err
+		}
 		raised := w.wantedRaised.Wait()
 		awaited := w.wanted.Load() > segment.from.Revision && len(pages) == 0
 		if !segment.empty() && (late || awaited || segment.full() || end != nil) {
@@ -332,7 +341,7 @@ func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end err
 				retry.Sleep(ctx, gatherPause)
 				return errReload
 			}
-			if err := w.put(ctx, segment, s.Timeline); err != nil {
+			if err := w.put(ctx, segment, s.Timeline, watch); err != nil {
 				return err
 			}
 			due, late = nil, false
@@ -362,13 +371,16 @@ func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end err
 
 // put writes a segment and updates the status. If ctx is already done, it still tries for two
 // seconds, so that a stopping writer stores its last changes.
-func (w *Writer) put(ctx context.Context, segment *segmentBuilder, t Timeline) error {
+func (w *Writer) put(ctx context.Context, segment *segmentBuilder, t Timeline, watch *dirWatch) error {
 	if ctx.Err() != nil {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
 		ctx = last
 	}
 	f, err := segment.put(ctx, w.cfg.Store, t)
+	if err == nil {
+		err = watch.check(ctx, f.To.Revision, true)
+	}
 	if err == nil {
 		w.recordResult(ctx, partStore, nil)
 		w.update(func(a *command.JournalAck) { a.Durable, a.Files, a.Bytes = f.To, a.Files+1, a.Bytes+uint64(f.Size) })

@@ -51,7 +51,7 @@ func must[T any](v T, err error) T {
 }
 
 func (s *fixture) start(cfg journal.Config) (w *journal.Writer, stop func()) {
-	cfg.Source, cfg.Store, cfg.Now = s.Cluster, cmp.Or[journal.Store](cfg.Store, s.files), s.Now
+	cfg.Source, cfg.Store, cfg.Now = cmp.Or[journal.Source](cfg.Source, s.Cluster), cmp.Or[journal.Store](cfg.Store, s.files), s.Now
 	w = journal.NewWriter(cfg)
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
@@ -315,4 +315,41 @@ func TestWriter_AcknowledgesOnlyRestorableRevisionsAfterDirectoryIsEmptied(t *te
 		ack, _ := w.Status()
 		s.requireComplete(dir, ack.Durable.Revision)
 	})
+}
+
+func TestWriter_AcknowledgesOnlyRestorableRevisionsAfterSegmentIsDeleted(t *testing.T) {
+	for _, then := range []string{"idle", "write", "compacted"} {
+		for lost := range 3 {
+			t.Run(fmt.Sprint(then, lost), func(t *testing.T) {
+				runFixture(t, func(t *testing.T, s *fixture) {
+					dir := journal.Dir(t.TempDir())
+					w, _ := s.follow(journal.Config{Store: dir, Source: promptSource{s.Cluster}})
+					s.write(3, 3*time.Second)
+					if then == "compacted" {
+						s.Do(&command.Compact{Revision: s.Revision()})
+					}
+					must(0, dir.Delete(t.Context(), must(journal.List(t.Context(), dir)).Spans[0].Segments[lost].Name))
+					if then != "idle" {
+						s.Put("after", "the gap")
+					}
+					time.Sleep(3 * time.Second)
+					r := s.open(dir)
+					p, err := r.Newest()
+					if ack, _ := w.Status(); err != nil || p.Revision != s.Revision() || ack.Durable.Revision != p.Revision {
+						t.Fatalf("revision %d is acknowledged, and %d is restorable: %v", ack.Durable.Revision, p.Revision, err)
+					}
+					must(0, s.restore(r, p.Revision))
+				})
+			})
+		}
+	}
+}
+
+// promptSource returns an empty page after a second, as a node does.
+type promptSource struct{ journal.Source }
+
+func (s promptSource) JournalChanges(ctx context.Context, after command.Moment) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	return s.Source.JournalChanges(ctx, after)
 }
