@@ -30,6 +30,9 @@ type Error struct {
 	Applied uint64
 	// Oldest is the oldest retained revision, if the error is command.ErrCompacted.
 	Oldest uint64
+	// Next is the last revision before the gap, if [Client.History] with [InBackup] has failed
+	// because Span.To lies in a gap of the backup.
+	Next uint64
 	// Rebuilt is set, together with command.ErrCompacted, if a watch cannot resume because its
 	// position is not part of the cluster's history. This happens after the cluster was rebuilt,
 	// was rolled back to a backup, or promoted another home site. Revisions may now be lower than
@@ -182,6 +185,7 @@ func readError(s server, res *http.Response) error {
 		Code: wire.Error, Message: wire.Message, Hint: wire.Hint,
 		Applied:  meta.Applied,
 		Oldest:   meta.Oldest,
+		Next:     number(res.Header.Get("X-Holdfast-Next")),
 		sentinel: sentinelOf(wire.Error),
 		local:    wire.Local || res.StatusCode == http.StatusMisdirectedRequest,
 	}

@@ -27,7 +27,7 @@ type ChangeSource interface {
 	SortChanges(ctx context.Context, log undo.Log) undo.Past
 	MarkIfEphemeral(c *command.Change) error
 	FindTime(ctx context.Context, at time.Time) (command.Found, error)
-	KeyHistoryOfBackup(ctx context.Context, key string, from, through uint64, limit int) (changes []command.Change, oldest uint64, err error)
+	KeyHistoryOfBackup(ctx context.Context, key string, from, through uint64, limit int) (changes []command.Change, bound uint64, err error)
 }
 
 // parseTime parses an RFC 3339 parameter. It treats a space as a plus sign that the client did not

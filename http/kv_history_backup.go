@@ -30,9 +30,12 @@ func (s *Server) getHistoryOfBackup(x *exchange, key string, opts command.ReadOp
 		c.to = info.Oldest
 	}
 	c.limit = min(c.limit, historyLimit) // the values are held in memory
-	found, oldest, err := s.cfg.Changes.KeyHistoryOfBackup(x.r.Context(), x.root()+key, c.from, max(c.to, 1), int(c.limit)+1)
+	found, bound, err := s.cfg.Changes.KeyHistoryOfBackup(x.r.Context(), x.root()+key, c.from, max(c.to, 1), int(c.limit)+1)
 	x.extendWriteDeadline()
 	if err != nil {
+		if c.next = bound; bound > 0 { // the client can continue before the gap
+			c.nextHeader()
+		}
 		return err
 	}
 	c.begin()
@@ -50,7 +53,7 @@ func (s *Server) getHistoryOfBackup(x *exchange, key string, opts command.ReadOp
 	}
 	x.closeList()
 	x.readHeaders(&info, max(info.Revision, 1))
-	x.oldestHeader(&command.ReadInfo{Oldest: oldest})
+	x.oldestHeader(&command.ReadInfo{Oldest: bound})
 	if c.next > 0 {
 		c.nextHeader()
 	}

@@ -12,10 +12,11 @@ import (
 
 // KeyHistoryOfBackup returns the newest changes of key that the backup has up to the revision passed
 // as through, newest first, and at most limit of them. It stops early once it has reached the
-// revision passed as from. oldest is the first revision after which the backup has no gap. As in
+// revision passed as from. bound is the first revision after which the backup has no gap. As in
 // history, the last change may be older than that, and then gives the key's state at that revision.
-// It returns command.ErrNoMoment if there is no backup, or if the backup ends before through.
-func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, through uint64, limit int) (changes []command.Change, oldest uint64, err error) {
+// It returns command.ErrNoMoment if there is no backup, or if the backup lacks through. bound is then
+// the last earlier revision that the backup has, or 0.
+func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, through uint64, limit int) (changes []command.Change, bound uint64, err error) {
 	select {
 	case s.sorting <- struct{}{}: // it costs about as much as an undo from the backup
 		defer func() { <-s.sorting }()
@@ -30,7 +31,7 @@ func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, thro
 	// Find rejects a revision that lies on two timelines.
 	p, err := r.Find(ctx, command.Selector{Revision: through})
 	if err != nil {
-		return nil, 0, wrapReadError(err)
+		return nil, lastBeforeGap(r.Coverage(), through), wrapReadError(err)
 	}
 	if p.Cluster != s.cluster() {
 		return nil, 0, command.ErrJournal.With("the backup belongs to cluster %s", p.Cluster)
@@ -61,6 +62,18 @@ func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, thro
 		}
 	}
 	return changes, span.First().Revision, nil
+}
+
+// lastBeforeGap returns the last revision of c before the given one, or 0 if that is not in a gap.
+func lastBeforeGap(c command.Coverage, revision uint64) (last uint64) {
+	for _, i := range c {
+		if i.Last.Revision < revision {
+			last = max(last, i.Last.Revision)
+		} else if i.First.Revision <= revision {
+			return 0
+		}
+	}
+	return last
 }
 
 // cloneChange returns a copy of c, a change of key, that shares no memory with it.

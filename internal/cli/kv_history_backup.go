@@ -63,37 +63,54 @@ func applyTimes(cmd *cobra.Command, c *client.Client, span *client.Span, opts []
 // continueInBackup adds the backup's changes to those from history, which begins at the revision
 // passed as oldest. It also returns a note if the result may still lack changes within span.
 func continueInBackup(ctx context.Context, c *client.Client, key string, span client.Span, changes []client.Change, oldest uint64, opts []client.ReadOption) (_ []client.Change, note string) {
-	var restores string
-	if len(changes) < span.Limit && oldest > max(span.From, 1) {
-		read := func(s client.Span) ([]client.Change, client.Meta, error) {
-			return c.History(ctx, key, s, append(slices.Clip(opts), client.InBackup())...)
+	var notes []string
+	addNote := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
+	inBackup := append(slices.Clip(opts), client.InBackup())
+	// Each round adds the interval that precedes the revision start, which the options in source can read.
+	start, source := oldest, opts
+	want := client.Span{From: span.From, To: min(cmp.Or(span.To, oldest), oldest), Limit: span.Limit}
+	for first := true; len(changes) < span.Limit && start > max(span.From, 1); first = false {
+		older, meta, err := c.History(ctx, key, want, inBackup...)
+		failed, ok := errors.AsType[*client.Error](err)
+		gap := ok && failed.Next > 0
+		if gap {
+			addNote("the backup has a gap after revision %d, so changes from there to revision %d may be missing", failed.Next, want.To)
+			want.From, want.To = 0, failed.Next
+			older, meta, err = c.History(ctx, key, want, inBackup...)
 		}
-		older, meta, err := read(client.Span{From: span.From, To: min(cmp.Or(span.To, oldest), oldest), Limit: span.Limit})
-		if err != nil {
-			return changes, fmt.Sprintf("history before revision %d has been compacted, so older changes may be missing; holdfast journal print lists those that a journal has. %s",
+		// A gap or a full restore can change the key without a record of that change.
+		unrecorded := (gap || !first) && start <= cmp.Or(span.To, start)
+		var after []client.Change
+		if err == nil && unrecorded {
+			if after, _, err = c.History(ctx, key, client.Span{To: start, Limit: 1}, source...); errors.Is(err, command.ErrKeyNotFound) {
+				err = nil
+			}
+		}
+		if err != nil && first {
+			addNote("history before revision %d has been compacted, so older changes may be missing; holdfast journal print lists those that a journal has. %s",
 				oldest, whyNoBackup(ctx, c, err))
+			break
+		} else if err != nil || meta.Oldest > want.To {
+			addNote("history and the backup reach back to revision %d, so older changes may be missing; holdfast backup status lists earlier intervals, if any", start)
+			break
 		}
-		// A full restore begins a new timeline, and the previous one ends just before it.
-		for changes = joinChanges(changes, older); len(changes) < span.Limit && meta.Oldest > max(span.From, 1); {
-			start := meta.Oldest
-			var restored []client.Change
-			if older, meta, err = read(client.Span{To: start - 1, Limit: span.Limit}); err == nil {
-				restored, _, err = read(client.Span{To: start, Limit: 1})
-			}
-			if err != nil || meta.Oldest >= start {
-				return changes, restores + fmt.Sprintf("history and the backup reach back to revision %d, so older changes may be missing; holdfast backup status lists earlier intervals, if any", start)
-			}
-			if ch, changed := changeOfRestore(key, start, older, restored); changed {
-				older = slices.Insert(older, 0, ch)
-				restores += fmt.Sprintf("revision %d is a full restore; ", start)
-			}
-			changes = slices.DeleteFunc(joinChanges(changes, older), func(ch client.Change) bool { return ch.Index < span.From })
+		switch ch, changed := netChange(key, start, older, after); {
+		case !unrecorded || !changed:
+		case !gap:
+			older = slices.Insert(older, 0, ch)
+			addNote("revision %d is a full restore", start)
+		case len(after) == 0 || after[0].Index <= want.To: // otherwise the last change in the gap is listed already
+			older = slices.Insert(older, 0, ch)
+			addNote("the %s at revision %d happened at an unknown point in that gap", ch.Op, start)
 		}
+		changes = slices.DeleteFunc(joinChanges(changes, older), func(ch client.Change) bool { return ch.Index < span.From })
+		start, source, want = meta.Oldest, inBackup, client.Span{To: meta.Oldest - 1, Limit: span.Limit}
 	}
 	if len(changes) >= span.Limit {
-		return changes[:span.Limit], restores + fmt.Sprintf("the list ends at --limit %d, so older changes may be missing", span.Limit)
+		changes = changes[:span.Limit]
+		addNote("the list ends at --limit %d, so older changes may be missing", span.Limit)
 	}
-	return changes, strings.TrimSuffix(restores, "; ")
+	return changes, strings.Join(notes, "; ")
 }
 
 // joinChanges appends older to changes. Where they overlap, it keeps the changes of older.
@@ -107,10 +124,10 @@ func joinChanges(changes, older []client.Change) []client.Change {
 	return append(slices.DeleteFunc(changes, func(ch client.Change) bool { return ch.Index <= older[0].Index }), older...)
 }
 
-// changeOfRestore returns the effect on key of a full restore at revision, given the newest changes before and after it.
-func changeOfRestore(key string, revision uint64, before, after []client.Change) (_ client.Change, changed bool) {
+// netChange returns the effect on key of a full restore or a gap that ends at revision, given the newest changes before and after it.
+func netChange(key string, revision uint64, before, after []client.Change) (_ client.Change, changed bool) {
 	existed := len(before) > 0 && before[0].Op != client.OpDelete
-	if len(after) == 0 {
+	if len(after) == 0 || after[0].Op == client.OpDelete {
 		return client.Change{Index: revision, Op: client.OpDelete, Record: command.Record{Key: key}}, existed
 	}
 	return client.Change{Index: revision, Op: after[0].Op, Record: after[0].Record}, !existed || !before[0].Record.Copied().Equal(after[0].Record.Copied())

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -77,4 +78,43 @@ func TestKVHistory_ContinuesInTheBackup(t *testing.T) {
 
 	succeed(t, "backup", "off")
 	wantValues("three", "The cluster has no backup", "k")
+}
+
+func TestKVHistory_ContinuesPastAGapInTheBackup(t *testing.T) {
+	l := newSingleNode(t)
+	l.cfg.History.Age, l.cfg.History.Changes = time.Second, 5
+	startNodeWithKeys(t, l, "other")
+	backup := filepath.Join(t.TempDir(), "backup")
+	put := func(key, value string) { succeed(t, "kv", "put", key, value, "--journaled", "backup", "--wait", "1m") }
+	succeed(t, "backup", "set", "--to", backup)
+	for _, key := range []string{"k", "same", "gone"} {
+		put(key, "1")
+		put(key, "2")
+	}
+	succeed(t, "backup", "off")
+	compact := func() {
+		var written writeReport
+		_ = json.Unmarshal([]byte(succeed(t, "kv", "put", "other", time.Now().String(), "--json").out), &written)
+		eventually(t, "history is compacted", func() bool {
+			succeed(t, "kv", "put", "other", time.Now().String())
+			return strings.Contains(cli(t, "", "kv", "get", "k", "--recurse", "--rev", fmt.Sprint(written.Index)).err, "compacted")
+		})
+	}
+	compact() // the writer stops meanwhile
+	succeed(t, "kv", "put", "k", "3")
+	succeed(t, "kv", "delete", "gone")
+	compact()
+	cli(t, "", "backup", "set", "--to", backup)
+	put("k", "4")
+	for key, want := range map[string]string{"k": "put4 put3 put2 put1 ", "same": "put2 put1 ", "gone": "delete put2 put1 "} {
+		r, got := cli(t, "", "kv", "history", "--json", key), ""
+		var list []kvChange
+		_ = json.Unmarshal([]byte(r.out), &list)
+		for _, ch := range list {
+			got += string(ch.Op) + string(ch.KV.Value) + " "
+		}
+		if got != want || !strings.Contains(r.err, "has a gap") {
+			t.Errorf("%s: got %q, want %q: %s", key, got, want, r.err)
+		}
+	}
 }
