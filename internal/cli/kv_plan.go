@@ -314,9 +314,14 @@ func (f *planFlags) checkEmpty(cmd *cobra.Command, prefix string, source planSou
 	if erased := slices.Concat(blanked, pruned); len(erased) > 0 && !onlyValue && !slices.ContainsFunc(source.records, document.HasValue) {
 		return problem.New("check its contents, or add --allow-empty", "nothing was changed, because %s has only empty values, and would erase %s", source.name, some(erased))
 	}
-	if source.replaces && !f.prune {
-		if emptied := document.Emptied(source.records, stored, prefix); len(emptied) > 0 {
+	if source.replaces {
+		if emptied := document.Emptied(source.records, stored, prefix); len(emptied) > 0 && !f.prune {
 			return problem.New("remove the entry to keep those keys, or add --allow-empty to delete them", "nothing was changed, because an empty entry in %s would delete the keys under %s", source.name, cmp.Or(some(emptied), "/"))
+		} else if len(emptied) > 0 {
+			hazard := fmt.Sprintf("an empty entry in %s makes --prune delete all keys under %s", source.name, cmp.Or(some(emptied), "/"))
+			if err := cliutil.Guard(cmd, "allow-empty", hazard, "restore its contents or remove the entry"); err != nil {
+				return err
+			}
 		}
 	}
 	pruned = slices.DeleteFunc(pruned, func(key string) bool {
