@@ -59,9 +59,9 @@ func newBackupStatus() *cobra.Command {
 restored from history, the backup and each journal.
 
 Exit status: 0 if the backup is up to date; 1 if it is failing or behind, its
-check has failed, or a loss of coverage has not been acknowledged; 2 if no node
-responds. If no backup is configured, the status is 1 with --strict, and
-otherwise 0 with a warning.`,
+check has failed, a required journal is not in sync, or a loss of coverage has
+not been acknowledged; 2 if no node responds. If no backup is configured, the
+status is 1 with --strict, and otherwise 0 with a warning.`,
 		Example: `  holdfast backup status --strict`,
 	}
 	cmd.Flags().BoolVar(&strict, "strict", false, "fail if no backup is configured")
@@ -70,7 +70,7 @@ otherwise 0 with a warning.`,
 		if err != nil {
 			return err
 		}
-		if err := cmp.Or(printBackup(cmd, conn, &b), backupProblem(&b)); err != nil || b.Settings != nil {
+		if err := cmp.Or(printBackup(cmd, conn, &b), backupProblem(&b), requiredProblem(cmd.Context(), c, b.Required)); err != nil || b.Settings != nil {
 			return err
 		}
 		if strict {

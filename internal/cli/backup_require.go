@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -96,6 +97,22 @@ func unmetRequirements(ctx context.Context, c *client.Client) []command.JournalR
 		return nil
 	}
 	return command.UnmetRequirements(backup.Required, journals)
+}
+
+// requiredProblem returns an error if too few journals are in sync for one of the requirements.
+func requiredProblem(ctx context.Context, c *client.Client, required []command.JournalRequirement) error {
+	if len(required) == 0 {
+		return nil
+	}
+	journals, err := c.Journals(ctx)
+	if err != nil {
+		return err
+	}
+	journals = slices.DeleteFunc(journals, func(j command.Journal) bool { return j.State != "level" })
+	if unmet := command.UnmetRequirements(required, journals); len(unmet) > 0 {
+		return problem.New("see holdfast journals", "writes under %q may fail, because too few of the required journals (%s) are in sync", unmet[0].Prefix, unmet[0].Journaled)
+	}
+	return nil
 }
 
 // awaitRequired ends a command that skips the keys under prefix which already have the wanted contents.
