@@ -137,7 +137,7 @@ func (c *followedCluster) serve(node *followedNode, w http.ResponseWriter, r *ht
 		send([]map[string]string{{"ID": "s"}})
 	case r.Method != http.MethodGet:
 		c.mu.Lock()
-		c.locked = true
+		c.locked = c.locked || r.Method == http.MethodPut
 		c.mu.Unlock()
 		send(true)
 	case q.Has("keys"):
