@@ -75,7 +75,7 @@ var adviceByCode = map[string]string{
 	"outside_subset":         "run holdfast kv list --held for the keys of this edge, or set --http-addr to a voter or a learner",
 	"not_ready":              "wait until the node is ready, or " + otherNode,
 	"outcome_unknown":        checkOutcome,
-	"paused":                 "run holdfast replica resume, read with --stale, or " + otherNode,
+	"paused":                 "run holdfast replica resume, or " + otherNode + "; a paused node serves reads with --stale, but no writes or logins",
 	"peer_failed":            "see the leader's log for the cause",
 	"plan_changed":           "run the command without --confirm to review the current plan",
 	"quota_exceeded":         "delete keys under that prefix, or raise its quota with holdfast quota set",
