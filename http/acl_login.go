@@ -66,6 +66,9 @@ func (s *Server) postLogin(x *exchange) error {
 	l.RefusesSiteRoot, l.RefusesSiteScope = cmp.Or(rootErr, scopeErr) != nil, scopeErr != nil
 	reply, err := x.passLogin(l)
 	if err == nil && (reply.PerSite || len(reply.Sites) > 0) {
+		if named == "" && (expected == unknownRootSite || expected == firstRootSite) {
+			x.describeSite()
+		}
 		if reply.PerSite {
 			err = rootErr
 		}
