@@ -3,7 +3,9 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -166,6 +168,10 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 		}
 		apiErr, _ := errors.AsType[*Error](err)
 		fromNode, failed := apiErr != nil && !apiErr.foreign && !apiErr.fromProxy(), failureOf(err)
+		if fromNode && c.RootSite() != "" && r.query.Has("rev") && errors.Is(err, command.ErrCompacted) {
+			rejection = err // The client's own site may be cut off, and still have that revision.
+			continue
+		}
 		if fromNode && (failed == final || r.scope != anyServer) {
 			return err
 		}
@@ -189,7 +195,7 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 	if refusal, ok := rejection.(*Error); ok && refusal.local && len(unreached) > 0 {
 		if refusal.unreached = (&UnreachableError{Tries: unreached}); r.isLogin {
 			// The client's own site is down, which callers must not take for a rejected JWT.
-			return &UnreachableError{Tries: append(unreached, Try{Address: refusal.Address, Err: errors.New(refusal.Message)})}
+			return siteDownError{refusal}
 		}
 	}
 	if rejection != nil {
@@ -197,6 +203,16 @@ func (c *Client) tryEach(ctx context.Context, r request, try func(server) (sent 
 	}
 	return &UnreachableError{Tries: unreached}
 }
+
+// siteDownError reports a local refusal as an outage of the servers that might have accepted the request.
+type siteDownError struct{ refusal *Error }
+
+func (e siteDownError) Error() string {
+	_, tries, _ := strings.Cut(e.refusal.unreached.Error(), ": ")
+	return fmt.Sprintf("cannot reach %s; %s is up, but does not serve this client (%s)", tries, e.refusal.Address, e.refusal.Message)
+}
+
+func (e siteDownError) Unwrap() error { return e.refusal.unreached }
 
 // preferredRefusal chooses between an earlier error, which may be nil, and a local refusal. The refusal of
 // a node that has served the client says more than that of a node which may be at another site.
@@ -207,7 +223,8 @@ func (c *Client) preferredRefusal(earlier error, refusal *Error) error {
 	return earlier
 }
 
-// isStrangersRefusal reports whether err is the local refusal of a node that has never served a follower.
+// isStrangersRefusal reports whether err is the local refusal of a node that has never served a follower,
+// or that serves the client only the keys that their sites share.
 func (c *Client) isStrangersRefusal(err error) bool {
 	e, ok := err.(*Error) // errors.As would also match inside an UnreachableError.
 	if !ok || !e.local {
@@ -215,7 +232,7 @@ func (c *Client) isStrangersRefusal(err error) bool {
 	}
 	served, _ := c.cluster.state(e.Address)
 	_, followed := c.followed.Load(e.Address) // Older nodes do not state their cluster.
-	return !served && !followed
+	return !served && !followed || strings.Contains(e.Message, "the client uses the keys of site")
 }
 
 // skipServer makes later requests start at the server after s. It does nothing if the client has

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"strings"
 	"sync"
@@ -84,7 +83,7 @@ func (f *follower) succeeded(m Meta) {
 func (f *follower) failed(err error) {
 	if f.failures++; f.failures > 1 || errors.Is(err, context.DeadlineExceeded) {
 		if e, ok := errors.AsType[*Error](err); ok && e.unreached != nil && f.c.isStrangersRefusal(e) {
-			err = fmt.Errorf("%w; %s is up, but does not serve this client (%s)", e.unreached, e.Address, e.Message)
+			err = siteDownError{e}
 		}
 		f.c.health.set(f, FollowerHealth{Err: err})
 	}
@@ -172,7 +171,7 @@ func (f *follower) needsProbes() bool {
 }
 
 // needsReplica reports whether a read with the query q failed only because the node's default
-// consistency mode needs a leader. A follower then reads the node's replica instead.
+// consistency mode, or a revision that the client has seen, needs a leader. A follower then reads the node's replica instead.
 func needsReplica(q query, err error) bool {
-	return isDefaultMode(q) && errors.Is(err, command.ErrNoLeader)
+	return isDefaultMode(q) && (errors.Is(err, command.ErrNoLeader) || errors.Is(err, command.ErrPaused))
 }

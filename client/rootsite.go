@@ -24,7 +24,7 @@ const (
 
 // rootSite keeps a client whose token uses {site} at one site: Config.RootSite, or else the site of
 // its first address. The token has other keys or other rights at any other site, whose nodes
-// refuse a request that has headerRootSite. The zero value is ready to use.
+// refuse a request whose result would differ. The zero value is ready to use.
 type rootSite struct {
 	name atomic.Pointer[string]
 	// earlier is the site of the token in Login.FallbackTokenFile. It does not overrule the first address,

@@ -265,3 +265,19 @@ func TestSitePlaceholder_RefusesOnlyListsThatDifferIfTheClientsSiteIsUnknown(t *
 		}
 	}
 }
+
+func TestSitePlaceholder_ServesAnotherSitesClientIfTheResultIsTheSame(t *testing.T) {
+	leader := newGuarded(t)
+	secret, _ := leader.token(shopRules + ` key_prefix "config/" { policy = "read" } key_prefix "config/{site}/secret/" { policy = "deny" }
+		key_prefix "stock/" { policy = "read" } key_prefix "stock/{site}/" { policy = "write" } session_prefix "{site}-" { policy = "write" }`)
+	for path, refused := range map[string]bool{
+		"kv/config/a": false, "kv/config/app/?recurse": false, "kv/stock/?keys": false, "kv/stock/shop-1/a": false,
+		"kv/shops/shop-1/a": true, "kv/shops/shop-2/a": true, "kv/shops/shop-1/?keys": true, "kv/shops/shop-2/?keys": true,
+		"kv/config/shop-1/secret/a": true, "kv/config/shop-1/?recurse": true, "changes/shops/": true, "session/node/shop-1-a": true,
+	} {
+		w := ask(t, leader.at("shop-2"), "GET", "/v1/"+path, nil, "X-Consul-Token", secret, headerRootSite, "shop-1")
+		if (w.Code == 403) != refused || w.Header().Get(headerRootSite) != "" {
+			t.Errorf("%s: %d %s %v", path, w.Code, w.Body, w.Header())
+		}
+	}
+}

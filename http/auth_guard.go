@@ -34,6 +34,10 @@ type guard struct {
 	// route is the permission that the request's route requires. It is set once the token has
 	// passed that check, so that the check can be repeated when tokens change.
 	route rule
+	// visit is set if the token's policies use {site}, and the client belongs to another site.
+	// wrongSite is then the error for a request that has another result there.
+	visit     *acl.Visit
+	wrongSite error
 }
 
 // identity returns the client's most recently resolved identity.
@@ -331,6 +335,15 @@ func (g *guard) needTree(access acl.Access, r acl.Resource, prefix string) error
 }
 
 func (g *guard) enforce(d acl.Decision, access acl.Access, r acl.Resource, name, kind string) error {
+	if v := g.visit; v != nil {
+		decide := v.Decide
+		if kind != "" {
+			decide = v.DecideTree
+		}
+		if v.Differs(r, name) && decide(access, r, name).Allowed != d.Allowed {
+			return g.wrongSite
+		}
+	}
 	if d.Allowed {
 		return nil
 	}

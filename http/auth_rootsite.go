@@ -16,6 +16,7 @@ import (
 // If only a token's policies have {site}, it has another site's rights elsewhere, and a listing returns that
 // site's keys. Only such listings must name a site, except in a direct request without headerRootSite. Its client
 // has chosen this node, and refusing it would let one edit of a policy lock out all of Consul's clients.
+// A client that has named another site in headerRootSite is served if both sites would give it the same result.
 
 // headerRootSite names the site that {site} stands for in the root prefix of a request's token. A
 // client returns it with its later requests.
@@ -61,6 +62,13 @@ func (x *exchange) checkTokenSite(rt *route) error {
 // checkUnnamedSite is checkTokenSite for a token that is valid at several sites, and whose secret names none.
 func (x *exchange) checkUnnamedSite(rt *route) error {
 	expected, hasRoot := headerValue(x.r.Header, headerRootSite), x.identity().PerSite
+	if here := x.s.status.Status().Site; !hasRoot && expected != here && command.NamePattern.MatchString(expected) {
+		x.guard.visit, x.guard.wrongSite = x.identity().VisitFrom(expected, here), x.checkExpectedSite()
+		if x.listsOtherwise(rt, x.guard.visit) {
+			return x.guard.wrongSite
+		}
+		return nil // The guard compares the permissions for each key and session that the request names.
+	}
 	lists := !hasRoot && x.listsBySite(rt)
 	if expected == unknownRootSite || expected == firstRootSite && hasRoot || lists {
 		x.describeSite()
@@ -80,17 +88,44 @@ func (x *exchange) listsBySite(rt *route) bool {
 	switch {
 	case rt.path == "/v1/session/list", rt.path == quotasPath:
 		return true
-	case rt.method == nethttp.MethodPut && rt.path == "/v1/bulk/*prefix":
-		return false
-	case !strings.HasSuffix(rt.path, "*prefix") && !x.q.has(paramRecurse) && !x.q.has(paramKeys) && !x.q.has(paramCount):
+	case !x.listsKeys(rt):
 		return false
 	}
 	who := x.identity()
 	prefix := who.Root + x.pathArg()
-	if allowed, uniform := who.Uniform(acl.Read, acl.Key, prefix); allowed && uniform && !x.q.has(paramHeld) {
-		return false // nothing is left out
+	if x.listsAll(who.Authorizer, prefix) {
+		return false
 	}
 	return who.ListsBySite(prefix, x.s.status.Status().Site)
+}
+
+// listsOtherwise is listsBySite for a client that is known to belong to another site.
+func (x *exchange) listsOtherwise(rt *route, v *acl.Visit) bool {
+	switch {
+	case rt.path == "/v1/session/list", rt.path == quotasPath, rt.path == "/v1/internal/acl/authorize":
+		return true
+	case rt.method == nethttp.MethodGet && strings.HasPrefix(rt.path, "/v1/session/"):
+		return v.Differs(acl.Session, "") // A hidden session would seem to have expired.
+	case !x.listsKeys(rt):
+		return false
+	}
+	who := x.identity()
+	prefix := who.Root + x.pathArg()
+	return v.Differs(acl.Key, prefix) && (!x.listsAll(who.Authorizer, prefix) || !x.listsAll(v.Authorizer, prefix))
+}
+
+// listsKeys reports whether the request selects its keys by a prefix.
+func (x *exchange) listsKeys(rt *route) bool {
+	if rt.method == nethttp.MethodPut && rt.path == "/v1/bulk/*prefix" {
+		return false
+	}
+	return strings.HasSuffix(rt.path, "*prefix") || x.q.has(paramRecurse) || x.q.has(paramKeys) || x.q.has(paramCount)
+}
+
+// listsAll reports whether the request leaves out no key under prefix, given these permissions.
+func (x *exchange) listsAll(a *acl.Authorizer, prefix string) bool {
+	allowed, uniform := a.Uniform(acl.Read, acl.Key, prefix)
+	return allowed && uniform && !x.q.has(paramHeld)
 }
 
 // describeSite sets headerSiteNodes. It reads the local replica, so it works at a site that is cut off.

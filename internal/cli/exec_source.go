@@ -39,6 +39,7 @@ type envSource struct {
 	caches []*client.Cache // one for each prefix
 	// required records for each prefix whether it had keys at the start.
 	required []bool
+	started  bool // the keys have been read once
 }
 
 // open loads the keys, and returns the first environment.
@@ -81,25 +82,19 @@ func (s *envSource) close() {
 // read returns the environment for the current keys. All prefixes are read at the same revision, so
 // the command never gets half of a transaction.
 func (s *envSource) read(ctx context.Context) ([]string, error) {
-	views, newest := make([]*client.CacheView, len(s.caches)), uint64(0)
+	views, revisions := make([]*client.CacheView, len(s.caches)), make([]uint64, len(s.caches))
 	for i, cache := range s.caches {
 		views[i] = cache.View()
-		newest = max(newest, views[i].Revision())
+		revisions[i] = views[i].Revision()
 	}
-	records := make([]iter.Seq[command.Record], len(views))
-	for i, view := range views {
-		if records[i] = view.List(""); view.Revision() == newest {
-			continue
-		}
-		listed, meta, err := s.c.List(ctx, s.flags.prefixes[i], client.AtRevision(newest, 0))
-		if err == nil && meta.Filtered {
-			err = command.ErrForbidden
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%w: %w", errKeysUnavailable, err)
-		}
-		records[i] = slices.Values(listed)
+	records, err := s.recordsAt(ctx, views, slices.Max(revisions))
+	if err != nil && !s.started { // A node that is cut off may be the only one that serves a prefix.
+		records, err = s.recordsAt(ctx, views, slices.Min(revisions))
 	}
+	if err != nil {
+		return nil, err
+	}
+	s.started = true
 	// A command that uses Holdfast itself must get the keys of the same site.
 	if site := s.c.RootSite(); site != "" && (s.flags.passToken || !s.flags.clean) {
 		s.inherited[cliutil.EnvName("root-site")] = site
@@ -109,6 +104,25 @@ func (s *envSource) read(ctx context.Context) ([]string, error) {
 		err = s.checkEmpty(records)
 	}
 	return env, err
+}
+
+// recordsAt returns the records of each prefix at a revision. It uses the views that have that revision.
+func (s *envSource) recordsAt(ctx context.Context, views []*client.CacheView, revision uint64) ([]iter.Seq[command.Record], error) {
+	records := make([]iter.Seq[command.Record], len(views))
+	for i, view := range views {
+		if records[i] = view.List(""); view.Revision() == revision {
+			continue
+		}
+		listed, meta, err := s.c.List(ctx, s.flags.prefixes[i], client.AtRevision(revision, 0))
+		if err == nil && meta.Filtered {
+			err = command.ErrForbidden
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", errKeysUnavailable, err)
+		}
+		records[i] = slices.Values(listed)
+	}
+	return records, nil
 }
 
 // checkEmpty returns an error if a prefix that had keys at the start has lost them all. A prefix that is

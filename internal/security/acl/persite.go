@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -99,6 +100,39 @@ func (i *Identity) ListsBySite(prefix, site string) bool {
 		end := strings.LastIndex(name, site) + len(site)
 		spelledOut := strings.HasPrefix(prefix, name[:min(end+1, len(name))])
 		return !spelledOut && (strings.HasPrefix(stem, prefix) || strings.HasPrefix(prefix, stem))
+	})
+}
+
+// Visit holds the permissions that a token has at its client's own site, while a node of another site serves it.
+// They can only be used to refuse requests, because the client has named that site itself.
+type Visit struct {
+	*Authorizer
+	differing []Rule // the rules that apply at only one of the two sites
+}
+
+// VisitFrom returns the Visit of a client from the site own to the identity's site, here. DependsOnSite must be true.
+func (i *Identity) VisitFrom(own, here string) *Visit {
+	s := i.sites
+	local, theirs := rulesAt(s.perSite, here), rulesAt(s.perSite, own)
+	if !UsesSite(s.perSite) { // An edge has only the expanded rules.
+		mention := regexp.MustCompile(regexp.QuoteMeta(here) + `([^[:alnum:]]|$)`)
+		for n := range theirs {
+			theirs[n].Name = mention.ReplaceAllString(theirs[n].Name, own+"$1")
+		}
+	}
+	v := &Visit{Authorizer: New(slices.Concat(theirs, s.fixed), s.defaultAccess)}
+	for n := range local {
+		if local[n].Name != theirs[n].Name {
+			v.differing = append(v.differing, local[n], theirs[n])
+		}
+	}
+	return v
+}
+
+// Differs reports whether the two sites have different rules for any name under prefix.
+func (v *Visit) Differs(resource Resource, prefix string) bool {
+	return slices.ContainsFunc(v.differing, func(r Rule) bool {
+		return r.Resource == resource && (strings.HasPrefix(r.Name, prefix) || r.Prefix && strings.HasPrefix(prefix, r.Name))
 	})
 }
 
