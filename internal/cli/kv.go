@@ -93,7 +93,6 @@ too short.`,
 				return printKeys(cmd, conn, c, reads, args[0], separator, false, opts)
 			}
 			if recurse {
-				cliutil.ProtectOutput(cmd)
 				return printRecords(cmd, conn, c, reads, args[0], opts, func(w io.Writer, records []command.Record) error {
 					for _, r := range records {
 						fmt.Fprintf(w, "%s:%s\n", r.Key, r.Value)
@@ -168,9 +167,6 @@ order.`,
 			prefix := strings.Join(args, "")
 			if !long {
 				return printKeys(cmd, conn, c, reads, prefix, separator, count, opts)
-			}
-			if conn.JSON { // the records include their values
-				cliutil.ProtectOutput(cmd)
 			}
 			return printRecords(cmd, conn, c, reads, prefix, opts, func(w io.Writer, records []command.Record) error {
 				return printRecordTable(w, records, terminalWidth(cmd.OutOrStdout()))
