@@ -417,7 +417,11 @@ func (r *restorer) addRestoreRevision(b *Batch) error {
 	}
 	slices.Sort(r.holds)
 	for _, key := range r.holds {
-		add(schema.TableKV, command.Record{Key: key, CreateRevision: m.Revision})
+		hold, _, err := b.Get(key) // its flags say whether the lock outlasts a delete of its key
+		if b.endView(); err != nil {
+			return err
+		}
+		add(schema.TableKV, command.Record{Key: key, Flags: hold.Flags, CreateRevision: m.Revision})
 	}
 	var snapshot schema.Digest
 	copy(snapshot[:], r.checksum[:])
