@@ -85,7 +85,7 @@ func (c *lockCarrier) run() (err error) {
 		pause = pause.Next(c.clock.now())
 		pause.Inherit(p)
 		pause.Uncarried = pause.Uncarried || err != nil
-		pause.Length = max(pause.Length, p.Length)
+		pause.Length, pause.ExpireThrough = max(pause.Length, p.Length), max(pause.ExpireThrough, p.ExpireThrough)
 		pause.Until = c.clock.now() + command.Stamp(pause.Length)
 	}
 	if reflect.DeepEqual(pause, c.after.Pause) {

@@ -31,17 +31,12 @@ const defaultDatacenter = "dc1"
 // RestoreSource is the state that RestoreDir restores.
 type RestoreSource struct {
 	// Replay calls fn for the records of a snapshot file, and then for any changes that follow it.
-	// The Revision and Wall of its result must describe the state after the last change. A
+	// The Revision, Wall and Locks of its result must describe the state after the last change. A
 	// change, including its key, need only be valid during the call.
 	Replay func(fn func(*command.Change) error) (SnapshotInfo, error)
 	// Replaced calls fn with the Prev field of each of those changes. It is called first, so that the
 	// values need no temporary file. It is nil for a snapshot file alone.
 	Replaced func(fn func(prev command.Position) error) error
-	// Reached is the highest revision that the old cluster is known to have assigned. It matters if
-	// an earlier revision is restored.
-	Reached uint64
-	// Pause covers the locks that the old cluster has granted after such a revision.
-	Pause command.LockPause
 }
 
 // RestoreTarget describes the directory that RestoreDir writes, and its node.
@@ -93,7 +88,7 @@ func RestoreDir(ctx context.Context, to RestoreTarget, from RestoreSource) (Rest
 	id := datadir.NewIdentity(to.Node, to.Site)
 	id.ClusterID, id.Epoch = hex.EncodeToString(cluster[:]), 1
 	d := &dirRestorer{
-		ctx: ctx, to: to, from: from, locks: pastLocks{pause: from.Pause},
+		ctx: ctx, to: to, from: from,
 		voter: command.Member{ID: id.ID, Name: id.Name, Site: id.Site, Role: command.RoleVoter, Level: command.Level},
 	}
 	d.result.NewCluster = command.Cluster{ID: id.ClusterID, HomeSite: id.Site, Epoch: id.Epoch}
@@ -132,7 +127,7 @@ func (d *dirRestorer) restore(s *State) error {
 	if err := d.file.buildFrom(d.copyRecords); err != nil {
 		return err
 	}
-	d.file.snapshotRevision = rebuiltRevision(max(d.result.Revision, d.from.Reached), d.result.Wall, time.Now())
+	d.file.snapshotRevision = rebuiltRevision(d.result.Reached(), d.result.Wall, time.Now())
 	d.result.NewCluster.Datacenter = cmp.Or(d.to.Datacenter, d.result.Datacenter, defaultDatacenter)
 
 	b := s.Begin()
@@ -175,6 +170,8 @@ func (d *dirRestorer) copyRecords() error {
 	r := &d.result
 	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
 	d.file.out.from.Revision = info.Revision
+	r.Locks = info.Locks
+	d.locks.inherit(info.Locks)
 	pause := d.locks.pause
 	pause.Length = max(pause.Length, command.MinLockPause) // the cluster's first sessions may have been lost
 	if d.to.PauseLocks {

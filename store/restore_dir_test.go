@@ -64,7 +64,12 @@ func TestRestoreDir_TakesDataAndLeavesTheOldCluster(t *testing.T) {
 	restored["autopilot"] = true
 
 	source, dir := sourceOf(t, from, snapshot, base), filepath.Join(t.TempDir(), "new")
-	source.Reached = from.Revision() + 1000
+	reached, replay := from.Revision()+1000, source.Replay
+	source.Replay = func(fn func(*command.Change) error) (SnapshotInfo, error) {
+		info, err := replay(fn)
+		info.Locks.Reached = reached
+		return info, err
+	}
 	got, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, source)
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +81,7 @@ func TestRestoreDir_TakesDataAndLeavesTheOldCluster(t *testing.T) {
 	if c := s.Head().Cluster; c != got.NewCluster || c.ID == "old" || c.Datacenter != "dc1" || c.HomeSite != "home" || len(s.Members()) != 1 {
 		t.Errorf("cluster %+v with members %+v", c, s.Members())
 	}
-	if s.Revision() != got.Index || got.Index <= source.Reached+epochGap || !got.HasTokens {
+	if s.Revision() != got.Index || got.Index <= reached+epochGap || !got.HasTokens {
 		t.Errorf("%+v at revision %d", got, s.Revision())
 	}
 	want := liveRecords(t, from)

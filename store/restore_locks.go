@@ -35,3 +35,10 @@ func (p *pastLocks) observe(rec *command.Record) {
 	}
 	p.pause.Cover(s)
 }
+
+// inherit adds the holders that the records do not show.
+func (p *pastLocks) inherit(source SourceLocks) {
+	p.pause.Inherit(source.Pause)
+	p.pause.Length = max(p.pause.Length, source.Pause.Length)
+	coverHolders(&p.pause, source.Holders)
+}

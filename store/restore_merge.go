@@ -252,8 +252,11 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		}
 		p.addACLMode(&a.totals, a.info.Cluster != p.cluster)
 		// The file is from another cluster, or from a history that this cluster has lost.
-		foreign := a.info.Cluster != p.cluster || a.info.Revision > p.revision
+		foreign := a.info.Cluster != p.cluster || a.info.Reached() > p.revision
 		if s.Level() >= command.LevelFleets { // an older leader would leave the pause for a later one to start
+			if foreign && a.info.Cluster == p.cluster { // the current sessions may have acquired locks in the lost history
+				p.pause.ExpireThrough = p.revision
+			}
 			p.addLockPause(&a.totals, foreign)
 			p.jumps = foreign
 		}
@@ -424,7 +427,7 @@ func (p *preservedState) add(rec command.Record) command.Record {
 func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.Writer) error {
 	info := SnapshotInfo{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
 	if p.jumps {
-		info.Revision += epochGap
+		info.Revision = a.info.Reached() + epochGap
 	}
 	if len(p.records) > 0 {
 		info.Revision = max(info.Revision, p.revision) + 1

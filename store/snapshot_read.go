@@ -105,6 +105,7 @@ func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooledSnapsho
 		return err
 	}
 	sum.Sum(a.sum[:0])
+	a.totals.locks.inherit(a.info.Locks)
 	return use(a)
 }
 
@@ -311,19 +312,21 @@ func (a *snapshotReader) readState(file io.Reader, size int64) error {
 		return command.ErrArchive.With("header: %v", err)
 	}
 	a.info = head.SnapshotInfo
+	a.info.Locks = head.SourceLocks
 	if a.to.times != nil {
 		a.to.times(head.WriteTimes)
 	}
 	if a.info.Format < snapshotFormat || a.info.Format > snapshotFleetsFormat {
 		return command.ErrArchive.With("it has format %d, but this version reads formats up to %d", a.info.Format, snapshotFleetsFormat)
 	}
-	if a.info.Revision > math.MaxUint64/2 {
-		return command.ErrArchive.With("revision %d leaves none to go on with", a.info.Revision)
+	if a.info.Reached() > math.MaxUint64/2 {
+		return command.ErrArchive.With("revision %d leaves none to go on with", a.info.Reached())
 	}
 	if err := a.to.begin(&a.info); err != nil {
 		return err
 	}
 	var found SnapshotInfo
+	var sessions pastSessions
 	var last, at schema.Position
 	var rec command.Record
 	for {
@@ -346,6 +349,9 @@ func (a *snapshotReader) readState(file io.Reader, size int64) error {
 			}
 			last = at
 			found.count(&rec)
+			if sessions.observe(&rec); sessions.isEphemeral(&rec) {
+				a.info.EphemeralKeys++
+			}
 			NoteMirrored(&rec, &a.info.Mirrored)
 			if err := a.to.record(at, &rec); err != nil {
 				return err

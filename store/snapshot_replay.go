@@ -110,7 +110,7 @@ func NoteACLMode(rec *command.Record, mode *command.ACLMode) {
 }
 
 // WriteSnapshot writes a snapshot file of the state that results from the replayed changes, using
-// bounded memory. It reads the Cluster, Datacenter, Revision, Wall, Prefix, ACLMode and Mirrored fields of info after
+// bounded memory. It reads the Cluster, Datacenter, Revision, Wall, Prefix, ACLMode, Mirrored and Locks fields of info after
 // replay has returned, so replay may fill them in. It sets the other fields itself.
 func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scratch, replay Replay) error {
 	spool, err := newChangeSpool(tmp)
@@ -130,12 +130,16 @@ func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scr
 		return err
 	}
 	defer replaced.close()
-	empty := SnapshotInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall, Prefix: info.Prefix, ACLMode: info.ACLMode, Mirrored: info.Mirrored}
+	empty := SnapshotInfo{Format: snapshotFormat, Cluster: info.Cluster, Datacenter: info.Datacenter, Revision: info.Revision, Wall: info.Wall, Prefix: info.Prefix, ACLMode: info.ACLMode, Mirrored: info.Mirrored, Locks: info.Locks}
 	meta := raft.SnapshotMeta{Version: 1, ID: fmt.Sprintf("0-0-%d", info.Wall.UnixMilli())}
 	live := func(fn func(schema.Position, *command.Record) error) error {
 		*info = empty
+		var sessions pastSessions
 		return spool.each(ctx, replaced.skip(func(at schema.Position, rec *command.Record) error {
 			info.count(rec)
+			if sessions.observe(rec); sessions.isEphemeral(rec) {
+				info.EphemeralKeys++
+			}
 			return fn(at, rec)
 		}))
 	}

@@ -19,6 +19,8 @@ type snapshotHeader struct {
 	// It is a list of runs, in record order. A run is a number of records (uvarint) and the difference between
 	// their Unix time and that of the previous run (varint). The Unix time 0 means unknown.
 	WriteTimes []byte `json:",omitempty"`
+	// SourceLocks holds SnapshotInfo.Locks.
+	SourceLocks SourceLocks `json:",omitzero"`
 }
 
 // writeTimesEncoder builds snapshotHeader.WriteTimes.

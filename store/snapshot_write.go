@@ -84,6 +84,10 @@ type SnapshotInfo struct {
 	// Mirrored lists the scopes that mirrors copied into the cluster. WriteSnapshot puts it in the header,
 	// because its file may lack the setting.
 	Mirrored []command.Scope `json:",omitempty"`
+	// Locks is stored in the header, but is left out of reports because it has the IDs of sessions.
+	Locks SourceLocks `json:"-"`
+	// EphemeralKeys is the number of Keys that end with their session. It is counted, and not stored.
+	EphemeralKeys uint64 `json:"-"`
 }
 
 // count adds rec to the totals, and raises the format to the one that rec requires.
@@ -145,6 +149,7 @@ type snapshotWriter struct {
 	// below again, but has dropped everything that the earlier ones superseded.
 	compacted uint64
 	item      []byte
+	retained  retainedLocks
 
 	// withTimes adds the records' write times to the header.
 	withTimes bool
@@ -175,10 +180,12 @@ func (a *snapshotWriter) write(m *schema.Meta, begin func(revision uint64) io.Wr
 		if a.withTimes {
 			t.times.add(a.firstWritten(c))
 		}
+		a.retained.noteSession(&c.Rec)
 		return t.add(c.At, &c.Rec)
 	}); err != nil {
 		return err
 	}
+	t.info.Locks.Add(a.retained.holders()...)
 	return a.writeCounted(t, raft.SnapshotMeta{
 		Version: 1, ID: fmt.Sprintf("%d-%d-%d", m.RaftTerm, m.RaftIndex, wall.UnixMilli()), Index: m.RaftIndex, Term: m.RaftTerm,
 		Configuration: m.Configuration(), ConfigurationIndex: m.ConfIndex,
@@ -230,7 +237,7 @@ func (a *snapshotWriter) writeCounted(t snapshotTotals, meta raft.SnapshotMeta, 
 // writeFiles writes the uncompressed tar stream of a snapshot file.
 func (a *snapshotWriter) writeFiles(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schema.Position, *command.Record) error) error) error {
 	info := t.info
-	header := appendItem(nil, itemHeader, bytesutil.MustJSON(&snapshotHeader{info, t.times.flush()}))
+	header := appendItem(nil, itemHeader, bytesutil.MustJSON(&snapshotHeader{info, t.times.flush(), info.Locks}))
 	end := appendItem(nil, itemEnd, binary.AppendUvarint(nil, info.records()))
 	size := len(snapshotMagic) + len(header) + t.size + len(end)
 	meta.Size = int64(size)
@@ -273,7 +280,11 @@ func (a *snapshotWriter) walk(fn func(c *schema.Change) error) error {
 			if at.K == 0 {
 				a.wall, a.wallOf = c.Header().Wall, at.Rev
 			}
-			if c.Table != schema.TableKV || !inSnapshot(c.Rec.Key) {
+			if c.Table != schema.TableKV {
+				return nil
+			}
+			if !inSnapshot(c.Rec.Key) {
+				a.retained.observe(&c)
 				return nil
 			}
 			return fn(&c)

@@ -298,8 +298,8 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 			}
 			return nil
 		})
-		_, err := r.Replay(ctx, fork.Point, fork.Span.Last.Revision, nil, func(c *command.Change) error {
-			if locks.Observe(c); c.At.Revision <= fork.Revision {
+		_, err := r.ReplayLocks(ctx, fork.Point, fork.Span.Last.Revision, locks, func(c *command.Change) error {
+			if c.At.Revision <= fork.Revision {
 				keptLongest = locks.Longest
 			}
 			return collect(c)

@@ -1,12 +1,9 @@
 package cli
 
 import (
-	"context"
-
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -49,16 +46,4 @@ that the holders of lost locks can stop. The jump cannot be undone.`,
 		}
 		return conn.Line(cmd, struct{ Revision uint64 }{revision}, "the cluster is now at revision %d; %s", revision, pause)
 	})
-}
-
-// advancePast advances the cluster's revision, unless it has reached the given one.
-func advancePast(ctx context.Context, c *client.Client, revision uint64) error {
-	if revision == 0 {
-		return nil
-	}
-	current, err := baseHeader(ctx, c, command.BaseRequest{})
-	if err == nil && current.Revision < revision {
-		_, _, err = c.AdvanceRevision(ctx, revision)
-	}
-	return err
 }

@@ -147,23 +147,18 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 	} else if err := checkUnconfirmedRestore(cmd, c, a.file, a.Keys); err != nil {
 		return err
 	}
-	var reached uint64
-	if f.reached > a.Revision { // the node passes the restored revision by itself
-		reached = f.reached
-	}
-	meta, err := restoreAll(cmd, c, a.file, &a.SnapshotInfo, reached)
+	meta, err := restoreAll(cmd, c, a.file, &a.SnapshotInfo)
 	if err != nil {
 		return err
 	}
 	return f.conn.Line(cmd, struct {
 		snapshotFile
 		Index uint64 // the cluster's index after the restore
-	}{a, meta.Index}, "restored %s from index %d; the cluster is now at index %d", units.Plural(a.Keys, "key"), a.Revision, meta.Index)
+	}{a, meta.Index}, "restored %s from index %d; the cluster is now at index %d", units.Plural(a.Keys-a.EphemeralKeys, "key"), a.Revision, meta.Index)
 }
 
 // restoreAll replaces the contents of a cluster, and tells the operator what needs attention afterwards.
-// Revisions continue above reached, which may be 0.
-func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, info *store.SnapshotInfo, reached uint64) (client.Meta, error) {
+func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, info *store.SnapshotInfo) (client.Meta, error) {
 	ctx := cmd.Context()
 	backup, unknown := c.Backup(ctx)
 	_, _, invalid := c.Token(ctx, "self")
@@ -178,19 +173,22 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, inf
 	defer cancel()
 	if now, err := baseHeader(brief, c, command.BaseRequest{}); err != nil && !cliutil.Strict() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", unknownHolders)
-	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < max(info.Revision, reached) {
+	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
 		if err := guardEarlierHolders(cmd, c); err != nil {
 			return client.Meta{}, err
 		}
-	}
-	if err := advancePast(ctx, c, reached); err != nil { // the token may not work after the restore
-		cliutil.Warner(cmd)(fmt.Sprintf("fencing tokens up to %d may be repeated, because the revision could not be advanced: %v", reached, err))
 	}
 	meta, err := c.Restore(ctx, archive)
 	if err != nil {
 		return meta, err
 	}
 	note := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), "note:", text) }
+	if meta.Index < info.Reached() {
+		cliutil.Warner(cmd)(fmt.Sprintf("fencing tokens up to %d may be repeated, because a member is too old to advance the revision", info.Reached()))
+	}
+	if info.EphemeralKeys > 0 {
+		note(describeEphemeral(info.EphemeralKeys))
+	}
 	note("tokens and settings were restored along with the keys, and history was discarded")
 	if unknown == nil && backup.Settings == nil {
 		note("this cluster has no backup; start one with holdfast backup set --to LOCATION")

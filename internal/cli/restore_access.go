@@ -140,7 +140,7 @@ func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a s
 		}
 		return f.guardRestrictions(cmd, acl.Regained(restored, current, time.Now()))
 	}
-	if f.reached == 0 { // the source is not a journal
+	if !f.isJournal {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", unknownRevocations)
 	}
 	return f.checkLaterRestrictions(cmd)

@@ -82,6 +82,9 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	case err != nil:
 		return withKeyRemedy(err)
 	case f.conn.JSON:
+		if !command.IsIndefinite(restored.LockPause) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "note:", unknownHolders)
+		}
 		return cliutil.WriteJSON(cmd.OutOrStdout(), struct {
 			store.RestoredDir
 			DataDir, Node string

@@ -50,12 +50,13 @@ func TestRestore_DoesNotMakeEphemeralKeysPermanent(t *testing.T) {
 		{"restore", "--from", file, "--prefix", "m/"},
 		{"restore", "--from", part, "--prefix", "m/"},
 		{"restore", "--from", file},
+		{"snapshot", "restore", file},
 		{"restore", "--from", rewritten, "--prefix", "m/"},
 		{"restore", "--from", rewritten},
 	} {
 		t.Log(args)
 		succeed(t, "kv", "delete", "m/release")
-		succeed(t, append(args, "--yes")...)
+		wantDiagnostic(t, 0, "left out 1 key", append(args, "--yes")...)
 		succeed(t, "kv", "list", "m/").wantOutput(t, "m/release\n")
 	}
 	r := succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home")

@@ -15,15 +15,20 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// foreignLocks returns the locks and semaphores that are held in a, if it is from another cluster.
-func foreignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) (held []string, err error) {
+// foreignLocks returns the locks and semaphores that are held in a, if it is from another cluster. used
+// reports whether any of its keys is known to have been locked.
+func foreignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) (held []string, used bool, err error) {
 	if a.Keys == 0 {
-		return nil, nil
+		return nil, false, nil
 	}
 	if hazard, _, unknown := foreignSource(cmd.Context(), c, a.Cluster, prefix); hazard == "" && unknown == nil {
-		return nil, nil
+		return nil, false, nil
+	}
+	for _, l := range a.Locks.Holders {
+		held = append(held, l.Name())
 	}
 	_, err = store.ReplaySnapshot(bufio.NewReader(io.NewSectionReader(a.file, 0, a.file.Size())), func(ch *command.Change) error {
+		used = used || ch.Record.LockIndex > 0 || strings.HasSuffix(ch.Record.Key, command.SemaphoreSuffix)
 		if key := ch.Record.Key; ch.Record.Session != "" {
 			held = append(held, strings.Clone(key))
 			// The file does not name the session of an ephemeral key, so Record.Semaphore would miss it.
@@ -34,13 +39,18 @@ func foreignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix s
 		return nil
 	})
 	slices.Sort(held)
-	return slices.Compact(held), err
+	return slices.Compact(held), used || len(held) > 0, err
 }
 
 // guardForeignLocks pauses the foreignLocks in strict mode, and otherwise objects. No timed pause would
 // do, because the file of a prefix has no sessions, and the holders may still renew them at the source.
-func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) error {
-	held, err := foreignLocks(cmd, c, a, prefix)
+// It also objects if the cluster, which is at the given revision, would issue lower fencing tokens than the source.
+func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string, revision uint64) error {
+	held, used, err := foreignLocks(cmd, c, a, prefix)
+	if err == nil && used && revision < a.Reached() {
+		err = cliutil.Guard(cmd, "", fmt.Sprintf("these keys were used for locks in the source cluster, with fencing tokens up to %d, but this cluster's tokens continue from %d", a.Reached(), revision),
+			fmt.Sprintf("run holdfast operator advance-revision --after-rev %d before clients take these locks", a.Reached()))
+	}
 	if err != nil || len(held) == 0 {
 		return err
 	}

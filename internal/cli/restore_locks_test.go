@@ -15,8 +15,27 @@ func TestRestorePrefix_GuardsTheLocksOfAnotherCluster(t *testing.T) {
 	succeed(t, "snapshot", "save", file)
 	startNodeWithKeys(t, newSingleNode(t), "c")
 	wantDiagnostic(t, 0, "b/.lock", "restore", "--from", file, "--prefix", "b/", "--yes")
+	succeed(t, "operator", "advance-revision", "--yes")
+	succeed(t, "operator", "lock-pause", "end", "--yes")
 	t.Setenv("HOLDFAST_STRICT", "1")
 	wantDiagnostic(t, 0, "a/held", "restore", "--from", file, "--prefix", "a/", "--yes")
 	wantDiagnostic(t, lockHeld, "paused", "lock", "--try", "a/held", "--", "true")
 	succeed(t, "lock", "--try", "a/other", "--", "true")
+}
+
+func TestRestorePrefix_GuardsTheFencingTokensOfAnotherCluster(t *testing.T) {
+	l, file := newSingleNode(t), filepath.Join(t.TempDir(), "a.snap")
+	startNodeWithKeys(t, l, "plain/k")
+	succeed(t, "lock", "a/job", "--", "true")
+	succeed(t, "operator", "advance-revision", "--yes")
+	succeed(t, "snapshot", "save", file)
+	startNodeWithKeys(t, newSingleNode(t), "c")
+	restore := []string{"restore", "--from", file, "--prefix", "a/", "--yes"}
+	wantDiagnostic(t, 0, "advance-revision --after-rev 10737418", restore...)
+	succeed(t, "kv", "delete", "a/job")
+	t.Setenv("HOLDFAST_STRICT", "1")
+	wantDiagnostic(t, 1, "advance-revision --after-rev 10737418", restore...)
+	succeed(t, "restore", "--from", file, "--prefix", "plain/", "--yes")
+	succeed(t, "operator", "advance-revision", "--after-rev", "1073741899", "--yes")
+	succeed(t, restore...)
 }

@@ -70,7 +70,7 @@ func (f *undoFlags) keeps(key string) bool {
 // fromJournal writes the selected point in time of a journal as a snapshot file.
 func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
 	err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
-		f.reached = r.Reached()
+		f.isJournal = true
 		info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{})
 		return err
 	})
@@ -195,7 +195,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 					return write(c)
 				})
 				if prefix != nil && info.Covers(*prefix) {
-					info.Prefix, info.ACLMode = *prefix, info.ACLMode.AtLeast(mode)
+					info.Prefix, info.ACLMode, info.Locks = *prefix, info.ACLMode.AtLeast(mode), info.Locks.Under(*prefix)
 				}
 				return err
 			})

@@ -209,7 +209,7 @@ or the outcome is unknown.`,
 				return err
 			}
 			began := time.Now()
-			meta, err := restoreAll(cmd, c, f, &r.SnapshotInfo, 0)
+			meta, err := restoreAll(cmd, c, f, &r.SnapshotInfo)
 			if err != nil {
 				return err
 			}
@@ -219,7 +219,7 @@ or the outcome is unknown.`,
 				Index   uint64 // the cluster's index after the restore
 				Seconds float64
 			}{r, meta.Index, took.Seconds()}, "restored %s from index %d; the cluster is now at index %d (took %s)",
-				units.Plural(r.Keys, "key"), r.Revision, meta.Index, units.Span(took))
+				units.Plural(r.Keys-r.EphemeralKeys, "key"), r.Revision, meta.Index, units.Span(took))
 		},
 	}
 	conn.Add(cmd)

@@ -32,7 +32,7 @@ type undoFlags struct {
 	dryRun, yes bool
 	output      string              // restore only: write this file instead of changing the cluster
 	target      store.RestoreTarget // restore only: write this data directory instead of changing a cluster
-	reached     uint64              // restore only: the highest revision in the journal, once that has been read
+	isJournal   bool                // source was made from a backup or journal
 	superseded  *journal.Point      // the selected point of the journal, unless it is the newest
 	source      snapshotFile        // set by withSnapshotFile
 }
@@ -180,7 +180,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		if err := cliutil.Confirm(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
 			return err
 		}
-		if err := guardForeignLocks(cmd, c, f.source, prefix); err != nil {
+		if err := guardForeignLocks(cmd, c, f.source, prefix, plan.Index); err != nil {
 			return err
 		}
 		if sum, err = f.applyPlan(cmd, c, prefix, pinned(o, plan), preview); err != nil {

@@ -22,11 +22,16 @@ type Locks struct {
 	held     map[string]command.WitnessedLock // by key
 	lists    map[string]command.Record        // the holders of semaphores, by key
 	deleted  command.DeletedLocks
+	retained map[string]command.WitnessedLock // from the base, by key
+	pause    command.LockPause
 }
 
 // NewLocks returns a Locks that has observed no changes.
 func NewLocks() *Locks {
-	return &Locks{sessions: map[string]command.Session{}, held: map[string]command.WitnessedLock{}, lists: map[string]command.Record{}}
+	return &Locks{
+		sessions: map[string]command.Session{}, held: map[string]command.WitnessedLock{}, lists: map[string]command.Record{},
+		retained: map[string]command.WitnessedLock{},
+	}
 }
 
 // Observe must be called for each change, in order.
@@ -46,8 +51,9 @@ func (t *Locks) Observe(c *command.Change) {
 		_ = json.Unmarshal(rec.Value, &s) // an invalid session counts as one without a TTL
 		t.sessions[strings.Clone(id)] = s
 	case rec.Key == store.SpaceSettings+command.SettingLockPause:
-		t.Longest = command.DecodeLockPause(rec.Value, "").Longest
-	case rec.Key[0] == 0:
+		t.pause = command.DecodeLockPause(rec.Value, "")
+		t.Longest = t.pause.Longest
+	case rec.Key == "", rec.Key[0] == 0:
 	case c.Deleted || rec.Session == "":
 		l := t.held[rec.Key]
 		if _, live := t.sessions[l.Session.ID]; live && c.Deleted {
@@ -56,13 +62,26 @@ func (t *Locks) Observe(c *command.Change) {
 		delete(t.held, rec.Key)
 	case t.held[rec.Key].Session.ID != rec.Session:
 		t.deleted.Remove(rec.Key)
+		delete(t.retained, rec.Key)
 		t.held[strings.Clone(rec.Key)] = command.WitnessedLock{Key: []byte(rec.Key), Session: command.Session{ID: strings.Clone(rec.Session)}, Revision: c.At.Revision}
+	}
+}
+
+// observeBase adds the locks whose keys were deleted before the base was written.
+func (t *Locks) observeBase(info store.SnapshotInfo) {
+	for _, l := range info.Locks.Holders {
+		t.retained[string(l.Key)] = l
 	}
 }
 
 // Held returns the locks that are held or may be retained after the last change, ordered by key.
 func (t *Locks) Held() (locks []command.WitnessedLock) {
 	all := append(slices.Collect(maps.Values(t.held)), t.deleted...)
+	for _, l := range t.retained {
+		if _, live := t.sessions[l.Session.ID]; live {
+			all = append(all, l)
+		}
+	}
 	slices.SortFunc(all, func(a, b command.WitnessedLock) int { return bytes.Compare(a.Key, b.Key) })
 	for _, l := range all {
 		s := t.sessions[l.Session.ID]
@@ -124,32 +143,38 @@ func (w *Writer) readLocks(ctx context.Context) (*Locks, error) {
 	return r.locksAt(ctx, end)
 }
 
+// ReplayLocks is like Replay for all records, and updates locks before each call of fn.
+func (r *Reader) ReplayLocks(ctx context.Context, p Point, through uint64, locks *Locks, fn func(*command.Change) error) (store.SnapshotInfo, error) {
+	take := func(c *command.Change) error { locks.Observe(c); return fn(c) }
+	info, _, err := r.replay(ctx, p, through, take, visitor{change: take, base: locks.observeBase})
+	return info, err
+}
+
 func (r *Reader) locksAt(ctx context.Context, end Point) (locks *Locks, err error) {
 	err = r.Tolerate(func() error {
 		locks = NewLocks()
-		_, err := r.Replay(ctx, end, end.Revision, nil, func(c *command.Change) error { locks.Observe(c); return nil })
+		_, err := r.ReplayLocks(ctx, end, end.Revision, locks, func(*command.Change) error { return nil })
 		return err
 	})
 	return locks, err
 }
 
-// pauseAfter returns the pause that covers the holders at the journal's end, if that is later than p. It is empty
-// if the later files cannot be read, which may be the very reason for restoring p.
-func (r *Reader) pauseAfter(ctx context.Context, p Point) (pause command.LockPause) {
-	s := r.newest()
-	if s == nil || s.Last.Lineage == p.Lineage {
-		return pause
-	}
-	later := *r // r must not skip the files that this reader finds corrupt
-	locks, err := later.locksAt(ctx, Point{command.Found{Moment: s.Last}, s})
-	if err != nil {
-		return pause
-	}
-	pause.Inherit(command.LockPause{Longest: locks.Longest})
-	for _, l := range locks.Held() {
-		if pause.Cover(l.Session); l.Session.Lifetime() == 0 {
-			pause.Withhold(l.Name())
+// sourceLocks returns the revision and the holders at the journal's end, for a restore of p, which has the given
+// locks. It falls back on those if the later files cannot be read, which may be the very reason for restoring p.
+func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source store.SourceLocks) {
+	for _, span := range r.listed.Spans {
+		if span.Last.Revision > p.Revision {
+			source.Reached, source.Pause.Length = max(source.Reached, span.Last.Revision), command.MinLockPause
 		}
 	}
-	return pause
+	if s := r.newest(); s != nil && s.Last.Lineage != p.Lineage {
+		later := *r // r must not skip the files that this reader finds corrupt
+		later.trusting = false
+		if atEnd, err := later.locksAt(ctx, Point{command.Found{Moment: s.Last}, s}); err == nil {
+			locks = atEnd
+			source.Pause.Inherit(atEnd.pause)
+		}
+	}
+	source.Add(locks.Held()...)
+	return source
 }

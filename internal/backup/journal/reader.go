@@ -196,6 +196,9 @@ func (r *Reader) replay(ctx context.Context, p Point, through uint64, record fun
 	if info, err = base.replayBase(ctx, r.store, r.ids, record); err != nil {
 		return info, reached, &fileError{*base, err}
 	}
+	if changes.base != nil {
+		changes.base(info)
+	}
 	reached, err = r.walk(ctx, span, base.To, through, changes)
 	return info, reached, err
 }
@@ -227,16 +230,20 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 			})
 			var mode command.ACLMode
 			var mirrored []command.Scope
-			info, err = r.Replay(ctx, p, p.Revision, nil, func(c *command.Change) error {
+			locks := NewLocks()
+			info, err = r.ReplayLocks(ctx, p, p.Revision, locks, func(c *command.Change) error {
 				store.NoteACLMode(&c.Record, &mode)
 				store.NoteMirrored(&c.Record, &mirrored)
 				return write(c)
 			})
-			info.Revision, info.Wall, info.Mirrored = p.Revision, p.Time, mirrored
-			if prefix != nil {
-				info.Prefix, info.ACLMode = *prefix, mode
+			if err != nil {
+				return err
 			}
-			return err
+			info.Revision, info.Wall, info.Mirrored, info.Locks = p.Revision, p.Time, mirrored, r.sourceLocks(ctx, p, locks)
+			if prefix != nil {
+				info.Prefix, info.ACLMode, info.Locks = *prefix, mode, info.Locks.Under(*prefix)
+			}
+			return nil
 		})
 	})
 	return info, cmp.Or(err, out.Flush())

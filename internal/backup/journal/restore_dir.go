@@ -17,10 +17,9 @@ import (
 // tell which file is corrupt, though, so if the segments seem wrong, RestoreDir starts over with them.
 func (r *Reader) RestoreDir(ctx context.Context, p Point, to store.RestoreTarget) (restored store.RestoredDir, err error) {
 	var s *dirSource
-	pause := r.pauseAfter(ctx, p)
 	attempt := func() (err error) {
 		s = &dirSource{Reader: r, ctx: ctx, p: p}
-		from := store.RestoreSource{Replay: s.replay, Replaced: s.replaced, Reached: r.Reached(), Pause: pause}
+		from := store.RestoreSource{Replay: s.replay, Replaced: s.replaced}
 		restored, err = store.RestoreDir(ctx, to, from)
 		return err
 	}
@@ -31,14 +30,6 @@ func (r *Reader) RestoreDir(ctx context.Context, p Point, to store.RestoreTarget
 		err = r.Tolerate(attempt)
 	}
 	return restored, err
-}
-
-// Reached returns the highest revision in any of the journal's timelines.
-func (r *Reader) Reached() (revision uint64) {
-	for _, span := range r.listed.Spans {
-		revision = max(revision, span.Last.Revision)
-	}
-	return revision
 }
 
 // dirSource reads the journal for one attempt of RestoreDir.
@@ -85,13 +76,15 @@ func (s *dirSource) replaced(fn func(command.Position) error) error {
 // replay implements store.RestoreSource.Replay.
 func (s *dirSource) replay(fn func(*command.Change) error) (store.SnapshotInfo, error) {
 	var failed error
-	info, reached, err := s.Reader.replay(s.ctx, s.p, s.p.Revision, func(c *command.Change) error {
+	locks := NewLocks()
+	take := func(c *command.Change) error {
+		locks.Observe(c)
 		failed = fn(c)
 		return failed
-	}, visitor{unverified: func(c *command.Change) error {
+	}
+	info, reached, err := s.Reader.replay(s.ctx, s.p, s.p.Revision, take, visitor{base: locks.observeBase, unverified: func(c *command.Change) error {
 		s.balance -= hashPredecessor(c)
-		failed = fn(c)
-		return failed
+		return take(c)
 	}})
 	switch {
 	case err != nil:
@@ -99,6 +92,8 @@ func (s *dirSource) replay(fn func(*command.Change) error) (store.SnapshotInfo, 
 		err = command.ErrJournal.With("its changes do not lead to the lineage of revision %d", s.p.Revision)
 	case s.balance != 0:
 		err = errMisread
+	default:
+		info.Locks = s.sourceLocks(s.ctx, s.p, locks)
 	}
 	s.unreadable = err != nil && !errors.Is(err, failed)
 	info.Revision, info.Wall = s.p.Revision, s.p.Time

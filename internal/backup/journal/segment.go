@@ -167,6 +167,8 @@ func (b *block) follows(f *File, at command.Moment) error {
 // visitor holds the optional callbacks that store.ReadPage calls for each change and each revision
 // of a segment.
 type visitor struct {
+	// base, if set, is called between the records of a base and the changes after it.
+	base     func(store.SnapshotInfo)
 	change   func(*command.Change) error
 	revision func(command.Moment)
 	// unverified is a faster alternative to change, which runs while another goroutine verifies the
