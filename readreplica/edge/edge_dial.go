@@ -41,6 +41,11 @@ func rankOf(r route) int {
 // isListed reports whether Config.Join has an address.
 func (f *finder) isListed(address string) bool { return slices.Contains(f.edge.cfg.Join, address) }
 
+// mayVote reports whether an address is that of a voter or a spare.
+func (f *finder) mayVote(address string) bool {
+	return slices.ContainsFunc(f.edge.cluster().Members, func(m command.Member) bool { return m.RaftAddr == address && m.Role.MayVote() })
+}
+
 // candidates returns the addresses at which to look for an upstream outside the site, in the order
 // in which to try them. The first are those of Config.Join, followed by the voters. The learners come
 // last, because one of them is of use only if its site has been promoted.

@@ -39,7 +39,10 @@ func (f *finder) improve(ctx context.Context, u *upstream) *upstream {
 			nextDial, wasFresh = time.Now().Add(jitter(redial.Next())), r.Fresh
 		}
 		if time.Now().After(nextDial) {
-			others := slices.DeleteFunc(f.candidates(), func(a string) bool { return a == u.address || substitute && !f.isListed(a) })
+			others := slices.DeleteFunc(f.candidates(), func(a string) bool {
+				// While the home site has a leader, dialing a learner would only load the links of both sites.
+				return a == u.address || !f.isListed(a) && (substitute || r.Fresh && !f.mayVote(a))
+			})
 			better, _ := f.dialMembers(ctx, others)
 			if better != nil && rankOf(better.welcome.Route) >= min(rank+1, rankGood) {
 				return better

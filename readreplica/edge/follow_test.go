@@ -374,6 +374,7 @@ func TestEdge_IdleSiteStaysWithinWANBudget(t *testing.T) {
 				w.useTLS()
 				n1 := w.startHome(1)
 				n1.limit("shop", "in/")
+				w.startLearner("east") // An edge that follows the leader must not keep dialing it.
 				shop := w.startSite("shop", 3)
 				time.Sleep(10 * time.Second)
 				traffic := func() (sum int64) {
