@@ -68,7 +68,8 @@ holder even if the key is deleted. The protected resource can reject requests
 with a lower number than the highest that it has seen.
 
 Exit status: that of COMMAND, or 128 plus the signal number if a signal killed
-it; 3 if the lock was lost; 4 if --try finds the lock held; 1 on other failures.`,
+it; 3 if the lock was lost; 4 if --try finds the lock held; 2 if COMMAND
+succeeded but the cluster was unavailable for the release; 1 on other failures.`,
 		Example: `  holdfast lock locks/migrate -- ./migrate.sh
   holdfast lock --try locks/report -- ./report.sh --daily`,
 		Args: func(cmd *cobra.Command, args []string) error {

@@ -210,7 +210,8 @@ A flag with an empty value usually comes from an unset shell variable. It causes
 | 2 | No node can serve the request now, or the outcome of a write is unknown |
 
 [´holdfast lock´](#holdfast-lock) exits with the status of the command that it runs, or with 128 plus the number of the
-signal that killed that command. It exits with 3 if the lock was lost, with 4 if ´--try´ finds the lock held, and with 1
+signal that killed that command. It exits with 3 if the lock was lost, with 4 if ´--try´ finds the lock held, with 2 if
+the command succeeded but the cluster was unavailable for the release, and with 1
 after other failures. [´holdfast exec´](#holdfast-exec) also exits with the status of its command, and with 125, 126 or 127
 if it cannot start the command.
 
