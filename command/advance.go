@@ -5,6 +5,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -94,25 +97,56 @@ func (d *DeletedLocks) Remove(key string) {
 	*d = slices.DeleteFunc(*d, func(l WitnessedLock) bool { return string(l.Key) == key })
 }
 
-// witnessTimeout limits how long a replica delays its repair to report its locks.
-const witnessTimeout = 5 * time.Second
+// witnessTimeout limits one attempt to report. Each lock adds lockTimeout, for the sake of low-bandwidth links.
+const witnessTimeout, lockTimeout = 5 * time.Second, 250 * time.Millisecond
+
+// IsUnheard reports whether a witness's report has failed for a temporary reason, so that the witness must
+// keep its data and repeat the report. Other errors come from corrupt data or an older version.
+func IsUnheard(err error) bool {
+	_, network := errors.AsType[net.Error](err) // includes timeouts
+	temporary := []error{context.Canceled, ErrNoLeader, ErrNotLeader, ErrOutcomeUnknown, ErrStopping, ErrBusy, ErrNotReady}
+	return errors.Is(err, errReport) && (network || slices.ContainsFunc(temporary, func(e error) bool { return errors.Is(err, e) }))
+}
+
+// errReport distinguishes the errors of a report's delivery from those of the witness's disk.
+var errReport = errors.New("report the lost writes")
+
+func (w Witness) send(ctx context.Context, report func(context.Context, Witness) error) error {
+	ctx, cancel := context.WithTimeout(ctx, witnessTimeout+time.Duration(len(w.Locks))*lockTimeout)
+	defer cancel()
+	if err := report(ctx, w); err != nil {
+		return fmt.Errorf("%w: %w", errReport, err)
+	}
+	return nil
+}
+
+// ReportLoss calls ReportLostLocks and ReportACLMode for the replica of the named member.
+func ReportLoss(ctx context.Context, open func() (View, error), name string, common uint64, report func(context.Context, Witness) error) error {
+	err := ReportLostLocks(ctx, open, common, func(ctx context.Context, w Witness) error {
+		w.Name = name
+		return report(ctx, w)
+	})
+	if IsUnheard(err) {
+		return err
+	}
+	if modeErr := ReportACLMode(ctx, open, name, report); modeErr != nil {
+		return errors.Join(err, fmt.Errorf("the ACL mode may be lost, so check holdfast acl mode: %w", modeErr))
+	}
+	return err
+}
 
 // UnreportedLocks is the log message for an error of ReportLostLocks.
 const UnreportedLocks = "cannot tell the leader of the locks in the lost writes, so they can get a second holder"
 
-// ReportLostLocks calls report if a replica knows of locks that may have been acquired after the revision common.
+// ReportLostLocks calls report with a replica's revision, and the locks that may have been acquired after the revision common.
 func ReportLostLocks(ctx context.Context, open func() (View, error), common uint64, report func(context.Context, Witness) error) error {
 	v, err := open()
 	if err != nil {
 		return err
 	}
 	w, err := witnessOf(v, common)
-	if v.Close(); !w.ConcernsLocks() {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, witnessTimeout)
-	defer cancel()
-	return cmp.Or(report(ctx, w), err)
+	v.Close()
+	return cmp.Or(w.send(ctx, report), err)
 }
 
 // witnessOf returns as much as it can read, also with an error.

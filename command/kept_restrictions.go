@@ -87,9 +87,7 @@ func ReportACLMode(ctx context.Context, open func() (View, error), name string, 
 	if v.Close(); !w.Restrictions.Mode.Enforces() {
 		return cmp.Or(err, keptErr)
 	}
-	ctx, cancel := context.WithTimeout(ctx, witnessTimeout)
-	defer cancel()
-	return report(ctx, w)
+	return w.send(ctx, report)
 }
 
 // WithKeptSubset returns the part of keys that the edges of a site may get.

@@ -2,6 +2,7 @@ package command
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -71,6 +72,10 @@ type LockPause struct {
 	Review Stamp         `json:",omitempty"`
 	// Unknown is set from the report of a Witness that is Unreadable until an operator ends the pause.
 	Unknown bool `json:",omitempty"`
+	// Unreached is the highest revision of a Witness that has exceeded the limits for automatic jumps.
+	Unreached uint64 `json:",omitempty"`
+	// Heard identifies the latest reports of fenced nodes, which repeat them after each restart.
+	Heard []string `json:",omitempty"`
 	// Keys lists the locks that have a pause of their own.
 	Keys []PausedKeys `json:",omitempty"`
 }
@@ -183,7 +188,7 @@ func (p *LockPause) Next(now Stamp) LockPause {
 	}
 	return LockPause{
 		Cluster: p.Cluster, Length: max(left, p.Extension, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys,
-		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown,
+		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown, Unreached: p.Unreached, Heard: p.Heard,
 	}
 }
 
@@ -205,6 +210,25 @@ func (p *LockPause) LastEnd() Stamp {
 		until = max(until, p.Keys[i].Until)
 	}
 	return until
+}
+
+// DescribeWithheld names the first locks that are paused indefinitely. It returns "" if none or all are.
+func (p *LockPause) DescribeWithheld() string {
+	const maxNames = 10
+	var names []string
+	for _, k := range p.Keys {
+		name := fmt.Sprintf("%.256q", k.Key)
+		if k.IsPrefix {
+			name = "the prefix " + name
+		}
+		if k.Until >= Never && !IsIndefinite(p.Length) && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	if len(names) > maxNames {
+		names = append(names[:maxNames], fmt.Sprintf("and %d more", len(names)-maxNames))
+	}
+	return strings.Join(names, ", ")
 }
 
 // DescribeLockPause explains a pause that lasts for the time left.

@@ -176,6 +176,10 @@ type ReplicaStatus struct {
 	LocksUnknown bool `json:",omitempty"`
 	// LocksWithheld is set by the leader if some locks, but not all, are paused indefinitely.
 	LocksWithheld bool `json:",omitempty"`
+	// WithheldKeys is the leader's LockPause.DescribeWithheld.
+	WithheldKeys string `json:",omitempty"`
+	// UnreachedRevision is LockPause.Unreached, while the cluster is below it. Only the leader sets it.
+	UnreachedRevision uint64 `json:",omitempty"`
 	// ClockProblem says how the clock of a learner or an edge is wrong or suspicious.
 	ClockProblem string `json:",omitempty"`
 	// Problem describes a fault that does not affect replication: an address on which a learner or an
@@ -318,11 +322,12 @@ type NodeStatus struct {
 	LocksPaused time.Duration
 	// LocksUnknown is LockPause.Unknown, if this node is the leader.
 	LocksUnknown bool
-	// LocksWithheld is as in ReplicaStatus.
-	LocksWithheld bool
-	Disk          Disk
-	Started       time.Time
-	Version       string
+	// WithheldKeys and UnreachedRevision are as in ReplicaStatus.
+	WithheldKeys      string
+	UnreachedRevision uint64
+	Disk              Disk
+	Started           time.Time
+	Version           string
 	// LeaderChanges counts the changes of leader that this process has seen. ElectionsForced counts
 	// how often this node forced its own election because the voters found that there was no
 	// leader.

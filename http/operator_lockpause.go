@@ -50,7 +50,7 @@ func (s *Server) setLockPause(x *exchange) error {
 			p.Withhold(string(key))
 		}
 		if length == 0 && !body.Extend {
-			p.Keys, p.Unknown = nil, false
+			p.Keys, p.Unknown, p.Unreached = nil, false, 0
 		} else if err == nil { // an older leader would ignore the pause
 			err = checkSupport(v, command.LevelFleets, "pauses of locks")
 		}

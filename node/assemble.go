@@ -187,7 +187,7 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 	n.peers.seen.incarnation = map[string]string{}
 	n.fence = fence{
 		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, raft: &n.raft,
-		localLog: &n.localLog, left: make(chan struct{}, 1),
+		logStore: p.Log, localLog: &n.localLog, left: make(chan struct{}, 1),
 	}
 	n.promotion = promotion{
 		env: e, state: p.State, logStore: p.Log, stable: p.Stable, identity: p.Identity, transport: p.Transport,

@@ -280,6 +280,8 @@ type Caller interface {
 	// They return command.ErrOutcomeUnknown if the request may have arrived.
 	Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error)
 	CallAddr(ctx context.Context, addr string, method uint8, req []byte) ([]byte, error)
+	// CallNewestEpoch is like CallAddr, but lets a fenced node reach the nodes of the newest epoch.
+	CallNewestEpoch(ctx context.Context, addr string, method uint8, req []byte) ([]byte, error)
 	// Ask is like Call, for a request that is safe to repeat. It repeats it if a connection is stuck.
 	Ask(ctx context.Context, to string, method uint8, req []byte) ([]byte, error)
 	// RoundTrip returns the round-trip time to a member at another site, or 0 within a site. With an

@@ -19,8 +19,11 @@ import (
 const (
 	// maxJumps is the number of jumps that one process proposes. A real rollback resets the count.
 	maxJumps = 3
-	// maxWitnessLead is how far ahead of the cluster a witness is believed to be.
+	// maxWitnessLead is the size of the jump for a witness whose revision is implausible.
 	maxWitnessLead = 1 << 38
+	// maxEdgeRevision is the highest plausible revision of an edge. Rebuilt clusters, whose revisions follow the
+	// clock, reach it in 2097. Other witnesses are believed up to command.MaxAdvance.
+	maxEdgeRevision = command.MaxAdvance / 2
 )
 
 // rollbackDetector advances the revisions when a witness shows that the cluster has lost some.
@@ -142,7 +145,10 @@ func (rb *rollbackDetector) examine(ctx context.Context, w command.Witness) erro
 	if !rb.lacks(w) {
 		return nil
 	}
-	return rb.jumpPast(w)
+	if err := rb.jumpPast(w); err != nil {
+		return err
+	}
+	return rb.noteUnreached(w.Revision)
 }
 
 // lacks reports whether w has a revision that is not in this node's history, and that no jump has passed.
@@ -162,7 +168,10 @@ func (rb *rollbackDetector) lacks(w command.Witness) bool {
 // jumpPast commits the jump. The caller must hold turn.
 func (rb *rollbackDetector) jumpPast(w command.Witness) error {
 	from := rb.state.Revision()
-	after := min(w.Revision, from+maxWitnessLead, command.MaxAdvance)
+	after := w.Revision
+	if after > command.MaxAdvance || w.Site != "" && after > maxEdgeRevision {
+		after = min(after, from+maxWitnessLead, command.MaxAdvance)
+	}
 	log := rb.log.With("witness", w.Name[:min(len(w.Name), 128)], "witness-revision", w.Revision, "revision", from)
 	if rb.jumps == maxJumps || rb.jumps < maxJumps && after < w.Revision {
 		log.Error("a witness of a rollback exceeds the limits for automatic jumps; if the voters' disks were rolled back, run holdfast operator advance-revision --after-rev with its revision")

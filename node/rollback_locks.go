@@ -14,6 +14,14 @@ import (
 // TTLs and gives an operator time to extend it, whereas command.MaxLockPause would stop all locks for a day.
 const unknownLocksPause = 5 * time.Minute
 
+// maxFenced is the number of fenced nodes whose reports the leader remembers.
+const maxFenced = 64
+
+// isFenced reports whether w is a member's replica from an earlier epoch.
+func isFenced(v command.View, w command.Witness) bool {
+	return w.Site == "" && w.Time.IsZero() && w.Epoch > 0 && w.Epoch < v.Cluster().Epoch
+}
+
 // coverLocks pauses the locks whose holders only w knows, and logs those that it cannot cover. The leader
 // cannot verify w, so it may extend a pause of all locks, but never starts one.
 func (rb *rollbackDetector) coverLocks(w command.Witness) error {
@@ -22,14 +30,20 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 		return command.ErrNotLeader
 	}
 	var c lockCover
-	now := clock.now()
+	now, id := clock.now(), fmt.Sprintf("%.128s@%d", w.Name, w.Revision)
 	_, err := rb.gate.updateLockPause(func(view command.View, p *command.LockPause) bool {
 		if maintainLockPause(view, p, now) {
 			return true
 		}
+		if slices.Contains(p.Heard, id) {
+			return false
+		}
 		c = lockCover{view: view, pause: p, now: now, jump: rb.state.LastJump()}
 		if common, lost := rb.divergence(view, w); lost {
 			c.addWitness(w, common)
+		}
+		if isFenced(view, w) {
+			p.Heard, c.changed = append(p.Heard[max(len(p.Heard)+1-maxFenced, 0):], id), true
 		}
 		return c.changed
 	})
@@ -50,6 +64,24 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 	return nil
 }
 
+// noteUnreached records a lost revision that no automatic jump has passed, and extends a running pause so that
+// an operator has time to act. It ignores a revision that the operator could not advance to.
+func (rb *rollbackDetector) noteUnreached(revision uint64) error {
+	clock := rb.cluster.tenure()
+	if clock == nil {
+		return command.ErrNotLeader
+	}
+	_, err := rb.gate.updateLockPause(func(view command.View, p *command.LockPause) bool {
+		if revision <= max(p.Unreached, view.Revision()) || revision > command.MaxAdvance {
+			return false
+		}
+		p.Unreached = revision
+		(&lockCover{pause: p, now: clock.now()}).extend(unknownLocksPause)
+		return true
+	})
+	return err
+}
+
 // divergence returns a revision up to which w shares the cluster's history, which is 0 if none is known, and
 // whether w has lost writes. A journal also reports after a restore or a compaction, which lose no locks.
 func (rb *rollbackDetector) divergence(view command.View, w command.Witness) (common uint64, lost bool) {
@@ -63,7 +95,7 @@ func (rb *rollbackDetector) divergence(view command.View, w command.Witness) (co
 	if lost = w.Time.IsZero(); !lost { // a replica reports only if it has lost writes
 		common = history.Outages().LostAfter(w.Revision, w.Time.UnixNano())
 		own, err := rb.state.LineageAt(w.Revision)
-		lost = err == nil && w.Lineage != hex.EncodeToString(own[:]) || err != nil && common > 0
+		lost = err == nil && w.Lineage != hex.EncodeToString(own[:]) || err != nil && (common > 0 || w.Revision > view.Revision())
 	}
 	for _, f := range history.Forks() {
 		if f.Revision < w.Revision && w.Revision < f.Begins {
@@ -93,8 +125,10 @@ func (c *lockCover) addWitness(w command.Witness, common uint64) {
 	} else if w.Longest > p.Longest { // a TTL is recorded before its lock, which the journal may lack
 		c.extend(w.Longest)
 	}
+	// Only a revision that the cluster may have assigned since its last recovery is no evidence of a loss.
+	current := c.jump <= w.Revision && w.Revision <= c.view.Revision() && !isFenced(c.view, w)
 	for _, l := range w.Locks {
-		if l.Revision > common && !c.isKnown(l) && (w.Revision >= c.jump || !c.addLock(l)) {
+		if l.Revision > common && !c.isKnown(l) && (current || !c.addLock(l)) {
 			c.uncovered = append(c.uncovered, l.Name())
 		}
 	}

@@ -33,12 +33,20 @@ func (rb *rollbackDetector) keepRestrictions(w command.Witness) error {
 	return rb.gate.submitOwn(&command.SettingsChange{Changes: slices.Concat(mode, keys)})
 }
 
+// isFormerVoter reports whether w may be a voter that a promotion has removed, and that will return as a learner.
+// No member record confirms its name, so the number of kept modes is limited.
+func isFormerVoter(v command.View, w command.Witness) bool {
+	kept := 0
+	err := v.Settings(command.SettingsOfKeptModes, "", func(command.Setting) bool { kept++; return kept < maxFenced })
+	return err == nil && kept < maxFenced && isFenced(v, w) && len(w.Name) <= 128
+}
+
 // lostMode returns the change that keeps the ACL mode of w, unless an operator has set one at or after since.
 func lostMode(v command.View, w command.Witness, since uint64) ([]command.SettingChange, error) {
 	name := command.KeptModeOfEdges(w.Site)
 	if w.Site == "" {
 		members, err := v.Members()
-		if !slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == w.Name && !m.Role.MayVote() }) {
+		if !isFormerVoter(v, w) && !slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == w.Name && !m.Role.MayVote() }) {
 			return nil, err
 		}
 		name = command.KeptModeOfLearner(w.Name)

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -16,7 +18,8 @@ import (
 // is outdated.
 type fence struct {
 	*env
-	state     interface{ Revision() uint64 }
+	state     StateReader
+	logStore  raft.LogStore
 	identity  Identity
 	transport Caller
 	cluster   *clusterView
@@ -65,7 +68,14 @@ func (fc *fence) Newer(forks []command.Fork) {
 	defer fc.mu.Unlock()
 	_, epoch := fc.identity.Cluster()
 	fork, later := command.ForkAfter(forks, epoch)
-	if !later || fc.fencedBecause.Load() != nil {
+	if !later {
+		return
+	}
+	if why := fc.fencedOff(); why != nil {
+		known := fc.identity.Forks()
+		if all := command.AllForks(known, forks); len(all) > len(known) && errors.Is(why, command.ErrFenced) {
+			_ = fc.identity.SetForks(all) // reportLoss needs the newest epoch, and its next handshake retries this
+		}
 		return
 	}
 	index, term, err := fc.localLog.lastHeld()
@@ -166,7 +176,7 @@ func outdatedBy(err error) command.Outdated {
 
 // run waits until this node stops participating in its epoch, and then shuts down Raft. It restarts
 // the node if its data directory is outdated or if it can follow the new home site. Otherwise the
-// node stays fenced, and run tells the other members about the new epoch.
+// node stays fenced, and run tells the other members about the new epoch and the new leader about the lost writes.
 func (fc *fence) run() {
 	select {
 	case <-fc.left:
@@ -183,7 +193,10 @@ func (fc *fence) run() {
 		return
 	}
 	fc.fenceOff()
+	var reporting sync.WaitGroup
+	reporting.Go(fc.reportLoss)
 	fc.announceFork()
+	reporting.Wait()
 }
 
 // endOutdated shuts down Raft and requests a restart if this node's data directory is outdated. It

@@ -94,7 +94,8 @@ func (re *reporter) Status() command.NodeStatus {
 	links, now := re.cluster.links(), time.Now()
 	if t := re.cluster.tenure(); t != nil {
 		s.LocksPaused, s.LocksUnknown = t.knownLockPause(), t.locksUnknown.Load()
-		s.LocksWithheld = t.locksWithheld.Load()
+		s.WithheldKeys, _ = t.withheldKeys.Load().(string)
+		s.UnreachedRevision = t.unreached.Load()
 	}
 	s.Degraded, s.FaultyLinks = re.availability.problem(links, now).text, re.cluster.describeLinks(links.Faulty(re.id))
 	if re.pauser.Paused() {

@@ -46,12 +46,16 @@ func (ev *eventLog) recordLockPause() {
 		}
 		w.settings = new(settings)
 		w.pause = p
+		t.withheldKeys.Store(p.DescribeWithheld())
 	}
 	until := w.pause.Until
 	if until <= t.now() { // a pause of all locks matters more than a longer one of some
 		until = w.pause.LastEnd()
 	}
-	t.locksWithheld.Store(!command.IsIndefinite(w.pause.Length) && w.pause.LastEnd() >= command.Never)
+	if w.pause.Unreached <= ev.state.Revision() {
+		w.pause.Unreached = 0
+	}
+	t.unreached.Store(w.pause.Unreached)
 	t.locksPausedUntil.Store(int64(until))
 	t.locksUnknown.Store(w.pause.Unknown)
 	ev.logLockPause(t.knownLockPause(), until)

@@ -237,7 +237,8 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 		Running: r.node.Failure() == nil && !r.node.Paused(), Mode: "voter", FailedRequests: r.failed.Load(), SecondsSinceLastSuccess: -1,
 		Applied: n.Revision, AppliedIndex: n.AppliedIndex, Lineage: hex.EncodeToString(n.Lineage[:]), Staleness: -1, LastCatchUp: r.node.CatchUp(),
 		HistoryFrom: r.state.HistoryFrom(), Diverged: r.node.Diverged(), Damaged: r.state.Damaged(), Disk: n.Disk.State,
-		Degraded: n.Degraded, FaultyLinks: n.FaultyLinks, LocksPaused: n.LocksPaused.Milliseconds(), LocksUnknown: n.LocksUnknown, LocksWithheld: n.LocksWithheld,
+		Degraded: n.Degraded, FaultyLinks: n.FaultyLinks, LocksPaused: n.LocksPaused.Milliseconds(), LocksUnknown: n.LocksUnknown,
+		LocksWithheld: n.WithheldKeys != "", WithheldKeys: n.WithheldKeys, UnreachedRevision: n.UnreachedRevision,
 	}
 	switch {
 	case n.State == "Leader":

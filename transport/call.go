@@ -23,8 +23,9 @@ const wanAddrIdle = 10 * time.Second
 
 // destination identifies the target of a call, either by server ID or by network address.
 type destination struct {
-	id, addr string
-	bulk     bool // selects the connection for large requests to another site
+	id, addr    string
+	bulk        bool // selects the connection for large requests to another site
+	newestEpoch bool // see CallNewestEpoch
 }
 
 // bulkRequest is the size above which a request to another site is sent on a second connection, and
@@ -54,6 +55,12 @@ func (t *Transport) Call(ctx context.Context, to string, method uint8, req []byt
 // before it knows any server IDs.
 func (t *Transport) CallAddr(ctx context.Context, addr string, method uint8, req []byte) ([]byte, error) {
 	return t.call(ctx, destination{addr: addr}, method, req)
+}
+
+// CallNewestEpoch is like CallAddr, for a fenced node. It reaches only nodes of the newest epoch that this node
+// knows of. The handshake reports 0 starts, so the peer does not treat this node as a participant.
+func (t *Transport) CallNewestEpoch(ctx context.Context, addr string, method uint8, req []byte) ([]byte, error) {
+	return t.call(ctx, destination{addr: addr, newestEpoch: true}, method, req)
 }
 
 func (t *Transport) call(ctx context.Context, to destination, method uint8, req []byte) ([]byte, error) {
@@ -182,6 +189,9 @@ func (c *caller) connect(d *dialing) {
 func (c *caller) dialConn() (*conn, error) {
 	if c.to.id != "" {
 		return c.t.dialPeer(c.t.ctx, purposeCall, c.to.id)
+	}
+	if c.to.newestEpoch {
+		return c.t.dial(c.t.ctx, purposeCall|purposeNewestEpoch, "", c.to.addr)
 	}
 	return c.t.dial(c.t.ctx, purposeCall, "", c.to.addr)
 }

@@ -43,6 +43,8 @@ const (
 	purposeWatch purpose = 4
 	// purposeEdge connections link an edge to its upstream; see edge_link.go.
 	purposeEdge purpose = 5
+	// purposeNewestEpoch is a flag with which CallNewestEpoch calls dial. It is not sent.
+	purposeNewestEpoch purpose = 0x40
 	// purposeProbe is a flag that is added to the purpose of a probe connection; see probe.go. The
 	// flag is used only locally and is not sent.
 	purposeProbe purpose = 0x80
@@ -299,11 +301,11 @@ func (t *Transport) dial(ctx context.Context, p purpose, want, addr string) (*co
 	if !ok {
 		return nil, command.ErrStopping
 	}
-	c.purpose, c.dialed = p, true
+	c.purpose, c.dialed = p&^purposeNewestEpoch, true
 	// The handshake does not take a context, so interrupt it with a deadline in the past.
 	uninterrupted := context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) })
 	began := time.Now()
-	hello, err := t.dialHandshake(c, want, addr)
+	hello, err := t.dialHandshake(c, want, addr, p&purposeNewestEpoch != 0)
 	if !uninterrupted() && err == nil {
 		err = ctx.Err()
 	}
@@ -337,8 +339,14 @@ func dialError(want, addr string, err error) error {
 }
 
 // dialHandshake runs the dialing side of the handshake and returns the peer's identity.
-func (t *Transport) dialHandshake(c *conn, want, addr string) (command.Hello, error) {
+func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) (command.Hello, error) {
 	mine := t.greeting(want, IsEncrypted(c.Conn))
+	if newestEpoch {
+		mine.Starts, mine.Revision, mine.Applied, mine.LastIndex = 0, 0, 0, 0
+		for _, f := range mine.Forks {
+			mine.Epoch = max(mine.Epoch, f.Epoch)
+		}
+	}
 	mine.Probe = c.purpose&purposeProbe != 0
 	p := c.purpose &^ purposeProbe
 	sum, err := writeGreeting(c, p, mine)

@@ -81,7 +81,7 @@ func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.T
 			problem = fmt.Errorf("ask %s: %w", addr, err)
 			continue
 		}
-		return s.setAside(s.ctx, state, common, node.WitnessAt(t, addr))
+		return s.setAside(s.ctx, state, common, true, node.WitnessAt(t, addr))
 	}
 	return problem
 }

@@ -172,7 +172,7 @@ func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
 	if common := fresh.Outages().LostAfter(own.Revision, wall.UnixNano()); common > 0 && !promoted {
 		r.otherHistory.Store(true)
 		return r.withSalvagedState(func(state *store.State) error {
-			return r.startup.setAside(r.ctx, state, common, node.WitnessAt(r.transport, source))
+			return r.startup.setAside(r.ctx, state, common, true, node.WitnessAt(r.transport, source))
 		})
 	}
 	if !promoted && theirs.Revision >= own.Revision && !r.otherHistory.Load() {

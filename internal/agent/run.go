@@ -271,7 +271,8 @@ func (r *nodeRun) configureNode() error {
 		OwnCA: cfg.TLS.Mode == TLSAuto, TrustedCAs: r.certificates.caFingerprints,
 		MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, CheckTokens: checkTokens, Problem: r.memberProblem, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, Edges: edgeFeed{r},
 		SetAside: func(ctx context.Context, after uint64) error {
-			return r.startup.setAside(ctx, r.state, after, r.node.ReportWitness)
+			// A voter must not wait for a leader, whose election may depend on its repair.
+			return r.startup.setAside(ctx, r.state, after, !cfg.Role.MayVote(), r.node.ReportWitness)
 		},
 		Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}

@@ -41,16 +41,13 @@ func asideNames(dir string) []string {
 
 // setAside writes the state's changes after the revision common to a file in the data directory, unless
 // there is such a file already. If some changes are corrupt, it also keeps the state file.
-// It first calls report with the locks among the changes, and with the ACL mode.
-func (s *startup) setAside(ctx context.Context, state *store.State, common uint64, report func(context.Context, command.Witness) error) error {
-	if err := command.ReportLostLocks(ctx, state.View, common, func(ctx context.Context, w command.Witness) error {
-		w.Name = s.cfg.Node
-		return report(ctx, w)
-	}); err != nil {
+// It first calls report with the locks among the changes, and with the ACL mode. With untilHeard, it fails if
+// that must be repeated.
+func (s *startup) setAside(ctx context.Context, state *store.State, common uint64, untilHeard bool, report func(context.Context, command.Witness) error) error {
+	if err := command.ReportLoss(ctx, state.View, s.cfg.Node, common, report); command.IsUnheard(err) && untilHeard {
+		return err
+	} else if err != nil {
 		s.log.Warn(command.UnreportedLocks, "error", err)
-	}
-	if err := command.ReportACLMode(ctx, state.View, s.cfg.Node, report); err != nil {
-		s.log.Warn("cannot tell the leader of this node's ACL mode, which the cluster may have lost; check holdfast acl mode", "error", err)
 	}
 	dir, name := s.cfg.DataDir, asideName(time.Now())+changesSuffix
 	aside, err := state.SetAside(ctx, common, filepath.Join(dir, name))

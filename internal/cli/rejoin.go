@@ -37,6 +37,8 @@ type rejoinReport struct {
 	store.Aside
 	// File is the path of the file with the unreplicated changes, or empty if there were none.
 	File string
+
+	unreported error // why the leader has not heard of the lost locks
 }
 
 func newRejoin() *cobra.Command {
@@ -83,6 +85,9 @@ To review the saved changes and apply them, run "holdfast journal recover FILE".
 			r, err := rejoin(cmd.Context(), dir, join, out, secure)
 			if err != nil {
 				return err
+			}
+			if r.unreported != nil {
+				cliutil.Warner(cmd)(fmt.Sprintf("%s: %v", command.UnreportedLocks, r.unreported))
 			}
 			if asJSON {
 				return cliutil.WriteJSON(cmd.OutOrStdout(), r)
@@ -163,6 +168,11 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		}
 		if r.Common == r.Revision {
 			return nil
+		}
+		if err := command.ReportLoss(ctx, state.View, id.Name, r.Common, node.WitnessAt(tr, join)); command.IsUnheard(err) {
+			return problem.New("run the command again when the new home site has a leader", "the data directory was not emptied: %w", err)
+		} else if err != nil {
+			r.unreported = err
 		}
 		// Saving the changes is local work, so the timeout does not apply.
 		if r.Aside, err = state.SetAside(context.WithoutCancel(ctx), r.Common, out); err == nil && r.Changes > 0 {

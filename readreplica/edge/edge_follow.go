@@ -156,7 +156,11 @@ func (f *follower) begin(ctx context.Context) error {
 			return errors.Join(err, ctx.Err())
 		}
 		if plan.Lost || plan.LostAfter > 0 {
-			f.reportLocks(ctx, plan.LostAfter) // the new catalog lacks their sessions
+			// The new catalog lacks the locks' sessions. Only plan.Lost shows that the leader is reachable, and
+			// an edge that is cut off must still follow its sibling.
+			if err := f.reportLocks(ctx, plan.LostAfter, plan.Lost); err != nil {
+				return err
+			}
 		}
 		// The catalog comes first, so that a withdrawn token or prefix stops working at once. A corrupt
 		// file may reject even that, and then gets it with its repair.

@@ -8,8 +8,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// reportLocks tells the leader of the locks that the replica has got after the revision common.
-func (f *follower) reportLocks(ctx context.Context, common uint64) {
+// reportLocks tells the leader of the locks that the replica has got after the revision common. With untilHeard,
+// it returns an error if the report must be repeated.
+func (f *follower) reportLocks(ctx context.Context, common uint64, untilHeard bool) error {
 	open := func() (command.View, error) {
 		v, err := f.cfg.Replica.View()
 		if err == nil {
@@ -18,11 +19,17 @@ func (f *follower) reportLocks(ctx context.Context, common uint64) {
 		return witnessView{v, common}, err
 	}
 	if err := command.ReportLostLocks(ctx, open, common, func(ctx context.Context, w command.Witness) error {
+		if !w.ConcernsLocks() { // the upstream has reported the revision
+			return nil
+		}
 		_, err := f.ask(ctx, query{queryWitness, string(bytesutil.MustJSON(w))})
 		return err
-	}); err != nil {
+	}); command.IsUnheard(err) && untilHeard {
+		return err
+	} else if err != nil {
 		f.log.Warn(command.UnreportedLocks, "error", err)
 	}
+	return nil
 }
 
 // witnessView infers the retained locks from the history after the revision common.

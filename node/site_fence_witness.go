@@ -1,0 +1,106 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// maxReportDelay is the longest delay between the rounds of reportLoss. It is well below command.MinLockPause.
+const maxReportDelay = 5 * time.Second
+
+// reportLoss tells the new home site what this fenced node knows of the lost writes, and retries until the
+// leader has heard it.
+func (fc *fence) reportLoss() {
+	backoff := retry.Backoff{Min: announceRetryDelay, Max: maxReportDelay}
+	for logged := false; ; logged = true {
+		_, epoch := fc.identity.Cluster()
+		common, newest := fc.state.Revision(), command.Fork{}
+		for _, f := range fc.identity.Forks() {
+			if f.Epoch > epoch {
+				common = min(common, f.Committed)
+			}
+			if f.Epoch > newest.Epoch {
+				newest = f
+			}
+		}
+		var failures error
+		for _, addr := range fc.reportAddresses(newest.Site) {
+			err := fc.reportTo(addr, common)
+			if err == nil {
+				fc.log.Info("told the new home site of the revision and the locks in the lost writes")
+				return
+			}
+			failures = errors.Join(failures, err)
+		}
+		if !logged {
+			fc.log.Warn(command.UnreportedLocks+"; retrying", "error", failures)
+		}
+		if !backoff.Wait(fc.ctx) {
+			return
+		}
+	}
+}
+
+// reportAddresses returns the addresses of all other known nodes, beginning with those at the site home.
+func (fc *fence) reportAddresses(home string) []string {
+	var first, rest []string
+	for _, m := range fc.state.Members() {
+		if m.Site == home {
+			first = append(first, m.RaftAddr)
+		} else {
+			rest = append(rest, m.RaftAddr)
+		}
+	}
+	return slices.DeleteFunc(slices.Concat(first, fc.cfg.Join, rest), func(addr string) bool { return addr == fc.cfg.Self.RaftAddr })
+}
+
+// reportTo makes one attempt at addr. It only logs the errors of the local state, which a retry would not fix.
+func (fc *fence) reportTo(addr string, common uint64) (failed error) {
+	err := command.ReportLoss(fc.ctx, fc.state.View, fc.cfg.Self.Name, common, func(ctx context.Context, w command.Witness) error {
+		if w.Restrictions.Mode == "" {
+			w.Locks = append(w.Locks, fc.unappliedLocks()...)
+		}
+		_, err := fc.transport.CallNewestEpoch(ctx, addr, methodWitness, bytesutil.MustJSON(w))
+		failed = errors.Join(failed, err)
+		return err
+	})
+	if failed == nil && err != nil {
+		fc.log.Warn(command.UnreportedLocks, "error", err)
+	}
+	return failed
+}
+
+// unappliedLocks returns the locks that the readable log entries after the state request. The old leader may
+// have granted them just before it failed.
+func (fc *fence) unappliedLocks() (locks []command.WitnessedLock) {
+	v, err := fc.state.View()
+	if err != nil {
+		return nil
+	}
+	defer v.Close()
+	applied, _ := fc.state.Applied()
+	var l raft.Log
+	for index := applied + 1; fc.logStore.GetLog(index, &l) == nil; index++ {
+		e, err := command.DecodeEntry(l.Data)
+		if err != nil || l.Type != raft.LogCommand {
+			continue
+		}
+		for _, c := range e.Commands {
+			for key, id := range acquiredLocks(c) {
+				s, missing := v.Session(id)
+				locks = append(locks, command.WitnessedLock{
+					Key: []byte(key), Session: command.Session{ID: id, TTL: s.TTL, LockDelay: s.LockDelay}, Unknown: missing != nil, Revision: v.Revision() + 1,
+				})
+			}
+		}
+	}
+	return locks
+}
