@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -75,6 +76,7 @@ func TestBackup_RecoversFromAccidentalDelete(t *testing.T) {
 	// text, and restore that journal, which discards the cluster's history. `holdfast undo` must
 	// then revert the restore by using the backup.
 	text := run(n, true, "web/c", "journal", "print", vault, "--identity-file", key, "--json", "--prefix", "web/")
+	text = strings.ReplaceAll(text, `,"Prefix":"web/"`, "") // The journal then speaks for all keys.
 	c.must(os.WriteFile(dir+"/text", []byte("\ufeff"+text+"\r\n"), 0o600))
 	run(n, true, "1 revision", "journal", "write", dir+"/made", dir+"/text")
 	run(n, true, "restored 1 key", "restore", "--from", dir+"/made", "--yes")

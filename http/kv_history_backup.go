@@ -12,7 +12,7 @@ func (x *exchange) inBackup() (bool, error) {
 	case x.q.get(paramIn) != command.SourceBackup:
 		return false, badRequest("Invalid in: the only value is backup")
 	case x.s.cfg.Changes == nil:
-		return false, badRequest("Invalid in: an edge cannot read the backup").advise("send the request to a voter or a learner")
+		return false, badRequest("an edge cannot read the backup").advise("send the request to a voter or a learner")
 	}
 	return true, nil
 }

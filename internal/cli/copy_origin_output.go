@@ -46,6 +46,11 @@ func regularContents(path string) (contents []byte) {
 	return contents
 }
 
+func isLink(path string) bool {
+	_, err := os.Readlink(path)
+	return err == nil
+}
+
 // replacedFile is an existing file that kv pull or kv render is about to replace or delete.
 type replacedFile struct {
 	origin
@@ -124,6 +129,8 @@ func (f *followFlags) checkReplaced(cmd *cobra.Command, target followTarget, rec
 		case first != "":
 		case hazard != "":
 			first = hazard + ", so the file is replaced or deleted"
+		case file.becomes != "" && !file.deleted && isLink(file.path): // kv render follows a link.
+			first, advice = file.path+" is a symbolic link, which this command replaces with a file", "remove the link, skip it with --exclude"
 		case file.Revision != 0 && file.edited():
 			first, advice = file.path+" has local edits, which this command discards", "store them or move the file away"
 		}

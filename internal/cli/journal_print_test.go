@@ -28,3 +28,30 @@ func TestJournalPrint_ListsTheChangesAfterAGap(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestJournalWrite_KeepsTheCoverageOfAFilteredListing(t *testing.T) {
+	startBootstrapped(t)
+	t.Chdir(t.TempDir())
+	succeed(t, "kv", "put", "a/z/1", "v")
+	write := func(text string, args ...string) cliResult {
+		return cli(t, text, append([]string{"journal", "write"}, args...)...)
+	}
+	list := func(args ...string) string {
+		return succeed(t, append([]string{"journal", "print", "--json"}, args...)...).out
+	}
+	wantParts(t, write(`{"Op":"put","KV":{"Key":"a/z/1"},"Time":"2020-01-01T00:00:00Z"}
+		{"Op":"put","KV":{"Key":"a/x/1"},"Time":"2022-01-01T00:00:00Z"}`, "whole"), 0)
+	wantParts(t, write(list("whole", "--prefix=a/x/"), "part"), 0)
+	wantParts(t, write(list("part"), "copy"), 0)
+	for _, from := range []string{"--from=part", "--from=copy"} {
+		wantParts(t, cli(t, "", "restore", from, "--prefix=a/", "--yes", "--allow-foreign"), 1, "holds only")
+		wantParts(t, cli(t, "", "restore", from, "--data-dir=data", "--node=n", "--site=home"), 1, "holds only")
+		succeed(t, "restore", from, "--prefix=a/x/", "--yes", "--allow-foreign")
+	}
+	t.Setenv("HOLDFAST_STRICT", "1")
+	for _, text := range []string{list("whole", "--since=2021-01-01T00:00:00Z"), list("whole", "--prefix=a/z/") + list("part")} {
+		wantParts(t, write(text, t.TempDir()), 1, "--partial")
+		wantParts(t, write(text, t.TempDir(), "--partial"), 0)
+	}
+	wantParts(t, write(list("whole", "--since=2019-01-01T00:00:00Z", "--until=2021-01-01T00:00:00Z"), "early"), 0)
+}

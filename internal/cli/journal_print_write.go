@@ -61,7 +61,7 @@ before the following changes, and the command then fails.`,
 			warnIfEndUnknown(cmd, r)
 			cliutil.ProtectOutput(cmd)
 			return cmp.Or(cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
-				return printJournal(cmd.Context(), r, prefix, from, to, func(ch client.Change, ephemeral bool) error { return printChange(w, ch, ephemeral, asJSON) })
+				return printJournal(cmd.Context(), r, prefix, from, to, func(ch client.Change, marks journalMarks) error { return printChange(w, ch, marks, asJSON) })
 			}), r.Err(), incomplete)
 		},
 	}
@@ -81,9 +81,9 @@ const opReset client.Op = "reset"
 // opGap is the operation of the line that stands for missing changes.
 const opGap client.Op = "gap"
 
-func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, show func(ch client.Change, ephemeral bool) error) error {
+func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, show func(client.Change, journalMarks) error) error {
 	wanted := func(t time.Time) bool { return !t.Before(from) && (to.IsZero() || !t.After(to)) }
-	started := false
+	started, covered := false, journalCoverage{Prefix: prefix}
 	for i := range r.Spans {
 		s := &r.Spans[i]
 		first := s.First()
@@ -91,11 +91,17 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 			continue
 		}
 		if started && wanted(first.Time) {
-			if err := show(client.Change{Index: first.Revision, Op: opReset, Time: first.Time}, false); err != nil {
+			if err := show(client.Change{Index: first.Revision, Op: opReset, Time: first.Time}, journalMarks{journalCoverage: covered}); err != nil {
 				return err
 			}
 		}
-		started = true
+		started, covered.Partial = true, first.Time.Before(from)
+		if first.Revision == 1 { // The empty base of "journal write" may name a prefix.
+			base, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: first}, Span: s}, 1, nil, func(*command.Change) error { return nil })
+			if err == nil && !base.Covers(prefix) { // If the base is needed, the replay below reports an error.
+				covered.Prefix = base.Prefix
+			}
+		}
 		for _, base := range s.Bases {
 			if base.To.Time.Before(from) {
 				first = base.To
@@ -111,7 +117,7 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 				return nil
 			}
 			ch.Record.Session = session
-			return show(ch, c.Record.Session == command.EphemeralSession)
+			return show(ch, journalMarks{c.Record.Session == command.EphemeralSession, covered})
 		}))
 		each := func(c *command.Change) error {
 			session = c.Record.Session
@@ -120,7 +126,7 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 		_, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: first}, Span: s}, s.Last.Revision, nil, each)
 		if err == nil && r.Err() != nil && (to.IsZero() || to.After(s.Last.Time)) {
 			err = r.ReplayOrphans(ctx, i, func(end command.Moment) error {
-				return show(client.Change{Index: end.Revision, Op: opGap, Time: end.Time}, false)
+				return show(client.Change{Index: end.Revision, Op: opGap, Time: end.Time}, journalMarks{journalCoverage: covered})
 			}, each)
 		}
 		if err != nil {
@@ -133,13 +139,19 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 // journalChange is a line of JSON that "journal print" writes and "journal write" reads.
 type journalChange struct {
 	kvChange
-	// Ephemeral is set if the key ends with its session, so that a restore must leave it out.
-	Ephemeral bool `json:",omitempty"`
+	journalMarks
 }
 
-func printChange(w io.Writer, ch client.Change, ephemeral, asJSON bool) error {
+// journalMarks holds the fields that a restore needs in addition to a change.
+type journalMarks struct {
+	// Ephemeral is set if the key ends with its session, so that a restore must leave it out.
+	Ephemeral bool `json:",omitempty"`
+	journalCoverage
+}
+
+func printChange(w io.Writer, ch client.Change, marks journalMarks, asJSON bool) error {
 	if asJSON {
-		return json.NewEncoder(w).Encode(journalChange{changeOf(ch), ephemeral})
+		return json.NewEncoder(w).Encode(journalChange{changeOf(ch), marks})
 	}
 	line := fmt.Sprintf("%-8d %-19s %-6s %s", ch.Index, cmp.Or(historyRow(ch)[1], "(base)"), ch.Op, ch.Record.Key)
 	if ch.Op == client.OpPut {
@@ -197,7 +209,8 @@ restore it, but not continue it.`,
 			if err != nil {
 				return err
 			}
-			last, err := journal.Compose(cmd.Context(), to, recipients, readChanges(in))
+			var covered joinedCoverage
+			last, err := journal.Compose(cmd.Context(), to, recipients, readChanges(in, &covered), func() (string, error) { return covered.prefix(cmd) })
 			if err == nil {
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "wrote %s to %s\n", units.Plural(last.Revision-1, "revision"), files.location)
 			}
@@ -205,11 +218,12 @@ restore it, but not continue it.`,
 		},
 	}
 	files.addRecipients(cmd)
+	cmd.Flags().Bool("partial", false, "accept changes that cover only some keys, although a restore deletes the others")
 	return cmd
 }
 
-// readChanges parses the JSON lines that printChange writes.
-func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
+// readChanges parses the JSON lines that printChange writes, and adds each to covered.
+func readChanges(in io.Reader, covered *joinedCoverage) iter.Seq2[command.Change, error] {
 	return func(yield func(command.Change, error) bool) {
 		text, _ := cliutil.DecodeText(in)
 		lines := json.NewDecoder(text)
@@ -237,6 +251,7 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 			if err != nil {
 				err = problem.New("see holdfast journal write --help for the format", "change %d: %w", n, err)
 			}
+			covered.add(line)
 			var session string
 			if line.Ephemeral && op == client.OpPut {
 				session = command.EphemeralSession

@@ -104,6 +104,8 @@ too short.`,
 			if errors.Is(err, command.ErrCompacted) {
 				if old, failed := getFromBackup(cmd.Context(), c, args[0], reads.rev); failed == nil || errors.Is(failed, command.ErrKeyNotFound) {
 					rec, err = old, failed
+				} else {
+					err = &rewordedError{err.Error() + ". " + whyNoBackup(cmd.Context(), c, failed), err}
 				}
 			}
 			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"io"
@@ -39,6 +40,7 @@ needs --force in strict mode, in each of these cases:
   - The file is an export of another cluster.
   - The file has keys outside PREFIX.
   - The file has more than twice as many keys as the new export.
+  - The file is newer than the keys at the node, and --rev is not set.
   - The file is complete, and the new export is partial.
 
 The export fails if the token cannot read all of the keys. With --partial, it
@@ -90,7 +92,8 @@ contains only the keys that the token can read, and is marked as partial.`,
 				meta client.Meta
 			)
 			write := func(w io.Writer) error {
-				return writePairs(w, format == "ndjson", func(each func(exportRecord) error) error {
+				sum := sha256.New()
+				failed := writePairs(io.MultiWriter(w, sum), format == "ndjson", func(each func(exportRecord) error) error {
 					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
 						if err := each(exportRecord{Pair: pair, Partial: incomplete, Mode: mode, Origin: mark}); err != nil {
 							return err
@@ -109,6 +112,10 @@ contains only the keys that the token can read, and is marked as partial.`,
 					}
 					return checkExportSize(cmd, output, seen.Records)
 				})
+				if failed != nil {
+					return failed
+				}
+				return checkNewerExport(cmd, output, string(sum.Sum(nil)), meta)
 			}
 			messages, err := cliutil.WriteOutput(cmd, cmp.Or(output, "-"), write)
 			p.Clear()

@@ -44,6 +44,9 @@ func applyTimes(cmd *cobra.Command, c *client.Client, span *client.Span, opts []
 			return uncovered, problem.New("swap the two times", "--since is later than --until")
 		}
 		found, err := revisionAt(cmd.Context(), c, until, opts)
+		if e, ok := errors.AsType[*client.Error](err); ok && strings.Contains(e.Hint, "--rev") {
+			e.Hint = strings.ReplaceAll(e.Hint, "--rev", "--to") + " instead of --until"
+		}
 		if err != nil {
 			return uncovered, err
 		}
@@ -138,7 +141,7 @@ func whyNoBackup(ctx context.Context, c *client.Client, cause error) string {
 	if b, err := c.Backup(ctx); err == nil && b.Settings == nil {
 		return "The cluster has no backup"
 	}
-	return "The backup did not supply them: " + cause.Error()
+	return "The backup cannot be used: " + cause.Error()
 }
 
 // getFromBackup returns the record that key had at a revision that history no longer has.

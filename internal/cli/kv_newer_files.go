@@ -69,3 +69,36 @@ func (f *followFlags) protectNewerFiles(cmd *cobra.Command, l *client.Listing, t
 	return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("wait until the node can reach the leader, or add --stale to replace the files anyway",
 		"%w", command.ErrTooStale.With("nothing was written, because the keys at node %s may be older than %s", l.Meta.Node, names)))
 }
+
+// checkNewerExport requires --force if an export, which has the given sumOfFile, replaces a different one that may be newer.
+func checkNewerExport(cmd *cobra.Command, path, sum string, meta client.Meta) error {
+	info, err := os.Stat(path)
+	if err != nil || !fileHasKeys(path) || cmd.Flags().Changed("rev") {
+		return nil
+	}
+	if old, _ := sumOfFile(path); old == sum {
+		return nil
+	}
+	if previous := originAt(path); previous.Revision != 0 && previous.Cluster == meta.ClusterID() {
+		return guardOlderData(cmd, path, previous.Revision, max(meta.Index, meta.Applied))
+	}
+	// A copied file records no revision, so only its time can tell.
+	fresh := meta.FreshAsOf
+	if meta.StalenessKnown {
+		fresh = time.Now().Add(-meta.Staleness)
+	}
+	if meta.Node == "" || meta.StalenessKnown && meta.Staleness <= client.StalenessLimit || info.ModTime().Before(fresh) {
+		return nil
+	}
+	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s may be newer than the keys at node %s (%s)", path, meta.Node, age(meta)), olderDataAdvice)
+}
+
+const olderDataAdvice = "use a current source or another file name"
+
+// guardOlderData requires --force if a file goes back to an earlier revision that the user has not selected.
+func guardOlderData(cmd *cobra.Command, path string, before, now uint64) error {
+	if flags := cmd.Flags(); now >= before || flags.Changed("rev") || flags.Changed("at") || flags.Changed("timeline") {
+		return nil
+	}
+	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s is newer (index %d) than the data that replaces it (index %d)", path, before, now), olderDataAdvice)
+}

@@ -311,7 +311,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			if err := p.configure(args[0], args[1]); err != nil {
 				return err
 			}
-			p.writer.Warn = cliutil.Warner(cmd)
+			p.writer.Warn, p.writer.Confirm = cliutil.Warner(cmd), cliutil.OwnerGuard(cmd)
 			p.writer.Protect = func(name string, next []byte) error {
 				p.warnIfPublic(cmd, name, next)
 				if file := p.path(name); fileNote(file, pulledAttribute) != headDigest(file) {
@@ -336,7 +336,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 	cmd.Flags().BoolVar(&p.writer.Prune, "prune", false, "delete the files under DIR that have no key")
 	cmd.Flags().BoolVar(&p.writer.DryRun, "dry-run", false, "show the changes without making them")
 	cmd.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt of --prune")
-	cmd.Flags().BoolVar(&p.force, "force", false, "confirm replacing or deleting local edits, a saved token or private key, or files from another cluster, site or prefix, and allow --prune to delete most or all of the existing files")
+	cmd.Flags().BoolVar(&p.force, "force", false, "confirm replacing or deleting local edits, a symbolic link, a saved token or private key, or files from another cluster, site or prefix, and allow --prune to delete most or all of the existing files")
 	cmd.Flags().StringVar(&p.mode, "mode", "", "permissions of all files in octal (default: 0600 for new files, and unchanged for others)")
 	return cmd
 }
@@ -460,7 +460,7 @@ func (p *puller) replaced(ctx context.Context, records []command.Record) (files 
 		return nil // The write fails in the same way.
 	}
 	for i, name := range slices.Concat(r.Deleted, r.Updated) {
-		if file := p.path(name); keyNoteAt(file).Name == "" && cliutil.StrayKind(file, regularContents(file)) != "" {
+		if file := p.path(name); !isLink(file) && keyNoteAt(file).Name == "" && cliutil.StrayKind(file, regularContents(file)) != "" {
 			continue // Writer.Protect has a stricter check.
 		}
 		inHistory := func() bool { pulled, _ := p.wasPulled(ctx, name); return pulled }

@@ -113,7 +113,7 @@ func loginToFile(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, how c
 		return client.Token{}, problem.New("name a regular file, or a new one", "%s is not a regular file", path)
 	}
 	var t client.Token
-	err := cliutil.ReplaceFile(path, atomicfile.Options{Privacy: atomicfile.Secret, Warn: cliutil.Warner(cmd)}, func(w io.Writer) (err error) {
+	err := cliutil.ReplaceFile(path, atomicfile.Options{Privacy: atomicfile.Secret, Warn: cliutil.Warner(cmd), Confirm: cliutil.OwnerGuard(cmd)}, func(w io.Writer) (err error) {
 		var meta client.Meta
 		if t, meta, err = c.Login(cmd.Context(), how); err != nil {
 			return err
@@ -144,16 +144,28 @@ func siteOfSecret(secret string) string {
 	return ""
 }
 
+// secretIn returns the first line of text that is the secret of a token, or "".
+func secretIn(text string) string {
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		if id, _, _ := strings.Cut(line, "@"); command.ParseUUID(id) != (command.UUID{}) {
+			return line
+		}
+	}
+	return ""
+}
+
 // tokenStoreWait is how long a node may take to store a new token before login reports it.
 const tokenStoreWait = 5 * time.Second
 
 // awaitTokenStored waits until the node at address has stored next, for as long as the file at path has
 // a valid token that the node has stored. A node with a full disk accepts a new token, but forgets it
-// when it restarts. Without --renew, the wait ends after tokenStoreWait.
+// when it restarts. Without --renew, the wait ends after tokenStoreWait. It objects to replacing a
+// valid token that no login can bring back.
 func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path string, next *client.Token) error {
 	text, _ := os.ReadFile(path) // A file that cannot be read has no token to keep.
-	secret := strings.TrimSpace(string(text))
-	if id, _, _ := strings.Cut(secret, "@"); command.ParseUUID(id) == (command.UUID{}) {
+	secret := secretIn(string(text))
+	if secret == "" {
 		return nil
 	}
 	conf, _, err := conn.Secure()
@@ -170,6 +182,8 @@ func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path stri
 	for backoff := (retry.Backoff{Min: 50 * time.Millisecond, Max: time.Second}); ; {
 		switch old, meta, err := node.Token(cmd.Context(), "self", client.Stale()); {
 		case err != nil && isUnavailable(err) && !errors.Is(err, command.ErrNoLeader): // The node may be restarting.
+		case err == nil && old.AuthMethod == "":
+			return cliutil.Guard(cmd, "", path+" holds the valid token "+old.AccessorID+", which is not from a login and may have no other copy", "name another file, or delete this one first")
 		case err != nil, old.AuthMethod != next.AuthMethod, old.ExpirationTime == nil, meta.Applied < old.CreateIndex, meta.Applied >= next.CreateIndex:
 			return context.Cause(cmd.Context())
 		default:

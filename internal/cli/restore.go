@@ -125,7 +125,7 @@ func checkReplacedSnapshot(cmd *cobra.Command, a snapshotFile, path string) erro
 	if key, found := findKeyInFile(path, func(key string) bool { return a.Keys == 0 || !strings.HasPrefix(key, a.Prefix) }); found {
 		return cliutil.Guard(cmd, "", fmt.Sprintf("the previous %s has keys that the new file does not cover, such as %q", path, key), "name another file, or delete this one first")
 	}
-	return checkPreviousSnapshot(cmd, path, a.Cluster, a.Keys)
+	return checkPreviousSnapshot(cmd, path, a.SnapshotInfo)
 }
 
 func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, path string) error {

@@ -57,7 +57,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&stale, "stale", false, "save the node's local replica, however stale it is; works without a leader")
-	cmd.Flags().BoolVar(&force, "force", false, "confirm replacing a snapshot file of another cluster, or one with over twice as many keys")
+	cmd.Flags().BoolVar(&force, "force", false, "confirm replacing a snapshot file of another cluster, a newer one, or one with over twice as many keys")
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		var opts []client.ReadOption
@@ -92,7 +92,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			if replaced == "" || force {
 				return nil
 			}
-			return checkPreviousSnapshot(cmd, r.File, r.Cluster, r.Keys)
+			return checkPreviousSnapshot(cmd, r.File, r.SnapshotInfo)
 		})
 		p.clear()
 		if errors.Is(err, command.ErrArchive) {
@@ -107,17 +107,23 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 }
 
 // checkPreviousSnapshot asks for a confirmation if path is a valid snapshot file with the keys of
-// another cluster, or with many more keys.
-func checkPreviousSnapshot(cmd *cobra.Command, path, cluster string, keys uint64) error {
+// another cluster, with newer data, or with many more keys.
+func checkPreviousSnapshot(cmd *cobra.Command, path string, next store.SnapshotInfo) error {
 	previous, f, err := openSnapshotFile(cmd, path)
 	if err != nil {
 		return nil
 	}
 	_ = f.Close()
-	if command.ShortID(previous.Cluster) == command.ShortID(cluster) || previous.Keys == 0 {
-		return guardFewerKeys(cmd, path, previous.Keys, keys)
+	if command.ShortID(previous.Cluster) == command.ShortID(next.Cluster) {
+		if err := guardOlderData(cmd, path, previous.Revision, next.Revision); err != nil {
+			return err
+		}
+		return guardFewerKeys(cmd, path, previous.Keys, next.Keys)
 	}
-	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s is a snapshot of cluster %s, but this is cluster %s", path, previous.Cluster, cluster),
+	if previous.Keys == 0 {
+		return nil
+	}
+	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s is a snapshot of cluster %s, but this is cluster %s", path, previous.Cluster, next.Cluster),
 		"check the address and the file name")
 }
 

@@ -240,7 +240,7 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 				return err
 			}
 			info.Revision, info.Wall, info.Mirrored, info.Locks = p.Revision, p.Time, mirrored, r.sourceLocks(ctx, p, locks)
-			if prefix != nil {
+			if prefix != nil && info.Covers(*prefix) {
 				info.Prefix, info.ACLMode, info.Locks = *prefix, mode, info.Locks.Under(*prefix)
 			}
 			return nil

@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"errors"
+	"fmt"
 	"hash/maphash"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -97,5 +98,8 @@ func (s *dirSource) replay(fn func(*command.Change) error) (store.SnapshotInfo, 
 	}
 	s.unreadable = err != nil && !errors.Is(err, failed)
 	info.Revision, info.Wall = s.p.Revision, s.p.Time
+	if err == nil && !info.Covers("") {
+		err = fmt.Errorf("the journal holds only the keys that begin with %q; restore it into a running cluster with --prefix", info.Prefix)
+	}
 	return info, err
 }

@@ -50,7 +50,7 @@ func Guard(cmd *cobra.Command, flag, hazard, advice string) error {
 		}
 	case isSet("dry-run"):
 		Warner(cmd)(mistake.Error())
-	case isSet("yes") || isSet("watch") || !Interactive(cmd) || !IsTerminal(cmd.ErrOrStderr()):
+	case isSet("yes") || isSet("watch") || isSet("renew") || !Interactive(cmd) || !IsTerminal(cmd.ErrOrStderr()):
 		return WarnOrRefuse(cmd.ErrOrStderr(), mistake)
 	default:
 		if Warner(cmd)(mistake.Error()); Confirm(cmd, false, "continue anyway") != nil {

@@ -97,7 +97,7 @@ func statOutput(path string) (info fs.FileInfo, ok bool) {
 }
 
 func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, write func(io.Writer) error) (messages io.Writer, err error) {
-	o.Warn = Warner(cmd)
+	o.Warn, o.Confirm = Warner(cmd), OwnerGuard(cmd)
 	stdout := cmd.OutOrStdout()
 	toStdout := func() (io.Writer, error) {
 		if o.Privacy != atomicfile.Shared {
@@ -163,6 +163,13 @@ func Warner(cmd *cobra.Command) func(message string) {
 	return func(message string) { fmt.Fprintln(cmd.ErrOrStderr(), "warning:", Printable(message)) }
 }
 
+const ownershipRemedy = "run the command as root, or as the file's owner and a member of its group"
+
+// OwnerGuard returns the atomicfile.Options.Confirm of a command.
+func OwnerGuard(cmd *cobra.Command) func(hazard string) error {
+	return func(hazard string) error { return Guard(cmd, "", hazard, ownershipRemedy) }
+}
+
 // ReplaceFile replaces the file at path as atomicfile.Replace does, and syncs its directory. If path is a
 // symbolic link, its target is replaced. It refuses to overwrite one of protectedFiles with another kind of data.
 func ReplaceFile(path string, o atomicfile.Options, write func(io.Writer) error) error {
@@ -185,8 +192,10 @@ func ReplaceFile(path string, o atomicfile.Options, write func(io.Writer) error)
 	switch {
 	case writeErr != nil:
 		return writeErr
+	case errors.As(err, new(*problem.Problem)):
+		return err
 	case errors.Is(err, atomicfile.ErrOwnership):
-		return problem.New("run the command as root, or as the file's owner and a member of its group", "%s was not replaced: %w", path, err)
+		return problem.New(ownershipRemedy, "%s was not replaced: %w", path, err)
 	case err != nil:
 		return problem.File(path, err)
 	}

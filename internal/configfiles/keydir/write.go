@@ -30,6 +30,8 @@ type Writer struct {
 	DryRun bool
 	// Warn, unless nil, is told about a file whose owner or group could not be kept.
 	Warn func(message string)
+	// Confirm is atomicfile.Options.Confirm.
+	Confirm func(hazard string) error
 	// Protect, unless nil, is called before a regular file that this Writer has not written is replaced with
 	// next, or deleted, in which case next is nil. If it returns an error, the file is kept and listed as failed.
 	Protect func(name string, next []byte) error

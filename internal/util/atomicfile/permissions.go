@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/user"
+	"slices"
 	"syscall"
 )
 
@@ -26,13 +28,30 @@ func inherit(f *os.File, path string, old fs.FileInfo, o Options) error {
 	if !groupKept { // The rights of the old group must not pass to another one.
 		mode &= 0o707 | mode&0o007<<3
 	}
-	if (!ownerKept || !groupKept) && o.Warn != nil {
+	if !ownerKept && o.Confirm != nil && !readsWithoutOwning(was, mode) {
+		if err := o.Confirm(fmt.Sprintf("replacing %s takes it from user %d, who may then be unable to read it", path, was.Uid)); err != nil {
+			return err
+		}
+	} else if (!ownerKept || !groupKept) && o.Warn != nil {
 		o.Warn(fmt.Sprintf("%s belonged to %d:%d, which this user cannot keep; check that its readers still have access", path, was.Uid, was.Gid))
 	}
 	if err := copyAccessList(f, path); err != nil {
 		return fmt.Errorf("cannot keep the access list: %w", err)
 	}
 	return f.Chmod(mode)
+}
+
+// readsWithoutOwning reports whether a file's owner is known to be able to read another user's file with the same group and the given mode.
+func readsWithoutOwning(file *syscall.Stat_t, mode fs.FileMode) bool {
+	if file.Uid == 0 || mode&0o004 != 0 {
+		return true
+	}
+	owner, err := user.LookupId(fmt.Sprint(file.Uid))
+	if err != nil {
+		return false
+	}
+	groups, _ := owner.GroupIds()
+	return mode&0o040 != 0 && slices.Contains(groups, fmt.Sprint(file.Gid))
 }
 
 // keepOwner gives f the owner and the group of old, as far as this user may. Only root can give a file away.

@@ -58,6 +58,8 @@ type Options struct {
 	Mode fs.FileMode
 	// Warn, unless nil, is told if the file's owner or group could not be kept.
 	Warn func(message string)
+	// Confirm, unless nil, is called instead of Warn if the old owner may lose access. An error leaves the file unchanged.
+	Confirm func(hazard string) error
 }
 
 // Replace writes a temporary file, syncs it and renames it to name, so that a reader sees the old or

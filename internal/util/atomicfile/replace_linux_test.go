@@ -3,10 +3,12 @@ package atomicfile
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -82,5 +84,23 @@ func TestRemoveAbandoned_SparesFilesThatAreBeingWritten(t *testing.T) {
 	replaceWith(t, path, Options{}, func() { RemoveAbandoned(Host, dir) })
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
 		t.Errorf("the directory holds %v, %v", left, err)
+	}
+}
+
+func TestReplace_AsksBeforeTheOwnerLosesAccess(t *testing.T) {
+	refusal := errors.New("refused")
+	runtime.LockOSThread() // The file system user is a property of the thread.
+	defer runtime.UnlockOSThread()
+	for mode, want := range map[fs.FileMode]error{0o660: refusal, 0o664: nil} {
+		t.Chdir(filepath.Dir(oldFile(t, mode)))
+		if err := cmp.Or(os.Chown("file", 4321, os.Getgid()), os.Chmod(".", 0o777)); err != nil {
+			t.Skipf("this test runs only as root: %v", err)
+		}
+		_ = syscall.Setfsuid(4323)
+		err := Replace(Host, "file", Options{Confirm: func(string) error { return refusal }}, func(io.Writer) error { return nil })
+		_ = syscall.Setfsuid(0)
+		if !errors.Is(err, want) {
+			t.Errorf("mode %v: got %v, want %v", mode, err, want)
+		}
 	}
 }

@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"testing"
+)
+
+func TestLogin_KeepsATokenThatNoLoginCreated(t *testing.T) {
+	const saved = "b0d59cc1-723a-4dd4-a555-23441b51a197\n"
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			fmt.Fprint(w, `{"SecretID":"2df8d480-d929-4b93-a3c9-23441b51a197","AuthMethod":"m","ExpirationTime":"2030-01-01T00:00:00Z"}`)
+		} else {
+			fmt.Fprint(w, `{"AccessorID":"a"}`)
+		}
+	}))
+	defer node.Close()
+	for _, text := range []string{saved, "# production\n" + saved} {
+		for strict := range 2 {
+			t.Setenv("HOLDFAST_STRICT", fmt.Sprint(strict))
+			t.Chdir(dirWith(t, map[string]string{"jwt": "jwt", "f": text}))
+			wantParts(t, cli(t, "", "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file=jwt", "--token-sink-file=f"), strict, "not from a login")
+			if kept := fileHolds("f", []byte(text)); kept != (strict == 1) {
+				t.Errorf("strict=%d: kept=%v", strict, kept)
+			}
+		}
+	}
+}
+
+func TestKVExport_KeepsANewerFile(t *testing.T) {
+	startBootstrapped(t)
+	t.Chdir(t.TempDir())
+	t.Setenv("HOLDFAST_STRICT", "1")
+	for status, value := range []string{"1", "2"} { // Equal contents lose nothing.
+		succeed(t, "kv", "put", "a/k", "1")
+		succeed(t, "kv", "export", "a/", "-o", "f")
+		o := originAt("f")
+		if o.Revision == 0 {
+			t.Skip("this test runs only on a file system with extended attributes")
+		}
+		o.Revision += 100
+		o.writeAt("f")
+		succeed(t, "kv", "put", "a/k", value)
+		wantParts(t, cli(t, "", "kv", "export", "a/", "-o", "f"), status)
+	}
+	succeed(t, "kv", "export", "a/", "-o", "f", "--force")
+}
+
+func TestRestore_KeepsANewerSnapshotFile(t *testing.T) {
+	startBootstrapped(t)
+	t.Chdir(t.TempDir())
+	t.Setenv("HOLDFAST_STRICT", "1")
+	for _, name := range []string{"old", "new"} {
+		succeed(t, "kv", "put", "k", name)
+		succeed(t, "snapshot", "save", name)
+	}
+	wantParts(t, cli(t, "", "restore", "--from=old", "-o", "new"), 1, "is newer")
+	succeed(t, "snapshot", "save", "old")
+}
+
+func TestKVPull_ObjectsToReplacingASymbolicLink(t *testing.T) {
+	startBootstrapped(t)
+	t.Chdir(t.TempDir())
+	t.Setenv("HOLDFAST_STRICT", "1")
+	succeed(t, "kv", "put", "a/k", "1")
+	if err := cmp.Or(os.Mkdir("d", 0o700), os.Symlink("real", "d/k")); err != nil {
+		t.Fatal(err)
+	}
+	wantParts(t, cli(t, "", "kv", "pull", "a/", "d"), 1, "symbolic link")
+	succeed(t, "kv", "pull", "a/", "d", "--force")
+}
