@@ -40,8 +40,8 @@ func (r *nodeRun) loadClock() error {
 // clock returns the node's clock. It is nil on a voter or a spare.
 func (r *nodeRun) clock() *homeclock.Clock { return r.info.clock.Load() }
 
-// now returns the time by which the node checks the validity of certificates.
-func (r *nodeRun) now() time.Time { return r.clock().Now() }
+// now returns the time by which the node checks the validity of client certificates.
+func (r *nodeRun) now() time.Time { return r.clock().Trusted() }
 
 // keepTime compares the node's clock with the home site's and records the time, until the run ends.
 // written and proven are passed to homeclock.Clock.Seed.

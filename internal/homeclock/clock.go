@@ -60,7 +60,7 @@ type state struct {
 	// earliest is a time from the home site plus the time for which the node has run since. The true
 	// time is not before it. It is zero if the home site has never given a time.
 	earliest time.Time
-	// assumed is the last result of Now plus the time for which the node has run since, or zero.
+	// assumed is the last result of Trusted plus the time for which the node has run since, or zero.
 	assumed time.Time
 	// doubted is the part of assumed that comes from jumps of the host's clock that the home site has
 	// not confirmed. The first maxSetback of each jump does not count.
@@ -85,6 +85,10 @@ type state struct {
 	wrong  bool
 	// lead is the offset of a wrong clock, as far as it can still apply. It outlasts a restart.
 	lead time.Duration
+	// claimed is the current claim plus the time for which the node has run since, or zero.
+	claimed time.Time
+	// comparedAt and claimedAt are the instants of the last comparison and claim, on the monotonic clock.
+	comparedAt, claimedAt time.Duration
 }
 
 // New returns a Clock that knows nothing yet, and so follows the host's clock.
@@ -99,10 +103,13 @@ func (c *Clock) read() (s state, host time.Time) {
 	s = *c.state.Load()
 	elapsed := c.host.Steady() - s.steady
 	s.steady += elapsed
-	for _, t := range [...]*time.Time{&s.earliest, &s.assumed, &s.proven, &s.recorded, &s.shown} {
+	for _, t := range [...]*time.Time{&s.earliest, &s.assumed, &s.proven, &s.recorded, &s.shown, &s.claimed} {
 		if !t.IsZero() {
 			*t = t.Add(elapsed)
 		}
+	}
+	if s.steady-s.claimedAt > claimLifetime {
+		s.claimed = time.Time{}
 	}
 	host = c.host.Wall().Round(0)
 	s.observe(host)
@@ -185,9 +192,20 @@ func (s *state) assume(t time.Time) {
 	s.assumed = t
 }
 
-// Now returns the best estimate of the time at the home site. If c is nil, as on a voter, it
-// returns the time on the host's clock.
+// Now returns the time by which the node verifies its peers: the current claim if there is one, and
+// otherwise Trusted. c may be nil.
 func (c *Clock) Now() time.Time {
+	if c != nil {
+		if s, _ := c.read(); !s.claimed.IsZero() {
+			return s.claimed
+		}
+	}
+	return c.Trusted()
+}
+
+// Trusted returns the best estimate of the true time. If c is nil, as on a voter, it
+// returns the time on the host's clock.
+func (c *Clock) Trusted() time.Time {
 	if c == nil {
 		return time.Now()
 	}
@@ -195,7 +213,7 @@ func (c *Clock) Now() time.Time {
 	return s.now(host)
 }
 
-// Latest returns the time by which tokens expire. It is like Now, but is never before Earliest, and a
+// Latest returns the time by which tokens expire. It is like Trusted, but is never before Earliest, and a
 // restart does not take it back by up to a day, as it would on a host that starts with the time that it
 // last saved. Setting the clock back while the node runs does, so that a correction makes tokens work again.
 func (c *Clock) Latest() time.Time {
@@ -230,7 +248,7 @@ func notBefore(t, floor time.Time) time.Time {
 }
 
 // Earliest returns a time that has certainly been reached at the home site. If the home site cannot
-// tell its time, because it runs an earlier version, Earliest returns Now.
+// tell its time, because it runs an earlier version, Earliest returns Trusted.
 func (c *Clock) Earliest() time.Time {
 	s, host := c.read()
 	if s.earliest.IsZero() || s.asked && !s.compared {
@@ -240,10 +258,10 @@ func (c *Clock) Earliest() time.Time {
 }
 
 // Confirmed reports whether the home site has given its time since the node started, and since the
-// host's clock last jumped.
+// host's clock last jumped, or there is a claim.
 func (c *Clock) Confirmed() bool {
 	s, host := c.read()
-	return s.checked(host)
+	return s.checked(host) || !s.claimed.IsZero()
 }
 
 // HasPassed reports whether t is long before a time that the home site has given or, if it has given
@@ -265,6 +283,9 @@ type Reading struct {
 // Time returns the time that the node has given.
 func (r Reading) Time() time.Time { return r.home }
 
+// at returns the reading advanced to an instant on the monotonic clock.
+func (r Reading) at(steady time.Duration) time.Time { return r.home.Add(steady - r.received) }
+
 // Measure calls ask, which requests the time from a node at the home site.
 func (c *Clock) Measure(ask func() (time.Time, error)) (Reading, error) {
 	sent := c.host.Steady()
@@ -283,14 +304,25 @@ func (r Reading) agrees(steady time.Duration, host time.Time) bool {
 	return lead >= steady-r.received-Tolerance && lead <= steady-r.sent+Tolerance
 }
 
-// Set corrects the clock by a reading, and reports whether it has done so. It ignores a reading
-// that is long before an earlier one, unless the host's clock is there too or is known to be far ahead.
-// Otherwise the clock at the home site is the wrong one, and following it would revive expired tokens.
+// isSetback reports whether home is long before an earlier reading, although the host's clock is not there
+// too and is not known to be far ahead. The clock at the home site is then the wrong one, and following it
+// would revive expired tokens.
+func (s *state) isSetback(home, host time.Time) bool {
+	past := s.earliest.Add(-maxDrift)
+	return home.Before(past) && !host.Before(past) && s.lead <= maxDrift
+}
+
+// Set corrects the clock by a reading from the leader, and reports whether it has done so. It ignores a
+// setback, and takes a jump ahead that both clocks of the host contradict only as a claim.
 func (c *Clock) Set(r Reading) (accepted bool) {
 	c.update(func(s *state, host time.Time) {
-		home, past := r.home.Add(s.steady-r.received), s.earliest.Add(-maxDrift)
-		if accepted = !home.Before(past) || host.Before(past) || s.lead > maxDrift; accepted {
-			*s = state{steady: s.steady, earliest: home, assumed: home, asked: true, compared: true, offset: host.Sub(home), shown: host}
+		switch home := r.at(s.steady); {
+		case s.isSetback(home, host):
+		case s.disputes(home, host):
+			s.claimed, s.claimedAt = home, s.steady
+		default:
+			accepted = true
+			*s = state{steady: s.steady, earliest: home, assumed: home, asked: true, compared: true, comparedAt: s.steady, offset: host.Sub(home), shown: host}
 			if !r.agrees(s.steady, host) {
 				s.wrong, s.lead = true, s.offset
 			}
@@ -327,6 +359,12 @@ func (c *Clock) Correction() time.Duration {
 	return s.latest(host).Sub(host)
 }
 
-// Corrects reports whether the node departs from the host's clock by enough to call that clock wrong.
+// Corrects reports whether the node departs from the host's clock by enough to call a clock wrong.
 // c may be nil.
-func (c *Clock) Corrects() bool { return c.Correction().Abs() >= minReported }
+func (c *Clock) Corrects() bool {
+	if c == nil {
+		return false
+	}
+	s, host := c.read()
+	return s.claimDiffers(host) || c.Correction().Abs() >= minReported
+}

@@ -395,3 +395,53 @@ func TestLatest_IgnoresALongJumpThatTheMonotonicClockContradicts(t *testing.T) {
 		wantOff(t, "after a restart, Latest", clock.Latest(), 200*day)
 	})
 }
+
+func TestFollow_UsesALeaderThatJumpsAheadOnlyToConnect(t *testing.T) {
+	for _, jump := range []time.Duration{time.Hour, 400 * day} {
+		synctest.Test(t, func(t *testing.T) {
+			path, host, home := filepath.Join(t.TempDir(), "clock"), new(skewedHost), new(fakeHome)
+			clock, restarted := New(host), New(host)
+			linked, cut := context.WithCancel(t.Context())
+			go clock.Follow(linked, home, hclog.NewNullLogger())
+			time.Sleep(time.Minute)
+			home.set(jump)
+			time.Sleep(5 * comparePeriod)
+			wantOff(t, "Now", clock.Now(), jump)
+			wantOff(t, "Latest", clock.Latest(), 0)
+			wantOff(t, "Earliest", clock.Earliest(), 0)
+			if p := clock.Problem(); !strings.HasPrefix(p, "a clock at the home site") {
+				t.Errorf("the problem is %q", p)
+			}
+			if err := clock.Save(path, true, false); err != nil {
+				t.Fatal(err)
+			}
+			restarted.Load(path)
+			wantOff(t, "after a restart, Latest", restarted.Latest(), 0)
+			cut()
+			time.Sleep(5 * time.Minute)
+			wantOff(t, "without a link, Now", clock.Now(), 0)
+			host.set(jump) // the leader was right
+			clock.compare(t.Context(), home)
+			wantOff(t, "with the host's clock set, Latest", clock.Latest(), jump)
+		})
+	}
+}
+
+func TestSet_FollowsTheLeaderAheadAfterDriftOrACorrection(t *testing.T) {
+	for name, c := range map[string]struct{ host, home, outage time.Duration }{
+		"drift":           {-10 * time.Minute, -10 * time.Minute, 60 * day},
+		"home was behind": {-5 * time.Minute, -8 * time.Hour, 0},
+		"host is not set": {-30 * year, -8 * time.Hour, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			host, home := new(skewedHost), new(fakeHome)
+			host.set(c.host)
+			home.set(c.home)
+			clock := New(host)
+			clock.compare(t.Context(), home)
+			time.Sleep(c.outage)
+			clock.compare(t.Context(), &fakeHome{})
+			wantOff(t, name, clock.Latest(), 0)
+		})
+	}
+}

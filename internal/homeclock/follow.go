@@ -35,7 +35,11 @@ func (c *Clock) Follow(ctx context.Context, home Home, log hclog.Logger) {
 	failed, backoff := false, retry.Backoff{Min: pollPeriod, Max: comparePeriod}
 	recheck := retry.Backoff{Min: pollPeriod, Max: wrongPeriod}
 	for ok := true; ok; ok = retry.Sleep(ctx, pollPeriod) {
-		if s, host := c.read(); (s.steady >= due || !failed && !s.checked(host)) && home.KnowsLeader() {
+		s, host := c.read()
+		if !s.claimed.IsZero() { // the leader has to repeat or replace the claim before it lapses
+			due = min(due, s.steady+wrongPeriod)
+		}
+		if (s.steady >= due || !failed && (!s.checked(host) || !s.claimed.IsZero())) && home.KnowsLeader() {
 			failed = !c.compare(ctx, home)
 			switch s, _ = c.read(); {
 			case failed:
@@ -57,7 +61,7 @@ func (c *Clock) Follow(ctx context.Context, home Home, log hclog.Logger) {
 			log.Info("the host's clock is used again")
 		default:
 			logged = problem
-			log.Warn(problem, "assumed-time", c.Now().UTC().Format(time.RFC3339))
+			log.Warn(problem, "assumed-time", c.Trusted().UTC().Format(time.RFC3339))
 		}
 	}
 }

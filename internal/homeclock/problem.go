@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// Problem describes what is wrong or suspicious about the host's clock, or returns "". The text does not change
+// Problem describes what is wrong or suspicious about the host's or the home site's clock, or returns "". The text does not change
 // as time passes. c may be nil.
 func (c *Clock) Problem() string {
 	if c == nil {
@@ -15,7 +15,15 @@ func (c *Clock) Problem() string {
 	}
 	s, host := c.read()
 	correction := s.latest(host).Sub(host)
+	if s.disputes(s.claimed, host) {
+		return fmt.Sprintf("a clock at the home site has jumped about %s ahead, so tokens do not expire by it at this node: "+
+			"set the voters' clocks, or, if they are right, this host's", roughly(s.claimed.Sub(s.earliest)))
+	}
 	if correction.Abs() < minReported {
+		if s.claimDiffers(host) {
+			return fmt.Sprintf("a voter's clock differs by about %s from the host's, by which tokens expire until a leader confirms the time: "+
+				"set the clock that is wrong", roughly(s.claimed.Sub(s.now(host)).Abs()))
+		}
 		return s.suspicion(s.latest(host))
 	}
 	if !s.corrected && s.latest(host).Equal(s.recorded) && s.now(host).Equal(host) { // the record may be wrong instead

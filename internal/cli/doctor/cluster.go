@@ -154,7 +154,7 @@ func (n Node) diagnose(r reporter) {
 	n.diagnoseEdgeLink(r)
 	n.diagnoseAvailability(r)
 	if n.Replica.ClockProblem != "" {
-		r.add(Warning, "clocks", "set the clock of the node's host, and run NTP there", "%s", n.Replica.ClockProblem)
+		r.add(Warning, "clocks", "set the clock that is wrong, and run NTP on its host", "%s", n.Replica.ClockProblem)
 	} else if n.ClockOffset.Abs() > maxClockOffset {
 		r.add(Warning, "clocks", "run NTP on both hosts, because the expiry of certificates and tokens depends on the clock", "the node's clock differs from this host's by %v", n.ClockOffset.Round(time.Second))
 	}

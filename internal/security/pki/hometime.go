@@ -84,15 +84,15 @@ func (k *Keeper) watchClock(ctx context.Context) {
 				return
 			}
 		}
-		before := k.cfg.Clock.Correction()
-		if k.correctClock(ctx); (k.cfg.Clock.Correction() - before).Abs() > homeclock.Tolerance {
+		before, began := k.Now(), time.Now()
+		if k.correctClock(ctx); (k.Now().Sub(before) - time.Since(began)).Abs() > homeclock.Tolerance {
 			wake.TrySend(k.corrected, struct{}{})
 		}
 		backoff.Wait(ctx)
 	}
 }
 
-// correctClock sets the clock by the time of a voter. The clock that is wrong may be a voter's, so it
+// correctClock makes the node verify its peers by a voter's time. The clock that is wrong may be a voter's, so it
 // prefers a time that confirms the host's clock, and then one at which the node's certificate is valid.
 func (k *Keeper) correctClock(ctx context.Context) {
 	own, clock := k.Current(), k.cfg.Clock
@@ -106,7 +106,7 @@ func (k *Keeper) correctClock(ctx context.Context) {
 		case err != nil:
 			k.cfg.Log.Debug("cannot get the time", "from", address, "error", err)
 		case clock.Agrees(reading):
-			clock.Set(reading)
+			clock.Claim(reading)
 			return
 		case !signed && !own.believes(reading.Time(), clock):
 		case own.valid.contains(reading.Time()):
@@ -116,7 +116,7 @@ func (k *Keeper) correctClock(ctx context.Context) {
 		}
 	}
 	for _, reading := range append(fitting, others...) {
-		if clock.Set(reading) {
+		if clock.Claim(reading) {
 			return
 		}
 		k.cfg.Log.Warn("ignoring a voter's time, which is long before this host's clock and the time that the home site gave earlier; set the clock that is wrong",

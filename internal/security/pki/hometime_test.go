@@ -90,3 +90,15 @@ func TestCorrectClock_TakesTheTimeOfAValidVoterInEveryOrdering(t *testing.T) {
 		})
 	}
 }
+
+func TestCorrectClock_ExpiresNoTokens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca, host := days(-999, 999), offsetHost{offset: -400 * day}
+		k := datedKeeper(t, command.RoleEdge, false, ca, days(-401, -370))
+		k.cfg.Clock = homeclock.New(host)
+		k.connectTo(datedKeeper(t, command.RoleVoter, true, ca, days(-1, 30)), nil)
+		if k.correctClock(t.Context()); !k.Now().Equal(time.Now()) || !k.cfg.Clock.Latest().Equal(host.Wall()) {
+			t.Errorf("peers are verified by %v, and tokens by %v", k.Now(), k.cfg.Clock.Latest())
+		}
+	})
+}
