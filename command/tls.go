@@ -77,7 +77,18 @@ type TLSState struct {
 	// Refused lists the hosts of the nodes that were rejected in the last minute because they do
 	// not use TLS.
 	Refused []string `json:",omitempty"`
+	// WithRetiredCA lists the learners and edges that have shown this voter a certificate from an untrusted CA
+	// in the last three minutes, with --tls auto. The voter cannot verify such a certificate.
+	WithRetiredCA []string `json:",omitempty"`
 }
+
+const (
+	// RetiredCA and RetiredCARemedy describe a node in TLSState.WithRetiredCA.
+	RetiredCA       = "the certificate is from a CA that is no longer trusted"
+	RetiredCARemedy = "put the old cluster secret back as the second line of the voters' secret files; if that secret was stolen, give the node a new join token instead"
+	// CertificateNotSaved is part of TLSState.Problem if the node has its certificate only in memory.
+	CertificateNotSaved = "cannot save the certificate, so it would be lost at a restart"
+)
 
 // CheckKeyUnencrypted returns an error if a private key in PEM format is protected by a passphrase.
 func CheckKeyUnencrypted(key []byte) error {

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -33,6 +34,18 @@ func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 		status.TLS = &tls
 	}
 	return status
+}
+
+// Edges adds what this node knows about the certificates of the edges that cannot connect.
+func (s apiNode) Edges(ctx context.Context, sites string) (command.Edges, error) {
+	all, err := s.Node.Edges(ctx, sites)
+	for i, e := range all.Edges {
+		if s.certificates != nil && !e.Connected() && !e.Cloned {
+			keeper := s.certificates.keeper
+			all.Edges[i].Problem = cmp.Or(keeper.StrandedProblem(e.ID), keeper.StrandedProblem(e.Name), e.Problem)
+		}
+	}
+	return all, err
 }
 
 func (s apiNode) Resume(ctx context.Context) error { return s.replica.Resume(ctx) }

@@ -154,7 +154,7 @@ func (r *nodeRun) obtainCertificate() error {
 
 // noCertificate returns the error with which a node stops because it cannot get a certificate.
 func (r *nodeRun) noCertificate(cause error) error {
-	return problem.New(certificateRemedy(&r.cfg.TLS), "%s has no certificate: %w", r.cfg.Node, cause)
+	return problem.New(certificateRemedy(&r.cfg.TLS, cause), "%s has no certificate: %w", r.cfg.Node, cause)
 }
 
 // checkMissingCertificate decides, once the state is open, whether a node without a directory for
@@ -202,8 +202,10 @@ func (c *certificates) begin(ctx context.Context, hasData bool) error {
 }
 
 // certificateRemedy returns advice for a node that cannot get a certificate.
-func certificateRemedy(cfg *TLS) string {
+func certificateRemedy(cfg *TLS, cause error) string {
 	switch {
+	case cfg.HasSecret() && pki.IsMisdated(cause):
+		return "set this host's clock, and run NTP"
 	case cfg.Mode == TLSFiles:
 		return "check the files in --tls-cert, --tls-key and --tls-ca"
 	case cfg.Secret != "" || cfg.SecretFile != "":

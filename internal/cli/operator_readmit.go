@@ -47,6 +47,9 @@ Send the command to a voter. You can do so before the site's link returns.`,
 		}
 		// Readmitted nodes leave the list, so it is read first. An unreadable list must not block the readmission.
 		before, _, listErr := c.Readmissions(cmd.Context())
+		if listErr == nil {
+			warnOfRetiredCA(cmd, c)
+		}
 		if selectsSeveral(r.Site) {
 			return readmitSites(cmd, conn, c, r, before, listErr)
 		}
@@ -56,6 +59,13 @@ Send the command to a voter. You can do so before the site's link returns.`,
 		}
 		return conn.Line(cmd, result, "%s", describeReadmitted([]command.Readmission{result}, before.Waiting, listErr))
 	})
+}
+
+// warnOfRetiredCA names the nodes that have missed a CA rotation, as far as the voter knows them.
+func warnOfRetiredCA(cmd *cobra.Command, c *client.Client) {
+	if s, _, err := c.ReplicaStatus(cmd.Context()); err == nil && s.TLS != nil && len(s.TLS.WithRetiredCA) > 0 {
+		cliutil.Warner(cmd)(fmt.Sprintf("a readmission is not enough for %s, because %s: %s", cliutil.Some(s.TLS.WithRetiredCA, maxListedSites), command.RetiredCA, command.RetiredCARemedy))
+	}
 }
 
 // selectsSeveral reports whether text is a pattern, a label or a list, and not a name.
@@ -158,6 +168,7 @@ voter.`,
 		if err != nil {
 			return err
 		}
+		warnOfRetiredCA(cmd, c)
 		rows := [][]string{{"NAME", "STATE", "CERTIFICATE EXPIRED", "ADDRESS"}}
 		for _, n := range all.Waiting {
 			state := "waiting since " + formatTime(n.Since)

@@ -139,7 +139,8 @@ func advice(code, message, hint string) string {
 		return "holdfast acl policy list shows the existing policies"
 	case strings.Contains(message, "No such ACL role"):
 		return "holdfast acl role list shows the existing roles"
-	case code == command.ErrInvalidJob.Code && strings.Contains(message, "use --replace"):
+	case code == command.ErrInvalidJob.Code && strings.Contains(message, "use --replace"),
+		code == command.ErrNoTarget.Code && strings.Contains(message, "with --tls files"):
 		return "" // the message has the remedy
 	case forHTTP, known && (hint == "" || hint == defaultHint(code)):
 		return general

@@ -44,6 +44,7 @@ func (r reporter) addProblem(problem string) {
 func (c Cluster) diagnose(r reporter) {
 	c.Edges.diagnose(r)
 	c.Readmissions.diagnose(r)
+	c.diagnoseRotation(r)
 	c.Lockouts.diagnose(r, c.Nodes)
 	if c.atEdges() {
 		r.add(Note, "members", "to check the rest of the cluster, set --http-addr to a voter or a learner", "only edges responded, so the members and the other sites were not checked")

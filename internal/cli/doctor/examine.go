@@ -27,6 +27,7 @@ type Cluster struct {
 	Logins       Logins       `json:",omitzero"`
 	Quotas       Quotas       `json:",omitzero"`
 	Access       Access       `json:",omitzero"`
+	Rotation     Rotation     `json:",omitzero"`
 	// Readmissions and Lockouts are examined only if the cluster uses TLS.
 	Readmissions Readmissions `json:",omitzero"`
 	Lockouts     Lockouts     `json:",omitzero"`
@@ -96,6 +97,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 	}
 	fetchAll(others)
 	c.examineEdges(ctx, dial, timeout)
+	c.examineRotation(ctx, dial, timeout)
 	c.Backups.Unexamined = "no leader is known"
 	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return !n.isEdge() && hasLeader(n.sites) }); i >= 0 {
 		const requests = 15 // roughly the number that the fetches make

@@ -92,11 +92,13 @@ func (t *Trust) verify(chain []*x509.Certificate, now time.Time) error {
 	return err
 }
 
+var errUntrustedCA = errors.New("an untrusted CA")
+
 // explain turns a verification error into a message that names the certificate's owner and the
 // problem.
 func explain(leaf *x509.Certificate, err error) error {
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
-		return fmt.Errorf("the certificate of %s was issued by an untrusted CA: %s", subjectName(leaf), leaf.Issuer)
+		return fmt.Errorf("the certificate of %s was issued by %w: %s", subjectName(leaf), errUntrustedCA, leaf.Issuer)
 	}
 	return fmt.Errorf("cannot verify the certificate of %s: %w", subjectName(leaf), err)
 }

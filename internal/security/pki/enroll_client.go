@@ -71,6 +71,8 @@ var errRejected = errors.New("cannot obtain a certificate")
 // errNotReadmitted means that an expired certificate can be renewed once an operator allows it.
 var errNotReadmitted = errors.New("the node is waiting for an operator to run 'holdfast operator readmit' at the home site")
 
+var errNotSaved = errors.New(command.CertificateNotSaved)
+
 // enrolledSource obtains credentials from a node that has the cluster secret. It authenticates with
 // a join token the first time, and with its current certificate after that. It stores the
 // credentials on disk.
@@ -118,7 +120,7 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	}
 	if s.stored == nil || !s.stored.Certificate.Leaf.Equal(s.have.Certificate.Leaf) {
 		if err := writeCredentials(s.cfg.KeptFile, s.have, starting); err != nil {
-			return s.have, fmt.Errorf("cannot save the certificate, so it would be lost at a restart: %w", err)
+			return s.have, fmt.Errorf("%w: %w", errNotSaved, err)
 		}
 		s.stored = s.have
 		s.writeSpare()

@@ -27,6 +27,7 @@ func (k *Keeper) tellTime(cs tls.ConnectionState) (*enrollResponse, error) {
 	if !k.cfg.Role.MayVote() {
 		return nil, errors.New("only voters and spares tell the time")
 	}
+	k.noteStranded(cs)
 	response := &enrollResponse{Time: time.Now().UTC()}
 	s, ok := k.source.(*secretSource)
 	if !ok {
@@ -147,7 +148,7 @@ func (k *Keeper) askTime(ctx context.Context, address string, own *Credentials) 
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })()
 	// The certificate is verified below, once the time is known. The request contains nothing secret.
-	conn := tls.Client(raw, &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{enrollProtocol}, InsecureSkipVerify: true})
+	conn := tls.Client(raw, &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{enrollProtocol}, InsecureSkipVerify: true, Certificates: []tls.Certificate{own.Certificate}})
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return r, false, err
 	}

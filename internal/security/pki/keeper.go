@@ -114,6 +114,8 @@ type Keeper struct {
 	// certificate. This node does not issue certificates for those names to other sites; see
 	// checkReserved.
 	reserved sync.Map
+	// stranded maps the node in a certificate to a strandedNode.
+	stranded sync.Map
 
 	mu      sync.Mutex
 	problem string // why renewal is failing, or empty; guarded by mu
@@ -237,6 +239,8 @@ func (k *Keeper) diagnose(renewal error) (warning, problem string) {
 			problem += "; if the clock is right, replace the certificate files"
 		}
 		return "the node certificate is not valid, so other nodes and HTTPS clients reject it", problem
+	case errors.Is(renewal, errNotSaved):
+		return "the new node certificate is in use, but is not on the disk", renewal.Error()
 	case renewal != nil:
 		return notRenewed, renewal.Error()
 	case c.Expires().Sub(now) < warnBefore && now.After(c.renewAt()):
@@ -278,7 +282,7 @@ func (k *Keeper) State() command.TLSState {
 	if c == nil {
 		return command.TLSState{Problem: k.problem}
 	}
-	s := command.TLSState{Name: c.Name.String(), Expires: c.Expires(), Problem: k.problem}
+	s := command.TLSState{Name: c.Name.String(), Expires: c.Expires(), Problem: k.problem, WithRetiredCA: k.withRetiredCA()}
 	if err := c.checkDates(k.Now()); err != nil {
 		s.Invalid, s.Problem = true, cmp.Or(s.Problem, err.Error())
 	}
@@ -300,7 +304,7 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 	}
 	leaf := cs.PeerCertificates[0]
 	err := c.verify(cs.PeerCertificates, k.Now())
-	if _, ok := errors.AsType[*datesError](err); ok {
+	if IsMisdated(err) || errors.Is(err, errUntrustedCA) { // the request for the time also reports a stranded node
 		k.SuspectClock()
 	}
 	var name Name

@@ -2,6 +2,7 @@ package pki
 
 import (
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -64,6 +65,9 @@ type datesError struct {
 	// expired is false if the certificate is not yet valid.
 	expired bool
 }
+
+// IsMisdated reports whether err means that a certificate has expired or is not yet valid.
+func IsMisdated(err error) bool { return errors.As(err, new(*datesError)) }
 
 // checkDates returns a *datesError unless v, which is the validity of leaf, contains the time now.
 func (v validity) checkDates(leaf *x509.Certificate, now time.Time) error {
