@@ -103,7 +103,7 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	due := !usable || s.cfg.Token != "" && !allows(s.have.Name.Role, s.cfg.role())
 	// Startup does not wait for a routine renewal, because the site may be cut off.
 	if !due && !starting {
-		due = stale || s.waiting || !s.have.valid.contains(now) || !now.Before(s.have.renewAt()) || s.lacksHosts()
+		due = stale || s.waiting || !s.have.valid.contains(now) || s.isAging(now) || s.lacksHosts()
 		// A certificate issued after a change of node ID names the previous ID as its predecessor.
 		// Once the new ID is a member, renew the certificate to drop that reference. Otherwise the
 		// reference would get the node rejected if autopilot removed the node temporarily.
@@ -126,6 +126,16 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 		s.writeSpare()
 	}
 	return s.have, problem
+}
+
+// isAging reports whether a routine renewal is due. A node that serves HTTPS does not go by a time that a voter
+// merely claims, because its clients would reject a certificate from a voter whose clock is ahead.
+func (s *enrolledSource) isAging(now time.Time) bool {
+	due := s.have.renewAt()
+	if s.cfg.ServesHTTPS && s.cfg.Clock != nil && s.cfg.Clock.Trusted().Before(due) {
+		return false
+	}
+	return !now.Before(due)
 }
 
 // spareOf returns the path of the second copy of the credentials at path. A node that has lost its

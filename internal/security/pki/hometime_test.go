@@ -102,3 +102,23 @@ func TestCorrectClock_ExpiresNoTokens(t *testing.T) {
 		}
 	})
 }
+
+func TestLoad_KeepsACertificateForHTTPSWhileAVoterIsAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		own := datedKeeper(t, command.RoleEdge, false, days(-999, 999), days(-25, 5)).Current()
+		for _, c := range []struct {
+			https  bool
+			offset time.Duration
+			want   bool
+		}{{true, -24 * day, false}, {true, 0, true}, {false, -24 * day, true}} {
+			asked := false
+			s := enrolledSource{have: own, stored: own, cfg: &Config{
+				ID: own.Name.Node, ServesHTTPS: c.https, Clock: homeclock.New(offsetHost{offset: c.offset}),
+				Members: func() []string { asked = true; return nil },
+			}}
+			if _, _ = s.load(t.Context(), time.Now(), false); asked != c.want {
+				t.Errorf("%+v: the node asks for a renewal: %v", c, asked)
+			}
+		}
+	})
+}
