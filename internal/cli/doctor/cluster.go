@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -165,15 +166,21 @@ func (n Node) diagnose(r reporter) {
 	if n.Replica.LocksUnknown {
 		r.add(Warning, "locks", command.UnknownLocksRemedy, "%s", command.UnknownLocks)
 	}
-	if left := time.Duration(n.Replica.LocksPaused) * time.Millisecond; left > 0 {
-		remedy := command.LockPauseRemedy
-		if !command.IsIndefinite(left) {
-			remedy += "; if the leader's log names sessions without a TTL, do not wait, but run holdfast journal recover or holdfast operator lock-pause indefinite"
-		}
-		r.add(Warning, "locks", remedy, "%s", command.DescribeLockPause(left))
-		if n.Replica.LocksWithheld && !command.IsIndefinite(left) {
-			r.add(Warning, "locks", "stop their holders, and run holdfast operator lock-pause end", "some locks stay paused after the timed pause, until an operator ends their pause")
-		}
+	if lost := n.Replica.UnreachedRevision; lost > 0 {
+		r.add(Critical, "locks", fmt.Sprintf("run holdfast operator advance-revision --after-rev %d, or holdfast operator lock-pause end if the cluster never had that revision", lost),
+			"a witness reports the lost revision %d, which exceeds the limits for automatic jumps, so fencing tokens may go back", lost)
+	}
+	const endPause = "stop the earlier holders, and run holdfast operator lock-pause end"
+	switch left := time.Duration(n.Replica.LocksPaused) * time.Millisecond; {
+	case left > 0 && !command.IsIndefinite(left):
+		r.add(Warning, "locks", command.LockPauseRemedy+"; if the leader's log names sessions without a TTL, do not wait, but run holdfast journal recover or holdfast operator lock-pause indefinite",
+			"%s", command.DescribeLockPause(left))
+	case left > 0 && !n.Replica.LocksWithheld:
+		r.add(Warning, "locks", endPause, "%s on any key until an operator ends the pause, because %s", command.LocksPaused, command.LockPauseReason)
+	}
+	if n.Replica.LocksWithheld {
+		r.add(Warning, "locks", endPause, "%s on %s until an operator ends the pause, because %s",
+			command.LocksPaused, cmp.Or(n.Replica.WithheldKeys, "some keys (a token that may read all keys shows them)"), command.LockPauseReason)
 	}
 	if n.Replica.Unguarded {
 		r.add(Critical, "access", "restart the node with --acl", "the cluster uses ACLs, but this node allows all reads")

@@ -67,6 +67,8 @@ func TestDiagnose(t *testing.T) {
 			c.Nodes[0].Replica.Safeguards = map[string]bool{"client-ca": true, "allow-nodes": false}
 			n2.Replica.Safeguards = map[string]bool{"client-ca": false, "allow-nodes": false}
 		}, "warning access n2"},
+		{func() { n2.Replica.UnreachedRevision = 1e15 }, "critical locks n2"},
+		{func() { n2.Replica.LocksWithheld = true }, "warning locks n2"},
 		{func() { n2.Replica.LocksPaused = 9000 }, "warning locks n2"},
 		{func() { c.Sites[0].Servers[1].Problem = command.NoRoomForCopy }, "warning disks n2"},
 		{func() {
