@@ -96,7 +96,8 @@ func newEdgesRemove() *cobra.Command {
 		Long: `Remove an edge from the cluster. It receives no more changes, and can connect
 again only as a new edge, with an empty data directory. The edge erases its
 replica when it learns of the removal. One that is cut off keeps its data.
-The same applies to its clones, and to the hosts that had its name before.`,
+The same applies to its clones, and to the hosts that had its name before.
+Its join token stays valid; see holdfast operator lockout.`,
 		Example: `  holdfast edges remove till-1`,
 		Args:    cliutil.Args(1, 1),
 	}
@@ -112,8 +113,16 @@ The same applies to its clones, and to the hosts that had its name before.`,
 		} else if err != nil {
 			return err
 		}
+		if tokens, _, _ := c.JoinTokens(cmd.Context()); slices.ContainsFunc(tokens, admitsEdges) { // the removal has succeeded anyway
+			cliutil.Warner(cmd)("join tokens stay valid, so the host can join again if it has one; to prevent that, run holdfast operator join-token revoke or holdfast operator lockout")
+		}
 		return conn.Line(cmd, map[string]string{"Removed": args[0]}, "removed the edge %s", args[0])
 	})
+}
+
+// admitsEdges reports whether a new edge can still join with t.
+func admitsEdges(t command.JoinTokenRecord) bool {
+	return t.Role == command.RoleEdge && !t.Revoked && t.UsedBy == "" && time.Now().Before(t.Expires)
 }
 
 func warnOfSilentMembers(cmd *cobra.Command, list command.Edges) {

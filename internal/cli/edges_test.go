@@ -124,7 +124,7 @@ func TestEdges_WorksWithOlderNodes(t *testing.T) {
 func TestEdgesRemove_SendsTheName(t *testing.T) {
 	n := serveEdges(t, nil)
 	cli(t, "", "edges", "remove", "till-1").wantOutput(t, "removed the edge till-1\n")
-	if got := n.take(); len(got) != 1 || !strings.HasPrefix(got[0], "DELETE /v1/edges/till-1 ") {
+	if got := n.take(); len(got) != 2 || !strings.HasPrefix(got[0], "DELETE /v1/edges/till-1 ") || !strings.HasPrefix(got[1], "GET /v1/operator/join-tokens ") {
 		t.Errorf("sent %q", got)
 	}
 }
