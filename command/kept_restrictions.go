@@ -18,6 +18,8 @@ const (
 	SettingsOfKeptModes = SettingsOfKept + "mode/"
 	// SettingsOfKeptSubsets holds, by site, a Subset beyond which its edges get no keys.
 	SettingsOfKeptSubsets = SettingsOfKept + "subset/"
+	// settingsOfGrants holds, by policy, the revision at which each prefix last widened it.
+	settingsOfGrants = SettingsOfSites + "grant/"
 )
 
 // These remedies end a kept restriction.
@@ -101,10 +103,15 @@ func WithKeptSubset(v SettingsReader, site string, keys Subset) (Subset, error) 
 	return keys.Intersect(kept), nil
 }
 
+// ReleasesKeptSubsets reports whether c, which may be nil, ends the kept subsets of the sites under its policy.
+func (c *SitePolicyChange) ReleasesKeptSubsets() bool {
+	return c != nil && (c.Prefixes != nil || valueOr(c.Unrestricted, false))
+}
+
 // ReleaseKeptSubsets returns the changes that end the kept subsets of the sites whose keys c, which may be nil,
 // states. They delete nothing, because a restore would add a deleted setting again.
 func ReleaseKeptSubsets(v View, c *SitePolicyChange) (changes []SettingChange, err error) {
-	if c == nil || c.Prefixes == nil && !valueOr(c.Unrestricted, false) {
+	if !c.ReleasesKeptSubsets() {
 		return nil, nil
 	}
 	sites, err := sitesWithKeptSubsets(v, &SitePolicy{Site: c.Site})
@@ -115,6 +122,58 @@ func ReleaseKeptSubsets(v View, c *SitePolicyChange) (changes []SettingChange, e
 		}
 	}
 	return changes, err
+}
+
+func readGrants(v SettingsReader, policy string) (grants map[string]uint64, err error) {
+	value, at, err := v.Setting(settingsOfGrants + policy)
+	if at > 0 {
+		_ = json.Unmarshal(value, &grants) // an invalid setting grants no keys
+	}
+	return grants, err
+}
+
+// RecordGrants returns the changes that note the prefixes which p, which may be nil, adds to all of its bases.
+func RecordGrants(v View, p *SitePolicy, bases []*SitePolicy) ([]SettingChange, error) {
+	if p == nil {
+		return nil, nil
+	}
+	site := SitePlaceholder
+	if IsSiteName(p.Site) {
+		site = p.Site
+	}
+	old, err := readGrants(v, p.Site)
+	grants := map[string]uint64{}
+	for _, prefix := range p.Subset(site) {
+		if !slices.ContainsFunc(bases, func(base *SitePolicy) bool { return base.Subset(site).Covers(prefix) }) {
+			grants[prefix] = v.Revision() + 1
+		} else if at, ok := old[prefix]; ok {
+			grants[prefix] = at
+		}
+	}
+	if err != nil || maps.Equal(old, grants) {
+		return nil, err
+	}
+	value, err := json.Marshal(grants)
+	return []SettingChange{{Name: settingsOfGrants + p.Site, Value: value}}, err
+}
+
+// GrantedSince returns the prefixes that an operator has given a site at or after a revision. p is its policy, or nil.
+func GrantedSince(v SettingsReader, site string, p *SitePolicy, since uint64) (prefixes []string, err error) {
+	value, at, err := v.Setting(SettingsOfKeptSubsets + site)
+	var kept Subset
+	if at >= since && json.Unmarshal(value, &kept) == nil && kept.Covers("") { // see ReleaseKeptSubsets
+		return kept, nil
+	}
+	if err != nil || p == nil {
+		return nil, err
+	}
+	grants, err := readGrants(v, p.Site)
+	for prefix, at := range grants {
+		if at >= since {
+			prefixes = append(prefixes, ExpandSite(prefix, site))
+		}
+	}
+	return prefixes, err
 }
 
 // sitesWithKeptSubsets returns the policy, or nil, of each site in SettingsOfKeptSubsets. added is a new policy, or nil.

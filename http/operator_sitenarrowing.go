@@ -21,9 +21,9 @@ func sitesWithEdges(v command.View) (map[string]bool, error) {
 // measureLoss returns what the edges of a site lose if its policy changes from was to is. It returns nil
 // if they keep all of their existing keys, unless they lose their last prefix.
 func (m *gainMeter) measureLoss(site string, was, is *command.SitePolicy) (*command.NarrowerSite, error) {
-	old, next := was.Subset(site), is.Subset(site)
-	if next.Includes(old) {
-		return nil, nil
+	old, next, err := m.subsets(site, was, is)
+	if err != nil || next.Includes(old) {
+		return nil, err
 	}
 	all, err := m.size(old)
 	if err != nil {

@@ -104,7 +104,8 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 		}
 		x.object = &auditObject{ID: name, Name: described}
 		released, err := command.ReleaseKeptSubsets(v, change)
-		return &command.SettingsChange{Changes: append(released, put, guard)}, err
+		granted, grantedErr := recordGrants(v, name, plan.Policy)
+		return &command.SettingsChange{Changes: append(slices.Concat(released, granted), put, guard)}, cmp.Or(err, grantedErr)
 	})
 	if err != nil {
 		return err
@@ -114,6 +115,16 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 	}
 	x.logAction("changed a site policy", "policy", name, "now", described)
 	return x.replyValue(true)
+}
+
+// recordGrants calls command.RecordGrants for p, which replaces the named policy.
+func recordGrants(v command.View, name string, p *command.SitePolicy) ([]command.SettingChange, error) {
+	before, err := command.ReadSitePolicies(v)
+	sites, sitesErr := remoteSites(v)
+	if err = cmp.Or(err, sitesErr); err != nil {
+		return nil, err
+	}
+	return command.RecordGrants(v, p, before.Bases(name, sites))
 }
 
 // planSitePolicy checks a change of the named policy, or its removal if change is nil, and returns its effect.
@@ -159,6 +170,9 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 	strict := before.Named("*").DeniesByDefault()
 	byLabel := func(p *command.SitePolicy) bool { return p != nil && command.SelectsByLabel(p.Site) }
 	meter := newGainMeter(v)
+	if change.ReleasesKeptSubsets() {
+		meter.releases = name
+	}
 	for _, site := range sites.Names() {
 		was, is := before.Select(site, sites[site]), after.Select(site, sites[site])
 		wider, err := meter.measure(site, was, is)
@@ -179,7 +193,7 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 	}
 	overlaps, exposed := newOverlaps(plan.Policy, bases, after, sites)
 	plan.Wider = append(plan.Wider, overlaps...)
-	plan.NeedsForce = plan.NeedsForce || exposed || strict && len(plan.Wider) > 0
+	plan.NeedsForce = plan.NeedsForce || exposed || meter.undoesNarrowing || strict && len(plan.Wider) > 0
 	plan.Overridden = change.Overridden(before, sites)
 	plan.Narrower, err = meter.planLosses(sites, before, after)
 	return plan, err

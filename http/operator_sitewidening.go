@@ -27,11 +27,27 @@ func siteRulesGuard(v command.View) (command.SettingChange, error) {
 type gainMeter struct {
 	view  command.View
 	sizes map[string]treeSize
+	// releases names the policy whose sites lose their command.SettingsOfKeptSubsets, if any.
+	releases string
+	// undoesNarrowing is set once measure has found a site that would thereby get keys back.
+	undoesNarrowing bool
 }
 
 type treeSize struct{ keys, bytes uint64 }
 
-func newGainMeter(v command.View) *gainMeter { return &gainMeter{v, map[string]treeSize{}} }
+func newGainMeter(v command.View) *gainMeter {
+	return &gainMeter{view: v, sizes: map[string]treeSize{}}
+}
+
+// subsets returns the keys that a site gets now, and those that it is due under the policy is. The latter
+// include the keys that stay withheld only if the change adds them.
+func (m *gainMeter) subsets(site string, was, is *command.SitePolicy) (old, next command.Subset, err error) {
+	old, err = command.WithKeptSubset(m.view, site, was.Subset(site))
+	if next = is.Subset(site); (is == nil || is.Site != m.releases) && was.Subset(site).Includes(next) {
+		next = next.Intersect(old)
+	}
+	return old, next, err
+}
 
 func (m *gainMeter) size(s command.Subset) (total treeSize, err error) {
 	for _, prefix := range s {
@@ -50,12 +66,20 @@ func (m *gainMeter) size(s command.Subset) (total treeSize, err error) {
 // measure returns the keys and write access that a site gains if its policy changes from was to is. It
 // returns nil if there are none.
 func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.WiderSite, error) {
-	gain := command.SiteGain(site, was, is)
+	old, next, err := m.subsets(site, was, is)
+	if err != nil {
+		return nil, err
+	}
+	gain, from := command.SiteGain(site, was, is), describePolicy(was, site)
+	if !old.Includes(next.Intersect(was.Subset(site))) {
+		gain, from = "hold more keys", "the narrower prefixes that its edges have kept since a promotion or a rollback"
+		m.undoesNarrowing = true
+	}
 	if gain == "" {
 		return nil, nil
 	}
 	wider := &command.WiderSite{Site: site}
-	if old, next := was.Subset(site), is.Subset(site); !old.Includes(next) {
+	if !old.Includes(next) {
 		all, err := m.size(next)
 		if err != nil {
 			return nil, err
@@ -67,7 +91,7 @@ func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.
 		wider.Keys, wider.Bytes = all.keys-kept.keys, all.bytes-kept.bytes
 		gain += fmt.Sprintf(" (now %s, %s)", units.Plural(wider.Keys, "more key"), units.Bytes(wider.Bytes))
 	}
-	wider.Description = fmt.Sprintf("site %s would %s, because it would go from %s to %s", site, gain, describePolicy(was, site), describePolicy(is, site))
+	wider.Description = fmt.Sprintf("site %s would %s, because it would go from %s to %s", site, gain, from, describePolicy(is, site))
 	return wider, nil
 }
 

@@ -59,7 +59,7 @@ func lostMode(v command.View, w command.Witness, since uint64) ([]command.Settin
 	return []command.SettingChange{{Name: name, Value: bytesutil.MustJSON(command.KeptMode{Mode: w.Restrictions.Mode, Since: since})}}, nil
 }
 
-// lostSubset returns the change that keeps the subset of the edge w, unless its policy has changed at or after since.
+// lostSubset returns the change that keeps the subset of the edge w, with the prefixes granted at or after since.
 func lostSubset(v command.View, w command.Witness, since uint64) ([]command.SettingChange, error) {
 	if !command.IsSiteName(w.Site) || w.Site == v.Cluster().HomeSite || len(w.Restrictions.Keys) > command.MaxSubsetPrefixes {
 		return nil, nil
@@ -68,13 +68,10 @@ func lostSubset(v command.View, w command.Witness, since uint64) ([]command.Sett
 	labels, labelsErr := command.ReadLabels(v, w.Site)
 	policy := policies.Select(w.Site, labels)
 	keys, keysErr := command.WithKeptSubset(v, w.Site, policy.Subset(w.Site))
-	if err = cmp.Or(err, labelsErr, keysErr); err != nil || !w.Restrictions.Withholds(keys) {
+	granted, grantedErr := command.GrantedSince(v, w.Site, policy, since)
+	w.Restrictions.Keys = append(granted, w.Restrictions.Keys...)
+	if err = cmp.Or(err, labelsErr, keysErr, grantedErr); err != nil || !w.Restrictions.Withholds(keys) {
 		return nil, err
-	}
-	if policy != nil {
-		if _, at, err := v.Setting(command.SettingsOfSitePolicies + policy.Site); err != nil || at >= since {
-			return nil, err
-		}
 	}
 	keys = keys.Intersect(command.NewSubset(w.Restrictions.Keys...))
 	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + w.Site, Value: bytesutil.MustJSON(keys)}}, nil

@@ -230,7 +230,10 @@ func testKeptRestrictions(t *testing.T, promote bool) {
 		edge := w.startEdge("shop", n1)
 		witnesses := []*host{learner, edge}
 		set := func(mode command.ACLMode, prefixes ...string) {
-			_, err := n1.kv().SetSitePolicy(w.ctx, command.SitePolicy{Site: "shop", Prefixes: prefixes})
+			change := &command.SitePolicyChange{Prefixes: &prefixes}
+			plan, err := n1.kv().PlanSitePolicy(w.ctx, "shop", change)
+			w.must(err)
+			_, err = n1.kv().ChangeSitePolicy(w.ctx, "shop", change, plan)
 			w.must(err)
 			_, err = n1.kv().SetACLMode(w.ctx, mode)
 			w.must(err)
