@@ -60,6 +60,8 @@ type ACLSetting struct {
 	Unflagged bool `json:",omitempty"`
 	// ChosenAt is a lower bound of the revision at which an operator last set the mode, or 0 if it only follows from flags.
 	ChosenAt uint64 `json:",omitempty"`
+	// SinceBootstrap is set if the mode was recorded together with the first token, and not by an upgrade.
+	SinceBootstrap bool `json:",omitempty"`
 }
 
 // ACLStatus is the cluster's ACL mode, with the reasons why the cluster may be more open than intended.
@@ -95,7 +97,7 @@ func ReadACLSetting(v SettingsReader) (s ACLSetting, revision uint64, err error)
 // WithFlags returns the setting after the member with the given name has reported its flags.
 func (s ACLSetting) WithFlags(members []Member, name string, flags ACLMode) ACLSetting {
 	var modes []ACLMode
-	next := ACLSetting{Flags: map[string]ACLMode{}, ChosenAt: s.ChosenAt}
+	next := ACLSetting{Flags: map[string]ACLMode{}, ChosenAt: s.ChosenAt, SinceBootstrap: s.SinceBootstrap}
 	for _, m := range members {
 		if !m.Role.MayVote() {
 			continue

@@ -119,6 +119,7 @@ func (s *Server) firstACLSetting(v command.View, self string) (command.SettingCh
 	setting, at, err := command.ReadACLSetting(v)
 	members, membersErr := v.Members()
 	keys, _, sizeErr := v.TreeSize("")
+	setting.SinceBootstrap = true
 	// A cluster with keys has clients, which the flags of a single node must not lock out.
 	if setting.Mode = s.cfg.ACL.flags(); keys > 0 {
 		setting.Mode = command.ACLAllow

@@ -16,6 +16,8 @@ func TestSession_RejectsAnEdgeThatIgnoresAChosenACLMode(t *testing.T) {
 		{command.ACLSetting{Mode: command.ACLDeny, ChosenAt: 1}, true, true},
 		{command.ACLSetting{Mode: command.ACLDeny, ChosenAt: 1}, false, false},
 		{command.ACLSetting{Mode: command.ACLOff, ChosenAt: 1}, true, false},
+		{command.ACLSetting{Mode: command.ACLDeny, SinceBootstrap: true}, true, true},
+		{command.ACLSetting{Mode: command.ACLAllow, SinceBootstrap: true}, true, false},
 		{command.ACLSetting{Mode: command.ACLDeny}, true, false}, // an upgrade alone cuts off no edge
 	} {
 		entry := subset.Entry{Name: subset.EntryOfSetting + command.SettingACLMode, Value: bytesutil.MustJSON(c.setting)}

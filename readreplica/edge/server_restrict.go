@@ -32,10 +32,10 @@ func restrictionsIn(c *subset.Catalog) command.Restrictions {
 }
 
 // requiresACLs reports whether an operator has turned ACLs on. A cluster that was merely upgraded keeps
-// feeding the edges that ignore them.
+// feeding the edges that ignore them. So does one that was bootstrapped in the mode allow, to avoid an outage.
 func (o *offer) requiresACLs() bool {
 	s := aclSettingIn(o.catalog)
-	return s.ChosenAt > 0 && s.Mode.Enforces()
+	return s.ChosenAt > 0 && s.Mode.Enforces() || s.SinceBootstrap && s.Mode == command.ACLDeny
 }
 
 // checkEnforces returns an error if the edge would serve protected keys without a token.
@@ -61,9 +61,7 @@ func (ss *session) restrict(ctx context.Context, p *position, planned plan) (pla
 		p.Restrictions = command.Restrictions{Limited: true, Keys: p.Held}
 	}
 	at := max(p.Head.Revision, p.Head.CatalogRevision)
-	lost := planned.Lost || planned.LostAfter > 0 ||
-		slices.ContainsFunc(o.catalog.Cluster().Forks, func(f command.Fork) bool { return f.Revision < at && at < f.Begins })
-	if !lost || !p.Restrictions.Mode.Enforces() && !p.Restrictions.Limited {
+	if !planned.loses(at, o.catalog) || !p.Restrictions.Mode.Enforces() && !p.Restrictions.Limited {
 		return planned, nil
 	}
 	if p.Restrictions.StricterMode(restrictionsIn(o.catalog).Mode) || p.Restrictions.Withholds(o.catalog.Subset()) {
@@ -77,4 +75,10 @@ func (ss *session) restrict(ctx context.Context, p *position, planned plan) (pla
 	}
 	// Even without a report, the first plan may predate that of a sibling.
 	return ss.plan(ctx, p, planned.Target != nil)
+}
+
+// loses reports whether the cluster, whose catalog is c, has lost the edge's revision at.
+func (p plan) loses(at uint64, c *subset.Catalog) bool {
+	return p.Lost || p.LostAfter > 0 ||
+		slices.ContainsFunc(c.Cluster().Forks, func(f command.Fork) bool { return f.Revision < at && at < f.Begins })
 }
