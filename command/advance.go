@@ -41,6 +41,8 @@ type Witness struct {
 	Site string `json:",omitempty"`
 	// Restrictions are those that a replica enforces at Revision.
 	Restrictions Restrictions `json:",omitzero"`
+	// Records, if set, describes security records at Revision.
+	Records *WitnessedRecords `json:",omitempty"`
 	// Locks lists the locks that may have been acquired in the lost revisions.
 	Locks []WitnessedLock `json:",omitempty"`
 	// Longest is LockPause.Longest at Revision. It also covers the holders that Locks does not list.
@@ -112,7 +114,11 @@ func IsUnheard(err error) bool {
 var errReport = errors.New("report the lost writes")
 
 func (w Witness) send(ctx context.Context, report func(context.Context, Witness) error) error {
-	ctx, cancel := context.WithTimeout(ctx, witnessTimeout+time.Duration(len(w.Locks))*lockTimeout)
+	items := len(w.Locks)
+	if w.Records != nil {
+		items += len(w.Records.Versions)
+	}
+	ctx, cancel := context.WithTimeout(ctx, witnessTimeout+time.Duration(items)*lockTimeout)
 	defer cancel()
 	if err := report(ctx, w); err != nil {
 		return fmt.Errorf("%w: %w", errReport, err)
@@ -120,7 +126,7 @@ func (w Witness) send(ctx context.Context, report func(context.Context, Witness)
 	return nil
 }
 
-// ReportLoss calls ReportLostLocks and ReportACLMode for the replica of the named member.
+// ReportLoss calls ReportLostLocks, ReportACLMode and reportAllRecords for the replica of the named member.
 func ReportLoss(ctx context.Context, open func() (View, error), name string, common uint64, report func(context.Context, Witness) error) error {
 	err := ReportLostLocks(ctx, open, common, func(ctx context.Context, w Witness) error {
 		w.Name = name
@@ -131,6 +137,9 @@ func ReportLoss(ctx context.Context, open func() (View, error), name string, com
 	}
 	if modeErr := ReportACLMode(ctx, open, name, report); modeErr != nil {
 		return errors.Join(err, fmt.Errorf("the ACL mode may be lost, so check holdfast acl mode: %w", modeErr))
+	}
+	if recordsErr := reportAllRecords(ctx, open, name, common, report); recordsErr != nil {
+		return errors.Join(err, fmt.Errorf("security changes may be lost, so check the tokens, lockouts and site policies: %w", recordsErr))
 	}
 	return err
 }

@@ -31,6 +31,7 @@ var operatorActions = map[string]string{
 	"DELETE /v1/operator/raft/peer":            "an operator removed a member",
 	"DELETE " + edgesPath + "/*name":           "an operator removed an edge",
 	"POST /v1/operator/raft/transfer-leader":   "an operator transferred leadership",
+	"DELETE " + lostSecurityPath:               "acknowledged the lost security changes",
 	"POST /v1/operator/lock-pause":             "an operator changed the pause of locks",
 	"POST /v1/operator/advance-revision":       "an operator advanced the revision",
 	"PUT /v1/operator/autopilot/configuration": "changed the autopilot configuration",

@@ -126,6 +126,8 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/operator/raft/configuration":      boundedRead + "~index",
 	"DELETE /v1/operator/raft/peer":            "",
 	"POST /v1/operator/raft/transfer-leader":   "",
+	"GET /v1/operator/lost-security":           boundedRead,
+	"DELETE /v1/operator/lost-security":        "cas",
 	"POST /v1/operator/lock-pause":             "",
 	"POST /v1/operator/advance-revision":       "after",
 	"POST /v1/operator/promote-site":           "",

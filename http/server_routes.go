@@ -111,6 +111,8 @@ func routes() []route {
 		{method: get, path: "/v1/operator/raft/configuration", params: reads, handle: (*Server).getRaftConfiguration, rule: ruleOperatorRead, edge: true},
 		{method: del, path: "/v1/operator/raft/peer", params: everywhere | set(paramID, paramAddress), handle: (*Server).deleteRaftPeer, rule: ruleOperatorWrite},
 		{method: post, path: "/v1/operator/raft/transfer-leader", params: everywhere | set(paramID), handle: (*Server).transferLeader, rule: ruleOperatorWrite},
+		{method: get, path: lostSecurityPath, params: current, handle: settingsHandler(getLostSecurity), rule: ruleOperatorRead},
+		{method: del, path: lostSecurityPath, params: everywhere | set(paramCAS), handle: (*Server).acknowledgeLostSecurity, rule: ruleOperatorWrite},
 		{method: post, path: "/v1/operator/lock-pause", params: everywhere, handle: (*Server).setLockPause, rule: ruleOperatorWrite},
 		{method: post, path: "/v1/operator/advance-revision", params: everywhere | set(paramAfter), handle: (*Server).advanceRevision, rule: ruleOperatorWrite},
 		{method: post, path: "/v1/operator/promote-site", params: everywhere | set(paramSite, paramConfirm, paramForce), handle: (*Server).promoteSite, rule: ruleOperatorWrite},

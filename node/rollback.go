@@ -77,6 +77,9 @@ func (rb *rollbackDetector) answerWitness(ctx context.Context, w command.Witness
 	if err := rb.examine(ctx, w); err != nil {
 		return struct{}{}, err
 	}
+	if w.Records != nil {
+		return struct{}{}, rb.listLostRecords(ctx, w)
+	}
 	if err := rb.keepRestrictions(w); err != nil || !w.ConcernsLocks() {
 		return struct{}{}, err
 	}

@@ -65,7 +65,7 @@ func (fc *fence) reportAddresses(home string) []string {
 // reportTo makes one attempt at addr. It only logs the errors of the local state, which a retry would not fix.
 func (fc *fence) reportTo(addr string, common uint64) (failed error) {
 	err := command.ReportLoss(fc.ctx, fc.state.View, fc.cfg.Self.Name, common, func(ctx context.Context, w command.Witness) error {
-		if w.Restrictions.Mode == "" {
+		if w.Restrictions.Mode == "" && w.Records == nil {
 			w.Locks = append(w.Locks, fc.unappliedLocks()...)
 		}
 		_, err := fc.transport.CallNewestEpoch(ctx, addr, methodWitness, bytesutil.MustJSON(w))

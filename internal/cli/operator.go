@@ -22,7 +22,7 @@ func newOperator() *cobra.Command {
 		Long: `Manage the cluster's members, leadership, autopilot, TLS and join tokens, and
 promote a site after a disaster.`,
 	}
-	return group(cmd, newTransferLeader(), newPromoteSite(), newAdvanceRevision(), newLockPause(), newRemovePeer(), newLockout(), newReadmit(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
+	return group(cmd, newTransferLeader(), newPromoteSite(), newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(), newLockout(), newReadmit(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
 }
 
 func newTransferLeader() *cobra.Command {

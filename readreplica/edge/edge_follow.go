@@ -201,7 +201,9 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ plan
 	if !plan.Resumes {
 		f.unfinished.changes, f.unfinished.parts = nil, nil
 	}
-	err = f.closeGap(ctx, &u)
+	if err = f.closeGap(ctx, &u); err == nil {
+		err = f.reportRecords(ctx, plan, state.Head, state.Catalog, u.catalogAfter(f.cfg.Replica.State().Catalog))
+	}
 	u.head = new(state.Head.WithCatalogOf(*u.head))
 	return plan, u, err
 }

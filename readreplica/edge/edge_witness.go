@@ -2,10 +2,12 @@ package edge
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/subset"
 )
 
 // reportLocks tells the leader of the locks that the replica has got after the revision common. With untilHeard,
@@ -30,6 +32,50 @@ func (f *follower) reportLocks(ctx context.Context, common uint64, untilHeard bo
 		f.log.Warn(command.UnreportedLocks, "error", err)
 	}
 	return nil
+}
+
+// reportRecords tells the leader of the security records that differ between two catalogs, if the cluster has
+// lost the old one, which belongs to head. It returns an error if the report must be repeated.
+func (f *follower) reportRecords(ctx context.Context, p plan, head subset.Head, old, next *subset.Catalog) error {
+	w := command.Witness{Epoch: head.Epoch, Revision: max(head.Revision, head.CatalogRevision)}
+	if !p.loses(w.Revision, next) {
+		return nil
+	}
+	err := w.ReportRecords(ctx, replacedRecords(old, next), func(ctx context.Context, w command.Witness) error {
+		_, err := f.ask(ctx, query{queryWitness, string(bytesutil.MustJSON(w))})
+		return err
+	})
+	if command.IsUnheard(err) && p.Lost {
+		return err
+	} else if err != nil {
+		f.log.Warn("cannot tell the leader of the security changes that the cluster has lost; check the tokens, lockouts and site policies", "error", err)
+	}
+	return nil
+}
+
+// replacedRecords returns the old versions of the security records that differ in next.
+func replacedRecords(old, next *subset.Catalog) (reports []command.WitnessedRecords) {
+	diff := next.DiffFrom(old)
+	names := diff.Delete
+	_, damaged := old.Get(subset.EntryLost)
+	for _, e := range diff.Put {
+		if _, had := old.Get(e.Name); had || !isPartial(old) && !damaged {
+			names = append(names, e.Name)
+		}
+	}
+	for chunk := range slices.Chunk(names, command.RecordsPerReport) {
+		versions := map[string]command.RecordVersion{}
+		for _, entry := range chunk {
+			if name, ok := strings.CutPrefix(entry, subset.EntryOfSetting); ok && command.IsSecurityRecord(name) {
+				e, _ := old.Get(entry)
+				versions[name] = e.Version()
+			}
+		}
+		if len(versions) > 0 {
+			reports = append(reports, command.WitnessedRecords{Versions: versions})
+		}
+	}
+	return reports
 }
 
 // witnessView infers the retained locks from the history after the revision common.

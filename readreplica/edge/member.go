@@ -256,7 +256,7 @@ func (m *memberSource) reportWitness(ctx context.Context, site string, w command
 	v.Close()
 	return m.member.ReportWitness(ctx, command.Witness{
 		Name: "an edge at site " + site, Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage,
-		Locks: w.Locks, Longest: w.Longest, Unreadable: w.Unreadable, Site: site, Restrictions: w.Restrictions,
+		Locks: w.Locks, Longest: w.Longest, Unreadable: w.Unreadable, Site: site, Restrictions: w.Restrictions, Records: w.Records,
 	})
 }
 

@@ -8,11 +8,15 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // Access describes the restrictions that an upgrade or a recovery may have lifted.
-type Access command.ACLStatus
+type Access struct {
+	command.ACLStatus
+	Lost command.LostSecurity `json:",omitzero"`
+}
 
 // fetchAccess ignores errors, because older versions lack the route, and the other checks report a node that fails.
 func fetchAccess(ctx context.Context, dial Dial, address string) Access {
@@ -22,7 +26,8 @@ func fetchAccess(ctx context.Context, dial Dial, address string) Access {
 	}
 	defer c.Close()
 	status, _, _ := c.ACLStatus(ctx)
-	return Access(status)
+	lost, _, _ := c.LostSecurity(ctx)
+	return Access{status, lost}
 }
 
 func (a Access) diagnose(r reporter) {
@@ -31,6 +36,16 @@ func (a Access) diagnose(r reporter) {
 	}
 	if a.LostMode != "" {
 		r.add(Critical, "access", command.LostModeRemedy, "a promotion or a rollback has lost the ACL mode %s; the nodes that had it keep it, but the others are in the mode %s", a.LostMode, a.Mode)
+	}
+	var lost []string
+	for _, record := range a.Lost.Records {
+		lost = append(lost, record.Description)
+	}
+	if a.Lost.Truncated {
+		lost = append(lost, "records that the leader has logged")
+	}
+	if len(lost) > 0 {
+		r.add(Critical, "access", command.LostSecurityRemedy, "a promotion or a rollback may have undone the deletion or a change of: %s", cliutil.Some(lost, maxNamed))
 	}
 	if a.NarrowedSites > 0 {
 		r.add(Warning, "access", command.LostSubsetRemedy+"; the leader has logged the sites",
@@ -41,6 +56,16 @@ func (a Access) diagnose(r reporter) {
 // diagnoseAccess reports the members through which a restriction can be bypassed.
 func (c Cluster) diagnoseAccess(r reporter) {
 	c.Access.diagnose(r)
+	var open []string
+	for _, e := range c.Edges.All {
+		if e.Problem == command.IgnoresACLs && c.Access.Mode != command.ACLOff {
+			open = append(open, e.Name)
+		}
+	}
+	if len(open) > 0 {
+		r.at(cliutil.Some(open, maxNamed)).add(Critical, "access", "upgrade each edge, or restart it with --acl",
+			"anyone can read the keys on %s without --acl", units.Plural(len(open), "older edge"))
+	}
 	for _, site := range c.Sites {
 		nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool {
 			return !slices.ContainsFunc(site.Servers, func(s command.Server) bool { return s.Name == n.Name })

@@ -57,7 +57,9 @@ func (e *Edges) fetch(ctx context.Context, dial Dial, n Node) error {
 	}
 	e.All, e.Silent = list.Edges, list.Silent
 	for i := range e.All {
-		if e.All[i].Problem != "" {
+		if strings.Contains(e.All[i].Problem, command.IgnoresACLs) {
+			e.All[i].Problem = command.IgnoresACLs
+		} else if e.All[i].Problem != "" {
 			e.All[i].Problem = omitted
 		}
 	}

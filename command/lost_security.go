@@ -1,0 +1,218 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"hash/crc64"
+	"slices"
+	"strings"
+)
+
+// A promotion or a rollback may lose changes of the records that control access. A Witness describes its
+// versions of them, and the leader lists those that differ until an operator acknowledges the list. The
+// leader cannot verify a witness, so it changes none of the records.
+
+// SettingLostSecurity names the setting that holds LostSecurity.
+const SettingLostSecurity = SettingsOfSites + "lost-security"
+
+// LostSecurityRemedy says how to empty LostSecurity.
+const LostSecurityRemedy = "list them with holdfast operator lost-security, repeat the changes, and then run that command with --acknowledge"
+
+// RecordsPerReport limits the size of WitnessedRecords and of LostSecurity.
+const RecordsPerReport = 500
+
+// securityKind describes the settings under one prefix.
+type securityKind struct {
+	prefix, noun string
+	// restricts is set if access can be wider without such a record.
+	restricts bool
+}
+
+// securityKinds is ordered by prefix.
+var securityKinds = []securityKind{
+	{SettingsOfLogins + "method/", "auth method", false},
+	{SettingsOfLogins + "rule/", "binding rule", false},
+	{SettingsOfTokens + "policy/", "ACL policy", false},
+	{SettingsOfTokens + "role/", "ACL role", false},
+	{SettingsOfSecrets, "ACL token", false},
+	{SettingsOfJoinTokens, "join token", true},
+	{SettingsOfSiteLabels, "labels of site", true},
+	{SettingsOfLockouts, "lockout", true},
+	{SettingsOfSitePolicies, "site policy", true},
+}
+
+func securityKindOf(name string) securityKind {
+	for _, kind := range securityKinds {
+		if strings.HasPrefix(name, kind.prefix) {
+			kind.restricts = kind.restricts || name == SettingAnonymousToken
+			return kind
+		}
+	}
+	return securityKind{}
+}
+
+// IsSecurityRecord reports whether a witness reports the setting with the given name.
+func IsSecurityRecord(name string) bool {
+	return len(name) <= MaxSettingName && securityKindOf(name).prefix != ""
+}
+
+// scanSecurityRecords calls fn in order for the records whose names follow after, until it returns false.
+func scanSecurityRecords(v SettingsReader, after string, fn func(Setting) bool) error {
+	more := true
+	for _, kind := range securityKinds {
+		from := ""
+		if strings.HasPrefix(after, kind.prefix) {
+			from = after
+		} else if after > kind.prefix {
+			continue
+		}
+		if err := v.Settings(kind.prefix, from, func(s Setting) bool {
+			s.Name = strings.Clone(s.Name)
+			more = fn(s)
+			return more
+		}); err != nil || !more {
+			return err
+		}
+	}
+	return nil
+}
+
+// RecordVersion identifies the value of a setting. Digest is 0 if the setting is empty or does not exist.
+type RecordVersion struct{ Digest, Revision uint64 }
+
+// Version returns the version of s.
+func (s Setting) Version() RecordVersion {
+	return RecordVersion{crc64.Checksum(s.Value, crc64.MakeTable(crc64.ECMA)), s.ModifyRevision}
+}
+
+// WitnessedRecords holds a witness's versions of some security records, by the names of their settings.
+type WitnessedRecords struct {
+	Versions map[string]RecordVersion
+	// The witness has no other records whose names follow After, up to and including Through.
+	After, Through string `json:",omitempty"`
+}
+
+// ReportRecords calls report with w and each element of all.
+func (w Witness) ReportRecords(ctx context.Context, all []WitnessedRecords, report func(context.Context, Witness) error) error {
+	for _, records := range all {
+		w.Records = &records
+		if err := w.send(ctx, report); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reportAllRecords reports the security records of the named member, if it has revisions after common.
+func reportAllRecords(ctx context.Context, open func() (View, error), name string, common uint64, report func(context.Context, Witness) error) error {
+	v, err := open()
+	if err != nil {
+		return err
+	}
+	w := Witness{Name: name, Epoch: v.Cluster().Epoch, Revision: v.Revision()}
+	all, err := readWitnessedRecords(v)
+	if v.Close(); err != nil || w.Revision <= common {
+		return err
+	}
+	return w.ReportRecords(ctx, all, report)
+}
+
+// readWitnessedRecords returns all security records of a member, divided into reports.
+func readWitnessedRecords(v SettingsReader) (all []WitnessedRecords, err error) {
+	next := WitnessedRecords{Versions: map[string]RecordVersion{}}
+	err = scanSecurityRecords(v, "", func(s Setting) bool {
+		if next.Versions[s.Name], next.Through = s.Version(), s.Name; len(next.Versions) == RecordsPerReport {
+			all, next = append(all, next), WitnessedRecords{Versions: map[string]RecordVersion{}, After: s.Name}
+		}
+		return true
+	})
+	next.Through = "~" // follows all securityKinds
+	return append(all, next), err
+}
+
+// LostIn returns the records in which v may lack a change that the witness had at the given revision.
+func (w WitnessedRecords) LostIn(v View, revision uint64) (lost []LostRecord, err error) {
+	for name, theirs := range w.Versions {
+		if !IsSecurityRecord(name) {
+			continue
+		}
+		ours := Setting{Name: name}
+		// An exact match can only be the first setting with the name as its prefix.
+		if err := v.Settings(name, "", func(s Setting) bool {
+			if s.Name == name {
+				ours.Value, ours.CreateRevision, ours.ModifyRevision = slices.Clone(s.Value), s.CreateRevision, s.ModifyRevision
+			}
+			return false
+		}); err != nil {
+			return nil, err
+		}
+		if lacksChange(v, ours, theirs, revision) {
+			lost = append(lost, lostRecord(ours))
+		}
+	}
+	err = scanSecurityRecords(v, w.After, func(s Setting) bool {
+		if _, listed := w.Versions[s.Name]; !listed && s.Name <= w.Through && lacksChange(v, s, RecordVersion{}, revision) {
+			lost = append(lost, lostRecord(s))
+		}
+		return s.Name < w.Through
+	})
+	slices.SortFunc(lost, func(a, b LostRecord) int { return cmp.Compare(a.Description, b.Description) })
+	return lost, err
+}
+
+// lacksChange tells a lost change from one that was made after the witness's revision. In doubt, it returns true.
+func lacksChange(v View, ours Setting, theirs RecordVersion, revision uint64) bool {
+	switch {
+	case ours.Version().Digest == theirs.Digest:
+		return false
+	case len(ours.Value) == 0:
+		return securityKindOf(ours.Name).restricts
+	case theirs.Digest == 0:
+		return ours.CreateRevision <= revision
+	}
+	// An edge does not know the revision of its site's policy.
+	return ours.ModifyRevision <= revision || v.Given(theirs.Revision) != nil || strings.HasPrefix(ours.Name, SettingsOfSitePolicies)
+}
+
+// LostRecord is a security record of which the cluster may have lost a change.
+type LostRecord struct {
+	// Setting is left out of responses, because that of a token contains the hash of its secret.
+	Setting string `json:",omitempty"`
+	// Description is the kind and the name of the record, such as "lockout shop-1".
+	Description string
+}
+
+func lostRecord(s Setting) LostRecord {
+	kind := securityKindOf(s.Name)
+	var record struct{ Accessor, Name string }
+	if s.Name == SettingAnonymousToken {
+		record.Name = "anonymous"
+	} else if !kind.restricts {
+		_ = json.Unmarshal(s.Value, &record) // the name of the setting is the fallback
+	}
+	return LostRecord{s.Name, kind.noun + " " + cmp.Or(record.Accessor, record.Name, s.Name[len(kind.prefix):])}
+}
+
+// LostSecurity lists the lost changes that no operator has acknowledged.
+type LostSecurity struct {
+	Records []LostRecord
+	// Truncated is set if further records are only in the leader's log.
+	Truncated bool `json:",omitempty"`
+	// Index identifies the list, for check-and-set.
+	Index uint64
+}
+
+// ReadLostSecurity returns the list, without the ACL records that have been deleted since.
+func ReadLostSecurity(v View) (lost LostSecurity, err error) {
+	value, at, err := v.Setting(SettingLostSecurity)
+	if len(value) > 0 {
+		err = json.Unmarshal(value, &lost)
+	}
+	lost.Index = at
+	lost.Records = slices.DeleteFunc(lost.Records, func(r LostRecord) bool {
+		value, _, err := v.Setting(r.Setting)
+		return err == nil && len(value) == 0 && !securityKindOf(r.Setting).restricts
+	})
+	return lost, err
+}

@@ -1,0 +1,32 @@
+package http
+
+import (
+	"cmp"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const lostSecurityPath = "/v1/operator/lost-security"
+
+// getLostSecurity serves GET /v1/operator/lost-security.
+func getLostSecurity(v command.View) (command.LostSecurity, error) {
+	lost, err := command.ReadLostSecurity(v)
+	lost.Records = append([]command.LostRecord{}, lost.Records...) // never null
+	for i := range lost.Records {
+		lost.Records[i].Setting = ""
+	}
+	return lost, err
+}
+
+// acknowledgeLostSecurity serves DELETE /v1/operator/lost-security. It empties the setting, because a restore
+// would add a deleted one again.
+func (s *Server) acknowledgeLostSecurity(x *exchange) error {
+	_, err := x.changeSettings(x.store, maxSiteRulesAttempts, func(v command.View) (*command.SettingsChange, error) {
+		value, at, err := v.Setting(command.SettingLostSecurity)
+		if err = cmp.Or(err, x.checkCAS(at)); err != nil || len(value) == 0 {
+			return nil, err
+		}
+		return &command.SettingsChange{Changes: []command.SettingChange{{Name: command.SettingLostSecurity, CAS: true, Index: at}}}, nil
+	})
+	return x.replyOrFail(true, err)
+}
