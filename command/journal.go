@@ -219,4 +219,15 @@ type BackupCheck struct {
 	// the files.
 	Restored bool
 	Problem  string `json:",omitempty"`
+	// UnencryptedUntil is set if an encrypted backup still has files from before it was encrypted. It is
+	// the earliest time at which the last of them expires.
+	UnencryptedUntil time.Time `json:",omitzero"`
+}
+
+// UnencryptedRemedy is the remedy for the problem that DescribeUnencrypted describes.
+const UnencryptedRemedy = "to remove them sooner, run holdfast backup set --to NEW_LOCATION, and delete the old location once you no longer need its points in time"
+
+// DescribeUnencrypted explains BackupCheck.UnencryptedUntil.
+func DescribeUnencrypted(until time.Time) string {
+	return "the backup keeps unencrypted files from before it was encrypted, at least until " + until.UTC().Format("2006-01-02 15:04 UTC")
 }

@@ -59,6 +59,9 @@ func (s *Service) check(ctx context.Context, p *backupConfig, w *journal.Writer,
 	}
 	defer r.Close()
 	c.Revision = revision
+	if since := r.EncryptedSince(c.Time); len(p.Recipients) > 0 && !since.IsZero() {
+		c.UnencryptedUntil = since.Add(p.Keep)
+	}
 	c.Keys, err = s.trialRestore(ctx, r, revision)
 	if c.Restored = err == nil; errors.Is(err, journal.ErrNoKey) && p.IdentityFile == "" {
 		err = r.VerifyNewest(ctx)
@@ -68,7 +71,8 @@ func (s *Service) check(ctx context.Context, p *backupConfig, w *journal.Writer,
 	} else if err != nil {
 		return err
 	}
-	return cmp.Or(err, verify(ctx, r, w))
+	// The trial restore may have read only files from before the recipients changed.
+	return cmp.Or(err, verify(ctx, r, w), p.CheckIdentity())
 }
 
 // verify reads all files of the backup, and reports the corrupt ones to the writer.

@@ -102,14 +102,18 @@ func (s *Service) conflict(ctx context.Context, p *backupConfig, current *comman
 }
 
 // ReviewSettings returns a sentence for each likely mistake in valid settings: a location inside a data
-// directory on this host, and no encryption for a backup that had it before it was turned off.
+// directory on this host, an identity file that matches no recipient, and no encryption
+// for a backup that had it before it was turned off.
 func (s *Service) ReviewSettings(ctx context.Context, next *command.BackupSettings) (warnings []string, err error) {
-	store, err := journal.Locate(next.To)
+	p, err := parseSettings(next)
 	if err != nil {
 		return nil, err
 	}
-	if err := checkBriefly(ctx, func(context.Context) error { return journal.CheckPlacement(store) }); err != nil {
+	if err := checkBriefly(ctx, func(context.Context) error { return journal.CheckPlacement(p.Store) }); err != nil {
 		warnings = append(warnings, err.Error()+" (choose a place on another disk or host)")
+	}
+	if err := checkBriefly(ctx, func(context.Context) error { return p.CheckIdentity() }); err != nil {
+		warnings = append(warnings, err.Error()+" (add that key to the file)")
 	}
 	current, record, err := s.backupRecord(ctx)
 	if current == nil && record.WasEncrypted && len(next.Recipients) == 0 {

@@ -128,6 +128,7 @@ means that the settings are stored.`,
 		if err := storeBackup(cmd, c, b, &given, yes); err != nil {
 			return err
 		}
+		before := b
 		if b, err = awaitBackup(ctx, c, wait, func(b *command.Backup, waited time.Duration) bool {
 			if b = ignoringPlacement(*b); b.Journal != nil && b.Journal.Problem != "" {
 				// Do not trust the problem until reportLimit has passed, because the writer may
@@ -138,6 +139,7 @@ means that the settings are stored.`,
 		}); err != nil {
 			return err
 		}
+		explainBackupChange(cmd, &before, &b)
 		if err := printBackup(cmd, conn, &b); err != nil || wait == 0 {
 			return err
 		}

@@ -40,7 +40,29 @@ func backupProblem(b *command.Backup) error {
 	return nil
 }
 
+// keepsUnencrypted reports whether the last check of an encrypted backup has found unencrypted files.
+func keepsUnencrypted(b *command.Backup) bool {
+	return b.Check != nil && !b.Check.UnencryptedUntil.IsZero()
+}
+
+// explainBackupChange reports the effects of backup set that the new status does not show.
+func explainBackupChange(cmd *cobra.Command, before, after *command.Backup) {
+	switch was, is := before.Settings, after.Settings; {
+	case was == nil || is == nil:
+	case before.Check != nil && after.Check != nil && before.Check.Time.Equal(after.Check.Time):
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: the settings are unchanged, so no new check has run; to check the files now, run holdfast journal verify LOCATION")
+	case len(is.Recipients) == 0 || len(was.Recipients) > 0 && !keepsUnencrypted(before) || keepsUnencrypted(after):
+	case was.To != is.To:
+		cliutil.Warner(cmd)(fmt.Sprintf("the unencrypted files in %s no longer expire; delete them once you do not need their points in time", was.To))
+	case after.Check == nil:
+		cliutil.Warner(cmd)(fmt.Sprintf("the backup keeps its unencrypted files for the retention period of %s; %s", is.Keep, command.UnencryptedRemedy))
+	}
+}
+
 func printBackup(cmd *cobra.Command, conn *cliutil.Conn, b *command.Backup) error {
+	if keepsUnencrypted(b) {
+		defer cliutil.Warner(cmd)(command.DescribeUnencrypted(b.Check.UnencryptedUntil) + "; " + command.UnencryptedRemedy)
+	}
 	if conn.JSON {
 		return conn.Table(cmd, b, nil)
 	}
@@ -98,6 +120,9 @@ func backupRows(b *command.Backup) [][]string {
 	}
 	if len(s.Recipients) > 0 {
 		encrypted = "for " + units.Plural(len(s.Recipients), "key")
+	}
+	if keepsUnencrypted(b) {
+		encrypted += ", except for older files"
 	}
 	switch c := b.Check; {
 	case c == nil:

@@ -181,6 +181,10 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		if cfg.Store, cfg.Recipients, err = files.forWriting(cmd); err != nil {
 			return err
 		}
+		cfg.IdentityFile = files.identityFile
+		if err := checkEncryption(cmd, &cfg); err != nil {
+			return err
+		}
 		if err := checkCanFollow(cmd.Context(), c, &files, &cfg); err != nil {
 			return err
 		}
@@ -189,7 +193,6 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		}
 		cfg.Source, cfg.Log = c, hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Output: cmd.ErrOrStderr(), JSONFormat: conn.JSON})
 		cfg.Log.Info("following", "nodes", strings.Join(c.Addresses(), ","), "to", files.location)
-		cfg.IdentityFile = files.identityFile
 		w := journal.NewWriter(cfg)
 		w.Run(cmd.Context())
 		ack, _ := w.Status()
@@ -350,4 +353,18 @@ func newJournals() *cobra.Command {
 
 func journalLag(j *command.Journal) string {
 	return fmt.Sprintf("%d (%s)", j.Lag, formatSeconds(j.LagSeconds))
+}
+
+// checkEncryption reports the unencrypted files of an encrypted journal, and an identity file that matches no recipient.
+func checkEncryption(cmd *cobra.Command, cfg *journal.Config) error {
+	if len(cfg.Recipients) == 0 {
+		return nil
+	}
+	if c, err := journal.List(cmd.Context(), cfg.Store); err == nil && !c.EncryptedSince(time.Now()).IsZero() {
+		cliutil.Warner(cmd)("the journal keeps unencrypted files from before it was encrypted, until --keep expires them; to remove them sooner, move to a new location and delete this one")
+	}
+	if err := cfg.CheckIdentity(); err != nil {
+		return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("check --recipient and --identity-file", "%w", err))
+	}
+	return nil
 }

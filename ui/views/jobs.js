@@ -30,7 +30,7 @@ export function settings({ Settings, Node, Site, Journal, Check }) {
     "Written by": Node ? `${Node} at ${Site}` : "no node",
     Retention: Settings.Keep,
     "Base snapshot interval": Settings.BaseEvery,
-    Encrypted: Settings.Recipients ? "yes" : "no",
+    Encrypted: Check?.UnencryptedUntil ? "yes, except for older files" : Settings.Recipients ? "yes" : "no",
     "Last trial restore": Check ? [moment(Check.Time), " ", Check.Problem ? badge("failed", "bad") : badge(Check.Restored ? "restored" : "checksums only", "good")] : "none yet",
   }));
 }

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"filippo.io/age"
 	"golang.org/x/text/encoding/unicode"
@@ -67,6 +69,45 @@ func ReadIdentities(path string) (Identities, error) {
 		return nil, fmt.Errorf("%s is not an age identity file: every line must start with AGE-SECRET-KEY- or #", path)
 	}
 	return all, nil
+}
+
+// CheckIdentity returns an error if the identity file cannot decrypt the files that c writes. It ignores an
+// unreadable file, which may exist only on another host, and which Open's callers report.
+func (c *Config) CheckIdentity() error {
+	ids, _ := ReadIdentities(c.IdentityFile)
+	if len(ids) == 0 || len(c.Recipients) == 0 {
+		return nil
+	}
+	var probe bytes.Buffer
+	if _, err := c.Recipients.encrypt(&probe); err != nil { // writes the header, which is enough
+		return err
+	}
+	if _, err := ids.decrypt(&probe); err != nil {
+		return fmt.Errorf("the identity file %s has no secret key for any of the recipients, so it cannot restore new changes", c.IdentityFile)
+	}
+	return nil
+}
+
+// EncryptedSince returns the time of the first base that follows all unencrypted files, or now if that
+// base is still to be written. It returns the zero time if all files are encrypted.
+func (c *Catalog) EncryptedSince(now time.Time) time.Time {
+	var last *File
+	for i := range c.files {
+		if f := &c.files[i]; f.hasChanges() && !f.Encrypted && (last == nil || f.compareEnd(last) > 0) {
+			last = f
+		}
+	}
+	if last == nil {
+		return time.Time{}
+	}
+	for _, s := range c.Spans {
+		for _, base := range s.Bases {
+			if base.Encrypted && base.compareEnd(last) > 0 {
+				return base.To.Time
+			}
+		}
+	}
+	return now
 }
 
 // NewKey generates an age key pair.

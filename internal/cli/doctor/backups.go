@@ -26,6 +26,8 @@ type Backups struct {
 	Set              bool
 	Checked          time.Time
 	Failed, Restored bool
+	// UnencryptedUntil is as in command.BackupCheck.
+	UnencryptedUntil time.Time `json:",omitzero"`
 	// Journals maps the name of each journal to its state.
 	Journals map[string]string
 	// Outdated names the journals whose writers run an older release than the members.
@@ -54,6 +56,7 @@ func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
 	b.Coverage, b.Losses, b.Unrecovered = backup.Coverage, backup.Losses, backup.Unrecovered
 	if check := backup.Check; check != nil {
 		b.Checked, b.Failed, b.Restored = check.Time, check.Problem != "", check.Restored
+		b.UnencryptedUntil = check.UnencryptedUntil
 	}
 	journals, err := c.Journals(ctx)
 	if err == nil {
@@ -96,6 +99,9 @@ func (b Backups) diagnose(r reporter) {
 		remedy := fmt.Sprintf("run holdfast journal recover LOCATION --timeline %d, and repeat the changes of settings that it names; to dismiss the rest, run holdfast backup acknowledge %s", l.Timeline, l.Name)
 		r.add(Warning, "backups", remedy, "%s has writes up to revision %d that the cluster lost in a rollback or a site promotion; "+
 			"settings such as journal requirements and revocations may be among them", l.Label(), l.Last.Revision)
+	}
+	if !b.UnencryptedUntil.IsZero() {
+		r.add(Warning, "backups", command.UnencryptedRemedy, "%s", command.DescribeUnencrypted(b.UnencryptedUntil))
 	}
 	if b.Unmet > 0 {
 		r.add(Critical, "backups", command.MissingJournalRemedy, "a required backup or journal does not exist, so writes fail under %d of the prefixes in holdfast backup status", b.Unmet)
