@@ -61,7 +61,7 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.atomic, "atomic", false, "change nothing unless all changes fit in one transaction")
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values, or an empty segment in PREFIX")
-	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, or changing keys that pulled or rendered files never held, and allow --prune to delete most or all of the existing keys, or those that a truncated file may have lost")
+	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, or changing keys that pulled or rendered files never held or that were written after a dry run, and allow --prune to delete most or all of the existing keys, or those that a truncated file may have lost")
 	fs.Bool("allow-wider", false, exposureHelp)
 	addAllowForeign(cmd)
 	fs.BoolVar(&f.all, "all", false, allHelp)
@@ -255,7 +255,7 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the value of %q has %d bytes, so the real run fails unless the nodes' --max-value is raised from its default of %d\n", change.Key, size, command.DefaultMaxValue)
 		}
 	}
-	return plan, nil
+	return plan, f.checkPreview(cmd, source, meta.ClusterID(), prefix, plan)
 }
 
 // checkTruncation requires --force if the plan deletes keys and the source seems to have lost its end.

@@ -1,0 +1,25 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+func TestKVSync_ProtectsWritesAfterDryRun(t *testing.T) {
+	dir := t.TempDir()
+	if setFileNote(dir, "user.probe", "1"); fileNote(dir, "user.probe") == "" {
+		t.Skip("the file system has no extended attributes")
+	}
+	startNodeWithKeys(t, newSingleNode(t), "other")
+	t.Setenv(cliutil.StrictVariable, "1")
+	if err := os.WriteFile(filepath.Join(dir, "a"), []byte("1"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	sync := "kv sync " + dir + " app/"
+	succeedLines(t, sync+" --dry-run", "kv put app/a hotfix")
+	wantOnStderr(t, 1, "after the dry run", "kv", "sync", dir, "app/")
+	succeedLines(t, sync+" --dry-run", "kv put app/unrelated 1", sync, "kv put app/a drift", sync)
+}
