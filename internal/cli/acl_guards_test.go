@@ -199,3 +199,11 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		cli(t, "", "operator", "lockout", "add", "--site=east").wantResult(t, 1, "--yes")
 	})
 }
+
+func TestTokenCreate_WarnsThatModeAllowIgnoresPrefixes(t *testing.T) {
+	l := startWithACL(t, "--bootstrap-expect=1", "--acl-default=allow")
+	l.request("GET", "/readyz", "")
+	l.waitMember()
+	admin := tokenFrom(t, "acl", "bootstrap")
+	wantOnStderr(t, 0, "outside its prefixes", "acl", "token", "create", "--read-prefix", "shop/", "--token", admin.SecretID)
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -28,7 +29,7 @@ func (f *grantFlags) add(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	fs.StringArrayVar(&f.read, "read-prefix", nil, "key `prefix` that the token may only read, even within a --write-prefix; may be repeated")
 	fs.StringArrayVar(&f.write, "write-prefix", nil, "key `prefix` that the token may read and write; may be repeated")
-	fs.BoolVar(&f.sessions, "sessions", false, "let the token create and destroy sessions, which locks need")
+	fs.BoolVar(&f.sessions, "sessions", false, "let the token create and destroy sessions, including those of other clients; locks need this")
 }
 
 // policies returns the policies that the flags stand for, for a token with the given root.
@@ -116,6 +117,12 @@ func (f *grantFlags) grant(cmd *cobra.Command, c *client.Client, t *client.Token
 		}
 		if link := (client.Link{Name: p.Name}); !slices.Contains(t.Policies, link) {
 			t.Policies = append(t.Policies, link)
+		}
+	}
+	if len(f.read)+len(f.write) > 0 && t.Root == "" {
+		// This is never fatal, because tokens are created in this mode while ACLs are being enabled.
+		if mode, _, _ := c.ACLMode(cmd.Context()); mode == command.ACLAllow {
+			cliutil.Warner(cmd)("in the ACL mode allow, the token can also use all keys outside its prefixes; holdfast acl mode deny confines it")
 		}
 	}
 	return nil
