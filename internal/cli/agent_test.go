@@ -62,7 +62,7 @@ func TestAgent_BuildsConfigFromFlags(t *testing.T) {
 		StandbyDir: "/mnt/other", StandbyAfter: time.Minute,
 		LogLevel: hclog.Debug, LogJSON: true,
 		Version: cliutil.Version,
-	}, FaultSwitch: "/run/x.sock", TimerSlack: 2 * time.Millisecond}
+	}, FaultSwitch: "/run/x.sock", TimerSlack: 2 * time.Millisecond, Safeguards: []string{"allow-clients", "allow-nodes", "client-ca"}}
 	got.Warnings = nil // see TestAgent_ReportsOpenPorts
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v\ngot  %+v\nwant %+v", r, got, want)

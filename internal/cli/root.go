@@ -65,6 +65,7 @@ func prepareFlags(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	warnAboutZone(cmd)
+	warnOfVisibleSecrets(cmd)
 	return checkTokenFiles(cmd)
 }
 

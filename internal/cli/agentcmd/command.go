@@ -38,6 +38,8 @@ type Config struct {
 	Warnings []string
 	// ignoredDataDir is the data-dir of the configuration file, if the node does not use it.
 	ignoredDataDir string
+	// Safeguards names the flags that protect the ports, and that later starts must have too.
+	Safeguards []string
 }
 
 // Default and maximum of --timer-slack. They are 1/50 and 1/5 of the shortest interval at which
@@ -103,6 +105,7 @@ type agentFlags struct {
 	logRetention, catchUpRate cliutil.ByteSize
 	wanRate                   cliutil.ByteSize
 	diskReserve               cliutil.ByteSize
+	removedSafeguards         []string
 	requireTLS                bool
 	withParent, validate      bool
 	config                    string
@@ -151,6 +154,10 @@ override variables, and variables override the file.`,
 			if err == nil {
 				err = cfg.checkExposure(cmd.Flags(), f.requireTLS)
 			}
+			if err == nil {
+				err = cfg.checkSafeguards(f.requireTLS, f.removedSafeguards)
+			}
+			cfg.Warnings = append(cfg.Warnings, cliutil.VisibleSecrets(cmd)...)
 			if err != nil || f.validate {
 				return err
 			}

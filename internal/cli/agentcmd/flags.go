@@ -44,6 +44,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.BoolVar(&f.requireTLS, "require-tls", false, "reject settings that let other hosts connect without TLS, and an empty --client-ca, --allow-clients or --allow-nodes")
 		fs.DurationVar(&f.TLS.Lifetime, "tls-cert-lifetime", pki.Lifetime, "lifetime of the certificates that this node issues with the cluster secret; they are renewed after two thirds of it")
 		fs.StringVar(&f.TLS.ClientCAFile, "client-ca", "", "`file` with the CA certificates that verify clients; makes --https require a client certificate (mTLS)")
+		fs.StringSliceVar(&f.removedSafeguards, "remove-safeguard", nil, "`names` of flags that the node had and now lacks on purpose: client-ca, allow-clients, allow-nodes or require-tls")
 	})
 	cliutil.InSection(flags, "ACL and audit flags", func(fs *pflag.FlagSet) {
 		fs.BoolVar(&f.ACL.Enabled, "acl", false, "enable ACLs; create the first token with holdfast acl bootstrap")

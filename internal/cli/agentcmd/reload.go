@@ -73,6 +73,10 @@ func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Acc
 				log.Warn(warning)
 			}
 		}
+		if !slices.Equal(next.Safeguards, cfg.Safeguards) {
+			cfg.Safeguards = next.Safeguards
+			cfg.recordSafeguards(log)
+		}
 		next.Access, cfg.Warnings = cfg.Access, next.Warnings
 		if !reflect.DeepEqual(next, cfg) {
 			log.Warn("some changed settings take effect only after a restart")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -44,10 +45,17 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		defer stop()
 	}
+	notify := func(func() command.NodeStatus) func() { return func() {} }
 	if os.Getenv("NOTIFY_SOCKET") != "" {
 		systemd := &notifier{ctx: ctx}
-		host.Serving, host.Waiting = systemd.serving, systemd.waiting
+		notify, host.Waiting = systemd.serving, systemd.waiting
 		go systemd.run()
+	}
+	// The node owns its data directory once it serves. A later run must not undo the record of a reload.
+	record := sync.OnceFunc(func() { cfg.recordSafeguards(host.Loggers.Node) })
+	host.Serving = func(status func() command.NodeStatus) func() {
+		record()
+		return notify(status)
 	}
 	if cfg.FaultSwitch != "" {
 		lines := cutnet.New(cutnet.Config{Name: cfg.Node, Site: cfg.Site, Handshake: transport.ParseHandshake})
