@@ -232,6 +232,9 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 		if records := f.counts.changes.Load() - applied; !caughtUp && records > 0 && from > 0 {
 			f.status.caughtUp(command.CatchUp{Kind: command.CopyDelta, Records: records, Seconds: time.Since(began).Seconds()})
 		}
+		if state := replica.State(); !caughtUp && state.Held.Includes(state.Wanted()) {
+			replica.DiscardWork() // no synchronization will resume an interrupted download
+		}
 		noRoom := f.roomForPrefixes.Check(replica)
 		if caughtUp = true; !replica.State().Held.Includes(f.offered) && f.from.interleaves() && (noRoom == nil || f.once) {
 			if err := f.extend(ctx); err != nil {

@@ -28,7 +28,7 @@
 //	replica.deleted   fingerprints of the last tokens that were deleted
 //	replica.unstored  reserved space for changes of the catalog that cannot be committed
 //	replica.reserve   reserved space for the commits that free space on a full disk
-//	replica.work      the working copy of a Sync; removed by Open
+//	replica.work      the working copy of a Sync; verified and kept by Open
 //	replica.new       the next replica.db while it is built; removed by Open
 //
 // The bbolt files have one bucket. The first byte of a record's key names its table:

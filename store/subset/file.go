@@ -57,11 +57,15 @@ func openScratch(path, name string, log hclog.Logger) (*file, error) {
 	if err := removeFiles(path); err != nil {
 		return nil, err
 	}
-	f, err := openFile(path, name, log, bbolt.Options{NoSync: true, NoGrowSync: true, InitialMmapSize: int(minMapping)})
+	f, err := openUnsynced(path, name, log)
 	if err != nil {
 		_ = os.Remove(path)
 	}
 	return f, err
+}
+
+func openUnsynced(path, name string, log hclog.Logger) (*file, error) {
+	return openFile(path, name, log, bbolt.Options{NoSync: true, NoGrowSync: true, InitialMmapSize: int(minMapping)})
 }
 
 // openDurable opens an existing file whose commits are synced. bbolt cannot enlarge its mapping

@@ -114,16 +114,21 @@ func (t *tree) decodeSingle(table byte, fn func(*bytesutil.Fields)) error {
 	return c.err
 }
 
-// load verifies the whole file, and returns its meta and its catalog.
-func (t *tree) load() (m meta, catalog *Catalog, err error) {
+// checkHeader verifies the format and the list of free pages.
+func (t *tree) checkHeader() error {
 	var number uint64
 	if err := t.decodeSingle(tableFormat, func(f *bytesutil.Fields) { number = f.Uvarint() }); err != nil {
-		return m, nil, err
+		return err
 	}
 	if err := checkFormat(number); err != nil {
-		return m, nil, err
+		return err
 	}
-	if err := t.file.check(t.checkFreelist); err != nil {
+	return t.file.check(t.checkFreelist)
+}
+
+// load verifies the whole file, and returns its meta and its catalog.
+func (t *tree) load() (m meta, catalog *Catalog, err error) {
+	if err := t.checkHeader(); err != nil {
 		return m, nil, err
 	}
 	if err := t.decodeSingle(tableMeta, m.decode); err != nil {

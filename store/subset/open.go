@@ -61,7 +61,11 @@ func (r *Replica) open() error {
 	if errors.Is(cause, command.ErrDamaged) {
 		damage, cause = cause, nil
 	}
-	r.setDiskError(cmp.Or(cause, removeFiles(r.path(workName), r.path(newName)), checkDisk(r.dir)))
+	cause = cmp.Or(cause, removeFiles(r.path(newName)))
+	if checkDisk(r.dir) != nil { // updates and revocations need the space more than a download does
+		cause = cmp.Or(cause, removeFiles(r.path(workName)))
+	}
+	r.setDiskError(cmp.Or(cause, checkDisk(r.dir)))
 	r.headFile = headFile{path: r.path(headName)}
 	p, ok := r.headFile.read()
 	if ok && p.commit == s.meta.commit {
@@ -82,6 +86,7 @@ func (r *Replica) open() error {
 		s.reader.file.note(damage)
 	}
 	r.loadUnstored(spare)
+	r.resumeWork()
 	r.prepareUnstored()
 	return nil
 }
@@ -158,7 +163,11 @@ func (r *Replica) Close() error {
 	close(s.replaced)
 	s.reader.release()
 	r.watches.WakeAll()
-	if err := cmp.Or(r.dropWork(), r.headFile.close()); err != nil {
+	if r.work != nil && r.work.file.damaged() != nil {
+		r.eraseWork()
+	}
+	r.closeWork()
+	if err := r.headFile.close(); err != nil {
 		return fmt.Errorf("close the replica: %w", err)
 	}
 	return nil

@@ -79,7 +79,8 @@ func (r *Replica) build(origins []origin, m *meta, catalog *Catalog) error {
 // keys.
 func copyRange(f *file, source *tree, m *meta, sel command.Versions) error {
 	sel.Oldest, sel.Revision = m.head.Oldest, m.head.Revision
-	b := batch{file: f, totals: &m.totals, write: (*writer).putIndexed}
+	update := func(fn func(*writer) error) error { return f.update(&m.totals, fn) }
+	b := batch{update: update, write: (*writer).putIndexed}
 	versions, lastKey := source.versions(), ""
 	versions.eachVersion(sel, func(c command.Change) bool {
 		if c.Record.Key != lastKey && !c.Deleted {

@@ -45,6 +45,9 @@ func (r *Replica) beginSync(extend bool) (*Sync, error) {
 		if r.work == nil {
 			r.work, err = r.newWorkingCopy()
 		}
+		if err == nil {
+			r.work.generation, r.work.wanted = current.Generation, current.Wanted()
+		}
 		if extend {
 			s.kept = current.Held
 		} else if err == nil {
@@ -156,8 +159,8 @@ func (s *Sync) commit(head Head, held command.Subset, newest bool) error {
 	return nil
 }
 
-// Close abandons the synchronization, and keeps the working copy for the next BeginSync. It does
-// nothing if the synchronization has ended, so it can be deferred.
+// Close abandons the synchronization, and keeps the working copy for the next BeginSync, even across a
+// restart. It does nothing if the synchronization has ended, so it can be deferred.
 func (s *Sync) Close() error {
 	s.r.writing.Lock()
 	defer s.r.writing.Unlock()

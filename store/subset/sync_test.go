@@ -118,10 +118,99 @@ func TestSync_ResumesAnAbandonedCopy(t *testing.T) {
 	}
 
 	dir := crashed(t, r)
-	must(t, os.WriteFile(dir+"/"+newName, []byte("fetched"), fileMode))
+	must(t, os.WriteFile(dir+"/"+newName, []byte("half built"), fileMode))
 	again := open(t, dir)
-	if names := filesWith(t, again, "fetched"); names != nil {
+	if names := filesWith(t, again, "half built"); names != nil {
 		t.Errorf("Open has left %q", names)
+	}
+}
+
+// interrupted returns a replica whose Sync has cleared a held key and fetched an added one.
+func interrupted(t *testing.T) *Replica {
+	r := openHolding(t, t.TempDir(), "a")
+	must(t, r.Apply(next(r, "a", "old")))
+	must(t, beginSync(t, r).Close())
+	must(t, r.Apply(Update{Head: headAt(1), Catalog: subsetDiff("a", "b")}))
+	s := beginSync(t, r)
+	must(t, s.Clear("a", "b"))
+	must(t, s.Add([]command.Change{set(2, 0, "b", "fetched"), set(3, 0, "b", "too new")}))
+	must(t, s.Close())
+	return r
+}
+
+func TestSync_ResumesAfterARestart(t *testing.T) {
+	first := interrupted(t)
+	dir := crashed(t, first)
+	must(t, first.Close())
+	for _, dir := range []string{dir, first.dir} {
+		r := open(t, dir)
+		wantContents(t, r, "a=old")
+		s := beginSync(t, r)
+		must(t, s.Rewind(2))
+		if got := copied(t, s); got != "b@2=fetched" {
+			t.Fatalf("the copy has %q", got)
+		}
+		must(t, s.Commit(headAt(2), command.Subset{"a", "b"}))
+		wantContents(t, r, "b=fetched")
+	}
+}
+
+func TestReplica_ErasesAWorkingCopyFromBeforeARestart(t *testing.T) {
+	withdrawal := Update{Head: headAt(1), Catalog: subsetDiff("a")}
+	// crashBeforeRemoval restarts as if the power had failed before change removed the working copy.
+	crashBeforeRemoval := func(t *testing.T, r *Replica, change func() error) *Replica {
+		before := crashed(t, r)
+		must(t, change())
+		must(t, os.Rename(before+"/"+workName, r.path(workName)))
+		return open(t, crashed(t, r))
+	}
+	for name, event := range map[string]func(*testing.T, *Replica) *Replica{
+		"withdrawn afterwards": func(t *testing.T, r *Replica) *Replica {
+			must(t, r.Apply(withdrawal))
+			return r
+		},
+		"withdrawn before": func(t *testing.T, r *Replica) *Replica {
+			return crashBeforeRemoval(t, r, func() error { return r.Apply(withdrawal) })
+		},
+		"superseded": func(t *testing.T, r *Replica) *Replica {
+			return crashBeforeRemoval(t, r, func() error { return r.Adopt(headAt(1), command.Subset{"a"}) })
+		},
+		"corrupt": func(t *testing.T, r *Replica) *Replica {
+			corruptText(t, r.path(workName), "too new")
+			return open(t, crashed(t, r))
+		},
+		"removed": func(t *testing.T, r *Replica) *Replica {
+			must(t, r.Close())
+			must(t, r.Erase())
+			return r
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := event(t, open(t, crashed(t, interrupted(t))))
+			if names := filesWith(t, r, "fetched"); names != nil {
+				t.Errorf("the download remains in %q", names)
+			}
+		})
+	}
+}
+
+func TestOpen_SurvivesAnyTornPageOfTheWorkingCopy(t *testing.T) {
+	first := interrupted(t)
+	whole, err := os.ReadFile(first.path(workName))
+	must(t, err)
+	for at := 0; at < len(bytes.TrimRight(whole, "\x00")); at += 4096 {
+		torn := bytes.Clone(whole)
+		copy(torn[at:], bytes.Repeat([]byte{0xa5}, 4096))
+		for _, content := range [][]byte{torn, whole[:at]} {
+			dir := crashed(t, first)
+			must(t, os.WriteFile(dir+"/"+workName, content, fileMode))
+			r := open(t, dir)
+			must(t, r.Damaged())
+			must(t, r.DiskError())
+			if got := copied(t, beginSync(t, r)); got != "a@1=old" && got != "b@3=too new b@2=fetched" {
+				t.Errorf("offset %d: the copy has %q", at, got)
+			}
+		}
 	}
 }
 

@@ -1,8 +1,21 @@
 package subset
 
-import "github.com/holdfast-db/holdfast/command"
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"io/fs"
 
-// workingCopy is the file that a Sync edits. It has only versions and a format record.
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/boltfile"
+)
+
+// workingCopy is the file that a Sync edits. It has only versions, a format record, and a meta record
+// with the fields below, from which Open resumes it.
 type workingCopy struct {
 	file   *file
 	totals totals
@@ -10,6 +23,9 @@ type workingCopy struct {
 	newest uint64
 	// copied is set once the replica's versions have been added.
 	copied bool
+	// generation is the replica's, and wanted the site's subset when the last Sync began.
+	generation uint64
+	wanted     command.Subset
 }
 
 // newWorkingCopy creates an empty working copy. It may return one together with an error.
@@ -19,10 +35,84 @@ func (r *Replica) newWorkingCopy() (*workingCopy, error) {
 		return nil, err
 	}
 	w := &workingCopy{file: f}
-	return w, f.update(&w.totals, func(w *writer) error {
+	return w, cmp.Or(w.update(func(w *writer) error {
 		w.putFormat(format)
 		return nil
+	}), atomicfile.Sync(r.dir))
+}
+
+// update is like file.update, and also stores the meta record.
+func (w *workingCopy) update(fn func(*writer) error) error {
+	return w.file.update(&w.totals, func(tx *writer) error {
+		if err := fn(tx); err != nil {
+			return err
+		}
+		var copied uint64
+		if w.copied {
+			copied = 1
+		}
+		var b []byte
+		for _, n := range []uint64{tx.totals.records, tx.totals.versions, tx.totals.sum, w.newest, copied, w.generation} {
+			b = binary.AppendUvarint(b, n)
+		}
+		for _, prefix := range w.wanted {
+			b = bytesutil.AppendText(b, prefix)
+		}
+		tx.put([]byte{tableMeta}, b)
+		return nil
 	})
+}
+
+func (w *workingCopy) decodeMeta(f *bytesutil.Fields) {
+	w.totals = totals{records: f.Uvarint(), versions: f.Uvarint(), sum: f.Uvarint()}
+	w.newest, w.copied, w.generation = f.Uvarint(), f.Uvarint() == 1, f.Uvarint()
+	for len(f.Left) > 0 {
+		w.wanted = append(w.wanted, string(f.Bytes()))
+	}
+}
+
+// resumeWork takes over the working copy that the last process has left, or removes it if it is unusable.
+func (r *Replica) resumeWork() {
+	if err := r.loadWork(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		r.log.Info("discarding an interrupted download", "reason", err)
+		r.eraseWork()
+	}
+}
+
+// loadWork opens and verifies the existing working copy. It may set r.work even if it fails.
+func (r *Replica) loadWork() error {
+	path := r.path(workName)
+	if err := cmp.Or(syncWritable(path), boltfile.CheckMetas(path), boltfile.Verify(path)); err != nil {
+		return err
+	}
+	f, err := openUnsynced(path, workName, hclog.NewNullLogger()) // the caller logs corruption
+	if err != nil {
+		return err
+	}
+	w := &workingCopy{file: f}
+	r.work = w
+	rd, err := f.read()
+	if err != nil {
+		return err
+	}
+	defer rd.release()
+	if err := cmp.Or(rd.checkHeader(), rd.decodeSingle(tableMeta, w.decodeMeta)); err != nil {
+		return err
+	}
+	if s := r.current.Load(); w.generation != s.Generation || len(w.wanted) == 0 || !s.Wanted().Includes(w.wanted) {
+		return errors.New("the replica or the site's prefixes have changed")
+	}
+	err = rd.verify(w.totals)
+	f.log = r.log
+	return err
+}
+
+// closeWork closes the working copy, if there is one, and ends its Sync.
+func (r *Replica) closeWork() {
+	if r.work != nil {
+		r.work.file.release()
+		r.work, r.sync = nil, nil
+	}
 }
 
 // copyOnce adds the readable versions of s that have not been withdrawn, unless an earlier call has done that.
@@ -42,10 +132,7 @@ func (w *workingCopy) copyOnce(s *snapshot) error {
 
 // dropWork removes the working copy, if there is one, and ends its Sync.
 func (r *Replica) dropWork() error {
-	if r.work != nil {
-		r.work.file.release()
-		r.work, r.sync = nil, nil
-	}
+	r.closeWork()
 	err := removeFiles(r.path(workName))
 	if r.reserveLent {
 		r.reserveLent = false
@@ -80,14 +167,17 @@ func salvage(t *tree, records uint64, fn func(command.Change) bool) {
 }
 
 func (w *workingCopy) batch() *batch {
-	return &batch{file: w.file, totals: &w.totals, write: func(tx *writer, c *command.Change) {
+	return &batch{update: w.update, write: func(tx *writer, c *command.Change) {
 		w.newest = max(w.newest, c.At.Revision)
 		tx.putVersion(c)
 	}}
 }
 
-// add stores the changes of the keys that are not in skip.
+// add stores the changes of the keys that are not in skip. Only these commits are synced, because the
+// others are cheap to repeat. If a power loss tears one of the others, Open discards the file.
 func (w *workingCopy) add(changes []command.Change, skip command.Subset) error {
+	w.file.db.NoSync = false
+	defer func() { w.file.db.NoSync = true }()
 	b := w.batch()
 	for _, c := range changes {
 		if !skip.Covers(c.Record.Key) && !b.add(c) {
@@ -101,7 +191,7 @@ func (w *workingCopy) add(changes []command.Change, skip command.Subset) error {
 // size.
 func (w *workingCopy) clear(from, to string, after uint64) (err error) {
 	for more := true; more && err == nil; {
-		err = w.file.update(&w.totals, func(tx *writer) error {
+		err = w.update(func(tx *writer) error {
 			c, n := tx.committed.versions(), 0
 			for c.seek(from, newest); c.ok && (to == "" || c.key < to) && n < batchRecords; c.next() {
 				if c.at.Revision > after {

@@ -122,8 +122,8 @@ const (
 
 // batch writes any number of changes to a file, in transactions of bounded size.
 type batch struct {
-	file   *file
-	totals *totals
+	// update runs one write transaction.
+	update func(func(*writer) error) error
 	// write is the method of writer that stores a change.
 	write   func(*writer, *command.Change)
 	pending []command.Change
@@ -143,7 +143,7 @@ func (b *batch) add(c command.Change) bool {
 // flush writes the pending changes, and returns the batch's first error.
 func (b *batch) flush() error {
 	if b.err == nil && len(b.pending) > 0 {
-		b.err = b.file.update(b.totals, func(w *writer) error {
+		b.err = b.update(func(w *writer) error {
 			w.bucket.FillPercent = 0.9 // the versions arrive in order
 			for i := range b.pending {
 				b.write(w, &b.pending[i])
