@@ -1,7 +1,6 @@
 package pki
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/ecdsa"
@@ -9,14 +8,12 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -25,7 +22,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
-	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
 // enrollProtocol is the ALPN protocol of connections to the node port that request a certificate.
@@ -119,7 +115,7 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 		}
 	}
 	if s.stored == nil || !s.stored.Certificate.Leaf.Equal(s.have.Certificate.Leaf) {
-		if err := writeCredentials(s.cfg.KeptFile, s.have, starting); err != nil {
+		if err := writeCredentials(s.cfg.KeptFile, spareOf(s.cfg.KeptFile), s.have, starting); err != nil {
 			return s.have, fmt.Errorf("%w: %w", errNotSaved, err)
 		}
 		s.stored = s.have
@@ -144,7 +140,7 @@ func spareOf(path string) string { return strings.TrimSuffix(path, filepath.Ext(
 
 // writeSpare stores the second copy of the credentials. If that fails, the next start tries again.
 func (s *enrolledSource) writeSpare() {
-	if err := writeCredentials(spareOf(s.cfg.KeptFile), s.have, false); err != nil {
+	if err := writeCredentials(spareOf(s.cfg.KeptFile), s.cfg.KeptFile, s.have, false); err != nil {
 		s.cfg.Log.Debug("cannot store a spare copy of the certificate", "error", err)
 	}
 }
@@ -384,68 +380,4 @@ func (l *limited) Read(b []byte) (int, error) {
 	n, err := l.Conn.Read(b[:min(len(b), l.left)])
 	l.left -= n
 	return n, err
-}
-
-const (
-	keyBlock   = "PRIVATE KEY"
-	chainBlock = "CERTIFICATE"
-	caBlock    = "TRUSTED CERTIFICATE"
-)
-
-// writeCredentials atomically and durably writes the key, the chain and the CAs to a single file,
-// so that they always match. It creates the data directory only if starting is true. Later, a
-// missing data directory means that the volume is unavailable and may come back.
-func writeCredentials(path string, c *Credentials, starting bool) error {
-	key, err := x509.MarshalPKCS8PrivateKey(c.Certificate.PrivateKey)
-	if err != nil {
-		return err
-	}
-	var b bytes.Buffer
-	block := func(kind string, der []byte) { _ = pem.Encode(&b, &pem.Block{Type: kind, Bytes: der}) }
-	block(keyBlock, key)
-	for _, der := range c.Certificate.Certificate {
-		block(chainBlock, der)
-	}
-	for _, a := range c.Authorities {
-		block(caBlock, a.Raw)
-	}
-	mkdir := os.Mkdir
-	if starting {
-		mkdir = os.MkdirAll
-	}
-	if err := mkdir(filepath.Dir(path), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return atomicfile.Write(path, path+".new", b.Bytes(), 0o600)
-}
-
-func readCredentials(path string, now time.Time) (*Credentials, error) {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	var chain [][]byte
-	var key any
-	var authorities []*x509.Certificate
-	for block, rest := pem.Decode(b); block != nil; block, rest = pem.Decode(rest) {
-		switch block.Type {
-		case keyBlock:
-			key, err = x509.ParsePKCS8PrivateKey(block.Bytes)
-		case chainBlock:
-			chain = append(chain, block.Bytes)
-		case caBlock:
-			var a *x509.Certificate
-			if a, err = x509.ParseCertificate(block.Bytes); err == nil {
-				authorities = append(authorities, a)
-			}
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-	}
-	c, err := newUndatedCredentials(chain, key, newTrust(authorities), now)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return c, nil
 }
