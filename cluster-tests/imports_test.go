@@ -221,7 +221,7 @@ var importMap = []rule{
 		"it has the helpers that all commands share"},
 	{"internal/cli/agentcmd", []string{
 		"command", "http", "internal/agent", "internal/cli/cliutil", "internal/cli/otlp",
-		"internal/devtools/cutnet", "internal/devtools/devcluster", "internal/security/pki",
+		"internal/devtools/cutnet", "internal/devtools/devcluster", "internal/security/pki", "internal/util/atomicfile",
 		"internal/util/problem", "internal/util/retry", "node", "readreplica/edge", "store/datadir", "store/disk",
 		"transport",
 	},
