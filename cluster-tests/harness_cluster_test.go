@@ -454,10 +454,18 @@ func (n *node) stop() error {
 	if err := n.awaitExit(20 * time.Second); err != nil {
 		return err
 	}
-	if code := n.state.ExitCode(); code != 0 {
+	if code := n.state.ExitCode(); code != 0 && (code != -1 || n.hasLogged()) {
 		return fmt.Errorf("%s ended with status %d after SIGTERM", n, code)
 	}
 	return nil
+}
+
+// hasLogged reports whether the node's latest process has written to its log. Until then, it may not
+// handle signals yet.
+func (n *node) hasLogged() bool {
+	text, _ := os.ReadFile(n.log)
+	log := strings.TrimSuffix(string(text), "\n")
+	return !strings.HasPrefix(log[strings.LastIndexByte(log, '\n')+1:], "--- start: ")
 }
 
 // pause freezes the node's process with SIGSTOP until resume is called.
