@@ -61,6 +61,11 @@ func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[comm
 	if err := c.flush(ctx); err != nil {
 		return last, err
 	}
+	m := Manifest{Format: manifestFormat, Cluster: c.first.Cluster, Recipients: r.sorted(), End: &End{composedTimeline, c.segment.to.Revision}}
+	c.written = append(c.written, File{Object: Object{Name: manifestName}})
+	if err := putBytes(ctx, to, manifestName, m.encode()); err != nil {
+		return last, err
+	}
 	// Write the base last, so that a killed process leaves an invalid journal and not one that
 	// looks complete but is too short.
 	_, err = putBase(ctx, to, store.Scratch{}, r, func(f *File, w io.Writer) error {
