@@ -67,6 +67,7 @@ func (s *Service) check(ctx context.Context, p *backupConfig, w *journal.Writer,
 		err = r.VerifyNewest(ctx)
 	}
 	if errors.Is(err, command.ErrJournal) || len(r.Skipped) > 0 {
+		w.NoteReadError(err)
 		w.Rebase()
 	} else if err != nil {
 		return err

@@ -71,6 +71,15 @@ func (c *Catalog) without(names ...string) *Catalog {
 	return catalogOf(left)
 }
 
+// objects returns the listing from which c was derived.
+func (c *Catalog) objects() []Object {
+	all := slices.Clone(c.others)
+	for _, f := range slices.Concat(c.files, c.foreign) {
+		all = append(all, f.Object)
+	}
+	return all
+}
+
 func (c *Catalog) has(name string) bool {
 	_, other := c.other(name)
 	return other || slices.ContainsFunc(c.files, func(f File) bool { return f.Name == name })

@@ -97,9 +97,14 @@ const reportSize, lockOverhead = 16 << 10, 256
 
 // reportLocks tells the cluster of the end of the newest timeline and its locks, which a recovery may have lost.
 // It must succeed before the next timeline begins, because no writer looks at this one again.
-func (w *Writer) reportLocks(ctx context.Context) error {
+func (w *Writer) reportLocks(ctx context.Context, c *Catalog) error {
 	ack, _ := w.Status()
 	end := ack.Durable
+	for _, o := range c.objects() { // the timeline may continue after a missing or corrupt file
+		if f, ok := parseExcluded(o); ok && f.To.Cluster == end.Cluster && f.Timeline == c.newest().Timeline && f.To.Revision > end.Revision {
+			end = f.To
+		}
+	}
 	if end.Lineage == w.reported {
 		return nil
 	}
@@ -110,7 +115,7 @@ func (w *Writer) reportLocks(ctx context.Context) error {
 	} else if report.Unreadable = err != nil; report.Unreadable {
 		w.cfg.Log.Info("cannot read the locks of the previous timeline", "error", err)
 	} else {
-		held, report.Longest = locks.Held(), locks.Longest
+		held, report.Longest, report.Unreadable = locks.Held(), locks.Longest, end.Revision > ack.Durable.Revision
 	}
 	for more := true; more; more = len(held) > 0 {
 		n := 0

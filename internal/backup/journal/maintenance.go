@@ -131,7 +131,7 @@ func (w *Writer) mergeSegments(ctx context.Context, parts []File) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil // another writer has merged it, or the next round finds the gap
 		} else if err != nil {
-			return err
+			return w.noteRead(&f, err)
 		}
 		for _, b := range blocks {
 			if b.to.Revision <= at.Revision {
@@ -148,7 +148,11 @@ func (w *Writer) mergeSegments(ctx context.Context, parts []File) error {
 	}
 	whole := parts[len(parts)-1]
 	whole.From = parts[0].From
-	return whole.put(ctx, w.cfg.Store, data)
+	err := whole.put(ctx, w.cfg.Store, data)
+	if err == nil {
+		w.noteWritten(whole)
+	}
+	return err
 }
 
 // expire marks the newest base that is older than Keep as the journal's oldest base, which allows
@@ -172,7 +176,7 @@ func (w *Writer) expire(ctx context.Context, c *Catalog) error {
 	if w.cfg.Keep == 0 || oldest == nil || oldest.To.Lineage == c.Spans[0].First().Lineage {
 		return nil
 	}
-	if err := oldest.verifyChecksum(ctx, w.cfg.Store); err != nil {
+	if err := w.noteRead(oldest, oldest.verifyChecksum(ctx, w.cfg.Store)); err != nil {
 		return err
 	}
 	return putBytes(ctx, w.cfg.Store, oldest.as(markerOldest), nil)
@@ -270,7 +274,7 @@ func (w *Writer) duplicates(ctx context.Context, c *Catalog) (drop []File, first
 			if n == 0 {
 				continue
 			}
-			if err := whole.verifyChecksum(ctx, w.cfg.Store); err == nil {
+			if err := w.noteRead(&whole, whole.verifyChecksum(ctx, w.cfg.Store)); err == nil {
 				drop = append(drop, redundant[:n]...)
 			} else if !errors.Is(err, fs.ErrNotExist) {
 				first = cmp.Or(first, err)

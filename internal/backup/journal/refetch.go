@@ -10,10 +10,13 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// fillGaps replaces lost files with changes from the cluster's history, if history still has them,
+// fillGaps replaces lost and corrupt files with changes from the cluster's history, if history still has them,
 // and updates v.
 func (w *Writer) fillGaps(ctx context.Context, v *locationState) (err error) {
 	for range refetchRounds {
+		if err := w.excludeCorrupt(ctx, v); err != nil {
+			return err
+		}
 		if wrote, err := w.refetch(ctx, v.Catalog); err != nil || !wrote {
 			return err
 		}
@@ -21,7 +24,7 @@ func (w *Writer) fillGaps(ctx context.Context, v *locationState) (err error) {
 			return err
 		}
 	}
-	return nil
+	return w.excludeCorrupt(ctx, v)
 }
 
 // refetchRounds limits the iterations of fillGaps, in case the store keeps losing files.
@@ -82,7 +85,7 @@ func (c *Catalog) gaps() (all []gap) {
 func (w *Writer) refetchBase(ctx context.Context, segment *File) error {
 	blocks, err := segment.blocks(ctx, w.cfg.Store)
 	if err != nil {
-		return err
+		return w.noteRead(segment, err)
 	}
 	return w.addBase(ctx, command.BaseRequest{Revision: segment.From}, func(base command.Base) (Timeline, error) {
 		if base.Lineage != blocks[0].from.Lineage {
@@ -111,9 +114,11 @@ func (w *Writer) refetchSegments(ctx context.Context, s *Span, through uint64) e
 			return err
 		}
 		if segment.full() || to.Revision >= through {
-			if _, err := segment.put(ctx, w.cfg.Store, s.Timeline); err != nil {
+			f, err := segment.put(ctx, w.cfg.Store, s.Timeline)
+			if err != nil {
 				return err
 			}
+			w.noteWritten(f)
 		}
 	}
 	return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// quarantinePrefix is prepended to the names of the files that Repair quarantines. Only an operator
-// deletes such files.
+// quarantinePrefix is prepended to the names of the files that Repair or a writer quarantines. Only an
+// operator deletes such files.
 const quarantinePrefix = "quarantine-"
 
 // Repair quarantines the files in v.Drop, and marks the remaining gaps as accepted. It destroys no
@@ -23,7 +23,7 @@ func (r *Reader) Repair(ctx context.Context, v VerifyResult) error {
 		}
 	}
 	for _, f := range v.Drop {
-		if err := quarantine(ctx, r.store, f.Object); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := r.listed.quarantine(ctx, r.store, f.Object); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -41,18 +41,26 @@ func (r *Reader) Repair(ctx context.Context, v VerifyResult) error {
 // is none.
 func (r *Reader) Quarantined(t Timeline) (revision uint64) {
 	for _, o := range r.listed.others {
-		if name, ok := strings.CutPrefix(o.Name, quarantinePrefix); ok {
-			if f, ok := parseName(Object{name, o.Size}); ok && f.Timeline == t {
-				revision = max(revision, f.To.Revision)
-			}
+		if f, ok := parseExcluded(o); ok && f.Timeline == t {
+			revision = max(revision, f.To.Revision)
 		}
 	}
 	return revision
 }
 
-func quarantine(ctx context.Context, s Store, o Object) error {
+// parseExcluded is like parseName, but ignores that a file is quarantined.
+func parseExcluded(o Object) (File, bool) {
+	return parseName(Object{strings.ReplaceAll(o.Name, quarantinePrefix, ""), o.Size})
+}
+
+// quarantine renames o. If an earlier file of that name is quarantined, it repeats the prefix once to keep that file.
+func (c *Catalog) quarantine(ctx context.Context, s Store, o Object) error {
+	name := quarantinePrefix + o.Name
+	if _, taken := c.other(name); taken {
+		name = quarantinePrefix + name
+	}
 	if dir, ok := s.(Dir); ok {
-		return dir.rename(o.Name, quarantinePrefix+o.Name)
+		return dir.rename(o.Name, name)
 	}
 	spool, err := store.Scratch{}.Create()
 	if err != nil {
@@ -62,7 +70,7 @@ func quarantine(ctx context.Context, s Store, o Object) error {
 	if _, err := (&File{Object: o}).readOnce(ctx, s, func(r io.Reader) error { _, err := io.Copy(spool, r); return err }); err != nil {
 		return err
 	}
-	if err := s.Put(ctx, quarantinePrefix+o.Name, spool.Reader()); err != nil {
+	if err := s.Put(ctx, name, spool.Reader()); err != nil {
 		return err
 	}
 	return s.Delete(ctx, o.Name)

@@ -52,13 +52,16 @@ func (w *Writer) updateStatus(c *Catalog) {
 }
 
 // SetDamaged tells the writer which files a check has found to be corrupt, so that it excludes them
-// from its coverage.
+// from its coverage and replaces them.
 func (w *Writer) SetDamaged(names []string) {
 	w.update(func(*command.JournalAck) {
 		if w.corrupt, w.checked = names, true; w.listed != nil {
 			w.updateStatus(w.listed)
 		}
 	})
+	for _, name := range names {
+		w.suspect(name)
+	}
 }
 
 // knownCorrupt returns the files that are known to be corrupt and still exist at the location.

@@ -17,15 +17,16 @@ type dirWatch struct {
 	faults   int // the number of faults that the writer could not repair
 	modified time.Time
 	removals removals
+	suspect  func(name string) // is called for each file that is modified in place
 }
 
 // watchDir watches the journal in s, whose catalog is c. It returns nil unless s is a directory.
-func watchDir(s Store, c *Catalog) *dirWatch {
+func watchDir(s Store, c *Catalog, suspect func(string)) *dirWatch {
 	dir, ok := s.(Dir)
 	if !ok {
 		return nil
 	}
-	return &dirWatch{dir: dir, timeline: c.newest().Timeline, faults: len(c.Faults), removals: watchRemovals(dir)}
+	return &dirWatch{dir: dir, timeline: c.newest().Timeline, faults: len(c.Faults), removals: watchRemovals(dir), suspect: suspect}
 }
 
 func (d *dirWatch) close() {
@@ -51,7 +52,7 @@ func (d *dirWatch) check(ctx context.Context, revision uint64, wrote bool) error
 	if d == nil {
 		return nil
 	}
-	if touched := d.touched(); !d.removals.occurred() && (wrote || !touched) {
+	if touched := d.touched(); !d.removals.occurred(d.suspect) && (wrote || !touched) {
 		return nil
 	}
 	intact := func(c *Catalog) bool { return c.reaches(d.timeline, revision) && len(c.Faults) <= d.faults }

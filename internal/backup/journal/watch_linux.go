@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// removals is an inotify descriptor that reports files which leave a directory. It is negative if
-// inotify is unavailable, for example because the user's limit is reached.
+// removals is an inotify descriptor that reports files which leave a directory or are modified. It is
+// negative if inotify is unavailable, for example because the user's limit is reached.
 type removals int
 
 func watchRemovals(dir Dir) removals {
@@ -16,7 +16,7 @@ func watchRemovals(dir Dir) removals {
 	if err != nil {
 		return -1
 	}
-	if _, err := syscall.InotifyAddWatch(fd, string(dir), syscall.IN_DELETE|syscall.IN_MOVED_FROM|syscall.IN_MOVE_SELF); err != nil {
+	if _, err := syscall.InotifyAddWatch(fd, string(dir), syscall.IN_MODIFY|syscall.IN_DELETE|syscall.IN_MOVED_FROM|syscall.IN_MOVE_SELF); err != nil {
 		removals(fd).close()
 		return -1
 	}
@@ -24,8 +24,8 @@ func watchRemovals(dir Dir) removals {
 }
 
 // occurred reports whether a file other than a temporary one may have been deleted or renamed since
-// the last call. It does not block.
-func (r removals) occurred() (found bool) {
+// the last call. It calls modified for such files that were written to, and does not block.
+func (r removals) occurred(modified func(name string)) (found bool) {
 	if r < 0 {
 		return false
 	}
@@ -38,7 +38,13 @@ func (r removals) occurred() (found bool) {
 		}
 		for events := buf[:n]; len(events) > 0; {
 			end := header + binary.NativeEndian.Uint32(events[header-4:])
-			found = found || !bytes.HasPrefix(events[header:end], []byte(tempPrefix)) // an overflow has no name
+			switch name, mask := events[header:end], binary.NativeEndian.Uint32(events[4:]); {
+			case bytes.HasPrefix(name, []byte(tempPrefix)):
+			case mask&syscall.IN_MODIFY != 0:
+				modified(string(bytes.TrimRight(name, "\x00")))
+			default: // includes an overflow
+				found = true
+			}
 			events = events[end:]
 		}
 	}

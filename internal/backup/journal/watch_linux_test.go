@@ -10,7 +10,7 @@ import (
 
 func TestDirWatch_ListsOnlyAfterASignOfLoss(t *testing.T) {
 	ctx, dir := t.Context(), Dir(t.TempDir())
-	d := watchDir(dir, &Catalog{Spans: []Span{{}}})
+	d := watchDir(dir, &Catalog{Spans: []Span{{}}}, func(string) {})
 	defer d.close()
 	// The directory holds no journal, so every listing results in errReload.
 	step := func(name string, err error, wrote bool, want error) {

@@ -7,6 +7,6 @@ type removals struct{}
 
 func watchRemovals(Dir) removals { return removals{} }
 
-func (removals) occurred() bool { return false }
+func (removals) occurred(func(string)) bool { return false }
 
 func (removals) close() {}

@@ -88,6 +88,7 @@ type Writer struct {
 	wanted                 atomic.Uint64
 	wantedRaised, advanced wake.Signal
 	wantsBase              atomic.Bool
+	mustReload             atomic.Bool // a file may be corrupt, so no write is confirmed until resume has run
 	abortFailed            atomic.Bool // the last attempt to abort interrupted uploads failed
 	// firstSeen records when each hold file and temporary file was first listed with its current
 	// size. Only maintenance uses it.
@@ -99,13 +100,14 @@ type Writer struct {
 	reported string
 
 	mu       sync.Mutex
-	ack      command.JournalAck // guarded by mu
-	growing  bool               // guarded by mu: the last interval of ack.Coverage ends at ack.Durable
-	listed   *Catalog           // guarded by mu: the catalog that ack describes; initially nil
-	lastBase string             // guarded by mu: the name of the base that this writer has written last
-	corrupt  []string           // guarded by mu: files that are excluded from the coverage
-	checked  bool               // guarded by mu: the list w.corrupt comes from a check, not from the manifest
-	problems [parts]string      // guarded by mu
+	ack      command.JournalAck   // guarded by mu
+	growing  bool                 // guarded by mu: the last interval of ack.Coverage ends at ack.Durable
+	listed   *Catalog             // guarded by mu: the catalog that ack describes; initially nil
+	lastBase string               // guarded by mu: the name of the base that this writer has written last
+	corrupt  []string             // guarded by mu: files that are excluded from the coverage
+	checked  bool                 // guarded by mu: the list w.corrupt comes from a check, not from the manifest
+	states   map[string]fileState // guarded by mu: by file name
+	problems [parts]string        // guarded by mu
 }
 
 // part identifies one of the writer's activities. Each part fails and recovers independently, and
@@ -133,7 +135,7 @@ func NewWriter(cfg Config) *Writer {
 	if cfg.Log == nil {
 		cfg.Log = hclog.NewNullLogger()
 	}
-	return &Writer{cfg: cfg, ack: command.JournalAck{Location: cfg.Store.String()}}
+	return &Writer{cfg: cfg, states: map[string]fileState{}, ack: command.JournalAck{Location: cfg.Store.String()}}
 }
 
 // Rebase asks the writer to add a base soon, so that the newest points in time no longer depend on
@@ -180,6 +182,7 @@ func (w *Writer) resume(ctx context.Context) error {
 			return err
 		}
 	}
+	w.mustReload.Store(false)
 	w.recordResult(ctx, partPlacement, CheckPlacement(w.cfg.Store))
 	v, err := w.inspect(ctx, "")
 	if err == nil {
@@ -208,7 +211,7 @@ func (w *Writer) resume(ctx context.Context) error {
 	g.Go(func() error { return w.maintain(following, s.Timeline) })
 	if err = g.Wait(); !errors.Is(err, command.ErrCompacted) {
 		if errors.Is(err, errReload) {
-			w.cfg.Log.Warn("files are missing, or another writer has used the location; reading it again")
+			w.cfg.Log.Warn("files are missing or corrupt, or another writer has used the location; reading it again")
 		}
 		if ctx.Err() == nil && !errors.Is(err, command.ErrJournal) {
 			// A full store makes each run fail before maintenance starts, so delete expired files
@@ -217,7 +220,7 @@ func (w *Writer) resume(ctx context.Context) error {
 		}
 		return err
 	}
-	if err := w.reportLocks(ctx); err != nil {
+	if err := w.reportLocks(ctx, c); err != nil {
 		return err
 	}
 	w.cfg.Log.Warn("starting a new timeline, because the cluster was restored or its history no longer reaches the last backed-up revision", "because", err)
@@ -281,6 +284,7 @@ func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place fu
 		err = putBytes(ctx, w.cfg.Store, w.cfg.Recipients.markerName(&f), nil)
 	}
 	if err == nil {
+		w.noteWritten(f)
 		w.update(func(*command.JournalAck) { w.lastBase = f.Name })
 		w.cfg.Log.Info("wrote a base snapshot", "revision", f.To.Revision, "bytes", f.Size, "to", w.cfg.Store.String())
 	}
@@ -323,13 +327,13 @@ func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page
 
 // write collects pages into segments that extend the newest span of c, and stores them.
 func (w *Writer) write(ctx context.Context, c *Catalog, pages <-chan page) (end error) {
-	s, watch := c.newest(), watchDir(w.cfg.Store, c)
+	s, watch := c.newest(), watchDir(w.cfg.Store, c, w.suspect)
 	defer watch.close()
 	segment := newSegment(s.Last, w.cfg.Recipients)
 	var due <-chan time.Time
 	for late := false; ; {
 		// An idle writer gets here too, because it receives an empty page every second.
-		if err := watch.check(ctx, segment.from.Revision, false); err != nil {
+		if err := w.checkFiles(ctx, watch, segment.from.Revision, false); err != nil {
 			return err
 		}
 		raised := w.wantedRaised.Wait()
@@ -369,6 +373,14 @@ func (w *Writer) write(ctx context.Context, c *Catalog, pages <-chan page) (end 
 	}
 }
 
+// checkFiles is like watch.check, but also returns errReload if a file may be corrupt.
+func (w *Writer) checkFiles(ctx context.Context, watch *dirWatch, revision uint64, wrote bool) error {
+	if err := watch.check(ctx, revision, wrote); err != nil || !w.mustReload.Load() {
+		return err
+	}
+	return errReload
+}
+
 // put writes a segment and updates the status. If ctx is already done, it still tries for two
 // seconds, so that a stopping writer stores its last changes.
 func (w *Writer) put(ctx context.Context, segment *segmentBuilder, t Timeline, watch *dirWatch) error {
@@ -379,7 +391,8 @@ func (w *Writer) put(ctx context.Context, segment *segmentBuilder, t Timeline, w
 	}
 	f, err := segment.put(ctx, w.cfg.Store, t)
 	if err == nil {
-		err = watch.check(ctx, f.To.Revision, true)
+		w.noteWritten(f)
+		err = w.checkFiles(ctx, watch, f.To.Revision, true)
 	}
 	if err == nil {
 		w.recordResult(ctx, partStore, nil)
