@@ -38,6 +38,8 @@ type recovery struct {
 	required lostRequirements
 	// whole holds the end of each timeline whose lost changes have all been read, and affect only keys.
 	whole []command.Moment
+	// skipped holds the quoted keys whose lost changes --after-rev excludes.
+	skipped []string
 }
 
 func newJournalRecover() *cobra.Command {
@@ -226,6 +228,22 @@ func (f *recovery) readJournal(cmd *cobra.Command, c *client.Client, lost map[st
 		return nil, err
 	}
 	defer r.Close()
+	if !r.NeedsSalvage() { // a salvage reads all files
+		if incomplete, err = f.readForks(cmd, c, r, lost); !errors.Is(err, command.ErrJournal) || len(r.Skipped) == 0 {
+			return incomplete, err
+		}
+		clear(lost)
+		f.locks, f.required, f.whole, f.skipped, r.Timeline = lostLocks{}, nil, nil, nil, f.files.timeline
+	}
+	if err := r.Salvage(ctx, c, oldestInHistory(ctx, c)); err != nil {
+		return nil, err
+	}
+	return f.readForks(cmd, c, r, lost)
+}
+
+// readForks implements readJournal for the files that r can reach.
+func (f *recovery) readForks(cmd *cobra.Command, c *client.Client, r *journal.Reader, lost map[string]*lostKey) (incomplete, err error) {
+	ctx := cmd.Context()
 	forks, err := f.findForks(cmd, c, r)
 	if err != nil {
 		return nil, err
@@ -242,11 +260,15 @@ func (f *recovery) readJournal(cmd *cobra.Command, c *client.Client, lost map[st
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: these also changed, and are not recovered: %s\n", cliutil.Printable(strings.Join(settings, "; ")))
 		}
 		if reached := r.Quarantined(span.Timeline); reached > span.Last.Revision {
-			incomplete = problem.New("to recover them, find the missing files and remove the prefix quarantine- from the quarantined files' names",
-				"revisions %d to %d of timeline %d are not recovered, because a repair quarantined them", span.Last.Revision+1, reached, span.Timeline.Number)
+			incomplete = problem.New("to recover them, copy the missing or corrupt files from elsewhere",
+				"revisions %d to %d of timeline %d are not recovered, because they are quarantined, and the first of them is missing or corrupt", span.Last.Revision+1, reached, span.Timeline.Number)
 		} else if len(settings) == 0 && f.prefix == "" && f.after == 0 {
 			f.whole = append(f.whole, span.Last)
 		}
+	}
+	if slices.Sort(f.skipped); len(f.skipped) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: --after-rev leaves out lost writes to %s, and any lost deletes and locks up to that revision; holdfast journal print shows the values\n",
+			cliutil.Some(slices.Compact(f.skipped), shownSteps))
 	}
 	return incomplete, nil
 }
@@ -312,6 +334,8 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 				if k.shared = c.At.Revision; c.Deleted {
 					k.shared = 0
 				}
+			} else if k == nil && fork.found > 0 && c.At.Revision > fork.found {
+				f.skipped = append(f.skipped, strconv.Quote(c.Record.Key))
 			}
 			return nil
 		})

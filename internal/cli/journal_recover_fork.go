@@ -23,6 +23,8 @@ type fork struct {
 	// unknown. If the cluster has none of the span's changes, this revision lies before the start
 	// of the span.
 	kept uint64
+	// found is the value of kept that --after-rev has replaced, or 0.
+	found uint64
 	// abandoned is a time by which the cluster had left the span, or zero if unknown.
 	abandoned time.Time
 	// Point is the position in the span after which its changes were lost.
@@ -63,7 +65,7 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 		forks = []fork{{span: slices.IndexFunc(coverage, func(i command.Interval) bool { return i.Last == newest.Moment }), kept: kept}}
 	}
 	if found := forks[0].kept; f.after > 0 {
-		if forks[0].kept = f.after; found != 0 && found != f.after {
+		if forks[0].kept, forks[0].found = f.after, found; found != 0 && found != f.after {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the cluster has this timeline up to revision %d, not %d\n", found, f.after)
 		}
 	}
@@ -161,14 +163,19 @@ type failingWriter struct{}
 
 func (failingWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
+// oldestInHistory returns the first revision of the cluster's history, or 0 if it is unknown.
+func oldestInHistory(ctx context.Context, c *client.Client) uint64 {
+	if b, err := c.Backup(ctx); err == nil && len(b.Coverage) > 0 {
+		return b.Coverage[0].First.Revision
+	}
+	return 0
+}
+
 // lastKept returns the last revision of span s that is also in the cluster's history, using a
 // binary search. It returns 0 if the cluster's retained history does not reach back to any revision
 // that the two share.
 func lastKept(ctx context.Context, c *client.Client, r *journal.Reader, s *journal.Span) (kept uint64, err error) {
-	low, high := s.First().Revision, s.Last.Revision
-	if b, err := c.Backup(ctx); err == nil && len(b.Coverage) > 0 {
-		low = max(low, b.Coverage[0].First.Revision)
-	}
+	low, high := max(s.First().Revision, oldestInHistory(ctx, c)), s.Last.Revision
 	for low <= high {
 		p, err := r.AtRevision(ctx, low+(high-low)/2)
 		if err != nil {
