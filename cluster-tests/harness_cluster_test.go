@@ -462,11 +462,7 @@ func (n *node) stop() error {
 
 // hasLogged reports whether the node's latest process has written to its log. Until then, it may not
 // handle signals yet.
-func (n *node) hasLogged() bool {
-	text, _ := os.ReadFile(n.log)
-	log := strings.TrimSuffix(string(text), "\n")
-	return !strings.HasPrefix(log[strings.LastIndexByte(log, '\n')+1:], "--- start: ")
-}
+func (n *node) hasLogged() bool { return !strings.HasPrefix(lastLines(n.log, 1), "--- start: ") }
 
 // pause freezes the node's process with SIGSTOP until resume is called.
 func (c *cluster) pause(n *node) { c.t.Helper(); c.must(n.pause()) }
