@@ -47,7 +47,7 @@ func (noLogs) Bytes(after, last uint64) uint64          { return 0 }
 func (noLogs) SetPeer(string, peerproto.PeerSeen) error { return nil }
 func (noLogs) Peers() map[string]peerproto.PeerSeen     { return nil }
 
-// FetchState fills an empty state, which belongs to no running node, with a state transfer from the
+// FetchState updates a state, which belongs to no running node, with a state transfer from the
 // member at addr. If the transfer is interrupted, the next call continues it.
 func FetchState(ctx context.Context, cfg Config, state TransferState, t Transport, addr string) error {
 	if err := cfg.validate(); err != nil {

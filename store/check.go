@@ -85,6 +85,17 @@ func Check(dir string, report func(Problem)) (CheckStats, error) {
 	return c.stats, c.err
 }
 
+// verifyStateFile returns the first problem that Check would report in the state file in dir.
+func verifyStateFile(dir string) (err error) {
+	c := &checker{dir: dir, names: []string{datadir.StateFile}, report: func(p Problem) {
+		if err == nil && !p.Note {
+			err = command.ErrDamaged.With("%v", p)
+		}
+	}}
+	c.state()
+	return errors.Join(err, c.err)
+}
+
 // checker holds the state of one call to Check.
 type checker struct {
 	dir    string
@@ -260,13 +271,13 @@ func (c *checker) leftovers() {
 		what := ""
 		switch {
 		case name == datadir.IncomingDir:
-			what = "an unfinished state transfer; the next start removes it"
+			what = "an unfinished state transfer; the next start removes it, unless it can be resumed"
 		case name == datadir.DeltaFile:
 			what = "an incremental state transfer that may not be in the state file yet; the next start applies it"
 		case name == datadir.DivergedFile:
 			what = "the state has diverged from the leader's; the node serves no reads until it has fetched the leader's state"
 		case name == datadir.ReplacementDir:
-			what = "a new copy of the data that a learner was fetching; the next start uses it if it is complete, and otherwise removes it"
+			what = "a new copy of the data that a learner was fetching; the next start uses it if it is complete, and otherwise resumes or removes it"
 		case name == datadir.RewriteFile:
 			what = "an unfinished rewrite of the state file; the next start removes it"
 		case name == datadir.ScratchDir:

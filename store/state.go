@@ -48,8 +48,11 @@ type StateConfig struct {
 	// smaller one. More than half of the file must be free as well. The default is 64 MiB.
 	RewriteFree int64
 	// PresentFirst makes an empty replica ask its peer for only the current keys and values in its
-	// first state transfer. The caller then fetches the older history with Backfill.
+	// first state transfer. The caller then fetches the older history with Backfill. It is meant for a
+	// replica behind a slow link, so it also lets an interrupted transfer resume after a restart.
 	PresentFirst bool
+	// MaxDelta, if not 0, makes CopyRequest ask only for a delta of at most this many bytes.
+	MaxDelta int64
 	// Rescue lets reads continue below a corrupt branch page, and lets reads of settings continue past
 	// any one corrupt page. That takes a spare file and one pass over the state file, so it is for a
 	// replica that may have no peer to repair it. The page is still reported by Damaged.
@@ -172,8 +175,11 @@ func OpenState(cfg StateConfig) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.RemoveAll(filepath.Join(cfg.Dir, datadir.IncomingDir)); err != nil {
+	if kept, err := datadir.ClearIncoming(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("remove unfinished state transfer: %w", err)
+	} else if kept {
+		s.transfers.resumable.Store(true)
+		s.transfers.ended.Store(new(time.Now()))
 	}
 	if err := pages.RemoveFile(filepath.Join(cfg.Dir, datadir.RewriteFile)); err != nil {
 		return nil, fmt.Errorf("remove unfinished rewrite: %w", err)
@@ -291,7 +297,7 @@ func (s *State) Close() error {
 		return s.retireWithin(s.current.Load().file, retireLimit)
 	}
 	if s.transfers.receiving.TryLock() { // otherwise ReceiveTransfer cleans up
-		s.dropIncoming()
+		s.suspendIncoming()
 		s.transfers.receiving.Unlock()
 	}
 	if s.transfers.rewriting.TryLock() { // otherwise Backfill cleans up

@@ -138,6 +138,9 @@ type transfers struct {
 	noSpace   atomic.Pointer[spaceFailure] // nil unless the last transfer ran out of space
 	ended     atomic.Pointer[time.Time]    // when ReceiveTransfer last returned; nil once its leftovers are gone
 
+	resumable   atomic.Bool // OpenState found a resume file, which has not been loaded yet
+	resumeStale bool        // the resume file lacks pages, but could not be removed; guarded by receiving
+
 	mu        sync.Mutex
 	staged    *schema.Meta       // complete in incoming/, but not yet swapped in
 	partial   *builder           // interrupted full transfer; nil while it is resumed
@@ -160,11 +163,13 @@ type transfers struct {
 // or for everything if full is set. After an interrupted transfer it asks for the rest, and the
 // sender starts again if it cannot resume.
 func (s *State) CopyRequest(full bool) []byte {
+	s.loadResumeFile()
 	ver := s.current.Load()
 	m := &ver.meta
 	req := transferRequest{
 		Format: schema.Format, Full: full, Cluster: m.Cluster.ID,
 		Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
+		Most:    s.cfg.MaxDelta,
 		NoLease: s.transfers.noSpace.Load() != nil,
 		Present: s.cfg.PresentFirst && !full && (m.Revision == 0 || ver.file.floor(m.Oldest) > m.Oldest),
 	}
@@ -188,11 +193,11 @@ const minStartupDelta = 8 << 20
 
 // DeltaRequest is like CopyRequest, but the request can be answered only with a delta. That delta
 // must be large enough to be faster than replaying the log, and small enough to fit into memory.
-// DeltaRequest returns nil if the state is empty or corrupt.
+// DeltaRequest returns nil if the state is empty or corrupt, or has a transfer to resume.
 func (s *State) DeltaRequest() []byte {
 	ver := s.current.Load()
 	m := &ver.meta
-	if m.Revision == 0 || len(ver.file.corruption.ranges()) > 0 {
+	if m.Revision == 0 || len(ver.file.corruption.ranges()) > 0 || s.transfers.resumable.Load() {
 		return nil
 	}
 	return bytesutil.MustJSON(transferRequest{

@@ -326,7 +326,7 @@ func (s *State) receiveDelta(in *transferReader, h *transferHeader) (*schema.Met
 	if err != nil {
 		return nil, err
 	}
-	state, err := in.body(sp)
+	state, err := s.receiveBody(in, h, sp, sp.size > 0)
 	if err != nil && err == in.streamErr && sp.rewind() == nil {
 		s.transfers.mu.Lock()
 		s.transfers.spool = sp
@@ -334,6 +334,7 @@ func (s *State) receiveDelta(in *transferReader, h *transferHeader) (*schema.Met
 		return nil, err
 	}
 	if err == nil {
+		s.dropResumeFile() // applying the delta may need the space
 		if err = sp.complete(&state.Meta); err == nil {
 			err = s.applyDelta(in.ctx, sp, state)
 		}
@@ -364,7 +365,11 @@ func (s *State) takeSpool(from revisionMark) (*spool, error) {
 	if err := os.Mkdir(subdir, 0o700); err != nil {
 		return nil, err
 	}
-	return newSpool(filepath.Join(subdir, "delta"), from, s.maxDeltaMemory())
+	return s.newIncomingSpool(from)
+}
+
+func (s *State) newIncomingSpool(from revisionMark) (*spool, error) {
+	return newSpool(filepath.Join(s.cfg.Dir, datadir.IncomingDir, "delta"), from, s.maxDeltaMemory())
 }
 
 // applyDelta advances the state to the end of a complete spool.

@@ -25,7 +25,7 @@ import (
 //
 // Only one transfer is received at a time. The context is checked only between frames, so a caller
 // that cancels it must also close r. The process keeps the data of an interrupted stream, and
-// CopyRequest then asks for the rest.
+// CopyRequest then asks for the rest. With StateConfig.PresentFirst, that data also survives a restart.
 //
 // ReceiveTransfer returns these errors:
 //
@@ -52,7 +52,7 @@ func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (TransferStats
 		err = s.recordSpaceFailure(err, time.Since(began), in.bytes)
 	}
 	if s.isClosed() {
-		s.dropIncoming() // Close skips this while a transfer is running
+		s.suspendIncoming() // Close skips this while a transfer is running
 	}
 	if err != nil {
 		return TransferStats{}, fmt.Errorf("receive state transfer: %w", err)
@@ -92,7 +92,7 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta
 		return nil, err
 	}
 	b.start()
-	state, err := in.body(b)
+	state, err := s.receiveBody(in, h, b, h.Resumed)
 	err = cmp.Or(b.drain(), err)
 	if err == nil {
 		err = b.complete(state)
@@ -102,6 +102,7 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta
 	}
 	switch {
 	case err == nil:
+		s.dropResumeFile()
 		return &state.Meta, nil
 	case err == in.streamErr:
 		s.transfers.mu.Lock()
@@ -139,7 +140,11 @@ func (s *State) takePartial(h *transferHeader) (*builder, error) {
 	if err := os.Mkdir(subdir, 0o700); err != nil {
 		return nil, err
 	}
-	return newBuilder(filepath.Join(subdir, datadir.StateFile+".part"), h, s.cfg.MaxData)
+	return s.newIncomingBuilder(h)
+}
+
+func (s *State) newIncomingBuilder(h *transferHeader) (*builder, error) {
+	return newBuilder(filepath.Join(s.cfg.Dir, datadir.IncomingDir, datadir.StateFile+".part"), h, s.cfg.MaxData)
 }
 
 // stage closes a complete file and durably makes it the staged state file.
@@ -148,14 +153,20 @@ func (s *State) stage(b *builder, m *schema.Meta) error {
 		return err
 	}
 	subdir := filepath.Join(s.cfg.Dir, datadir.IncomingDir)
-	s.transfers.mu.Lock()
-	defer s.transfers.mu.Unlock()
 	if err := pages.RenameFile(b.path, filepath.Join(subdir, datadir.StateFile)); err != nil {
 		return err
 	}
 	if err := atomicfile.Sync(subdir); err != nil {
 		return err
 	}
+	// The sender has confirmed only the anchor, and a recovery may have replaced the history after it.
+	if b.reloaded {
+		if err := verifyStateFile(subdir); err != nil {
+			return err
+		}
+	}
+	s.transfers.mu.Lock()
+	defer s.transfers.mu.Unlock()
 	s.transfers.staged = m
 	return nil
 }
@@ -163,6 +174,13 @@ func (s *State) stage(b *builder, m *schema.Meta) error {
 // dropIncoming drops all interrupted and staged transfers. No other goroutine may be receiving a
 // transfer during the call.
 func (s *State) dropIncoming() {
+	s.dropResumeFile()
+	s.transfers.resumable.Store(false)
+	s.suspendIncoming()
+}
+
+// suspendIncoming is like dropIncoming, but keeps the resume file for the next start.
+func (s *State) suspendIncoming() {
 	s.transfers.mu.Lock()
 	defer s.transfers.mu.Unlock()
 	if b := s.transfers.partial; b != nil {
@@ -172,7 +190,7 @@ func (s *State) dropIncoming() {
 		sp.close()
 	}
 	s.transfers.partial, s.transfers.spool, s.transfers.staged = nil, nil, nil
-	if err := os.RemoveAll(filepath.Join(s.cfg.Dir, datadir.IncomingDir)); err != nil {
+	if _, err := datadir.ClearIncoming(s.cfg.Dir); err != nil {
 		s.log.Warn("cannot remove an unfinished state transfer", "error", err) // OpenState removes it too
 	}
 }

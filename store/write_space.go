@@ -83,7 +83,7 @@ func (s *State) dropInterrupted() {
 	kept := func() bool {
 		s.transfers.mu.Lock()
 		defer s.transfers.mu.Unlock()
-		return s.transfers.partial != nil || s.transfers.spool != nil
+		return s.transfers.partial != nil || s.transfers.spool != nil || s.transfers.resumable.Load()
 	}
 	if !kept() || !s.transfers.receiving.TryLock() {
 		return

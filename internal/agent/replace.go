@@ -25,11 +25,20 @@ import (
 func (r *readOnlyRun) replace() error {
 	id := datadir.NewIdentity(r.cfg.Node, r.cfg.Site)
 	id.ClusterID = r.info.identity.ClusterID
+	reuse := r.state != nil && !r.otherHistory.Load() && r.dir.Diverged() == 0
 	err := r.keepTrying(func() error {
 		if _, err := r.findSource(); err != nil {
 			return err // write nothing while the site is cut off
 		}
-		return r.dir.StageReplacement(id, r.fetch)
+		if reuse {
+			err := r.dir.StageReplacement(id, r.fetchChanges)
+			if err == nil || r.ctx.Err() != nil || errors.Is(err, command.ErrRemoved) {
+				return err
+			}
+			reuse = false
+			r.log.Info("cannot reuse the local data, so the new copy needs a full state transfer", "because", err)
+		}
+		return r.dir.StageReplacement(id, func(dir string) (uint64, error) { return r.fetch(dir, 0) })
 	}, func(error) bool { return true })
 	switch {
 	case err == nil:
@@ -98,10 +107,28 @@ func (r *readOnlyRun) asking(addr string) node.Config {
 	return cfg
 }
 
+// fetchChanges is like fetch, but starts from the learner's own state. It fails unless that state is
+// intact, and a member has the same lineage at its revision and sends the later changes.
+func (r *readOnlyRun) fetchChanges(dir string) (epoch uint64, err error) {
+	maxDelta, err := r.state.Seed(r.ctx, dir)
+	if err != nil {
+		return 0, err
+	}
+	return r.fetch(dir, maxDelta)
+}
+
+// mayHaveLostEntries reports whether fresh shows a site promotion or a rollback of the voters since the
+// learner's last entry. An equal lineage does not cover lost entries that made no revision.
+func (r *readOnlyRun) mayHaveLostEntries(fresh *store.State) bool {
+	_, wall := r.state.Stamp()
+	return fresh.Head().Cluster.Epoch > r.state.Head().Cluster.Epoch ||
+		fresh.Outages().LostAfter(r.state.Revision(), wall.UnixNano()) > 0 || fresh.OldestRevision() < r.state.OldestRevision()
+}
+
 // fetch writes a copy of the cluster's state into dir, and returns its epoch. It continues an
-// interrupted transfer when the link returns.
-func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
-	fresh, err := store.OpenState(store.StateConfig{Dir: dir, PresentFirst: true, Log: r.log.Named("store")})
+// interrupted transfer when the link returns. If maxDelta is not 0, dir already has the learner's state.
+func (r *readOnlyRun) fetch(dir string, maxDelta int64) (epoch uint64, err error) {
+	fresh, err := store.OpenState(store.StateConfig{Dir: dir, PresentFirst: true, MaxDelta: maxDelta, Log: r.log.Named("store")})
 	if err != nil {
 		return 0, err
 	}
@@ -113,14 +140,29 @@ func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
 		}
 		err = node.FetchState(r.ctx, r.nodeConfig, stateParts{fresh}, r.transport, source)
 		// After a broken link, the same member is the most likely to be able to continue the transfer.
-		if _, refused := errors.AsType[*command.Error](err); refused && !errors.Is(err, command.ErrPeer) {
+		if isRefusal(err) {
 			r.refusals[source]++
 		}
 		return err
 	}
 	isUsable := func(error) bool { return fresh.Err() == nil }
+	if maxDelta > 0 {
+		request := transfer
+		// Ask each member without a pause. A second refusal from one means that all have refused.
+		transfer = func() error {
+			for {
+				if err := request(); source == "" || !isRefusal(err) || r.refusals[source] != 1 || errors.Is(err, command.ErrRemoved) {
+					return err
+				}
+			}
+		}
+		isUsable = func(error) bool { return fresh.Err() == nil && r.refusals[source] < 2 }
+	}
 	if err := r.keepTrying(transfer, isUsable); err != nil {
 		return 0, err
+	}
+	if maxDelta > 0 && r.mayHaveLostEntries(fresh) {
+		return 0, errors.New("the cluster may have lost entries that this learner has applied")
 	}
 	head := fresh.Head()
 	if own := r.info.identity; head.Cluster.ID != own.ClusterID || head.Cluster.Epoch < own.Epoch {
@@ -145,6 +187,12 @@ func (r *readOnlyRun) fetch(dir string) (epoch uint64, err error) {
 	_, proposed := fresh.Stamp()
 	fresh.Certify(proposed) // so that it is served even if the link fails again now
 	return head.Cluster.Epoch, fresh.Err()
+}
+
+// isRefusal reports whether a state transfer has failed for a reason other than a broken link.
+func isRefusal(err error) bool {
+	_, refused := errors.AsType[*command.Error](err)
+	return refused && !errors.Is(err, command.ErrPeer)
 }
 
 // aclModeOf returns the ACL mode in a state, or "" if it has none or cannot be read.

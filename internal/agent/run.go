@@ -101,6 +101,9 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		r.newNode,
 	) {
 		r.recovery.unusableStarts = 0
+		if err := r.dir.DropReplacement(); err != nil {
+			r.log.Warn("cannot remove an unfinished copy of the data", "error", err)
+		}
 		r.serve(r.monitorDisk)
 		r.stop()
 	}

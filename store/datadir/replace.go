@@ -20,22 +20,25 @@ import (
 // FinishReplacement is called.
 func (d *Dir) StageReplacement(id Identity, fill func(dir string) (epoch uint64, err error)) (err error) {
 	staged := filepath.Join(d.path, ReplacementDir)
-	if err := os.RemoveAll(staged); err != nil {
+	if err := clearReplacement(staged); err != nil {
 		return err
 	}
 	if err := makeDir(staged); err != nil {
 		return err
 	}
 	if id.Epoch, err = fill(staged); err != nil {
-		return errors.Join(err, os.RemoveAll(staged))
+		return errors.Join(err, clearReplacement(staged))
 	}
 	id.HasState, id.HasMarker = true, true
 	return writeIdentity(staged, id, d.step) // this completes the replacement
 }
 
+// DropReplacement removes an incomplete replacement that the node no longer needs.
+func (d *Dir) DropReplacement() error { return os.RemoveAll(filepath.Join(d.path, ReplacementDir)) }
+
 // FinishReplacement replaces the contents of the directory at path with a replacement that
-// StageReplacement has completed, and removes an incomplete one. It may be interrupted at any point
-// and called again. The directory holds the old or the new state file throughout.
+// StageReplacement has completed, and removes an incomplete one except for its ResumeFile. It may be
+// interrupted at any point and called again. The directory holds the old or the new state file throughout.
 func FinishReplacement(path string) error {
 	return finishReplacement(path, func(string) error { return nil })
 }
@@ -62,7 +65,7 @@ func finishReplacement(path string, step func(name string) error) error {
 		err = nil
 	}
 	if err == nil {
-		err = os.RemoveAll(staged)
+		err = clearReplacement(staged)
 	}
 	if err != nil {
 		return &Error{Path: path, Cause: "cannot be replaced with the copy in " + ReplacementDir, Remedy: "check the disk", Err: err}

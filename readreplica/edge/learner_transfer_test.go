@@ -1,0 +1,79 @@
+package edge_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/raftlog"
+)
+
+func TestLearner_ReusesItsIntactStateForANewCopy(t *testing.T) {
+	for _, file := range []string{raftlog.StableFile, raftlog.BoltFile, datadir.IdentityFile} {
+		t.Run(file, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHome(1)
+				h := w.add("east-1", "east", command.RoleLearner, n1)
+				h.cfg.LogStore = raftlog.Bolt
+				w.start(h)
+				n1.fill("data/", 1000, 2000)
+				w.awaitEqual(settleTime, "data/", n1, h)
+				stop(h)
+				w.must(os.WriteFile(filepath.Join(h.cfg.DataDir, file), make([]byte, 1<<16), 0o600))
+				n1.put("key", "missed")
+				before := wanBytes(h)
+				launch(h)
+				w.awaitValue(time.Minute, "key", "missed", h)
+				n1.put("key", "followed")
+				w.awaitValue(time.Minute, "key", "followed", h)
+				if sent := wanBytes(h) - before; sent > 200<<10 {
+					w.Errorf("%d bytes were sent", sent)
+				}
+				w.awaitEqual(settleTime, "data/", n1, h)
+			})
+		})
+	}
+}
+
+func TestLearner_FinishesANewCopyDespiteRegularRestarts(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		h := w.startLearner("east")
+		stop(h)
+		w.must(os.WriteFile(filepath.Join(h.cfg.DataDir, raftlog.StableFile), make([]byte, 1<<16), 0o600))
+		n1.fill("data/", 2000, 2000)
+		n1.put("key", "missed")
+		w.throttle("east", 100<<10)
+		for range 8 {
+			launch(h)
+			time.Sleep(15 * time.Second)
+			stop(h)
+		}
+		launch(h)
+		w.awaitValue(10*time.Second, "key", "missed", h)
+		w.awaitEqual(settleTime, "data/", n1, h)
+	})
+}
+
+func TestLearner_FinishesItsFirstCopyDespiteRegularRestarts(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		for i := range 6 { // a long log makes the leader choose a state transfer
+			n1.fill("data/", 1000, 2000)
+			n1.put("key", fmt.Sprint(i))
+		}
+		h := w.add("east-1", "east", command.RoleLearner, n1)
+		w.throttle("east", 50<<10)
+		for range 8 {
+			launch(h)
+			time.Sleep(15 * time.Second)
+			stop(h)
+		}
+		launch(h)
+		w.awaitValue(10*time.Second, "key", "5", h)
+	})
+}

@@ -1,0 +1,45 @@
+package datadir
+
+import (
+	"os"
+	"path/filepath"
+
+	"github.com/holdfast-db/holdfast/store/disk"
+)
+
+const (
+	// ResumeFile is the file in IncomingDir from which a state transfer resumes after a restart.
+	ResumeFile = "resume"
+	// ResumeRoom is the free space, in bytes, below which ResumeFile is not kept.
+	ResumeRoom = 32 << 20
+)
+
+// ClearIncoming removes IncomingDir from the directory at path, except for a ResumeFile that the disk
+// has room for. It reports whether it has kept that file.
+func ClearIncoming(path string) (kept bool, err error) {
+	incoming := filepath.Join(path, IncomingDir)
+	if _, err := os.Lstat(filepath.Join(incoming, ResumeFile)); err == nil && removeAllBut(incoming, ResumeFile) == nil {
+		if free, _ := disk.Free(path); free >= ResumeRoom {
+			return true, nil
+		}
+	}
+	return false, os.RemoveAll(incoming)
+}
+
+// clearReplacement removes the replacement staged, except for the file that ClearIncoming keeps.
+func clearReplacement(staged string) error {
+	if kept, _ := ClearIncoming(staged); kept {
+		return removeAllBut(staged, IncomingDir)
+	}
+	return os.RemoveAll(staged)
+}
+
+func removeAllBut(dir, keep string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if err == nil && e.Name() != keep {
+			err = os.RemoveAll(filepath.Join(dir, e.Name()))
+		}
+	}
+	return err
+}

@@ -1,0 +1,200 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/store/datadir"
+)
+
+// A learner's state transfer may take longer than its host stays up. The learner therefore appends the
+// headers and pages that it receives to a resume file. After a restart, it verifies and stores those
+// pages again, up to the first torn one, and then resumes as it does after a broken link. The transfer
+// does not depend on the file, which is removed on any error and before space runs out.
+
+// resumeSyncPeriod is the least time between two syncs of the resume file during a stream.
+const resumeSyncPeriod = time.Second
+
+func resumePath(dir string) string {
+	return filepath.Join(dir, datadir.IncomingDir, datadir.ResumeFile)
+}
+
+// resumeWriter is a pageSink that appends each page to the resume file before it passes the page on.
+type resumeWriter struct {
+	pageSink
+	s      *State
+	file   *os.File
+	out    *transferWriter
+	synced time.Time
+}
+
+// receiveBody is like in.body, but also appends the stream to the resume file. resumed is set if the
+// sink has pages of an earlier stream.
+func (s *State) receiveBody(in *transferReader, h *transferHeader, to pageSink, resumed bool) (*transferState, error) {
+	if !s.cfg.PresentFirst || resumed && s.transfers.resumeStale {
+		return in.body(to)
+	}
+	path, flags := resumePath(s.cfg.Dir), os.O_WRONLY|os.O_APPEND
+	if !resumed {
+		flags |= os.O_CREATE | os.O_TRUNC
+	}
+	file, err := os.OpenFile(path, flags, datadir.FileMode)
+	if err != nil {
+		s.dropResumeFile() // it would have a gap
+		return in.body(to)
+	}
+	w := &resumeWriter{pageSink: to, s: s, file: file, out: newTransferWriter(context.Background(), file), synced: time.Now()}
+	defer file.Close()
+	if resumed {
+		w.out.json(frameHeader, h)
+	} else {
+		w.out.header(h)
+	}
+	state, err := in.body(w)
+	if err != nil {
+		w.flush(true)
+	}
+	return state, err
+}
+
+func (w *resumeWriter) history(page []byte) error {
+	w.add(frameHistory, page)
+	return w.pageSink.history(page)
+}
+
+func (w *resumeWriter) pointers(page []byte) error {
+	w.add(framePointers, page)
+	return w.pageSink.pointers(page)
+}
+
+func (w *resumeWriter) add(kind byte, page []byte) {
+	room := datadir.ResumeRoom + 2*uint64(len(page))
+	if d := w.s.cfg.Disk; d != nil {
+		room += d.Reserve()
+	}
+	if w.out.err == nil && w.s.freeSpace() < room {
+		w.out.err = command.ErrDiskFull
+	}
+	_ = w.out.frame(kind, page) // out keeps the error for flush
+	w.flush(time.Since(w.synced) >= resumeSyncPeriod)
+}
+
+// flush writes the buffered frames, and removes the file after any error.
+func (w *resumeWriter) flush(sync bool) {
+	if w.out.err == nil {
+		w.out.err = w.out.w.Flush()
+	}
+	if w.out.err == nil && sync {
+		w.out.err = cmp.Or(w.file.Sync(), atomicfile.Sync(filepath.Dir(w.file.Name())), atomicfile.Sync(w.s.cfg.Dir))
+		w.synced = time.Now()
+	}
+	if w.out.err != nil && !errors.Is(w.file.Close(), os.ErrClosed) {
+		w.s.dropResumeFile()
+		w.s.log.Info("this state transfer will start over if the node restarts", "because", w.out.err)
+	}
+}
+
+// dropResumeFile removes the resume file. If that fails, the file is not appended to again.
+func (s *State) dropResumeFile() {
+	err := os.Remove(resumePath(s.cfg.Dir))
+	s.transfers.resumeStale = err != nil && !errors.Is(err, os.ErrNotExist)
+}
+
+// resumableKind returns the kind of the transfer in the resume file of dir, or "" if there is none.
+func resumableKind(dir string) string {
+	f, err := os.Open(resumePath(dir))
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	h, _ := newTransferReader(context.Background(), nil, f).header()
+	return h.Kind
+}
+
+// loadResumeFile restores the transfer that a restart has interrupted. OpenState leaves this to the
+// first request for a transfer, so that it does not delay reads.
+func (s *State) loadResumeFile() {
+	if !s.transfers.resumable.Load() || !s.transfers.receiving.TryLock() {
+		return
+	}
+	defer s.transfers.receiving.Unlock()
+	if s.isClosed() || !s.transfers.resumable.Swap(false) {
+		return
+	}
+	if err := s.replayResumeFile(); s.isClosed() {
+		s.suspendIncoming()
+	} else if err != nil {
+		s.log.Info("cannot resume the state transfer from before the restart", "because", err)
+		s.dropIncoming()
+	}
+}
+
+// replayResumeFile sets transfers.partial or transfers.spool, which the caller must drop after an error.
+func (s *State) replayResumeFile() error {
+	f, err := os.OpenFile(resumePath(s.cfg.Dir), os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	in := s.newTransferReader(context.Background(), f)
+	h, err := in.header()
+	if err != nil {
+		return err
+	}
+	var b *builder
+	var sp *spool
+	switch {
+	case h.Kind == command.CopyFull:
+		if b, err = s.newIncomingBuilder(&h); err == nil {
+			b.reloaded = true
+			b.start()
+			err = replayFrames(f, in, b, func(h *transferHeader) error { b.addSource(&h.Compaction); return nil })
+			err = cmp.Or(err, b.drain())
+		}
+	case h.Revision > s.Revision():
+		err = errors.New("it starts after this replica's revision")
+	default:
+		if sp, err = s.newIncomingSpool(revisionMark{h.Revision, h.Lineage}); err == nil {
+			err = replayFrames(f, in, sp, func(*transferHeader) error { return sp.rewind() })
+			err = cmp.Or(err, sp.rewind())
+		}
+	}
+	s.transfers.mu.Lock()
+	defer s.transfers.mu.Unlock()
+	s.transfers.partial, s.transfers.spool = b, sp
+	return err
+}
+
+// replayFrames passes the intact pages that in reads from f to the sink, and truncates f after them. It
+// calls resumed with the header of each later stream.
+func replayFrames(f *os.File, in *transferReader, to pageSink, resumed func(*transferHeader) error) error {
+	for {
+		intact := in.bytes
+		kind, payload, err := in.frame(to.buffer())
+		switch {
+		case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, command.ErrDamaged):
+			return cmp.Or(f.Truncate(int64(intact)), f.Sync())
+		case err != nil:
+		case kind == frameHistory:
+			err = to.history(payload)
+		case kind == framePointers:
+			err = to.pointers(payload)
+		default:
+			var h transferHeader
+			if err = json.Unmarshal(payload, &h); err == nil {
+				err = resumed(&h)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path/filepath"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+)
+
+// deltaRoomFactor is the free space that a delta may need, as a multiple of its size.
+const deltaRoomFactor = 4
+
+// Seed writes a read-only state to a new state file in dir, so that a delta can replace a full transfer.
+// It verifies the data as Check does, and fails if any of it is corrupt. It returns the value
+// for StateConfig.MaxDelta: a larger delta would cost more than a full transfer, or might not fit.
+func (s *State) Seed(ctx context.Context, dir string) (maxDelta int64, err error) {
+	ver := s.current.Load()
+	m, local := ver.meta, ver.file.local()
+	switch {
+	case resumableKind(dir) == command.CopyFull:
+		return 0, errors.New("a full state transfer has already begun")
+	case m.Revision == 0, ver.ahead, ver.file.rewound, s.Err() != nil, len(s.Damaged()) > 0:
+		return 0, errors.New("the state is incomplete")
+	}
+	h := &transferHeader{Revision: m.Revision, Lineage: m.Lineage, Compaction: local, Floor: local.Floor}
+	b, err := newBuilder(filepath.Join(dir, datadir.StateFile), h, s.cfg.MaxData)
+	if err != nil {
+		return 0, err
+	}
+	source := pageSource{origin: ver.file.origin, out: builderWriter{b}, view: func() (*View, error) {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		return s.view()
+	}}
+	b.start()
+	if err = source.history(schema.Position{}, m.Revision); err == nil {
+		err = source.pointers("")
+	}
+	if err = cmp.Or(err, b.drain()); err == nil && len(s.Damaged()) > 0 {
+		err = command.ErrDamaged // a read was rescued
+	}
+	if err == nil {
+		err = b.complete(&transferState{m, ver.members})
+	}
+	if err != nil {
+		b.discard()
+		return 0, err
+	}
+	if err := cmp.Or(b.close(), verifyStateFile(dir)); err != nil {
+		return 0, err
+	}
+	return int64(min(max(m.DataBytes, alwaysDeltaBytes), s.freeSpace()/deltaRoomFactor+1)), nil
+}
