@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -135,6 +136,9 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	env, err := source.open(cmd.Context())
 	if err != nil {
 		return cliutil.WithStatus(execFailed, err)
+	}
+	for _, prefix := range flags.prefixes {
+		warnOfPartialMirror(cmd, *conn, c, prefix, client.Meta{})
 	}
 	if !flags.follows() {
 		if token == "" && conn.AuthMethod != "" {

@@ -169,7 +169,8 @@ func newJobsEnd() *cobra.Command {
 	cmd := jobCommand("end", "Stop and delete a job", func(j *namedJob) error {
 		active := j.Kind == command.JobMirror && j.State != command.JobDone
 		if active && !force {
-			if err := guardRelease(j.cmd, j.To[0].Prefix, j.SourceGuarantees); err != nil {
+			unfinished := j.State != command.JobFollowing && (j.Lag == nil || j.Lag.Revision == 0) // A paused job reports no lag.
+			if err := guardRelease(j.cmd, j.To[0].Prefix, j.SourceGuarantees, unfinished); err != nil {
 				return err
 			}
 		}

@@ -213,6 +213,7 @@ func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads re
 			return err
 		}
 		reads.report(cmd.ErrOrStderr(), meta)
+		warnOfPartialMirror(cmd, conn, c, prefix, meta)
 		if n == 0 {
 			warnIfTokenMissing(cmd, conn, c, prefix)
 		}
@@ -224,6 +225,7 @@ func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads re
 		return err
 	}
 	reads.report(cmd.ErrOrStderr(), meta)
+	warnOfPartialMirror(cmd, conn, c, prefix, meta)
 	if len(keys) == 0 {
 		warnIfTokenMissing(cmd, conn, c, prefix)
 	}
@@ -253,6 +255,7 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 		return err
 	}
 	reads.report(cmd.ErrOrStderr(), meta)
+	warnOfPartialMirror(cmd, conn, c, prefix, meta)
 	if len(records) == 0 {
 		warnIfTokenMissing(cmd, conn, c, prefix)
 	}

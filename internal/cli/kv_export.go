@@ -80,7 +80,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if err != nil {
 				return err
 			}
-			incomplete = incomplete || warnOfPartialMirror(cmd, conn, c, prefix)
+			incomplete = incomplete || warnOfMirrorGaps(cmd, findMirrorGaps(cmd.Context(), conn, c, prefix, ""), prefix)
 			mode := exportedMode(cmd, conn, c)
 			mark := markOf(cmd, c, prefix, mode)
 			p := cliutil.NewProgress(cmd.ErrOrStderr())

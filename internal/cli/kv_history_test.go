@@ -15,12 +15,14 @@ import (
 )
 
 // serveFixed starts a server that sends the same response to every request. It stores the URI of
-// the latest request in *asked.
+// the latest request in *asked, except for a lookup of mirrors.
 func serveFixed(t *testing.T, status int, headers map[string]string, body string) (asked *string) {
 	t.Helper()
 	asked = new(string)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		*asked = r.URL.RequestURI()
+		if r.URL.Path != "/v1/transfer" {
+			*asked = r.URL.RequestURI()
+		}
 		for name, value := range headers {
 			w.Header().Set(name, value)
 		}

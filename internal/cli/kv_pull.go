@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
+	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -44,7 +45,7 @@ func (f *followFlags) add(cmd *cobra.Command, target string) {
 	f.reads.addMode(cmd)
 	f.reads.addRev(cmd)
 	cmd.Flags().BoolVar(&f.all, "all", false, allHelp)
-	cmd.Flags().Bool("partial", false, "accept a "+target+" that lacks the keys that the token cannot read")
+	cmd.Flags().Bool("partial", false, "accept a "+target+" that lacks the keys that the token cannot read, or that a mirror has not copied")
 	cmd.Flags().BoolVar(&f.watch, "watch", false, "keep the "+target+" current until interrupted")
 	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX, or --watch sees most of them disappear")
 }
@@ -106,7 +107,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	var previous []command.Record
 	readOrigin := originReader(cmd, f.conn, c, target.path)
 	reported := map[string]bool{droppedTypes: target.typed || !cliutil.Strict()}
-	partialMirror := false
+	var gaps *transfer.MirrorGaps
 	held := 0 // the number of keys in the files, once a watch has written them or found the prefix empty
 	update := func(records []command.Record, meta client.Meta) error {
 		first := !started
@@ -138,12 +139,16 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 				return client.ErrListAgain
 			}
 		}
-		if first && !partial {
-			partialMirror = warnOfPartialMirror(cmd, f.conn, c, prefix)
+		if copying := gaps != nil && gaps.Unfinished; !partial && (!written || copying) {
+			if gaps = findMirrorGaps(cmd.Context(), f.conn, c, prefix, meta.Address); first {
+				warnOfMirrorGaps(cmd, gaps, prefix)
+			} else if copying && (gaps == nil || !gaps.Unfinished) {
+				return client.ErrListAgain // The listing may be older than the end of the copy.
+			}
 		}
-		previous, meta.Filtered = records, meta.Filtered || partial || partialMirror
+		previous, meta.Filtered = records, meta.Filtered || partial || gaps != nil
 		f.source = func(o origin) origin {
-			o.Cluster, o.Prefix, o.Revision, o.Partial = meta.ClusterID(), prefix, meta.Index, o.Partial || partial || partialMirror
+			o.Cluster, o.Prefix, o.Revision, o.Partial = meta.ClusterID(), prefix, meta.Index, o.Partial || partial || gaps != nil
 			return readOrigin(o)
 		}
 		// A mistyped prefix, or a cluster that was rebuilt and not yet restored, must not wipe the files.
@@ -153,7 +158,13 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		if empty {
 			held = cmp.Or(held, originAt(target.path).Keys)
 		} else if err = checkShrinkage(cmd, prefix, held, len(records)); err == nil && !written {
-			err = f.checkReplaced(cmd, target, records)
+			if err = f.checkReplaced(cmd, target, records); err == nil {
+				err = f.guardMirrorGaps(cmd, gaps, target, records)
+			}
+			if err != nil && f.watch && gaps != nil && gaps.Unfinished {
+				warnings.warn(err)
+				return client.ErrListAgain // The end of the copy may change no key.
+			}
 			holds = err != nil
 		}
 		if err == nil {

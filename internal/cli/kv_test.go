@@ -220,8 +220,8 @@ func TestKV_ReadFlagsReachTheNode(t *testing.T) {
 		"kv get k --consistent":            "consistent=",
 		"kv get k --max-stale 5s":          "max_stale=5s&stale=",
 		"kv get k --min-index 7 --wait 2s": "min_index=7&wait=2s",
-		"kv list k --stale --separator /":  "keys=&separator=%2F&stale=",
-		"kv list k --long --stale":         "recurse=&stale=",
+		"kv list k --stale --separator /":  "keys=&separator=%2F&stale= ", // the second request lists the mirrors
+		"kv list k --long --stale":         "recurse=&stale= ",
 		"kv export --consistent":           " consistent= stale=", // the other requests list the mirrors and the locks
 		"kv get k":                         "",
 	} {

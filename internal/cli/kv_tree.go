@@ -77,6 +77,7 @@ separated by slashes.`,
 				root.add(key, nil, depth)
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
+			warnOfPartialMirror(cmd, conn, c, prefix, meta)
 			if root.Keys == 0 {
 				warnIfTokenMissing(cmd, conn, c, prefix)
 			}

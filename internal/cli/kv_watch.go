@@ -88,6 +88,9 @@ it has missed.`,
 				}
 			}
 			warnIfTokenMissing(cmd, conn, c, prefix)
+			if start.Init {
+				warnOfPartialMirror(cmd, conn, c, prefix, client.Meta{})
+			}
 			m := watchMonitor{client: c, prefix: prefix, held: reads.held, out: stderr}
 			if conn.Authenticates() {
 				// A node that hangs must not delay the start.

@@ -157,7 +157,10 @@ fails and writes nothing more.`,
 }
 
 // guardRelease objects to the guarantees that a mirror's target loses if it becomes writable without a switchover.
-func guardRelease(cmd *cobra.Command, prefix string, source command.SourceGuarantees) error {
+func guardRelease(cmd *cobra.Command, prefix string, source command.SourceGuarantees, unfinished bool) error {
+	if unfinished {
+		cliutil.Warner(cmd)(fmt.Sprintf("the mirror is not known to be in sync, so keys under %q may be missing at the target; holdfast jobs switch waits for all keys", prefix))
+	}
 	if source.Journaled {
 		cliutil.Warner(cmd)(fmt.Sprintf("writes wait for a backup or journal at the source; under %q at the target, they wait only after you have run holdfast backup require there", prefix))
 	}
@@ -188,7 +191,7 @@ func confirmRelease(cmd *cobra.Command, c *client.Client, id string, ask bool) (
 	} else if ask || cliutil.Strict() {
 		return m, cmp.Or[error](err, command.ErrJobNotFound.With("%q", id))
 	}
-	if err := guardRelease(cmd, m.Prefix, m.SourceGuarantees); err != nil {
+	if err := guardRelease(cmd, m.Prefix, m.SourceGuarantees, m.ID != "" && (m.Revision == 0 || m.Incomplete)); err != nil {
 		return m, err
 	}
 	return m, cliutil.Confirm(cmd, !ask, cliutil.Printable(fmt.Sprintf("stop the mirror from %v permanently and make %q writable in its current state", m.Owner, m.Prefix)))

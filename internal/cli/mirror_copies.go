@@ -4,14 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
 const mirrorCopyAdvice = "leave such keys out with --except, use holdfast send --mode keep to add only the missing keys"
@@ -56,19 +53,4 @@ func (f *jobFlags) checkMirroredSource(cmd *cobra.Command, spec *command.JobSpec
 		}
 	}
 	return nil
-}
-
-// warnOfPartialMirror warns and returns true if the keys under prefix are a mirror's copy of only some of the owner's keys.
-func warnOfPartialMirror(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string) bool {
-	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
-	defer cancel()
-	d := directTask{flags: &jobFlags{conn: conn}, stale: true}
-	defer d.close()
-	token, _ := c.Secret(ctx) // avoids a second login; openScope reports a failure
-	store, err := d.openScope(command.Endpoint{Credentials: command.Credentials{Token: token}}, command.Scope{Prefix: strings.TrimLeft(prefix, "/")}, "", true)
-	if err != nil || !transfer.IsPartialMirror(ctx, store) {
-		return false
-	}
-	cliutil.Warner(cmd)(fmt.Sprintf("the output is partial, because the keys under %q come from a mirror that does not cover the whole prefix; holdfast mirrors names their owner", prefix))
-	return true
 }

@@ -4,6 +4,9 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
 // startMirrorPair starts an empty node, whose host and port it returns, and then the default node with the given keys.
@@ -44,4 +47,39 @@ func TestRepair_ChecksWhatAMirrorCovers(t *testing.T) {
 	wantNoWarning(t, send+"/p2/ p/ --mode repair", send+" n/ --mode repair --except n/secret/", send+" p/ --mode repair --force", "kv export p/ --http-addr "+b)
 	wantLine(t, "kv export n/ --http-addr "+b, 0, `"partial":true`)
 	wantLine(t, "kv pull k/ dir --http-addr "+b, 0, "partial")
+}
+
+func TestRead_ChecksWhatAMirrorCovers(t *testing.T) {
+	b := startMirrorPair(t, "n/a n/b n/secret/a")
+	succeed(t, "mirror", "n/", "--except", "n/secret/", "--to", "http://"+b)
+	t.Setenv("HOLDFAST_HTTP_ADDR", b)
+	t.Chdir(dirWith(t, map[string]string{"d/a": "", "d/b": "", "d/secret/a": "1", "e/a": "", "e/b": "", "e/old": "", "full.yaml": "secret:\n  a: 1\n"}))
+	wantLine(t, "kv pull n/ d --prune --yes --partial", 1, "may never have received")
+	wantLine(t, "kv pull n/ d --prune --yes --force", 0, "1 deleted")
+	wantLine(t, "kv render n/ -o full.yaml", 1, "--partial")
+	succeed(t, "kv", "put", "n/secret/own", "1")
+	for _, line := range []string{"kv list n/", "kv get --recurse n/", "kv tree n/", "snapshot save s", "kv render n/ -o new.yaml", "kv pull n/ e --prune --yes"} {
+		wantLine(t, line, 0, "is partial")
+	}
+	succeed(t, "kv", "delete", "n/secret/own")
+	wantLine(t, "kv pull n/ e --prune --yes", 0, "1 deleted")
+	wantLine(t, "kv render n/ -o new.yaml", 0, "is partial")
+	wantNoWarning(t, "kv list n/a")
+}
+
+func TestRead_GuardsAnUnfinishedMirror(t *testing.T) {
+	startStrictWithKeys(t, "n/a")
+	link, err := transfer.NewLink(command.Endpoint{Addresses: []string{"http://" + strings.TrimPrefix(os.Getenv("HOLDFAST_HTTP_ADDR"), "http://")}}, transfer.Network{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer link.Close()
+	scope := command.Scope{Prefix: "n/"}
+	if _, err := link.Call(t.Context(), &transfer.Request{Scope: scope, Own: &command.Mirror{ID: "m", Scope: scope}}); err != nil {
+		t.Fatal(err)
+	}
+	wantLine(t, "kv pull n/ d", 1, "has not copied")
+	wantLine(t, "kv render n/ -o f.yaml", 1, "has not copied")
+	wantLine(t, "kv pull n/ d --partial", 0, "1 created")
+	wantLine(t, "mirrors release m --yes", 0, "may be missing")
 }

@@ -72,11 +72,12 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			replaced = ", replacing the previous file"
 		}
 		messages, err := cliutil.WriteOutput(cmd, r.File, func(w io.Writer) error {
-			archive, _, err := c.Snapshot(cmd.Context(), opts...)
+			archive, meta, err := c.Snapshot(cmd.Context(), opts...)
 			if err != nil {
 				return err
 			}
 			defer func() { _ = archive.Close() }()
+			warnOfPartialMirror(cmd, *conn, c, "", meta)
 			p.r = io.TeeReader(archive, w)
 			r.SnapshotInfo, r.Meta, err = store.CheckSnapshot(p, "")
 			r.Size = p.bytes

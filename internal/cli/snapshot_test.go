@@ -62,7 +62,9 @@ func TestSnapshot_SaveInspectRestore(t *testing.T) {
 			w.Header().Set("X-Consul-Index", "7")
 			return
 		}
-		asked = r.URL.RawQuery
+		if r.Method == http.MethodGet {
+			asked = r.URL.RawQuery
+		}
 		_, _ = w.Write(content)
 	}))
 	defer s.Close()

@@ -22,13 +22,15 @@ type mirrorCoverage struct {
 	gaps []string
 	// narrower is set if the mirrors cover only part of the scope, and the store has no other keys in it.
 	narrower bool
+	// unfinished is as in MirrorGaps.
+	unfinished bool
 }
 
 func readMirrorCoverage(ctx context.Context, s *Snapshot, info Info) (mirrorCoverage, error) {
 	c := mirrorCoverage{Info: info}
 	for _, m := range info.Mirrors {
 		if status := m.Status(); status.Incomplete || status.Revision == 0 {
-			c.gaps = append(c.gaps, m.Prefix)
+			c.gaps, c.unfinished = append(c.gaps, m.Prefix), true
 		}
 	}
 	origins := info.origins()[1:]
@@ -62,13 +64,18 @@ func (c *mirrorCoverage) mirrorAbove(key string) int {
 	return slices.IndexFunc(c.Mirrors, func(m Owned) bool { return strings.HasPrefix(c.Scope.Prefix+key, m.Prefix) })
 }
 
+// mayLack reports whether the mirrors may have left out a relative key.
+func (c *mirrorCoverage) mayLack(key string) bool {
+	inGap := func(gap string) bool { return command.Scope{Prefix: gap}.Contains(c.Scope.Prefix + key) }
+	return slices.ContainsFunc(c.gaps, inGap) || c.narrower && c.mirrorAbove(key) < 0
+}
+
 // doubts returns a function that gives the Detail for a change that the copy cannot justify at a target, or "".
 func (c *mirrorCoverage) doubts(to *Info) func(pair) string {
 	toOwner := slices.ContainsFunc(c.origins()[1:], func(o Origin) bool { return MayBeSameCluster(o.Cluster, to.Cluster) && o.Overlaps(to.Scope) })
 	return func(p pair) string {
-		inGap := func(gap string) bool { return command.Scope{Prefix: gap}.Contains(c.Scope.Prefix + p.key()) }
 		switch {
-		case p.from == nil && (slices.ContainsFunc(c.gaps, inGap) || (c.narrower || toOwner) && c.mirrorAbove(p.key()) < 0):
+		case p.from == nil && (c.mayLack(p.key()) || toOwner && c.mirrorAbove(p.key()) < 0):
 			return WouldDeleteUncovered
 		case p.to != nil && toOwner && c.mirrorAbove(p.key()) >= 0:
 			return WouldRevertOwner
@@ -77,17 +84,32 @@ func (c *mirrorCoverage) doubts(to *Info) func(pair) string {
 	}
 }
 
-// IsPartialMirror reports whether a store is known to hold a mirror's copy that covers only part of its scope.
-func IsPartialMirror(ctx context.Context, store Store) bool {
+// MirrorGaps describes the keys of a scope that a store may lack because its mirrors have not copied them.
+type MirrorGaps struct {
+	// Unfinished is set if a mirror is still copying, or has had keys rejected.
+	Unfinished bool
+	// OnlyOutside is set if all gaps lie outside the mirrors' prefixes.
+	OnlyOutside bool
+	// Contains takes a key that is relative to the scope.
+	Contains func(key string) bool
+}
+
+// FindMirrorGaps returns the gaps of a store, or nil if none is known.
+func FindMirrorGaps(ctx context.Context, store Store) *MirrorGaps {
 	info, err := store.Info(ctx)
 	if err != nil || len(info.Mirrors) == 0 {
-		return false
+		return nil
 	}
-	s, err := store.Snapshot(ctx, SnapshotOptions{Stale: true})
-	if err != nil {
-		return true
+	c, err := readMirrorCoverage(ctx, &Snapshot{read: func(ctx context.Context, q Query) (Page, error) {
+		s, err := store.Snapshot(ctx, SnapshotOptions{Stale: true}) // Most scopes need no read.
+		if err != nil {
+			return Page{}, err
+		}
+		defer s.Close()
+		return s.read(ctx, q)
+	}}, info)
+	if err == nil && !c.narrower && len(c.gaps) == 0 {
+		return nil
 	}
-	defer s.Close()
-	c, err := readMirrorCoverage(ctx, s, info)
-	return err != nil || c.narrower || len(c.gaps) > 0
+	return &MirrorGaps{Unfinished: c.unfinished, OnlyOutside: len(c.gaps) == 0, Contains: c.mayLack}
 }
