@@ -71,7 +71,7 @@ var declaredCommands = map[string]commandFlags{
 	"operator ca": {}, "operator join-token": {notEmpty: "site"}, "operator list-peers": {}, "operator promote-site": {}, "operator remove-peer": {},
 	"operator lockout add": {notEmpty: "node site"}, "operator lockout list": {}, "operator lockout lift": {},
 	"operator join-token list": {}, "operator join-token revoke": {},
-	"acl mode": {}, "operator advance-revision": {}, "operator lock-pause": {}, "operator tls": {}, "operator transfer-leader": {notEmpty: "id"},
+	"acl mode": {}, "operator advance-revision": {}, "operator lock-pause": {}, "operator lost-security": {}, "operator tls": {}, "operator transfer-leader": {notEmpty: "id"},
 	"replica pause": {}, "replica resume": {}, "replica status": {}, "replicas": {}, "sites": {}, "status": {},
 	"edges": {}, "edges remove": {}, "edges log": {}, "edges collect": {}, "edges status": {}, "sites set": {}, "sites unset": {}, "sites policies": {}, "sites label": {},
 	"kv sync": {notEmpty: "await journaled exclude"}, "kv pull": {notEmpty: "exclude mode"}, "kv load": {notEmpty: "await journaled"}, "kv render": {notEmpty: "output"},
