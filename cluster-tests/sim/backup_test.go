@@ -90,9 +90,14 @@ func TestBackup_SurvivesWriterLossAndDetectsCorruption(t *testing.T) {
 		if b.must(err); first.Site == home || second.Site == home || len(c.Spans) != 1 {
 			t.Fatalf("%s and %s have written %+v", first.Node, second.Node, c.Spans)
 		}
-		b.must(os.Truncate(filepath.Join(string(b.files), c.Spans[0].Bases[0].Name), 100))
+		// Only the check notices this corruption, because the size stays the same and the directory gets no event.
+		base, link := c.Spans[0].Bases[0], filepath.Join(t.TempDir(), "link")
+		b.must(os.Link(filepath.Join(string(b.files), base.Name), link))
+		b.must(os.WriteFile(link, make([]byte, base.Size), 0o600))
 		b.await("n1", "the nightly check fails", func(s command.Backup) bool { return !s.Check.Restored && s.Check.Problem != "" })
-		b.await("n1", "a new base restores, and the old one is still named", func(s command.Backup) bool { return s.Check.Restored && s.Check.Problem != "" })
+		b.await("n1", "a new base restores", func(s command.Backup) bool { return s.Check.Restored && s.Check.Problem == "" })
+		_, err = os.Stat(filepath.Join(string(b.files), "quarantine-"+base.Name))
+		b.must(err)
 	})
 }
 
