@@ -51,6 +51,18 @@ type Witness struct {
 	Unreadable bool `json:",omitempty"`
 	// Time is the time of Revision. Only journals set it, which leave it to the leader to tell which revisions are lost.
 	Time time.Time `json:",omitzero"`
+	// Wall is the time of a replica's last entry, in Unix nanoseconds. Like Time, it lets the leader recognize a
+	// lost revision whose lineage it has compacted.
+	Wall int64 `json:",omitempty"`
+}
+
+// WrittenDuring reports whether the witness's last entry was made in one of the outages, and is therefore lost.
+func (w *Witness) WrittenDuring(outages Outages) bool {
+	wall := w.Wall
+	if !w.Time.IsZero() {
+		wall = w.Time.UnixNano()
+	}
+	return outages.LostAfter(w.Revision, wall) > 0
 }
 
 // ConcernsLocks reports whether w may call for a longer pause of locks.
@@ -162,6 +174,10 @@ func ReportLostLocks(ctx context.Context, open func() (View, error), common uint
 func witnessOf(v View, common uint64) (Witness, error) {
 	pause, _, err := ReadLockPause(v)
 	w := Witness{Epoch: v.Cluster().Epoch, Revision: v.Revision(), Longest: pause.Longest}
+	if stamped, ok := v.(interface{ Stamp() (Stamp, time.Time) }); ok {
+		_, wall := stamped.Stamp()
+		w.Wall = wall.UnixNano()
+	}
 	var locks []WitnessedLock
 	add := func(key, session string) bool {
 		locks = append(locks, WitnessedLock{Key: []byte(key), Session: Session{ID: strings.Clone(session)}})

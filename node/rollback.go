@@ -165,7 +165,10 @@ func (rb *rollbackDetector) lacks(w command.Witness) bool {
 		return true
 	}
 	own, err := rb.state.LineageAt(w.Revision)
-	return err == nil && w.Lineage != "" && w.Lineage != hex.EncodeToString(own[:])
+	if err != nil {
+		return w.WrittenDuring(rb.state.Outages())
+	}
+	return w.Lineage != "" && w.Lineage != hex.EncodeToString(own[:])
 }
 
 // jumpPast commits the jump. The caller must hold turn.

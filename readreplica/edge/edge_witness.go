@@ -24,6 +24,7 @@ func (f *follower) reportLocks(ctx context.Context, common uint64, untilHeard bo
 		if !w.ConcernsLocks() { // the upstream has reported the revision
 			return nil
 		}
+		w.Wall = f.cfg.Replica.State().Head.Wall
 		_, err := f.ask(ctx, query{queryWitness, string(bytesutil.MustJSON(w))})
 		return err
 	}); command.IsUnheard(err) && untilHeard {

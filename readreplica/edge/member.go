@@ -255,7 +255,7 @@ func (m *memberSource) reportWitness(ctx context.Context, site string, w command
 	}
 	v.Close()
 	return m.member.ReportWitness(ctx, command.Witness{
-		Name: "an edge at site " + site, Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage,
+		Name: "an edge at site " + site, Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage, Wall: w.Wall,
 		Locks: w.Locks, Longest: w.Longest, Unreadable: w.Unreadable, Site: site, Restrictions: w.Restrictions, Records: w.Records,
 	})
 }
