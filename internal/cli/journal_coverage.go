@@ -2,12 +2,18 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/store"
 )
 
 // journalCoverage describes the keys that a listing of a journal speaks for. Every line has it, because the format has no header.
@@ -16,16 +22,48 @@ type journalCoverage struct {
 	Prefix string `json:",omitempty"`
 	// Partial is set if the listing may lack keys under Prefix.
 	Partial bool `json:",omitempty"`
+	// ACLMode and Mirrored are as in store.SnapshotInfo, at the end of the listing. The mode off is omitted.
+	ACLMode  command.ACLMode `json:",omitempty"`
+	Mirrored []command.Scope `json:",omitempty"`
+}
+
+// readSource completes c for a listing from the base at p until the given time, which may be zero. That takes a pass of
+// its own, because a setting can follow the last key. It ignores errors, which the listing of the same files reports.
+func (c *journalCoverage) readSource(ctx context.Context, r *journal.Reader, p journal.Point, until time.Time) {
+	c.ACLMode, c.Mirrored = "", nil
+	base, _ := r.Replay(ctx, p, p.Span.Last.Revision, nil, func(ch *command.Change) error {
+		if until.IsZero() || !ch.Wall.After(until) {
+			store.NoteACLMode(&ch.Record, &c.ACLMode)
+			store.NoteMirrored(&ch.Record, &c.Mirrored)
+		}
+		return nil
+	})
+	if p.Span.Composed() {
+		c.Mirrored = append(c.Mirrored, base.Mirrored...)
+	}
+	if c.ACLMode = c.ACLMode.AtLeast(base.ACLMode); !c.ACLMode.Enforces() {
+		c.ACLMode = ""
+	}
+	if !base.Covers(c.Prefix) {
+		c.Prefix = base.Prefix
+	}
 }
 
 // joinedCoverage is the coverage of lines that may have been edited, or come from several listings.
 type joinedCoverage struct {
 	shared, claimed string // the common prefix of all lines, and the shortest Prefix in any line
 	started, marked bool
+	mode            command.ACLMode
+	mirrored        []command.Scope
 }
 
 func (c *joinedCoverage) add(line journalChange) {
-	c.marked = c.marked || line.Partial
+	c.marked, c.mode = c.marked || line.Partial, c.mode.AtLeast(line.ACLMode)
+	for _, scope := range line.Mirrored {
+		if !slices.ContainsFunc(c.mirrored, func(s command.Scope) bool { return s.Prefix == scope.Prefix && slices.Equal(s.Except, scope.Except) }) {
+			c.mirrored = append(c.mirrored, scope)
+		}
+	}
 	if line.Prefix != "" && (c.claimed == "" || len(line.Prefix) < len(c.claimed)) {
 		c.claimed = line.Prefix
 	}
@@ -39,8 +77,9 @@ func (c *joinedCoverage) add(line journalChange) {
 	}
 }
 
-// prefix returns the prefix that a journal of the lines covers. It requires --partial if they lack keys under it.
-func (c *joinedCoverage) prefix(cmd *cobra.Command) (prefix string, err error) {
+// header describes a journal of the lines. It requires --partial if they lack keys under its prefix.
+func (c *joinedCoverage) header(cmd *cobra.Command) (_ store.SnapshotInfo, err error) {
+	var prefix string
 	if c.claimed != "" {
 		prefix = c.shared
 	}
@@ -48,5 +87,5 @@ func (c *joinedCoverage) prefix(cmd *cobra.Command) (prefix string, err error) {
 		hazard := fmt.Sprintf("the changes cover only some of the keys under %q, so a restore from the new journal would delete the others", cmp.Or(prefix, "/"))
 		err = cliutil.Guard(cmd, "partial", hazard, "list them without --since, and with one --prefix that includes all of them")
 	}
-	return prefix, err
+	return store.SnapshotInfo{Prefix: prefix, ACLMode: c.mode, Mirrored: c.mirrored}, err
 }

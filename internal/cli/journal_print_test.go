@@ -55,3 +55,31 @@ func TestJournalWrite_KeepsTheCoverageOfAFilteredListing(t *testing.T) {
 	}
 	wantParts(t, write(list("whole", "--since=2019-01-01T00:00:00Z", "--until=2021-01-01T00:00:00Z"), "early"), 0)
 }
+
+func TestJournalWrite_KeepsTheACLModeAndMirrorsOfItsSource(t *testing.T) {
+	startBootstrapped(t)
+	t.Chdir(t.TempDir())
+	backup := filepath.Join(t.TempDir(), "backup")
+	succeed(t, "kv", "put", "a/x/1", "v")
+	succeed(t, "backup", "set", "--to", backup)
+	listing := succeed(t, "journal", "print", "--json", backup).out
+	if !strings.Contains(listing, `"ACLMode":"deny"`) {
+		t.Fatal(listing)
+	}
+	listing += `{"Op":"put","KV":{"Key":"a/x/2"},"Mirrored":[{"Prefix":"a/x/"}]}`
+	wantParts(t, cli(t, listing, "journal", "write", "first"), 0)
+	wantParts(t, cli(t, succeed(t, "journal", "print", "--json", "first").out, "journal", "write", "copy"), 0)
+	succeed(t, "restore", "--from=copy", "-o", "file")
+
+	startNodeWithKeys(t, newSingleNode(t), "a/z")
+	t.Setenv("HOLDFAST_STRICT", "1")
+	for _, from := range []string{"--from=copy", "--from=file"} {
+		wantOnStderr(t, 1, "stricter ACLs", "restore", from, "--yes", "--allow-foreign", "--prefix=a/x/")
+		wantOnStderr(t, 1, "stricter ACLs", "restore", from, "--yes", "--allow-foreign")
+		wantOnStderr(t, 1, "partial mirror", "restore", from, "--yes", "--allow-foreign", "--allow-wider", "--prefix=a/")
+		offline := []string{"restore", from, "--node=n", "--site=home", "--data-dir", t.TempDir()}
+		wantOnStderr(t, 1, "no tokens", offline...)
+		succeed(t, append(offline, "--allow-wider")...)
+	}
+	succeed(t, "restore", "--from=copy", "--yes", "--allow-foreign", "--allow-wider", "--all")
+}

@@ -61,7 +61,7 @@ before the following changes, and the command then fails.`,
 			warnIfEndUnknown(cmd, r)
 			cliutil.ProtectOutput(cmd)
 			return cmp.Or(cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
-				return printJournal(cmd.Context(), r, prefix, from, to, func(ch client.Change, marks journalMarks) error { return printChange(w, ch, marks, asJSON) })
+				return printJournal(cmd.Context(), r, prefix, from, to, asJSON, func(ch client.Change, marks journalMarks) error { return printChange(w, ch, marks, asJSON) })
 			}), r.Err(), incomplete)
 		},
 	}
@@ -81,7 +81,7 @@ const opReset client.Op = "reset"
 // opGap is the operation of the line that stands for missing changes.
 const opGap client.Op = "gap"
 
-func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, show func(client.Change, journalMarks) error) error {
+func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, withSource bool, show func(client.Change, journalMarks) error) error {
 	wanted := func(t time.Time) bool { return !t.Before(from) && (to.IsZero() || !t.After(to)) }
 	started, covered := false, journalCoverage{Prefix: prefix}
 	for i := range r.Spans {
@@ -96,16 +96,14 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 			}
 		}
 		started, covered.Partial = true, first.Time.Before(from)
-		if first.Revision == 1 { // The empty base of "journal write" may name a prefix.
-			base, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: first}, Span: s}, 1, nil, func(*command.Change) error { return nil })
-			if err == nil && !base.Covers(prefix) { // If the base is needed, the replay below reports an error.
-				covered.Prefix = base.Prefix
-			}
-		}
 		for _, base := range s.Bases {
 			if base.To.Time.Before(from) {
 				first = base.To
 			}
+		}
+		start := journal.Point{Found: command.Found{Moment: first}, Span: s}
+		if withSource {
+			covered.readSource(ctx, r, start, to)
 		}
 		var session string // of the current change, before it is marked
 		marked := store.MarkEphemeral(store.Under(&prefix, func(c *command.Change) error {
@@ -123,7 +121,7 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 			session = c.Record.Session
 			return marked(c)
 		}
-		_, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: first}, Span: s}, s.Last.Revision, nil, each)
+		_, err := r.Replay(ctx, start, s.Last.Revision, nil, each)
 		if err == nil && r.Err() != nil && (to.IsZero() || to.After(s.Last.Time)) {
 			err = r.ReplayOrphans(ctx, i, func(end command.Moment) error {
 				return show(client.Change{Index: end.Revision, Op: opGap, Time: end.Time}, journalMarks{journalCoverage: covered})
@@ -210,7 +208,7 @@ restore it, but not continue it.`,
 				return err
 			}
 			var covered joinedCoverage
-			last, err := journal.Compose(cmd.Context(), to, recipients, readChanges(in, &covered), func() (string, error) { return covered.prefix(cmd) })
+			last, err := journal.Compose(cmd.Context(), to, recipients, readChanges(in, &covered), func() (store.SnapshotInfo, error) { return covered.header(cmd) })
 			if err == nil {
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "wrote %s to %s\n", units.Plural(last.Revision-1, "revision"), files.location)
 			}

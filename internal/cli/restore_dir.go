@@ -102,6 +102,12 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 			if err := f.checkLaterRestrictions(cmd); err != nil {
 				return err
 			}
+			if p.Span.Composed() {
+				base, err := r.Replay(cmd.Context(), p, 1, nil, func(*command.Change) error { return nil })
+				if err := cmp.Or(err, guardMissingTokens(cmd, &base)); err != nil {
+					return err
+				}
+			}
 			defer progress.Clear()
 			restored, err = r.RestoreDir(cmd.Context(), p, to)
 			return err
@@ -116,11 +122,20 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 				err = problem.New("use a complete snapshot file, or restore this one into a running cluster with --prefix",
 					"%s holds only the keys that begin with %q", f.files.location, info.Prefix)
 			}
-			return info, err
+			return info, cmp.Or(err, guardMissingTokens(cmd, &info))
 		}})
 		return err
 	})
 	return restored, err
+}
+
+// guardMissingTokens requires --allow-wider for a complete source whose ACL mode is only in its header.
+func guardMissingTokens(cmd *cobra.Command, info *store.SnapshotInfo) error {
+	if !info.ACLMode.Enforces() || !info.Covers("") {
+		return nil
+	}
+	return cliutil.Guard(cmd, "allow-wider", "the keys are from a cluster with ACLs, but the source has no tokens, so the new cluster is open unless its voters start with --acl",
+		"restore into a running cluster that enforces ACLs")
 }
 
 func (f *undoFlags) printNextSteps(w io.Writer, r store.RestoredDir) error {

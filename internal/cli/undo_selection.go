@@ -156,12 +156,14 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, c *client.Client, prefix st
 		lines := json.NewEncoder(w)
 		write := store.Under(&prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
 		var source origin
-		if _, err := r.ReplayMarked(ctx, start, end, nil, func(c *command.Change) error {
+		base, err := r.ReplayMarked(ctx, start, end, nil, func(c *command.Change) error {
 			store.NoteACLMode(&c.Record, &source.Mode)
 			return write(c)
-		}); err != nil {
+		})
+		if err != nil {
 			return err
 		}
+		source.Mode = source.Mode.AtLeast(base.ACLMode)
 		return source.checkExposure(cmd, c)
 	})
 }

@@ -23,8 +23,8 @@ import (
 // renumbered. A delete of the empty key deletes all keys. Compose keeps all key names in memory. If
 // it fails, it removes the files that it has written.
 //
-// After the last change, Compose calls covered for the prefix of the keys that the journal speaks for.
-func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[command.Change, error], covered func() (string, error)) (last command.Moment, err error) {
+// After the last change, Compose calls covered for the Prefix, ACLMode and Mirrored of the base.
+func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[command.Change, error], covered func() (store.SnapshotInfo, error)) (last command.Moment, err error) {
 	if c, err := List(ctx, to); err != nil {
 		return last, err
 	} else if len(c.files) > 0 || c.has(manifestName) {
@@ -51,7 +51,7 @@ func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[comm
 	if len(revision) == 0 {
 		return last, errors.New("there are no changes to write")
 	}
-	prefix, err := covered()
+	info, err := covered()
 	if err != nil {
 		return last, err
 	}
@@ -70,7 +70,7 @@ func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[comm
 	// looks complete but is too short.
 	_, err = putBase(ctx, to, store.Scratch{}, r, func(f *File, w io.Writer) error {
 		f.Timeline, f.To = composedTimeline, c.first
-		info := store.SnapshotInfo{Cluster: c.first.Cluster, Revision: 1, Wall: c.first.Time, Prefix: prefix}
+		info.Cluster, info.Revision, info.Wall = c.first.Cluster, 1, c.first.Time
 		return store.WriteSnapshot(ctx, w, &info, store.Scratch{}, func(func(*command.Change) error) error { return nil })
 	})
 	return c.segment.to, err

@@ -162,6 +162,10 @@ type fileError struct {
 
 func (e *fileError) Unwrap() error { return e.error }
 
+// Composed reports whether s has only an empty base, as the span of Compose does. The header of that base
+// stands in for the settings that such a journal lacks.
+func (s *Span) Composed() bool { return len(s.Bases) == 1 && s.First().Revision == 1 }
+
 // base returns the span's last base at or before revision.
 func (s *Span) base(revision uint64) *File {
 	i := len(s.Bases) - 1
@@ -238,6 +242,9 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 			})
 			if err != nil {
 				return err
+			}
+			if p.Span.Composed() {
+				mode, mirrored = info.ACLMode.AtLeast(mode), append(mirrored, info.Mirrored...)
 			}
 			info.Revision, info.Wall, info.Mirrored, info.Locks = p.Revision, p.Time, mirrored, r.sourceLocks(ctx, p, locks)
 			if prefix != nil && info.Covers(*prefix) {

@@ -118,7 +118,7 @@ func TestBucket_RetriesAndResumesADownload(t *testing.T) {
 	})))
 	must(journal.Compose(t.Context(), bucket, nil, func(yield func(command.Change, error) bool) {
 		yield(command.Change{Record: command.Record{Key: "a"}, Wall: time.Now()}, nil)
-	}, func() (string, error) { return "", nil }))
+	}, func() (store.SnapshotInfo, error) { return store.SnapshotInfo{}, nil }))
 	r := must(journal.Open(t.Context(), bucket, nil))
 	defer r.Close()
 	if info, err := r.WriteSnapshot(t.Context(), io.Discard, must(r.Newest()), nil, nil, store.Scratch{}); err != nil || info.Keys != 1 || resumed.Load() != 1 {
