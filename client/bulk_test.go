@@ -39,6 +39,10 @@ type bulkServer struct {
 }
 
 func (b *bulkServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodGet { // no keys, and no history
+		_, _ = io.WriteString(w, "[]")
+		return
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.requests++

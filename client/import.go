@@ -40,10 +40,6 @@ type ImportOptions struct {
 	// KeepTTLs stops the import with [command.ErrKeyExists] before it changes the TTL of an existing
 	// key, or overwrites a locked key. Nodes below protocol version 8 ignore it.
 	KeepTTLs bool
-	// KeepNewer makes a retry leave out a record if history shows that an unacknowledged attempt has written it, and
-	// that its key has changed since. The record counts as acknowledged once any required journals have it. This costs
-	// one consistent read at the start, and has no effect on keys whose history the client cannot read.
-	KeepNewer bool
 	// BatchBytes and BatchRecords limit the size of one request. They also limit memory use,
 	// because a batch is held until it is acknowledged. Larger batches save round trips on
 	// high-latency links.
@@ -109,9 +105,9 @@ func (e *ImportError) Unwrap() error { return e.Err }
 // Import returns the progress so far and an [*ImportError].
 //
 // After a temporary failure, Import sends the unacknowledged records again, to the next server if
-// there is one, until it has made no progress for o.Patience. A record may therefore be written
-// twice, and the second write overwrites any change that another client made to the key in between,
-// unless o.KeepNewer detects that change.
+// there is one, until it has made no progress for o.Patience. It leaves out a record if history shows that an
+// unacknowledged attempt has written it, and that its key has changed since. That costs one consistent read at the
+// start. Without the permission to read that history, a retry can overwrite another client's change.
 func (c *Client) Import(ctx context.Context, pairs iter.Seq2[Pair, error], o ImportOptions) (ImportResult, error) {
 	path, err := keyPath("/v1/bulk/", "prefix", o.Prefix)
 	if err != nil {
@@ -236,9 +232,9 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 			}
 		}
 		var err error
-		if m.o.KeepNewer && m.since == 0 {
+		if m.since == 0 {
 			m.readRevision(ctx, b.ends[acked].key)
-		} else if m.o.KeepNewer && unsure > acked {
+		} else if unsure > acked {
 			if err = m.markSuperseded(ctx, b, acked); err == nil {
 				err = m.awaitSuperseded(ctx, b.ends[acked:])
 			}
@@ -300,7 +296,7 @@ func (m *importer) readRevision(ctx context.Context, key string) {
 	}
 }
 
-// markSuperseded searches history for the records that ImportOptions.KeepNewer leaves out. It returns only temporary errors.
+// markSuperseded searches history for the records that a retry leaves out. It returns only temporary errors.
 func (m *importer) markSuperseded(ctx context.Context, b *batch, acked int) error {
 	positions, prefix := map[string][]int{}, m.storedKey(b.ends[acked].key)
 	for i, e := range b.ends {

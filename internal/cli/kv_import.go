@@ -116,7 +116,6 @@ is marked as ephemeral is left out, because its key ends with a session.
 			done, err := c.Import(cmd.Context(), unsure.watch(check.watch(parsePairs(counted))), client.ImportOptions{
 				Prefix:     prefix,
 				KeepTTLs:   cliutil.MustConfirm(cmd, force),
-				KeepNewer:  true,
 				BatchBytes: int(batch),
 				WaitFor:    opts,
 				Patience:   timeout,
