@@ -46,6 +46,7 @@ type cacheState struct {
 	revision  uint64
 	freshAsOf time.Time
 	cluster   string        // empty if the node is too old to report it
+	rules     string        // Meta.rules of the listing
 	last      *responseInfo // the last list of changes; nil if there was none yet
 }
 
@@ -177,7 +178,7 @@ func (f *cacheFollower) list(ctx context.Context, floor *cacheState, opts ...Rea
 	w.request.accept = acceptStream
 	w.fn = func(e Event) error {
 		revision, _, _ := strings.Cut(e.ID, "@")
-		s.cluster, s.revision = w.cluster, number(revision)
+		s.cluster, s.rules, s.revision = w.cluster, w.rules, number(revision)
 		switch {
 		case floor != nil && floor.cluster == s.cluster && floor.revision > s.revision:
 			return errOlderListing
@@ -225,7 +226,7 @@ func (f *cacheFollower) advance(ctx context.Context, s *cacheState, opts ...Read
 
 // continuesWith reports whether the changes in a response can be applied to s.
 func (s *cacheState) continuesWith(a *responseInfo) bool {
-	if s.cluster != "" && a.meta.cluster != "" && s.cluster != a.meta.cluster {
+	if s.rules != a.meta.rules || s.cluster != "" && a.meta.cluster != "" && s.cluster != a.meta.cluster {
 		return false
 	}
 	if s.last == nil {

@@ -331,6 +331,7 @@ type Meta struct {
 	rootSite  string // the value of headerRootSite
 	siteNodes string // the value of headerSiteNodes
 	cluster   string // the cluster's ID, if the response states it
+	rules     string // identifies the ACL rules that have filtered a response with changes
 }
 
 // request describes an API request independently of the server and the connection that carry it.

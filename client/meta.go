@@ -37,6 +37,8 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.cluster = value
 		case "X-Holdfast-Wrong-Cluster":
 			m.WrongCluster = value == "true"
+		case "X-Holdfast-Rules":
+			m.rules = value
 		case "X-Holdfast-History":
 			a.history = number(value)
 		case "X-Holdfast-Node":

@@ -155,6 +155,7 @@ type watcher struct {
 	resumed   bool   // the watch continues an earlier one
 	cluster   string // ID of the cluster being watched; empty until a server reports it
 	subset    string // identifies the held part of the prefix; empty if the server holds all of it
+	rules     string // Meta.rules of the first response
 	events    int
 	ended     error // if not nil, the error that run returns
 
@@ -206,6 +207,9 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 			return nil
 		}
 		w.cluster = id
+	}
+	if !w.connected {
+		w.rules = meta.rules
 	}
 	subset := res.Header.Get("X-Holdfast-Held-Subset")
 	if (w.connected || w.resumed) && subset != w.subset {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	nethttp "net/http"
 	"slices"
+	"strconv"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
@@ -18,6 +19,15 @@ const headerFiltered = "X-Consul-Results-Filtered-By-Acls"
 func (x *exchange) markFiltered() {
 	if x.guard.identity().Accessor != acl.Anonymous {
 		x.setHeader(headerFiltered, "true")
+	}
+}
+
+// markRules marks a response with changes as filtered if the client may not read all keys under prefix. It then also
+// identifies the rules, so that a cache notices when they change. That does not depend on which keys exist.
+func (x *exchange) markRules(prefix string) {
+	if !x.mayReadTree(prefix) {
+		x.markFiltered()
+		x.setHeader("X-Holdfast-Rules", strconv.FormatUint(x.guard.identity().ReadDigest(x.root()+prefix), 16))
 	}
 }
 

@@ -171,9 +171,7 @@ func (s *Server) getChanges(x *exchange) error {
 	prefix := x.pathArg()
 	// Mark the response even if no unreadable key exists now, because such a key may have been
 	// deleted or may be written later.
-	if !x.mayReadTree(prefix) {
-		x.markFiltered()
-	}
+	x.markRules(prefix)
 	if x.wantsFeed() {
 		return s.getFeed(x, prefix)
 	}
@@ -218,9 +216,7 @@ func (s *Server) getChanges(x *exchange) error {
 			waiting = x.whileListed(func(ctx context.Context) bool { return s.awaitRevision(ctx, c.next, x.limitToTokenExpiry(deadline)) })
 			continue
 		}
-		if !x.mayReadTree(prefix) { // The token may have lost a right while the request was waiting.
-			x.markFiltered()
-		}
+		x.markRules(prefix) // The token may have lost a right while the request was waiting.
 		x.readHeaders(&info, max(index, 1))
 		x.oldestHeader(&info)
 		c.nextHeader()

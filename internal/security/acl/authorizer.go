@@ -2,6 +2,8 @@ package acl
 
 import (
 	"cmp"
+	"fmt"
+	"hash/fnv"
 	"slices"
 	"strings"
 
@@ -89,6 +91,15 @@ func (a *Authorizer) decideScope(access Access, r Resource, s command.Scope) Dec
 		}
 	}
 	return Decision{Allowed: true, Rule: rule}
+}
+
+// ReadDigest returns a hash of the rules that decide which keys under prefix may be read.
+func (a *Authorizer) ReadDigest(prefix string) uint64 {
+	tree, sum := &a.trees[Key], fnv.New64a()
+	for _, r := range slices.Concat([]*Rule{{Name: prefix}}, tree.under(prefix)) {
+		fmt.Fprintln(sum, r.Name, allows(a.granted(Key, tree.match(r.Name)), Read), allows(a.granted(Key, tree.matchPrefix(r.Name)), Read))
+	}
+	return sum.Sum64()
 }
 
 // HidesMoreThan reports whether a denies reading any possible key under prefix that earlier allows.
