@@ -222,7 +222,15 @@ type BackupCheck struct {
 	// UnencryptedUntil is set if an encrypted backup still has files from before it was encrypted. It is
 	// the earliest time at which the last of them expires.
 	UnencryptedUntil time.Time `json:",omitzero"`
+	// LacksKey is set if the backup has an identity file that cannot decrypt all of its files.
+	LacksKey bool `json:",omitempty"`
 }
+
+// The explanation of BackupCheck.LacksKey, and its remedy.
+const (
+	LacksBackupKey       = "the backup's identity file lacks a secret key that earlier points in time need"
+	LacksBackupKeyRemedy = "keep the earlier keys in that file until their files have expired, and check again with holdfast backup set"
+)
 
 // UnencryptedRemedy is the remedy for the problem that DescribeUnencrypted describes.
 const UnencryptedRemedy = "to remove them sooner, run holdfast backup set --to NEW_LOCATION, and delete the old location once you no longer need its points in time"

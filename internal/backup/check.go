@@ -66,24 +66,27 @@ func (s *Service) check(ctx context.Context, p *backupConfig, w *journal.Writer,
 	if c.Restored = err == nil; errors.Is(err, journal.ErrNoKey) && p.IdentityFile == "" {
 		err = r.VerifyNewest(ctx)
 	}
+	c.LacksKey = errors.Is(err, journal.ErrWrongKey)
 	if errors.Is(err, command.ErrJournal) || len(r.Skipped) > 0 {
 		w.NoteReadError(err)
 		w.Rebase()
 	} else if err != nil {
 		return err
 	}
+	sealed, faults := verify(ctx, r, w)
+	c.LacksKey = sealed && p.IdentityFile != ""
 	// The trial restore may have read only files from before the recipients changed.
-	return cmp.Or(err, verify(ctx, r, w), p.CheckIdentity())
+	return cmp.Or(err, faults, p.CheckIdentity())
 }
 
-// verify reads all files of the backup, and reports the corrupt ones to the writer.
-func verify(ctx context.Context, r *journal.Reader, w *journal.Writer) error {
+// verify reads all files of the backup, and reports the corrupt ones to the writer. sealed is as in journal.VerifyResult.
+func verify(ctx context.Context, r *journal.Reader, w *journal.Writer) (sealed bool, err error) {
 	v, err := r.Verify(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
 	w.SetDamaged(v.Damaged)
-	return (&journal.Catalog{Faults: v.Faults}).Err()
+	return v.Sealed, (&journal.Catalog{Faults: v.Faults}).Err()
 }
 
 func (s *Service) trialRestore(ctx context.Context, r *journal.Reader, revision uint64) (keys uint64, err error) {

@@ -31,3 +31,19 @@ func TestBackupSet_ReportsWrongKeyAndUnencryptedFiles(t *testing.T) {
 	}
 	wantOnStderr(t, 1, "no secret key", "journal", "--name=j", "--to", filepath.Join(dir, "j"), "--recipient", public, "--identity-file", wrong)
 }
+
+func TestBackupSet_ReportsADroppedEarlierKey(t *testing.T) {
+	dir := t.TempDir()
+	startNodeWithKeys(t, newSingleNode(t), "other")
+	old, next := filepath.Join(dir, "old"), filepath.Join(dir, "next")
+	keygen := func(file string) string { return strings.TrimSpace(cli(t, "", "journal", "keygen", file).out) }
+	wantParts(t, cli(t, "", "backup", "set", "--to", filepath.Join(dir, "backup"), "--recipient", keygen(old), "--identity-file", old), 0, "!earlier")
+	cli(t, "", "backup", "set", "--recipient", keygen(next), "--identity-file", next, "--base-every=1s")
+	succeed(t, "kv", "put", "k", "v", "--journaled=backup", "--wait=1m")
+	r := cli(t, "", "backup", "set")
+	for i := 0; i < 20 && r.status != 0; i++ { // The check fails until the new key has a base.
+		r = cli(t, "", "backup", "set")
+	}
+	wantParts(t, r, 0, "earlier points in time")
+	wantParts(t, cli(t, "", "doctor"), 1, "earlier points in time")
+}

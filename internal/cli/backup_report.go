@@ -63,6 +63,9 @@ func printBackup(cmd *cobra.Command, conn *cliutil.Conn, b *command.Backup) erro
 	if keepsUnencrypted(b) {
 		defer cliutil.Warner(cmd)(command.DescribeUnencrypted(b.Check.UnencryptedUntil) + "; " + command.UnencryptedRemedy)
 	}
+	if b.Check != nil && b.Check.LacksKey {
+		defer cliutil.Warner(cmd)(command.LacksBackupKey + "; " + command.LacksBackupKeyRemedy)
+	}
 	if conn.JSON {
 		return conn.Table(cmd, b, nil)
 	}

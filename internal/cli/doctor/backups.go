@@ -26,8 +26,9 @@ type Backups struct {
 	Set              bool
 	Checked          time.Time
 	Failed, Restored bool
-	// UnencryptedUntil is as in command.BackupCheck.
+	// UnencryptedUntil and LacksKey are as in command.BackupCheck.
 	UnencryptedUntil time.Time `json:",omitzero"`
+	LacksKey         bool      `json:",omitempty"`
 	// Journals maps the name of each journal to its state.
 	Journals map[string]string
 	// Outdated names the journals whose writers run an older release than the members.
@@ -56,7 +57,7 @@ func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
 	b.Coverage, b.Losses, b.Unrecovered = backup.Coverage, backup.Losses, backup.Unrecovered
 	if check := backup.Check; check != nil {
 		b.Checked, b.Failed, b.Restored = check.Time, check.Problem != "", check.Restored
-		b.UnencryptedUntil = check.UnencryptedUntil
+		b.UnencryptedUntil, b.LacksKey = check.UnencryptedUntil, check.LacksKey
 	}
 	journals, err := c.Journals(ctx)
 	if err == nil {
@@ -102,6 +103,9 @@ func (b Backups) diagnose(r reporter) {
 	}
 	if !b.UnencryptedUntil.IsZero() {
 		r.add(Warning, "backups", command.UnencryptedRemedy, "%s", command.DescribeUnencrypted(b.UnencryptedUntil))
+	}
+	if b.LacksKey {
+		r.add(Warning, "backups", command.LacksBackupKeyRemedy, "%s", command.LacksBackupKey)
 	}
 	if b.Unmet > 0 {
 		r.add(Critical, "backups", command.MissingJournalRemedy, "a required backup or journal does not exist, so writes fail under %d of the prefixes in holdfast backup status", b.Unmet)
