@@ -34,6 +34,9 @@ const (
 	maxRedirects = 3
 )
 
+// errKeysWithdrawn means that an issuer has published an empty list of keys, which an outage does not cause.
+var errKeysWithdrawn = errors.New("has no keys")
+
 // keySource says where an auth method's keys come from.
 type keySource struct{ jwksURL, discoveryURL, ca, boundIssuer string }
 
@@ -69,7 +72,7 @@ func (r *remoteKeys) cached(ctx context.Context) keySet {
 	if len(set.keys) > 0 && time.Since(set.fetched) >= maxKeyAge {
 		ctx, cancel := context.WithTimeout(ctx, refreshWait)
 		defer cancel()
-		if fresh, err := r.refresh(ctx); err == nil {
+		if fresh, err := r.refresh(ctx); err == nil || errors.Is(err, errKeysWithdrawn) {
 			return fresh
 		}
 	}
@@ -112,7 +115,7 @@ func (r *remoteKeys) update() {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.err, r.ended = err, time.Now(); err == nil {
+	if r.err, r.ended = err, time.Now(); err == nil || errors.Is(err, errKeysWithdrawn) {
 		r.set = set
 	}
 	close(r.pending)
@@ -141,6 +144,9 @@ func (r *remoteKeys) fetch(ctx context.Context) (set keySet, err error) {
 	var doc keyDocument
 	if err := getJSON(ctx, client, keysURL, &doc); err != nil {
 		return set, err
+	}
+	if doc.Keys != nil && len(doc.Keys) == 0 {
+		return set, fmt.Errorf("%s %w", keysURL, errKeysWithdrawn)
 	}
 	if set.keys, err = doc.signingKeys(); err != nil {
 		return set, fmt.Errorf("%s %w", keysURL, err)

@@ -167,3 +167,25 @@ func TestParseConfig_RejectsUnsafeSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestVerify_DropsKeysOnlyForAnEmptyKeySet(t *testing.T) {
+	for body, want := range map[string]error{`{"keys":[]}`: command.ErrIssuer, `{}`: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			issuer, began := logintest.New(issuerURL), time.Now()
+			v := &Verifier{transport: inMemory(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == discoveryPath || time.Since(began) < maxKeyAge {
+					issuer.ServeHTTP(w, r)
+				} else {
+					fmt.Fprint(w, body)
+				}
+			})}
+			c := checked(t, Config{OIDCDiscoveryURL: issuerURL})
+			for _, want := range []error{nil, want} {
+				if _, err := v.Verify(t.Context(), "m", c, issuer.JWT("a", nil)); !errors.Is(err, want) {
+					t.Errorf("%s: got %v, want %v", body, err, want)
+				}
+				time.Sleep(maxKeyAge)
+			}
+		})
+	}
+}
