@@ -146,3 +146,14 @@ func TestSitesUnset_DoesNotTakeASelectorForASite(t *testing.T) {
 		wantParts(t, cli(t, "", "sites", "unset", selector), 1, "sites policies", "!--unrestricted")
 	}
 }
+
+func TestACLToken_GuardsAPlaceholderWithoutSites(t *testing.T) {
+	startBootstrapped(t)
+	t.Setenv("HOLDFAST_STRICT", "1")
+	const hazard, shared = "valid at every site", `key_prefix "config/" { policy = "read" }`
+	wantOnStderr(t, 1, hazard, "acl", "token", "create", "--write-prefix=shops/{site}/")
+	succeed(t, "acl", "token", "create", "--write-prefix=shops/{site}/", "--site=*")
+	wantParts(t, cli(t, shared, "acl", "policy", "put", "till", "-"), 0)
+	succeed(t, "acl", "token", "create", "--policy=till")
+	wantParts(t, cli(t, shared+` key_prefix "shops/{site}/" { policy = "read" }`, "acl", "policy", "put", "till", "-"), 1, hazard)
+}

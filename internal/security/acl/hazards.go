@@ -163,10 +163,30 @@ func (w *review) grantsOf(r Records, hash string) grants {
 	return w.grants(r, policies...)
 }
 
-// checkToken calls checkHolder for an existing token.
+// checkToken calls checkHolder for an existing token. It also warns if a token comes to use {site} without naming its sites.
 func (w *review) checkToken(hash string) bool {
+	if t := unboundToken(w.after, hash); t != nil && unboundToken(w.before, hash) == nil {
+		w.warn("the token %q uses {site}, but is valid at every site, including the home site (bind it with --site, which may be '*')", cmp.Or(t.Description, t.Accessor))
+	}
 	t, err := TokenBySecret(w.before, hash)
 	return err == nil && w.checkHolder(fmt.Sprintf("the token %q", cmp.Or(t.Description, t.Accessor)), w.grantsOf(w.before, hash), w.grantsOf(w.after, hash))
+}
+
+// unboundToken returns the token with the given hash if it uses {site} and has no sites. It leaves logins to UnscopedLogins.
+func unboundToken(r Records, hash string) *Token {
+	t, err := TokenBySecret(r, hash)
+	if err != nil || !t.needsSites() {
+		return nil
+	}
+	policies, _ := policiesOf(r, t)
+	if t.PerSite || slices.ContainsFunc(policies, func(id string) bool { p, err := PolicyByID(r, id); return err == nil && p.PerSite }) {
+		return t
+	}
+	return nil
+}
+
+func (t *Token) needsSites() bool {
+	return len(t.Sites) == 0 && t.AuthMethod == "" && t.Accessor != Anonymous
 }
 
 func (w *review) authorizer(g grants) *Authorizer {
@@ -243,7 +263,7 @@ func (w *review) checkAllHolders() {
 	all, _ := Tokens(w.before)
 	seen := map[string]bool{}
 	for _, t := range all {
-		if links := fmt.Sprint(t.Policies, t.Roles); !seen[links] && !(&Identity{Token: t}).Expired(w.resolver.Time()) {
+		if links := fmt.Sprint(t.Policies, t.Roles, t.needsSites()); !seen[links] && !(&Identity{Token: t}).Expired(w.resolver.Time()) {
 			if seen[links] = true; w.checkToken(t.Secret) {
 				return
 			}
