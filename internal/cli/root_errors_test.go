@@ -179,3 +179,14 @@ func TestRemedy_SaysThatTheSiteIsCutOff(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestCLI_GuardsTLSFlagsWithAPlainAddress(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "k")
+	wantOnStderr(t, 0, "not encrypted", "kv", "get", "k", "--ca-file=ca.pem")
+	t.Setenv("HOLDFAST_STRICT", "1")
+	wantOnStderr(t, 1, "not encrypted", "kv", "get", "k", "--ca-file=ca.pem")
+	wantNoWarning(t, "kv get k --ca-file=ca.pem --http-addr=http://"+l.cfg.HTTP)
+	t.Setenv("HOLDFAST_CA_FILE", "ca.pem")
+	wantNoWarning(t, "kv get k")
+}

@@ -39,12 +39,13 @@ type Conn struct {
 	FallbackTokenFile           string // see client.Login
 
 	flags      *pflag.FlagSet    // nil unless Add was called
+	stderr     func() io.Writer  // nil unless Add was called
 	warnOfSite func(site string) // nil unless Add was called
 }
 
 // Add adds the connection flags and --json to cmd.
 func (f *Conn) Add(cmd *cobra.Command) {
-	f.flags = cmd.Flags()
+	f.flags, f.stderr = cmd.Flags(), cmd.ErrOrStderr
 	f.warnOfSite = func(site string) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: this command cannot start while its first address is down, because no other address can confirm its site; "+
 			"set HOLDFAST_ROOT_SITE=%s, or list the IP addresses that the site's nodes advertise in one subnet\n", Plain(site))
@@ -147,6 +148,18 @@ func (f *Conn) SecretOrLogin() (string, error) {
 // saved on Windows.
 func TrimWord(word string) string { return strings.TrimSpace(strings.TrimPrefix(word, "\ufeff")) }
 
+// guardPlain objects to an address without a scheme if the command line has a flag that only TLS uses.
+func (f *Conn) guardPlain(addresses []string) error {
+	i := slices.IndexFunc(addresses, func(a string) bool { return !strings.Contains(a, "://") })
+	for _, flag := range []string{"ca-file", "ca-path", "client-cert", "tls-server-name"} {
+		if i >= 0 && f.flags != nil && onCommandLine(f.flags, flag) {
+			return WarnOrRefuse(f.stderr(), problem.New("begin the address with https://, or confirm with http://",
+				"the connection to %s is not encrypted, although --%s is set", addresses[i], flag))
+		}
+	}
+	return nil
+}
+
 // Secure returns the TLS configuration and the addresses. The flags take precedence over Consul's
 // environment variables. If those variables enable TLS, addresses without a scheme get https. The
 // configuration is nil if no address uses TLS.
@@ -169,6 +182,9 @@ func (f *Conn) Secure() (*tls.Config, []string, error) {
 		} else if ssl && strings.HasPrefix(a, UnixScheme) {
 			addresses[i] = "https+" + a
 		}
+	}
+	if err := f.guardPlain(addresses); err != nil {
+		return nil, nil, err
 	}
 	if !slices.ContainsFunc(addresses, func(a string) bool {
 		a = strings.TrimSpace(a)
