@@ -323,7 +323,7 @@ type withoutTTLs struct {
 func (ss *session) dropTTL(fn func(command.Change) bool) func(command.Change) bool {
 	return func(c command.Change) bool {
 		if c.Record.TTL != 0 && !ss.lostTTL.Swap(true) {
-			ss.log.Warn("an edge is too old for TTLs, and gets keys without them; stop it, upgrade it and delete its replica.db, or keys that are copied through it will not expire",
+			ss.log.Warn("an edge is too old for TTLs, and gets keys without them; upgrade it, or keys that are copied through it will not expire",
 				"edge", ss.peer.Name, "site", ss.peer.Site)
 		}
 		c.Record.TTL = 0
