@@ -31,7 +31,7 @@ type builder struct {
 	reserve   int64          // bytes of address space to map
 	from      transferHeader // from.Revision is the anchor
 	dropped   uint64         // highest compaction point for which any source had dropped records
-	reloaded  bool           // some pages were received before a restart
+	resumed   bool           // the pages came in more than one stream
 
 	// These fields track the accepted pages. They belong to the caller's goroutine.
 	stage   buildStage

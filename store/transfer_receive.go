@@ -132,6 +132,7 @@ func (s *State) takePartial(h *transferHeader) (*builder, error) {
 			s.dropIncoming()
 			return nil, errors.New("the stream resumes a different state transfer")
 		}
+		b.resumed = true
 		b.addSource(&h.Compaction)
 		return b, nil
 	}
@@ -160,7 +161,7 @@ func (s *State) stage(b *builder, m *schema.Meta) error {
 		return err
 	}
 	// The sender has confirmed only the anchor, and a recovery may have replaced the history after it.
-	if b.reloaded {
+	if b.resumed {
 		if err := verifyStateFile(subdir); err != nil {
 			return err
 		}

@@ -154,7 +154,6 @@ func (s *State) replayResumeFile() error {
 	switch {
 	case h.Kind == command.CopyFull:
 		if b, err = s.newIncomingBuilder(&h); err == nil {
-			b.reloaded = true
 			b.start()
 			err = replayFrames(f, in, b, func(h *transferHeader) error { b.addSource(&h.Compaction); return nil })
 			err = cmp.Or(err, b.drain())

@@ -121,3 +121,49 @@ func TestSeed_RejectsCorruptState(t *testing.T) {
 		_ = old.Close()
 	}
 }
+
+// A rollback can replace revisions after the anchor, which earlier pages already include.
+func TestTransfer_DoesNotMixHistoriesWhenItResumes(t *testing.T) {
+	for name, lose := range map[string]func(*testing.T, *State){
+		"put":    func(t *testing.T, s *State) { putKey(t, s, "large3", "lost!") },
+		"delete": func(t *testing.T, s *State) { deleteKey(t, s, "large3") },
+	} {
+		t.Run(name+", then another key", func(t *testing.T) { resumeAfterRollback(t, lose, "other") })
+		t.Run(name+", then the same key", func(t *testing.T) { resumeAfterRollback(t, lose, "large3") })
+	}
+}
+
+// resumeAfterRollback interrupts a transfer at each page. The sender has then lost a change, and written key instead.
+func resumeAfterRollback(t *testing.T, lose func(*testing.T, *State), key string) {
+	for _, currentFirst := range []bool{false, true} {
+		for pages := 1; ; pages++ {
+			lost, to := someState(t), openTestState(t, StateConfig{PresentFirst: true})
+			putKey(t, lost, "large3", "first")
+			for i := range 10 {
+				putKey(t, lost, fmt.Sprint("large", i, "/x"), strings.Repeat("x", 60<<10))
+			}
+			mustFlush(t, lost)
+			recovered := openTestState(t, StateConfig{Dir: copyOfFiles(t, lost)})
+			if currentFirst {
+				alwaysOmitPast(lost)
+				alwaysOmitPast(recovered)
+			}
+			stream := transferFor(t, lost, to.CopyRequest(false))
+			_, _ = to.ReceiveTransfer(t.Context(), truncated(stream, frames(stream)[1]))
+			lose(t, lost)
+			putKey(t, recovered, key, "first")
+			if stream = transferFor(t, lost, to.CopyRequest(false)); pages >= len(frames(stream))-1 {
+				break
+			}
+			_, _ = to.ReceiveTransfer(t.Context(), truncated(stream, frames(stream)[pages]))
+			if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, recovered, to.CopyRequest(false)))); err != nil {
+				syncState(t, recovered, to) // starts over
+			} else if err := to.InstallTransfer(false); err != nil {
+				t.Fatal(err)
+			}
+			if r, err := to.Get("large3"); err != nil || string(r.Value) != "first" {
+				t.Fatalf("current values first %v, %d pages: got %q, %v", currentFirst, pages, r.Value, err)
+			}
+		}
+	}
+}
