@@ -117,6 +117,11 @@ means that the settings are stored.`,
 				return err
 			}
 		}
+		if given.IdentityFile != "" && len(s.Recipients) == 0 && !cmd.Flags().Changed("recipient") {
+			if err := cliutil.Guard(cmd, "override", "the backup is not encrypted, because --identity-file only decrypts", addRecipient); err != nil {
+				return err
+			}
+		}
 		keep, _ := units.ParseSpan(given.Keep) // the node rejects invalid durations
 		baseEvery, _ := units.ParseSpan(s.BaseEvery)
 		if err := checkRetention(cmd, keep, cmp.Or(baseEvery, journal.DefaultBaseEvery)); err != nil {
@@ -143,7 +148,16 @@ means that the settings are stored.`,
 		if err := printBackup(cmd, conn, &b); err != nil || wait == 0 {
 			return err
 		}
-		return backupProblem(ignoringPlacement(b))
+		if err := backupProblem(ignoringPlacement(b)); err != nil || b.Settings == nil || b.Check != nil {
+			return err
+		}
+		// The writer's last report may be about the previous settings.
+		const later = "run holdfast backup status later, or repeat the command with a longer --wait"
+		if b.Node == "" || b.Journal.SilentSeconds > reportLimit.Seconds() {
+			return problem.New(later, "the settings are stored, but no node has confirmed that it writes the backup with them")
+		}
+		cliutil.Warner(cmd)("the backup has not been checked with these settings yet; " + later)
+		return nil
 	})
 	flags := cmd.Flags()
 	flags.StringVar(&given.To, "to", "", "location of the backup: "+locationHelp+"; the nodes must be able to reach it")

@@ -355,10 +355,19 @@ func journalLag(j *command.Journal) string {
 	return fmt.Sprintf("%d (%s)", j.Lag, formatSeconds(j.LagSeconds))
 }
 
+const addRecipient = "add --recipient with the public key"
+
 // checkEncryption reports the unencrypted files of an encrypted journal, and an identity file that matches no recipient.
 func checkEncryption(cmd *cobra.Command, cfg *journal.Config) error {
 	if len(cfg.Recipients) == 0 {
-		return nil
+		if cfg.IdentityFile == "" {
+			return nil
+		}
+		// After encryption has been turned off, the writer needs the identity for the older files.
+		if c, err := journal.List(cmd.Context(), cfg.Store); err == nil && c.HasEncrypted() {
+			return nil
+		}
+		return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New(addRecipient+", or remove --identity-file", "the journal is not encrypted, because --identity-file only decrypts"))
 	}
 	if c, err := journal.List(cmd.Context(), cfg.Store); err == nil && !c.EncryptedSince(time.Now()).IsZero() {
 		cliutil.Warner(cmd)("the journal keeps unencrypted files from before it was encrypted, until --keep expires them; to remove them sooner, move to a new location and delete this one")

@@ -88,6 +88,16 @@ func (c *Config) CheckIdentity() error {
 	return nil
 }
 
+// HasEncrypted reports whether any file is encrypted.
+func (c *Catalog) HasEncrypted() bool {
+	for i := range c.files {
+		if c.files[i].Encrypted {
+			return true
+		}
+	}
+	return false
+}
+
 // EncryptedSince returns the time of the first base that follows all unencrypted files, or now if that
 // base is still to be written. It returns the zero time if all files are encrypted.
 func (c *Catalog) EncryptedSince(now time.Time) time.Time {
