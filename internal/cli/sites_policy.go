@@ -193,6 +193,9 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusBadRequest && strings.Contains(e.Message, "dry_run") {
 		plan.Policy, meta, err = changeSitePolicyAtOlderNode(cmd, c, before, name, change, allow.wider)
 	} else if err == nil {
+		if err = checkCopiesNoLostPolicy(cmd, c, plan.CopiedFrom); err != nil {
+			return err
+		}
 		if err = confirmOverridden(cmd, plan); err != nil {
 			return err
 		}
@@ -224,6 +227,18 @@ func trySitePolicyChange(cmd *cobra.Command, conn *cliutil.Conn, c *client.Clien
 	}
 	_, err = fmt.Fprintln(w, report)
 	return err
+}
+
+// checkCopiesNoLostPolicy objects to a copy of a policy that has lost a change. Repeating that change would not reach the copy.
+func checkCopiesNoLostPolicy(cmd *cobra.Command, c *client.Client, from string) error {
+	if from == "" {
+		return nil
+	}
+	lost, _, _ := c.LostSecurity(cmd.Context()) // older nodes have no such list
+	if !slices.ContainsFunc(lost.Records, func(r command.LostRecord) bool { return r.Description == "site policy "+from }) {
+		return nil
+	}
+	return cliutil.Guard(cmd, "allow-wider", "the new policy copies from "+from+", of which a promotion or a rollback may have lost changes", command.LostSecurityRemedy)
 }
 
 // policyOf returns the policy that applies to a typical site among those that a selector matches, or nil.
