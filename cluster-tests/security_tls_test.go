@@ -109,6 +109,9 @@ func TestTLS_CanBeEnabledAndDisabledOnRunningCluster(t *testing.T) {
 		if now := c.operator("tls", "--http-addr", n.http); !strings.Contains(now, "undecided") {
 			t.Errorf("before %s has TLS: %s", n, now)
 		}
+		if n == order[len(order)-1] {
+			c.expect(n, false, "a voter runs without it", "operator", "tls", command.TLSRequired)
+		}
 		restart(n, c.withTLS(n, secret)...)
 	}
 	c.soon("TLS is required", func() bool {

@@ -144,6 +144,8 @@ type EdgeReport struct {
 	Cloned bool `json:",omitempty"`
 	// Older is set if the edge, or a relay that feeds it, was below LevelFleets when it was last connected.
 	Older bool `json:",omitempty"`
+	// TLS is set if the edge's last link is known to have used TLS.
+	TLS bool `json:",omitempty"`
 }
 
 // EdgeCannotWrite is part of each EdgeReport.Problem that concerns a full or failed disk.

@@ -89,6 +89,8 @@ type Server struct {
 	Disk DiskState
 	// DiskFree is the free space on that disk in bytes, or 0 if the server has not reported it.
 	DiskFree uint64 `json:",omitempty"`
+	// TLS says whether the server uses TLS between nodes. It is empty if the leader runs an older release.
+	TLS TLSUse `json:",omitempty"`
 	// Degraded is the reason, as the server last reported it, why it cannot commit writes or read
 	// the current state.
 	Degraded string `json:",omitempty"`
@@ -228,6 +230,7 @@ const (
 // Link holds a node's statistics about its connection to another node, the peer.
 type Link struct {
 	Connected   bool
+	Encrypted   bool      // connected, and only with TLS
 	LastContact time.Time // when data last arrived from the peer; zero if never
 	RemoteAddr  string    // remote host:port of the newest connection
 	BytesSent   uint64

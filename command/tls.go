@@ -20,6 +20,16 @@ const (
 	TLSMoving = "moving"
 )
 
+// TLSUse says whether a member uses TLS between nodes.
+type TLSUse string
+
+// The values of TLSUse. Only a leader that uses TLS can tell whether other members do, and only while they are connected.
+const (
+	TLSUsed    TLSUse = "on"
+	TLSUnused  TLSUse = "off"
+	TLSUnknown TLSUse = "unknown"
+)
+
 // The range of the lifetime of the certificates that a cluster issues.
 const (
 	MinCertificateLifetime = time.Hour

@@ -161,7 +161,7 @@ func TestAuditLog_RecordsOldAndNewValues(t *testing.T) {
 	var audit bytes.Buffer
 	s.cfg.Audit = &audit
 	for _, c := range []struct{ method, path, body, want string }{
-		{"PUT", "/v1/operator/tls", `{"Nodes": "required"}`, `"from":null,"to":"required"`},
+		{"PUT", "/v1/operator/tls", `{"Nodes": "optional"}`, `"from":null,"to":"optional"`},
 		{"PUT", "/v1/acl/token/" + accessor, `{"Description": "old"}`, `"what":"token","from":{"Accessor":"` + accessor + `","Policies":[`},
 		{"PUT", "/v1/acl/token/" + accessor, `{"Description": "a\u009bb", "Policies": [{"Name": "global-management"}]}`, `"Description":"a\u009bb","Policies":["` + acl.ManagementPolicy},
 		{"DELETE", "/v1/acl/token/" + accessor, "", `"to":null`},

@@ -1,6 +1,9 @@
 package http
 
 import (
+	nethttp "net/http"
+	"strings"
+
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -30,5 +33,30 @@ func (s *Server) putTLS(x *exchange) error {
 	if setting.Nodes != command.TLSRequired && setting.Nodes != command.TLSOptional {
 		return badRequest(`Nodes must be "required" or "optional"`)
 	}
+	if setting.Nodes == command.TLSRequired {
+		if err := s.checkVotersUseTLS(x); err != nil {
+			return err
+		}
+	}
 	return x.proposeAndReply(&command.SettingPut{Name: command.SettingTLS, Value: []byte(setting.Nodes)}, "")
+}
+
+// checkVotersUseTLS fails if a voter runs without TLS. A requirement would split the voters, or the leader would lift it.
+func (s *Server) checkVotersUseTLS(x *exchange) error {
+	sites, _, err := s.status.Sites(x.r.Context())
+	var plain []string
+	for _, site := range sites {
+		for _, m := range site.Servers {
+			if m.Voter && m.TLS == command.TLSUnused {
+				plain = append(plain, m.Name)
+			}
+		}
+	}
+	if len(plain) == 0 {
+		return err
+	}
+	return &problem{
+		status: nethttp.StatusBadRequest, code: codeBadRequest,
+		text: "TLS cannot be required while a voter runs without it: " + strings.Join(plain, ", "), hint: "restart every voter with --tls first",
+	}
 }

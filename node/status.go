@@ -184,6 +184,11 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 		return nil, 0, command.ErrNotLeader
 	}
 	return re.sites(func(m command.Member, s *command.Server) {
+		if link := re.transport.Link(m.ID); link.Encrypted {
+			s.TLS = command.TLSUsed
+		} else if link.Connected && re.ownTLS() == command.TLSUsed {
+			s.TLS = command.TLSUnused
+		}
 		v := re.viewOf(m.ID, 0)
 		if state := v.state(); state != "level" {
 			s.State = state
@@ -200,6 +205,13 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 		s.Applied, s.Lineage = v.report.Revision, hex.EncodeToString(v.report.Lineage[:])
 		s.LastContact = v.since.Round(time.Millisecond).String()
 	})
+}
+
+func (re *reporter) ownTLS() command.TLSUse {
+	if re.cfg.MayVote == nil { // it checks the certificate, so only a node with TLS has it
+		return command.TLSUnused
+	}
+	return command.TLSUsed
 }
 
 // memberView is the leader's view of another member, based on the member's last report and on the
@@ -285,7 +297,7 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 	byName := map[string]*command.Site{}
 	for _, m := range members {
 		s := command.Server{
-			ID: m.ID, Name: m.Name, Address: m.RaftAddr, HTTP: m.HTTPAddr, Role: m.Role, Version: m.Version, Level: m.Level,
+			ID: m.ID, Name: m.Name, Address: m.RaftAddr, HTTP: m.HTTPAddr, Role: m.Role, Version: m.Version, Level: m.Level, TLS: command.TLSUnknown,
 			Voter: voters[m.ID], Leader: m.ID == leader, LastContact: "never", State: "learner", Lag: command.Lag{Seconds: -1, ETA: -1},
 		}
 		switch {
@@ -295,7 +307,7 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 			s.State = "spare"
 		}
 		if m.ID == re.id {
-			s.Priority = re.cfg.LeaderPriority
+			s.Priority, s.TLS = re.cfg.LeaderPriority, re.ownTLS()
 			lineage := view.Lineage()
 			disk := re.disk.Disk()
 			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), re.availability.currentProblem().text

@@ -155,6 +155,9 @@ func (l *EdgeLink) Err() error { return context.Cause(l.ctx) }
 // RoundTrip returns the round-trip time that the dialing side measured in the handshake.
 func (l *EdgeLink) RoundTrip() time.Duration { return l.roundTrip }
 
+// Encrypted reports whether the peer has presented a certificate.
+func (l *EdgeLink) Encrypted() bool { return IsEncrypted(l.conn) }
+
 // Silence returns the time since data last arrived.
 func (l *EdgeLink) Silence() time.Duration {
 	return time.Since(l.opened) - time.Duration(l.lastHeard.Load())

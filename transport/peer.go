@@ -164,7 +164,7 @@ func (t *Transport) Link(id string) command.Link {
 	}
 	i := p.info()
 	l := command.Link{
-		Connected: i.Connected, LastContact: i.LastContact, RemoteAddr: i.RemoteAddr,
+		Connected: i.Connected, Encrypted: i.Encrypted, LastContact: i.LastContact, RemoteAddr: i.RemoteAddr,
 		BytesSent: i.BytesSent, EntriesSent: i.EntriesSent, Paused: i.Paused,
 	}
 	l.Taken, l.Pace, l.UnderWay = p.rate.estimate(time.Now())

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,12 +25,16 @@ func newTLS() *cobra.Command {
 		Long: `Show or set whether the cluster rejects nodes that do not use TLS. When you
 migrate a cluster to TLS, it becomes required automatically once all members use
 it. To turn TLS off, make it optional and then restart the nodes one at a time
-without --tls.`,
+with --tls off.
+
+"required" fails while a voter runs without TLS, and names the other nodes that
+it may cut off.`,
 		Example: `  holdfast operator tls
   holdfast operator tls optional`,
 		Args: cliutil.Args(0, 1),
 	}
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	cmd.Flags().Bool("force", false, "require TLS even if that cuts off learners, edges or unreachable nodes")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) == 1 {
 			if args[0] != command.TLSRequired && args[0] != command.TLSOptional {
@@ -38,6 +43,11 @@ without --tls.`,
 			ask := args[0] == command.TLSOptional && cliutil.MustConfirm(cmd, *yes)
 			if err := cliutil.Confirm(cmd, !ask, "let nodes without a certificate join and read all data"); err != nil {
 				return err
+			}
+			if args[0] == command.TLSRequired {
+				if err := checkTLSCutsOffNoNode(cmd, c); err != nil {
+					return err
+				}
 			}
 			if _, err := c.RequireTLS(cmd.Context(), args[0] == command.TLSRequired); err != nil {
 				return err
@@ -50,9 +60,57 @@ without --tls.`,
 		text := now
 		if now == "undecided" {
 			text += ": the cluster starts to require it a few seconds after all members use it"
+			if nodes, _, _ := nodesWithoutTLS(cmd, c); nodes != "" { // the setting is worth showing without them
+				text += "; " + nodes
+			}
 		}
 		return conn.Line(cmd, struct{ Nodes string }{now}, "TLS between nodes is %s", text)
 	})
+}
+
+// checkTLSCutsOffNoNode guards a new requirement of TLS.
+func checkTLSCutsOffNoNode(cmd *cobra.Command, c *client.Client) error {
+	if now, _, err := c.NodesNeedTLS(cmd.Context()); err != nil || now == command.TLSRequired {
+		return err
+	}
+	nodes, voter, err := nodesWithoutTLS(cmd, c)
+	switch {
+	case voter:
+		return problem.New("restart every voter with --tls first", "TLS cannot be required while a voter runs without it; %s", nodes)
+	case err != nil:
+		nodes = strings.TrimPrefix(nodes+"; cannot check all nodes: "+err.Error(), "; ")
+	case nodes == "":
+		return nil
+	}
+	return cliutil.Guard(cmd, "force", "requiring TLS cuts off every node that does not use it; "+nodes, "restart those nodes with --tls first")
+}
+
+// nodesWithoutTLS describes the nodes that are not known to use TLS, and reports whether a voter certainly does not.
+func nodesWithoutTLS(cmd *cobra.Command, c *client.Client) (text string, voter bool, err error) {
+	sites, _, sitesErr := c.Sites(cmd.Context())
+	edges, _, edgesErr := c.Edges(cmd.Context(), client.EdgeFilter{})
+	var plain, unknown, parts []string
+	for _, site := range sites {
+		for _, s := range site.Servers {
+			if s.TLS == command.TLSUnused {
+				plain, voter = append(plain, site.Name+"/"+s.Name), voter || s.Voter
+			} else if s.TLS != command.TLSUsed {
+				unknown = append(unknown, site.Name+"/"+s.Name)
+			}
+		}
+	}
+	for _, e := range edges.Edges {
+		if !e.TLS { // the cause may also be its upstream
+			unknown = append(unknown, e.Site+"/"+e.Name)
+		}
+	}
+	if len(plain) > 0 {
+		parts = append(parts, "without TLS: "+cliutil.Some(plain, shownNodes))
+	}
+	if len(unknown) > 0 {
+		parts = append(parts, "not seen with TLS: "+cliutil.Some(unknown, shownNodes))
+	}
+	return strings.Join(parts, "; "), voter, cmp.Or(sitesErr, edgesErr)
 }
 
 func newTLSSecret() *cobra.Command {

@@ -158,6 +158,8 @@ type fedEdge struct {
 	// Host describes the edge's process, and Link is a random number that identifies its current link.
 	Host command.EdgeHost `json:",omitzero"`
 	Link uint32           `json:",omitempty"`
+	// TLS is set if that link uses TLS.
+	TLS bool `json:",omitempty"`
 	// AliveWithin, if it is not 0, is how long before this report the edge was certainly following on that link.
 	// For a cloned edge, it covers both hosts.
 	AliveWithin time.Duration `json:",omitempty"`

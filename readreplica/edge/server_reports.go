@@ -76,7 +76,7 @@ func (s *Server) HasEdges() bool {
 // sighting returns the status of the edge that has the given links.
 func (s *Server) sighting(links []tracked) command.EdgeSighting {
 	t, now := currentOf(links), time.Now()
-	r := command.EdgeReport{ID: t.id, State: command.EdgeCatchingUp, Upstream: t.upstream, LastContact: seconds(t.silence()), Staleness: -1, Problem: t.problem}
+	r := command.EdgeReport{ID: t.id, State: command.EdgeCatchingUp, Upstream: t.upstream, LastContact: seconds(t.silence()), Staleness: -1, Problem: t.problem, TLS: t.tls}
 	r.Older = t.host.Process == "" // older edges neither send it nor pass it on
 	var level bool
 	r.Applied, level = s.source.applied(t.site, t.progress)
@@ -124,7 +124,7 @@ func (s *Server) fed() (edges []fedEdge) {
 		if !t.isOpen() {
 			continue
 		}
-		e := fedEdge{Name: t.name, ID: id, Upstream: t.upstream, Problem: t.problem, Paused: t.paused, Host: t.host, Link: t.link}
+		e := fedEdge{Name: t.name, ID: id, Upstream: t.upstream, Problem: t.problem, Paused: t.paused, Host: t.host, Link: t.link, TLS: t.tls}
 		if !t.alive.IsZero() {
 			e.AliveWithin = time.Since(t.alive).Truncate(aliveStep) + aliveStep
 		}

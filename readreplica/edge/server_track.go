@@ -25,6 +25,7 @@ type tracked struct {
 	name, id, site string
 	host           command.EdgeHost
 	link           uint32 // see fedEdge.Link
+	tls            bool
 	// began and alive are as in command.EdgeConnection. alive is zero if it is unknown.
 	began, alive time.Time
 
@@ -105,7 +106,7 @@ type reportedEdge struct {
 
 // own describes the session's edge as it would describe an edge that it feeds. The caller must hold Server.mu.
 func (ss *session) own(r *report) fedEdge {
-	return fedEdge{Name: ss.peer.Name, ID: ss.peer.ID, Upstream: ss.name, Problem: r.Problem, Paused: r.Paused, Host: ss.host, Link: ss.serial}
+	return fedEdge{Name: ss.peer.Name, ID: ss.peer.ID, Upstream: ss.name, Problem: r.Problem, Paused: r.Paused, Host: ss.host, Link: ss.serial, TLS: ss.link.Encrypted()}
 }
 
 // regroupLocked replaces the edges on which a session reports.
@@ -134,7 +135,7 @@ func cut(text string) string { return text[:min(len(text), maxText)] }
 // addLinkLocked begins to track a new link of an edge, and forgets the links that no longer matter.
 func (s *Server) addLinkLocked(e fedEdge, site string) *tracked {
 	host := command.EdgeHost{Address: cut(e.Host.Address), Process: cut(e.Host.Process)}
-	t := &tracked{name: cut(e.Name), id: e.ID, site: site, host: host, link: e.Link, began: time.Now()}
+	t := &tracked{name: cut(e.Name), id: e.ID, site: site, host: host, link: e.Link, tls: e.TLS, began: time.Now()}
 	links := s.edges[e.ID]
 	if len(links) == 0 { // the edge may be the successor of others with its name
 		for id, others := range s.edges {

@@ -118,6 +118,18 @@ func (c Cluster) diagnose(r reporter) {
 	}
 	if first.ClusterID != "" && !slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Replica.TLS != nil }) {
 		r.add(Note, "certificates", "start the nodes with --tls auto", "traffic between nodes is not encrypted")
+	} else {
+		c.diagnosePlainMembers(r)
+	}
+}
+
+// diagnosePlainMembers names the members without TLS in a cluster in which other nodes have it.
+func (c Cluster) diagnosePlainMembers(r reporter) {
+	for _, s := range c.servers() {
+		if s.TLS == command.TLSUnused || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == s.Name && n.ClusterID != "" && n.Replica.TLS == nil }) {
+			r.at(s.Name).add(Warning, "certificates", "restart the node with --tls, and check that holdfast operator tls then shows required",
+				"the node does not use TLS, although others do; unless TLS is required, any host that reaches a peer port can join and read all data")
+		}
 	}
 }
 

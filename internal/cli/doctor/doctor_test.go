@@ -48,6 +48,8 @@ func TestDiagnose(t *testing.T) {
 		{func() { n2.Replica.Refused, n2.Replica.Status = "by all", "cut-off" }, "critical members n2, warning lag n2"},
 		{func() { c.Jobs.All = []Job{{State: command.JobFollowing}, {State: command.JobWaiting}} }, "warning jobs cluster"},
 		{func() { c.Jobs.All = []Job{{State: command.JobDone}, {State: command.JobFailed}} }, "warning jobs cluster"},
+		{func() { n2.Replica.TLS = nil }, "warning certificates n2"},
+		{func() { c.Sites[0].Servers[1].TLS = command.TLSUnused }, "warning certificates n2"},
 		{func() { n2.ClusterID = "d" }, "critical members n2"},
 		{func() { n2.ClockOffset = -time.Minute }, "warning clocks n2"},
 		{func() { n2.Replica.ClockProblem = "the host's clock is behind" }, "warning clocks n2"},
