@@ -22,8 +22,11 @@ func (m *Mirror) checkNotRebuilt(ctx context.Context, from *Snapshot) error {
 		return m.checkWithoutCursor(ctx, from)
 	}
 	wentBack, interrupted, err := m.sourceSetbacks(ctx)
-	if err != nil || !wentBack && !interrupted {
+	if err != nil {
 		return err
+	}
+	if !wentBack && !interrupted {
+		return m.checkNotEmptied(ctx, from)
 	}
 	lost, kept, err := m.countLost(ctx, from, func(string) {})
 	// An older release does not report its oldest revision, so its compactions look like rollbacks.
@@ -45,6 +48,32 @@ func (m *Mirror) checkNotRebuilt(ctx context.Context, from *Snapshot) error {
 		sign = "was out of contact"
 	}
 	return errRebuilt(sign, lost, kept)
+}
+
+// checkNotEmptied stops a mirror whose Consul or etcd source suddenly lists no keys. Deleting the last few keys of a
+// prefix is routine, and Consul's only sign of it is a higher index, so that case passes.
+func (m *Mirror) checkNotEmptied(ctx context.Context, from *Snapshot) error {
+	if m.fromInfo.Index == 0 {
+		return nil
+	}
+	if empty, err := from.isEmpty(ctx); err != nil || !empty {
+		return err
+	}
+	var missing string
+	lost, _, err := m.countLost(ctx, from, func(key string) { missing = strings.Clone(key) })
+	if err != nil || lost == 0 || lost < manyLost && from.At.Revision > m.reached.Revision {
+		return err
+	}
+	check := deletionCheck{source: from}
+	defer check.close()
+	if err := check.open(ctx, missing); err != nil {
+		return err
+	}
+	if check.unreliable {
+		m.requestResync("two reads of the source disagreed about %d keys", lost)
+		return errSourceInconsistent
+	}
+	return errRebuilt("is suddenly empty", lost, 0)
 }
 
 // errRebuilt returns the error that stops a mirror. sign says why the source is suspect.

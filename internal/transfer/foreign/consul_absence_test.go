@@ -168,3 +168,38 @@ func (writable) Apply(context.Context, transfer.Batch) (transfer.Applied, error)
 }
 
 func once(_ context.Context, do func() error) error { return do() }
+
+func TestMirror_StopsIfConsulIsSuddenlyEmpty(t *testing.T) {
+	const many = "0 1 2 3 4 5 6 7 8 9"
+	for name, c := range map[string]struct {
+		before         string
+		after          []string
+		index          int
+		stops, deletes bool
+	}{
+		"without a write":      {"a b", []string{""}, 5, true, false},
+		"many keys":            {many, []string{""}, 6, true, false},
+		"the last keys":        {"a b", []string{""}, 6, false, true},
+		"a passing empty list": {"a b", []string{"", "", "a b"}, 5, false, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			source, target := &fakeConsul{listings: []string{c.before}}, &fakeConsul{listings: []string{c.before}}
+			m := &transfer.Mirror{
+				ID: "m", From: elsewhere{openStore(t, command.SystemConsul, "", source)},
+				To: transfer.AsTarget(openStore(t, command.SystemConsul, "", target), "m"), Counter: &transfer.Counter{}, Retry: once,
+			}
+			time.AfterFunc(25*time.Second, func() {
+				source.mu.Lock()
+				defer source.mu.Unlock()
+				source.listings, source.listed, source.index = c.after, 0, c.index
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			err := m.Run(ctx)
+			synctest.Wait()
+			if errors.Is(err, command.ErrInvalidJob) != c.stops || (len(target.deleted) > 0) != c.deletes {
+				t.Errorf("%s: the mirror deleted %v and ended with %v", name, target.deleted, err)
+			}
+		})
+	}
+}
