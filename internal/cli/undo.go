@@ -168,6 +168,11 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 	}
+	if resumed && (sum.Created > 0 || preview.partial) && (o.Force || plan.Selection == nil && o.Change == 0) {
+		if err := guardCompactedPlan(cmd, c, prefix, plan.Index); err != nil {
+			return err
+		}
+	}
 	// Without changes, a resumed undo may still have to wait for the journals.
 	carriedOut := !f.dryRun && (sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0)
 	if carriedOut {
@@ -208,6 +213,16 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		err = problem.New(howToOverwrite(o), "kept %s", units.Plural(sum.Conflicts, "conflict"))
 	}
 	return err
+}
+
+// guardCompactedPlan objects to resuming a plan whose revision has left history. A key that was deleted after
+// the plan then looks like one that the undo has yet to recreate.
+func guardCompactedPlan(cmd *cobra.Command, c *client.Client, prefix string, index uint64) error {
+	if _, _, err := c.Count(cmd.Context(), prefix, client.Stale(), client.AtRevision(index, 0)); !errors.Is(err, command.ErrCompacted) {
+		return nil // The undo itself reports a node that has failed.
+	}
+	return cliutil.Guard(cmd, "", fmt.Sprintf("revision %d is no longer in history, so keys that were deleted after the plan may be recreated", index),
+		"check the keys with --dry-run, and run the command without --resume")
 }
 
 // describeEphemeral explains why a recovery leaves out n keys.

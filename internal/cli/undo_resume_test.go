@@ -66,3 +66,19 @@ func TestUndo_RejectsARevisionAfterTheResumedPlan(t *testing.T) {
 		cli(t, "", strings.Fields("undo a/ --resume 5 "+flags)...).wantError(t, "--resume 5 is below "+strings.Fields(flags)[0]+" 6")
 	}
 }
+
+func TestUndo_GuardsRecreatingKeysAfterItsPlanIsCompacted(t *testing.T) {
+	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		switch {
+		case strings.HasPrefix(r.URL.Path, "/v1/undo/"):
+			_, _ = io.WriteString(w, `{"Plan":{"To":{"Revision":1},"Source":"backup","Index":9}} {"Summary":{"Created":1},"Errors":[]}`)
+		case r.URL.Query().Has("count"):
+			http.Error(w, `{"error":"compacted","message":"compacted"}`, http.StatusGone)
+		default:
+			return false
+		}
+		return true
+	})
+	wantGuarded(t, "undo a/ --rev=1 --resume=9 --yes", "deleted after the plan")
+	wantNoWarning(t, "undo a/ --rev=1 --yes")
+}
