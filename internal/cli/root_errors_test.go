@@ -189,4 +189,7 @@ func TestCLI_GuardsTLSFlagsWithAPlainAddress(t *testing.T) {
 	wantNoWarning(t, "kv get k --ca-file=ca.pem --http-addr=http://"+l.cfg.HTTP)
 	t.Setenv("HOLDFAST_CA_FILE", "ca.pem")
 	wantNoWarning(t, "kv get k")
+	t.Setenv("HOLDFAST_TOKEN", "secret")
+	wantGuarded(t, "kv get k", "although HOLDFAST_CA_FILE is set")
+	wantNoWarning(t, "kv get k --http-addr=http://"+l.cfg.HTTP)
 }

@@ -149,13 +149,22 @@ func (f *Conn) SecretOrLogin() (string, error) {
 func TrimWord(word string) string { return strings.TrimSpace(strings.TrimPrefix(word, "\ufeff")) }
 
 // guardPlain objects to an address without a scheme if the command line has a flag that only TLS uses.
+// The flag's environment variable may be meant for other addresses, so it counts only if a token is at stake.
 func (f *Conn) guardPlain(addresses []string) error {
 	i := slices.IndexFunc(addresses, func(a string) bool { return !strings.Contains(a, "://") })
+	if i < 0 || f.flags == nil {
+		return nil
+	}
 	for _, flag := range []string{"ca-file", "ca-path", "client-cert", "tls-server-name"} {
-		if i >= 0 && f.flags != nil && onCommandLine(f.flags, flag) {
-			return WarnOrRefuse(f.stderr(), problem.New("begin the address with https://, or confirm with http://",
-				"the connection to %s is not encrypted, although --%s is set", addresses[i], flag))
+		setting := "--" + flag
+		if !onCommandLine(f.flags, flag) {
+			if value, _ := f.flags.GetString(flag); value == "" || !f.Authenticates() {
+				continue
+			}
+			setting = "HOLDFAST_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 		}
+		return WarnOrRefuse(f.stderr(), problem.New("begin the address with https://, or confirm with http://",
+			"the connection to %s is not encrypted, although %s is set", addresses[i], setting))
 	}
 	return nil
 }
