@@ -11,7 +11,13 @@ import { send } from "./records.js";
 const stepsShown = 100;
 const effects = { create: ["restore", "good"], revert: ["roll back", "info"], delete: ["delete", "bad"] };
 
-/** receive returns the whole body of a response. It throws if the node breaks the response off. */
+/** verify checks a file's gzip checksum and length, because a proxy can make an interrupted response look complete. */
+async function verify(blob) {
+  await blob.stream().pipeThrough(new DecompressionStream("gzip")).pipeTo(new WritableStream());
+  return blob;
+}
+
+/** receive returns the snapshot file in a response. It throws if the file is truncated or corrupt. */
 function receive(reply, say) {
   let bytes = 0;
   const counter = new TransformStream({
@@ -20,7 +26,7 @@ function receive(reply, say) {
       output.enqueue(chunk);
     },
   });
-  return new Response(reply.body.pipeThrough(counter)).blob().catch(() => {
+  return new Response(reply.body.pipeThrough(counter)).blob().then(verify).catch(() => {
     throw new Error("The snapshot did not arrive completely, so no file was saved. Try again, or use holdfast snapshot save");
   });
 }
