@@ -73,3 +73,14 @@ func TestKVPull_ObjectsToReplacingASymbolicLink(t *testing.T) {
 	wantParts(t, cli(t, "", "kv", "pull", "a/", "d"), 1, "symbolic link")
 	succeed(t, "kv", "pull", "a/", "d", "--force")
 }
+
+func TestLogin_GuardsAnUnrelatedFile(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"SecretID":"new@shop-1","ExpirationTime":"2030-01-01T00:00:00Z"}`)
+	}))
+	defer node.Close()
+	t.Chdir(dirWith(t, map[string]string{"jwt": "jwt", "config": `{"port":1}`, "empty": "\n"}))
+	login := "login --http-addr " + node.URL + " --method=m --bearer-token-file=jwt --token-sink-file="
+	wantGuarded(t, login+"config", "other than a token")
+	wantNoWarning(t, login+"empty", login+"new", login+"new")
+}
