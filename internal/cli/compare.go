@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"os"
+	"reflect"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -91,6 +92,9 @@ outside strict mode.
 			d.Spec.From.System, d.Spec.From.Credentials = from.endpoint.System, from.endpoint.Credentials
 			if a.endpoint.System != "" || b.endpoint.System != "" {
 				d.report.notice("note: TTLs are not compared, because the keys of Consul and etcd have none")
+			}
+			if repair == "" && a.file == b.file && reflect.DeepEqual(a.endpoint, b.endpoint) {
+				d.report.notice("note: A and B are the same, so the keys are compared with themselves")
 			}
 			var outlived []string
 			d.AcceptsOutlived = func(key string, mirrored bool) bool {

@@ -132,3 +132,8 @@ func TestSecrets_AreNotLoadedOrPrintedToPublicFiles(t *testing.T) {
 		t.Error("other users can read the journal's values")
 	}
 }
+
+func TestCompare_WarnsIfBothSidesAreTheSame(t *testing.T) {
+	startStrictWithKeys(t, "app/a")
+	wantLine(t, "compare here/app/ here --prefix app/", 0, "compared with themselves")
+}
