@@ -272,7 +272,7 @@ func TestReadmit_RenewsOnlyTheExpiredCertificatesThatItCovers(t *testing.T) {
 		}
 		for want, r := range map[string]command.ReadmissionRequest{
 			"a voter or a spare": {Node: n1.name}, "is at site east": {Node: east.name, Site: "shop"}, "'holdfast sites'": {Site: "shpo"},
-			"shop/shop-2 was locked out": {Node: lockedOut.name},
+			"shop/" + lockedOut.name + " was locked out": {Node: lockedOut.name},
 		} {
 			if _, _, err := n1.kv().Readmit(w.ctx, r); !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), want) {
 				w.Errorf("%+v: %v, want %q", r, err, want)
