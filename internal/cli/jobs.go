@@ -110,7 +110,7 @@ func showJob(j *namedJob) error {
 func newJobsSwitch() *cobra.Command {
 	var yes bool
 	cmd := jobCommand("switch", "Finish a mirror once in sync, and make its target writable", func(j *namedJob) error { return switchJob(j, yes) })
-	cmd.Flags().BoolVar(&yes, "yes", false, "switch even if keys lose their lock or TTL, or are deleted with their session or lease; needed on a terminal and in strict mode")
+	cmd.Flags().BoolVar(&yes, "yes", false, "switch even if keys lose their lock or TTL, or are deleted with their session; needed on a terminal and in strict mode")
 	return cmd
 }
 

@@ -453,8 +453,8 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 	var effects, notes []string
 	if n := len(m.ending); n > 0 {
 		key := m.toInfo.Scope.Prefix + m.ending[0]
-		effects = append(effects, fmt.Sprintf("delete the copies of keys that end with their session or lease (%d, such as %q)", n, key))
-		notes = append(notes, fmt.Sprintf("keys that end with their session or lease, and are left out at the target: %d, such as %q", n, key))
+		effects = append(effects, fmt.Sprintf("delete the copies of keys that end with their session (%d, such as %q)", n, key))
+		notes = append(notes, fmt.Sprintf("keys that end with their session, and are left out at the target: %d, such as %q", n, key))
 	}
 	if count > 0 {
 		effects = append(effects, fmt.Sprintf("make keys permanent that have a session, lease or TTL at the source (%d, such as %q)", count, first))
