@@ -319,3 +319,49 @@ func TestSubset_AddsAPrefixWhoseLargeValueKeepsChanging(t *testing.T) {
 		w.awaitEqual(settleTime, "menu/", n1, e)
 	})
 }
+
+func TestSubset_AddsAPrefixAcrossOutagesThatOutlastHistory(t *testing.T) {
+	for _, written := range []string{"config/price", "other"} {
+		for _, restart := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s restart=%t", written, restart), func(t *testing.T) {
+				simulate(t, func(w *world) {
+					const size = 300 * 1000
+					w.keepHistory(2)
+					n1 := w.startHome(1)
+					n1.limit("shop", "config/")
+					n1.put("config/price", "old")
+					n1.fill("menu/", size/1000, 1000)
+					e := w.startEdge("shop")
+					w.throttle("shop", 10_000)
+					n1.limit("shop", "config/", "menu/")
+					added := func() bool { return slices.Contains(e.status().Edge.Subset, "menu/") }
+					for outages := 0; ; outages++ {
+						before := wanBytes(e)
+						w.within(settleTime, "the download advances", func() bool { return added() || wanBytes(e) > before+size/2 })
+						if added() {
+							break
+						} else if outages == 3 {
+							w.Fatal("the prefix is never added")
+						}
+						w.cutOff("shop")
+						w.within(settleTime, "the link is lost", func() bool { return e.upstream() == "" })
+						// The edge has downloaded both keys already.
+						n1.put("menu/0010", w.noise(10))
+						_, _, err := n1.kv().Delete(w.ctx, fmt.Sprintf("menu/%04d", outages))
+						w.must(err)
+						n1.rewrite(written, 30, 10)
+						time.Sleep(20 * time.Second)
+						if restart {
+							stop(e)
+							launch(e)
+						}
+						w.heal()
+						w.throttle("shop", 10_000)
+					}
+					w.awaitEqual(settleTime, "config/", n1, e)
+					w.awaitEqual(settleTime, "menu/", n1, e)
+				})
+			})
+		}
+	}
+}

@@ -118,7 +118,8 @@ func (s *Sync) Add(changes []command.Change) error {
 
 // Commit replaces the replica with the versions of the working copy that are under held and that
 // head.Oldest and head.Revision select. The head may go backward. Commit keeps the catalog,
-// increments the generation and wakes all watches. Afterwards no file has any other version.
+// increments the generation and wakes all watches. Afterwards no file has any other version, except
+// that the working copy remains while it has a part of an added prefix that is not held yet.
 //
 // After an error the state is unchanged, and s is still open.
 func (s *Sync) Commit(head Head, held command.Subset) error { return s.commit(head, held, false) }
@@ -240,8 +241,11 @@ func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot,
 // beginGeneration ends a synchronization by publishing its result.
 func (r *Replica) beginGeneration(next *snapshot) {
 	r.reclaimed = false
-	r.reserveLent = false // Check refills the reserve once that leaves room for updates
-	r.eraseWork()
+	r.sync = nil
+	if r.reserveLent || !r.keepDownload(next) {
+		r.reserveLent = false // Check refills the reserve once that leaves room for updates
+		r.eraseWork()
+	}
 	r.publish(next)
 	r.watches.WakeAll()
 }

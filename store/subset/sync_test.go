@@ -155,6 +155,24 @@ func TestSync_ResumesAfterARestart(t *testing.T) {
 	}
 }
 
+func TestSync_KeepsTheDownloadOfAnAddedPrefix(t *testing.T) {
+	first := interrupted(t)
+	s := beginSync(t, first)
+	must(t, s.Add([]command.Change{set(4, 0, "a", "new")}))
+	must(t, s.Commit(headAt(4), command.Subset{"a"}))
+	must(t, first.Apply(next(first, "a", "newer")))
+	for _, r := range []*Replica{open(t, crashed(t, first)), first} {
+		wantContents(t, r, "a=newer")
+		if got := copied(t, beginSync(t, r)); got != "a@5=newer a@4=new b@3=too new b@2=fetched" {
+			t.Errorf("the copy has %q", got)
+		}
+		must(t, r.Apply(Update{Head: headAt(5), Catalog: subsetDiff("a")}))
+		if names := filesWith(t, r, "fetched"); names != nil {
+			t.Errorf("a withdrawn key remains in %q", names)
+		}
+	}
+}
+
 func TestReplica_ErasesAWorkingCopyFromBeforeARestart(t *testing.T) {
 	withdrawal := Update{Head: headAt(1), Catalog: subsetDiff("a")}
 	// crashBeforeRemoval restarts as if the power had failed before change removed the working copy.

@@ -99,12 +99,33 @@ func (r *Replica) loadWork() error {
 	if err := cmp.Or(rd.checkHeader(), rd.decodeSingle(tableMeta, w.decodeMeta)); err != nil {
 		return err
 	}
-	if s := r.current.Load(); w.generation != s.Generation || len(w.wanted) == 0 || !s.Wanted().Includes(w.wanted) {
+	if s := r.current.Load(); w.generation != s.Generation || !w.stillWanted(s) {
 		return errors.New("the replica or the site's prefixes have changed")
 	}
 	err = rd.verify(w.totals)
 	f.log = r.log
 	return err
+}
+
+// keepDownload reduces the working copy to the added prefixes that next does not hold yet, and moves it
+// to next's generation. It returns false if the file must be removed instead.
+func (r *Replica) keepDownload(next *snapshot) bool {
+	w := r.work
+	if w == nil || w.file.damaged() != nil || !w.stillWanted(next) || next.Held.Includes(w.wanted) || !next.Held.Includes(r.current.Load().Held) {
+		return false
+	}
+	for _, held := range next.Held.Except(nil) {
+		if w.clear(held.From, held.To, 0) != nil {
+			return false
+		}
+	}
+	w.copied, w.generation = false, next.Generation
+	return w.totals.versions > 0 && w.update(func(*writer) error { return nil }) == nil && w.file.db.Sync() == nil
+}
+
+// stillWanted reports whether the site's subset in s has every prefix that the working copy may have.
+func (w *workingCopy) stillWanted(s *snapshot) bool {
+	return len(w.wanted) > 0 && s.Wanted().Includes(w.wanted)
 }
 
 // closeWork closes the working copy, if there is one, and ends its Sync.
