@@ -205,7 +205,12 @@ func (w *workingCopy) add(changes []command.Change, skip command.Subset) error {
 			break
 		}
 	}
-	return b.flush()
+	err := b.flush()
+	if err != nil {
+		// A commit whose sync has failed may be visible without being counted, so the next Sync replaces the file.
+		w.file.damage.CompareAndSwap(nil, &err)
+	}
+	return err
 }
 
 // clear removes the versions of a range of keys that are after a revision, in transactions of bounded
