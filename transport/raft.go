@@ -125,7 +125,7 @@ func (t *Transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raf
 // else a request blocks. A heartbeat also waits while the link is quiet (see KeepQuiet).
 func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	p := t.peer(string(id))
-	kind, bytes := t.prepareAppend(p, args)
+	kind := t.prepareAppend(p, args)
 	beat := isHeartbeat(args)
 	if beat {
 		t.delayHeartbeat(p)
@@ -144,7 +144,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 			p.quiet.recordHeartbeat(err == nil && resp.Success)
 		}
 		if err == nil {
-			p.recordAppend(args, resp, bytes, time.Since(began))
+			p.recordAppend(args, resp, time.Since(began))
 		} else if !beat {
 			p.progress.failed(err)
 		}
@@ -171,14 +171,17 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 	}
 }
 
-// recordAppend updates the peer's statistics after it has responded to a request with the given
-// bytes of entries.
-func (p *peer) recordAppend(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, bytes int, took time.Duration) {
+// recordAppend updates the peer's statistics after it has responded to a request.
+func (p *peer) recordAppend(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, took time.Duration) {
 	if p.paused.Load() {
 		p.paused.Store(false)
 	}
 	if len(args.Entries) == 0 {
 		return
+	}
+	bytes := 0
+	for _, e := range args.Entries {
+		bytes += entryBytes(e)
 	}
 	p.rate.record(bytes, took)
 	if resp.Success {
@@ -245,7 +248,8 @@ func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 }
 
 // request sends one Raft request and reads the response. It has exclusive use of a connection until
-// the response arrives.
+// the response arrives. A request with entries that is interrupted is trimmed for the next attempt
+// (see slowStart).
 func (t *Transport) request(ctx context.Context, to string, kind raftKind, args, resp any) error {
 	for {
 		rc, reused, err := t.getConn(ctx, to)
@@ -263,6 +267,10 @@ func (t *Transport) request(ctx context.Context, to string, kind raftKind, args,
 			return err
 		}
 		rc.abort()
+		if req, ok := args.(*raft.AppendEntriesRequest); ok && kind == raftAppend {
+			rc.peer.slowStart()
+			trimEntries(req, rc.peer.appendLimit())
+		}
 		if t.ctx.Err() != nil {
 			return raft.ErrTransportShutdown
 		}

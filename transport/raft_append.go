@@ -23,23 +23,17 @@ const (
 func (t *Transport) ReadEntriesFrom(log raft.LogStore) { t.entries.Store(&log) }
 
 // prepareAppend trims or extends args.Entries to suit the link to p, always keeping at least one
-// entry. It returns the message kind and the total size of the entries in bytes. Changing args is
-// safe because Raft reads args.Entries after the call to learn which entries were sent.
-func (t *Transport) prepareAppend(p *peer, args *raft.AppendEntriesRequest) (kind raftKind, bytes int) {
+// entry. It returns the message kind. Changing args is safe because Raft reads args.Entries
+// after the call to learn which entries were sent.
+func (t *Transport) prepareAppend(p *peer, args *raft.AppendEntriesRequest) raftKind {
 	if len(args.Entries) == 0 {
-		return raftEmptyAppend, 0
+		return raftEmptyAppend
 	}
 	limit := p.appendLimit()
-	for i, e := range args.Entries {
-		if bytes+entryBytes(e) > limit && i > 0 {
-			args.Entries = args.Entries[:i]
-			return raftAppend, bytes
-		}
-		bytes += entryBytes(e)
-	}
+	bytes, trimmed := trimEntries(args, limit)
 	log := t.entries.Load()
-	if log == nil || p.measuredRoundTrip() < distantRoundTrip {
-		return raftAppend, bytes
+	if trimmed || log == nil || p.measuredRoundTrip() < distantRoundTrip {
+		return raftAppend
 	}
 	// Add only committed entries. Uncommitted ones could be overwritten while they are being read,
 	// if this node loses leadership.
@@ -50,7 +44,33 @@ func (t *Transport) prepareAppend(p *peer, args *raft.AppendEntriesRequest) (kin
 		}
 		args.Entries, bytes = append(args.Entries, e), bytes+entryBytes(e)
 	}
-	return raftAppend, bytes
+	return raftAppend
+}
+
+// trimEntries drops the entries that exceed limit bytes, but keeps at least one. It returns the size
+// of the remaining entries.
+func trimEntries(args *raft.AppendEntriesRequest, limit int) (bytes int, trimmed bool) {
+	for i, e := range args.Entries {
+		if bytes+entryBytes(e) > limit && i > 0 {
+			args.Entries = args.Entries[:i]
+			return bytes, true
+		}
+		bytes += entryBytes(e)
+	}
+	return bytes, false
+}
+
+// slowStart is called when replication to p has failed. If p is at another site, its requests start
+// again at minAppendBytes, and grow by the bytes that it responds to. The measured rate may date from
+// a much faster link, and only a completed request corrects it. A peer that restarts before such a
+// request has arrived would otherwise never make progress.
+func (p *peer) slowStart() {
+	if !p.otherSite.Load() {
+		return
+	}
+	p.rate.mu.Lock()
+	defer p.rate.mu.Unlock()
+	p.rate.withheld = maxAppendBytes - minAppendBytes
 }
 
 func entryBytes(e *raft.Log) int { return len(e.Data) + len(e.Extensions) }
@@ -65,8 +85,8 @@ const (
 	// peer.
 	lanRoundTrip = time.Millisecond
 	// minRateSample is the size of the smallest request that is used to measure the replication
-	// rate.
-	minRateSample = 32 << 10
+	// rate. It is below minAppendBytes, so that a limit that has reached its minimum can rise again.
+	minRateSample = minAppendBytes / 2
 	// minAppendBytes is the lowest value of appendLimit. firstWANAppendBytes is the limit for a
 	// peer at another site until its rate has been measured.
 	minAppendBytes      = 32 << 10
@@ -88,6 +108,7 @@ type replicationRate struct {
 	acked          uint64 // index of the last acknowledged entry
 	at             time.Time
 	last           time.Duration // duration of the last request
+	withheld       int           // the part of maxAppendBytes that requests may not use yet; see slowStart
 }
 
 // rateDecay is the time constant with which the weight of a request decays.
@@ -96,11 +117,12 @@ const rateDecay = 4 * time.Second
 // record updates the rate after the peer has responded to a request. The request carried the given
 // number of bytes of entries, and took the duration d.
 func (p *replicationRate) record(bytes int, d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.withheld = max(p.withheld-bytes, 0)
 	if bytes < minRateSample || d <= 0 {
 		return
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	kept := math.Exp(-float64(d) / float64(rateDecay))
 	p.bytes, p.seconds = p.bytes*kept+float64(bytes), p.seconds*kept+d.Seconds()
 	p.perSecond = p.bytes / p.seconds
@@ -133,14 +155,14 @@ func (p *replicationRate) estimate(now time.Time) (taken uint64, perSecond, unde
 // high-latency link would shrink until they reach the minimum.
 func (p *peer) appendLimit() int {
 	p.rate.mu.Lock()
-	perSecond := p.rate.perSecond
+	perSecond, ceiling := p.rate.perSecond, maxAppendBytes-p.rate.withheld
 	p.rate.mu.Unlock()
 	switch far := p.otherSite.Load(); {
 	case perSecond > 0:
 		d := requestTime + min(p.minRTT.get(), p.measuredRoundTrip())
-		return int(min(max(perSecond*d.Seconds(), minAppendBytes), maxAppendBytes))
+		return int(min(max(perSecond*d.Seconds(), minAppendBytes), float64(ceiling)))
 	case far:
-		return firstWANAppendBytes
+		return min(firstWANAppendBytes, ceiling)
 	}
 	return maxAppendBytes
 }

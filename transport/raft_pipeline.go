@@ -55,7 +55,6 @@ const resendInterval = 250 * time.Millisecond
 type appendFuture struct {
 	start time.Time
 	size  int64 // size of the request
-	bytes int   // size of its entries
 	args  *raft.AppendEntriesRequest
 	resp  *raft.AppendEntriesResponse
 	done  chan struct{} // closed once err is set
@@ -133,8 +132,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		}
 	}
 	p.commit, p.lastSent = args.LeaderCommitIndex, f.start
-	kind, bytes := p.t.prepareAppend(p.rc.peer, args)
-	f.bytes = bytes
+	kind := p.t.prepareAppend(p.rc.peer, args)
 	b, size, err := p.rc.encode(kind, args)
 	if err == nil && p.t.cfg.Node.Muted() {
 		err = errMuted
@@ -147,6 +145,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	}
 	if err != nil {
 		p.rc.peer.progress.failed(err)
+		p.rc.peer.slowStart()
 		p.rc.abort()
 		return nil, fmt.Errorf("replication to %s: %w", p.rc.remote.ID, err)
 	}
@@ -208,7 +207,7 @@ func (p *pipeline) read() {
 			err := p.rc.receive(f.resp, f.size)
 			p.rc.peer.progress.busy.Add(-1)
 			if err == nil {
-				p.rc.peer.recordAppend(f.args, f.resp, f.bytes, time.Since(f.start))
+				p.rc.peer.recordAppend(f.args, f.resp, time.Since(f.start))
 				p.rc.peer.progress.recordResponse(f.args, f.resp)
 				err = p.t.awaitDurable(f.args, f.resp, p.rc.done)
 			}
@@ -216,6 +215,7 @@ func (p *pipeline) read() {
 			if err != nil {
 				p.t.log.Debug("replication pipeline broke", "peer", p.rc.remote.ID, "error", err)
 				p.rc.peer.progress.failed(err)
+				p.rc.peer.slowStart()
 				p.rc.abort()
 				return
 			}
