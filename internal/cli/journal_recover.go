@@ -187,6 +187,9 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if err := f.conn.Line(cmd, keys, "%s %s; %s", verb, units.Plural(writes, "key"), units.Plural(conflicts, "conflict")); err != nil || f.dryRun || conflicts == 0 {
 		return cmp.Or(err, incomplete)
 	}
+	if incomplete != nil {
+		cliutil.Warner(cmd)(incomplete.Error())
+	}
 	return problem.New("use --force to overwrite the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
 }
 
