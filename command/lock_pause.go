@@ -23,13 +23,16 @@ const LockPauseRemedy = "wait, or make sure that those holders have stopped and 
 
 // UnknownLocks explains LockPause.Unknown, and UnknownLocksRemedy tells an operator what to do about it.
 const (
-	UnknownLocks       = "an older edge, or a backup or journal that its writer cannot read, has lost writes and cannot report their locks, so any lock may have a holder that the cluster does not know"
+	UnknownLocks       = "an older edge, or a backup or journal that cannot be read in full, has lost writes and cannot report their locks, so any lock may have a holder that the cluster does not know"
 	UnknownLocksRemedy = "run holdfast operator lock-pause indefinite, stop the clients that may hold locks (holdfast journal recover --dry-run with the identity file lists those in a backup), and run holdfast operator lock-pause end"
 )
 
 const (
 	// MinLockPause is the default TTL of lock clients plus the default lock-delay.
 	MinLockPause = 30 * time.Second
+	// UnknownLocksPause is the length of the pause if a witness cannot tell which locks were lost. It covers common
+	// TTLs and gives an operator time to extend it, whereas MaxLockPause would stop all locks for a day.
+	UnknownLocksPause = 5 * time.Minute
 	// MaxLockPause is the maximum TTL of a session plus the maximum lock-delay.
 	MaxLockPause = 24*time.Hour + time.Minute
 	// Never is the end of a pause that only an operator can end.
@@ -70,12 +73,14 @@ type LockPause struct {
 	// the next call is due, or 0 if it has not been scheduled.
 	Recent time.Duration `json:",omitempty"`
 	Review Stamp         `json:",omitempty"`
-	// Unknown is set from the report of a Witness that is Unreadable until an operator ends the pause.
+	// Unknown is set from the report of a Witness that is Unreadable, or a rebuild from such a source, until an operator ends the pause.
 	Unknown bool `json:",omitempty"`
 	// Unreached is the highest revision of a Witness that has exceeded the limits for automatic jumps.
 	Unreached uint64 `json:",omitempty"`
 	// Heard identifies the latest reports of fenced nodes, which repeat them after each restart.
 	Heard []string `json:",omitempty"`
+	// Awaited names the journals that were required at a site promotion, until they report or the leader stops waiting.
+	Awaited []string `json:",omitempty"`
 	// Keys lists the locks that have a pause of their own.
 	Keys []PausedKeys `json:",omitempty"`
 }
@@ -100,6 +105,16 @@ func (s *Session) GiveUpTime() time.Duration { return s.Lifetime() + s.LockDelay
 
 // Cover lengthens the pause to the time that the client of a session like s needs to give up its locks.
 func (p *LockPause) Cover(s Session) { p.Length = max(p.Length, MinLockPause, s.GiveUpTime()) }
+
+// Await adds the required journals to Awaited.
+func (p *LockPause) Await(required []JournalRequirement) {
+	for _, r := range required {
+		names, _ := ParseJournaled(r.Journaled)
+		p.Awaited = append(p.Awaited, names...)
+	}
+	slices.Sort(p.Awaited)
+	p.Awaited = slices.Compact(p.Awaited)
+}
 
 // Expires reports whether s can no longer be renewed. Its client may hold a lock that a recovery has lost, and
 // only a failed renewal makes it stop within the pause. A session without a TTL is exempt, because it would
@@ -164,7 +179,7 @@ func (p *LockPause) PauseKey(key, holder string, until Stamp) bool {
 
 // Inherit adds the parts of o that do not depend on its cluster's time.
 func (p *LockPause) Inherit(o LockPause) {
-	p.Longest = max(p.Longest, o.Longest)
+	p.Longest, p.Unknown = max(p.Longest, o.Longest), p.Unknown || o.Unknown
 	p.Length, p.Recent = max(p.Length, p.Longest), p.Longest
 	if IsIndefinite(o.Length) {
 		p.Length = IndefinitePause
@@ -188,7 +203,7 @@ func (p *LockPause) Next(now Stamp) LockPause {
 	}
 	return LockPause{
 		Cluster: p.Cluster, Length: max(left, p.Extension, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys,
-		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown, Unreached: p.Unreached, Heard: p.Heard,
+		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown, Unreached: p.Unreached, Heard: p.Heard, Awaited: p.Awaited,
 	}
 }
 

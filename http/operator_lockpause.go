@@ -44,7 +44,7 @@ func (s *Server) setLockPause(x *exchange) error {
 		if p.Provisional = false; body.Extend {
 			p.Extension = max(p.Extension, length)
 		} else {
-			p.Length, p.Until, p.Extension = length, 0, 0
+			p.Length, p.Until, p.Extension, p.Awaited = length, 0, 0, nil
 		}
 		for _, key := range body.Withhold {
 			p.Withhold(string(key))

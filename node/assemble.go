@@ -204,7 +204,7 @@ func (n *Node) assembleStatus(e *env, p Parts) {
 	}
 	n.events = eventLog{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser,
-		availability: &n.availability, gate: &n.gate,
+		availability: &n.availability, gate: &n.gate, rollbacks: &n.rollbacks,
 	}
 	n.prober = prober{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, disk: &n.disk, verifier: &n.verifier,

@@ -10,9 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// unknownLocksPause is the length of the pause if a witness cannot tell which locks were lost. It covers common
-// TTLs and gives an operator time to extend it, whereas command.MaxLockPause would stop all locks for a day.
-const unknownLocksPause = 5 * time.Minute
+// journalsDue is how long before the end of a pause the leader stops waiting for LockPause.Awaited.
+const journalsDue = command.Stamp(5 * time.Second)
 
 // maxFenced is the number of fenced nodes whose reports the leader remembers.
 const maxFenced = 64
@@ -42,6 +41,9 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 		if common, lost := rb.divergence(view, w); lost {
 			c.addWitness(w, common)
 		}
+		if i := slices.Index(p.Awaited, w.Name); i >= 0 && w.Site == "" && !w.Time.IsZero() {
+			p.Awaited, c.changed = slices.Delete(p.Awaited, i, i+1), true
+		}
 		if isFenced(view, w) {
 			p.Heard, c.changed = append(p.Heard[max(len(p.Heard)+1-maxFenced, 0):], id), true
 		}
@@ -64,6 +66,28 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 	return nil
 }
 
+// coverSilentJournals extends a running pause if a journal in LockPause.Awaited has neither reported its
+// locks nor confirmed a revision of this history.
+func (rb *rollbackDetector) coverSilentJournals(clock *clusterTime) {
+	journals, _ := rb.journals.listJournals(rb.ctx, struct{}{}) // a journal that is not listed counts as silent
+	var silent []string
+	_, err := rb.gate.updateLockPause(func(_ command.View, p *command.LockPause) bool {
+		if len(p.Awaited) == 0 {
+			return false
+		}
+		silent = slices.DeleteFunc(p.Awaited, func(name string) bool {
+			return slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.Durable.Revision > 0 })
+		})
+		if p.Awaited = nil; len(silent) > 0 {
+			(&lockCover{pause: p, now: clock.now()}).extend(command.UnknownLocksPause)
+		}
+		return true
+	})
+	if err == nil && len(silent) > 0 { // after an error, Awaited remains and the caller tries again
+		rb.log.Warn("required journals have not reported since the site promotion, and may know of lost locks", "journals", silent, "remedy", "start them, or run holdfast journal recover")
+	}
+}
+
 // noteUnreached records a lost revision that no automatic jump has passed, and extends a running pause so that
 // an operator has time to act. It ignores a revision that the operator could not advance to.
 func (rb *rollbackDetector) noteUnreached(revision uint64) error {
@@ -76,7 +100,7 @@ func (rb *rollbackDetector) noteUnreached(revision uint64) error {
 			return false
 		}
 		p.Unreached = revision
-		(&lockCover{pause: p, now: clock.now()}).extend(unknownLocksPause)
+		(&lockCover{pause: p, now: clock.now()}).extend(command.UnknownLocksPause)
 		return true
 	})
 	return err
@@ -121,7 +145,7 @@ func (c *lockCover) addWitness(w command.Witness, common uint64) {
 	p.Keys = slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= c.now })
 	if w.Unreadable {
 		c.changed, c.unknown, p.Unknown = !p.Unknown, true, true
-		c.extend(unknownLocksPause)
+		c.extend(command.UnknownLocksPause)
 	} else if w.Longest > p.Longest { // a TTL is recorded before its lock, which the journal may lack
 		c.extend(w.Longest)
 	}

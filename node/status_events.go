@@ -25,6 +25,7 @@ type eventLog struct {
 	cluster      *clusterView
 	pauser       interface{ Paused() bool }
 	availability interface{ currentProblem() problem }
+	rollbacks    interface{ coverSilentJournals(*clusterTime) }
 	gate         interface {
 		startedLockPause(clock *clusterTime) (command.LockPause, error)
 	}

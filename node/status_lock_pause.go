@@ -49,6 +49,9 @@ func (ev *eventLog) recordLockPause() {
 		t.withheldKeys.Store(p.DescribeWithheld())
 	}
 	until := w.pause.Until
+	if len(w.pause.Awaited) > 0 && t.now() >= until-journalsDue {
+		ev.rollbacks.coverSilentJournals(t)
+	}
 	if until <= t.now() { // a pause of all locks matters more than a longer one of some
 		until = w.pause.LastEnd()
 	}

@@ -116,6 +116,8 @@ func (b *Batch) pauseLocks(indefinite bool) error {
 		return err
 	}
 	p, err := v.lockPause()
+	required, _, _ := command.ReadJournalRequirements(v) // an invalid setting must not prevent a promotion
+	p.Await(required)
 	v.Close()
 	if p.Length = max(p.Length, command.MinLockPause); indefinite {
 		p.Length = command.IndefinitePause

@@ -5,6 +5,7 @@ package sim
 import (
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -46,4 +47,33 @@ func TestRequiredJournals_StopASwitchoverUntilTheTargetHasThem(t *testing.T) {
 		a.awaitJob("m", in(command.JobDone, ""))
 		b.wantLock("m/k", 0, true) // no mirrored key was locked
 	})
+}
+
+func TestRequiredJournals_ExtendThePauseOfAPromotionIfSilent(t *testing.T) {
+	t.Parallel()
+	for _, journal := range []string{"vault", command.BackupJournal} {
+		withPair(t, plan{voters: 1, sites: map[string]int{"east": 1}}, plan{voters: 1}, func(t *testing.T, a, _ *side) {
+			a.startBackup()
+			for range 3 { // the first acknowledgements create revisions
+				status, err := a.kv.Backup(a.ctx)
+				a.must(err)
+				_, err = a.kv.AckJournal(a.ctx, "vault", status.Journal.JournalAck)
+				a.must(err)
+				time.Sleep(3 * time.Second)
+			}
+			a.must(a.kv.SetJournalRequirement(a.ctx, command.JournalRequirement{Prefix: "m/", Journaled: journal}))
+			time.Sleep(5 * time.Second)
+			a.must(a.kill(a.members[0]))
+			time.Sleep(15 * time.Second)
+			a.kv = a.only(a.members[1].Name, "")
+			promotion, _, err := a.kv.PromoteSite(a.ctx, "east", "", false)
+			a.must(err)
+			_, _, err = a.kv.PromoteSite(a.ctx, "east", promotion.Confirm, false)
+			a.must(err)
+			time.Sleep(time.Minute)
+			a.wantLock("early", 0, journal == command.BackupJournal)
+			time.Sleep(command.UnknownLocksPause)
+			a.wantLock("late", 0, true)
+		})
+	}
 }

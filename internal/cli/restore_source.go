@@ -92,12 +92,18 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	if r.Spans[0].Timeline != r.Spans[len(r.Spans)-1].Timeline {
 		source = fmt.Sprintf("timeline %d of %s", p.Span.Timeline.Number, source)
 	}
-	if p.Lineage == p.Span.Last.Lineage {
+	if p.Lineage == p.Span.Last.Lineage && r.Quarantined(p.Span.Timeline) <= p.Revision {
 		source += ", which ends there"
 	}
 	printPointInTime(cmd, p.Found, source)
 	if !f.when.given() {
 		warnIfEndUnknown(cmd, r)
+		if last := r.LastKnownAfter(p); last > p.Revision {
+			if err := cliutil.Guard(cmd, "", fmt.Sprintf("revisions %d to %d are not restored, because their files are quarantined or missing", p.Revision+1, last),
+				fmt.Sprintf("use another copy, or holdfast journal recover if a surviving cluster has the damaged revisions, or accept the loss with --rev %d", p.Revision)); err != nil {
+				return err
+			}
+		}
 	}
 	if !f.when.given() && r.Timeline == 0 && len(r.Spans) > 1 {
 		for _, note := range timelineNotes(r.Coverage()[len(r.Spans)-2:]) {

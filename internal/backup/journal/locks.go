@@ -166,20 +166,42 @@ func (r *Reader) locksAt(ctx context.Context, end Point) (locks *Locks, err erro
 
 // sourceLocks returns the revision and the holders at the journal's end, for a restore of p, which has the given
 // locks. It falls back on those if the later files cannot be read, which may be the very reason for restoring p.
+// The pause then allows for unknown holders.
 func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source store.SourceLocks) {
 	for _, span := range r.listed.Spans {
 		if span.Last.Revision > p.Revision {
 			source.Reached, source.Pause.Length = max(source.Reached, span.Last.Revision), command.MinLockPause
 		}
 	}
+	later := *r // r must not skip the files that this reader finds corrupt
+	later.trusting = false
+	read := p
 	if s := r.newest(); s != nil && s.Last.Lineage != p.Lineage {
-		later := *r // r must not skip the files that this reader finds corrupt
-		later.trusting = false
 		if atEnd, err := later.locksAt(ctx, Point{command.Found{Moment: s.Last}, s}); err == nil {
-			locks = atEnd
+			locks, read.Moment, read.Span = atEnd, s.Last, s
 			source.Pause.Inherit(atEnd.pause)
 		}
 	}
 	source.Add(locks.Held()...)
+	for _, f := range r.filesAfter(read) {
+		source.Reached = max(source.Reached, f.To.Revision)
+		source.Pause.Length = max(source.Pause.Length, command.UnknownLocksPause)
+		source.Pause.Inherit(command.LockPause{Unknown: true, Longest: later.longestIn(ctx, f)})
+	}
 	return source
+}
+
+// longestIn returns the last command.LockPause.Longest that can be read from f, if it is a segment.
+func (r *Reader) longestIn(ctx context.Context, f File) time.Duration {
+	if f.Kind != kindSegment {
+		return 0
+	}
+	blocks, err := f.blocks(ctx, r.store)
+	if err != nil {
+		return 0
+	}
+	locks := NewLocks()
+	observe := visitor{change: func(c *command.Change) error { locks.Observe(c); return nil }}
+	_, _ = r.walk(ctx, &Span{Timeline: f.Timeline, Segments: []File{f}}, blocks[0].from, f.To.Revision, observe) // the caller allows for unreadable changes
+	return locks.Longest
 }

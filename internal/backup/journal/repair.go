@@ -5,8 +5,10 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -46,6 +48,34 @@ func (r *Reader) Quarantined(t Timeline) (revision uint64) {
 		}
 	}
 	return revision
+}
+
+// LastKnownAfter returns the highest revision that is known to follow p, even in a quarantined file, or 0 if
+// there is none. It respects r.Timeline.
+func (r *Reader) LastKnownAfter(p Point) (revision uint64) {
+	for _, f := range r.filesAfter(p) {
+		if r.Timeline == 0 || f.Timeline == p.Span.Timeline {
+			revision = max(revision, f.To.Revision)
+		}
+	}
+	return revision
+}
+
+// filesAfter returns the files that end after p, including quarantined and renamed ones. A File without a
+// name stands for the end that the manifest records.
+func (r *Reader) filesAfter(p Point) (files []File) {
+	for _, o := range r.listed.objects() {
+		if f, ok := parseExcluded(o); ok && f.hasChanges() && r.isOwn(f) {
+			f.Object = o
+			files = append(files, f)
+		} else if f, renamed := parseMisnamed(o); renamed && !ok {
+			files = append(files, f)
+		}
+	}
+	if m := r.manifest; m != nil && m.End != nil {
+		files = append(files, File{Timeline: m.End.Timeline, To: command.Moment{Revision: m.End.Revision}})
+	}
+	return slices.DeleteFunc(files, func(f File) bool { return f.compareEnd(&File{Timeline: p.Span.Timeline, To: p.Moment}) <= 0 })
 }
 
 // parseExcluded is like parseName, but ignores that a file is quarantined.
