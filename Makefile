@@ -92,18 +92,22 @@ jepsen: image-context ## run every workload under every fault on real processes 
 	if docker build -q --target prebuilt -t holdfast:jepsen -f Dockerfile bin/image; then export HOLDFAST_IMAGE=holdfast:jepsen; fi; \
 	go test -run '^TestJepsen$$' -count 1 -timeout 0 -v ./cluster-tests -runtime all -rounds 0 -hours $(HOURS) -report $(CURDIR)/bin/jepsen
 
+# The race detector of Go 1.26 can crash if two threads fire the timers of one testing/synctest bubble at once
+# (https://go.dev/issue/78156), so tests that may use virtual time get one CPU for each package. The detector
+# looks for missing synchronization, and does not need two accesses to be simultaneous.
+RACE = go test -race -cpu 1
+
 race: ## run all tests with the race detector, including the clusters' processes
-	go test -race -parallel 2 -timeout 20m $(UNIT)
+	$(RACE) -parallel 2 -timeout 20m $(UNIT)
 	$(MAKE) --no-print-directory race-sim SEEDS=20
 	go test -race -short -timeout 45m ./cluster-tests
 
 race-quick: ## run the race detector on the most concurrent packages
-	go test -race -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica/... ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
+	$(RACE) -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica/... ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
 	$(MAKE) --no-print-directory race-sim SEEDS=8
 
-# The race detector of Go 1.26 can crash if two threads fire the timers of one testing/synctest bubble at once.
-# The simulation therefore runs as two halves with one CPU each.
-RACE_SIM = go test -race -cpu 1 -timeout 30m ./cluster-tests/sim -seeds $(SEEDS)
+# The simulation is one package, so it runs as two halves to use a second CPU.
+RACE_SIM = $(RACE) -timeout 30m ./cluster-tests/sim -seeds $(SEEDS)
 SIM_HALF = '^Test(Progress|Sim)'
 .PHONY: race-sim
 race-sim:
