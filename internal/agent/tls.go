@@ -368,6 +368,7 @@ const tlsSyncPeriod = 2 * time.Second
 func (r *nodeRun) syncTLSSetting() {
 	c := r.certificates
 	had, authorities := c.present(), c.caFingerprints()
+	var edges plainEdgeWait
 	var changed <-chan struct{}
 	if c != nil {
 		changed = c.changed
@@ -401,7 +402,9 @@ func (r *nodeRun) syncTLSSetting() {
 				c.log.Info(message, "refused", required)
 			}
 		}
-		if next := r.nextTLSSetting(setting); next != setting && r.node.Status().State == "Leader" {
+		if next := r.nextTLSSetting(setting); next == setting || r.node.Status().State != "Leader" {
+			edges = plainEdgeWait{}
+		} else if next != command.TLSRequired || edges.isOver(r) {
 			ctx, cancel := context.WithTimeout(r.ctx, tlsSyncPeriod)
 			res, err := r.node.Propose(ctx, &command.SettingPut{Name: command.SettingTLS, Value: []byte(next), CAS: true, Index: at})
 			cancel()

@@ -23,9 +23,9 @@ func newTLS() *cobra.Command {
 		Use:   "tls [required|optional]",
 		Short: "Show or set whether TLS is required between nodes",
 		Long: `Show or set whether the cluster rejects nodes that do not use TLS. When you
-migrate a cluster to TLS, it becomes required automatically once all members use
-it. To turn TLS off, make it optional and then restart the nodes one at a time
-with --tls off.
+migrate a cluster to TLS, it becomes required automatically once all members and
+connected edges use it. To turn TLS off, make it optional and then restart the
+nodes one at a time with --tls off.
 
 "required" fails while a voter runs without TLS, and names the other nodes that
 it may cut off.`,
@@ -61,7 +61,7 @@ it may cut off.`,
 		if now == "undecided" {
 			text += ": the cluster starts to require it a few seconds after all members use it"
 			if nodes, _, _ := nodesWithoutTLS(cmd, c); nodes != "" { // the setting is worth showing without them
-				text += "; " + nodes
+				text += ", but also waits for connected edges; " + nodes
 			}
 		}
 		return conn.Line(cmd, struct{ Nodes string }{now}, "TLS between nodes is %s", text)

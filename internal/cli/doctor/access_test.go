@@ -33,3 +33,15 @@ func TestAccess_NamesEdgesThatIgnoreACLs(t *testing.T) {
 		}
 	}
 }
+
+func TestDiagnose_NamesEdgesWithoutTLS(t *testing.T) {
+	for tls, want := range map[bool]int{false: 1, true: 0} {
+		var got []Finding
+		c := Cluster{Edges: Edges{All: []command.Edge{{Name: "till", EdgeReport: command.EdgeReport{State: command.EdgeLevel, TLS: tls}}}}}
+		c.Nodes = make([]Node, 1)
+		c.Nodes[0].Replica.TLS = &command.TLSState{}
+		if c.diagnosePlainMembers(reporter{all: &got}); len(got) != want {
+			t.Errorf("with TLS %v: got %+v", tls, got)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -123,13 +124,25 @@ func (c Cluster) diagnose(r reporter) {
 	}
 }
 
-// diagnosePlainMembers names the members without TLS in a cluster in which other nodes have it.
+// diagnosePlainMembers names the members and edges without TLS in a cluster in which other nodes have it.
 func (c Cluster) diagnosePlainMembers(r reporter) {
+	versions := map[string]bool{}
 	for _, s := range c.servers() {
+		versions[s.Version] = true
 		if s.TLS == command.TLSUnused || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == s.Name && n.ClusterID != "" && n.Replica.TLS == nil }) {
 			r.at(s.Name).add(Warning, "certificates", "restart the node with --tls, and check that holdfast operator tls then shows required",
 				"the node does not use TLS, although others do; unless TLS is required, any host that reaches a peer port can join and read all data")
 		}
+	}
+	var plain []string
+	for _, e := range c.Edges.All {
+		if e.Connected() && !e.TLS && !e.Older && len(versions) <= 1 { // older upstreams do not report TLS
+			plain = append(plain, e.Name)
+		}
+	}
+	if plain != nil && slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Replica.TLS != nil }) {
+		r.add(Warning, "certificates", "restart them with --tls, and check that holdfast operator tls then shows required",
+			"the cluster does not start to require TLS until these connected edges are seen with it: %s", cliutil.Some(plain, maxNamed))
 	}
 }
 

@@ -25,8 +25,8 @@ func TestDiagnose_GroupsEdgesByCause(t *testing.T) {
 	c := healthy()
 	for i := range 1000 {
 		site := fmt.Sprintf("s%d", i)
-		relay := command.Edge{Site: site, Name: site + "a", EdgeReport: command.EdgeReport{State: command.EdgeLevel, Upstream: "n2"}}
-		fed := command.Edge{Site: site, Name: site + "b", EdgeReport: command.EdgeReport{State: command.EdgeLevel, Upstream: relay.Name}}
+		relay := command.Edge{Site: site, Name: site + "a", EdgeReport: command.EdgeReport{State: command.EdgeLevel, Upstream: "n2", TLS: true}}
+		fed := command.Edge{Site: site, Name: site + "b", EdgeReport: command.EdgeReport{State: command.EdgeLevel, Upstream: relay.Name, TLS: true}}
 		switch {
 		case i == 0:
 			fed.State = command.EdgeUnreachable
