@@ -39,6 +39,11 @@ type Witness struct {
 	Lineage string `json:",omitempty"`
 	// Site is set for an edge, by the member that passes its report on.
 	Site string `json:",omitempty"`
+	// Trusted is set by a member for its own lost writes, and cleared by any node that gets the report from a
+	// peer with a learner's certificate. Only a trusted witness changes access for the whole cluster.
+	Trusted bool `json:",omitempty"`
+	// Common is a revision up to which a member shares the cluster's history. It is set together with Records.
+	Common uint64 `json:",omitempty"`
 	// Restrictions are those that a replica enforces at Revision.
 	Restrictions Restrictions `json:",omitzero"`
 	// Records, if set, describes security records at Revision.
@@ -147,7 +152,7 @@ func ReportLoss(ctx context.Context, open func() (View, error), name string, com
 	if IsUnheard(err) {
 		return err
 	}
-	if modeErr := ReportACLMode(ctx, open, name, report); modeErr != nil {
+	if modeErr := ReportACLMode(ctx, open, name, common, report); modeErr != nil {
 		return errors.Join(err, fmt.Errorf("the ACL mode may be lost, so check holdfast acl mode: %w", modeErr))
 	}
 	if recordsErr := reportAllRecords(ctx, open, name, common, report); recordsErr != nil {

@@ -10,8 +10,8 @@ import (
 )
 
 // A promotion or a rollback may lose a restriction that a Witness still enforces. The leader then records it
-// in one of these settings, until an operator makes the choice again. The leader cannot verify a witness, so
-// each setting binds only the learner that has reported it, or the edges of the reporting site.
+// in one of these settings, until an operator makes the choice again. Unless the witness is trusted,
+// a mode or a subset binds only the learner that has reported it, or the edges of the reporting site.
 const (
 	SettingsOfKept = SettingsOfSites + "kept/"
 	// SettingsOfKeptModes holds each KeptMode.
@@ -78,7 +78,7 @@ func ReadKeptMode(v SettingsReader, prefix string, current ACLSetting) (mode ACL
 }
 
 // ReportACLMode calls report if the replica of the named learner, which is about to be replaced, enforces ACLs.
-func ReportACLMode(ctx context.Context, open func() (View, error), name string, report func(context.Context, Witness) error) error {
+func ReportACLMode(ctx context.Context, open func() (View, error), name string, common uint64, report func(context.Context, Witness) error) error {
 	v, err := open()
 	if err != nil {
 		return err
@@ -86,6 +86,7 @@ func ReportACLMode(ctx context.Context, open func() (View, error), name string, 
 	setting, _, err := ReadACLSetting(v)
 	kept, keptErr := ReadKeptMode(v, KeptModeOfLearner(name), setting)
 	w := Witness{Name: name, Epoch: v.Cluster().Epoch, Revision: v.Revision(), Restrictions: Restrictions{Mode: setting.Mode.AtLeast(kept)}}
+	w.Trusted = w.Revision > common && w.Restrictions.Mode == setting.Mode // a kept mode comes from an untrusted report
 	if v.Close(); !w.Restrictions.Mode.Enforces() {
 		return cmp.Or(err, keptErr)
 	}

@@ -11,7 +11,7 @@ import (
 
 // A promotion or a rollback may lose changes of the records that control access. A Witness describes its
 // versions of them, and the leader lists those that differ until an operator acknowledges the list. The
-// leader cannot verify a witness, so it changes none of the records.
+// leader changes the records only for a trusted witness. See also KeptPolicies.
 
 // SettingLostSecurity names the setting that holds LostSecurity.
 const SettingLostSecurity = SettingsOfSites + "lost-security"
@@ -89,8 +89,20 @@ func (s Setting) Version() RecordVersion {
 // WitnessedRecords holds a witness's versions of some security records, by the names of their settings.
 type WitnessedRecords struct {
 	Versions map[string]RecordVersion
+	// Values holds the site policies and lockouts among them that may have been changed in the lost writes.
+	Values map[string][]byte `json:",omitempty"`
 	// The witness has no other records whose names follow After, up to and including Through.
 	After, Through string `json:",omitempty"`
+}
+
+// AddValue adds a setting to Values, if it is of a kind that belongs there.
+func (w *WitnessedRecords) AddValue(name string, value []byte) {
+	if len(value) > 0 && (strings.HasPrefix(name, SettingsOfSitePolicies) || strings.HasPrefix(name, SettingsOfLockouts)) {
+		if w.Values == nil {
+			w.Values = map[string][]byte{}
+		}
+		w.Values[name] = slices.Clone(value)
+	}
 }
 
 // ReportRecords calls report with w and each element of all.
@@ -110,8 +122,8 @@ func reportAllRecords(ctx context.Context, open func() (View, error), name strin
 	if err != nil {
 		return err
 	}
-	w := Witness{Name: name, Epoch: v.Cluster().Epoch, Revision: v.Revision()}
-	all, err := readWitnessedRecords(v)
+	w := Witness{Name: name, Epoch: v.Cluster().Epoch, Revision: v.Revision(), Trusted: true, Common: common}
+	all, err := readWitnessedRecords(v, common)
 	if v.Close(); err != nil || w.Revision <= common {
 		return err
 	}
@@ -119,9 +131,12 @@ func reportAllRecords(ctx context.Context, open func() (View, error), name strin
 }
 
 // readWitnessedRecords returns all security records of a member, divided into reports.
-func readWitnessedRecords(v SettingsReader) (all []WitnessedRecords, err error) {
+func readWitnessedRecords(v SettingsReader, common uint64) (all []WitnessedRecords, err error) {
 	next := WitnessedRecords{Versions: map[string]RecordVersion{}}
 	err = scanSecurityRecords(v, "", func(s Setting) bool {
+		if s.ModifyRevision > common {
+			next.AddValue(s.Name, s.Value)
+		}
 		if next.Versions[s.Name], next.Through = s.Version(), s.Name; len(next.Versions) == RecordsPerReport {
 			all, next = append(all, next), WitnessedRecords{Versions: map[string]RecordVersion{}, After: s.Name}
 		}

@@ -26,7 +26,8 @@ func (s *Server) acknowledgeLostSecurity(x *exchange) error {
 		if err = cmp.Or(err, x.checkCAS(at)); err != nil || len(value) == 0 {
 			return nil, err
 		}
-		return &command.SettingsChange{Changes: []command.SettingChange{{Name: command.SettingLostSecurity, CAS: true, Index: at}}}, nil
+		released, err := command.ReleaseKeptPolicies(v, "", nil)
+		return &command.SettingsChange{Changes: append(released, command.SettingChange{Name: command.SettingLostSecurity, CAS: true, Index: at})}, err
 	})
 	return x.replyOrFail(true, err)
 }

@@ -104,8 +104,9 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 		}
 		x.object = &auditObject{ID: name, Name: described}
 		released, err := command.ReleaseKeptSubsets(v, change)
+		ended, endedErr := command.ReleaseKeptPolicies(v, name, change)
 		granted, grantedErr := recordGrants(v, name, plan.Policy)
-		return &command.SettingsChange{Changes: append(slices.Concat(released, granted), put, guard)}, cmp.Or(err, grantedErr)
+		return &command.SettingsChange{Changes: append(slices.Concat(released, ended, granted), put, guard)}, cmp.Or(err, endedErr, grantedErr)
 	})
 	if err != nil {
 		return err
@@ -188,6 +189,11 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 	// A site comes under the policy of a label only by a change of its labels, which has its own check.
 	if len(plan.Wider) == 0 && sites[name] == nil && (!change.NamesKeys() || !command.SelectsByLabel(name)) {
 		if plan.Wider, err = meter.measureFuture(name, before, after); err != nil {
+			return plan, err
+		}
+	}
+	if len(plan.Wider) == 0 && before.Named(name) == nil && !change.ReleasesKeptSubsets() {
+		if plan.Wider, err = meter.measureLost(name, sites, before, after); err != nil {
 			return plan, err
 		}
 	}

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -111,6 +112,33 @@ func (m *gainMeter) measureFuture(selector string, before, after command.SitePol
 			wider.Description = "a future " + wider.Description
 			return []command.WiderSite{*wider}, nil
 		}
+	}
+	return nil, nil
+}
+
+// measureLost returns a site to which the named new policy allows keys that a lost policy had withheld.
+func (m *gainMeter) measureLost(name string, sites command.SiteLabels, before, after command.SitePolicies) ([]command.WiderSite, error) {
+	kept, err := command.ReadKeptPolicies(m.view)
+	if err != nil {
+		return nil, err
+	}
+	for _, site := range append(sites.Names(), name) {
+		is := after.Select(site, sites[site])
+		if is == nil || is.Site != name {
+			continue
+		}
+		next := is.Subset(site)
+		had, err := command.WithKeptSubset(m.view, site, kept.Subset(before, site, sites[site]).Intersect(next))
+		if err == nil && had.Includes(next) {
+			continue
+		}
+		all, allErr := m.size(next)
+		old, oldErr := m.size(had)
+		wider := command.WiderSite{Site: site, Keys: all.keys - old.keys, Bytes: all.bytes - old.bytes}
+		wider.Description = fmt.Sprintf("%s would allow site %s %s (%s) than a policy that a recovery has lost; give its prefixes again (%s)",
+			describePolicy(is, site), site, units.Plural(wider.Keys, "more key"), units.Bytes(wider.Bytes), had)
+		m.undoesNarrowing = true
+		return []command.WiderSite{wider}, cmp.Or(err, allErr, oldErr)
 	}
 	return nil, nil
 }

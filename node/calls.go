@@ -236,7 +236,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return answerWith(ctx, req, n.journals.requirementsAt)
 	case methodWitness:
 		return answerWith(ctx, req, func(ctx context.Context, w command.Witness) (struct{}, error) {
-			return struct{}{}, n.rollbacks.ReportWitness(ctx, w)
+			return struct{}{}, n.rollbacks.ReportWitness(ctx, n.rollbacks.limitTrust(from, w))
 		})
 	case methodJournals:
 		return answerWith(ctx, req, n.journals.listJournals)

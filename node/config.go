@@ -99,6 +99,8 @@ type Config struct {
 	TrustedCAs func() []string
 	// JournalAcked, when set, is called on the leader for each acknowledgement of a journal.
 	JournalAcked func(ctx context.Context, name string, ack *command.JournalAck)
+	// RepeatDeletions, when set, returns the changes that delete ACL tokens again after a recovery. See acl.RepeatDeletions.
+	RepeatDeletions func(v command.View, hashes []string, common uint64) ([]command.SettingChange, error)
 	// Authorize, when set, is called on the leader for each request that another node forwards. It returns the verified
 	// author, or command.ErrForbidden.
 	Authorize func(ctx context.Context, f *command.Forwarded) (*command.Author, error)

@@ -22,7 +22,7 @@ func (az *authorizer) authorizeEdge(ctx context.Context, rules *siteRules, feede
 		return nil, err
 	}
 	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = edge.Node, edge.Site, command.ProofOf(ctx), false, false
-	author, err := az.applyPolicyAndACL(ctx, policy, &f)
+	author, err := az.applyPolicyAndACL(ctx, rules.forWrites(policy, edge.Site, true), &f)
 	if err != nil {
 		return nil, err
 	}

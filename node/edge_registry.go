@@ -109,10 +109,14 @@ func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 	if r.ID != old.ID && !old.Clone.Proven {
 		r.Clone = command.EdgeClone{} // the new host has only waited for the link of a dead one to time out
 	}
+	limits, err := er.limitNewSite(rules, r.Site)
+	if err != nil {
+		return err
+	}
 	// The leader writes the record on its own behalf, whichever client or edge ctx names.
 	own, cancel := context.WithTimeout(er.ctx, er.cfg.Wait)
 	defer cancel()
-	if err := commitIfUnchanged(own, er.writes, old.replaceWith(r)); err != nil {
+	if err := commitIfUnchanged(own, er.writes, append(limits, old.replaceWith(r))...); err != nil {
 		if er.ctx.Err() != nil {
 			return command.ErrStopping
 		}
@@ -179,6 +183,9 @@ func (er *edgeRegistry) admitMember(m command.Member, hasData bool) error {
 		if err := er.admitWithoutKeys(m, p, hasData); err != nil {
 			return err
 		}
+	}
+	if !hasData && !rules.keptSubset(m.Site).Covers("") && !slices.ContainsFunc(er.state.Members(), func(old command.Member) bool { return old.Site == m.Site }) {
+		return command.ErrForbidden.With("a %s would hold all keys, but site %s was limited to some before a recovery lost security changes; %s", m.Role, m.Site, command.LostSecurityRemedy)
 	}
 	edge, err := er.stored(m.Name)
 	if err == nil && edge.ID != "" {

@@ -38,6 +38,7 @@ type rollbackDetector struct {
 	reads     indexReader
 	writes    commandProposer
 	survey    *edgeSurvey
+	lockOut   func(context.Context, command.LockoutRequest) (command.LockoutResult, error)
 	gate      interface {
 		updateLockPause(change func(command.View, *command.LockPause) bool) (command.LockPause, error)
 		submitOwn(c command.Command) error
@@ -77,8 +78,9 @@ func (rb *rollbackDetector) answerWitness(ctx context.Context, w command.Witness
 	if err := rb.examine(ctx, w); err != nil {
 		return struct{}{}, err
 	}
+	w.Trusted = w.Trusted && w.Revision < rb.state.LastJump() // otherwise the replica differs by a fault of its own
 	if w.Records != nil {
-		return struct{}{}, rb.listLostRecords(ctx, w)
+		return struct{}{}, rb.examineRecords(ctx, w)
 	}
 	if err := rb.keepRestrictions(w); err != nil || !w.ConcernsLocks() {
 		return struct{}{}, err

@@ -20,9 +20,14 @@ func (rb *rollbackDetector) keepRestrictions(w command.Witness) error {
 	since := min(w.Revision, v.Revision()) + 1 // a choice from here on is certainly later than the lost one
 	mode, modeErr := lostMode(v, w, since)
 	keys, keysErr := lostSubset(v, w, since)
+	raised, raisedErr := raiseMode(v, w, since)
 	v.Close()
-	if err := cmp.Or(modeErr, keysErr); err != nil || mode == nil && keys == nil {
+	if err := cmp.Or(modeErr, keysErr, raisedErr); err != nil || mode == nil && keys == nil && raised == nil {
 		return err
+	}
+	if raised != nil {
+		rb.log.Warn("the cluster had lost a stricter ACL mode, and enforces it again", "witness", w.Name, "mode", w.Restrictions.Mode)
+		return commitIfUnchanged(rb.ctx, rb.writes, raised...)
 	}
 	if mode != nil {
 		rb.log.Error("the cluster has lost a stricter ACL mode, which only its witnesses keep", "witness", w.Name, "mode", w.Restrictions.Mode, "remedy", command.LostModeRemedy)

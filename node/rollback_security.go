@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// listLostRecords logs the security changes that w has and the cluster lacks, and adds them to command.LostSecurity.
-func (rb *rollbackDetector) listLostRecords(ctx context.Context, w command.Witness) error {
+// examineRecords lists and enforces the security changes that w has and the cluster lacks.
+func (rb *rollbackDetector) examineRecords(ctx context.Context, w command.Witness) error {
 	select {
 	case rb.turn <- struct{}{}:
 		defer func() { <-rb.turn }()
@@ -24,15 +24,26 @@ func (rb *rollbackDetector) listLostRecords(ctx context.Context, w command.Witne
 	list, listErr := command.ReadLostSecurity(v)
 	lost, err := w.Records.LostIn(v, w.Revision)
 	v.Close()
-	lost = slices.DeleteFunc(lost, func(r command.LostRecord) bool { return slices.Contains(list.Records, r) })
-	if err = cmp.Or(err, listErr); err != nil || len(lost) == 0 {
+	if err = cmp.Or(err, listErr); err == nil {
+		err = rb.listLostRecords(w, list, lost)
+	}
+	if err != nil {
 		return err
+	}
+	return rb.enforce(w, lost)
+}
+
+// listLostRecords logs the lost records that are not in the list yet, and adds them.
+func (rb *rollbackDetector) listLostRecords(w command.Witness, list command.LostSecurity, lost []command.LostRecord) error {
+	lost = slices.DeleteFunc(slices.Clone(lost), func(r command.LostRecord) bool { return slices.Contains(list.Records, r) })
+	if len(lost) == 0 {
+		return nil
 	}
 	var names []string
 	for _, r := range lost {
 		names = append(names, r.Description)
 	}
-	rb.log.Error("security changes may be among the lost writes", "records", names, "witness", w.Name, "remedy", command.LostSecurityRemedy)
+	rb.log.Error("security changes may be among the lost writes", "records", names, "witness", w.Name, "trusted", w.Trusted, "remedy", command.LostSecurityRemedy)
 	if list.Records = append(list.Records, lost...); len(list.Records) > command.RecordsPerReport {
 		list.Records, list.Truncated = list.Records[:command.RecordsPerReport], true
 	}

@@ -18,6 +18,7 @@ type siteRules struct {
 	home          string // the home site, which changes only with the term
 	policies      command.SitePolicies
 	labels        command.SiteLabels
+	kept          command.AllKeptPolicies
 	// proofsRequired is true if command.SettingProofsRequired is set, so that forwarded requests
 	// must carry the client's credentials.
 	proofsRequired bool
@@ -55,6 +56,9 @@ func (az *authorizer) currentSiteRules() (*siteRules, error) {
 	if rules.labels, err = command.ReadSiteLabels(v); err != nil {
 		return nil, err
 	}
+	if rules.kept, err = command.ReadKeptPolicies(v); err != nil {
+		return nil, err
+	}
 	_, since, err := v.Setting(command.SettingProofsRequired)
 	if err != nil {
 		return nil, err
@@ -85,6 +89,25 @@ func (r *siteRules) restriction(site string) *command.SitePolicy {
 	return nil
 }
 
+// keptReadOnly stands for the policy of a site that command.KeptPolicies make read-only.
+var keptReadOnly = &command.SitePolicy{ReadOnly: true}
+
+// forWrites returns keptReadOnly if that applies to a site's edges, or else to its members, and otherwise its policy p.
+func (r *siteRules) forWrites(p *command.SitePolicy, site string, edges bool) *command.SitePolicy {
+	if site != r.home && r.kept.ReadOnly(r.policies, site, r.labels[site], edges) {
+		return keptReadOnly
+	}
+	return p
+}
+
+// keptSubset returns the keys that command.KeptPolicies allow a new site.
+func (r *siteRules) keptSubset(site string) command.Subset {
+	if site == r.home {
+		return command.AllKeys()
+	}
+	return r.kept.Subset(r.policies, site, r.labels[site])
+}
+
 // origin returns the author to record in the log for command c, or nil if no author needs to be
 // recorded. The result is a copy of the given author, which may be nil. It also names the node that
 // received the command, and that node's site.
@@ -109,7 +132,7 @@ func (r *siteRules) origin(a *command.Author, c command.Command, node, site stri
 // MayRunJobs implements [Node.MayRunJobs].
 func (az *authorizer) MayRunJobs(writes bool) bool {
 	rules, err := az.currentSiteRules()
-	if err != nil || rules.restriction(az.cfg.Self.Site) != nil {
+	if site := az.cfg.Self.Site; err != nil || rules.forWrites(rules.restriction(site), site, false) != nil {
 		return false
 	}
 	return !writes || !rules.proofsRequired || az.votesAtHome(command.Hello{ID: az.id}, rules.home)
@@ -157,7 +180,7 @@ func (az *authorizer) authorize(ctx context.Context, from command.Hello, f comma
 	if f.Site != rules.home && !f.Voter && command.ChangesLabels(f.Command) {
 		return nil, command.ErrForbidden.With("labels can be changed only at the home site %s, and %s is at site %s", rules.home, f.Node, f.Site)
 	}
-	author, err := az.applyPolicyAndACL(ctx, rules.restriction(f.Site), &f)
+	author, err := az.applyPolicyAndACL(ctx, rules.forWrites(rules.restriction(f.Site), f.Site, false), &f)
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,11 @@ func newLostSecurity() *cobra.Command {
 		Long: `List the ACL records, lockouts, join tokens, site policies and labels of which
 a learner or an edge had another version before a promotion or a rollback. A
 listed token may have been deleted, and is valid again. Repeat the changes,
-and then acknowledge the list. Until then, holdfast doctor fails.`,
+and then acknowledge the list. Until then, holdfast doctor fails.
+
+The leader repeats token deletions and lockouts only if a node that could be a
+voter reports them, because a stolen edge or learner could forge its report.
+A site that was read-only stays so until you set that again or acknowledge.`,
 		Example: `  holdfast operator lost-security
   holdfast operator lost-security --acknowledge`,
 		Args: cliutil.Args(0, 0),

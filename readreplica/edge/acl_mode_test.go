@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
-	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
 // expectAnonymous waits until the hosts respond with the status to a read without a token.
@@ -220,8 +219,7 @@ func TestRecovery_LeavesWitnessesTheirRestrictions(t *testing.T) {
 
 func testKeptRestrictions(t *testing.T, promote bool) {
 	simulate(t, func(w *world) {
-		w.configure = func(cfg *agent.Config) { cfg.LogStore = raftlog.Bolt } // its files are small
-		n1 := w.startHome(1)
+		n1 := w.startHomeForRecovery("west")
 		n1.put("key", "value")
 		n1.put("secret", "value")
 		restartWithACL(agent.ACL{Enabled: true, Allow: true}, n1)
@@ -276,7 +274,7 @@ func testKeptRestrictions(t *testing.T, promote bool) {
 			w.start(n1)
 		}
 		expect(http.StatusForbidden, http.StatusMisdirectedRequest, command.ACLStatus{Mode: command.ACLAllow, LostMode: command.ACLDeny, NarrowedSites: 1})
-		w.expectAnonymous(http.StatusOK, n1) // a witness cannot lock out other sites
+		w.expectAnonymous(http.StatusOK, n1) // an untrusted witness cannot lock out other sites
 
 		set(command.ACLAllow, "key", "secret")
 		expect(http.StatusOK, http.StatusOK, command.ACLStatus{Mode: command.ACLAllow})

@@ -65,15 +65,16 @@ func replacedRecords(old, next *subset.Catalog) (reports []command.WitnessedReco
 		}
 	}
 	for chunk := range slices.Chunk(names, command.RecordsPerReport) {
-		versions := map[string]command.RecordVersion{}
+		r := command.WitnessedRecords{Versions: map[string]command.RecordVersion{}}
 		for _, entry := range chunk {
 			if name, ok := strings.CutPrefix(entry, subset.EntryOfSetting); ok && command.IsSecurityRecord(name) {
 				e, _ := old.Get(entry)
-				versions[name] = e.Version()
+				r.Versions[name] = e.Version()
+				r.AddValue(name, e.Value)
 			}
 		}
-		if len(versions) > 0 {
-			reports = append(reports, command.WitnessedRecords{Versions: versions})
+		if len(r.Versions) > 0 {
+			reports = append(reports, r)
 		}
 	}
 	return reports

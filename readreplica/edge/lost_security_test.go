@@ -34,8 +34,7 @@ func TestRollback_ListsLostSecurityChanges(t *testing.T) {
 	for _, witness := range []string{"edge", "learner"} {
 		t.Run(witness, func(t *testing.T) {
 			simulate(t, func(w *world) {
-				w.configure = func(cfg *agent.Config) { cfg.LogStore = raftlog.Bolt }
-				n1 := w.startHome(1)
+				n1 := w.startHomeForRecovery("")
 				restartWithACL(agent.ACL{Enabled: true}, n1)
 				w.bootstrapAt(n1)
 				if witness == "edge" {

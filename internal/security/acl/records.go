@@ -406,6 +406,23 @@ func DeleteToken(t *Token) *command.SettingsChange {
 	return c
 }
 
+// RepeatDeletions returns the changes that delete the tokens with the given hashes, if they are unchanged since
+// the revision common. It spares management tokens unless an unrestricted one remains, because the recovery
+// may have lost their successors.
+func RepeatDeletions(v command.View, hashes []string, common uint64) (changes []command.SettingChange, err error) {
+	all, err := Tokens(v)
+	manages := func(t *Token) bool { return slices.Contains(t.Policies, ManagementPolicy) }
+	remains := slices.ContainsFunc(all, func(t *Token) bool {
+		return manages(t) && t.Expires.IsZero() && t.Root == "" && len(t.Sites)+len(t.Addresses) == 0 && !slices.Contains(hashes, t.Secret)
+	})
+	for _, t := range all {
+		if slices.Contains(hashes, t.Secret) && t.Modify <= common && t.Accessor != Anonymous && (remains || !manages(t)) {
+			changes = append(changes, DeleteToken(t).Changes...)
+		}
+	}
+	return changes, err
+}
+
 // maxSwept is the number of expired tokens that are deleted whenever a token is created. This keeps
 // the number of expired tokens small without a background task.
 const maxSwept = 8

@@ -1,0 +1,155 @@
+package node
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// maxKeptPolicies limits the encoded size of one witness's command.KeptPolicies.
+const maxKeptPolicies = 256 << 10
+
+// limitTrust returns w without the claims that the peer's certificate does not support.
+func (rb *rollbackDetector) limitTrust(from command.Hello, w command.Witness) command.Witness {
+	if from.MayOnlyLearn {
+		w.Trusted = false
+		if m, _ := rb.cluster.member(from.ID); w.Records != nil && w.Site == "" && m.Name != w.Name {
+			w.Records.Values = nil
+		}
+	}
+	return w
+}
+
+// raiseMode returns the change that gives the cluster the lost ACL mode of w. Without tokens, that would
+// lock out the operator.
+func raiseMode(v command.View, w command.Witness, since uint64) ([]command.SettingChange, error) {
+	s, at, err := command.ReadACLSetting(v)
+	_, first, firstErr := v.Setting(command.SettingACLBootstrap)
+	members, membersErr := v.Members()
+	if err = cmp.Or(err, firstErr, membersErr); err != nil || !w.Trusted || first == 0 || s.ChosenAt >= since || !w.Restrictions.StricterMode(s.Mode) {
+		return nil, err
+	}
+	// A higher ChosenAt would overrule a witness with a still stricter mode.
+	s.Mode, s.ChosenAt = w.Restrictions.Mode, max(s.ChosenAt, 1)
+	value, err := json.Marshal(s.WithFlags(members, "", ""))
+	return []command.SettingChange{{Name: command.SettingACLMode, Value: value, CAS: true, Index: at}}, err
+}
+
+// keepPolicies returns the change that keeps the versions that w has of the lost site policies, except for
+// those that an operator has changed since.
+func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) ([]command.SettingChange, error) {
+	k, earlier, err := command.KeptPoliciesOf(v, w)
+	members, membersErr := v.Members()
+	k.Site, k.OfEdge = w.Site, w.Site != ""
+	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.Name == w.Name }); i >= 0 && !w.Trusted && !k.OfEdge {
+		k.Site = members[i].Site
+	}
+	if err = cmp.Or(err, membersErr); err != nil || !w.Trusted && !command.IsSiteName(k.Site) {
+		return nil, err
+	}
+	labels, err := command.ReadLabels(v, k.Site)
+	changed := false
+	for _, r := range lost {
+		var p command.SitePolicy
+		if json.Unmarshal(w.Records.Values[r.Setting], &p) != nil || r.Setting != command.SettingsOfSitePolicies+p.Site ||
+			p.Validate() != nil || k.OfEdge && !command.SelectsSite(p.Site, k.Site, labels) {
+			continue
+		}
+		_, at, readErr := v.Setting(r.Setting)
+		if err = cmp.Or(err, readErr); at <= w.Revision && (earlier || k.Policies.Named(p.Site) == nil) {
+			k.Policies, changed = k.Policies.With(p.Site, &p), true
+		}
+	}
+	if put := k.Put(); changed && len(put.Value) <= maxKeptPolicies {
+		return []command.SettingChange{put}, err
+	}
+	return nil, err
+}
+
+// lostDeletions returns the changes that delete the tokens which a trusted witness once had and now lacks.
+func (rb *rollbackDetector) lostDeletions(v command.View, w command.Witness, lost []command.LostRecord) ([]command.SettingChange, error) {
+	var hashes []string
+	for _, r := range lost {
+		if hash, ok := strings.CutPrefix(r.Setting, command.SettingsOfSecrets); ok && w.Records.Versions[r.Setting].Digest == 0 {
+			hashes = append(hashes, hash)
+		}
+	}
+	if !w.Trusted || hashes == nil || rb.cfg.RepeatDeletions == nil {
+		return nil, nil
+	}
+	return rb.cfg.RepeatDeletions(v, hashes, w.Common)
+}
+
+// lostLockouts returns requests to lock out the remote nodes that the lost lockouts of a trusted witness had
+// removed. A node's ID is never reused, so they affect no replacement, and are made only once.
+func lostLockouts(v command.View, w command.Witness, lost []command.LostRecord) (requests []command.LockoutRequest, err error) {
+	var removed []string
+	for _, r := range lost {
+		var l command.Lockout
+		if w.Trusted && strings.HasPrefix(r.Setting, command.SettingsOfLockouts) && json.Unmarshal(w.Records.Values[r.Setting], &l) == nil {
+			removed = append(removed, l.Removed...)
+		}
+	}
+	if removed == nil {
+		return nil, nil
+	}
+	members, err := v.Members()
+	edges, edgesErr := readStoredEdges(v)
+	for _, m := range withEdges(members, edges) {
+		if slices.Contains(removed, m.ID) && m.Site != v.Cluster().HomeSite {
+			requests = append(requests, command.LockoutRequest{Site: m.Site, Node: m.ID})
+		}
+	}
+	return requests, cmp.Or(err, edgesErr)
+}
+
+// enforce repeats the lost changes for which w is trusted enough. The caller must hold turn.
+func (rb *rollbackDetector) enforce(w command.Witness, lost []command.LostRecord) error {
+	if len(lost) == 0 || w.Revision >= rb.state.LastJump() {
+		return nil
+	}
+	v, err := rb.state.View()
+	if err != nil {
+		return err
+	}
+	policies, err := keepPolicies(v, w, lost)
+	deletions, deletionsErr := rb.lostDeletions(v, w, lost)
+	lockouts, lockoutsErr := lostLockouts(v, w, lost)
+	v.Close()
+	if err = cmp.Or(err, deletionsErr, lockoutsErr); err != nil {
+		return err
+	}
+	if changes := slices.Concat(policies, deletions); len(changes) > 0 {
+		if err = commitIfUnchanged(rb.ctx, rb.writes, changes...); err == nil {
+			rb.log.Warn("enforced lost security changes", "witness", w.Name, "kept-policies", policies != nil, "deleted-tokens", deletions != nil)
+		}
+	}
+	for _, r := range lockouts {
+		_, lockErr := rb.lockOut(rb.ctx, r)
+		err = cmp.Or(err, lockErr)
+	}
+	return err
+}
+
+// limitNewSite returns the change that withholds the keys of a lost narrowing from a site that has no edge yet.
+func (er *edgeRegistry) limitNewSite(rules *siteRules, site string) ([]command.SettingChange, error) {
+	keys := rules.keptSubset(site)
+	if keys.Includes(rules.edgeRestriction(site).Subset(site)) {
+		return nil, nil
+	}
+	if edges, err := er.survey.registered(site); err != nil || len(edges) > 0 {
+		return nil, err
+	}
+	v, err := er.state.View()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	keys, err = command.WithKeptSubset(v, site, keys)
+	value, _ := json.Marshal(keys) // strings cannot fail to encode
+	er.log.Error("the cluster has lost a narrower site policy, whose prefixes a new site gets", "site", site, "remedy", command.LostSubsetRemedy)
+	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + site, Value: value}}, err
+}
