@@ -122,6 +122,8 @@ type Mirror struct {
 	Strict bool
 	// PauseLocks is as in command.MirrorSet.
 	PauseLocks bool
+	// AllowEmpty lets the mirror delete the last few keys when Consul or etcd lists none.
+	AllowEmpty bool
 	// Last is the lag that the previous run reported. Until the target responds, the lag is counted
 	// on from this value.
 	Last command.MirrorLag
@@ -140,6 +142,7 @@ type Mirror struct {
 	reached     Position                                 // the cursor's position before a resync cleared it
 	resyncTook  time.Duration                            // the duration of the last resync
 	needsResync bool                                     // the cursor cannot be trusted
+	onlyEnding  bool                                     // all keys of the last resync may end with their session
 	locked      bool                                     // findLosses has found a lock in use
 	ending      []string                                 // the keys that findLosses has found to end with their session
 	guarantees  atomic.Pointer[command.SourceGuarantees] // see Guarantees
@@ -170,6 +173,11 @@ func (m *Mirror) Run(ctx context.Context) error {
 		pause := restartPause
 		switch err := m.follow(ctx); {
 		case errors.Is(err, errFenced), errors.Is(err, errSourceInconsistent):
+		case errors.Is(err, errEmptied):
+			if err := m.awaitKeys(ctx); err != nil {
+				return err
+			}
+			m.needsResync = true
 		case errors.Is(err, ErrNoHistory):
 			m.needsResync, pause = true, min(max(m.resyncTook, restartPause), longestRestartPause)
 		case errors.Is(err, command.ErrCompacted):
@@ -393,6 +401,7 @@ func (m *Mirror) resync(ctx context.Context) error {
 	}
 	m.fromInfo.LockPause = max(m.fromInfo.LockPause, from.LockPause)
 	m.ephemeral.CompareAndSwap(false, from.ephemeral) // a key may get a session and keep its value
+	m.onlyEnding = from.ephemeral && !from.lasting
 	m.Counter.resetComparison()
 	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, next: Batch{Mirror: m.ID, Expect: m.stored}}
 	rules := m.equality()

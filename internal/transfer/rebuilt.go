@@ -51,7 +51,7 @@ func (m *Mirror) checkNotRebuilt(ctx context.Context, from *Snapshot) error {
 }
 
 // checkNotEmptied stops a mirror whose Consul or etcd source suddenly lists no keys. Deleting the last few keys of a
-// prefix is routine, and Consul's only sign of it is a higher index, so that case passes.
+// prefix is routine, and Consul's only sign of it is a higher index, so that case returns errEmptied and only waits.
 func (m *Mirror) checkNotEmptied(ctx context.Context, from *Snapshot) error {
 	if m.fromInfo.Index == 0 {
 		return nil
@@ -61,7 +61,8 @@ func (m *Mirror) checkNotEmptied(ctx context.Context, from *Snapshot) error {
 	}
 	var missing string
 	lost, _, err := m.countLost(ctx, from, func(key string) { missing = strings.Clone(key) })
-	if err != nil || lost == 0 || lost < manyLost && from.At.Revision > m.reached.Revision {
+	routine := lost < manyLost && from.At.Revision > m.reached.Revision
+	if err != nil || lost == 0 || routine && (m.AllowEmpty || m.onlyEnding) {
 		return err
 	}
 	check := deletionCheck{source: from}
@@ -73,7 +74,24 @@ func (m *Mirror) checkNotEmptied(ctx context.Context, from *Snapshot) error {
 		m.requestResync("two reads of the source disagreed about %d keys", lost)
 		return errSourceInconsistent
 	}
+	if routine {
+		return errEmptied
+	}
 	return errRebuilt("is suddenly empty", lost, 0)
+}
+
+var errEmptied = errors.New("the source is suddenly empty, so the target keeps its keys until the source has a key again: " +
+	"if the keys are meant to be gone, remove the job and create it again with --replace --allow-empty")
+
+// awaitKeys reports errEmptied through Retry until the source has a key.
+func (m *Mirror) awaitKeys(ctx context.Context) error {
+	return m.Retry(ctx, func() error {
+		it, err := firstItem(ctx, m.From, Range{})
+		if it == nil && err == nil {
+			return errEmptied
+		}
+		return err
+	})
 }
 
 // errRebuilt returns the error that stops a mirror. sign says why the source is suspect.

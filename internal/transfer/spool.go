@@ -39,6 +39,7 @@ type Spool struct {
 	NoFlags bool
 
 	ttls      bool // an item has a TTL, so the source is one that records them
+	lasting   bool // an item does not end with a session
 	ephemeral bool // an item may end with its session
 	data      *os.File
 	out       *bufio.Writer
@@ -110,6 +111,7 @@ func (s *Spool) add(it Item) error {
 	if !it.Deleted {
 		it.Size, s.ttls = uint64(len(it.Value)), s.ttls || it.TTL != 0
 		s.ephemeral = s.ephemeral || it.Ephemeral || it.MaybeEphemeral
+		s.lasting = s.lasting || !it.Ephemeral && !it.MaybeEphemeral
 		n, err := s.out.Write(appendItem(s.out.AvailableBuffer(), &it, &Item{}))
 		if err != nil {
 			return err
@@ -202,7 +204,7 @@ func (s *Spool) read(ctx context.Context, q Query) (Page, error) {
 // closes the spool. relist lists that store's keys a second time. It is called before a key is
 // deleted at a target because the spool lacks it.
 func (s *Spool) As(at Position, relist Relist) *Snapshot {
-	return &Snapshot{At: at, read: s.read, close: s.Close, relist: relist, ephemeral: s.ephemeral}
+	return &Snapshot{At: at, read: s.read, close: s.Close, relist: relist, ephemeral: s.ephemeral, lasting: s.lasting}
 }
 
 // Info implements Store.

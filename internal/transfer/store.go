@@ -195,6 +195,7 @@ type Snapshot struct {
 	// LockInUse, if not nil, is the full name of a lock that is held, reserved for an earlier holder or awaited.
 	// Other systems and older releases do not report it.
 	LockInUse *string
+	lasting   bool // the listing has a key that does not end with a session
 	ephemeral bool // the listing has a key that may end with its session
 }
 

@@ -58,13 +58,17 @@ func (f *fakeConsul) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, `{"Results":[],"Errors":null}`)
 		return
 	}
+	if r.URL.Path == "/v1/session/list" {
+		_, _ = io.WriteString(w, `[{"ID":"s","Behavior":"delete"}]`)
+		return
+	}
 	var listing []any
 	if q.Has("keys") || q.Has("recurse") {
 		for key := range strings.FieldsSeq(f.listings[min(f.listed, len(f.listings)-1)]) {
 			if q.Has("keys") {
 				listing = append(listing, "app/"+key)
 			} else {
-				listing = append(listing, consulEntry{Key: "app/" + key})
+				listing = append(listing, consulEntry{Key: "app/" + key, Session: map[string]string{"held": "s"}[key]})
 			}
 		}
 		f.listed++
@@ -179,14 +183,23 @@ func TestMirror_StopsIfConsulIsSuddenlyEmpty(t *testing.T) {
 	}{
 		"without a write":      {"a b", []string{""}, 5, true, false},
 		"many keys":            {many, []string{""}, 6, true, false},
-		"the last keys":        {"a b", []string{""}, 6, false, true},
+		"the last keys":        {"a b", []string{""}, 6, false, false},
+		"keys return":          {"a b", []string{"", "", "", "", "", "", "a"}, 6, false, true},
+		"a key with a session": {"held", []string{""}, 6, false, true},
 		"a passing empty list": {"a b", []string{"", "", "a b"}, 5, false, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			source, target := &fakeConsul{listings: []string{c.before}}, &fakeConsul{listings: []string{c.before}}
 			m := &transfer.Mirror{
 				ID: "m", From: elsewhere{openStore(t, command.SystemConsul, "", source)},
-				To: transfer.AsTarget(openStore(t, command.SystemConsul, "", target), "m"), Counter: &transfer.Counter{}, Retry: once,
+				To: transfer.AsTarget(openStore(t, command.SystemConsul, "", target), "m"), Counter: &transfer.Counter{},
+				Retry: func(ctx context.Context, do func() error) error {
+					for {
+						if err := do(); err == nil || transfer.IsPermanent(err) || !retry.Sleep(ctx, time.Second) {
+							return err
+						}
+					}
+				},
 			}
 			time.AfterFunc(25*time.Second, func() {
 				source.mu.Lock()

@@ -50,7 +50,7 @@ func (m *Manager) newRun(rec *record, last *command.MirrorLag, stop context.Canc
 		r.results.skipSuccesses = true
 		r.mirror = &transfer.Mirror{
 			ID: rec.Mirror, Retry: r.retry, Counter: &r.tally, Known: rec.Stores, Last: *cmp.Or(last, &command.MirrorLag{}),
-			Switch: rec.Switch, Strict: rec.StrictSwitch, PauseLocks: rec.PauseLocks,
+			Switch: rec.Switch, Strict: rec.StrictSwitch, PauseLocks: rec.PauseLocks, AllowEmpty: rec.Spec.AllowEmpty,
 		}
 	}
 	m.forgetRuns(keptRuns)
