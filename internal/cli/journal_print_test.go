@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -62,6 +63,14 @@ func TestJournalWrite_KeepsTheACLModeAndMirrorsOfItsSource(t *testing.T) {
 	backup := filepath.Join(t.TempDir(), "backup")
 	succeed(t, "kv", "put", "a/x/1", "v")
 	succeed(t, "backup", "set", "--to", backup)
+	// Protocol version 7 rejects a line with any other field than those of kvChange.
+	plain := succeed(t, "journal", "print", "--json", backup)
+	released := json.NewDecoder(strings.NewReader(plain.out))
+	released.DisallowUnknownFields()
+	if err := released.Decode(new(kvChange)); err != nil || !strings.Contains(plain.err, "ACL mode") {
+		t.Errorf("%v: %+v", err, plain)
+	}
+	t.Setenv("HOLDFAST_STRICT", "1")
 	listing := succeed(t, "journal", "print", "--json", backup).out
 	if !strings.Contains(listing, `"ACLMode":"deny"`) {
 		t.Fatal(listing)
@@ -72,7 +81,6 @@ func TestJournalWrite_KeepsTheACLModeAndMirrorsOfItsSource(t *testing.T) {
 	succeed(t, "restore", "--from=copy", "-o", "file")
 
 	startNodeWithKeys(t, newSingleNode(t), "a/z")
-	t.Setenv("HOLDFAST_STRICT", "1")
 	for _, from := range []string{"--from=copy", "--from=file"} {
 		wantOnStderr(t, 1, "stricter ACLs", "restore", from, "--yes", "--allow-foreign", "--prefix=a/x/")
 		wantOnStderr(t, 1, "stricter ACLs", "restore", from, "--yes", "--allow-foreign")

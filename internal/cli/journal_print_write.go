@@ -10,6 +10,7 @@ import (
 	"io"
 	"iter"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -60,8 +61,18 @@ before the following changes, and the command then fails.`,
 			}
 			warnIfEndUnknown(cmd, r)
 			cliutil.ProtectOutput(cmd)
+			warn := sync.OnceFunc(func() {
+				cliutil.Warner(cmd)("the listing omits the source's ACL mode and mirrors, so a restore from it cannot check them; set " + cliutil.StrictVariable + "=1 to include them")
+			})
 			return cmp.Or(cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
-				return printJournal(cmd.Context(), r, prefix, from, to, asJSON, func(ch client.Change, marks journalMarks) error { return printChange(w, ch, marks, asJSON) })
+				return printJournal(cmd.Context(), r, prefix, from, to, asJSON, func(ch client.Change, marks journalMarks) error {
+					// The "journal write" of protocol version 7 rejects unknown fields.
+					if (marks.ACLMode != "" || len(marks.Mirrored) > 0) && !cliutil.Strict() {
+						marks.ACLMode, marks.Mirrored = "", nil
+						warn()
+					}
+					return printChange(w, ch, marks, asJSON)
+				})
 			}), r.Err(), incomplete)
 		},
 	}
