@@ -31,6 +31,8 @@ type UndoPlan struct {
 	// Index is the revision that the undo treats as the current state, and compares with the
 	// earlier state.
 	Index uint64
+	// Warning is set if Index has left history, so that the undo may recreate keys that were deleted after it.
+	Warning string `json:",omitempty"`
 	// Selection is nil unless the undo selects changes by author or range.
 	Selection *UndoSelection `json:",omitempty"`
 }

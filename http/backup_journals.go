@@ -38,7 +38,7 @@ type Backups interface {
 func backupRoutes() []route {
 	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
 	everywhere := paramsEverywhere
-	ofArchive := everywhere | set(paramIndex, paramForce, paramMaxSteps)
+	ofArchive := everywhere | set(paramIndex, paramForce, paramMaxSteps, paramStrict)
 	undoes := ofArchive | set(paramAt, paramRev, paramChange)
 	all := []route{
 		{method: get, path: "/v1/journal/changes", params: everywhere | set(paramAfter), handle: (*Server).getJournalChanges, rule: ruleACLWrite, routine: true},

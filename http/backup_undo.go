@@ -401,7 +401,27 @@ func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
 	}
 }
 
+// guardCompactedPlan warns of a plan whose revision has left history, or rejects it in a strict request. A key
+// that was deleted after the plan then looks like one that is still to be recreated, unless changes are selected.
+func (u *undoRun) guardCompactedPlan() error {
+	r := &u.req
+	strict, err := u.x.q.boolean(paramStrict)
+	if err != nil || r.Index >= u.oldest || r.Last > 0 && !r.Force {
+		return err
+	}
+	u.plan.Warning = fmt.Sprintf("revision %d is no longer in history, so keys that were deleted after the plan may be recreated", r.Index)
+	if strict && r.Apply {
+		return unconfirmed(u.plan.Warning)
+	} else if r.Apply {
+		u.x.log().Warn("an undo follows an outdated plan", "because", u.plan.Warning)
+	}
+	return nil
+}
+
 func (u *undoRun) run(ctx context.Context) (err error) {
+	if err := u.guardCompactedPlan(); err != nil {
+		return err
+	}
 	if u.selects() {
 		u.plan.Selection = &command.UndoSelection{First: u.req.To + 1, Last: u.req.Last, Author: u.req.Author}
 	}

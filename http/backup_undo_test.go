@@ -1,0 +1,36 @@
+package http
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup/undo"
+)
+
+// emptySnapshots treats every snapshot file as empty.
+type emptySnapshots struct{ Backups }
+
+func (emptySnapshots) PastOfSnapshot(context.Context, io.Reader, string, *command.Moment) undo.Past {
+	return func(func(command.Change) error) error { return nil }
+}
+
+func TestUndo_GuardsAPlanThatHasLeftHistory(t *testing.T) {
+	n, s := nodeWithHistory(t)
+	n.oldest, s.cfg.Backups = 4, emptySnapshots{}
+	const warning = "deleted after the plan"
+	for request, want := range map[string]struct {
+		status int
+		warns  bool
+	}{
+		"PUT index=3": {200, true}, "PUT index=3&strict": {409, true}, "POST index=3&strict": {200, true},
+		"PUT index=4&strict": {200, false}, "PUT strict": {200, false},
+	} {
+		method, query, _ := strings.Cut(request, " ")
+		if w := ask(t, s, method, "/v1/restore/a/?"+query, ""); w.Code != want.status || strings.Contains(w.Body.String(), warning) != want.warns {
+			t.Errorf("%s: %d %s", request, w.Code, w.Body)
+		}
+	}
+}
