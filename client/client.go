@@ -291,6 +291,8 @@ type Meta struct {
 	// Filtered reports that results were omitted because the token may not read them. As in Consul,
 	// it is never set for a request without a token.
 	Filtered bool
+	// UnfinishedMirror is set by [Client.Count] if a mirror has not copied all keys under the prefix.
+	UnfinishedMirror bool
 	// KnownLeader reports whether the responding node knows of a leader.
 	KnownLeader bool
 	// LastContact is the time since the responding node last heard from the leader.

@@ -80,6 +80,8 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.siteNodes = value
 		case headerRootSite:
 			m.rootSite = value
+		case "X-Holdfast-Unfinished-Mirror":
+			m.UnfinishedMirror = value == "true"
 		case "X-Holdfast-Edge":
 			m.Edge = value == "true"
 		case "X-Holdfast-Fresh-As-Of":

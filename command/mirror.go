@@ -2,6 +2,7 @@ package command
 
 import (
 	"encoding/json"
+	"slices"
 	"time"
 )
 
@@ -36,6 +37,49 @@ type Mirror struct {
 	// Forward makes nodes forward unconditional puts and deletes to the owner instead of rejecting
 	// them.
 	Forward bool `json:",omitempty"`
+	// Copy is maintained by the target, once all of its members support LevelFleets.
+	Copy MirrorCopy `json:",omitzero"`
+}
+
+// MirrorCopy repeats the facts from a mirror's cursor that readers of its keys need. Edges and snapshot files have no cursors.
+type MirrorCopy struct {
+	// Unfinished is true until the first copy is complete, and while the target rejects keys.
+	Unfinished bool `json:",omitempty"`
+	// Ephemeral is as in SourceGuarantees. The target does not know which of the keys it applies to.
+	Ephemeral bool `json:",omitempty"`
+}
+
+// MirroredScope describes the keys of a mirror.
+type MirroredScope struct {
+	Scope
+	Copy MirrorCopy `json:",omitzero"`
+}
+
+// MirroredScopes is the part of SettingMirrors that edges and the headers of snapshot files have.
+type MirroredScopes []MirroredScope
+
+// ReadMirroredScopes returns the scopes of the mirrors whose target is this cluster.
+func ReadMirroredScopes(v View) (all MirroredScopes, err error) {
+	setting, _, err := v.Setting(SettingMirrors)
+	if len(setting) > 0 {
+		err = json.Unmarshal(setting, &all)
+	}
+	return all, err
+}
+
+// MayEnd reports whether a key may end with a session or lease at the source of its mirror.
+func (all MirroredScopes) MayEnd(key string) bool {
+	return slices.ContainsFunc(all, func(m MirroredScope) bool { return m.Copy.Ephemeral && m.Contains(key) })
+}
+
+// Within combines the facts about all mirrors that overlap s.
+func (all MirroredScopes) Within(s Scope) (c MirrorCopy) {
+	for _, m := range all {
+		if m.Overlaps(s) {
+			c = MirrorCopy{Unfinished: c.Unfinished || m.Copy.Unfinished, Ephemeral: c.Ephemeral || m.Copy.Ephemeral}
+		}
+	}
+	return c
 }
 
 // Refusal returns the error for a write to the mirror's keys.

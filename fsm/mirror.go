@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -47,9 +48,12 @@ func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
 		return command.Result{}, err
 	}
 	var others []command.Mirror
+	added := c.Mirror
+	added.Copy = command.MirrorCopy{}
 	for _, m := range mirrors {
 		switch {
 		case m.ID == c.Mirror.ID && m.Prefix == c.Mirror.Prefix && slices.Equal(m.Except, c.Mirror.Except):
+			added.Copy = m.Copy
 		case m.ID == c.Mirror.ID, !c.Release && m.Overlaps(c.Mirror.Scope):
 			return command.Result{Err: m.Refusal()}, nil
 		default:
@@ -65,7 +69,8 @@ func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
 		if key, err := lockedKey(b, c.Mirror.Scope); err != nil || key != "" {
 			return command.Result{Err: command.ErrInvalidJob.With("a session at the target holds the lock of %q", key)}, err
 		}
-		others = append(others, c.Mirror)
+		added.Copy.Unfinished = useMirrorCopy(b)
+		others = append(others, added)
 	}
 	if len(others) < len(mirrors) && mirrorsKeepTTLs(b) {
 		// Clients could not renew the keys here until now, so they get the whole TTL to do so.
@@ -75,6 +80,34 @@ func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
 	}
 	b.Delete(store.SpaceCursors + c.Mirror.ID)
 	return command.Result{OK: true}, b.SetMirrors(others)
+}
+
+// useMirrorCopy reports whether all members maintain Mirror.Copy. If so, it prevents their downgrade.
+func useMirrorCopy(b *store.Batch) bool {
+	if members := b.Members(); len(members) > 0 && command.AllSupport(members, command.LevelFleets) {
+		b.UseLevel(command.LevelFleets)
+	}
+	return b.HasUsedLevel(command.LevelFleets)
+}
+
+// noteCursor updates the Copy of mirrors[i] from an encoded transfer.Cursor. A resync leaves it as it is, because a
+// mirror from Consul resyncs after every change, and each change of the setting goes to the edges.
+func noteCursor(b *store.Batch, mirrors []command.Mirror, i int, encoded []byte) error {
+	var cursor struct {
+		At                    struct{ Revision uint64 }
+		Incomplete, Ephemeral bool
+	}
+	_ = json.Unmarshal(encoded, &cursor) // An invalid cursor causes a resync.
+	next := mirrors[i].Copy
+	if next.Ephemeral = next.Ephemeral || cursor.Ephemeral; cursor.At.Revision != 0 {
+		next.Unfinished = cursor.Incomplete
+	}
+	if next == mirrors[i].Copy || !useMirrorCopy(b) {
+		return nil
+	}
+	mirrors = slices.Clone(mirrors)
+	mirrors[i].Copy = next
+	return b.SetMirrors(mirrors)
 }
 
 // lockedKey returns a key in the scope that is locked or has a queue, or an empty string if there is

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -55,7 +56,8 @@ func mayWrite(b *store.Batch, w *command.TransferWrite) (bool, error) {
 // for each revision of the source, so that history shows the same steps on both sides.
 func transferMirrored(b *store.Batch, c *command.Transfer) (command.Result, error) {
 	mirrors, err := b.Mirrors()
-	if err != nil || !slices.ContainsFunc(mirrors, func(m command.Mirror) bool { return m.ID == c.Mirror }) {
+	own := slices.IndexFunc(mirrors, func(m command.Mirror) bool { return m.ID == c.Mirror })
+	if err != nil || own < 0 {
 		return command.Result{}, err
 	}
 	name := store.SpaceCursors + c.Mirror
@@ -72,7 +74,7 @@ func transferMirrored(b *store.Batch, c *command.Transfer) (command.Result, erro
 		}
 	}
 	if len(c.Cursor) > 0 {
-		err = b.Set(name, c.Cursor, 0)
+		err = cmp.Or(b.Set(name, c.Cursor, 0), noteCursor(b, mirrors, own, c.Cursor))
 	}
 	return command.Result{OK: true}, err
 }

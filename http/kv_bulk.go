@@ -583,8 +583,10 @@ func (s *Server) getBulk(x *exchange) error {
 	if err != nil {
 		return err
 	}
+	var mirrored command.MirroredScopes
 	revision, info, err := readFrom(x, opts, func(v command.View) (uint64, error) {
 		x.clusterHeader(v.Cluster().ID)
+		mirrored, _ = command.ReadMirroredScopes(v) // A corrupt setting must not prevent the rescue of the keys.
 		return v.Revision(), nil
 	})
 	if err != nil {
@@ -597,7 +599,7 @@ func (s *Server) getBulk(x *exchange) error {
 		return x.failRead(&info, err)
 	}
 	x.readHeaders(&info, max(revision, 1))
-	out := export{x: x, lines: strings.Contains(headerValue(x.r.Header, "Accept"), "application/x-ndjson")}
+	out := export{x: x, mirrored: mirrored, lines: strings.Contains(headerValue(x.r.Header, "Accept"), "application/x-ndjson")}
 	if revision > 0 { // the store is empty at revision 0
 		err = x.store.Export(x.r.Context(), prefix, revision, out.record)
 	}
@@ -618,12 +620,13 @@ func (s *Server) getBulk(x *exchange) error {
 
 // export encodes records and streams them to the client in pieces of about streamPiece bytes.
 type export struct {
-	x     *exchange
-	lines bool // NDJSON instead of one array
-	count int
+	x        *exchange
+	lines    bool // NDJSON instead of one array
+	mirrored command.MirroredScopes
+	count    int
 }
 
-// unknownSession is like command.EphemeralSession, for a session whose behavior an edge does not know.
+// unknownSession is like command.EphemeralSession, for a session whose behavior an edge or a mirror's target does not know.
 const unknownSession = "/unknown"
 
 // exportedSession returns the session that makes appendPair mark a locked key correctly.
@@ -647,6 +650,8 @@ func (e *export) record(r command.Record) error {
 			return err
 		}
 		r.Session = session
+	} else if len(e.mirrored) > 0 && e.mirrored.MayEnd(x.root()+r.Key) {
+		r.Session = unknownSession
 	}
 	if !e.lines {
 		if e.count == 0 {

@@ -60,6 +60,7 @@ func (x *exchange) copyKeys(move bool) error {
 		}
 		defer release()
 	}
+	req.Root = x.root()
 	var failure string
 	for attempt := 1; attempt <= copyAttempts; attempt++ {
 		req.Snapshot = req.InSteps && attempt > copyAttempts/2
@@ -71,8 +72,8 @@ func (x *exchange) copyKeys(move bool) error {
 			return explainCopy(err)
 		}
 		if key := step.Result.MaybeEphemeral; key != "" && x.r.Header.Get(command.HeaderKeepTTLs) == "true" {
-			refusal := command.ErrKeyLocked.With("%q may end with a session that this edge does not know, but a copy would be permanent", key)
-			refusal.Hint = "copy at a voter or learner, or confirm with holdfast kv cp --allow-permanent"
+			refusal := command.ErrKeyLocked.With("%q may end with a session that this node does not know, but a copy would be permanent", key)
+			refusal.Hint = "copy at a voter or learner of the cluster that owns the key, or confirm with holdfast kv cp --allow-permanent"
 			return refusal
 		}
 		if failure, err = x.commitStep(&step, w); err != nil {

@@ -160,6 +160,9 @@ func (x *exchange) countKeys(v command.View) error {
 	if r.index, err = v.PrefixRevision(r.key); err != nil || x.knows(r.index) {
 		return err
 	}
+	if mirrored, _ := command.ReadMirroredScopes(v); mirrored.Within(command.Scope{Prefix: x.root() + r.key}).Unfinished {
+		x.setHeader("X-Holdfast-Unfinished-Mirror", "true")
+	}
 	var keys, bytes uint64
 	if r.past == 0 {
 		keys, bytes, err = v.TreeSize(r.key)

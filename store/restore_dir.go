@@ -171,6 +171,9 @@ func (d *dirRestorer) copyRecords() error {
 	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
 	d.file.out.from.Revision = info.Revision
 	r.Locks = info.Locks
+	if r.Mirrored == nil {
+		r.Mirrored = info.Mirrored
+	}
 	d.locks.inherit(info.Locks)
 	pause := d.locks.pause
 	pause.Length = max(pause.Length, command.MinLockPause) // the cluster's first sessions may have been lost
@@ -203,6 +206,7 @@ func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
 	r := &d.result
 	d.hasMode = d.hasMode || rec.Key == aclModeKey
 	d.locks.observe(rec)
+	NoteMirrored(rec, &r.Mirrored)
 	if d.sessions.observe(rec); d.sessions.isEphemeral(rec) {
 		r.Ephemeral++
 		return nil

@@ -84,13 +84,10 @@ func ReadSnapshotWithTimes(r io.Reader, fn func(rec command.Record, written time
 }
 
 // NoteMirrored sets scopes if rec is the setting that lists the cluster's mirrors.
-func NoteMirrored(rec *command.Record, scopes *[]command.Scope) {
+func NoteMirrored(rec *command.Record, scopes *command.MirroredScopes) {
 	if rec.Key == mirrorsKey {
-		mirrors, _ := command.DecodeMirrors(rec.Value) // the scopes stay unknown
 		*scopes = nil
-		for i := range mirrors {
-			*scopes = append(*scopes, mirrors[i].Scope)
-		}
+		_ = json.Unmarshal(rec.Value, scopes) // the scopes stay unknown
 	}
 }
 

@@ -83,7 +83,7 @@ type SnapshotInfo struct {
 	ACLMode command.ACLMode `json:",omitempty"`
 	// Mirrored lists the scopes that mirrors copied into the cluster. WriteSnapshot puts it in the header,
 	// because its file may lack the setting.
-	Mirrored []command.Scope `json:",omitempty"`
+	Mirrored command.MirroredScopes `json:",omitempty"`
 	// Locks is stored in the header, but is left out of reports because it has the IDs of sessions.
 	Locks SourceLocks `json:"-"`
 	// EphemeralKeys is the number of Keys that end with their session. It is counted, and not stored.

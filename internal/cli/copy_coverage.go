@@ -60,13 +60,13 @@ func (gaps sourceGaps) guard(cmd *cobra.Command) error {
 }
 
 // mirrorGaps returns the keys under prefix that are outside the mirrored scopes, if any of those overlaps prefix.
-func mirrorGaps(mirrored []command.Scope, prefix, flag string) sourceGaps {
-	if !slices.ContainsFunc(mirrored, command.Scope{Prefix: prefix}.Overlaps) {
+func mirrorGaps(mirrored command.MirroredScopes, prefix, flag string) sourceGaps {
+	if !slices.ContainsFunc(mirrored, func(s command.MirroredScope) bool { return s.Overlaps(command.Scope{Prefix: prefix}) }) {
 		return nil
 	}
 	return sourceGaps{{
 		contains: func(key string) bool {
-			return !slices.ContainsFunc(mirrored, func(s command.Scope) bool { return s.Contains(prefix + key) })
+			return !slices.ContainsFunc(mirrored, func(s command.MirroredScope) bool { return !s.Copy.Unfinished && s.Contains(prefix+key) })
 		},
 		hazard: "the source was saved from a partial mirror, so this deletes keys that it may never have received",
 		advice: "use a prefix that the mirror covered completely", flag: flag,

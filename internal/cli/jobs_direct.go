@@ -38,7 +38,7 @@ type directTask struct {
 	notes   []string
 	export  exportExtent // set if the task reads an export file
 	// mirrored is as in store.SnapshotInfo, if the task reads a snapshot file.
-	mirrored []command.Scope
+	mirrored command.MirroredScopes
 	// source is the endpoint that the task copies from. If that is a file, fileKeys is set.
 	source   command.Endpoint
 	fileKeys keyLister
@@ -137,6 +137,11 @@ func (d *directTask) run(ctx context.Context) error {
 	}
 	d.UseRetry(d.retryRemote)
 	d.flags.gaps = d.fileGaps(to)
+	if d.Spec.Kind == command.JobSend {
+		if err := guardMirroredSessions(d.report.cmd, d.mirrored, command.Scope{Prefix: d.source.Prefix, Except: d.Spec.Except}); err != nil {
+			return err
+		}
+	}
 	unmatched := slices.Clone(d.Spec.Except)
 	for _, matches := range d.probes {
 		unmatched = slices.DeleteFunc(unmatched, matches)

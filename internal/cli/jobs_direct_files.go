@@ -125,7 +125,7 @@ type keyFile struct {
 	origin
 	// leftBehind has notes about other contents of the file, which are not transferred.
 	leftBehind []string
-	mirrored   []command.Scope
+	mirrored   command.MirroredScopes
 }
 
 // readKeys detects the format of f and calls add for each key in it.

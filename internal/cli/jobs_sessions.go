@@ -14,7 +14,7 @@ import (
 const (
 	allowPermanent     = "allow-permanent"
 	allowPermanentHelp = "allow permanent copies of keys that end with their session or lease"
-	revealSessions     = "leave them out with --except; a Consul token with session:read, or an export from a voter or learner, does that for sessions"
+	revealSessions     = "leave them out with --except; a Consul token with session:read, or an export from a voter or learner of the keys' owner, does that for sessions"
 )
 
 // sessionKeys collects the keys among a job's results that end with their session, or may do so.
@@ -57,5 +57,6 @@ func (s *sessionKeys) warn(cmd *cobra.Command, kind command.JobKind) {
 // checksSessions reports whether a send must first look for keys of unknown sessions. A script outside
 // strict mode is warned afterwards instead.
 func (f *jobFlags) checksSessions(cmd *cobra.Command, spec *command.JobSpec) bool {
-	return spec.Kind == command.JobSend && (f.unknownSessions || spec.From.System != "") && cliutil.MustConfirm(cmd, spec.AllowPermanent)
+	return spec.Kind == command.JobSend && cliutil.MustConfirm(cmd, spec.AllowPermanent) &&
+		(f.unknownSessions || spec.From.System != "" || !spec.From.Local() || f.mirrorsSessionKeys(cmd))
 }

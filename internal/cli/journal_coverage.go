@@ -23,8 +23,8 @@ type journalCoverage struct {
 	// Partial is set if the listing may lack keys under Prefix.
 	Partial bool `json:",omitempty"`
 	// ACLMode and Mirrored are as in store.SnapshotInfo, at the end of the listing. The mode off is omitted.
-	ACLMode  command.ACLMode `json:",omitempty"`
-	Mirrored []command.Scope `json:",omitempty"`
+	ACLMode  command.ACLMode        `json:",omitempty"`
+	Mirrored command.MirroredScopes `json:",omitempty"`
 }
 
 // readSource completes c for a listing from the base at p until the given time, which may be zero. That takes a pass of
@@ -54,13 +54,15 @@ type joinedCoverage struct {
 	shared, claimed string // the common prefix of all lines, and the shortest Prefix in any line
 	started, marked bool
 	mode            command.ACLMode
-	mirrored        []command.Scope
+	mirrored        command.MirroredScopes
 }
 
 func (c *joinedCoverage) add(line journalChange) {
 	c.marked, c.mode = c.marked || line.Partial, c.mode.AtLeast(line.ACLMode)
 	for _, scope := range line.Mirrored {
-		if !slices.ContainsFunc(c.mirrored, func(s command.Scope) bool { return s.Prefix == scope.Prefix && slices.Equal(s.Except, scope.Except) }) {
+		if !slices.ContainsFunc(c.mirrored, func(s command.MirroredScope) bool {
+			return s.Copy == scope.Copy && s.Prefix == scope.Prefix && slices.Equal(s.Except, scope.Except)
+		}) {
 			c.mirrored = append(c.mirrored, scope)
 		}
 	}

@@ -92,7 +92,7 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().Bool("force", false, "confirm that --overwrite changes the TTL of a key")
 	cmd.Flags().Bool("allow-wider", false, "confirm a target at which a token can read keys that it is denied at the source")
 	if !f.empties {
-		cmd.Flags().BoolVar(&f.permanent, allowPermanent, false, "at an edge, allow permanent copies of keys that may end with a session of another site")
+		cmd.Flags().BoolVar(&f.permanent, allowPermanent, false, "allow permanent copies of keys that may end with a session of another site, or of a mirror's source")
 	}
 	return cmd
 }
@@ -152,7 +152,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return f.explain(err, res)
 	}
 	if res.MaybeEphemeral != "" && !f.permanent {
-		cliutil.Warner(cmd)(fmt.Sprintf("keys such as %q may end with a session that this edge does not know, but their copies are permanent", res.MaybeEphemeral))
+		cliutil.Warner(cmd)(fmt.Sprintf("keys such as %q may end with a session that this node does not know, but their copies are permanent", res.MaybeEphemeral))
 	}
 	if res.Ephemeral > 0 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", describeEphemeral(res.Ephemeral))

@@ -7,11 +7,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 const mirrorCopyAdvice = "leave such keys out with --except, use holdfast send --mode keep to add only the missing keys"
+
+const mirroredPermanentHelp = "allow permanent copies of mirrored keys that may end with a session or lease at their source"
 
 // checkMirroredSource requires --force if a preview has found that a mirror's copy would destroy keys that it may
 // never have received.
@@ -53,4 +56,40 @@ func (f *jobFlags) checkMirroredSource(cmd *cobra.Command, spec *command.JobSpec
 		}
 	}
 	return nil
+}
+
+// mirrorsSessionKeys reports whether the cluster is known to mirror keys that may end with their session.
+func (f *jobFlags) mirrorsSessionKeys(cmd *cobra.Command) bool {
+	c, err := f.conn.Open()
+	if err != nil {
+		return false
+	}
+	mirrors, _ := c.Mirrors(cmd.Context()) // The job's results name such keys in any case.
+	return slices.ContainsFunc(mirrors, func(m command.MirrorStatus) bool { return m.Copy.Ephemeral })
+}
+
+// describeMirroredSessions explains the hazard of restoring a mirror's keys.
+func describeMirroredSessions(m command.MirroredScope) string {
+	return fmt.Sprintf("some keys under %q may end with a session or lease at the source of their mirror, but their copies are permanent", m.Prefix)
+}
+
+// guardMirroredSessions requires --allow-permanent if a file's mirrored keys in a scope may end with their session.
+func guardMirroredSessions(cmd *cobra.Command, mirrored command.MirroredScopes, s command.Scope) error {
+	for _, m := range mirrored {
+		if m.Copy.Ephemeral && m.Overlaps(s) {
+			return cliutil.Guard(cmd, allowPermanent, describeMirroredSessions(m), "copy them from the mirror's owner")
+		}
+	}
+	return nil
+}
+
+// checkRestoredSessions is guardMirroredSessions for a restore. It skips the scopes that the cluster still mirrors.
+func checkRestoredSessions(cmd *cobra.Command, c *client.Client, mirrored command.MirroredScopes, s command.Scope) error {
+	if !mirrored.Within(s).Ephemeral {
+		return nil
+	}
+	current, _ := c.Mirrors(cmd.Context()) // After an error, no scope is skipped.
+	return guardMirroredSessions(cmd, slices.DeleteFunc(slices.Clone(mirrored), func(m command.MirroredScope) bool {
+		return slices.ContainsFunc(current, func(o command.MirrorStatus) bool { return o.Prefix == m.Prefix && slices.Equal(o.Except, m.Except) })
+	}), s)
 }

@@ -35,7 +35,10 @@ func findMirrorGaps(ctx context.Context, conn cliutil.Conn, c *client.Client, pr
 	if err != nil {
 		return nil
 	}
-	return transfer.FindMirrorGaps(ctx, store)
+	return transfer.FindMirrorGaps(ctx, store, func() bool {
+		_, meta, _ := c.Count(ctx, strings.TrimLeft(prefix, "/"), client.Stale())
+		return meta.UnfinishedMirror
+	})
 }
 
 // warnOfMirrorGaps warns and returns true unless gaps is nil.

@@ -76,6 +76,11 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	}
 	f.target.PauseLocks = cliutil.Strict()
 	restored, err := f.writeDir(cmd)
+	for _, m := range restored.Mirrored {
+		if err == nil && m.Copy.Ephemeral {
+			cliutil.Warner(cmd)(describeMirroredSessions(m))
+		}
+	}
 	switch {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return problem.New("free some space, or choose a --data-dir on a larger disk", "nothing was restored: %w", err)

@@ -68,9 +68,10 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 
 const unprotectedRestoreHelp = "confirm a restore after which protected keys need no token"
 
-// addFullRestoreFlags adds the flags that checkMostKeysDeleted, checkACLMode and checkRevokedAccess require.
+// addFullRestoreFlags adds the flags that checkMostKeysDeleted, checkRestoredSessions, checkACLMode and checkRevokedAccess require.
 func addFullRestoreFlags(cmd *cobra.Command) {
 	cmd.Flags().Bool("all", false, "confirm a full restore that deletes most of the cluster's keys")
+	cmd.Flags().Bool(allowPermanent, false, mirroredPermanentHelp)
 	cmd.Flags().Bool("allow-wider", false, unprotectedRestoreHelp+", or that brings back revoked access")
 }
 

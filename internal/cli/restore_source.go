@@ -58,6 +58,9 @@ func checkSource(cmd *cobra.Command, c *client.Client, info snapshotFile, prefix
 	if err := checkSourceCluster(cmd, c, info.Cluster, prefix); err != nil {
 		return err
 	}
+	if err := checkRestoredSessions(cmd, c, info.Mirrored, command.Scope{Prefix: prefix}); err != nil {
+		return err
+	}
 	return checkRestoredMirror(cmd, c, info, prefix)
 }
 

@@ -119,6 +119,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	fs.String("until", "", "undo the changes made up to this time (default: now)")
 	fs.StringVar(&o.Author, "author", "", "undo only this author's changes: a token's description or accessor ID, an IP address, or reason:TEXT")
 	fs.Bool("all", false, allKeysHelp)
+	fs.Bool(allowPermanent, false, mirroredPermanentHelp)
 	fs.Bool("allow-wider", false, unprotectedRestoreHelp)
 	fs.BoolVar(&o.Force, "force", false, "also overwrite keys that others have changed since")
 	fs.Uint64Var(&o.Index, "resume", 0, "index from the error message of an interrupted undo, to resume it")

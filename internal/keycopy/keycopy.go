@@ -33,6 +33,8 @@ type Request struct {
 	// Snapshot lets a copy write the sources as the plan saw them, even if they have changed since.
 	// A source that is written all the time could not be copied otherwise.
 	Snapshot bool
+	// Root is the prefix that the view adds to all keys.
+	Root string
 	// CheckKey returns an error if the name of a target key is not valid.
 	CheckKey func(key string) error
 }
@@ -101,6 +103,10 @@ func (r *Request) readSources(v command.View) (sources []command.Record, more bo
 // addOperations adds the operations for the sources to s. All checks come first, because a key may be
 // both a source and a target.
 func (r *Request) addOperations(v command.View, sources []command.Record, s *Step) error {
+	mirrored, err := command.ReadMirroredScopes(v)
+	if err != nil {
+		return err
+	}
 	var writes []command.TxnOp
 	replaced := map[string]bool{} // the sources of a move that are also targets
 	for i := range sources {
@@ -116,6 +122,9 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 			if _, err := v.IsEphemeral(*from); err != nil { // skipsHeld tolerates only an unknown session
 				s.Result.MaybeEphemeral = from.Key
 			}
+		}
+		if s.Result.MaybeEphemeral == "" && mirrored.MayEnd(r.Root+from.Key) {
+			s.Result.MaybeEphemeral = from.Key
 		}
 		if r.checksSources() {
 			// For a move, a conditional delete would not do, because it also succeeds if the key is gone.

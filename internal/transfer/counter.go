@@ -114,7 +114,7 @@ func (to recipient) write(ctx context.Context, b Batch) (Applied, error) {
 		case it.Deleted:
 			r.Outcome, r.Detail = command.OutcomeDeleted, to.whyDeleted
 		case it.MaybeEphemeral && b.Mirror == "":
-			r.Detail = MayEndWithSession + "; " + describeLoss(it, to.lacking)
+			r.Detail = strings.TrimSuffix(MayEndWithSession+"; "+describeLoss(it, to.lacking), "; ")
 		default:
 			r.Detail = describeLoss(it, to.lacking)
 		}

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -94,9 +95,12 @@ type MirrorGaps struct {
 	Contains func(key string) bool
 }
 
-// FindMirrorGaps returns the gaps of a store, or nil if none is known.
-func FindMirrorGaps(ctx context.Context, store Store) *MirrorGaps {
+// FindMirrorGaps returns the gaps of a store, or nil if none is known. If the store is an edge, it asks unfinished instead.
+func FindMirrorGaps(ctx context.Context, store Store, unfinished func() bool) *MirrorGaps {
 	info, err := store.Info(ctx)
+	if errors.As(err, new(atEdge)) && unfinished() {
+		return &MirrorGaps{Unfinished: true, Contains: func(string) bool { return true }}
+	}
 	if err != nil || len(info.Mirrors) == 0 {
 		return nil
 	}

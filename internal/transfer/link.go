@@ -263,8 +263,15 @@ func (l *Link) ResponseError(res *http.Response) error {
 	switch said.Error {
 	case command.ErrForbidden.Code:
 		return Forbidden("%s", detail(command.ErrForbidden))
+	case command.ErrNotOnEdge.Code:
+		return atEdge{l.Failed(errors.New(said.Message))}
 	case "unknown_path":
 		return unsupported{l.Failed(ErrNoTransfers)}
 	}
 	return l.Failed(errors.New(said.Message))
 }
+
+// atEdge is the error of a call to an edge, which serves no transfers.
+type atEdge struct{ error }
+
+func (e atEdge) Unwrap() error { return e.error }

@@ -266,6 +266,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 		return err
 	}
 	m.assumeLockPause()
+	m.ephemeral.CompareAndSwap(false, slices.ContainsFunc(m.fromInfo.Mirrors, func(o Owned) bool { return o.Copy.Ephemeral }))
 	if own.OwnerCluster != "" && own.OwnerCluster != m.fromInfo.Cluster {
 		return command.ErrInvalidJob.With("the source is not the cluster that the mirror was created for: it is %s, expected %s", m.fromInfo.Cluster, own.OwnerCluster)
 	}

@@ -98,7 +98,10 @@ func (c *call) query(ctx context.Context, at Position, q *Query) (page Page, err
 		return page, ctx.Err()
 	}
 	err = c.viewAt(ctx, readStale, at, func(v command.View) (err error) {
-		page, err = q.evaluate(&viewTable{view: v, scope: c.scope, revision: cmp.Or(at.Revision, v.Revision())})
+		mirrored, err := command.ReadMirroredScopes(v)
+		if err == nil {
+			page, err = q.evaluate(&viewTable{view: v, scope: c.scope, revision: cmp.Or(at.Revision, v.Revision()), mirrored: mirrored})
+		}
 		return err
 	})
 	return page, err
@@ -108,7 +111,10 @@ func (c *call) changes(ctx context.Context, q *ChangeQuery) (found Changes, err 
 	changed, stop := c.Node.Watch(command.Target{Kind: command.TargetPrefix, Key: c.scope.Prefix})
 	defer stop()
 	gather := func(v command.View) (err error) {
-		found, err = (&viewTable{view: v, scope: c.scope}).changes(q)
+		mirrored, err := command.ReadMirroredScopes(v)
+		if err == nil {
+			found, err = (&viewTable{view: v, scope: c.scope, mirrored: mirrored}).changes(q)
+		}
 		return err
 	}
 	// Use a consistent read, because only the leader can confirm that there are no new changes.
@@ -130,6 +136,7 @@ type viewTable struct {
 	view     command.View
 	scope    command.Scope
 	revision uint64
+	mirrored command.MirroredScopes
 
 	// These fields cache the last author that was decoded: its encoded form, and the time of the
 	// original write that it records.
@@ -142,6 +149,7 @@ func (t *viewTable) item(ch *command.Change) Item {
 	it := Item{
 		Key: rec.Key[len(t.scope.Prefix):], Value: rec.Value, Size: uint64(len(rec.Value)), Flags: rec.Flags,
 		Revision: ch.At.Revision, Deleted: ch.Deleted, Held: rec.Session != "", TTL: rec.TTL,
+		MaybeEphemeral: !ch.Deleted && t.mirrored.MayEnd(rec.Key),
 	}
 	if it.Held {
 		it.Ephemeral, _ = t.view.IsEphemeral(*rec) // Without its session, the key counts as an ordinary lock.

@@ -56,6 +56,7 @@ type Item struct {
 	// Ephemeral is true if the key's session is known to delete it when it ends.
 	Ephemeral bool
 	// MaybeEphemeral is true if a session holds the key, and the source does not reveal its behavior.
+	// It is also true for all keys of a mirror with command.MirrorCopy.Ephemeral.
 	// It is also true for a key with an etcd lease, which may only be the expiry of ordinary data.
 	MaybeEphemeral bool
 }
@@ -73,7 +74,7 @@ func (it *Item) hashed() command.Content {
 }
 
 // expires reports whether the key may end without a client's delete.
-func (it *Item) expires() bool { return it.Held || it.TTL != 0 }
+func (it *Item) expires() bool { return it.Held || it.MaybeEphemeral || it.TTL != 0 }
 
 // outlived reports whether the key may end in a way that a copy does not inherit, given the
 // attributes that the target lacks.

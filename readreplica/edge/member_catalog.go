@@ -80,7 +80,8 @@ func withName(set map[string]bool, name string) map[string]bool {
 
 // concernsEdges reports whether a change of a setting may change the catalog of any site.
 func concernsEdges(name string) bool {
-	return acl.IsDistributed(name) || strings.HasPrefix(name, command.SettingsOfSites) || name == command.SettingTLS || name == command.SettingLockPause
+	return acl.IsDistributed(name) || strings.HasPrefix(name, command.SettingsOfSites) || name == command.SettingTLS ||
+		name == command.SettingLockPause || name == command.SettingMirrors
 }
 
 // longestOnly reduces a command.SettingLockPause to the part that an edge reports as a witness, or to nil if
@@ -158,7 +159,7 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 			c.placeSetting(acl.Everywhere, name, longestOnly(s))
 		case strings.HasPrefix(name, command.SettingsOfEdges), strings.HasPrefix(name, command.SettingsOfJoinTokens):
 			err = c.updateSettingOfSite(v, name, s, sites)
-		case strings.HasPrefix(name, command.SettingsOfSitePolicies), strings.HasPrefix(name, command.SettingsOfKept):
+		case strings.HasPrefix(name, command.SettingsOfSitePolicies), strings.HasPrefix(name, command.SettingsOfKept), name == command.SettingMirrors:
 			allSites = true
 		case isLabels:
 			sites[labeled], err = true, c.updateLabels(labeled, s)
@@ -305,9 +306,31 @@ func (c *catalogs) updateSite(v MemberView, name string) (changed bool, err erro
 	if err := c.copySetting(v, name, command.KeptModeOfEdges(name)); err != nil {
 		return false, err
 	}
+	if err := c.placeMirrors(v, name, s.subset); err != nil {
+		return false, err
+	}
 	c.place(name, subset.EntrySubset, &subset.Entry{Value: bytesutil.MustJSON(s.subset)})
 	c.tokens.PutSite(name, c.labels[name])
 	return !slices.Equal(old, s.subset), c.copySetting(v, name, command.SettingsOfSiteLabels+name)
+}
+
+// placeMirrors gives a site the mirrors that its readers must know of, cut down to the keys that it holds.
+func (c *catalogs) placeMirrors(v MemberView, site string, held command.Subset) error {
+	all, err := command.ReadMirroredScopes(v)
+	var own command.MirroredScopes
+	for _, m := range all {
+		for _, prefix := range held {
+			if both, ok := m.Intersect(command.Scope{Prefix: prefix}); ok && m.Copy != (command.MirrorCopy{}) {
+				own = append(own, command.MirroredScope{Scope: both, Copy: m.Copy})
+			}
+		}
+	}
+	var entry *subset.Entry
+	if len(own) > 0 {
+		entry = &subset.Entry{Value: bytesutil.MustJSON(own), ModifyRevision: 1}
+	}
+	c.place(site, subset.EntryOfSetting+command.SettingMirrors, entry)
+	return err
 }
 
 // updateSession reads a session that may have been created or destroyed.

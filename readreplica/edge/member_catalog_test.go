@@ -323,3 +323,17 @@ func TestCatalogs_UpdateReadsAndWakesOnlyWhatAChangeConcerns(t *testing.T) {
 		}
 	}
 }
+
+func TestCatalogs_GiveASiteOnlyTheMirrorsOfItsKeys(t *testing.T) {
+	f, c, copying := newFakeState(), &catalogs{}, command.MirrorCopy{Unfinished: true}
+	f.set(command.SettingMirrors, []command.Mirror{
+		{ID: "a", Scope: command.Scope{Prefix: "a/", Except: []string{"secret/"}}, Copy: copying},
+		{ID: "b", Scope: command.Scope{Prefix: "b/"}, Copy: copying},
+	}, true)
+	if err := c.placeMirrors(f, "shop", command.NewSubset("a/shop/")); err != nil {
+		t.Fatal(err)
+	}
+	if got := c.pending["shop"][subset.EntryOfSetting+command.SettingMirrors].Value; string(got) != `[{"Prefix":"a/shop/","Copy":{"Unfinished":true}}]` {
+		t.Errorf("the site gets %s", got)
+	}
+}

@@ -233,7 +233,7 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 				return fn(c)
 			})
 			var mode command.ACLMode
-			var mirrored []command.Scope
+			var mirrored command.MirroredScopes
 			locks := NewLocks()
 			info, err = r.ReplayLocks(ctx, p, p.Revision, locks, func(c *command.Change) error {
 				store.NoteACLMode(&c.Record, &mode)
