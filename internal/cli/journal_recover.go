@@ -91,32 +91,6 @@ was rejected, 2 if the recovery was interrupted.`,
 	return cmd
 }
 
-// lostKey is a key that was changed in a timeline after the cluster's history diverged from that
-// timeline.
-type lostKey struct {
-	Key string
-	// Action is "put" or "delete", or "none" if the key already has the recovered state.
-	Action   string
-	Conflict string `json:",omitempty"`
-	// Revision is the revision of the key's last change in the timeline.
-	Revision uint64
-	// TTL is the TTL that the key gets. It starts again when the key is written.
-	TTL string `json:",omitempty"`
-	// Ephemeral is set if the key is left alone, because it was to end with its session.
-	Ephemeral bool `json:",omitempty"`
-
-	last command.Record
-	// fork is the revision at which the timelines diverged.
-	fork uint64
-	// The field shared is the key's revision when the timelines diverged, and the field current is
-	// its revision now. Each is 0 if the key did not exist at that time.
-	shared, current uint64
-	// settled is true once shared is known.
-	settled bool
-	// maybeEphemeral is store.AsideChange.MaybeEphemeral.
-	maybeEphemeral bool
-}
-
 func (f *recovery) run(cmd *cobra.Command) error {
 	ctx := cmd.Context()
 	f.conn.Reason = cmp.Or(f.conn.Reason, "journal recover")
@@ -190,7 +164,11 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if incomplete != nil {
 		cliutil.Warner(cmd)(incomplete.Error())
 	}
-	return problem.New("use --force to overwrite the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
+	remedy := "use --force to overwrite the keys that are not locked"
+	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == command.ConflictLocked }) {
+		remedy = "run the command again once the sessions of the locked keys have expired or been destroyed; --force overwrites only the other keys"
+	}
+	return problem.New(remedy, "kept %s", units.Plural(conflicts, "conflict"))
 }
 
 // describe returns the action that the user must confirm.
@@ -316,7 +294,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 				if earlier := lost[k.Key]; earlier != nil && earlier.fork == k.fork {
 					k.shared, k.settled = earlier.shared, earlier.settled
 				}
-				k.Ephemeral = c.Record.Session == command.EphemeralSession
+				k.last.Session, k.Ephemeral = strings.Clone(c.Record.Session), c.Record.Session == command.EphemeralSession
 				if lost[k.Key] = k; c.Deleted {
 					k.Action = "delete"
 				}
@@ -355,82 +333,6 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 	return slices.Concat(slices.Sorted(maps.Keys(others)), latest.restrictionsSince(kept), f.required.add(keptRequired, required, f.prefix)), nil
 }
 
-// compare decides what to do with a key, from its current state.
-func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) error {
-	if k.TTL = command.FormatTTL(k.last.TTL); k.Ephemeral {
-		k.Action = "none"
-		return nil
-	}
-	now, _, err := c.Get(ctx, k.Key, client.Consistent())
-	exists := err == nil
-	if !exists && !errors.Is(err, command.ErrKeyNotFound) {
-		return err
-	}
-	if !k.settled && now.ModifyRevision <= k.fork { // a set-aside file does not have the shared state
-		k.shared = now.ModifyRevision
-	}
-	locked := now.Session != ""
-	if exists && !locked {
-		if locked, err = isSemaphoreInUse(ctx, c, k.Key); err != nil {
-			return err
-		}
-	}
-	switch k.current = now.ModifyRevision; {
-	case k.Action == "delete" && !exists, k.Action == "put" && exists && now.Copied().Equal(k.last.Copied()):
-		k.Action = "none"
-	case locked:
-		k.Conflict = "locked"
-	case k.current != k.shared && !force:
-		k.Conflict = "changed since"
-	case k.maybeEphemeral && !force:
-		k.Conflict = "was locked, and may have been meant to end with its session"
-	case !exists && !force:
-		return k.checkNeverDeleted(ctx, c)
-	}
-	return nil
-}
-
-// isSemaphoreInUse reports whether key lists the holders of a semaphore that has a contender.
-func isSemaphoreInUse(ctx context.Context, c *client.Client, key string) (bool, error) {
-	prefix, ok := strings.CutSuffix(key, command.SemaphoreSuffix)
-	if !ok {
-		return false, nil
-	}
-	records, _, err := c.List(ctx, prefix+"/", client.Consistent())
-	return slices.ContainsFunc(records, func(r command.Record) bool { return r.Semaphore() == key }), err
-}
-
-// checkNeverDeleted marks an absent key as a conflict, unless history shows that the key has not
-// existed since the timelines diverged.
-func (k *lostKey) checkNeverDeleted(ctx context.Context, c *client.Client) error {
-	changes, meta, err := c.History(ctx, k.Key, client.Span{Limit: 1}, client.Consistent())
-	switch {
-	case err != nil && !errors.Is(err, command.ErrKeyNotFound):
-		return err
-	case len(changes) > 0 && changes[0].Index > k.fork:
-		k.Conflict = "deleted since"
-	case meta.Oldest > k.fork:
-		k.Conflict = "history is too short to show whether it was deleted since"
-	}
-	return nil
-}
-
-// write recovers a key, on the condition that it has not changed since compare.
-func (k *lostKey) write(ctx context.Context, c *client.Client) (err error) {
-	done := true
-	switch {
-	case k.Conflict != "":
-	case k.Action == "put":
-		done, _, err = c.Put(ctx, k.Key, k.last.Value, client.Flags(k.last.Flags), client.TTL(k.last.TTL), client.CAS(k.current))
-	case k.Action == "delete":
-		done, _, err = c.Delete(ctx, k.Key, client.CAS(k.current))
-	}
-	if err == nil && !done {
-		k.Conflict = "changed since"
-	}
-	return err
-}
-
 func countLost(keys []*lostKey) (writes, conflicts int) {
 	for _, k := range keys {
 		if k.Conflict != "" {
@@ -449,10 +351,12 @@ func printLost(cmd *cobra.Command, keys []*lostKey) error {
 			if k.Action == "put" {
 				line += " = " + strconv.Quote(excerpt(k.last.Value)) + ttlSuffix(k.last.TTL)
 			}
-			if k.Conflict != "" {
+			switch {
+			case k.Conflict != "":
 				line = fmt.Sprintf("CONFLICT %s  kept, %s", k.Action+line[8:], k.Conflict)
-			}
-			if k.Ephemeral {
+			case k.Ephemeral && k.Action == "delete":
+				line += "  ends with its session"
+			case k.Ephemeral:
 				line = fmt.Sprintf("%-8s %s  ends with its session", "skip", k.Key)
 			}
 			if k.Action != "none" || k.Ephemeral {

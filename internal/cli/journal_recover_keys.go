@@ -1,0 +1,180 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// lostKey is a key that was changed in a timeline after the cluster's history diverged from that
+// timeline.
+type lostKey struct {
+	Key string
+	// Action is "put" or "delete", or "none" if the key already has the recovered state.
+	Action   string
+	Conflict string `json:",omitempty"`
+	// Revision is the revision of the key's last change in the timeline.
+	Revision uint64
+	// TTL is the TTL that the key gets. It starts again when the key is written.
+	TTL string `json:",omitempty"`
+	// Ephemeral is set if the key was to end with its session. It is then deleted instead of written.
+	Ephemeral bool `json:",omitempty"`
+
+	last command.Record
+	// fork is the revision at which the timelines diverged.
+	fork uint64
+	// The field shared is the key's revision when the timelines diverged, and the field current is
+	// its revision now. Each is 0 if the key did not exist at that time.
+	shared, current uint64
+	// settled is true once shared is known.
+	settled bool
+	// maybeEphemeral is store.AsideChange.MaybeEphemeral.
+	maybeEphemeral bool
+}
+
+// compare decides what to do with a key, from its current state.
+func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) error {
+	if k.TTL = command.FormatTTL(k.last.TTL); k.Ephemeral {
+		k.Action = "delete"
+	}
+	now, _, err := c.Get(ctx, k.Key, client.Consistent())
+	exists := err == nil
+	if !exists && !errors.Is(err, command.ErrKeyNotFound) {
+		return err
+	}
+	k.current = now.ModifyRevision
+	equal := k.Action == "put" && exists && now.Copied().Equal(k.last.Copied())
+	switch {
+	case now.Session != "":
+		return k.compareLocked(ctx, c, now.Session, equal)
+	case k.Action == "delete" && !exists, equal && (force || !k.maybeEphemeral || !k.isShared(k.current)):
+		k.Action = "none"
+		return nil
+	case exists:
+		if inUse, err := isSemaphoreInUse(ctx, c, k.Key); inUse || err != nil {
+			k.Conflict = command.ConflictLocked
+			return err
+		}
+	}
+	if force {
+		return nil
+	}
+	if !exists || !k.isShared(k.current) {
+		err = k.checkHistory(ctx, c)
+	}
+	if k.maybeEphemeral && k.Conflict == "" && k.Action == "put" {
+		k.Conflict = "was locked, and may have been meant to end with its session"
+	}
+	return err
+}
+
+// isShared reports whether the key's change at a revision was its last before the timelines diverged.
+func (k *lostKey) isShared(revision uint64) bool {
+	return revision == k.shared || !k.settled && revision <= k.fork // a set-aside file does not have the shared state
+}
+
+// compareLocked is compare for a key that a session holds. Such a key is never written, so it is a
+// conflict unless the end of that session leaves it in the recovered state. An equal value is not enough.
+func (k *lostKey) compareLocked(ctx context.Context, c *client.Client, holder string, equal bool) error {
+	s, _, err := c.Session(ctx, holder, client.Consistent())
+	if err != nil && !isUnreadable(err) && !errors.Is(err, command.ErrSessionNotFound) {
+		return err
+	}
+	releaseLost := k.isShared(k.current) && k.last.Session != holder
+	if s.Behavior == command.BehaviorDelete && k.Ephemeral || s.Behavior == command.BehaviorRelease && equal && !releaseLost {
+		k.Action = "none"
+	} else {
+		k.Conflict = command.ConflictLocked
+	}
+	return nil
+}
+
+// isSemaphoreInUse reports whether key lists the holders of a semaphore that has a contender.
+func isSemaphoreInUse(ctx context.Context, c *client.Client, key string) (bool, error) {
+	prefix, ok := strings.CutSuffix(key, command.SemaphoreSuffix)
+	if !ok {
+		return false, nil
+	}
+	records, _, err := c.List(ctx, prefix+"/", client.Consistent())
+	return slices.ContainsFunc(records, func(r command.Record) bool { return r.Semaphore() == key }), err
+}
+
+// checkHistory marks a key as a conflict, unless history shows that no client has written or deleted it
+// since the timelines diverged. The expiry of the key and the end of its lock do not count.
+func (k *lostKey) checkHistory(ctx context.Context, c *client.Client) error {
+	// A key can lose its lock and then expire. The third change is its state before both.
+	changes, meta, err := c.History(ctx, k.Key, client.Span{Limit: 3}, client.Consistent())
+	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
+		return err
+	}
+	for i := 1; i < len(changes) && changes[i-1].Index > k.fork && isLapse(ctx, c, changes[i-1], changes[i].Record); i++ {
+		if k.isShared(changes[i].Index) {
+			return nil
+		}
+		if changes[0].Expired() && changes[i].Record.Copied().Equal(k.last.Copied()) { // an earlier run has recovered it
+			k.Action = "none"
+			return nil
+		}
+	}
+	switch {
+	case k.current != k.shared:
+		k.Conflict = "changed since"
+	case len(changes) > 0 && changes[0].Index > k.fork:
+		k.Conflict = "deleted since"
+	case meta.Oldest > k.fork:
+		k.Conflict = "history is too short to show whether it was deleted since"
+	}
+	return nil
+}
+
+// isLapse reports whether a change only ended the TTL or the lock of the record was.
+func isLapse(ctx context.Context, c *client.Client, ch client.Change, was command.Record) bool {
+	switch {
+	case ch.Expired():
+		return true
+	case was.Session == "":
+		return false
+	case ch.Op == client.OpPut:
+		return ch.Record.Session == "" && ch.Record.Copied().Equal(was.Copied())
+	}
+	return endsSession(ctx, c, ch.Index, was.Session)
+}
+
+// endsSession reports whether a revision is known to have ended a session. In a key's history, the end of
+// its session looks like a client's delete.
+func endsSession(ctx context.Context, c *client.Client, revision uint64, id string) (ended bool) {
+	before, err := baseHeader(ctx, c, command.BaseRequest{Revision: revision - 1})
+	if err != nil {
+		return false
+	}
+	page, err := c.JournalChanges(ctx, before.Moment)
+	if err != nil {
+		return false
+	}
+	_, err = store.ReadPage(page, before.Moment, revision, func(ch *command.Change) error {
+		ended = ended || ch.Deleted && ch.Record.Key == store.SpaceSessions+id
+		return nil
+	}, nil)
+	return ended && err == nil
+}
+
+// write recovers a key, on the condition that it has not changed since compare.
+func (k *lostKey) write(ctx context.Context, c *client.Client) (err error) {
+	done := true
+	switch {
+	case k.Conflict != "":
+	case k.Action == "put":
+		done, _, err = c.Put(ctx, k.Key, k.last.Value, client.Flags(k.last.Flags), client.TTL(k.last.TTL), client.CAS(k.current))
+	case k.Action == "delete":
+		done, _, err = c.Delete(ctx, k.Key, client.CAS(k.current))
+	}
+	if err == nil && !done {
+		k.Conflict = "changed since"
+	}
+	return err
+}
