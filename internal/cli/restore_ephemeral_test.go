@@ -146,3 +146,46 @@ func TestMirror_DoesNotSilentlyMakeEphemeralKeysPermanent(t *testing.T) {
 	succeed(t, "jobs", "switch", "imported")
 	want("imported/")
 }
+
+func TestUndoAndRestore_RestoreOrReportEveryStateOfAKey(t *testing.T) {
+	l := newSingleNode(t)
+	startNodeWithKeys(t, l, "k")
+	s, file := newKeyStager(t, l.cfg.HTTP), filepath.Join(t.TempDir(), "all.snap")
+	for _, prefix := range []string{"undo/", "restore/"} {
+		each := func(fn func(key string, then, now keyState, recreated bool)) {
+			for _, then := range keyStates("a") {
+				for _, now := range keyStates("a", "b") {
+					for _, recreated := range []bool{false, true} {
+						fn(fmt.Sprint(prefix, then, now, recreated), then, now, recreated)
+					}
+				}
+			}
+		}
+		each(func(key string, then, _ keyState, _ bool) { s.move(key, absentKey, then) })
+		_, meta, err := s.c.Put(t.Context(), "k", []byte(prefix))
+		s.must(err)
+		args := []string{"undo", prefix, "--force", "--rev", fmt.Sprint(meta.Index)}
+		if prefix == "restore/" {
+			succeed(t, "snapshot", "save", file)
+			args = []string{"restore", "--from", file, "--prefix", prefix}
+		}
+		each(func(key string, then, now keyState, recreated bool) {
+			if recreated {
+				s.move(key, then, absentKey)
+				then = absentKey
+			}
+			s.move(key, then, now)
+		})
+		r := cli(t, "", append(args, "--yes", "--json")...)
+		each(func(key string, then, now keyState, recreated bool) {
+			want := then.afterSession()
+			if then.kind == "delete" && now != absentKey && now.kind != "delete" && !recreated {
+				want = keyState{"permanent", then.value} // its holder has released it
+			}
+			is, listed := s.state(key), strings.Contains(r.out, key)
+			if now.locked() && is != now || is.afterSession() != want && (!now.locked() || !listed) {
+				t.Errorf("%s is %v; listed: %v", key, is, listed)
+			}
+		})
+	}
+}

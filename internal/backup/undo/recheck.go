@@ -17,7 +17,7 @@ func (it *item) recheck(v command.View, planned uint64) error {
 	} else if err != nil {
 		return err
 	}
-	it.done = it.step.Conflict == "" && same(is, it.then)
+	it.done = it.step.Conflict == "" && same(is, it.then) && rec.Session == "" // a holder may delete the key when it ends
 	if it.done || is != nil && it.now != nil && is.ModifyRevision == it.now.ModifyRevision && is.ModifyRevision <= planned {
 		return nil
 	}

@@ -209,12 +209,43 @@ func describe(rec *command.Record) *command.UndoValue {
 	return &command.UndoValue{Value: bytes.Clone(rec.Value[:min(len(rec.Value), 256)]), Size: len(rec.Value), Flags: rec.Flags, TTL: command.FormatTTL(rec.TTL)}
 }
 
+func (it *item) wasEphemeral() bool {
+	return it.then != nil && it.then.Session == command.EphemeralSession
+}
+
+// hasEnded reports whether the key was ephemeral, and has been deleted since.
+func (it *item) hasEnded() bool {
+	return it.wasEphemeral() && (it.now == nil || it.now.CreateRevision > it.then.ModifyRevision)
+}
+
+// isUnchanged reports whether the key needs no step. An equal value is not enough if a session is going to
+// delete a key that was permanent, or if a permanent key has replaced an ephemeral one.
+func (r *run) isUnchanged(ctx context.Context, it *item) (unchanged bool, err error) {
+	if !same(it.then, it.now) {
+		return false, nil
+	}
+	ephemeral := false
+	if it.now != nil && it.now.Session != "" {
+		_, err = r.cluster.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
+			ephemeral, err = v.IsEphemeral(*it.now)
+			return err
+		})
+	}
+	if ephemeral {
+		return it.wasEphemeral() || it.then.Session == it.now.Session, err
+	}
+	return !it.hasEnded(), err
+}
+
 func (r *run) add(ctx context.Context, it item) error {
-	if same(it.then, it.now) || r.Last > 0 && it.last == nil {
+	if r.Last > 0 && it.last == nil {
 		return nil
 	}
+	if unchanged, err := r.isUnchanged(ctx, &it); unchanged || err != nil {
+		return err
+	}
 	// An ephemeral key that has been deleted since is not written again, because it would be permanent.
-	if it.then != nil && it.then.Session == command.EphemeralSession && (it.now == nil || it.now.CreateRevision > it.then.ModifyRevision) {
+	if it.hasEnded() {
 		r.sum.Ephemeral++
 		if it.then = nil; it.now == nil {
 			return nil
