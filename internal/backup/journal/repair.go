@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"slices"
@@ -16,9 +17,38 @@ import (
 // operator deletes such files.
 const quarantinePrefix = "quarantine-"
 
+// reachedFormat is the name of an empty file that records the epoch, number, start and last revision of a timeline
+// whose end a repair has given up. It is not part of the manifest, where an older writer would drop it.
+const reachedFormat = "reached-e%d-t%d.%d-%d"
+
+// parseReached returns a File without a name for the end that o records.
+func parseReached(o Object) (f File, ok bool) {
+	_, err := fmt.Sscanf(o.Name, reachedFormat, &f.Timeline.Epoch, &f.Timeline.Number, &f.Timeline.Start, &f.To.Revision)
+	return f, err == nil
+}
+
+// recordLostEnds writes a file in reachedFormat for each timeline that is known to continue beyond left.
+func (r *Reader) recordLostEnds(ctx context.Context, left *Catalog) error {
+	ends := map[Timeline]uint64{}
+	for _, f := range r.filesAfter(Point{command.Found{Moment: left.oldest.To}, &Span{Timeline: left.oldest.Timeline}}) {
+		ends[f.Timeline] = max(ends[f.Timeline], f.To.Revision)
+	}
+	for t, revision := range ends {
+		if name := fmt.Sprintf(reachedFormat, t.Epoch, t.Number, t.Start, revision); !left.covers(t, revision) && !r.listed.has(name) {
+			if err := putBytes(ctx, r.store, name, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // Repair quarantines the files in v.Drop, and marks the remaining gaps as accepted. It destroys no
 // data, because v may be the result of a temporarily misbehaving store.
 func (r *Reader) Repair(ctx context.Context, v VerifyResult) error {
+	if err := r.recordLostEnds(ctx, v.Left); err != nil {
+		return err
+	}
 	for _, base := range v.Left.unexplained {
 		if err := putBytes(ctx, r.store, base.as(markerResumed), nil); err != nil {
 			return err
@@ -39,11 +69,15 @@ func (r *Reader) Repair(ctx context.Context, v VerifyResult) error {
 	return putBytes(ctx, r.store, manifestName, m.encode())
 }
 
-// Quarantined returns the last revision of timeline t that is in a quarantined file, or 0 if there
-// is none.
+// Quarantined returns the last revision of timeline t that is in a quarantined file or that a repair has
+// given up, or 0 if there is none.
 func (r *Reader) Quarantined(t Timeline) (revision uint64) {
 	for _, o := range r.listed.others {
-		if f, ok := parseExcluded(o); ok && f.Timeline == t {
+		f, ok := parseExcluded(o)
+		if !ok {
+			f, ok = parseReached(o)
+		}
+		if ok && f.Timeline == t {
 			revision = max(revision, f.To.Revision)
 		}
 	}
@@ -62,13 +96,15 @@ func (r *Reader) LastKnownAfter(p Point) (revision uint64) {
 }
 
 // filesAfter returns the files that end after p, including quarantined and renamed ones. A File without a
-// name stands for the end that the manifest records.
+// name stands for an end that the manifest or a repair has recorded.
 func (r *Reader) filesAfter(p Point) (files []File) {
 	for _, o := range r.listed.objects() {
 		if f, ok := parseExcluded(o); ok && f.hasChanges() && r.isOwn(f) {
 			f.Object = o
 			files = append(files, f)
 		} else if f, renamed := parseMisnamed(o); renamed && !ok {
+			files = append(files, f)
+		} else if f, ok := parseReached(o); ok {
 			files = append(files, f)
 		}
 	}
