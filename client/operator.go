@@ -245,3 +245,10 @@ func (c *Client) ExtendLockPause(ctx context.Context, cause string, length time.
 	_, meta, err := callJSON[bool](ctx, c, r, map[string]any{"Length": length.String(), "Extend": true, "Cause": cause, "Withhold": keys})
 	return meta, err
 }
+
+// WithholdLocks makes the cluster grant no locks under prefix until [Client.SetLockPause] ends the pause.
+func (c *Client) WithholdLocks(ctx context.Context, prefix string) (Meta, error) {
+	r := request{method: http.MethodPost, path: "/v1/operator/lock-pause", write: true}
+	_, meta, err := callJSON[bool](ctx, c, r, map[string]any{"Length": "0s", "Extend": true, "Prefixes": true, "Withhold": [][]byte{[]byte(prefix)}})
+	return meta, err
+}

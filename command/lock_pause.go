@@ -156,25 +156,39 @@ func (p *LockPause) Forget(live time.Duration, now Stamp) {
 // Withhold pauses the lock on key until an operator ends the pause.
 func (p *LockPause) Withhold(key string) { p.PauseKey(key, "", Never) }
 
+// WithholdPrefix is like Withhold for all keys under prefix.
+func (p *LockPause) WithholdPrefix(prefix string) {
+	if slices.ContainsFunc(p.Keys, func(k PausedKeys) bool {
+		return k.IsPrefix && len(k.Except) == 0 && k.Until >= Never && k.contains(prefix)
+	}) {
+		return
+	}
+	p.add(PausedKeys{Key: []byte(prefix), IsPrefix: true, Until: Never})
+}
+
 // PauseKey pauses the lock on key until the given time, or until holder releases it. If Keys is full, its
 // last element is widened to a prefix that includes the key. PauseKey reports whether p has changed.
 func (p *LockPause) PauseKey(key, holder string, until Stamp) bool {
-	switch {
-	case slices.ContainsFunc(p.Keys, func(k PausedKeys) bool {
+	if slices.ContainsFunc(p.Keys, func(k PausedKeys) bool {
 		return k.contains(key) && k.Until >= until && (k.Holder == "" || k.Holder == holder)
-	}):
+	}) {
 		return false
-	case len(p.Keys) < MaxPausedKeys:
-		p.Keys = append(p.Keys, PausedKeys{Key: []byte(key), Until: until, Holder: holder})
-	default:
-		last := &p.Keys[len(p.Keys)-1]
-		prefix := string(last.Key)
-		for !strings.HasPrefix(key, prefix) {
-			prefix = prefix[:len(prefix)-1]
-		}
-		*last = PausedKeys{Key: []byte(prefix), IsPrefix: true, Until: max(last.Until, until)}
 	}
+	p.add(PausedKeys{Key: []byte(key), Until: until, Holder: holder})
 	return true
+}
+
+func (p *LockPause) add(k PausedKeys) {
+	if len(p.Keys) < MaxPausedKeys {
+		p.Keys = append(p.Keys, k)
+		return
+	}
+	last := &p.Keys[len(p.Keys)-1]
+	key, prefix := string(k.Key), string(last.Key)
+	for !strings.HasPrefix(key, prefix) {
+		prefix = prefix[:len(prefix)-1]
+	}
+	*last = PausedKeys{Key: []byte(prefix), IsPrefix: true, Until: max(last.Until, k.Until)}
 }
 
 // Inherit adds the parts of o that do not depend on its cluster's time.

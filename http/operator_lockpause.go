@@ -15,6 +15,7 @@ func (s *Server) setLockPause(x *exchange) error {
 		Extend   bool
 		Cause    string
 		Withhold [][]byte
+		Prefixes bool
 	}
 	if err := x.decodeSetting("Lock pause", decodeStrictly, &body); err != nil {
 		return err
@@ -47,7 +48,11 @@ func (s *Server) setLockPause(x *exchange) error {
 			p.Length, p.Until, p.Extension, p.Awaited = length, 0, 0, nil
 		}
 		for _, key := range body.Withhold {
-			p.Withhold(string(key))
+			if body.Prefixes {
+				p.WithholdPrefix(string(key))
+			} else {
+				p.Withhold(string(key))
+			}
 		}
 		if length == 0 && !body.Extend {
 			p.Keys, p.Unknown, p.Unreached = nil, false, 0

@@ -46,6 +46,8 @@ type RestoreTarget struct {
 	Datacenter string
 	// PauseLocks keeps all locks paused until an operator ends the pause.
 	PauseLocks bool
+	// Check, if set, is called once the source has been read. Its error cancels the restore.
+	Check func(SnapshotInfo) error
 	// Progress, if set, is called regularly with the totals so far.
 	Progress func(keys, bytes uint64)
 }
@@ -167,6 +169,9 @@ func (d *dirRestorer) copyRecords() error {
 		}
 		return take(schema.Position{Rev: c.At.Revision, K: c.At.K}, &c.Record)
 	})
+	if err == nil && d.to.Check != nil {
+		err = d.to.Check(info)
+	}
 	r := &d.result
 	r.Format, r.Cluster, r.Datacenter, r.Revision, r.Wall = info.Format, info.Cluster, info.Datacenter, info.Revision, info.Wall
 	d.file.out.from.Revision = info.Revision

@@ -19,7 +19,7 @@ import (
 func (s *State) Base(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
 	return s.holdForStream(ctx, func(hold *streamHold) error {
 		return s.withSnapshotWriter(ctx, want, func(a *snapshotWriter, m schema.Meta, base command.Base) error {
-			m.Revision, m.Wall = base.Revision, base.Time.UnixNano()
+			m.Revision, m.Wall, m.Stamp = base.Revision, base.Time.UnixNano(), base.Stamp
 			return a.write(&m, func(uint64) io.Writer { return hold.writer(begin(base)) })
 		})
 	})

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -19,21 +20,69 @@ type SourceLocks struct {
 	Reached uint64 `json:",omitempty"`
 	// Holders lists the locks that have outlasted their keys, and those that were held at the source's end.
 	Holders []command.WitnessedLock `json:",omitempty"`
-	// Pause covers the holders that are not listed.
+	// Pause covers the holders that are not listed. Its Extension is set if they may hold any lock, as opposed
+	// to a Length that is a mere precaution. Its Keys never end.
 	Pause command.LockPause `json:",omitzero"`
+	// Elsewhere names, by prefix, the journals that may have acknowledged writes which the source, another journal, lacks.
+	Elsewhere map[string][]string `json:"-"`
 }
 
-// Add records holders.
+// Add records holders, unless they are listed already.
 func (s *SourceLocks) Add(holders ...command.WitnessedLock) {
+	listed := map[[2]string]bool{}
+	for _, l := range s.Holders {
+		listed[[2]string{string(l.Key), l.Session.ID}] = true
+	}
+	holders = slices.DeleteFunc(slices.Clone(holders), func(l command.WitnessedLock) bool { return listed[[2]string{string(l.Key), l.Session.ID}] })
 	n := min(len(holders), max(maxNamedHolders-len(s.Holders), 0))
 	s.Holders = append(s.Holders, holders[:n]...)
-	coverHolders(&s.Pause, holders[n:])
+	if coverHolders(&s.Pause, holders[n:]); n < len(holders) {
+		s.Pause.Extension = s.Pause.Length
+	}
 }
+
+// AddPause records the part of the source's own pause that remains at its cluster time now. A timed pause of some
+// keys becomes one of all keys, because another cluster's time cannot express its end.
+func (s *SourceLocks) AddPause(p command.LockPause, now command.Stamp) {
+	left := max(time.Duration(p.Until-now), p.Extension)
+	if p.Until == 0 && !p.Provisional {
+		left = max(left, p.Length)
+	}
+	if left > 0 && len(p.Awaited) > 0 { // those journals will never report to the new cluster
+		left = max(left, command.UnknownLocksPause)
+	}
+	for _, k := range p.Keys {
+		if k.Until < command.Never {
+			left = max(left, time.Duration(k.Until-now))
+		}
+	}
+	left = min((left + time.Second - 1).Truncate(time.Second), command.MaxLockPause) // Inherit keeps an indefinite pause
+	s.Pause.Inherit(p)
+	s.Pause.Length, s.Pause.Extension = max(s.Pause.Length, left), max(s.Pause.Extension, left)
+}
+
+// InDoubt reports whether any lock may have a holder that s does not name.
+func (s *SourceLocks) InDoubt() bool { return s.Pause.Extension > 0 }
 
 // Under returns the part of s that belongs in the file of one prefix, which must not name other keys.
 func (s *SourceLocks) Under(prefix string) SourceLocks {
-	outside := func(l command.WitnessedLock) bool { return !strings.HasPrefix(string(l.Key), prefix) }
-	return SourceLocks{Reached: s.Reached, Holders: slices.DeleteFunc(slices.Clone(s.Holders), outside)}
+	under := *s
+	under.Holders = slices.DeleteFunc(slices.Clone(s.Holders), func(l command.WitnessedLock) bool { return !strings.HasPrefix(string(l.Key), prefix) })
+	under.Pause.Keys, under.Elsewhere = nil, maps.Clone(s.Elsewhere)
+	overlaps := func(other string) bool { return strings.HasPrefix(other, prefix) || strings.HasPrefix(prefix, other) }
+	maps.DeleteFunc(under.Elsewhere, func(other string, _ []string) bool { return !overlaps(other) })
+	inDoubt := len(under.Elsewhere) > 0
+	for _, k := range s.Pause.Keys {
+		if key := string(k.Key); k.IsPrefix {
+			inDoubt = inDoubt || overlaps(key)
+		} else if strings.HasPrefix(key, prefix) {
+			under.Holders = append(under.Holders, command.WitnessedLock{Key: k.Key, Unknown: true})
+		}
+	}
+	if inDoubt {
+		under.AddPause(command.LockPause{Length: command.UnknownLocksPause}, 0)
+	}
+	return under
 }
 
 func coverHolders(p *command.LockPause, holders []command.WitnessedLock) {

@@ -181,6 +181,9 @@ func (a *snapshotWriter) write(m *schema.Meta, begin func(revision uint64) io.Wr
 			t.times.add(a.firstWritten(c))
 		}
 		a.retained.noteSession(&c.Rec)
+		if c.Rec.Key == lockPauseKey {
+			t.info.Locks.AddPause(command.DecodeLockPause(c.Rec.Value, m.Cluster.ID), m.Stamp)
+		}
 		return t.add(c.At, &c.Rec)
 	}); err != nil {
 		return err

@@ -114,6 +114,7 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 				}
 			}
 			defer progress.Clear()
+			to.Check = func(info store.SnapshotInfo) error { progress.Clear(); return f.guardOtherJournals(cmd, info) }
 			restored, err = r.RestoreDir(cmd.Context(), p, to)
 			return err
 		})

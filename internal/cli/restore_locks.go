@@ -12,17 +12,19 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
 
 // foreignLocks returns the locks and semaphores that are held in a, if it is from another cluster. used
-// reports whether any of its keys is known to have been locked.
-func foreignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) (held []string, used bool, err error) {
+// reports whether any of its keys is known to have been locked, or may have been in revisions that the source has lost.
+// inDoubt is as in store.SourceLocks.
+func foreignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) (held []string, used, inDoubt bool, err error) {
 	if a.Keys == 0 {
-		return nil, false, nil
+		return nil, false, false, nil
 	}
 	if hazard, _, unknown := foreignSource(cmd.Context(), c, a.Cluster, prefix); hazard == "" && unknown == nil {
-		return nil, false, nil
+		return nil, false, false, nil
 	}
 	for _, l := range a.Locks.Holders {
 		held = append(held, l.Name())
@@ -39,24 +41,35 @@ func foreignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix s
 		return nil
 	})
 	slices.Sort(held)
-	return slices.Compact(held), used || len(held) > 0, err
+	return slices.Compact(held), used || len(held) > 0 || a.Locks.Pause.Unknown, a.Locks.InDoubt(), err
 }
 
 // guardForeignLocks pauses the foreignLocks in strict mode, and otherwise objects. No timed pause would
 // do, because the file of a prefix has no sessions, and the holders may still renew them at the source.
 // It also objects if the cluster, which is at the given revision, would issue lower fencing tokens than the source.
 func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string, revision uint64) error {
-	held, used, err := foreignLocks(cmd, c, a, prefix)
+	held, used, inDoubt, err := foreignLocks(cmd, c, a, prefix)
 	if err == nil && used && revision < a.Reached() {
-		err = cliutil.Guard(cmd, "", fmt.Sprintf("these keys were used for locks in the source cluster, with fencing tokens up to %d, but this cluster's tokens continue from %d", a.Reached(), revision),
+		err = cliutil.Guard(cmd, "", fmt.Sprintf("these keys may have been used for locks in the source cluster, with fencing tokens up to %d, but this cluster's tokens continue from %d", a.Reached(), revision),
 			fmt.Sprintf("run holdfast operator advance-revision --after-rev %d before clients take these locks", a.Reached()))
 	}
-	if err != nil || len(held) == 0 {
+	if err != nil || len(held) == 0 && !inDoubt {
 		return err
 	}
 	hazard := "these locks were held in the source cluster: " + cliutil.Some(held, namesShown)
+	if inDoubt {
+		hazard = fmt.Sprintf("the locks under %q may have unknown holders, because the source may lack its last revisions or had paused locks", prefix)
+		if len(held) > 0 {
+			hazard += "; the known ones hold " + cliutil.Some(held, namesShown)
+		}
+	}
 	if !cliutil.Strict() {
-		return cliutil.Guard(cmd, "", hazard+"; they are free here, and can get a second holder", "stop their holders, or use strict mode, which pauses these locks")
+		return cliutil.Guard(cmd, "", hazard+"; the locks are free here, and can get a second holder", "stop their holders, or use strict mode, which pauses these locks")
+	}
+	if inDoubt {
+		if _, err := c.WithholdLocks(cmd.Context(), prefix); err != nil {
+			return problem.New("try again, or "+recoverWithoutPause, "cannot pause locks, so no key was restored: %w", err)
+		}
 	}
 	if err := (&lostLocks{endless: held}).extendPause(cmd, c); err != nil {
 		return err

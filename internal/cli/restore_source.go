@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"syscall"
 	"time"
 
@@ -74,10 +76,32 @@ func (f *undoFlags) keeps(key string) bool {
 func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
 	err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
 		f.isJournal = true
-		info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{})
-		return err
+		if info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{}); err != nil {
+			return err
+		}
+		return f.guardOtherJournals(cmd, info)
 	})
 	return info, err
+}
+
+// guardOtherJournals objects to a restore of the newest point if writes could be acknowledged without this journal.
+// It only warns about --output, which loses nothing.
+func (f *undoFlags) guardOtherJournals(cmd *cobra.Command, info store.SnapshotInfo) error {
+	if len(info.Locks.Elsewhere) == 0 || f.when.given() {
+		return nil
+	}
+	var prefixes, names []string
+	for _, prefix := range slices.Sorted(maps.Keys(info.Locks.Elsewhere)) {
+		prefixes, names = append(prefixes, fmt.Sprintf("%q", prefix)), append(names, info.Locks.Elsewhere[prefix]...)
+	}
+	slices.Sort(names)
+	hazard := fmt.Sprintf("writes under %s did not have to wait for this source, so acknowledged writes after revision %d may be only in %s",
+		cliutil.Some(prefixes, namesShown), info.Revision, cliutil.Some(slices.Compact(names), namesShown))
+	if f.output != "" {
+		cliutil.Warner(cmd)(hazard)
+		return nil
+	}
+	return cliutil.Guard(cmd, "", hazard, fmt.Sprintf("compare their last revisions with holdfast journal verify, and restore the latest with --rev; for this source, that is --rev %d", info.Revision))
 }
 
 // withJournal calls use with the journal and its selected point in time, and tells the user which

@@ -24,6 +24,7 @@ type Locks struct {
 	deleted  command.DeletedLocks
 	retained map[string]command.WitnessedLock // from the base, by key
 	pause    command.LockPause
+	required []command.JournalRequirement
 }
 
 // NewLocks returns a Locks that has observed no changes.
@@ -53,6 +54,9 @@ func (t *Locks) Observe(c *command.Change) {
 	case rec.Key == store.SpaceSettings+command.SettingLockPause:
 		t.pause = command.DecodeLockPause(rec.Value, "")
 		t.Longest = t.pause.Longest
+	case rec.Key == store.SpaceSettings+command.SettingRequiredJournals:
+		t.required = nil
+		_ = json.Unmarshal(rec.Value, &t.required) // a delete has no value
 	case rec.Key == "", rec.Key[0] == 0:
 	case c.Deleted || rec.Session == "":
 		l := t.held[rec.Key]
@@ -162,46 +166,4 @@ func (r *Reader) locksAt(ctx context.Context, end Point) (locks *Locks, err erro
 		return err
 	})
 	return locks, err
-}
-
-// sourceLocks returns the revision and the holders at the journal's end, for a restore of p, which has the given
-// locks. It falls back on those if the later files cannot be read, which may be the very reason for restoring p.
-// The pause then allows for unknown holders.
-func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source store.SourceLocks) {
-	for _, span := range r.listed.Spans {
-		if span.Last.Revision > p.Revision {
-			source.Reached, source.Pause.Length = max(source.Reached, span.Last.Revision), command.MinLockPause
-		}
-	}
-	later := *r // r must not skip the files that this reader finds corrupt
-	later.trusting = false
-	read := p
-	if s := r.newest(); s != nil && s.Last.Lineage != p.Lineage {
-		if atEnd, err := later.locksAt(ctx, Point{command.Found{Moment: s.Last}, s}); err == nil {
-			locks, read.Moment, read.Span = atEnd, s.Last, s
-			source.Pause.Inherit(atEnd.pause)
-		}
-	}
-	source.Add(locks.Held()...)
-	for _, f := range r.filesAfter(read) {
-		source.Reached = max(source.Reached, f.To.Revision)
-		source.Pause.Length = max(source.Pause.Length, command.UnknownLocksPause)
-		source.Pause.Inherit(command.LockPause{Unknown: true, Longest: later.longestIn(ctx, f)})
-	}
-	return source
-}
-
-// longestIn returns the last command.LockPause.Longest that can be read from f, if it is a segment.
-func (r *Reader) longestIn(ctx context.Context, f File) time.Duration {
-	if f.Kind != kindSegment {
-		return 0
-	}
-	blocks, err := f.blocks(ctx, r.store)
-	if err != nil {
-		return 0
-	}
-	locks := NewLocks()
-	observe := visitor{change: func(c *command.Change) error { locks.Observe(c); return nil }}
-	_, _ = r.walk(ctx, &Span{Timeline: f.Timeline, Segments: []File{f}}, blocks[0].from, f.To.Revision, observe) // the caller allows for unreadable changes
-	return locks.Longest
 }
