@@ -27,7 +27,7 @@ type syncer struct {
 	shared bool
 	// rewrites is set if the result invalidates what clients have seen.
 	rewrites bool
-	// lost is set if the upstream knows that the cluster has lost revisions of the replica.
+	// lost is set if the upstream or setAside has found that the cluster has lost revisions of the replica.
 	lost bool
 	// lostAfter is the last revision before those, or 0 if the upstream does not know it.
 	lostAfter uint64
@@ -163,7 +163,8 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 	if err := s.persist(ctx, func() error { return s.setAside(old.Head, keys) }); err != nil {
 		return err
 	}
-	if s.cfg.KeepReplica != nil && !s.shared && s.cfg.Replica.Damaged() != nil {
+	mayBeLost := s.lost || !s.shared && (old.Head.Revision == 0 || !s.knowsOutages())
+	if s.cfg.KeepReplica != nil && mayBeLost && s.cfg.Replica.Damaged() != nil {
 		s.cfg.KeepReplica() // the unreadable part may have changes that the cluster lacks
 	}
 	if s.rewrites {
@@ -190,12 +191,12 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 // An upstream may not recognize a lost history once it has compacted the edge's revision, so every
 // synchronization that leaves the replica's revision behind looks for one.
 func (s *syncer) setAside(old subset.Head, keys command.Subset) error {
-	explained := s.advancesReplica || s.doubt.Load() || s.cfg.Replica.Damaged() != nil || s.head.Restored > old.Revision
+	explained := s.advancesReplica || s.doubt.Load() || s.shared && s.cfg.Replica.Damaged() != nil || s.head.Restored > old.Revision
 	if s.cfg.SetAside == nil || old.Revision == 0 || explained && !s.lost {
 		return nil
 	}
 	return s.work.FindLoss(s.head, keys, s.lostAfter, func(l *subset.Loss) error {
-		if !s.lost && !l.Proven {
+		if s.lost = s.lost || l.Proven; !s.lost {
 			return nil
 		}
 		return s.cfg.SetAside(old, l)

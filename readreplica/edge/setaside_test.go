@@ -180,6 +180,8 @@ func TestRollback_KeepsWhatOnlyACorruptReplicaHas(t *testing.T) {
 		"learner's sums and headers":    {corrupt: headers, removed: "state.db.sums", kept: true},
 		"edge's record":                 {edge: true, corrupt: record, saved: true, kept: true},
 		"edge's record, no rollback":    {edge: true, corrupt: record, noRollback: true, writes: 3},
+		"edge's record, compacted":      {edge: true, corrupt: record, compacted: true, writes: 60, saved: true, kept: true},
+		"edge's record, long outage":    {edge: true, corrupt: record, compacted: true, writes: 60, noRollback: true},
 		"edge's headers":                {edge: true, corrupt: headers, removed: "replica.spare", kept: true},
 	} {
 		t.Run(name, func(t *testing.T) {
