@@ -21,6 +21,10 @@ type syncer struct {
 	head subset.Head
 	// newest is set if only the newest version of each key is fetched, and the others are backfilled.
 	newest bool
+	// base is the revision at which a repair began, or 0. The repair leaves the history of the ranges in
+	// unfilled, up to that revision, to the backfill.
+	base     uint64
+	unfilled []command.Versions
 	// advancesReplica is set if the replica is at head too, and gets the new changes as well.
 	advancesReplica bool
 	// shared is set if the replica's revision is known to be in the upstream's history.
@@ -85,7 +89,10 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	s := &syncer{follower: f, head: target, rewrites: rewrites, lost: lost, lostAfter: p.LostAfter}
 	// A repair compares history too, because most of the history that the edge has is right.
 	repairs := p.Lost || target.Revision == old.Head.Revision
-	s.newest = f.from.interleaves() && (unfilled || !repairs)
+	s.newest = f.from.interleaves() && (unfilled || !repairs || old.Head.Revision == 0)
+	if f.from.interleaves() && !s.newest {
+		s.base = target.Revision
+	}
 	s.advancesReplica = !p.Lost && target.Revision == old.Head.Revision && target.Lineage != command.Lineage{}
 	s.shared = !lost && (s.advancesReplica || target.Revision == old.Head.Revision && f.knowsOutages())
 	if s.shared && !rewrites && replica.Damaged() != nil && replica.LacksRoomForSync() && f.patch(ctx, target) {
@@ -155,7 +162,12 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 	defer func() { s.syncing = nil }()
 	expendable := s.expendable
 	s.expendable = true
-	err = s.reconcileAll(ctx, ranges)
+	if s.base > 0 && !s.lost {
+		err = s.refetch(ctx, keys)
+	}
+	if err == nil {
+		err = s.reconcileAll(ctx, ranges)
+	}
 	if s.expendable, s.overflowed = expendable, disk.Full(err); err != nil {
 		return err
 	}
@@ -170,11 +182,11 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 	if s.rewrites {
 		s.rewritten.Store(old.Generation + 1)
 	}
-	commit := s.work.Commit
+	commit := func() error { return s.work.Commit(s.head, keys, s.unfilled...) }
 	if s.newest {
-		commit = s.work.CommitNewest
+		commit = func() error { return s.work.CommitNewest(s.head, keys) }
 	}
-	if err := s.commit(ctx, old, s.head, func() error { return commit(s.head, keys) }); err != nil {
+	if err := s.commit(ctx, old, s.head, commit); err != nil {
 		return err
 	}
 	done := command.CatchUp{Kind: command.CopyRange, Records: s.records, Bytes: s.bytes, Seconds: time.Since(began).Seconds()}
@@ -228,7 +240,9 @@ func segments(wanted, held command.Subset) []command.Versions {
 // replica gets only the catalog, so that a withdrawn token stops working at once.
 func (s *syncer) apply(ctx context.Context, u *update) error {
 	head, changes := s.wholeRevisions(s.head, u)
-	s.skipped = coalesce(append(s.skipped, u.skipped...))
+	if s.base == 0 { // a repair covers only held keys, whose changes are never skipped
+		s.skipped = coalesce(append(s.skipped, u.skipped...))
+	}
 	if err := s.persist(ctx, func() error { return s.work.Add(changes) }); err != nil {
 		return err
 	}

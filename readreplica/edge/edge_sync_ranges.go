@@ -29,6 +29,9 @@ type hashedRange struct {
 	hash rangeHash
 }
 
+// selector chooses the versions of a range that are compared and fetched.
+type selector func(command.Versions) command.Versions
+
 // current returns the selection of the versions that the working copy should now have in a range.
 func (s *syncer) current(sel command.Versions) command.Versions {
 	sel.Oldest, sel.Revision, sel.Newest = s.head.Oldest, s.head.Revision, s.newest
@@ -74,10 +77,15 @@ func (s *syncer) reconcile(ctx context.Context, sel command.Versions) error {
 		if ranges, err = s.differing(ctx, ranges); err != nil {
 			return err
 		}
-		if ranges, err = s.refine(ctx, ranges); err != nil {
+		if ranges, err = s.refine(ctx, ranges, s.current); err != nil {
 			return err
 		}
-		if err := s.replace(ctx, joinAdjacent(ranges)); err != nil {
+		if s.base > 0 {
+			err = s.repair(ctx, ranges)
+		} else {
+			err = s.replace(ctx, joinAdjacent(ranges), s.current, math.MaxUint64)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -156,10 +164,10 @@ func (s *syncer) differing(ctx context.Context, ranges []hashedRange) ([]hashedR
 }
 
 // refine narrows coarse ranges that differ down to the fine ranges that do.
-func (s *syncer) refine(ctx context.Context, ranges []hashedRange) ([]hashedRange, error) {
+func (s *syncer) refine(ctx context.Context, ranges []hashedRange, selected selector) ([]hashedRange, error) {
 	var parts []hashedRange
 	for _, r := range ranges {
-		some, err := s.split(ctx, s.current(r.Versions), fine)
+		some, err := s.split(ctx, selected(r.Versions), fine)
 		if err != nil {
 			return nil, err
 		}
@@ -185,28 +193,33 @@ func joinAdjacent(ranges []hashedRange) (joined []command.Versions) {
 	return joined
 }
 
-// replace replaces the versions of the working copy in some ranges with the upstream's.
-func (s *syncer) replace(ctx context.Context, ranges []command.Versions) error {
+// replace replaces the versions of the working copy in some ranges, up to a revision, with the upstream's.
+func (s *syncer) replace(ctx context.Context, ranges []command.Versions, selected selector, upTo uint64) (err error) {
 	for _, r := range ranges {
-		if err := s.persist(ctx, func() error { return s.work.Clear(r.From, r.To) }); err != nil {
+		if err := s.persist(ctx, func() error { return s.work.Clear(r.From, r.To, upTo) }); err != nil {
 			return err
 		}
 	}
 	for len(ranges) > 0 {
 		for i := range ranges[:min(len(ranges), maxRanges)] {
-			ranges[i] = s.current(ranges[i])
+			ranges[i] = selected(ranges[i])
 		}
-		p, err := s.nextPage(ctx, ranges, false)
-		if err != nil {
-			return err
-		}
-		s.noteResponse(p.seen, p.size)
-		ranges, s.records = p.remaining, s.records+uint64(len(p.changes))
-		if err := s.persist(ctx, func() error { return s.work.Add(p.changes) }); err != nil {
+		if ranges, err = s.addPage(ctx, ranges); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// addPage adds the first versions in some ranges to the working copy, and returns what is left of the ranges.
+func (s *syncer) addPage(ctx context.Context, ranges []command.Versions) ([]command.Versions, error) {
+	p, err := s.nextPage(ctx, ranges, false)
+	if err != nil {
+		return nil, err
+	}
+	s.noteResponse(p.seen, p.size)
+	s.records += uint64(len(p.changes))
+	return p.remaining, s.persist(ctx, func() error { return s.work.Add(p.changes) })
 }
 
 // noteResponse records the size of a response, and the compaction point with which the upstream has
@@ -265,7 +278,8 @@ func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, olde
 }
 
 // callWhileFollowing makes a call about ranges, and returns the response and the time that it took.
-// Meanwhile it applies the upstream's updates, and does not return while more of them are waiting.
+// Meanwhile it applies the upstream's updates, and does not return while more of them are waiting, unless
+// a repair postpones those.
 func (f *follower) callWhileFollowing(ctx context.Context, method uint8, req []byte) (response []byte, took time.Duration, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	began, done := time.Now(), make(chan struct{})
@@ -290,7 +304,7 @@ func (f *follower) followUntil(ctx context.Context, done <-chan struct{}) (err e
 		return f.sendReport(ctx)
 	}
 	for {
-		for more := true; more; {
+		for more := true; more; more = more && !f.syncing.postponesUpdates() {
 			if more, err = f.advance(ctx, true); err != nil {
 				return err
 			}

@@ -83,7 +83,7 @@ func TestOpen_KeepsAFileThatItCannotRead(t *testing.T) {
 // repair replaces the replica's keys through a Sync.
 func repair(t *testing.T, r *Replica) {
 	s := beginSync(t, r)
-	must(t, s.Clear("", ""))
+	must(t, s.Clear("", "", newest.Revision))
 	must(t, s.Add([]command.Change{set(1, 0, "repaired", "v")}))
 	must(t, s.Commit(headAt(1), command.AllKeys()))
 	must(t, r.Damaged())

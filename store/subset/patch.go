@@ -38,6 +38,46 @@ func (t *tree) corruptVersions(want totals) (corrupt []version, err error) {
 	return corrupt, err
 }
 
+// lostVersions returns the versions that are known to be corrupt or missing. There may be others.
+func (s *snapshot) lostVersions() (lost []version) {
+	if s.reader.remains != nil {
+		for _, r := range s.reader.remains.records {
+			if v := (version{}); !r.intact && v.decode(r.key) {
+				lost = append(lost, v)
+			}
+		}
+	} else if s.reader.file.damaged() != nil {
+		lost, _ = s.reader.corruptVersions(s.meta.totals)
+	}
+	return lost
+}
+
+// Missing returns a selection for each version that the replica is known to have lost, and that the
+// working copy lacks too. It returns none if the replica has lost more than limit versions.
+func (s *Sync) Missing(limit int) (missing []command.Versions, err error) {
+	err = s.write(func(current *snapshot) error {
+		lost := current.lostVersions()
+		if len(lost) > limit {
+			return nil
+		}
+		rd, err := s.r.work.file.read()
+		if err != nil {
+			return err
+		}
+		defer rd.release()
+		c := rd.versions()
+		for _, v := range lost {
+			if !c.seek(v.key, v.at) || c.at != v.at {
+				sel := onlyKey(v.key)
+				sel.Prefix, sel.Revision, sel.Newest = v.key, v.at.Revision, true
+				missing = append(missing, sel)
+			}
+		}
+		return c.err()
+	})
+	return missing, err
+}
+
 // Patch repairs a file in which only the bodies of some versions are corrupt. Unlike a Sync, it needs no
 // room for a copy. head must have the replica's revision, and fetch must read the same history.
 func (r *Replica) Patch(head Head, fetch func(command.Versions) ([]command.Change, error)) error {

@@ -257,7 +257,7 @@ func TestClose_EndsEverythingButOpenViews(t *testing.T) {
 	must(t, errors.Join(r.Close(), r.Close(), r.Erase()))
 	_, viewErr := r.View()
 	_, syncErr := r.BeginSync()
-	for _, err := range []error{viewErr, syncErr, r.Apply(next(r)), r.Adopt(Head{}, nil), s.Clear("", ""), s.Commit(Head{}, nil)} {
+	for _, err := range []error{viewErr, syncErr, r.Apply(next(r)), r.Adopt(Head{}, nil), s.Clear("", "", newest.Revision), s.Commit(Head{}, nil)} {
 		wantError(t, err, command.ErrStopping)
 	}
 	r.Certify(time.Now())

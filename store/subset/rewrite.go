@@ -13,6 +13,8 @@ type origin struct {
 	tree   *tree
 	totals totals // of the whole file
 	ranges []command.Versions
+	// lacking is the history that is not copied, because a backfill will fetch it.
+	lacking unfilled
 }
 
 // rewrite replaces the replica's file with a new one, and returns its snapshot. The new file has the
@@ -22,7 +24,7 @@ func (r *Replica) rewrite(source *tree, m meta, catalog *Catalog) (*snapshot, er
 	if source == nil {
 		return r.rewriteFrom(m, catalog)
 	}
-	return r.rewriteFrom(m, catalog, origin{source, m.totals, m.held.Except(nil)})
+	return r.rewriteFrom(m, catalog, origin{source, m.totals, m.held.Except(nil), nil})
 }
 
 // rewriteFrom is like rewrite, but takes the versions from several files.
@@ -60,7 +62,7 @@ func (r *Replica) build(origins []origin, m *meta, catalog *Catalog) error {
 	}
 	for _, o := range origins {
 		for _, sel := range o.ranges {
-			if err := copyRange(f, o.tree, m, sel); err != nil {
+			if err := copyRange(f, o, m, sel); err != nil {
 				return err
 			}
 		}
@@ -77,16 +79,19 @@ func (r *Replica) build(origins []origin, m *meta, catalog *Catalog) error {
 
 // copyRange copies the versions in a range that m.head selects from source to f, and counts the live
 // keys.
-func copyRange(f *file, source *tree, m *meta, sel command.Versions) error {
+func copyRange(f *file, source origin, m *meta, sel command.Versions) error {
 	sel.Oldest, sel.Revision = m.head.Oldest, m.head.Revision
 	update := func(fn func(*writer) error) error { return f.update(&m.totals, fn) }
 	b := batch{update: update, write: (*writer).putIndexed}
-	versions, lastKey := source.versions(), ""
+	versions, lastKey, lastRevision := source.tree.versions(), "", uint64(0)
 	versions.eachVersion(sel, func(c command.Change) bool {
 		if c.Record.Key != lastKey && !c.Deleted {
 			m.keys++
 		}
-		lastKey = c.Record.Key
+		if c.Record.Key == lastKey && lastRevision <= source.lacking.floor(onlyKey(lastKey)) {
+			return true
+		}
+		lastKey, lastRevision = c.Record.Key, c.At.Revision
 		return b.add(c)
 	})
 	return cmp.Or(versions.err(), b.flush())

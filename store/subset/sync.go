@@ -91,10 +91,10 @@ func (s *Sync) ScanVersions(sel command.Versions, fn func(command.Change) bool) 
 	return c.err()
 }
 
-// Clear removes all versions of the keys that are at least from and less than to. An empty to means
-// no limit. After an error, some of the versions may remain.
-func (s *Sync) Clear(from, to string) error {
-	return s.write(func(*snapshot) error { return s.r.work.clear(from, to, 0) })
+// Clear removes the versions up to a revision of the keys that are at least from and less than to. An empty
+// to means no limit. After an error, some of the versions may remain.
+func (s *Sync) Clear(from, to string, revision uint64) error {
+	return s.write(func(*snapshot) error { return s.r.work.clear(from, to, 0, revision) })
 }
 
 // Rewind removes all versions after a revision.
@@ -103,7 +103,7 @@ func (s *Sync) Rewind(revision uint64) error {
 		if s.r.work.newest <= revision {
 			return nil
 		}
-		return s.r.work.clear("", "", revision)
+		return s.r.work.clear("", "", revision, newest.Revision)
 	})
 }
 
@@ -121,14 +121,21 @@ func (s *Sync) Add(changes []command.Change) error {
 // increments the generation and wakes all watches. Afterwards no file has any other version, except
 // that the working copy remains while it has a part of an added prefix that is not held yet.
 //
+// In the disjoint ranges of lacking, Commit takes only the newest version of each key up to the range's
+// Revision, and all later ones. The older ones are left to Replica.Backfill.
+//
 // After an error the state is unchanged, and s is still open.
-func (s *Sync) Commit(head Head, held command.Subset) error { return s.commit(head, held, false) }
+func (s *Sync) Commit(head Head, held command.Subset, lacking ...command.Versions) error {
+	return s.commit(head, held, false, lacking)
+}
 
 // CommitNewest is like Commit, but takes only the newest version of each key from the working copy.
 // The older ones are left to Replica.Backfill.
-func (s *Sync) CommitNewest(head Head, held command.Subset) error { return s.commit(head, held, true) }
+func (s *Sync) CommitNewest(head Head, held command.Subset) error {
+	return s.commit(head, held, true, nil)
+}
 
-func (s *Sync) commit(head Head, held command.Subset, newest bool) error {
+func (s *Sync) commit(head Head, held command.Subset, newest bool, lacking unfilled) error {
 	r := s.r
 	if err := s.write(r.ifRoom(&r.noRoom, func(current *snapshot) error {
 		rd, err := r.work.file.read()
@@ -138,11 +145,12 @@ func (s *Sync) commit(head Head, held command.Subset, newest bool) error {
 		defer rd.release()
 		head.Oldest = min(head.Oldest, head.Revision)
 		m := meta{head: head, held: command.NewSubset(held...), generation: current.Generation + 1}
-		origins := []origin{{rd.tree, r.work.totals, m.held.Except(s.kept)}}
+		origins := []origin{{rd.tree, r.work.totals, m.held.Except(s.kept), lacking}}
 		if kept := m.held.Intersect(s.kept); len(kept) > 0 {
-			origins = append(origins, origin{current.reader.tree, current.meta.totals, kept.Except(nil)})
+			origins = append(origins, origin{current.reader.tree, current.meta.totals, kept.Except(nil), nil})
 			m.unfilled = current.meta.unfilled.within(kept)
 		}
+		m.unfilled = append(m.unfilled, lacking...)
 		for i := 0; newest && i < len(origins[0].ranges); i++ {
 			fetched := &origins[0].ranges[i]
 			fetched.Revision = head.Revision

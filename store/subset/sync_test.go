@@ -89,8 +89,8 @@ func TestSync_ClearsRangesAndReplacesVersions(t *testing.T) {
 	must(t, r.Apply(next(r, append(numbered("b", 2*batchRecords, "v"), "a", "1", "c", "1", "d", "1", "e", "1")...)))
 	must(t, r.Apply(next(r, "c", "2")))
 	s := beginSync(t, r)
-	must(t, s.Clear("b", "c"))
-	must(t, s.Clear("e", ""))
+	must(t, s.Clear("b", "c", newest.Revision))
+	must(t, s.Clear("e", "", newest.Revision))
 	must(t, s.Add([]command.Change{deleted(2, "c"), set(3, 0, "a", "3")}))
 	wantError(t, s.Add([]command.Change{set(0, 0, "a", "")}), command.ErrInvalidCommand)
 	if got, want := copied(t, s), "a@3=3 a@1=1 c@2= c@1=1 d@1=1"; got != want || r.Stats().Keys != 2*batchRecords+4 {
@@ -132,7 +132,7 @@ func interrupted(t *testing.T) *Replica {
 	must(t, beginSync(t, r).Close())
 	must(t, r.Apply(Update{Head: headAt(1), Catalog: subsetDiff("a", "b")}))
 	s := beginSync(t, r)
-	must(t, s.Clear("a", "b"))
+	must(t, s.Clear("a", "b", newest.Revision))
 	must(t, s.Add([]command.Change{set(2, 0, "b", "fetched"), set(3, 0, "b", "too new")}))
 	must(t, s.Close())
 	return r
@@ -239,7 +239,7 @@ func TestSync_RejectsTwoKeysAtOnePosition(t *testing.T) {
 	must(t, s.Add([]command.Change{set(1, 0, "b", "v")}))
 	wantError(t, s.Commit(headAt(1), command.AllKeys()), command.ErrInvalidCommand)
 	wantContents(t, r, "a=lost")
-	must(t, s.Clear("a", "b"))
+	must(t, s.Clear("a", "b", newest.Revision))
 	must(t, s.Commit(headAt(1), command.AllKeys()))
 	wantContents(t, r, "b=v")
 }

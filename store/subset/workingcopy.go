@@ -115,7 +115,7 @@ func (r *Replica) keepDownload(next *snapshot) bool {
 		return false
 	}
 	for _, held := range next.Held.Except(nil) {
-		if w.clear(held.From, held.To, 0) != nil {
+		if w.clear(held.From, held.To, 0, newest.Revision) != nil {
 			return false
 		}
 	}
@@ -213,14 +213,14 @@ func (w *workingCopy) add(changes []command.Change, skip command.Subset) error {
 	return err
 }
 
-// clear removes the versions of a range of keys that are after a revision, in transactions of bounded
-// size.
-func (w *workingCopy) clear(from, to string, after uint64) (err error) {
+// clear removes the versions of a range of keys that are after one revision and up to another, in
+// transactions of bounded size.
+func (w *workingCopy) clear(from, to string, after, upTo uint64) (err error) {
 	for more := true; more && err == nil; {
 		err = w.update(func(tx *writer) error {
 			c, n := tx.committed.versions(), 0
 			for c.seek(from, newest); c.ok && (to == "" || c.key < to) && n < batchRecords; c.next() {
-				if c.at.Revision > after {
+				if c.at.Revision > after && c.at.Revision <= upTo {
 					tx.delete(c.records.key)
 					from, n = c.key, n+1
 				}
