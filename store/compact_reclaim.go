@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -47,7 +48,9 @@ func (s *State) expireIncoming(now time.Time) {
 	case ended == nil:
 	case now.Sub(*ended) > incomingTTL && s.transfers.receiving.TryLock():
 		defer s.transfers.receiving.Unlock()
-		if s.transfers.ended.CompareAndSwap(ended, nil) {
+		if h := resumableHeader(s.cfg.Dir); h.Kind == command.CopyFull && (h.Revision > s.Revision() || len(s.Damaged()) > 0) {
+			s.transfers.ended.Store(&now) // a learner still needs it, however long it is cut off
+		} else if s.transfers.ended.CompareAndSwap(ended, nil) {
 			s.dropIncoming()
 		}
 	case now.Sub(*ended) > incomingTTLWhenFull && s.cfg.Disk.IsFull():

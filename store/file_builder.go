@@ -215,6 +215,9 @@ func (b *builder) history(page []byte) error {
 
 // pointers verifies a pointer page and takes ownership of it.
 func (b *builder) pointers(page []byte) error {
+	if b.derivesPointers() {
+		return nil // an older release has resumed the transfer
+	}
 	if b.stage > buildKeys {
 		return command.ErrDamaged.With("keys come after later history")
 	}
@@ -312,25 +315,36 @@ func (b *builder) write(p piece) error {
 func (b *builder) addChanges(changes []*schema.Change) error {
 	newest := newestOf(changes)
 	return b.update(func(tx *writeTx, local *schema.Local) error {
-		keys := tx.table(schema.BucketKeys)
-		keys.Prefetch(keysOf(changes))
-		for _, c := range changes {
-			if c.Table != schema.TableKV || !newest(c) {
-				continue
-			}
-			switch old, err := keys.Get(schema.BytesOf(c.Rec.Key)); {
-			case err != nil:
-				return err
-			case old == nil && !c.Deleted:
-				b.keys++
-			case old != nil && c.Deleted:
-				b.keys--
-			}
+		if err := b.countKeys(tx, changes, newest); err != nil {
+			return err
 		}
 		local.Records += uint64(len(changes))
 		return putChanges(tx, changes, true, newest)
 	})
 }
+
+// countKeys updates the number of keys for changes whose pointers are about to be stored.
+func (b *builder) countKeys(tx *writeTx, changes []*schema.Change, newest func(*schema.Change) bool) error {
+	keys := tx.table(schema.BucketKeys)
+	keys.Prefetch(keysOf(changes))
+	for _, c := range changes {
+		if c.Table != schema.TableKV || !newest(c) {
+			continue
+		}
+		switch old, err := keys.Get(schema.BytesOf(c.Rec.Key)); {
+		case err != nil:
+			return err
+		case old == nil && !c.Deleted:
+			b.keys++
+		case old != nil && c.Deleted:
+			b.keys--
+		}
+	}
+	return nil
+}
+
+// derivesPointers reports whether the pointers come from the history instead of from pointer pages.
+func (b *builder) derivesPointers() bool { return !b.from.Held.IsZero() }
 
 func (p *piece) each(fn func(page []byte) error) error {
 	for _, page := range p.pages {
@@ -414,12 +428,18 @@ func (b *builder) resume() *transferResume {
 	return &transferResume{
 		Anchor: b.from.Revision, Lineage: b.from.Lineage, Stage: b.stage, NextRev: b.next.Rev, NextK: b.next.K,
 		Key: []byte(b.key), Reach: b.reach, Compaction: b.from.Compaction, Dropped: b.dropped, Present: b.from.Floor > 0,
+		NoPointers: b.derivesPointers(),
 	}
 }
 
 // complete verifies the file against the transfer's final state frame, stores that state, and makes
 // the file durable.
 func (b *builder) complete(state *transferState) error {
+	if b.derivesPointers() {
+		if err := b.derivePointers(); err != nil {
+			return err
+		}
+	}
 	if err := b.check(&state.Meta); err != nil {
 		return err
 	}

@@ -42,6 +42,7 @@ const (
 
 	frameHeader   = 'C' // transferHeader
 	frameHistory  = 'H' // a history page
+	frameAbridged = 'A' // a history page without the records that the receiver holds
 	framePointers = 'P' // a pointer page
 	frameState    = 'S' // transferState
 	frameEnd      = 'E'
@@ -98,6 +99,10 @@ type transferResume struct {
 	// well.
 	Present bool `json:"present,omitempty"`
 	Past    bool `json:"past,omitempty"`
+	// Held is the position before which the receiver holds all current records (see transfer_reuse.go).
+	Held schema.Position `json:"held,omitzero"`
+	// NoPointers is set if the receiver derives the pointers. It ignores any that are sent.
+	NoPointers bool `json:"no_pointers,omitempty"`
 }
 
 // transferHeader describes the contents of a stream.
@@ -113,6 +118,8 @@ type transferHeader struct {
 	Compaction schema.Local `json:"compaction"`
 	// Floor, if not 0, is the first revision of the complete history in a full transfer.
 	Floor uint64 `json:"floor,omitempty"`
+	// Held repeats transferResume.Held. A transfer that begins with it has no pointer pages.
+	Held schema.Position `json:"held,omitzero"`
 }
 
 // transferState holds the parts of a state other than its keys and history.
@@ -181,6 +188,7 @@ func (s *State) CopyRequest(full bool) []byte {
 	defer s.transfers.mu.Unlock()
 	if b := s.transfers.partial; b != nil {
 		req.Resume = b.resume()
+		req.Resume.Held, _ = s.heldBefore(b)
 	} else if sp := s.transfers.spool; sp != nil && !full && sp.through.rev > m.Revision {
 		req.Revision, req.Lineage = sp.through.rev, sp.through.lineage
 	}
@@ -282,7 +290,8 @@ type transferReader struct {
 	r             *bufio.Reader
 	records, keys uint64
 	bytes         uint64
-	streamErr     error // set if the stream was interrupted, as opposed to invalid
+	streamErr     error        // set if the stream was interrupted, as opposed to invalid
+	held          *heldRecords // nil unless abridged pages can be restored
 }
 
 func (s *State) newTransferReader(ctx context.Context, r io.Reader) *transferReader {
@@ -375,6 +384,10 @@ func (c *transferReader) body(to pageSink) (state *transferState, err error) {
 	for {
 		before := c.bytes
 		kind, payload, err := c.frame(to.buffer())
+		if err == nil && kind == frameAbridged {
+			kind = frameHistory
+			payload, err = c.held.restore(payload)
+		}
 		if err != nil {
 			return nil, err
 		}

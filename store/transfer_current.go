@@ -31,7 +31,9 @@ func pastDominates(past, present uint64) bool {
 }
 
 // shouldOmitPast reports whether a full transfer would be much smaller without the older history.
-func (s *State) shouldOmitPast() (bool, error) {
+// outlived is set if the requester's last transfer took longer than history is retained. The size of the
+// current data then does not count, because only current records can be reused after the next outage.
+func (s *State) shouldOmitPast(outlived bool) (bool, error) {
 	v, err := s.view()
 	if err != nil {
 		return false, err
@@ -44,6 +46,9 @@ func (s *State) shouldOmitPast() (bool, error) {
 	oldest, err := v.header(max(m.Oldest, 1))
 	if err != nil {
 		return false, err
+	}
+	if outlived {
+		return s.omitsPast(m.ChangeBytes-oldest.Bytes, 0), nil
 	}
 	return s.omitsPast(m.ChangeBytes-oldest.Bytes, m.DataBytes), nil
 }

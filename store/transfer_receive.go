@@ -91,6 +91,12 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta
 	if err != nil {
 		return nil, err
 	}
+	if !b.next.Less(b.from.Held) {
+		_ = os.Remove(heldPath(s.cfg.Dir)) // the resume file has overtaken it
+	} else if held, err := os.Open(heldPath(s.cfg.Dir)); err == nil {
+		defer held.Close()
+		in.held = newHeldRecords(held)
+	}
 	b.start()
 	state, err := s.receiveBody(in, h, b, h.Resumed)
 	err = cmp.Or(b.drain(), err)
@@ -116,7 +122,7 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta
 }
 
 // takePartial returns the builder of the interrupted transfer that h resumes. If h starts a new
-// transfer, it drops all earlier incoming data and returns a new builder.
+// transfer, it drops the earlier incoming data that h does not reuse, and returns a new builder.
 func (s *State) takePartial(h *transferHeader) (*builder, error) {
 	s.transfers.mu.Lock()
 	b := s.transfers.partial
@@ -135,6 +141,9 @@ func (s *State) takePartial(h *transferHeader) (*builder, error) {
 		b.resumed = true
 		b.addSource(&h.Compaction)
 		return b, nil
+	}
+	if b != nil && !h.Held.IsZero() {
+		return s.startOver(b, h)
 	}
 	s.dropIncoming()
 	subdir := filepath.Join(s.cfg.Dir, datadir.IncomingDir)
@@ -161,7 +170,7 @@ func (s *State) stage(b *builder, m *schema.Meta) error {
 		return err
 	}
 	// The sender has confirmed only the anchor, and a recovery may have replaced the history after it.
-	if b.resumed {
+	if b.resumed || b.derivesPointers() {
 		if err := verifyStateFile(subdir); err != nil {
 			return err
 		}

@@ -57,6 +57,7 @@ func (s *State) receiveBody(in *transferReader, h *transferHeader, to pageSink, 
 		w.out.json(frameHeader, h)
 	} else {
 		w.out.header(h)
+		w.flush(!h.Held.IsZero()) // the held file is of no use without this header
 	}
 	state, err := in.body(w)
 	if err != nil {
@@ -102,21 +103,25 @@ func (w *resumeWriter) flush(sync bool) {
 	}
 }
 
-// dropResumeFile removes the resume file. If that fails, the file is not appended to again.
+// dropResumeFile removes the resume file and the held file. If the former remains, it is not appended to again.
 func (s *State) dropResumeFile() {
+	_ = os.Remove(heldPath(s.cfg.Dir))
 	err := os.Remove(resumePath(s.cfg.Dir))
 	s.transfers.resumeStale = err != nil && !errors.Is(err, os.ErrNotExist)
 }
 
 // resumableKind returns the kind of the transfer in the resume file of dir, or "" if there is none.
-func resumableKind(dir string) string {
+func resumableKind(dir string) string { return resumableHeader(dir).Kind }
+
+// resumableHeader returns the first header in the resume file of dir, or the zero value.
+func resumableHeader(dir string) transferHeader {
 	f, err := os.Open(resumePath(dir))
 	if err != nil {
-		return ""
+		return transferHeader{}
 	}
 	defer f.Close()
 	h, _ := newTransferReader(context.Background(), nil, f).header()
-	return h.Kind
+	return h
 }
 
 // loadResumeFile restores the transfer that a restart has interrupted. OpenState leaves this to the

@@ -98,6 +98,7 @@ func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction 
 		return command.ErrHistoryAway.With("this node only has the history after revision %d", floor)
 	}
 	if r := req.Resume; r != nil {
+		send.held = r.Held
 		if ok, err := s.canResume(r, m, compaction); err != nil {
 			return err
 		} else if ok {
@@ -121,7 +122,7 @@ func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction 
 		return command.ErrNotReady.With("no incremental state transfer is possible within the requested size")
 	}
 	if req.Present {
-		if send.currentOnly, err = s.shouldOmitPast(); err != nil {
+		if send.currentOnly, err = s.shouldOmitPast(!send.held.IsZero() && req.Resume.Anchor < m.Oldest); err != nil {
 			return err
 		}
 	}
@@ -213,7 +214,8 @@ type transferSender struct {
 	out         *transferWriter
 	source      pageSource
 	compaction  schema.Local
-	currentOnly bool // a full transfer omits the past
+	currentOnly bool            // a full transfer omits the past
+	held        schema.Position // as in transferResume
 }
 
 func (c *transferSender) delta(req *transferRequest) error {
@@ -223,11 +225,14 @@ func (c *transferSender) delta(req *transferRequest) error {
 
 // full sends a full transfer, or the rest of an interrupted one if r is not nil.
 func (c *transferSender) full(r *transferResume) error {
-	h := &transferHeader{Kind: command.CopyFull, Format: schema.Format, Compaction: c.compaction}
+	h := &transferHeader{Kind: command.CopyFull, Format: schema.Format, Compaction: c.compaction, Held: c.held}
+	noPointers := !c.held.IsZero()
+	c.source.out = abridger{c.out, c.s.view, c.held}
 	from, key, stage := schema.Position{}, "", buildHistory
 	if r != nil {
 		h.Revision, h.Lineage, h.Resumed = r.Anchor, r.Lineage, true
 		from, key, stage, c.currentOnly = r.next(), string(r.Key), r.Stage, r.Present
+		noPointers = r.NoPointers
 	} else {
 		m := &c.s.current.Load().meta
 		h.Revision, h.Lineage = m.Revision, m.Lineage
@@ -259,8 +264,10 @@ func (c *transferSender) full(r *transferResume) error {
 		return c.out.end()
 	}
 	if stage != buildRounds {
-		if err := c.source.pointers(key); err != nil {
-			return err
+		if !noPointers {
+			if err := c.source.pointers(key); err != nil {
+				return err
+			}
 		}
 		from = schema.Position{Rev: h.Revision + 1}
 	}

@@ -3,6 +3,7 @@ package datadir
 import (
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -10,6 +11,8 @@ import (
 const (
 	// ResumeFile is the file in IncomingDir from which a state transfer resumes after a restart.
 	ResumeFile = "resume"
+	// HeldFile is an earlier ResumeFile, whose records the transfer reuses. It is kept with ResumeFile.
+	HeldFile = "held"
 	// ResumeRoom is the free space, in bytes, below which ResumeFile is not kept.
 	ResumeRoom = 32 << 20
 )
@@ -18,7 +21,7 @@ const (
 // has room for. It reports whether it has kept that file.
 func ClearIncoming(path string) (kept bool, err error) {
 	incoming := filepath.Join(path, IncomingDir)
-	if _, err := os.Lstat(filepath.Join(incoming, ResumeFile)); err == nil && removeAllBut(incoming, ResumeFile) == nil {
+	if _, err := os.Lstat(filepath.Join(incoming, ResumeFile)); err == nil && removeAllBut(incoming, ResumeFile, HeldFile) == nil {
 		if free, _ := disk.Free(path); free >= ResumeRoom {
 			return true, nil
 		}
@@ -34,10 +37,10 @@ func clearReplacement(staged string) error {
 	return os.RemoveAll(staged)
 }
 
-func removeAllBut(dir, keep string) error {
+func removeAllBut(dir string, keep ...string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
-		if err == nil && e.Name() != keep {
+		if err == nil && !slices.Contains(keep, e.Name()) {
 			err = os.RemoveAll(filepath.Join(dir, e.Name()))
 		}
 	}
