@@ -600,7 +600,10 @@ func (s *Server) getBulk(x *exchange) error {
 	}
 	x.readHeaders(&info, max(revision, 1))
 	out := export{x: x, mirrored: mirrored, lines: strings.Contains(headerValue(x.r.Header, "Accept"), "application/x-ndjson")}
-	if revision > 0 { // the store is empty at revision 0
+	if revision > 0 && s.knowsCorruption() {
+		err = x.store.Export(x.r.Context(), prefix, revision, func(command.Record) error { return nil })
+	}
+	if revision > 0 && err == nil { // the store is empty at revision 0
 		err = x.store.Export(x.r.Context(), prefix, revision, out.record)
 	}
 	if err == nil {

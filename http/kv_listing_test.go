@@ -92,3 +92,22 @@ func TestListing_BuildsOnePageForHEAD(t *testing.T) {
 	}
 	wantHeaders(t, ask(t, newTestServer(t, n), "HEAD", "/v1/kv/t/?recurse", nil), "X-Consul-Index", "1")
 }
+
+func TestListing_ReportsKnownCorruptionInALaterPage(t *testing.T) {
+	n := nodeWithManyKeys()
+	s := newTestServer(t, n)
+	intact := ask(t, s, "GET", "/v1/kv/t/?recurse", nil).Body.String()
+	n.replica.Damaged = make([]command.Damage, 1)
+	if ask(t, s, "GET", "/v1/kv/t/?recurse", nil).Body.String() != intact {
+		t.Error("corruption elsewhere has changed the listing")
+	}
+	n.read = func(_ context.Context, o command.ReadOptions) error {
+		if o.MinRevision > 0 {
+			return command.ErrDamaged
+		}
+		return nil
+	}
+	w := ask(t, s, "GET", "/v1/kv/t/?recurse", nil)
+	want(t, w, 500, command.ErrDamaged.Error())
+	wantHeaders(t, w, "X-Consul-Index", "")
+}

@@ -3,6 +3,7 @@ package http
 import (
 	nethttp "net/http"
 	"runtime"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -18,6 +19,12 @@ func newPageSlots() chan struct{} { return make(chan struct{}, max(1, runtime.GO
 // If building a page fails, stream aborts the connection, which is the only way to signal that the
 // body is incomplete.
 func (x *exchange) stream(next func() error) error {
+	if x.s.knowsCorruption() {
+		if err := x.tryPages(next); err != nil {
+			delete(x.w.Header(), "X-Consul-Index")
+			return x.s.explainAbandoned(err)
+		}
+	}
 	x.w.Header()["Content-Type"] = x.listKind()
 	x.begin(nethttp.StatusOK)
 	if x.r.Context().Value(headKey{}) != nil {
@@ -39,6 +46,23 @@ func (x *exchange) stream(next func() error) error {
 			panic(nethttp.ErrAbortHandler)
 		}
 	}
+}
+
+// knowsCorruption reports whether the replica has corrupt data that is not repaired yet. A large
+// response is then read once before it is sent, while an error can still set the status code.
+func (s *Server) knowsCorruption() bool { return len(s.status.ReplicaStatus().Damaged) > 0 }
+
+// tryPages builds and discards the pages after the one in x.out.
+func (x *exchange) tryPages(next func() error) error {
+	first, position := slices.Clone(x.out), x.read.listing
+	for x.read.hasNextPage {
+		x.read.from = x.read.to
+		if err := next(); err != nil {
+			return err
+		}
+	}
+	x.out, x.read.listing = first, position
+	return nil
 }
 
 // pageAt waits for a page slot, and then calls page with a view of the state at revision.
