@@ -70,7 +70,7 @@ type join struct {
 // until the node stops. If the cluster rejects the node permanently, run reports a fatal error.
 func (jn *joiner) run() {
 	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: time.Second}
-	pause, logged := 50*time.Millisecond, ""
+	pause, logged := 50*time.Millisecond, retry.Repeats{}
 	for {
 		done, err := jn.joinStep()
 		switch {
@@ -79,14 +79,14 @@ func (jn *joiner) run() {
 			return
 		case err != nil:
 			text := err.Error()
-			if text != logged {
+			if logged.IsNew(err) {
 				jn.logWaiting(text)
-				logged = text
 			}
 			jn.outside.Store(&text)
 			pause = backoff.Next()
 		case done:
 			jn.outside.Store(nil)
+			logged = retry.Repeats{}
 			pause, backoff.Min = 2*time.Second, backoff.Max // once a member, always retry at the longest delay
 			jn.roster.resumeRemovals()
 		}

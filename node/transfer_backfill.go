@@ -19,14 +19,13 @@ const (
 // may leave out history so that this node can serve the current state sooner. The loop is
 // independent of Raft and blocks nothing else.
 func (tr *stateTransfer) backfillLoop() {
-	backoff, logged := retry.Backoff{Min: backfillPause, Max: backfillMaxPause}, ""
+	backoff, logged := retry.Backoff{Min: backfillPause, Max: backfillMaxPause}, retry.Repeats{}
 	for backoff.Wait(tr.ctx) {
 		switch err := tr.backfill(); {
 		case err == nil:
 			backoff.Reset()
-			logged = ""
-		case tr.ctx.Err() == nil && !tr.pauser.Paused() && err.Error() != logged:
-			logged = err.Error()
+			logged = retry.Repeats{}
+		case tr.ctx.Err() == nil && !tr.pauser.Paused() && logged.IsNew(err):
 			tr.log.Info("cannot fetch older history yet; retrying", "error", err)
 		}
 	}
