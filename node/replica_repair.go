@@ -14,8 +14,8 @@ import (
 const (
 	repairRetryDelay    = time.Second // doubles after each failed attempt
 	repairMaxRetryDelay = 30 * time.Second
-	// rangeTries is the number of attempts to fetch only the corrupt ranges before falling back to
-	// a full state transfer.
+	// rangeTries is the number of refused attempts to fetch only the corrupt ranges before falling back
+	// to a full state transfer. An attempt that reaches no member does not count.
 	rangeTries = 3
 	// yieldTimeout is how long a leader whose state must be replaced tries to transfer leadership.
 	yieldTimeout = 5 * time.Second
@@ -45,6 +45,7 @@ type repairer struct {
 	}
 
 	repairNeeded chan struct{} // wakes run; see requestRepair
+	refusals     int           // refused attempts of the current repair; used only by run
 }
 
 // run repairs the state whenever it is found to be corrupt or to differ from the leader's. It
@@ -52,9 +53,9 @@ type repairer struct {
 func (rp *repairer) run() {
 	for { // the first pass repairs corruption that was found before Start
 		backoff := retry.Backoff{Min: repairRetryDelay, Max: repairMaxRetryDelay}
-		for failed := 0; ; failed++ {
+		for rp.refusals = 0; ; {
 			rp.recordDivergence()
-			err := rp.repair(rp.ctx, failed >= rangeTries)
+			err := rp.repair(rp.ctx)
 			rp.recordDivergence()
 			if err == nil {
 				break
@@ -89,9 +90,8 @@ func (rp *repairer) recordDivergence() {
 	}
 }
 
-// repair makes one attempt at whichever repair is needed. If full is set, a corrupt state is
-// replaced entirely.
-func (rp *repairer) repair(ctx context.Context, full bool) error {
+// repair makes one attempt at whichever repair is needed.
+func (rp *repairer) repair(ctx context.Context) error {
 	switch d := rp.verifier.currentDivergence(); {
 	case d != nil:
 		return rp.repairDivergence(ctx, d)
@@ -99,7 +99,7 @@ func (rp *repairer) repair(ctx context.Context, full bool) error {
 		rp.log.Error("this replica has diverged from a majority of the voters; transferring leadership")
 		return rp.handover.yieldLeadership(ctx)
 	case len(rp.state.Damaged()) > 0:
-		return rp.repairCorruption(ctx, full)
+		return rp.repairCorruption(ctx)
 	}
 	return nil
 }
@@ -145,21 +145,25 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
 }
 
 // repairCorruption fetches the corrupt ranges from other members. It replaces the whole state
-// instead if full is set, or if a member responded but none of the reachable members had the
-// ranges.
-func (rp *repairer) repairCorruption(ctx context.Context, full bool) error {
+// instead if a member responded but none of the reachable members had the ranges, or if the members
+// keep refusing. Every attempt asks for the ranges first, because another member may be reachable now.
+func (rp *repairer) repairCorruption(ctx context.Context) error {
 	var problem error = errors.New("there is no other member")
-	if !full {
-		for _, from := range rp.cluster.sources() {
-			if full && !rp.transport.Link(from).Connected {
-				continue // do not wait for a site that is cut off
-			}
-			problem = rp.transfers.fetchMissing(ctx, from)
-			if problem == nil && len(rp.state.Damaged()) == 0 {
-				return nil
-			}
-			full = full || rp.transfers.repairFailed(problem)
+	full, refused := false, false
+	for _, from := range rp.cluster.sources() {
+		if full && !rp.transport.Link(from).Connected {
+			continue // do not wait for a site that is cut off
 		}
+		problem = rp.transfers.fetchMissing(ctx, from)
+		if problem == nil && len(rp.state.Damaged()) == 0 {
+			return nil
+		}
+		full = full || rp.transfers.repairFailed(problem)
+		refused = refused || errors.As(problem, new(*command.Error)) && !LinkFailed(problem)
+	}
+	if refused {
+		rp.refusals++
+		full = full || rp.refusals > rangeTries
 	}
 	if !full {
 		return problem

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -165,7 +167,7 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 	began := tr.cfg.Clock.Steady()
 	var taken uint64
 	var before []byte // the previous attempt's request
-	tries, corrupt, begun := 0, 0, false
+	tries, rejected, corrupt, begun := 0, 0, 0, false
 	backoff := retry.Backoff{Min: transferRetryDelay, Max: transferMaxRetryDelay}
 	for {
 		if err := tr.state.RoomForTransfer(); err != nil {
@@ -173,7 +175,7 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 		}
 		req := tr.state.CopyRequest(full)
 		if !bytes.Equal(req, before) {
-			tries, corrupt, before = 0, 0, req
+			tries, rejected, corrupt, before = 0, 0, 0, req
 			backoff.Reset()
 		}
 		c, got, err := tr.receiveOnce(ctx, req, open)
@@ -182,11 +184,14 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 			return tr.completed(c, taken, began), nil
 		}
 		tries++
+		if got > 0 && !LinkFailed(err) {
+			rejected++
+		}
 		if errors.Is(err, command.ErrDamaged) {
 			corrupt++
 		}
 		// The stream is not breaking, yet its data has been rejected in every attempt.
-		neverAccepted := tries == transferAttempts-1 && !errors.Is(err, io.ErrUnexpectedEOF)
+		neverAccepted := rejected == transferAttempts-1
 		full = full || corrupt == 2 || begun && (errors.Is(err, command.ErrDiverged) || neverAccepted)
 		if ctx.Err() != nil || !begun || tries == transferAttempts || command.Permanent(err) || errors.Is(err, command.ErrNotRepaired) {
 			return command.CatchUp{}, err
@@ -196,6 +201,13 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 			return command.CatchUp{}, ctx.Err()
 		}
 	}
+}
+
+// LinkFailed reports whether a request to a member has failed because there was no connection, or the
+// connection broke. Such an error says nothing about whether the request can succeed.
+func LinkFailed(err error) bool {
+	return errors.As(err, new(*net.OpError)) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, command.ErrOutcomeUnknown)
 }
 
 // receiveOnce receives one stream, and also returns the number of bytes that it read.

@@ -58,14 +58,13 @@ func (r *readOnlyRun) replace() error {
 // returns false. It returns the last error.
 func (r *readOnlyRun) keepTrying(try func() error, worthIt func(error) bool) error {
 	backoff := retry.Backoff{Min: resetPause, Max: maxReplacePause}
-	for logged := ""; ; {
+	for logged := new(retry.Repeats); ; {
 		err := try()
 		r.replacementTooLarge.Store(isDiskFull(err))
 		if err == nil || r.ctx.Err() != nil || errors.Is(err, command.ErrRemoved) || !worthIt(err) {
 			return err
 		}
-		if text := err.Error(); text != logged {
-			logged = text
+		if logged.IsNew(err) {
 			r.log.Warn("cannot fetch a new copy of the data yet; retrying", "error", err)
 		}
 		if !backoff.Wait(r.ctx) {
@@ -169,10 +168,21 @@ func (r *readOnlyRun) fetch(dir string, maxDelta int64) (epoch uint64, err error
 		r.refusals[source]++
 		return 0, fmt.Errorf("%s has not caught up with epoch %d of this cluster", source, own.Epoch)
 	}
-	// If the lost changes do not fit, the new copy is kept, so that it is not downloaded again.
+	// If the lost changes do not fit or the link breaks, the new copy is kept, so that it is not downloaded again.
+	save := func() (err error) {
+		if source == "" {
+			if source, err = r.findSource(); err != nil {
+				return err
+			}
+		}
+		if err = r.saveLost(fresh, source); node.LinkFailed(err) {
+			source = ""
+		}
+		return err
+	}
 	if r.state == nil {
 		r.startup.keepState()
-	} else if err := r.keepTrying(func() error { return r.saveLost(fresh, source) }, isDiskFull); errors.Is(err, command.ErrDamaged) {
+	} else if err := r.keepTrying(save, func(err error) bool { return source == "" || isDiskFull(err) }); errors.Is(err, command.ErrDamaged) {
 		r.log.Warn("cannot save the changes that the cluster may not have", "error", err)
 		r.startup.keepState()
 	} else if err != nil {
