@@ -90,4 +90,11 @@ func TestLockout_AsksForANewSecretOnlyIfTheHostMayHoldIt(t *testing.T) {
 		t.Errorf("locking out a host with the replaced secret: %v\n%s", err, out)
 	}
 	expectExposed(false)
+
+	c.must(os.WriteFile(secret, []byte(next+"\n"+string(text)), 0o600))
+	c.soon("the voter ignores the stolen secret", func() bool {
+		out, _, _ := c.run(10*time.Second, c.nodes[0], "status", "--json")
+		return strings.Contains(out, "a cluster secret is ignored")
+	})
+	expectExposed(false)
 }

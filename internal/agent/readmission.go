@@ -26,6 +26,9 @@ func (a *nodeAdmission) Readmitted(ctx context.Context, e command.ExpiredNode) (
 // forgetTimeout limits how long the response to a certificate request waits for the leader in Renewed.
 const forgetTimeout = time.Second
 
+// Lockouts implements pki.Readmissions.
+func (a *nodeAdmission) Lockouts() ([]command.Lockout, error) { return a.currentLockouts() }
+
 // Renewed implements pki.Readmissions.
 func (a *nodeAdmission) Renewed(ctx context.Context, id string) {
 	var recorded uint64

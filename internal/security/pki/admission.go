@@ -25,12 +25,14 @@ type Admission interface {
 	UseToken(ctx context.Context, t command.JoinTokenRecord) error
 }
 
-// Readmissions is the cluster's record of which nodes may renew an expired certificate.
+// Readmissions is the cluster's record of which nodes may return with an expired certificate or a replaced CA.
 type Readmissions interface {
 	// Readmitted reports whether an operator has readmitted a node. If not, it records that the node is waiting.
 	Readmitted(ctx context.Context, n command.ExpiredNode) (bool, error)
 	// Renewed records that the node with the given ID is no longer waiting, if it was.
 	Renewed(ctx context.Context, id string)
+	// Lockouts returns the lockouts that this node knows, whose exposed CAs must not return.
+	Lockouts() ([]command.Lockout, error)
 }
 
 // ErrTryElsewhere marks a temporary Admission error. Another node, or this node at a later time,

@@ -69,7 +69,8 @@ type Config struct {
 	HasRemoved func(command.Credential, command.Enrollment) bool
 	// CheckNode, if set, is Admission.CheckNode. The node takes no time from a voter that it rejects.
 	CheckNode func(command.Credential, command.Enrollment) error
-	// Readmissions, if set, decides whether this node renews a certificate that has expired.
+	// Readmissions, if set, decides whether this node renews a certificate that has expired, or trusts a
+	// replaced CA again. The CAs that it must not trust are listed beside KeptFile.
 	Readmissions Readmissions
 
 	// Changed, if set, is called after the credentials have changed.
@@ -241,6 +242,8 @@ func (k *Keeper) diagnose(renewal error) (warning, problem string) {
 		return "the node certificate is not valid, so other nodes and HTTPS clients reject it", problem
 	case errors.Is(renewal, errNotSaved):
 		return "the new node certificate is in use, but is not on the disk", renewal.Error()
+	case errors.Is(renewal, errRetiredSecret):
+		return "refusing to trust a retired cluster secret", renewal.Error()
 	case renewal != nil:
 		return notRenewed, renewal.Error()
 	case c.Expires().Sub(now) < warnBefore && now.After(c.renewAt()):
@@ -311,6 +314,9 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 	if err == nil {
 		name, err = NameOf(leaf)
 		k.reserveHosts(name, leaf)
+	}
+	if s, ok := k.source.(*secretSource); ok && name.Role == command.RoleVoter {
+		s.retired.noteVoter(caOrderOf(cs.PeerCertificates), c)
 	}
 	differs := name.Role == command.RoleVoter && !slices.Equal(caOrderOf(cs.PeerCertificates), c.caOrder())
 	last := cs.PeerCertificates[len(cs.PeerCertificates)-1]

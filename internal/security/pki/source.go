@@ -2,6 +2,7 @@ package pki
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/ecdsa"
@@ -10,6 +11,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -42,9 +44,12 @@ type secretSource struct {
 	cfg         *Config
 	authorities atomic.Pointer[Authorities]
 	have        *Credentials
+	retired     retiredCAs
+	ignored     error // set if have omits a retired secret
 }
 
 func (s *secretSource) load(_ context.Context, now time.Time, _ bool) (*Credentials, error) {
+	_ = s.retired.update(s.cfg, s.have) // The second update reports a failure.
 	text := []byte(s.cfg.Secret)
 	var have *Credentials
 	var err error
@@ -57,14 +62,14 @@ func (s *secretSource) load(_ context.Context, now time.Time, _ bool) (*Credenti
 	if last := s.cfg.Last.Load(); err != nil && last != nil {
 		have, _ = s.issue(last.secrets, now) // Keep using the previous secrets.
 	}
-	return have, err
+	return have, cmp.Or(err, s.ignored, s.retired.update(s.cfg, have))
 }
 
 // issue returns credentials for the secrets in text. It reuses the current credentials if the
 // secrets are unchanged and no renewal is due.
 func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	fresh := s.have != nil && now.Before(s.have.renewAt()) && now.After(s.have.Certificate.Leaf.NotBefore)
-	if fresh && bytes.Equal(text, s.have.secrets) {
+	if fresh && bytes.Equal(text, s.have.secrets) && !slices.ContainsFunc(s.have.Authorities, s.retired.has) {
 		return s.have, nil
 	}
 	authorities, err := ParseSecrets(text)
@@ -73,6 +78,10 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 			err = fmt.Errorf("%s: %w", s.cfg.SecretFile, err)
 		}
 		return nil, err
+	}
+	authorities, ignored := s.retired.filter(authorities)
+	if len(authorities) == 0 {
+		return nil, ignored
 	}
 	authorities = authorities.withLifetime(s.cfg.Lifetime)
 	key, err := newKey()
@@ -95,7 +104,7 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	have.secrets, s.have = text, have
+	have.secrets, s.have, s.ignored = text, have, ignored
 	s.authorities.Store(&authorities)
 	return have, nil
 }

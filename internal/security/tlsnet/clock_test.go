@@ -94,7 +94,9 @@ func TestKeeper_RemovedNodeCannotReplaceCertificateFromTheFuture(t *testing.T) {
 // waitingList implements pki.Readmissions for a single node that is never readmitted.
 type waitingList struct{ atomic.Bool }
 
-func (l *waitingList) Renewed(context.Context, string) { l.Store(false) }
+func (l *waitingList) Renewed(context.Context, string)    { l.Store(false) }
+func (*waitingList) Lockouts() ([]command.Lockout, error) { return nil, nil }
+
 func (l *waitingList) Readmitted(context.Context, command.ExpiredNode) (bool, error) {
 	l.Store(true)
 	return false, nil
