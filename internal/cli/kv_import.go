@@ -81,6 +81,12 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if err := checkEmptySegment(cmd, prefix, "allow-empty"); err != nil {
 				return err
 			}
+			if lacksSlash(prefix) {
+				hazard := fmt.Sprintf("--prefix %q does not end with a slash, so a key such as app/a becomes %q", prefix, prefix+"app/a")
+				if err := cliutil.Guard(cmd, "force", hazard, "end it with a slash"); err != nil {
+					return err
+				}
+			}
 			path := cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-")
 			in, err := cliutil.OpenSource(cmd, path)
 			if err != nil {
@@ -113,7 +119,11 @@ is marked as ephemeral is left out, because its key ends with a session.
 			force, _ := cmd.Flags().GetBool("force")
 			unsure := maybeEphemeralCheck{refuse: cliutil.MustConfirm(cmd, force)}
 			warned := false
-			done, err := c.Import(cmd.Context(), unsure.watch(check.watch(parsePairs(counted))), client.ImportOptions{
+			undo := importUndo{prefix: prefix}
+			if !conn.JSON && !check.skipped {
+				undo.start(cmd.Context(), c)
+			}
+			done, err := c.Import(cmd.Context(), unsure.watch(check.watch(undo.watch(parsePairs(counted)))), client.ImportOptions{
 				Prefix:     prefix,
 				KeepTTLs:   cliutil.MustConfirm(cmd, force),
 				BatchBytes: int(batch),
@@ -148,6 +158,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 			} else if err != nil {
 				return stoppedImport(err, done)
 			}
+			undo.print(cmd, done.Index)
 			if err := waits.check(done.Awaited, done.Index); err != nil && done.Records > 0 {
 				return err
 			}
@@ -173,7 +184,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 	addOriginFlags(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")
-	cmd.Flags().Bool("force", false, "confirm changing TTLs or locked keys, or importing a set-aside file, a truncated export or keys that may end with a session")
+	cmd.Flags().Bool("force", false, "confirm changing TTLs or locked keys, a --prefix without a final slash, or importing a set-aside file, a truncated export or keys that may end with a session")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd
