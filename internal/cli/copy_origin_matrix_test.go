@@ -116,7 +116,7 @@ func TestOrigin_ProtectsSecretsInPipesAndPublicFiles(t *testing.T) {
 	}
 	redirectLine(t, "kv list app/", "A")
 	succeedLines(t, "kv put app/A secret")
-	wantLine(t, "kv pull app/ .", 0, "all users")
+	wantLine(t, "kv pull app/ . --force", 0, "all users")
 	wantNoWarning(t, "kv put app/A rotated", "kv pull app/ .")
 }
 

@@ -60,6 +60,8 @@ type replacedFile struct {
 	deleted      bool
 	// edited reports whether the file has contents that were never stored.
 	edited func() bool
+	// unstored takes the place of edited if the file has no recorded origin. See storedValues.lack.
+	unstored func() (unstored, certain bool)
 }
 
 // replacedDocument describes the earlier output of kv render at path.
@@ -117,7 +119,8 @@ func (f *followFlags) checkReplaced(cmd *cobra.Command, target followTarget, rec
 	if allSet(cmd, "force") {
 		return nil
 	}
-	var first, advice string
+	const store = "store them or move the file away"
+	var first, advice, doubt string
 	for _, file := range target.replaced(records) {
 		hazard, otherOwner := file.hazard(f.source(origin{}), target.complete)
 		switch {
@@ -132,8 +135,22 @@ func (f *followFlags) checkReplaced(cmd *cobra.Command, target followTarget, rec
 		case file.becomes != "" && !file.deleted && isLink(file.path): // kv render follows a link.
 			first, advice = file.path+" is a symbolic link, which this command replaces with a file", "remove the link, skip it with --exclude"
 		case file.Revision != 0 && file.edited():
-			first, advice = file.path+" has local edits, which this command discards", "store them or move the file away"
+			first, advice = file.path+" has local edits, which this command discards", store
+		case file.Revision == 0 && !file.deleted && cliutil.ReplacesContents(file.path):
+			if unstored, certain := file.unstored(); unstored && (certain || fileNote(target.path, sourceAttribute) != "") {
+				first, advice = file.path+" has local edits or other contents that are not stored under the prefix, which this command discards", store
+			} else if unstored {
+				doubt = cmp.Or(doubt, file.path+" has no recorded origin and may have local edits, which this command discards")
+			}
 		}
+	}
+	// A doubt must not stop a script that updates its own earlier output.
+	if first == "" && doubt != "" {
+		if !cliutil.Interactive(cmd) || !cliutil.IsTerminal(cmd.ErrOrStderr()) || allSet(cmd, "yes") {
+			cliutil.Warner(cmd)(doubt)
+			return nil
+		}
+		first, advice = doubt, store
 	}
 	if first != "" && !f.watch {
 		return cliutil.Guard(cmd, "force", first, advice)

@@ -245,6 +245,11 @@ func warnOfNewerKey(cmd *cobra.Command, c *client.Client, source planSource, pre
 // not take these writes for those of another client. The argument pruned is set if --prune has succeeded.
 func (o *planOrigin) advance(ctx context.Context, c *client.Client, source planSource, succeeded, pruned bool) {
 	if o.Revision == 0 {
+		if source.replaces {
+			setFileNote(pathOf(source.file), sourceAttribute, "1")
+		} else {
+			setFileNote(source.name, sourceAttribute, "1")
+		}
 		return
 	}
 	next := o.origin

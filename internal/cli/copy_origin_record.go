@@ -33,6 +33,8 @@ const (
 	entryAttribute = "user.holdfast.entry."
 	// pulledAttribute holds the headDigest of a protected file that kv pull has written, and so may delete.
 	pulledAttribute = "user.holdfast.pulled"
+	// sourceAttribute marks a file or directory without an origin that kv load or kv sync has stored.
+	sourceAttribute = "user.holdfast.source"
 )
 
 const maxNote = 16 << 10

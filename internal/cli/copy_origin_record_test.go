@@ -88,7 +88,7 @@ func TestMessages_NameTheMistake(t *testing.T) {
 	wantLine(t, "sites set shop --history-age 0", 1, "--history-age= --allow-wider")
 	wantLine(t, "sites set shop --history-age= --allow-wider", 0, "")
 	redirectLine(t, "kv get app/a", "public.yaml")
-	if r := succeed(t, "kv", "render", "app/", "-o", "public.yaml"); !strings.Contains(r.err, "all users") {
+	if r := succeed(t, "kv", "render", "app/", "-o", "public.yaml", "--force"); !strings.Contains(r.err, "all users") {
 		t.Errorf("there is no warning: %+v", r)
 	}
 	wantNoWarning(t, "kv put app/a 2", "kv render app/ -o public.yaml")

@@ -227,7 +227,14 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 			if !differs(records) {
 				return nil
 			}
-			return []replacedFile{replacedDocument(output)}
+			file, stored := replacedDocument(output), storedValues{client: f.client, prefix: prefix, current: records, format: format}
+			file.unstored = func() (bool, bool) {
+				if cliutil.CheckReplaceable(output) != nil {
+					return false, false // The write fails, and --force does not help.
+				}
+				return stored.lackDocument(cmd.Context(), output)
+			}
+			return []replacedFile{file}
 		},
 	}
 }

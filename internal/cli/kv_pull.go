@@ -158,8 +158,9 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		if empty {
 			held = cmp.Or(held, originAt(target.path).Keys)
 		} else if err = checkShrinkage(cmd, prefix, held, len(records)); err == nil && !written {
-			if err = f.checkReplaced(cmd, target, records); err == nil {
-				err = f.guardMirrorGaps(cmd, gaps, target, records)
+			// A mirror's gap explains why a file's values are not stored, so a script is told of that instead.
+			if err = f.checkReplaced(cmd, target, records); err == nil || !cliutil.Interactive(cmd) {
+				err = cmp.Or(f.guardMirrorGaps(cmd, gaps, target, records), err)
 			}
 			if err != nil && f.watch && gaps != nil && gaps.Unfinished {
 				warnings.warn(err)
@@ -470,12 +471,17 @@ func (p *puller) replaced(ctx context.Context, records []command.Record) (files 
 	if err != nil {
 		return nil // The write fails in the same way.
 	}
+	stored := storedValues{client: p.client, prefix: p.writer.Prefix, current: records}
 	for i, name := range slices.Concat(r.Deleted, r.Updated) {
 		if file := p.path(name); !isLink(file) && keyNoteAt(file).Name == "" && cliutil.StrayKind(file, regularContents(file)) != "" {
 			continue // Writer.Protect has a stricter check.
 		}
 		inHistory := func() bool { pulled, _ := p.wasPulled(ctx, name); return pulled }
-		files = append(files, replacedIn(p.writer.Dir, name, i < len(r.Deleted), inHistory))
+		file := replacedIn(p.writer.Dir, name, i < len(r.Deleted), inHistory)
+		file.unstored = func() (bool, bool) {
+			return stored.lack(ctx, file.path, command.Record{Key: p.writer.Prefix + name, Value: regularContents(file.path)})
+		}
+		files = append(files, file)
 	}
 	return files
 }

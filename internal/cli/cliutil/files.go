@@ -44,6 +44,9 @@ func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 	if err := checkPrivate(path, remedy); err != nil && Strict() {
 		return cmd.OutOrStdout(), err
 	}
+	if err := checkUnrelated(cmd, path); err != nil {
+		return cmd.OutOrStdout(), err
+	}
 	messages, err = writeOutput(cmd, path, atomicfile.Options{Privacy: atomicfile.Private}, write)
 	if err == nil {
 		WarnIfPublic(cmd, path, remedy)

@@ -2,6 +2,7 @@ package cliutil
 
 import (
 	"os"
+	"regexp"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -22,6 +23,24 @@ func checkOverwrite(path string, head []byte, warn func(string)) error {
 		return problem.New("name another file, or delete this one first", "%s was not replaced, because it looks like %s", path, kind.name)
 	}
 	return nil
+}
+
+// ReplacesContents reports whether an output to path would replace a file that is not empty.
+func ReplacesContents(path string) bool {
+	info, exists := statOutput(path)
+	return exists && info.Size() > 0
+}
+
+// otherOutput matches the outputs that are not protectedFiles: a support bundle, and an empty or indented export.
+var otherOutput = regexp.MustCompile(`^(PK\x03\x04|\[?\s*(\{\s*"key":|\]?\s*$))`)
+
+// checkUnrelated guards a file that WriteOutput cannot have written, such as a document. checkOverwrite
+// guards the kinds of files that are recognized.
+func checkUnrelated(cmd *cobra.Command, path string) error {
+	if !ReplacesContents(path) || recognizeFile(path) != nil || otherOutput.Match(FileHead(path)) {
+		return nil
+	}
+	return Guard(cmd, "force", path+" is not an earlier output of this command, which discards its contents", "name another file or move this one away")
 }
 
 // CheckReplaceable returns an error if no flag can allow ordinary data to replace the file at path.
