@@ -219,12 +219,12 @@ func (s *State) receiveRange(in *transferReader, h *transferHeader) (*schema.Met
 	return m, err
 }
 
-// putRanges writes the received ranges to file, unless the file has changed since the request.
+// putRanges writes the received ranges to file, unless they may have changed since the request.
 func (s *State) putRanges(file *stateFile, h *transferHeader, req *repairRequest, t *repairSink) (*schema.Meta, error) {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
 	ver, m := s.current.Load(), &s.durable.Load().meta
-	if ver.file != file || m.Revision != h.Revision || m.Lineage != h.Lineage {
+	if ver.file != file || !s.repairApplies(h, req, m) {
 		return nil, command.ErrNotReady.With("the state file advanced from revision %d to %d during the repair; try again", h.Revision, m.Revision)
 	}
 	if ver.immutable != nil && ver.file != s.unwritable.Load() && s.Err() == nil {
@@ -243,6 +243,21 @@ func (s *State) putRanges(file *stateFile, h *transferHeader, req *repairRequest
 		ver.file.corruption.markRepaired(&pages.CorruptionError{Table: r.Table, From: r.From, To: r.To})
 	}
 	return m, nil
+}
+
+// repairApplies reports whether ranges as of h's revision are valid for a file whose metadata is m. A flush
+// changes pointers, but only appends to the history. On a slow link, there is a flush during every repair.
+func (s *State) repairApplies(h *transferHeader, req *repairRequest, m *schema.Meta) bool {
+	if m.Revision <= h.Revision {
+		return m.Revision == h.Revision && m.Lineage == h.Lineage
+	}
+	for _, r := range req.Ranges {
+		if r.Table != string(schema.BucketHistory) || r.To == nil || schema.PositionFromBound(r.To).Rev > h.Revision {
+			return false
+		}
+	}
+	l, err := s.LineageAt(h.Revision)
+	return err == nil && l == command.Lineage(h.Lineage) && m.Oldest == req.Oldest
 }
 
 // hasDataFor reports whether anything was received for r. A corrupt range is never empty, because

@@ -368,3 +368,21 @@ func TestCorruptionList_MergesAdjacentRanges(t *testing.T) {
 		}
 	}
 }
+
+// On a slow link, the file is flushed during every attempt.
+func TestRepair_AcceptsOldRecordsAfterTheFileHasAdvanced(t *testing.T) {
+	s, peer := openTestState(t, StateConfig{BufferAge: time.Hour}), openTestState(t, StateConfig{})
+	fillFile(t, s)
+	fillFile(t, peer)
+	flipIn(t, s, "value-123-")
+	_, _ = s.Get("key/123")
+	stream := transferFor(t, peer, s.CopyRequest(false))
+	for _, st := range []*State{s, peer} {
+		putKey(t, st, "later", "x")
+		mustFlush(t, st)
+	}
+	if stats := receiveCopy(t, s, stream); stats.Kind != command.CopyRange || len(s.Damaged()) > 0 {
+		t.Fatalf("%+v, %+v", stats, s.Damaged())
+	}
+	wantSame(t, peer, s)
+}

@@ -135,7 +135,7 @@ func (s *State) flushDue() (due time.Duration, ok bool) {
 // readyToFlush reports whether the active memtable is large enough to be flushed. Small changes
 // benefit from waiting, because more of them then share a page of the keys table. Large changes
 // fill their own pages, so waiting would only cost memory, and they are flushed early. There is no
-// early flush while the file is corrupt, because each flush invalidates a pending repair request.
+// early flush while the file is corrupt, because a flush can invalidate a pending repair request.
 func (s *State) readyToFlush(ver *stateVersion) bool {
 	const largeChange = 16 << 10
 	m := ver.active
