@@ -184,7 +184,7 @@ func (p *edgePair) synchronize() {
 		want, err := versionsIn(v, sel, 1000)
 		noError(p.t, err)
 		if got, err := versionsIn(s, sel, 3); outcomeOf(got, err) != outcomeOf(want, nil) {
-			noError(p.t, s.Clear(prefix, command.PrefixEnd(prefix)))
+			noError(p.t, s.Clear(prefix, command.PrefixEnd(prefix), ^uint64(0)))
 			noError(p.t, s.Add(want))
 		}
 	}
