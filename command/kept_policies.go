@@ -44,7 +44,7 @@ func KeptPoliciesOf(v SettingsReader, w Witness) (k KeptPolicies, earlier bool, 
 // Select returns the kept policy that would apply to a site in place of the current ones, or nil.
 func (k KeptPolicies) Select(current SitePolicies, site string, labels Labels) *SitePolicy {
 	lost, now := k.Policies.Select(site, labels), current.Select(site, labels)
-	if lost != nil && now != nil && (SitePolicies{*now}).With(lost.Site, lost).Select(site, labels).Site != lost.Site {
+	if lost != nil && now.overrides(lost.Site, site, labels) {
 		return nil
 	}
 	return lost

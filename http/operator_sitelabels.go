@@ -2,6 +2,7 @@ package http
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,10 +40,10 @@ func (s *Server) putSiteLabels(x *exchange) error {
 			return err
 		}
 		x.object = &auditObject{ID: site, Name: plan.Labels.String()}
-		res, err := x.propose(&command.SettingsChange{Changes: []command.SettingChange{
+		res, err := x.propose(&command.SettingsChange{Changes: append([]command.SettingChange{
 			{Name: command.SettingsOfSiteLabels + site, Value: bytesutil.MustJSON(plan.Labels), CAS: true, Index: plan.revision},
 			plan.guard,
-		}})
+		}, plan.choice...)})
 		if err != nil {
 			return err
 		}
@@ -59,6 +60,8 @@ type labelPlan struct {
 	command.LabeledSite
 	revision uint64
 	guard    command.SettingChange
+	// choice holds a command.KeyChoice if the site gets other keys.
+	choice []command.SettingChange
 }
 
 // planLabels applies a change to the labels that a site has in v, and checks its effect on the site's policy.
@@ -93,6 +96,9 @@ func planLabels(v command.View, site string, change *command.LabelChange) (plan 
 	was := policies.Select(site, old)
 	if plan.Policy = policies.Select(site, plan.Labels); plan.Policy == was {
 		return plan, nil
+	}
+	if !slices.Equal(was.Subset(site), plan.Policy.Subset(site)) {
+		plan.choice = []command.SettingChange{command.KeyChoice(v, site)}
 	}
 	members, err := v.Members()
 	for _, m := range members {

@@ -106,6 +106,9 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 		released, err := command.ReleaseKeptSubsets(v, change)
 		ended, endedErr := command.ReleaseKeptPolicies(v, name, change)
 		granted, grantedErr := recordGrants(v, name, plan.Policy)
+		if change.ChoosesKeys() {
+			granted = append(granted, command.KeyChoice(v, name))
+		}
 		return &command.SettingsChange{Changes: append(slices.Concat(released, ended, granted), put, guard)}, cmp.Or(err, endedErr, grantedErr)
 	})
 	if err != nil {

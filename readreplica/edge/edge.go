@@ -97,6 +97,8 @@ type Edge struct {
 	doubt atomic.Bool
 	// rolledBack is set while the replica is known to have revisions that the cluster has lost.
 	rolledBack atomic.Bool
+	// keepsLostPrefixes is set while the edge does not synchronize because of follower.losesPrefixes.
+	keepsLostPrefixes atomic.Bool
 	// roomForPrefixes delays fetching added prefixes, and roomForSync every other synchronization.
 	roomForPrefixes, roomForSync subset.RoomWait
 	// historyWaits is set while older history is not fetched for lack of disk space.

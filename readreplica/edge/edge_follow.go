@@ -108,6 +108,8 @@ type follower struct {
 	// paused is set if the follower serves a paused edge, which fetches only the catalog.
 	paused bool
 	page   pageSize
+	// loss holds the Lost and LostAfter of the last plan.
+	loss plan
 	// offered holds the prefixes that the upstream feeds.
 	offered command.Subset
 	// syncing is the running synchronization, or nil. synced is set if one has just been completed.
@@ -167,6 +169,9 @@ func (f *follower) begin(ctx context.Context) error {
 		if err := f.apply(ctx, &u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrDamaged)) {
 			return err
 		}
+		if f.keepsLostPrefixes.Load() {
+			return f.awaitKeyChoice(ctx)
+		}
 		if f.offered = plan.Subset; f.offered == nil {
 			f.offered = f.cfg.Replica.State().Wanted()
 		}
@@ -201,8 +206,16 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ plan
 	if !plan.Resumes {
 		f.unfinished.changes, f.unfinished.parts = nil, nil
 	}
-	if err = f.closeGap(ctx, &u); err == nil {
-		err = f.reportRecords(ctx, plan, state.Head, state.Catalog, u.catalogAfter(f.cfg.Replica.State().Catalog))
+	f.loss.Lost, f.loss.LostAfter = plan.Lost, plan.LostAfter
+	if err = f.closeGap(ctx, &u); err != nil {
+		return plan, u, err
+	}
+	next := u.catalogAfter(f.cfg.Replica.State().Catalog)
+	if !f.keepsLostPrefixes.Load() { // otherwise the lost records have been reported and replaced
+		err = f.reportRecords(ctx, plan, state.Head, state.Catalog, next)
+	}
+	if keeps := f.losesPrefixes(next); err == nil && f.keepsLostPrefixes.Swap(keeps) != keeps {
+		f.rerouted.Notify()
 	}
 	u.head = new(state.Head.WithCatalogOf(*u.head))
 	return plan, u, err
@@ -389,6 +402,9 @@ func (f *follower) store(ctx context.Context, head subset.Head, changes []comman
 	next := subset.Update{Head: head, Changes: changes, Catalog: u.catalog}
 	if u.newCatalog {
 		next.Catalog = u.catalogAfter(state.Catalog).DiffFrom(state.Catalog)
+	}
+	if i := slices.IndexFunc(next.Catalog.Put, func(e subset.Entry) bool { return e.Name == subset.EntrySubset }); i >= 0 && f.losesPrefixes(state.Catalog.With(next.Catalog)) {
+		next.Catalog.Put = slices.Delete(slices.Clone(next.Catalog.Put), i, i+1)
 	}
 	if len(changes) > 0 {
 		f.relay.lastChange.Store(changes[len(changes)-1].At.Revision)

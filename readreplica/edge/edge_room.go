@@ -83,7 +83,7 @@ func (f *follower) hasRoomForHistory() bool {
 	return fits()
 }
 
-// canRelay reports whether the disk takes all of the site's keys. Otherwise a sibling must take over.
+// canRelay reports whether the edge takes all of the site's keys. Otherwise a sibling must take over.
 func (e *Edge) canRelay() bool {
-	return e.status.writeProblem() == "" && e.roomForPrefixes.Problem() == nil
+	return e.status.writeProblem() == "" && e.roomForPrefixes.Problem() == nil && !e.keepsLostPrefixes.Load()
 }

@@ -118,6 +118,9 @@ func (e *Edge) problem() string {
 	if text != "" && e.cfg.Replica.MayForgetRevocations() {
 		text = cannotRecordReason + "; " + text // an upstream shortens a long report
 	}
+	if e.keepsLostPrefixes.Load() {
+		text = cmp.Or(text, e.lostPrefixesReason())
+	}
 	if e.rolledBack.Load() {
 		text = cmp.Or(text, rolledBackReason)
 	}
@@ -170,6 +173,8 @@ func (e *Edge) whyNotCurrent() string {
 		return "the disk is stalled"
 	case e.status.writeProblem() != "":
 		return e.status.writeProblem()
+	case e.keepsLostPrefixes.Load():
+		return e.lostPrefixesReason()
 	case !r.Home:
 		return e.status.whyCutOff()
 	case !r.Fresh:

@@ -161,6 +161,10 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 			err = c.updateSettingOfSite(v, name, s, sites)
 		case strings.HasPrefix(name, command.SettingsOfSitePolicies), strings.HasPrefix(name, command.SettingsOfKept), name == command.SettingMirrors:
 			allSites = true
+		case strings.HasPrefix(name, command.SettingsOfSiteChoices):
+			sites[name[len(command.SettingsOfSiteChoices):]] = true
+		case strings.HasPrefix(name, command.SettingsOfKeyChoices):
+			allSites = true
 		case isLabels:
 			sites[labeled], err = true, c.updateLabels(labeled, s)
 		}
@@ -309,7 +313,11 @@ func (c *catalogs) updateSite(v MemberView, name string) (changed bool, err erro
 	if err := c.placeMirrors(v, name, s.subset); err != nil {
 		return false, err
 	}
-	c.place(name, subset.EntrySubset, &subset.Entry{Value: bytesutil.MustJSON(s.subset)})
+	chosen, err := command.KeysChosenAt(v, name, c.labels[name], policy)
+	if err != nil {
+		return false, err
+	}
+	c.place(name, subset.EntrySubset, &subset.Entry{Value: bytesutil.MustJSON(s.subset), ModifyRevision: chosen})
 	c.tokens.PutSite(name, c.labels[name])
 	return !slices.Equal(old, s.subset), c.copySetting(v, name, command.SettingsOfSiteLabels+name)
 }
