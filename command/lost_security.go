@@ -212,22 +212,40 @@ func lostRecord(s Setting) LostRecord {
 // LostSecurity lists the lost changes that no operator has acknowledged.
 type LostSecurity struct {
 	Records []LostRecord
+	// Removed holds, by setting, the IDs of the nodes that the lost lockouts had removed according to any
+	// witness. It is left out of responses.
+	Removed map[string][]string `json:",omitempty"`
 	// Truncated is set if further records are only in the leader's log.
 	Truncated bool `json:",omitempty"`
 	// Index identifies the list, for check-and-set.
 	Index uint64
 }
 
-// ReadLostSecurity returns the list, without the ACL records that have been deleted since.
+// ReadLostSecurity returns the list, without the ACL records that have been deleted since, and the
+// lockouts that have been repeated.
 func ReadLostSecurity(v View) (lost LostSecurity, err error) {
 	value, at, err := v.Setting(SettingLostSecurity)
 	if len(value) > 0 {
 		err = json.Unmarshal(value, &lost)
 	}
 	lost.Index = at
+	lockouts, lockoutsErr := Lockouts(v)
 	lost.Records = slices.DeleteFunc(lost.Records, func(r LostRecord) bool {
 		value, _, err := v.Setting(r.Setting)
-		return err == nil && len(value) == 0 && !securityKindOf(r.Setting).restricts
+		return err == nil && len(value) == 0 && !securityKindOf(r.Setting).restricts || isRepeated(r.Setting, lost.Removed[r.Setting], lockouts)
 	})
-	return lost, err
+	return lost, cmp.Or(err, lockoutsErr)
+}
+
+// isRepeated reports whether each node that the lost lockout in a setting had removed is locked out again, by
+// a lockout of the same name or by one of its ID.
+func isRepeated(setting string, removed []string, lockouts []Lockout) bool {
+	for _, id := range removed {
+		if !slices.ContainsFunc(lockouts, func(l Lockout) bool {
+			return slices.Contains(l.Removed, id) && (l.Node == id || LockoutSetting(l.Name()) == setting)
+		}) {
+			return false
+		}
+	}
+	return len(removed) > 0
 }

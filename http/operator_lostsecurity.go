@@ -12,6 +12,7 @@ const lostSecurityPath = "/v1/operator/lost-security"
 func getLostSecurity(v command.View) (command.LostSecurity, error) {
 	lost, err := command.ReadLostSecurity(v)
 	lost.Records = append([]command.LostRecord{}, lost.Records...) // never null
+	lost.Removed = nil
 	for i := range lost.Records {
 		lost.Records[i].Setting = ""
 	}

@@ -160,7 +160,11 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 	if err != nil {
 		return result, err
 	}
-	if err := lo.requireLevelSites(l.Removed); err != nil {
+	replaced := slices.IndexFunc(edges, func(e storedEdge) bool { return e.Site == l.Site && slices.Contains(e.Replaced, l.Node) })
+	if replaced >= 0 {
+		l.Removed = []string{l.Node}
+	}
+	if err := cmp.Or(lo.requireLevelSites(l.Removed), lo.checkSparesReplacements(r, l, targets)); err != nil {
 		return result, err
 	}
 	if lo.cfg.OwnCA && slices.ContainsFunc(targets, lo.holdsSecret) {
@@ -193,6 +197,13 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 	for _, e := range edges {
 		if slices.Contains(l.Removed, e.ID) {
 			changes = append(changes, e.removal())
+		}
+	}
+	if replaced >= 0 {
+		e := edges[replaced]
+		e.Replaced, e.Barred = slices.DeleteFunc(slices.Clone(e.Replaced), func(id string) bool { return id == l.Node }), append(e.Barred, l.Node)
+		if changes = append(changes, e.replaceWith(e.EdgeRecord)); !lo.cfg.OwnCA && lo.cfg.MayVote != nil {
+			result.Gaps = append(result.Gaps, fmt.Sprintf("The host's certificate names %s, like that of its replacement, and stays valid. Lock out %s too, and add it again with a new certificate.", e.Name, e.ID))
 		}
 	}
 	if err := commitIfUnchanged(ctx, lo.writes, changes...); err != nil {

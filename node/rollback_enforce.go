@@ -83,29 +83,6 @@ func (rb *rollbackDetector) lostDeletions(v command.View, w command.Witness, los
 	return rb.cfg.RepeatDeletions(v, hashes, w.Common)
 }
 
-// lostLockouts returns requests to lock out the remote nodes that the lost lockouts of a trusted witness had
-// removed. A node's ID is never reused, so they affect no replacement, and are made only once.
-func lostLockouts(v command.View, w command.Witness, lost []command.LostRecord) (requests []command.LockoutRequest, err error) {
-	var removed []string
-	for _, r := range lost {
-		var l command.Lockout
-		if w.Trusted && strings.HasPrefix(r.Setting, command.SettingsOfLockouts) && json.Unmarshal(w.Records.Values[r.Setting], &l) == nil {
-			removed = append(removed, l.Removed...)
-		}
-	}
-	if removed == nil {
-		return nil, nil
-	}
-	members, err := v.Members()
-	edges, edgesErr := readStoredEdges(v)
-	for _, m := range withEdges(members, edges) {
-		if slices.Contains(removed, m.ID) && m.Site != v.Cluster().HomeSite {
-			requests = append(requests, command.LockoutRequest{Site: m.Site, Node: m.ID})
-		}
-	}
-	return requests, cmp.Or(err, edgesErr)
-}
-
 // enforce repeats the lost changes for which w is trusted enough. The caller must hold turn.
 func (rb *rollbackDetector) enforce(w command.Witness, lost []command.LostRecord) error {
 	if len(lost) == 0 || w.Revision >= rb.state.LastJump() {
@@ -117,7 +94,7 @@ func (rb *rollbackDetector) enforce(w command.Witness, lost []command.LostRecord
 	}
 	policies, err := keepPolicies(v, w, lost)
 	deletions, deletionsErr := rb.lostDeletions(v, w, lost)
-	lockouts, lockoutsErr := lostLockouts(v, w, lost)
+	lockouts, lockoutsErr := rb.lostLockouts(v, w, lost)
 	v.Close()
 	if err = cmp.Or(err, deletionsErr, lockoutsErr); err != nil {
 		return err

@@ -35,8 +35,9 @@ func (rb *rollbackDetector) examineRecords(ctx context.Context, w command.Witnes
 
 // listLostRecords logs the lost records that are not in the list yet, and adds them.
 func (rb *rollbackDetector) listLostRecords(w command.Witness, list command.LostSecurity, lost []command.LostRecord) error {
+	noted := noteRemoved(&list, w, lost)
 	lost = slices.DeleteFunc(slices.Clone(lost), func(r command.LostRecord) bool { return slices.Contains(list.Records, r) })
-	if len(lost) == 0 {
+	if len(lost) == 0 && !noted {
 		return nil
 	}
 	var names []string

@@ -27,6 +27,9 @@ A site that was read-only stays so until you set that again or acknowledge.`,
 	cmd.Flags().BoolVar(&acknowledge, "acknowledge", false, "accept the listed records as they are now, and empty the list")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		lost, _, err := c.LostSecurity(cmd.Context())
+		if err == nil && acknowledge {
+			_, err = c.AcknowledgeLostSecurity(cmd.Context(), lost.Index)
+		}
 		if err != nil {
 			return err
 		}
@@ -35,9 +38,6 @@ A site that was read-only stays so until you set that again or acknowledge.`,
 		}
 		text := "a promotion or a rollback may have lost changes of:"
 		if acknowledge {
-			if _, err := c.AcknowledgeLostSecurity(cmd.Context(), lost.Index); err != nil {
-				return err
-			}
 			text = "acknowledged the lost changes of:"
 		}
 		for _, r := range lost.Records {
