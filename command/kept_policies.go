@@ -3,18 +3,20 @@ package command
 import (
 	"cmp"
 	"encoding/json"
+	"reflect"
+	"slices"
 	"strings"
 )
 
 // settingsOfKeptPolicies holds the KeptPolicies of each witness.
 const settingsOfKeptPolicies = SettingsOfKept + "policies/"
 
-// KeptPolicies holds one witness's versions of the site policies that have lost a change. They keep sites
-// read-only and limit the keys of new sites, and never grant access.
+// KeptPolicies holds one witness's versions of the site policies that have lost a change. They limit
+// writes and the keys of new sites, and never grant access.
 type KeptPolicies struct {
-	// Site is the only site that the policies make read-only. It is empty if the witness is trusted.
+	// Site is the only site whose writes the policies limit. It is empty if the witness is trusted.
 	Site string `json:",omitempty"`
-	// OfEdge is set if they do not make the site's members read-only.
+	// OfEdge is set if they do not limit the writes of the site's members.
 	OfEdge   bool `json:",omitempty"`
 	Policies SitePolicies
 
@@ -64,17 +66,25 @@ func ReadKeptPolicies(v SettingsReader) (all AllKeptPolicies, invalid error) {
 	return all, cmp.Or(err, invalid)
 }
 
-// ReadOnly reports whether a remote site's edges, or else its members, are kept read-only.
-func (all AllKeptPolicies) ReadOnly(current SitePolicies, site string, labels Labels, edges bool) bool {
-	for _, k := range all {
-		if k.Site != "" && k.Site != site || k.OfEdge && !edges {
-			continue
-		}
-		if p := k.Select(current, site, labels); p != nil && p.ReadOnly {
-			return true
+// writeLimit is like Select, but returns only a policy that limits the site's writes.
+func (k KeptPolicies) writeLimit(current SitePolicies, site string, labels Labels) *SitePolicy {
+	if k.Site == "" || k.Site == site {
+		if p := k.Select(current, site, labels); p != nil && (p.ReadOnly || len(p.WritePrefixes) > 0) {
+			return p
 		}
 	}
-	return false
+	return nil
+}
+
+// Writable returns the keys that the kept policies let a remote site's edges, or else its members, change.
+func (all AllKeptPolicies) Writable(current SitePolicies, site string, labels Labels, edges bool) Subset {
+	keys := AllKeys()
+	for _, k := range all {
+		if p := k.writeLimit(current, site, labels); p != nil && (edges || !k.OfEdge) {
+			keys = keys.Intersect(p.Writable(site))
+		}
+	}
+	return keys
 }
 
 // Subset returns the keys that all kept policies allow a remote site.
@@ -86,28 +96,69 @@ func (all AllKeptPolicies) Subset(current SitePolicies, site string, labels Labe
 	return keys
 }
 
-// ReleaseKeptPolicies returns the changes that end those kept limits of the named policy which c sets. A nil
-// c ends all its limits, and an empty name stands for all policies. The names remain, so that a witness
-// that repeats its report does not bring the limits back.
-func ReleaseKeptPolicies(v SettingsReader, name string, c *SitePolicyChange) (changes []SettingChange, err error) {
-	all, err := ReadKeptPolicies(v)
-	for _, k := range all {
-		changed := false
-		for i := range k.Policies {
-			p := &k.Policies[i]
-			if name != "" && p.Site != name {
-				continue
-			}
-			before := p.Describe("")
-			p.ReadOnly = c != nil && c.ReadOnly == nil && c.Apply(p).ReadOnly
-			if c == nil || c.ReleasesKeptSubsets() {
-				p.Prefixes, p.NoKeys = nil, false
-			}
-			changed = changed || p.Describe("") != before
+// After returns the kept policies that remain after a change of the named policy, or its removal if c is nil.
+// A new policy inherits the write limits that it hides, and c then ends the limits that it sets.
+func (all AllKeptPolicies) After(name string, c *SitePolicyChange, before SitePolicies, sites SiteLabels) AllKeptPolicies {
+	var taken []string // the sites that come under a new policy
+	if c != nil && len(all) > 0 && before.Named(name) == nil {
+		after := before.With(name, &SitePolicy{Site: name})
+		taken = slices.DeleteFunc(sites.Names(), func(site string) bool {
+			return !SelectsSite(name, site, sites[site]) || after.Select(site, sites[site]).Site != name
+		})
+		if len(taken) == 0 {
+			taken = []string{name} // it stands for a future site
 		}
-		if changed {
+	}
+	next := slices.Clone(all)
+	for i, k := range all {
+		p := k.Policies.Named(name)
+		for _, site := range taken {
+			if hidden := k.writeLimit(before, site, sites[site]); p == nil && hidden != nil && !hidden.overrides(name, site, sites[site]) {
+				p = &SitePolicy{Site: name, ReadOnly: hidden.ReadOnly, WritePrefixes: hidden.WritePrefixes}
+			}
+		}
+		if p != nil {
+			next[i].Policies = k.Policies.With(name, c.release(*p))
+		}
+	}
+	return next
+}
+
+// release returns the kept policy p without the limits that c sets, or nil if c is nil.
+func (c *SitePolicyChange) release(p SitePolicy) *SitePolicy {
+	if c == nil {
+		return nil
+	}
+	changed := c.Apply(&p)
+	p.ReadOnly = c.ReadOnly == nil && changed.ReadOnly
+	if c.WritePrefixes != nil || len(changed.WritePrefixes) == 0 {
+		p.WritePrefixes = nil
+	}
+	if c.ReleasesKeptSubsets() {
+		p.Prefixes, p.NoKeys = nil, false
+	}
+	return &p
+}
+
+// Released returns the kept policies without any limits. The names remain, so that a witness that repeats
+// its report does not bring the limits back.
+func (all AllKeptPolicies) Released() AllKeptPolicies {
+	next := slices.Clone(all)
+	for i, k := range all {
+		next[i].Policies = slices.Clone(k.Policies)
+		for j, p := range k.Policies {
+			next[i].Policies[j] = SitePolicy{Site: p.Site}
+		}
+	}
+	return next
+}
+
+// ChangesTo returns the changes that store next, which is a result of After or Released.
+func (all AllKeptPolicies) ChangesTo(next AllKeptPolicies) (changes []SettingChange) {
+	for i, k := range next {
+		if !reflect.DeepEqual(k.Policies, all[i].Policies) {
 			changes = append(changes, k.Put())
 		}
 	}
-	return changes, err
+	return changes
 }

@@ -215,6 +215,8 @@ type LostSecurity struct {
 	// Removed holds, by setting, the IDs of the nodes that the lost lockouts had removed according to any
 	// witness. It is left out of responses.
 	Removed map[string][]string `json:",omitempty"`
+	// WriteLimited names the sites that can change more keys once the list is acknowledged. It is not stored.
+	WriteLimited []string `json:",omitempty"`
 	// Truncated is set if further records are only in the leader's log.
 	Truncated bool `json:",omitempty"`
 	// Index identifies the list, for check-and-set.

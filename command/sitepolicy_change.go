@@ -55,6 +55,11 @@ func (c *SitePolicyChange) NamesKeys() bool {
 	return c != nil && (len(valueOr(c.Prefixes, nil)) > 0 || valueOr(c.Unrestricted, false))
 }
 
+// NamesWrites reports whether the change, which may be nil, itself says which keys the sites may change.
+func (c *SitePolicyChange) NamesWrites() bool {
+	return c != nil && (c.ReadOnly != nil || c.WritePrefixes != nil || valueOr(c.Unrestricted, false))
+}
+
 // Overridden returns the value of SitePolicyPlan.Overridden for the change, which may be nil. before
 // holds the current policies.
 func (c *SitePolicyChange) Overridden(before SitePolicies, sites SiteLabels) map[string]string {

@@ -11,7 +11,7 @@ func SiteGain(site string, now, next *SitePolicy) string {
 	switch {
 	case exceeds(next.Subset(site), now.Subset(site)):
 		return "hold more keys"
-	case exceeds(next.writable(site), now.writable(site)):
+	case exceeds(next.Writable(site), now.Writable(site)):
 		return "change more keys"
 	case now.HistoryLimit() > 0 && (next.HistoryLimit() == 0 || next.HistoryLimit() > now.HistoryLimit()):
 		return "hold more history"
@@ -19,8 +19,8 @@ func SiteGain(site string, now, next *SitePolicy) string {
 	return ""
 }
 
-// writable returns the keys that a site may change under the policy, which may be nil.
-func (p *SitePolicy) writable(site string) Subset {
+// Writable returns the keys that a site may change under the policy, which may be nil.
+func (p *SitePolicy) Writable(site string) Subset {
 	switch {
 	case p != nil && p.ReadOnly:
 		return nil

@@ -16,7 +16,11 @@ func getLostSecurity(v command.View) (command.LostSecurity, error) {
 	for i := range lost.Records {
 		lost.Records[i].Setting = ""
 	}
-	return lost, err
+	rules, rulesErr := readWriteRules(v)
+	for _, lifted := range rules.liftedBy(writeRules{policies: rules.policies, sites: rules.sites}) {
+		lost.WriteLimited = append(lost.WriteLimited, lifted.Site)
+	}
+	return lost, cmp.Or(err, rulesErr)
 }
 
 // acknowledgeLostSecurity serves DELETE /v1/operator/lost-security. It empties the setting, because a restore
@@ -27,7 +31,8 @@ func (s *Server) acknowledgeLostSecurity(x *exchange) error {
 		if err = cmp.Or(err, x.checkCAS(at)); err != nil || len(value) == 0 {
 			return nil, err
 		}
-		released, err := command.ReleaseKeptPolicies(v, "", nil)
+		kept, err := command.ReadKeptPolicies(v)
+		released := kept.ChangesTo(kept.Released())
 		return &command.SettingsChange{Changes: append(released, command.SettingChange{Name: command.SettingLostSecurity, CAS: true, Index: at})}, err
 	})
 	return x.replyOrFail(true, err)

@@ -93,6 +93,11 @@ func planLabels(v command.View, site string, change *command.LabelChange) (plan 
 	if err != nil || site == v.Cluster().HomeSite {
 		return plan, err
 	}
+	if !change.AllowWider {
+		if err := checkLabelsKeepLimits(v, site, plan.Labels); err != nil {
+			return plan, err
+		}
+	}
 	was := policies.Select(site, old)
 	if plan.Policy = policies.Select(site, plan.Labels); plan.Policy == was {
 		return plan, nil

@@ -104,7 +104,8 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 		}
 		x.object = &auditObject{ID: name, Name: described}
 		released, err := command.ReleaseKeptSubsets(v, change)
-		ended, endedErr := command.ReleaseKeptPolicies(v, name, change)
+		rules, endedErr := readWriteRules(v)
+		ended := rules.kept.ChangesTo(rules.after(name, change, plan.Policy).kept)
 		granted, grantedErr := recordGrants(v, name, plan.Policy)
 		if change.ChoosesKeys() {
 			granted = append(granted, command.KeyChoice(v, name))
@@ -198,6 +199,18 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 	if len(plan.Wider) == 0 && before.Named(name) == nil && !change.ReleasesKeptSubsets() {
 		if plan.Wider, err = meter.measureLost(name, sites, before, after); err != nil {
 			return plan, err
+		}
+	}
+	rules, err := readWriteRules(v)
+	if err != nil {
+		return plan, err
+	}
+	for _, lifted := range rules.liftedBy(rules.after(name, change, plan.Policy)) {
+		plan.NeedsForce = plan.NeedsForce || !change.NamesWrites()
+		if i := slices.IndexFunc(plan.Wider, func(w command.WiderSite) bool { return w.Site == lifted.Site }); i >= 0 {
+			plan.Wider[i].Description += "; " + lifted.Description
+		} else {
+			plan.Wider = append(plan.Wider, lifted)
 		}
 	}
 	overlaps, exposed := newOverlaps(plan.Policy, bases, after, sites)

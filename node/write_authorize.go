@@ -89,15 +89,17 @@ func (r *siteRules) restriction(site string) *command.SitePolicy {
 	return nil
 }
 
-// keptReadOnly stands for the policy of a site that command.KeptPolicies make read-only.
-var keptReadOnly = &command.SitePolicy{ReadOnly: true}
-
-// forWrites returns keptReadOnly if that applies to a site's edges, or else to its members, and otherwise its policy p.
+// forWrites returns the policy p of a site's edges, or else of its members. If command.KeptPolicies allow
+// fewer writes, it returns a policy without a name that has the limits of both.
 func (r *siteRules) forWrites(p *command.SitePolicy, site string, edges bool) *command.SitePolicy {
-	if site != r.home && r.kept.ReadOnly(r.policies, site, r.labels[site], edges) {
-		return keptReadOnly
+	if site == r.home || len(r.kept) == 0 {
+		return p
 	}
-	return p
+	keys := r.kept.Writable(r.policies, site, r.labels[site], edges)
+	if keys.Includes(p.Writable(site)) {
+		return p
+	}
+	return &command.SitePolicy{ReadOnly: len(keys) == 0, WritePrefixes: keys.Intersect(p.Writable(site))}
 }
 
 // keptSubset returns the keys that command.KeptPolicies allow a new site.

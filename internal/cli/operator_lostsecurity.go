@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
@@ -36,15 +38,19 @@ A site that was read-only stays so until you set that again or acknowledge.`,
 		if len(lost.Records) == 0 && !lost.Truncated {
 			return conn.Line(cmd, lost, "no lost security changes are listed")
 		}
+		limits := "--acknowledge lifts the kept write limits of: "
 		text := "a promotion or a rollback may have lost changes of:"
 		if acknowledge {
-			text = "acknowledged the lost changes of:"
+			text, limits = "acknowledged the lost changes of:", "lifted the kept write limits of: "
 		}
 		for _, r := range lost.Records {
 			text += "\n  " + r.Description
 		}
 		if lost.Truncated {
 			text += "\n  further records, which the leader has logged"
+		}
+		if len(lost.WriteLimited) > 0 {
+			text += "\n" + limits + strings.Join(lost.WriteLimited, ", ")
 		}
 		return conn.Line(cmd, lost, "%s", text)
 	})

@@ -1,0 +1,52 @@
+package http
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// writeRules holds the settings that decide which keys remote sites may change.
+type writeRules struct {
+	policies command.SitePolicies
+	sites    command.SiteLabels
+	kept     command.AllKeptPolicies
+}
+
+// readWriteRules returns the rules in v, or empty ones if no recovery has left kept policies.
+func readWriteRules(v command.View) (writeRules, error) {
+	kept, err := command.ReadKeptPolicies(v)
+	if err != nil || len(kept) == 0 {
+		return writeRules{}, err
+	}
+	policies, err := command.ReadSitePolicies(v)
+	sites, sitesErr := remoteSites(v)
+	return writeRules{policies, sites, kept}, cmp.Or(err, sitesErr)
+}
+
+// after returns the rules once a change, which may be nil, has replaced the named policy with p.
+func (r writeRules) after(name string, change *command.SitePolicyChange, p *command.SitePolicy) writeRules {
+	return writeRules{r.policies.With(name, p), r.sites, r.kept.After(name, change, r.policies, r.sites)}
+}
+
+// liftedBy returns the sites of next that could change keys which a kept policy of r denies them.
+func (r writeRules) liftedBy(next writeRules) (wider []command.WiderSite) {
+	for _, site := range next.sites.Names() {
+		labels := next.sites[site]
+		keys := next.kept.Writable(next.policies, site, labels, true).Intersect(next.policies.Select(site, labels).Writable(site))
+		if !r.kept.Writable(r.policies, site, r.sites[site], true).Includes(keys) {
+			wider = append(wider, command.WiderSite{Site: site, Description: fmt.Sprintf("site %s would change more keys, because it would lose the write limits that it has kept since a promotion or a rollback", site)})
+		}
+	}
+	return wider
+}
+
+// checkLabelsKeepLimits returns an error if the given labels would lift a kept write limit of a site.
+func checkLabelsKeepLimits(v command.View, site string, labels command.Labels) error {
+	rules, err := readWriteRules(v)
+	if lifted := rules.liftedBy(writeRules{rules.policies, command.SiteLabels{site: labels}, rules.kept}); err == nil && len(lifted) > 0 {
+		return errWider("Invalid labels", "AllowWider", lifted...)
+	}
+	return err
+}

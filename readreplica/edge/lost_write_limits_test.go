@@ -1,0 +1,60 @@
+package edge_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestRollback_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
+	type change = command.SitePolicyChange
+	keys, other := &[]string{"key", "other"}, &[]string{"other"}
+	for limit, lost := range map[string]change{"read-only": {ReadOnly: new(true)}, "write prefixes": {WritePrefixes: other}} {
+		t.Run(limit, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHomeForRecovery("")
+				for _, name := range []string{"s*", "sh*", "tier=a"} {
+					n1.limit(name, *keys...)
+				}
+				shop := w.startEdge("shop", n1)
+				w.rollBack(n1, func() { n1.changePolicy("sh*", lost) })
+				w.heal()
+				time.Sleep(2 * time.Minute)
+				send := func(method, path, body string, accepted, writable bool) {
+					w.Helper()
+					if status, text := n1.request(method, "/v1/site-"+path, body, "", ""); (status == http.StatusOK) != accepted {
+						w.Fatalf("%s %s %s: got %d %s", method, path, body, status, text)
+					}
+					time.Sleep(10 * time.Second)
+					if status, text := shop.request(http.MethodPut, "/v1/kv/key", "value", "", ""); (status == http.StatusOK) != writable {
+						w.Fatalf("a write after %s %s %s: got %d %s", method, path, body, status, text)
+					}
+				}
+				const prefixes = `{"Prefixes":["key","other"]}`
+				for _, name := range []string{"shop", "sho*", "sh*", "*"} {
+					path := "policies/" + name
+					for _, part := range []string{prefixes, `{"HistoryAge":"10m"}`, `{"NoKeys":true}`} {
+						send(http.MethodPut, path+"?force", part, true, false)
+						send(http.MethodPut, path+"?force", `{"Prefixes":["key","other"],"HistoryAge":""}`, true, false)
+						send(http.MethodPut, path, `{"Prefixes":["key","other"],"Replace":true}`, name == "*", false)
+						if name != "*" {
+							send(http.MethodDelete, path, "", name != "sh*", false)
+						}
+					}
+				}
+				send(http.MethodPut, "labels/shop", `{"Set":{"tier":"b"}}`, true, false)
+				send(http.MethodPut, "labels/shop", `{"Set":{"tier":"a"}}`, false, false)
+				for part, lifts := range map[string]bool{`{"ReadOnly":false}`: lost.ReadOnly != nil, `{"WritePrefixes":[]}`: lost.ReadOnly == nil, `{"WritePrefixes":["key"]}`: true, `{"Unrestricted":true}`: true} {
+					send(http.MethodPut, "policies/shop", part, true, lifts)
+					send(http.MethodDelete, "policies/shop", "", true, false)
+				}
+				if _, list := n1.request(http.MethodGet, "/v1/operator/lost-security", "", "", ""); !strings.Contains(list, `"WriteLimited":["shop"]`) {
+					w.Errorf("the list does not name the site: %s", list)
+				}
+			})
+		})
+	}
+}
