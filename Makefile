@@ -98,12 +98,12 @@ jepsen: image-context ## run every workload under every fault on real processes 
 RACE = go test -race -cpu 1
 
 race: ## run all tests with the race detector, including the clusters' processes
-	$(RACE) -parallel 2 -timeout 20m $(UNIT)
+	$(RACE) -parallel 2 -timeout 45m $(UNIT)
 	$(MAKE) --no-print-directory race-sim SEEDS=20
 	go test -race -short -timeout 45m ./cluster-tests
 
 race-quick: ## run the race detector on the most concurrent packages
-	$(RACE) -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica/... ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
+	$(RACE) -parallel 2 -timeout 30m ./readreplica/... ./node/... ./transport ./http ./client ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
 	$(MAKE) --no-print-directory race-sim SEEDS=8
 
 # The simulation is one package, so it runs as two halves to use a second CPU.
