@@ -69,7 +69,7 @@ func ReadKeptPolicies(v SettingsReader) (all AllKeptPolicies, invalid error) {
 // writeLimit is like Select, but returns only a policy that limits the site's writes.
 func (k KeptPolicies) writeLimit(current SitePolicies, site string, labels Labels) *SitePolicy {
 	if k.Site == "" || k.Site == site {
-		if p := k.Select(current, site, labels); p != nil && (p.ReadOnly || len(p.WritePrefixes) > 0) {
+		if p := k.Select(current, site, labels); !p.Writable(site).Covers("") {
 			return p
 		}
 	}
@@ -80,7 +80,7 @@ func (k KeptPolicies) writeLimit(current SitePolicies, site string, labels Label
 func (all AllKeptPolicies) Writable(current SitePolicies, site string, labels Labels, edges bool) Subset {
 	keys := AllKeys()
 	for _, k := range all {
-		if p := k.writeLimit(current, site, labels); p != nil && (edges || !k.OfEdge) {
+		if p := k.writeLimit(current, site, labels); p != nil && (edges || !k.OfEdge && p.RestrictsMembers()) {
 			keys = keys.Intersect(p.Writable(site))
 		}
 	}
@@ -114,7 +114,7 @@ func (all AllKeptPolicies) After(name string, c *SitePolicyChange, before SitePo
 		p := k.Policies.Named(name)
 		for _, site := range taken {
 			if hidden := k.writeLimit(before, site, sites[site]); p == nil && hidden != nil && !hidden.overrides(name, site, sites[site]) {
-				p = &SitePolicy{Site: name, ReadOnly: hidden.ReadOnly, WritePrefixes: hidden.WritePrefixes}
+				p = &SitePolicy{Site: name, ReadOnly: hidden.ReadOnly, WritePrefixes: hidden.WritePrefixes, Prefixes: hidden.Prefixes, NoKeys: hidden.NoKeys}
 			}
 		}
 		if p != nil {
@@ -122,6 +122,27 @@ func (all AllKeptPolicies) After(name string, c *SitePolicyChange, before SitePo
 		}
 	}
 	return next
+}
+
+// Inherited returns k as if the current policies that its witness lacks had been created after its report.
+// A part in which such a policy differs from the one that it hides counts as set on purpose.
+func (k KeptPolicies) Inherited(current SitePolicies, sites SiteLabels, lacks func(name string) bool) KeptPolicies {
+	before := slices.DeleteFunc(slices.Clone(current), func(p SitePolicy) bool { return k.Policies.Named(p.Site) == nil && lacks(p.Site) })
+	for _, p := range current {
+		if before.Named(p.Site) != nil {
+			continue
+		}
+		base := cmp.Or(before.Bases(p.Site, sites)[0], &SitePolicy{})
+		c := SitePolicyChange{Site: p.Site, Unrestricted: new(p.Unrestricted && !base.Unrestricted)}
+		if !slices.Equal(p.WritePrefixes, base.WritePrefixes) {
+			c.WritePrefixes = &p.WritePrefixes
+		}
+		if !slices.Equal(p.Prefixes, base.Prefixes) {
+			c.Prefixes = &p.Prefixes
+		}
+		k, before = AllKeptPolicies{k}.After(p.Site, &c, before, sites)[0], before.With(p.Site, &p)
+	}
+	return k
 }
 
 // release returns the kept policy p without the limits that c sets, or nil if c is nil.
@@ -136,6 +157,8 @@ func (c *SitePolicyChange) release(p SitePolicy) *SitePolicy {
 	}
 	if c.ReleasesKeptSubsets() {
 		p.Prefixes, p.NoKeys = nil, false
+	} else if c.WritePrefixes != nil && !p.Subset(p.Site).Covers("") {
+		p.WritePrefixes = *c.WritePrefixes // they replace the limit that the kept prefixes imply
 	}
 	return &p
 }

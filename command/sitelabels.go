@@ -145,3 +145,29 @@ type LabeledSite struct {
 func ChangesLabels(c Command) bool {
 	return slices.ContainsFunc(TraitsOf(c).Settings, func(s SettingChange) bool { return strings.HasPrefix(s.Name, SettingsOfSiteLabels) })
 }
+
+// RemoteSites returns the labels of every remote site that has members, edges or labels.
+func RemoteSites(v View) (SiteLabels, error) {
+	sites, err := ReadSiteLabels(v)
+	if err != nil {
+		return nil, err
+	}
+	edges, err := ReadEdges(v)
+	if err != nil {
+		return nil, err
+	}
+	add := func(site string) {
+		if sites[site] == nil {
+			sites[site] = Labels{}
+		}
+	}
+	for _, e := range edges {
+		add(e.Site)
+	}
+	members, err := v.Members()
+	for _, m := range members {
+		add(m.Site)
+	}
+	delete(sites, v.Cluster().HomeSite)
+	return sites, err
+}

@@ -21,7 +21,7 @@ func readWriteRules(v command.View) (writeRules, error) {
 		return writeRules{}, err
 	}
 	policies, err := command.ReadSitePolicies(v)
-	sites, sitesErr := remoteSites(v)
+	sites, sitesErr := command.RemoteSites(v)
 	return writeRules{policies, sites, kept}, cmp.Or(err, sitesErr)
 }
 

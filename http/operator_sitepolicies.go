@@ -125,7 +125,7 @@ func (x *exchange) changeSitePolicy(name string, change *command.SitePolicyChang
 // recordGrants calls command.RecordGrants for p, which replaces the named policy.
 func recordGrants(v command.View, name string, p *command.SitePolicy) ([]command.SettingChange, error) {
 	before, err := command.ReadSitePolicies(v)
-	sites, sitesErr := remoteSites(v)
+	sites, sitesErr := command.RemoteSites(v)
 	if err = cmp.Or(err, sitesErr); err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 	if err != nil {
 		return plan, err
 	}
-	sites, err := remoteSites(v)
+	sites, err := command.RemoteSites(v)
 	if err != nil {
 		return plan, err
 	}
@@ -206,7 +206,7 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 		return plan, err
 	}
 	for _, lifted := range rules.liftedBy(rules.after(name, change, plan.Policy)) {
-		plan.NeedsForce = plan.NeedsForce || !change.NamesWrites()
+		plan.NeedsForce = plan.NeedsForce || !change.NamesWrites() && (!change.NamesKeys() || change.Replace)
 		if i := slices.IndexFunc(plan.Wider, func(w command.WiderSite) bool { return w.Site == lifted.Site }); i >= 0 {
 			plan.Wider[i].Description += "; " + lifted.Description
 		} else {
@@ -219,32 +219,6 @@ func planSitePolicy(v command.View, name string, change *command.SitePolicyChang
 	plan.Overridden = change.Overridden(before, sites)
 	plan.Narrower, err = meter.planLosses(sites, before, after)
 	return plan, err
-}
-
-// remoteSites returns the labels of every remote site that has members, edges or labels.
-func remoteSites(v command.View) (command.SiteLabels, error) {
-	sites, err := command.ReadSiteLabels(v)
-	if err != nil {
-		return nil, err
-	}
-	edges, err := command.ReadEdges(v)
-	if err != nil {
-		return nil, err
-	}
-	add := func(site string) {
-		if sites[site] == nil {
-			sites[site] = command.Labels{}
-		}
-	}
-	for _, e := range edges {
-		add(e.Site)
-	}
-	members, err := v.Members()
-	for _, m := range members {
-		add(m.Site)
-	}
-	delete(sites, v.Cluster().HomeSite)
-	return sites, err
 }
 
 // checkSitePolicy returns an error unless p is valid, and all members support it.

@@ -63,7 +63,19 @@ func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) 
 			k.Policies, changed = k.Policies.With(p.Site, &p), true
 		}
 	}
-	if put := k.Put(); changed && len(put.Value) <= maxKeptPolicies {
+	if !changed || err != nil {
+		return nil, err
+	}
+	current, policiesErr := command.ReadSitePolicies(v)
+	sites, sitesErr := command.RemoteSites(v)
+	err = cmp.Or(policiesErr, sitesErr)
+	k = k.Inherited(current, sites, func(name string) bool {
+		name = command.SettingsOfSitePolicies + name
+		_, at, readErr := v.Setting(name)
+		err = cmp.Or(err, readErr)
+		return w.Records.Versions[name].Digest == 0 && (k.OfEdge || at > w.Revision || w.Records.After < name && name <= w.Records.Through)
+	})
+	if put := k.Put(); len(put.Value) <= maxKeptPolicies {
 		return []command.SettingChange{put}, err
 	}
 	return nil, err
