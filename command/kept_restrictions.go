@@ -205,12 +205,20 @@ func (s *ACLStatus) ReadLosses(v View) error {
 	if kept.Compare(current.Mode) > 0 {
 		s.LostMode = kept
 	}
-	sites, sitesErr := sitesWithKeptSubsets(v, nil)
+	sites, sitesErr := NarrowedSites(v)
+	s.NarrowedSites = len(sites)
+	return cmp.Or(err, keptErr, sitesErr)
+}
+
+// NarrowedSites returns the sorted names of the sites from which SettingsOfKeptSubsets withholds keys.
+func NarrowedSites(v View) (names []string, err error) {
+	sites, err := sitesWithKeptSubsets(v, nil)
 	for site, policy := range sites {
 		keys, keysErr := WithKeptSubset(v, site, policy.Subset(site))
 		if err = cmp.Or(err, keysErr); !keys.Includes(policy.Subset(site)) {
-			s.NarrowedSites++
+			names = append(names, site)
 		}
 	}
-	return cmp.Or(err, keptErr, sitesErr)
+	slices.Sort(names)
+	return names, err
 }

@@ -27,6 +27,9 @@ type Lockout struct {
 	Removed []string `json:",omitempty"`
 	// Kept holds the IDs of the site's other members and edges, whose certificates remain valid.
 	Kept []string `json:",omitempty"`
+	// Spared holds, by node name, the time of a lockout that a recovery has lost. Certificates that the cluster's
+	// CA has issued for the name since then belong to a replacement, and remain valid.
+	Spared map[string]time.Time `json:",omitempty"`
 	// ExposedCAs holds the fingerprints of the CAs whose cluster secret a removed member probably had.
 	ExposedCAs []string `json:",omitempty"`
 }
@@ -90,6 +93,9 @@ func (l Lockout) Covers(c Credential, e Enrollment) bool {
 		return false
 	case l.Node == "" || c.Node == l.Node:
 		return true
+	}
+	if since := l.Spared[NameOfID(c.Node)]; !since.IsZero() && !e.Cleared.IsZero() && !e.Cleared.Before(since) {
+		return false
 	}
 	// The locked-out host may have used a join token to obtain certificates under any name. So the
 	// lockout also covers the site's other certificates from the cluster's CA, except those of the

@@ -7,6 +7,7 @@ import (
 	"hash/crc64"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A promotion or a rollback may lose changes of the records that control access. A Witness describes its
@@ -215,8 +216,12 @@ type LostSecurity struct {
 	// Removed holds, by setting, the IDs of the nodes that the lost lockouts had removed according to any
 	// witness. It is left out of responses.
 	Removed map[string][]string `json:",omitempty"`
+	// RemovedAt holds the time of the lockout for each of those IDs. It is left out of responses too.
+	RemovedAt map[string]time.Time `json:",omitempty"`
 	// WriteLimited names the sites that can change more keys once the list is acknowledged. It is not stored.
 	WriteLimited []string `json:",omitempty"`
+	// KeyLimited holds the result of NarrowedSites. It is set only in responses.
+	KeyLimited []string `json:",omitempty"`
 	// Truncated is set if further records are only in the leader's log.
 	Truncated bool `json:",omitempty"`
 	// Index identifies the list, for check-and-set.

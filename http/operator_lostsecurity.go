@@ -12,7 +12,7 @@ const lostSecurityPath = "/v1/operator/lost-security"
 func getLostSecurity(v command.View) (command.LostSecurity, error) {
 	lost, err := command.ReadLostSecurity(v)
 	lost.Records = append([]command.LostRecord{}, lost.Records...) // never null
-	lost.Removed = nil
+	lost.Removed, lost.RemovedAt = nil, nil
 	for i := range lost.Records {
 		lost.Records[i].Setting = ""
 	}
@@ -20,7 +20,10 @@ func getLostSecurity(v command.View) (command.LostSecurity, error) {
 	for _, lifted := range rules.liftedBy(writeRules{policies: rules.policies, sites: rules.sites}) {
 		lost.WriteLimited = append(lost.WriteLimited, lifted.Site)
 	}
-	return lost, cmp.Or(err, rulesErr)
+	if err = cmp.Or(err, rulesErr); err == nil {
+		lost.KeyLimited, err = command.NarrowedSites(v)
+	}
+	return lost, err
 }
 
 // acknowledgeLostSecurity serves DELETE /v1/operator/lost-security. It empties the setting, because a restore

@@ -119,7 +119,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	n.rollbacks = rollbackDetector{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, router: &n.router,
 		reads: &n.reads, writes: &n.writes, survey: &n.roster.edges.survey, journals: &n.journals, turn: make(chan struct{}, 1),
-		identity: p.Identity, gate: &n.gate, lockOut: n.lockouts.LockOut,
+		identity: p.Identity, gate: &n.gate, lockOut: n.lockouts.askAdmission,
 	}
 	n.tasks = taskLeases{env: e, state: p.State, cluster: &n.cluster, authorizer: &n.authorizer, router: &n.router}
 	n.journals = journalTracker{

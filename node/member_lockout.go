@@ -13,12 +13,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// admissionChange is the request of methodAdmission. Exactly one field is set.
+// admissionChange is the request of methodAdmission. Exactly one field other than Lost is set.
 type admissionChange struct {
 	LockOut *command.LockoutRequest  `json:"lock_out,omitempty"`
 	Lift    string                   `json:"lift,omitempty"`
 	Token   *command.JoinTokenRecord `json:"token,omitempty"`
 	Revoke  string                   `json:"revoke,omitempty"`
+	// Lost is a trusted witness's version of the lockout that LockOut repeats.
+	Lost *command.Lockout `json:"lost,omitempty"`
 }
 
 // lockouts locks hosts and sites out of the cluster, and keeps the records of join tokens.
@@ -116,7 +118,7 @@ func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (res
 	}
 	switch {
 	case c.LockOut != nil:
-		return lo.lockOut(ctx, *c.LockOut, lockouts, edges, string(tls))
+		return lo.lockOut(ctx, *c.LockOut, c.Lost, lockouts, edges, string(tls))
 	case c.Token != nil:
 		return result, lo.storeJoinToken(ctx, *c.Token, tokens, edges)
 	case c.Revoke != "":
@@ -149,7 +151,7 @@ func (lo *lockouts) requireLevelSites(except []string) error {
 	return nil
 }
 
-func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earlier []command.Lockout, edges []storedEdge, tlsSetting string) (command.LockoutResult, error) {
+func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost *command.Lockout, earlier []command.Lockout, edges []storedEdge, tlsSetting string) (command.LockoutResult, error) {
 	var result command.LockoutResult
 	cluster, members, err := lo.cluster.clusterTable()
 	if err != nil {
@@ -164,7 +166,13 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 	if replaced >= 0 {
 		l.Removed = []string{l.Node}
 	}
-	if err := cmp.Or(lo.requireLevelSites(l.Removed), lo.checkSparesReplacements(r, l, targets)); err != nil {
+	name := l.Node
+	if lost != nil {
+		backdate(&l, *lost, earlier)
+	} else {
+		err = lo.spareReplacements(r, &l, earlier)
+	}
+	if err := cmp.Or(lo.requireLevelSites(l.Removed), err); err != nil {
 		return result, err
 	}
 	if lo.cfg.OwnCA && slices.ContainsFunc(targets, lo.holdsSecret) {
@@ -172,6 +180,11 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 	}
 	result.Lockout = l
 	result.Gaps, result.Warnings = lo.lockoutLimits(l, targets, cluster, tlsSetting)
+	if l.Node != name && !lo.cfg.OwnCA && lo.cfg.MayVote != nil {
+		result.Gaps = append(result.Gaps, fmt.Sprintf("The host's certificate names %s and stays valid. Run 'holdfast operator lockout add --site %s --node %[1]s --force', which also locks out any replacement.", name, l.Site))
+	} else if l.Node != name {
+		result.Warnings = append(result.Warnings, fmt.Sprintf("A host that has replaced %s can still connect. If there is none, run 'holdfast operator lockout add --site %s --node %[1]s --force'.", name, l.Site))
+	}
 	for _, m := range nodes {
 		if (m.Name == l.Node || m.ID == l.Node) && m.Site != l.Site {
 			result.Warnings = append(result.Warnings, fmt.Sprintf("%s at site %s is not locked out. If you meant that node, repeat the lockout with its site.", m.Name, m.Site))

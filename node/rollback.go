@@ -38,7 +38,7 @@ type rollbackDetector struct {
 	reads     indexReader
 	writes    commandProposer
 	survey    *edgeSurvey
-	lockOut   func(context.Context, command.LockoutRequest) (command.LockoutResult, error)
+	lockOut   func(context.Context, admissionChange) (command.LockoutResult, error)
 	gate      interface {
 		updateLockPause(change func(command.View, *command.LockPause) bool) (command.LockPause, error)
 		submitOwn(c command.Command) error

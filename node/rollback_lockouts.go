@@ -5,17 +5,18 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// removedBy returns the IDs of the nodes that r had removed according to w, if r is a lockout.
-func removedBy(w command.Witness, r command.LostRecord) []string {
+// witnessedLockout returns the version that w has of r, if r is a lockout.
+func witnessedLockout(w command.Witness, r command.LostRecord) command.Lockout {
 	var l command.Lockout
 	if !strings.HasPrefix(r.Setting, command.SettingsOfLockouts) || json.Unmarshal(w.Records.Values[r.Setting], &l) != nil {
-		return nil
+		return command.Lockout{}
 	}
-	return l.Removed
+	return l
 }
 
 // noteRemoved adds the nodes of the lost lockouts to list.Removed, and reports whether any was new.
@@ -23,14 +24,19 @@ func noteRemoved(list *command.LostSecurity, w command.Witness, lost []command.L
 	if list.Removed == nil {
 		list.Removed = map[string][]string{}
 	}
+	if list.RemovedAt == nil {
+		list.RemovedAt = map[string]time.Time{}
+	}
 	room := command.RecordsPerReport
 	for _, ids := range list.Removed {
 		room -= len(ids)
 	}
 	for _, r := range lost {
-		for _, id := range removedBy(w, r) {
+		l := witnessedLockout(w, r)
+		for _, id := range l.Removed {
 			if ids := list.Removed[r.Setting]; room > 0 && isNodeID(id) && !slices.Contains(ids, id) {
 				list.Removed[r.Setting], room, noted = append(ids, id), room-1, true
+				list.RemovedAt[id] = l.Time
 			}
 		}
 	}
@@ -44,19 +50,22 @@ func isNodeID(id string) bool {
 
 // lostLockouts returns requests to lock out the remote nodes that the lost lockouts of a trusted witness had
 // removed. A node's ID is never reused, so they remove no replacement, and are made only once.
-func (rb *rollbackDetector) lostLockouts(v command.View, w command.Witness, lost []command.LostRecord) (requests []command.LockoutRequest, err error) {
-	var removed []string
+func (rb *rollbackDetector) lostLockouts(v command.View, w command.Witness, lost []command.LostRecord) (requests []admissionChange, err error) {
+	removed := map[string]*command.Lockout{}
 	for _, r := range lost {
-		removed = append(removed, removedBy(w, r)...)
+		l := witnessedLockout(w, r)
+		for _, id := range l.Removed {
+			removed[id] = &l
+		}
 	}
-	if !w.Trusted || removed == nil {
+	if !w.Trusted || len(removed) == 0 {
 		return nil, nil
 	}
 	members, err := v.Members()
 	edges, edgesErr := readStoredEdges(v)
 	add := func(site, id string) {
-		if slices.Contains(removed, id) && site != v.Cluster().HomeSite {
-			requests = append(requests, command.LockoutRequest{Site: site, Node: id, Force: true})
+		if removed[id] != nil && site != v.Cluster().HomeSite {
+			requests = append(requests, admissionChange{LockOut: &command.LockoutRequest{Site: site, Node: id, Force: true}, Lost: removed[id]})
 		}
 	}
 	for _, m := range withEdges(members, edges) {
@@ -72,9 +81,18 @@ func (rb *rollbackDetector) lostLockouts(v command.View, w command.Witness, lost
 	return requests, cmp.Or(err, edgesErr)
 }
 
-// checkSparesReplacements returns an error if l repeats a lost lockout, but would remove a node that the lost
-// one had not. The report may be forged, so it never chooses the node in place of the operator.
-func (lo *lockouts) checkSparesReplacements(r command.LockoutRequest, l command.Lockout, targets []command.Member) error {
+// backdate gives l the time of the lost lockout that it repeats, so that the credentials of a replacement stay
+// valid. It never weakens an earlier lockout of the same name.
+func backdate(l *command.Lockout, lost command.Lockout, earlier []command.Lockout) {
+	if !slices.ContainsFunc(earlier, func(e command.Lockout) bool { return e.Name() == l.Name() && e.Time.After(lost.Time) }) {
+		l.Time, l.Kept = lost.Time, slices.Compact(slices.Sorted(slices.Values(slices.Concat(l.Kept, lost.Kept))))
+	}
+}
+
+// spareReplacements keeps an operator's repeat of a lost lockout from erasing a replacement, which the cluster
+// may not know yet. It rejects a repeat by name, and sets l.Spared in a repeat by ID. The report may be
+// forged, so it does not choose the node, and spares neither join tokens nor unknown names.
+func (lo *lockouts) spareReplacements(r command.LockoutRequest, l *command.Lockout, earlier []command.Lockout) error {
 	v, err := lo.state.View()
 	if err != nil {
 		return err
@@ -82,12 +100,29 @@ func (lo *lockouts) checkSparesReplacements(r command.LockoutRequest, l command.
 	defer v.Close()
 	lost, err := command.ReadLostSecurity(v)
 	removed := lost.Removed[command.LockoutSetting(l.Name())]
-	for _, m := range targets {
-		if len(removed) > 0 && !r.Force && r.Node != m.ID && !slices.Contains(removed, m.ID) {
-			return command.ErrNoTarget.With("nothing was changed, because %s seems to be a replacement: the lockout that a recovery has lost is reported to have removed only %s. "+
-				"Lock out each of those as in 'holdfast operator lockout add --site %s --node %s --force'. If %[1]s is stolen too, lock it out by that ID",
-				m.ID, strings.Join(removed, ", "), l.Site, removed[0])
+	lockedOut := func(id string) bool {
+		return slices.ContainsFunc(earlier, func(e command.Lockout) bool { return e.Site == l.Site && slices.Contains(e.Removed, id) })
+	}
+	if slices.Contains(l.Removed, r.Node) {
+		if _, repeats := lost.RemovedAt[r.Node]; repeats {
+			l.Node, l.Spared = r.Node, map[string]time.Time{}
+			for id, at := range lost.RemovedAt {
+				if name := command.NameOfID(id); at.After(l.Spared[name]) && (id == r.Node || slices.Contains(l.Kept, id) || lockedOut(id)) {
+					l.Spared[name] = at
+				}
+			}
+		}
+		return err
+	}
+	if len(removed) == 0 || r.Force {
+		return err
+	}
+	advice := "Those nodes are locked out again already"
+	for _, id := range removed {
+		if !lockedOut(id) {
+			advice = "Lock out each of those as in 'holdfast operator lockout add --site " + l.Site + " --node " + id + " --force'"
 		}
 	}
-	return err
+	return command.ErrNoTarget.With("nothing was changed, because this would also erase any replacement: the lockout that a recovery has lost is reported to have removed only %s. "+
+		"%s. To lock out replacements too, add --force", strings.Join(removed, ", "), advice)
 }

@@ -56,3 +56,48 @@ func TestRollback_RepeatedLockoutSparesTheReplacement(t *testing.T) {
 		})
 	}
 }
+
+func TestRollback_RepeatedLockoutSparesAnAbsentReplacement(t *testing.T) {
+	for repeat, trusted := range map[string]string{"automatic": "shop", "manual": ""} {
+		t.Run(repeat, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHomeForRecovery(trusted)
+				n1.put("key", "old")
+				w.startLearner("shop")
+				till := w.startEdge("lab", n1)
+				stolen, stolenDir := n1.reports()[till.name].ID, till.cfg.DataDir
+				stop(till)
+				request := command.LockoutRequest{Node: till.name}
+				w.rollBack(n1, func() {
+					_, _, err := n1.kv().LockOut(w.ctx, request)
+					w.must(err)
+					time.Sleep(time.Minute)
+					till.cfg.DataDir, till.cfg.TLS.JoinToken = w.TempDir(), w.joinToken(command.RoleEdge, "lab")
+					w.start(till)
+					w.awaitValue(settleTime, "key", "old", till)
+					stop(till)
+				})
+				w.heal()
+				time.Sleep(2 * time.Minute)
+				if _, _, err := n1.kv().LockOut(w.ctx, request); err == nil || !strings.Contains(err.Error(), stolen) {
+					w.Errorf("the repeated lockout: got %v, want an error that names %s", err, stolen)
+				}
+				n1.put("key", "new")
+				if repeat == "manual" {
+					_, _, err := n1.kv().LockOut(w.ctx, command.LockoutRequest{Site: "lab", Node: stolen, Force: true})
+					w.must(err)
+				}
+				launch(till)
+				time.Sleep(2 * time.Minute)
+				if till.hasExited() {
+					w.Fatalf("the replacement has stopped: %v", till.err)
+				}
+				till.expect("key", "new")
+				stop(till)
+				till.cfg.DataDir = stolenDir
+				launch(till)
+				w.within(settleTime, "the stolen edge stops", till.hasExited)
+			})
+		})
+	}
+}

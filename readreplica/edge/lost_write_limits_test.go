@@ -58,3 +58,39 @@ func TestRollback_KeepsWriteLimitsThatAChangeDoesNotName(t *testing.T) {
 		})
 	}
 }
+
+func TestRollback_KeepsWriteLimitsUnderAPolicyThatPrecedesTheReport(t *testing.T) {
+	type change = command.SitePolicyChange
+	key, other := &[]string{"key"}, &[]string{"other"}
+	for name, c := range map[string]struct {
+		lost, early, lift change
+	}{
+		"read-only":       {change{ReadOnly: new(true)}, change{Prefixes: key}, change{ReadOnly: new(false)}},
+		"prefixes":        {change{Prefixes: other}, change{HistoryAge: new("10m")}, change{Prefixes: key}},
+		"explicit writes": {lost: change{ReadOnly: new(true)}, early: change{WritePrefixes: key}},
+		"no new policy":   {lost: change{Prefixes: other}, lift: change{WritePrefixes: key}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHomeForRecovery("")
+				n1.limit("sh*", "key", "other")
+				shop := w.startEdge("shop", n1)
+				w.rollBack(n1, func() { n1.changePolicy("sh*", c.lost) })
+				if c.early != (change{}) {
+					n1.changePolicy("shop", c.early)
+				}
+				w.heal()
+				time.Sleep(2 * time.Minute)
+				if c.lift != (change{}) {
+					shop.expectReadOnly(true)
+					if _, list := n1.request(http.MethodGet, "/v1/operator/lost-security", "", "", ""); strings.Contains(list, `"KeyLimited":["shop"]`) != (c.lost.Prefixes != nil) {
+						w.Errorf("got the list %s", list)
+					}
+					n1.changePolicy("shop", c.lift)
+					time.Sleep(time.Minute)
+				}
+				shop.expectReadOnly(false)
+			})
+		})
+	}
+}
