@@ -11,8 +11,8 @@ import (
 const lostSecurityPath = "/v1/operator/lost-security"
 
 // LostSecurity lists the tokens, policies and lockouts of which a promotion or a rollback may have lost a change.
-func (c *Client) LostSecurity(ctx context.Context) (command.LostSecurity, Meta, error) {
-	return call[command.LostSecurity](ctx, c, getRequest(lostSecurityPath))
+func (c *Client) LostSecurity(ctx context.Context, opts ...ReadOption) (command.LostSecurity, Meta, error) {
+	return call[command.LostSecurity](ctx, c, read(opts).request(lostSecurityPath))
 }
 
 // AcknowledgeLostSecurity empties the list that has the given Index. It fails if the list has grown since.

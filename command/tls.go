@@ -93,6 +93,8 @@ type TLSState struct {
 }
 
 const (
+	// RetiredSecret is part of TLSState.Problem while the node is configured with such a secret.
+	RetiredSecret = "a cluster secret is ignored, because a locked-out host held it and it has been replaced"
 	// RetiredCA and RetiredCARemedy describe a node in TLSState.WithRetiredCA.
 	RetiredCA       = "the certificate is from a CA that is no longer trusted"
 	RetiredCARemedy = "put the old cluster secret back as the second line of the voters' secret files; if that secret was stolen, give the node a new join token instead"

@@ -482,8 +482,14 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client)
 	if err != nil {
 		return err
 	}
+	lost, _, _ := c.LostSecurity(cmd.Context(), client.Stale()) // edges and older nodes have no such list
+	every := "every site"
+	if limited := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lost.KeyLimited, lost.WriteLimited)))); len(limited) > 0 {
+		cliutil.Warner(cmd)("stricter limits from before a promotion or a rollback still apply to " + cliutil.Some(limited, maxListedSites) + "; see holdfast doctor")
+		every = "every other site"
+	}
 	if len(all) == 0 {
-		return conn.Line(cmd, all, "no site policies: every site may write everything")
+		return conn.Line(cmd, all, "no site policies: %s may write everything", every)
 	}
 	rows := [][]string{{"POLICY", "ALLOWS", "APPLIES TO"}}
 	someLimitKeys := slices.ContainsFunc(all, func(p command.SitePolicy) bool { return limitsKeys(&p) })

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -43,5 +44,17 @@ func TestDiagnose_NamesEdgesWithoutTLS(t *testing.T) {
 		if c.diagnosePlainMembers(reporter{all: &got}); len(got) != want {
 			t.Errorf("with TLS %v: got %+v", tls, got)
 		}
+	}
+}
+
+func TestDiagnose_DescribesKeptPrefixesAndRetiredSecrets(t *testing.T) {
+	var got []Finding
+	c := Cluster{Edges: Edges{WithoutSubset: []string{"shop"}}, Nodes: make([]Node, 1)}
+	c.Access.Lost.KeyLimited = []string{"shop"}
+	c.Nodes[0].Replica.TLS = &command.TLSState{Problem: command.RetiredSecret}
+	c.diagnose(reporter{all: &got})
+	c.Nodes[0].diagnoseCertificate(reporter{all: &got})
+	if text := fmt.Sprint(got); strings.Contains(text, "hold all keys") || strings.Contains(text, "cannot renew") || !strings.Contains(text, command.RetiredSecret) {
+		t.Errorf("got %s", text)
 	}
 }

@@ -44,6 +44,7 @@ func (r reporter) addProblem(problem string) {
 }
 
 func (c Cluster) diagnose(r reporter) {
+	c.Edges.WithoutSubset = slices.DeleteFunc(slices.Clone(c.Edges.WithoutSubset), func(site string) bool { return slices.Contains(c.Access.Lost.KeyLimited, site) })
 	c.Edges.diagnose(r)
 	c.Readmissions.diagnose(r)
 	c.diagnoseRotation(r)
@@ -231,7 +232,9 @@ func (n Node) diagnoseCertificate(r reporter) {
 	if n.Replica.ClockProblem == "" { // otherwise this host's clock may be the wrong one
 		diagnoseExpiry(r, tls.Expires)
 	}
-	if tls.Problem != "" {
+	if strings.Contains(tls.Problem, command.RetiredSecret) {
+		r.add(Warning, "certificates", "correct the node's cluster secret file", "%s", tls.Problem)
+	} else if tls.Problem != "" {
 		r.add(Warning, "certificates", "check the node's cluster secret, join token or certificate files", "cannot renew the certificate: %s", tls.Problem)
 	}
 }

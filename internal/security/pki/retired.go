@@ -11,10 +11,11 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
-var errRetiredSecret = errors.New("a cluster secret is ignored, because a locked-out host held it and it has been replaced")
+var errRetiredSecret = errors.New(command.RetiredSecret)
 
 // retiredCAs remembers the CAs that a lockout has exposed and that have since been replaced, so that the
 // node never trusts them again. Until then an exposed CA stays trusted, because the cluster runs on it.
