@@ -344,7 +344,7 @@ func (b *builder) countKeys(tx *writeTx, changes []*schema.Change, newest func(*
 }
 
 // derivesPointers reports whether the pointers come from the history instead of from pointer pages.
-func (b *builder) derivesPointers() bool { return !b.from.Held.IsZero() }
+func (b *builder) derivesPointers() bool { return b.from.abridged() }
 
 func (p *piece) each(fn func(page []byte) error) error {
 	for _, page := range p.pages {

@@ -15,7 +15,8 @@ import (
 // keySorter is an external merge sort for keys and their pointers. It spills sorted runs to
 // temporary files to bound its memory.
 type keySorter struct {
-	dir string
+	dir     string
+	repeats bool // a key may be added more than once
 
 	page    []byte // the keys in memory, encoded as a pointer page
 	held    []heldKey
@@ -87,7 +88,7 @@ func (s *keySorter) sort() {
 }
 
 // each calls fn in key order with each entry, encoded as in a pointer page. It returns
-// command.ErrArchive if a key was added twice. The sorter cannot be used afterwards.
+// command.ErrArchive if a key was added twice without repeats. The sorter cannot be used afterwards.
 func (s *keySorter) each(fn func(pointer []byte) error) error {
 	s.sort()
 	runs := []*keyRun{{held: s}}
@@ -106,7 +107,7 @@ func (s *keySorter) each(fn func(pointer []byte) error) error {
 	var last []byte
 	for len(runs) > 0 {
 		first, others := runs[0], runs[1:]
-		if last != nil && bytes.Equal(last, first.key()) {
+		if !s.repeats && last != nil && bytes.Equal(last, first.key()) {
 			return command.ErrArchive.With("key %q is in it twice", last)
 		}
 		last = append(last[:0], first.key()...)

@@ -53,6 +53,8 @@ type StateConfig struct {
 	PresentFirst bool
 	// MaxDelta, if not 0, makes CopyRequest ask only for a delta of at most this many bytes.
 	MaxDelta int64
+	// Replaces, if set, is the state that this empty one will replace. A full transfer reuses its records.
+	Replaces *State
 	// Rescue lets reads continue below a corrupt branch page, and lets reads of settings continue past
 	// any one corrupt page. That takes a spare file and one pass over the state file, so it is for a
 	// replica that may have no peer to repair it. The page is still reported by Damaged.

@@ -76,6 +76,8 @@ type transferRequest struct {
 	Resume *transferResume `json:"resume,omitempty"`
 	// Repair requests the corrupt ranges, or a full transfer if the sender cannot supply them.
 	Repair *repairRequest `json:"repair,omitempty"`
+	// Own describes the records that a full transfer may leave out (see transfer_own.go).
+	Own recordOffer `json:"own,omitzero"`
 }
 
 // transferResume is the position at which an interrupted full transfer continues.
@@ -120,7 +122,12 @@ type transferHeader struct {
 	Floor uint64 `json:"floor,omitempty"`
 	// Held repeats transferResume.Held. A transfer that begins with it has no pointer pages.
 	Held schema.Position `json:"held,omitzero"`
+	// Own is set if the sender uses transferRequest.Own. It affects pointer pages as Held does.
+	Own bool `json:"own,omitempty"`
 }
+
+// abridged reports whether the stream may have abridged pages.
+func (h *transferHeader) abridged() bool { return h.Own || !h.Held.IsZero() }
 
 // transferState holds the parts of a state other than its keys and history.
 type transferState struct {
@@ -144,6 +151,7 @@ type transfers struct {
 	receiving sync.Mutex                   // held by ReceiveTransfer
 	noSpace   atomic.Pointer[spaceFailure] // nil unless the last transfer ran out of space
 	ended     atomic.Pointer[time.Time]    // when ReceiveTransfer last returned; nil once its leftovers are gone
+	reduced   atomic.Pointer[recordOffer]  // nil unless offered records were withdrawn since the last transfer
 
 	resumable   atomic.Bool // OpenState found a resume file, which has not been loaded yet
 	resumeStale bool        // the resume file lacks pages, but could not be removed; guarded by receiving
@@ -177,6 +185,7 @@ func (s *State) CopyRequest(full bool) []byte {
 		Format: schema.Format, Full: full, Cluster: m.Cluster.ID,
 		Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
 		Most:    s.cfg.MaxDelta,
+		Own:     s.offer(),
 		NoLease: s.transfers.noSpace.Load() != nil,
 		Present: s.cfg.PresentFirst && !full && (m.Revision == 0 || ver.file.floor(m.Oldest) > m.Oldest),
 	}
@@ -291,7 +300,8 @@ type transferReader struct {
 	records, keys uint64
 	bytes         uint64
 	streamErr     error        // set if the stream was interrupted, as opposed to invalid
-	held          *heldRecords // nil unless abridged pages can be restored
+	held          *heldRecords // nil unless abridged pages can use the held file
+	own           *State       // nil unless abridged pages can use a state
 }
 
 func (s *State) newTransferReader(ctx context.Context, r io.Reader) *transferReader {
@@ -386,7 +396,7 @@ func (c *transferReader) body(to pageSink) (state *transferState, err error) {
 		kind, payload, err := c.frame(to.buffer())
 		if err == nil && kind == frameAbridged {
 			kind = frameHistory
-			payload, err = c.held.restore(payload)
+			payload, err = c.restore(payload)
 		}
 		if err != nil {
 			return nil, err

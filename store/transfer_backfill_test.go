@@ -573,12 +573,15 @@ func TestRepair_BeforeBackfillFetchesCurrentStateAgain(t *testing.T) {
 	if err := to.scrub(noPause); err != nil || len(to.Damaged()) == 0 {
 		t.Fatalf("nothing is found to be damaged: %v", err)
 	}
-	st := receiveCopy(t, to, transferFor(t, from, to.CopyRequest(false)))
-	if st.Kind != command.CopyFull || st.Records*4 > from.Stats().HistoryRecords {
-		t.Errorf("it took %+v", st)
+	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.CopyRequest(false)))); !errors.Is(err, errOfferReduced) {
+		t.Fatalf("the stream without the corrupt record: %v", err)
 	}
+	st := receiveCopy(t, to, transferFor(t, from, to.CopyRequest(false)))
 	if err := to.InstallTransfer(true); err != nil {
 		t.Fatal(err)
+	}
+	if st.Kind != command.CopyFull || max(st.Records, to.Stats().HistoryRecords)*4 > from.Stats().HistoryRecords {
+		t.Errorf("it took %+v", st)
 	}
 	wantNoCorruption(t, to)
 	backfill(t, from, to)

@@ -33,7 +33,8 @@ func pastDominates(past, present uint64) bool {
 // shouldOmitPast reports whether a full transfer would be much smaller without the older history.
 // outlived is set if the requester's last transfer took longer than history is retained. The size of the
 // current data then does not count, because only current records can be reused after the next outage.
-func (s *State) shouldOmitPast(outlived bool) (bool, error) {
+// History that the requester offers does not count either, because a backfill would download it again.
+func (s *State) shouldOmitPast(outlived bool, own recordOffer) (bool, error) {
 	v, err := s.view()
 	if err != nil {
 		return false, err
@@ -43,7 +44,11 @@ func (s *State) shouldOmitPast(outlived bool) (bool, error) {
 	if m.Revision == 0 {
 		return false, nil
 	}
-	oldest, err := v.header(max(m.Oldest, 1))
+	from := max(m.Oldest, 1)
+	if last := own.Before.Rev - 1; own.Floor <= from && from < last && last <= m.Revision && m.CheckRevision(last) == nil {
+		from = last
+	}
+	oldest, err := v.header(from)
 	if err != nil {
 		return false, err
 	}

@@ -48,6 +48,7 @@ func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (TransferStats
 	s.transfers.ended.Store(new(time.Now()))
 	if err == nil {
 		s.transfers.noSpace.Store(nil)
+		s.transfers.reduced.Store(nil)
 	} else if disk.Full(err) {
 		err = s.recordSpaceFailure(err, time.Since(began), in.bytes)
 	}
@@ -97,8 +98,16 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta
 		defer held.Close()
 		in.held = newHeldRecords(held)
 	}
+	if h.Own {
+		in.own = s.ownState()
+		_, release := in.own.holdCompaction() // the new file keeps the same changes, so this at most doubles them
+		defer release()
+	}
 	b.start()
 	state, err := s.receiveBody(in, h, b, h.Resumed)
+	if m, ok := errors.AsType[*pageMismatch](err); ok && h.Own && s.reduceOffer(m) {
+		err, in.streamErr = errOfferReduced, errOfferReduced
+	}
 	err = cmp.Or(b.drain(), err)
 	if err == nil {
 		err = b.complete(state)
@@ -115,6 +124,9 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta
 		s.transfers.partial = b
 		s.transfers.mu.Unlock()
 	default:
+		if h.Own && errors.Is(err, command.ErrDamaged) {
+			s.transfers.reduced.Store(&recordOffer{}) // the next attempt depends on no local data
+		}
 		_ = b.close()
 		s.dropIncoming()
 	}

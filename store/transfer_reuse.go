@@ -10,8 +10,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -40,15 +38,17 @@ import (
 
 func heldPath(dir string) string { return filepath.Join(dir, datadir.IncomingDir, datadir.HeldFile) }
 
-// abridger is a pageWriter that leaves out the current records before the position held.
+// abridger is a pageWriter that leaves out the current records before the position held, and the
+// records in own.
 type abridger struct {
 	*transferWriter
 	view func() (*View, error)
 	held schema.Position
+	own  recordOffer
 }
 
 func (a abridger) writeHistory(page []byte, records uint64) error {
-	if !schema.PositionFromBound(page).Less(a.held) {
+	if first := schema.PositionFromBound(page); !first.Less(a.held) && !first.Less(a.own.Before) {
 		return a.transferWriter.writeHistory(page, records)
 	}
 	entries, err := a.entries(page)
@@ -74,16 +74,10 @@ func (a abridger) entries(page []byte) (entries []byte, err error) {
 	defer v.Close()
 	var last schema.Position
 	err = schema.EachChange(page, func(at schema.Position, enc []byte) error {
-		var c schema.Change
-		if err := c.Decode(at, enc, ""); err != nil {
+		if held, err := a.isHeld(v, at, enc); err != nil {
 			return err
-		}
-		if at.Less(a.held) && c.Table == schema.TableKV && !c.Deleted {
-			if l, ok, err := v.find(c.Rec.Key, true); err != nil {
-				return err
-			} else if ok && l.at == at {
-				enc = nil
-			}
+		} else if held {
+			enc = nil
 		}
 		entries = binary.AppendUvarint(entries, at.Rev-last.Rev)
 		entries = binary.AppendUvarint(entries, uint64(at.K-last.K))
@@ -91,6 +85,22 @@ func (a abridger) entries(page []byte) (entries []byte, err error) {
 		return nil
 	})
 	return entries, err
+}
+
+// isHeld reports whether the receiver holds a record.
+func (a abridger) isHeld(v *View, at schema.Position, enc []byte) (bool, error) {
+	switch offered := at.Less(a.own.Before); {
+	case a.own.inGap(at), !offered && !at.Less(a.held):
+		return false, nil
+	case offered && at.Rev >= a.own.Floor:
+		return true, nil
+	}
+	var c schema.Change
+	if err := c.Decode(at, enc, ""); err != nil || c.Table != schema.TableKV || c.Deleted {
+		return false, err
+	}
+	l, ok, err := v.find(c.Rec.Key, true)
+	return ok && l.at == at, err
 }
 
 // heldBefore returns the position before which the interrupted transfer b has left records to reuse,
@@ -119,9 +129,10 @@ func (s *State) startOver(b *builder, h *transferHeader) (*builder, error) {
 
 // heldRecords reads the held file once, in history order.
 type heldRecords struct {
-	in   *transferReader
-	page map[schema.Position][]byte
-	last schema.Position // of page
+	in    *transferReader
+	page  map[schema.Position][]byte
+	last  schema.Position // of page
+	ended bool
 }
 
 func newHeldRecords(file io.Reader) *heldRecords {
@@ -130,8 +141,11 @@ func newHeldRecords(file io.Reader) *heldRecords {
 	return r
 }
 
-// get returns the record at a position, or nil if the file lacks it.
+// get returns the record at a position, or nil if the file lacks it. r may be nil.
 func (r *heldRecords) get(at schema.Position) []byte {
+	if r == nil || r.ended {
+		return nil
+	}
 	for r.last.Less(at) {
 		kind, page, err := r.in.frame(nil)
 		if clear(r.page); err == nil && kind == frameHistory {
@@ -140,32 +154,60 @@ func (r *heldRecords) get(at schema.Position) []byte {
 				return nil
 			})
 		}
-		if err != nil {
+		if r.ended = err != nil; r.ended {
 			return nil
 		}
 	}
 	return r.page[at]
 }
 
-// restore returns the history page that an abridged page stands for.
-func (r *heldRecords) restore(abridged []byte) (page []byte, err error) {
-	mismatch := command.ErrDamaged.With("state transfer: the records received earlier do not match the sender's")
-	if r == nil || len(abridged) < sha256.Size {
-		return nil, mismatch
+// pageMismatch is the error for an abridged page that the receiver's records do not restore.
+type pageMismatch struct {
+	// first and last enclose the unreadable records, or else all records that were left out.
+	first, last schema.Position
+	unreadable  bool
+}
+
+func (m *pageMismatch) Error() string { return m.Unwrap().Error() }
+
+func (m *pageMismatch) Unwrap() error {
+	return command.ErrDamaged.With("state transfer: the records received earlier do not match the sender's")
+}
+
+// add notes a record that was left out.
+func (m *pageMismatch) add(at schema.Position, unreadable bool) {
+	if m.first.IsZero() || unreadable && !m.unreadable {
+		m.first, m.unreadable = at, unreadable
 	}
-	entries, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(abridged[sha256.Size:])), maxFrameSize))
+	if unreadable == m.unreadable {
+		m.last = at
+	}
+}
+
+// restore returns the history page that an abridged page stands for.
+func (c *transferReader) restore(abridged []byte) (page []byte, err error) {
+	compressed := abridged[min(sha256.Size, len(abridged)):]
+	entries, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(compressed)), maxFrameSize))
 	if err != nil {
-		return nil, mismatch
+		return nil, command.ErrDamaged.With("state transfer: invalid abridged page: %v", err)
+	}
+	var own *View
+	if c.own != nil {
+		if own, err = c.own.view(); err == nil { // otherwise its records count as unreadable
+			defer own.Close()
+		}
 	}
 	var at schema.Position
-	for f := (bytesutil.Fields{Left: entries}); len(f.Left) > 0 && len(page) <= maxFrameSize; {
+	mismatch := &pageMismatch{}
+	for f := (bytesutil.Fields{Left: entries}); len(f.Left) > 0 && !f.Failed() && len(page) <= maxFrameSize; {
 		at.Rev += f.Uvarint()
 		at.K += uint32(f.Uvarint())
 		enc := f.Bytes()
 		if len(enc) == 0 {
-			if enc = r.get(at); enc == nil {
-				return nil, mismatch
+			if enc = c.held.get(at); enc == nil {
+				enc = ownRecord(own, at)
 			}
+			mismatch.add(at, enc == nil)
 		}
 		page = schema.AppendChange(page, at, enc)
 	}
@@ -173,33 +215,4 @@ func (r *heldRecords) restore(abridged []byte) (page []byte, err error) {
 		return nil, mismatch
 	}
 	return page, nil
-}
-
-// derivePointers points each key to its last change in the history. The builder must have been drained.
-func (b *builder) derivePointers() error {
-	err := b.open()
-	for from, more := (schema.Position{}), true; more && err == nil; {
-		err = b.update(func(tx *writeTx, _ *schema.Local) error {
-			var changes []*schema.Change
-			cursor, first := tx.Bucket(schema.BucketHistory).Cursor(), from.Bytes()
-			k, enc := cursor.Seek(first[:])
-			for ; k != nil && len(changes) < flushChanges; k, enc = cursor.Next() {
-				c := &schema.Change{}
-				if err := c.Decode(schema.PositionFromBound(k), enc, ""); err != nil {
-					return err
-				}
-				c.Rec.Key = strings.Clone(c.Rec.Key) // the commit may remap the file
-				changes = append(changes, c)
-			}
-			from, more = schema.PositionFromBound(k), k != nil
-			newest := newestOf(changes)
-			if err := b.countKeys(tx, changes, newest); err != nil {
-				return err
-			}
-			pointers := pointersOf(slices.DeleteFunc(changes, func(c *schema.Change) bool { return !newest(c) }))
-			sortByKey(pointers)
-			return putPointers(tx, pointers, true)
-		})
-	}
-	return err
 }

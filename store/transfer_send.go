@@ -76,7 +76,7 @@ func (s *State) WriteTransfer(ctx context.Context, request []byte, w io.Writer) 
 }
 
 func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction schema.Local) (err error) {
-	send := &transferSender{s: s, out: out, compaction: compaction}
+	send := &transferSender{s: s, out: out, compaction: compaction, own: req.Own}
 	ver := s.current.Load()
 	send.source = pageSource{out: out, view: s.view, origin: ver.file.origin}
 	m := &ver.meta
@@ -122,7 +122,7 @@ func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction 
 		return command.ErrNotReady.With("no incremental state transfer is possible within the requested size")
 	}
 	if req.Present {
-		if send.currentOnly, err = s.shouldOmitPast(!send.held.IsZero() && req.Resume.Anchor < m.Oldest); err != nil {
+		if send.currentOnly, err = s.shouldOmitPast(!send.held.IsZero() && req.Resume.Anchor < m.Oldest, req.Own); err != nil {
 			return err
 		}
 	}
@@ -216,6 +216,7 @@ type transferSender struct {
 	compaction  schema.Local
 	currentOnly bool            // a full transfer omits the past
 	held        schema.Position // as in transferResume
+	own         recordOffer     // as in transferRequest
 }
 
 func (c *transferSender) delta(req *transferRequest) error {
@@ -225,9 +226,12 @@ func (c *transferSender) delta(req *transferRequest) error {
 
 // full sends a full transfer, or the rest of an interrupted one if r is not nil.
 func (c *transferSender) full(r *transferResume) error {
-	h := &transferHeader{Kind: command.CopyFull, Format: schema.Format, Compaction: c.compaction, Held: c.held}
-	noPointers := !c.held.IsZero()
-	c.source.out = abridger{c.out, c.s.view, c.held}
+	h := &transferHeader{Kind: command.CopyFull, Format: schema.Format, Compaction: c.compaction, Held: c.held, Own: !c.own.Before.IsZero()}
+	noPointers := h.abridged()
+	if c.compaction.NextRev > c.own.Floor {
+		c.own.Floor = 0 // this file has also dropped all records that the receiver has compacted
+	}
+	c.source.out = abridger{c.out, c.s.view, c.held, c.own}
 	from, key, stage := schema.Position{}, "", buildHistory
 	if r != nil {
 		h.Revision, h.Lineage, h.Resumed = r.Anchor, r.Lineage, true

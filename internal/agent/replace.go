@@ -127,7 +127,7 @@ func (r *readOnlyRun) mayHaveLostEntries(fresh *store.State) bool {
 // fetch writes a copy of the cluster's state into dir, and returns its epoch. It continues an
 // interrupted transfer when the link returns. If maxDelta is not 0, dir already has the learner's state.
 func (r *readOnlyRun) fetch(dir string, maxDelta int64) (epoch uint64, err error) {
-	fresh, err := store.OpenState(store.StateConfig{Dir: dir, PresentFirst: true, MaxDelta: maxDelta, Log: r.log.Named("store")})
+	fresh, err := store.OpenState(store.StateConfig{Dir: dir, PresentFirst: true, MaxDelta: maxDelta, Replaces: r.state, Log: r.log.Named("store")})
 	if err != nil {
 		return 0, err
 	}
