@@ -33,6 +33,8 @@ type UndoPlan struct {
 	Index uint64
 	// Warning is set if Index has left history, so that the undo may recreate keys that were deleted after it.
 	Warning string `json:",omitempty"`
+	// Lost is set if the snapshot file is from a timeline that the cluster has lost in a rollback or a site promotion.
+	Lost bool `json:",omitempty"`
 	// Selection is nil unless the undo selects changes by author or range.
 	Selection *UndoSelection `json:",omitempty"`
 }

@@ -42,3 +42,21 @@ func (p *pastLocks) inherit(source SourceLocks) {
 	p.pause.Length = max(p.pause.Length, source.Pause.Length)
 	coverHolders(&p.pause, source.Holders)
 }
+
+// HasLost reports whether a snapshot file is from a timeline that this cluster has lost in a rollback or a
+// site promotion. A revision that was assigned twice is only recognized while it is in history.
+func (s *State) HasLost(file *SnapshotInfo) bool {
+	v, err := s.view()
+	if err != nil {
+		return true
+	}
+	defer v.Close()
+	if file.Cluster != v.Cluster().ID {
+		return false
+	}
+	if file.Reached() > v.Revision() || v.Given(file.Revision) != nil || v.Given(file.Reached()) != nil {
+		return true
+	}
+	own, err := v.moment(file.Revision)
+	return err == nil && own.Time.After(file.Wall) // the file has no lineage, but cannot be older than its revision
+}

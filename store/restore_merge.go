@@ -251,14 +251,14 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 			return err
 		}
 		p.addACLMode(&a.totals, a.info.Cluster != p.cluster)
-		// The file is from another cluster, or from a history that this cluster has lost.
-		foreign := a.info.Cluster != p.cluster || a.info.Reached() > p.revision
+		ahead := a.info.Cluster != p.cluster || a.info.Reached() > p.revision // no jump has passed the file's history
+		foreign := ahead || s.HasLost(&a.info)
 		if s.Level() >= command.LevelFleets { // an older leader would leave the pause for a later one to start
-			if foreign && a.info.Cluster == p.cluster { // the current sessions may have acquired locks in the lost history
+			if ahead && a.info.Cluster == p.cluster { // the current sessions may have acquired locks in the lost history
 				p.pause.ExpireThrough = p.revision
 			}
 			p.addLockPause(&a.totals, foreign)
-			p.jumps = foreign
+			p.jumps = ahead
 		}
 		if foreign {
 			if err := p.addRequiredJournals(a.totals.required); err != nil {
@@ -359,7 +359,7 @@ func (s *State) preservedState() (p preservedState, err error) {
 }
 
 // addLockPause protects the locks that are acquired from now on, in case the leader fails before it has
-// carried them over the restore. If the file is another cluster's, it also protects that cluster's locks.
+// carried them over the restore. If the file is from another cluster or a lost timeline, it also protects the file's locks.
 func (p *preservedState) addLockPause(file *restoredTotals, foreign bool) {
 	p.pause.Provisional, p.pause.Uncarried = true, true
 	if length := file.locks.pause.Length; foreign && length > 0 {

@@ -147,17 +147,34 @@ func wrapReadError(err error) error {
 }
 
 // PastOfSnapshot returns the records under prefix in a snapshot file, sorted by key. The returned
-// function sets *moment to the snapshot's point in time before it emits the first change. It fails
+// function sets plan.To and plan.Lost before it emits the first change. It fails
 // if the cluster has keys under prefix that the file does not cover.
-func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, moment *command.Moment) undo.Past {
-	return s.sorted(ctx, func(fn func(*command.Change) error) error {
+func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, plan *command.UndoPlan) undo.Past {
+	var ancestor bool
+	past := s.sorted(ctx, func(fn func(*command.Change) error) error {
 		info, err := store.ReplaySnapshot(archive, store.MarkEphemeral(store.Under(&prefix, fn)))
-		*moment = command.Moment{Cluster: command.ShortID(info.Cluster), Revision: info.Revision, Time: info.Wall}
+		plan.To.Moment = command.Moment{Cluster: command.ShortID(info.Cluster), Revision: info.Revision, Time: info.Wall}
 		if err != nil {
 			return err
 		}
+		v, err := s.state.View()
+		if err != nil {
+			return err
+		}
+		own := v.Cluster().ID
+		v.Close()
+		plan.Lost = s.state.HasLost(&info)
+		ancestor = !plan.Lost && info.Cluster == own
 		return s.state.CheckPrefixRestore(&info, prefix)
 	})
+	return func(fn func(command.Change) error) error {
+		return past(func(c command.Change) error {
+			if !ancestor { // No current key continues this record, whatever their revisions suggest.
+				c.Record.ModifyRevision = 0
+			}
+			return fn(c)
+		})
+	}
 }
 
 func (s *Service) sorted(ctx context.Context, replay store.Replay) undo.Past {

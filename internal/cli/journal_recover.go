@@ -40,6 +40,9 @@ type recovery struct {
 	whole []command.Moment
 	// skipped holds the quoted keys whose lost changes --after-rev excludes.
 	skipped []string
+	// elsewhere is as in store.SourceLocks for the last lost timeline, which this source has up to the revision end.
+	elsewhere map[string][]string
+	end       uint64
 }
 
 func newJournalRecover() *cobra.Command {
@@ -106,6 +109,14 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	}
 	if err != nil {
 		return err
+	}
+	if len(f.elsewhere) > 0 {
+		incomplete = cmp.Or(incomplete, f.checkOtherJournals(cmd, c))
+		f.conn.Reason = markRecovered(f.conn.Reason, f.end)
+		c.Close()
+		if c, err = f.conn.Open(); err != nil {
+			return err
+		}
 	}
 	keys := slices.AppendSeq([]*lostKey{}, maps.Values(lost))
 	slices.SortFunc(keys, func(a, b *lostKey) int { return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Key, b.Key)) })
@@ -196,8 +207,12 @@ func (f *recovery) acknowledge(cmd *cobra.Command, c *client.Client) {
 				continue
 			}
 		}
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: once you need no more of the lost writes in %s, run holdfast backup acknowledge %s\n", l.Label(), l.Name)
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", acknowledgeAdvice(l))
 	}
+}
+
+func acknowledgeAdvice(l command.Loss) string {
+	return fmt.Sprintf("once you need no more of the lost writes in %s, run holdfast backup acknowledge %s", l.Label(), l.Name)
 }
 
 // readJournal adds the keys that the journal changed after each fork to the map lost. The result
@@ -328,6 +343,8 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 	if err != nil {
 		return nil, err
 	}
+	source := store.SourceLocks{Elsewhere: r.MetElsewhere(required)}
+	f.elsewhere, f.end = source.Under(f.prefix).Elsewhere, fork.Span.Last.Revision
 	f.locks.cause += fmt.Sprintf("%d-%.16s ", fork.Revision, fork.Span.Last.Lineage)
 	f.locks.add(locks, fork, keptLongest)
 	return slices.Concat(slices.Sorted(maps.Keys(others)), latest.restrictionsSince(kept), f.required.add(keptRequired, required, f.prefix)), nil

@@ -112,8 +112,11 @@ func (k *lostKey) checkHistory(ctx context.Context, c *client.Client) error {
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
 	}
+	if len(changes) > 0 && k.supersedes(changes[0]) {
+		return nil
+	}
 	for i := 1; i < len(changes) && changes[i-1].Index > k.fork && isLapse(ctx, c, changes[i-1], changes[i].Record); i++ {
-		if k.isShared(changes[i].Index) {
+		if k.isShared(changes[i].Index) || k.supersedes(changes[i]) {
 			return nil
 		}
 		if changes[0].Expired() && changes[i].Record.Copied().Equal(k.last.Copied()) { // an earlier run has recovered it

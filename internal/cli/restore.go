@@ -158,11 +158,15 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 }
 
 // restoreAll replaces the contents of a cluster, and tells the operator what needs attention afterwards.
-func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, info *store.SnapshotInfo) (client.Meta, error) {
+func restoreAll(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, info *store.SnapshotInfo) (client.Meta, error) {
 	ctx := cmd.Context()
 	backup, unknown := c.Backup(ctx)
 	_, _, invalid := c.Token(ctx, "self")
 	if err := checkACLMode(cmd, c, archive); err != nil {
+		return client.Meta{}, err
+	}
+	kept, err := findKeptKeys(cmd, c, archive)
+	if err != nil {
 		return client.Meta{}, err
 	}
 	timeout := quickPlanTime
@@ -199,5 +203,11 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker, inf
 	if _, _, err := c.Token(ctx, "self"); invalid == nil && errors.Is(err, command.ErrForbidden) {
 		note("the token that you used did not exist at the restored point in time, and no longer works; use one that did")
 	}
-	return meta, nil
+	if kept.lost {
+		note("the source is a lost timeline, so locks may be paused for its holders; holdfast doctor shows for how long")
+		for _, l := range backup.Unrecovered {
+			note(acknowledgeAdvice(l))
+		}
+	}
+	return meta, kept.report(cmd, meta.Index)
 }

@@ -2,9 +2,11 @@ package cli
 
 import (
 	"bufio"
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -26,6 +28,11 @@ func foreignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix s
 	if hazard, _, unknown := foreignSource(cmd.Context(), c, a.Cluster, prefix); hazard == "" && unknown == nil {
 		return nil, false, false, nil
 	}
+	return heldInSource(a)
+}
+
+// heldInSource is like foreignLocks for a file of any cluster.
+func heldInSource(a snapshotFile) (held []string, used, inDoubt bool, err error) {
 	for _, l := range a.Locks.Holders {
 		held = append(held, l.Name())
 	}
@@ -76,4 +83,35 @@ func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, pre
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "note: %s; these %s\n", cliutil.Printable(hazard), locksStayPaused)
 	return nil
+}
+
+// pauseLostLocks protects the holders in the file of a prefix from a lost timeline, as journal recover does.
+func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
+	held, _, _, err := heldInSource(a)
+	if err != nil {
+		return err
+	}
+	locks := lostLocks{cause: fmt.Sprintf("%d-%x", a.Wall.UnixNano(), sha256.Sum256([]byte(a.Prefix))), pause: a.Locks.Pause.Extension}
+	listed := map[string]bool{}
+	add := func(h command.WitnessedLock) {
+		if locks.names = append(locks.names, strconv.Quote(h.Name())); h.Session.Lifetime() == 0 {
+			locks.endless = append(locks.endless, h.Name())
+		} else {
+			locks.pause = min(max(locks.pause, h.Session.GiveUpTime()), command.MaxLockPause)
+		}
+	}
+	for _, h := range a.Locks.Holders {
+		listed[string(h.Key)], listed[h.Name()] = true, true
+		// The cluster protects a holder that it knows, but may have lost a contender's admission.
+		if now, _, _ := c.Get(cmd.Context(), string(h.Key), client.Consistent()); now.Session == "" || now.Session != h.Session.ID || h.Admitted {
+			add(h)
+		}
+	}
+	for _, key := range held {
+		if !listed[key] {
+			add(command.WitnessedLock{Key: []byte(key)})
+		}
+	}
+	locks.describe(cmd)
+	return locks.extendPause(cmd, c)
 }

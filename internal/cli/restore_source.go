@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -90,18 +91,23 @@ func (f *undoFlags) guardOtherJournals(cmd *cobra.Command, info store.SnapshotIn
 	if len(info.Locks.Elsewhere) == 0 || f.when.given() {
 		return nil
 	}
-	var prefixes, names []string
-	for _, prefix := range slices.Sorted(maps.Keys(info.Locks.Elsewhere)) {
-		prefixes, names = append(prefixes, fmt.Sprintf("%q", prefix)), append(names, info.Locks.Elsewhere[prefix]...)
-	}
-	slices.Sort(names)
-	hazard := fmt.Sprintf("writes under %s did not have to wait for this source, so acknowledged writes after revision %d may be only in %s",
-		cliutil.Some(prefixes, namesShown), info.Revision, cliutil.Some(slices.Compact(names), namesShown))
+	hazard := describeElsewhere(info.Locks.Elsewhere, info.Revision)
 	if f.output != "" {
 		cliutil.Warner(cmd)(hazard)
 		return nil
 	}
 	return cliutil.Guard(cmd, "", hazard, fmt.Sprintf("compare their last revisions with holdfast journal verify, and restore the latest with --rev; for this source, that is --rev %d", info.Revision))
+}
+
+// describeElsewhere explains store.SourceLocks.Elsewhere for a source that ends at the given revision.
+func describeElsewhere(elsewhere map[string][]string, revision uint64) string {
+	var prefixes, names []string
+	for _, prefix := range slices.Sorted(maps.Keys(elsewhere)) {
+		prefixes, names = append(prefixes, fmt.Sprintf("%q", prefix)), append(names, elsewhere[prefix]...)
+	}
+	slices.Sort(names)
+	return fmt.Sprintf("writes under %s did not have to wait for this source, so acknowledged writes after revision %d may be only in %s",
+		cliutil.Some(prefixes, namesShown), revision, cliutil.Some(slices.Compact(names), namesShown))
 }
 
 // withJournal calls use with the journal and its selected point in time, and tells the user which
@@ -223,11 +229,16 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 					return fn(c)
 				})
 				var mode command.ACLMode
+				locks := journal.NewLocks()
 				info, err = store.ReplaySnapshot(plain, func(c *command.Change) error {
 					store.NoteACLMode(&c.Record, &mode)
+					locks.Observe(c)
 					return write(c)
 				})
 				if prefix != nil && info.Covers(*prefix) {
+					if info.Prefix == "" { // the new file has no sessions to show the TTLs of the holders
+						info.Locks.Add(slices.DeleteFunc(locks.Held(), func(l command.WitnessedLock) bool { return !strings.HasPrefix(string(l.Key), *prefix) })...)
+					}
 					info.Prefix, info.ACLMode, info.Locks = *prefix, info.ACLMode.AtLeast(mode), info.Locks.Under(*prefix)
 				}
 				return err

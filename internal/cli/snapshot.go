@@ -187,7 +187,8 @@ their indexes, and the cluster's index continues above both. FILE may be - for
 standard input.
 
 Exit status: 0 if it is restored, 1 if it was rejected, 2 if no node could do it
-or the outcome is unknown.`,
+or the outcome is unknown. In strict mode, the status is also 1 if the file is
+restored except for locked keys that differ from it.`,
 		Example: `  holdfast snapshot restore backup.snap --dry-run
   holdfast snapshot restore backup.snap`,
 		Args: cliutil.Args(1, 1),
@@ -216,7 +217,7 @@ or the outcome is unknown.`,
 				return err
 			}
 			began := time.Now()
-			meta, err := restoreAll(cmd, c, f, &r.SnapshotInfo)
+			meta, err := restoreAll(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), &r.SnapshotInfo)
 			if err != nil {
 				return err
 			}

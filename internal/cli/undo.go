@@ -189,6 +189,13 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		if err := guardForeignLocks(cmd, c, f.source, prefix, plan.Index); err != nil {
 			return err
 		}
+	}
+	if plan.Lost && !f.dryRun { // a lost lock need not have changed its key's value
+		if err := pauseLostLocks(cmd, c, f.source); err != nil {
+			return err
+		}
+	}
+	if carriedOut {
 		if sum, err = f.applyPlan(cmd, c, prefix, pinned(o, plan), preview); err != nil {
 			return err
 		}
@@ -252,7 +259,7 @@ func howToOverwrite(o client.UndoOptions) string {
 	case o.Index > 0:
 		return "run the command again with --force and without --resume to overwrite the keys that are not locked"
 	case o.Force:
-		return "these keys are locked or were changed during the command; run it again to overwrite those that are not locked"
+		return "these keys are locked or were changed during the command; run it again to overwrite those that are not locked, and once the sessions of the others have ended"
 	}
 	return "use holdfast undo --force to overwrite the keys that are not locked"
 }

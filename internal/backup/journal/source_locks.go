@@ -22,6 +22,9 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 	later.trusting = false
 	read := p
 	if s := r.newest(); s != nil && s.Last.Lineage != p.Lineage {
+		if s.Timeline != p.Span.Timeline { // the newest timeline may never have known these holders
+			source.Add(locks.Held()...)
+		}
 		if atEnd, err := later.locksAt(ctx, Point{command.Found{Moment: s.Last}, s}); err == nil {
 			locks, read.Moment, read.Span = atEnd, s.Last, s
 		}
@@ -41,7 +44,7 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 			source.Pause.Cover(s)
 		}
 	}
-	if source.Elsewhere = r.metElsewhere(locks.required); len(source.Elsewhere) > 0 {
+	if source.Elsewhere = r.MetElsewhere(locks.required); len(source.Elsewhere) > 0 {
 		source.Pause.Length = max(source.Pause.Length, command.UnknownLocksPause)
 	}
 	return source
@@ -78,9 +81,9 @@ func (r *Reader) locksBeyond(ctx context.Context, p Point, locks *Locks, files [
 	return locks, last.To.Stamp
 }
 
-// metElsewhere returns the requirements that other journals can meet without this one, as the names of those
+// MetElsewhere returns the requirements that other journals can meet without this one, as the names of those
 // journals by prefix.
-func (r *Reader) metElsewhere(required []command.JournalRequirement) map[string][]string {
+func (r *Reader) MetElsewhere(required []command.JournalRequirement) map[string][]string {
 	if r.manifest == nil { // the journal's own name is unknown
 		return nil
 	}

@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+)
+
+// keptKeys describes the locked keys that a full restore leaves different from its source.
+type keptKeys struct {
+	names []string // the first shownSteps keys, quoted
+	count uint64
+	lost  bool // as in command.UndoPlan
+}
+
+// findKeptKeys must precede the restore, which may invalidate the client's token.
+func findKeptKeys(cmd *cobra.Command, c *client.Client, archive *io.SectionReader) (kept keptKeys, err error) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), quickPlanTime*time.Duration(1+archive.Size()/quickPlanBytes))
+	defer cancel()
+	if archive.Size() > quickPlanBytes {
+		if sessions, _, err := c.Sessions(ctx); err == nil && len(sessions) == 0 {
+			return kept, nil
+		}
+	}
+	plan, sum, err := c.Undo(ctx, "", client.UndoOptions{
+		Archive: io.NewSectionReader(archive, 0, archive.Size()), Force: true, DryRun: true, MaxSteps: shownSteps,
+		Step: func(s command.UndoStep) error {
+			if s.Conflict == command.ConflictLocked && len(kept.names) < shownSteps {
+				kept.names = append(kept.names, strconv.Quote(s.Key))
+			}
+			return nil
+		},
+	})
+	if kept.count, kept.lost = uint64(len(kept.names)), plan.Lost; kept.count == shownSteps {
+		kept.count = max(kept.count, sum.Conflicts)
+	}
+	return kept, guardFailedRead(cmd, "which locked keys the restore keeps", err, "all")
+}
+
+// report warns of the keys after the restore, or fails in strict mode.
+func (k *keptKeys) report(cmd *cobra.Command, index uint64) error {
+	if k.count == 0 {
+		return nil
+	}
+	names := strings.Join(k.names, ", ")
+	if k.count > shownSteps {
+		names += fmt.Sprintf(" and %d more", k.count-shownSteps)
+	}
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("once their sessions have expired or been destroyed, restore those keys with holdfast restore --from LOCATION --prefix PREFIX",
+		"the restore is committed at index %d, but kept %s in a state that differs from the source: %s", index, units.Plural(k.count, "locked key"), names))
+}
