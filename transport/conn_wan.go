@@ -92,7 +92,7 @@ func (c *conn) waitWindow(bytes int, idle time.Duration) error {
 		if !ok {
 			return nil
 		}
-		if left == 0 || left+bytes <= w.bytes() {
+		if w.use(time.Now(), left+bytes); left == 0 || left+bytes <= w.bytes() {
 			break
 		}
 		limited = true
@@ -126,6 +126,8 @@ const (
 	// round-trip time above the minimum is taken to be time spent in a queue, mostly behind bulk
 	// data.
 	maxQueueDelay = 150 * time.Millisecond
+	// speedLifetime is how long a window or a replication rate stays valid without bulk data that tests it.
+	speedLifetime = 5 * time.Second
 )
 
 // minRTT tracks the lowest recent round-trip time, which is the latency to a peer without queuing
@@ -184,6 +186,7 @@ type window struct {
 	size         int // 0 until first used; mu guards this and the fields below
 	congested    bool
 	changed      time.Time
+	used         time.Time     // when a writer last needed more than firstWindow
 	rttAtMinimum time.Duration // the last round-trip time, if it stayed high even with minWindow
 	floor        time.Duration // base round-trip time of a route that has become longer
 	floorAt      time.Time
@@ -195,6 +198,26 @@ func (w *window) reset() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.size, w.congested, w.rttAtMinimum, w.floor = firstWindow, false, 0, 0
+}
+
+// use notes that a writer wants to have the given number of bytes in flight. A large window that has not
+// been needed for speedLifetime starts again at firstWindow, because the link may have slowed down.
+func (w *window) use(at time.Time, bytes int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.size > firstWindow && at.Sub(w.used) > speedLifetime {
+		w.size, w.congested = firstWindow, false
+	}
+	if bytes > firstWindow {
+		w.used = at
+	}
+}
+
+// expire makes a large window start again with its next use.
+func (w *window) expire() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.used = time.Time{}
 }
 
 func (w *window) bytes() int {

@@ -446,3 +446,26 @@ func TestCall_LargeRequestToAnotherSiteLeavesRoomForSmallOnes(t *testing.T) {
 		t.Errorf("the large call: %v", err)
 	}
 }
+
+func TestWindow_RestartsAfterIdlenessOrFailure(t *testing.T) {
+	for name, c := range map[string]struct {
+		inFlight, want int
+		fails          bool
+	}{
+		"busy":         {1 << 20, maxWindow, false},
+		"small writes": {100, firstWindow, false},
+		"failure":      {1 << 20, firstWindow, true},
+	} {
+		now := time.Now()
+		p := peer{window: window{size: maxWindow, used: now}}
+		if p.otherSite.Store(true); c.fails {
+			p.slowStart()
+		}
+		for d := time.Second; d < 2*speedLifetime; d += time.Second {
+			p.window.use(now.Add(d), c.inFlight)
+		}
+		if got := p.window.bytes(); got != c.want {
+			t.Errorf("%s: the window has %d bytes, want %d", name, got, c.want)
+		}
+	}
+}

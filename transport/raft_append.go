@@ -68,6 +68,7 @@ func (p *peer) slowStart() {
 	if !p.otherSite.Load() {
 		return
 	}
+	p.window.expire()
 	p.rate.mu.Lock()
 	defer p.rate.mu.Unlock()
 	p.rate.withheld = maxAppendBytes - minAppendBytes
@@ -105,7 +106,8 @@ type replicationRate struct {
 	// that finished quickly because the buffers were empty therefore counts less than a request
 	// that took long.
 	bytes, seconds float64
-	acked          uint64 // index of the last acknowledged entry
+	sampled        time.Time // when the last of those requests was completed
+	acked          uint64    // index of the last acknowledged entry
 	at             time.Time
 	last           time.Duration // duration of the last request
 	withheld       int           // the part of maxAppendBytes that requests may not use yet; see slowStart
@@ -125,7 +127,7 @@ func (p *replicationRate) record(bytes int, d time.Duration) {
 	}
 	kept := math.Exp(-float64(d) / float64(rateDecay))
 	p.bytes, p.seconds = p.bytes*kept+float64(bytes), p.seconds*kept+d.Seconds()
-	p.perSecond = p.bytes / p.seconds
+	p.perSecond, p.sampled = p.bytes/p.seconds, time.Now()
 }
 
 // advance notes that the peer acknowledged all entries up to index at the given time, in a request
@@ -156,6 +158,10 @@ func (p *replicationRate) estimate(now time.Time) (taken uint64, perSecond, unde
 func (p *peer) appendLimit() int {
 	p.rate.mu.Lock()
 	perSecond, ceiling := p.rate.perSecond, maxAppendBytes-p.rate.withheld
+	if p.otherSite.Load() && time.Since(p.rate.sampled) > speedLifetime {
+		p.rate.bytes, p.rate.seconds = 0, 0 // the next sample replaces the outdated rate
+		ceiling = min(ceiling, firstWANAppendBytes)
+	}
 	p.rate.mu.Unlock()
 	switch far := p.otherSite.Load(); {
 	case perSecond > 0:

@@ -72,3 +72,19 @@ func TestAppendEntries_CatchesUpAPeerThatKeepsRestarting(t *testing.T) {
 		})
 	}
 }
+
+func TestAppendLimit_RestartsAfterIdleness(t *testing.T) {
+	var p peer
+	p.otherSite.Store(true)
+	p.rate.record(100<<20, time.Second)
+	if limit := p.appendLimit(); limit != maxAppendBytes {
+		t.Errorf("the limit on a fast link is %d", limit)
+	}
+	p.rate.sampled = p.rate.sampled.Add(-2 * speedLifetime)
+	for _, bytes := range []int{100, 50_000} {
+		p.rate.record(bytes, time.Second)
+		if limit := p.appendLimit(); limit > firstWANAppendBytes {
+			t.Errorf("after a pause and a request of %d bytes, the limit is %d", bytes, limit)
+		}
+	}
+}
