@@ -179,6 +179,7 @@ func (f *follower) begin(ctx context.Context) error {
 			continue
 		}
 		if f.synced = false; plan.Target == nil {
+			f.page.shrinkTo(initialPage)
 			f.from.placed.Store(true)
 			f.rerouted.Notify()
 			return nil
@@ -323,6 +324,8 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 	took := f.Clock().Steady() - sent.Steady
 	if hurry && u.more && req.maxBytes == f.page.get() {
 		f.page.note(took, link.RoundTrip())
+	} else if len(u.encoded) >= req.maxBytes/4 {
+		f.page.renew(link.RoundTrip()) // a steady stream of writes does not fill its pages
 	}
 	if len(u.route) > 0 {
 		r, err := fromJSON[route](u.route, nil)

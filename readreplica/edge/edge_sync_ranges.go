@@ -242,13 +242,22 @@ type versionsPage struct {
 	size      int
 }
 
+// backgroundPage returns the size of the next page of ranges or of the catalog. It may exceed
+// maxBackgroundPage only if the edge serves nothing yet, or cannot follow meanwhile anyway.
+func (f *follower) backgroundPage() int {
+	if f.from.interleaves() && f.cfg.Replica.State().Head.Revision > 0 {
+		f.page.shrinkTo(maxBackgroundPage)
+	}
+	return f.page.get()
+}
+
 // nextPage fetches the first versions in some ranges. older is as in rangeRequest.
 func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, older bool) (p versionsPage, err error) {
 	n := 1
 	for n < min(len(ranges), maxRanges) && ranges[n].Revision == ranges[0].Revision && ranges[n].From > ranges[n-1].From {
 		n++
 	}
-	req := rangeRequest{maxBytes: f.page.get(), ranges: ranges[:n], older: older}
+	req := rangeRequest{maxBytes: f.backgroundPage(), ranges: ranges[:n], older: older}
 	if f.from.interleaves() {
 		req.resume = f.unfinished.pageAt
 	}

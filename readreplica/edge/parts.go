@@ -175,7 +175,7 @@ func (f *follower) receiveParts(ctx context.Context, b []byte, took time.Duratio
 			return page, took, nil
 		}
 		f.page.note(took, f.from.link.RoundTrip())
-		b, took, err = f.callWhileFollowing(ctx, methodNextPart, binary.AppendUvarint(binary.AppendUvarint(nil, uint64(f.page.get()>>10)), serial))
+		b, took, err = f.callWhileFollowing(ctx, methodNextPart, binary.AppendUvarint(binary.AppendUvarint(nil, uint64(f.backgroundPage()>>10)), serial))
 	}
 	kept.page, kept.pageAt = page, resumePointOf(page)
 	return nil, 0, err

@@ -18,6 +18,9 @@ const (
 	maxPage = 2 << 20
 	// initialPage is the size of a response until the speed of a link is known.
 	initialPage = 4 * minPage
+	// maxBackgroundPage bounds a response behind which updates wait. A link can slow down at any time, so
+	// only a number of bytes limits that wait. It takes about 5 s at 50 kB/s.
+	maxBackgroundPage = 256 << 10
 	// maxRanges is the number of ranges in one request.
 	maxRanges = command.MaxSubsetPrefixes
 	// scanStep is the number of bytes that a scan reads before it closes its view and opens another.
@@ -94,19 +97,43 @@ func hashRange(ctx context.Context, h *hasher, scan scanFunc, sel command.Versio
 // pageSize adapts the size of responses to the link, so that one takes about half a second. Larger
 // responses would delay the other calls on the link. But the link is idle for a round trip after each
 // response, so on a link with high latency one may take pageTrips round trips, up to maxPageTime.
-type pageSize struct{ bytes int }
+type pageSize struct {
+	bytes int
+	// expires is when the last measurement becomes too old to justify more than initialPage.
+	expires time.Time
+}
 
 const (
 	pageTime    = 500 * time.Millisecond
 	maxPageTime = 2 * time.Second
 	pageTrips   = 8
+	// pageIdleTime is the pause between large responses after which the speed of the link is unknown again.
+	pageIdleTime = 2 * time.Second
 )
 
-func (p *pageSize) get() int { return cmp.Or(p.bytes, initialPage) }
+func (p *pageSize) get() int {
+	if time.Now().After(p.expires) {
+		p.shrinkTo(initialPage)
+	}
+	return p.bytes
+}
+
+func (p *pageSize) shrinkTo(limit int) { p.bytes = min(cmp.Or(p.bytes, initialPage), limit) }
+
+// renew keeps the current size valid until the next response is overdue.
+func (p *pageSize) renew(roundTrip time.Duration) {
+	p.bytes = p.get()
+	p.expires = time.Now().Add(pageTimeFor(roundTrip) + 2*roundTrip + pageIdleTime)
+}
+
+func pageTimeFor(roundTrip time.Duration) time.Duration {
+	return min(max(pageTime, pageTrips*roundTrip), maxPageTime)
+}
 
 // note records that a full response took the given time, including the link's round trip.
 func (p *pageSize) note(took, roundTrip time.Duration) {
-	limit := min(max(pageTime, pageTrips*roundTrip), maxPageTime)
+	p.renew(roundTrip)
+	limit := pageTimeFor(roundTrip)
 	switch took -= roundTrip; {
 	case took < limit/2:
 		p.bytes = min(2*p.get(), maxPage)

@@ -68,6 +68,9 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 	timeout := time.NewTimer(req.wait)
 	defer timeout.Stop()
 	for due := req.wait == 0; ; {
+		if clock.Steady()-arrived > pageIdleTime {
+			req.maxBytes = min(req.maxBytes, initialPage)
+		}
 		hurry, rerouted := ss.hurry.Wait(), ss.source.rerouted()
 		proof, proven := ss.backend.Proof() // before the view, so that it holds for the view
 		u, changed, err := ss.nextUpdate(ctx, req.maxBytes, ss.nudged.Swap(false) || due)
