@@ -95,12 +95,13 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
 	}
 	if !n.cfg.Plain() {
-		return nil, fmt.Errorf("%s does not use TLS, but this node requires it: start that node with --tls, or, to join a cluster that does not use TLS yet, start this node without --tls", address)
+		// A proxy whose backend is down closes the connection just as a node without TLS does.
+		return nil, fmt.Errorf("%s did not respond to the TLS handshake: a proxy or firewall may have closed the connection; check the link and that node, and if it does not use TLS, start it with --tls", address)
 	}
 	return n.cfg.Dialer(ctx, address)
 }
 
-// speaksNoTLS reports whether a handshake error indicates a node without TLS, which closes the
+// speaksNoTLS reports whether a handshake error may come from a node without TLS, which closes the
 // connection or responds with something other than TLS.
 func speaksNoTLS(err error) bool {
 	var header tls.RecordHeaderError

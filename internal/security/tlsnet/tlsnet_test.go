@@ -235,7 +235,7 @@ func TestNetwork_AcceptsPlainNodesOnlyWhileAllowed(t *testing.T) {
 				}
 			}()
 			near, err := with.Dial(w.Context(), "n2:1")
-			if (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "n2:1 does not use TLS") {
+			if (err == nil) != allowed || err != nil && (!strings.Contains(err.Error(), "n2:1 did not respond to the TLS handshake: a proxy") || strings.Contains(err.Error(), "without --tls")) {
 				w.Errorf("allowed %v: to dial it gives %v", allowed, err)
 			}
 			if err == nil {
