@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
@@ -54,7 +55,7 @@ var plainShellWord = regexp.MustCompile(`^[\w./-]+$`)
 
 // lostPrefixesReason describes an edge while Edge.keepsLostPrefixes is set.
 func (e *Edge) lostPrefixesReason() string {
-	text := "stale, because a recovery lost prefixes of this site; repeat the policy change, or run holdfast sites set " + e.cfg.Self.Site
+	text := command.EdgeKeepsLostPrefixes + "; repeat the policy change, or run holdfast sites set " + e.cfg.Self.Site
 	for _, prefix := range e.cfg.Replica.State().Wanted() {
 		if prefix == "" {
 			return text + " --allow-wider --unrestricted (or --prefix '' to keep its write limits)"

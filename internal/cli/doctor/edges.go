@@ -37,6 +37,8 @@ type Edges struct {
 	WithoutSubset []string `json:",omitempty"`
 	// WithoutKeys lists the sites whose edges hold no keys, unless a policy with the site's own name says so.
 	WithoutKeys []string `json:",omitempty"`
+	// LostPrefixes lists the sites whose edges serve prefixes whose grant a recovery has lost.
+	LostPrefixes []string `json:",omitempty"`
 }
 
 // fetch asks the node n for the edges. An edge knows only its own site's policy, so it is asked
@@ -59,10 +61,13 @@ func (e *Edges) fetch(ctx context.Context, dial Dial, n Node) error {
 	for i := range e.All {
 		if strings.Contains(e.All[i].Problem, command.IgnoresACLs) {
 			e.All[i].Problem = command.IgnoresACLs
+		} else if strings.Contains(e.All[i].Problem, command.EdgeKeepsLostPrefixes) {
+			e.All[i].Problem, e.LostPrefixes = command.EdgeKeepsLostPrefixes, append(e.LostPrefixes, e.All[i].Site)
 		} else if e.All[i].Problem != "" {
 			e.All[i].Problem = omitted
 		}
 	}
+	e.LostPrefixes = slices.Compact(e.LostPrefixes)
 	policies, _, err := c.SitePolicies(ctx, client.Stale())
 	if err != nil {
 		return err
@@ -70,7 +75,7 @@ func (e *Edges) fetch(ctx context.Context, dial Dial, n Node) error {
 	for _, edge := range e.All {
 		atHome := slices.ContainsFunc(n.sites, func(s command.Site) bool { return s.Home && s.Name == edge.Site })
 		switch policy := policies.Select(edge.Site, edge.Labels); {
-		case atHome:
+		case atHome, slices.Contains(e.LostPrefixes, edge.Site):
 		case policy.Subset(edge.Site).Covers(""):
 			e.WithoutSubset = append(e.WithoutSubset, edge.Site)
 		case policy.NoKeys && policy.Site != edge.Site:
@@ -103,7 +108,7 @@ func (e Edges) troubles() (t edgeTroubles) {
 			t.paused = append(t.paused, edge.Name)
 		case !connected && reachable[edge.Site]:
 			t.unreachable = append(t.unreachable, edge.Name)
-		case !connected:
+		case !connected, edge.Problem == command.EdgeKeepsLostPrefixes:
 		case edge.Problem != "":
 			t.troubled = append(t.troubled, edge.Name)
 		case edge.Staleness < 0:
@@ -152,6 +157,8 @@ func (e Edges) diagnose(r reporter) {
 	group(t.unknownStaleness, "edge", Warning, "lag", "run holdfast edges, and check each site's link and the node that feeds it", "the staleness of %s is unknown")
 	group(t.splitSites, "site", Warning, "links", "check that the edges of each site can reach each other at their --advertise-raft addresses",
 		"at %s, several edges fetch from members, which multiplies the WAN traffic")
+	group(e.LostPrefixes, "site", Warning, "lag", "repeat the lost change of each site's policy; holdfast edges shows the command",
+		"the edges of %s serve stale keys, because a recovery lost their prefixes")
 	group(e.WithoutKeys, "site", Warning, "access", "check each site's name and labels against holdfast sites policies; if this is intended, run holdfast sites set SITE --no-keys",
 		"the edges of %s hold no keys")
 	group(e.WithoutSubset, "site", Note, "access", "limit them with holdfast sites set SITE --prefix PREFIX", "the edges of %s hold all keys")

@@ -102,3 +102,25 @@ func TestDiagnose_ExpectsLessOfAnEdgesHost(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestEdges_TellsLostPrefixesFromNoKeys(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Holdfast-Node", "n1")
+		fmt.Fprint(w, map[string]string{
+			"/v1/site-policies": `[{"Site":"*","NoKeys":true}]`,
+			"/v1/edges": `{"Edges":[{"Name":"a","Site":"depot"},
+				{"Name":"b","Site":"depot","Problem":"stale, because a recovery lost prefixes of this site; secret/"},
+				{"Name":"c","Site":"typo"}]}`,
+		}[r.URL.Path])
+	}))
+	defer server.Close()
+	c := healthy()
+	err := c.Edges.fetch(t.Context(), func(address string) (*client.Client, error) {
+		return client.New(client.Config{Addresses: []string{address}})
+	}, Node{Address: server.URL})
+	got := summarize(Diagnose(Host{}, c))
+	if err != nil || strings.Contains(fmt.Sprint(c.Edges), "secret") || !slices.Contains(got, "warning typo: the edges of 1 site hold no keys") ||
+		!slices.Contains(got, "warning depot: the edges of 1 site serve stale keys, because a recovery lost their prefixes") {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
