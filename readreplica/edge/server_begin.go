@@ -181,7 +181,7 @@ func planFor(p *position, o *offer, confirmed, canFollow bool) (plan, error) {
 	at := p.Head.Revision
 	lineage, err := o.view.LineageAt(at)
 	comparable := err == nil && lineage != command.Lineage{} && p.Head.Lineage != command.Lineage{}
-	lost := p.isAheadOf(o) || o.view.Given(at) != nil || comparable && lineage != p.Head.Lineage
+	lost := p.isAheadOf(o) || o.view.Given(at) != nil || skips(o.catalog, at) || comparable && lineage != p.Head.Lineage
 	// Without lineages, only the time shows that the edge has seen a newer history than this node,
 	// such as the one after a rollback of the home site.
 	doubtful := !comparable && p.Head.Wall > o.head.Wall

@@ -79,6 +79,10 @@ func (ss *session) restrict(ctx context.Context, p *position, planned plan) (pla
 
 // loses reports whether the cluster, whose catalog is c, has lost the edge's revision at.
 func (p plan) loses(at uint64, c *subset.Catalog) bool {
-	return p.Lost || p.LostAfter > 0 ||
-		slices.ContainsFunc(c.Cluster().Forks, func(f command.Fork) bool { return f.Revision < at && at < f.Begins })
+	return p.Lost || p.LostAfter > 0 || skips(c, at)
+}
+
+// skips reports whether the catalog records a jump over the revision at, even one that the keys have not made yet.
+func skips(c *subset.Catalog, at uint64) bool {
+	return slices.ContainsFunc(c.Cluster().Forks, func(f command.Fork) bool { return f.Revision < at && at < f.Begins })
 }

@@ -34,19 +34,25 @@ func (s *State) Cluster() ClusterInfo {
 	return info
 }
 
+// epochs returns the member's rules for the jumps in the replica's own history. After a recovery, the
+// catalog arrives before the keys. Until they follow, the revisions that its jump skips remain readable.
+func (s *State) epochs() *schema.Meta {
+	forks := s.decoded.cluster.Forks
+	for len(forks) > 0 && forks[len(forks)-1].Begins > s.Head.Revision {
+		forks = forks[:len(forks)-1]
+	}
+	return &schema.Meta{Forks: forks}
+}
+
 // decodedCatalog holds the entries of a catalog that reads need all the time.
 type decodedCatalog struct {
 	subset  command.Subset
 	cluster ClusterInfo
 	lost    gaps
-	// epochs has only its Forks set. It provides the member's rules for the gaps between epochs.
-	epochs schema.Meta
 }
 
 func decodeCatalog(c *Catalog) *decodedCatalog {
-	d := &decodedCatalog{subset: c.Subset(), cluster: c.Cluster(), lost: c.losses()}
-	d.epochs.Forks = d.cluster.Forks
-	return d
+	return &decodedCatalog{subset: c.Subset(), cluster: c.Cluster(), lost: c.losses()}
 }
 
 // snapshot is a State together with the commit that stores it.

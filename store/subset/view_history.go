@@ -13,10 +13,10 @@ func (v *View) OldestRevision() uint64 { return v.s.Head.Oldest }
 func (v *View) Restored() uint64 { return v.s.Head.Restored }
 
 // Advanced returns the revision that followed the last jump past a rollback, or 0 if there was none.
-func (v *View) Advanced() uint64 { return v.s.decoded.epochs.Advanced() }
+func (v *View) Advanced() uint64 { return v.s.epochs().Advanced() }
 
-// Given returns command.ErrCompacted if rev lies in the gap between two epochs.
-func (v *View) Given(rev uint64) error { return v.s.decoded.epochs.CheckRevision(rev) }
+// Given returns command.ErrCompacted if rev lies in a gap between epochs that the replica has passed.
+func (v *View) Given(rev uint64) error { return v.s.epochs().CheckRevision(rev) }
 
 func (v *View) checkReadable(rev uint64) error {
 	switch h := &v.s.Head; {
@@ -178,7 +178,7 @@ func (v *View) indexed(c *versionCursor, key string, at command.Position) (chang
 // revisions before the replica's next change, and then covers up to n revisions. It stops early where
 // the revision numbers jump at the start of a new epoch.
 func (v *View) Reach(after, n uint64) uint64 {
-	epochs := &v.s.decoded.epochs
+	epochs := v.s.epochs()
 	next := v.Revision()
 	if v.closed || v.s.reader.eachIndexed(command.EndOf(after), func(at command.Position, _ string) bool {
 		next = at.Revision
