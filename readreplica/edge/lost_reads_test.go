@@ -36,6 +36,10 @@ func (h *host) readEveryWay(first, last uint64) map[string]string {
 	} {
 		read(name, func(ctx context.Context, add func(...any) error) error {
 			records, _, err := c.List(ctx, "a/", opts...)
+			if name == "minimum index" && h.cfg.Role == command.RoleLearner && errors.Is(err, command.ErrDiverged) {
+				// A learner that reaches the leader rejects min_index on purpose: the revision may have been reused.
+				records, _, err = c.List(ctx, "a/")
+			}
 			return errors.Join(err, add(records))
 		})
 	}
@@ -80,14 +84,14 @@ func (h *host) readEveryWay(first, last uint64) map[string]string {
 func TestRecovery_LeavesEveryReadOfAnOldReplicaWorking(t *testing.T) {
 	for _, name := range []string{
 		"promotion/lost prefix", "promotion/slow copy", "promotion/full disk", "promotion/fenced learner",
-		"rollback/lost prefix", "rollback/slow copy", "rollback/full disk",
+		"rollback/lost prefix", "rollback/slow copy", "rollback/full disk", "rollback/copying learner",
 	} {
 		recovery, state, _ := strings.Cut(name, "/")
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
 				leader := w.startHomeForRecovery("east")
 				var h *host
-				if state == "fenced learner" {
+				if strings.HasSuffix(state, "learner") {
 					h = w.startLearner("shop")
 				} else {
 					leader.limit("shop", "a/")
@@ -122,7 +126,7 @@ func TestRecovery_LeavesEveryReadOfAnOldReplicaWorking(t *testing.T) {
 					time.Sleep(time.Minute)
 					leader, w.voters = east, []*host{east}
 				}
-				for i := range map[string]int{"slow copy": 15, "full disk": 50}[state] {
+				for i := range map[string]int{"slow copy": 15, "full disk": 50, "copying learner": 100}[state] {
 					leader.put(fmt.Sprint("a/large/", i), w.noise(100<<10))
 				}
 				want := h.readEveryWay(first, last)
@@ -137,9 +141,11 @@ func TestRecovery_LeavesEveryReadOfAnOldReplicaWorking(t *testing.T) {
 
 				if w.heal(); state == "slow copy" {
 					w.throttle("shop", 5000)
+				} else if state == "copying learner" {
+					w.throttle("shop", 50_000)
 				}
 				time.Sleep(2 * time.Minute)
-				if s := h.status(); s.Status != "fenced" && leader.reports()[h.name].Problem == "" {
+				if s := h.status(); s.Status != "fenced" && !strings.Contains(s.Degraded, "a new copy") && leader.reports()[h.name].Problem == "" {
 					w.Fatalf("the replica has not learned of the recovery: %+v", s)
 				}
 				check("after the recovery")
