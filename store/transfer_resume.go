@@ -77,15 +77,27 @@ func (w *resumeWriter) pointers(page []byte) error {
 }
 
 func (w *resumeWriter) add(kind byte, page []byte) {
-	room := datadir.ResumeRoom + 2*uint64(len(page))
-	if d := w.s.cfg.Disk; d != nil {
-		room += d.Reserve()
-	}
-	if w.out.err == nil && w.s.freeSpace() < room {
-		w.out.err = command.ErrDiskFull
+	if w.out.err == nil {
+		w.out.err = w.checkRoom(page)
 	}
 	_ = w.out.frame(kind, page) // out keeps the error for flush
 	w.flush(time.Since(w.synced) >= resumeSyncPeriod)
+}
+
+// checkRoom returns an error if appending the page could take space that the transfer itself needs.
+func (w *resumeWriter) checkRoom(page []byte) error {
+	info, err := w.file.Stat()
+	if err != nil {
+		return err
+	}
+	room := datadir.ResumeRoom(info.Size()) + 2*uint64(len(page))
+	if d := w.s.cfg.Disk; d != nil {
+		room += d.Reserve()
+	}
+	if w.s.freeSpace() < room {
+		return errors.New("the disk has no room above its reserve for a second copy of the received data; free some space")
+	}
+	return nil
 }
 
 // flush writes the buffered frames, and removes the file after any error.
@@ -99,7 +111,7 @@ func (w *resumeWriter) flush(sync bool) {
 	}
 	if w.out.err != nil && !errors.Is(w.file.Close(), os.ErrClosed) {
 		w.s.dropResumeFile()
-		w.s.log.Info("this state transfer will start over if the node restarts", "because", w.out.err)
+		w.s.log.Warn("this state transfer will start over after a restart, or after an outage that is longer than the history", "because", w.out.err)
 	}
 }
 

@@ -87,7 +87,7 @@ func TestTransfer_ContinuesWithoutResumeFileIfSpaceIsShort(t *testing.T) {
 	for i := range 30 {
 		putKey(t, from, fmt.Sprint("large", i), strings.Repeat("x", 30<<10))
 	}
-	for i, room := range []uint64{1 << 30, datadir.ResumeRoom, 1 << 30} {
+	for i, room := range []uint64{4 << 20, 256 << 10, 1 << 30} {
 		free.Store(volume.Reserve() + room)
 		stream := transferFor(t, from, to.CopyRequest(false))
 		_, err := to.ReceiveTransfer(t.Context(), truncated(stream, frames(stream)[2]))

@@ -13,16 +13,18 @@ const (
 	ResumeFile = "resume"
 	// HeldFile is an earlier ResumeFile, whose records the transfer reuses. It is kept with ResumeFile.
 	HeldFile = "held"
-	// ResumeRoom is the free space, in bytes, below which ResumeFile is not kept.
-	ResumeRoom = 32 << 20
 )
+
+// ResumeRoom returns the free space, in bytes, below which a ResumeFile of the given size is not kept. It
+// leaves room for the pages that were received but are not stored yet.
+func ResumeRoom(size int64) uint64 { return uint64(min(size, 32<<20)) }
 
 // ClearIncoming removes IncomingDir from the directory at path, except for a ResumeFile that the disk
 // has room for. It reports whether it has kept that file.
 func ClearIncoming(path string) (kept bool, err error) {
 	incoming := filepath.Join(path, IncomingDir)
-	if _, err := os.Lstat(filepath.Join(incoming, ResumeFile)); err == nil && removeAllBut(incoming, ResumeFile, HeldFile) == nil {
-		if free, _ := disk.Free(path); free >= ResumeRoom {
+	if info, err := os.Lstat(filepath.Join(incoming, ResumeFile)); err == nil && removeAllBut(incoming, ResumeFile, HeldFile) == nil {
+		if free, _ := disk.Free(path); free > ResumeRoom(info.Size()) {
 			return true, nil
 		}
 	}
