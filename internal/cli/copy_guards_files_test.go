@@ -108,3 +108,20 @@ func TestCopies_GuardTheCombinedPoliciesOfAToken(t *testing.T) {
 	}
 	wantNoWarning(t, "send app/ --to here/new/ --except app/secret/", "send app/ --to here/closed/", "send app/ --to here/new/ --allow-wider")
 }
+
+func TestOutput_ReplacesAScratchFileUnlessStrict(t *testing.T) {
+	startStrictWithKeys(t, "a/1")
+	const line = "kv export a/ -o f"
+	succeedLines(t, line)
+	for _, text := range []string{"\x1f\x8b", succeed(t, "snapshot", "save", "-").out} {
+		t.Setenv(cliutil.StrictVariable, "1")
+		editFile(t, "f", text)
+		if wantLine(t, line, 1, "--force"); !fileHolds("f", []byte(text)) {
+			t.Error("the file is lost")
+		}
+		wantNoWarning(t, line+" --force")
+		t.Setenv(cliutil.StrictVariable, "")
+		editFile(t, "f", text)
+		wantLine(t, line, 0, "looks like")
+	}
+}

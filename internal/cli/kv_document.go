@@ -229,8 +229,8 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 			}
 			file, stored := replacedDocument(output), storedValues{client: f.client, prefix: prefix, current: records, format: format}
 			file.unstored = func() (bool, bool) {
-				if cliutil.CheckReplaceable(output) != nil {
-					return false, false // The write fails, and --force does not help.
+				if cliutil.CheckReplaceable(output) != nil || cliutil.IsSnapshot(cliutil.FileHead(output)) {
+					return false, false // The write has its own check.
 				}
 				return stored.lackDocument(cmd.Context(), output)
 			}

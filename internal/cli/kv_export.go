@@ -70,7 +70,11 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if err := cliutil.CheckReplaceable(output); err != nil {
 				return err
 			}
-			if err := checkReplacedExport(cmd, output, prefix); err != nil {
+			previous := output
+			if cliutil.ReplacesContents(output) && cliutil.IsSnapshot(cliutil.FileHead(output)) {
+				previous = "" // It is not an earlier export, and WriteOutput guards it.
+			}
+			if err := checkReplacedExport(cmd, previous, prefix); err != nil {
 				return err
 			}
 			if err := checkMissingSlash(cmd, c, prefix, "all"); err != nil {
@@ -105,12 +109,12 @@ contains only the keys that the token can read, and is marked as partial.`,
 						return nil
 					}, opts...)
 					if err == nil {
-						err = checkExportOrigin(cmd, c, output, origin{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Partial: incomplete})
+						err = checkExportOrigin(cmd, c, previous, origin{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Partial: incomplete})
 					}
 					if err != nil {
 						return err
 					}
-					return checkExportSize(cmd, output, seen.Records)
+					return checkExportSize(cmd, previous, seen.Records)
 				})
 				if failed != nil {
 					return failed

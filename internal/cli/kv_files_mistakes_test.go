@@ -44,7 +44,10 @@ func TestProtectedFiles_AreNotUploadedReplacedOrPruned(t *testing.T) {
 			wantLine(t, "kv sync . clash/", 1, "looks like")
 			wantLine(t, "kv pull --prune --yes app/ .", 1, "looks like")
 			wantLine(t, "kv pull clash/ .", 1, "looks like")
-			wantLine(t, "kv export --force app/ -o token", 1, "name another file")
+			wantLine(t, "kv export app/ -o token", 1, "name another file")
+			if kind != "snapshot" && kind != "encrypted" { // Scripts reuse the names of such files.
+				wantLine(t, "kv export --force app/ -o token", 1, "name another file")
+			}
 			if !fileHolds("token", []byte(text)) {
 				t.Error("the file is lost")
 			}

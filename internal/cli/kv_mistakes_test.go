@@ -108,6 +108,7 @@ func TestOutput_KeepsFilesThatCannotBeRecreated(t *testing.T) {
 	}
 	for own, line := range writers {
 		for _, file := range []string{"snap", "age.key", "tls.key", "state.db"} {
+			t.Setenv(cliutil.StrictVariable, map[string]string{"snap": "1"}[file]) // Other scripts may reuse a snapshot's name.
 			if file != own {
 				keeps(line, file, "name another file")
 			}

@@ -116,7 +116,7 @@ func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, write fu
 	}
 	there, err := os.Stat(path)
 	if err != nil || there.IsDir() || there.Mode().IsRegular() && !descriptorPath.MatchString(path) {
-		return stdout, ReplaceFile(path, o, write)
+		return stdout, replaceFile(path, o, write, func(hazard string) error { return Guard(cmd, "force", hazard, overwriteRemedy) })
 	}
 	if out, ok := termsafe.Unwrap(stdout).(*os.File); ok {
 		if fi, err := out.Stat(); err == nil && os.SameFile(fi, there) {
@@ -176,6 +176,17 @@ func OwnerGuard(cmd *cobra.Command) func(hazard string) error {
 // ReplaceFile replaces the file at path as atomicfile.Replace does, and syncs its directory. If path is a
 // symbolic link, its target is replaced. It refuses to overwrite one of protectedFiles with another kind of data.
 func ReplaceFile(path string, o atomicfile.Options, write func(io.Writer) error) error {
+	return replaceFile(path, o, write, func(hazard string) error {
+		if o.Warn == nil || Strict() || term.IsTerminal(int(os.Stdin.Fd())) {
+			return problem.New(overwriteRemedy, "%s", hazard)
+		}
+		o.Warn(hazard)
+		return nil
+	})
+}
+
+// replaceFile implements ReplaceFile, and passes confirm to checkOverwrite.
+func replaceFile(path string, o atomicfile.Options, write func(io.Writer) error, confirm func(hazard string) error) error {
 	target, err := followLinks(path)
 	if err != nil {
 		return problem.File(path, err)
@@ -188,7 +199,7 @@ func ReplaceFile(path string, o atomicfile.Options, write func(io.Writer) error)
 	err = atomicfile.Replace(atomicfile.Host, target, o, func(w io.Writer) error {
 		var head signature
 		if writeErr = Buffered(io.MultiWriter(w, &head), write); writeErr == nil {
-			writeErr = checkOverwrite(path, head, o.Warn)
+			writeErr = checkOverwrite(path, head, confirm)
 		}
 		return writeErr
 	})

@@ -1,26 +1,26 @@
 package cliutil
 
 import (
-	"os"
 	"regexp"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
+const overwriteRemedy = "name another file, or delete this one first"
+
 // checkOverwrite returns an error if an output that starts with head must not replace the file at path.
-func checkOverwrite(path string, head []byte, warn func(string)) error {
+// For a kind of file that scripts reuse, it returns the result of confirm.
+func checkOverwrite(path string, head []byte, confirm func(hazard string) error) error {
 	if _, exists := statOutput(path); !exists {
 		return nil
 	}
 	if kind := recognizeFile(path); kind != nil && (kind.accepts == nil || !kind.accepts(head)) {
-		if kind.scratch && warn != nil && !Strict() && !term.IsTerminal(int(os.Stdin.Fd())) {
-			warn("the previous " + path + " looks like " + kind.name + ", and is replaced with another kind of data")
-			return nil
+		if kind.scratch {
+			return confirm("the previous " + path + " looks like " + kind.name + ", which this command replaces with another kind of data")
 		}
-		return problem.New("name another file, or delete this one first", "%s was not replaced, because it looks like %s", path, kind.name)
+		return problem.New(overwriteRemedy, "%s was not replaced, because it looks like %s", path, kind.name)
 	}
 	return nil
 }
@@ -44,7 +44,9 @@ func checkUnrelated(cmd *cobra.Command, path string) error {
 }
 
 // CheckReplaceable returns an error if no flag can allow ordinary data to replace the file at path.
-func CheckReplaceable(path string) error { return checkOverwrite(path, nil, func(string) {}) }
+func CheckReplaceable(path string) error {
+	return checkOverwrite(path, nil, func(string) error { return nil })
+}
 
 // CheckStrayFile returns an error if a command that fills a directory must keep a file that it has not written.
 // The value next would replace the file, and is nil for a deletion. For a protected file, wasPulled reports

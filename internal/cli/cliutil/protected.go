@@ -25,7 +25,7 @@ type protectedFile struct {
 	token bool
 	// irreplaceable is true if the file is still needed after a newer one of its kind exists.
 	irreplaceable bool
-	// scratch is true if scripts may reuse such a file for another output, so they are only warned outside strict mode.
+	// scratch is true if scripts may reuse such a file for another output, so Guard decides whether it is replaced.
 	scratch bool
 }
 
@@ -51,9 +51,9 @@ var protectedFiles = []protectedFile{
 	},
 	{name: "a private key", matches: regexp.MustCompile(`^\s*-----BEGIN [A-Z ]*PRIVATE KEY-----`).Match, common: true},
 	{name: "a node's database or an etcd snapshot", matches: isBolt, irreplaceable: true},
-	{name: "a snapshot file", matches: IsSnapshot, accepts: isGzip, irreplaceable: true},
-	{name: "a compressed file", matches: isGzip, accepts: isGzip, common: true},
-	{name: "an encrypted file", matches: IsEncrypted},
+	{name: "a snapshot file", scratch: true, matches: IsSnapshot, accepts: isGzip, irreplaceable: true},
+	{name: "a compressed file", scratch: true, matches: isGzip, accepts: isGzip, common: true},
+	{name: "an encrypted file", scratch: true, matches: IsEncrypted},
 	{name: "a set-aside file", matches: regexp.MustCompile(`^\{"revision":\d+,"at":`).Match, irreplaceable: true},
 	{name: journalFile.name, matches: regexp.MustCompile(`^\{\s*"Format": \d+,\s*"Cluster": ".*",\s*"Writer":`).Match, irreplaceable: true},
 	{name: "a key export", scratch: true, matches: regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match, accepts: regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match},
