@@ -125,3 +125,21 @@ func TestOutput_ReplacesAScratchFileUnlessStrict(t *testing.T) {
 		wantLine(t, line, 0, "looks like")
 	}
 }
+
+func TestKVRender_RemembersHowManyKeysItWrote(t *testing.T) {
+	startStrictWithKeys(t, "k/a k/b k/c")
+	const line = "kv render k/ -o f.yaml"
+	succeedLines(t, line, "kv delete k/b", "kv delete k/c")
+	wantLine(t, line, 1, "from 3 to 1")
+	wantNoWarning(t, line+" --allow-empty", line, "kv put k/b 1", "kv put k/c 1", line)
+	editFile(t, "f.yaml", "a: edited\n")
+	succeedLines(t, "kv load --prune --yes --force f.yaml k/", line)
+
+	succeedLines(t, "kv put k/b 1", "kv put k/c 1", line, "kv delete k/b", "kv delete k/c")
+	before := regularContents("f.yaml")
+	if startProcess(t, "kv", "render", "k/", "-o", "f.yaml", "--watch").await("from 3 to 1"); !fileHolds("f.yaml", before) {
+		t.Error("the watch has dropped most values")
+	}
+	succeedLines(t, "kv put k/b back")
+	eventually(t, "the watch writes", func() bool { return !fileHolds("f.yaml", before) })
+}

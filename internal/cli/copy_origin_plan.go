@@ -205,7 +205,7 @@ func (o *planOrigin) noteStored(source planSource, succeeded bool) origin {
 		next.Earlier = append([]uint64{o.Revision}, o.Earlier[:min(len(o.Earlier), maxEarlier-1)]...)
 	}
 	if succeeded {
-		next.Digest = source.digest
+		next.Digest, next.Keys = source.digest, min(o.Keys, len(source.records))
 		for _, change := range o.changes {
 			o.noteKey(o.path, change.New)
 		}

@@ -47,7 +47,7 @@ func (f *followFlags) add(cmd *cobra.Command, target string) {
 	cmd.Flags().BoolVar(&f.all, "all", false, allHelp)
 	cmd.Flags().Bool("partial", false, "accept a "+target+" that lacks the keys that the token cannot read, or that a mirror has not copied")
 	cmd.Flags().BoolVar(&f.watch, "watch", false, "keep the "+target+" current until interrupted")
-	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX, or --watch sees most of them disappear")
+	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX, or most of them have disappeared")
 }
 
 // followTarget is the file or directory that a command writes keys to.
@@ -108,7 +108,10 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	readOrigin := originReader(cmd, f.conn, c, target.path)
 	reported := map[string]bool{droppedTypes: target.typed || !cliutil.Strict()}
 	var gaps *transfer.MirrorGaps
-	held := 0 // the number of keys in the files, once a watch has written them or found the prefix empty
+	held := 0 // the number of keys in the files, if it is known
+	if last := replacedDocument(target.path); last.Prefix == prefix && !isEmptyFile(target.path) {
+		held = last.Keys
+	}
 	update := func(records []command.Record, meta client.Meta) error {
 		first := !started
 		newlyFiltered := meta.Filtered && !filtered
@@ -157,7 +160,9 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		holds := empty // A watch outlasts the error even at its start.
 		if empty {
 			held = cmp.Or(held, originAt(target.path).Keys)
-		} else if err = checkShrinkage(cmd, prefix, held, len(records)); err == nil && !written {
+		} else if err = checkShrinkage(cmd, prefix, held, len(records)); err != nil {
+			holds = true
+		} else if !written {
 			// A mirror's gap explains why a file's values are not stored, so a script is told of that instead.
 			if err = f.checkReplaced(cmd, target, records); err == nil || !cliutil.Interactive(cmd) {
 				err = cmp.Or(f.guardMirrorGaps(cmd, gaps, target, records), err)
@@ -249,7 +254,7 @@ func warnOfDroppedAttributes(cmd *cobra.Command, o origin, records []command.Rec
 	report(droppedTypes, func(r command.Record) bool { return r.Flags != 0 && !isClientFlags(r.Flags) })
 }
 
-// checkShrinkage objects if a watch would drop most of its keys at once, as when an emptied prefix starts to fill again.
+// checkShrinkage objects if an update would drop most of its keys at once, as when an emptied prefix starts to fill again.
 func checkShrinkage(cmd *cobra.Command, prefix string, before, now int) error {
 	if before <= 2*now || allSet(cmd, "force") {
 		return nil
