@@ -112,23 +112,37 @@ func (f replacedFile) hazard(next origin, prunes bool) (hazard string, otherOwne
 	return "", false
 }
 
+// wrongPathError ends a watch at its start, because its path has files that no command has written.
+type wrongPathError struct{ error }
+
+func (e wrongPathError) Unwrap() error { return e.error }
+
 // checkReplaced requires --force if the first write of kv pull or kv render destroys local edits, or files of another
-// origin. A watch may start unattended, so it only warns, unless the files have another owner. In strict
+// origin. A watch may start unattended, so it only warns, unless the files have another owner or the path has no origin. In strict
 // mode it then stops pruning, if that would delete files of another origin.
 func (f *followFlags) checkReplaced(cmd *cobra.Command, target followTarget, records []command.Record) error {
 	if allSet(cmd, "force") {
 		return nil
 	}
 	const store = "store them or move the file away"
+	const neverStored = " has local edits or other contents that are not stored under the prefix, which this command discards"
 	var first, advice, doubt string
 	for _, file := range target.replaced(records) {
 		hazard, otherOwner := file.hazard(f.source(origin{}), target.complete)
+		var unstored, certain bool
+		unnoted := file.Revision == 0 || file.deleted && keyNoteAt(file.path).Digest == ""
+		if hazard == "" && unnoted && cliutil.ReplacesContents(file.path) && (file.becomes == "" || !isLink(file.path)) {
+			unstored, certain = file.unstored()
+			certain = unstored && (certain || fileNote(target.path, sourceAttribute) != "")
+		}
 		switch {
 		case hazard != "" && (otherOwner || !f.watch):
 			return cliutil.Guard(cmd, "force", hazard+", so the file would be replaced or deleted", "check the address, the token, the prefix and the path")
 		case hazard != "" && file.deleted && cliutil.Strict():
 			target.stopPruning()
 			first = hazard + ", so --prune is ignored unless --force is set"
+		case certain && f.watch && cliutil.Strict() && file.Revision == 0 && file.Cluster == "":
+			return wrongPathError{cliutil.Guard(cmd, "force", file.path+neverStored, store)}
 		case first != "":
 		case hazard != "":
 			first = hazard + ", so the file is replaced or deleted"
@@ -136,12 +150,10 @@ func (f *followFlags) checkReplaced(cmd *cobra.Command, target followTarget, rec
 			first, advice = file.path+" is a symbolic link, which this command replaces with a file", "remove the link, skip it with --exclude"
 		case file.Revision != 0 && file.edited():
 			first, advice = file.path+" has local edits, which this command discards", store
-		case file.Revision == 0 && !file.deleted && cliutil.ReplacesContents(file.path):
-			if unstored, certain := file.unstored(); unstored && (certain || fileNote(target.path, sourceAttribute) != "") {
-				first, advice = file.path+" has local edits or other contents that are not stored under the prefix, which this command discards", store
-			} else if unstored {
-				doubt = cmp.Or(doubt, file.path+" has no recorded origin and may have local edits, which this command discards")
-			}
+		case certain:
+			first, advice = file.path+neverStored, store
+		case unstored:
+			doubt = cmp.Or(doubt, file.path+" has no recorded origin and may have local edits, which this command discards")
 		}
 	}
 	// A doubt must not stop a script that updates its own earlier output.

@@ -63,6 +63,21 @@ func TestOrigin_UpdatesOutputWithoutAttributes(t *testing.T) {
 	succeedLines(t, "kv sync d app/")
 	saveByRename(t, "d/a", "unsaved")
 	wantLine(t, lines[0], 1, "--force")
+	wantLine(t, lines[0]+" --watch", 1, "--force")
+	t.Setenv(cliutil.StrictVariable, "")
 	startProcess(t, "kv", "pull", "app/", "d", "--watch").await("warning")
 	eventually(t, "the watch writes", func() bool { return !fileHolds("d/a", []byte("unsaved")) })
+}
+
+func TestWatch_RefusesAPathThatItNeverWrote(t *testing.T) {
+	startStrictWithKeys(t, "web/a web/b")
+	t.Chdir(dirWith(t, map[string]string{"own/a": "mine", "extra/notes": "mine", "own.yaml": "hand: written\n"}))
+	succeedLines(t, "kv put web/a 1", "kv pull web/ d")
+	editFile(t, "d/new", "mine")
+	wantLine(t, "kv pull --prune --yes web/ d", 1, "--force")
+	wantLine(t, "kv pull --prune --yes --force web/ d", 0, "1 deleted")
+	editFile(t, "extra/a", "1")
+	for _, line := range []string{"kv pull web/ own", "kv pull --prune --yes web/ extra", "kv render web/ -o own.yaml"} {
+		wantLine(t, line+" --watch", 1, "not stored under the prefix")
+	}
 }

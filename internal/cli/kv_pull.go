@@ -171,7 +171,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 				warnings.warn(err)
 				return client.ErrListAgain // The end of the copy may change no key.
 			}
-			holds = err != nil
+			holds = err != nil && !errors.As(err, new(wrongPathError))
 		}
 		if err == nil {
 			err = target.write(records, meta, func(o origin) {
@@ -484,6 +484,9 @@ func (p *puller) replaced(ctx context.Context, records []command.Record) (files 
 		inHistory := func() bool { pulled, _ := p.wasPulled(ctx, name); return pulled }
 		file := replacedIn(p.writer.Dir, name, i < len(r.Deleted), inHistory)
 		file.unstored = func() (bool, bool) {
+			if kept := len(r.Updated) + r.Unchanged; p.prunesAll(r) || file.deleted && 0 < kept && kept < len(r.Deleted) {
+				return false, false // confirmPrune objects to these deletions.
+			}
 			return stored.lack(ctx, file.path, command.Record{Key: p.writer.Prefix + name, Value: regularContents(file.path)})
 		}
 		files = append(files, file)
@@ -555,13 +558,18 @@ func (p *puller) isPopulated() (found bool) {
 	return found
 }
 
+// prunesAll reports whether r keeps none of the existing files, and no flag allows that.
+func (p *puller) prunesAll(r *keydir.Result) bool {
+	return len(r.Updated)+r.Unchanged == 0 && !p.force && (len(r.Created) > 0 || !p.allowEmpty)
+}
+
 // confirmPrune guards against a mistyped directory, prefix or address before any file is deleted.
 func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record) error {
 	r, err := p.trial(records)
 	if err != nil || len(r.Deleted) == 0 {
 		return err
 	}
-	if len(r.Updated)+r.Unchanged == 0 && !p.force && (len(r.Created) > 0 || !p.allowEmpty) {
+	if p.prunesAll(r) {
 		err := problem.New("check the path and the prefix, or add --force", "none of the files in %s has a key under %q, so --prune would delete all %d of them", p.writer.Dir, cmp.Or(p.writer.Prefix, "/"), len(r.Deleted))
 		if !p.writer.DryRun {
 			return err
