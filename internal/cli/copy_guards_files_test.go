@@ -143,3 +143,27 @@ func TestKVRender_RemembersHowManyKeysItWrote(t *testing.T) {
 	succeedLines(t, "kv put k/b back")
 	eventually(t, "the watch writes", func() bool { return !fileHolds("f.yaml", before) })
 }
+
+func TestUpload_ChecksEveryKindOfOrigin(t *testing.T) {
+	startStrictWithKeys(t, "k")
+	open := " --http-addr=" + os.Getenv("HOLDFAST_HTTP_ADDR")
+	startStrictWithACLs(t, "app/a")
+	t.Chdir(dirWith(t, map[string]string{"p.hcl": `key_prefix "pub/" { policy = "read" }`, "r/own": "1"}))
+	succeedLines(t, "acl policy put p p.hcl", "acl token update anonymous --policy p --allow-wider", "kv render app/ -o r/a.json", "kv export app/ -o e.json",
+		"kv put web/c.env A=1", "kv put web/edited 1", "kv put web/moved 1", "kv pull web/ w")
+	editFile(t, "copy.yaml", succeedLines(t, "kv render app/"))
+	editFile(t, "copy.json", succeedLines(t, "kv export app/"))
+	saveByRename(t, "w/edited", "2")
+	if err := os.Rename("w/moved", "moved"); err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{"kv sync r TO/r/", "kv load w/c.env TO/l/", "kv put TO/k @e.json", "kv put TO/k @copy.json", "kv put TO/k @copy.yaml", "kv put TO/k @w/edited", "kv put TO/k @moved"} {
+		t.Run(line, func(t *testing.T) {
+			public := strings.Replace(line, "TO", "pub", 1)
+			wantLine(t, public, 1, "--allow-wider")
+			wantLine(t, public+open, 1, "--allow-wider")
+			wantNoWarning(t, public+" --allow-wider", strings.Replace(line, "TO", "private", 1))
+		})
+	}
+	wantNoWarning(t, "kv put web/edited @w/edited", "kv put pub/own @r/own")
+}

@@ -19,7 +19,10 @@ import (
 const keyAttribute = "user.holdfast.key"
 
 // keyNote names the key that a file was last known to equal. The origin of its directory describes only the latest pull.
-type keyNote struct{ Cluster, Prefix, Name, Digest string }
+type keyNote struct {
+	Cluster, Prefix, Name, Digest string
+	Mode                          command.ACLMode `json:",omitzero"`
+}
 
 func keyNoteAt(path string) (n keyNote) {
 	_ = json.Unmarshal([]byte(fileNote(path, keyAttribute)), &n)
@@ -29,7 +32,7 @@ func keyNoteAt(path string) (n keyNote) {
 // noteKey records that the file for r, in the directory dir that has the origin o, holds r's value.
 func (o origin) noteKey(dir string, r command.Record) {
 	if name, ok := strings.CutPrefix(r.Key, o.Prefix); ok {
-		text, _ := json.Marshal(keyNote{o.Cluster, o.Prefix, name, contentDigest(r.Value)})
+		text, _ := json.Marshal(keyNote{o.Cluster, o.Prefix, name, contentDigest(r.Value), o.Mode})
 		if info, err := os.Lstat(filepath.Join(dir, name)); err == nil && info.Mode().IsRegular() {
 			setFileNote(filepath.Join(dir, name), keyAttribute, string(text))
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -304,7 +305,7 @@ flags, the command warns, and asks in a terminal.`,
 			if err != nil {
 				return err
 			}
-			value, err := valueOf(cmd, args[1])
+			value, origins, err := valueOf(cmd, args[1])
 			if err != nil {
 				return err
 			}
@@ -314,6 +315,9 @@ flags, the command warns, and asks in a terminal.`,
 			}
 			content := command.Content{Value: value, Flags: flags, TTL: time.Duration(ttl)}
 			if err := cmp.Or(checkEmptySegment(cmd, args[0], "allow-empty"), checkPut(cmd, c, args[0], content, cas)); err != nil {
+				return err
+			}
+			if err := checkValueOrigins(cmd, c, args[0], origins); err != nil {
 				return err
 			}
 			if command.HasSitePlaceholder(args[0]) {
@@ -341,6 +345,7 @@ flags, the command warns, and asks in a terminal.`,
 	waits.add(cmd)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
 	cmd.Flags().Bool("allow-empty", false, "accept an empty value although it erases the stored one, or an empty segment in KEY")
+	cmd.Flags().Bool("allow-wider", false, exposureHelp)
 	cmd.Flags().Bool("force", false, "confirm removing the TTL or the flags that the key has, or giving a TTL to a permanent key")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
 	cmd.Flags().Var(&ttl, "ttl", "time after which the key expires, such as 60s or 7d (default: never)")
@@ -498,11 +503,17 @@ func reportMismatch(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key
 }
 
 // valueOf returns the value that an argument stands for: the argument itself, the contents of a
-// file for @FILE, or standard input for "-".
-func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
+// file for @FILE, or standard input for "-". It also returns the protectedOrigins of such input.
+func valueOf(cmd *cobra.Command, arg string) ([]byte, []fileOrigin, error) {
 	path, isFile := strings.CutPrefix(arg, "@")
 	if !isFile && arg != "-" {
-		return []byte(arg), nil
+		return []byte(arg), nil, nil
 	}
-	return cliutil.ReadInput(cmd, path)
+	located := path
+	if path == "-" {
+		in, _ := cmd.InOrStdin().(*os.File)
+		located = pathOf(in)
+	}
+	value, err := cliutil.ReadInput(cmd, path)
+	return value, protectedOrigins(located, value), err
 }

@@ -229,6 +229,9 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		if err := o.check(cmd, c); err != nil {
 			return nil, err
 		}
+		if err := o.checkFiles(cmd, c, source); err != nil {
+			return nil, err
+		}
 		if (o.Revision == 0 || o.Inherited) && !f.force {
 			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Delete)
 			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Update)
