@@ -83,9 +83,9 @@ func (k *fork) locate(ctx context.Context, r *journal.Reader, coverage command.C
 	r.Timeline = span.Timeline
 	switch {
 	case k.kept == 0:
-		return problem.New("specify --timeline, and --after-rev with the last revision of it that the cluster still has", "history no longer shows where the cluster left timeline %d", span.Timeline)
+		return problem.New("specify --timeline, and --after-rev with the last revision of it that the cluster still has; if you have already restored that timeline, run holdfast backup acknowledge NAME instead", "history no longer shows where the cluster left timeline %d", span.Timeline)
 	case k.kept < span.First.Revision && (k.span == 0 || !keepsKeys(&coverage[k.span-1], span)):
-		return problem.New(fmt.Sprintf("to return to the last state of that timeline, use holdfast restore --timeline %d; to recover only its later writes, give --timeline %[1]d --after-rev %d", span.Timeline, span.First.Revision),
+		return problem.New(fmt.Sprintf("to return to the last state of that timeline, use holdfast restore --timeline %d --from LOCATION; to recover only its later writes, give --timeline %[1]d --after-rev %d", span.Timeline, span.First.Revision),
 			"the cluster continues from revision %d, and lacks the restore or the missed changes with which timeline %d begins", k.kept, span.Timeline)
 	}
 	if _, err := intactEnd(r); err != nil {

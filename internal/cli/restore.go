@@ -147,7 +147,7 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 	} else if err := checkUnconfirmedRestore(cmd, c, a.file, a.Keys); err != nil {
 		return err
 	}
-	meta, err := restoreAll(cmd, c, a.file, &a.SnapshotInfo)
+	meta, err := f.restoreAll(cmd, c, a.file, &a.SnapshotInfo)
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 }
 
 // restoreAll replaces the contents of a cluster, and tells the operator what needs attention afterwards.
-func restoreAll(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, info *store.SnapshotInfo) (client.Meta, error) {
+func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, info *store.SnapshotInfo) (client.Meta, error) {
 	ctx := cmd.Context()
 	backup, unknown := c.Backup(ctx)
 	_, _, invalid := c.Token(ctx, "self")
@@ -209,5 +209,5 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive *io.SectionReader,
 			note(acknowledgeAdvice(l))
 		}
 	}
-	return meta, kept.report(cmd, meta.Index)
+	return meta, kept.report(cmd, meta.Index, f.restoreCommand(cmd, info.Revision))
 }

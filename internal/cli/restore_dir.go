@@ -122,8 +122,13 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 	}
 	err = f.withPlainSnapshot(cmd, &restored.SnapshotInfo, func(plain io.Reader) (err error) {
 		defer progress.Clear()
+		required := fileRequirements{}
+		to.Check = func(info store.SnapshotInfo) error {
+			progress.Clear()
+			return f.guardRequiredJournals(cmd, info, required)
+		}
 		restored, err = store.RestoreDir(cmd.Context(), to, store.RestoreSource{Replay: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
-			info, err := store.ReplaySnapshot(plain, fn)
+			info, err := store.ReplaySnapshot(plain, func(c *command.Change) error { required.observe(c); return fn(c) })
 			if err == nil && !info.Covers("") {
 				err = problem.New("use a complete snapshot file, or restore this one into a running cluster with --prefix",
 					"%s holds only the keys that begin with %q", f.files.location, info.Prefix)

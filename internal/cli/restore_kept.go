@@ -48,8 +48,8 @@ func findKeptKeys(cmd *cobra.Command, c *client.Client, archive *io.SectionReade
 	return kept, guardFailedRead(cmd, "which locked keys the restore keeps", err, "all")
 }
 
-// report warns of the keys after the restore, or fails in strict mode.
-func (k *keptKeys) report(cmd *cobra.Command, index uint64) error {
+// report warns of the keys after the restore, or fails in strict mode. restore is the restoreCommand of the source.
+func (k *keptKeys) report(cmd *cobra.Command, index uint64, restore string) error {
 	if k.count == 0 {
 		return nil
 	}
@@ -57,6 +57,7 @@ func (k *keptKeys) report(cmd *cobra.Command, index uint64) error {
 	if k.count > shownSteps {
 		names += fmt.Sprintf(" and %d more", k.count-shownSteps)
 	}
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("once their sessions have expired or been destroyed, restore those keys with holdfast restore --from LOCATION --prefix PREFIX",
+	first, _ := strconv.Unquote(k.names[0])
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("once their sessions have expired or been destroyed, restore each key as a prefix, starting with "+restore+" --prefix "+shellQuote(first),
 		"the restore is committed at index %d, but kept %s in a state that differs from the source: %s", index, units.Plural(k.count, "locked key"), names))
 }

@@ -86,7 +86,8 @@ func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, pre
 }
 
 // pauseLostLocks protects the holders in the file of a prefix from a lost timeline, as journal recover does.
-func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
+// A dry run only announces the pause.
+func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, dryRun bool) error {
 	held, _, _, err := heldInSource(a)
 	if err != nil {
 		return err
@@ -112,6 +113,8 @@ func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile) error 
 			add(command.WitnessedLock{Key: []byte(key)})
 		}
 	}
-	locks.describe(cmd)
+	if locks.describe(cmd); dryRun {
+		return nil
+	}
 	return locks.extendPause(cmd, c)
 }

@@ -91,6 +91,78 @@ func TestRestore_NamesTheLockedKeysThatItKeeps(t *testing.T) {
 	succeed(t, "restore", "--from", file, "--yes")
 }
 
+// runRemedy runs the restore command at the end of a line of message.
+func runRemedy(t *testing.T, message string) {
+	t.Helper()
+	_, line, found := strings.Cut(message, "with holdfast restore ")
+	if !found {
+		t.Fatalf("no command in %q", message)
+	}
+	line, _, _ = strings.Cut(line, "\n")
+	succeed(t, strings.Fields("restore --yes "+strings.ReplaceAll(line, "'", ""))...)
+}
+
+func TestRestore_PrintsACommandThatRestoresAKeptKey(t *testing.T) {
+	l, dir := newSingleNode(t), t.TempDir()
+	startNodeWithKeys(t, l, "k", "held")
+	s := newKeyStager(t, l.cfg.HTTP)
+	want := s.state("held")
+	followWithJournal(t, "vault", dir)()
+	s.move("held", absentKey, keyState{"release", "new"})
+	message := succeed(t, "restore", "--from", dir, "--yes").err
+	s.move("held", keyState{"release", "new"}, keyState{"permanent", "new"})
+	followWithJournal(t, "vault", dir)()
+	if runRemedy(t, message); s.state("held") != want {
+		t.Errorf("got %v after %q", s.state("held"), message)
+	}
+}
+
+func TestRestore_ObjectsToARebuildFromAFileIfJournalsWereRequired(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	startNodeWithKeys(t, newSingleNode(t), "k", "l/a", "m/a")
+	stop := followWithJournal(t, "vault", t.TempDir())
+	succeed(t, "backup", "require", "l/", "--journaled", "vault")
+	succeed(t, "snapshot", "save", file)
+	rebuild := func(more ...string) []string {
+		return append([]string{"restore", "--from", file, "--data-dir", t.TempDir(), "--node", "n1", "--site", "home"}, more...)
+	}
+	wantOnStderr(t, 0, "only in vault", rebuild()...)
+	t.Setenv(cliutil.StrictVariable, "1")
+	succeed(t, "restore", "--from", file, "--prefix=l/", "--yes") // its own cluster
+	stop()
+	wantOnStderr(t, 1, "only in vault", rebuild()...)
+	wantOnStderr(t, 1, "single point in time", rebuild("--rev=1")...)
+	_, accept, _ := strings.Cut(cli(t, "", rebuild()...).err, "accept this file with ")
+	succeed(t, rebuild(strings.Fields(accept)...)...)
+	startNodeWithKeys(t, newSingleNode(t), "k")
+	for _, route := range []string{"restore --from", "restore --prefix=l/ --from", "undo l/ --from", "snapshot restore"} {
+		wantOnStderr(t, 1, "only in vault", append(strings.Fields(route), file, "--yes", "--allow-foreign")...)
+	}
+	succeed(t, "restore", "--from", file, "--prefix=m/", "--yes")
+	runRemedy(t, cli(t, "", "snapshot", "restore", file, "--yes", "--allow-foreign").err)
+}
+
+func TestRestore_DoesNotRepeatAPauseThatTheClusterHasEnded(t *testing.T) {
+	l, dir := newSingleNode(t), t.TempDir()
+	startNodeWithKeys(t, l, "k", "l/a")
+	rollBack := saveDisk(newKeyStager(t, l.cfg.HTTP), l)
+	l.request("PUT", "/v1/kv/l/timed?acquire="+strings.TrimSpace(succeed(t, "session", "create", "--ttl", "1h").out), "")
+	followWithJournal(t, "vault", dir)()
+	rollBack()
+	succeed(t, "operator", "advance-revision", "--yes")
+	succeed(t, "operator", "lock-pause", "indefinite", "--yes")
+	followWithJournal(t, "vault", dir)()
+	for _, scope := range []string{"--prefix=l/", "--all"} {
+		succeed(t, "operator", "lock-pause", "end", "--yes")
+		wantOnStderr(t, 0, "all locks", "restore", "--from", dir, "--timeline=1", scope, "--dry-run")
+		succeed(t, "lock", "--try", "free", "--", "true")
+		succeed(t, "restore", "--from", dir, "--timeline=1", scope, "--yes")
+		if _, p := savedState(t, l); max(p.Length, p.Extension).Truncate(time.Hour) != time.Hour {
+			t.Errorf("%s: the pause is %+v", scope, p)
+		}
+	}
+}
+
 func TestJournalRecover_ContinuesFromAJournalWithLaterWrites(t *testing.T) {
 	l, vault, off := newSingleNode(t), t.TempDir(), t.TempDir()
 	startNodeWithKeys(t, l, "k", "two/a")

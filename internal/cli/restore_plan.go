@@ -36,6 +36,9 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 		return err
 	}
 	plan, sum := preview.plan, preview.sum
+	if plan.Lost {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: the source is a lost timeline, so the restore may pause all locks until its holders can have stopped")
+	}
 	current, meta, err := c.Snapshot(cmd.Context())
 	if err != nil {
 		return err

@@ -76,13 +76,47 @@ func (f *undoFlags) keeps(key string) bool {
 // fromJournal writes the selected point in time of a journal as a snapshot file.
 func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
 	err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
-		f.isJournal = true
+		f.isJournal, f.timeline = true, uint64(p.Span.Timeline.Number)
+		if f.output == "" {
+			r.TargetHas = f.clusterHas
+		}
 		if info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{}); err != nil {
 			return err
 		}
 		return f.guardOtherJournals(cmd, info)
 	})
 	return info, err
+}
+
+// clusterHas reports whether the cluster's history is known to contain exactly the state m.
+func (f *undoFlags) clusterHas(ctx context.Context, m command.Moment) bool {
+	c, err := f.conn.Open()
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, catchUpLimit)
+	defer cancel()
+	_, err = c.JournalChanges(ctx, m)
+	return err == nil
+}
+
+// restoreCommand returns a command that restores the same point in time into the same cluster, even after the
+// source has grown. It has no credentials.
+func (f *undoFlags) restoreCommand(cmd *cobra.Command, revision uint64) string {
+	text := fmt.Sprintf("holdfast restore --from %s --rev %d", shellQuote(f.files.location), revision)
+	if f.isJournal {
+		text += fmt.Sprint(" --timeline ", f.timeline)
+	}
+	if cmd.Flags().Changed("http-addr") {
+		text += " --http-addr " + shellQuote(strings.Join(f.conn.Addresses, ","))
+	}
+	for _, name := range []string{"identity-file", "ca-file", "allow-foreign"} {
+		if flag := cmd.Flag(name); flag != nil && flag.Changed {
+			text += " --" + name + "=" + shellQuote(flag.Value.String())
+		}
+	}
+	return text
 }
 
 // guardOtherJournals objects to a restore of the newest point if writes could be acknowledged without this journal.
@@ -220,7 +254,8 @@ func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Ti
 // fromSnapshotFile copies the selected records of a snapshot file.
 func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
 	err = f.withPlainSnapshot(cmd, &info, func(plain io.Reader) error {
-		return cliutil.Buffered(to, func(w io.Writer) error {
+		required := fileRequirements{}
+		err := cliutil.Buffered(to, func(w io.Writer) error {
 			return store.WriteSnapshot(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
 				write := store.ForSnapshotOf(prefix, func(c *command.Change) error {
 					if !f.keeps(c.Record.Key) {
@@ -233,6 +268,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 				info, err = store.ReplaySnapshot(plain, func(c *command.Change) error {
 					store.NoteACLMode(&c.Record, &mode)
 					locks.Observe(c)
+					required.observe(c)
 					return write(c)
 				})
 				if prefix != nil && info.Covers(*prefix) {
@@ -244,6 +280,10 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 				return err
 			})
 		})
+		if err != nil {
+			return err
+		}
+		return f.guardRequiredJournals(cmd, info, required)
 	})
 	return info, err
 }
@@ -251,7 +291,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 // withPlainSnapshot opens the snapshot file, which may be encrypted, and calls use with its
 // decrypted contents. It then tells the user the point in time, which use must store in info.
 func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *store.SnapshotInfo, use func(io.Reader) error) error {
-	if f.when.given() || f.files.timeline > 0 {
+	if f.when.given() && f.when.revision == 0 || f.files.timeline > 0 {
 		return problem.New("specify the location of a backup or journal, or omit the point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
 	}
 	ids, err := journal.ReadIdentities(f.files.identityFile)

@@ -132,7 +132,7 @@ func TestRestore_WritesADataDirectory(t *testing.T) {
 	cli(t, "", "restore", "--from", path, "--data-dir", dir).wantError(t, "needs --node and --site")
 	restore(path, "--data-dir=").wantError(t, "--data-dir is empty")
 	restore(path, "--site=a b").wantError(t, "not a valid name")
-	restore(path, "--rev=1").wantError(t, "single point in time")
+	restore(path, "--rev=2").wantError(t, "single point in time")
 	cli(t, "", "restore", "--from", path, "--prefix", "a", "-o", partial)
 	restore(partial).wantError(t, `holds only the keys that begin with "a"`)
 

@@ -203,6 +203,14 @@ restored except for locked keys that differ from it.`,
 				return err
 			}
 			source := snapshotFile{r.SnapshotInfo, io.NewSectionReader(f, 0, int64(r.Size))}
+			flags.files.location = args[0]
+			required := fileRequirements{}
+			if _, err := store.ReplaySnapshot(bufio.NewReader(io.NewSectionReader(f, 0, int64(r.Size))), func(c *command.Change) error { required.observe(c); return nil }); err != nil {
+				return err
+			}
+			if err := flags.guardRequiredJournals(cmd, r.SnapshotInfo, required); err != nil {
+				return err
+			}
 			if err := checkSource(cmd, c, source, ""); err != nil {
 				return err
 			}
@@ -217,7 +225,7 @@ restored except for locked keys that differ from it.`,
 				return err
 			}
 			began := time.Now()
-			meta, err := restoreAll(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), &r.SnapshotInfo)
+			meta, err := flags.restoreAll(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), &r.SnapshotInfo)
 			if err != nil {
 				return err
 			}

@@ -33,6 +33,7 @@ type undoFlags struct {
 	output      string              // restore only: write this file instead of changing the cluster
 	target      store.RestoreTarget // restore only: write this data directory instead of changing a cluster
 	isJournal   bool                // source was made from a backup or journal
+	timeline    uint64              // the number of its timeline, if isJournal is set
 	superseded  *journal.Point      // the selected point of the journal, unless it is the newest
 	source      snapshotFile        // set by withSnapshotFile
 }
@@ -190,8 +191,8 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 	}
-	if plan.Lost && !f.dryRun { // a lost lock need not have changed its key's value
-		if err := pauseLostLocks(cmd, c, f.source); err != nil {
+	if plan.Lost { // a lost lock need not have changed its key's value
+		if err := pauseLostLocks(cmd, c, f.source, f.dryRun); err != nil {
 			return err
 		}
 	}

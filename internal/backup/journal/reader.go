@@ -31,6 +31,10 @@ const (
 // Reader reads a journal as it was when the Reader was opened, even while writers continue. It is
 // not safe for concurrent use.
 type Reader struct {
+	// TargetHas, if set, reports whether the cluster that is restored has a point in its history. The pause
+	// of locks at that point is then the cluster's own, which an operator may have ended since.
+	TargetHas func(context.Context, command.Moment) bool
+
 	locationState
 	// Timeline, unless it is 0, restricts Newest, AtRevision and AtTime to the timeline with that number.
 	Timeline uint64

@@ -20,7 +20,7 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 	}
 	later := *r // r must not skip the files that this reader finds corrupt
 	later.trusting = false
-	read := p
+	read, ownPause := p, locks.pause
 	if s := r.newest(); s != nil && s.Last.Lineage != p.Lineage {
 		if s.Timeline != p.Span.Timeline { // the newest timeline may never have known these holders
 			source.Add(locks.Held()...)
@@ -30,7 +30,11 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 		}
 	}
 	source.Add(locks.Held()...)
-	source.AddPause(locks.pause, read.Stamp)
+	if read.Span.Timeline != p.Span.Timeline && r.TargetHas != nil && r.TargetHas(ctx, read.Moment) {
+		source.AddPause(ownPause, p.Stamp)
+	} else {
+		source.AddPause(locks.pause, read.Stamp)
+	}
 	rest := r.filesAfter(read)
 	for _, f := range rest {
 		source.Reached = max(source.Reached, f.To.Revision)

@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// fileRequirements names, by prefix, the journals that writes had to wait for when a snapshot file was saved.
+type fileRequirements map[string][]string
+
+func (r fileRequirements) observe(c *command.Change) {
+	if c.Record.Key != store.SpaceSettings+command.SettingRequiredJournals {
+		return
+	}
+	var required []command.JournalRequirement
+	_ = json.Unmarshal(c.Record.Value, &required) // an invalid setting names no journal
+	for _, req := range required {
+		r[req.Prefix], _ = command.ParseJournaled(req.Journaled)
+	}
+}
+
+// guardRequiredJournals is guardOtherJournals for a snapshot file, which no write waits for. The file's own cluster
+// is exempt, because it can still use its journals afterwards. --rev accepts the file, and must be its revision.
+func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info store.SnapshotInfo, required fileRequirements) error {
+	if f.when.given() && f.when.revision != info.Revision {
+		return problem.New("specify the location of a backup or journal, or omit the point in time",
+			"%s is a snapshot file, which holds a single point in time, revision %d", f.files.location, info.Revision)
+	}
+	elsewhere := (&store.SourceLocks{Elsewhere: required}).Under(info.Prefix).Elsewhere
+	if len(elsewhere) == 0 || f.when.given() {
+		return nil
+	}
+	hazard := describeElsewhere(elsewhere, info.Revision)
+	if f.output != "" {
+		cliutil.Warner(cmd)(hazard)
+		return nil
+	}
+	if f.target.Dir == "" {
+		c, err := f.conn.Open()
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		if foreign, _, err := foreignSource(cmd.Context(), c, info.Cluster, info.Prefix); foreign == "" && err == nil {
+			return nil
+		}
+	}
+	accept := fmt.Sprint("--rev ", info.Revision)
+	if cmd.Flags().Lookup("rev") == nil {
+		accept = f.restoreCommand(cmd, info.Revision)
+	}
+	return cliutil.Guard(cmd, "", hazard, "restore from that backup or journal if holdfast journal verify shows a later revision, or accept this file with "+accept)
+}
