@@ -55,6 +55,9 @@ func (c *Client) TransferLeader(ctx context.Context, to string) (Meta, error) {
 func (c *Client) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, Meta, error) {
 	r := request{method: http.MethodPost, path: "/v1/operator/promote-site", query: param("site", site), write: true}
 	r.query.SetNonEmpty("confirm", confirm)
+	if confirm != "" {
+		r.wait = time.Hour // the seed first reads its whole replica
+	}
 	if force {
 		r.query.Set("force", "")
 	}

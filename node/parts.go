@@ -50,6 +50,8 @@ type State interface {
 	Certify(wall time.Time)
 	// BeginEpoch starts a new epoch in this state. The change is atomic, and durable on return.
 	BeginEpoch(ctx context.Context, e command.EpochStart) error
+	// Scrub verifies the whole state, and adds its findings to those of Damaged.
+	Scrub() error
 }
 
 // StateReader reads the state and waits for it to change.

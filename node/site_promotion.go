@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // A promotion makes another site the home site, when no quorum is left to decide that through the
@@ -47,6 +49,7 @@ type promotion struct {
 	*env
 	state interface {
 		BeginEpoch(ctx context.Context, e command.EpochStart) error
+		Scrub() error
 		StateReader
 	}
 	logStore  raft.LogStore
@@ -77,6 +80,7 @@ type promotion struct {
 
 	claimed   claimed
 	accepting sync.Mutex // held during acceptPromotion
+	scrub     *seedScrub // guarded by accepting
 }
 
 // PromoteSite implements [Node.PromoteSite].
@@ -98,6 +102,10 @@ func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 	}
 	pm.log.Warn("promoting a site", "site", site, "seed", plan.Seed, "source", plan.Source, "revision", plan.Revision, "epoch", plan.Epoch)
 	if err := pm.sendPromotion(ctx, plan, request); err != nil {
+		if errors.Is(err, command.ErrNotReady) && retry.Sleep(ctx, reachTimeout) {
+			// The seed is still verifying its replica. The plan may have changed in the meantime.
+			return pm.PromoteSite(ctx, site, confirm, force)
+		}
 		return plan, err
 	}
 	plan.Started = true
@@ -243,7 +251,7 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 	case pm.guard.stateError() != nil:
 		s.Unfit = pm.guard.stateError().Error()
 	case len(pm.state.Damaged()) > 0:
-		s.Unfit = "its replica is corrupt"
+		s.Unfit = unfitCorrupt
 	case pm.pauser.Paused():
 		s.Unfit = "it is paused"
 	case s.Certified.IsZero():
@@ -339,6 +347,9 @@ func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error)
 	if len(mayOnlyLearn) > 0 {
 		unfit = append(unfit, strings.Join(mayOnlyLearn, ", ")+": only a learner's certificate, so restart the node with the cluster secret in --tls-secret-file, or with a voter's certificate")
 	}
+	if i := slices.IndexFunc(unfit, func(why string) bool { return strings.HasSuffix(why, unfitCorrupt) }); i >= 0 {
+		unfit[i] += "; " + corruptSeedRemedy
+	}
 	switch {
 	case seed == nil && len(unfit) > 0:
 		return request, command.ErrNoTarget.With("no learner of site %s can be the seed: %s", p.Site, strings.Join(unfit, "; "))
@@ -368,6 +379,9 @@ func (pm *promotion) acceptPromotion(p command.Promotion) error {
 	pm.accepting.Lock()
 	defer pm.accepting.Unlock()
 	if err := pm.fence.fencedOff(); err != nil {
+		return err
+	}
+	if err := pm.verifySeed(); err != nil {
 		return err
 	}
 	if err := pm.claimEpoch(p); err != nil {

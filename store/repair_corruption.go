@@ -214,3 +214,7 @@ func (s *State) Damaged() []command.Damage {
 
 // CorruptionFound returns a channel that is signaled when new corruption is found.
 func (s *State) CorruptionFound() <-chan struct{} { return s.corruptionFound }
+
+// Scrub verifies the whole state file at full speed. Damaged then lists the findings. Scrub returns
+// an error only if it could not finish.
+func (s *State) Scrub() error { return s.scrub(func(int) error { return s.usable() }) }
