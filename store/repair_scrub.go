@@ -34,13 +34,18 @@ const (
 	scrubSlack = 10
 )
 
-// runScrub runs one pass after another until the state is closed. If some pages have no checksum,
-// it starts with a fast pass that computes them.
+// runScrub runs one pass after another until the state is closed. The first pass is fast, because the
+// corruption list does not survive a restart, and a failing disk could not store it. That pass also
+// computes missing page checksums, for which it runs even if the scrub is disabled.
 func (s *State) runScrub() {
-	if file, _ := s.durableFile(); file.sums.Incomplete() {
+	file := s.current.Load().file
+	if incomplete := !s.readOnly && file.sums.Incomplete(); incomplete || s.cfg.ScrubPeriod > 0 {
 		limiter := rateLimiter{ctx: s.ctx, rate: rewriteRate, began: time.Now()}
-		if err := s.scrub(func(bytes int) error { limiter.wait(bytes); return s.usable() }); err == nil {
-			s.saveChecksums(file)
+		if err := s.scrub(func(bytes int) error { limiter.wait(bytes); return nil }); err == nil {
+			if incomplete {
+				s.saveChecksums(file)
+			}
+			s.scrubbed.Store(time.Now().UnixNano())
 		}
 	}
 	for s.cfg.ScrubPeriod > 0 {

@@ -210,6 +210,36 @@ func TestScrub_FindsUnreadCorruption(t *testing.T) {
 	}
 }
 
+func TestScrub_FindsCorruptionSoonAfterRestart(t *testing.T) {
+	for name, open := range map[string]func(StateConfig) (*State, error){"writable": OpenState, "read-only": OpenStateReadOnly} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := openUnchecked(t)
+			putKey(t, s, "first", strings.Repeat("x", scrubPage)) // a periodic pass pauses after this record
+			fillFile(t, s)
+			restart := func() {
+				if err := s.Close(); err != nil {
+					t.Fatal(err)
+				}
+				next, err := open(StateConfig{Dir: s.cfg.Dir, ScrubPeriod: 24 * time.Hour})
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(func() { _ = next.Close() })
+				s = next
+				eventually(t, "a complete pass", func() bool { return !s.Stats().Scrubbed.IsZero() })
+			}
+			if restart(); len(s.Damaged()) > 0 {
+				t.Fatalf("found %+v in a sound file", s.Damaged())
+			}
+			flipIn(t, s, "value-123-")
+			if restart(); len(s.Damaged()) == 0 {
+				t.Error("the corruption was not found")
+			}
+		})
+	}
+}
+
 func TestScrub_ToleratesConcurrentWrites(t *testing.T) {
 	s := openTestState(t, StateConfig{BufferBytes: 4 << 10, BufferAge: time.Millisecond, ScrubPeriod: time.Millisecond})
 	r := rand.New(rand.NewPCG(1, 1))

@@ -62,6 +62,7 @@ func OpenStateReadOnly(cfg StateConfig) (*State, error) {
 	if ver.ahead { // a batch would see the hidden changes
 		s.failure.Store(&errPartialFlush)
 	}
+	s.running.Go(s.runScrub)
 	return s, nil
 }
 

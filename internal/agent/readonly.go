@@ -135,7 +135,9 @@ func (r *readOnlyRun) openDir() error {
 func (r *readOnlyRun) openState() error {
 	var state *store.State
 	if err := r.startup.step("read the state", func() (err error) {
-		state, err = store.OpenStateReadOnly(store.StateConfig{Dir: r.cfg.DataDir, MinMarker: r.recovery.applied, Log: r.log.Named("store")})
+		state, err = store.OpenStateReadOnly(store.StateConfig{
+			Dir: r.cfg.DataDir, ScrubPeriod: r.cfg.ScrubPeriod, MinMarker: r.recovery.applied, Log: r.log.Named("store"),
+		})
 		if err != nil {
 			return err
 		}
