@@ -112,11 +112,6 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	}
 	if len(f.elsewhere) > 0 {
 		incomplete = cmp.Or(incomplete, f.checkOtherJournals(cmd, c))
-		f.conn.Reason = markRecovered(f.conn.Reason, f.end)
-		c.Close()
-		if c, err = f.conn.Open(); err != nil {
-			return err
-		}
 	}
 	keys := slices.AppendSeq([]*lostKey{}, maps.Values(lost))
 	slices.SortFunc(keys, func(a, b *lostKey) int { return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Key, b.Key)) })
@@ -127,6 +122,14 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		if err := k.compare(ctx, c, f.force); err != nil {
 			return err
 		}
+	}
+	if err := f.keepLaterRecoveries(cmd, c, keys); err != nil {
+		return err
+	}
+	f.conn.Reason = markRecovered(f.conn.Reason, f.end, keys)
+	c.Close()
+	if c, err = f.conn.Open(); err != nil {
+		return err
 	}
 	writes, conflicts := countLost(keys)
 	if !f.conn.JSON {
@@ -178,6 +181,9 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	remedy := "use --force to overwrite the keys that are not locked"
 	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == command.ConflictLocked }) {
 		remedy = "run the command again once the sessions of the locked keys have expired or been destroyed; --force overwrites only the other keys"
+	}
+	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == conflictOutdated }) {
+		remedy = "recover from the backup, journal or file with the latest writes instead; --force would undo those writes, so limit it with --prefix to keys that only this source has"
 	}
 	return problem.New(remedy, "kept %s", units.Plural(conflicts, "conflict"))
 }

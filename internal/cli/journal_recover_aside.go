@@ -56,7 +56,7 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s may be incomplete, because the node's replica was corrupt; a key may be missing, or lack its last change\n", path)
 			incomplete = problem.New("recover the files of other nodes too, or search the node's set-aside-*.db for the values that you miss", "changes that the node could not read are not recovered")
 		}
-		cluster = cmp.Or(cluster, c.Cluster)
+		cluster, f.end = cmp.Or(cluster, c.Cluster), max(f.end, c.Revision)
 		if strings.HasPrefix(c.Key, f.prefix) {
 			lost[c.Key] = &lostKey{
 				Key: c.Key, Action: c.Op, Revision: c.Revision, Ephemeral: c.Ephemeral, maybeEphemeral: c.MaybeEphemeral,

@@ -1,10 +1,7 @@
 package cli
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -37,25 +34,4 @@ func (f *recovery) checkOtherJournals(cmd *cobra.Command, c *client.Client) erro
 		return nil
 	}
 	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), hazard)
-}
-
-const recoveredMark = ", lost writes up to revision "
-
-// markRecovered adds the source's last revision to the reason of a recovery, so that a recovery from a source
-// with later writes can replace its changes. Values alone cannot show which source is later.
-func markRecovered(reason string, end uint64) string {
-	if marked := fmt.Sprint(reason, recoveredMark, end); len(marked) <= command.MaxReason {
-		return marked
-	}
-	return reason
-}
-
-// supersedes reports whether ch has recovered the key from a source that ends before its last lost change.
-func (k *lostKey) supersedes(ch client.Change) bool {
-	if ch.Author == nil {
-		return false
-	}
-	_, text, _ := strings.Cut(ch.Author.Reason, recoveredMark)
-	end, err := strconv.ParseUint(text, 10, 64)
-	return err == nil && k.fork < end && end < k.Revision
 }
