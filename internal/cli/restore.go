@@ -178,6 +178,11 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 	if now, err := baseHeader(brief, c, command.BaseRequest{}); err != nil && !cliutil.Strict() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", unknownHolders)
 	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
+		if err == nil && now.Cluster != command.ShortID(info.Cluster) {
+			if err := guardDoubleHolders(cmd, c, snapshotFile{SnapshotInfo: *info, file: archive}); err != nil {
+				return client.Meta{}, err
+			}
+		}
 		if err := guardEarlierHolders(cmd, c); err != nil {
 			return client.Meta{}, err
 		}

@@ -85,6 +85,28 @@ func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, pre
 	return nil
 }
 
+// guardDoubleHolders objects to the locks that are held both in this cluster and in a, which is from another
+// cluster. A pause does not take back a lock that has been granted.
+func guardDoubleHolders(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
+	held, _, _, err := heldInSource(a)
+	if err != nil {
+		return err
+	}
+	var both []string
+	for _, key := range held {
+		// A cluster whose keys are unreadable must remain restorable.
+		now, _, _ := c.Get(cmd.Context(), key, client.Consistent())
+		if inUse, _ := isSemaphoreInUse(cmd.Context(), c, key); inUse || now.Session != "" {
+			both = append(both, strconv.Quote(key))
+		}
+	}
+	if len(both) == 0 {
+		return nil
+	}
+	return cliutil.Guard(cmd, "", "these locks are held both in the source and in this cluster, so they may have two holders: "+cliutil.Some(both, namesShown),
+		"run holdfast operator lock-pause indefinite, stop the holders, and end their sessions here with holdfast session destroy")
+}
+
 // pauseLostLocks protects the holders in the file of a prefix from a lost timeline, as journal recover does.
 // A dry run only announces the pause.
 func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, dryRun bool) error {

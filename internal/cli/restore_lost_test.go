@@ -193,3 +193,19 @@ func TestJournalRecover_ContinuesFromAJournalWithLaterWrites(t *testing.T) {
 	recoverFrom(off, 0, "", "last")
 	recoverFrom(vault, 1, "conflict", "last")
 }
+
+func TestRestore_ObjectsToLocksThatBothClustersHold(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	start := func() {
+		l := newSingleNode(t)
+		startNodeWithKeys(t, l, "k")
+		newKeyStager(t, l.cfg.HTTP).move("held", absentKey, keyState{"delete", "a"})
+	}
+	start()
+	succeed(t, "snapshot", "save", file)
+	start()
+	for _, strict := range []int{1, 0} {
+		t.Setenv(cliutil.StrictVariable, fmt.Sprint(strict))
+		wantOnStderr(t, strict, `two holders: "held"`, "restore", "--from", file, "--yes", "--allow-foreign")
+	}
+}
