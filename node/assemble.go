@@ -99,7 +99,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 		cluster: &n.cluster, router: &n.router, pauser: &n.pauser, reads: &n.reads, authorizer: &n.authorizer,
 		tracer: &n.tracer, availability: &n.availability, journals: &n.journals,
 	}
-	n.authorizer = authorizer{env: e, state: p.State, cluster: &n.cluster, guard: &n.guard, tasks: &n.tasks}
+	n.authorizer = authorizer{env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, guard: &n.guard, tasks: &n.tasks}
 	n.gate = writeGate{
 		env: e, state: p.State, group: n.group, cluster: &n.cluster, guard: &n.guard, verifier: &n.verifier,
 		fence: &n.fence, disk: &n.disk, heavy: make(chan struct{}, 1), restricting: make(chan struct{}, 1),

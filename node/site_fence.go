@@ -34,6 +34,21 @@ type fence struct {
 	fencedBecause atomic.Pointer[fencing]
 	mu            sync.Mutex    // held while deciding whether to set fencedBecause
 	left          chan struct{} // capacity 1; tells run that fencedBecause is set
+
+	// heard holds the promotions that peers have reported to a learner, whose disk may not record them.
+	heard atomic.Pointer[[]command.Fork]
+	// homeTurn selects one of Node.newHomeAddresses. It advances when a call fails.
+	homeTurn atomic.Uint64
+}
+
+// HeardForks returns the promotions that peers have reported to this learner since it started.
+func (n *Node) HeardForks() []command.Fork { return n.fence.heardForks() }
+
+func (fc *fence) heardForks() []command.Fork {
+	if forks := fc.heard.Load(); forks != nil {
+		return *forks
+	}
+	return nil
 }
 
 // fencing holds the reason why a node has stopped participating in its epoch.
@@ -70,6 +85,10 @@ func (fc *fence) Newer(forks []command.Fork) {
 	fork, later := command.ForkAfter(forks, epoch)
 	if !later {
 		return
+	}
+	if fc.cfg.Self.Role == command.RoleLearner {
+		heard := command.AllForks(fc.heardForks(), forks)
+		fc.heard.Store(&heard)
 	}
 	if why := fc.fencedOff(); why != nil {
 		known := fc.identity.Forks()

@@ -30,12 +30,44 @@ func (n *Node) Trails() (trails, responds bool) {
 func (n *Node) CheckTokens(ctx context.Context, req []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(n.router.transport, tokenCheckTimeout))
 	defer cancel()
+	if addresses := n.newHomeAddresses(); len(addresses) > 0 {
+		turn := n.fence.homeTurn.Load()
+		answer, err := n.fence.transport.CallNewestEpoch(ctx, addresses[turn%uint64(len(addresses))], methodCheckTokens, req)
+		if err != nil {
+			n.fence.homeTurn.CompareAndSwap(turn, turn+1)
+		}
+		return answer, err
+	}
 	for _, id := range n.possibleLeaders() {
 		if answer, err := n.router.callMember(ctx, id, methodCheckTokens, req); !errors.Is(err, command.ErrNotLeader) {
 			return answer, err
 		}
 	}
 	return nil, command.ErrNoLeader
+}
+
+// newHomeAddresses returns where a learner may reach a promoted site that it cannot follow, because it
+// is fenced or read-only. It omits the members at other sites, which must not decide about tokens.
+func (n *Node) newHomeAddresses() []string {
+	if n.env.cfg.Self.Role != command.RoleLearner || n.env.readOnly == nil && n.fence.fencedOff() == nil {
+		return nil
+	}
+	cluster, members, err := n.cluster.clusterTable()
+	if err != nil {
+		return nil
+	}
+	newest := command.Fork{Epoch: cluster.Epoch}
+	for _, f := range command.AllForks(n.fence.identity.Forks(), n.HeardForks()) {
+		if f.Epoch > newest.Epoch {
+			newest = f
+		}
+	}
+	if newest.Epoch == cluster.Epoch {
+		return nil
+	}
+	return slices.DeleteFunc(n.fence.reportAddresses(newest.Site), func(addr string) bool {
+		return slices.ContainsFunc(members, func(m command.Member) bool { return m.RaftAddr == addr && m.Site != newest.Site })
+	})
 }
 
 // possibleLeaders returns the other members that may be the leader, the most likely first. Raft on a
@@ -68,10 +100,17 @@ type PausedReport struct {
 
 // answerCheckTokens serves methodCheckTokens. Only members may call it, because they store all tokens anyway.
 func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte, error) {
+	_, isMember := az.cluster.member(from.ID)
+	if leader := az.cluster.raftLeader(); isMember && from.Starts == 0 && leader != "" && leader != az.id {
+		// The caller takes no part in Raft, so the leader may have joined after its last entry.
+		ctx, cancel := context.WithTimeout(az.ctx, tokenCheckTimeout)
+		defer cancel()
+		return az.transport.Call(ctx, leader, methodCheckTokens, req)
+	}
 	if _, err := az.leaderRules(); err != nil {
 		return nil, err
 	}
-	if _, ok := az.cluster.member(from.ID); !ok {
+	if !isMember {
 		return nil, command.ErrForbidden.With("%s is not a member", from.Name)
 	}
 	if r := new(PausedReport); json.Unmarshal(req, r) == nil {

@@ -28,10 +28,11 @@ type siteRules struct {
 // forward.
 type authorizer struct {
 	*env
-	state   StateReader
-	cluster *clusterView
-	guard   interface{ View() (command.View, error) }
-	tasks   interface {
+	state     StateReader
+	transport Caller
+	cluster   *clusterView
+	guard     interface{ View() (command.View, error) }
+	tasks     interface {
 		hasHeldTask(member, prefix string) (held bool)
 	}
 

@@ -116,7 +116,11 @@ func (a *nodeInfo) Forks() []command.Fork {
 	if d == nil {
 		return a.identity.Forks
 	}
-	return command.AllForks(d.state.Forks(), d.dir.Identity().Forks)
+	forks := command.AllForks(d.state.Forks(), d.dir.Identity().Forks)
+	if n := a.node.Load(); n != nil {
+		return command.AllForks(forks, n.HeardForks())
+	}
+	return forks
 }
 
 // Newer passes a peer's report of later epochs to the node, or saves it until the node exists.

@@ -97,6 +97,8 @@ func (o *Overrides) apply(v command.View, changes TokenChanges, asked bool) (cha
 		switch was := own[i]; {
 		case was != nil && exists(*was) == exists(s) && bytes.Equal(was.Value, s.Value):
 		case was != nil && !exists(*was) && !overridden && !asked && isFetchedOnUse(s.Name):
+		case s.Name == command.SettingACLMode && changes.Epoch != positionOf(v).Epoch && !enforces(s.Value):
+			// A promoted site may never have received the write that turned ACLs on.
 		default:
 			changed = o.put(override{s, changes.position}) || changed
 		}
@@ -136,8 +138,13 @@ func (o *Overrides) dropUpTo(state position) {
 func (o *Overrides) EnforcesACLs() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	return enforces(o.settings[command.SettingACLMode].Value)
+}
+
+// enforces reports whether a value of command.SettingACLMode enforces tokens.
+func enforces(mode []byte) bool {
 	var s command.ACLSetting
-	return json.Unmarshal(o.settings[command.SettingACLMode].Value, &s) == nil && s.Mode.Enforces()
+	return json.Unmarshal(mode, &s) == nil && s.Mode.Enforces()
 }
 
 // Lost reports whether overrides may be missing, because they were not all recorded before a restart.

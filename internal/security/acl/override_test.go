@@ -1,0 +1,26 @@
+package acl
+
+import (
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// viewOfOne is a state in epoch 1 that has any setting that is asked for.
+type viewOfOne struct{ command.View }
+
+func (viewOfOne) Cluster() command.Cluster { return command.Cluster{Epoch: 1} }
+func (viewOfOne) Revision() uint64         { return 1 }
+func (viewOfOne) Settings(name, _ string, fn func(command.Setting) bool) error {
+	fn(command.Setting{Name: name, Value: []byte("{}"), ModifyRevision: 1})
+	return nil
+}
+
+func TestOverrides_TurnACLsOffOnlyWithinTheEpoch(t *testing.T) {
+	for epoch, want := range map[uint64]bool{1: true, 2: false} {
+		off := TokenChanges{position: position{epoch, 2}, Settings: []command.Setting{{Name: command.SettingACLMode}}}
+		if got := new(Overrides).apply(viewOfOne{}, off, false); got != want {
+			t.Errorf("the mode from epoch %d was applied: %v", epoch, got)
+		}
+	}
+}
