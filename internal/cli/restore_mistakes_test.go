@@ -88,13 +88,13 @@ func TestRestore_OutputKeepsAFileWithOtherData(t *testing.T) {
 	succeed(t, "kv", "put", "app/a", "1")
 	succeed(t, "kv", "put", "db/a", "1")
 	succeed(t, "snapshot", "save", "all.snap")
-	for is, text := range map[string]string{"a set-aside file": `{"revision":7,"at":"2026-03-01T14:05:00Z","op":"put"}`, "an encrypted file": "age-encryption.org/v1\n"} {
-		if err := os.WriteFile("only-copy", []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		wantOnStderr(t, 1, is, "restore", "--from", "all.snap", "-o", "only-copy")
-	}
+	editFile(t, "only-copy", `{"revision":7,"at":"2026-03-01T14:05:00Z","op":"put"}`)
+	wantOnStderr(t, 1, "a set-aside file", "restore", "--from", "all.snap", "-o", "only-copy")
+	editFile(t, "reused", "age-encryption.org/v1\n") // Released scripts may encrypt their output in place.
+	wantOnStderr(t, 0, "an encrypted file", "restore", "--from", "all.snap", "-o", "reused")
 	t.Setenv(cliutil.StrictVariable, "1")
+	editFile(t, "only-copy", "age-encryption.org/v1\n")
+	wantOnStderr(t, 1, "an encrypted file", "restore", "--from", "all.snap", "-o", "only-copy")
 	for range 2 {
 		succeed(t, "restore", "--from", "all.snap", "--prefix", "app/", "-o", "app.snap")
 	}
