@@ -30,9 +30,9 @@ type commandFlags struct {
 // declaredCommands has an entry for every command that has flags.
 var declaredCommands = map[string]commandFlags{
 	"kv get":          {args: []string{"a"}},
-	"kv list":         {args: []string{"a"}, unobservable: "keys"},                                                // the default
-	"kv put":          {notEmpty: "await journaled", args: []string{"a", "v"}, unobservable: "allow-empty force"}, // need an empty value, and a key with a TTL
-	"kv delete":       {notEmpty: "await journaled", args: []string{"a"}, unobservable: "force"},                  // needs a locked key
+	"kv list":         {args: []string{"a"}, unobservable: "keys"},                                                            // the default
+	"kv put":          {notEmpty: "await journaled", args: []string{"a", "v"}, unobservable: "allow-empty force allow-wider"}, // need an empty value, a key with a TTL, and a file of protected keys
+	"kv delete":       {notEmpty: "await journaled", args: []string{"a"}, unobservable: "force"},                              // needs a locked key
 	"kv incr":         {notEmpty: "await journaled idempotency-key"},
 	"kv renew":        {notEmpty: "await journaled"},
 	"kv cp":           {notEmpty: "await journaled"},
