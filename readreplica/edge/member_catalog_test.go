@@ -318,7 +318,8 @@ func TestCatalogs_UpdateReadsAndWakesOnlyWhatAChangeConcerns(t *testing.T) {
 		woken := c.sites["idle"].changed.Wait()
 		change()
 		state.reads = 0
-		if state.update(t, c); state.reads > 10 || isClosed(woken) {
+		// A policy may select any site, so it costs a few records for each, but none for tokens or sessions.
+		if state.update(t, c); state.reads > 5*len(c.sites) || isClosed(woken) {
 			t.Errorf("%s made the member read %d records, and wake another site: %v", name, state.reads, isClosed(woken))
 		}
 	}
