@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
@@ -252,12 +253,13 @@ func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
 				dir := onDisk(e, "12m")
 				w.start(e)
 				time.Sleep(5 * time.Second) // until the edge has checked its disk
+				w.net.SetLink("shop", simnet.Link{})
 				for i := range 400 {
+					pause := 100 * time.Millisecond // compaction must not overtake the edge yet
 					if remedy == "shorter history" {
-						i = 0
-					} else {
-						time.Sleep(100 * time.Millisecond) // compaction must not overtake the edge yet
+						i, pause = 0, time.Millisecond // the versions of one key fill the disk between two compactions
 					}
+					time.Sleep(pause)
 					n1.put(fmt.Sprint("big/", i), w.noise(30<<10))
 				}
 				w.within(time.Minute, "the disk is full", func() bool { return strings.Contains(n1.reports()[e.name].Problem, command.EdgeCannotWrite) })
@@ -279,13 +281,15 @@ func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
 					}
 					n1.limit("shop", "config/49")
 					w.awaitEqual(time.Minute, "config/49", n1, e)
+					if kept, _ := filepath.Glob(filepath.Join(e.cfg.DataDir, datadir.AsidePrefix+"*")); len(kept) > 0 {
+						w.Errorf("the edge has kept %v, although the cluster has lost nothing", kept)
+					}
+					// After a rollback, the edge would have kept the corrupt file.
+					kept := filepath.Join(e.cfg.DataDir, datadir.AsidePrefix+"of-another-past-1"+datadir.KeptSuffix)
+					_ = os.WriteFile(kept, make([]byte, 12<<20), 0o600) // takes all free space
 					n1.limit("shop", "config/")
 					w.within(time.Minute, "the report names the next step", func() bool { return strings.Contains(n1.reports()[e.name].Problem, "collect --delete") })
-					kept, _ := filepath.Glob(filepath.Join(e.cfg.DataDir, datadir.AsidePrefix+"*"))
-					if len(kept) != 1 {
-						w.Fatalf("the edge has kept %v, want the corrupt file", kept)
-					}
-					w.must(os.Remove(kept[0])) // as holdfast edges collect does
+					w.must(os.Remove(kept)) // as holdfast edges collect does
 				}
 				if remedy != "shorter history" {
 					n1.limit("shop", "config/")
