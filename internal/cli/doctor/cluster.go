@@ -86,6 +86,9 @@ func (c Cluster) diagnose(r reporter) {
 		if c.isCutOff(s.Name) {
 			continue // diagnoseCutOff reports it
 		}
+		if slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == s.Name && n.awaitsNewCopy() }) {
+			continue // the node is running, and has a finding of its own
+		}
 		if s.State == "unreachable" && s.Voter {
 			r.at(s.Name).add(severity, "members", "start the node, or check that the leader can reach "+s.Address+`; if its disk is lost, see "Replace a node or its disk" in the manual`,
 				"the leader cannot reach this %s%s%s", s.Role, c.toleranceWarning(), c.linkCause(s.Name))
@@ -260,7 +263,7 @@ func (n Node) diagnoseDisk(r reporter) {
 		need = "a second copy of the replica while the edge synchronizes"
 	}
 	switch state := n.Replica.Disk; {
-	case state == command.DiskFailed && strings.Contains(n.Replica.Degraded, command.AwaitsNewCopy):
+	case n.awaitsNewCopy():
 		r.add(Critical, "copies", "make sure that the learner can reach the voters and has room for a second copy; it then recovers by itself, so keep its data directory",
 			"the learner is replacing its corrupt or outdated replica, and gets no updates until then")
 	case state == command.DiskFailed && n.Replica.Mode == "learner":
@@ -300,4 +303,9 @@ func (n Node) diagnoseLimits(r reporter) {
 	if space := n.gauges["process_virtual_memory_max_bytes"]; space > 0 && space < minAddressSpace && !n.isEdge() {
 		r.add(Warning, "limits", "set LimitAS (ulimit -v) to unlimited", "the node has only %s of address space to map its state file", units.Bytes(uint64(space)))
 	}
+}
+
+// awaitsNewCopy reports whether n is a learner that serves its old replica until it has fetched a new one.
+func (n Node) awaitsNewCopy() bool {
+	return n.Replica.Disk == command.DiskFailed && strings.Contains(n.Replica.Degraded, command.AwaitsNewCopy)
 }
