@@ -34,9 +34,14 @@ func asideName(at time.Time) string { return lostPrefix + at.UTC().Format("20060
 
 // asideNames lists the complete files that a node has set aside by itself.
 func asideNames(dir string) []string {
-	changes, _ := fs.Glob(os.DirFS(dir), lostPrefix+"*"+changesSuffix) // the patterns are valid
-	kept, _ := fs.Glob(os.DirFS(dir), lostPrefix+"*"+datadir.KeptSuffix)
-	return append(changes, kept...)
+	kept, _ := fs.Glob(os.DirFS(dir), lostPrefix+"*"+datadir.KeptSuffix) // the pattern is valid
+	return append(LostChangeFiles(dir), kept...)
+}
+
+// LostChangeFiles lists the files of changes that a node has set aside by itself, oldest first.
+func LostChangeFiles(dir string) []string {
+	names, _ := fs.Glob(os.DirFS(dir), lostPrefix+"*"+changesSuffix) // the pattern is valid
+	return names
 }
 
 // setAside writes the state's changes after the revision common to a file in the data directory, unless

@@ -39,6 +39,7 @@ type rejoinReport struct {
 	File string
 
 	unreported error // why the leader has not heard of the lost locks
+	byItself   bool  // the learner had already rejoined, so its data directory is kept
 }
 
 func newRejoin() *cobra.Command {
@@ -117,6 +118,10 @@ func (r *rejoinReport) text(dir, join string) string {
 	if r.Compacted > 0 {
 		fmt.Fprintf(&b, "history before revision %d was compacted: for earlier revisions, the file has only the last change to each key, and no deletions\n", r.Compacted)
 	}
+	if r.byItself {
+		fmt.Fprintf(&b, "%s has already rejoined by itself, so %s was not emptied; start the node again\n", r.Node, dir)
+		return b.String()
+	}
 	fmt.Fprintf(&b, "%s is now empty; start the node with --role learner --join %s, and without --home and --bootstrap-expect\n", dir, join)
 	return b.String()
 }
@@ -157,7 +162,14 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	err = agent.WithReplayedState(dir, id, func(state *store.State) error {
 		fork, parted := command.Parting(command.AllForks(state.Forks(), id.Forks), theirs, id.Epoch)
 		if !parted {
-			return never()
+			if id.Epoch != epoch {
+				return never()
+			}
+			if r, err = findOwnRejoin(path, out, theirs); err == nil && !r.byItself {
+				return never()
+			}
+			r.Node = id.Name
+			return err
 		}
 		if out, err = unreplicatedFile(path, out, fork); err != nil {
 			return err
@@ -184,7 +196,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		}
 		return err
 	})
-	if err != nil {
+	if err != nil || r.byItself {
 		return r, err
 	}
 	return r, dir.Empty()

@@ -117,6 +117,49 @@ func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
 	}
 }
 
+func TestRejoin_SucceedsForALearnerThatHasRejoinedByItself(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	l := newSingleNode(t)
+	l.start()
+	l.request("PUT", "/v1/kv/a", "1")
+	l.waitMember()
+	must(l.stop())
+	id, _, err := datadir.Inspect(l.cfg.DataDir)
+	must(err)
+	d, err := datadir.Open(l.cfg.DataDir, id, nil)
+	must(err)
+	must(d.SetPromotion(&command.Promotion{Epoch: 2, Sealed: true}))
+	must(d.Close())
+	l.start()
+	l.request("PUT", "/v1/kv/a", "2")
+	must(l.stop())
+	dir, out := filepath.Join(t.TempDir(), "learner"), filepath.Join(t.TempDir(), "aside.jsonl")
+	must(os.CopyFS(dir, os.DirFS(l.cfg.DataDir)))
+	l.start()
+	defer func() { _ = l.stop() }()
+	l.request("PUT", "/v1/kv/a", "3")
+
+	rejoinWith := func(line string) cliResult {
+		must(os.WriteFile(filepath.Join(dir, "set-aside-of-another-past-20260101T000000Z.jsonl"), []byte(line), 0o600))
+		return cli(t, "", "rejoin", "--data-dir", dir, "--join", l.cfg.AdvertiseRaft, "--out", out)
+	}
+	rejoinWith(`{"revision":9000000001,"op":"put","key":"a","after":9000000000}`).wantError(t, "no other site has been promoted")
+	const lost = `{"revision":90,"op":"put","key":"a","after":1}`
+	ran := rejoinWith(lost)
+	if saved, _ := os.ReadFile(out); string(saved) != lost || !strings.Contains(ran.out, "already rejoined") {
+		t.Errorf("saved %q: %+v", saved, ran)
+	}
+	rejoinWith(lost).wantError(t, "already exists")
+	if _, ok, err := datadir.Inspect(dir); !ok {
+		t.Errorf("the directory was emptied: %v", err)
+	}
+}
+
 func TestRejoinReport_NamesAllFlagsToRemove(t *testing.T) {
 	if got := new(rejoinReport).text("/data", "e1:8300"); !strings.Contains(got, "without --home and --bootstrap-expect") {
 		t.Error(got)
