@@ -80,6 +80,7 @@ func (n *Node) Start() {
 	close(n.started)
 	if n.env.readOnly != nil {
 		n.env.spawn(n.disk.run) // it finds the leader, to which writes are forwarded
+		n.env.spawn(n.fence.runReadOnly)
 		return
 	}
 	for _, run := range []func(){

@@ -18,7 +18,8 @@ import (
 // Every handshake lists the epochs that its sender knows. A node in an earlier epoch therefore
 // learns of the new one at first contact, and stops participating at once. If it has no entries
 // that the new home site lacks, it restarts within the same process, discards its log, and enters
-// the new epoch. Its remaining state is a prefix of the seed's. Otherwise the node is fenced: it
+// the new epoch. Its remaining state is a prefix of the seed's. Otherwise a learner sets its extra
+// writes aside and joins as a new member, as after a rollback. A voter or spare is fenced: it
 // serves only stale reads until an operator intervenes (site_fence.go).
 
 // catchUpTimeout is how long a seed tries to fetch the entries of the source, the member with the

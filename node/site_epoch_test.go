@@ -593,7 +593,7 @@ func (m *member) appendEntry(later uint64) {
 }
 
 // A third leader may have committed west's entry, although east's has a higher term.
-func TestFence_MemberWithAnOlderEntryThatTheSeedLacksIsFenced(t *testing.T) {
+func TestFence_MemberWithAnOlderEntryThatTheSeedLacksDoesNotFollow(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		c.awaitInSync()
@@ -606,9 +606,12 @@ func TestFence_MemberWithAnOlderEntryThatTheSeedLacksIsFenced(t *testing.T) {
 		west.start()
 		eventually(t, "west learns of epoch 2", func() bool { return len(west.disk.Identity().Forks) == 1 })
 		west.stop()
-		west.startWithRestarts()
-		if err := west.n.Load().Failure(); !errors.Is(err, command.ErrFenced) {
-			t.Errorf("west is not fenced: %v", err)
+		if err := west.tryStart(t.Context()); !errors.Is(err, command.ErrAhead) {
+			t.Fatalf("west starts with %v", err)
+		}
+		west.closeParts()
+		if id := west.disk.Identity(); id.Epoch != 1 || id.Outdated == nil || !id.Outdated.Ahead {
+			t.Errorf("west's identity is %+v", id)
 		}
 	})
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -51,6 +52,11 @@ func (fc *fence) heardForks() []command.Fork {
 	return nil
 }
 
+// knownForks returns the promotions that this node has recorded or heard of.
+func (fc *fence) knownForks() []command.Fork {
+	return command.AllForks(fc.identity.Forks(), fc.heardForks())
+}
+
 // fencing holds the reason why a node has stopped participating in its epoch.
 type fencing struct{ err error }
 
@@ -63,7 +69,17 @@ func (fc *fence) fencedOff() error {
 	return nil
 }
 
-func (fc *fence) fencedBy(fork command.Fork) error {
+// cannotFollow returns the reason why this node, which has writes that the promotion has lost, leaves its
+// epoch. A learner is marked as outdated, so that its owner replaces the replica as after a rollback. A
+// voter or spare of the old home site is fenced, even if it has been restarted as a learner.
+func (fc *fence) cannotFollow(fork command.Fork) error {
+	if m, listed := fc.cluster.member(fc.id); fc.cfg.Self.Role == command.RoleLearner && (!listed || !m.Role.MayVote()) {
+		why := fmt.Sprintf("%s was promoted to home site (epoch %d) without the latest writes of this learner", fork.Site, fork.Epoch)
+		if fc.readOnly != nil {
+			return command.ErrNoLeader.With("%s, which must first fetch a new copy of the data", why)
+		}
+		return fc.recordOutdated(command.Outdated{Ahead: true, Why: why})
+	}
 	_, epoch := fc.identity.Cluster()
 	return command.ErrFenced.With("%s has been the home site since %s (epoch %d); %s is still in epoch %d and has writes that the new home site never received",
 		fork.Site, fork.At.Format(time.RFC3339), fork.Epoch, fc.cfg.Self.Name, epoch)
@@ -75,6 +91,16 @@ func (fc *fence) mayFollow(forks []command.Fork, epoch uint64, last entry) bool 
 	return !slices.ContainsFunc(forks, func(f command.Fork) bool {
 		return f.Epoch > epoch && (!f.Has(last.index, last.term) || fc.state.Revision() > f.Revision)
 	})
+}
+
+// lastEntry returns the last entry on this node's disk.
+func (fc *fence) lastEntry() (entry, error) {
+	if ro := fc.readOnly; ro != nil && len(ro.Unapplied) > 0 {
+		last := ro.Unapplied[len(ro.Unapplied)-1]
+		return entry{last.Index, last.Term}, nil
+	}
+	index, term, err := fc.localLog.lastHeld()
+	return entry{index, term}, err
 }
 
 // Newer implements [Node.Newer].
@@ -97,23 +123,21 @@ func (fc *fence) Newer(forks []command.Fork) {
 		}
 		return
 	}
-	index, term, err := fc.localLog.lastHeld()
-	p := &fencing{fc.fencedBy(fork)}
-	follows := err == nil && fc.mayFollow(forks, epoch, entry{index, term})
-	if follows {
-		p.err = command.ErrStopping.With("it is switching to epoch %d, in which %s is the home site", fork.Epoch, fork.Site)
-	}
-	fc.fencedBecause.Store(p)
+	// Reject writes before waiting for the disk.
+	fc.fencedBecause.Store(&fencing{command.ErrStopping.With("it is switching to epoch %d, in which %s is the home site", fork.Epoch, fork.Site)})
 	if err := fc.identity.SetForks(command.AllForks(forks, fc.identity.Forks())); err != nil {
 		fc.log.Error("cannot record that another site was promoted", "error", err)
+	}
+	if last, err := fc.lastEntry(); err != nil || !fc.mayFollow(forks, epoch, last) {
+		fc.fencedBecause.Store(&fencing{fc.cannotFollow(fork)})
 	}
 	fc.log.Warn("another site was promoted to home site", "site", fork.Site, "epoch", fork.Epoch, "own-epoch", epoch)
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send
 }
 
 // followEpoch runs during startup. If this node has learned of a later epoch, it enters that epoch,
-// provided that it has no entries that the new home site lacks. If it has such entries, it is
-// marked as fenced.
+// provided that it has no entries that the new home site lacks. If it has such entries,
+// cannotFollow decides what happens to it.
 func (fc *fence) followEpoch(ctx context.Context) error {
 	_, epoch := fc.identity.Cluster()
 	forks := fc.identity.Forks()
@@ -121,12 +145,16 @@ func (fc *fence) followEpoch(ctx context.Context) error {
 	if !later {
 		return nil
 	}
-	index, term, err := fc.localLog.lastHeld()
+	last, err := fc.lastEntry()
 	if err != nil {
 		return err
 	}
-	if !fc.mayFollow(forks, epoch, entry{index, term}) {
-		fc.fencedBecause.Store(&fencing{fc.fencedBy(fork)})
+	if !fc.mayFollow(forks, epoch, last) {
+		why := fc.cannotFollow(fork)
+		if errors.Is(why, command.ErrAhead) {
+			return &Restart{Reason: "this node must rejoin the cluster as a new member", Err: why}
+		}
+		fc.fencedBecause.Store(&fencing{why})
 		fc.left <- struct{}{}
 		return nil
 	}
@@ -178,10 +206,16 @@ func (fc *fence) markOutdated(o command.Outdated) {
 		return
 	}
 	fc.fencedBecause.Store(&fencing{o.Err()})
+	_ = fc.recordOutdated(o)
+	fc.left <- struct{}{} // never blocks: the channel has room for the only send
+}
+
+// recordOutdated stores o for the next start if the disk allows it, and returns o.Err().
+func (fc *fence) recordOutdated(o command.Outdated) error {
 	if err := fc.identity.SetOutdated(o); err != nil {
 		fc.log.Error("cannot record that the data directory is outdated", "error", err)
 	}
-	fc.left <- struct{}{} // never blocks: the channel has room for the only send
+	return o.Err()
 }
 
 // outdatedBy converts a command.ErrWentBack from a peer into the record that marks this node's data
@@ -212,6 +246,25 @@ func (fc *fence) run() {
 		return
 	}
 	fc.fenceOff()
+	fc.reportAndAnnounce()
+}
+
+// runReadOnly replaces run on a read-only node. It reports the writes that a promotion has lost at once,
+// because the pause of locks may end long before a new copy of the data has arrived.
+func (fc *fence) runReadOnly() {
+	select {
+	case <-fc.left:
+	case <-fc.ctx.Done():
+		return
+	}
+	_, epoch := fc.identity.Cluster()
+	if last, err := fc.lastEntry(); err == nil && epoch > 0 && !fc.mayFollow(fc.knownForks(), epoch, last) {
+		fc.reportAndAnnounce()
+	}
+}
+
+// reportAndAnnounce runs reportLoss and announceFork concurrently, and waits for both.
+func (fc *fence) reportAndAnnounce() {
 	var reporting sync.WaitGroup
 	reporting.Go(fc.reportLoss)
 	fc.announceFork()

@@ -16,14 +16,14 @@ import (
 // maxReportDelay is the longest delay between the rounds of reportLoss. It is well below command.MinLockPause.
 const maxReportDelay = 5 * time.Second
 
-// reportLoss tells the new home site what this fenced node knows of the lost writes, and retries until the
+// reportLoss tells the new home site what this node knows of the lost writes, and retries until the
 // leader has heard it.
 func (fc *fence) reportLoss() {
 	backoff := retry.Backoff{Min: announceRetryDelay, Max: maxReportDelay}
 	for logged := false; ; logged = true {
 		_, epoch := fc.identity.Cluster()
 		common, newest := fc.state.Revision(), command.Fork{}
-		for _, f := range fc.identity.Forks() {
+		for _, f := range fc.knownForks() {
 			if f.Epoch > epoch {
 				common = min(common, f.Committed)
 			}

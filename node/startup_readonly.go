@@ -13,6 +13,8 @@ type ReadOnly struct {
 	Why error
 	// Replacing is set if the node's owner fetches a new copy of the data whenever it reaches the cluster.
 	Replacing bool
+	// Unapplied holds the readable log entries after the state. They are never served, but may have granted locks.
+	Unapplied []*raft.Log
 }
 
 // NewReadOnly returns a node that only serves the state in parts, because its data directory cannot be
@@ -26,6 +28,10 @@ func NewReadOnly(cfg Config, parts Parts, ro ReadOnly) (*Node, error) {
 	parts.Log, parts.Stable, parts.Logs = empty, empty, noLogs{ro.Why}
 	n := assemble(cfg, parts)
 	n.env.readOnly = &ro
+	n.fence.logStore = raft.NewInmemStore() // Raft must not see these entries
+	if err := n.fence.logStore.StoreLogs(ro.Unapplied); err != nil {
+		return nil, err
+	}
 	// Other components read the configuration from Raft, so it is started and shut down at once.
 	if err := n.startRaft(); err != nil {
 		return nil, err

@@ -57,7 +57,7 @@ func (n *Node) newHomeAddresses() []string {
 		return nil
 	}
 	newest := command.Fork{Epoch: cluster.Epoch}
-	for _, f := range command.AllForks(n.fence.identity.Forks(), n.HeardForks()) {
+	for _, f := range n.fence.knownForks() {
 		if f.Epoch > newest.Epoch {
 			newest = f
 		}

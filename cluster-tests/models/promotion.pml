@@ -5,13 +5,16 @@ Node 0 stands for the voters of the first home site, whose Raft is assumed to be
 at two other sites. Either can be promoted at any time, even while the old home site is serving. Any step can be
 delayed forever, which covers partitions and lost sites. Nodes can crash any number of times.
 
+The mode "fenced" also stands for a learner that is marked as outdated. Its ID and its log never take part in Raft again.
+The new member that replaces it starts from a copy of the new home site's state, and is not modeled.
+
 Bounds: 3 nodes, 2 promotions, and 2 log entries besides those that begin an epoch. An entry is a write, or
 the first entry of a new leader at the first home site. TWO_ELECTIONS has 1 promotion and 3 entries instead.
 
 code: node/site_promotion.go planPromotion chooseSeed acceptPromotion storePromotion
 code: node/site_claim.go claimEpoch answerClaim releaseEpoch
 code: node/site_epoch.go enterEpoch catchUpWith checkSource becomeHome isSuperseded beginEpoch
-code: node/site_fence.go Newer followEpoch mayFollow
+code: node/site_fence.go Newer followEpoch mayFollow cannotFollow
 code: command/promotion.go Has ForkAfter
 code: transport/handshake.go checkPeer checkForks
 

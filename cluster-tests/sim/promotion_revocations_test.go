@@ -14,7 +14,7 @@ import (
 )
 
 func TestLearner_GetsRevocationsFromAPromotedSiteThatItCannotFollow(t *testing.T) {
-	for _, fault := range []string{"read-only", "fenced", "read-only and fenced"} {
+	for _, fault := range []string{"read-only", "ahead", "read-only and ahead"} {
 		t.Run(fault, func(t *testing.T) {
 			p := plan{sites: map[string]int{"east": 2, "west": 1}, edit: func(c *agent.Config) { c.ACL = agent.ACL{Enabled: true, Allow: true} }}
 			withPair(t, p, plan{}, func(t *testing.T, a, _ *side) {
@@ -26,7 +26,7 @@ func TestLearner_GetsRevocationsFromAPromotedSiteThatItCannotFollow(t *testing.T
 				a.write("k=1")
 				time.Sleep(5 * time.Second)
 				a.must(a.kill(east...))
-				if strings.Contains(fault, "fenced") {
+				if strings.Contains(fault, "ahead") {
 					_, _, err = a.only(voter.Name, "").Put(a.ctx, "k", []byte("lost"))
 					a.must(err)
 					time.Sleep(5 * time.Second)

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -53,7 +54,7 @@ func (s *startup) discard(old datadir.Identity, cfg node.Config, t node.Transpor
 		return err
 	}
 	if old.Outdated.Ahead {
-		err = WithReplayedState(dir, old, func(state *store.State) error { return s.saveUnreplicated(state, cfg, t) })
+		err = WithReplayedState(dir, old, func(state *store.State) error { return s.saveUnreplicated(state, 0, cfg, t) })
 	}
 	if err == nil {
 		err = dir.Empty()
@@ -62,8 +63,8 @@ func (s *startup) discard(old datadir.Identity, cfg node.Config, t node.Transpor
 }
 
 // saveUnreplicated writes the changes that only this node's state has to a file in the data
-// directory.
-func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.Transport) error {
+// directory. shared is the last revision that a promotion is known to have kept, or 0.
+func (s *startup) saveUnreplicated(state *store.State, shared uint64, cfg node.Config, t node.Transport) error {
 	problem := errors.New("no --join address is given")
 	for _, addr := range cfg.Join {
 		if addr == cfg.Self.RaftAddr {
@@ -75,7 +76,7 @@ func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.T
 			var outages command.Outages
 			outages, err = node.FindOutages(s.ctx, t, addr)
 			_, wall := state.Stamp()
-			common = outages.LostAfter(own, wall.UnixNano())
+			common = cmp.Or(outages.LostAfter(own, wall.UnixNano()), min(shared, own))
 		}
 		if err != nil {
 			problem = fmt.Errorf("ask %s: %w", addr, err)

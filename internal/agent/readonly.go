@@ -156,11 +156,16 @@ func (r *readOnlyRun) openState() error {
 	return nil
 }
 
+// salvageLog returns the readable entries of the Raft log that follow the state, up to the given index.
+func (r *nodeRun) salvageLog(state *store.State, index uint64) []*raft.Log {
+	applied, term := state.Applied()
+	return raftlog.Salvage(r.cfg.DataDir, cmp.Or(r.dir.Identity().LogStore, r.cfg.LogStore), applied, term, index)
+}
+
 // replay applies the Raft log to the state in memory, as far towards the given index as it can.
 func (r *readOnlyRun) replay(state *store.State, index uint64) {
-	applied, term := state.Applied()
 	machine := fsm.New(state, func(error) {}) // the response has the error too
-	for _, l := range raftlog.Salvage(r.cfg.DataDir, cmp.Or(r.dir.Identity().LogStore, r.cfg.LogStore), applied, term, index) {
+	for _, l := range r.salvageLog(state, index) {
 		if l.Type != raft.LogCommand && l.Type != raft.LogConfiguration {
 			continue
 		}
@@ -192,6 +197,7 @@ func (r *readOnlyRun) identify() error {
 	}
 	r.info.identity, r.info.self = id, selfOf(r.cfg, id.ID)
 	r.recovery.id = id.ID
+	r.info.Newer(command.AllForks(id.Forks, r.recovery.forks)) // never return to a former home site
 	if r.state != nil {
 		r.info.disk.Store(&openDisk{dir: r.dir, state: r.state})
 	}

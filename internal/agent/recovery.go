@@ -39,6 +39,8 @@ const (
 // recovery holds the state that survives from one run of the node to the next in this process,
 // mainly the history of disk failures. Only the current run uses it, or runAgain between runs.
 type recovery struct {
+	// forks holds the promotions that the last run heard of, which a full disk may not have recorded.
+	forks []command.Fork
 	// dataKept returns nil if a majority of the voters has the cluster's data without this node.
 	// Otherwise it returns the reason why that is not certain.
 	dataKept func(context.Context, Config) error

@@ -164,7 +164,7 @@ func (r *readOnlyRun) fetch(dir string, maxDelta int64) (epoch uint64, err error
 		return 0, errors.New("the cluster may have lost entries that this learner has applied")
 	}
 	head := fresh.Head()
-	if own := r.info.identity; head.Cluster.ID != own.ClusterID || head.Cluster.Epoch < own.Epoch {
+	if own := r.info.Hello(); head.Cluster.ID != own.ClusterID || head.Cluster.Epoch < own.Epoch {
 		r.refusals[source]++
 		return 0, fmt.Errorf("%s has not caught up with epoch %d of this cluster", source, own.Epoch)
 	}
@@ -239,8 +239,9 @@ func (r *readOnlyRun) saveLost(fresh *store.State, source string) error {
 		}
 		r.otherHistory.Store(true)
 	}
+	fork, _ := command.ForkAfter(fresh.Forks(), own.Cluster.Epoch)
 	return r.withSalvagedState(func(state *store.State) error {
-		return r.startup.saveUnreplicated(state, r.asking(source), r.transport)
+		return r.startup.saveUnreplicated(state, fork.Committed, r.asking(source), r.transport)
 	})
 }
 

@@ -107,6 +107,7 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		}
 		r.serve(r.monitorDisk)
 		r.stop()
+		r.recovery.forks = r.node.HeardForks()
 	}
 	return r.err
 }
@@ -371,7 +372,7 @@ func (r *nodeRun) newNode() (err error) {
 	}
 	var n *node.Node
 	if r.readOnly != nil {
-		n, err = node.NewReadOnly(r.nodeConfig, parts, node.ReadOnly{Why: r.readOnly, Replacing: r.info.replacing})
+		n, err = node.NewReadOnly(r.nodeConfig, parts, node.ReadOnly{Why: r.readOnly, Replacing: r.info.replacing, Unapplied: r.salvageLog(r.state, raftlog.End)})
 	} else {
 		n, err = r.startRaft(parts)
 	}

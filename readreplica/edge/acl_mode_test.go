@@ -268,7 +268,7 @@ func testKeptRestrictions(t *testing.T, promote bool) {
 			w.must(err)
 			time.Sleep(time.Minute)
 			w.heal()
-			n1, witnesses = standby, []*host{edge} // the learner is fenced
+			n1 = standby
 		} else {
 			n1.cfg.DataDir = backup
 			w.start(n1)

@@ -83,7 +83,7 @@ func (h *host) readEveryWay(first, last uint64) map[string]string {
 
 func TestRecovery_LeavesEveryReadOfAnOldReplicaWorking(t *testing.T) {
 	for _, name := range []string{
-		"promotion/lost prefix", "promotion/slow copy", "promotion/full disk", "promotion/fenced learner",
+		"promotion/lost prefix", "promotion/slow copy", "promotion/full disk", "promotion/copying learner",
 		"rollback/lost prefix", "rollback/slow copy", "rollback/full disk", "rollback/copying learner",
 	} {
 		recovery, state, _ := strings.Cut(name, "/")
@@ -145,7 +145,7 @@ func TestRecovery_LeavesEveryReadOfAnOldReplicaWorking(t *testing.T) {
 					w.throttle("shop", 50_000)
 				}
 				time.Sleep(2 * time.Minute)
-				if s := h.status(); s.Status != "fenced" && !strings.Contains(s.Degraded, "a new copy") && leader.reports()[h.name].Problem == "" {
+				if s := h.status(); !strings.Contains(s.Degraded, "a new copy") && leader.reports()[h.name].Problem == "" {
 					w.Fatalf("the replica has not learned of the recovery: %+v", s)
 				}
 				check("after the recovery")

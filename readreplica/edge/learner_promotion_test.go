@@ -1,0 +1,93 @@
+package edge_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestPromotion_LearnerThatIsAheadKeepsServingAndRejoins(t *testing.T) {
+	for _, name := range []string{"fast copy", "slow copy", "slow copy beside the old home"} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				old := w.startHomeForRecovery("east")
+				shop, east := w.startLearner("shop"), w.startLearner("east")
+				old.put("key", "shared")
+				time.Sleep(time.Minute)
+				w.cutOff("east")
+				old.put("key", "lost")
+				session, _, err := old.kv().CreateSession(w.ctx, client.Session{})
+				w.must(err)
+				old.request(http.MethodPut, "/v1/kv/lock?acquire="+session, "", "", "")
+				time.Sleep(time.Minute)
+				stop(old)
+				time.Sleep(time.Minute)
+				plan, _, err := east.kv().PromoteSite(w.ctx, "east", "", false)
+				w.must(err)
+				_, _, err = east.kv().PromoteSite(w.ctx, "east", plan.Confirm, false)
+				w.must(err)
+				time.Sleep(time.Minute)
+				w.voters = []*host{east}
+				east.put("key", "new")
+				slow := name != "fast copy"
+				for i := 0; slow && i < 50; i++ {
+					east.put(fmt.Sprint("large/", i), w.noise(100<<10))
+				}
+				expectServing := func() {
+					w.Helper()
+					for _, path := range []string{"/readyz", "/v1/kv/key"} {
+						if code, body := shop.request(http.MethodGet, path, "", "", ""); code != http.StatusOK {
+							w.Fatalf("%s: %d %s", path, code, body)
+						}
+					}
+				}
+
+				w.heal()
+				w.throttle("shop", 50_000)
+				time.Sleep(25 * time.Second)
+				expectServing()
+				if got := east.status().WithheldKeys; !strings.Contains(got, `"lock"`) {
+					w.Errorf("the paused locks are %q", got)
+				}
+				if slow {
+					shop.expect("key", "lost")
+					stop(east)
+					stop(shop)
+					if strings.HasSuffix(name, "old home") {
+						w.start(old)
+					}
+					launch(shop)
+					time.Sleep(time.Minute)
+					expectServing()
+					shop.expect("key", "lost")
+					if code, body := shop.request(http.MethodPut, "/v1/kv/key", "late", "", ""); !strings.Contains(body, "No cluster leader") {
+						w.Errorf("a write without the new home site: %d %s", code, body)
+					}
+					w.start(east)
+				}
+
+				w.awaitValue(10*time.Minute, "key", "new", shop)
+				time.Sleep(time.Minute)
+				expectServing()
+				shop.put("key", "newer")
+				files, _ := filepath.Glob(filepath.Join(shop.cfg.DataDir, "set-aside-*"))
+				if len(files) != 1 {
+					w.Fatalf("the set-aside files are %q", files)
+				}
+				if b, _ := os.ReadFile(files[0]); strings.Count(string(b), "\n") != 2 || !strings.Contains(string(b), "bG9zdA==") {
+					w.Errorf("the set-aside file has %s", b)
+				}
+				if _, body := east.request(http.MethodGet, "/v1/sites", "", "", ""); !strings.Contains(body, command.MayHaveLostChanges) {
+					w.Errorf("the home site does not report the file: %s", body)
+				}
+			})
+		})
+	}
+}
