@@ -88,6 +88,9 @@ func TestMessages_NameTheMistake(t *testing.T) {
 	wantLine(t, "sites set shop --history-age 0", 1, "--history-age= --allow-wider")
 	wantLine(t, "sites set shop --history-age= --allow-wider", 0, "")
 	redirectLine(t, "kv get app/a", "public.yaml")
+	if err := os.Chmod("public.yaml", 0o644); err != nil {
+		t.Fatal(err)
+	}
 	if r := succeed(t, "kv", "render", "app/", "-o", "public.yaml", "--force"); !strings.Contains(r.err, "all users") {
 		t.Errorf("there is no warning: %+v", r)
 	}

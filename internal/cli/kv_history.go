@@ -67,6 +67,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 			if err != nil {
 				return err
 			}
+			cliutil.ProtectValues(cmd, conn)
 			since, err := applyTimes(cmd, c, &span, opts)
 			if err != nil {
 				return err

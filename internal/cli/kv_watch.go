@@ -87,6 +87,7 @@ it has missed.`,
 					return err
 				}
 			}
+			cliutil.ProtectValues(cmd, conn)
 			warnIfTokenMissing(cmd, conn, c, prefix)
 			if start.Init {
 				warnOfPartialMirror(cmd, conn, c, prefix, client.Meta{})

@@ -47,7 +47,7 @@ func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 	if err := checkUnrelated(cmd, path); err != nil {
 		return cmd.OutOrStdout(), err
 	}
-	messages, err = writeOutput(cmd, path, atomicfile.Options{Privacy: atomicfile.Private}, write)
+	messages, err = writeOutput(cmd, path, atomicfile.Options{Privacy: atomicfile.Private}, !Strict(), write)
 	if err == nil {
 		WarnIfPublic(cmd, path, remedy)
 	}
@@ -71,7 +71,7 @@ func WriteSharedOutput(cmd *cobra.Command, path string, mode fs.FileMode, write 
 		o.Privacy = atomicfile.Private
 	}
 	_, missing := os.Stat(path)
-	_, err := writeOutput(cmd, path, o, write)
+	_, err := writeOutput(cmd, path, o, true, write)
 	if err == nil && missing != nil && mode == 0 {
 		WarnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets, or to 0644 if it does not")
 	}
@@ -99,12 +99,12 @@ func statOutput(path string) (info fs.FileInfo, ok bool) {
 	return info, err == nil && info.Mode().IsRegular() && path != "-" && !descriptorPath.MatchString(path)
 }
 
-func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, write func(io.Writer) error) (messages io.Writer, err error) {
+func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, keepPublic bool, write func(io.Writer) error) (messages io.Writer, err error) {
 	o.Warn, o.Confirm = Warner(cmd), OwnerGuard(cmd)
 	stdout := cmd.OutOrStdout()
 	toStdout := func() (io.Writer, error) {
 		if o.Privacy != atomicfile.Shared {
-			ProtectOutput(cmd)
+			protectOutput(cmd, keepPublic)
 		}
 		return cmd.ErrOrStderr(), Buffered(DataOutput(cmd), write)
 	}
@@ -142,23 +142,6 @@ func writeOutput(cmd *cobra.Command, path string, o atomicfile.Options, write fu
 		err = problem.File(path, cerr)
 	}
 	return stdout, err
-}
-
-// ProtectOutput prepares standard output for a secret. If that is an empty file, as after a shell
-// redirection, it makes the file private. A file with other contents, such as a log, keeps its mode.
-func ProtectOutput(cmd *cobra.Command) {
-	f, ok := termsafe.Unwrap(cmd.OutOrStdout()).(*os.File)
-	if !ok {
-		return
-	}
-	info, err := f.Stat()
-	if err != nil || !info.Mode().IsRegular() {
-		return
-	}
-	mode := info.Mode().Perm()
-	if private := info.Size() == 0 && f.Chmod(mode&0o700) == nil; !private && mode&0o044 != 0 {
-		Warner(cmd)(fmt.Sprintf("other users may be able to read the output file, which has mode %04o; restrict it with chmod 600", mode))
-	}
 }
 
 // Warner returns a function that prints a warning.

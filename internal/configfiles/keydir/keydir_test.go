@@ -219,3 +219,23 @@ func TestWriter_RemovesTheTemporaryFilesOfAKilledRun(t *testing.T) {
 		}
 	}
 }
+
+func TestWriter_KeepsPermissionsWhenAKeyReturns(t *testing.T) {
+	for _, prune := range []bool{false, true} {
+		w := Writer{Dir: tree(t, "d/a=1"), Prune: prune}
+		modes := map[string]fs.FileMode{"d": 0o750, "d/a": 0o640}
+		for name, mode := range modes {
+			must(t, os.Chmod(filepath.Join(w.Dir, name), mode))
+		}
+		for _, key := range []string{"d/a", "b", "d/a"} {
+			_, err := w.Write([]command.Record{{Key: key, Value: []byte("1")}})
+			must(t, err)
+		}
+		for name, mode := range modes {
+			info, err := os.Stat(filepath.Join(w.Dir, name))
+			if must(t, err); info.Mode().Perm() != mode {
+				t.Errorf("prune %v: %s has mode %v", prune, name, info.Mode())
+			}
+		}
+	}
+}

@@ -38,6 +38,8 @@ type Writer struct {
 
 	// known holds the hash of each file that an earlier call has written or found to be current.
 	known map[string][sha256.Size]byte
+	// former holds the permissions of removed files and, with a final slash, directories.
+	former map[string]*atomicfile.Permissions
 	// lstat replaces Root.Lstat in tests, to simulate a file system that ignores case.
 	lstat func(root *os.Root, name string) (fs.FileInfo, error)
 }
@@ -57,7 +59,7 @@ type Failure struct{ Name, Reason string }
 // the result, and does not hold up the others.
 func (w *Writer) Write(records []command.Record) (*Result, error) {
 	if w.known == nil {
-		w.known = map[string][sha256.Size]byte{}
+		w.known, w.former = map[string][sha256.Size]byte{}, map[string]*atomicfile.Permissions{}
 	}
 	if w.lstat == nil {
 		w.lstat = (*os.Root).Lstat
@@ -259,6 +261,7 @@ func (p *pass) remove(name string) error {
 		p.gone[name] = true
 		return nil
 	}
+	p.rememberPermissions(name)
 	if err := p.root.Remove(name); err != nil {
 		return err
 	}
@@ -318,6 +321,9 @@ func (p *pass) makeDir(dir string) (exists bool, err error) {
 	if err == nil {
 		err = p.root.Chmod(dir, dirMode(p.Mode)|parent.Mode()&fs.ModeSetgid) // regardless of the umask, as for files
 	}
+	if err == nil {
+		err = p.restoreDir(dir)
+	}
 	return err == nil, err
 }
 
@@ -346,6 +352,7 @@ func (p *pass) update(name string, value []byte) error {
 		if err := p.replaceFile(name, value); err != nil {
 			return err
 		}
+		delete(p.former, name)
 		p.changed[path.Dir(name)], p.known[name] = true, sha256.Sum256(value)
 	}
 	if old == nil {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"os/user"
+	"path/filepath"
 	"slices"
 	"syscall"
 )
@@ -14,8 +15,26 @@ import (
 // ErrOwnership means that a file was not replaced, because its owner or group could no longer have read it.
 var ErrOwnership = errors.New("this user cannot give a new file the same owner and group, who would lose access to it")
 
-// inherit gives f the permissions of the file at path, which old describes.
-func inherit(f *os.File, path string, old fs.FileInfo, o Options) error {
+// Permissions holds the owner, group, mode and access list of a file or directory.
+type Permissions struct {
+	path       string
+	info       fs.FileInfo
+	accessList map[string]string
+}
+
+// ReadPermissions returns the permissions of the entry name, which info describes.
+func ReadPermissions(dir Dir, name string, info fs.FileInfo) (*Permissions, error) {
+	path := filepath.Join(dir.Name(), name)
+	list, err := readAccessList(path)
+	if err != nil {
+		return nil, fmt.Errorf("cannot keep the access list: %w", err)
+	}
+	return &Permissions{path, info, list}, nil
+}
+
+// Apply gives f the permissions, as far as o does not override them.
+func (p *Permissions) Apply(f *os.File, o Options) error {
+	path, old := p.path, p.info
 	mode := cmp.Or(o.Mode, old.Mode()&(fs.ModePerm|fs.ModeSetgid))
 	if o.Privacy == Secret && mode&0o007 != 0 {
 		mode &= 0o700
@@ -35,7 +54,7 @@ func inherit(f *os.File, path string, old fs.FileInfo, o Options) error {
 	} else if (!ownerKept || !groupKept) && o.Warn != nil {
 		o.Warn(fmt.Sprintf("%s belonged to %d:%d, which this user cannot keep; check that its readers still have access", path, was.Uid, was.Gid))
 	}
-	if err := copyAccessList(f, path); err != nil {
+	if err := writeAccessList(f, p.accessList); err != nil {
 		return fmt.Errorf("cannot keep the access list: %w", err)
 	}
 	return f.Chmod(mode)
@@ -63,4 +82,22 @@ func keepOwner(f *os.File, old fs.FileInfo) (ownerKept, groupKept bool) {
 	was, is := old.Sys().(*syscall.Stat_t), info.Sys().(*syscall.Stat_t)
 	groupKept = is.Gid == was.Gid || f.Chown(-1, int(was.Gid)) == nil
 	return is.Uid == was.Uid || f.Chown(int(was.Uid), -1) == nil, groupKept
+}
+
+// RedirectedMode returns the mode for an empty file that a shell has opened for secret output. A new file
+// becomes private. An earlier one keeps its permissions, but stays open to all users only if keepPublic is set.
+func RedirectedMode(f *os.File, info fs.FileInfo, keepPublic bool) fs.FileMode {
+	umask := syscall.Umask(0o077) // It can only be read by setting it.
+	syscall.Umask(umask)
+	mode, existed := info.Mode().Perm(), wasTruncated(f)
+	public := mode&0o007 != 0
+	switch {
+	case existed && (!public || keepPublic):
+		return mode
+	case !public && (mode != 0o666&^fs.FileMode(umask) || hasAccessList(f)): // Timestamps may be coarse or missing.
+		return mode
+	case existed && (hasAccessList(f) || int(info.Sys().(*syscall.Stat_t).Gid) != os.Getegid()):
+		return mode & 0o770
+	}
+	return mode & 0o700
 }

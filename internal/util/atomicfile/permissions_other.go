@@ -4,5 +4,9 @@ package atomicfile
 
 import "os"
 
-// copyAccessList does nothing on this platform, whose access lists are not extended attributes.
-func copyAccessList(*os.File, string) error { return nil }
+// On this platform, access lists are not extended attributes, and there is no statx.
+
+func readAccessList(string) (map[string]string, error)  { return nil, nil }
+func writeAccessList(*os.File, map[string]string) error { return nil }
+func hasAccessList(*os.File) bool                       { return false }
+func wasTruncated(*os.File) bool                        { return false }

@@ -56,6 +56,8 @@ type Options struct {
 	Privacy Privacy
 	// Mode, unless zero, is the mode of the file, whether or not it exists.
 	Mode fs.FileMode
+	// Former, unless nil, holds the permissions for a file that no longer exists.
+	Former *Permissions
 	// Warn, unless nil, is told if the file's owner or group could not be kept.
 	Warn func(message string)
 	// Confirm, unless nil, is called instead of Warn if the old owner may lose access. An error leaves the file unchanged.
@@ -70,9 +72,14 @@ func Replace(dir Dir, name string, o Options, write func(io.Writer) error) (err 
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	exists := err == nil && old.Mode().IsRegular()
+	kept := o.Former
+	if err == nil && old.Mode().IsRegular() {
+		if kept, err = ReadPermissions(dir, name, old); err != nil {
+			return err
+		}
+	}
 	perm := fs.FileMode(0o600)
-	if o.Privacy == Shared && !exists {
+	if o.Privacy == Shared && kept == nil {
 		perm = 0o666
 	}
 	f, temporary, err := createTemporary(dir, filepath.Dir(name), perm)
@@ -86,8 +93,8 @@ func Replace(dir Dir, name string, o Options, write func(io.Writer) error) (err 
 		err = cmp.Or(err, f.Close()) // This releases the lock, so it must follow the rename.
 	}()
 	switch {
-	case exists:
-		err = inherit(f, filepath.Join(dir.Name(), name), old, o)
+	case kept != nil:
+		err = kept.Apply(f, o)
 	case o.Mode != 0:
 		err = f.Chmod(o.Mode)
 	}

@@ -1,0 +1,27 @@
+package cli
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+func TestRedirect_KeepsChosenPermissions(t *testing.T) {
+	startStrictWithACLs(t, "app/a")
+	defer syscall.Umask(syscall.Umask(0o022))
+	for _, line := range []string{"kv export app/", "snapshot save -", "kv render app/", "kv get app/a", "kv history app/a", "kv list --long --json app/"} {
+		for mode, want := range map[os.FileMode]os.FileMode{0o644: 0o600, 0o640: 0o640} {
+			f, err := os.OpenFile(filepath.Join(t.TempDir(), "f"), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, mode)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer f.Close()
+			if status := execute(t.Context(), strings.Fields(line), nil, f, io.Discard, nil); status != 0 || !hasMode(f.Name(), want) {
+				t.Errorf("%s: status %d, want mode %v", line, status, want)
+			}
+		}
+	}
+}
