@@ -106,7 +106,7 @@ func TestKVFiles_WatchHoldsUntilMostKeysAreBack(t *testing.T) {
 func TestTTLs_AreNotSilentlyAddedToPermanentKeys(t *testing.T) {
 	startStrictWithKeys(t, "k")
 	editFile(t, "renew", `[{"KV":{"Verb":"renew","Key":"k","TTL":"1h"}}]`)
-	editFile(t, "set", `[{"KV":{"Verb":"set","Key":"k","TTL":"1h"}}]`)
+	editFile(t, "set", `[{"KV":{"Verb":"set","Key":"k","Value":"MQ==","TTL":"1h"}}]`)
 	for _, line := range []string{"kv renew --ttl 1h k", "kv incr --ttl 1h k", "kv put --ttl 1h k 1", "txn renew", "txn set"} {
 		succeedLines(t, "kv put --force k 1")
 		wantLine(t, line, 1, "permanent")

@@ -115,11 +115,8 @@ func checkPut(cmd *cobra.Command, c *client.Client, key string, next command.Con
 			return err
 		}
 	}
-	if len(next.Value) == 0 && len(old.Value) > 0 {
-		hazard := fmt.Sprintf("the new value is empty, so it erases the value of %q", key)
-		if err := cliutil.Guard(cmd, "allow-empty", hazard, "check the command or file that produced it"); err != nil {
-			return err
-		}
+	if err := checkErasure(cmd, old, next.Value); err != nil {
+		return err
 	}
 	if old.Session != "" { // The holder itself may be the writer.
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: a session holds %q, and keeps its lock when the value changes\n", key)
@@ -129,6 +126,15 @@ func checkPut(cmd *cobra.Command, c *client.Client, key string, next command.Con
 		lost.flags = nil
 	}
 	return lost.guard(cmd, "force", "repeat the key's --ttl and --flags as they are")
+}
+
+// checkErasure requires --allow-empty to replace a value with an empty one.
+func checkErasure(cmd *cobra.Command, old command.Record, next []byte) error {
+	if len(next) > 0 || len(old.Value) == 0 {
+		return nil
+	}
+	hazard := fmt.Sprintf("the new value is empty, so it erases the value of %q", old.Key)
+	return cliutil.Guard(cmd, "allow-empty", hazard, "check the command or file that produced it")
 }
 
 // checkAddedTTL requires --force if kv renew or kv incr makes a permanent key expire.

@@ -89,6 +89,8 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&f.options.Overwrite, "overwrite", false, "replace target keys that have different contents")
 	cmd.Flags().BoolVar(&f.options.Atomic, "atomic", false, "fail instead of taking several steps if the prefix is large")
 	cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	cmd.Flags().Bool("all", false, "confirm a FROM such as app that matches both app/ and apple/")
+	cmd.Flags().Bool("allow-empty", false, "accept a TO that has an empty segment, or is / with --recurse")
 	cmd.Flags().Bool("force", false, "confirm that --overwrite changes the TTL of a key")
 	cmd.Flags().Bool("allow-wider", false, "confirm a target at which a token can read keys that it is denied at the source")
 	if !f.empties {
@@ -110,7 +112,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return problem.New("name a target, or use / for the top level", "TO is empty")
 	case o.Recurse && to == "/":
 		to = ""
-		if err := cliutil.Guard(cmd, "yes", "TO is /, so the keys go to the top level", "check for an unset shell variable"); err != nil {
+		if err := cliutil.Guard(cmd, "allow-empty", "TO is /, so the keys go to the top level", "check for an unset shell variable"); err != nil {
 			return err
 		}
 	case !o.Recurse && strings.HasSuffix(from, "/"):
@@ -118,7 +120,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	case !o.Recurse && strings.HasSuffix(to, "/"):
 		to = strings.TrimPrefix(to+path.Base(from), "/")
 	}
-	if err := checkEmptySegment(cmd, to, "yes"); err != nil {
+	if err := checkEmptySegment(cmd, to, "allow-empty"); err != nil {
 		return err
 	}
 	c, err := f.conn.Open()
@@ -126,7 +128,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return err
 	}
 	if o.Recurse {
-		if err := checkMissingSlash(cmd, c, from, "yes"); err != nil {
+		if err := checkMissingSlash(cmd, c, from, "all"); err != nil {
 			return err
 		}
 		if err := f.checkNested(cmd, c, from, to); err != nil {

@@ -69,7 +69,7 @@ func TestWrites_GuardAttributesAndLocks(t *testing.T) {
 	startNodeWithKeys(t, l)
 	session := strings.TrimSpace(succeed(t, "session", "create").out)
 	t.Chdir(dirWith(t, map[string]string{
-		"dir/k": "1", "set": `[{"KV":{"Verb":"set","Key":"ttl/k"}}]`, "index": `[{"KV":{"Verb":"delete","Key":"k","Index":7}}]`,
+		"dir/k": "1", "set": `[{"KV":{"Verb":"set","Key":"ttl/k","Value":"MQ=="}}]`, "index": `[{"KV":{"Verb":"delete","Key":"k","Index":7}}]`,
 		"delete": `[{"KV":{"Verb":"delete","Key":"a/k"}}]`, "tree": `[{"KV":{"Verb":"delete-tree","Key":"b/"}}]`,
 		"own":   fmt.Sprintf(`[{"KV":{"Verb":"check-session","Key":"d/k","Session":%q}},{"KV":{"Verb":"delete","Key":"d/k"}}]`, session),
 		"large": strings.Repeat(`{"key":"other"}`, 11_000) + `{"key":"ttl/k"}`,

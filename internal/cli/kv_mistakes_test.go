@@ -36,10 +36,10 @@ func TestKV_GuardsAgainstLikelyMistakes(t *testing.T) {
 		{`kv export ""`, "whole store", "--all"},
 		{"kv export app", `also matches "apple/"`, "--all"},
 		{"kv delete --recurse --yes app", `also matches "apple/"`, "--all"},
-		{"kv mv --recurse app new", `also matches "apple/"`, "--yes"},
+		{"kv mv --recurse --yes app new", `also matches "apple/"`, "--all"},
 		{"kv import -", "no records", "--allow-empty"},
-		{"kv mv --recurse app/ /", "top level", "--yes"},
-		{"kv cp --recurse app/ env//", "empty segment", "--yes"},
+		{"kv mv --recurse --yes app/ /", "top level", "--allow-empty"},
+		{"kv cp --recurse --yes app/ env//", "empty segment", "--allow-empty"},
 		{"kv sync one env//", "empty segment", "--allow-empty"},
 		{"kv load cut.env env//app", "empty segment", "--allow-empty"},
 		{"kv import - --prefix env//", "empty segment", "--allow-empty"},
@@ -269,4 +269,11 @@ func TestKVDelete_GuardsAHeldKey(t *testing.T) {
 	l.request("PUT", "/v1/kv/k2?acquire="+session.ID, "1")
 	wantGuarded(t, "kv delete k1", "holdfast session destroy "+session.ID)
 	wantNoWarning(t, "kv delete k", "kv delete absent", "kv delete k2 --force")
+}
+
+func TestTxn_GuardsAMissingValue(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "k")
+	t.Chdir(dirWith(t, map[string]string{"ops": `[{"KV":{"Verb":"set","Key":"k"}}]`}))
+	wantGuarded(t, "txn ops", "erases")
+	wantNoWarning(t, "txn ops", "kv put k 1", "txn ops --allow-empty")
 }

@@ -80,6 +80,7 @@ but --journaled or --await was not satisfied.`,
 	conn.AddReason(cmd)
 	waits.add(cmd)
 	cmd.Flags().Bool("force", false, "confirm deleting a key that a session holds, giving a TTL to a permanent key, or removing the TTL or the flags of a key")
+	cmd.Flags().Bool("allow-empty", false, "accept a set or cas with an empty or missing Value although it erases the stored one")
 	cmd.Flags().Bool("all", false, "confirm a delete-tree with an empty Key, which deletes every key, or with a Key such as app that matches both app/ and apple/")
 	return cmd
 }

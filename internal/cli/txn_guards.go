@@ -27,9 +27,15 @@ func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
 		lost lostAttributes
 		held []string
 	)
+	flags := []string{"force"}
+	if slices.ContainsFunc(ops, func(op client.TxnOp) bool {
+		return (op.Verb == command.VerbSet || op.Verb == command.VerbCAS) && len(op.Value) == 0
+	}) {
+		flags = append(flags, "allow-empty")
+	}
 	stored := map[string]command.Record{}
 	read := func(ctx context.Context) error { return readWrittenKeys(ctx, c, ops, stored) }
-	if err := readForGuard(cmd, "the keys that the transaction changes", read, "force"); err != nil {
+	if err := readForGuard(cmd, "the keys that the transaction changes", read, flags...); err != nil {
 		return err
 	}
 	for _, op := range ops {
@@ -43,6 +49,9 @@ func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
 		case op.Verb.Deletes() && old.Session != "":
 			held = append(held, op.Key)
 		case op.Verb == command.VerbSet, op.Verb == command.VerbCAS && op.Index >= old.ModifyRevision:
+			if err := checkErasure(cmd, old, op.Value); err != nil {
+				return err
+			}
 			lost.add(&old, command.Content{Flags: op.Flags, TTL: op.TTL})
 		case op.Verb.Writes() && op.Verb != command.VerbCAS:
 			lost.addTTL(&old, op.TTL)
