@@ -26,6 +26,12 @@ type origin struct {
 	Mode     command.ACLMode
 	Prefix   string
 	Revision uint64 `json:",omitzero"`
+	// Newest is the highest revision of any key in the output. It takes the place of Revision in a comment or
+	// an origin file, which must not change with writes to other prefixes.
+	Newest uint64 `json:",omitzero"`
+	// Check is a checksum of the document that a comment was written for, so that kv render renews the comment of
+	// an edited file. It is short, because it outlasts a secret that is removed from the file.
+	Check uint16 `json:",omitzero"`
 	// Earlier holds the values that Revision had before the last few runs of kv sync or kv load, newest first.
 	Earlier []uint64 `json:",omitzero"`
 	// Root is the root prefix of the token, to which Prefix is relative. It is "/" if the token has none.

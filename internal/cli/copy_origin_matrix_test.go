@@ -34,8 +34,8 @@ var originMatrix = []struct{ state, steps, cells string }{
 	{"nested other prefix", "fetch @; kv put @x/a 1; kv pull @x d/x", "- force - - - - -"},
 	{"nested same prefix", "fetch @; kv pull @/sub d/sub; kv put @/sub/a 2", "- - - force force force force"},
 	{"other cluster", "fetch @ OTHER; kv put @/a 2", "force force force allow-foreign allow-foreign allow-foreign allow-foreign"},
-	{"other cluster, copied", "fetch @ OTHER; copy; kv put @/a 2", "- - force - - allow-foreign allow-foreign"},
-	{"copied", "fetch @; copy; kv put @/a 2", "- - - - - - -"},
+	{"other cluster, copied", "fetch @ OTHER; copy; kv put @/a 2", "- - force allow-foreign allow-foreign allow-foreign allow-foreign"},
+	{"copied", "fetch @; copy; kv put @/a 2", "- - - force force force force"},
 }
 
 // prepareFiles runs the steps of a row of originMatrix for a command, in a new working directory.

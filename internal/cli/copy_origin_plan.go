@@ -50,6 +50,9 @@ func (o *planOrigin) isNewPrefix() bool {
 func planOrigins(source planSource, cluster, prefix string, plan *keysync.Plan) (origins []*planOrigin) {
 	if source.replaces {
 		for _, o := range source.origins {
+			if len(source.origins) == 1 && o.Cluster == cluster && o.Prefix == prefix {
+				o.Revision = cmp.Or(o.Revision, o.Newest)
+			}
 			origins = append(origins, &planOrigin{origin: o, path: source.name, target: prefix, cluster: cluster, changes: plan.Changes})
 		}
 		return origins
@@ -60,7 +63,7 @@ func planOrigins(source planSource, cluster, prefix string, plan *keysync.Plan) 
 		if found[dir] != nil {
 			return found[dir]
 		}
-		switch o, parent, base := originAt(dir), filepath.Dir(dir), filepath.Base(dir)+"/"; {
+		switch o, parent, base := directoryOrigin(dir), filepath.Dir(dir), filepath.Base(dir)+"/"; {
 		case o.Revision != 0 || parent == dir:
 			found[dir] = &planOrigin{origin: o, path: dir, folder: folder, target: target, cluster: cluster}
 			origins = append(origins, found[dir])
@@ -162,7 +165,7 @@ func (o *planOrigin) objection(change keysync.Change, prunes bool, past pastRead
 		if deletes && prunes && (omitted || !confirmed) || change.Action != keysync.Create && o.isNewPrefix() {
 			return fmt.Sprintf("comes from %q in cluster %s", cmp.Or(o.Prefix, "/"), command.ShortID(o.Cluster)), "check the prefix and the path"
 		}
-	case o.Revision == 0: // A comment has no revision.
+	case o.Revision == 0: // Joined documents have no single revision.
 	case change.Action == keysync.Create:
 		// Without a note or history, the key is created again, which destroys nothing.
 		if last, _ := past(o.Revision, change.Key); (note.Name == name || !omitted && last.Key != "") && !o.corrects(change, past) {
@@ -280,7 +283,7 @@ func (o *planOrigin) advance(ctx context.Context, c *client.Client, source planS
 	}
 	if source.file != nil {
 		next.writeTo(source.file)
-	} else {
+	} else if !source.replaces {
 		next.writeAt(o.path)
 	}
 }

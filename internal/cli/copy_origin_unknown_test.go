@@ -60,6 +60,9 @@ func TestOrigin_UpdatesOutputWithoutAttributes(t *testing.T) {
 		wantLine(t, line, 0, "may have local edits")
 	}
 	enterCopy()
+	if err := os.Remove("d/..holdfast-origin"); err != nil {
+		t.Fatal(err)
+	}
 	succeedLines(t, "kv sync d app/")
 	saveByRename(t, "d/a", "unsaved")
 	wantLine(t, lines[0], 1, "--force")

@@ -61,7 +61,7 @@ func protectedOrigins(path string, contents []byte) (found []fileOrigin) {
 	// An editor may have dropped the note.
 	for at, name := path, ""; note.Mode == "" && recorded.Revision == 0 && path != "" && at != filepath.Dir(at); at = filepath.Dir(at) {
 		name = filepath.Join(filepath.Base(at), name)
-		if o := originAt(filepath.Dir(at)); o.Revision != 0 {
+		if o := directoryOrigin(filepath.Dir(at)); o.Revision != 0 {
 			note = keyNote{Cluster: o.Cluster, Prefix: o.Prefix, Name: name, Mode: o.Mode}
 			break
 		}

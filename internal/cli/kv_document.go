@@ -101,6 +101,7 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 	}
 	partial := bytes.HasPrefix(text, []byte(partialComment)) || bytes.Contains(text, []byte("\n"+partialComment))
 	origins := documentOrigins(originOf(in.File()), text)
+	unfinished := format == document.YAML && lacksEndComment(text)
 	if selects {
 		if text, err = document.SelectYAML(text, number); err != nil {
 			return nil, err
@@ -114,7 +115,7 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 		return format != document.JSON && len(next) > 0 && len(next) < len(old) && bytes.HasPrefix(old, next) &&
 			bytes.HasSuffix(text, next) && !bytes.HasSuffix(text, []byte("\n"))
 	}
-	return &planSource{name: name, file: in.File(), records: records, replaces: true, partial: partial, origins: origins, digest: contentDigest(file), endsInside: endsInside}, err
+	return &planSource{name: name, file: in.File(), records: records, replaces: true, partial: partial, unfinished: unfinished, origins: origins, digest: contentDigest(file), endsInside: endsInside}, err
 }
 
 // formatOf returns the format that --format names, or else the one that path indicates, if any.
@@ -199,8 +200,9 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 		typed: format != document.Env,
 		write: func(records []command.Record, meta client.Meta, wrote func(origin)) error {
 			text, err := document.Render(format, records, prefix)
+			o := renderedOrigin(format, records, prefix)
 			if format != document.JSON && cliutil.Strict() {
-				text = f.source(origin{Partial: meta.Filtered}).withComments(format, text)
+				text, o.Newest = f.source(origin{Partial: meta.Filtered, Newest: newestRevision(records), Omitted: o.Omitted}).commented(path, format, text)
 			}
 			wasProtected := originAt(path).Mode.Enforces()
 			if err == nil && (output == "-" || !fileHolds(output, text) || mode != 0 && !hasMode(output, mode)) {
@@ -210,7 +212,8 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 				})
 			}
 			if err == nil {
-				wrote(renderedOrigin(format, records, prefix, text))
+				o.Digest = contentDigest(text)
+				wrote(o)
 				if cliutil.Strict() && mode == 0 && !wasProtected && originAt(path).Mode.Enforces() {
 					cliutil.WarnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets")
 				}
@@ -241,8 +244,8 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 
 // renderedOrigin describes a rendered file. A .env file omits the keys whose variables have other names,
 // because loading it does not bring those keys back.
-func renderedOrigin(format document.Format, records []command.Record, prefix string, text []byte) origin {
-	o := origin{Keys: len(records), Digest: contentDigest(text)}
+func renderedOrigin(format document.Format, records []command.Record, prefix string) origin {
+	o := origin{Keys: len(records)}
 	for _, r := range records {
 		if name := r.Key[len(prefix):]; format == document.Env && document.VariableName(name) != name {
 			o.omit(name)

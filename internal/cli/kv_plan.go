@@ -70,14 +70,15 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 
 // planSource is the desired state of a prefix.
 type planSource struct {
-	name    string // of the file or directory
-	records []command.Record
-	skipped []string
-	filter  keydir.Filter
-	file    *os.File // the document, if it is a regular file
-	partial bool     // set if the document has partialComment
-	origins []origin // of the document
-	digest  string   // the contentDigest of the document
+	name       string // of the file or directory
+	records    []command.Record
+	skipped    []string
+	filter     keydir.Filter
+	file       *os.File // the document, if it is a regular file
+	partial    bool     // set if the document has partialComment
+	unfinished bool     // set if the document has lost its endComment
+	origins    []origin // of the document
+	digest     string   // the contentDigest of the document
 	// emptyFolders holds the prefixes of the directories that exist, but have no files.
 	emptyFolders map[string]bool
 	// options returns the rules for the plan, given the keys that exist.
@@ -225,6 +226,12 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		return nil, err
 	}
 	f.origins = planOrigins(source, meta.ClusterID(), prefix, plan)
+	if deletes := plan.Count(keysync.Delete); source.partial && deletes > 0 && !f.origins[0].Partial {
+		hazard := fmt.Sprintf("a comment marks %s as partial, so this command deletes %s that it may never have covered", source.name, units.Plural(deletes, "key"))
+		if err := cliutil.Guard(cmd, "force", hazard, "fetch all current keys, and repeat your edits"); err != nil {
+			return nil, err
+		}
+	}
 	for _, o := range f.origins {
 		if err := o.check(cmd, c); err != nil {
 			return nil, err
@@ -235,12 +242,6 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		if (o.Revision == 0 || o.Inherited) && !f.force {
 			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Delete)
 			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Update)
-		}
-	}
-	if deletes := plan.Count(keysync.Delete); source.partial && deletes > 0 && !f.origins[0].Partial {
-		hazard := fmt.Sprintf("a comment marks %s as partial, so this command deletes %s that it may never have covered", source.name, units.Plural(deletes, "key"))
-		if err := cliutil.Guard(cmd, "force", hazard, "fetch all current keys, and repeat your edits"); err != nil {
-			return nil, err
 		}
 	}
 	if err := checkAttributes(cmd, plan); err != nil {
@@ -261,8 +262,12 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	return plan, f.checkPreview(cmd, source, meta.ClusterID(), prefix, plan)
 }
 
-// checkTruncation requires --force if the plan deletes keys and the source seems to have lost its end.
+// checkTruncation requires --force if the plan destroys values and the source seems to have lost its end.
 func checkTruncation(cmd *cobra.Command, source planSource, plan *keysync.Plan) error {
+	if n := plan.Count(keysync.Delete) + plan.Count(keysync.Update); source.unfinished && n > 0 {
+		hazard := fmt.Sprintf("%s may be truncated, because it lacks the line %q that kv render wrote; loading it replaces or deletes %s", source.name, endComment, units.Plural(n, "key"))
+		return cliutil.Guard(cmd, "force", hazard, "check its end")
+	}
 	var deleted []command.Record
 	for _, c := range plan.Changes {
 		if c.Action == keysync.Delete {

@@ -404,7 +404,10 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		return err
 	}
 	if !p.writer.DryRun {
-		wrote(p.noteFiles(records))
+		o := p.noteFiles(records)
+		o.Newest = newestRevision(records)
+		o.Newest = o.writeOriginFile(cmd, p.writer.Dir, p.last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0)
+		wrote(o)
 		noted := map[string]bool{".": true} // run notes the directory itself.
 		for _, name := range slices.Concat(r.Created, r.Updated, r.Deleted) {
 			for ; !noted[name]; name = path.Dir(name) {

@@ -19,6 +19,9 @@ type Filter struct {
 	Exclude []string
 }
 
+// OriginFile names the file that describes a pulled directory. It matches neverTransferred in earlier releases too.
+const OriginFile = "..holdfast-origin"
+
 // neverTransferred matches the files of editors and desktops, the internals of Kubernetes volumes,
 // and this package's temporary files.
 var neverTransferred = []string{

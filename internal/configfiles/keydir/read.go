@@ -108,6 +108,9 @@ func (r *reader) readDir(folder, location string, parents []string) error {
 			return problem.New("check the path, or use holdfast kv import for bulk data", "%s has more than %d files or %s", r.dir, maxEntries, units.Bytes(maxTotalSize))
 		}
 		name, at := folder+e.Name(), path.Join(location, e.Name())
+		if e.Name() == OriginFile {
+			continue
+		}
 		if r.filter.Skips(name) {
 			r.Skipped = append(r.Skipped, name)
 			continue
