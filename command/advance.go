@@ -52,7 +52,8 @@ type Witness struct {
 	Locks []WitnessedLock `json:",omitempty"`
 	// Longest is LockPause.Longest at Revision. It also covers the holders that Locks does not list.
 	Longest time.Duration `json:",omitempty"`
-	// Unreadable is set if the locks are unknown, because a writer cannot read its files or an edge is too old.
+	// Unreadable is set if the locks are unknown, because a writer cannot read its files or an edge is too old,
+	// is corrupt or has not stored them.
 	Unreadable bool `json:",omitempty"`
 	// Time is the time of Revision. Only journals set it, which leave it to the leader to tell which revisions are lost.
 	Time time.Time `json:",omitzero"`
@@ -130,7 +131,8 @@ func IsUnheard(err error) bool {
 // errReport distinguishes the errors of a report's delivery from those of the witness's disk.
 var errReport = errors.New("report the lost writes")
 
-func (w Witness) send(ctx context.Context, report func(context.Context, Witness) error) error {
+// Send calls report with w and a timeout. IsUnheard classifies its error.
+func (w Witness) Send(ctx context.Context, report func(context.Context, Witness) error) error {
 	items := len(w.Locks)
 	if w.Records != nil {
 		items += len(w.Records.Versions)
@@ -172,7 +174,7 @@ func ReportLostLocks(ctx context.Context, open func() (View, error), common uint
 	}
 	w, err := witnessOf(v, common)
 	v.Close()
-	return cmp.Or(w.send(ctx, report), err)
+	return cmp.Or(w.Send(ctx, report), err)
 }
 
 // witnessOf returns as much as it can read, also with an error.

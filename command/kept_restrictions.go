@@ -90,7 +90,7 @@ func ReportACLMode(ctx context.Context, open func() (View, error), name string, 
 	if v.Close(); !w.Restrictions.Mode.Enforces() {
 		return cmp.Or(err, keptErr)
 	}
-	return w.send(ctx, report)
+	return w.Send(ctx, report)
 }
 
 // WithKeptSubset returns the part of keys that the edges of a site may get.

@@ -110,7 +110,7 @@ func (w *WitnessedRecords) AddValue(name string, value []byte) {
 func (w Witness) ReportRecords(ctx context.Context, all []WitnessedRecords, report func(context.Context, Witness) error) error {
 	for _, records := range all {
 		w.Records = &records
-		if err := w.send(ctx, report); err != nil {
+		if err := w.Send(ctx, report); err != nil {
 			return err
 		}
 	}

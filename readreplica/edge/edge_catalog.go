@@ -54,6 +54,9 @@ func (f *follower) storeProgress(ctx context.Context, r *reconciler, upstream su
 		// The edge has every revocation up to this revision, and must not take an older catalog.
 		head.CatalogRevision = upstream.CatalogRevision
 	}
+	// Waiting for the disk would abandon the reconciliation before its lost security changes are reported.
+	defer func(was bool) { f.unwritable = was }(f.unwritable)
+	f.unwritable = true
 	if err := f.store(ctx, head, nil, &update{catalog: r.safeDiff(state.Catalog)}); !errors.Is(err, command.ErrDamaged) {
 		return err
 	}

@@ -110,13 +110,15 @@ type follower struct {
 	page   pageSize
 	// loss holds the Lost and LostAfter of the last plan.
 	loss plan
+	// witnessed is the last head, without its catalog's revisions, whose lost locks were reported.
+	witnessed subset.Head
 	// offered holds the prefixes that the upstream feeds.
 	offered command.Subset
 	// syncing is the running synchronization, or nil. synced is set if one has just been completed.
 	syncing *syncer
 	synced  bool
 	fed     []fedEdge
-	// unwritable is set while a write is being retried.
+	// unwritable is set while a write is being retried, or while a catalog must not wait for the disk.
 	unwritable bool
 	// overtaken is set if the last refreshCatalog found that the edge must synchronize to a later revision.
 	overtaken bool
@@ -156,13 +158,6 @@ func (f *follower) begin(ctx context.Context) error {
 		}
 		if err != nil {
 			return errors.Join(err, ctx.Err())
-		}
-		if plan.Lost || plan.LostAfter > 0 {
-			// The new catalog lacks the locks' sessions. Only plan.Lost shows that the leader is reachable, and
-			// an edge that is cut off must still follow its sibling.
-			if err := f.reportLocks(ctx, plan.LostAfter, plan.Lost); err != nil {
-				return err
-			}
 		}
 		// The catalog comes first, so that a withdrawn token or prefix stops working at once. A corrupt
 		// file may reject even that, and then gets it with its repair.
@@ -208,12 +203,18 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ plan
 		f.unfinished.changes, f.unfinished.parts = nil, nil
 	}
 	f.loss.Lost, f.loss.LostAfter = plan.Lost, plan.LostAfter
+	if err = f.reportLocks(ctx, plan, state.Head); err != nil { // the new catalog lacks the locks' sessions
+		return plan, u, err
+	}
 	if err = f.closeGap(ctx, &u); err != nil {
 		return plan, u, err
 	}
 	next := u.catalogAfter(f.cfg.Replica.State().Catalog)
 	if !f.keepsLostPrefixes.Load() { // otherwise the lost records have been reported and replaced
 		err = f.reportRecords(ctx, plan, state.Head, state.Catalog, next)
+	}
+	if err == nil {
+		err = f.reportMissedLocks(ctx, plan, state.Head, next)
 	}
 	if keeps := f.losesPrefixes(next); err == nil && f.keepsLostPrefixes.Swap(keeps) != keeps {
 		f.rerouted.Notify()

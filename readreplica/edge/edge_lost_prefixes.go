@@ -15,7 +15,7 @@ import (
 // A recovery may lose the change that gave a site some of its prefixes. The cluster cannot verify that, so it
 // does not feed them. Rather than delete them, the edge keeps serving its replica until an operator chooses
 // the site's keys. Meanwhile it applies all of the catalog except subset.EntrySubset, whose ModifyRevision is
-// that of the last choice.
+// that of the last choice. The repair of a corrupt replica waits too, because it would delete the prefixes.
 
 // losesPrefixes reports whether the catalog next withdraws keys that the edge serves only because of a recovery.
 func (f *follower) losesPrefixes(next *subset.Catalog) bool {
@@ -23,8 +23,7 @@ func (f *follower) losesPrefixes(next *subset.Catalog) bool {
 	e, _ := next.Get(subset.EntrySubset)
 	return e.ModifyRevision <= cmp.Or(f.loss.LostAfter, state.Head.Revision) && !next.Subset().Includes(state.Served()) &&
 		f.loss.loses(state.Head.Revision, next) &&
-		f.knowsOutages() && // older members record no choices
-		f.cfg.Replica.Damaged() == nil // a repair cannot wait
+		f.knowsOutages() // older members record no choices
 }
 
 // awaitKeyChoice follows only the catalog for as long as the edge keeps lost prefixes.

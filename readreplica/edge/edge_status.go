@@ -115,6 +115,9 @@ func (e *Edge) problem() string {
 	if text != "" && e.cfg.Replica.HasWithdrawnKeys() {
 		text = "withdrawn keys are not erased yet; " + text
 	}
+	if text != "" && e.keepsLostPrefixes.Load() {
+		text = command.EdgeKeepsLostPrefixes + "; " + text // the remedy would not fit as well
+	}
 	if text != "" && e.cfg.Replica.MayForgetRevocations() {
 		text = cannotRecordReason + "; " + text // an upstream shortens a long report
 	}
@@ -146,6 +149,9 @@ func (e *Edge) degraded() string {
 	var reasons []string
 	if reason := e.whyNotCurrent(); reason != "" {
 		reasons = append(reasons, reason)
+	}
+	if e.keepsLostPrefixes.Load() && !slices.Contains(reasons, e.lostPrefixesReason()) {
+		reasons = append(reasons, e.lostPrefixesReason())
 	}
 	if e.rolledBack.Load() {
 		reasons = append(reasons, rolledBackReason)

@@ -10,9 +10,13 @@ import (
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
-// reportLocks tells the leader of the locks that the replica has got after the revision common. With untilHeard,
-// it returns an error if the report must be repeated.
-func (f *follower) reportLocks(ctx context.Context, common uint64, untilHeard bool) error {
+// reportLocks tells the leader of the locks in the replica, which is at head, if p says that they may be lost.
+// It returns an error if the report must be repeated.
+func (f *follower) reportLocks(ctx context.Context, p plan, head subset.Head) error {
+	common, head := p.LostAfter, head.WithCatalogOf(subset.Head{})
+	if !p.Lost && common == 0 || head == f.witnessed || f.paused { // a paused edge reports when it resumes
+		return nil
+	}
 	open := func() (command.View, error) {
 		v, err := f.cfg.Replica.View()
 		if err == nil {
@@ -20,14 +24,38 @@ func (f *follower) reportLocks(ctx context.Context, common uint64, untilHeard bo
 		}
 		return witnessView{v, common}, err
 	}
-	if err := command.ReportLostLocks(ctx, open, common, func(ctx context.Context, w command.Witness) error {
+	err := command.ReportLostLocks(ctx, open, common, func(ctx context.Context, w command.Witness) error {
+		w.Wall, w.Unreadable = head.Wall, f.cfg.Replica.Damaged() != nil
 		if !w.ConcernsLocks() { // the upstream has reported the revision
 			return nil
 		}
-		w.Wall = f.cfg.Replica.State().Head.Wall
-		_, err := f.ask(ctx, query{queryWitness, string(bytesutil.MustJSON(w))})
-		return err
-	}); command.IsUnheard(err) && untilHeard {
+		return f.sendWitness(ctx, w)
+	})
+	if !command.IsUnheard(err) {
+		f.witnessed = head
+	}
+	return f.checkLocksReported(p, err)
+}
+
+// reportMissedLocks tells the leader if the cluster has lost revisions of which the edge has the catalog but
+// not the keys, as with a full disk. The edge's clients may have acquired locks in them, unless it is paused.
+func (f *follower) reportMissedLocks(ctx context.Context, p plan, head subset.Head, next *subset.Catalog) error {
+	if f.paused || head.Revision == 0 || head.CatalogRevision <= head.Revision || !skips(next, head.CatalogRevision) {
+		return nil
+	}
+	w := command.Witness{Epoch: head.Epoch, Revision: head.CatalogRevision, Unreadable: true}
+	return f.checkLocksReported(p, w.Send(ctx, f.sendWitness))
+}
+
+func (f *follower) sendWitness(ctx context.Context, w command.Witness) error {
+	_, err := f.ask(ctx, query{queryWitness, string(bytesutil.MustJSON(w))})
+	return err
+}
+
+// checkLocksReported returns the error of a report that must be repeated, and logs any other. Only p.Lost
+// shows that the leader is reachable, and an edge that is cut off must still follow its sibling.
+func (f *follower) checkLocksReported(p plan, err error) error {
+	if command.IsUnheard(err) && p.Lost {
 		return err
 	} else if err != nil {
 		f.log.Warn(command.UnreportedLocks, "error", err)
@@ -42,10 +70,7 @@ func (f *follower) reportRecords(ctx context.Context, p plan, head subset.Head, 
 	if !p.loses(w.Revision, next) {
 		return nil
 	}
-	err := w.ReportRecords(ctx, replacedRecords(old, next), func(ctx context.Context, w command.Witness) error {
-		_, err := f.ask(ctx, query{queryWitness, string(bytesutil.MustJSON(w))})
-		return err
-	})
+	err := w.ReportRecords(ctx, replacedRecords(old, next), f.sendWitness)
 	if command.IsUnheard(err) && p.Lost {
 		return err
 	} else if err != nil {
@@ -58,9 +83,8 @@ func (f *follower) reportRecords(ctx context.Context, p plan, head subset.Head, 
 func replacedRecords(old, next *subset.Catalog) (reports []command.WitnessedRecords) {
 	diff := next.DiffFrom(old)
 	names := diff.Delete
-	_, damaged := old.Get(subset.EntryLost)
 	for _, e := range diff.Put {
-		if _, had := old.Get(e.Name); had || !isPartial(old) && !damaged {
+		if _, had := old.Get(e.Name); had || !isPartial(old) && !old.MayHaveLost(e.Name) {
 			names = append(names, e.Name)
 		}
 	}

@@ -65,6 +65,9 @@ func (c *Catalog) losses() (missing gaps) {
 	return missing
 }
 
+// MayHaveLost reports whether corruption may have removed the named entry from the catalog.
+func (c *Catalog) MayHaveLost(name string) bool { return c.losses().hide(catalogKey(name)) }
+
 // HasLostEntries reports whether corruption may have removed entries from the catalog.
 func (s *State) HasLostEntries() bool { return len(s.decoded.lost) > 0 }
 
