@@ -180,13 +180,13 @@ func TestAgent_RejectsBadInput(t *testing.T) {
 			return fresh(t, dir, "--data-dir", dir)
 		}},
 		// A learner would serve what is intact and fetch a new copy, so these cases use a node at the home site.
-		{name: "a copy without its identity", args: copyOf(s1, remove("identity.json")), says: []string{"identity.json", "incomplete copy", "empty --data-dir"}},
-		{name: "a copy without its state", args: copyOf(s1, remove("state.db")), says: []string{"state.db", "missing", "empty --data-dir"}},
-		{name: "a copy without its votes", args: copyOf(s1, remove("stable.db")), says: []string{"stable.db", "missing", "empty --data-dir"}},
-		{name: "a copy without its log", args: copyOf(s1, remove("log")), says: []string{"log", "missing", "empty --data-dir"}},
+		{name: "a copy without its identity", args: copyOf(s1, remove("identity.json")), says: []string{"identity.json", "incomplete copy", "empty --data-dir", "only copy"}},
+		{name: "a copy without its state", args: copyOf(s1, remove("state.db")), says: []string{"state.db", "missing", "empty --data-dir", "only copy"}},
+		{name: "a copy without its votes", args: copyOf(s1, remove("stable.db")), says: []string{"stable.db", "missing", "empty --data-dir", "only copy"}},
+		{name: "a copy without its log", args: copyOf(s1, remove("log")), says: []string{"log", "missing", "empty --data-dir", "only copy"}},
 		// The end of the state file is unused room for growth, so the cut must be near the start to
 		// lose data.
-		{name: "a copy with the beginning of its state", args: copyOf(s1, cutShort("state.db", 12<<10)), says: []string{"state.db", "empty --data-dir"}},
+		{name: "a copy with the beginning of its state", args: copyOf(s1, cutShort("state.db", 12<<10)), says: []string{"state.db", "empty --data-dir", "only copy"}},
 		{name: "a copy with half of its identity", args: copyOf(s1, cutShort("identity.json", 100)), says: []string{"identity.json", "corrupt"}},
 		{name: "a data directory of a newer release", args: copyOf(w1, makeNewer), says: []string{"newer release", "has format 1000"}},
 		{name: "a data directory of another node", args: with(whole, "--node", "x9"), says: []string{"w1", "x9", "--node"}},

@@ -237,7 +237,7 @@ var (
 
 	// ErrWrongCluster means that the two nodes belong to different clusters.
 	ErrWrongCluster = sentinel("wrong_cluster", "node belongs to another cluster",
-		"check --join, or use an empty --data-dir to join this cluster as a new member")
+		"check --join, or use an empty --data-dir to join this cluster as a new member"+KeepDataDir)
 	// ErrWrongIdentity means that the node at an address is not the expected one.
 	ErrWrongIdentity = sentinel("wrong_identity", "address belongs to another node", "check the advertised addresses")
 	// ErrNameInUse means that a live member already has this name.
@@ -250,7 +250,7 @@ var (
 	// ErrWentBack means that the node's data directory is older than the state that its peers have
 	// seen it in, for example because it was restored from a disk image.
 	ErrWentBack = sentinel("went_back", "data directory is older than what peers have seen of this node",
-		"the node may have lost votes and writes; it joins as a new member once a majority of the voters is running without it, or you can move the data directory away and start it again")
+		"the node may have lost votes and writes; it joins as a new member once a majority of the voters is running without it, or you can move the data directory away and start it again"+KeepDataDir)
 	// ErrAhead means that the node has applied entries that, according to the leader, the cluster
 	// never committed. This happens if the voters' disks were rolled back or lost a write.
 	ErrAhead = sentinel("ahead", "node has writes that the cluster does not have", "try another node; this node saves those writes to a file and then replaces its data with a full state transfer")
@@ -262,7 +262,7 @@ var (
 	// allow its request.
 	ErrWrongCertificate = sentinel("wrong_certificate", "node certificate does not allow this request", "give the node its own certificate; see holdfast operator join-token --help")
 	// ErrRemoved means that the cluster has removed this node.
-	ErrRemoved = sentinel("removed", "node was removed from the cluster", "use an empty --data-dir to join again")
+	ErrRemoved = sentinel("removed", "node was removed from the cluster", "use an empty --data-dir to join again"+KeepDataDir)
 )
 
 // ErrNotRepaired means that the member that was asked for a repair no longer has the part of
@@ -325,3 +325,7 @@ func DecodeError(b []byte) error {
 	}
 	return ErrPeer.With("%s", w.Detail)
 }
+
+// KeepDataDir ends each remedy that advises starting a node without its data.
+const KeepDataDir = "; the old directory may be the only copy of the site's or the cluster's data, so start without it " +
+	"only while this host can reach a leader on another node, and keep it until you have checked the data"

@@ -42,7 +42,7 @@ func (tr *stateTransfer) repairAtStart(ctx context.Context, cause error, repaire
 		}
 		tr.log.Warn("cannot get a state transfer; retrying", "error", problem)
 		if !retry.Sleep(ctx, time.Second) {
-			return fmt.Errorf("no member sent the state transfer that this node needs (%w); start another member, or move the data directory away to join as a new member", problem)
+			return fmt.Errorf("no member sent the state transfer that this node needs (%w); start another member, or move the data directory away to join as a new member"+command.KeepDataDir, problem)
 		}
 	}
 }

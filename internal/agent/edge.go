@@ -93,7 +93,7 @@ func (r *edgeRun) identityInReplica() (id datadir.Identity, err error) {
 	defer view.Close()
 	record, _ := command.ReadEdge(view, cfg.Node) // an unreadable record describes no edge
 	if record.ID == "" || record.Site != cfg.Site {
-		return id, problem.New("check --node and --site, or move the data directory away to join as a new edge",
+		return id, problem.New("check --node and --site, or move the data directory away to join as a new edge"+command.KeepDataDir,
 			"data directory %s has no intact %s, and its replica lists no edge %s at site %s", cfg.DataDir, datadir.IdentityFile, cfg.Node, cfg.Site)
 	}
 	id = datadir.NewEdgeIdentity(cfg.Node, cfg.Site)

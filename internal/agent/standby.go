@@ -51,7 +51,7 @@ func selectDataDir(cfg Config, host Host) (Config, error) {
 	if !used {
 		return cfg, nil
 	}
-	newLogger(cfg, host, "").Warn("this node is using its standby directory; to switch back, move the standby directory away and empty the data directory",
+	newLogger(cfg, host, "").Warn("this node is using its standby directory; to switch back, move both directories away"+command.KeepDataDir,
 		"standby-data-dir", cfg.StandbyDir, "data-dir", cfg.DataDir)
 	cfg.DataDir, cfg.BootstrapExpect = cfg.StandbyDir, 0
 	return cfg, nil
@@ -116,7 +116,7 @@ func startFailed(d *disk.Disk, cfg Config, err error) error {
 	}
 	remedy := cmp.Or(disk.Remedy(failure), "check the disk and its free space")
 	if errors.Is(failure, command.ErrDamaged) {
-		remedy = "check the disk, then move the data directory away to join as a new member"
+		remedy = "check the disk, then move the data directory away to join as a new member" + command.KeepDataDir
 	}
 	return stepFailed{problem.New(remedy, "the disk of %s has failed: %w", cfg.DataDir, failure)}
 }

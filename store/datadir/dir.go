@@ -390,7 +390,7 @@ func (d *Dir) OpenLogs(kind string) (*raftlog.Logs, error) {
 		},
 	})
 	if part, ok := errors.AsType[*raftlog.PartError](err); ok {
-		remedy := "check the disk; if the file is corrupt, move the directory away so that the node joins as a new member"
+		remedy := "check the disk; if the file is corrupt, move the directory away so that the node joins as a new member" + command.KeepDataDir
 		if errors.Is(err, fs.ErrPermission) {
 			remedy = chownRemedy(d.path)
 		}

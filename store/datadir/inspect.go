@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
@@ -19,8 +20,8 @@ import (
 
 // The remedies for an incomplete directory, and for a corrupt identity.
 const (
-	copyRemedy     = "copy the whole directory again from the stopped node, or start with an empty --data-dir so that the node joins as a new member"
-	identityRemedy = "restore the file from a copy, or start with an empty --data-dir so that the node joins as a new member"
+	copyRemedy     = "copy the whole directory again from the stopped node, or start with an empty --data-dir so that the node joins as a new member" + command.KeepDataDir
+	identityRemedy = "restore the file from a copy, or start with an empty --data-dir so that the node joins as a new member" + command.KeepDataDir
 )
 
 // Inspect examines a data directory without creating, changing or locking anything. ok is false if

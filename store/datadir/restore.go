@@ -63,7 +63,7 @@ func mayCreate(path string) error {
 	if _, unfinished := os.Lstat(filepath.Join(path, RestoringFile)); unfinished == nil {
 		return nil
 	}
-	const remedy = "choose an empty or new --data-dir, or stop its node and move the directory away"
+	const remedy = "choose an empty or new --data-dir, or stop its node and move the directory away; keep it, because it may have the only copy of later writes"
 	if ok {
 		return &Error{Path: path, Cause: "is not empty: it holds the data of node " + id.Name, Remedy: remedy}
 	}

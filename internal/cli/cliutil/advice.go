@@ -81,7 +81,7 @@ var adviceByCode = map[string]string{
 	"quota_exceeded":         "delete keys under that prefix, or raise its quota with holdfast quota set",
 	"issuer_unavailable":     "check that the voters can reach the auth method's issuer; the leader's log has the cause",
 	"remote_failed":          "check that the other store's address has its client port, and that the node that runs the job can reach it; for HTTPS, also check the CA certificate",
-	"removed":                "start the node with an empty --data-dir to join again",
+	"removed":                "start the node with an empty --data-dir to join again" + command.KeepDataDir,
 	"reply_too_large":        "use a longer prefix, or export the keys with holdfast kv export",
 	"request_cancelled":      checkOutcome,
 	"request_stalled":        "check the network, and run the command again",
@@ -98,9 +98,9 @@ var adviceByCode = map[string]string{
 	"unknown_path":           "check that the node's version supports this command; holdfast sites shows the versions",
 	"unknown_edge":           "holdfast edges lists the edges",
 	"unknown_site":           "holdfast sites lists the sites",
-	"went_back":              "the node rejoins as a new member once a majority of the voters runs without it; or move its data directory away and start it again",
+	"went_back":              "the node rejoins as a new member once a majority of the voters runs without it; or move its data directory away and start it again" + command.KeepDataDir,
 	"wrong_certificate":      "give the node its own certificate; see holdfast operator join-token",
-	"wrong_cluster":          "check --join, or use an empty --data-dir to join this cluster as a new member",
+	"wrong_cluster":          "check --join, or use an empty --data-dir to join this cluster as a new member" + command.KeepDataDir,
 	"wrong_identity":         "check the nodes' --advertise-raft addresses",
 }
 
