@@ -542,10 +542,10 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 		return state, err
 	}
 	if cfg.Role == command.RoleLearner && mayServeReadOnly(dir.Identity()) && !logHoldsState(logs, store.MarkedIndex(dir.Path())) {
-		return nil, problem.New("move the data directory away to join as a new member", "the state in %s is corrupt: %w", cfg.DataDir, err)
+		return nil, problem.New("move the data directory away to join as a new member"+command.KeepDataDir, "the state in %s is corrupt: %w", cfg.DataDir, err)
 	}
 	refusal := func(why error) error {
-		return problem.New("start another member and list its address in --join, or move the data directory away to join as a new member",
+		return problem.New("start another member and list its address in --join, or move the data directory away to join as a new member"+command.KeepDataDir,
 			"the state in %s is corrupt: %w; it cannot be repaired from another member: %w", cfg.DataDir, err, why)
 	}
 	first, last, berr := logs.Bounds()
@@ -616,9 +616,9 @@ func identify(cfg Config) (datadir.Identity, error) {
 	case err != nil:
 		return id, err
 	case ok && id.Edge && !isEdge:
-		return id, problem.New("start it with --role edge, or use an empty --data-dir", "data directory %s belongs to an edge, which cannot become a %s", cfg.DataDir, cfg.Role)
+		return id, problem.New("start it with --role edge, or use an empty --data-dir"+command.KeepDataDir, "data directory %s belongs to an edge, which cannot become a %s", cfg.DataDir, cfg.Role)
 	case ok && !id.Edge && isEdge:
-		return id, problem.New("remove the member from the cluster, and start the edge with an empty --data-dir", "data directory %s belongs to a member, which cannot become an edge", cfg.DataDir)
+		return id, problem.New("remove the member from the cluster, and start the edge with an empty --data-dir"+command.KeepDataDir, "data directory %s belongs to a member, which cannot become an edge", cfg.DataDir)
 	case !ok && isEdge:
 		return datadir.NewEdgeIdentity(cfg.Node, cfg.Site), nil
 	case (!ok || id.ClusterID == "") && len(cfg.Join) == 0 && cfg.BootstrapExpect == 0:

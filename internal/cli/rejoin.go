@@ -191,7 +191,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 			r.File = out
 		}
 		if err == nil && r.Incomplete {
-			return problem.New("move the data directory away to join as a new member",
+			return problem.New("move the data directory away to join as a new member, and keep it, because it may have the only copy of the other changes",
 				"only the intact changes (%d) could be saved in %s: %w", r.Changes, out, command.ErrDamaged)
 		}
 		return err

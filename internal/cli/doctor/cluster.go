@@ -269,7 +269,7 @@ func (n Node) diagnoseDisk(r reporter) {
 	case state == command.DiskFailed && n.Replica.Mode == "learner":
 		r.add(Critical, "disks", "read the node's log and the kernel log; the learner recovers by itself once its disk and its link work, so keep its data directory while its site is cut off", "the disk has %s", state)
 	case state.Down():
-		r.add(Critical, "disks", "read the kernel log; if the disk does not recover, replace it and start the node with an empty data directory", "the disk has %s", state)
+		r.add(Critical, "disks", "read the kernel log; if the disk does not recover, replace it and start the node with an empty data directory"+command.KeepDataDir, "the disk has %s", state)
 	case state == command.DiskFull:
 		r.add(Critical, "disks", moreSpace, "the disk is full: %s are free", units.Bytes(uint64(free)))
 	case state == command.DiskSlow:
