@@ -98,6 +98,12 @@ func (b Backups) diagnose(r reporter) {
 	for i := range b.Unrecovered {
 		l := &b.Unrecovered[i]
 		remedy := fmt.Sprintf("run holdfast journal recover LOCATION --timeline %d, and repeat the changes of settings that it names; to dismiss the rest, run holdfast backup acknowledge %s", l.Timeline, l.Name)
+		if slices.ContainsFunc(b.Coverage, func(h command.Interval) bool {
+			return h.Source == command.SourceHistory && h.First.Time.After(l.Noticed)
+		}) {
+			remedy = fmt.Sprintf("if you have restored that timeline or do not need its writes, run holdfast backup acknowledge %s; otherwise, because history no longer reaches back to the loss, "+
+				"find the last revision that the cluster kept with holdfast journal print, and run holdfast journal recover LOCATION --timeline %d --after-rev REVISION", l.Name, l.Timeline)
+		}
 		r.add(Warning, "backups", remedy, "%s has writes up to revision %d that the cluster lost in a rollback or a site promotion; "+
 			"settings such as journal requirements and revocations may be among them", l.Label(), l.Last.Revision)
 	}
