@@ -33,6 +33,7 @@ type recovery struct {
 	prefix             string
 	after              uint64
 	dryRun, yes, force bool
+	permanent          bool
 
 	locks    lostLocks
 	required lostRequirements
@@ -87,6 +88,7 @@ was rejected, 2 if the recovery was interrupted.`,
 	flags.StringVar(&f.prefix, "prefix", "", "key prefix to recover (default: all keys)")
 	flags.Var((*positiveFlag)(&f.after), "after-rev", "last revision of the timeline that the cluster still has (default: found from its history)")
 	flags.Bool("allow-foreign", false, "accept a set-aside file of another cluster, from which this one was rebuilt")
+	flags.BoolVar(&f.permanent, allowPermanent, false, "recover the keys of a set-aside file that may end with their session, as permanent keys")
 	flags.Bool("all", false, allKeysHelp)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "list the changes without applying them")
 	flags.BoolVar(&f.force, "force", false, "also overwrite keys that were changed at the new home site")
@@ -179,6 +181,9 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		cliutil.Warner(cmd)(incomplete.Error())
 	}
 	remedy := "use --force to overwrite the keys that are not locked"
+	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == conflictMaybeEphemeral }) {
+		remedy = "if a key that was locked must outlast its session, recover it with --prefix and --" + allowPermanent + "; --force overwrites only the other keys"
+	}
 	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == command.ConflictLocked }) {
 		remedy = "run the command again once the sessions of the locked keys have expired or been destroyed; --force overwrites only the other keys"
 	}

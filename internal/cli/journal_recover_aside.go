@@ -59,7 +59,7 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 		cluster, f.end = cmp.Or(cluster, c.Cluster), max(f.end, c.Revision)
 		if strings.HasPrefix(c.Key, f.prefix) {
 			lost[c.Key] = &lostKey{
-				Key: c.Key, Action: c.Op, Revision: c.Revision, Ephemeral: c.Ephemeral, maybeEphemeral: c.MaybeEphemeral,
+				Key: c.Key, Action: c.Op, Revision: c.Revision, Ephemeral: c.Ephemeral, maybeEphemeral: c.MaybeEphemeral && !f.permanent,
 				last: command.Record{Value: c.Value, Flags: c.Flags, TTL: ttl},
 			}
 		}

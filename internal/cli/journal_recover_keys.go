@@ -33,9 +33,12 @@ type lostKey struct {
 	shared, current uint64
 	// settled is true once shared is known.
 	settled bool
-	// maybeEphemeral is store.AsideChange.MaybeEphemeral.
+	// maybeEphemeral is store.AsideChange.MaybeEphemeral, unless --allow-permanent is set.
 	maybeEphemeral bool
 }
+
+// conflictMaybeEphemeral is the conflict of a key that only --allow-permanent recovers.
+const conflictMaybeEphemeral = "was locked, and may have been meant to end with its session"
 
 // compare decides what to do with a key, from its current state.
 func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) error {
@@ -52,7 +55,7 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 	switch {
 	case now.Session != "":
 		return k.compareLocked(ctx, c, now.Session, equal)
-	case k.Action == "delete" && !exists, equal && (force || !k.maybeEphemeral || !k.isShared(k.current)):
+	case k.Action == "delete" && !exists, equal && (!k.maybeEphemeral || !k.isShared(k.current)):
 		k.Action = "none"
 		return nil
 	case exists:
@@ -61,16 +64,15 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 			return err
 		}
 	}
-	if force {
-		return nil
-	}
-	if !exists || !k.isShared(k.current) {
-		err = k.checkHistory(ctx, c)
+	if !force && (!exists || !k.isShared(k.current)) {
+		if err := k.checkHistory(ctx, c); err != nil {
+			return err
+		}
 	}
 	if k.maybeEphemeral && k.Conflict == "" && k.Action == "put" {
-		k.Conflict = "was locked, and may have been meant to end with its session"
+		k.Conflict = conflictMaybeEphemeral
 	}
-	return err
+	return nil
 }
 
 // isShared reports whether the key's change at a revision was its last before the timelines diverged.

@@ -80,7 +80,7 @@ func TestJournalRecover_ShowsTTLsAndSkipsEphemeralKeys(t *testing.T) {
 	succeed(t, "kv", "list").wantOutput(t, "a\nbeat\n")
 }
 
-func TestJournalRecover_NeedsForceForAKeyThatMayBeEphemeral(t *testing.T) {
+func TestJournalRecover_NeedsAllowPermanentForAKeyThatMayBeEphemeral(t *testing.T) {
 	startNodeWithKeys(t, newSingleNode(t), "a")
 	file := filepath.Join(t.TempDir(), "set-aside.jsonl")
 	if err := os.WriteFile(file, []byte(`{"revision":91,"op":"put","key":"member","maybe_ephemeral":true}`), 0o600); err != nil {
@@ -89,8 +89,9 @@ func TestJournalRecover_NeedsForceForAKeyThatMayBeEphemeral(t *testing.T) {
 	if r := cli(t, "", "journal", "recover", file, "--yes"); r.status != 1 || !strings.Contains(r.out, "end with its session") {
 		t.Errorf("%+v", r)
 	}
+	wantOnStderr(t, 1, "--allow-permanent", "journal", "recover", file, "--yes", "--force")
 	succeed(t, "kv", "list").wantOutput(t, "a\n")
-	succeed(t, "journal", "recover", file, "--yes", "--force")
+	succeed(t, "journal", "recover", file, "--yes", "--allow-permanent")
 	succeed(t, "kv", "list").wantOutput(t, "a\nmember\n")
 }
 
