@@ -35,6 +35,8 @@ type UndoPlan struct {
 	Warning string `json:",omitempty"`
 	// Lost is set if the snapshot file is from a timeline that the cluster has lost in a rollback or a site promotion.
 	Lost bool `json:",omitempty"`
+	// PausesLocks is set if the snapshot file shows holders that the cluster does not know, so that the restore pauses locks.
+	PausesLocks bool `json:",omitempty"`
 	// Selection is nil unless the undo selects changes by author or range.
 	Selection *UndoSelection `json:",omitempty"`
 }

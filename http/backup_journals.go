@@ -30,7 +30,7 @@ type Backups interface {
 	ForgetCoverage(ctx context.Context, name string) error
 
 	FindInHistory(revision uint64, at time.Time) (command.Found, error)
-	PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, plan *command.UndoPlan) undo.Past
+	PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, apply bool, plan *command.UndoPlan) undo.Past
 }
 
 // backupRoutes returns the routes that need Config.Backups. Reading a journal requires acl:write

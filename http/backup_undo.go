@@ -345,7 +345,7 @@ func (s *Server) restorePrefix(x *exchange) error {
 	case u.selects():
 		err = u.fromUpload(x.r.Context(), body)
 	default:
-		u.req.To, u.req.Past = math.MaxInt64, s.cfg.Backups.PastOfSnapshot(x.r.Context(), body, u.req.Prefix, &u.plan)
+		u.req.To, u.req.Past = math.MaxInt64, s.cfg.Backups.PastOfSnapshot(x.r.Context(), body, u.req.Prefix, u.req.Apply, &u.plan)
 		err = u.run(x.r.Context())
 	}
 	body.discardRest()

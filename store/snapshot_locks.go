@@ -1,6 +1,8 @@
 package store
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -95,6 +97,11 @@ func coverHolders(p *command.LockPause, holders []command.WitnessedLock) {
 
 // Reached returns the highest revision, and so the highest fencing token, that the source is known to have assigned.
 func (i *SnapshotInfo) Reached() uint64 { return max(i.Revision, i.Locks.Reached) }
+
+// PauseCause returns the command.LockPause.Cause for a restore of prefix from the file.
+func (i *SnapshotInfo) PauseCause(prefix string) string {
+	return fmt.Sprintf("%d-%x", i.Wall.UnixNano(), sha256.Sum256([]byte(prefix)))
+}
 
 // retainedLocks finds the locks in SpaceRetained at a revision that need not be the newest.
 type retainedLocks struct {

@@ -147,12 +147,14 @@ func wrapReadError(err error) error {
 }
 
 // PastOfSnapshot returns the records under prefix in a snapshot file, sorted by key. The returned
-// function sets plan.To and plan.Lost before it emits the first change. It fails
+// function completes plan before it emits the first change. If apply is set, it also pauses the locks of the
+// holders in a file from another cluster or a lost timeline by then. It fails
 // if the cluster has keys under prefix that the file does not cover.
-func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, plan *command.UndoPlan) undo.Past {
+func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, apply bool, plan *command.UndoPlan) undo.Past {
 	var ancestor bool
 	past := s.sorted(ctx, func(fn func(*command.Change) error) error {
-		info, err := store.ReplaySnapshot(archive, store.MarkEphemeral(store.Under(&prefix, fn)))
+		locks, emit := journal.NewLocks(), store.MarkEphemeral(store.Under(&prefix, fn))
+		info, err := store.ReplaySnapshot(archive, func(c *command.Change) error { locks.Observe(c); return emit(c) })
 		plan.To.Moment = command.Moment{Cluster: command.ShortID(info.Cluster), Revision: info.Revision, Time: info.Wall}
 		if err != nil {
 			return err
@@ -165,7 +167,10 @@ func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix 
 		v.Close()
 		plan.Lost = s.state.HasLost(&info)
 		ancestor = !plan.Lost && info.Cluster == own
-		return s.state.CheckPrefixRestore(&info, prefix)
+		if err := s.state.CheckPrefixRestore(&info, prefix); err != nil || ancestor {
+			return err
+		}
+		return s.pauseFor(ctx, &sourceHolders{locks.InFile(&info, prefix), prefix, info.PauseCause(prefix), plan.Lost}, apply, plan)
 	})
 	return func(fn func(command.Change) error) error {
 		return past(func(c command.Change) error {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bufio"
-	"crypto/sha256"
 	"fmt"
 	"io"
 	"slices"
@@ -51,13 +50,13 @@ func heldInSource(a snapshotFile) (held []string, used, inDoubt bool, err error)
 	return slices.Compact(held), used || len(held) > 0 || a.Locks.Pause.Unknown, a.Locks.InDoubt(), err
 }
 
-// guardForeignLocks pauses the foreignLocks in strict mode, and otherwise objects. No timed pause would
-// do, because the file of a prefix has no sessions, and the holders may still renew them at the source.
-// It also objects if the cluster, which is at the given revision, would issue lower fencing tokens than the source.
-func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string, revision uint64) error {
+// guardForeignLocks pauses the foreignLocks in strict mode, and otherwise objects. The node's timed pause
+// is not enough, because the holders may still renew their sessions at the source.
+// It also objects if the cluster would issue lower fencing tokens than the source.
+func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string, plan command.UndoPlan) error {
 	held, used, inDoubt, err := foreignLocks(cmd, c, a, prefix)
-	if err == nil && used && revision < a.Reached() {
-		err = cliutil.Guard(cmd, "", fmt.Sprintf("these keys may have been used for locks in the source cluster, with fencing tokens up to %d, but this cluster's tokens continue from %d", a.Reached(), revision),
+	if err == nil && used && plan.Index < a.Reached() {
+		err = cliutil.Guard(cmd, "", fmt.Sprintf("these keys may have been used for locks in the source cluster, with fencing tokens up to %d, but this cluster's tokens continue from %d", a.Reached(), plan.Index),
 			fmt.Sprintf("run holdfast operator advance-revision --after-rev %d before clients take these locks", a.Reached()))
 	}
 	if err != nil || len(held) == 0 && !inDoubt {
@@ -71,7 +70,11 @@ func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, pre
 		}
 	}
 	if !cliutil.Strict() {
-		return cliutil.Guard(cmd, "", hazard+"; the locks are free here, and can get a second holder", "stop their holders, or use strict mode, which pauses these locks")
+		outcome := "; the locks are free here, and can get a second holder"
+		if plan.PausesLocks {
+			outcome = "; the restore pauses them for their TTL and lock delay (without a TTL, until holdfast operator lock-pause end), and then they can get a second holder"
+		}
+		return cliutil.Guard(cmd, "", hazard+outcome, "stop their holders, or use strict mode, which pauses these locks until you end the pause")
 	}
 	if inDoubt {
 		if _, err := c.WithholdLocks(cmd.Context(), prefix); err != nil {
@@ -109,12 +112,12 @@ func guardDoubleHolders(cmd *cobra.Command, c *client.Client, a snapshotFile) er
 
 // pauseLostLocks protects the holders in the file of a prefix from a lost timeline, as journal recover does.
 // A dry run only announces the pause.
-func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, dryRun bool) error {
+func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string, dryRun bool) error {
 	held, _, _, err := heldInSource(a)
 	if err != nil {
 		return err
 	}
-	locks := lostLocks{cause: fmt.Sprintf("%d-%x", a.Wall.UnixNano(), sha256.Sum256([]byte(a.Prefix))), pause: a.Locks.Pause.Extension}
+	locks := lostLocks{cause: a.PauseCause(prefix), pause: a.Locks.Pause.Extension}
 	listed := map[string]bool{}
 	add := func(h command.WitnessedLock) {
 		if locks.names = append(locks.names, strconv.Quote(h.Name())); h.Session.Lifetime() == 0 {

@@ -35,7 +35,8 @@ type undoFlags struct {
 	isJournal   bool                // source was made from a backup or journal
 	timeline    uint64              // the number of its timeline, if isJournal is set
 	superseded  *journal.Point      // the selected point of the journal, unless it is the newest
-	source      snapshotFile        // set by withSnapshotFile
+	source      snapshotFile        // set by withSnapshotFile and withHolders
+	lostChanges bool                // changes are selected from a lost timeline
 }
 
 func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
@@ -175,8 +176,8 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 	}
-	// Without changes, a resumed undo may still have to wait for the journals.
-	carriedOut := !f.dryRun && (sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0)
+	// Without changes, a resumed undo may still have to wait for the journals, and a restore to pause locks.
+	carriedOut := !f.dryRun && (sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0 || plan.PausesLocks)
 	if carriedOut {
 		if err := checkEmptyPrefix(cmd, false); err != nil {
 			return err
@@ -187,12 +188,12 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		if err := cliutil.Confirm(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
 			return err
 		}
-		if err := guardForeignLocks(cmd, c, f.source, prefix, plan.Index); err != nil {
+		if err := guardForeignLocks(cmd, c, f.source, prefix, plan); err != nil {
 			return err
 		}
 	}
-	if plan.Lost { // a lost lock need not have changed its key's value
-		if err := pauseLostLocks(cmd, c, f.source, f.dryRun); err != nil {
+	if plan.Lost || f.lostChanges { // a lost lock need not have changed its key's value
+		if err := pauseLostLocks(cmd, c, f.source, prefix, f.dryRun); err != nil {
 			return err
 		}
 	}

@@ -116,28 +116,59 @@ func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix
 	if f.files.isSnapshotFile() {
 		return problem.New("specify the location of a journal or backup", "%s is a snapshot file, which has no changes to select from", f.files.location)
 	}
-	upload := client.UndoOptions{Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor}
-	return withScratchFile(func(w io.Writer) (err error) {
-		upload.FirstRevision, upload.LastRevision, err = f.writeChanges(cmd, c, prefix, o, w)
-		return err
+	r, err := f.files.open(cmd.Context())
+	if err != nil {
+		return withKeyRemedy(err)
+	}
+	defer r.Close()
+	start, last, err := findRange(cmd.Context(), r, o)
+	if err != nil {
+		return withKeyRemedy(err)
+	}
+	upload := client.UndoOptions{Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor, FirstRevision: start.Revision + 1, LastRevision: last}
+	return withScratchFile(func(w io.Writer) error {
+		if cmp.Or(o.Change, o.LastRevision) == 0 && last == start.Span.Last.Revision {
+			fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), last, formatZoned(start.Span.Last.Time))
+			warnIfEndUnknown(cmd, r)
+		}
+		return writeSelectable(cmd, c, r, prefix, start, last, w)
 	}, func(file *io.SectionReader) error {
 		upload.Changes = file
-		return f.undo(cmd, c, prefix, upload)
+		return f.withHolders(cmd, c, r, prefix, start.Span, func() error { return f.undo(cmd, c, prefix, upload) })
 	})
 }
 
-// writeChanges writes the journal's changes under a prefix up to the end of the selected range, and returns that range.
-func (f *undoFlags) writeChanges(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, to io.Writer) (first, last uint64, err error) {
+// withHolders calls use with f.source set to the end of a span that is not in the cluster's history. A list
+// of changes shows no locks, so the node cannot protect their holders by itself.
+func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal.Reader, prefix string, span *journal.Span, use func() error) error {
+	ctx, end := cmd.Context(), journal.Point{Found: command.Found{Moment: span.Last}, Span: span}
+	if own, _ := baseHeader(ctx, c, command.BaseRequest{Revision: end.Revision}); own.Lineage == end.Lineage {
+		return use()
+	}
+	var (
+		info   store.SnapshotInfo
+		unread error // a corrupt file after the selected range must not prevent the undo
+	)
+	r.TargetHas = f.clusterHas
+	return withScratchFile(func(w io.Writer) error {
+		info, unread = r.WriteSnapshot(ctx, w, end, &prefix, nil, store.Scratch{})
+		return nil
+	}, func(file *io.SectionReader) error {
+		if unread == nil {
+			var plan command.UndoPlan
+			plan, _, unread = c.Undo(ctx, prefix, client.UndoOptions{Archive: file, DryRun: true})
+			f.source, f.lostChanges = snapshotFile{info, file}, plan.Lost
+		}
+		if err := guardFailedRead(cmd, "which locks are held in --from", unread, "allow-foreign"); err != nil {
+			return err
+		}
+		return use()
+	})
+}
+
+// writeSelectable writes the journal's changes under a prefix up to the end of the selected range.
+func writeSelectable(cmd *cobra.Command, c *client.Client, r *journal.Reader, prefix string, start journal.Point, end uint64, to io.Writer) error {
 	ctx := cmd.Context()
-	r, err := f.files.open(ctx)
-	if err != nil {
-		return 0, 0, err
-	}
-	defer r.Close()
-	start, end, err := findRange(ctx, r, o)
-	if err != nil {
-		return 0, 0, err
-	}
 	// The selected changes never happened in another cluster, even one that has no keys.
 	hazard, _, err := foreignSource(ctx, c, start.Span.Last.Cluster, prefix)
 	if hazard != "" {
@@ -146,13 +177,9 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, c *client.Client, prefix st
 		err = guardFailedRead(cmd, "whether the data is from this cluster", err, "allow-foreign")
 	}
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
-	if cmp.Or(o.Change, o.LastRevision) == 0 && end == start.Span.Last.Revision {
-		fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), end, formatZoned(start.Span.Last.Time))
-		warnIfEndUnknown(cmd, r)
-	}
-	return start.Revision + 1, end, cliutil.Buffered(to, func(w io.Writer) error {
+	return cliutil.Buffered(to, func(w io.Writer) error {
 		lines := json.NewEncoder(w)
 		write := store.Under(&prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
 		var source origin

@@ -96,6 +96,26 @@ func (t *Locks) Held() (locks []command.WitnessedLock) {
 	return locks
 }
 
+// InFile returns the locks under prefix in a snapshot file whose records t has observed. A holder is Unknown
+// if only its key shows it, because the file of a prefix has no sessions.
+func (t *Locks) InFile(info *store.SnapshotInfo, prefix string) store.SourceLocks {
+	source, listed := info.Locks.Under(prefix), map[string]bool{}
+	for _, l := range source.Holders {
+		listed[string(l.Key)] = true
+	}
+	for _, l := range t.Held() {
+		key := string(l.Key)
+		_, known := t.sessions[l.Session.ID]
+		if l.Unknown = !known; l.Unknown && command.IsContenderKey(key) { // an ephemeral key does not name its session
+			l.Session.ID = key[strings.LastIndexByte(key, '/')+1:]
+		}
+		if strings.HasPrefix(key, prefix) && (known || !listed[key]) {
+			source.Holders = append(source.Holders, l)
+		}
+	}
+	return source
+}
+
 // A report of locks is split into requests of about reportSize bytes, in which a lock needs lockOverhead besides its key.
 const reportSize, lockOverhead = 16 << 10, 256
 

@@ -1,0 +1,92 @@
+package backup
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// sourceHolders describes the locks under a prefix that is restored from another cluster or a lost timeline.
+type sourceHolders struct {
+	store.SourceLocks
+	prefix string
+	cause  string // as in command.LockPause
+	lost   bool   // as in command.UndoPlan
+}
+
+// cover adds the holders that v does not know to p, and reports whether there are any. Timed pauses apply to
+// all locks for a lost timeline, as in any recovery. Another cluster's data must not stop unrelated locks.
+func (h *sourceHolders) cover(v command.View, p *command.LockPause, now command.Stamp) (needed bool) {
+	if p.Cause == h.cause {
+		return false
+	}
+	p.Cause, p.Provisional = h.cause, false
+	end := func(length time.Duration) command.Stamp {
+		return now + command.Stamp(min(max(length, command.MinLockPause), command.MaxLockPause))
+	}
+	if needed = h.InDoubt(); needed && h.lost {
+		p.Extension = max(p.Extension, min(h.Pause.Extension, command.MaxLockPause))
+	} else if needed {
+		p.Keys = append(p.Keys, command.PausedKeys{Key: []byte(h.prefix), IsPrefix: true, Until: end(max(h.Pause.Extension, h.Pause.Length))})
+	}
+	for _, l := range h.Holders {
+		// An unreadable record counts as missing. The cluster may have lost the admission of a contender that it knows.
+		if current, _ := v.Get(string(l.Key)); current.Session != "" && current.Session == l.Session.ID && !l.Admitted {
+			continue
+		}
+		switch needed = true; {
+		case l.Unknown && l.Session.ID != "" && !h.lost: // a lock without a holder is one that the source has withheld
+			p.PauseKey(l.Name(), "", end(h.Pause.Longest))
+		case l.Session.Lifetime() == 0:
+			p.Withhold(l.Name())
+		case h.lost:
+			p.Extension = max(p.Extension, min(l.Session.GiveUpTime(), command.MaxLockPause))
+		default:
+			p.PauseKey(l.Name(), "", end(l.Session.GiveUpTime()))
+		}
+	}
+	return needed
+}
+
+// pauseFor sets plan.PausesLocks if the holders need a pause, and commits that pause if apply is set.
+func (s *Service) pauseFor(ctx context.Context, h *sourceHolders, apply bool, plan *command.UndoPlan) error {
+	if len(h.Holders) == 0 && !h.InDoubt() {
+		return nil
+	}
+	if s.state.Level() < command.LevelFleets { // an older leader would ignore the pause
+		if apply {
+			s.log.Warn("restored locks can get a second holder, because a member is too old to pause them", "prefix", h.prefix, "remedy", "stop their holders")
+		}
+		return nil
+	}
+	read := readStale
+	if apply {
+		read = readConsistent
+	}
+	const attempts = 5 // the write is a check-and-set
+	for range attempts {
+		put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}
+		if _, err := s.Read(ctx, read, func(v command.View) error {
+			p, revision, err := command.ReadLockPause(v)
+			stamp, wall := s.state.Stamp()
+			p.Keys = slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= stamp })
+			idle := max(s.now().Sub(wall), 0) // an idle cluster records no time
+			plan.PausesLocks = h.cover(v, &p, stamp+command.Stamp(idle))
+			put.Value, put.Index = bytesutil.MustJSON(p), revision
+			return err
+		}); err != nil || !apply || !plan.PausesLocks {
+			return err
+		}
+		switch res, err := s.Propose(ctx, put); {
+		case err != nil:
+			return err
+		case res.OK || res.Err != nil:
+			return res.Err
+		}
+	}
+	return command.ErrBusy.With("the pause of locks was changed concurrently, so no key was restored")
+}
