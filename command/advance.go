@@ -52,8 +52,8 @@ type Witness struct {
 	Locks []WitnessedLock `json:",omitempty"`
 	// Longest is LockPause.Longest at Revision. It also covers the holders that Locks does not list.
 	Longest time.Duration `json:",omitempty"`
-	// Unreadable is set if the locks are unknown, because a writer cannot read its files or an edge is too old,
-	// is corrupt or has not stored them.
+	// Unreadable is set if the locks are unknown, because a writer cannot read its files, a replica is corrupt,
+	// or an edge is too old or has not stored them.
 	Unreadable bool `json:",omitempty"`
 	// Time is the time of Revision. Only journals set it, which leave it to the leader to tell which revisions are lost.
 	Time time.Time `json:",omitzero"`
@@ -155,7 +155,9 @@ func ReportLoss(ctx context.Context, open func() (View, error), name string, com
 		return err
 	}
 	if modeErr := ReportACLMode(ctx, open, name, common, report); modeErr != nil {
-		return errors.Join(err, fmt.Errorf("the ACL mode may be lost, so check holdfast acl mode: %w", modeErr))
+		if err = errors.Join(err, fmt.Errorf("the ACL mode may be lost, so check holdfast acl mode: %w", modeErr)); IsUnheard(modeErr) {
+			return err
+		}
 	}
 	if recordsErr := reportAllRecords(ctx, open, name, common, report); recordsErr != nil {
 		return errors.Join(err, fmt.Errorf("security changes may be lost, so check the tokens, lockouts and site policies: %w", recordsErr))
@@ -199,6 +201,9 @@ func witnessOf(v View, common uint64) (Witness, error) {
 		if i < held {
 			rec, failed := v.Get(string(l.Key))
 			l.Revision, l.Unknown, err = rec.ModifyRevision, missing != nil, cmp.Or(err, failed)
+			if errors.Is(failed, ErrDamaged) {
+				l.Revision = w.Revision
+			}
 		} else {
 			l.Revision = v.OldestRevision() // in case the delete is no longer in history
 			_ = v.KeyHistory(string(l.Key), func(c Change) bool { l.Revision = c.At.Revision; return false })
@@ -211,5 +216,6 @@ func witnessOf(v View, common uint64) (Witness, error) {
 			w.Locks = append(w.Locks, l)
 		}
 	}
+	w.Unreadable = errors.Is(err, ErrDamaged) && w.Revision > common
 	return w, err
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"hash/crc64"
 	"slices"
 	"strings"
@@ -94,6 +96,8 @@ type WitnessedRecords struct {
 	Values map[string][]byte `json:",omitempty"`
 	// The witness has no other records whose names follow After, up to and including Through.
 	After, Through string `json:",omitempty"`
+	// Incomplete is set if corruption hides records, or their deletion, from the witness.
+	Incomplete bool `json:",omitempty"`
 }
 
 // AddValue adds a setting to Values, if it is of a kind that belongs there.
@@ -125,13 +129,15 @@ func reportAllRecords(ctx context.Context, open func() (View, error), name strin
 	}
 	w := Witness{Name: name, Epoch: v.Cluster().Epoch, Revision: v.Revision(), Trusted: true, Common: common}
 	all, err := readWitnessedRecords(v, common)
-	if v.Close(); err != nil || w.Revision <= common {
+	if v.Close(); err != nil && !errors.Is(err, ErrDamaged) || w.Revision <= common {
 		return err
 	}
-	return w.ReportRecords(ctx, all, report)
+	w.Trusted = err == nil // the leader must not delete a token that is only unreadable
+	return cmp.Or(w.ReportRecords(ctx, all, report), err)
 }
 
-// readWitnessedRecords returns all security records of a member, divided into reports.
+// readWitnessedRecords returns all security records of a member, divided into reports. With an error,
+// it returns those before the first that it cannot read.
 func readWitnessedRecords(v SettingsReader, common uint64) (all []WitnessedRecords, err error) {
 	next := WitnessedRecords{Versions: map[string]RecordVersion{}}
 	err = scanSecurityRecords(v, "", func(s Setting) bool {
@@ -143,7 +149,9 @@ func readWitnessedRecords(v SettingsReader, common uint64) (all []WitnessedRecor
 		}
 		return true
 	})
-	next.Through = "~" // follows all securityKinds
+	if next.Incomplete = err != nil; !next.Incomplete {
+		next.Through = "~" // follows all securityKinds
+	}
 	return append(all, next), err
 }
 
@@ -197,6 +205,12 @@ type LostRecord struct {
 	Setting string `json:",omitempty"`
 	// Description is the kind and the name of the record, such as "lockout shop-1".
 	Description string
+}
+
+// UnknownRecords stands for the records that the named witness cannot read. Its setting is the list itself,
+// so that it stays until the list is acknowledged.
+func UnknownRecords(witness string) LostRecord {
+	return LostRecord{SettingLostSecurity, fmt.Sprintf("unknown records (this list is incomplete, because %.128s was corrupt)", witness)}
 }
 
 func lostRecord(s Setting) LostRecord {

@@ -36,7 +36,10 @@ func (rb *rollbackDetector) examineRecords(ctx context.Context, w command.Witnes
 // listLostRecords logs the lost records that are not in the list yet, and adds them.
 func (rb *rollbackDetector) listLostRecords(w command.Witness, list command.LostSecurity, lost []command.LostRecord) error {
 	noted := noteRemoved(&list, w, lost)
-	lost = slices.DeleteFunc(slices.Clone(lost), func(r command.LostRecord) bool { return slices.Contains(list.Records, r) })
+	if lost = slices.Clone(lost); w.Records.Incomplete {
+		lost = append(lost, command.UnknownRecords(w.Name))
+	}
+	lost = slices.DeleteFunc(lost, func(r command.LostRecord) bool { return slices.Contains(list.Records, r) })
 	if len(lost) == 0 && !noted {
 		return nil
 	}
