@@ -213,7 +213,9 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ plan
 	if !f.keepsLostPrefixes.Load() { // otherwise the lost records have been reported and replaced
 		err = f.reportRecords(ctx, plan, state.Head, state.Catalog, next)
 	}
-	if err == nil {
+	if err == nil && state.Head.Revision == 0 {
+		err = f.reportLostReplica(ctx, next)
+	} else if err == nil {
 		err = f.reportMissedLocks(ctx, plan, state.Head, next)
 	}
 	if keeps := f.losesPrefixes(next); err == nil && f.keepsLostPrefixes.Swap(keeps) != keeps {

@@ -2,6 +2,8 @@ package edge
 
 import (
 	"context"
+	"encoding/hex"
+	"errors"
 	"slices"
 	"strings"
 
@@ -14,7 +16,7 @@ import (
 // It returns an error if the report must be repeated.
 func (f *follower) reportLocks(ctx context.Context, p plan, head subset.Head) error {
 	common, head := p.LostAfter, head.WithCatalogOf(subset.Head{})
-	if !p.Lost && common == 0 || head == f.witnessed || f.paused { // a paused edge reports when it resumes
+	if !p.Lost && common == 0 || head == f.witnessed {
 		return nil
 	}
 	open := func() (command.View, error) {
@@ -40,15 +42,43 @@ func (f *follower) reportLocks(ctx context.Context, p plan, head subset.Head) er
 // reportMissedLocks tells the leader if the cluster has lost revisions of which the edge has the catalog but
 // not the keys, as with a full disk. The edge's clients may have acquired locks in them, unless it is paused.
 func (f *follower) reportMissedLocks(ctx context.Context, p plan, head subset.Head, next *subset.Catalog) error {
-	if f.paused || head.Revision == 0 || head.CatalogRevision <= head.Revision || !skips(next, head.CatalogRevision) {
+	if f.paused || head.CatalogRevision <= head.Revision || !skips(next, head.CatalogRevision) {
 		return nil
 	}
 	w := command.Witness{Epoch: head.Epoch, Revision: head.CatalogRevision, Unreadable: true}
 	return f.checkLocksReported(p, w.Send(ctx, f.sendWitness))
 }
 
+// reportLostReplica tells the leader if the cluster has lost revisions that the edge had before it lost its
+// whole replica. It returns an error if the report must be repeated.
+func (f *follower) reportLostReplica(ctx context.Context, next *subset.Catalog) error {
+	head := f.cfg.Replica.HeadAtOpen()
+	if head == f.witnessed || !skips(next, head.Revision) && next.Cluster().Outages.LostAfter(head.Revision, head.Wall) == 0 {
+		return nil
+	}
+	w := command.Witness{Epoch: head.Epoch, Revision: head.Revision, Wall: head.Wall, Unreadable: true}
+	if head.Lineage != (command.Lineage{}) {
+		w.Lineage = hex.EncodeToString(head.Lineage[:])
+	}
+	err := w.Send(ctx, f.sendWitness)
+	if err == nil {
+		err = w.ReportRecords(ctx, []command.WitnessedRecords{{Incomplete: true}}, f.sendWitness)
+	}
+	if !command.IsUnheard(err) {
+		f.witnessed = head
+	}
+	return f.checkLocksReported(plan{Lost: f.from.currentRoute().Fresh}, err)
+}
+
+// sendWitness sends w to the leader, also while the edge is paused and forwards no requests.
 func (f *follower) sendWitness(ctx context.Context, w command.Witness) error {
-	_, err := f.ask(ctx, query{queryWitness, string(bytesutil.MustJSON(w))})
+	q := query{queryWitness, string(bytesutil.MustJSON(w))}
+	_, err := f.ask(ctx, q)
+	if errors.Is(err, command.ErrPaused) {
+		if _, err = f.from.link.Call(ctx, methodQuery, bytesutil.MustJSON(q), 0); err != nil && wasNotSent(err) {
+			return command.ErrNoLeader.With("%v", err)
+		}
+	}
 	return err
 }
 
@@ -67,7 +97,7 @@ func (f *follower) checkLocksReported(p plan, err error) error {
 // lost the old one, which belongs to head. It returns an error if the report must be repeated.
 func (f *follower) reportRecords(ctx context.Context, p plan, head subset.Head, old, next *subset.Catalog) error {
 	w := command.Witness{Epoch: head.Epoch, Revision: max(head.Revision, head.CatalogRevision)}
-	if !p.loses(w.Revision, next) {
+	if !p.loses(w.Revision, next) || hasRecoveredCatalog(p, head, next) {
 		return nil
 	}
 	err := w.ReportRecords(ctx, replacedRecords(old, next), f.sendWitness)
@@ -79,13 +109,26 @@ func (f *follower) reportRecords(ctx context.Context, p plan, head subset.Head, 
 	return nil
 }
 
-// replacedRecords returns the old versions of the security records that differ in next.
+// hasRecoveredCatalog reports whether an edge at head has a catalog from after the last recovery, although its
+// keys are from before. Later changes of that catalog are no losses.
+func hasRecoveredCatalog(p plan, head subset.Head, next *subset.Catalog) bool {
+	var jump uint64
+	for _, f := range next.Cluster().Forks {
+		jump = max(jump, f.Begins)
+	}
+	return head.Revision < jump && jump <= head.CatalogRevision && p.Target != nil && head.CatalogRevision <= p.Target.Revision
+}
+
+// replacedRecords returns the old versions of the security records that differ in next, and says if
+// corruption may hide a deletion.
 func replacedRecords(old, next *subset.Catalog) (reports []command.WitnessedRecords) {
 	diff := next.DiffFrom(old)
 	names := diff.Delete
 	for _, e := range diff.Put {
 		if _, had := old.Get(e.Name); had || !isPartial(old) && !old.MayHaveLost(e.Name) {
 			names = append(names, e.Name)
+		} else if len(reports) == 0 && old.MayHaveLost(e.Name) && command.IsSecurityRecord(strings.TrimPrefix(e.Name, subset.EntryOfSetting)) {
+			reports = append(reports, command.WitnessedRecords{Incomplete: true})
 		}
 	}
 	for chunk := range slices.Chunk(names, command.RecordsPerReport) {

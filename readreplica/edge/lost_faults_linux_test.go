@@ -145,7 +145,11 @@ func TestEdge_HandlesLostWritesDespiteAFault(t *testing.T) {
 					w.must(err)
 					time.Sleep(time.Minute)
 					lost, _, err := leader.kv().LostSecurity(w.ctx)
-					if want := []command.LostRecord{{Description: "ACL token " + tokens[0].AccessorID}, {Description: "site policy shop"}}; !slices.Equal(lost.Records, want) {
+					want := []command.LostRecord{{Description: "ACL token " + tokens[0].AccessorID}, {Description: "site policy shop"}}
+					if c.corrupt == "a till" {
+						want = slices.Insert(want, 0, command.LostRecord{Description: command.UnknownRecords("an edge at site shop").Description})
+					}
+					if !slices.Equal(lost.Records, want) {
 						w.Errorf("lost security changes: got %v, %v, want %v", lost.Records, err, want)
 					}
 					mend()

@@ -40,6 +40,10 @@ func Exists(dir string) bool {
 // Path returns the path of the replica's file.
 func (r *Replica) Path() string { return r.path(replicaName) }
 
+// HeadAtOpen returns the last head that Open has found in the files beside the replica, or zero. It shows how
+// far a replica had come before it lost all its commits.
+func (r *Replica) HeadAtOpen() Head { return r.headAtOpen }
+
 func (r *Replica) path(name string) string { return filepath.Join(r.dir, name) }
 
 func (r *Replica) open() error {
@@ -68,6 +72,9 @@ func (r *Replica) open() error {
 	r.setDiskError(cmp.Or(cause, checkDisk(r.dir)))
 	r.headFile = headFile{path: r.path(headName)}
 	p, ok := r.headFile.read()
+	if r.headAtOpen = p.head; spare != nil && spare.meta.head.Revision > p.head.Revision {
+		r.headAtOpen = spare.meta.head
+	}
 	if ok && p.commit == s.meta.commit {
 		s.Head, s.meta.head, s.meta.certified = p.head, p.head, p.certified
 	} else if spare != nil && spare.meta.commit == s.meta.commit {

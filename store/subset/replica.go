@@ -17,6 +17,8 @@ import (
 // Replica is the replica of an edge. One goroutine calls Apply, Adopt and Backfill, and begins and
 // uses a Sync. All other methods are safe for concurrent use.
 type Replica struct {
+	headAtOpen Head // see HeadAtOpen
+
 	dir string
 	log hclog.Logger
 
