@@ -79,6 +79,11 @@ type TLSState struct {
 	// Lifetime is the lifetime of the certificates that the node issues, as a Go duration. It is empty
 	// if the node does not have the cluster secret.
 	Lifetime string `json:",omitempty"`
+	// DefaultLifetime is true if the node issues certificates, and --tls-cert-lifetime is not set.
+	DefaultLifetime bool `json:",omitempty"`
+	// IssuesForHTTPS is true if the node has issued a certificate to a learner or an edge that serves
+	// HTTPS, since it started and within the last 30 days.
+	IssuesForHTTPS bool `json:",omitempty"`
 	// Authorities lists the fingerprints of the trusted CAs.
 	Authorities []string `json:",omitempty"`
 	// Problem is the reason why the certificate could not be renewed. It is empty while no renewal

@@ -148,6 +148,9 @@ override variables, and variables override the file.`,
 			cfg, err := f.check()
 			cfg.ignoredDataDir = ignored
 			cfg.TLS.OffOnPurpose = cfg.TLS.Mode == agent.TLSOff && cmd.Flags().Changed("tls")
+			if !cmd.Flags().Changed("tls-cert-lifetime") {
+				cfg.TLS.Lifetime = 0 // doctor tells the default from a choice
+			}
 			if err == nil && cfg.Role == command.RoleEdge {
 				err = cfg.checkEdge(cmd.Flags())
 			}

@@ -40,6 +40,7 @@ func Diagnose(h Host, c Cluster) []Finding {
 	all := []Finding{}
 	h.diagnose(reporter{&all, "host"}, c)
 	c.diagnose(reporter{&all, "cluster"})
+	c.diagnoseHTTPSOutage(reporter{&all, "cluster"})
 	for _, n := range c.withoutEffects() {
 		n.diagnose(reporter{&all, cmp.Or(n.Name, n.Address)})
 	}

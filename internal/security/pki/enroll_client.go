@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -42,6 +43,8 @@ type enrollRequest struct {
 	// OptionalAddresses lets the issuer omit the IP addresses that another site uses, instead of
 	// rejecting the request. Edges set it, because the LANs of small sites often have the same addresses.
 	OptionalAddresses bool `json:"optional_addresses,omitempty"`
+	// HTTPS is set if the requester serves HTTPS.
+	HTTPS bool `json:"https,omitempty"`
 	// Time asks for the time instead of a certificate.
 	Time bool `json:"time,omitempty"`
 }
@@ -85,6 +88,10 @@ type enrolledSource struct {
 	// waiting is set while the cluster lists the node as waiting for a readmission. Only a renewal ends
 	// that, even if a corrected clock has made the certificate valid again.
 	waiting bool
+	// triedEarly is the time of the last attempt at an early renewal.
+	triedEarly time.Time
+	// forClients is the certificate from before this start; see Keeper.ForClients.
+	forClients atomic.Pointer[tls.Certificate]
 }
 
 func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
@@ -109,10 +116,12 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	if due {
 		var next *Credentials
 		if next, problem = s.renew(ctx, now, stale); problem == nil {
-			s.have, s.key, s.renewed, s.waiting = next, nil, true, false
+			s.install(next)
 		} else if !usable {
 			return nil, problem
 		}
+	} else if !starting && s.wantsEarlyRenewal(now) {
+		s.renewEarly(ctx, now)
 	}
 	if s.stored == nil || !s.stored.Certificate.Leaf.Equal(s.have.Certificate.Leaf) {
 		if err := writeCredentials(s.cfg.KeptFile, spareOf(s.cfg.KeptFile), s.have, starting); err != nil {
@@ -122,6 +131,11 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 		s.writeSpare()
 	}
 	return s.have, problem
+}
+
+// install completes a renewal.
+func (s *enrolledSource) install(next *Credentials) {
+	s.have, s.key, s.renewed, s.waiting = next, nil, true, false
 }
 
 // isAging reports whether a routine renewal is due. A node that serves HTTPS does not go by a time that a voter
@@ -181,7 +195,10 @@ func (s *enrolledSource) restore(now time.Time) (err error) {
 		s.have = last
 	}
 	switch {
-	case s.have != nil || s.cfg.Token != "":
+	case s.have != nil:
+		s.forClients.Store(&s.have.Certificate)
+		return nil
+	case s.cfg.Token != "":
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%w: start the node with --join-token, or with --tls-secret-file if this host may hold the cluster secret", errRejected)
@@ -306,7 +323,7 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 	if err != nil {
 		return nil, err
 	}
-	ask := enrollRequest{Request: csr, OptionalAddresses: s.cfg.Role == command.RoleEdge}
+	ask := enrollRequest{Request: csr, OptionalAddresses: s.cfg.Role == command.RoleEdge, HTTPS: s.cfg.ServesHTTPS}
 	if !byCertificate {
 		ask.Token = s.cfg.Token
 	}

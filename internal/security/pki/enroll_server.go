@@ -170,6 +170,9 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if expired == nil && k.cfg.Readmissions != nil {
 		k.cfg.Readmissions.Renewed(ctx, name.Node)
 	}
+	if ask.HTTPS && name.Role != command.RoleVoter {
+		k.issuedForHTTPS.Store(new(time.Now()))
+	}
 	response = &enrollResponse{Chain: chain}
 	for _, a := range authorities {
 		response.Authorities = append(response.Authorities, a.Cert.Raw)

@@ -117,6 +117,8 @@ type Keeper struct {
 	reserved sync.Map
 	// stranded maps the node in a certificate to a strandedNode.
 	stranded sync.Map
+	// issuedForHTTPS is when this node last issued a certificate to a learner or an edge that serves HTTPS.
+	issuedForHTTPS atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	problem string // why renewal is failing, or empty; guarded by mu
@@ -291,6 +293,7 @@ func (k *Keeper) State() command.TLSState {
 	}
 	if _, issues := k.source.(*secretSource); issues {
 		s.Lifetime = cmp.Or(k.cfg.Lifetime, Lifetime).String()
+		s.DefaultLifetime, s.IssuesForHTTPS = k.cfg.Lifetime == 0, k.issuesForHTTPS()
 	}
 	for _, a := range c.Authorities {
 		s.Authorities = append(s.Authorities, Fingerprint(a))

@@ -114,11 +114,14 @@ type fileSource struct {
 	cfg  *Config
 	read [3][]byte // the contents of the files at the last successful load
 	have *Credentials
+	// forClients is set if the files are usable only for HTTPS; see Keeper.ForClients.
+	forClients atomic.Pointer[tls.Certificate]
 }
 
 func (s *fileSource) load(_ context.Context, now time.Time, _ bool) (*Credentials, error) {
 	have, err := s.readFiles(now)
 	if err != nil {
+		s.loadForClients()
 		return s.cfg.Last.Load(), err
 	}
 	return have, nil
