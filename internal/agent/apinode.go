@@ -25,13 +25,15 @@ func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(comman
 	return s.replica.Read(ctx, o, fn)
 }
 
+func (s apiNode) Status() command.NodeStatus { return s.certificates.explainStatus(s.Node.Status()) }
+
 func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	status := s.replica.ReplicaStatus()
 	status.Refused, status.Safeguards = s.RefusedBecause(), s.safeguards()
 	status.ClockProblem, status.Problem = s.clock.Problem(), s.problem()
 	if s.certificates != nil {
 		tls := s.certificates.state()
-		status.TLS = &tls
+		status.TLS, status.Degraded = &tls, s.certificates.explain(status.Degraded)
 	}
 	return status
 }

@@ -241,6 +241,20 @@ func (r *edgeRun) saveSiblings(records []command.EdgeRecord) {
 
 // problem implements edge.Config.Problem.
 func (r *edgeRun) problem() string {
+	fault, aside := r.hostProblem(), setAsideProblem(r.cfg.DataDir)
+	switch {
+	case aside != "" && fault != "": // an upstream shortens a long report
+		return "a file " + command.MayHaveLostChanges + ": run holdfast edges collect; " + fault
+	case aside != "":
+		return aside + ", even under prefixes withdrawn since; run holdfast edges collect"
+	case fault == "" && r.replica.LacksRoomForSync():
+		return command.NoRoomForCopy
+	}
+	return fault
+}
+
+// hostProblem returns the most serious fault of the edge's identity, certificate, ports or clock, or "".
+func (r *edgeRun) hostProblem() string {
 	if r.identityUnsaved && datadir.LacksIdentity(r.cfg.DataDir) {
 		return datadir.IdentityFile + " is missing or corrupt; the edge restores it from its replica when it next starts on a writable disk"
 	}
@@ -272,12 +286,6 @@ func (r *edgeRun) problem() string {
 	if r.cfg.TLS.HasSecret() {
 		return secretAtEdgeWarning
 	}
-	if problem := setAsideProblem(r.cfg.DataDir); problem != "" {
-		return problem + ", even under prefixes withdrawn since; run holdfast edges collect"
-	}
-	if r.replica.LacksRoomForSync() {
-		return command.NoRoomForCopy
-	}
 	return ""
 }
 
@@ -299,11 +307,15 @@ type apiEdge struct {
 	run *edgeRun
 }
 
+func (a apiEdge) Status() command.NodeStatus {
+	return a.run.certificates.explainStatus(a.Edge.Status())
+}
+
 func (a apiEdge) ReplicaStatus() command.ReplicaStatus {
 	status := a.Edge.ReplicaStatus()
 	status.ClockProblem, status.Problem = a.run.clock().Problem(), a.run.portProblem()
 	if c := a.run.certificates; c != nil {
-		status.TLS = new(c.state())
+		status.TLS, status.Degraded = new(c.state()), c.explain(status.Degraded)
 	}
 	return status
 }

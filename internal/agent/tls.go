@@ -359,6 +359,29 @@ func (c *certificates) state() command.TLSState {
 	return s
 }
 
+// explain puts the wrong dates of the node's certificate before the reason why the node is degraded,
+// because repairing the link would not be enough. c may be nil.
+func (c *certificates) explain(degraded string) string {
+	if degraded == "" || !c.present() || c.keeper.Check() == nil {
+		return degraded
+	}
+	fault := "is not yet valid"
+	if c.keeper.Now().After(c.keeper.Current().Expires()) {
+		fault = "has expired"
+	}
+	return "this node's certificate " + fault + ", so other nodes and HTTPS clients reject it; " + degraded
+}
+
+// explainStatus applies explain to s.
+func (c *certificates) explainStatus(s command.NodeStatus) command.NodeStatus {
+	explained := c.explain(s.Degraded)
+	if s.NotReadyBecause == s.Degraded {
+		s.NotReadyBecause = explained
+	}
+	s.Degraded = explained
+	return s
+}
+
 // tlsSyncPeriod is how often syncTLSSetting runs.
 const tlsSyncPeriod = 2 * time.Second
 
@@ -491,11 +514,13 @@ func (r *nodeRun) clientTLSConfig() (*tls.Config, error) {
 		Time:       r.now,
 		NextProtos: []string{"http/1.1"},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-			c := r.info.certificates.Load()
-			if !c.present() {
-				return nil, errors.New("the node has no certificate yet")
+			if c := r.info.certificates.Load(); c != nil && c.keeper.ForClients() != nil {
+				return c.keeper.ForClients(), nil
 			}
-			return &c.keeper.Current().Certificate, nil
+			if last := r.recovery.certificate.Load(); last != nil { // the node is restarting
+				return &last.Certificate, nil
+			}
+			return nil, errors.New("the node has no certificate yet")
 		},
 	}
 	if file := r.cfg.TLS.ClientCAFile; file != "" {
