@@ -84,7 +84,7 @@ func (rb *rollbackDetector) coverSilentJournals(clock *clusterTime) {
 		return true
 	})
 	if err == nil && len(silent) > 0 { // after an error, Awaited remains and the caller tries again
-		rb.log.Warn("required journals have not reported since the site promotion, and may know of lost locks", "journals", silent, "remedy", "start them, or run holdfast journal recover")
+		rb.log.Warn("required journals have not reported since the rollback or site promotion, and may know of lost locks", "journals", silent, "remedy", "start them, or run holdfast journal recover")
 	}
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"encoding/json"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -43,6 +44,12 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	}); err != nil {
 		return false, err
 	}
+	if rec, _, err = b.Get(requiredJournalsKey); err != nil {
+		return false, err
+	}
+	var required []command.JournalRequirement
+	_ = json.Unmarshal(rec.Value, &required) // a missing or invalid setting names no journal
+	pause.Await(required)
 	pause.Until, pause.ExpireThrough = b.meta.Stamp+command.Stamp(pause.Length), from
 	b.meta.Forks = append(slices.Clone(b.meta.Forks), command.Fork{Epoch: b.Cluster().Epoch, Revision: from, Begins: from + jump, Advanced: true})
 	b.meta.Revision = from + jump - 1 // Step increments it
