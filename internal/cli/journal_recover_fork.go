@@ -51,6 +51,7 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	if forks, err = promotionForks(ctx, c, coverage); err != nil {
 		return nil, err
 	}
+	lost := slices.Clone(forks)
 	if r.Timeline != 0 {
 		forks = slices.DeleteFunc(forks, func(k fork) bool { return coverage[k.span].Timeline != r.Timeline })
 	}
@@ -58,14 +59,21 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	case r.Timeline == 0 && (len(forks) == 0 || f.after > 0):
 		return nil, problem.New("if the disks were rolled back, specify the abandoned timeline with --timeline", "cannot tell which timeline to recover from; %s has %s", f.files.location, coverage.Describe())
 	case len(forks) == 0:
-		kept, err := lastKept(ctx, c, r, newest.Span)
-		if err != nil {
+		selected := slices.IndexFunc(coverage, func(i command.Interval) bool { return i.Last == newest.Moment })
+		if lost, err = rollbackForks(ctx, c, r, selected); err != nil {
 			return nil, err
 		}
-		forks = []fork{{span: slices.IndexFunc(coverage, func(i command.Interval) bool { return i.Last == newest.Moment }), kept: kept}}
+		if forks = lost; f.after > 0 {
+			forks = []fork{lost[selected-lost[0].span]}
+		}
+	}
+	if err := checkLostRestore(coverage, lost, forks[0]); err != nil && f.after == 0 {
+		return nil, err
+	} else if err != nil {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the lost writes continue in a later timeline, which is not recovered; holdfast journal verify lists it")
 	}
 	if found := forks[0].kept; f.after > 0 {
-		if forks[0].kept, forks[0].found = f.after, found; found != 0 && found != f.after {
+		if forks[0].kept, forks[0].found = f.after, found; found >= coverage[forks[0].span].First.Revision && found != f.after {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the cluster has this timeline up to revision %d, not %d\n", found, f.after)
 		}
 	}
@@ -77,6 +85,60 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	return forks, nil
 }
 
+// rollbackForks returns a fork for the selected span and for each adjacent one that the same rollback has lost,
+// oldest first. A restore or a jump of revisions among the lost writes splits them into several spans.
+func rollbackForks(ctx context.Context, c *client.Client, r *journal.Reader, selected int) (forks []fork, err error) {
+	coverage := r.Coverage()
+	keptOf := func(span int) (uint64, error) {
+		r.Timeline = coverage[span].Timeline
+		return lastKept(ctx, c, r, &r.Spans[span])
+	}
+	first := selected
+	kept, err := keptOf(first)
+	for err == nil && kept == 0 && continues(coverage, first) {
+		first--
+		kept, err = keptOf(first)
+	}
+	if err != nil || kept == 0 {
+		return []fork{{span: selected}}, err
+	}
+	forks = []fork{{span: first, kept: kept}}
+	for next := first + 1; continues(coverage, next); next++ {
+		// History reaches back to kept, so it has a part of every later span that was not lost.
+		if shared, err := keptOf(next); err != nil || shared > 0 {
+			return forks, err
+		}
+		forks = append(forks, fork{span: next, kept: kept})
+	}
+	return forks, nil
+}
+
+// continues reports whether interval i exists and begins at or after the end of the previous one.
+func continues(c command.Coverage, i int) bool {
+	return 0 < i && i < len(c) && c[i].Follows >= c[i-1].Last.Revision
+}
+
+// checkLostRestore rejects a recovery from k if the lost writes continue with a restore or a gap. The keys would
+// get outdated values, such as those that the restore had replaced.
+func checkLostRestore(c command.Coverage, lost []fork, k fork) error {
+	var replaced, last *command.Interval
+	for i := k.span + 1; k.kept > 0 && continues(c, i) && slices.ContainsFunc(lost, func(l fork) bool { return l.span == i && l.kept == k.kept }); i++ {
+		if last = &c[i]; !keepsKeys(&c[i-1], last) {
+			replaced = last
+		}
+	}
+	if replaced == nil {
+		return nil
+	}
+	return lostRestoreError(k.kept, replaced, last)
+}
+
+// lostRestoreError explains that the start of span cannot be recovered key by key. The lost writes end with last.
+func lostRestoreError(kept uint64, span, last *command.Interval) error {
+	return problem.New(fmt.Sprintf("to return to the last lost state, use holdfast restore --timeline %d --from LOCATION; to recover only its later writes, give --timeline %d --after-rev %d", last.Timeline, span.Timeline, span.First.Revision),
+		"the cluster continues from revision %d, and lacks the restore or the missed changes with which timeline %d begins", kept, span.Timeline)
+}
+
 // locate sets k.Point.
 func (k *fork) locate(ctx context.Context, r *journal.Reader, coverage command.Coverage) (err error) {
 	span := &coverage[k.span]
@@ -85,8 +147,7 @@ func (k *fork) locate(ctx context.Context, r *journal.Reader, coverage command.C
 	case k.kept == 0:
 		return problem.New("specify --timeline, and --after-rev with the last revision of it that the cluster still has; if you have already restored that timeline, run holdfast backup acknowledge NAME instead", "history no longer shows where the cluster left timeline %d", span.Timeline)
 	case k.kept < span.First.Revision && (k.span == 0 || !keepsKeys(&coverage[k.span-1], span)):
-		return problem.New(fmt.Sprintf("to return to the last state of that timeline, use holdfast restore --timeline %d --from LOCATION; to recover only its later writes, give --timeline %[1]d --after-rev %d", span.Timeline, span.First.Revision),
-			"the cluster continues from revision %d, and lacks the restore or the missed changes with which timeline %d begins", k.kept, span.Timeline)
+		return lostRestoreError(k.kept, span, span)
 	}
 	if _, err := intactEnd(r); err != nil {
 		return err

@@ -110,14 +110,15 @@ func isSemaphoreInUse(ctx context.Context, c *client.Client, key string) (bool, 
 // since the timelines diverged. The expiry of the key and the end of its lock do not count.
 func (k *lostKey) checkHistory(ctx context.Context, c *client.Client) error {
 	// A key can lose its lock and then expire. The third change is its state before both.
-	changes, meta, err := c.History(ctx, k.Key, client.Span{Limit: 3}, client.Consistent())
+	// An earlier recovery may be further back.
+	changes, meta, err := c.History(ctx, k.Key, client.Span{Limit: 16}, client.Consistent())
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
 	}
 	if len(changes) > 0 && k.supersedes(changes[0]) {
 		return nil
 	}
-	for i := 1; i < len(changes) && changes[i-1].Index > k.fork && isLapse(ctx, c, changes[i-1], changes[i].Record); i++ {
+	for i := 1; i < min(len(changes), 3) && changes[i-1].Index > k.fork && isLapse(ctx, c, changes[i-1], changes[i].Record); i++ {
 		if k.isShared(changes[i].Index) || k.supersedes(changes[i]) {
 			return nil
 		}
@@ -125,6 +126,10 @@ func (k *lostKey) checkHistory(ctx context.Context, c *client.Client) error {
 			k.Action = "none"
 			return nil
 		}
+	}
+	if slices.ContainsFunc(changes, k.isRecoveredBy) { // the changes since then are newer than the lost write
+		k.Action = "none"
+		return nil
 	}
 	switch {
 	case k.current != k.shared:

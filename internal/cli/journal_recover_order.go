@@ -60,6 +60,17 @@ func (k *lostKey) supersedes(ch client.Change) bool {
 	return k.fork < end && end < k.Revision
 }
 
+// isRecoveredBy reports whether an earlier recovery has written the key's last lost change as ch.
+func (k *lostKey) isRecoveredBy(ch client.Change) bool {
+	if end, _ := parseRecovered(ch); ch.Index <= k.fork || end == 0 || end < k.Revision {
+		return false
+	}
+	if ch.Op != client.OpPut {
+		return k.Action == "delete"
+	}
+	return k.Action == "put" && ch.Record.Copied().Equal(k.last.Copied())
+}
+
 // keepLaterRecoveries marks the keys as conflicts that a recovery from a later source may have left unwritten.
 func (f *recovery) keepLaterRecoveries(cmd *cobra.Command, c *client.Client, keys []*lostKey) error {
 	if writes, conflicts := countLost(keys); f.force || writes+conflicts == 0 {
