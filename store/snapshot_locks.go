@@ -27,6 +27,8 @@ type SourceLocks struct {
 	Pause command.LockPause `json:",omitzero"`
 	// Elsewhere names, by prefix, the journals that may have acknowledged writes which the source, another journal, lacks.
 	Elsewhere map[string][]string `json:"-"`
+	// Unrecovered is as in command.Backup, at the restored point of a journal.
+	Unrecovered []command.Loss `json:"-"`
 }
 
 // Add records holders, unless they are listed already.

@@ -473,7 +473,7 @@ func reportAbsent(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key s
 	report := writeReport{OK: true, Index: meta.Index, Absent: true}
 	folder := strings.TrimSuffix(key, "/") + "/"
 	if keys, _, err := c.Count(cmd.Context(), folder); err == nil && keys > 0 {
-		return conn.Line(cmd, report, "there was no key %s; to delete the keys under it, run holdfast kv delete --recurse %s", key, folder)
+		return conn.Line(cmd, report, "there was no key %s; to delete the keys under it, run holdfast kv delete --recurse %s", key, shellQuote(folder))
 	}
 	return conn.Line(cmd, report, "there was no key %s", key)
 }

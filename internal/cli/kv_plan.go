@@ -371,7 +371,7 @@ func checkVisible(cmd *cobra.Command, prefix string, hidden, prune bool) error {
 
 // printUndoHint prints the command that reverts a range of revisions under prefix.
 func printUndoHint(cmd *cobra.Command, prefix string, first, last uint64) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "note: to undo these changes, run holdfast undo %q --first-rev %d --last-rev %d\n", prefix, first, last)
+	fmt.Fprintf(cmd.ErrOrStderr(), "note: to undo these changes, run holdfast undo %s --first-rev %d --last-rev %d\n", quotePrefix(prefix), first, last)
 }
 
 // apply makes the changes, and returns the index of the last write.

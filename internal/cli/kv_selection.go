@@ -50,7 +50,38 @@ func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string
 	if err != nil {
 		return err
 	}
+	if sibling == "" {
+		return checkKeyAsPrefix(cmd, c, prefix, flag, known)
+	}
 	return guardSibling(cmd, prefix, sibling, flag)
+}
+
+// checkKeyAsPrefix requires the named flag if a prefix such as "job1" is itself a key, and the command also
+// changes a key such as "job10".
+func checkKeyAsPrefix(cmd *cobra.Command, c *client.Client, prefix, flag string, changed []string) error {
+	i := slices.IndexFunc(changed, func(key string) bool { return key != prefix && !strings.HasPrefix(key, prefix+"/") })
+	if i < 0 {
+		return nil
+	}
+	names := changed
+	if !slices.Contains(names, prefix) {
+		err := readForGuard(cmd, fmt.Sprintf("whether %q is a key", prefix), func(ctx context.Context) (err error) {
+			names, _, err = c.Keys(ctx, prefix, "/", client.Consistent(), client.Limit(1))
+			return err
+		}, flag)
+		if err != nil || !slices.Contains(names, prefix) {
+			return err
+		}
+	}
+	return cliutil.Guard(cmd, flag, fmt.Sprintf("besides the key of that name, the prefix %q also matches %q", prefix, changed[i]), "restore a single key with holdfast restore --from LOCATION --rev REVISION --key KEY")
+}
+
+// quotePrefix quotes a prefix for a printed command. It uses double quotes unless a shell would change their contents.
+func quotePrefix(prefix string) string {
+	if quoted := fmt.Sprintf("%q", prefix); !strings.ContainsAny(quoted, "$`!\\") {
+		return quoted
+	}
+	return shellQuote(prefix)
 }
 
 // guardSibling requires the named flag unless sibling, a result of siblingOf, is empty.

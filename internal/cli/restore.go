@@ -21,8 +21,8 @@ import (
 
 func newRestore() *cobra.Command {
 	var (
-		f      undoFlags
-		prefix string
+		f           undoFlags
+		prefix, key string
 	)
 	cmd := &cobra.Command{
 		Use:   "restore --from LOCATION",
@@ -37,8 +37,8 @@ one step, and discards the cluster's history. Sessions and the keys that they
 hold stay as they are. --dry-run lists every change.
 
 With --prefix, only the keys under it are restored, by ordinary transactions,
-and locked keys are kept. To keep what others have written since, use holdfast
-undo.
+and locked keys are kept. --key does the same for exactly one key. To keep what
+others have written since, use holdfast undo.
 
 With --data-dir, the command rebuilds a lost cluster without contacting any
 node. It writes the data directory of the first voter of a new cluster, and
@@ -63,6 +63,12 @@ with empty data directories.`,
 			}
 			if folder != nil && prefix == "" {
 				return problem.New("omit it to restore everything", "--prefix is empty")
+			}
+			if key != "" {
+				if others := givenFlags(cmd, "prefix", "output"); len(others) > 0 {
+					return problem.New("remove one of them", "--key cannot be combined with %s", others[0])
+				}
+				prefix, folder = key, &key
 			}
 			c, err := f.conn.Open()
 			if err = cmp.Or(err, f.when.parse(cmd)); err != nil {
@@ -91,13 +97,16 @@ with empty data directories.`,
 					if err := f.save(cmd, a, f.output); err != nil {
 						return err
 					}
-					fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %q\n", a.Prefix)
+					fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %s\n", quotePrefix(a.Prefix))
 					return nil
 				case f.output != "":
 					return f.save(cmd, a, f.output)
 				case folder != nil:
 					if err := f.checkPrefixSource(cmd, c, a, prefix); err != nil {
 						return err
+					}
+					if key != "" {
+						return f.restoreKey(cmd, c, key)
 					}
 					return f.undo(cmd, c, prefix, client.UndoOptions{Archive: a.file, Force: true})
 				}
@@ -108,6 +117,7 @@ with empty data directories.`,
 	f.add(cmd, "at")
 	f.files.addTimeline(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to restore (default: the whole cluster)")
+	cmd.Flags().StringVar(&key, "key", "", "single key to restore, without the other keys that begin with its name")
 	cmd.Flags().StringVarP(&f.output, "output", "o", "", "snapshot file to write, instead of changing a cluster")
 	f.addTarget(cmd)
 	addFullRestoreFlags(cmd)
@@ -180,6 +190,11 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
 		if err == nil && now.Cluster != command.ShortID(info.Cluster) {
 			if err := guardDoubleHolders(cmd, c, snapshotFile{SnapshotInfo: *info, file: archive}); err != nil {
+				return client.Meta{}, err
+			}
+		}
+		if f.unjournaled { // those journals may know of later locks
+			if err := (&lostLocks{cause: info.PauseCause(""), pause: command.UnknownLocksPause}).extendPause(cmd, c); err != nil {
 				return client.Meta{}, err
 			}
 		}

@@ -129,6 +129,9 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 		}
 		restored, err = store.RestoreDir(cmd.Context(), to, store.RestoreSource{Replay: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
 			info, err := store.ReplaySnapshot(plain, func(c *command.Change) error { required.observe(c); return fn(c) })
+			if len(required) > 0 { // those journals may know of later locks
+				info.Locks.Pause.Length = max(info.Locks.Pause.Length, command.UnknownLocksPause)
+			}
 			if err == nil && !info.Covers("") {
 				err = problem.New("use a complete snapshot file, or restore this one into a running cluster with --prefix",
 					"%s holds only the keys that begin with %q", f.files.location, info.Prefix)

@@ -58,6 +58,6 @@ func (k *keptKeys) report(cmd *cobra.Command, index uint64, restore string) erro
 		names += fmt.Sprintf(" and %d more", k.count-shownSteps)
 	}
 	first, _ := strconv.Unquote(k.names[0])
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("once their sessions have expired or been destroyed, restore each key as a prefix, starting with "+restore+" --prefix "+shellQuote(first),
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("once their sessions have expired or been destroyed, restore each key, starting with "+restore+" --key "+shellQuote(first),
 		"the restore is committed at index %d, but kept %s in a state that differs from the source: %s", index, units.Plural(k.count, "locked key"), names))
 }

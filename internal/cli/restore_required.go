@@ -34,7 +34,7 @@ func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info store.Snapsho
 			"%s is a snapshot file, which holds a single point in time, revision %d", f.files.location, info.Revision)
 	}
 	elsewhere := (&store.SourceLocks{Elsewhere: required}).Under(info.Prefix).Elsewhere
-	if len(elsewhere) == 0 || f.when.given() {
+	if f.unjournaled = len(elsewhere) > 0; !f.unjournaled || f.when.given() {
 		return nil
 	}
 	hazard := describeElsewhere(elsewhere, info.Revision)

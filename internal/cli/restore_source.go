@@ -122,6 +122,9 @@ func (f *undoFlags) restoreCommand(cmd *cobra.Command, revision uint64) string {
 // guardOtherJournals objects to a restore of the newest point if writes could be acknowledged without this journal.
 // It only warns about --output, which loses nothing.
 func (f *undoFlags) guardOtherJournals(cmd *cobra.Command, info store.SnapshotInfo) error {
+	if err := f.guardUnrecovered(cmd, info); err != nil {
+		return err
+	}
 	if len(info.Locks.Elsewhere) == 0 || f.when.given() {
 		return nil
 	}
@@ -165,6 +168,9 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	printPointInTime(cmd, p.Found, source)
 	if !f.when.given() {
 		warnIfEndUnknown(cmd, r)
+		if err := guardLostContinuation(cmd, r.Coverage(), p); err != nil {
+			return err
+		}
 		if last := r.LastKnownAfter(p); last > p.Revision {
 			if err := cliutil.Guard(cmd, "", fmt.Sprintf("revisions %d to %d are not restored, because their files are quarantined or missing", p.Revision+1, last),
 				fmt.Sprintf("use another copy, or holdfast journal recover if a surviving cluster has the damaged revisions, or accept the loss with --rev %d", p.Revision)); err != nil {
@@ -275,6 +281,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 					if info.Prefix == "" { // the new file has no sessions to show the TTLs of the holders
 						info.Locks.Add(slices.DeleteFunc(locks.Held(), func(l command.WitnessedLock) bool { return !strings.HasPrefix(string(l.Key), *prefix) })...)
 					}
+					info.Locks.Elsewhere = required
 					info.Prefix, info.ACLMode, info.Locks = *prefix, info.ACLMode.AtLeast(mode), info.Locks.Under(*prefix)
 				}
 				return err

@@ -105,7 +105,7 @@ var flagsThatNeedValues = flagsByCommand{
 	"operator join-token":      {"site"},
 	"operator lockout add":     {"node", "site"},
 	"operator transfer-leader": {"id"},
-	"restore":                  {"from", "to", "output", "data-dir", "datacenter", "identity-file"},
+	"restore":                  {"from", "to", "output", "data-dir", "datacenter", "identity-file", "key"},
 	"send":                     {"to", "keys", "file"},
 	"undo":                     {"from", "to", "since", "until", "author", "identity-file"},
 }

@@ -36,6 +36,7 @@ type undoFlags struct {
 	timeline    uint64              // the number of its timeline, if isJournal is set
 	superseded  *journal.Point      // the selected point of the journal, unless it is the newest
 	source      snapshotFile        // set by withSnapshotFile and withHolders
+	unjournaled bool                // source is a snapshot file of a cluster that required journals
 	lostChanges bool                // changes are selected from a lost timeline
 }
 
@@ -439,7 +440,7 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 	case errors.Is(err, command.ErrCompacted):
 		return fmt.Sprintf("revision %d is no longer in history, so the rest needs a backup, or --from with a journal or snapshot file", revision)
 	case errors.Is(cause, command.ErrDiskFull):
-		return fmt.Sprintf("a full disk makes the cluster compact its history, so save the old values now with holdfast kv export %q --rev %d -o FILE, then free some space and undo again", prefix, revision)
+		return fmt.Sprintf("a full disk makes the cluster compact its history, so save the old values now with holdfast kv export %s --rev %d -o FILE, then free some space and undo again", quotePrefix(prefix), revision)
 	}
 	return fmt.Sprintf("%s, while revision %d is still in history", again, revision)
 }

@@ -18,20 +18,21 @@ type Locks struct {
 	// Longest is the latest command.LockPause.Longest.
 	Longest time.Duration
 
-	sessions map[string]command.Session
-	held     map[string]command.WitnessedLock // by key
-	lists    map[string]command.Record        // the holders of semaphores, by key
-	deleted  command.DeletedLocks
-	retained map[string]command.WitnessedLock // from the base, by key
-	pause    command.LockPause
-	required []command.JournalRequirement
+	sessions    map[string]command.Session
+	held        map[string]command.WitnessedLock // by key
+	lists       map[string]command.Record        // the holders of semaphores, by key
+	deleted     command.DeletedLocks
+	retained    map[string]command.WitnessedLock // from the base, by key
+	pause       command.LockPause
+	required    []command.JournalRequirement
+	unrecovered map[string][]command.Loss // by the key of the coverage record
 }
 
 // NewLocks returns a Locks that has observed no changes.
 func NewLocks() *Locks {
 	return &Locks{
 		sessions: map[string]command.Session{}, held: map[string]command.WitnessedLock{}, lists: map[string]command.Record{},
-		retained: map[string]command.WitnessedLock{},
+		retained: map[string]command.WitnessedLock{}, unrecovered: map[string][]command.Loss{},
 	}
 }
 
@@ -57,6 +58,10 @@ func (t *Locks) Observe(c *command.Change) {
 	case rec.Key == store.SpaceSettings+command.SettingRequiredJournals:
 		t.required = nil
 		_ = json.Unmarshal(rec.Value, &t.required) // a delete has no value
+	case strings.HasPrefix(rec.Key, store.SpaceSettings+command.SettingsOfCoverage):
+		var record command.CoverageRecord
+		_ = json.Unmarshal(rec.Value, &record) // a delete has no value
+		t.unrecovered[strings.Clone(rec.Key)] = record.Unrecovered
 	case rec.Key == "", rec.Key[0] == 0:
 	case c.Deleted || rec.Session == "":
 		l := t.held[rec.Key]

@@ -3,6 +3,7 @@ package journal
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -17,6 +18,9 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 		if span.Last.Revision > p.Revision {
 			source.Reached, source.Pause.Length = max(source.Reached, span.Last.Revision), command.MinLockPause
 		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(locks.unrecovered)) {
+		source.Unrecovered = append(source.Unrecovered, locks.unrecovered[key]...)
 	}
 	later := *r // r must not skip the files that this reader finds corrupt
 	later.trusting = false
