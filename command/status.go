@@ -180,6 +180,8 @@ type ReplicaStatus struct {
 	LocksWithheld bool `json:",omitempty"`
 	// WithheldKeys is the leader's LockPause.DescribeWithheld.
 	WithheldKeys string `json:",omitempty"`
+	// UnprotectedKeys names the first lost locks that this leader has lately been told of, too late to pause them.
+	UnprotectedKeys string `json:",omitempty"`
 	// UnreachedRevision is LockPause.Unreached, while the cluster is below it. Only the leader sets it.
 	UnreachedRevision uint64 `json:",omitempty"`
 	// ClockProblem says how the clock of a learner or an edge is wrong or suspicious.
@@ -325,7 +327,8 @@ type NodeStatus struct {
 	LocksPaused time.Duration
 	// LocksUnknown is LockPause.Unknown, if this node is the leader.
 	LocksUnknown bool
-	// WithheldKeys and UnreachedRevision are as in ReplicaStatus.
+	// UnprotectedKeys, WithheldKeys and UnreachedRevision are as in ReplicaStatus.
+	UnprotectedKeys   string
 	WithheldKeys      string
 	UnreachedRevision uint64
 	Disk              Disk

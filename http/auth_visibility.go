@@ -171,6 +171,9 @@ func (x *exchange) visibleReplicaStatus(s command.ReplicaStatus) command.Replica
 	if x.seesEverything() {
 		return s
 	}
+	if s.UnprotectedKeys != "" {
+		s.UnprotectedKeys = hidden
+	}
 	s.Lineage, s.Damaged, s.WithheldKeys = hidden, slices.Clone(s.Damaged), ""
 	for i, d := range s.Damaged {
 		s.Damaged[i] = command.Damage{Table: d.Table, From: hidden, To: hidden, Problem: redactedProblem, Found: d.Found}

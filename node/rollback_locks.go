@@ -60,6 +60,7 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 	}
 	warn("locks were acquired in the lost writes, and stay paused because a holder may have no TTL", "stop their holders, and run holdfast operator lock-pause end", c.withheld)
 	warn("locks were acquired in the lost writes, and can get a second holder", "stop their earlier holders", c.uncovered)
+	clock.unprotected.add(c.uncovered, now)
 	if c.unknown {
 		log.Warn(command.UnknownLocks, "remedy", command.UnknownLocksRemedy)
 	}

@@ -94,6 +94,7 @@ func (re *reporter) Status() command.NodeStatus {
 	links, now := re.cluster.links(), time.Now()
 	if t := re.cluster.tenure(); t != nil {
 		s.LocksPaused, s.LocksUnknown = t.knownLockPause(), t.locksUnknown.Load()
+		s.UnprotectedKeys = t.unprotected.describe(t.now())
 		s.WithheldKeys, _ = t.withheldKeys.Load().(string)
 		s.UnreachedRevision = t.unreached.Load()
 	}

@@ -1,7 +1,10 @@
 package node
 
 import (
+	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -93,4 +96,37 @@ func (ev *eventLog) recordEndlessSessions(view command.View, through uint64) {
 	if len(ids) > 0 {
 		ev.log.Warn(endlessSessions, "count", len(ids), "sessions", strings.Join(ids[:min(len(ids), maxLoggedSessions)], ","), "remedy", endlessSessionsRemedy)
 	}
+}
+
+// unprotectedShown is how long the leader's status names the lost locks that it could not pause.
+const unprotectedShown = command.Stamp(time.Hour)
+
+// unprotectedLocks holds command.ReplicaStatus.UnprotectedKeys.
+type unprotectedLocks struct {
+	mu    sync.Mutex
+	names []string // quoted
+	until command.Stamp
+}
+
+func (u *unprotectedLocks) add(keys []string, now command.Stamp) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if now >= u.until {
+		u.names = nil
+	}
+	for _, key := range keys {
+		if name := fmt.Sprintf("%.256q", key); len(u.names) < maxLoggedSessions && !slices.Contains(u.names, name) {
+			u.names = append(u.names, name)
+		}
+		u.until = now + unprotectedShown
+	}
+}
+
+func (u *unprotectedLocks) describe(now command.Stamp) string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if now >= u.until {
+		return ""
+	}
+	return strings.Join(u.names, ", ")
 }

@@ -238,7 +238,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 		Applied: n.Revision, AppliedIndex: n.AppliedIndex, Lineage: hex.EncodeToString(n.Lineage[:]), Staleness: -1, LastCatchUp: r.node.CatchUp(),
 		HistoryFrom: r.state.HistoryFrom(), Diverged: r.node.Diverged(), Damaged: r.state.Damaged(), Disk: n.Disk.State,
 		Degraded: n.Degraded, FaultyLinks: n.FaultyLinks, LocksPaused: n.LocksPaused.Milliseconds(), LocksUnknown: n.LocksUnknown,
-		LocksWithheld: n.WithheldKeys != "", WithheldKeys: n.WithheldKeys, UnreachedRevision: n.UnreachedRevision,
+		LocksWithheld: n.WithheldKeys != "", WithheldKeys: n.WithheldKeys, UnprotectedKeys: n.UnprotectedKeys, UnreachedRevision: n.UnreachedRevision,
 	}
 	switch {
 	case n.State == "Leader":

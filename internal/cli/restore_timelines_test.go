@@ -122,3 +122,20 @@ func TestRestore_PausesLocksThatOnlyARequiredJournalMayKnow(t *testing.T) {
 		t.Errorf("after a restore, the pause is %+v", p)
 	}
 }
+
+func TestDoctor_NamesALostLockThatWasGrantedAgain(t *testing.T) {
+	l, dir := newSingleNode(t), t.TempDir()
+	startNodeWithKeys(t, l, "k")
+	s := newKeyStager(t, l.cfg.HTTP)
+	rollBack := saveDisk(s, l)
+	s.move("held", absentKey, keyState{"release", "first"})
+	followWithJournal(t, "vault", dir)()
+	rollBack()
+	succeed(t, "operator", "advance-revision", "--yes")
+	succeed(t, "operator", "lock-pause", "end", "--yes")
+	s.move("held", absentKey, keyState{"release", "second"})
+	followWithJournal(t, "vault", dir)()
+	if out := cli(t, "", "doctor").out; !strings.Contains(out, `two holders: "held"`) {
+		t.Error(out)
+	}
+}

@@ -192,6 +192,9 @@ func (n Node) diagnose(r reporter) {
 	if n.Replica.Problem != "" {
 		r.addProblem(n.Replica.Problem)
 	}
+	if keys := n.Replica.UnprotectedKeys; keys != "" {
+		r.add(Warning, "locks", "stop their earlier holders; this warning ends an hour after the report", "these locks were acquired in lost writes and reported too late, so they may have two holders: %s", keys)
+	}
 	if n.Replica.LocksUnknown {
 		r.add(Warning, "locks", command.UnknownLocksRemedy, "%s", command.UnknownLocks)
 	}
