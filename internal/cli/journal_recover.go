@@ -190,6 +190,9 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == conflictOutdated }) {
 		remedy = "recover from the backup, journal or file with the latest writes instead; --force would undo those writes, so limit it with --prefix to keys that only this source has"
 	}
+	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.recovered && k.Conflict != conflictOutdated }) {
+		remedy = "the keys that an earlier run recovered need no action, and --force would undo their newer changes; resolve any other conflict by hand, or run the command again once its lock has ended"
+	}
 	return problem.New(remedy, "kept %s", units.Plural(conflicts, "conflict"))
 }
 
@@ -382,6 +385,9 @@ func printLost(cmd *cobra.Command, keys []*lostKey) error {
 			switch {
 			case k.Conflict != "":
 				line = fmt.Sprintf("CONFLICT %s  kept, %s", k.Action+line[8:], k.Conflict)
+				if k.recovered {
+					line += " (an earlier run recovered it)"
+				}
 			case k.Ephemeral && k.Action == "delete":
 				line += "  ends with its session"
 			case k.Ephemeral:

@@ -33,6 +33,8 @@ type lostKey struct {
 	shared, current uint64
 	// settled is true once shared is known.
 	settled bool
+	// recovered is set if the key has changed after an earlier run had recovered it.
+	recovered bool
 	// maybeEphemeral is store.AsideChange.MaybeEphemeral, unless --allow-permanent is set.
 	maybeEphemeral bool
 }
@@ -127,10 +129,7 @@ func (k *lostKey) checkHistory(ctx context.Context, c *client.Client) error {
 			return nil
 		}
 	}
-	if slices.ContainsFunc(changes, k.isRecoveredBy) { // the changes since then are newer than the lost write
-		k.Action = "none"
-		return nil
-	}
+	k.recovered = slices.ContainsFunc(changes, k.isRecoveredBy)
 	switch {
 	case k.current != k.shared:
 		k.Conflict = "changed since"

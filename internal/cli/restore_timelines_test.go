@@ -57,7 +57,7 @@ func TestJournalRecover_FollowsLostWritesAcrossAJumpOnce(t *testing.T) {
 		t.Error("a key is missing")
 	}
 	succeed(t, "kv", "delete", "a/before")
-	if succeed(t, args...); s.state("a/before") != absentKey {
+	if wantOnStderr(t, 1, "need no action", args...); s.state("a/before") != absentKey {
 		t.Error("a deleted key was recovered again")
 	}
 }
