@@ -79,7 +79,7 @@ type LockPause struct {
 	Unreached uint64 `json:",omitempty"`
 	// Heard identifies the latest reports of fenced nodes, which repeat them after each restart.
 	Heard []string `json:",omitempty"`
-	// Awaited names the journals that were required at a site promotion, until they report or the leader stops waiting.
+	// Awaited names the journals that were required at a rollback or a site promotion, until they report or the leader stops waiting.
 	Awaited []string `json:",omitempty"`
 	// Keys lists the locks that have a pause of their own.
 	Keys []PausedKeys `json:",omitempty"`
