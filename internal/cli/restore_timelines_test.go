@@ -128,12 +128,15 @@ func TestDoctor_NamesALostLockThatWasGrantedAgain(t *testing.T) {
 	startNodeWithKeys(t, l, "k")
 	s := newKeyStager(t, l.cfg.HTTP)
 	rollBack := saveDisk(s, l)
-	s.move("held", absentKey, keyState{"release", "first"})
+	acquire := func() {
+		l.request("PUT", "/v1/kv/held?acquire="+strings.TrimSpace(succeed(t, "session", "create", "--ttl", "1h").out), "")
+	}
+	acquire()
 	followWithJournal(t, "vault", dir)()
 	rollBack()
 	succeed(t, "operator", "advance-revision", "--yes")
 	succeed(t, "operator", "lock-pause", "end", "--yes")
-	s.move("held", absentKey, keyState{"release", "second"})
+	acquire()
 	followWithJournal(t, "vault", dir)()
 	if out := cli(t, "", "doctor").out; !strings.Contains(out, `two holders: "held"`) {
 		t.Error(out)

@@ -61,7 +61,7 @@ var declaredCommands = map[string]commandFlags{
 	"acl binding-rule delete": {}, "acl binding-rule list": {}, "acl binding-rule read": {}, "login": {notEmpty: "token-sink-file"}, "logout": {},
 	"acl role delete": {}, "acl role list": {}, "acl role put": {},
 	"acl token create": {notEmpty: "site from root read-prefix write-prefix"}, "acl token delete": {}, "acl token list": {}, "acl token read": {}, "acl token update": {},
-	"backup acknowledge": {}, "backup off": {}, "backup set": {}, "backup status": {}, "restore": {notEmpty: "from to output data-dir datacenter identity-file"},
+	"backup acknowledge": {}, "backup off": {}, "backup set": {}, "backup status": {}, "restore": {notEmpty: "from to output data-dir datacenter identity-file key"},
 	"journal": {notEmpty: "recipient to"}, "journal forget": {}, "journal print": {}, "journal recover": {}, "journal verify": {}, "journal write": {notEmpty: "recipient"}, "journals": {},
 	"snapshot inspect": {}, "snapshot restore": {}, "snapshot save": {},
 	"compare": {notEmpty: "except"}, "export": {notEmpty: "except to"}, "import": {notEmpty: "except from"},
