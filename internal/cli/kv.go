@@ -93,7 +93,6 @@ too short.`,
 			if keys {
 				return printKeys(cmd, conn, c, reads, args[0], separator, false, opts)
 			}
-			cliutil.ProtectValues(cmd, conn)
 			if recurse {
 				return printRecords(cmd, conn, c, reads, args[0], opts, func(w io.Writer, records []command.Record) error {
 					for _, r := range records {
@@ -171,9 +170,6 @@ order.`,
 			prefix := strings.Join(args, "")
 			if !long {
 				return printKeys(cmd, conn, c, reads, prefix, separator, count, opts)
-			}
-			if conn.JSON { // The records include their values.
-				cliutil.ProtectValues(cmd, conn)
 			}
 			return printRecords(cmd, conn, c, reads, prefix, opts, func(w io.Writer, records []command.Record) error {
 				return printRecordTable(w, records, terminalWidth(cmd.OutOrStdout()))

@@ -67,7 +67,6 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 			if err != nil {
 				return err
 			}
-			cliutil.ProtectValues(cmd, conn)
 			since, err := applyTimes(cmd, c, &span, opts)
 			if err != nil {
 				return err

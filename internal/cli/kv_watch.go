@@ -87,7 +87,6 @@ it has missed.`,
 					return err
 				}
 			}
-			cliutil.ProtectValues(cmd, conn)
 			warnIfTokenMissing(cmd, conn, c, prefix)
 			if start.Init {
 				warnOfPartialMirror(cmd, conn, c, prefix, client.Meta{})

@@ -12,7 +12,13 @@ import (
 func TestRedirect_KeepsChosenPermissions(t *testing.T) {
 	startStrictWithACLs(t, "app/a")
 	defer syscall.Umask(syscall.Umask(0o022))
-	for _, line := range []string{"kv export app/", "snapshot save -", "kv render app/", "kv get app/a", "kv history app/a", "kv list --long --json app/"} {
+	t.Chdir(dirWith(t, map[string]string{"txn": `[{"KV":{"Verb":"get","Key":"app/a"}}]`, "d/a.yaml": "a: 2\n"}))
+	succeedLines(t, "snapshot save s")
+	for _, line := range []string{
+		"kv export app/", "snapshot save -", "kv render app/", "kv get app/a", "kv history app/a", "kv list --long --json app/",
+		"txn txn", "kv tree --values", "kv load d/a.yaml app/ --diff --dry-run", "kv sync d app/ --diff --dry-run",
+		"undo app/ --rev 1 --dry-run", "restore --from s --prefix app/ --dry-run", "snapshot restore s --dry-run",
+	} {
 		for mode, want := range map[os.FileMode]os.FileMode{0o644: 0o600, 0o640: 0o640} {
 			f, err := os.OpenFile(filepath.Join(t.TempDir(), "f"), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, mode)
 			if err != nil {

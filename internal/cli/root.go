@@ -66,6 +66,7 @@ func prepareFlags(cmd *cobra.Command, _ []string) error {
 	}
 	warnAboutZone(cmd)
 	warnOfVisibleSecrets(cmd)
+	protectPrintedValues(cmd)
 	return checkTokenFiles(cmd)
 }
 

@@ -16,7 +16,10 @@ func ProtectOutput(cmd *cobra.Command) { protectOutput(cmd, false) }
 
 // ProtectValues is like ProtectOutput, for values that are read with a token. It changes only a new file, and only
 // in strict mode, because existing scripts redirect values for a reader that runs as another user.
-func ProtectValues(cmd *cobra.Command, conn Conn) {
+func ProtectValues(cmd *cobra.Command) {
+	conn := Conn{flags: cmd.Flags()}
+	conn.Token, _ = cmd.Flags().GetString("token")
+	conn.AuthMethod, _ = cmd.Flags().GetString("auth-method")
 	if Strict() && conn.Authenticates() {
 		protectOutput(cmd, true)
 	}
