@@ -503,7 +503,8 @@ func reportMismatch(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key
 }
 
 // valueOf returns the value that an argument stands for: the argument itself, the contents of a
-// file for @FILE, or standard input for "-". It also returns the protectedOrigins of such input.
+// file for @FILE, or standard input for "-". It also returns the protectedOrigins of such input,
+// and requires --allow-wider if it has a cliutil.RevealingKind.
 func valueOf(cmd *cobra.Command, arg string) ([]byte, []fileOrigin, error) {
 	path, isFile := strings.CutPrefix(arg, "@")
 	if !isFile && arg != "-" {
@@ -515,5 +516,8 @@ func valueOf(cmd *cobra.Command, arg string) ([]byte, []fileOrigin, error) {
 		located = pathOf(in)
 	}
 	value, err := cliutil.ReadInput(cmd, path)
+	if kind := cliutil.RevealingKind(path, value); kind != "" && err == nil {
+		err = cliutil.Guard(cmd, "allow-wider", "the value looks like "+kind+", which every reader of the key would get", "check the input")
+	}
 	return value, protectedOrigins(located, value), err
 }

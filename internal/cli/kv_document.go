@@ -95,7 +95,7 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 		return nil, problem.New(cliutil.SaveAsUTF8, "%s: %w", name, err)
 	}
 	if kind := cliutil.StrayKind(path, text); kind != "" {
-		if err := cliutil.Guard(cmd, "", name+" looks like "+kind, "check the file name, or store it with holdfast kv put or holdfast kv import"); err != nil {
+		if err := cliutil.Guard(cmd, "", name+" looks like "+kind, "check the file name, or use holdfast kv import for a key export"); err != nil {
 			return nil, err
 		}
 	}

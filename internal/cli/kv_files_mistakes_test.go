@@ -40,6 +40,10 @@ func TestProtectedFiles_AreNotUploadedReplacedOrPruned(t *testing.T) {
 	} {
 		t.Run(kind, func(t *testing.T) {
 			t.Chdir(dirWith(t, map[string]string{"a": "1", "b": "1", "token": text}))
+			if kind != "encrypted" {
+				wantLine(t, "kv put put/k @token", 1, "looks like")
+			}
+			wantLine(t, "kv put put/k @token --allow-wider", 0, "")
 			wantLine(t, "kv sync . new/", 1, "looks like")
 			wantLine(t, "kv sync . clash/", 1, "looks like")
 			wantLine(t, "kv pull --prune --yes app/ .", 1, "looks like")

@@ -251,7 +251,7 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		// A document names each of its values, but a directory may have a stray file.
 		if kind := cliutil.StrayKind(change.Key, change.New.Value); kind != "" && kind != cliutil.StrayKind(change.Key, change.Old.Value) && !source.replaces {
 			hazard := fmt.Sprintf("the file for the key %q looks like %s", change.Key, kind)
-			if err := cliutil.Guard(cmd, "", hazard, "leave the file out with --exclude, or write the key with holdfast kv put"); err != nil {
+			if err := cliutil.Guard(cmd, "", hazard, "leave the file out with --exclude, or move it away"); err != nil {
 				return nil, err
 			}
 		}

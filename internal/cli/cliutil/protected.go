@@ -27,6 +27,8 @@ type protectedFile struct {
 	irreplaceable bool
 	// scratch is true if scripts may reuse such a file for another output, so Guard decides whether it is replaced.
 	scratch bool
+	// storable is true if such a file is safe in a key, or has an origin that tells where it is.
+	storable bool
 }
 
 const uuidPattern = `[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`
@@ -53,10 +55,10 @@ var protectedFiles = []protectedFile{
 	{name: "a node's database or an etcd snapshot", matches: isBolt, irreplaceable: true},
 	{name: "a snapshot file", scratch: true, matches: IsSnapshot, accepts: isGzip, irreplaceable: true},
 	{name: "a compressed file", scratch: true, matches: isGzip, accepts: isGzip, common: true},
-	{name: "an encrypted file", scratch: true, matches: IsEncrypted},
+	{name: "an encrypted file", storable: true, scratch: true, matches: IsEncrypted},
 	{name: "a set-aside file", matches: regexp.MustCompile(`^\{"revision":\d+,"at":`).Match, irreplaceable: true},
 	{name: journalFile.name, matches: regexp.MustCompile(`^\{\s*"Format": \d+,\s*"Cluster": ".*",\s*"Writer":`).Match, irreplaceable: true},
-	{name: "a key export", scratch: true, matches: regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match, accepts: regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match},
+	{name: "a key export", storable: true, scratch: true, matches: regexp.MustCompile(`^\[?\s*\{"key":".*","flags":`).Match, accepts: regexp.MustCompile(`^\[?\s*(\{"key":|\]|$)`).Match},
 }
 
 // recognize returns the kind of a file that starts with head, or nil.
@@ -97,6 +99,14 @@ func StrayKind(path string, contents []byte) string {
 		return kind.name
 	}
 	return ""
+}
+
+// RevealingKind is like StrayKind, but names only the kinds that reveal credentials or a cluster's data to the readers of a key.
+func RevealingKind(path string, contents []byte) string {
+	if kind := recognize(contents); kind != nil && kind.storable {
+		return ""
+	}
+	return StrayKind(path, contents)
 }
 
 // IsSnapshot reports whether head is the start of a snapshot file of Holdfast or Consul.
