@@ -101,7 +101,7 @@ func (m *gainMeter) measureFuture(selector string, before, after command.SitePol
 	sites, labels := before.FutureSites(selector)
 	for _, site := range sites {
 		was, is := before.Select(site, labels), after.Select(site, labels)
-		if was.DeniesByDefault() && selector != "*" && !is.Subset(site).Covers("") {
+		if was.DeniesByDefault() && selector != "*" && !is.Subset(site).Covers("") && !spansSites(is, site, before) {
 			continue // Every new site needs a first policy with prefixes.
 		}
 		wider, err := m.measure(sites[0], was, is)
@@ -114,6 +114,24 @@ func (m *gainMeter) measureFuture(selector string, before, after command.SitePol
 		}
 	}
 	return nil, nil
+}
+
+// spansSites reports whether p lets a site hold, or change, the whole of a prefix that another policy divides with {site}.
+func spansSites(p *command.SitePolicy, site string, others command.SitePolicies) bool {
+	spans := func(keys command.Subset, prefixes []string) bool {
+		return slices.ContainsFunc(prefixes, func(prefix string) bool {
+			parent, _, divided := strings.Cut(prefix, command.SitePlaceholder)
+			return divided && keys.Covers(parent)
+		})
+	}
+	held := p.Subset(site)
+	writable := held
+	if len(p.WritePrefixes) > 0 {
+		writable = command.NewSubset(slices.Clone(p.WritePrefixes)...)
+	}
+	return slices.ContainsFunc(others, func(o command.SitePolicy) bool {
+		return spans(held, o.Prefixes) || !p.ReadOnly && spans(writable, slices.Concat(o.Prefixes, o.WritePrefixes))
+	})
 }
 
 // measureLost returns a site to which the named new policy allows keys that a lost policy had withheld.

@@ -95,7 +95,7 @@ func TestSitesSet_GuardsSitesThatHaveNotJoined(t *testing.T) {
 	run("set * --no-keys")
 	for _, args := range []string{
 		"shop-9 --prefix shops/", "shop-8 --unrestricted", "shop-7 --write-prefix config/", "depot --unrestricted",
-		"*-berlin --replace --prefix shops/", "shop-* --prefix shops/",
+		"*-berlin --replace --prefix shops/", "shop-* --prefix shops/", "kiosk-1 --prefix shops/", "kiosk-* --prefix shops/ --read-only",
 	} {
 		wantParts(t, run("set "+args), 1, "a future site", "--allow-wider")
 	}
