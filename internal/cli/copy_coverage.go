@@ -120,6 +120,13 @@ func (d *directTask) fileGaps(to []transfer.Info) (gaps sourceGaps) {
 			advice:   "use a complete export, or holdfast kv import, which deletes nothing", flag: "force",
 		})
 	}
+	if d.flags.file.Listing {
+		gaps = append(gaps, &sourceGap{
+			contains: func(string) bool { return true },
+			hazard:   "the file is the output of kv get or kv list, so the repair may delete keys that it omitted",
+			advice:   "use holdfast kv export", flag: "force",
+		})
+	}
 	for i, covered := range slices.Compact([]string{e.recorded(d.flags.file.origin), e.shared}) {
 		if covered != "" {
 			gaps = append(gaps, &sourceGap{
@@ -128,6 +135,20 @@ func (d *directTask) fileGaps(to []transfer.Info) (gaps sourceGaps) {
 				advice:   "limit the repair to that prefix", flag: "allow-empty", certain: i == 0,
 			})
 		}
+	}
+	parts := d.flags.file.Parts
+	if parts == nil { // Of several appended exports without marks, only the last is recorded.
+		parts = []string{d.flags.file.Prefix}
+	}
+	covers := func(key string) bool {
+		return slices.ContainsFunc(parts, func(part string) bool { return strings.HasPrefix(e.prefix+key, part) })
+	}
+	if !covers("") && (len(parts) > 1 || e.unterminated && e.recorded(d.flags.file.origin) == "") {
+		gaps = append(gaps, &sourceGap{
+			contains: func(key string) bool { return !covers(key) },
+			hazard:   fmt.Sprintf("%s is only known to cover %s, but the repair deletes other keys", e.path, cliutil.Some(parts, 5)),
+			advice:   "repair each exported prefix separately", flag: "allow-empty", certain: len(parts) > 1,
+		})
 	}
 	if e.unterminated && e.hasKeys {
 		gaps = append(gaps, &sourceGap{
@@ -164,8 +185,7 @@ func (e *exportExtent) add(key string) {
 	}
 }
 
-// recorded returns the text by which the origin's prefix is longer than e.prefix, if that fits the keys. A file to
-// which several exports were appended has the origin of only one.
+// recorded returns the text by which the origin's prefix is longer than e.prefix, if that fits the keys.
 func (e *exportExtent) recorded(o origin) string {
 	if covered, ok := strings.CutPrefix(o.Prefix, e.prefix); ok && strings.HasPrefix(e.first, covered) && strings.HasPrefix(e.last, covered) {
 		return covered

@@ -55,6 +55,12 @@ type origin struct {
 	Digest string `json:",omitzero"`
 	// Inherited is set if the record was found under the file's name, and so may describe an earlier file.
 	Inherited bool `json:"-"`
+	// Listing is set for the JSON output of kv get or kv list. Unlike an export, it may omit keys without saying so.
+	Listing bool `json:",omitzero"`
+	// Parts holds the prefix of each export in a file, which may be a concatenation. They all begin with Prefix.
+	Parts []string `json:"-"`
+	// Mixed is set if the parts do not share one cluster and root, which then count as unknown.
+	Mixed bool `json:"-"`
 }
 
 // maxOmitted keeps a record within the 4 KiB that ext4 has for all attributes of a file.
@@ -95,8 +101,13 @@ func (o origin) foreignTo(target, cluster string) string {
 	return fmt.Sprintf("the data is from cluster %s, but %s belongs to cluster %s", from, target, to)
 }
 
-// unknownOrigin, followed by the target, is the hazard of an export that names no cluster.
-const unknownOrigin = "the input does not record its origin, so it may not be meant for "
+// unknownAt describes the hazard of an export that names no single cluster.
+func (o origin) unknownAt(target string) string {
+	if o.Mixed {
+		return "the input joins exports that may be of several clusters or root prefixes, so it may not be meant for " + target
+	}
+	return "the input does not record its origin, so it may not be meant for " + target
+}
 
 // rerootedAt describes the hazard if a token with another root takes the origin's prefix from for its own
 // prefix to, and the two name different keys. Otherwise it returns "".
@@ -245,7 +256,7 @@ func (d *directTask) checkOrigin(from transfer.Info, to []transfer.Info) error {
 	for i, e := range d.Spec.To {
 		file.foreign[i] = file.foreignTo(e.String(), to[i].Cluster)
 		if file.Cluster == "" && d.export.hasKeys {
-			file.foreign[i] = unknownOrigin + e.String()
+			file.foreign[i] = file.unknownAt(e.String())
 		} else if to[i].Cluster == file.Cluster {
 			root := cmp.Or(strings.TrimSuffix(to[i].Scope.Prefix, e.Prefix), "/")
 			file.foreign[i] = file.rerootedAt("the file", root, d.source.Prefix, e.Prefix)

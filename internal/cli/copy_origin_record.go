@@ -221,21 +221,54 @@ func sourceMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, known c
 
 // exportOrigin returns the origin that an export file records.
 func exportOrigin(f *os.File) origin {
-	return originOf(f).withFirstRecord(io.NewSectionReader(f, 0, math.MaxInt64))
+	return originOf(f).withRecords(io.NewSectionReader(f, 0, math.MaxInt64), math.MaxInt)
 }
 
-// withFirstRecord adds the parts of an origin that the records of an export carry.
-func (o origin) withFirstRecord(export io.Reader) origin {
+// withRecords adds the parts of an origin that the records of an export carry. It reads at most limit records.
+func (o origin) withRecords(export io.Reader, limit int) origin {
 	text, _ := cliutil.DecodeText(export)
 	records := json.NewDecoder(text)
 	if isArray, _ := beginsArray(text); isArray {
 		_, _ = records.Token()
 	}
-	var first exportRecord
-	_ = records.Decode(&first)       // The reader of the keys reports a malformed file.
-	if m := first.Origin; m != nil { // An attribute may describe earlier contents of the file.
-		o.Cluster, o.Prefix, o.Root, o.Inherited = m.Cluster, m.Prefix, m.Root, false
+	o.Partial = false
+	for i := range limit {
+		var r struct {
+			exportRecord
+			Value json.RawMessage `json:"value"` // is not decoded
+		}
+		if records.Decode(&r) != nil { // The reader of the keys reports a malformed file.
+			break
+		}
+		o.Partial, o.Mode = o.Partial || r.Partial, o.Mode.AtLeast(r.Mode)
+		m := r.Origin
+		if m == nil {
+			continue
+		}
+		if i == 0 { // An attribute may describe earlier contents of the file.
+			o.Cluster, o.Prefix, o.Root, o.Inherited, o.Listing = m.Cluster, m.Prefix, m.Root, false, false
+		} else if m.Cluster != o.Cluster || m.Root != o.Root {
+			o.Cluster, o.Root, o.Mixed = "", "", true
+		}
+		o.Parts = append(o.Parts, m.Prefix)
+		for !strings.HasPrefix(m.Prefix, o.Prefix) {
+			o.Prefix = o.Prefix[:len(o.Prefix)-1]
+		}
 	}
-	o.Partial, o.Mode = first.Partial, o.Mode.AtLeast(first.Mode)
 	return o
+}
+
+// writeListing prints entries as JSON. Because kv import accepts that, it records their origin if they were read with a token.
+func writeListing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string, meta client.Meta, entries any) error {
+	if conn.Authenticates() {
+		defer recordOrigin(cmd, "-", func() origin {
+			if meta.ClusterID() == "" { // The response for a single key does not name its cluster.
+				ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
+				defer cancel()
+				_, meta, _ = c.Keys(ctx, prefix, "", client.Stale(), client.Held(), client.Limit(1))
+			}
+			return originReader(cmd, conn, c, "-")(origin{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Listing: true})
+		})
+	}
+	return cliutil.WriteJSON(cmd.OutOrStdout(), entries)
 }

@@ -30,7 +30,7 @@ func protectedOrigins(path string, contents []byte) (found []fileOrigin) {
 		recorded = originAt(path).orInherited(path)
 	}
 	var exported []string
-	if bytes.Contains(contents, []byte(`"key"`)) && bytes.Contains(contents, []byte(`"flags"`)) {
+	if recorded.Listing || bytes.Contains(contents, []byte(`"key"`)) && bytes.Contains(contents, []byte(`"flags"`)) {
 		for p, err := range parsePairs(bytes.NewReader(contents)) {
 			if err != nil {
 				break
@@ -39,7 +39,7 @@ func protectedOrigins(path string, contents []byte) (found []fileOrigin) {
 		}
 	}
 	if exported != nil {
-		recorded = recorded.withFirstRecord(bytes.NewReader(contents))
+		recorded = recorded.withRecords(bytes.NewReader(contents), len(exported))
 	}
 	for _, o := range documentOrigins(recorded, contents) {
 		if !o.Mode.Enforces() {

@@ -119,7 +119,7 @@ too short.`,
 			case err != nil:
 				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", &rewordedError{fmt.Sprintf("key %q does not exist", args[0]), err})
 			case conn.JSON:
-				return cliutil.WriteJSON(cmd.OutOrStdout(), entryOf(rec))
+				return writeListing(cmd, conn, c, args[0], meta, entryOf(rec))
 			case raw:
 				_, err = w.Write(rec.Value)
 				return err
@@ -261,7 +261,7 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 		warnIfTokenMissing(cmd, conn, c, prefix)
 	}
 	if conn.JSON {
-		return cliutil.WriteJSON(cmd.OutOrStdout(), entriesOf(records))
+		return writeListing(cmd, conn, c, prefix, meta, entriesOf(records))
 	}
 	return cliutil.Buffered(cliutil.DataOutput(cmd), func(w io.Writer) error { return print(w, records) })
 }

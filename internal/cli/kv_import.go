@@ -267,7 +267,7 @@ func (e *formatError) Error() string {
 	return fmt.Sprintf("byte %d of the input: %s", e.offset, e.reason)
 }
 
-// errTruncatedExport follows the last record of an NDJSON export if that record has exportRecord.More.
+// errTruncatedExport follows the last record of an NDJSON export if it, or one of its concatenated parts, ends with exportRecord.More.
 var errTruncatedExport = errors.New("the export is truncated: its last record says that more follow")
 
 // parsePairs parses a JSON array of records, or a stream of records. It holds only one record in
@@ -302,11 +302,12 @@ func parsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 			return
 		}
 		var last json.RawMessage
+		truncated := false
 		for !inArray || d.More() {
 			var raw json.RawMessage
 			if err := d.Decode(&raw); err != nil {
 				if !inArray && errors.Is(err, io.EOF) {
-					if end := (exportRecord{}); json.Unmarshal(last, &end) == nil && end.More {
+					if truncated || marksOf(last).More {
 						yield(client.Pair{}, errTruncatedExport)
 					}
 					return
@@ -314,6 +315,8 @@ func parsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 				fail(err)
 				return
 			}
+			// The next export of a concatenation begins at a record with an origin.
+			truncated = truncated || bytes.Contains(raw, []byte(`"origin"`)) && marksOf(raw).Origin != nil && marksOf(last).More
 			last = raw
 			p, reason := parsePair(raw)
 			if reason != "" {
@@ -332,6 +335,12 @@ func parsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 			yield(client.Pair{}, &formatError{offset: skipped + d.InputOffset(), reason: "unexpected data after the array"})
 		}
 	}
+}
+
+// marksOf decodes a record for the fields that parsePair ignores.
+func marksOf(raw []byte) (r exportRecord) {
+	_ = json.Unmarshal(raw, &r)
+	return r
 }
 
 func parsePair(raw []byte) (client.Pair, string) {

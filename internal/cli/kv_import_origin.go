@@ -42,7 +42,7 @@ func (k *importCheck) start(in *cliutil.Source) error {
 	f := in.File()
 	if k.streams = f == nil; k.streams {
 		var start bytes.Buffer
-		k.origin = origin{}.withFirstRecord(io.TeeReader(in.Reader, &start))
+		k.origin = origin{}.withRecords(io.TeeReader(in.Reader, &start), 1)
 		in.Reader = io.MultiReader(&start, in.Reader)
 	} else {
 		k.origin = exportOrigin(f)
@@ -80,7 +80,7 @@ func (k *importCheck) findReplaced(f *os.File) (hazard, replaced string, err err
 			return err
 		}
 		if hazard = cmp.Or(k.foreignTo(meta.Address, k.cluster), k.rerootedAt("the file", root, "", k.prefix)); k.Cluster == "" {
-			hazard = unknownOrigin + meta.Address
+			hazard = k.unknownAt(meta.Address)
 		}
 		if hazard != "" && f != nil {
 			replaced, err = firstReplaced(ctx, k.c, f, k.prefix)
