@@ -57,23 +57,32 @@ func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string
 }
 
 // checkKeyAsPrefix requires the named flag if a prefix such as "job1" is itself a key, and the command also
-// changes a key such as "job10".
+// changes a key such as "job10". A command with --recurse changes every key that matches.
 func checkKeyAsPrefix(cmd *cobra.Command, c *client.Client, prefix, flag string, changed []string) error {
-	i := slices.IndexFunc(changed, func(key string) bool { return key != prefix && !strings.HasPrefix(key, prefix+"/") })
-	if i < 0 {
+	isSibling := func(key string) bool { return key != prefix && !strings.HasPrefix(key, prefix+"/") }
+	recursive := allSet(cmd, "recurse")
+	if !recursive && !slices.ContainsFunc(changed, isSibling) {
 		return nil
 	}
 	names := changed
 	if !slices.Contains(names, prefix) {
 		err := readForGuard(cmd, fmt.Sprintf("whether %q is a key", prefix), func(ctx context.Context) (err error) {
-			names, _, err = c.Keys(ctx, prefix, "/", client.Consistent(), client.Limit(1))
+			names, _, err = c.Keys(ctx, prefix, "/", client.Consistent(), client.Limit(3)) // as in siblingOf
 			return err
 		}, flag)
 		if err != nil || !slices.Contains(names, prefix) {
 			return err
 		}
 	}
-	return cliutil.Guard(cmd, flag, fmt.Sprintf("besides the key of that name, the prefix %q also matches %q", prefix, changed[i]), "restore a single key with holdfast restore --from LOCATION --rev REVISION --key KEY")
+	advice := "restore a single key with holdfast restore --from LOCATION --rev REVISION --key KEY"
+	if recursive {
+		changed, advice = names, "leave out --recurse for a single key"
+	}
+	i := slices.IndexFunc(changed, isSibling)
+	if i < 0 {
+		return nil
+	}
+	return cliutil.Guard(cmd, flag, fmt.Sprintf("besides the key of that name, the prefix %q also matches %q", prefix, changed[i]), advice)
 }
 
 // quotePrefix quotes a prefix for a printed command. It uses double quotes unless a shell would change their contents.

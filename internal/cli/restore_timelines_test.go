@@ -96,6 +96,8 @@ func TestRestore_KeepsTheSiblingsOfAKey(t *testing.T) {
 	runRemedy(t, message)
 	wantOnStderr(t, 1, `also matches "job10"`, "restore", "--from", file, "--prefix=job1", "--yes")
 	wantOnStderr(t, 1, `also matches "job10"`, "undo", "job1", "--from", file, "--force", "--yes")
+	wantOnStderr(t, 1, `also matches "job10"`, "kv", "mv", "--recurse", "job1", "done", "--yes")
+	wantOnStderr(t, 1, `also matches "job10"`, "kv", "delete", "--recurse", "job1", "--yes")
 	if s.state("job1") != want || s.state("job2") != absentKey || s.state("job10").value != "new" || s.state("job11").value != "new" {
 		t.Errorf("wrong keys after %q", message)
 	}
