@@ -213,6 +213,14 @@ func (c *Clock) Trusted() time.Time {
 	return s.now(host)
 }
 
+// Wall returns the uncorrected time on the host's clock, which other programs on the host use.
+func (c *Clock) Wall() time.Time {
+	if c == nil {
+		return time.Now()
+	}
+	return c.host.Wall().Round(0)
+}
+
 // Latest returns the time by which tokens expire. It is like Trusted, but is never before Earliest, and a
 // restart does not take it back by up to a day, as it would on a host that starts with the time that it
 // last saved. Setting the clock back while the node runs does, so that a correction makes tokens work again.

@@ -50,6 +50,9 @@ func (s *enrolledSource) wantsEarlyRenewal(now time.Time) bool {
 	if s.cfg.Clock != nil && now.Sub(s.cfg.Clock.Trusted()) > clockSkew { // see isAging
 		return false
 	}
+	if now.Sub(s.cfg.Clock.Wall()) > clockSkew { // clients on this host would reject a new certificate
+		return false
+	}
 	issued := s.have.Certificate.Leaf.NotBefore.Add(clockSkew)
 	return now.Sub(issued) >= max(s.have.Expires().Sub(issued)/EarlyRenewals, minEarlyAge)
 }
@@ -61,7 +64,7 @@ func (s *enrolledSource) renewEarly(ctx context.Context, now time.Time) {
 	next, err := s.renew(ctx, now, false)
 	if err != nil {
 		s.cfg.Log.Debug("cannot renew the certificate early", "error", err)
-	} else if next.valid.from.After(s.have.valid.from) && !next.caOrder().olderThan(s.have.caOrder()) {
+	} else if next.valid.from.After(s.have.valid.from) && !next.valid.from.After(s.cfg.Clock.Wall()) && !next.caOrder().olderThan(s.have.caOrder()) {
 		s.install(next)
 	}
 }
