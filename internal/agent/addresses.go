@@ -75,7 +75,8 @@ func (r *nodeRun) tolerateAbsent(hasData bool) error {
 	return r.checkClientCAs(hasData)
 }
 
-// portProblem describes a port on which the node does not serve yet. It returns "" if there is none.
+// portProblem describes a port on which the node does not serve yet, or a bad --client-ca file.
+// It returns "" if there is none.
 func (r *nodeRun) portProblem() string {
 	for _, l := range r.late {
 		if err := l.failure(); err != nil {
@@ -84,6 +85,9 @@ func (r *nodeRun) portProblem() string {
 	}
 	if err := r.recovery.clientCA.unusable(); err != nil {
 		return fmt.Sprintf("it rejects all HTTPS clients until --client-ca is valid: %v", err)
+	}
+	if _, err := r.recovery.clientCA.current(); err != nil && !r.cfg.Role.MayVote() {
+		return fmt.Sprintf("it uses the previous client CAs until --client-ca is valid: %v", err)
 	}
 	return ""
 }

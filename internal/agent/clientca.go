@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -56,6 +57,32 @@ func (a *clientCAs) read(file string, log hclog.Logger) {
 		log.Warn("cannot load --client-ca; keeping the previous CAs", "error", err)
 	}
 	a.problem = err
+}
+
+// save copies the CAs in force to good.
+func (a *clientCAs) save(good *pki.LastGood) {
+	a.mu.Lock()
+	text := a.text
+	a.mu.Unlock()
+	if text != nil {
+		good.Save(text, nil)
+	}
+}
+
+// restore uses the CAs in good if the file has not been usable since the start.
+func (a *clientCAs) restore(good *pki.LastGood, log hclog.Logger) {
+	text := good.Load()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if trust, err := pki.ParseTrust(text); err == nil && a.trust == nil {
+		a.text, a.trust = text, trust
+		log.Warn("cannot load --client-ca; keeping the previous CAs", "error", a.problem)
+	}
+}
+
+// lastGoodClientCAs returns the copy of the --client-ca file.
+func (r *nodeRun) lastGoodClientCAs() *pki.LastGood {
+	return pki.NewLastGood(filepath.Join(r.certificatesDir(), "last-good-client-ca"), r.cfg.TLS.ClientCAFile)
 }
 
 // require makes conf demand a client certificate from the CAs in file. Until ctx is cancelled, it

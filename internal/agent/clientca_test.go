@@ -63,7 +63,7 @@ func TestClientCAs_RejectAllHandshakesAtANodeWithDataUntilTheirFileIsValid(t *te
 		if err := os.WriteFile(file, text[:200], 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r := newNodeRun(t.Context(), Config{Role: command.RoleLearner, TLS: TLS{ClientCAFile: file}}, Host{}, &recovery{})
+		r := newNodeRun(t.Context(), Config{Role: command.RoleLearner, DataDir: t.TempDir(), TLS: TLS{ClientCAFile: file}}, Host{}, &recovery{})
 		port, err := r.clientTLSConfig()
 		if err != nil {
 			t.Fatal(err)
@@ -85,6 +85,39 @@ func TestClientCAs_RejectAllHandshakesAtANodeWithDataUntilTheirFileIsValid(t *te
 		conf, err := port.GetConfigForClient(&tls.ClientHelloInfo{})
 		if err != nil || conf.ClientAuth != tls.RequireAndVerifyClientCert || r.portProblem() != "" {
 			t.Errorf("with a valid file, a handshake gets the error %v, and the problem is %q", err, r.portProblem())
+		}
+	})
+}
+
+func TestClientCAs_RestartWithTheLastGoodFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		must := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		authorities, err := pki.ParseSecrets([]byte(pki.NewSecret()))
+		must(err)
+		dir, file := t.TempDir(), filepath.Join(t.TempDir(), "ca.pem")
+		start := func(file string) *nodeRun {
+			r := newNodeRun(t.Context(), Config{Role: command.RoleEdge, DataDir: dir, TLS: TLS{ClientCAFile: file}}, Host{}, &recovery{})
+			_, err := r.clientTLSConfig()
+			must(err)
+			must(r.checkClientCAs(true))
+			<-time.After(5 * time.Second) // virtual time
+			return r
+		}
+		must(os.WriteFile(file, pki.EncodeCertificates(authorities.Roots()), 0o600))
+		running := start(file)
+		must(os.Truncate(file, 200))
+		for _, r := range []*nodeRun{running, start(file)} {
+			if err := r.recovery.clientCA.unusable(); err != nil || !strings.Contains(r.portProblem(), file) {
+				t.Errorf("clients get the error %v, and the problem is %q", err, r.portProblem())
+			}
+		}
+		if start(file+"2").recovery.clientCA.unusable() == nil {
+			t.Error("the copy stands in for another file")
 		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/docs"
 	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -136,7 +137,7 @@ func (r *edgeRun) openReplica() error {
 		if !r.erase {
 			return
 		}
-		if err := errors.Join(eraseSetAside(r.cfg.DataDir), r.replica.Erase()); err != nil {
+		if err := errors.Join(eraseSetAside(r.cfg.DataDir), r.replica.Erase(), pki.EraseKeyCopy(r.certificatesDir())); err != nil {
 			r.log.Error("cannot delete this edge's data; delete the data directory", "error", err)
 		} else {
 			r.log.Warn("deleted this edge's data, because the cluster has removed the edge")

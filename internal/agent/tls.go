@@ -84,13 +84,17 @@ type certificates struct {
 // enrollPause is the time between attempts to get the first certificate.
 const enrollPause = time.Second
 
+func (r *nodeRun) certificatesDir() string {
+	return filepath.Join(r.cfg.DataDir, datadir.CertificatesName)
+}
+
 // obtainCertificate loads or requests the node's certificate, and starts its renewal.
 func (r *nodeRun) obtainCertificate() error {
 	cfg := r.cfg.TLS
 	if !cfg.on() {
 		return nil
 	}
-	dir := filepath.Join(r.cfg.DataDir, datadir.CertificatesName)
+	dir := r.certificatesDir()
 	c := &certificates{changed: make(chan struct{}, 1), log: r.log.Named("tls"), info: r.info, joinedWithTLS: r.info.identity.ClusterID == "", marker: filepath.Join(dir, "required")}
 	c.clients, c.admission = &r.recovery.clientCA, &nodeAdmission{info: r.info}
 	_, err := os.Stat(c.marker)
@@ -104,6 +108,9 @@ func (r *nodeRun) obtainCertificate() error {
 	}
 	if cfg.Mode == TLSFiles {
 		keep.CertFile, keep.KeyFile, keep.CAFile = cfg.CertFile, cfg.KeyFile, cfg.CAFile
+	}
+	if cfg.Mode != TLSFiles || r.cfg.Role.MayVote() {
+		_ = pki.EraseKeyCopy(dir) // the next start tries again
 	}
 	c.keeper = pki.New(keep)
 	if info, err := os.Stat(cfg.SecretFile); err == nil && pki.SecretExposed(info) {
@@ -126,7 +133,7 @@ func (r *nodeRun) obtainCertificate() error {
 		if local && (!keep.HasData || c.plainAllowed()) || !local && pki.IsRejected(err) && !keep.HasData {
 			return r.noCertificate(err)
 		}
-		if _, absent := os.Stat(dir); !local && pki.IsRejected(err) && errors.Is(absent, os.ErrNotExist) {
+		if !local && pki.IsRejected(err) && pki.NeverEnrolled(dir) {
 			c.missing = r.noCertificate(err)
 		}
 		if keep.HasData || !c.joinedWithTLS && !c.required.Load() {
@@ -525,6 +532,9 @@ func (r *nodeRun) clientTLSConfig() (*tls.Config, error) {
 	}
 	if file := r.cfg.TLS.ClientCAFile; file != "" {
 		r.recovery.clientCA.require(r.ctx, conf, file, r.admitClient, r.log.Named("tls"))
+		if good := r.lastGoodClientCAs(); !r.cfg.Role.MayVote() {
+			go retry.Every(r.ctx, recheckPeriod, func() { r.recovery.clientCA.save(good) })
+		}
 	}
 	if r.cfg.Role.MayVote() {
 		return conf, r.checkClientCAs(false)
@@ -534,6 +544,9 @@ func (r *nodeRun) clientTLSConfig() (*tls.Config, error) {
 
 // checkClientCAs warns of an unusable --client-ca file if the node has data, and otherwise fails.
 func (r *nodeRun) checkClientCAs(hasData bool) error {
+	if hasData && r.recovery.clientCA.unusable() != nil {
+		r.recovery.clientCA.restore(r.lastGoodClientCAs(), r.log)
+	}
 	switch err := r.recovery.clientCA.unusable(); {
 	case err == nil:
 	case !hasData:

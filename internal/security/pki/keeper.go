@@ -132,7 +132,7 @@ func New(cfg Config) *Keeper {
 	}
 	switch {
 	case cfg.CertFile != "":
-		k.source = &fileSource{cfg: &k.cfg}
+		k.source = newFileSource(&k.cfg)
 	case cfg.Secret != "" || cfg.SecretFile != "":
 		k.source = &secretSource{cfg: &k.cfg}
 	default:

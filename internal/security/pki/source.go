@@ -114,12 +114,27 @@ type fileSource struct {
 	cfg  *Config
 	read [3][]byte // the contents of the files at the last successful load
 	have *Credentials
+	// goodPair and goodCA are nil unless the node is a learner or an edge.
+	goodPair, goodCA *LastGood
+	fallbackCA       []byte // the CAs of the last result of loadLastGood
 	// forClients is set if the files are usable only for HTTPS; see Keeper.ForClients.
 	forClients atomic.Pointer[tls.Certificate]
 }
 
 func (s *fileSource) load(_ context.Context, now time.Time, _ bool) (*Credentials, error) {
 	have, err := s.readFiles(now)
+	switch {
+	case s.goodPair == nil:
+	case err == nil && have.valid.contains(now):
+		s.fallbackCA = nil
+		s.saveLastGood()
+	default:
+		if good := s.loadLastGood(now); good != nil && err != nil {
+			return good, err
+		} else if good != nil && good.valid.contains(now) {
+			return good, fmt.Errorf("%s: %w", s.cfg.CertFile, have.checkDates(now))
+		}
+	}
 	if err != nil {
 		s.loadForClients()
 		return s.cfg.Last.Load(), err
@@ -140,6 +155,15 @@ func (s *fileSource) readFiles(now time.Time) (*Credentials, error) {
 	if same {
 		return s.have, nil
 	}
+	have, err := s.parse(read, now)
+	if err == nil {
+		s.read, s.have = read, have
+	}
+	return have, err
+}
+
+// parse returns the credentials for the contents of the certificate, key and CA files.
+func (s *fileSource) parse(read [3][]byte, now time.Time) (*Credentials, error) {
 	if err := command.CheckKeyUnencrypted(read[1]); err != nil {
 		return nil, fmt.Errorf("%s: %w", s.cfg.KeyFile, err)
 	}
@@ -161,7 +185,6 @@ func (s *fileSource) readFiles(now time.Time) (*Credentials, error) {
 	if held, needed := have.Name.Role, s.cfg.role(); !allows(held, needed) {
 		return nil, fmt.Errorf("%s is %s's certificate, but %s can become %s and needs %[4]s's certificate", s.cfg.CertFile, withArticle(held), s.cfg.Name, withArticle(needed))
 	}
-	s.read, s.have = read, have
 	return have, nil
 }
 
