@@ -2,11 +2,11 @@ package backup
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -72,11 +72,15 @@ func (s *Service) pauseFor(ctx context.Context, h *sourceHolders, apply bool, pl
 		put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}
 		if _, err := s.Read(ctx, read, func(v command.View) error {
 			p, revision, err := command.ReadLockPause(v)
+			if err != nil {
+				return err
+			}
 			stamp, wall := s.state.Stamp()
 			p.Keys = slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= stamp })
 			idle := max(s.now().Sub(wall), 0) // an idle cluster records no time
 			plan.PausesLocks = h.cover(v, &p, stamp+command.Stamp(idle))
-			put.Value, put.Index = bytesutil.MustJSON(p), revision
+			put.Index = revision
+			put.Value, err = json.Marshal(p)
 			return err
 		}); err != nil || !apply || !plan.PausesLocks {
 			return err
