@@ -68,6 +68,14 @@ func ErrOfAnotherSite(m Member) error {
 	return ErrWrongCertificate.With("%s is a member at site %s: choose another --node, or remove that member first", m.Name, m.Site)
 }
 
+const (
+	// DefaultCertLifetime is how long an automatic certificate lasts unless --tls-cert-lifetime is set.
+	DefaultCertLifetime = 30 * 24 * time.Hour
+	// EarlyRenewals is how often a learner or an edge that serves HTTPS renews its certificate in one
+	// lifetime, so that nearly all of the lifetime is left when an outage starts.
+	EarlyRenewals = 30
+)
+
 // TLSState is the status of a node's certificate. It is the zero value for a node without TLS.
 type TLSState struct {
 	// Name is the identity of the node according to the certificate.

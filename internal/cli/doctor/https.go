@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
 // diagnoseHTTPSOutage reports if the default lifetime of certificates limits the outage that a site
@@ -20,10 +19,10 @@ func (c Cluster) diagnoseHTTPSOutage(r reporter) {
 		}
 	}
 	if unset != nil && c.hasRemoteHTTPS() {
-		const days = int(pki.Lifetime / (24 * time.Hour))
+		const days = int(command.DefaultCertLifetime / (24 * time.Hour))
 		r.at(cliutil.Some(unset, maxNamed)).add(Note, "certificates", "set --tls-cert-lifetime on these nodes to more than your longest outage, such as 8760h",
 			"a learner or an edge serves HTTPS, and its clients fail once it has been cut off for %d days (%d if it runs an earlier release), because its certificate expires",
-			days-days/pki.EarlyRenewals, days/3)
+			days-days/command.EarlyRenewals, days/3)
 	}
 }
 

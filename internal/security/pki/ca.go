@@ -26,7 +26,7 @@ import (
 const (
 	// Lifetime is the default validity period of the certificates that an Authority issues. Nodes
 	// renew a certificate after two thirds of its validity period.
-	Lifetime = 30 * 24 * time.Hour
+	Lifetime = command.DefaultCertLifetime
 	// clockSkew is the tolerated difference between the clocks of hosts. Certificates are backdated
 	// by this much.
 	clockSkew = time.Hour

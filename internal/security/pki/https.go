@@ -4,14 +4,13 @@ import (
 	"context"
 	"crypto/tls"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // This file keeps a usable certificate on the HTTPS port of a site that is cut off.
 
 const (
-	// EarlyRenewals is how often a learner or an edge that serves HTTPS renews its certificate in one
-	// lifetime, so that nearly all of the lifetime is left when an outage starts.
-	EarlyRenewals = 30
 	// minEarlyAge limits the traffic of early renewals if the lifetime is short.
 	minEarlyAge = time.Hour
 	// earlyPause is the time between attempts at an early renewal.
@@ -54,7 +53,7 @@ func (s *enrolledSource) wantsEarlyRenewal(now time.Time) bool {
 		return false
 	}
 	issued := s.have.Certificate.Leaf.NotBefore.Add(clockSkew)
-	return now.Sub(issued) >= max(s.have.Expires().Sub(issued)/EarlyRenewals, minEarlyAge)
+	return now.Sub(issued) >= max(s.have.Expires().Sub(issued)/command.EarlyRenewals, minEarlyAge)
 }
 
 // renewEarly replaces the certificate if a member offers a newer one. A failure is not a problem
