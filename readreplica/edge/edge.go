@@ -117,6 +117,8 @@ type Edge struct {
 
 	ctx  context.Context // canceled when Run returns
 	stop context.CancelFunc
+
+	heard heardLocks
 }
 
 // New returns an Edge that serves reads from its replica. It connects to nothing until Run is called.

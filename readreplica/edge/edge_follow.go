@@ -203,14 +203,20 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ plan
 		f.unfinished.changes, f.unfinished.parts = nil, nil
 	}
 	f.loss.Lost, f.loss.LostAfter = plan.Lost, plan.LostAfter
-	if err = f.reportLocks(ctx, plan, state.Head); err != nil { // the new catalog lacks the locks' sessions
-		return plan, u, err
+	heard := hasRecoveredCatalog(plan, state.Head, state.Catalog) && f.heard.has(f.cfg.Replica, state.Head)
+	if !heard {
+		if err = f.reportLocks(ctx, plan, state.Head); err != nil { // the new catalog lacks the locks' sessions
+			return plan, u, err
+		}
 	}
 	if err = f.closeGap(ctx, &u); err != nil {
 		return plan, u, err
 	}
 	next := u.catalogAfter(f.cfg.Replica.State().Catalog)
-	if !f.keepsLostPrefixes.Load() { // otherwise the lost records have been reported and replaced
+	if heard && !hasRecoveredCatalog(plan, state.Head, next) { // another recovery may have lost the report
+		err = f.reportLocks(ctx, plan, state.Head)
+	}
+	if err == nil && !f.keepsLostPrefixes.Load() { // otherwise the lost records have been reported and replaced
 		err = f.reportRecords(ctx, plan, state.Head, state.Catalog, next)
 	}
 	if err == nil && state.Head.Revision == 0 {

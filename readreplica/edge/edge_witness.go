@@ -36,6 +36,9 @@ func (f *follower) reportLocks(ctx context.Context, p plan, head subset.Head) er
 	if !command.IsUnheard(err) {
 		f.witnessed = head
 	}
+	if err == nil {
+		f.heard.note(f.cfg.Replica, head)
+	}
 	return f.checkLocksReported(p, err)
 }
 

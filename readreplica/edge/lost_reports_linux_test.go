@@ -119,3 +119,57 @@ func TestEdge_WithoutACommitReportsNoLossAfterARestartAtHome(t *testing.T) {
 		}
 	})
 }
+
+func TestEdge_ReportsLostLocksOnce(t *testing.T) {
+	for _, recovery := range []string{"rollback", "promotion"} {
+		for _, state := range []string{"paused", "lost prefix", "full disk"} {
+			t.Run(recovery+"/"+state, func(t *testing.T) {
+				simulate(t, func(w *world) {
+					n1 := w.startHomeForRecovery("east")
+					n1.changePolicy("shop", command.SitePolicyChange{Prefixes: &[]string{"old/"}})
+					e := w.addEdges("shop", 1)[0]
+					fill, mend := func() {}, func() {}
+					if state == "full disk" {
+						fill, mend = onSmallDisk(e)
+					}
+					w.start(e)
+					leader := w.loseWrites(recovery, n1, func() {
+						if state == "lost prefix" {
+							n1.changePolicy("shop", command.SitePolicyChange{Prefixes: &[]string{"old/", "new/"}})
+							n1.put("new/key", "lost")
+						}
+						n1.lockForever("old/held", "")
+						if time.Sleep(time.Minute); state == "paused" {
+							_, _, err := e.kv().PauseReplica(w.ctx)
+							w.must(err)
+						}
+					})
+					expect := func(when string, want bool) {
+						time.Sleep(3 * time.Minute)
+						if keys := fmt.Sprint(leader.status().WithheldKeys); strings.Contains(keys, "old/held") != want {
+							w.Fatalf("paused locks after %s: %s", when, keys)
+						}
+					}
+					fill()
+					w.heal()
+					expect("the recovery", true)
+					_, err := leader.kv().SetLockPause(w.ctx, 0)
+					w.must(err)
+					w.cutOff("shop")
+					expect("the end of the pause", false)
+					w.heal()
+					expect("a new connection", false)
+					mend()
+					time.Sleep(time.Minute)
+					stop(e)
+					launch(e)
+					if expect("a restart", false); state == "paused" {
+						_, _, err = e.kv().ResumeReplica(w.ctx)
+						w.must(err)
+						expect("resuming", false)
+					}
+				})
+			})
+		}
+	}
+}
