@@ -68,18 +68,23 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 }
 
 // coverSilentJournals extends a running pause if a journal in LockPause.Awaited has neither reported its
-// locks nor confirmed a revision of this history.
+// locks nor confirmed a revision of this history, or if it has started over without its earlier files.
 func (rb *rollbackDetector) coverSilentJournals(clock *clusterTime) {
 	journals, _ := rb.journals.listJournals(rb.ctx, struct{}{}) // a journal that is not listed counts as silent
-	var silent []string
+	var silent, emptied []string
 	_, err := rb.gate.updateLockPause(func(_ command.View, p *command.LockPause) bool {
 		if len(p.Awaited) == 0 {
 			return false
 		}
-		silent = slices.DeleteFunc(p.Awaited, func(name string) bool {
-			return slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.Durable.Revision > 0 })
-		})
-		if p.Awaited = nil; len(silent) > 0 {
+		silent, emptied = nil, nil
+		for _, name := range p.Awaited {
+			if i := slices.IndexFunc(journals, func(j command.Journal) bool { return j.Name == name && j.Durable.Revision > 0 }); i < 0 {
+				silent = append(silent, name)
+			} else if startsAfter(&journals[i], rb.state.LastJump()) {
+				emptied, p.Unknown = append(emptied, name), true
+			}
+		}
+		if p.Awaited = nil; len(silent)+len(emptied) > 0 {
 			(&lockCover{pause: p, now: clock.now()}).extend(command.UnknownLocksPause)
 		}
 		return true
@@ -87,6 +92,14 @@ func (rb *rollbackDetector) coverSilentJournals(clock *clusterTime) {
 	if err == nil && len(silent) > 0 { // after an error, Awaited remains and the caller tries again
 		rb.log.Warn("required journals have not reported since the rollback or site promotion, and may know of lost locks", "journals", silent, "remedy", "start them, or run holdfast journal recover")
 	}
+	if err == nil && len(emptied) > 0 {
+		rb.log.Warn(command.UnknownLocks, "journals-without-earlier-files", emptied, "remedy", command.UnknownLocksRemedy)
+	}
+}
+
+// startsAfter reports whether j has nothing from before the recovery whose first revision is jump.
+func startsAfter(j *command.Journal, jump uint64) bool {
+	return jump > 0 && j.Since >= jump && !slices.ContainsFunc(j.Coverage, func(i command.Interval) bool { return i.First.Revision < jump })
 }
 
 // noteUnreached records a lost revision that no automatic jump has passed, and extends a running pause so that

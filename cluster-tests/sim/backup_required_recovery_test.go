@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -76,4 +77,30 @@ func TestRequiredJournals_ExtendThePauseOfAPromotionIfSilent(t *testing.T) {
 			a.wantLock("late", 0, true)
 		})
 	}
+}
+
+func TestRequiredJournals_ExtendThePauseOfAPromotionIfTheirFilesAreMissing(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{voters: 1, sites: map[string]int{"east": 1}}, plan{voters: 1}, func(t *testing.T, a, _ *side) {
+		dir := filepath.Join(t.TempDir(), "backup")
+		a.must(a.kv.SetBackup(a.ctx, &command.BackupSettings{To: dir}))
+		a.awaitJournal()
+		a.must(a.kv.SetJournalRequirement(a.ctx, command.JournalRequirement{Prefix: "m/", Journaled: command.BackupJournal}))
+		time.Sleep(5 * time.Second)
+		a.must(a.kill(a.members[0]))
+		time.Sleep(15 * time.Second)
+		a.must(os.RemoveAll(dir))
+		a.kv = a.only(a.members[1].Name, "")
+		promotion, _, err := a.kv.PromoteSite(a.ctx, "east", "", false)
+		a.must(err)
+		_, _, err = a.kv.PromoteSite(a.ctx, "east", promotion.Confirm, false)
+		a.must(err)
+		time.Sleep(time.Minute)
+		a.wantLock("early", 0, false)
+		time.Sleep(command.UnknownLocksPause)
+		a.wantLock("late", 0, true)
+		if s, _, err := a.kv.ReplicaStatus(a.ctx); err != nil || !s.LocksUnknown {
+			t.Errorf("the leader does not warn of unknown locks: %v", err)
+		}
+	})
 }
