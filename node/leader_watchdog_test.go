@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -27,13 +28,24 @@ func (c *cluster) watchdogSteps() (steps uint64) {
 	return steps
 }
 
+// failedSilence is a silence that began with a failed request.
+type failedSilence struct{ *silence }
+
+func (s failedSilence) Replication(id string) peerproto.Replication {
+	r := s.silence.Replication(id)
+	if s.with(raft.ServerID(id)) {
+		r.Failure = "connection refused"
+	}
+	return r
+}
+
 func TestWatchdog_RestartsLeaderThatRejectsAllWrites(t *testing.T) {
 	t.Parallel()
 	silences := map[*member]*silence{}
 	c := newClusterOf(t, shortHeartbeat, func(m *member) {
 		m.wrapTransport = func(tr node.Transport) node.Transport {
 			silences[m] = &silence{Transport: tr, ended: make(chan struct{})}
-			return silences[m]
+			return failedSilence{silences[m]}
 		}
 	})
 	leader := c.leader()
