@@ -45,7 +45,7 @@ func TestAgent_BuildsConfigFromFlags(t *testing.T) {
 	want := agentcmd.Config{Config: agent.Config{
 		Node: "n1", Site: "berlin", Home: true, Role: command.RoleVoter, DataDir: dir,
 		HTTP: "0.0.0.0:8500", HTTPS: "n1.example:8501", Raft: "[::]:8300",
-		TLS: agent.TLS{Mode: agent.TLSAuto, SecretFile: "/etc/secret", ClientCAFile: "/etc/ca", Lifetime: 30 * 24 * time.Hour},
+		TLS: agent.TLS{Mode: agent.TLSAuto, SecretFile: "/etc/secret", ClientCAFile: "/etc/ca"},
 		Access: agent.Access{
 			Clients: http.Access{
 				Allow: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("192.0.2.1/32")}, Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.1/32")},
@@ -77,7 +77,7 @@ func TestAgent_Defaults(t *testing.T) {
 	}
 	want := agentcmd.Config{Config: agent.Config{
 		Node: "e1", Site: "east", Role: command.RoleLearner, DataDir: abs,
-		TLS: agent.TLS{Mode: agent.TLSOff, Lifetime: 30 * 24 * time.Hour}, Access: agent.Access{Clients: http.Access{Connections: http.DefaultConnections, PerAddress: http.DefaultPerAddress}},
+		TLS: agent.TLS{Mode: agent.TLSOff}, Access: agent.Access{Clients: http.Access{Connections: http.DefaultConnections, PerAddress: http.DefaultPerAddress}},
 		HTTP: "127.0.0.1:8500", Raft: "127.0.0.1:8300", AdvertiseHTTP: "127.0.0.1:8500", AdvertiseRaft: "127.0.0.1:8300",
 		Join: []string{"n1:8300"}, Datacenter: "dc1", LogStore: "wal", RaftMultiplier: 1, LeaderHoldOff: 30 * time.Second, MaxValue: command.DefaultMaxValue,
 		History: command.Retention{Age: time.Hour, Changes: 1_000_000, Bytes: 1 << 30}, LogRetention: 512 << 20, LogOutage: 24 * time.Hour, ScrubPeriod: 24 * time.Hour,
