@@ -51,7 +51,7 @@ dev: build ## run a three-site cluster on this machine until Ctrl-C; EDGES=n add
 
 # Tests with real processes are idle half of the time, but need the CPUs at once otherwise. The simulation
 # runs beside them at low priority. Unit tests have real deadlines, so they run afterwards.
-test: ## run all tests except those with Docker, within 15 minutes on two cores
+test: ## run all tests except those with Docker, in about 25 minutes on two cores
 	nice $(MAKE) --no-print-directory sim-test & rest=$$!; \
 	clusters=0; $(MAKE) --no-print-directory cluster-test || clusters=$$?; \
 	wait $$rest && exit $$clusters
