@@ -42,8 +42,12 @@ func TestKeeper_RestartsWithTheLastGoodFiles(t *testing.T) {
 			}
 			data, dir := filepath.Join(t.TempDir(), ".tls"), t.TempDir()
 			if c.tmpfs {
+				other := "/dev/shm" // this case runs on Linux
+				if os.TempDir() == other {
+					other = "/var/tmp"
+				}
 				var err error
-				if dir, err = os.MkdirTemp("/dev/shm", "holdfast"); err != nil {
+				if dir, err = os.MkdirTemp(other, "holdfast"); err != nil {
 					t.Skip(err)
 				}
 				defer os.RemoveAll(dir)
