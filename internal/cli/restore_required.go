@@ -38,6 +38,16 @@ func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info store.Snapsho
 		return nil
 	}
 	hazard := describeElsewhere(elsewhere, info.Revision)
+	accept := fmt.Sprint("--rev ", info.Revision)
+	if cmd.Flags().Lookup("rev") == nil {
+		accept = f.restoreCommand(cmd, info.Revision)
+	}
+	return f.guardRebuild(cmd, info, hazard, "restore from that backup or journal if holdfast journal verify shows a later revision, or accept this file with "+accept)
+}
+
+// guardRebuild guards a hazard that arises only if the source is restored into another cluster or a data directory.
+// It only warns if the command writes a snapshot file.
+func (f *undoFlags) guardRebuild(cmd *cobra.Command, info store.SnapshotInfo, hazard, advice string) error {
 	if f.output != "" {
 		cliutil.Warner(cmd)(hazard)
 		return nil
@@ -52,9 +62,5 @@ func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info store.Snapsho
 			return nil
 		}
 	}
-	accept := fmt.Sprint("--rev ", info.Revision)
-	if cmd.Flags().Lookup("rev") == nil {
-		accept = f.restoreCommand(cmd, info.Revision)
-	}
-	return cliutil.Guard(cmd, "", hazard, "restore from that backup or journal if holdfast journal verify shows a later revision, or accept this file with "+accept)
+	return cliutil.Guard(cmd, "", hazard, advice)
 }

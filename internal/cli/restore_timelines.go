@@ -40,19 +40,5 @@ func (f *undoFlags) guardUnrecovered(cmd *cobra.Command, info store.SnapshotInfo
 		names = append(names, fmt.Sprintf("%s up to revision %d", l.Label(), l.Last.Revision))
 	}
 	hazard := "the restored data lacks writes that were lost in a rollback or a site promotion and not recovered; they are in " + cliutil.Some(names, namesShown)
-	if f.output != "" {
-		cliutil.Warner(cmd)(hazard)
-		return nil
-	}
-	if f.target.Dir == "" {
-		c, err := f.conn.Open()
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		if foreign, _, err := foreignSource(cmd.Context(), c, info.Cluster, info.Prefix); foreign == "" && err == nil {
-			return nil
-		}
-	}
-	return cliutil.Guard(cmd, "", hazard, fmt.Sprintf("accept that with --rev %d, then list them with holdfast journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow-foreign --key KEY", info.Revision, lost[0].Timeline))
+	return f.guardRebuild(cmd, info, hazard, fmt.Sprintf("accept that with --rev %d, then list them with holdfast journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow-foreign --key KEY", info.Revision, lost[0].Timeline))
 }
