@@ -25,9 +25,11 @@ func levelOfChanges(changes []SettingChange) uint32 {
 
 // isFleetPolicy reports whether a setting is a site policy that selects by label, limits history or has NoKeys.
 func isFleetPolicy(s Setting) bool {
+	if !strings.HasPrefix(s.Name, SettingsOfSitePolicies) {
+		return false // before p is allocated
+	}
 	var p SitePolicy
-	return strings.HasPrefix(s.Name, SettingsOfSitePolicies) && json.Unmarshal(s.Value, &p) == nil &&
-		(p.HistoryAge != "" || p.NoKeys || SelectsByLabel(p.Site))
+	return json.Unmarshal(s.Value, &p) == nil && (p.HistoryAge != "" || p.NoKeys || SelectsByLabel(p.Site))
 }
 
 // isPerSite reports whether a setting is a quota or an ACL record in which {site} is a placeholder.

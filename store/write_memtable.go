@@ -127,6 +127,8 @@ type arena struct {
 const (
 	arenaBlock   = 64 << 10
 	arenaChanges = 64
+	// arenaFirstBlock is small, because most scans of settings read only one record.
+	arenaFirstBlock = 2 << 10
 )
 
 // change allocates a change whose encoding takes up to size bytes. A large change gets its own
@@ -149,7 +151,9 @@ func (a *arena) reserve(n int) []byte {
 	if n > arenaBlock/4 {
 		return make([]byte, 0, n)
 	}
-	if len(a.free) < n {
+	if a.free == nil {
+		a.free = make([]byte, max(n, arenaFirstBlock))
+	} else if len(a.free) < n {
 		a.free = make([]byte, arenaBlock)
 	}
 	return a.free[:0:n]
