@@ -139,15 +139,14 @@ func (wd *watchdog) checkProgress(term uint64) {
 		// long time, unless it has repeatedly rejected earlier requests. Nor does it count as
 		// stalled while requests to it fail, because restarting the member does not help if
 		// requests are lost.
-		sending := r.Busy && r.Refusals < 3
-		moves := sending || r.Failure != ""
+		moves := r.Busy && r.Refusals < 3 || r.Failure != ""
 		if answers && s.Suffrage == raft.Voter && r.Failure != "" && r.Index <= commit {
 			losing = true
 		}
 		if s.Suffrage == raft.Voter {
 			voters++
-			// Lost requests explain uncommitted entries, but not why the leader rejects new ones.
-			moving = moving || sending || moves && commit < last
+			// Slow or lost requests explain uncommitted entries, but not why the leader rejects new ones.
+			moving = moving || moves && commit < last
 			if answers {
 				answering++
 			}

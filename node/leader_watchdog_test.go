@@ -28,13 +28,13 @@ func (c *cluster) watchdogSteps() (steps uint64) {
 	return steps
 }
 
-// failedSilence is a silence that began with a failed request.
+// failedSilence is a silence that began with a failed request, and in which the next request is in flight.
 type failedSilence struct{ *silence }
 
 func (s failedSilence) Replication(id string) peerproto.Replication {
 	r := s.silence.Replication(id)
 	if s.with(raft.ServerID(id)) {
-		r.Failure = "connection refused"
+		r.Failure, r.Busy = "connection refused", true
 	}
 	return r
 }
