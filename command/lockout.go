@@ -30,6 +30,8 @@ type Lockout struct {
 	// Spared holds, by node name, the time of a lockout that a recovery has lost. Certificates that the cluster's
 	// CA has issued for the name since then belong to a replacement, and remain valid.
 	Spared map[string]time.Time `json:",omitempty"`
+	// Tentative is set unless the operator has forced a lockout by name or site. See MayCoverReplacement.
+	Tentative bool `json:",omitempty"`
 	// ExposedCAs holds the fingerprints of the CAs whose cluster secret a removed member probably had.
 	ExposedCAs []string `json:",omitempty"`
 }
@@ -101,6 +103,13 @@ func (l Lockout) Covers(c Credential, e Enrollment) bool {
 	// lockout also covers the site's other certificates from the cluster's CA, except those of the
 	// nodes in l.Kept.
 	return e.Automatic && !slices.Contains(l.Kept, c.Node) && !slices.Contains(l.Kept, e.Predecessor)
+}
+
+// MayCoverReplacement reports whether a certificate that l covers may belong to a replacement that a recovery has lost: l has
+// not removed the node, and the certificate follows a lockout that is missing from all. Such a node is rejected, but keeps its data.
+func (l Lockout) MayCoverReplacement(c Credential, e Enrollment, all []Lockout) bool {
+	return l.Tentative && e.Automatic && !e.Cleared.IsZero() && !slices.Contains(l.Removed, c.Node) && !slices.Contains(l.Removed, e.Predecessor) &&
+		!slices.ContainsFunc(all, func(known Lockout) bool { return known.Time.Equal(e.Cleared) })
 }
 
 // LockoutRequest names the host or the site to lock out.

@@ -170,6 +170,7 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 	if lost != nil {
 		backdate(&l, *lost, earlier)
 	} else {
+		l.Tentative = !r.Force || slices.Contains(l.Removed, r.Node)
 		err = lo.spareReplacements(r, &l, earlier)
 	}
 	if err := cmp.Or(lo.requireLevelSites(l.Removed), err); err != nil {

@@ -50,13 +50,16 @@ func (a *nodeAdmission) currentLockouts() ([]command.Lockout, error) {
 // needs its peers for the repair.
 func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) error {
 	lockouts, _ := a.currentLockouts()
+	var rejection error
 	for _, l := range lockouts {
-		if l.Covers(c, e) {
+		if covered := l.Covers(c, e); covered && l.MayCoverReplacement(c, e, lockouts) { // ErrRemoved would erase an edge.
+			rejection = command.ErrWrongCertificate.With("%s was locked out at %s, and the certificate of %s is older: if it is a replacement, restart it with a new join token",
+				l.Name(), l.Time.Format(time.RFC3339), c.Node)
+		} else if covered {
 			return command.ErrRemoved.With("%s was locked out at %s, and the certificate of %s is older: the node needs a new join token or certificate",
 				l.Name(), l.Time.Format(time.RFC3339), c.Node)
 		}
 	}
-	var rejection error
 	_ = a.info.read(func(v command.View) error {
 		if removed, _ := v.Barred(c.Node); removed || isRemovedEdge(v, c.Node) || isRemovedEdge(v, e.Predecessor) {
 			rejection = command.ErrRemoved.With("%s", c.Node)

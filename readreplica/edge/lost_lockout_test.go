@@ -101,3 +101,50 @@ func TestRollback_RepeatedLockoutSparesAnAbsentReplacement(t *testing.T) {
 		})
 	}
 }
+
+func TestRollback_LockoutBeforeAnyReportDoesNotEraseTheReplacement(t *testing.T) {
+	for _, repeat := range []string{"node", "site", "forced"} {
+		t.Run(repeat, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				n1 := w.startHomeForRecovery("")
+				n1.put("key", "old")
+				till := w.startEdge("shop", n1)
+				stolenDir := till.cfg.DataDir
+				stop(till)
+				request := command.LockoutRequest{Node: till.name, Force: repeat == "forced"}
+				if repeat == "site" {
+					request = command.LockoutRequest{Site: "shop"}
+				}
+				lockOut := func() {
+					_, _, err := n1.kv().LockOut(w.ctx, request)
+					w.must(err)
+					time.Sleep(time.Minute)
+				}
+				w.rollBack(n1, func() {
+					lockOut()
+					till.cfg.DataDir, till.cfg.TLS.JoinToken = w.TempDir(), w.joinToken(command.RoleEdge, "shop")
+					w.start(till)
+				})
+				lockOut()
+				n1.put("key", "new")
+				w.heal()
+				time.Sleep(3 * time.Minute)
+				if till.hasExited() != request.Force {
+					w.Fatalf("the replacement has stopped: %v, %v", till.hasExited(), till.err)
+				} else if request.Force {
+					return
+				}
+				till.expect("key", "old")
+				stop(till)
+				till.cfg.TLS.JoinToken = w.joinToken(command.RoleEdge, "shop")
+				launch(till)
+				time.Sleep(3 * time.Minute)
+				till.expect("key", "new")
+				stop(till)
+				till.cfg.DataDir = stolenDir
+				launch(till)
+				w.within(settleTime, "the stolen edge stops", till.hasExited)
+			})
+		})
+	}
+}
