@@ -59,6 +59,9 @@ type Site struct {
 	// Policy is the site policy that applies to the site, or nil.
 	Policy *SitePolicy `json:",omitempty"`
 	Labels Labels      `json:",omitempty"`
+	// DroppedNodes is the leader's ReplicaStatus.DroppedNodes. It is set for the leader's site, because the
+	// sites of those nodes may have no members.
+	DroppedNodes []string `json:",omitempty"`
 }
 
 // Server is the status of one member, as far as the responding node knows it.
@@ -79,7 +82,7 @@ type Server struct {
 	//   - "spare": a spare that does not currently vote.
 	//   - "catching-up", "unreachable" or "paused".
 	//   - "diverged": see ErrDiverged.
-	//   - "failed": its disk has failed.
+	//   - "failed": its disk has failed, or it is a learner that needs a new copy of the data.
 	//   - "stalled": its disk does not respond.
 	//   - "fenced": see ErrFenced. Only the node itself reports this state.
 	//   - "unknown": the responding node has no report from a leader, or the leader has none from
@@ -165,6 +168,12 @@ type ReplicaStatus struct {
 	// Safeguards says for each flag that protects a member's ports whether it is set. It is nil for
 	// edges and earlier versions.
 	Safeguards map[string]bool `json:",omitempty"`
+	// Rival is set if this member has met a follower of a second home site in the last 90 seconds.
+	Rival *Rival `json:",omitempty"`
+	// ForeignNodes lists the nodes of other clusters that this member has rejected in the last 90 seconds.
+	ForeignNodes []ForeignNode `json:",omitempty"`
+	// DroppedNodes lists, as "site/name", the nodes that keep contacting this voter although they are no longer members.
+	DroppedNodes []string `json:",omitempty"`
 	// Refused is the reason why another node recently rejected this node's connection, or empty.
 	Refused string `json:",omitempty"`
 	// Degraded is the reason why the node cannot commit writes or read the current state. It is
@@ -182,6 +191,8 @@ type ReplicaStatus struct {
 	WithheldKeys string `json:",omitempty"`
 	// UnprotectedKeys names the first lost locks that this leader has lately been told of, too late to pause them.
 	UnprotectedKeys string `json:",omitempty"`
+	// UnheardJournals names the backup and the journals whose positions this leader has not learned since it started.
+	UnheardJournals string `json:",omitempty"`
 	// UnreachedRevision is LockPause.Unreached, while the cluster is below it. Only the leader sets it.
 	UnreachedRevision uint64 `json:",omitempty"`
 	// ClockProblem says how the clock of a learner or an edge is wrong or suspicious.
@@ -247,6 +258,8 @@ type Link struct {
 	// estimate based on Pace.
 	Taken          uint64
 	Pace, UnderWay float64
+	// Bandwidth is the throughput of replication in bytes per second while the link limits it, and otherwise 0.
+	Bandwidth float64
 	// TransferError is the reason why this node recently failed to connect to the peer for a state
 	// transfer.
 	TransferError string
@@ -327,7 +340,8 @@ type NodeStatus struct {
 	LocksPaused time.Duration
 	// LocksUnknown is LockPause.Unknown, if this node is the leader.
 	LocksUnknown bool
-	// UnprotectedKeys, WithheldKeys and UnreachedRevision are as in ReplicaStatus.
+	// UnprotectedKeys, WithheldKeys, UnheardJournals and UnreachedRevision are as in ReplicaStatus.
+	UnheardJournals   string
 	UnprotectedKeys   string
 	WithheldKeys      string
 	UnreachedRevision uint64
@@ -436,6 +450,9 @@ const NoRoomForPrefixes = NoRoom + " for the added prefixes"
 // NoRoomForCopy is the problem of a learner or an edge that may be unable to repair or replace its replica.
 // It has no numbers, so that the node's report does not change.
 const NoRoomForCopy = NoRoom + " for a new copy of the data, which a repair or a long outage requires"
+
+// GetsNoUpdates begins the Server.Problem of a learner that cannot use its data directory. The cause follows.
+const GetsNoUpdates = "the learner gets no updates: "
 
 // AwaitsNewCopy is part of the ReplicaStatus.Degraded of a learner that is replacing its data directory.
 // Such a learner reports DiskFailed, although its disk accepts writes.

@@ -42,6 +42,9 @@ func (c *conn) writeBulk(b []byte, idle time.Duration) (done int, err error) {
 	}
 	for done < len(b) && err == nil {
 		piece := b[done:min(len(b), done+c.shaper.writeSize())]
+		if c.purpose == purposeTransfer {
+			c.yieldToLog()
+		}
 		if err = c.waitRate(len(piece)); err == nil {
 			err = c.waitWindow(len(piece), idle)
 		}
@@ -52,6 +55,17 @@ func (c *conn) writeBulk(b []byte, idle time.Duration) (done int, err error) {
 		}
 	}
 	return done, err
+}
+
+// yieldToLog delays a write of a state transfer while the link delays replication to the same peer. A backfill
+// would otherwise take half of the link. It still sends a little, so that it does not time out.
+func (c *conn) yieldToLog() {
+	const longest, step = 2 * time.Second, 100 * time.Millisecond
+	for range longest / step {
+		if !c.peer.bandwidth.delaysLog(time.Now(), c.peer.measuredRoundTrip()) || !retry.Sleep(c.t.ctx, step) {
+			return
+		}
+	}
 }
 
 // writeSize returns the maximum number of bytes to write at once.
@@ -92,7 +106,8 @@ func (c *conn) waitWindow(bytes int, idle time.Duration) error {
 		if !ok {
 			return nil
 		}
-		if w.use(time.Now(), left+bytes); left == 0 || left+bytes <= w.bytes() {
+		// left includes the overhead of TLS, so an exact comparison would waste a whole write's room.
+		if w.use(time.Now(), left+bytes); left == 0 || left+bytes-bytes/8 <= w.bytes() {
 			break
 		}
 		limited = true
@@ -119,14 +134,18 @@ const (
 	firstWindow = 32 << 10
 	minWindow   = 8 << 10
 	maxWindow   = 16 << 20
-	// Limits on the size of one write. The minimum is a few packets.
+	// Limits on the size of one write. A write is a burst, which itself causes delay on a slow link.
 	maxWriteSize = 128 << 10
-	minWriteSize = 4 << 10
+	minWriteSize = 2 << 10
 	// maxQueueDelay is how much delay bulk data may add to other traffic on the link. Any
 	// round-trip time above the minimum is taken to be time spent in a queue, mostly behind bulk
 	// data.
 	maxQueueDelay = 150 * time.Millisecond
-	// speedLifetime is how long a window or a replication rate stays valid without bulk data that tests it.
+	// On a long link, that delay may grow to three quarters of the round trip, up to maxDistantQueueDelay.
+	// Otherwise the burst that fills a slow link would itself count as congestion.
+	maxDistantQueueDelay = 500 * time.Millisecond
+	// speedLifetime is how long a window or a replication rate stays valid without bulk data that tests it,
+	// in addition to rampTrips round trips.
 	speedLifetime = 5 * time.Second
 )
 
@@ -173,8 +192,8 @@ func (s *minRTT) below(d time.Duration) bool {
 
 // window limits the bytes in flight to a peer, based on the queuing delay that they cause. TCP
 // alone fills all buffers along the path, and on a slow link those may hold a minute's worth of
-// data. The window doubles every round trip until queuing delay appears, and is halved when the
-// delay exceeds maxQueueDelay. After it has been halved once, it grows by only an eighth per round
+// data. The window doubles every round trip until queuing delay appears, and shrinks by up to half
+// when the delay exceeds maxQueueDelay. After it has shrunk once, it grows by only an eighth per round
 // trip.
 //
 // If the delay persists while the window is at its minimum, it is not caused by this node's data.
@@ -205,7 +224,7 @@ func (w *window) reset() {
 func (w *window) use(at time.Time, bytes int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.size > firstWindow && at.Sub(w.used) > speedLifetime {
+	if w.size > firstWindow && at.Sub(w.used) > speedLifetime+rampTrips*max(w.minRTT.get(), w.floor) {
 		w.size, w.congested = firstWindow, false
 	}
 	if bytes > firstWindow {
@@ -229,7 +248,7 @@ func (w *window) bytes() int {
 	return w.size
 }
 
-func (w *window) writeSize() int { return min(max(w.bytes()/4, minWriteSize), maxWriteSize) }
+func (w *window) writeSize() int { return min(max(w.bytes()/8, minWriteSize), maxWriteSize) }
 
 // adjust resizes the window according to the queuing delay. The parameter now is a connection's
 // current round-trip time, and shortest is its minimum round-trip time. The parameter limited is
@@ -244,16 +263,19 @@ func (w *window) adjust(at time.Time, now, shortest time.Duration, limited bool)
 	if at.Sub(w.changed) < now {
 		return // the last change has not taken effect yet
 	}
-	queue, before := now-max(shortest, w.floor), w.rttAtMinimum
+	base := max(shortest, w.floor)
+	queue, before := now-base, w.rttAtMinimum
+	allowed := min(max(base*3/4, maxQueueDelay), maxDistantQueueDelay)
 	w.rttAtMinimum = 0
 	switch {
-	case queue > maxQueueDelay && w.size == minWindow && before > 0 && now > before-before/10:
+	case queue > allowed && w.size == minWindow && before > 0 && now > before-before/10:
 		w.size, w.congested, w.changed, w.floor, w.floorAt = firstWindow, false, at, now, at
-	case queue > maxQueueDelay && w.size == minWindow:
+	case queue > allowed && w.size == minWindow:
 		w.rttAtMinimum, w.changed = now, at
-	case queue > maxQueueDelay:
-		w.size, w.congested, w.changed = max(w.size/2, minWindow), true, at
-	case queue > maxQueueDelay/2 || !limited:
+	case queue > allowed:
+		fitting := int(float64(w.size) * float64(base+allowed/2) / float64(now)) // would leave half of the allowed delay
+		w.size, w.congested, w.changed = max(w.size/2, fitting, minWindow), true, at
+	case queue > allowed*3/4 || !limited:
 	case w.congested:
 		w.size, w.changed = min(w.size+w.size/8, maxWindow), at
 	default:

@@ -280,7 +280,7 @@ func TestWindow_AdaptsToLink(t *testing.T) {
 				now = now.Add(rtt)
 				w.adjust(now, rtt, link.rtt, true)
 			}
-			if longest > 2*maxQueueDelay {
+			if longest > max(2*maxQueueDelay, link.rtt*3/4) {
 				t.Errorf("others wait %v", longest)
 			}
 			if rate := carried / took.Seconds(); rate < link.perSecond*0.6 {

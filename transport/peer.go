@@ -53,8 +53,9 @@ type peer struct {
 	contact        atomic.Int64 // unix nanoseconds
 	rtt            atomic.Int64 // nanoseconds, smoothed
 	latestRTT      atomic.Int64 // nanoseconds
-	minRTT         minRTT       // lowest recent round-trip time
-	otherSite      atomic.Bool  // the peer is at another site
+	bandwidth      bandwidthMeter
+	minRTT         minRTT      // lowest recent round-trip time
+	otherSite      atomic.Bool // the peer is at another site
 	entries        atomic.Uint64
 	paused         atomic.Bool // according to its last response to replication
 	compressed     compressionCounter
@@ -168,6 +169,9 @@ func (t *Transport) Link(id string) command.Link {
 		BytesSent: i.BytesSent, EntriesSent: i.EntriesSent, Paused: i.Paused,
 	}
 	l.Taken, l.Pace, l.UnderWay = p.rate.estimate(time.Now())
+	if l.Pace > 0 {
+		l.Bandwidth = p.bandwidth.perSecond(p.measuredRoundTrip())
+	}
 	if f := p.traffic[purposeTransfer].dialFailure.Load(); f != nil && time.Since(f.at) < dialFailureMemory {
 		l.TransferError = f.err.Error()
 	}

@@ -138,14 +138,11 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 			p.progress.busy.Add(1)
 			defer p.progress.busy.Add(-1)
 		}
-		began := time.Now()
 		err := t.request(ctx, string(id), kind, args, resp)
 		if beat {
 			p.quiet.recordHeartbeat(err == nil && resp.Success)
 		}
-		if err == nil {
-			p.recordAppend(args, resp, time.Since(began))
-		} else if !beat {
+		if err != nil && !beat {
 			p.progress.failed(err)
 		}
 		return err
@@ -184,6 +181,7 @@ func (p *peer) recordAppend(args *raft.AppendEntriesRequest, resp *raft.AppendEn
 		bytes += entryBytes(e)
 	}
 	p.rate.record(bytes, took)
+	p.bandwidth.record(time.Now(), bytes, took, p.measuredRoundTrip())
 	if resp.Success {
 		p.entries.Add(uint64(len(args.Entries)))
 		p.rate.advance(lastIndex(args), time.Now(), took)
@@ -260,8 +258,12 @@ func (t *Transport) request(ctx context.Context, to string, kind raftKind, args,
 		if ctx != t.ctx { // canceling t.ctx closes all connections anyway
 			interrupted = context.AfterFunc(ctx, func() { rc.Close() })
 		}
+		began := time.Now() // the time to connect says nothing about the link's rate
 		err = rc.exchange(kind, args, resp)
 		interrupted()
+		if req, ok := args.(*raft.AppendEntriesRequest); ok && err == nil {
+			rc.peer.recordAppend(req, resp.(*raft.AppendEntriesResponse), time.Since(began))
+		}
 		if err == nil || isRemote(err) {
 			t.putConn(rc)
 			return err
@@ -467,6 +469,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args
 	to := string(id)
 	p := t.peer(to)
 	p.progress.startTransfer()
+	p.bandwidth.reset() // only a new measurement may justify another transfer
 	p.progress.busy.Add(1)
 	defer p.progress.busy.Add(-1)
 	ctx, cancel, _ := t.lead.contextFor(p)
@@ -487,11 +490,13 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args
 	if err != nil {
 		return err
 	}
-	defer rc.Close()
-	defer context.AfterFunc(ctx, func() { rc.Close() })()
-	if err := rc.install(args, resp, data); err != nil {
+	stop := context.AfterFunc(ctx, func() { rc.Close() })
+	err = rc.install(args, resp, data)
+	if stop(); err != nil {
+		rc.Close()
 		return fmt.Errorf("send a Raft snapshot to %s: %w", to, err)
 	}
+	t.putConn(rc) // replication resumes without another handshake
 	return nil
 }
 

@@ -81,6 +81,8 @@ const (
 	// lost when a request fails, and the delay until the next request brings the peer a new commit
 	// index.
 	requestTime = 2 * time.Second
+	// requestTrips exceeds the two round trips that a request needs while the windows are still growing.
+	requestTrips = 3
 	// lanRoundTrip is the round-trip time below which a peer counts as being on the local network,
 	// even if it belongs to another site. Compression would only slow down replication to such a
 	// peer.
@@ -152,20 +154,21 @@ func (p *replicationRate) estimate(now time.Time) (taken uint64, perSecond, unde
 }
 
 // appendLimit returns how many bytes of entries one request may carry: as many as the peer accepts,
-// at its measured rate, in requestTime plus one round trip. The round trip is added because the
+// at its measured rate, in requestTime plus requestTrips round trips. Those are added because the
 // rate is measured from request to response, and so includes the latency. Otherwise requests on a
 // high-latency link would shrink until they reach the minimum.
 func (p *peer) appendLimit() int {
+	roundTrip := min(p.minRTT.get(), p.measuredRoundTrip())
 	p.rate.mu.Lock()
 	perSecond, ceiling := p.rate.perSecond, maxAppendBytes-p.rate.withheld
-	if p.otherSite.Load() && time.Since(p.rate.sampled) > speedLifetime {
+	if p.otherSite.Load() && time.Since(p.rate.sampled) > speedLifetime+rampTrips*roundTrip {
 		p.rate.bytes, p.rate.seconds = 0, 0 // the next sample replaces the outdated rate
 		ceiling = min(ceiling, firstWANAppendBytes)
 	}
 	p.rate.mu.Unlock()
 	switch far := p.otherSite.Load(); {
 	case perSecond > 0:
-		d := requestTime + min(p.minRTT.get(), p.measuredRoundTrip())
+		d := requestTime + requestTrips*roundTrip
 		return int(min(max(perSecond*d.Seconds(), minAppendBytes), float64(ceiling)))
 	case far:
 		return min(firstWANAppendBytes, ceiling)

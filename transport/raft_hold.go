@@ -123,10 +123,9 @@ func (t *Transport) waitUntilResumed(to string, header raft.RPCHeader, term uint
 		if !errors.Is(err, errPaused) {
 			if err == nil {
 				p.behind.Store(true)
-			}
-			if p.paused.Swap(false) && err == nil {
 				t.log.Debug("resuming replication to a peer that is no longer paused", "peer", to)
 			}
+			p.paused.Store(false)
 			return nil
 		}
 		leads = retry.SleepOr(ctx, pausedPollInterval, back)

@@ -68,13 +68,14 @@ func TestReadiness_DoesNotReturnAfterOneResponseOverASlowLink(t *testing.T) {
 }
 
 // With these seeds the nodes use TLS, so a connection takes three round trips to open. The learner must
-// not wait for the leader's connection before it opens its own.
+// not wait for the leader's connection before it opens its own, and the leader must not mistake the
+// latency for a lack of bandwidth, which would start one state transfer after another.
 func TestProgress_DistantLearnerRestartsWithTLS(t *testing.T) {
 	faults, err := fault.Named("grey-far-3s-restart")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, seed := range []uint64{81, 1798549092} {
+	for _, seed := range []uint64{81, 1798549092, 1798660818} {
 		if out := simulate(t, progressScenario(seed, faults[0])); len(out.failures) > 0 {
 			t.Errorf("%s\nhistory and logs: %s", out, out.dir)
 		}
