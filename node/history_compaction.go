@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"math"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -32,6 +33,7 @@ type compactor struct {
 	gate     interface{ submitOwn(c command.Command) error }
 	journals interface {
 		lateJournals(revision uint64) (late []string, copied bool)
+		oldestNeeded(limit uint64) (uint64, error)
 	}
 	disk interface {
 		Disk() command.Disk
@@ -68,7 +70,7 @@ func (cp *compactor) run() {
 // compact proposes the compaction point that Config.History calls for, and reports whether it was
 // committed. If the due argument is false, compact skips a step that would drop too few revisions.
 func (cp *compactor) compact(due bool) (did bool, err error) {
-	start, err := cp.state.HistoryStart(cp.cfg.History)
+	start, err := cp.historyStart()
 	if err != nil {
 		return false, err
 	}
@@ -78,4 +80,19 @@ func (cp *compactor) compact(due bool) (did bool, err error) {
 	}
 	_, err = cp.group.Submit(cp.ctx, groupcommit.Write{Encoded: command.Append(nil, &command.Compact{Revision: start})})
 	return err == nil, err
+}
+
+// historyStart returns the compaction point for Config.History. Up to the size limit, it also keeps the
+// changes that a working journal has yet to store, as when it catches up over a slow link.
+func (cp *compactor) historyStart() (uint64, error) {
+	start, err := cp.state.HistoryStart(cp.cfg.History)
+	if err != nil {
+		return 0, err
+	}
+	needed, err := cp.journals.oldestNeeded(start)
+	if err != nil || needed == start {
+		return start, err
+	}
+	limit, err := cp.state.HistoryStart(command.Retention{Changes: math.MaxUint64, Bytes: cp.cfg.History.Bytes})
+	return max(needed, limit), err
 }

@@ -26,6 +26,9 @@ const (
 	// journalLate is the lag above which a journal is reported as behind, and the time without
 	// contact after which it is reported as silent.
 	journalLate = 10 * time.Second
+	// journalGrace is how long compaction waits for a journal that has stopped working, or that a new
+	// leader has not heard from.
+	journalGrace = time.Minute
 )
 
 // journalTracker runs on the leader, and tracks how much each journal has stored.
@@ -53,6 +56,10 @@ type journalAck struct {
 	command.JournalAck
 	heard  time.Duration // time of the last acknowledgement, on the monotonic clock
 	wanted uint64        // the highest revision that a writer has waited for
+	// claimed is the last reported revision, even if this node cannot verify it.
+	claimed uint64
+	// worked is when the journal last advanced, or reported a revision of this history and no problem.
+	worked time.Duration
 }
 
 type namedAck struct {
@@ -80,7 +87,7 @@ func (jr *journalTracker) withAck(name string, fn func(*journalAck)) error {
 		jr.term, jr.of = term, map[string]*journalAck{}
 	}
 	if jr.of[name] == nil {
-		jr.of[name] = &journalAck{heard: term.since}
+		jr.of[name] = &journalAck{heard: term.since, worked: term.since}
 	}
 	fn(jr.of[name])
 	return nil
@@ -104,10 +111,17 @@ func (jr *journalTracker) recordAck(ctx context.Context, a namedAck) (wanted uin
 	}
 	poll, cancel := context.WithTimeout(ctx, journalPoll)
 	defer cancel()
+	claimed := a.Ack.Durable.Revision
 	if !jr.inOwnHistory(poll, a.Ack.Durable) {
 		a.Ack.Since, a.Ack.Durable = 0, command.Moment{}
 	}
-	if err := jr.withAck(a.Name, func(j *journalAck) { j.JournalAck, j.heard = a.Ack, jr.cfg.Clock.Steady() }); err != nil {
+	if err := jr.withAck(a.Name, func(j *journalAck) {
+		j.JournalAck, j.heard = a.Ack, jr.cfg.Clock.Steady()
+		if claimed > j.claimed || j.Durable.Revision > 0 && j.Problem == "" {
+			j.worked = j.heard
+		}
+		j.claimed = claimed
+	}); err != nil {
 		return 0, err
 	}
 	jr.acked.Notify()
@@ -294,6 +308,20 @@ func (jr *journalTracker) describeJournal(j *command.Journal) error {
 		j.State = "level"
 	}
 	return nil
+}
+
+// oldestNeeded returns the lowest of limit and the revisions of the journals that have worked within
+// journalGrace. A journal that has yet to report to a new leader may need all of history.
+func (jr *journalTracker) oldestNeeded(limit uint64) (uint64, error) {
+	all, err := jr.listJournals(jr.ctx, struct{}{})
+	for i := 0; i < len(all) && err == nil; i++ {
+		err = jr.withAck(all[i].Name, func(j *journalAck) {
+			if jr.cfg.Clock.Steady()-j.worked < journalGrace {
+				limit = min(limit, j.claimed)
+			}
+		})
+	}
+	return limit, err
 }
 
 // lateJournals waits for the running journals to have revision on disk, and returns the names of
