@@ -50,29 +50,50 @@ type Witness struct {
 	Records *WitnessedRecords `json:",omitempty"`
 	// Locks lists the locks that may have been acquired in the lost revisions.
 	Locks []WitnessedLock `json:",omitempty"`
-	// Longest is LockPause.Longest at Revision. It also covers the holders that Locks does not list.
+	// Longest is LockPause.Longest at Revision, or the rest of a longer pause. It also covers the holders that
+	// Locks does not list.
 	Longest time.Duration `json:",omitempty"`
 	// Unreadable is set if the locks are unknown, because a writer cannot read its files, a replica is corrupt,
 	// or an edge is too old or has not stored them.
 	Unreadable bool `json:",omitempty"`
 	// Time is the time of Revision. Only journals set it, which leave it to the leader to tell which revisions are lost.
 	Time time.Time `json:",omitzero"`
+	// Location is set if the backup has continued at another location, which the report describes.
+	Location string `json:",omitempty"`
 	// Wall is the time of a replica's last entry, in Unix nanoseconds. Like Time, it lets the leader recognize a
 	// lost revision whose lineage it has compacted.
 	Wall int64 `json:",omitempty"`
 }
 
 // WrittenDuring reports whether the witness's last entry was made in one of the outages, and is therefore lost.
-func (w *Witness) WrittenDuring(outages Outages) bool {
+func (w *Witness) WrittenDuring(outages Outages) bool { return w.LostAfter(outages) > 0 }
+
+// LostAfter calls Outages.LostAfter for the witness's last entry.
+func (w *Witness) LostAfter(outages Outages) uint64 {
 	wall := w.Wall
 	if !w.Time.IsZero() {
 		wall = w.Time.UnixNano()
 	}
-	return outages.LostAfter(w.Revision, wall) > 0
+	return outages.LostAfter(w.Revision, wall)
 }
 
 // ConcernsLocks reports whether w may call for a longer pause of locks.
 func (w *Witness) ConcernsLocks() bool { return len(w.Locks) > 0 || w.Longest > 0 || w.Unreadable }
+
+// AddPause adds the witness's own pause, which was stored at the given revision, as of the cluster time now. That
+// pause is the only trace of the holders that an earlier recovery has lost.
+func (w *Witness) AddPause(p LockPause, revision uint64, now Stamp) {
+	w.Longest, w.Unreadable = max(w.Longest, p.Longest, p.Left(now)), w.Unreadable || p.Unknown || IsIndefinite(p.Length)
+	for _, k := range p.Keys {
+		switch {
+		case k.Until < Never:
+		case k.IsPrefix:
+			w.Unreadable = true
+		default:
+			w.Locks = append(w.Locks, WitnessedLock{Key: k.Key, Session: Session{ID: k.Holder}, Unknown: true, Revision: revision})
+		}
+	}
+}
 
 // WitnessedLock is a lock that is held or retained in a witness's replica.
 type WitnessedLock struct {
@@ -165,6 +186,12 @@ func ReportLoss(ctx context.Context, open func() (View, error), name string, com
 	return err
 }
 
+// The explanation of ReplicaStatus.UnheardJournals, and its remedy.
+const (
+	UnheardJournals       = "the leader grants locks without having heard from a backup or journal that could reveal a rollback"
+	UnheardJournalsRemedy = "make it available; if the voters' disks were rolled back, run holdfast operator advance-revision now, and stop the earlier holders of locks"
+)
+
 // UnreportedLocks is the log message for an error of ReportLostLocks.
 const UnreportedLocks = "cannot tell the leader of the locks in the lost writes, so they can get a second holder"
 
@@ -181,11 +208,12 @@ func ReportLostLocks(ctx context.Context, open func() (View, error), common uint
 
 // witnessOf returns as much as it can read, also with an error.
 func witnessOf(v View, common uint64) (Witness, error) {
-	pause, _, err := ReadLockPause(v)
+	pause, pausedAt, err := ReadLockPause(v)
 	w := Witness{Epoch: v.Cluster().Epoch, Revision: v.Revision(), Longest: pause.Longest}
+	var now Stamp
 	if stamped, ok := v.(interface{ Stamp() (Stamp, time.Time) }); ok {
-		_, wall := stamped.Stamp()
-		w.Wall = wall.UnixNano()
+		stamp, wall := stamped.Stamp()
+		now, w.Wall = stamp, wall.UnixNano()
 	}
 	var locks []WitnessedLock
 	add := func(key, session string) bool {
@@ -217,5 +245,10 @@ func witnessOf(v View, common uint64) (Witness, error) {
 		}
 	}
 	w.Unreadable = errors.Is(err, ErrDamaged) && w.Revision > common
+	// An edge receives the recovered cluster's settings before its keys. A pause with a higher revision than
+	// the keys may therefore be the cluster's current pause, which is not lost.
+	if common < pausedAt && pausedAt <= w.Revision {
+		w.AddPause(pause, pausedAt, now)
+	}
 	return w, err
 }

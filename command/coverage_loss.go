@@ -75,6 +75,8 @@ type Loss struct {
 	Interval
 	// Noticed is when the cluster detected the loss.
 	Noticed time.Time
+	// Location is set for unrecovered writes that are not at the source's current location.
+	Location string `json:",omitempty"`
 }
 
 // SettingsOfCoverage is the name prefix of the settings that hold a CoverageRecord. There is one
@@ -94,13 +96,31 @@ type CoverageRecord struct {
 	// Off is true while the backup is turned off. Changes made during that time do not count as
 	// lost.
 	Off bool `json:",omitempty"`
-	// WasEncrypted is true if the backup had recipients when it was last turned off.
+	// WasEncrypted is true if the backup had recipients when it was last turned off, or before a rebuild.
 	WasEncrypted bool `json:",omitempty"`
 	// Losses stay until an operator acknowledges them.
 	Losses []Loss `json:",omitempty"`
 	// Unrecovered lists the writes that the source has and the cluster has lost, until they are acknowledged.
 	Unrecovered []Loss `json:",omitempty"`
+	// Moves lists the moves of the backup that its earlier locations do not record yet. A move is added before
+	// the settings change, so one that begins at the current location has not happened.
+	Moves []BackupMove `json:",omitempty"`
 }
+
+// BackupMove says that the backup has left the location From after Revision. To is empty if it was turned off.
+type BackupMove struct {
+	From     string
+	To       string `json:",omitempty"`
+	Revision uint64
+}
+
+// DescribeUnrecordedMove explains an entry of Backup.UnrecordedMoves.
+func DescribeUnrecordedMove(location string) string {
+	return location + " does not record yet that the backup has left it, so a rollback, a site promotion or a rebuild would take it for complete"
+}
+
+// UnrecordedMoveRemedy is the remedy for the problem that DescribeUnrecordedMove describes.
+const UnrecordedMoveRemedy = "make that location writable for the nodes, which keep trying; if it is gone for good, run holdfast backup acknowledge backup"
 
 // ReadCoverageRecord returns the record in a setting and the revision of its last change. It
 // returns zero values if the setting does not exist.
@@ -149,11 +169,13 @@ func (r *CoverageRecord) Update(location string, c Coverage, retainedFrom, now t
 const maxLosses = 32
 
 // AddUnrecovered records writes that the cluster has lost, and reports whether the record has changed.
-func (r *CoverageRecord) AddUnrecovered(lost Interval, now time.Time) bool {
-	if len(r.Unrecovered) >= maxLosses || slices.ContainsFunc(r.Unrecovered, func(l Loss) bool { return l.Last.Lineage == lost.Last.Lineage }) {
+func (r *CoverageRecord) AddUnrecovered(lost Loss) bool {
+	if len(r.Unrecovered) >= maxLosses || slices.ContainsFunc(r.Unrecovered, func(l Loss) bool {
+		return l.Last.Revision == lost.Last.Revision && l.Last.Time.Equal(lost.Last.Time)
+	}) {
 		return false
 	}
-	r.Unrecovered = append(r.Unrecovered, Loss{lost, now.UTC()})
+	r.Unrecovered = append(r.Unrecovered, lost)
 	return true
 }
 
@@ -163,7 +185,7 @@ func (r *CoverageRecord) AddLosses(lost Coverage, now time.Time) {
 	for _, gap := range lost {
 		n := len(r.Losses)
 		if n == 0 || n < maxLosses && !(r.Losses[n-1].sameTimeline(&gap) && r.Losses[n-1].Last.Revision+1 == gap.First.Revision) {
-			r.Losses = append(r.Losses, Loss{gap, now.UTC()})
+			r.Losses = append(r.Losses, Loss{Interval: gap, Noticed: now.UTC()})
 			continue
 		}
 		last := &r.Losses[n-1]

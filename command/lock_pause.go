@@ -66,6 +66,9 @@ type LockPause struct {
 	// ExpireThrough is the last revision before the latest recovery that may have lost locks. It outlasts the
 	// pause; see Expires.
 	ExpireThrough uint64 `json:",omitempty"`
+	// Jumped is the cluster time of the site promotion or jump of revisions that began the pause. Renewals may
+	// have been lost, so no key expires within its TTL of that time.
+	Jumped Stamp `json:",omitempty"`
 	// Longest is the longest Session.GiveUpTime with which a lock was lately requested, if that exceeds
 	// MinLockPause. It outlasts the pause and the session, so that later pauses cover unknown holders.
 	Longest time.Duration `json:",omitempty"`
@@ -219,6 +222,21 @@ func (p *LockPause) Next(now Stamp) LockPause {
 		Cluster: p.Cluster, Length: max(left, p.Extension, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys,
 		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown, Unreached: p.Unreached, Heard: p.Heard, Awaited: p.Awaited,
 	}
+}
+
+// Left returns the rest of the pause at the cluster time now, for use in another history. It includes the timed
+// pauses of single keys, and is at most MaxLockPause.
+func (p *LockPause) Left(now Stamp) time.Duration {
+	left := max(time.Duration(p.Until-now), p.Extension)
+	if p.Until == 0 && !p.Provisional {
+		left = max(left, p.Length)
+	}
+	for _, k := range p.Keys {
+		if k.Until < Never {
+			left = max(left, time.Duration(k.Until-now))
+		}
+	}
+	return min((left + time.Second - 1).Truncate(time.Second), MaxLockPause)
 }
 
 // End returns the cluster time until which the lock on key is paused.

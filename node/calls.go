@@ -24,7 +24,7 @@ const (
 	methodJoin            uint8 = 8 // join -> joined; forwarded to the leader
 	methodPing            uint8 = 9 // nothing or inquiry -> pong
 	methodSites           uint8 = 10
-	methodFetch           uint8 = 11  // nothing -> nothing, once a state transfer from the caller is complete
+	methodFetch           uint8 = 11  // journalsCanWaitFlag or nothing -> nothing, once a state transfer from the caller is complete
 	methodLineage         uint8 = 12  // revision -> lineage at that revision
 	methodDecided         uint8 = 13  // term, write ID -> applied index; leader only
 	methodRenew           uint8 = 14  // session ID -> encoded session; leader only
@@ -124,6 +124,9 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	if err := n.authorizer.authorizeCall(ctx, from, method, req); err != nil {
 		return nil, err
 	}
+	if method == methodPing || method == methodJoin || method == methodCheckTokens {
+		n.peers.noteIfDropped(from)
+	}
 	switch method {
 	case methodPropose:
 		return n.writes.answerPropose(ctx, from, req)
@@ -152,12 +155,12 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 				return nil, err
 			}
 		}
-		return json.Marshal(n.peers.answerPing(ctx, q))
+		return json.Marshal(n.peers.answerPing(ctx, from, q))
 	case methodSites:
 		sites, revision, err := n.reporter.leaderSites()
 		return encodeResult(sitesAnswer{Sites: sites, Revision: revision}, err)
 	case methodFetch:
-		return nil, n.transfers.fetch(ctx, from.ID)
+		return nil, n.transfers.fetch(ctx, from.ID, string(req) == journalsCanWaitFlag)
 	case methodOfferLineage:
 		return n.verifier.answerOffer(from.ID, req)
 	case methodLineage:

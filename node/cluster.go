@@ -47,6 +47,9 @@ type clusterView struct {
 	leaderHint  atomic.Pointer[leaderInTerm]
 	leaderClock atomic.Pointer[clusterTime] // nil while not leading
 	service     serviceClock
+	// possibleVoters maps names to IDs for the peers that have connected to this learner since its disk
+	// failed, and whose certificate allows them to vote. The voters that it knows may all have been replaced.
+	possibleVoters sync.Map
 	// pausedProblems maps a member's ID to the Report.Problem in its last token check, if there was one.
 	pausedProblems sync.Map
 }

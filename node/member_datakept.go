@@ -25,6 +25,8 @@ type inquiry struct {
 	// Without, if set, is the name of a member to leave out. It asks whether the other voters that
 	// have their data and can write still form a majority of all voters.
 	Without string `json:"without,omitempty"`
+	// Detached is the report of a detached learner. It asks for the leader's address.
+	Detached *Report `json:"detached,omitempty"`
 }
 
 // DataKept asks the members at the addresses in cfg.Join whether a majority of the voters, not
@@ -55,9 +57,12 @@ func DataKept(ctx context.Context, cfg Config, t Caller) error {
 }
 
 // answerPing returns this node's identity and leader, and the answers to the questions in q.
-func (pe *peers) answerPing(ctx context.Context, q inquiry) pong {
+func (pe *peers) answerPing(ctx context.Context, from command.Hello, q inquiry) pong {
 	term, leader := pe.cluster.raftTerm()
 	p := pong{ID: pe.id, Incarnation: pe.cfg.Incarnation, Leader: leader, Term: term, Settled: pe.rollbacks.isSettled()}
+	if q.Detached != nil {
+		p.LeaderAddr = pe.noteDetached(from, *q.Detached, leader)
+	}
 	if q.Disk {
 		p.Disk = pe.disk.probeDisk()
 	}

@@ -36,6 +36,9 @@ type joiner struct {
 		BootstrapCluster(configuration raft.Configuration) raft.Future
 		wait(f raft.Future) error
 	}
+	peers interface {
+		noteRefusal(by, addr string, reason error)
+	}
 	roster interface {
 		resumeRemovals()
 		setMember(ctx context.Context, m command.Member) error
@@ -74,7 +77,7 @@ func (jn *joiner) run() {
 	for {
 		done, err := jn.joinStep()
 		switch {
-		case err != nil && permanent(err):
+		case err != nil && jn.mustExit(err):
 			jn.Fail(err, true)
 			return
 		case err != nil:
@@ -119,6 +122,40 @@ func permanent(err error) bool {
 		return false
 	}
 	return command.Permanent(err) || errors.Is(err, command.ErrForbidden) // see admitMember
+}
+
+// mustExit reports whether the node has to exit after a request to join has failed with err. Another
+// cluster cannot stop a learner that has data, because its site may depend on that data.
+func (c *Config) mustExit(err error, hasData bool) bool {
+	return permanent(err) && (c.Self.Role.MayVote() || !hasData || !fromOtherCluster(err))
+}
+
+// mustExit is like Config.mustExit, but also spares a learner that its own cluster does not take back.
+func (jn *joiner) mustExit(err error) bool {
+	hasData := jn.state.Revision() > 0
+	if hasData && !jn.cfg.Self.Role.MayVote() && !jn.cfg.DiffersFrom(jn.state.Members()) {
+		return permanent(err) && errors.Is(err, command.ErrRemoved)
+	}
+	return jn.cfg.mustExit(err, hasData)
+}
+
+// DiffersFrom reports whether members lists this node with other settings, as it does after a downgrade
+// or on a copy of the data directory.
+func (c *Config) DiffersFrom(members []command.Member) bool {
+	return slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == c.Self.ID && m != c.Self })
+}
+
+// report shows a rejection in this node's status, unless the handshake has done so. peer is an address or an ID.
+func (jn *joiner) report(peer string, err error) {
+	if permanent(err) && !fromOtherCluster(err) {
+		jn.peers.noteRefusal("the cluster", peer, err)
+	}
+}
+
+// fromOtherCluster reports whether err is a handshake's rejection by a node of another cluster. The
+// node's own cluster uses the same code for a wrong datacenter, but not in a handshake.
+func fromOtherCluster(err error) bool {
+	return errors.Is(err, command.ErrWrongCluster) && errors.As(err, new(interface{ OfPeer() bool }))
 }
 
 // joinStep takes the next step toward membership. done is true if the node is a member and its
@@ -206,6 +243,7 @@ func (c *Config) entry(hasData bool) join {
 func (jn *joiner) announce(ctx context.Context) error {
 	if leader := jn.cluster.leaderID(); leader != "" {
 		_, err := jn.transport.Call(ctx, leader, methodJoin, bytesutil.MustJSON(jn.cfg.entry(jn.state.Revision() > 0)))
+		jn.report(leader, err)
 		return err
 	}
 	var err error = command.ErrNoLeader
@@ -213,7 +251,7 @@ func (jn *joiner) announce(ctx context.Context) error {
 		short, cancel := context.WithTimeout(ctx, anySiteTimeout(jn.transport, time.Second)) // the address may be at a home site that is lost
 		_, err = jn.askToJoin(short, addr)
 		cancel()
-		if err == nil || permanent(err) {
+		if err == nil || jn.mustExit(err) {
 			return err
 		}
 	}
@@ -266,6 +304,7 @@ func (jn *joiner) knownAddresses() []string {
 // askToJoin then connects to it.
 func (jn *joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
 	answer, err := ask[joined](ctx, jn.transport, addr, methodJoin, jn.cfg.entry(jn.state.Revision() > 0))
+	jn.report(addr, err)
 	if by := answer.RefusedBy; err == nil && by != nil {
 		// Call by address first, because an old disk may not know the leader's address.
 		if _, err = jn.transport.CallAddr(ctx, by.RaftAddr, methodTerm, nil); err == nil {

@@ -43,6 +43,7 @@ type peers struct {
 		probeDisk() command.DiskState
 	}
 
+	dropped droppedNodes
 	refusal atomic.Pointer[refusal] // the most recent rejection of this node by a peer
 	// learnerCertificates has an entry for the ID of each member that has connected with TLS. The
 	// value is one of:
@@ -135,7 +136,11 @@ func (pe *peers) Check(peer command.Hello) error {
 	if pe.checkedBefore(peer) {
 		return nil
 	}
-	if pe.readOnly != nil { // it accepts no data from any peer
+	// A learner whose disk has failed accepts no data from any peer until it restarts.
+	if pe.cfg.Self.Role == command.RoleLearner && pe.Failure() != nil && pe.disk.Disk().State == command.DiskFailed {
+		if !peer.MayOnlyLearn {
+			pe.cluster.possibleVoters.Store(peer.Name, peer.ID)
+		}
 		pe.noteStart(peer)
 		return nil
 	}
@@ -248,7 +253,11 @@ func (pe *peers) mayReject(id string) bool {
 
 // Refused implements [Node.Refused].
 func (pe *peers) Refused(by command.Hello, reason error) {
-	pe.refusal.Store(&refusal{fmt.Sprintf("%s at %s rejects this node: %v", by.Name, by.RaftAddr, reason), reason, time.Now()})
+	pe.noteRefusal(by.Name, by.RaftAddr, reason)
+	// A learner that has failed or is paused may send no join request, from which others learn of their removal.
+	if errors.Is(reason, command.ErrRemoved) && pe.cfg.Self.Role == command.RoleLearner && (pe.Failure() != nil || pe.pauser.Paused()) {
+		pe.Fail(reason, true)
+	}
 	if !errors.Is(reason, command.ErrWentBack) {
 		return
 	}
@@ -259,7 +268,12 @@ func (pe *peers) Refused(by command.Hello, reason error) {
 	pe.fence.markOutdated(outdatedBy(reason))
 }
 
-// refusal records why and when a peer rejected this node's handshake.
+// noteRefusal records a rejection for the node's status.
+func (pe *peers) noteRefusal(by, addr string, reason error) {
+	pe.refusal.Store(&refusal{fmt.Sprintf("%s at %s rejects this node: %v", by, addr, reason), reason, time.Now()})
+}
+
+// refusal records why and when a peer rejected this node's handshake or join request.
 type refusal struct {
 	why   string
 	cause error
@@ -309,6 +323,8 @@ type pong struct {
 	// asked.
 	Disk command.DiskState `json:"disk,omitempty"`
 	Kept *bool             `json:"kept,omitempty"`
+	// LeaderAddr answers inquiry.Detached.
+	LeaderAddr string `json:"leader_addr,omitempty"`
 	// Settled is the result of rollbackDetector.isSettled.
 	Settled bool `json:"settled,omitempty"`
 }

@@ -117,6 +117,8 @@ type StateReader interface {
 	// the local history starts. Otherwise HistoryFrom returns 0.
 	Backfilled() bool
 	HistoryFrom() uint64
+	// FeedsJournal reports whether this is a learner from which the backup or a journal was last written.
+	FeedsJournal() bool
 
 	// HasResults reports whether the result of any write with an idempotency key is stored.
 	HasResults() bool
@@ -159,6 +161,12 @@ type SpaceState interface {
 // TransferState sends and receives state transfers.
 type TransferState interface {
 	StateReader
+	// BacklogBytes returns the size of the retained changes after a revision.
+	BacklogBytes(revision uint64) uint64
+	// ReleaseJournal records that the named journal is now written from another node.
+	ReleaseJournal(name string)
+	// SetJournalsCanWait sets whether the cluster retains enough history for the journals to wait for a backfill.
+	SetJournalsCanWait(can bool)
 	// CopyRequest returns a request for the data that this state lacks, or for all data if full is
 	// set. After an interrupted transfer, it requests the remainder.
 	CopyRequest(full bool) []byte
@@ -172,6 +180,11 @@ type TransferState interface {
 	// DeltaBytes estimates the size of a delta for a state that ends at the given revision and
 	// lineage. ok is false if no delta could be sent.
 	DeltaBytes(revision uint64, lineage command.Lineage) (bytes uint64, ok bool, err error)
+	// HistoryStart returns the compaction point that the given retention calls for.
+	HistoryStart(keep command.Retention) (uint64, error)
+	// DefersBacklog reports whether a learner with such a state would get the current values first,
+	// because most changes that it lacks have been overwritten. It may read all those changes.
+	DefersBacklog(revision uint64, lineage command.Lineage) (bool, error)
 	// WriteTransfer writes to w the state transfer that the request asks for. That is the changes
 	// since the requester's revision if history still has them, or the corrupt ranges that the
 	// request names. Otherwise it is the whole state. If w has a method CopyKind(kind string),
@@ -291,6 +304,10 @@ type Caller interface {
 	RoundTrip(id string) time.Duration
 	// Identify returns the handshake of the node that is at an address now.
 	Identify(ctx context.Context, addr string) (command.Hello, error)
+	// Rival returns a node that a recent handshake has shown to follow a rival home site.
+	Rival() (command.Rival, bool)
+	// ForeignNodes returns the nodes of other clusters that have recently tried to connect.
+	ForeignNodes() []command.ForeignNode
 	// Announce connects to a member and disconnects again, so that the member resumes sending to
 	// this node.
 	Announce(ctx context.Context, id string) error

@@ -150,7 +150,7 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
 func (rp *repairer) repairCorruption(ctx context.Context) error {
 	var problem error = errors.New("there is no other member")
 	full, refused := false, false
-	for _, from := range rp.cluster.sources() {
+	for from := range retry.Candidates(rp.cluster.sources) {
 		if full && !rp.transport.Link(from).Connected {
 			continue // do not wait for a site that is cut off
 		}
@@ -173,7 +173,7 @@ func (rp *repairer) repairCorruption(ctx context.Context) error {
 		return err
 	}
 	rp.log.Warn("repairing corrupt data from another member")
-	for _, from := range rp.cluster.sources() {
+	for from := range retry.Candidates(rp.cluster.sources) {
 		if problem = rp.transfers.replaceState(ctx, from); problem == nil {
 			return nil
 		}

@@ -151,7 +151,7 @@ func (vf *verifier) Diverged() uint64 {
 func (vf *verifier) recordReport(id string, r Report, applied uint64) comparison {
 	v := vf.compare(r)
 	member := vf.reports.record(id, r, v, vf.cfg.Clock.Steady(), applied)
-	if v == equal || vf.disk.transferRescues(r) {
+	if compacted := r.Revision > 0 && r.Revision < vf.state.OldestRevision(); v == equal || compacted || vf.disk.transferRescues(r) {
 		vf.shortcuts.seekShortcut(id, r)
 	}
 	if v != differs {

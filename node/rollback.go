@@ -204,21 +204,24 @@ func (rb *rollbackDetector) recordUnrecovered(w command.Witness, has command.Cov
 	if err := command.CheckJournalName(w.Name); err != nil || len(has) == 0 {
 		return err
 	}
-	span, setting := has[len(has)-1], command.SettingsOfCoverage+w.Name
-	if span.Source, span.Name = command.SourceJournal, w.Name; w.Name == command.BackupJournal {
-		span.Source = command.SourceBackup
-	}
-	span.Last, span.Until = command.Moment{Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage, Time: w.Time}, w.Time
+	setting := command.SettingsOfCoverage + w.Name
 	const attempts = 5 // the write is a check-and-set
 	for range attempts {
 		view, err := rb.state.View()
 		if err != nil {
 			return err
 		}
-		_, lost := rb.divergence(view, w)
+		lost := rb.lostIntervals(view, w, has)
 		record, revision, err := command.ReadCoverageRecord(view, setting)
 		view.Close()
-		if !lost || err == nil && !record.AddUnrecovered(span, rb.cfg.Clock.Wall()) {
+		var added bool
+		for _, span := range lost {
+			if span.Source, span.Name = command.SourceJournal, w.Name; w.Name == command.BackupJournal {
+				span.Source = command.SourceBackup
+			}
+			added = record.AddUnrecovered(command.Loss{Interval: span, Noticed: rb.cfg.Clock.Wall().UTC(), Location: w.Location}) || added
+		}
+		if !added {
 			return nil
 		} else if err == nil {
 			err = rb.gate.submitOwn(record.Put(setting, revision))
@@ -227,5 +230,22 @@ func (rb *rollbackDetector) recordUnrecovered(w command.Witness, has command.Cov
 			return err
 		}
 	}
-	return command.ErrBusy.With("cannot record the lost writes that %s has", span.Label())
+	return command.ErrBusy.With("cannot record the lost writes that the journal %q has", w.Name)
+}
+
+// lostIntervals returns the last interval of the journal w if it is lost, preceded by those that were abandoned
+// within the lost writes. The cluster has lost its record of those too, as in a second rollback to the same disks.
+func (rb *rollbackDetector) lostIntervals(view command.View, w command.Witness, has command.Coverage) (lost command.Coverage) {
+	common, diverged := rb.divergence(view, w)
+	if !diverged {
+		return nil
+	}
+	for i, span := range has[:len(has)-1] {
+		if common > 0 && has[i+1].Follows != span.Last.Revision && rb.state.Outages().LostAfter(span.Last.Revision, span.Last.Time.UnixNano()) == common {
+			lost = append(lost, span)
+		}
+	}
+	last := has[len(has)-1]
+	last.Last, last.Until = command.Moment{Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage, Time: w.Time}, w.Time
+	return append(lost, last)
 }

@@ -38,8 +38,13 @@ type fence struct {
 
 	// heard holds the promotions that peers have reported to a learner, whose disk may not record them.
 	heard atomic.Pointer[[]command.Fork]
-	// homeTurn selects one of Node.newHomeAddresses. It advances when a call fails.
+	// homeTurn selects one of newHomeAddresses. It advances when a call fails.
 	homeTurn atomic.Uint64
+	// reportTurn is like homeTurn, for reportDetached, which sets newLeader.
+	reportTurn atomic.Uint64
+	newLeader  atomic.Pointer[newLeader]
+	// lossSettled is set if a promotion has lost none of this node's writes, or once the new leader knows of them.
+	lossSettled atomic.Bool
 }
 
 // HeardForks returns the promotions that peers have reported to this learner since it started.
@@ -130,6 +135,8 @@ func (fc *fence) Newer(forks []command.Fork) {
 	}
 	if last, err := fc.lastEntry(); err != nil || !fc.mayFollow(forks, epoch, last) {
 		fc.fencedBecause.Store(&fencing{fc.cannotFollow(fork)})
+	} else if fc.readOnly != nil {
+		fc.fencedBecause.Store(&fencing{command.ErrNoLeader.With("%s was promoted to home site (epoch %d), and this learner cannot follow it until its data directory is usable", fork.Site, fork.Epoch)})
 	}
 	fc.log.Warn("another site was promoted to home site", "site", fork.Site, "epoch", fork.Epoch, "own-epoch", epoch)
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send
@@ -258,7 +265,11 @@ func (fc *fence) runReadOnly() {
 		return
 	}
 	_, epoch := fc.identity.Cluster()
-	if last, err := fc.lastEntry(); err == nil && epoch > 0 && !fc.mayFollow(fc.knownForks(), epoch, last) {
+	switch last, err := fc.lastEntry(); {
+	case err != nil || epoch == 0:
+	case fc.mayFollow(fc.knownForks(), epoch, last):
+		fc.lossSettled.Store(true)
+	default:
 		fc.reportAndAnnounce()
 	}
 }

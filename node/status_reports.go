@@ -34,6 +34,8 @@ type Report struct {
 	NoEdges bool `json:"no_edges,omitempty"`
 	// Problem has the same meaning as in command.Server.
 	Problem string `json:"problem,omitempty"`
+	// FeedsJournal is set by a learner that must catch up in order, because a journal is written from it.
+	FeedsJournal bool `json:"feeds_journal,omitempty"`
 }
 
 // reports holds the latest report of each member, on the leader.
@@ -42,6 +44,8 @@ type reports struct {
 
 	mu   sync.Mutex
 	byID map[string]reported // guarded by mu
+	// detached maps the ID of a detached learner to its latest report, which is only shown to operators.
+	detached sync.Map
 }
 
 // reported is a member's last report, together with what the leader has derived from it.
@@ -100,6 +104,7 @@ func (rs *reports) clear() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	clear(rs.byID)
+	rs.detached.Clear()
 }
 
 // all returns a copy of the latest reports, by member ID.
@@ -109,7 +114,14 @@ func (rs *reports) all() map[string]reported {
 	return maps.Clone(rs.byID)
 }
 
-func (rs *reports) prune(gone func(id string) bool) { pruneMap(&rs.mu, rs.byID, gone) }
+func (rs *reports) prune(gone func(id string) bool) {
+	pruneMap(&rs.mu, rs.byID, gone)
+	for id := range rs.detached.Range {
+		if gone(id.(string)) {
+			rs.detached.Delete(id)
+		}
+	}
+}
 
 // confirms reports whether this voter has matched the leader's state at the point where another
 // member differs: at the member's revision, or after all entries that the member had applied then. The

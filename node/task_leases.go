@@ -59,7 +59,9 @@ type taskClaim struct {
 
 // Claim implements [Node.Claim].
 func (tk *taskLeases) Claim(ctx context.Context, task string, report []byte) (held bool, err error) {
-	if tk.cluster.RoundTrip() > taskMaxRoundTrip {
+	// The backup, mirrors and jobs read history, so they would stall until the end of a backfill.
+	lacksHistory := tk.cfg.Self.Role == command.RoleLearner && tk.state.HistoryFrom() > 0
+	if lacksHistory || tk.cluster.RoundTrip() > taskMaxRoundTrip {
 		tk.noteHeld(task, false, tk.cfg.Clock.Steady())
 		return false, nil
 	}

@@ -2,10 +2,12 @@ package node_test
 
 import (
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node"
 )
 
 func TestClaim_GrantsOneHolderAndPrefersLearners(t *testing.T) {
@@ -41,5 +43,36 @@ func TestClaim_GrantsOneHolderAndPrefersLearners(t *testing.T) {
 		ask("w1", "n1", "w1")
 		ask("n2", "n2")
 		ask("n2", "w1", "n2") // w1 has lost this lease before
+	})
+}
+
+// partialHistory is a state that reports its history to start at the given revision.
+type partialHistory struct {
+	node.State
+	from *atomic.Uint64
+}
+
+func (p partialHistory) HistoryFrom() uint64 { return p.from.Load() }
+
+func TestClaim_LeavesTasksToOthersWhileLearnerLacksHistory(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		e := c.add("e1", "east", command.RoleLearner)
+		var from atomic.Uint64
+		e.stop()
+		e.wrapState = func(s node.State) node.State { return partialHistory{s, &from} }
+		e.start()
+		for _, lacks := range []uint64{1, 0, 1} {
+			from.Store(lacks)
+			var learner, voter bool
+			for range 12 {
+				learner, _ = e.n.Load().Claim(t.Context(), "work", nil)
+				voter, _ = c.leader().n.Load().Claim(t.Context(), "work", nil)
+				time.Sleep(time.Second) // in virtual time
+			}
+			if learner == voter || learner != (lacks == 0) {
+				t.Fatalf("with history from %d, the learner holds the lease: %v; the voter: %v", lacks, learner, voter)
+			}
+		}
 	})
 }

@@ -26,11 +26,12 @@ func (n *Node) Trails() (trails, responds bool) {
 }
 
 // CheckTokens passes a request to Config.CheckTokens on the leader, and returns its response. It does
-// not wait for a leader, and does not retry.
-func (n *Node) CheckTokens(ctx context.Context, req []byte) ([]byte, error) {
+// not wait for a leader, and does not retry. If search is set, a learner that no leader contacts, as after
+// autopilot has dropped it, tries one of the voters' addresses. That is slow while the learner is cut off.
+func (n *Node) CheckTokens(ctx context.Context, req []byte, search bool) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(n.router.transport, tokenCheckTimeout))
 	defer cancel()
-	if addresses := n.newHomeAddresses(); len(addresses) > 0 {
+	askNext := func(addresses []string) ([]byte, error) {
 		turn := n.fence.homeTurn.Load()
 		answer, err := n.fence.transport.CallNewestEpoch(ctx, addresses[turn%uint64(len(addresses))], methodCheckTokens, req)
 		if err != nil {
@@ -38,26 +39,43 @@ func (n *Node) CheckTokens(ctx context.Context, req []byte) ([]byte, error) {
 		}
 		return answer, err
 	}
+	if addresses := n.fence.newHomeAddresses(); len(addresses) > 0 {
+		return askNext(addresses)
+	}
 	for _, id := range n.possibleLeaders() {
 		if answer, err := n.router.callMember(ctx, id, methodCheckTokens, req); !errors.Is(err, command.ErrNotLeader) {
 			return answer, err
 		}
 	}
+	if search && n.env.cfg.Self.Role == command.RoleLearner && (n.CannotApply() || n.RefusedBecause() != "") {
+		if addresses := n.voterAddresses(); len(addresses) > 0 {
+			return askNext(addresses)
+		}
+	}
 	return nil, command.ErrNoLeader
+}
+
+// voterAddresses returns the known addresses of the cluster, except those of learners, which must not decide about tokens.
+func (n *Node) voterAddresses() []string {
+	learners := map[string]bool{}
+	for _, m := range n.cluster.state.Members() {
+		learners[m.RaftAddr] = !m.Role.MayVote()
+	}
+	return slices.DeleteFunc(n.joiner.knownAddresses(), func(addr string) bool { return learners[addr] })
 }
 
 // newHomeAddresses returns where a learner may reach a promoted site that it cannot follow, because it
 // is fenced or read-only. It omits the members at other sites, which must not decide about tokens.
-func (n *Node) newHomeAddresses() []string {
-	if n.env.cfg.Self.Role != command.RoleLearner || n.env.readOnly == nil && n.fence.fencedOff() == nil {
+func (fc *fence) newHomeAddresses() []string {
+	if fc.cfg.Self.Role != command.RoleLearner || fc.readOnly == nil && fc.fencedOff() == nil {
 		return nil
 	}
-	cluster, members, err := n.cluster.clusterTable()
+	cluster, members, err := fc.cluster.clusterTable()
 	if err != nil {
 		return nil
 	}
 	newest := command.Fork{Epoch: cluster.Epoch}
-	for _, f := range n.fence.knownForks() {
+	for _, f := range fc.knownForks() {
 		if f.Epoch > newest.Epoch {
 			newest = f
 		}
@@ -65,7 +83,7 @@ func (n *Node) newHomeAddresses() []string {
 	if newest.Epoch == cluster.Epoch {
 		return nil
 	}
-	return slices.DeleteFunc(n.fence.reportAddresses(newest.Site), func(addr string) bool {
+	return slices.DeleteFunc(fc.reportAddresses(newest.Site), func(addr string) bool {
 		return slices.ContainsFunc(members, func(m command.Member) bool { return m.RaftAddr == addr && m.Site != newest.Site })
 	})
 }
@@ -98,10 +116,21 @@ type PausedReport struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-// answerCheckTokens serves methodCheckTokens. Only members may call it, because they store all tokens anyway.
+// answerCheckTokens serves methodCheckTokens. It also responds to a learner that autopilot has dropped,
+// because that learner keeps serving. The transport does not let edges and locked-out nodes call it.
 func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte, error) {
 	_, isMember := az.cluster.member(from.ID)
-	if leader := az.cluster.raftLeader(); isMember && from.Starts == 0 && leader != "" && leader != az.id {
+	if !isMember {
+		removed, err := az.cluster.isRemoved(from.ID)
+		if removed {
+			az.transport.Disconnect(from.ID) // its next handshake tells it of the removal
+		}
+		if removed || err != nil || from.ClusterID == "" {
+			return nil, command.ErrForbidden.With("%s is not a member", from.Name)
+		}
+	}
+	forwards := isMember && from.Starts == 0 || !isMember && az.cluster.isVoter()
+	if leader := az.cluster.raftLeader(); forwards && leader != "" && leader != az.id {
 		// The caller takes no part in Raft, so the leader may have joined after its last entry.
 		ctx, cancel := context.WithTimeout(az.ctx, tokenCheckTimeout)
 		defer cancel()
@@ -110,10 +139,7 @@ func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte,
 	if _, err := az.leaderRules(); err != nil {
 		return nil, err
 	}
-	if !isMember {
-		return nil, command.ErrForbidden.With("%s is not a member", from.Name)
-	}
-	if r := new(PausedReport); json.Unmarshal(req, r) == nil {
+	if r := new(PausedReport); isMember && json.Unmarshal(req, r) == nil {
 		az.cluster.pausedProblems.Store(from.ID, r.Problem)
 	}
 	if az.cfg.CheckTokens == nil {

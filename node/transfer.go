@@ -22,6 +22,10 @@ import (
 // requester has received the transfer.
 const transferWait = time.Second
 
+// deferralPause is the least time between a state transfer that has deferred a learner's backlog and the
+// next transfer. A burst of writes would otherwise make the learner copy its state without a break.
+const deferralPause = 5 * time.Second
+
 // stateTransfer sends the state to other members and receives it from them.
 type stateTransfer struct {
 	*env
@@ -34,8 +38,11 @@ type stateTransfer struct {
 	}
 	traffic   *traffic
 	cluster   *clusterView
-	shortcuts interface{ fail() }
-	handover  interface {
+	shortcuts interface {
+		fail()
+		fetchRequest(id string) []byte
+	}
+	handover interface {
 		yieldLeadership(ctx context.Context) error
 	}
 	localLog interface {
@@ -57,6 +64,9 @@ type stateTransfer struct {
 		BeforeAppend(leader string) error
 		setAsideIfDiverged(ctx context.Context, member string, mayLag bool) error
 	}
+	journals interface {
+		Journals(ctx context.Context) ([]command.Journal, error)
+	}
 	pauser interface {
 		Paused() bool
 		syncing() (context.Context, error)
@@ -66,6 +76,7 @@ type stateTransfer struct {
 	fetchFrom atomic.Value // string; ID of the member that the next fetch asks
 	catchUp   atomic.Pointer[command.CatchUp]
 	mu        sync.Mutex // held while a transfer is received, until it is installed or staged
+	nextFetch time.Time  // guarded by mu; see deferralPause
 }
 
 // Copy implements [Node.Copy].
@@ -86,7 +97,7 @@ func (tr *stateTransfer) Copy(ctx context.Context, from command.Hello, req []byt
 // OfferCopy implements [Node.OfferCopy].
 func (tr *stateTransfer) OfferCopy(ctx context.Context, to string) error {
 	defer tr.logKeeper.extendLog()()
-	_, err := tr.transport.Call(ctx, to, methodFetch, nil)
+	_, err := tr.transport.Call(ctx, to, methodFetch, tr.shortcuts.fetchRequest(to))
 	if err != nil && ctx.Err() == nil {
 		tr.shortcuts.fail()
 	}
@@ -98,7 +109,7 @@ func (tr *stateTransfer) OfferCopy(ctx context.Context, to string) error {
 // connection, so all such requests share the next fetch.
 //
 // When fetch returns, a delta is installed, and a full transfer is staged for Raft to restore.
-func (tr *stateTransfer) fetch(ctx context.Context, from string) error {
+func (tr *stateTransfer) fetch(ctx context.Context, from string, journalsCanWait bool) error {
 	tr.fetchFrom.Store(from)
 	_, err := tr.fetches.Do(ctx, func() (struct{}, error) {
 		tr.mu.Lock()
@@ -114,9 +125,18 @@ func (tr *stateTransfer) fetch(ctx context.Context, from string) error {
 			return struct{}{}, err
 		}
 		tr.installStaged()
-		_, err = tr.receive(ctx, false, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
+		tr.releaseJournals(ctx)
+		tr.state.SetJournalsCanWait(journalsCanWait)
+		defer tr.state.SetJournalsCanWait(false)
+		if wait := time.Until(tr.nextFetch); wait > 0 && !tr.state.Backfilled() {
+			retry.Sleep(ctx, wait) // receive reports a cancellation
+		}
+		c, err := tr.receive(ctx, false, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
 			return tr.transport.FetchCopy(ctx, tr.fetchFrom.Load().(string), req)
 		})
+		if c.Kind == command.CopyFull && tr.state.Revision() > 0 {
+			tr.nextFetch = time.Now().Add(deferralPause)
+		}
 		if err != nil && tr.pauser.Paused() {
 			err = command.ErrPaused // the transfer continues after Resume
 		}

@@ -18,10 +18,10 @@ const (
 // backfillLoop fetches missing history in the background, until the node stops. A state transfer
 // may leave out history so that this node can serve the current state sooner. The loop is
 // independent of Raft and blocks nothing else.
-func (tr *stateTransfer) backfillLoop() {
+func (tr *stateTransfer) backfillLoop(probes func(time.Time) results) {
 	backoff, logged := retry.Backoff{Min: backfillPause, Max: backfillMaxPause}, retry.Repeats{}
 	for backoff.Wait(tr.ctx) {
-		switch err := tr.backfill(); {
+		switch err := tr.backfill(probes); {
 		case err == nil:
 			backoff.Reset()
 			logged = retry.Repeats{}
@@ -32,23 +32,50 @@ func (tr *stateTransfer) backfillLoop() {
 }
 
 // backfill asks the other members in turn until this node has all retained history.
-func (tr *stateTransfer) backfill() error {
+func (tr *stateTransfer) backfill(probes func(time.Time) results) error {
 	if tr.state.Backfilled() || tr.guard.stateError() != nil {
 		return nil // a diverged state will be replaced entirely
 	}
 	err := errors.New("there is no other member")
 	for _, from := range tr.cluster.nearest() {
 		// Pausing the node cancels only the streams, so that the history received so far is kept.
-		err = tr.state.Backfill(tr.ctx, func(_ context.Context, req []byte) (io.ReadCloser, error) {
-			ctx, err := tr.pauser.syncing()
+		err = tr.state.Backfill(tr.ctx, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
+			syncing, err := tr.pauser.syncing()
 			if err != nil {
 				return nil, err
 			}
-			return tr.transport.FetchCopy(ctx, from, req)
+			ctx, cancel := context.WithCancel(ctx) // Backfill cancels ctx when it returns
+			stop := context.AfterFunc(syncing, cancel)
+			context.AfterFunc(ctx, func() { stop() })
+			r := yieldingReader{ctx: ctx, probes: probes}
+			r.yield()
+			r.ReadCloser, err = tr.transport.FetchCopy(ctx, from, req)
+			return r, err
 		})
 		if err == nil || tr.ctx.Err() != nil || tr.pauser.Paused() {
 			break
 		}
 	}
 	return err
+}
+
+// yieldingReader is the stream of a backfill. It stops reading while this node is behind a leader that
+// it can reach, so that flow control leaves the link to the log.
+type yieldingReader struct {
+	io.ReadCloser
+	ctx    context.Context
+	probes func(time.Time) results
+}
+
+func (r yieldingReader) Read(b []byte) (int, error) {
+	r.yield()
+	return r.ReadCloser.Read(b)
+}
+
+func (r yieldingReader) yield() {
+	for {
+		if p := r.probes(time.Now()); p.behind <= trailingLimit || p.failure != nil || !retry.Sleep(r.ctx, backfillPause) {
+			return
+		}
+	}
 }

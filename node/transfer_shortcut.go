@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,10 @@ import (
 // than those entries. In that case the leader takes a shortcut: it tells its Raft instance that the
 // entries that the learner needs have been deleted. Raft then falls back to sending a snapshot,
 // which results in a delta.
+//
+// The leader also takes the shortcut if the link is slow and most of the missing values have been
+// overwritten. The learner then gets the current state first, and the history afterwards. The exception
+// is a learner from which a journal is written (see transfer_journals.go).
 
 const (
 	shortcutRatio  = 2       // the missing log must be this many times larger than the delta
@@ -24,6 +29,10 @@ const (
 	// shortcutTTL is how long a shortcut lasts without a new report from its member.
 	shortcutCooldown = time.Minute
 	shortcutTTL      = 10 * time.Second
+	// slowReplay is the time to send the missing log above which a learner should get current values first.
+	// transferTrips round trips are added to it, because a state transfer interrupts the log for that long.
+	slowReplay    = 10 * time.Second
+	transferTrips = 15
 )
 
 // entryRange is an inclusive range of log indexes that a shortcut withholds from Raft.
@@ -41,13 +50,25 @@ type shortcuts struct {
 	snapshots raft.SnapshotStore
 	transport LinkMonitor
 	cluster   *clusterView
+	reports   *reports
 	disk      interface{ transferRescues(r Report) bool }
+	journals  interface {
+		listJournals(context.Context, struct{}) ([]command.Journal, error)
+	}
 
 	all atomic.Pointer[entryRange] // the smallest range that contains all of byID, or nil
 
 	mu     sync.Mutex
 	byID   map[string]entryRange // guarded by mu; by member ID
 	failed time.Time             // guarded by mu; when a state transfer last failed
+
+	backlogs sync.Map // backlogCheck by member ID, while its replay is slow
+}
+
+// backlogCheck caches a result of DefersBacklog, which costs too much to be called for every report.
+type backlogCheck struct {
+	deferred bool
+	until    time.Time
 }
 
 // covers reports whether an entry is within a current shortcut.
@@ -111,8 +132,8 @@ func (sc *shortcuts) withholdEntry(index uint64) bool {
 }
 
 // seekShortcut sets or removes the shortcut for a member, based on its report. The member's state
-// must match this leader's at the reported revision, or its disk must be so full that only a full
-// state transfer can rescue it.
+// must match this leader's at the reported revision, unless that revision is compacted, or the member's
+// disk is so full that only a full state transfer can rescue it.
 func (sc *shortcuts) seekShortcut(id string, r Report) {
 	e, err := sc.shortcut(id, r)
 	if err != nil {
@@ -132,7 +153,14 @@ func (sc *shortcuts) shortcut(id string, r Report) (entryRange, error) {
 		}
 		return entryRange{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutTTL)}, nil
 	}
-	if sc.logs.Bytes(r.LastIndex, sc.cluster.AppliedIndex()) < shortcutMinLog {
+	// The log only guesses the sizes of the entries from before this node's start, but history records its own.
+	missing := max(sc.logs.Bytes(r.LastIndex, sc.cluster.AppliedIndex()), sc.state.BacklogBytes(r.Revision))
+	link := sc.transport.Link(id)
+	slow := link.Bandwidth > 0 && float64(missing) > link.Bandwidth*(slowReplay+transferTrips*sc.transport.RoundTrip(id)).Seconds()
+	if !slow {
+		sc.backlogs.Delete(id)
+	}
+	if !slow && missing < shortcutMinLog {
 		return entryRange{}, nil
 	}
 	_, members, err := sc.cluster.clusterTable()
@@ -143,12 +171,39 @@ func (sc *shortcuts) shortcut(id string, r Report) (entryRange, error) {
 	if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
 		return entryRange{}, err // the member's log already reaches the snapshot
 	}
+	skipped := entryRange{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutTTL)}
+	slow = slow && !sc.journalNeeds(skipped, members)
+	if slow && sc.defersBacklog(id, r, missing) {
+		return skipped, nil
+	}
 	log := sc.logs.Bytes(r.LastIndex, list[0].Index)
 	delta, ok, err := sc.state.DeltaBytes(r.Revision, r.Lineage)
-	if err != nil || !ok || log < shortcutMinLog || log/shortcutRatio <= delta {
+	if err != nil || !ok || !slow && log < shortcutMinLog || log/shortcutRatio <= delta {
 		return entryRange{}, err
 	}
-	return entryRange{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutTTL)}, nil
+	return skipped, nil
+}
+
+// defersBacklog reports whether a state transfer would give a learner the current values first.
+// missing is the size of the log entries that it lacks.
+func (sc *shortcuts) defersBacklog(id string, r Report, missing uint64) bool {
+	if m, _ := sc.cluster.member(id); m.Level < command.LevelFleets {
+		return false // the learner would not ask for that
+	}
+	if r.Revision < sc.state.OldestRevision() { // the backlog is compacted, so only its size is known
+		return missing >= transferFirstMinLog && missing/transferFirstRatio > sc.state.DataBytes()
+	}
+	if last, ok := sc.backlogs.Load(id); ok && time.Now().Before(last.(backlogCheck).until) {
+		return last.(backlogCheck).deferred
+	}
+	until := time.Now().Add(shortcutTTL)
+	sc.backlogs.Store(id, backlogCheck{until: until}) // for the reports that arrive meanwhile
+	deferred, err := sc.state.DefersBacklog(r.Revision, r.Lineage)
+	if err != nil {
+		sc.log.Debug("cannot examine the changes that a learner lacks", "member", id, "error", err)
+	}
+	sc.backlogs.Store(id, backlogCheck{deferred, until})
+	return deferred
 }
 
 // A new learner gets a state transfer instead of the whole log if the log is much larger than the

@@ -52,9 +52,11 @@ func (s *State) expireIncoming(now time.Time) {
 			s.transfers.ended.Store(&now) // a learner still needs it, however long it is cut off
 		} else if s.transfers.ended.CompareAndSwap(ended, nil) {
 			s.dropIncoming()
+			s.dropUnusedPast()
 		}
 	case now.Sub(*ended) > incomingTTLWhenFull && s.cfg.Disk.IsFull():
 		s.dropInterrupted()
+		s.dropUnusedPast()
 	}
 }
 

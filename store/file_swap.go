@@ -142,10 +142,7 @@ func (s *State) exchange(from string, m schema.Meta) error {
 		return err
 	}
 	s.replace(&stateVersion{active: newMemtable(), meta: m, members: members, file: file})
-	if s.transfers.rewriting.TryLock() { // otherwise Backfill cleans up
-		s.dropPast()
-		s.transfers.rewriting.Unlock()
-	}
+	s.dropUnusedPast()
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -72,7 +73,7 @@ func (o *overlay) walk(from schema.Position, through uint64, fn func(at schema.P
 
 // continuity detects gaps during a walk over the history, such as the records that a corrupt page
 // hides. At and above the compaction point the history is complete. Revisions are consecutive,
-// except for jumps by a multiple of advanceGap, and so are the changes within each revision.
+// except for jumps (see command.IsJump), and so are the changes within each revision.
 type continuity struct {
 	at    schema.Position // position of the last change seen
 	known bool
@@ -98,7 +99,7 @@ func (c *continuity) advance(at schema.Position, oldest uint64) error {
 	switch {
 	case !was.known || was.at.Rev < oldest && at.Rev <= oldest:
 	case at == schema.Position{Rev: was.at.Rev, K: was.at.K + 1}, at == schema.Position{Rev: was.at.Rev + 1, K: 0}:
-	case at.K == 0 && at.Rev > was.at.Rev && (at.Rev-was.at.Rev)%advanceGap == 0:
+	case at.K == 0 && command.IsJump(was.at.Rev, at.Rev):
 	default:
 		return was.gap(at)
 	}

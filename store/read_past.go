@@ -60,6 +60,9 @@ func (b *Batch) GetAt(key string, rev uint64) (rec command.Record, ok bool, err 
 // Away reports whether the cluster retains revision rev but this node has not backfilled it yet.
 func (b *Batch) Away(rev uint64) bool { return rev >= b.oldest && rev < b.floor }
 
+// LacksHistory reports whether the cluster retains history that this node has not backfilled yet.
+func (v *View) LacksHistory() bool { return v.floor > v.OldestRevision() }
+
 func (v *View) checkReadable(rev uint64) error {
 	switch {
 	case rev > v.version.meta.Revision:
@@ -195,7 +198,7 @@ func (v *View) PrefixRevisionAt(prefix string, rev uint64) (uint64, error) {
 // the prefix. Values are valid until the view is closed.
 //
 // It returns command.ErrCompacted if the first change is below the compaction point or is a restore
-// from a snapshot file. It returns command.ErrHistoryAway if the first change has not been
+// from a snapshot file. It returns command.ErrHistoryAway if a change under prefix may not have been
 // backfilled yet.
 func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
 	from := schema.Position{Rev: after.Revision, K: after.K + 1}
@@ -204,6 +207,11 @@ func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn
 	}
 	if to = min(to, v.version.meta.Revision); from.Rev > to {
 		return nil
+	}
+	if skips, err := v.skipsGap(prefix, from); err != nil {
+		return err
+	} else if skips && v.Given(after.Revision) == nil {
+		return v.ChangesAfter(prefix, command.EndOf(v.floor), to, fn)
 	}
 	if err := v.checkChanges(after.Revision, from.Rev); err != nil {
 		return err

@@ -75,7 +75,14 @@ func (v *View) Advanced() uint64 { return v.version.meta.Advanced() }
 
 // Reach returns the revision at which a reader arrives if it advances by up to n revisions from the
 // given one. It stops early where the revision numbers jump at the start of a new epoch.
-func (v *View) Reach(after, n uint64) uint64 { return v.version.meta.Reach(after, n) }
+// History that has not been backfilled takes a single step, because skipsGap examines all of it at once.
+func (v *View) Reach(after, n uint64) uint64 {
+	m := &v.version.meta
+	if v.LacksHistory() && after < v.floor {
+		return max(m.Reach(after, n), min(m.Reach(after, v.floor-after), v.floor))
+	}
+	return m.Reach(after, n)
+}
 
 // Cluster returns the cluster's identity, which is the zero value before Init has been applied.
 func (v *View) Cluster() command.Cluster { return v.version.meta.Cluster }

@@ -32,23 +32,28 @@ type Aside struct {
 	// them. First and Last are the revisions of the first and the last change.
 	Changes, Keys uint64
 	First, Last   uint64
-	// Compacted is 0 if the file has all changes. Otherwise it is the revision below which the
-	// history was compacted or not backfilled. Below it, the file has only the last change of each
+	// Compacted is 0 unless the file lacks compacted changes. It is then the revision below which the
+	// history was compacted. Below it, the file has only the last change of each
 	// key, and none if that change was a delete.
 	Compacted uint64
 	// Incomplete is set if corrupt data was skipped.
 	Incomplete bool `json:"-"`
 }
 
+// HasFile reports whether SetAside has created a file.
+func (a Aside) HasFile() bool { return a.Changes > 0 || a.Compacted > 0 }
+
 // AsideChange is one line of a set-aside file. It is a superset of the format that "kv import" reads.
 type AsideChange struct {
 	Revision uint64    `json:"revision"`
 	At       time.Time `json:"at"`
-	Op       string    `json:"op"` // "put" or "delete"
+	Op       string    `json:"op"` // "put", "delete" or AsideNoChange
 	Key      string    `json:"key"`
 	Flags    uint64    `json:"flags"`
 	Value    []byte    `json:"value"`
 	TTL      string    `json:"ttl,omitempty"`
+	// Expired is set if the key was deleted because its TTL had run out.
+	Expired bool `json:"expired,omitempty"`
 	// Ephemeral is set if a session with command.BehaviorDelete held the key.
 	Ephemeral bool `json:"ephemeral,omitempty"`
 	// MaybeEphemeral is set if a session of unknown behavior held the key. An edge sets it for every locked
@@ -58,19 +63,24 @@ type AsideChange struct {
 	After uint64 `json:"after,omitempty"`
 	// Cluster is the short ID of the cluster. Earlier releases omit it.
 	Cluster string `json:"cluster,omitempty"`
-	// Incomplete is set in the last line if the file may lack changes, because the replica was corrupt.
+	// Incomplete is set in the last line if the file may lack changes.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// Compacted is Aside.Compacted if that is the only reason for Incomplete. Otherwise the replica was corrupt.
+	Compacted uint64 `json:"compacted,omitempty"`
 }
+
+// AsideNoChange is the Op of a line that only carries the mark of an incomplete file without changes.
+const AsideNoChange = "none"
 
 // asidePage is the number of changes that are read under one view.
 const asidePage = 1024
 
 // SetAside writes all changes to user keys after the given revision to a file, in order, as one
 // JSON object per line. The file is complete and durable when SetAside returns. No file is created
-// if there are no changes or if an error occurs, and an existing file is never replaced.
+// if an error occurs, or if there are no changes and none were compacted. An existing file is never replaced.
 //
 // SetAside skips corrupt data, so the caller must check Aside.Incomplete. The changes are then in order
-// only for each key.
+// only for each key, as they are if the history is not backfilled. Of that part, the file has each key's last change.
 func (s *State) SetAside(ctx context.Context, after uint64, path string) (Aside, error) {
 	after = s.current.Load().meta.AsOf(after)
 	return createAside(s.cfg.Dir, path, after, func(w *asideWriter) error { return s.writeAside(ctx, after, w) })
@@ -91,6 +101,9 @@ func SetLossAside(l *subset.Loss, path string) (Aside, error) {
 	return createAside(filepath.Dir(path), path, l.Common, func(w *asideWriter) error {
 		w.sessionsUnknown = true
 		err := l.Each(w.write)
+		if err == nil {
+			w.Compacted, err = l.Compacted()
+		}
 		w.Incomplete = l.Incomplete()
 		return err
 	})
@@ -125,10 +138,15 @@ func createAside(dir, path string, after uint64, fill func(*asideWriter) error) 
 		return a, err
 	}
 	w.Keys = uint64(len(w.keys))
-	if w.Changes == 0 {
+	if !w.HasFile() {
 		return w.Aside, nil
 	}
-	w.last.Incomplete = w.Incomplete
+	if w.last == nil { // all lost changes may have been deletes
+		w.last = &AsideChange{Revision: w.Compacted, Op: AsideNoChange, After: w.after, Cluster: w.cluster}
+	}
+	if w.last.Incomplete = w.Incomplete || w.Compacted > 0; !w.Incomplete {
+		w.last.Compacted = w.Compacted
+	}
 	if err := cmp.Or(w.writeLast(), w.out.Flush()); err != nil {
 		return a, err
 	}
@@ -141,8 +159,11 @@ func createAside(dir, path string, after uint64, fill func(*asideWriter) error) 
 // writeAside writes the retained changes after the given revision.
 func (s *State) writeAside(ctx context.Context, after uint64, w *asideWriter) error {
 	at := command.EndOf(after)
+	unfilled := after < s.HistoryFrom()
 	if oldest := s.floor(); after < oldest {
-		w.Compacted = oldest
+		if compacted := s.OldestRevision(); w.after < compacted {
+			w.Compacted = compacted
+		}
 		if err := s.Export(ctx, "", oldest, func(rec command.Record) error {
 			if rec.ModifyRevision <= after {
 				return nil
@@ -172,7 +193,7 @@ func (s *State) writeAside(ctx context.Context, after uint64, w *asideWriter) er
 			return err
 		}
 	}
-	if w.Incomplete {
+	if w.Incomplete || unfilled {
 		if err := s.writeSkipped(ctx, after, w); !w.skips(err) {
 			return err
 		}
@@ -181,7 +202,8 @@ func (s *State) writeAside(ctx context.Context, after uint64, w *asideWriter) er
 }
 
 // writeSkipped writes the last change of each key if it is intact but was skipped, because it follows a
-// corrupt record in its revision or in the compacted history. It finds these changes by their keys.
+// corrupt record in its revision or in the compacted history, or is a delete in the history that has not
+// been backfilled. It finds these changes by their keys.
 func (s *State) writeSkipped(ctx context.Context, after uint64, w *asideWriter) error {
 	v, err := s.view()
 	if err != nil {
@@ -249,7 +271,7 @@ func (w *asideWriter) write(c *command.Change) error {
 	line.Ephemeral = c.Record.Session == command.EphemeralSession
 	line.MaybeEphemeral = w.sessionsUnknown && !c.Deleted && c.Record.Session != ""
 	if c.Deleted {
-		line.Op, line.Value = "delete", nil
+		line.Op, line.Value, line.Expired = "delete", nil, bytes.Equal(c.Author, command.ExpiryAuthor)
 	}
 	if err := w.writeLast(); err != nil {
 		return err

@@ -68,6 +68,8 @@ type transferRequest struct {
 	Most  int64 `json:"most,omitempty"`
 	// Present allows a full transfer to omit the past.
 	Present bool `json:"present,omitempty"`
+	// Defer allows the sender to send the current state first, and the missed history later (see transfer_backlog.go).
+	Defer bool `json:"defer,omitempty"`
 	// NoLease is set if the last transfer did not fit on the receiver's disk. It tells the sender
 	// not to keep compaction paused after an interruption, as it normally does to let the transfer
 	// resume.
@@ -120,6 +122,8 @@ type transferHeader struct {
 	Compaction schema.Local `json:"compaction"`
 	// Floor, if not 0, is the first revision of the complete history in a full transfer.
 	Floor uint64 `json:"floor,omitempty"`
+	// Shared, if not 0, is a revision up to which the receiver has the sender's history. It comes with Floor.
+	Shared uint64 `json:"shared,omitempty"`
 	// Held repeats transferResume.Held. A transfer that begins with it has no pointer pages.
 	Held schema.Position `json:"held,omitzero"`
 	// Own is set if the sender uses transferRequest.Own. It affects pointer pages as Held does.
@@ -151,7 +155,10 @@ type transfers struct {
 	receiving sync.Mutex                   // held by ReceiveTransfer
 	noSpace   atomic.Pointer[spaceFailure] // nil unless the last transfer ran out of space
 	ended     atomic.Pointer[time.Time]    // when ReceiveTransfer last returned; nil once its leftovers are gone
+	worn      atomic.Pointer[time.Time]    // see addWear
 	reduced   atomic.Pointer[recordOffer]  // nil unless offered records were withdrawn since the last transfer
+
+	feeds journalFeeds
 
 	resumable   atomic.Bool // OpenState found a resume file, which has not been loaded yet
 	resumeStale bool        // the resume file lacks pages, but could not be removed; guarded by receiving
@@ -160,6 +167,8 @@ type transfers struct {
 	staged    *schema.Meta       // complete in incoming/, but not yet swapped in
 	partial   *builder           // interrupted full transfer; nil while it is resumed
 	spool     *spool             // interrupted delta; nil while it is resumed
+	arriving  bool               // ReceiveTransfer is running
+	stopPast  context.CancelFunc // interrupts the last call of Backfill
 	announced *raft.SnapshotMeta // the Raft snapshot that Raft is about to restore
 
 	// savedDelta is the state that the saved delta leads to, or nil if there is none. It is changed
@@ -186,6 +195,7 @@ func (s *State) CopyRequest(full bool) []byte {
 		Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
 		Most:    s.cfg.MaxDelta,
 		Own:     s.offer(),
+		Defer:   !full && s.mayDeferBacklog(),
 		NoLease: s.transfers.noSpace.Load() != nil,
 		Present: s.cfg.PresentFirst && !full && (m.Revision == 0 || ver.file.floor(m.Oldest) > m.Oldest),
 	}
@@ -200,6 +210,7 @@ func (s *State) CopyRequest(full bool) []byte {
 		req.Resume.Held, _ = s.heldBefore(b)
 	} else if sp := s.transfers.spool; sp != nil && !full && sp.through.rev > m.Revision {
 		req.Revision, req.Lineage = sp.through.rev, sp.through.lineage
+		req.Defer = false
 	}
 	return bytesutil.MustJSON(req)
 }

@@ -43,7 +43,7 @@ func (s *State) HistoryFrom() uint64 {
 // Backfill fetches the history that this state lacks. The function open must send the request to a
 // peer's WriteTransfer and return the response stream. If the stream is interrupted, the process keeps
 // the data received so far and the next call requests the rest. Backfilled is true after a
-// successful call.
+// successful call. The stream must end with the context of open, which an incoming transfer cancels.
 //
 // Backfill passes on errors from open and the stream. It returns command.ErrNotReady if the peer
 // does not have this state's history, command.ErrDiverged if the received history does not lead to
@@ -53,7 +53,12 @@ func (s *State) Backfill(ctx context.Context, open func(ctx context.Context, req
 		return errors.New("backfill: the state file is being rewritten")
 	}
 	defer s.transfers.rewriting.Unlock()
-	err := s.backfill(ctx, open)
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	if !s.admitBackfill(stop) {
+		return errors.New("backfill: waiting for a state transfer")
+	}
+	err := s.backfill(ctx, waiting, open)
 	if err != nil {
 		err = fmt.Errorf("backfill: %w", err)
 	}
@@ -63,7 +68,30 @@ func (s *State) Backfill(ctx context.Context, open func(ctx context.Context, req
 	return err
 }
 
-func (s *State) backfill(ctx context.Context, open opener) error {
+// admitBackfill reports whether no transfer is being received or staged. The next transfer calls stop.
+func (s *State) admitBackfill(stop context.CancelFunc) bool {
+	s.transfers.mu.Lock()
+	defer s.transfers.mu.Unlock()
+	s.transfers.stopPast = stop
+	return !s.transfers.arriving && s.transfers.staged == nil
+}
+
+// suspendBackfill makes Backfill leave the link and its partial file to a transfer.
+func (s *State) suspendBackfill() (resume func()) {
+	s.transfers.mu.Lock()
+	defer s.transfers.mu.Unlock()
+	if s.transfers.arriving = true; s.transfers.stopPast != nil {
+		s.transfers.stopPast()
+	}
+	return func() {
+		s.transfers.mu.Lock()
+		defer s.transfers.mu.Unlock()
+		s.transfers.arriving = false
+	}
+}
+
+// backfill uses the context waiting for the steps that depend on a peer. Canceling it loses no progress.
+func (s *State) backfill(ctx, waiting context.Context, open opener) error {
 	began, file := time.Now(), s.current.Load().file
 	floor := file.local().Floor
 	switch {
@@ -80,12 +108,14 @@ func (s *State) backfill(ctx context.Context, open opener) error {
 	if err != nil {
 		return err
 	}
-	b, err := s.fetchPast(ctx, revisionMark{floor, schema.Digest(lineage)}, open)
+	b, err := s.fetchPast(ctx, revisionMark{floor, schema.Digest(lineage)}, func(_ context.Context, request []byte) (io.ReadCloser, error) {
+		return open(waiting, request)
+	})
 	if err != nil {
 		return err
 	}
 	s.transfers.past = b // keep it for the next call if a step below fails
-	if err := s.awaitCompaction(ctx, b.dropped); err != nil {
+	if err := s.awaitCompaction(waiting, b.dropped); err != nil {
 		return err
 	}
 	own, release := s.holdCompaction()
@@ -105,6 +135,9 @@ func (s *State) backfill(ctx context.Context, open opener) error {
 	b.limiter = rateLimiter{ctx: ctx, rate: rewriteRate, began: time.Now(), unlimited: s.holds.isOverdue}
 	if err := s.rebuild(ctx, old, b, schema.Position{Rev: floor + 1}); err != nil {
 		return err
+	}
+	if b.from.Shared > 0 {
+		s.addWear(s.fileBytes.Load()) // once, however many transfers have extended this backfill
 	}
 	s.log.Info("finished fetching older history", "up-to", floor, "took", time.Since(began))
 	return nil

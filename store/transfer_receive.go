@@ -42,6 +42,7 @@ func (s *State) ReceiveTransfer(ctx context.Context, r io.Reader) (TransferStats
 		return TransferStats{}, errors.New("receive state transfer: another transfer is in progress")
 	}
 	defer s.transfers.receiving.Unlock()
+	defer s.suspendBackfill()()
 	began := time.Now()
 	in := s.newTransferReader(ctx, r)
 	stats, err := s.receiveCopy(in)
@@ -118,6 +119,12 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta
 	switch {
 	case err == nil:
 		s.dropResumeFile()
+		if h.Shared > 0 {
+			s.addWear(2 * int64(state.Meta.DataBytes+state.Meta.Keys*changeOverhead)) // the state file and the resume file
+			if err := s.keepPast(in.ctx, h); err != nil {
+				s.log.Warn("cannot keep the local history, so it will be downloaded again", "error", err)
+			}
+		}
 		return &state.Meta, nil
 	case err == in.streamErr:
 		s.transfers.mu.Lock()

@@ -38,7 +38,7 @@ const (
 //
 //   - A repair of the peer's corrupt ranges, if this state still has their original contents.
 //   - A delta with the history after the peer's revision, if that history is retained and is much
-//     smaller than the whole state.
+//     smaller than the whole state, unless it is deferred (see transfer_backlog.go).
 //   - A full transfer, or the rest of an interrupted one, in all other cases and for an empty
 //     request. It may omit the past if the peer allows that (see transfer_current.go).
 //
@@ -97,6 +97,9 @@ func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction 
 		}
 		return command.ErrHistoryAway.With("this node only has the history after revision %d", floor)
 	}
+	if req.Defer && s.continues(req.Revision, command.Lineage(req.Lineage)) {
+		send.shared = req.Revision
+	}
 	if r := req.Resume; r != nil {
 		send.held = r.Held
 		if ok, err := s.canResume(r, m, compaction); err != nil {
@@ -113,6 +116,13 @@ func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction 
 		}
 		return send.full(nil)
 	}
+	if req.Defer && req.Own.Before.Rev > req.Revision {
+		if send.currentOnly, err = s.DefersBacklog(req.Revision, command.Lineage(req.Lineage)); err != nil {
+			return err
+		} else if send.currentOnly {
+			return send.full(nil)
+		}
+	}
 	if ok, err := s.canSendDelta(req); err != nil {
 		return err
 	} else if ok {
@@ -121,8 +131,8 @@ func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction 
 	if req.Most > 0 {
 		return command.ErrNotReady.With("no incremental state transfer is possible within the requested size")
 	}
-	if req.Present {
-		if send.currentOnly, err = s.shouldOmitPast(!send.held.IsZero() && req.Resume.Anchor < m.Oldest, req.Own); err != nil {
+	if req.Present || req.Defer && req.Revision < m.Oldest {
+		if send.currentOnly, err = s.shouldOmitPast(req.Present && !send.held.IsZero() && req.Resume.Anchor < m.Oldest, req.Own); err != nil {
 			return err
 		}
 	}
@@ -152,13 +162,6 @@ func (s *State) canSendDelta(req *transferRequest) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	oldest, err := v.header(max(v.floor, 1))
-	if err != nil {
-		return false, err
-	}
-	// The code below estimates the size of the delta and, if there is a choice, of a full transfer.
-	// A full transfer has the retained history, plus one older record for each key that still
-	// exists.
 	if req.Most > 0 {
 		size := int64(m.ChangeBytes-first.Bytes) + int64(m.Changes-first.Changes)*(changeOverhead+typicalKeySize)
 		return size >= req.Least && size <= req.Most, nil
@@ -166,8 +169,20 @@ func (s *State) canSendDelta(req *transferRequest) (bool, error) {
 	if v.floor > m.Oldest {
 		return true, nil // a state without its past cannot send a full transfer
 	}
-	delta, full := m.ChangeBytes-first.Bytes, m.ChangeBytes-oldest.Bytes+min(m.DataBytes, oldest.Bytes)
-	return delta <= alwaysDeltaBytes || delta*deltaWeight <= full, nil
+	delta, full, err := v.transferSizes(req.Revision)
+	return err == nil && (delta <= alwaysDeltaBytes || delta*deltaWeight <= full), err
+}
+
+// transferSizes estimates the sizes of a delta after an earlier revision, and of a full transfer. A
+// full transfer has the retained history, plus one older record for each key that still exists.
+func (v *View) transferSizes(after uint64) (delta, full uint64, err error) {
+	m := &v.version.meta
+	first, err := v.header(m.NextRevision(after))
+	if err != nil {
+		return 0, 0, err
+	}
+	oldest, err := v.header(max(v.floor, 1))
+	return m.ChangeBytes - first.Bytes, m.ChangeBytes - oldest.Bytes + min(m.DataBytes, oldest.Bytes), err
 }
 
 // DeltaBytes estimates the size of a delta for a replica that is at the given revision and lineage.
@@ -217,6 +232,7 @@ type transferSender struct {
 	currentOnly bool            // a full transfer omits the past
 	held        schema.Position // as in transferResume
 	own         recordOffer     // as in transferRequest
+	shared      uint64          // as in transferHeader
 }
 
 func (c *transferSender) delta(req *transferRequest) error {
@@ -233,13 +249,14 @@ func (c *transferSender) full(r *transferResume) error {
 	}
 	c.source.out = abridger{c.out, c.s.view, c.held, c.own}
 	from, key, stage := schema.Position{}, "", buildHistory
+	ver := c.s.current.Load()
+	anchor := transferState{Meta: ver.meta, Members: ver.members}
 	if r != nil {
 		h.Revision, h.Lineage, h.Resumed = r.Anchor, r.Lineage, true
 		from, key, stage, c.currentOnly = r.next(), string(r.Key), r.Stage, r.Present
 		noPointers = r.NoPointers
 	} else {
-		m := &c.s.current.Load().meta
-		h.Revision, h.Lineage = m.Revision, m.Lineage
+		h.Revision, h.Lineage = anchor.Meta.Revision, anchor.Meta.Lineage
 	}
 	past := c.source.history
 	if c.currentOnly {
@@ -255,7 +272,7 @@ func (c *transferSender) full(r *transferResume) error {
 			}
 			return v, err
 		}
-		h.Floor, h.Compaction = h.Revision, schema.Local{Target: oldest}
+		h.Floor, h.Shared, h.Compaction = h.Revision, c.shared, schema.Local{Target: oldest}
 	}
 	c.out.header(h)
 	if stage == buildHistory {
@@ -265,6 +282,11 @@ func (c *transferSender) full(r *transferResume) error {
 	}
 	if r != nil && r.Past {
 		c.out.json(frameState, transferState{}) // the requester keeps its own metadata
+		return c.out.end()
+	}
+	// Without pointer pages, nothing that has been sent refers to a revision after the anchor.
+	if r == nil && c.currentOnly && noPointers && h.Compaction.Target == anchor.Meta.Oldest && c.endsAt(&anchor.Meta) {
+		c.out.json(frameState, anchor)
 		return c.out.end()
 	}
 	if stage != buildRounds {
@@ -288,7 +310,7 @@ func (c *transferSender) rounds(from schema.Position) error {
 			return err
 		}
 		sent = c.out.records - sent
-		if time.Since(start) < finalRoundTime || round == maxTransferRounds || round > 1 && sent > before/2 {
+		if time.Since(start) < finalRoundTime || round == maxTransferRounds || round > 1 && sent > before/2 || c.endsAt(&ver.meta) {
 			c.out.json(frameState, transferState{Meta: ver.meta, Members: ver.members})
 			return c.out.end()
 		}

@@ -52,6 +52,8 @@ type Transport struct {
 	transfers     transferCounters
 
 	loggedForks sync.Map // conflicting forks already logged, by site and time
+	rival       atomic.Pointer[rivalSighting]
+	foreign     foreignNodes
 
 	ctx   context.Context // canceled by Close
 	stop  context.CancelFunc

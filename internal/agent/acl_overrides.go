@@ -36,7 +36,7 @@ func (m tokenMember) CheckTokens(ctx context.Context, c acl.TokenCheck) (changes
 	if m.run.node.Paused() {
 		req.Problem = m.run.memberProblem()
 	}
-	b, err := m.run.node.CheckTokens(ctx, bytesutil.MustJSON(req))
+	b, err := m.run.node.CheckTokens(ctx, bytesutil.MustJSON(req), c.Token == "") // a client waits for a single token
 	if err == nil {
 		err = json.Unmarshal(b, &changes)
 	}
@@ -72,7 +72,7 @@ func (r *nodeRun) tokenRecords(v command.View, hash string) (acl.Records, error)
 func (r *nodeRun) refreshOverrides() {
 	retry.Every(r.ctx, overridesPeriod, func() {
 		// While ACLs are off, such a member must still learn that they have been turned on.
-		if r.checksTokens.Load() || r.node.CannotApply() || r.recovery.overrides.Lost() {
+		if r.checksTokens.Load() || r.node.CannotApply() || r.node.RefusedBecause() != "" || r.recovery.overrides.Lost() {
 			r.recovery.overrides.Refresh(r.ctx, tokenMember{r})
 		}
 	})

@@ -19,6 +19,10 @@ type apiNode struct {
 	clock        *homeclock.Clock // nil on a voter or a spare
 	problem      func() string
 	safeguards   func() map[string]bool
+	rejected     interface {
+		ForeignNodes() []command.ForeignNode
+		Rival() (command.Rival, bool)
+	}
 }
 
 func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
@@ -31,6 +35,13 @@ func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	status := s.replica.ReplicaStatus()
 	status.Refused, status.Safeguards = s.RefusedBecause(), s.safeguards()
 	status.ClockProblem, status.Problem = s.clock.Problem(), s.problem()
+	status.DroppedNodes = s.DroppedNodes()
+	if r, ok := s.rejected.Rival(); ok {
+		status.Rival = &r
+	}
+	if !s.WrongCluster() { // a node of a replaced cluster would list the members of the new one
+		status.ForeignNodes = s.rejected.ForeignNodes()
+	}
 	if s.certificates != nil {
 		tls := s.certificates.state()
 		status.TLS, status.Degraded = &tls, s.certificates.explain(status.Degraded)
@@ -38,11 +49,19 @@ func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	return status
 }
 
-// Edges adds what this node knows about the certificates of the edges that cannot connect.
+// Edges adds the reason why an edge cannot connect, if this node has rejected its cluster ID or certificate.
 func (s apiNode) Edges(ctx context.Context, sites string) (command.Edges, error) {
 	all, err := s.Node.Edges(ctx, sites)
+	foreign := map[[2]string]bool{}
+	for _, n := range s.rejected.ForeignNodes() {
+		foreign[[2]string{n.Site, n.Name}] = true
+	}
 	for i, e := range all.Edges {
-		if s.certificates != nil && !e.Connected() && !e.Cloned {
+		switch {
+		case e.Connected(), e.Cloned:
+		case foreign[[2]string{e.Site, e.Name}]:
+			all.Edges[i].Problem = "it serves the data of another cluster, and is rejected; run holdfast doctor"
+		case s.certificates != nil:
 			keeper := s.certificates.keeper
 			all.Edges[i].Problem = cmp.Or(keeper.StrandedProblem(e.ID), keeper.StrandedProblem(e.Name), e.Problem)
 		}

@@ -34,6 +34,8 @@ type nodeInfo struct {
 
 	reportedEpoch atomic.Uint64 // the latest epoch that a peer has reported through Newer
 
+	met *metAddresses
+
 	learning sync.Mutex
 	learned  []command.Fork // guarded by learning: forks reported before the node existed
 }
@@ -159,7 +161,12 @@ func (a *nodeInfo) Resolve(id string) (addr string, ok bool) {
 
 func (a *nodeInfo) Check(peer command.Hello) error {
 	if n := a.node.Load(); n != nil {
-		return n.Check(peer)
+		if err := n.Check(peer); err != nil {
+			return err
+		}
+	}
+	if a.self.Role == command.RoleLearner && peer.ClusterID != "" && peer.ClusterID == a.identity.ClusterID && peer.Starts > 0 && !peer.MayOnlyLearn {
+		a.met.add(peer.RaftAddr)
 	}
 	return nil
 }

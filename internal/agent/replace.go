@@ -86,9 +86,11 @@ func (r *readOnlyRun) findSource() (addr string, err error) {
 		return "", command.ErrPaused
 	}
 	err = errors.New("no --join address is given")
-	addresses := r.memberAddresses()
-	slices.SortStableFunc(addresses, func(a, b string) int { return r.refusals[a] - r.refusals[b] })
-	for _, addr := range addresses {
+	for addr := range retry.Candidates(func() []string {
+		addresses := r.memberAddresses()
+		slices.SortStableFunc(addresses, func(a, b string) int { return r.refusals[a] - r.refusals[b] })
+		return addresses
+	}) {
 		if addr == r.info.self.RaftAddr {
 			continue
 		}

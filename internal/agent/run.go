@@ -88,6 +88,7 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 	if r.start(
 		r.listenForClients,
 		r.identify,
+		r.loadMembers,
 		r.checkAddresses,
 		r.obtainCertificate,
 		r.listenForNodes,
@@ -156,6 +157,9 @@ type nodeRun struct {
 	asideFiles, room dirWatch
 	// replacementTooLarge is set while a read-only run waits for disk space.
 	replacementTooLarge atomic.Bool
+
+	// known is the content of membersFile at the start.
+	known edge.KnownCluster
 
 	warnedOfClientCAs bool // used only by the startup steps
 
@@ -248,7 +252,8 @@ func (r *nodeRun) identify() error {
 	if err := r.recovery.checkIdentity(r.cfg, a.identity.ID); err != nil {
 		return err
 	}
-	r.promoted = a.identity.Promoted || a.identity.Promotion != nil && a.identity.Promotion.Sealed
+	_, superseded := command.ForkAfter(a.identity.Forks, a.identity.Epoch)
+	r.promoted = a.identity.Promoted && !superseded || a.identity.Promotion != nil && a.identity.Promotion.Sealed
 	if r.promoted && r.cfg.Role != command.RoleVoter {
 		r.log.Warn("this node became a voter when its site was promoted; start it with --role voter --home from now on")
 		r.cfg.Role, r.cfg.Home, r.promoted = command.RoleVoter, true, false
@@ -303,9 +308,19 @@ func (r *nodeRun) runPreflight() error {
 		return node.Preflight(r.ctx, r.nodeConfig, id.ClusterID, r.transport)
 	})
 	if id.ClusterID != "" && id.Epoch != 0 {
-		return r.preflight.within(preflightTimeout)
+		return r.fatalToMember(r.preflight.within(preflightTimeout))
 	}
 	return r.preflight.await()
+}
+
+// fatalToMember returns the preflight's error if it stops even a member whose settings are unchanged.
+// Like a running learner, a restarted one stops only if it was removed. openState handles changed settings.
+func (r *nodeRun) fatalToMember(err error) error {
+	isRejection := command.Permanent(err) || errors.Is(err, command.ErrForbidden)
+	if isRejection && !r.nodeConfig.Self.Role.MayVote() && !errors.Is(err, command.ErrRemoved) {
+		return nil
+	}
+	return err
 }
 
 func (r *nodeRun) openDir() error {
@@ -352,7 +367,11 @@ func (r *nodeRun) openState() (err error) {
 	})
 	r.logs.SetDurableIndexFunc(r.state.Durable)
 	if !slices.Contains(r.state.Members(), r.info.self) || r.state.Head().Cluster.Datacenter != r.cfg.Datacenter {
-		if err := r.preflight.await(); err != nil {
+		err := r.preflight.await()
+		if r.state.Revision() > 0 && r.state.Head().Cluster.Datacenter == r.cfg.Datacenter && !r.nodeConfig.DiffersFrom(r.state.Members()) {
+			err = r.fatalToMember(err) // the settings are unchanged, but autopilot has dropped the member
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -384,7 +403,7 @@ func (r *nodeRun) newNode() (err error) {
 	r.certifyFromState()
 	cfg := r.cfg
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, HomeClock: r.clock(), Log: r.log.Named("replica")}, n)
-	front := apiNode{n, r.replica, r.certificates, r.clock(), r.memberProblem, r.safeguards}
+	front := apiNode{n, r.replica, r.certificates, r.clock(), r.memberProblem, r.safeguards, r.transport}
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
 	r.edges = edge.NewMemberServer(feedingMember{front}, r.log.Named("edges"))
@@ -411,7 +430,7 @@ func (r *nodeRun) startRaft(parts node.Parts) (*node.Node, error) {
 		return nil, ifUnusable(startFailed(r.disk, r.cfg, err), false)
 	}
 	go func() { // runs until the preflight finishes
-		if err := r.preflight.await(); err != nil {
+		if err := r.fatalToMember(r.preflight.await()); err != nil {
 			n.Fail(err, true)
 		}
 	}()
@@ -429,12 +448,18 @@ func (r *nodeRun) serve(watch func() error) {
 	r.recovery.nodeUp()
 	r.background.Go(r.syncTLSSetting)
 	r.background.Go(func() { r.backups.Run(r.ctx) })
+	r.background.Go(func() { r.backups.RunMoves(r.ctx) })
 	r.background.Go(func() { r.node.RecordLag(r.ctx, func() int64 { return r.replica.ReplicaStatus().Staleness }) })
 	r.background.Go(r.enforceNodeRanges)
 	r.background.Go(r.watchACLBootstrap)
 	r.background.Go(r.refreshOverrides)
 	r.background.Go(func() { r.jobs.Run(r.ctx) })
 	r.background.Go(func() { r.edges.Run(r.ctx) })
+	if r.cfg.Role == command.RoleLearner && r.readOnly == nil {
+		r.background.Go(func() {
+			r.storeMembers(func() (command.Cluster, []command.Member) { return r.state.Head().Cluster, r.state.Members() })
+		})
+	}
 	watched, served := make(chan error, 1), make(chan error, 1)
 	r.background.Go(func() { watched <- watch() })
 	go func() { served <- r.api.Serve(r.clients.Release()) }()
@@ -604,6 +629,9 @@ func (i identityParts) Paused() bool { return i.Identity().Paused }
 // directory is empty. It writes nothing, except to complete an interrupted reset of an outdated
 // directory, or a replacement (see replace.go).
 func identify(cfg Config) (datadir.Identity, error) {
+	if err := datadir.CheckRemoved(cfg.DataDir); err != nil {
+		return datadir.Identity{}, err
+	}
 	if err := datadir.EmptyOutdated(cfg.DataDir); err != nil {
 		return datadir.Identity{}, err
 	}

@@ -94,7 +94,7 @@ func OpenNonMember(ctx context.Context, cfg Config, id datadir.Identity) (*trans
 }
 
 func openNonMember(ctx context.Context, cfg Config, host Host, rec *recovery, id datadir.Identity) (*transport.Transport, error) {
-	a := &nodeInfo{identity: id, incarnation: rand.Text(), self: selfOf(cfg, id.ID)}
+	a := &nodeInfo{identity: id, incarnation: rand.Text(), met: &rec.met, self: selfOf(cfg, id.ID)}
 	r := &nodeRun{ctx: ctx, cfg: cfg, host: host, log: newLogger(cfg, host, ""), info: a, recovery: rec}
 	if err := r.obtainCertificate(); err != nil {
 		return nil, err

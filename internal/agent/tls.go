@@ -266,23 +266,6 @@ func (r *nodeRun) members() []command.Member {
 	return nil
 }
 
-// memberAddresses returns the addresses at which to request a certificate: those of the other
-// members, followed by Config.Join.
-func (r *nodeRun) memberAddresses() []string {
-	var addresses []string
-	for _, m := range r.members() {
-		if m.ID != r.info.self.ID {
-			addresses = append(addresses, m.RaftAddr)
-		}
-	}
-	for _, a := range r.cfg.Join {
-		if !slices.Contains(addresses, a) {
-			addresses = append(addresses, a)
-		}
-	}
-	return addresses
-}
-
 // peerNetwork returns the functions with which the node listens for and dials its peers. They
 // enforce the allowed address ranges, and add TLS if it is enabled.
 func (r *nodeRun) peerNetwork() (func(address string) (net.Listener, error), func(ctx context.Context, address string) (net.Conn, error)) {
@@ -366,11 +349,14 @@ func (c *certificates) state() command.TLSState {
 	return s
 }
 
-// explain puts the wrong dates of the node's certificate before the reason why the node is degraded,
+// explain puts a missing certificate, or its wrong dates, before the reason why the node is degraded,
 // because repairing the link would not be enough. c may be nil.
 func (c *certificates) explain(degraded string) string {
-	if degraded == "" || !c.present() || c.keeper.Check() == nil {
+	switch {
+	case degraded == "" || c == nil || c.keeper.Check() == nil || !c.present() && c.plainAllowed():
 		return degraded
+	case !c.present():
+		return "this node has no certificate, so other nodes reject it; " + degraded
 	}
 	fault := "is not yet valid"
 	if c.keeper.Now().After(c.keeper.Current().Expires()) {

@@ -111,6 +111,8 @@ func (r *rejoinReport) text(dir, join string) string {
 	fmt.Fprintf(&b, "site %s is the home site, in epoch %d; %s stopped at revision %d, and matches the new home site up to revision %d\n", r.Home, r.Epoch, r.Node, r.Revision, r.Common)
 	if r.File == "" {
 		b.WriteString("there are no unreplicated changes to save\n")
+	} else if r.Changes == 0 {
+		fmt.Fprintf(&b, "found no unreplicated values, but %s records that deletions may be lost\n", r.File)
 	} else {
 		fmt.Fprintf(&b, "saved %s to %s, revisions %d to %d, in %s\n", units.Plural(r.Changes, "change"), units.Plural(r.Keys, "key"), r.First, r.Last, r.File)
 		b.WriteString("to review and apply them, give that file to holdfast journal recover\n")
@@ -187,7 +189,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 			r.unreported = err
 		}
 		// Saving the changes is local work, so the timeout does not apply.
-		if r.Aside, err = state.SetAside(context.WithoutCancel(ctx), r.Common, out); err == nil && r.Changes > 0 {
+		if r.Aside, err = state.SetAside(context.WithoutCancel(ctx), r.Common, out); err == nil && r.HasFile() {
 			r.File = out
 		}
 		if err == nil && r.Incomplete {

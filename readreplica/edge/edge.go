@@ -34,6 +34,8 @@ type Config struct {
 	// Join lists the peer addresses of the nodes that the edge should follow.
 	Join    []string
 	Replica *subset.Replica
+	// Known is used while the replica lists no members.
+	Known KnownCluster
 
 	// Listener accepts the connections of the site's other edges, and Dial connects to an upstream.
 	// Both must add TLS if it is enabled. The Edge closes the listener.

@@ -38,6 +38,39 @@ func rankOf(r route) int {
 	return rankGood
 }
 
+// rank returns the rank of a node that the edge does not follow yet.
+func (w *welcome) rank() int {
+	if w.Backfilling {
+		return rankStale
+	}
+	return rankOf(w.Route)
+}
+
+// KnownCluster describes the cluster that a node followed before it lost its replica.
+type KnownCluster struct {
+	ID        string   `json:"cluster"`
+	Epoch     uint64   `json:"epoch"`
+	Addresses []string `json:"addresses"`
+}
+
+// known returns Config.Known, or nothing if the replica lists the members.
+func (f *finder) known() KnownCluster {
+	if len(f.edge.cluster().Members) > 0 {
+		return KnownCluster{}
+	}
+	return f.edge.cfg.Known
+}
+
+// helloTo returns the handshake for an address. An edge without a replica joins any cluster that Config.Join
+// names, but not one that has taken over a stored address.
+func (f *finder) helloTo(address string) command.Hello {
+	hello := f.edge.hello()
+	if known := f.known(); !f.isListed(address) && slices.Contains(known.Addresses, address) {
+		hello.ClusterID = known.ID
+	}
+	return hello
+}
+
 // isListed reports whether Config.Join has an address.
 func (f *finder) isListed(address string) bool { return slices.Contains(f.edge.cfg.Join, address) }
 
@@ -50,7 +83,7 @@ func (f *finder) mayVote(address string) bool {
 // in which to try them. The first are those of Config.Join, followed by the voters. The learners come
 // last, because one of them is of use only if its site has been promoted.
 func (f *finder) candidates() (addresses []string) {
-	groups := [3][]string{slices.Clone(f.edge.cfg.Join)}
+	groups := [3][]string{slices.Clone(f.edge.cfg.Join), slices.DeleteFunc(slices.Clone(f.known().Addresses), f.isListed)}
 	for _, m := range f.edge.cluster().Members {
 		if i := 2; !slices.Contains(groups[0], m.RaftAddr) {
 			if m.Role.MayVote() {
@@ -123,7 +156,7 @@ func (f *finder) rank(a attempt) int {
 	if a.err != nil || f.isAvoided(a.address) {
 		return rankAvoided
 	}
-	return rankOf(a.link.welcome.Route)
+	return a.link.welcome.rank()
 }
 
 // dialMember connects to a candidate, and checks that this edge may follow it.
@@ -133,6 +166,9 @@ func (f *finder) dialMember(ctx context.Context, address string) attempt {
 		return attempt{address: address, err: err}
 	}
 	peer, epoch := u.link.Peer, f.edge.cfg.Replica.State().Head.Epoch
+	if known := f.known(); known.ID == u.welcome.Cluster.ID {
+		epoch = max(epoch, known.Epoch)
+	}
 	switch {
 	case !f.isListed(address) && (peer.MayOnlyLearn || peer.Site != u.welcome.Cluster.HomeSite):
 		err = fmt.Errorf("%s is neither in --join nor a voter", peer.Name)

@@ -77,3 +77,29 @@ func TestLearner_FinishesItsFirstCopyDespiteRegularRestarts(t *testing.T) {
 		w.awaitValue(10*time.Second, "key", "5", h)
 	})
 }
+
+func TestLearner_AndItsEdgeGetCurrentValuesAfterEachBurst(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		learner := w.startLearner("east")
+		e := w.startEdge("east", learner)
+		w.throttle("east", 32<<10)
+		for _, price := range []string{"first", "second"} {
+			for range 300 {
+				n1.put("hot", w.noise(24_000))
+			}
+			n1.put("price", price)
+			w.awaitValue(time.Minute, "price", price, learner)
+			w.awaitValue(30*time.Second, "price", price, e)
+			throughout(15*time.Second, 100*time.Millisecond, func() {
+				if e.upstream() != n1.name {
+					w.Fatalf("the edge has left the voter for %q", e.upstream())
+				}
+			})
+		}
+		w.throttle("east", 10<<20)
+		w.within(5*time.Minute, "the edge is back at the learner, and both have all history", func() bool {
+			return e.upstream() == learner.name && e.status().HistoryFrom == 0 && learner.status().HistoryFrom == 0
+		})
+	})
+}

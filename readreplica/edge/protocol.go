@@ -27,6 +27,7 @@ const (
 	methodNudge    uint8 = 10 // nothing -> nothing; ends the pending or next fetch, so that the edge can send a new report
 	methodReport   uint8 = 11 // report -> digest of the catalog, or nothing; for an edge that cannot fetch at the moment
 	methodNextPart uint8 = 12 // see unsentParts; for a versionsPage with a large value
+	methodReplay   uint8 = 13 // see session.replay
 	methodCatalog  uint8 = 20 // catalogRequest -> catalogPage; after a plan or an update with a gap
 
 	methodAwaitInquiry uint8 = 30 // nothing -> inquiry, as soon as an operator makes one
@@ -84,6 +85,8 @@ type welcome struct {
 	Lacks command.Subset `json:",omitempty"`
 	// Interrupted is set if a relay has a part of a transfer whose link to a member has broken.
 	Interrupted bool `json:",omitempty"`
+	// Backfilling is set if a member is still fetching history. No edge can synchronize with it until then.
+	Backfilling bool `json:",omitempty"`
 	// Level is the upstream's command level. Nodes below command.LevelFleets do not send it.
 	Level uint32 `json:",omitempty"`
 	// Feeds is set if the upstream is a relay that other edges follow.
@@ -142,6 +145,8 @@ type report struct {
 	Problem string    `json:",omitempty"`
 	Paused  bool      `json:",omitempty"`
 	Fed     []fedEdge `json:",omitempty"`
+	// InOrder asks for no shortcuts, because the edge could not pass them on to an older sibling.
+	InOrder bool `json:",omitempty"`
 }
 
 // fedEdge is a relay's report on an edge that it feeds, directly or through others.

@@ -17,6 +17,8 @@
 //	replacement/    a new data directory that a learner is fetching to replace this one
 //	restoring       a restore is writing the directory, or was interrupted
 //	diverged        the state differs from the leader's, and is not served until it is repaired
+//	removed         the cluster has permanently removed this learner, so it does not start
+//	journals.list   the journals that have been written from a learner
 //	unsynced        a write has failed, so the next start must not trust the page cache
 //
 // The package guarantees the following:
@@ -68,6 +70,8 @@ const (
 	RestoringFile   = "restoring"
 	SiblingsFile    = "siblings.json"
 	DivergedFile    = "diverged"
+	RemovedFile     = "removed"
+	JournalsFile    = "journals.list"
 )
 
 // The permissions of new subdirectories and files.

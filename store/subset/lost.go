@@ -94,6 +94,29 @@ func (l *Loss) Each(fn func(*command.Change) error) (err error) {
 // Incomplete reports whether Each may have skipped changes, because the replica is corrupt.
 func (l *Loss) Incomplete() bool { return l.own.rd.file.damaged() != nil }
 
+// Compacted returns the replica's compaction point if Each may lack a lost delete from before it, and otherwise 0.
+// Such a delete shows as a key that the upstream has had since then, and that the replica lacks.
+func (l *Loss) Compacted() (revision uint64, err error) {
+	oldest := l.own.head.Oldest
+	if oldest <= l.Common {
+		return 0, nil
+	}
+	err = l.theirs.each(func(theirs command.Change) error {
+		if at := theirs.At.Revision; revision > 0 || theirs.Deleted || at > oldest || l.exact && at > l.Common {
+			return nil
+		}
+		own, err := l.own.get(theirs.Record.Key, l.own.head.Revision)
+		if errors.Is(err, command.ErrDamaged) {
+			return nil // Incomplete reports that
+		}
+		if own.At.Revision == 0 {
+			revision = oldest
+		}
+		return err
+	})
+	return revision, err
+}
+
 // ifLost calls fn unless the upstream's history is known to have had the change.
 func (l *Loss) ifLost(own *command.Change, fn func(*command.Change) error) error {
 	shared := own.At.Revision <= l.Common

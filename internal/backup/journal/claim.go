@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
 )
 
 // keptOverrides is the number of override IDs that a manifest keeps.
@@ -44,11 +47,14 @@ func (w *Writer) mayOverride(m *Manifest) bool {
 func (w *Writer) claim(ctx context.Context, v *locationState, cluster string) error {
 	m := &Manifest{Format: manifestFormat, Cluster: cluster, Writer: w.cfg.Name, KeepSeconds: w.cfg.Keep.Seconds(), Recipients: w.cfg.Recipients.sorted()}
 	if v.manifest != nil {
-		m.Overrides, m.End, m.Base = v.manifest.Overrides, v.manifest.End, v.manifest.Base
+		m.Overrides, m.End, m.Base, m.Departures = v.manifest.Overrides, v.manifest.End, v.manifest.Base, v.manifest.Departures
 	}
 	m.Damaged = w.knownCorrupt(v)
-	if s := v.newest(); s != nil && s.end().after(m.End) {
+	if s := v.newest(); s != nil && (m.End == nil || !m.End.after(s.end())) {
 		m.End, m.Base = s.end(), s.Bases[len(s.Bases)-1].Name
+	}
+	if to := w.movedTo.Load(); to != nil && m.End != nil {
+		m.addDeparture(Departure{End: *m.End, To: *to})
 	}
 	if w.mayOverride(v.manifest) {
 		m.Overrides = append(slices.Clone(m.Overrides[max(0, len(m.Overrides)+1-keptOverrides):]), w.cfg.Override)
@@ -60,8 +66,8 @@ func (w *Writer) claim(ctx context.Context, v *locationState, cluster string) er
 		return nil
 	}
 	var err error
-	if store, ok := w.cfg.Store.(creator); ok && !v.has(manifestName) {
-		err = store.Create(ctx, manifestName, m.encode())
+	if s, ok := w.cfg.Store.(creator); ok && !v.has(manifestName) {
+		err = s.Create(ctx, manifestName, m.encode())
 	} else {
 		err = putBytes(ctx, w.cfg.Store, manifestName, m.encode())
 	}
@@ -105,4 +111,31 @@ func (w *Writer) renewClaim(ctx context.Context, v *locationState) error {
 		_ = cmp.Or(w.expire(ctx, v.Catalog), w.sweep(ctx))
 	}
 	return err
+}
+
+// needsLongerPause reports whether the ordinary pause of locks may be too short if c is lost: c records a longer
+// TTL or a pause, or creates a session without a TTL.
+func needsLongerPause(c *command.Change) bool {
+	if !c.Deleted && strings.HasPrefix(c.Record.Key, store.SpaceSessions) {
+		var s command.Session
+		return json.Unmarshal(c.Record.Value, &s) != nil || s.Lifetime() == 0
+	}
+	return c.Record.Key == store.SpaceSettings+command.SettingLockPause
+}
+
+// advanceEnd updates only the manifest's End, until that has reached the revision w.urgent of timeline t. The
+// loss of that revision's file is then noticed, also before the next round of maintenance.
+func (w *Writer) advanceEnd(ctx context.Context, t Timeline) {
+	if w.urgent.Load() <= w.recorded {
+		return
+	}
+	ack, _ := w.Status()
+	if ack.Durable.Revision <= w.recorded {
+		return
+	}
+	w.recorded = ack.Durable.Revision
+	if m, _ := readManifest(ctx, w.cfg.Store); w.owns(m) && m.Cluster == ack.Durable.Cluster && endAt(t, ack.Durable).after(m.End) {
+		m.End = endAt(t, ack.Durable)
+		_ = putBytes(ctx, w.cfg.Store, manifestName, m.encode()) // see renewClaim
+	}
 }

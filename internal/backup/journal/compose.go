@@ -61,7 +61,7 @@ func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[comm
 	if err := c.flush(ctx); err != nil {
 		return last, err
 	}
-	m := Manifest{Format: manifestFormat, Cluster: c.first.Cluster, Recipients: r.sorted(), End: &End{composedTimeline, c.segment.to.Revision}}
+	m := Manifest{Format: manifestFormat, Cluster: c.first.Cluster, Recipients: r.sorted(), End: endAt(composedTimeline, c.segment.to)}
 	c.written = append(c.written, File{Object: Object{Name: manifestName}})
 	if err := putBytes(ctx, to, manifestName, m.encode()); err != nil {
 		return last, err

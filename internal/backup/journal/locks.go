@@ -24,6 +24,7 @@ type Locks struct {
 	deleted     command.DeletedLocks
 	retained    map[string]command.WitnessedLock // from the base, by key
 	pause       command.LockPause
+	pausedAt    uint64 // the revision of pause
 	required    []command.JournalRequirement
 	unrecovered map[string][]command.Loss // by the key of the coverage record
 }
@@ -54,7 +55,7 @@ func (t *Locks) Observe(c *command.Change) {
 		t.sessions[strings.Clone(id)] = s
 	case rec.Key == store.SpaceSettings+command.SettingLockPause:
 		t.pause = command.DecodeLockPause(rec.Value, "")
-		t.Longest = t.pause.Longest
+		t.Longest, t.pausedAt = t.pause.Longest, c.At.Revision
 	case rec.Key == store.SpaceSettings+command.SettingRequiredJournals:
 		t.required = nil
 		_ = json.Unmarshal(rec.Value, &t.required) // a delete has no value
@@ -119,62 +120,6 @@ func (t *Locks) InFile(info *store.SnapshotInfo, prefix string) store.SourceLock
 		}
 	}
 	return source
-}
-
-// A report of locks is split into requests of about reportSize bytes, in which a lock needs lockOverhead besides its key.
-const reportSize, lockOverhead = 16 << 10, 256
-
-// reportLocks tells the cluster of the end of the newest timeline and its locks, which a recovery may have lost.
-// It must succeed before the next timeline begins, because no writer looks at this one again.
-func (w *Writer) reportLocks(ctx context.Context, c *Catalog) error {
-	ack, _ := w.Status()
-	end := ack.Durable
-	for _, o := range c.objects() { // the timeline may continue after a missing or corrupt file
-		if f, ok := parseExcluded(o); ok && f.To.Cluster == end.Cluster && f.Timeline == c.newest().Timeline && f.To.Revision > end.Revision {
-			end = f.To
-		}
-	}
-	if end.Lineage == w.reported {
-		return nil
-	}
-	report := command.Witness{Epoch: end.Epoch, Revision: end.Revision, Lineage: end.Lineage, Time: end.Time}
-	var held []command.WitnessedLock
-	if locks, err := w.readLocks(ctx); ctx.Err() != nil {
-		return ctx.Err()
-	} else if report.Unreadable = err != nil; report.Unreadable {
-		w.cfg.Log.Info("cannot read the locks of the previous timeline", "error", err)
-	} else {
-		held, report.Longest, report.Unreadable = locks.Held(), locks.Longest, end.Revision > ack.Durable.Revision
-	}
-	for more := true; more; more = len(held) > 0 {
-		n := 0
-		for size := 0; n < len(held) && size < reportSize; n++ {
-			size += len(held[n].Key) + lockOverhead
-		}
-		report.Locks, held, ack.Abandoned = held[:n], held[n:], &report
-		if _, err := w.cfg.Source.AckJournal(ctx, w.cfg.Name, ack); err != nil {
-			return err
-		}
-	}
-	w.reported = end.Lineage
-	return nil
-}
-
-func (w *Writer) readLocks(ctx context.Context) (*Locks, error) {
-	ids, err := ReadIdentities(w.cfg.IdentityFile)
-	if err != nil {
-		return nil, err
-	}
-	r, err := Open(ctx, w.cfg.Store, ids)
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
-	end, err := r.Newest()
-	if err != nil {
-		return nil, err
-	}
-	return r.locksAt(ctx, end)
 }
 
 // ReplayLocks is like Replay for all records, and updates locks before each call of fn.

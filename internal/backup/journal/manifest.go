@@ -40,15 +40,22 @@ type Manifest struct {
 	Base string `json:",omitempty"`
 	// Damaged lists the files that the last check found to be corrupt.
 	Damaged []string `json:",omitempty"`
+	// Departures lists the last times that the backup has left this location.
+	Departures []Departure `json:",omitempty"`
 }
 
 // End identifies the last revision of a journal, and its timeline.
 type End struct {
 	Timeline Timeline
 	Revision uint64
+	// Lineage and Time are as in command.Moment. Earlier releases do not set them.
+	Lineage string    `json:",omitempty"`
+	Time    time.Time `json:",omitzero"`
 }
 
-func (s *Span) end() *End { return &End{s.Timeline, s.Last.Revision} }
+func endAt(t Timeline, m command.Moment) *End { return &End{t, m.Revision, m.Lineage, m.Time} }
+
+func (s *Span) end() *End { return endAt(s.Timeline, s.Last) }
 
 func (e *End) after(o *End) bool {
 	return o == nil || cmp.Or(e.Timeline.compare(o.Timeline), cmp.Compare(e.Revision, o.Revision)) > 0

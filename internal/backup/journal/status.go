@@ -44,11 +44,16 @@ func (w *Writer) updateStatus(c *Catalog) {
 	}
 	a := &w.ack
 	w.listed = c
-	a.Oldest, a.Files, a.Bytes, a.Coverage = c.Spans[0].First().Time, c.Files, c.Bytes, intact.Coverage()
+	a.Oldest, a.Files, a.Bytes, a.Coverage = c.Spans[0].First().Time, c.Files, c.Bytes, briefCoverage(intact)
 	w.growing = intact.newest() != nil && intact.newest().Last.Lineage == c.newest().Last.Lineage
-	for i := range a.Coverage {
-		a.Coverage[i].First, a.Coverage[i].Last = a.Coverage[i].First.Brief(), a.Coverage[i].Last.Brief()
+}
+
+func briefCoverage(c *Catalog) command.Coverage {
+	all := c.Coverage()
+	for i := range all {
+		all[i].First, all[i].Last = all[i].First.Brief(), all[i].Last.Brief()
 	}
+	return all
 }
 
 // SetDamaged tells the writer which files a check has found to be corrupt, so that it excludes them

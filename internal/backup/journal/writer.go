@@ -98,6 +98,12 @@ type Writer struct {
 	undeletable string
 	// reported is the lineage for which reportLocks last succeeded.
 	reported string
+	// adopted is the lineage at which the journal ended when it had no manifest, so later files may have been lost.
+	adopted string
+	// urgent is the last revision that needsLongerPause, and recorded the last that advanceEnd has handled.
+	urgent   atomic.Uint64
+	recorded uint64
+	movedTo  atomic.Pointer[string] // set by Depart
 
 	mu       sync.Mutex
 	ack      command.JournalAck   // guarded by mu
@@ -186,6 +192,12 @@ func (w *Writer) resume(ctx context.Context) error {
 	w.recordResult(ctx, partPlacement, CheckPlacement(w.cfg.Store))
 	v, err := w.inspect(ctx, "")
 	if err == nil {
+		err = w.reportMissingEnd(ctx, &v)
+	}
+	if err == nil {
+		err = w.reportDeparture(ctx, &v)
+	}
+	if err == nil {
 		err = w.fillGaps(ctx, &v)
 	}
 	if err != nil {
@@ -220,7 +232,7 @@ func (w *Writer) resume(ctx context.Context) error {
 		}
 		return err
 	}
-	if err := w.reportLocks(ctx, c); err != nil {
+	if err := w.reportLocks(ctx); err != nil {
 		return err
 	}
 	w.cfg.Log.Warn("starting a new timeline, because the cluster was restored or its history no longer reaches the last backed-up revision", "because", err)
@@ -304,7 +316,12 @@ func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page
 	for ctx.Err() == nil {
 		changes, err := w.cfg.Source.JournalChanges(ctx, at)
 		if err == nil {
-			at, err = store.ReadPage(changes, at, math.MaxUint64, nil, nil)
+			at, err = store.ReadPage(changes, at, math.MaxUint64, func(c *command.Change) error {
+				if needsLongerPause(c) {
+					w.urgent.Store(c.At.Revision)
+				}
+				return nil
+			}, nil)
 		}
 		if err != nil && !errors.Is(err, command.ErrCompacted) && !errors.Is(err, command.ErrJournal) {
 			w.recordResult(ctx, partSource, err)

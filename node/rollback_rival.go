@@ -1,0 +1,48 @@
+package node
+
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+// watchRivals makes the leader treat a follower of a rival home site as a witness of lost writes. Handshakes with
+// such a node fail, so only its revision is known, and not its locks. Each rival promotion counts once, because
+// two running home sites would otherwise pass each other forever.
+func (rb *rollbackDetector) watchRivals() {
+	var covered time.Time
+	for rb.cfg.Self.Role.MayVote() && retry.Sleep(rb.ctx, time.Second) {
+		rb.coverForeignNodes()
+		r, ok := rb.transport.Rival()
+		if !ok || r.Promoted.Equal(covered) || rb.state.Level() < command.LevelFleets {
+			continue
+		}
+		w := command.Witness{Name: r.Node, Revision: r.Revision, Unreadable: true}
+		if rb.examine(rb.ctx, w) == nil && rb.coverLocks(w) == nil {
+			covered = r.Promoted
+		}
+	}
+}
+
+// coverForeignNodes extends a running pause if a node of another cluster tries to connect. After a rebuild, that
+// is a survivor whose clients may still hold locks, which it cannot report.
+func (rb *rollbackDetector) coverForeignNodes() {
+	clock := rb.cluster.tenure()
+	if clock == nil || clock.knownLockPause() == 0 {
+		return
+	}
+	foreign, extended := rb.transport.ForeignNodes(), false
+	if len(foreign) == 0 {
+		return
+	}
+	_, err := rb.gate.updateLockPause(func(_ command.View, p *command.LockPause) bool {
+		c := lockCover{pause: p, now: clock.now()}
+		c.extend(command.UnknownLocksPause)
+		extended = extended || c.changed
+		return c.changed
+	})
+	if extended && err == nil { // after an error, the caller tries again
+		rb.log.Warn("extended the pause of locks, because a node of another cluster is still running", "node", foreign[0].Name, "remedy", command.LockPauseRemedy)
+	}
+}

@@ -1,0 +1,34 @@
+package datadir
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// MarkRemoved durably records that the cluster has permanently removed the learner that owns the directory.
+// The file is empty, so that it fits on a full disk. A directory without a state is left untouched.
+func MarkRemoved(path string) error {
+	if _, err := os.Stat(filepath.Join(path, StateFile)); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err := os.WriteFile(filepath.Join(path, RemovedFile), nil, FileMode); err != nil {
+		return err
+	}
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// CheckRemoved returns command.ErrRemoved if MarkRemoved has marked the directory.
+func CheckRemoved(path string) error {
+	name := filepath.Join(path, RemovedFile)
+	if _, err := os.Stat(name); err == nil {
+		return command.ErrRemoved.With("this is recorded in %s; delete that file to ask the cluster again", name)
+	}
+	return nil
+}
