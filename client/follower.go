@@ -34,6 +34,8 @@ type follower struct {
 	// prefix and held describe the followed keys. Only a server that serves them is worth moving to.
 	prefix string
 	held   bool
+	// awaited is the next revision of a watch that waits for an edge's replay, and otherwise 0.
+	awaited uint64
 
 	failures   int  // consecutive
 	stale      bool // the last response that was used came from a stale node
@@ -119,7 +121,7 @@ func (f *follower) leavesStale(ctx context.Context, m Meta) bool {
 				return
 			}
 			// Rules with {site} can hide the keys from the token at another site.
-			if other, err := f.probe(ctx, s); err == nil && (m.Filtered || !other.Filtered) {
+			if other, err := f.probeCandidate(ctx, s); err == nil && (m.Filtered || !other.Filtered) {
 				responses[i] <- other
 			}
 		})
@@ -152,6 +154,20 @@ func (f *follower) probe(ctx context.Context, s server) (Meta, error) {
 	if errors.Is(err, command.ErrKeyNotFound) {
 		err = nil
 	}
+	return a.meta, err
+}
+
+// probeCandidate is like probe. For a watch that waits for a replay, it asks for the next changes instead,
+// because the other edges of the site have fresh values too, and usually lack the same changes.
+func (f *follower) probeCandidate(ctx context.Context, s server) (Meta, error) {
+	if f.awaited == 0 {
+		return f.probe(ctx, s)
+	}
+	r := f.probeRequest(s)
+	r.path = "/v1/changes/" + f.prefix
+	r.query.Del("keys")
+	r.query.SetNonZero("from", f.awaited)
+	a, err := f.c.doRead(ctx, r, new(changeList))
 	return a.meta, err
 }
 

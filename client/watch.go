@@ -197,6 +197,7 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 	received.Add(1)
 	defer func() { _ = res.Body.Close() }()
 	meta := parseMeta(s, res.Header)
+	w.follower.awaited = 0
 	if dog.timer.Stop(); w.leavesStale(ctx, meta) {
 		return nil
 	}
@@ -241,11 +242,11 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 			dog.reset()
 		}
 		w.request.lastEventID = r.id
-		if len(r.data) > 0 && r.r.Buffered() == 0 && w.join(ctx) {
+		if len(r.data) > 0 && r.r.Buffered() == 0 && !r.replaying && w.join(ctx) {
 			w.ended = errJoined
 			return nil
 		}
-		if w.isCheckDue(time.Since(checked), len(r.data) == 0) {
+		if w.noteReplay(&r) || w.isCheckDue(time.Since(checked), len(r.data) == 0) {
 			dog.timer.Stop()
 			if err := w.checkNode(ctx, s); err != nil || w.ended != nil {
 				return err
@@ -254,6 +255,18 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 			dog.reset()
 		}
 	}
+}
+
+// noteReplay tells the follower whether the stream waits for an edge's replay. It reports whether that
+// has changed, and calls for a check.
+func (w *watcher) noteReplay(r *eventReader) bool {
+	f := w.follower
+	waited := f.awaited > 0
+	if f.awaited = 0; r.replaying {
+		revision, _, _ := strings.Cut(r.id, ".")
+		f.awaited = number(revision) + 1
+	}
+	return waited != r.replaying && f.needsProbes()
 }
 
 // isCheckDue reports whether to check the stream's node, given the time since the last check. A node
@@ -274,6 +287,9 @@ func (w *watcher) isCheckDue(since time.Duration, heartbeat bool) bool {
 func (w *watcher) checkNode(ctx context.Context, s server) error {
 	meta, err := w.follower.probe(ctx, s)
 	if err == nil {
+		if w.follower.awaited > 0 { // The probe describes only the node's current values.
+			meta.Staleness, meta.StalenessKnown, meta.FreshAsOf = 0, false, time.Time{}
+		}
 		w.leavesStale(ctx, meta)
 	} else if e, ok := err.(*Error); ok && e.Status >= http.StatusInternalServerError {
 		return err

@@ -21,6 +21,7 @@ type eventReader struct {
 	data       []byte // valid until the next event
 	isItem     bool   // data is an item of package compact, and not JSON
 	rightsLost bool   // the event is the server's comment that it now hides more keys
+	replaying  bool   // the server has said that the stream waits for changes that an edge has yet to fetch
 	line       []byte
 	begun      bool // set once a valid event line or comment has arrived
 }
@@ -52,6 +53,7 @@ func (e *eventReader) next() error {
 		switch string(field) {
 		case "":
 			e.rightsLost = string(value) == "rights lost"
+			e.replaying = string(value) == "replaying" || e.replaying && string(value) != "replayed"
 		case "id":
 			id = string(value)
 		case "event":

@@ -46,6 +46,16 @@ func (e *Error) With(format string, args ...any) *Error {
 	return &o
 }
 
+// ErrReplaying is the ErrHistoryAway of an edge that is fetching the missing changes in order, so that
+// a stream can wait for them.
+var ErrReplaying = ErrHistoryAway.With("this edge has the current values, and is still fetching the changes that they have overwritten")
+
+// IsReplaying reports whether err is ErrReplaying. errors.Is would match any ErrHistoryAway.
+func IsReplaying(err error) bool {
+	e, _ := errors.AsType[*Error](err)
+	return e == ErrReplaying
+}
+
 // The sentinel errors, grouped by when they occur.
 var (
 	// Errors of finding or losing a leader.

@@ -222,6 +222,14 @@ func EndOf(revision uint64) Position { return Position{Revision: revision, K: ma
 // IsEnd reports whether p is after all changes of its revision.
 func (p Position) IsEnd() bool { return p.K == math.MaxUint32 }
 
+// WholeRevision returns the last revision that ends at or before p.
+func (p Position) WholeRevision() uint64 {
+	if p.IsEnd() || p.Revision == 0 {
+		return p.Revision
+	}
+	return p.Revision - 1
+}
+
 // Before reports whether p comes before q in history.
 func (p Position) Before(q Position) bool {
 	return p.Revision < q.Revision || p.Revision == q.Revision && p.K < q.K
@@ -331,4 +339,13 @@ type ReadInfo struct {
 	WrongCluster bool
 	// LastContact is the time since the node last heard from the leader. It is 0 on the leader.
 	LastContact time.Duration
+	// Replay is set while an edge has the current values, but not all changes that led to them. Staleness
+	// does not apply to a reader of the changes that it delays.
+	Replay Replay
+}
+
+// Replay describes the changes that an edge has yet to fetch. See ErrReplaying.
+type Replay interface {
+	// Delays reports whether any change under prefix after the given revision may be among them.
+	Delays(prefix string, after uint64) bool
 }

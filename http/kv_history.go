@@ -104,6 +104,9 @@ func (c *changes) nextHeader() {
 
 // getHistory serves GET /v1/history/KEY. It lists the retained changes of a key, newest first.
 func (s *Server) getHistory(x *exchange) error {
+	if x.q.has(paramRecurse) && x.q.has(paramIn) {
+		return s.getPrefixOfBackup(x)
+	}
 	key := x.pathKey(false)
 	err := checkKey(key)
 	if err == nil && key == "" {
@@ -206,6 +209,9 @@ func (s *Server) getChanges(x *exchange) error {
 		if err == nil && c.from-1 > info.Revision && x.neverIssued(c.from-1) {
 			err = command.ErrCompacted.With("revision %d does not exist in this cluster, which is at revision %d: the cluster was rebuilt or rolled back to a backup", c.from-1, info.Revision)
 		}
+		if err == nil {
+			err = x.discountReplay(&info, opts, prefix, index)
+		}
 		if err != nil {
 			return x.failRead(&info, err)
 		}
@@ -226,6 +232,23 @@ func (s *Server) getChanges(x *exchange) error {
 		}
 		return x.replyList()
 	}
+}
+
+// awaitsReplay reports whether an edge has yet to replay changes under prefix after the given revision.
+func (x *exchange) awaitsReplay(info *command.ReadInfo, prefix string, after uint64) bool {
+	return info.Replay != nil && info.Replay.Delays(x.root()+prefix, after)
+}
+
+// discountReplay makes the staleness in info unknown if the client's next changes await a replay, because
+// the node's staleness describes only its current values. It then fails if o limits the staleness.
+func (x *exchange) discountReplay(info *command.ReadInfo, o command.ReadOptions, prefix string, after uint64) error {
+	if !x.awaitsReplay(info, prefix, after) {
+		return nil
+	}
+	if info.StalenessKnown, info.FreshAsOf = false, (time.Time{}); o.MaxStale > 0 {
+		return command.ErrTooStale.With("this edge has the current values, but is still fetching the changes after revision %d", after)
+	}
+	return nil
 }
 
 // gather appends the changes under prefix until the response is full or no changes remain.
@@ -251,7 +274,8 @@ func (c *changes) gather(v command.View, prefix string) error {
 // changesAfter calls fn, in order, for each change under prefix. The scan starts after the given
 // position and ends with the given revision. It stops early if fn returns false, which means that
 // fn has not consumed that change. It also stops between two revisions once the read has run for
-// changesTime. It returns the position up to which fn has consumed all changes.
+// changesTime, or where an edge is still replaying. It returns the position up to which
+// fn has consumed all changes.
 func changesAfter(v command.View, prefix string, after command.Position, to uint64, began time.Time,
 	fn func(*command.Change) (bool, error),
 ) (reached command.Position, err error) {
@@ -267,6 +291,9 @@ func changesAfter(v command.View, prefix string, after command.Position, to uint
 			reached = ch.At
 			return true
 		})
+		if command.IsReplaying(err) && reached != after {
+			return command.EndOf(reached.Revision), nil
+		}
 		if err = cmp.Or(err, failed); err != nil || !more {
 			return reached, err
 		}

@@ -1,7 +1,12 @@
 package http
 
 import (
+	"cmp"
+	"time"
+
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup/undo"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // inBackup reports whether the request has the parameter in=backup.
@@ -57,5 +62,60 @@ func (s *Server) getHistoryOfBackup(x *exchange, key string, opts command.ReadOp
 	if c.next > 0 {
 		c.nextHeader()
 	}
+	return x.replyList()
+}
+
+// getPrefixOfBackup serves GET /v1/history/PREFIX?in=backup&recurse. It lists the last change of each key
+// that existed at the revision in the parameter "to", in key order.
+func (s *Server) getPrefixOfBackup(x *exchange) error {
+	prefix, root := x.pathArg(), x.root()
+	_, badIn := x.inBackup()
+	opts, badOptions := x.readOptions()
+	c, err := x.readChanges(changesLimit)
+	if err = cmp.Or(err, badIn, badOptions, checkKey(prefix)); err != nil {
+		return err
+	}
+	if !x.q.has(paramTo) || c.to == 0 {
+		return badRequest("Missing to: recurse needs the revision to read")
+	}
+	if x.guard != nil { // No view filters the backup.
+		if err := x.guard.needTree(acl.Read, acl.Key, root+prefix); err != nil {
+			return err
+		}
+	}
+	info, err := x.store.Read(x.r.Context(), opts, func(command.View) error { return nil })
+	if err != nil {
+		return x.failRead(&info, err)
+	}
+	var last command.Change
+	flush := func() error {
+		if last.Record.Session == command.EphemeralSession {
+			last.Record.Session = ""
+		}
+		if last.Record.Key != "" && !last.Deleted {
+			c.began = time.Now() // No view is open, so only the size is limited.
+			c.add(plainChange(&last))
+		}
+		return c.err
+	}
+	c.begin()
+	err = s.cfg.Changes.ChangesOfBackup(x.r.Context(), c.to, time.Time{}, root+prefix, 0, func(_ command.Found, past undo.Past) error {
+		return past(func(ch command.Change) (err error) {
+			if ch.At.Revision > c.to {
+				return nil
+			}
+			if ch.Record.Key = ch.Record.Key[len(root):]; ch.Record.Key != last.Record.Key {
+				err = flush()
+			}
+			last = ch
+			return err
+		})
+	})
+	x.extendWriteDeadline()
+	if err = cmp.Or(err, flush()); err != nil {
+		return err
+	}
+	x.closeList()
+	x.readHeaders(&info, c.to)
 	return x.replyList()
 }

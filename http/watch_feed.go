@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // A feed serves GET /v1/changes/PREFIX as a stream of server-sent events. It is a position in
@@ -31,6 +32,8 @@ const (
 	feedPiece = 64 << 10
 	// heartbeatInterval is the time without events after which a feed sends a heartbeat.
 	heartbeatInterval = 15 * time.Second
+	// replayPoll is how often a feed looks for changes that an edge has yet to replay.
+	replayPoll = 250 * time.Millisecond
 )
 
 // feed is the state of one event stream.
@@ -57,6 +60,10 @@ type feed struct {
 	stopWatching  func()
 	// history is the command.ReadInfo.History to which pos belongs.
 	history uint64
+	// delayedUntil is the node's revision when the feed last had to wait for a replay, or 0 once the feed
+	// has reached it. toldDelay is set while the client knows of the delay.
+	delayedUntil uint64
+	toldDelay    bool
 
 	// The remaining fields belong to the hub and are guarded by its lock.
 
@@ -106,6 +113,9 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 		}
 		return f.checkNextEvent(v)
 	})
+	if err == nil {
+		err = x.discountReplay(&info, opts, prefix, f.pos.WholeRevision())
+	}
 	if err != nil {
 		return x.failRead(&info, err)
 	}
@@ -155,7 +165,7 @@ func (f *feed) checkNextEvent(v command.View) (err error) {
 	} else {
 		err = v.ChangesAfter(f.prefix, f.pos, f.pos.Revision+1, func(command.Change) bool { return false })
 	}
-	if errors.Is(err, command.ErrHistoryAway) || errors.Is(err, command.ErrDamaged) {
+	if errors.Is(err, command.ErrHistoryAway) && !command.IsReplaying(err) || errors.Is(err, command.ErrDamaged) {
 		return err
 	}
 	return nil // other errors become an event or end the stream later
@@ -232,13 +242,19 @@ func (f *feed) run() error {
 		buffer := feedBuffers.Get().(*[]byte)
 		f.noteSubsetChange()
 		b, caughtUp, err := f.gather((*buffer)[:0])
+		if command.IsReplaying(err) {
+			retry.Sleep(ctx, replayPoll)
+			err = nil
+		}
 		if err == nil && len(b) == 0 && time.Since(sent) >= heartbeatInterval {
 			if f.rejectUnknownPosition() {
 				return nil
 			}
 			b = f.heartbeat(b)
 		}
-		b, err = f.withinSubset(b, err)
+		if b, err = f.withinSubset(b, err); err == nil {
+			b = f.appendDelay(b, caughtUp)
+		}
 		if now := f.x.identity(); now != who {
 			// This is a comment, because older clients would take an event for a change.
 			if now.HidesMoreThan(who.Authorizer, f.full) && f.send([]byte(": rights lost\n\n")) != nil {
@@ -279,6 +295,20 @@ func (f *feed) run() error {
 		token.stop()
 	}
 	return nil
+}
+
+// appendDelay appends a comment if the feed has begun to wait for an edge's replay, or has caught up after it.
+func (f *feed) appendDelay(b []byte, caughtUp bool) []byte {
+	switch {
+	case f.delayedUntil == 0:
+	case !f.toldDelay:
+		f.toldDelay = true
+		return append(b, ": replaying\n\n"...)
+	case caughtUp && !f.listing, f.x.s.feeds.position(f).WholeRevision() >= f.delayedUntil:
+		f.delayedUntil, f.toldDelay = 0, false
+		return append(b, ": replayed\n\n"...)
+	}
+	return b
 }
 
 // noteSubsetChange stops relying on the hub's earlier events if the edge's subset may have changed.
@@ -433,12 +463,17 @@ func (f *feed) read(b []byte, o command.ReadOptions, fn func([]byte, command.Vie
 	defer context.AfterFunc(s.stopping, cancel)()
 	o.Mode = command.ReadStale
 	var out []byte
+	var after, applied uint64
 	lost := false
 	info, err := f.x.store.Read(ctx, o, func(v command.View) (err error) {
+		after, applied = f.pos.WholeRevision(), v.Revision()
 		lost = f.pos.Revision < v.Restored() || v.Given(f.pos.Revision) != nil
 		out, err = fn(b[:0], v)
 		return err
 	})
+	if f.x.awaitsReplay(&info, f.prefix, after) {
+		f.delayedUntil = applied
+	}
 	switch {
 	case replacesHistory(err), info.History > f.history:
 		return appendFeedCompacted(b[:0], &info, true), command.ErrCompacted

@@ -210,10 +210,14 @@ func (r *Reader) gate(ctx context.Context, o command.ReadOptions, fresh bool) (a
 		if ctx.Err() != nil || errors.Is(err, command.ErrPaused) {
 			return asOf, known, err
 		}
-		if known {
-			return asOf, known, command.ErrTooStale.With("this node's state is %v old, and the leader is unreachable", age(asOf, r.clock).Round(time.Millisecond))
+		why := "the leader is unreachable"
+		if r.node.KnowsLeader() {
+			why = "it has not caught up with the leader in time"
 		}
-		return asOf, known, command.ErrTooStale.With("the age of this node's state is unknown, and the leader is unreachable")
+		if known {
+			return asOf, known, command.ErrTooStale.With("this node's state is %v old, and %s", age(asOf, r.clock).Round(time.Millisecond), why)
+		}
+		return asOf, known, command.ErrTooStale.With("the age of this node's state is unknown, and %s", why)
 	case !known && r.state.LastCertified().IsZero():
 		// The replica has never been known to be up to date, so it may still be in its initial
 		// catch-up and lack any amount of data.

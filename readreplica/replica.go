@@ -239,6 +239,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 		HistoryFrom: r.state.HistoryFrom(), Diverged: r.node.Diverged(), Damaged: r.state.Damaged(), Disk: n.Disk.State,
 		Degraded: n.Degraded, FaultyLinks: n.FaultyLinks, LocksPaused: n.LocksPaused.Milliseconds(), LocksUnknown: n.LocksUnknown,
 		LocksWithheld: n.WithheldKeys != "", WithheldKeys: n.WithheldKeys, UnprotectedKeys: n.UnprotectedKeys, UnreachedRevision: n.UnreachedRevision,
+		UnheardJournals: n.UnheardJournals,
 	}
 	switch {
 	case n.State == "Leader":

@@ -49,13 +49,13 @@ below protocol version 8, it may miss a loss that lasts less than 15 seconds.
 
 If the cluster was rebuilt from a snapshot file, rolled back to a backup, or
 moved to a home site that lacks changes already printed, the command reports
-this on standard error and prints the current keys, as with --init.
+this on standard error and prints the current keys, as with --init. It then
+prints a delete for each key that it has printed and that is no longer listed.
+Without --init, it warns that it cannot report the deletes of other keys.
 
 With --init and without --after, it does the same if the changes that it needs
-have been compacted, or if an edge no longer holds the prefix. It then prints a
-delete for each key that it has printed and that is no longer listed.
-Otherwise it exits with status 1, because it could not report the deletes that
-it has missed.`,
+have been compacted, or if an edge no longer holds the prefix. Otherwise it
+exits with status 1, because it could not report the deletes that it has missed.`,
 		Example: `  holdfast kv watch app/
   holdfast kv watch app/ --init --json`,
 		Args: cliutil.Args(0, 1),
@@ -87,6 +87,11 @@ it has missed.`,
 					return err
 				}
 			}
+			if !reads.stale {
+				if err := catchUpUnderLock(cmd.Context(), c, prefix, stderr); err != nil {
+					return err
+				}
+			}
 			warnIfTokenMissing(cmd, conn, c, prefix)
 			if start.Init {
 				warnOfPartialMirror(cmd, conn, c, prefix, client.Meta{})
@@ -103,9 +108,7 @@ it has missed.`,
 			if conn.JSON {
 				w.format = printEventJSON
 			}
-			if start.Init && start.After == "" {
-				w.keys = map[string]bool{}
-			}
+			w.keys, w.complete = map[string]bool{}, start.Init && start.After == ""
 			return w.run(cmd.Context(), start)
 		},
 	}
@@ -150,7 +153,7 @@ func checkWatchedPrefix(cmd *cobra.Command, c *client.Client, prefix string, std
 	defer cancel()
 	names, _, _ := c.Keys(ctx, prefix, "/", client.Stale(), client.Limit(1000))
 	sibling := slices.IndexFunc(names, func(name string) bool { return name != prefix && name != prefix+"/" })
-	if sibling >= 0 && slices.Contains(names, prefix+"/") {
+	if sibling >= 0 {
 		return cliutil.WarnOrRefuse(stderr, problem.New("end it with a slash, or confirm with --all", "besides %q, the prefix %q also matches %q", prefix+"/", prefix, names[sibling]))
 	}
 	return nil
@@ -168,8 +171,9 @@ type keyWatch struct {
 	unhealthy *atomic.Bool
 
 	// keys holds the keys that exist according to the output, and whether the latest listing or a later
-	// change has confirmed each. It is nil unless the output has begun with all keys.
+	// change has confirmed each. complete is set if the output has begun with all keys.
 	keys     map[string]bool
+	complete bool
 	lastID   string // of the last line
 	revision uint64 // the highest that was printed since the cluster's history was last replaced
 }
@@ -182,14 +186,17 @@ func (w *keyWatch) run(ctx context.Context, start client.Start) error {
 		switch {
 		case lost != nil && lost.Rebuilt:
 			w.revision = 0
-		case w.keys == nil && errors.Is(err, command.ErrCompacted):
+		case !w.complete && errors.Is(err, command.ErrCompacted):
 			return problem.New("start again with --init and without --after, which also continues after such a gap", "%w", err)
-		case w.keys == nil || w.lastID == "":
+		case !w.complete || w.lastID == "":
 			return err
 		case !errors.Is(err, command.ErrCompacted) && !errors.Is(err, command.ErrOutsideSubset):
 			return err
 		}
 		fmt.Fprintf(w.log, "holdfast: %v; printing the current keys once a node serves them\n", lost)
+		if !w.complete {
+			fmt.Fprintln(w.log, `warning: deletes may be missing, because the watch did not begin with all keys; treat each key that is not listed before the next "sync" line as deleted, or use --init`)
+		}
 		err = w.resync(ctx)
 	}
 	return nil // an interrupt is the normal way to stop
@@ -213,7 +220,7 @@ func (w *keyWatch) resync(ctx context.Context) error {
 			}, w.opts...)
 		}
 		// For example, the node is replacing its replica.
-		waits := isUnavailable(err) || w.keys != nil && errors.Is(err, command.ErrOutsideSubset)
+		waits := isUnavailable(err) || w.complete && errors.Is(err, command.ErrOutsideSubset)
 		if !retry.Sleep(ctx, watchRestartDelay) || began || !waits {
 			return err
 		}
@@ -243,7 +250,6 @@ func (w *keyWatch) checkNotBehind(ctx context.Context) error {
 // print prints e. At the end of a listing, it first prints a delete for each key that has disappeared.
 func (w *keyWatch) print(e client.Event) error {
 	switch {
-	case w.keys == nil:
 	case e.Op == client.OpDelete:
 		delete(w.keys, e.Record.Key)
 	case e.Op != client.OpSync:

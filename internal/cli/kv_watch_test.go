@@ -88,6 +88,21 @@ func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
 	}
 }
 
+func TestKVWatch_LosesNoDeleteSilentlyWithoutInit(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		stream := "id: 9.0\nevent: put\ndata: {\"Index\":9,\"KV\":{\"Key\":\"a\"}}\n\nevent: compacted\ndata: {\"Index\":3}\n\n"
+		if r.URL.Query().Has("init") {
+			stream = "id: 3\nevent: sync\ndata: {\"Index\":3}\n\nevent: compacted\ndata: {\"Oldest\":7}\n\n"
+		}
+		_, _ = io.WriteString(w, stream)
+	}))
+	defer server.Close()
+	r := cli(t, "", "kv", "watch", "--http-addr", server.Listener.Addr().String())
+	if !strings.HasSuffix(r.out, "3  -  delete  a\n3  -  sync\n") || !strings.Contains(r.err, "deletes may be missing") {
+		t.Errorf("%+v", r)
+	}
+}
+
 func TestKVWatch_InitResyncsAfterCompaction(t *testing.T) {
 	put := func(id, key string) string {
 		return fmt.Sprintf("id: %s\nevent: put\ndata: {\"Index\":2,\"Op\":\"put\",\"KV\":{\"Key\":%q,\"Value\":\"b25l\"}}\n\n", id, key)

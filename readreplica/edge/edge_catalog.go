@@ -27,7 +27,7 @@ func (f *follower) closeGap(ctx context.Context, u *update) error {
 		if err := f.storeProgress(ctx, r, head); err != nil {
 			return err
 		}
-		req, began := r.request(f.backgroundPage()), time.Now()
+		req, began := r.request(f.pageBytes()), time.Now()
 		page, err := decodeCatalogPage(link.Call(ctx, methodCatalog, req.encode(), 0))
 		if err == nil {
 			err = r.receive(req, page)

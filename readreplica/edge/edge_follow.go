@@ -118,6 +118,8 @@ type follower struct {
 	syncing *syncer
 	synced  bool
 	fed     []fedEdge
+	// received counts the bytes of the changes in all updates.
+	received uint64
 	// unwritable is set while a write is being retried, or while a catalog must not wait for the disk.
 	unwritable bool
 	// overtaken is set if the last refreshCatalog found that the edge must synchronize to a later revision.
@@ -245,6 +247,7 @@ func (f *follower) stillLeadsHome(ctx context.Context) bool {
 func (f *follower) fetchAll(ctx context.Context) (err error) {
 	replica := f.cfg.Replica
 	began, from, applied := time.Now(), replica.State().Head.Revision, f.counts.changes.Load()
+	received := f.received
 	for caughtUp, busy := false, true; !f.doubt.Load() && replica.Damaged() == nil; {
 		if busy, err = f.advance(ctx, busy); err != nil {
 			return err
@@ -253,7 +256,7 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 			continue
 		}
 		if records := f.counts.changes.Load() - applied; !caughtUp && records > 0 && from > 0 {
-			f.status.caughtUp(command.CatchUp{Kind: command.CopyDelta, Records: records, Seconds: time.Since(began).Seconds()})
+			f.status.caughtUp(command.CatchUp{Kind: command.CopyDelta, Records: records, Bytes: f.received - received, Seconds: time.Since(began).Seconds()})
 		}
 		if state := replica.State(); !caughtUp && state.Held.Includes(state.Wanted()) {
 			replica.DiscardWork() // no synchronization will resume an interrupted download
@@ -311,7 +314,7 @@ func (f *follower) advance(ctx context.Context, hurry bool) (more bool, err erro
 // fetch gets the next update and applies it. If hurry is set, the upstream responds at once.
 func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 	link := f.from.link
-	req := fetchRequest{wait: remoteWait, maxBytes: f.page.get()}
+	req := fetchRequest{wait: remoteWait, maxBytes: f.pageBytes()}
 	if s := f.syncing; s != nil && s.rounds > 1 {
 		// Keys keep changing while they are fetched. Larger updates skip fewer of them, so that the rounds end.
 		req.maxBytes <<= min(s.rounds-1, 8)
@@ -330,6 +333,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 	if err != nil || u.restart {
 		return u, err
 	}
+	f.received += uint64(len(u.encoded))
 	took := f.Clock().Steady() - sent.Steady
 	if hurry && u.more && req.maxBytes == f.page.get() {
 		f.page.note(took, link.RoundTrip())
@@ -412,6 +416,9 @@ func (f *follower) wholeRevisions(old subset.Head, u *update) (head subset.Head,
 func (f *follower) store(ctx context.Context, head subset.Head, changes []command.Change, u *update) error {
 	state := f.cfg.Replica.State()
 	next := subset.Update{Head: head, Changes: changes, Catalog: u.catalog}
+	if len(changes) > 0 {
+		next.Deferred = u.deferred
+	}
 	if u.newCatalog {
 		next.Catalog = u.catalogAfter(state.Catalog).DiffFrom(state.Catalog)
 	}
@@ -542,5 +549,5 @@ func (f *follower) report() report {
 		return report{Problem: f.problem(), Paused: true}
 	}
 	f.fed = f.server.fed()
-	return report{Problem: f.problem(), Fed: f.fed}
+	return report{Problem: f.problem(), Fed: f.fed, InOrder: f.relay.hasOlderSibling()}
 }

@@ -18,6 +18,8 @@ const (
 	maxNoRoomPause = 24 * time.Hour
 	// minSpaceGain is the number of bytes, beyond an eighth, by which free space must grow to end the pause.
 	minSpaceGain = 256 << 10
+	// ampleSpace is the free space above which a working copy keeps overwritten versions, which saves commits.
+	ampleSpace = 256 << 20
 
 	noRoomToErase    = command.NoRoom + " to erase withdrawn keys; this edge no longer serves them, and erases them when it has more space"
 	noRoomForHistory = command.NoRoom + " for older history; this edge follows its keys, and fetches the history when it has more space"

@@ -41,7 +41,7 @@ type syncer struct {
 	latest uint64
 	// skipped covers the keys of which the upstream has left out changes during this round of comparisons,
 	// and rounds counts the rounds before it.
-	skipped []keySpan
+	skipped []subset.KeySpan
 	rounds  int
 
 	records, bytes uint64 // fetched so far
@@ -79,8 +79,10 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 				return errRestart // the next comparison may show that no copy is needed
 			}
 			rewrites = !compacted // the difference is wrong data
-		} else {
-			rewrites = target.Oldest <= old.Head.Revision+1 // clients could continue from an unverified revision
+		} else if resumable := target.Oldest <= old.Head.Revision+1; resumable {
+			// Clients must not continue from an unverified revision. If the upstream has yet to fetch
+			// that revision, the outages verify it.
+			rewrites = old.Head.Revision >= p.HistoryFrom || old.Head.Revision < target.Restored || !f.knowsOutages()
 		}
 	}
 	if p.Lost {
@@ -103,6 +105,9 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 			return err
 		}
 	}
+	// The updates omit withdrawn keys. If the replica advanced while it still holds them, and the prefix
+	// returned before the commit, their old values would pass for current.
+	s.advancesReplica = s.advancesReplica && keys.Includes(replica.State().Held)
 	begin := func() (*subset.Sync, error) {
 		if err := f.roomForSync.Check(replica); err != nil && !f.once {
 			return nil, err
@@ -124,8 +129,12 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 
 // knowsOutages reports whether the upstream recognizes a lost history even without lineages.
 func (f *follower) knowsOutages() bool {
-	members := f.cfg.Replica.State().Cluster().Members
-	return f.from.interleaves() && len(members) > 0 && !slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets })
+	return f.from.interleaves() && recordsOutages(f.cfg.Replica.State().Cluster())
+}
+
+// recordsOutages reports whether all members keep the list of outages.
+func recordsOutages(c subset.ClusterInfo) bool {
+	return len(c.Members) > 0 && !slices.ContainsFunc(c.Members, func(m command.Member) bool { return m.Level < command.LevelFleets })
 }
 
 // extend fetches the prefixes that the upstream offers and the replica lacks. The edge keeps following
@@ -179,7 +188,7 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 	if s.cfg.KeepReplica != nil && mayBeLost && s.cfg.Replica.Damaged() != nil {
 		s.cfg.KeepReplica() // the unreadable part may have changes that the cluster lacks
 	}
-	if s.rewrites {
+	if s.rewrites || s.lost && s.head.Oldest <= old.Head.Revision+1 {
 		s.rewritten.Store(old.Generation + 1)
 	}
 	commit := func() error { return s.work.Commit(s.head, keys, s.unfilled...) }
@@ -236,14 +245,36 @@ func segments(wanted, held command.Subset) []command.Versions {
 	return slices.Concat(wanted.Intersect(held).Except(nil), wanted.Except(held))
 }
 
+// addUpdates adds new changes to the working copy. If room is short, it removes the versions that they
+// overwrite and that the commit would drop, so that a busy key does not fill the disk.
+func (s *syncer) addUpdates(changes []command.Change) error {
+	if err := s.work.Add(changes); err != nil || !s.newest || len(changes) == 0 || s.cfg.Replica.FreeSpace() > ampleSpace {
+		return err
+	}
+	last := map[string]uint64{}
+	for i := range changes {
+		last[changes[i].Record.Key] = changes[i].At.Revision
+	}
+	for key, revision := range last {
+		if err := s.work.Clear(key, key+"\x00", revision-1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // apply adds an update to the working copy, and to the replica if that can take it. Otherwise the
 // replica gets only the catalog, so that a withdrawn token stops working at once.
 func (s *syncer) apply(ctx context.Context, u *update) error {
+	if u.deferred.Until > 0 && !s.newest {
+		s.dropUnfinished()
+		return errRestart // the next plan says that the relay lacks history
+	}
 	head, changes := s.wholeRevisions(s.head, u)
 	if s.base == 0 { // a repair covers only held keys, whose changes are never skipped
-		s.skipped = coalesce(append(s.skipped, u.skipped...))
+		s.skipped = subset.Coalesce(append(s.skipped, u.skipped...), maxSpans)
 	}
-	if err := s.persist(ctx, func() error { return s.work.Add(changes) }); err != nil {
+	if err := s.persist(ctx, func() error { return s.addUpdates(changes) }); err != nil {
 		return err
 	}
 	if s.head = head; s.advancesReplica {

@@ -54,7 +54,7 @@ func (s *syncer) reconcileAll(ctx context.Context, all []command.Versions) (err 
 		ranges = nil
 		for _, span := range s.skipped {
 			for _, sel := range all {
-				if sel, ok := span.within(sel); ok {
+				if sel, ok := span.Within(sel); ok {
 					ranges = append(ranges, sel)
 				}
 			}
@@ -242,11 +242,11 @@ type versionsPage struct {
 	size      int
 }
 
-// backgroundPage returns the size of the next page of ranges or of the catalog. It may exceed
-// maxBackgroundPage only if the edge serves nothing yet, or cannot follow meanwhile anyway.
-func (f *follower) backgroundPage() int {
+// pageBytes returns the size of the next update or page of any other kind. It may exceed
+// maxServingPage only if the edge serves nothing yet, or cannot follow meanwhile anyway.
+func (f *follower) pageBytes() int {
 	if f.from.interleaves() && f.cfg.Replica.State().Head.Revision > 0 {
-		f.page.shrinkTo(maxBackgroundPage)
+		f.page.shrinkTo(maxServingPage)
 	}
 	return f.page.get()
 }
@@ -257,7 +257,7 @@ func (f *follower) nextPage(ctx context.Context, ranges []command.Versions, olde
 	for n < min(len(ranges), maxRanges) && ranges[n].Revision == ranges[0].Revision && ranges[n].From > ranges[n-1].From {
 		n++
 	}
-	req := rangeRequest{maxBytes: f.backgroundPage(), ranges: ranges[:n], older: older}
+	req := rangeRequest{maxBytes: f.pageBytes(), ranges: ranges[:n], older: older}
 	if f.from.interleaves() {
 		req.resume = f.unfinished.pageAt
 	}

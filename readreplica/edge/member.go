@@ -42,6 +42,7 @@ type Member interface {
 type MemberView interface {
 	View
 	Head() subset.Head
+	LacksHistory() bool
 	Forks() []command.Fork
 	Outages() command.Outages
 	RevisionAt(t time.Time) (uint64, error)

@@ -99,12 +99,22 @@ func (f *feed) resume(o *offer, p resumePoint) bool {
 	if p.Size <= 0 || p.Size > maxParted {
 		return false
 	}
-	b := batch{maxBytes: p.Size, held: o.subset}
+	if f.resumeWith(o, p, shortcut{}) || f.resumeWith(o, p, f.findShortcut(o, minPage)) {
+		return true
+	}
+	f.wasted = p.Size
+	return false
+}
+
+// resumeWith is like resume, for an edge that has received its changes by way of the given shortcut.
+func (f *feed) resumeWith(o *offer, p resumePoint, s shortcut) bool {
+	s.inherit(o, f.sent)
+	b := batch{maxBytes: p.Size, held: o.subset, omits: s.omits}
 	reached, err := collect(o, f.sent, &b)
 	if err != nil || !p.isWithin(b.encoded) {
 		return false
 	}
-	f.sent, f.unsent = reached, b.encoded[p.Size:]
+	f.sent, f.unsent, f.shortcut = reached, b.encoded[p.Size:], s
 	return true
 }
 
@@ -175,7 +185,7 @@ func (f *follower) receiveParts(ctx context.Context, b []byte, took time.Duratio
 			return page, took, nil
 		}
 		f.page.note(took, f.from.link.RoundTrip())
-		b, took, err = f.callWhileFollowing(ctx, methodNextPart, binary.AppendUvarint(binary.AppendUvarint(nil, uint64(f.backgroundPage()>>10)), serial))
+		b, took, err = f.callWhileFollowing(ctx, methodNextPart, binary.AppendUvarint(binary.AppendUvarint(nil, uint64(f.pageBytes()>>10)), serial))
 	}
 	kept.page, kept.pageAt = page, resumePointOf(page)
 	return nil, 0, err

@@ -56,7 +56,9 @@ type update struct {
 	route    []byte // JSON; empty if it has not changed
 
 	// skipped covers the keys whose changes were left out. See batch.
-	skipped []keySpan
+	skipped []subset.KeySpan
+	// deferred describes the overwritten changes up to head that were left out. See shortcut.
+	deferred subset.Deferred
 	// encoded holds the changes. If continued is set, it is only a part of them, and the next update
 	// has the next part. The edge decodes them into changes.
 	encoded   []byte
@@ -77,6 +79,7 @@ const (
 	updateGap
 	updateSkipped
 	updateContinued
+	updateDeferred
 )
 
 func (u *update) changesCatalog() bool {
@@ -103,7 +106,7 @@ func flags(set ...bool) (b byte) {
 
 func (u *update) encode() []byte {
 	has := uint64(flags(u.restart, u.more, u.head != nil, u.changesCatalog(), u.newCatalog, u.hasProof, len(u.route) > 0, u.gap != gapNone))
-	b := binary.AppendUvarint(nil, has|uint64(flags(len(u.skipped) > 0, u.continued))<<8)
+	b := binary.AppendUvarint(nil, has|uint64(flags(len(u.skipped) > 0, u.continued, u.deferred.Until > 0))<<8)
 	if u.head != nil {
 		b = u.head.Append(b)
 	}
@@ -120,10 +123,10 @@ func (u *update) encode() []byte {
 		b = bytesutil.AppendText(b, u.route)
 	}
 	if len(u.skipped) > 0 {
-		b = binary.AppendUvarint(b, uint64(len(u.skipped)))
-		for _, s := range u.skipped {
-			b = bytesutil.AppendText(bytesutil.AppendText(b, s.first), s.last)
-		}
+		b = subset.AppendSpans(b, u.skipped)
+	}
+	if u.deferred.Until > 0 {
+		b = u.deferred.Append(b)
 	}
 	return bytesutil.AppendLarge(b, u.encoded)
 }
@@ -151,7 +154,10 @@ func decodeUpdate(b []byte, err error) (u update, _ error) {
 		u.route = f.Bytes()
 	}
 	if has&updateSkipped != 0 {
-		u.skipped = decodeList(f, func(f *bytesutil.Fields) keySpan { return keySpan{decodeString(f), decodeString(f)} })
+		u.skipped = subset.DecodeSpans(f)
+	}
+	if has&updateDeferred != 0 {
+		u.deferred = subset.DecodeDeferred(f)
 	}
 	u.encoded, u.continued = f.Left, has&updateContinued != 0
 	return u, f.Err()

@@ -33,7 +33,8 @@ var (
 
 func TestUpdate_DecodesToWhatWasEncoded(t *testing.T) {
 	want := exampleUpdate
-	want.skipped, want.continued = []keySpan{{"a", "b"}}, true
+	want.skipped, want.continued = []subset.KeySpan{{First: "a", Last: "b"}}, true
+	want.deferred = subset.Deferred{After: command.EndOf(1), Until: 3, Keys: want.skipped}
 	encoded := want.encode()
 	want.proof -= time.Microsecond
 	if got, err := decodeUpdate(encoded, nil); err != nil || !reflect.DeepEqual(got, want) {

@@ -18,9 +18,9 @@ const (
 	maxPage = 2 << 20
 	// initialPage is the size of a response until the speed of a link is known.
 	initialPage = 4 * minPage
-	// maxBackgroundPage bounds a response behind which updates wait. A link can slow down at any time, so
+	// maxServingPage bounds a response behind which revocations wait. A link can slow down at any time, so
 	// only a number of bytes limits that wait. It takes about 5 s at 50 kB/s.
-	maxBackgroundPage = 256 << 10
+	maxServingPage = 256 << 10
 	// maxRanges is the number of ranges in one request.
 	maxRanges = command.MaxSubsetPrefixes
 	// scanStep is the number of bytes that a scan reads before it closes its view and opens another.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +19,27 @@ type relay struct {
 	// lastChange is the revision of the last update that had changes. It is set before the update is
 	// applied.
 	lastChange atomic.Uint64
+	// older holds the IDs of the siblings that were below command.LevelFleets at their last contact.
+	older sync.Map
+}
+
+// noteSibling records the command level of a sibling.
+func (r *relay) noteSibling(id string, level uint32) {
+	if level < command.LevelFleets {
+		r.older.Store(id, true)
+	} else {
+		r.older.Delete(id)
+	}
+}
+
+// hasOlderSibling reports whether a registered edge of the site is known to be below command.LevelFleets.
+func (r *relay) hasOlderSibling() bool {
+	for id := range r.older.Range {
+		if slices.ContainsFunc(edgesIn(r.edge.cfg.Replica.State().Catalog), func(e command.EdgeRecord) bool { return e.ID == id }) {
+			return true
+		}
+	}
+	return false
 }
 
 func (r *relay) open(string) (*offer, error) {
@@ -31,13 +53,15 @@ func (r *relay) open(string) (*offer, error) {
 		return nil, err
 	}
 	v.AllowPartial()
-	v.AllowUnfilled() // planFor checks that an edge needs none of the missing changes
+	// The view may lack history. planFor checks that the sibling needs none that has yet to be backfilled,
+	// and a shortcut tells the sibling which changes it must replay later.
+	v.AllowUnfilled()
 	state := v.State()
 	if state.HasLostEntries() { // a sibling would delete its own copies of them
 		v.Close()
 		return nil, command.ErrDamaged.With("%s has lost some of the site's tokens or settings", r.edge.cfg.Self.Name)
 	}
-	o := &offer{view: v, head: state.Head, catalog: state.Catalog, generation: state.Generation + 1, changed: changed}
+	o := &offer{view: v, head: state.Head, catalog: state.Catalog, deferred: v.Deferred(), generation: state.Generation + 1, changed: changed}
 	o.subset, o.partial, o.historyFrom = state.Served(), !slices.Equal(state.Served(), state.Wanted()), v.HistoryFrom
 	o.spans = func(after uint64) iter.Seq[span] {
 		return func(yield func(span) bool) {

@@ -62,6 +62,8 @@ type offer struct {
 	partial bool
 	// historyFrom is nil on a member. On a relay it is subset.View.HistoryFrom.
 	historyFrom func(command.Subset) uint64
+	// deferred describes the changes that a relay has yet to replay.
+	deferred subset.Deferred
 	// generation changes when the state is replaced, after which the positions of edges must be
 	// checked again.
 	generation uint64
@@ -131,6 +133,8 @@ type session struct {
 	level atomic.Uint32
 	// ignoresACLs is set once the edge has reported command.IgnoresACLs, and probed once it has had the chance to.
 	ignoresACLs, probed atomic.Bool
+	// inOrder is InOrder of the edge's last report.
+	inOrder atomic.Bool
 	// lostTTL is set once a TTL has been withheld from the edge.
 	lostTTL atomic.Bool
 	// toldFresh is route.Fresh as of the last welcome, or the last report of a paused edge.
@@ -148,7 +152,7 @@ type session struct {
 
 // Serve feeds the edge at the other end of a link, until the link fails or ctx is done.
 func (s *Server) Serve(ctx context.Context, l *transport.EdgeLink) {
-	l.Paged = []uint8{methodFetch, methodVersions, methodCatalog}
+	l.Paged = []uint8{methodFetch, methodVersions, methodReplay, methodCatalog}
 	ss := &session{Server: s, link: l, peer: l.Peer, serial: rand.Uint32(), responded: time.Now(), turn: make(chan struct{}, 1), admitting: make(chan struct{}, 1)}
 	ss.inquiries.next, ss.inquiries.pending = make(chan inquiry), map[uint64]chan answer{}
 	s.links.Add(1)
@@ -187,6 +191,8 @@ func (ss *session) handle(ctx context.Context, method uint8, req []byte) ([]byte
 		return ss.hashes(ctx, req)
 	case methodVersions:
 		return ss.versions(ctx, req)
+	case methodReplay:
+		return ss.replay(ctx, req)
 	case methodNextPart:
 		return ss.unsent.next(req)
 	case methodConfirm:
@@ -249,6 +255,9 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	}
 	if own {
 		ss.level.Store(g.Level)
+		if relay, ok := ss.source.(*relay); ok {
+			relay.noteSibling(r.ID, g.Level)
+		}
 		ss.Server.mu.Lock()
 		ss.host = command.EdgeHost{Address: r.Address, Process: g.Process}
 		ss.Server.mu.Unlock()
@@ -263,6 +272,9 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	}
 	defer o.view.Close()
 	w.Route, w.Cluster, w.Head, w.HasData, w.Siblings = ss.source.route(), o.view.Cluster(), o.head, o.head.Revision > 0, edgesIn(o.catalog)
+	if o.deferred.Until > 0 && !ss.interleaves() {
+		w.Route.Home = false // this relay cannot feed an older edge yet, which then dials a member
+	}
 	if own {
 		ss.toldFresh.Store(w.Route.Fresh)
 	}
@@ -270,6 +282,9 @@ func (ss *session) greet(ctx context.Context, req []byte) (w welcome, err error)
 	w.Level, w.Copying, w.Interrupted = command.Level, !w.HasData && copying, interrupted
 	if o.partial {
 		w.Lacks = lacking(o.catalog.Subset(), o.subset)
+	}
+	if v, ok := o.view.(MemberView); ok {
+		w.Backfilling = v.LacksHistory()
 	}
 	w.Feeds = len(w.Route.Path) > 1 && len(ss.fed()) > 0
 	ss.mu.Lock()

@@ -72,6 +72,9 @@ func (b *backlog) close() {
 func (b *backlog) fill(o *offer) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if o.deferred.Beyond(b.end).Until > 0 {
+		return nil // a chunk cannot tell that it lacks changes
+	}
 	for b.end.Before(command.EndOf(o.head.Revision)) && b.bytes < maxBacklog {
 		next := batch{held: o.subset, maxBytes: minPage}
 		reached, err := collect(o, b.end, &next)

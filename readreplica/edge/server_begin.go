@@ -134,7 +134,7 @@ func (ss *session) plan(ctx context.Context, p *position, confirmed bool) (resul
 	} else if earlier.close(); !f.complete && ss.interleaves() {
 		f.backlog = ss.startBacklog(ctx, o, f.sent)
 	}
-	if result.HistoryFrom = o.unfilledUpTo(o.subset); o.partial {
+	if result.HistoryFrom = max(o.unfilledUpTo(o.subset), o.deferred.Until); o.partial {
 		result.Subset = o.subset
 	}
 	u := ss.catalog.begin(p, o)
@@ -152,7 +152,7 @@ func (ss *session) canFeed(o *offer, p *position) bool {
 	case o.head.Revision == 0 || o.partial && len(o.subset) == 0:
 		return false
 	case !ss.interleaves():
-		return !o.partial && o.unfilledUpTo(o.subset) == 0
+		return !o.partial && o.unfilledUpTo(o.subset) == 0 && o.deferred.Until == 0
 	}
 	return o.subset.Includes(p.Held.Intersect(o.catalog.Subset()))
 }
@@ -198,6 +198,12 @@ func planFor(p *position, o *offer, confirmed, canFollow bool) (plan, error) {
 		return plan{Target: &target, Lost: true}, nil
 	case at == 0 || at < max(o.head.Oldest, o.head.Restored, o.unfilledUpTo(p.Held)):
 		return plan{Target: &target}, nil
+	case o.deferred.Hides(at):
+		// A relay cannot compare the keys at this revision, but the outages show whether the cluster has lost it.
+		if c := o.catalog.Cluster(); p.Doubt || !canFollow || !recordsOutages(c) || c.Outages.LostAfter(at, p.Head.Wall) > 0 {
+			return plan{Target: &target}, nil
+		}
+		return plan{}, nil
 	case comparable && !p.Doubt && canFollow:
 		return plan{}, nil
 	}

@@ -29,6 +29,12 @@ type feed struct {
 	unsent []byte
 	// backlog is set from a synchronization until the edge has caught up.
 	backlog *backlog
+	// shortcut is the one that is being sent, if any. nextSurvey is the time at which to look for another,
+	// and is zero while the edge keeps up.
+	shortcut   shortcut
+	nextSurvey time.Time
+	// wasted is the number of bytes that the edge has received on its last link, and could not use.
+	wasted int
 	// complete is set if the edge has all of subset. Otherwise it acknowledges nothing.
 	complete bool
 	// acked is what the edge has acknowledged, and offered what it will have with the last update.
@@ -133,6 +139,7 @@ func (ss *session) trackReport(r *report) error {
 	}
 	defer o.view.Close()
 	ss.track(ss, r, o.catalog)
+	ss.inOrder.Store(r.InOrder)
 	if strings.Contains(r.Problem, command.IgnoresACLs) {
 		ss.ignoresACLs.Store(true)
 	}
@@ -157,14 +164,20 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 	if !synchronizing && !ss.isPlaced(o) || !slices.Equal(o.subset, f.subset) {
 		return &update{restart: true}, nil, nil
 	}
-	b := batch{held: f.held, maxBytes: maxBytes}
+	if ss.interleaves() && ss.isPlaced(o) && !ss.inOrder.Load() {
+		f.considerShortcut(o, maxBytes)
+	}
+	if f.shortcut.inherit(o, f.sent); f.shortcut.Until > 0 && !ss.interleaves() {
+		return &update{restart: true}, nil, nil // an older edge needs another upstream until this relay has all changes
+	}
+	b := batch{held: f.held, maxBytes: maxBytes, omits: f.shortcut.omits}
 	reached, err := f.collect(o, &b)
 	if errors.Is(err, command.ErrCompacted) {
 		return &update{restart: true}, nil, nil
 	} else if err != nil {
 		return nil, nil, err
 	}
-	u, head := &update{encoded: b.encoded, skipped: coalesce(b.skipped)}, o.head
+	u, head := &update{encoded: b.encoded, skipped: subset.Coalesce(b.skipped, maxSpans)}, o.head
 	if ss.interleaves() {
 		u.encoded, f.unsent = cutPart(b.encoded, maxBytes)
 	}
@@ -173,6 +186,16 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 	} else if u.more = reached != command.EndOf(head.Revision); u.more {
 		head = headWithin(o, f.head, reached)
 	}
+	if f.shortcut.Hides(head.Revision) {
+		head = f.head.WithCatalogOf(o.head)
+	} else if head.Revision >= f.shortcut.Until {
+		u.deferred, f.shortcut = f.shortcut.Deferred, shortcut{}
+	}
+	if !u.more {
+		f.nextSurvey = time.Time{}
+	} else if f.nextSurvey.IsZero() {
+		f.nextSurvey = time.Now().Add(surveyAfter)
+	}
 	if u.catalog, u.gap = ss.catalog.advance(o, maxBytes); u.gap != gapNone {
 		u.more, u.head = true, &head // the catalog may change further while the edge closes the gap
 	}
@@ -180,7 +203,7 @@ func (ss *session) nextUpdate(ctx context.Context, maxBytes int, due bool) (*upd
 	if !bytes.Equal(route, f.route) {
 		u.route = route
 	}
-	if !due && !u.more && len(u.encoded) == 0 && len(u.skipped) == 0 && !u.changesCatalog() && u.route == nil && !ss.isWanted(f.head.Revision, head.Revision) {
+	if !due && !u.more && len(u.encoded) == 0 && len(u.skipped) == 0 && u.deferred.Until == 0 && !u.changesCatalog() && u.route == nil && !ss.isWanted(f.head.Revision, head.Revision) {
 		f.sent = reached
 		return nil, o.changed, nil
 	}
@@ -206,7 +229,7 @@ func (f *feed) collect(o *offer, b *batch) (reached command.Position, err error)
 
 // collect adds to b the site's changes after the given position, and returns the position that it
 // has reached. It stops early when b is full, or after searchTime.
-func collect(o *offer, after command.Position, b *batch) (reached command.Position, err error) {
+func collect(o *offer, after command.Position, b collector) (reached command.Position, err error) {
 	began, full := time.Now(), false
 	add := func(c command.Change) bool {
 		if !o.subset.Covers(c.Record.Key) {
@@ -219,11 +242,10 @@ func collect(o *offer, after command.Position, b *batch) (reached command.Positi
 		return !full
 	}
 	reached = after
-	whole := after.Revision
-	if !after.IsEnd() {
-		whole--
-	}
-	for s := range o.spans(whole) {
+	for s := range o.spans(after.WholeRevision()) {
+		if s.last = min(s.last, o.head.Revision); s.first > s.last {
+			break
+		}
 		if skipped := command.EndOf(s.first - 1); reached.Before(skipped) {
 			reached = skipped
 		}
@@ -244,10 +266,7 @@ func collect(o *offer, after command.Position, b *batch) (reached command.Positi
 // headWithin returns the head for an edge that had the head old, and now gets the changes up to
 // reached, which is before the end of o.
 func headWithin(o *offer, old subset.Head, reached command.Position) subset.Head {
-	whole := reached.Revision
-	if !reached.IsEnd() {
-		whole--
-	}
+	whole := reached.WholeRevision()
 	if whole <= old.Revision {
 		return old.WithCatalogOf(o.head)
 	}

@@ -23,6 +23,12 @@ func TestEdge_RevocationsFlowAfterTheLinkSlowsDown(t *testing.T) {
 			w.within(settleTime, "the pages have grown", func() bool { return wanBytes(e) > before+900_000 })
 			w.throttle("shop", 50_000)
 		}},
+		"during a backlog of writes": {8 * time.Second, func(w *world, n1, e *host) {
+			before := wanBytes(e)
+			n1.fill("config/", 2000, 3000)
+			w.within(settleTime, "the pages have grown", func() bool { return wanBytes(e) > before+2_000_000 })
+			w.throttle("shop", 50_000)
+		}},
 		"between bursts of writes": {4 * time.Second, func(w *world, n1, e *host) {
 			w.awaitValue(settleTime, "config/image", n1.rewrite("config/image", 5, 500_000), e)
 			throughout(10*time.Second, time.Second, func() { n1.put("config/price", w.noise(10)) })

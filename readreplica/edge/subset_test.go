@@ -193,6 +193,31 @@ func TestSubset_WithdrawalDoesNotWaitForAddedKeys(t *testing.T) {
 	})
 }
 
+// Compaction during the comparison makes the withdrawal take a synchronization, which the next policy interrupts.
+func TestSubset_FetchesAPrefixThatReturnsDuringItsWithdrawal(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.keepHistory(100)
+		n1 := w.startHome(1)
+		n1.limit("shop", "kept/", "optional/")
+		shop := w.startEdge("shop")
+		w.net.SetLink("shop", simnet.Link{Latency: time.Second})
+		churn := func(writes int) {
+			for range writes {
+				n1.put("kept/key", w.noise(8))
+				time.Sleep(200 * time.Millisecond)
+			}
+		}
+		for round := range 16 {
+			churn(100)
+			n1.limit("shop", "kept/")
+			n1.put(fmt.Sprint("optional/", round), "written while withdrawn")
+			churn(20 + 3*round)
+			n1.limit("shop", "kept/", "optional/")
+			w.awaitEqual(time.Minute, "optional/", n1, shop)
+		}
+	})
+}
+
 func TestFetch_AppliesAHugeRevisionAtomically(t *testing.T) {
 	simulate(t, func(w *world) {
 		n1 := w.startHome(1)

@@ -1,6 +1,7 @@
 package edge_test
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,11 +14,21 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
+// digest describes a record, which may be nil, with a hash in place of its value.
+func digest(r *command.Record) string {
+	if r == nil {
+		return ""
+	}
+	rest := *r
+	rest.Value = nil
+	return fmt.Sprintf("%v %x", rest, sha256.Sum256(r.Value))
+}
+
 // history describes all retained changes under a prefix, or returns the error.
 func (h *host) history(prefix string) (all string, err error) {
 	_, meta, _ := h.w.voters[0].kv().History(h.w.ctx, prefix+"any", client.Span{}) // for the compaction point
 	_, _, err = h.kv().Changes(h.w.ctx, prefix, client.Span{From: meta.Oldest + 1}, func(c client.Change) error {
-		all += fmt.Sprintln(c.Index, c.Op, c.Record, c.Prev, c.Time)
+		all += fmt.Sprintln(c.Index, c.Op, digest(&c.Record), digest(c.Prev), c.Time)
 		return nil
 	})
 	return all, err

@@ -18,7 +18,9 @@ type Update struct {
 	// Changes holds whole revisions in the order of the history, all after the replica's revision
 	// and up to Head.Revision. Changes of keys that the replica does not hold are ignored.
 	Changes []command.Change
-	Catalog CatalogDiff
+	// Deferred describes the changes that Changes leaves out.
+	Deferred Deferred
+	Catalog  CatalogDiff
 }
 
 // Apply makes an update visible atomically. If the update has changes or alters the catalog, Apply
@@ -33,7 +35,7 @@ func (r *Replica) Apply(u Update) error {
 		if err := u.validate(s.Head.Revision); err != nil {
 			return err
 		}
-		u.Head = s.successor(u.Head)
+		u.Head = s.deferred().Join(u.Deferred).settle(s.successor(u.Head))
 		notHeld := func(c command.Change) bool { return !s.Held.Covers(c.Record.Key) }
 		if slices.ContainsFunc(u.Changes, notHeld) {
 			u.Changes = slices.DeleteFunc(slices.Clone(u.Changes), notHeld)
@@ -108,7 +110,7 @@ func (r *Replica) applyRecords(s *snapshot, u *Update) error {
 		decoded = decodeCatalog(catalog)
 	}
 	rd, m, err := r.commit(func(w *writer, m *meta) error {
-		m.head = u.Head
+		m.head, m.deferred = u.Head, s.deferred().Join(u.Deferred)
 		w.putCatalog(u.Catalog)
 		if err := w.addChanges(m, u.Changes); err != nil {
 			return err

@@ -76,9 +76,11 @@ func (r *Replica) Unfilled() []command.Versions {
 	return ranges
 }
 
-// HistoryFrom returns the revision after which the replica has all changes if it is backfilling, and
-// otherwise 0.
-func (r *Replica) HistoryFrom() uint64 { return unfilled(r.Unfilled()).floor(command.Versions{}) }
+// HistoryFrom returns the revision after which the replica has all changes if it is backfilling or
+// replaying, and otherwise 0.
+func (r *Replica) HistoryFrom() uint64 {
+	return max(unfilled(r.Unfilled()).floor(command.Versions{}), r.Deferred().Until)
+}
 
 // OlderVersions is one step of a backfill.
 type OlderVersions struct {
@@ -119,7 +121,7 @@ func (r *Replica) Backfill(o OlderVersions) error {
 }
 
 // HistoryFrom returns the last revision of which the keys in a subset may lack changes, or 0 if the
-// view has all of their retained history.
+// view has all of their retained history. It disregards the Deferred changes.
 func (v *View) HistoryFrom(s command.Subset) uint64 {
 	return v.s.meta.unfilled.since(v.s.Head.Oldest).within(s).floor(command.Versions{})
 }

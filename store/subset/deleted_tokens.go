@@ -54,13 +54,18 @@ func (r *Replica) noteDeletedTokens(old, next *Catalog) {
 	list := slices.Concat(*r.deleted.Load(), added)
 	list = list[max(0, len(list)-maxDeletedTokens*fingerprintSize):]
 	r.deleted.Store(&list)
+	r.saveDeletedTokens()
+}
+
+// saveDeletedTokens writes the list. If that fails, the next commit tries again. The caller holds publishing.
+func (r *Replica) saveDeletedTokens() {
 	// The file is not truncated, so that it keeps its space on a full disk.
 	f, err := os.OpenFile(r.path(deletedName), os.O_WRONLY|os.O_CREATE, fileMode)
 	if err == nil {
-		_, err = f.Write(list)
+		_, err = f.Write(*r.deleted.Load())
 		err = errors.Join(err, f.Close())
 	}
-	if err != nil {
+	if r.deletedUnsaved = err != nil; err != nil {
 		r.log.Debug("cannot save the list of deleted tokens", "error", err)
 	}
 }

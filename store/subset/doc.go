@@ -36,7 +36,7 @@
 //	c | name                                    an entry of the catalog
 //	f                                           the format number
 //	i | position                                the key that changed at a position
-//	m                                           the head, the held subset, the totals and the unfilled ranges
+//	m                                           the head, the held subset, the totals and the missing history
 //	v | escaped key | inverted position | kind  a version, so the newest version of a key is first
 //
 // # Corruption

@@ -33,6 +33,7 @@ type meta struct {
 	// compacted is the position in the index at which compaction continues.
 	compacted command.Position
 	unfilled  unfilled
+	deferred  Deferred
 	// unerased is set if the file may have keys that are no longer held. Only a rewrite clears it.
 	unerased bool
 }
@@ -46,8 +47,9 @@ func (m *meta) numbers() []*uint64 {
 
 // putMeta completes m for this transaction, and stores it. It must be the last write.
 func (w *writer) putMeta(m *meta) {
-	if len(m.unfilled) > 0 {
-		if m.unfilled = m.unfilled.since(m.head.Oldest); len(m.unfilled) > 0 {
+	if len(m.unfilled) > 0 || m.deferred.Until > 0 {
+		m.unfilled, m.deferred = m.unfilled.since(m.head.Oldest), m.deferred.Beyond(command.EndOf(m.head.Oldest))
+		if len(m.unfilled) > 0 || m.deferred.Until > 0 {
 			w.putFormat(backfillFormat)
 		} else {
 			w.putFormat(expiryFormat)
@@ -71,6 +73,9 @@ func (m *meta) encode() (b []byte) {
 	if m.unerased {
 		b = bytesutil.AppendText(b, unerasedMark)
 	}
+	if m.deferred.Until > 0 {
+		b = m.deferred.Append(bytesutil.AppendText(b, deferredMark))
+	}
 	return m.unfilled.append(b)
 }
 
@@ -83,6 +88,8 @@ func (m *meta) decode(f *bytesutil.Fields) {
 		switch prefix := string(f.Bytes()); prefix {
 		case unfilledMark:
 			m.unfilled = decodeUnfilled(f)
+		case deferredMark:
+			m.deferred = DecodeDeferred(f)
 		case unerasedMark:
 			m.unerased = true
 		default:

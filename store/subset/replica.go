@@ -56,6 +56,7 @@ type Replica struct {
 
 	current                 atomic.Pointer[snapshot]
 	deleted                 atomic.Pointer[fingerprints]
+	deletedUnsaved          bool // guarded by publishing
 	closed                  atomic.Bool
 	cannotRecordRevocations atomic.Bool // see MayForgetRevocations
 	mayHaveLostRevocations  atomic.Bool
@@ -169,6 +170,9 @@ func (r *Replica) publish(s *snapshot) {
 	// previous commit, which may have a token that this one has deleted.
 	r.saveSpare(s, s.reader.file != r.current.Load().reader.file || withdraws(r.spareCatalog, s.Catalog))
 	r.spareCatalog = s.Catalog
+	if r.deletedUnsaved {
+		r.saveDeletedTokens()
+	}
 	r.replace(s)
 }
 

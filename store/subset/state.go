@@ -86,10 +86,10 @@ func (s *snapshot) withHead(h Head) *snapshot {
 
 // successor returns the head that follows that of s if the caller asks for h. History that has been
 // compacted does not return, even if a new upstream retains more of it.
-func (s *State) successor(h Head) Head {
+func (s *snapshot) successor(h Head) Head {
 	if h.Oldest < s.Head.Oldest {
 		h.Oldest, h.Buried = s.Head.Oldest, max(h.Buried, s.Head.Buried)
 	}
 	h.Oldest = min(h.Oldest, h.Revision)
-	return h
+	return s.deferred().settle(h)
 }

@@ -149,6 +149,7 @@ func (s *Sync) commit(head Head, held command.Subset, newest bool, lacking unfil
 		if kept := m.held.Intersect(s.kept); len(kept) > 0 {
 			origins = append(origins, origin{current.reader.tree, current.meta.totals, kept.Except(nil), nil})
 			m.unfilled = current.meta.unfilled.within(kept)
+			m.head, m.deferred = current.successor(head), current.deferred()
 		}
 		m.unfilled = append(m.unfilled, lacking...)
 		for i := 0; newest && i < len(origins[0].ranges); i++ {
@@ -212,7 +213,7 @@ func (r *Replica) adopt(s *snapshot, head Head, held command.Subset) (*snapshot,
 	}
 	keys := s.meta.keys
 	if withdrawn || ahead {
-		next, err := r.rewrite(s.reader.tree, meta{head: head, held: held, generation: s.Generation + 1, totals: s.meta.totals, unfilled: s.meta.unfilled.within(held)}, s.Catalog)
+		next, err := r.rewrite(s.reader.tree, meta{head: head, held: held, generation: s.Generation + 1, totals: s.meta.totals, unfilled: s.meta.unfilled.within(held), deferred: s.deferred()}, s.Catalog)
 		if ahead || !disk.Full(err) {
 			return next, err
 		}

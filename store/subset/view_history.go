@@ -31,14 +31,15 @@ func (v *View) checkReadable(rev uint64) error {
 // checkReadableUnder is like checkReadable, but also checks that the history of the keys under a
 // prefix has been backfilled.
 func (v *View) checkReadableUnder(prefix string, rev uint64) error {
-	return cmp.Or(v.checkReadable(rev), v.checkFilled(command.Versions{Prefix: prefix}, rev+1))
+	keys := command.Versions{Prefix: prefix}
+	return cmp.Or(v.checkReadable(rev), v.checkFilled(keys, rev+1), v.checkReplayed(keys, rev, rev))
 }
 
 // GetAt is like Get, but reads the state at revision rev. It returns command.ErrCompacted if rev is
 // no longer retained, command.ErrRevisionNotReached if rev is in the future, and
 // command.ErrHistoryAway if rev has not been backfilled yet.
 func (v *View) GetAt(key string, rev uint64) (command.Record, error) {
-	if err := cmp.Or(v.checkReadable(rev), v.checkFilled(onlyKey(key), rev+1)); err != nil {
+	if err := cmp.Or(v.checkReadable(rev), v.checkFilled(onlyKey(key), rev+1), v.checkReplayed(onlyKey(key), rev, rev)); err != nil {
 		return command.Record{}, err
 	}
 	return v.get(key, rev)
@@ -78,7 +79,7 @@ func (v *View) ScanVersions(sel command.Versions, fn func(command.Change) bool) 
 	if sel.Newest {
 		needed = sel.Revision + 1
 	}
-	if err := v.checkFilled(sel, needed); err != nil {
+	if err := cmp.Or(v.checkFilled(sel, needed), v.checkReplayed(sel, min(needed, sel.Revision), sel.Revision)); err != nil {
 		return err
 	}
 	c := v.s.reader.versions()
@@ -120,7 +121,8 @@ func (v *View) PrefixRevisionAt(prefix string, rev uint64) (uint64, error) {
 // ChangesAfter calls fn, in order, for each change of a key under prefix, until fn returns false. It
 // starts after the given position, and ends with revision to or with the view's revision. It returns
 // command.ErrCompacted if the first change is below the compaction point or is a restore from a
-// snapshot file, and command.ErrHistoryAway if it has not been backfilled yet.
+// snapshot file, and command.ErrHistoryAway if it has not been backfilled yet. It returns
+// command.ErrReplaying when it reaches the deferred changes.
 func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
 	parts, err := v.parts(prefix)
 	if err != nil {
@@ -139,15 +141,23 @@ func (v *View) ChangesAfter(prefix string, after command.Position, to uint64, fn
 	if err != nil {
 		return err
 	}
+	end, more := command.EndOf(to), true
+	if d := v.Deferred(); !v.unfilled && d.affects(command.Versions{Prefix: prefix}, from.Revision-1, to) {
+		end = command.EndOf(d.After.WholeRevision())
+	}
 	c := v.s.reader.versions()
 	err = v.s.reader.eachIndexed(from, func(at command.Position, key string) bool {
-		if at.Revision > to || !parts.Covers(key) {
-			return at.Revision <= to
+		if end.Before(at) || !parts.Covers(key) {
+			return !end.Before(at)
 		}
 		change, ok := v.indexed(c, key, at)
-		return ok && fn(change)
+		more = ok && fn(change)
+		return more
 	})
-	return cmp.Or(err, c.err())
+	if err = cmp.Or(err, c.err()); err == nil && more && end != command.EndOf(to) {
+		return command.ErrReplaying
+	}
+	return err
 }
 
 // checkChanges returns an error unless the history has all changes from revision from on, for a
@@ -200,6 +210,9 @@ func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 	oldest := v.s.Head.Oldest
 	var missing command.Position // the predecessor of the last change
 	err := v.scanKeyVersions(key, func(c command.Change) bool {
+		if c.At != missing && v.Deferred().Hides(missing.Revision) {
+			return false
+		}
 		created := !c.Deleted && c.Record.CreateRevision == c.At.Revision
 		if c.At.Revision <= oldest || created && c.Prev.Revision < oldest {
 			c.Prev = command.Position{}
@@ -210,7 +223,7 @@ func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 		return missing.Revision > 0
 	})
 	if err == nil && missing.Revision > 0 {
-		err = v.checkFilled(onlyKey(key), missing.Revision)
+		err = cmp.Or(v.checkFilled(onlyKey(key), missing.Revision), v.checkReplayed(onlyKey(key), missing.Revision, missing.Revision))
 	}
 	return err
 }
@@ -237,7 +250,7 @@ func (v *View) ChangeAt(at command.Position) (change command.Change, err error) 
 	if err = cmp.Or(err, c.err()); err != nil || found {
 		return change, err
 	}
-	if err := cmp.Or(v.checkReadable(at.Revision), v.checkFilled(command.Versions{}, at.Revision)); err != nil {
+	if err := cmp.Or(v.checkReadable(at.Revision), v.checkFilled(command.Versions{}, at.Revision), v.checkReplayed(command.Versions{}, at.Revision, at.Revision)); err != nil {
 		return change, err
 	}
 	return change, command.ErrOutsideSubset.With("the change at revision %d.%d is outside the site's subset; this edge serves %s", at.Revision, at.K, v.s.served)
