@@ -140,7 +140,7 @@ func (jn *joiner) discover(ctx context.Context) error {
 		}
 		peer, err := greet(ctx, jn.transport, addr, me)
 		if err != nil {
-			if permanent(err) {
+			if jn.mustExit(err) {
 				return err
 			}
 			if !given {
@@ -157,7 +157,7 @@ func (jn *joiner) discover(ctx context.Context) error {
 		switch {
 		case peer.formed():
 			formed = true
-			if err := jn.joinAt(ctx, addr); err == nil || permanent(err) {
+			if err := jn.joinAt(ctx, addr); err == nil || jn.mustExit(err) {
 				return err
 			} else {
 				problems = append(problems, err.Error())

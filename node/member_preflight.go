@@ -12,7 +12,7 @@ import (
 
 // Preflight asks the nodes at the addresses in cfg.Join whether the cluster would admit this node.
 // It is meant to run before the node writes anything to disk, and takes at most two seconds. It
-// returns an error only if cfg is invalid or if retrying cannot help (see command.Permanent). An
+// returns an error only if cfg is invalid or if the node has to exit (see Config.mustExit). An
 // unreachable cluster is not an error.
 func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) error {
 	if err := cfg.validate(); err != nil {
@@ -35,7 +35,7 @@ func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) erro
 		switch v := <-responses; {
 		case v.welcome:
 			return nil // the leader has agreed, so do not wait for slow or dead nodes
-		case v.err != nil && permanent(v.err):
+		case v.err != nil && cfg.mustExit(v.err, check.HasData):
 			return v.err
 		}
 	}

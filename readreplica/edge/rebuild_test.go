@@ -1,0 +1,98 @@
+package edge_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// replaceCluster starts the only voter again as a cluster with a new ID.
+func (w *world) replaceCluster(voter *host) {
+	stop(voter)
+	voter.cfg.DataDir = w.TempDir()
+	w.start(voter)
+}
+
+func TestLearner_ServesAfterARestartAlthoughAnotherClusterRejectsIt(t *testing.T) {
+	for name, change := range map[string]func(w *world, n1, learner *host){
+		"unchanged": func(*world, *host, *host) {},
+		"upgraded":  func(_ *world, _, learner *host) { learner.cfg.Version = "next" },
+		"locked out there": func(w *world, n1, _ *host) {
+			_, _, err := n1.kv().LockOut(w.ctx, command.LockoutRequest{Site: "east", Force: true})
+			w.must(err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(w *world) {
+				w.useTLS()
+				n1 := w.startHome(1)
+				learner := w.startLearner("east")
+				learner.put("key", "first cluster")
+				stop(learner)
+				w.replaceCluster(n1)
+				change(w, n1, learner)
+				w.expectServesRejected(learner, "first cluster", command.ErrWrongCluster)
+			})
+		})
+	}
+}
+
+func TestLearner_ServesAfterARestartAlthoughItCannotRejoinAfterCleanup(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		learner := w.startLearner("east")
+		learner.put("key", "value")
+		stop(learner)
+		autopilot, _, err := n1.kv().Autopilot(w.ctx)
+		w.must(err)
+		autopilot.CleanupDeadServers, autopilot.LearnerCleanupTime = true, client.Duration(time.Minute)
+		_, _, err = n1.kv().SetAutopilot(w.ctx, autopilot)
+		w.must(err)
+		time.Sleep(90 * time.Second)
+		namesake := w.addEdges("shop", 1)[0]
+		namesake.cfg.Node = learner.name
+		w.start(namesake)
+		for range 2 { // at the second start, its own state no longer lists it
+			w.expectServesRejected(learner, "value", command.ErrNameInUse)
+			stop(learner)
+		}
+	})
+}
+
+// expectServesRejected starts h, and checks that it keeps serving "key" and reports the cause.
+func (w *world) expectServesRejected(h *host, value string, cause *command.Error) {
+	w.Helper()
+	launch(h)
+	if time.Sleep(15 * time.Second); h.hasExited() {
+		w.Fatalf("%s has exited: %v", h, h.err)
+	}
+	h.expect("key", value)
+	if s := h.status(); !strings.Contains(s.Refused, cause.Message) || !strings.Contains(s.Degraded, cause.Message) {
+		w.Errorf("%s reports %+v", h, s)
+	}
+}
+
+func TestForeignNodes_HomeNamesThemUntilTheyJoin(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.useTLS()
+		n1 := w.startHome(1)
+		remote := append(w.startSite("shop", 2), w.startLearner("east"))
+		w.replaceCluster(n1)
+		time.Sleep(100 * time.Second) // longer than the voter remembers one attempt
+		if got := fmt.Sprint(n1.status().ForeignNodes); got != "[east/east1 shop/shop-1 shop/shop-2]" {
+			w.Errorf("the voter lists %s", got)
+		}
+		stop(remote...)
+		for _, h := range remote {
+			h.cfg.DataDir = w.TempDir()
+		}
+		w.start(remote...)
+		if got := n1.status().ForeignNodes; len(got) > 0 {
+			w.Errorf("the voter still lists %s", got)
+		}
+	})
+}
