@@ -174,6 +174,8 @@ type Standing struct {
 	// Unfit is the reason why a new home site cannot start from the member's data. It is empty if
 	// the data is eligible.
 	Unfit string
+	// HistoryFrom has the same meaning as in ReplicaStatus.
+	HistoryFrom uint64 `json:",omitempty"`
 	// MayOnlyLearn is true if the member has a learner's certificate, and so cannot become the
 	// first voter of a new home site.
 	MayOnlyLearn bool `json:",omitempty"`

@@ -60,6 +60,7 @@ type diskMonitor struct {
 	reports   *reports
 	raft      interface{ shutdownRaft() error }
 	gate      interface{ hasResultOf(onceKey string) bool }
+	fence     interface{ isDetached() bool }
 	handover  interface {
 		sendTimeoutNow(id string) error
 		transferCandidates() []string
@@ -285,7 +286,16 @@ const findLeaderPeriod = 250 * time.Millisecond
 // findLeader asks the other voters which node leads, and stores the response with the highest term
 // as the leader hint.
 func (dm *diskMonitor) findLeader() {
+	if dm.fence.isDetached() {
+		dm.cluster.setLeaderHint(&leaderInTerm{})
+		return
+	}
 	others, _ := dm.cluster.voters()
+	for _, id := range dm.cluster.possibleVoters.Range {
+		if !slices.Contains(others, id.(string)) {
+			others = append(slices.Clip(others), id.(string))
+		}
+	}
 	ctx, cancel := context.WithTimeout(dm.ctx, findLeaderPeriod+dm.transport.RoundTrip(""))
 	defer cancel()
 	answers := fanOut(others, func(id string) (p pong) {
@@ -303,7 +313,9 @@ func (dm *diskMonitor) findLeader() {
 	if dm.cluster.CurrentTerm() > found.term || !dm.Disk().State.Down() {
 		return // this node's Raft instance knows a later term, or works again
 	}
-	dm.cluster.setLeaderHint(&found)
+	if !dm.fence.isDetached() { // one of these handshakes may have reported a promotion
+		dm.cluster.setLeaderHint(&found)
+	}
 }
 
 // betterDiskVoter returns a voter that should lead instead of this node, whose disk is d, or "" if

@@ -18,10 +18,14 @@ import (
 // read and write.
 type router struct {
 	*env
-	transport    Caller
-	cluster      *clusterView
-	pauser       interface{ Paused() bool }
-	fence        interface{ fencedOff() error }
+	transport Caller
+	cluster   *clusterView
+	pauser    interface{ Paused() bool }
+	fence     interface {
+		fencedOff() error
+		withDetachedWrite(ctx context.Context, c command.Command) (context.Context, bool)
+		newLeaderFor(ctx context.Context) *newLeader
+	}
 	availability interface{ currentProblem() problem }
 
 	leaderCtx leaderContext
@@ -50,13 +54,16 @@ func (rt *router) withLeaderFor(parent context.Context, bytes int, do func(ctx c
 	var last error
 	for {
 		changed := rt.cluster.changes()
-		if err := rt.fence.fencedOff(); err != nil {
+		leader := rt.cluster.leaderID()
+		if l := rt.fence.newLeaderFor(ctx); l != nil {
+			leader = l.id
+		} else if err := rt.fence.fencedOff(); err != nil {
 			return err
 		}
 		if rt.pauser.Paused() {
 			return command.ErrPaused
 		}
-		if leader := rt.cluster.leaderID(); leader != "" {
+		if leader != "" {
 			last = do(attempts, leader)
 			if last == nil || !isRetryable(last) {
 				return last
@@ -94,6 +101,22 @@ func (rt *router) atLeader(ctx context.Context, method uint8, req []byte, do han
 		return err
 	})
 	return answer, err
+}
+
+// call sends a request to the member with the given ID, which may be the new leader of a detached learner.
+func (rt *router) call(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
+	if l := rt.fence.newLeaderFor(ctx); l != nil && l.id == id {
+		return rt.transport.CallNewestEpoch(ctx, l.addr, method, req)
+	}
+	return rt.transport.Call(ctx, id, method, req)
+}
+
+// leaderTerm returns the term of the leader to which withLeader sends the requests with ctx.
+func (rt *router) leaderTerm(ctx context.Context) uint64 {
+	if l := rt.fence.newLeaderFor(ctx); l != nil {
+		return l.term
+	}
+	return rt.cluster.leaderTerm()
 }
 
 // callOn runs a request on the member with the given ID. If that member is this node, it calls the
@@ -163,7 +186,7 @@ func (rt *router) callLeader(ctx context.Context, leader string, method uint8, r
 	defer cancel()
 	leading := rt.leaderCtx.of(leader)
 	defer context.AfterFunc(leading, cancel)()
-	answer, err := rt.transport.Call(short, leader, method, req)
+	answer, err := rt.call(short, leader, method, req)
 	if err != nil && leading.Err() != nil && ctx.Err() == nil {
 		return nil, command.ErrNotLeader.With("%s is no longer the leader", rt.cluster.nameOf(leader))
 	}

@@ -33,18 +33,18 @@ func (rt *router) callMember(ctx context.Context, id string, method uint8, req [
 	}
 	proof := command.ProofOf(ctx)
 	if proof == nil || !slices.Contains(onBehalfMethods, method) {
-		return rt.transport.Call(ctx, id, method, req)
+		return rt.call(ctx, id, method, req)
 	}
 	if m, _ := rt.cluster.member(id); m.Level < command.LevelSites {
 		// The member seems not to support methodOnBehalf, but this node may be too far behind to
 		// know that it was upgraded. Try without credentials first. Only an upgraded member rejects
 		// that with ErrForbidden.
-		if answer, err := rt.transport.Call(ctx, id, method, req); !errors.Is(err, command.ErrForbidden) {
+		if answer, err := rt.call(ctx, id, method, req); !errors.Is(err, command.ErrForbidden) {
 			return answer, err
 		}
 	}
 	wrapped := appendProof(make([]byte, 0, 2+binary.MaxVarintLen64+len(proof.Secret)+len(req)), method, proof)
-	return rt.transport.Call(ctx, id, methodOnBehalf, bytesutil.AppendLarge(wrapped, req))
+	return rt.call(ctx, id, methodOnBehalf, bytesutil.AppendLarge(wrapped, req))
 }
 
 // appendProof appends the part of a methodOnBehalf request that precedes the wrapped request.

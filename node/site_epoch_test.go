@@ -580,6 +580,32 @@ func TestPromoteSite_RivalsAssignDifferentRevisions(t *testing.T) {
 	})
 }
 
+func TestPromoteSite_PassesTheRevisionsOfARival(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, east, west := promotable(t)
+		c.loseHome()
+		east.stop()
+		promote(t, west, "west")
+		west.awaitRestart()
+		rivals := west.mustPut("k", "west")
+		west.stop()
+		east.start()
+		promote(t, east, "east")
+		east.awaitRestart()
+		if own := east.mustPut("k", "east"); own > rivals {
+			t.Fatalf("east begins at %d, above the revision %d of its rival", own, rivals)
+		}
+		west.start()
+		eventually(t, "east passes its rival, and pauses locks for longer", func() bool {
+			s := east.n.Load().Status()
+			return east.state.Revision() > rivals && s.LocksUnknown && s.LocksPaused > command.MinLockPause
+		})
+		if r, ok := east.tr.Rival(); !ok || r.Home != "west" {
+			t.Errorf("the rival is %+v", r)
+		}
+	})
+}
+
 // appendEntry adds an entry to m's log, whose term is later than the last one by the given number, and restarts m.
 func (m *member) appendEntry(later uint64) {
 	m.t.Helper()

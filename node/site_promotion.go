@@ -232,7 +232,7 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 	self := pm.cfg.Self
 	s := command.Standing{
 		ID: pm.id, Name: self.Name, Site: self.Site, Address: self.RaftAddr, Role: self.Role, Reachable: true,
-		Revision: pm.state.Revision(), Certified: pm.state.LastCertified(), CutOff: "never",
+		Revision: pm.state.Revision(), Certified: pm.state.LastCertified(), CutOff: "never", HistoryFrom: pm.state.HistoryFrom(),
 	}
 	s.Voter = pm.cluster.IsVoter(pm.id)
 	if since, ok := pm.cluster.LastContact(); ok {
@@ -261,14 +261,17 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 }
 
 // reaches returns the sorted names of the voters that respond to a ping from this node. It includes
-// the leader, if this node knows one.
+// the leader that Raft knows. A leader hint may be outdated, so its leader counts only if it responds.
 func (pm *promotion) reaches(ctx context.Context) (reached []string) {
 	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(pm.transport, reachTimeout))
 	defer cancel()
 	if _, _, err := pm.cluster.clusterTable(); err != nil {
 		return nil
 	}
-	voters := pm.cluster.allVoters()
+	voters, leader := pm.cluster.allVoters(), pm.cluster.leaderID()
+	if leader != "" && pm.cluster.hasLeaderHint() && !slices.Contains(voters, leader) {
+		voters = append(slices.Clip(voters), leader)
+	}
 	answers := fanOut(voters, func(id string) string {
 		if id != pm.id {
 			if _, err := pm.transport.Call(ctx, id, methodPing, nil); err != nil {
@@ -282,7 +285,7 @@ func (pm *promotion) reaches(ctx context.Context) (reached []string) {
 			reached = append(reached, name)
 		}
 	}
-	if leader := pm.cluster.leaderID(); leader != "" && !slices.Contains(reached, pm.cluster.nameOf(leader)) {
+	if leader := pm.cluster.leaderID(); leader != "" && !pm.cluster.hasLeaderHint() && !slices.Contains(reached, pm.cluster.nameOf(leader)) {
 		reached = append(reached, pm.cluster.nameOf(leader))
 	}
 	slices.Sort(reached)

@@ -238,6 +238,12 @@ func TestLearner_DoesNotReplaceItsDirectoryAfterRemoval(t *testing.T) {
 		if running, err := s.learner.running(), s.stop(s.learner); running || !errors.Is(err, command.ErrRemoved) {
 			t.Errorf("the learner still runs: %v; it ended with %v", running, err)
 		}
+		s.must(s.Block(t.Context(), pairs([]*member{s.voter}, s.learner)))
+		s.startRun(s.learner, true)
+		time.Sleep(10 * time.Second)
+		if running, err := s.learner.running(), s.stop(s.learner); running || !errors.Is(err, command.ErrRemoved) {
+			t.Errorf("after a restart without a link, the learner runs: %v; it ended with %v", running, err)
+		}
 	})
 }
 

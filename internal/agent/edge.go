@@ -51,7 +51,7 @@ func runEdge(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		r.background.Wait()
 		err = r.closeParts()
 	}()
-	if r.start(r.listenForClients, r.identify, r.checkAddresses, r.obtainCertificate, r.openDir, r.openReplica, r.checkMissingCertificate, r.newEdge) {
+	if r.start(r.listenForClients, r.identify, r.loadMembers, r.checkAddresses, r.obtainCertificate, r.openDir, r.openReplica, r.checkMissingCertificate, r.newEdge) {
 		r.serve()
 	}
 	return r.err
@@ -168,7 +168,7 @@ func (r *edgeRun) newEdge() error {
 	}
 	r.edge = edge.New(edge.Config{
 		Self:       command.EdgeRecord{ID: self.ID, Name: self.Name, Site: self.Site, Address: self.RaftAddr, HTTP: self.HTTPAddr, Version: self.Version},
-		Datacenter: cfg.Datacenter, Join: cfg.Join, Replica: r.replica,
+		Datacenter: cfg.Datacenter, Join: cfg.Join, Known: r.known, Replica: r.replica,
 		Listener: conns.listener(listener), Dial: conns.dialer(dial), HasCertificate: r.certificates.present,
 		Paused: r.info.identity.Paused, SavePaused: r.dir.SetPaused, Problem: r.problem,
 		Siblings: r.loadSiblings(), SaveSiblings: r.saveSiblings, SetAside: r.setLossAside,
@@ -189,6 +189,12 @@ func (r *edgeRun) newEdge() error {
 // way may still use the upstream, so the API stops first.
 func (r *edgeRun) serve() {
 	r.keepTime(r.edge, time.Unix(0, r.replica.State().Head.Wall), r.replica.LastCertified())
+	r.background.Go(func() {
+		r.storeMembers(func() (command.Cluster, []command.Member) {
+			info := r.replica.State().Cluster()
+			return info.Cluster, info.Members
+		})
+	})
 	following, stopFollowing := context.WithCancel(context.Background())
 	followed, served := make(chan error, 1), make(chan error, 1)
 	r.background.Go(func() { followed <- r.edge.Run(following) })

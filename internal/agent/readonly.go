@@ -61,8 +61,9 @@ func causedByDisk(err error) bool {
 
 // runMember performs one run of a member. A learner whose data directory is unusable continues with a
 // read-only run.
-func runMember(ctx context.Context, cfg Config, host Host, rec *recovery) error {
-	err := runNode(ctx, cfg, host, rec)
+func runMember(ctx context.Context, cfg Config, host Host, rec *recovery) (err error) {
+	defer func() { recordRemoval(ctx, cfg, host, err) }()
+	err = runNode(ctx, cfg, host, rec)
 	cause, ok := errors.AsType[*unusable](err)
 	if restart, ends := errors.AsType[*node.Restart](err); ends && errors.Is(err, command.ErrAhead) {
 		// A full disk may have kept the node from recording this for the next start.
@@ -76,6 +77,18 @@ func runMember(ctx context.Context, cfg Config, host Host, rec *recovery) error 
 	r := &readOnlyRun{nodeRun: newNodeRun(ctx, cfg, host, rec), cause: cause, refusals: map[string]int{}}
 	r.otherHistory.Store(errors.Is(cause, command.ErrAhead))
 	return r.run()
+}
+
+// recordRemoval marks the data directory if a learner's run has ended with its removal. Otherwise the
+// learner would serve again after a restart without a link.
+func recordRemoval(ctx context.Context, cfg Config, host Host, ended error) {
+	if cfg.Role != command.RoleLearner || !errors.Is(ended, command.ErrRemoved) {
+		return
+	}
+	steps := &startup{ctx: ctx, cfg: cfg, log: newLogger(cfg, host, "")}
+	if err := steps.step("record the removal", func() error { return datadir.MarkRemoved(cfg.DataDir) }); err != nil {
+		steps.log.Warn("cannot record the removal, so this node may serve its data again after a restart", "error", err)
+	}
 }
 
 // readOnlyRun is the run of a learner whose data directory is unusable.
@@ -94,12 +107,13 @@ func (r *readOnlyRun) run() (err error) {
 		r.background.Wait()
 		err = r.closeParts()
 	}()
-	if !r.start(r.listenForClients, r.openDir, r.openState, r.identify, r.checkAddresses, r.diagnose, r.obtainCertificate, r.checkMissingCertificate, r.listenForNodes, r.configureNode) {
+	if !r.start(r.listenForClients, r.openDir, r.openState, r.identify, r.loadMembers, r.checkAddresses, r.diagnose, r.obtainCertificate, r.checkMissingCertificate, r.listenForNodes, r.configureNode) {
 		return r.err
 	}
 	if r.state == nil {
 		r.log.Error("this learner has no data that it can serve", "because", r.readOnly)
 		r.clients.SetStatus(command.Disk{State: command.DiskFailed}, r.readOnly.Error())
+		r.transport.CheckCallers() // the leader's handshake may be the only source of its address
 		r.err = r.replace()
 		return r.err
 	}

@@ -22,7 +22,7 @@ func (a *nodeAdmission) hasRemoved(c command.Credential, e command.Enrollment) (
 	})
 	lockouts, _ := a.currentLockouts()
 	return removed || slices.ContainsFunc(lockouts, func(l command.Lockout) bool {
-		return l.Covers(c, e) && (l.Node == "" || l.Node == command.NameOfID(c.Node))
+		return l.Covers(c, e) && !l.MayCoverReplacement(c, e, lockouts) && (l.Node == "" || l.Node == command.NameOfID(c.Node))
 	})
 }
 

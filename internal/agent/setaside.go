@@ -64,6 +64,9 @@ func (s *startup) setAside(ctx context.Context, state *store.State, common uint6
 	} else if aside.Changes > 0 {
 		s.log.Warn("saved changes that the cluster does not have to a file", "changes", aside.Changes, "keys", aside.Keys, "behind-revision", common, "file", filepath.Join(dir, name))
 	}
+	if aside.Compacted > 0 {
+		s.log.Warn("deletes that the cluster does not have may be missing from the file, because their history was compacted", "behind-revision", common, "compacted", aside.Compacted, "file", filepath.Join(dir, name))
+	}
 	if aside.Incomplete {
 		s.log.Error("some changes that the cluster does not have cannot be saved, because the state file is corrupt", "behind-revision", common)
 		logKept(s.log, state.KeepFile(strings.TrimSuffix(name, changesSuffix)+datadir.KeptSuffix))
@@ -126,7 +129,7 @@ func (r *nodeRun) setLossAside(head subset.Head, l *subset.Loss) error {
 		return nil
 	}
 	aside, err := store.SetLossAside(l, out)
-	if err == nil && aside.Changes > 0 {
+	if err == nil && aside.HasFile() {
 		r.log.Warn("saved changes that the cluster does not have to a file", "keys", aside.Keys, "file", out)
 	}
 	return err

@@ -31,7 +31,9 @@ func newEdges() *cobra.Command {
 		Long: `List the edges of each site as a tree, in which an edge is indented below the
 edge that feeds it. UPSTREAM is the node that feeds the edge, or that last fed
 it. The edge has every change that concerns it up to REVISION. STATE is
-"cloned" if two hosts run with the edge's name or data directory.
+"cloned" if two hosts run with the edge's name or data directory, and "stale" if
+the edge has caught up with its upstream, but its staleness is unknown or over
+30 seconds.
 
 With more than 20 sites, the command prints a summary for each member that feeds
 edges, and lists only the edges that are out of sync, stale or have a problem.

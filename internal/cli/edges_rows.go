@@ -21,11 +21,18 @@ const (
 // stateCloned is shown in place of the state of a cloned edge, which describes only one of its hosts.
 const stateCloned = "cloned"
 
-var edgeStates = []string{command.EdgeLevel, command.EdgeCatchingUp, command.EdgePaused, stateCloned, command.EdgeUnreachable}
+// stateStale is shown for an edge that has caught up with its upstream, but is not known to be current,
+// as when that upstream is cut off from the leader.
+const stateStale = "stale"
+
+var edgeStates = []string{command.EdgeLevel, stateStale, command.EdgeCatchingUp, command.EdgePaused, stateCloned, command.EdgeUnreachable}
 
 func stateOf(e command.Edge) string {
 	if e.Cloned {
 		return stateCloned
+	}
+	if e.State == command.EdgeLevel && (e.Staleness < 0 || e.Staleness > staleEdgeSeconds) {
+		return stateStale
 	}
 	return e.State
 }
@@ -94,7 +101,7 @@ func (s edgeSite) walk(fn func(e command.Edge, depth int)) {
 }
 
 func isHealthyEdge(e command.Edge) bool {
-	return e.State == command.EdgeLevel && e.Problem == "" && e.Staleness >= 0 && e.Staleness <= staleEdgeSeconds
+	return stateOf(e) == command.EdgeLevel && e.Problem == ""
 }
 
 var edgeHeadings = []string{"SITE", "EDGE", "UPSTREAM", "STATE", "REVISION", "STALENESS", "LAST CONTACT", "VERSION", "LABELS", "PROBLEM"}

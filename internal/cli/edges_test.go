@@ -17,6 +17,15 @@ func edgeAt(site, name, upstream string) command.Edge {
 	return command.Edge{Site: site, Name: name, Version: "1", EdgeReport: command.EdgeReport{State: command.EdgeLevel, Upstream: upstream, Applied: 9, Staleness: 2, LastContact: 1}}
 }
 
+func TestEdgeRow_DoesNotCallAStaleEdgeInSync(t *testing.T) {
+	e := edgeAt("shop", "e1", "l1")
+	for staleness, want := range map[float64]string{2: "in sync", 37: "stale", -1: "stale"} {
+		if e.Staleness = staleness; edgeRow(e, "")[3] != want {
+			t.Errorf("got %q, want %s", edgeRow(e, ""), want)
+		}
+	}
+}
+
 // serveEdges starts a node with the given edges and policies. If edges is nil, the node is too old
 // to know them.
 func serveEdges(t *testing.T, edges []command.Edge, policies ...command.SitePolicy) *stubNode {

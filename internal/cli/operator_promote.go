@@ -131,7 +131,7 @@ func printPlan(w io.Writer, p *command.PromotionPlan) error {
 Site %s replaces site %s as the home site, and epoch %d begins.
 %s becomes the only voter, and starts from the data of %s:
 revision %d and any later writes that it has received. Revision numbers then
-jump ahead by about 4 billion, so that none is used twice.
+jump ahead by at least 4 billion, so that none is used twice.
 
 May be lost: every write that was acknowledged at %s after %s.
 `, p.Site, p.HomeSite, p.Epoch, p.Seed, p.Source, p.Revision, p.HomeSite, formatTime(p.Certified))
@@ -142,6 +142,13 @@ a locked-out host can get in. The backup or a journal may have some of these
 writes. Keep its files: after the promotion, holdfast journal recover LOCATION
 writes them to the new home site.
 `
+	for _, s := range p.Members {
+		if s.Name == p.Seed && s.HistoryFrom > 0 {
+			text += fmt.Sprintf(`%s has not fetched the history before revision %d yet. The new home site keeps
+all current values, but cannot read, watch or undo to earlier revisions.
+`, s.Name, s.HistoryFrom)
+		}
+	}
 	if len(p.HomeReached) > 0 {
 		text += fmt.Sprintf("These voters of the old home site are reachable, and are overridden: %s.\n", strings.Join(p.HomeReached, ", "))
 	}

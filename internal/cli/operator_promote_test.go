@@ -11,6 +11,16 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
+func TestPrintPlan_SaysThatTheSeedLacksHistory(t *testing.T) {
+	for seed, want := range map[string]bool{"l1": true, "l2": false} {
+		var out strings.Builder
+		err := printPlan(&out, &command.PromotionPlan{Seed: seed, Members: []command.Standing{{Name: "l1", HistoryFrom: 542}, {Name: "l2"}}})
+		if err != nil || strings.Contains(out.String(), "history before revision 542") != want {
+			t.Errorf("%v:\n%s", err, &out)
+		}
+	}
+}
+
 func TestPrintPlan_WarnsThatRestrictionsMayBeLost(t *testing.T) {
 	var out strings.Builder
 	if err := printPlan(&out, &command.PromotionPlan{}); err != nil {

@@ -33,17 +33,20 @@ func findOwnRejoin(dir, out string, forks []command.Fork) (rejoinReport, error) 
 			if err := json.Unmarshal(line, &c); err != nil {
 				return r, fmt.Errorf("read %s: %w", r.File, err)
 			}
-			if c.Incomplete {
+			if c.Incomplete && c.Compacted == 0 {
 				return r, fmt.Errorf("only the intact changes could be saved in %s: %w", r.File, command.ErrDamaged)
+			}
+			if r.Common, r.Compacted = c.After, c.Compacted; c.Op == store.AsideNoChange {
+				continue
 			}
 			keys[c.Key] = true
 			r.Changes++
-			r.Common, r.First, r.Last = c.After, cmp.Or(min(r.First, c.Revision), c.Revision), max(r.Last, c.Revision)
+			r.First, r.Last = cmp.Or(min(r.First, c.Revision), c.Revision), max(r.Last, c.Revision)
 		}
-		if r.Last <= fork.Committed || r.Common > fork.Revision {
+		if r.Revision = max(r.Last, r.Compacted); r.Revision <= fork.Committed || r.Common > fork.Revision {
 			continue // the file is from another recovery
 		}
-		r.Keys, r.Revision = uint64(len(keys)), r.Last
+		r.Keys = uint64(len(keys))
 		if out == "" {
 			return r, nil
 		}

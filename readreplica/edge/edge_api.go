@@ -25,14 +25,18 @@ const (
 // Read serves a read in the given consistency mode. See readreplica.Reader.Read.
 func (e *Edge) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	var history uint64
+	var deferred subset.Deferred
 	info, err := e.reader.Read(ctx, o, func(v command.View) error {
 		view := v.(*subset.View)
+		deferred = view.Deferred()
 		if history = min(e.rewritten.Load(), view.State().Generation); o.Held {
 			view.AllowPartial()
 		}
 		return fn(v)
 	})
-	info.History = history
+	if info.History = history; deferred.Until > 0 {
+		info.Replay = new(deferred)
+	}
 	return info, err
 }
 

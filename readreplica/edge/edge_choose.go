@@ -110,11 +110,12 @@ func (f *finder) find(ctx context.Context) (*upstream, error) {
 }
 
 // ownLinkOr returns a link to a member if this edge has keys, or a part of a transfer, that the
-// sibling would have to fetch again. The sibling then yields. Otherwise it returns the sibling.
+// sibling would have to fetch again. The sibling then yields. It also prefers a member if the sibling
+// would stall a replay. Otherwise it returns the sibling.
 func (f *finder) ownLinkOr(ctx context.Context, sibling *upstream) *upstream {
 	w, served := &sibling.welcome, f.edge.cfg.Replica.State().Served()
 	holdsMore := slices.ContainsFunc(w.Lacks, served.Covers)
-	if resumes := f.edge.interrupted.Load() && !w.Interrupted; !holdsMore && !resumes {
+	if resumes := f.edge.interrupted.Load() && !w.Interrupted; !holdsMore && !resumes && !f.stallsReplay(sibling) {
 		return sibling
 	}
 	ctx, cancel := context.WithTimeout(ctx, ownLinkTimeout)
@@ -125,6 +126,11 @@ func (f *finder) ownLinkOr(ctx context.Context, sibling *upstream) *upstream {
 	}
 	sibling.close()
 	return member
+}
+
+// stallsReplay reports whether this edge has deferred changes, and u is too old to send them.
+func (f *finder) stallsReplay(u *upstream) bool {
+	return !u.interleaves() && f.edge.cfg.Replica.Deferred().Until > 0
 }
 
 // jitter returns a random duration between half of d and d, so that a thousand edges do not act in
@@ -304,7 +310,7 @@ func (f *finder) connect(ctx context.Context, address string) (*upstream, error)
 		return nil, err
 	}
 	u := &upstream{address: address}
-	if u.link, err = transport.DialEdge(ctx, conn, e.hello()); err != nil {
+	if u.link, err = transport.DialEdge(ctx, conn, f.helloTo(address)); err != nil {
 		return nil, err
 	}
 	u.welcome, err = fromJSON[welcome](u.link.Call(ctx, methodGreet, e.greeting(), 0))
@@ -319,7 +325,9 @@ func (f *finder) connect(ctx context.Context, address string) (*upstream, error)
 		}
 		return nil, fmt.Errorf("%s did not respond", u.link.Peer.Name)
 	}
-	u.route.Store(&u.welcome.Route)
+	if u.route.Store(&u.welcome.Route); u.link.PeerIsEdge {
+		e.relay.noteSibling(u.link.Peer.ID, u.welcome.Level)
+	}
 	if len(u.welcome.Siblings) > 0 && f.edge.cfg.Replica.State().Catalog.Digest() == 0 {
 		f.remember(u.welcome.Siblings)
 	}

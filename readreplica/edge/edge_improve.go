@@ -44,7 +44,7 @@ func (f *finder) improve(ctx context.Context, u *upstream) *upstream {
 				return a == u.address || !f.isListed(a) && (substitute || r.Fresh && !f.mayVote(a))
 			})
 			better, _ := f.dialMembers(ctx, others)
-			if better != nil && rankOf(better.welcome.Route) >= min(rank+1, rankGood) {
+			if better != nil && better.welcome.rank() >= min(rank+1, rankGood) {
 				return better
 			}
 			better.close()
@@ -76,7 +76,7 @@ func (f *finder) betterSibling(ctx context.Context, u *upstream) *upstream {
 	}
 	siblings := f.survey(ctx, fed)
 	better := keepBest(siblings, func(s *upstream) bool {
-		return f.isRelay(s) && (u.link.PeerIsEdge || s.claim().compare(mine) < 0)
+		return f.isRelay(s) && !f.stallsReplay(s) && (u.link.PeerIsEdge || s.claim().compare(mine) < 0)
 	}, compareSiblings)
 	if better == nil {
 		closeAll(siblings)

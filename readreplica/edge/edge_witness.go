@@ -27,7 +27,8 @@ func (f *follower) reportLocks(ctx context.Context, p plan, head subset.Head) er
 		return witnessView{v, common}, err
 	}
 	err := command.ReportLostLocks(ctx, open, common, func(ctx context.Context, w command.Witness) error {
-		w.Wall, w.Unreadable = head.Wall, f.cfg.Replica.Damaged() != nil
+		// Deferred changes may have deleted the key of a lock that is still held.
+		w.Wall, w.Unreadable = head.Wall, w.Unreadable || f.cfg.Replica.Damaged() != nil || f.cfg.Replica.Deferred().Until > common
 		if !w.ConcernsLocks() { // the upstream has reported the revision
 			return nil
 		}
@@ -175,6 +176,9 @@ func (v witnessView) RetainedLocks(prefix string, fn func(key, session string) b
 		if !fn(string(l.Key), l.Session.ID) {
 			break
 		}
+	}
+	if command.IsReplaying(err) {
+		return nil // the report says that locks may be missing
 	}
 	return err
 }

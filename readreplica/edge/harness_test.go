@@ -51,6 +51,8 @@ type world struct {
 	configure func(*agent.Config)
 	// token is the ACL token of the hosts' clients.
 	token string
+	// nearby removes the latency between sites. It is set before any host starts.
+	nearby bool
 }
 
 // simulate runs a test in an empty world. The test fails if a goroutine outlives the nodes.
@@ -58,7 +60,7 @@ func simulate(t *testing.T, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{TB: t, ctx: t.Context(), random: rand.NewChaCha8([32]byte{})}
 		w.net = simnet.New(1, func(a, b *simnet.Host) simnet.Link {
-			if a.Site != b.Site && a.Site != "" && b.Site != "" {
+			if a.Site != b.Site && a.Site != "" && b.Site != "" && !w.nearby {
 				return simnet.Link{Latency: wanLatency}
 			}
 			return simnet.Link{Latency: 200 * time.Microsecond}

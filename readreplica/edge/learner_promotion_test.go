@@ -1,6 +1,7 @@
 package edge_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -13,6 +14,35 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
+// expectFailedButForwarding checks that the home site names the cause of a learner's failure, and
+// that the learner forwards writes but does not present its replica as current.
+func (h *host) expectFailedButForwarding(cause string) {
+	w, voter := h.w, h.w.voters[0]
+	w.Helper()
+	var sites []command.Site
+	_, body := voter.request(http.MethodGet, "/v1/sites", "", "", "")
+	w.must(json.Unmarshal([]byte(body), &sites))
+	var got command.Server
+	for _, site := range sites {
+		if site.Name == h.Site {
+			got = site.Servers[0]
+		}
+	}
+	if got.State != "failed" || !strings.Contains(got.Problem, cause) {
+		w.Errorf("home shows the state %q and the problem %q", got.State, got.Problem)
+	}
+	if code, body := h.request(http.MethodPut, "/v1/kv/forwarded?cas=0", "yes", "", ""); strings.TrimSpace(body) != "true" {
+		w.Fatalf("a write: %d %s", code, body)
+	}
+	voter.expect("forwarded", "yes")
+	time.Sleep(3 * time.Second)
+	for _, mode := range []string{"consistent", "max_stale=2s"} {
+		if code, body := h.request(http.MethodGet, "/v1/kv/forwarded?"+mode, "", "", ""); code < 500 {
+			w.Errorf("a read with %s: %d %s", mode, code, body)
+		}
+	}
+}
+
 func TestPromotion_LearnerThatIsAheadKeepsServingAndRejoins(t *testing.T) {
 	for _, name := range []string{"fast copy", "slow copy", "slow copy beside the old home"} {
 		t.Run(name, func(t *testing.T) {
@@ -20,6 +50,8 @@ func TestPromotion_LearnerThatIsAheadKeepsServingAndRejoins(t *testing.T) {
 				old := w.startHomeForRecovery("east")
 				shop, east := w.startLearner("shop"), w.startLearner("east")
 				old.put("key", "shared")
+				shared, _, err := old.kv().CreateSession(w.ctx, client.Session{})
+				w.must(err)
 				time.Sleep(time.Minute)
 				w.cutOff("east")
 				old.put("key", "lost")
@@ -57,6 +89,12 @@ func TestPromotion_LearnerThatIsAheadKeepsServingAndRejoins(t *testing.T) {
 					w.Errorf("the paused locks are %q", got)
 				}
 				if slow {
+					shop.expectFailedButForwarding(command.AwaitsNewCopy)
+					for _, path := range []string{"/v1/session/renew/" + shared, "/v1/kv/other?acquire=" + shared} {
+						if code, body := shop.request(http.MethodPut, path, "", "", ""); !strings.Contains(body, "No cluster leader") {
+							w.Errorf("%s: %d %s", path, code, body)
+						}
+					}
 					shop.expect("key", "lost")
 					stop(east)
 					stop(shop)

@@ -84,17 +84,21 @@ func concernsEdges(name string) bool {
 		name == command.SettingLockPause || name == command.SettingMirrors
 }
 
-// longestOnly reduces a command.SettingLockPause to the part that an edge reports as a witness, or to nil if
+// pauseForEdges reduces a command.SettingLockPause to the part that an edge reports as a witness, or to nil if
 // that is empty. The rest names the keys of other sites.
-func longestOnly(s *command.Setting) *command.Setting {
+func pauseForEdges(s *command.Setting) *command.Setting {
 	if s == nil {
 		return nil
 	}
 	p := command.DecodeLockPause(s.Value, "")
-	if p.Longest == 0 {
+	part := command.LockPause{Cluster: p.Cluster, Longest: p.Longest, Unknown: p.Unknown || p.LastEnd() >= command.Never}
+	if p.Length > max(p.Longest, command.MinLockPause) { // an edge has no cluster time, so it reports the whole length
+		part.Length = p.Length
+	}
+	if part.Longest == 0 && part.Length == 0 && !part.Unknown {
 		return nil
 	}
-	return &command.Setting{Name: s.Name, Value: bytesutil.MustJSON(command.LockPause{Cluster: p.Cluster, Longest: p.Longest}), ModifyRevision: s.ModifyRevision}
+	return &command.Setting{Name: s.Name, Value: bytesutil.MustJSON(part), ModifyRevision: s.ModifyRevision}
 }
 
 // readCatalogs computes the catalogs from all settings and sessions of v.
@@ -156,7 +160,7 @@ func (c *catalogs) update(v MemberView, t touched) (subsetsChanged bool, err err
 		case name == command.SettingTLS, strings.HasPrefix(name, command.SettingsOfLockouts):
 			c.placeSetting(acl.Everywhere, name, s) // an edge checks its upstreams against them, too
 		case name == command.SettingLockPause:
-			c.placeSetting(acl.Everywhere, name, longestOnly(s))
+			c.placeSetting(acl.Everywhere, name, pauseForEdges(s))
 		case strings.HasPrefix(name, command.SettingsOfEdges), strings.HasPrefix(name, command.SettingsOfJoinTokens):
 			err = c.updateSettingOfSite(v, name, s, sites)
 		case strings.HasPrefix(name, command.SettingsOfSitePolicies), strings.HasPrefix(name, command.SettingsOfKept), name == command.SettingMirrors:

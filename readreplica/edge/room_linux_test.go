@@ -241,6 +241,7 @@ func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
 	for _, remedy := range []string{"withdrawal", "late withdrawal", "shorter history", "withdrawal after corruption"} {
 		t.Run(remedy, func(t *testing.T) {
 			simulate(t, func(w *world) {
+				w.nearby = remedy == "shorter history" // the edge must keep up with 30 MB/s
 				if remedy != "withdrawal" {
 					w.keepHistory(1)
 				}
@@ -300,4 +301,16 @@ func TestEdge_RecoversFromHomeAfterItsDataHasFilledTheDisk(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSynchronize_DoesNotFillTheDiskWithOverwrittenValues(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHome(1)
+		n1.fill("config/", 300, 3000)
+		e := w.addEdges("shop", 1)[0]
+		onDisk(e, "10m")
+		launch(e)
+		w.within(settleTime, "the first copy is under way", func() bool { return wanBytes(e) > 50_000 })
+		w.awaitValue(settleTime, "big", n1.rewrite("big", 400, 30<<10), e)
+	})
 }

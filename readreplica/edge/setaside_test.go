@@ -311,3 +311,42 @@ func TestRollback_DegradesAnEdgeUntilItHasSynchronized(t *testing.T) {
 		w.awaitEqual(settleTime, "", n1, e)
 	})
 }
+
+func TestRollback_MarksAnEdgesFileIfALostDeleteWasCompacted(t *testing.T) {
+	for deleted, want := range map[string]bool{"held/old": true, "other": false} {
+		simulate(t, func(w *world) {
+			w.keepHistory(10)
+			n1 := w.add("n1", home, command.RoleVoter)
+			n1.cfg.LogStore, n1.cfg.BootstrapExpect = raftlog.Bolt, 1 // its files are small
+			w.start(n1)
+			n1.limit("shop", "held/")
+			e := w.startEdge("shop", n1)
+			n1.put(deleted, "kept")
+			stop(n1)
+			backup := w.TempDir()
+			w.must(os.CopyFS(backup, os.DirFS(n1.cfg.DataDir)))
+			w.start(n1)
+			_, _, err := n1.kv().Delete(w.ctx, deleted)
+			w.must(err)
+			after := n1.put("held/new", "lost")
+			w.within(time.Minute, "the edge has compacted the delete", func() bool {
+				n1.put("held/new", time.Now().String())
+				_, _, err := e.kv().Get(w.ctx, "held/new", client.AtRevision(after, time.Second))
+				return errors.Is(err, command.ErrCompacted)
+			})
+
+			stop(n1)
+			n1.cfg.DataDir = backup
+			w.start(n1)
+			w.awaitEqual(settleTime, "held/", n1, e)
+			files, _ := filepath.Glob(filepath.Join(e.cfg.DataDir, "set-aside-*.jsonl"))
+			if len(files) != 1 {
+				w.Fatalf("the edge has the files %q", files)
+			}
+			text, err := os.ReadFile(files[0])
+			if w.must(err); bytes.Contains(text, []byte(`"incomplete":true,"compacted":`)) != want {
+				w.Errorf("after a delete of %s, the file is %s", deleted, text)
+			}
+		})
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
@@ -51,5 +52,27 @@ func TestStranded_HomeShowsExpiredCertificateFiles(t *testing.T) {
 		w.configure(&n1.cfg)
 		w.start(n1)
 		w.awaitProblemOfOnlyEdge(n1, "has expired")
+	})
+}
+
+func TestStranded_HomeForgetsANodeThatConnects(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.useTLS()
+		n1 := w.startHome(1)
+		n1.put("key", "value")
+		h := w.add("east1", "east", command.RoleLearner, n1)
+		h.cfg.TLS = n1.cfg.TLS
+		w.start(h)
+		stop(n1)
+		n1.cfg.TLS.Secret = "new" + clusterSecret
+		w.start(n1)
+		w.within(2*time.Minute, "the learner is listed", func() bool { return len(n1.status().TLS.WithRetiredCA) > 0 })
+		stop(h)
+		h.cfg.TLS = n1.cfg.TLS
+		w.start(h)
+		w.awaitConnected(h)
+		if got := n1.status().TLS.WithRetiredCA; len(got) > 0 {
+			w.Errorf("the voter still lists %q", got)
+		}
 	})
 }

@@ -91,14 +91,18 @@ type edgeTroubles struct {
 	unreachableSites, splitSites     []string
 	unreachable, lagging, troubled   []string
 	unknownStaleness, cloned, paused []string
+	// unheardSites are unreachable, and no running member has had contact with them.
+	unheardSites []string
 }
 
 func (e Edges) troubles() (t edgeTroubles) {
 	var sites []string
 	isEdge, reachable, links := map[string]bool{}, map[string]bool{}, map[string]int{}
+	heard := map[string]bool{}
 	for _, edge := range e.All {
 		sites, isEdge[edge.Name] = append(sites, edge.Site), true
 		reachable[edge.Site] = reachable[edge.Site] || edge.Connected()
+		heard[edge.Site] = heard[edge.Site] || edge.LastContact >= 0
 	}
 	for _, edge := range e.All {
 		switch connected := edge.Connected(); {
@@ -121,7 +125,9 @@ func (e Edges) troubles() (t edgeTroubles) {
 		}
 	}
 	for _, site := range slices.Compact(sites) {
-		if !reachable[site] {
+		if !reachable[site] && !heard[site] {
+			t.unheardSites = append(t.unheardSites, site)
+		} else if !reachable[site] {
 			t.unreachableSites = append(t.unreachableSites, site)
 		} else if links[site] > 1 {
 			t.splitSites = append(t.splitSites, site)
@@ -149,6 +155,9 @@ func (e Edges) diagnose(r reporter) {
 		"two hosts use the identity of %s, so no write can be confirmed at its site")
 	group(t.unreachableSites, "site", Warning, "links", "repair each site's link to the members, or start its edges; meanwhile, only stale reads work there",
 		"the edges of %s are all unreachable%s", doubt)
+	group(t.unheardSites, "site", Warning, "links",
+		"repair each site's link, or start its edges; if the voters have moved, run a voter or spare at a former peer address until the sites are back",
+		"the edges of %s are all unreachable%s, and may know only former addresses, because no running member has heard from them", doubt)
 	group(t.unreachable, "edge", Warning, "members", "start each edge, or remove it with holdfast edges remove",
 		"%s cannot be reached, although other edges of the same site can%s", doubt)
 	group(t.paused, "edge", Warning, "lag", "run holdfast replica resume against each edge when the pause is no longer needed", "replication to %s is paused")

@@ -124,3 +124,14 @@ func TestEdges_TellsLostPrefixesFromNoKeys(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
+
+func TestDiagnose_NamesSitesThatMayKnowOnlyFormerAddresses(t *testing.T) {
+	c := healthy()
+	for site, contact := range map[string]float64{"heard": 60, "unheard": -1} {
+		c.Edges.All = append(c.Edges.All, command.Edge{Site: site, Name: site, EdgeReport: command.EdgeReport{State: command.EdgeUnreachable, LastContact: contact, TLS: true}})
+	}
+	got := summarize(Diagnose(Host{}, c))
+	if len(got) != 2 || !strings.Contains(strings.Join(got, "\n"), "warning unheard: the edges of 1 site are all unreachable, and may know only former addresses") {
+		t.Errorf("got %q", got)
+	}
+}

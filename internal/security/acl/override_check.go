@@ -170,6 +170,9 @@ func (t *TokenChanges) addChanges(r Records, history History, after uint64) (err
 // compare compares the range with the given index. It ignores the tokens that the member does not know of.
 func (t *TokenChanges) compare(r Records, c TokenCheck, index int) error {
 	theirs, ours := c.Ranges[index], map[string][]byte{}
+	if !isOverridable(theirs.Space) {
+		return nil // the caller may no longer be a member, and must not read other settings
+	}
 	err := r.Settings(theirs.Space, theirs.After, func(s command.Setting) bool {
 		if theirs.Last != "" && s.Name > theirs.Last {
 			return false
@@ -188,7 +191,7 @@ func (t *TokenChanges) compare(r Records, c TokenCheck, index int) error {
 	all := maps.Clone(ours)
 	maps.Copy(all, theirs.Each)
 	for name := range all {
-		if err == nil && !slices.Equal(ours[name], theirs.Each[name]) {
+		if err == nil && isOverridable(name) && !slices.Equal(ours[name], theirs.Each[name]) {
 			_, err = t.add(r, name)
 		}
 	}

@@ -24,3 +24,18 @@ func TestOverrides_TurnACLsOffOnlyWithinTheEpoch(t *testing.T) {
 		}
 	}
 }
+
+func TestTokenCheck_ComparesOnlyACLSettings(t *testing.T) {
+	const other = "other/setting"
+	for _, r := range []settingRange{{Space: other}, {Space: spaceRoles, Each: map[string][]byte{other: {1}}}} {
+		changes, err := TokenCheck{Ranges: []settingRange{r}}.Respond(viewOfOne{}, nil)
+		if err != nil || len(changes.Differing) > 0 {
+			t.Errorf("%+v: got %+v, %v", r, changes, err)
+		}
+		for _, s := range changes.Settings {
+			if s.Name == other {
+				t.Errorf("%+v: the response has %s", r, other)
+			}
+		}
+	}
+}
