@@ -42,13 +42,17 @@ var ErrTryElsewhere = errors.New("this node cannot issue the certificate now")
 // enrollmentScheme is the scheme of the URI that holds a certificate's command.Enrollment. Earlier versions ignore it.
 const enrollmentScheme = "holdfast-enrollment"
 
-func enrollmentURI(e command.Enrollment) *url.URL {
+// enrollmentURI encodes e, and the real start of a backdated certificate unless that is zero.
+func enrollmentURI(e command.Enrollment, start time.Time) *url.URL {
 	values := url.Values{"cleared": {e.Cleared.UTC().Format(time.RFC3339Nano)}}
 	if e.Predecessor != "" {
 		values.Set("predecessor", e.Predecessor)
 	}
 	if e.Token != "" {
 		values.Set("token", e.Token)
+	}
+	if !start.IsZero() {
+		values.Set("start", start.UTC().Format(time.RFC3339))
 	}
 	return &url.URL{Scheme: enrollmentScheme, Opaque: values.Encode()}
 }
@@ -60,15 +64,21 @@ func EnrollmentOf(cert *x509.Certificate) command.Enrollment {
 		e.Cleared = cert.NotBefore
 		return e
 	}
+	// An invalid value leaves the time zero, so that all lockouts apply to the certificate.
+	values := enrollmentValues(cert)
+	e.Cleared, _ = time.Parse(time.RFC3339Nano, values.Get("cleared"))
+	e.Predecessor, e.Token = values.Get("predecessor"), values.Get("token")
+	return e
+}
+
+// enrollmentValues decodes a certificate's enrollmentURI, without any invalid values.
+func enrollmentValues(cert *x509.Certificate) (values url.Values) {
 	for _, u := range cert.URIs {
 		if u.Scheme == enrollmentScheme {
-			// An invalid value leaves the time zero, so that all lockouts apply to the certificate.
-			values, _ := url.ParseQuery(u.Opaque)
-			e.Cleared, _ = time.Parse(time.RFC3339Nano, values.Get("cleared"))
-			e.Predecessor, e.Token = values.Get("predecessor"), values.Get("token")
+			values, _ = url.ParseQuery(u.Opaque)
 		}
 	}
-	return e
+	return values
 }
 
 // isMember reports whether this node knows a member or a registered edge with the given ID.

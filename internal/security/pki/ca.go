@@ -55,6 +55,8 @@ type Authority struct {
 	token []byte // signs join tokens
 	// lifetime is the validity period of the certificates that it issues, or 0 for Lifetime.
 	lifetime time.Duration
+	// backdates is set if it issues certificates for HTTPS; see backdated.
+	backdates bool
 }
 
 // caCache maps secrets to their *Authority, so that a restart within the process does not repeat
@@ -62,10 +64,14 @@ type Authority struct {
 var caCache sync.Map
 
 // NewAuthority derives the CA from a cluster secret. It returns an error if the secret is too
-// short.
+// short or corrupt.
 func NewAuthority(secret string) (*Authority, error) {
 	if len(secret) < minSecret {
 		return nil, fmt.Errorf("the cluster secret has %d characters, but needs at least %d: generate one with 'holdfast operator tls-secret'", len(secret), minSecret)
+	}
+	// A torn write leaves such bytes, and anyone could derive a CA from them.
+	if strings.Contains(secret, "\x00\x00\x00\x00") || strings.Contains(secret, "\xff\xff\xff\xff") {
+		return nil, errors.New("the cluster secret is corrupt, because some of its bytes are erased: copy it from another node")
 	}
 	if a, ok := caCache.Load(secret); ok {
 		return a.(*Authority), nil
@@ -80,9 +86,9 @@ func NewAuthority(secret string) (*Authority, error) {
 	}
 	// The certificate, including its signature, must be identical on every node.
 	template := &x509.Certificate{
-		SerialNumber:          big.NewInt(1),
+		SerialNumber:          big.NewInt(2), // 1 was the same CA before it was backdated
 		Subject:               pkix.Name{CommonName: caName},
-		NotBefore:             time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC),
+		NotBefore:             backdated,
 		NotAfter:              time.Date(2120, 1, 1, 0, 0, 0, 0, time.UTC),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		BasicConstraintsValid: true, IsCA: true,
@@ -124,7 +130,8 @@ func Fingerprint(authority *x509.Certificate) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// issue signs a node certificate for the public key, with the node's name and host names.
+// issue signs a node certificate for the public key, with the node's name and host names. If the name
+// has no role, the certificate is valid only for an HTTPS server.
 func (a *Authority) issue(key any, name Name, e command.Enrollment, hosts []string, now time.Time) ([]byte, error) {
 	var serial [16]byte
 	rand.Read(serial[:])
@@ -134,8 +141,15 @@ func (a *Authority) issue(key any, name Name, e command.Enrollment, hosts []stri
 		NotBefore:    now.Add(-clockSkew),
 		NotAfter:     now.Add(cmp.Or(a.lifetime, Lifetime)),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		URIs:         []*url.URL{name.URI(), enrollmentURI(e)},
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	}
+	var start time.Time
+	if a.backdates {
+		start, template.NotBefore = template.NotBefore, backdated
+	}
+	if name.Role != "" {
+		template.URIs = []*url.URL{name.URI(), enrollmentURI(e, start)}
+		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageClientAuth)
 	}
 	template.DNSNames, template.IPAddresses = splitHosts(hosts)
 	return x509.CreateCertificate(rand.Reader, template, a.Cert, key, a.key)
@@ -146,7 +160,7 @@ func (a *Authority) issue(key any, name Name, e command.Enrollment, hosts []stri
 func (a *Authority) crossSign(other *Authority) (*x509.Certificate, error) {
 	template := *other.Cert
 	template.AuthorityKeyId = a.Cert.SubjectKeyId
-	template.SerialNumber = new(big.Int).SetBytes(other.Cert.SubjectKeyId) // Serial number 1 belongs to a's own certificate.
+	template.SerialNumber = new(big.Int).SetBytes(other.Cert.SubjectKeyId) // The copied serial number belongs to a's own certificate.
 	der, err := x509.CreateCertificate(nil, &template, a.Cert, other.Cert.PublicKey, a.key)
 	if err != nil {
 		return nil, err
@@ -184,10 +198,11 @@ func ParseSecrets(b []byte) (Authorities, error) {
 	return list, nil
 }
 
-// withLifetime returns the same CAs, but their certificates are valid for the given time.
-func (l Authorities) withLifetime(lifetime time.Duration) Authorities {
+// withDates returns the same CAs, but the certificates that they issue are valid for the given time, and
+// are backdated if their holder serves HTTPS.
+func (l Authorities) withDates(lifetime time.Duration, https bool) Authorities {
 	signer := *l[0] // the original is shared through caCache
-	signer.lifetime = lifetime
+	signer.lifetime, signer.backdates = lifetime, https
 	return append(Authorities{&signer}, l[1:]...)
 }
 

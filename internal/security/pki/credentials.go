@@ -75,7 +75,7 @@ func (c *Credentials) checkDates(now time.Time) error {
 
 // renewAt returns the time at which two thirds of the validity period have passed.
 func (c *Credentials) renewAt() time.Time {
-	return c.Expires().Add(-c.Expires().Sub(c.Certificate.Leaf.NotBefore) / 3)
+	return c.Expires().Add(-c.Expires().Sub(startOf(c.Certificate.Leaf)) / 3)
 }
 
 // missingHosts returns those of the given DNS names and IP addresses that the certificate does not list.

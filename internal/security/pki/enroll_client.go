@@ -88,8 +88,10 @@ type enrolledSource struct {
 	// waiting is set while the cluster lists the node as waiting for a readmission. Only a renewal ends
 	// that, even if a corrected clock has made the certificate valid again.
 	waiting bool
-	// triedEarly is the time of the last attempt at an early renewal.
+	// triedEarly is the time of the last attempt at an early renewal, and metVoter is set if a voter has
+	// connected since. The link may be up only briefly, so the next attempt does not wait then.
 	triedEarly time.Time
+	metVoter   atomic.Bool
 	// forClients is the certificate from before this start; see Keeper.ForClients.
 	forClients atomic.Pointer[tls.Certificate]
 }
@@ -106,7 +108,7 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	due := !usable || s.cfg.Token != "" && !allows(s.have.Name.Role, s.cfg.role())
 	// Startup does not wait for a routine renewal, because the site may be cut off.
 	if !due && !starting {
-		due = stale || s.waiting || !s.have.valid.contains(now) || s.isAging(now) || s.lacksHosts()
+		due = stale || s.waiting || !s.have.valid.contains(now) || s.isAging(now) || s.lacksHosts() || s.hasNewToken(now)
 		// A certificate issued after a change of node ID names the previous ID as its predecessor.
 		// Once the new ID is a member, renew the certificate to drop that reference. Otherwise the
 		// reference would get the node rejected if autopilot removed the node temporarily.
@@ -139,7 +141,7 @@ func (s *enrolledSource) install(next *Credentials) {
 }
 
 // isAging reports whether a routine renewal is due. A node that serves HTTPS does not go by a time that a voter
-// merely claims, because its clients would reject a certificate from a voter whose clock is ahead.
+// merely claims, because a voter whose clock is ahead may run a release that does not backdate certificates.
 func (s *enrolledSource) isAging(now time.Time) bool {
 	due := s.have.renewAt()
 	if s.cfg.ServesHTTPS && s.cfg.Clock != nil && s.cfg.Clock.Trusted().Before(due) {
@@ -164,6 +166,14 @@ func (s *enrolledSource) writeSpare() {
 func (s *enrolledSource) lacksHosts() bool {
 	needed := func(host string) bool { return s.cfg.ServesHTTPS || s.cfg.Role != command.RoleEdge || !isAddress(host) }
 	return !s.renewed && slices.ContainsFunc(s.have.missingHosts(s.cfg.Hosts), needed)
+}
+
+// hasNewToken reports whether the node was restarted with a join token that is newer than its certificate, in a cluster
+// that has had a lockout. That readmits a replacement; see command.Lockout.MayCoverReplacement.
+func (s *enrolledSource) hasNewToken(now time.Time) bool {
+	token, err := ParseToken(s.cfg.Token)
+	e := EnrollmentOf(s.have.Certificate.Leaf)
+	return err == nil && !s.renewed && !e.Cleared.IsZero() && token.ID != e.Token && token.Issued.After(s.have.valid.from) && !s.tokenExpired(now)
 }
 
 // tokenExpired reports whether the join token has expired. It often stays in the node's settings.
@@ -209,7 +219,7 @@ func (s *enrolledSource) restore(now time.Time) (err error) {
 // renew asks each member in turn for a certificate, and returns the first suitable one. During a CA
 // rotation, a member may offer an older set of CAs than this node already has. Such an offer is
 // used only if no member has a better one. If stale is true, the cluster may have newer CAs, so an
-// offer with the same set of CAs is also used only as a fallback.
+// offer with the same set of CAs is also used only as a fallback, and the longest lifetime wins.
 func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
 	var best *Credentials
 	var rejection error
@@ -239,7 +249,9 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 		case s.have != nil && next.caOrder().olderThan(s.have.caOrder()):
 			best = cmp.Or(best, next)
 		case s.have != nil && stale && slices.Equal(next.caOrder(), s.have.caOrder()):
-			best = next
+			if best == nil || !slices.Equal(best.caOrder(), next.caOrder()) || lifetimeOf(next.Certificate.Leaf) >= lifetimeOf(best.Certificate.Leaf) {
+				best = next
+			}
 		default:
 			return next, nil
 		}

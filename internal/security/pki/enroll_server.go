@@ -79,7 +79,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if k.cfg.Clock.Corrects() { // it could take an expired token or certificate for a valid one
 		return name, nil, fmt.Errorf("%w: its host's clock is wrong", ErrTryElsewhere)
 	}
-	authorities := *s.authorities.Load()
+	authorities := s.authorities.Load().withDates(k.cfg.Lifetime, ask.HTTPS)
 	request, err := x509.ParseCertificateRequest(ask.Request)
 	if err != nil {
 		return name, nil, err

@@ -123,16 +123,16 @@ func TestLoad_KeepsACertificateForHTTPSWhileAVoterIsAhead(t *testing.T) {
 	})
 }
 
-func TestWantsEarlyRenewal_WaitsWhileTheHostIsBehind(t *testing.T) {
+func TestWantsEarlyRenewal_GoesByTheHomeSitesTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		own := datedKeeper(t, command.RoleEdge, false, days(-999, 999), days(-3, 27)).Current()
-		for offset, want := range map[time.Duration]bool{0: true, -2 * day: false} {
+		for _, offset := range []time.Duration{0, -3 * day} {
 			clock := homeclock.New(offsetHost{offset: offset})
 			reading, _ := clock.Measure(func() (time.Time, error) { return time.Now(), nil })
 			clock.Set(reading)
 			s := enrolledSource{have: own, cfg: &Config{Role: command.RoleEdge, ServesHTTPS: true, Clock: clock}}
-			if got := s.wantsEarlyRenewal(clock.Now()); got != want {
-				t.Errorf("with an offset of %v: got %v", offset, got)
+			if !s.wantsEarlyRenewal(clock.Now()) {
+				t.Errorf("with an offset of %v, no renewal is due", offset)
 			}
 		}
 	})

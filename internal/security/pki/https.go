@@ -20,6 +20,11 @@ const (
 // ForClients returns the certificate for HTTPS clients, or nil if there is none. Clients check only its
 // CA, dates and hosts, so it may be one that is useless for peers, such as that of the node's former ID.
 func (k *Keeper) ForClients() *tls.Certificate {
+	if s, ok := k.source.(*secretSource); ok {
+		if c := s.fallback.forClients.Load(); c != nil {
+			return c
+		}
+	}
 	if c := k.cfg.Last.Load(); c != nil {
 		return &c.Certificate
 	}
@@ -43,16 +48,13 @@ func (s *fileSource) loadForClients() {
 
 // wantsEarlyRenewal reports whether it is time to call renewEarly.
 func (s *enrolledSource) wantsEarlyRenewal(now time.Time) bool {
-	if !s.cfg.ServesHTTPS || s.cfg.Role.MayVote() || now.Sub(s.triedEarly).Abs() < earlyPause {
+	if !s.cfg.ServesHTTPS || s.cfg.Role.MayVote() || now.Sub(s.triedEarly).Abs() < earlyPause && !s.metVoter.Load() {
 		return false
 	}
 	if s.cfg.Clock != nil && now.Sub(s.cfg.Clock.Trusted()) > clockSkew { // see isAging
 		return false
 	}
-	if now.Sub(s.cfg.Clock.Wall()) > clockSkew { // clients on this host would reject a new certificate
-		return false
-	}
-	issued := s.have.Certificate.Leaf.NotBefore.Add(clockSkew)
+	issued := startOf(s.have.Certificate.Leaf).Add(clockSkew)
 	return now.Sub(issued) >= max(s.have.Expires().Sub(issued)/command.EarlyRenewals, minEarlyAge)
 }
 
@@ -60,10 +62,15 @@ func (s *enrolledSource) wantsEarlyRenewal(now time.Time) bool {
 // until the routine renewal is due.
 func (s *enrolledSource) renewEarly(ctx context.Context, now time.Time) {
 	s.triedEarly = now
+	s.metVoter.Store(false)
 	next, err := s.renew(ctx, now, false)
 	if err != nil {
 		s.cfg.Log.Debug("cannot renew the certificate early", "error", err)
-	} else if next.valid.from.After(s.have.valid.from) && !next.valid.from.After(s.cfg.Clock.Wall()) && !next.caOrder().olderThan(s.have.caOrder()) {
+		return
+	}
+	// A voter of an earlier release does not backdate, so clients on this host might reject its certificate.
+	accepted := !next.Certificate.Leaf.NotBefore.After(s.cfg.Clock.Wall())
+	if accepted && next.valid.from.After(s.have.valid.from) && !next.caOrder().olderThan(s.have.caOrder()) {
 		s.install(next)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -107,7 +108,7 @@ type Keeper struct {
 	cfg     Config
 	source  source
 	current atomic.Pointer[Credentials]
-	stale   chan struct{} // signaled when a peer's CAs differ from this node's
+	stale   chan struct{} // signaled when a peer may have newer CAs or a longer lifetime
 	// misdated is signaled by SuspectClock, and corrected when the clock has been corrected.
 	misdated, corrected chan struct{}
 	removed             chan error // see Removed
@@ -246,6 +247,8 @@ func (k *Keeper) diagnose(renewal error) (warning, problem string) {
 		return "the new node certificate is in use, but is not on the disk", renewal.Error()
 	case errors.Is(renewal, errRetiredSecret):
 		return "refusing to trust a retired cluster secret", renewal.Error()
+	case errors.Is(renewal, errUnconfirmedSecret):
+		return "the cluster secret may be wrong", renewal.Error()
 	case renewal != nil:
 		return notRenewed, renewal.Error()
 	case c.Expires().Sub(now) < warnBefore && now.After(c.renewAt()):
@@ -302,7 +305,7 @@ func (k *Keeper) State() command.TLSState {
 }
 
 // verify verifies the peer's certificate. It also triggers a refresh if the peer's CAs differ from
-// this node's and may be newer.
+// this node's and may be newer, or if the peer may issue certificates that last longer.
 func (k *Keeper) verify(cs tls.ConnectionState) error {
 	c := k.Current()
 	if len(cs.PeerCertificates) == 0 {
@@ -317,13 +320,22 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 	if err == nil {
 		name, err = NameOf(leaf)
 		k.reserveHosts(name, leaf)
+		k.stranded.Delete(name.Node)
 	}
 	if s, ok := k.source.(*secretSource); ok && name.Role == command.RoleVoter {
 		s.retired.noteVoter(caOrderOf(cs.PeerCertificates), c)
+		if name.Site != k.cfg.Site { // the hosts of one site may all have got the same wrong file
+			s.fallback.confirmed.Store(c)
+		}
 	}
 	differs := name.Role == command.RoleVoter && !slices.Equal(caOrderOf(cs.PeerCertificates), c.caOrder())
+	if s, ok := k.source.(*enrolledSource); ok && name.Role == command.RoleVoter {
+		s.metVoter.Store(true)
+		differs = differs || lifetimeOf(leaf) > lifetimeOf(c.Certificate.Leaf)
+	}
 	last := cs.PeerCertificates[len(cs.PeerCertificates)-1]
-	if differs || last.IsCA && !slices.ContainsFunc(c.Authorities, last.Equal) {
+	isLast := func(a *x509.Certificate) bool { return Fingerprint(a) == Fingerprint(last) }
+	if differs || last.IsCA && !slices.ContainsFunc(c.Authorities, isLast) {
 		wake.TrySend(k.stale, struct{}{})
 	}
 	return err

@@ -18,7 +18,7 @@ import (
 // This file lets a learner or an edge restart after one of its TLS files was replaced with a bad one.
 
 // The names of the copies, which are beside Config.KeptFile.
-const lastGoodPair, lastGoodCA = "last-good-certificate", "last-good-ca"
+const lastGoodPair, lastGoodCA, lastGoodHTTPS = "last-good-certificate", "last-good-ca", "last-good-https"
 
 // A LastGood is a private copy of the last usable contents of a PEM file. A nil *LastGood keeps nothing.
 type LastGood struct {

@@ -279,3 +279,11 @@ func TestSignToken_MakesEdgeTokensInvalidForOlderVersions(t *testing.T) {
 		}
 	}
 }
+
+func TestParseSecrets_RejectsErasedBytes(t *testing.T) {
+	for _, text := range []string{strings.Repeat("\x00", 44), strings.Repeat("\xff", 44), NewSecret()[:30] + strings.Repeat("\x00", 14)} {
+		if _, err := ParseSecrets([]byte(text)); err == nil || !strings.Contains(err.Error(), "corrupt") {
+			t.Errorf("%q: got %v", text, err)
+		}
+	}
+}

@@ -46,6 +46,7 @@ type secretSource struct {
 	have        *Credentials
 	retired     retiredCAs
 	ignored     error // set if have omits a retired secret
+	fallback    secretFallback
 }
 
 func (s *secretSource) load(_ context.Context, now time.Time, _ bool) (*Credentials, error) {
@@ -62,13 +63,13 @@ func (s *secretSource) load(_ context.Context, now time.Time, _ bool) (*Credenti
 	if last := s.cfg.Last.Load(); err != nil && last != nil {
 		have, _ = s.issue(last.secrets, now) // Keep using the previous secrets.
 	}
-	return have, cmp.Or(err, s.ignored, s.retired.update(s.cfg, have))
+	return have, cmp.Or(err, s.ignored, s.retired.update(s.cfg, have), s.fallback.update(s.cfg, have, s.authorities.Load(), now))
 }
 
 // issue returns credentials for the secrets in text. It reuses the current credentials if the
 // secrets are unchanged and no renewal is due.
 func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
-	fresh := s.have != nil && now.Before(s.have.renewAt()) && now.After(s.have.Certificate.Leaf.NotBefore)
+	fresh := s.have != nil && now.Before(s.have.renewAt()) && now.After(startOf(s.have.Certificate.Leaf))
 	if fresh && bytes.Equal(text, s.have.secrets) && !slices.ContainsFunc(s.have.Authorities, s.retired.has) {
 		return s.have, nil
 	}
@@ -83,7 +84,7 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	if len(authorities) == 0 {
 		return nil, ignored
 	}
-	authorities = authorities.withLifetime(s.cfg.Lifetime)
+	authorities = authorities.withDates(s.cfg.Lifetime, s.cfg.ServesHTTPS)
 	key, err := newKey()
 	if err != nil {
 		return nil, err

@@ -14,6 +14,29 @@ type validity struct{ from, until time.Time }
 
 func (v validity) contains(t time.Time) bool { return !t.Before(v.from) && !t.After(v.until) }
 
+var (
+	// backdated is the NotBefore of an Authority and of the certificates that it issues for HTTPS. Clients
+	// cannot take the time from the home site as nodes do, and their hosts may start in 1970.
+	backdated = time.Unix(0, 0).UTC()
+	// caStart is the real start of every Authority. It keeps a voter from running in 1970.
+	caStart = time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC)
+)
+
+// startOf returns the time from which nodes accept a certificate. They ignore the backdating, because a
+// certificate from the future shows them that a clock is wrong.
+func startOf(cert *x509.Certificate) time.Time {
+	if cert.Issuer.CommonName != caName || !cert.NotBefore.Equal(backdated) {
+		return cert.NotBefore
+	}
+	if start, err := time.Parse(time.RFC3339, enrollmentValues(cert).Get("start")); err == nil {
+		return start
+	}
+	return caStart
+}
+
+// lifetimeOf returns how long nodes accept a certificate.
+func lifetimeOf(cert *x509.Certificate) time.Duration { return cert.NotAfter.Sub(startOf(cert)) }
+
 // validityOf verifies a chain in every respect but its dates, and returns its validity. If there are
 // several paths to a CA, it prefers one that is valid at the time now, and then the one that expires last.
 func (t *Trust) validityOf(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (best validity, err error) {
@@ -41,11 +64,11 @@ func (t *Trust) validityOf(chain []*x509.Certificate, usage x509.ExtKeyUsage, no
 		return best, fmt.Errorf("the certificate of %s was revoked by its CA", subjectName(leaf))
 	}
 	for i, path := range paths {
-		v := validity{leaf.NotBefore, leaf.NotAfter}
+		v := validity{startOf(leaf), leaf.NotAfter}
 		for _, copied := range path[1:] {
 			c := originals[copied]
-			if c.NotBefore.After(v.from) {
-				v.from = c.NotBefore
+			if start := startOf(c); start.After(v.from) {
+				v.from = start
 			}
 			if c.NotAfter.Before(v.until) {
 				v.until = c.NotAfter
@@ -80,7 +103,7 @@ func (v validity) checkDates(leaf *x509.Certificate, now time.Time) error {
 // Error implements error. The text does not change as time passes, so that it is logged only once.
 func (e *datesError) Error() string {
 	subject := "the certificate of " + subjectName(e.leaf)
-	if e.expired && e.until.Before(e.leaf.NotAfter) || !e.expired && e.from.After(e.leaf.NotBefore) {
+	if e.expired && e.until.Before(e.leaf.NotAfter) || !e.expired && e.from.After(startOf(e.leaf)) {
 		subject = "the CA of " + subject
 	}
 	if e.expired {
