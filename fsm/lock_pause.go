@@ -8,18 +8,25 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
+// lockPause returns the last pause, or an empty one if the state machine does not enforce pauses yet.
+func lockPause(b *store.Batch) (p command.LockPause, err error) {
+	if !protectsHolders(b) {
+		return p, nil
+	}
+	rec, exists, err := b.Get(store.SpaceSettings + command.SettingLockPause)
+	if err != nil || !exists {
+		return p, err
+	}
+	return command.DecodeLockPause(rec.Value, b.Cluster().ID), nil
+}
+
 // pauseLeft returns for how long a command.LockPause keeps every session from becoming the holder of key.
 // The leader refuses requests during a pause too, but a handover is no request, and a pause can enter the
 // log just before a request that the leader has admitted.
 func pauseLeft(b *store.Batch, key string) (time.Duration, error) {
-	if !protectsHolders(b) {
-		return 0, nil
-	}
-	rec, exists, err := b.Get(store.SpaceSettings + command.SettingLockPause)
-	if err != nil || !exists {
+	switch p, err := lockPause(b); {
+	case err != nil:
 		return 0, err
-	}
-	switch p := command.DecodeLockPause(rec.Value, b.Cluster().ID); {
 	case p.Uncarried: // a restore has emptied the queues, and the leader only admits the locks that it carries over
 		return 0, nil
 	case p.Length > 0 && p.Until == 0, p.Extension > 0: // the leader has yet to set the end

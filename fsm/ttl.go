@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
@@ -10,11 +11,15 @@ import (
 // expire applies a command.Expire. The leader has chosen the deadlines from an earlier state, so
 // a key may have been renewed or deleted since.
 func expire(b *store.Batch, c *command.Expire) error {
+	pause, err := lockPause(b)
+	if err != nil {
+		return err
+	}
 	b.By(command.ExpiryAuthor)
 	for _, d := range c.Deadlines {
 		current, err := b.HasDeadline(d)
 		if current && uint64(d.At) <= now(b) {
-			err = expireKey(b, d)
+			err = expireKey(b, d, pause.Jumped)
 		}
 		if err != nil {
 			return err
@@ -23,15 +28,15 @@ func expire(b *store.Batch, c *command.Expire) error {
 	return nil
 }
 
-// expireKey handles a deadline that has passed.
-func expireKey(b *store.Batch, d command.Deadline) error {
+// expireKey handles a deadline that has passed. jumped is command.LockPause.Jumped.
+func expireKey(b *store.Batch, d command.Deadline, jumped command.Stamp) error {
 	mirrors, err := b.Mirrors()
 	if err != nil {
 		return err
 	}
 	mirrored := slices.ContainsFunc(mirrors, func(m command.Mirror) bool { return m.Contains(d.Key) })
 	if d.At != 0 && !mirrored {
-		return erase(b, d.Key, deletedIndirectly)
+		return expireOrPostpone(b, d.Key, jumped)
 	}
 	rec, _, err := b.Get(d.Key)
 	if err != nil {
@@ -44,6 +49,20 @@ func expireKey(b *store.Batch, d command.Deadline) error {
 		return b.Set(d.Key, rec.Value, rec.Flags)
 	}
 	return b.Renew(d.Key, rec.TTL)
+}
+
+// expireOrPostpone deletes a key, unless a renewal that was lost at the time jumped would still keep it alive.
+func expireOrPostpone(b *store.Batch, key string, jumped command.Stamp) error {
+	if since := time.Duration(now(b)) - time.Duration(jumped); jumped > 0 && since >= 0 {
+		rec, _, err := b.Get(key)
+		if err != nil {
+			return err
+		}
+		if since < rec.TTL {
+			return b.Renew(key, rec.TTL-since)
+		}
+	}
+	return erase(b, key, deletedIndirectly)
 }
 
 // mirrorsKeepTTLs reports whether mirrored keys keep their TTLs. Members below command.LevelFleets

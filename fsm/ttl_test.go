@@ -182,3 +182,16 @@ func TestRestore_StartsTTLsAgain(t *testing.T) {
 		t.Errorf("got %+v", m.record("k"))
 	}
 }
+
+func TestExpire_WaitsForAWholeTTLAfterARecovery(t *testing.T) {
+	m := newMachine(t)
+	m.must(putFor("k", "v", time.Minute))
+	m.now = 45 * time.Second
+	m.must(&command.AdvanceRevision{})
+	m.now = time.Minute
+	m.must(&command.Expire{Deadlines: m.deadlines()})
+	m.wantDeadline(105 * time.Second)
+	m.now = 105 * time.Second
+	m.must(&command.Expire{Deadlines: m.deadlines()})
+	m.wantDeadline(0)
+}

@@ -29,7 +29,7 @@ func queuedName(d command.Deadline) string {
 	return string(binary.BigEndian.AppendUint64([]byte(spaceExpiryQueue), uint64(d.At))) + d.Key
 }
 
-// Renew sets the deadline of key, whose record must have the given TTL, to that time from now.
+// Renew sets the deadline of key, whose record must have a TTL, to the given time from now.
 func (b *Batch) Renew(key string, ttl time.Duration) error {
 	b.unqueue(key)
 	d := command.Deadline{At: b.meta.Stamp + command.Stamp(ttl), Key: key}
