@@ -35,3 +35,36 @@ func TestLevelOfSetting_PreventsADowngradeDuringAnIndefinitePause(t *testing.T) 
 		}
 	}
 }
+
+func TestRecovery_PassesALostAdvance(t *testing.T) {
+	saved := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+	for _, start := range []uint64{0, rebuiltRevision(15, saved, saved)} { // behind the clock, and ahead of it
+		for _, age := range []time.Duration{time.Minute, 24 * time.Hour, 1000 * 24 * time.Hour} {
+			s, _ := promotable(t)
+			inOneEntry(t, s, func(b *Batch) { _, _ = b.AdvanceRevision(start) })
+			advance := func(now time.Time) uint64 {
+				b := s.Begin()
+				defer b.Discard()
+				outages := command.Outages{{Revision: b.Revision(), From: saved.UnixNano()}}
+				if ok, err := b.AdvanceRevision(outages.RecoveryFloor(b.Revision(), now, now)); !ok || err != nil {
+					t.Fatal(ok, err)
+				}
+				return b.meta.Revision
+			}
+			inOneEntry(t, s, func(b *Batch) {
+				for _, m := range b.Members() {
+					m.Level = command.LevelFleets
+					b.SetMember(m)
+				}
+			})
+			lost, now := advance(saved.Add(age))+1e6, saved.Add(age+30*time.Second)
+			b := s.Begin()
+			b.meta.Wall = saved.UnixNano()
+			promoted := b.Revision() + b.epochJump(command.EpochStart{Fork: command.Fork{Epoch: 2, At: now}, Voter: "e1"})
+			b.Discard()
+			if again, rebuilt := advance(now), rebuiltRevision(s.Revision(), saved, now); again <= lost || promoted <= again || rebuilt <= promoted {
+				t.Errorf("%v after %d: lost %d, advanced to %d, promoted at %d, rebuilt at %d", age, start, lost, again, promoted, rebuilt)
+			}
+		}
+	}
+}

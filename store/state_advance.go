@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// advanceGap divides every jump of revisions within a history. It is less than epochGap, so that a
+	// advanceGap is the margin of an AdvanceRevision. It is less than epochGap, so that a
 	// promotion or a rebuild also passes a jump that the surviving data has missed.
 	advanceGap = command.MinJump
 	// maxJumpTarget keeps revisions exact in JSON numbers.
@@ -21,9 +21,9 @@ const (
 func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	from := b.Revision()
 	// The lost history may have continued after the last revision that is known, so leave a margin.
-	jump := (max(after, from) - from + advanceGap*3/2) / advanceGap * advanceGap
+	jump := (max(after, from)-from)/command.JumpUnit*command.JumpUnit + advanceGap
 	if jump%epochGap == 0 { // the readers of a journal recognize a promotion by such a jump
-		jump += advanceGap
+		jump += command.JumpUnit
 	}
 	if max(after, from+jump) > maxJumpTarget {
 		return false, nil
@@ -50,7 +50,7 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	var required []command.JournalRequirement
 	_ = json.Unmarshal(rec.Value, &required) // a missing or invalid setting names no journal
 	pause.Await(required)
-	pause.Until, pause.ExpireThrough = b.meta.Stamp+command.Stamp(pause.Length), from
+	pause.Until, pause.ExpireThrough, pause.Jumped = b.meta.Stamp+command.Stamp(pause.Length), from, b.meta.Stamp
 	b.meta.Forks = append(slices.Clone(b.meta.Forks), command.Fork{Epoch: b.Cluster().Epoch, Revision: from, Begins: from + jump, Advanced: true})
 	b.meta.Revision = from + jump - 1 // Step increments it
 	b.SetCluster(b.Cluster())         // edges receive the forks with this record

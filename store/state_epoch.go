@@ -20,22 +20,29 @@ const (
 	epochGap = 1 << 32
 	// epochRanges is the number of ranges, of epochGap revisions each, in which an epoch can begin.
 	epochRanges = 64
+	// epochSpan is the number of revisions in all ranges of an epoch.
+	epochSpan = epochRanges * epochGap
 )
 
 // epochJump returns the amount by which revisions jump when e begins. Each learner has a range of its
 // own, because two that cannot reach each other may begin the same epoch, and clients identify a point
-// in history only by its revision. The jump also passes all ranges of the epochs that this state has missed.
+// in history only by its revision. The jump also passes all ranges of the epochs that this state has missed,
+// and an AdvanceRevision that it may have missed.
 func (b *Batch) epochJump(e command.EpochStart) uint64 {
-	var rank uint64
+	var rank, lift uint64
 	for _, m := range b.Members() {
 		if m.Role == command.RoleLearner && m.ID < e.Voter {
 			rank++
 		}
 	}
+	_, saved := b.Stamp()
+	floor := b.meta.Outages.RecoveryFloor(b.Revision(), saved, e.Fork.At)
 	if b.s.Level() < command.LevelFleets { // an older seed passes only one range for an epoch that it has missed
 		rank = 0
+	} else if floor > b.Revision()+advanceGap {
+		lift = ((floor-b.Revision())/epochSpan + 1) * epochSpan // whole spans keep the learners' ranges apart
 	}
-	return epochGap * (epochRanges*(e.Fork.Epoch-b.Cluster().Epoch-1) + rank%epochRanges + 1)
+	return lift + epochGap*(epochRanges*(e.Fork.Epoch-b.Cluster().Epoch-1)+rank%epochRanges+1)
 }
 
 // BeginEpoch atomically and durably starts an epoch in this state. A crash leaves either the

@@ -234,9 +234,7 @@ func TestLockPause_CoversTheHoldersThatAWitnessKnows(t *testing.T) {
 
 func TestLockPause_CoversLostLocksThatOutlastTheirKeyOrSession(t *testing.T) {
 	t.Parallel()
-	for witness, p := range map[string]plan{
-		"learner": {voters: 1, sites: map[string]int{"east": 1}}, "edge": {voters: 1, edges: edgePlan{open: 1}}, "backup": {voters: 1},
-	} {
+	for witness, p := range witnessPlans() {
 		t.Run(witness, func(t *testing.T) {
 			withPair(t, p, plan{}, func(t *testing.T, a, _ *side) {
 				if witness == "backup" {
@@ -531,4 +529,50 @@ func TestLockPause_ShowsInTheLeadersStatus(t *testing.T) {
 			a.fencingToken()
 		}
 	})
+}
+
+func TestCheckSession_FailsAtAPausedReplica(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{voters: 1, sites: map[string]int{"east": 1}, edges: edgePlan{open: 1}}, plan{}, func(t *testing.T, a, _ *side) {
+		a.fencingToken()
+		id := a.wantAcquire("k", "", true)
+		a.must(a.awaitInSync(recoverTime))
+		for _, m := range a.members[1:] {
+			_, _, err := a.only(m.Name, "").PauseReplica(a.ctx)
+			a.must(err)
+			a.wantSessionChecks(m, id, map[string]int{"": http.StatusServiceUnavailable, "?stale": http.StatusServiceUnavailable, "?max_stale=1h": http.StatusOK})
+		}
+	})
+}
+
+func TestCheckSession_FailsAtACutOffReplica(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{voters: 1, sites: map[string]int{"east": 1}, edges: edgePlan{open: 1}}, plan{}, func(t *testing.T, a, _ *side) {
+		a.fencingToken()
+		id := a.wantAcquire("k", "", true)
+		a.must(a.awaitInSync(recoverTime))
+		a.net.Block(apart(a.members[:1], a.members[1:]))
+		for _, m := range a.members[1:] {
+			a.wantSessionChecks(m, id, map[string]int{"": http.StatusOK})
+		}
+		time.Sleep(11 * time.Second)
+		for _, m := range a.members[1:] {
+			a.wantSessionChecks(m, id, map[string]int{"": http.StatusInternalServerError, "?stale": http.StatusOK, "?max_stale=1h": http.StatusOK})
+		}
+		a.net.Block(nil)
+	})
+}
+
+// wantSessionChecks asks a member with each query whether the session holds the key k, and checks the status.
+func (s *side) wantSessionChecks(m *member, session string, statuses map[string]int) {
+	body := fmt.Sprintf(`[{"KV":{"Verb":"check-session","Key":"k","Session":%q}}]`, session)
+	for query, want := range statuses {
+		req, err := http.NewRequestWithContext(s.ctx, http.MethodPut, "http://"+at(m.Name, httpPort)+"/v1/txn"+query, strings.NewReader(body))
+		s.must(err)
+		res, err := s.operator.Do(req)
+		s.must(err)
+		if s.must(res.Body.Close()); res.StatusCode != want {
+			s.t.Errorf("a check with %q at %s got status %d, want %d", query, m.Name, res.StatusCode, want)
+		}
+	}
 }

@@ -95,10 +95,16 @@ func (x *recoveryRun) run(ctx context.Context) error {
 }
 
 // freeWithheldLocks acts as the operator of a promoted node. Edges report lost locks whose sessions they do not
-// know, and the status shows their indefinite pause once the timed pause has let all holders stop.
+// know, and the status shows their indefinite pause once the timed pause has let all holders stop. An edge that has the
+// catalog of lost revisions but not their keys causes a command.UnknownLocksPause, of which a minute is enough here.
 func freeWithheldLocks(ctx context.Context, n *workload.Node) {
 	for ; ctx.Err() == nil; time.Sleep(2 * time.Second) {
-		if s, err := n.Status(ctx); err == nil && command.IsIndefinite(time.Duration(s.LocksPaused)*time.Millisecond) {
+		s, err := n.Status(ctx)
+		if err != nil {
+			continue
+		}
+		left := time.Duration(s.LocksPaused) * time.Millisecond
+		if passed := command.UnknownLocksPause - left; command.IsIndefinite(left) || time.Minute < passed && passed < 2*time.Minute {
 			_, _ = n.Do(ctx, http.MethodPost, "/v1/operator/lock-pause", []byte(`{"Length":"0s"}`)) // the next round retries
 		}
 	}

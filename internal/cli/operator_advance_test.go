@@ -50,3 +50,12 @@ func TestLockPause_EndsOnlyWithConfirmation(t *testing.T) {
 	succeed(t, "operator", "lock-pause", "end", "--yes")
 	succeed(t, "lock", "job", "--", "true")
 }
+
+func TestLockPause_IsShortenedOnlyOnRequest(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	succeedLines(t, "operator lock-pause 1h --yes", "operator lock-pause 1ns --yes")
+	if r := cli(t, "", "lock", "--try", "job", "--", "true"); r.status == 0 {
+		t.Errorf("the pause has ended: %+v", r)
+	}
+	succeedLines(t, "operator lock-pause 1ns --shorten --yes", "lock job -- true")
+}
