@@ -98,6 +98,8 @@ type JournalAck struct {
 	Location string
 	// Level is the protocol version of the writer. Writers and members below LevelFleets omit it.
 	Level uint32 `json:",omitempty"`
+	// Token is the accessor ID of the writer's token, unless that comes from a login. The node sets it.
+	Token string `json:",omitempty"`
 	// The journal has all revisions from Since to Durable on disk.
 	Since   uint64
 	Durable Moment
@@ -206,6 +208,8 @@ type Backup struct {
 	// Unrecovered lists the writes that the cluster has lost in a rollback or a site promotion, and that the
 	// backup or a journal has. Each interval may begin before the first lost write.
 	Unrecovered []Loss `json:",omitempty"`
+	// UnrecordedMoves lists the earlier locations that do not record yet that the backup was moved or turned off.
+	UnrecordedMoves []string `json:",omitempty"`
 }
 
 // BackupCheck is the result of a trial restore.

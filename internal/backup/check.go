@@ -29,7 +29,7 @@ func (s *Service) checkNightly(ctx context.Context, p *backupConfig, w *journal.
 			continue
 		}
 		ack, _ := w.Status()
-		if !s.historyContinues(ack.Durable) {
+		if !s.historyContinues(ack.Durable) || ack.Durable.Revision < s.state.LastJump() {
 			continue // the writer has not caught up yet
 		}
 		began, c := time.Now(), &command.BackupCheck{Time: s.now().UTC()}

@@ -80,6 +80,13 @@ func (s *Service) writeBackup(ctx context.Context, settings *command.BackupSetti
 	var checked atomic.Pointer[command.BackupCheck]
 	stop := start(ctx, w.Run, func(ctx context.Context) { s.checkNightly(ctx, &p, w, &checked) })
 	defer stop()
+	defer func() {
+		if next, err := s.settings(); err == nil && next == nil {
+			w.Depart(ctx, "", s.state.Revision())
+		} else if err == nil && next.To != settings.To {
+			w.Depart(ctx, next.To, s.state.Revision())
+		}
+	}()
 	lastProgress, durable := time.Now(), uint64(0)
 	for retry.Sleep(ctx, time.Second) {
 		var report []byte

@@ -127,14 +127,15 @@ func (s *Service) changeRecords(ctx context.Context, change func(*storedRecord) 
 }
 
 // AcknowledgeLosses clears and returns the losses of a journal, of "history", or of all sources if name is empty.
+// It also gives up on the backup's unrecorded moves.
 func (s *Service) AcknowledgeLosses(ctx context.Context, name string) ([]command.Loss, error) {
 	cleared, known := []command.Loss{}, name == "" || name == command.SourceHistory
 	err := s.changeRecords(ctx, func(r *storedRecord) bool {
 		if name != "" && r.source() != name {
 			return false
 		}
-		had := len(r.Losses)+len(r.Unrecovered) > 0
-		r.Losses, r.Unrecovered, known = nil, nil, true
+		had := len(r.Losses)+len(r.Unrecovered)+len(r.Moves) > 0
+		r.Losses, r.Unrecovered, r.Moves, known = nil, nil, nil, true
 		return had
 	}, func(was *storedRecord) { cleared = append(append(cleared, was.Losses...), was.Unrecovered...) })
 	if err == nil && !known {
@@ -148,6 +149,9 @@ func (s *Service) AcknowledgeLosses(ctx context.Context, name string) ([]command
 // are still expected if the backup is turned on again at the same location.
 func (s *Service) ForgetCoverage(ctx context.Context, name string) error {
 	if name == command.BackupJournal {
+		if err := s.PrepareMove(ctx, ""); err != nil {
+			return err
+		}
 		if err := s.rememberEncryption(ctx); err != nil {
 			return err
 		}
@@ -189,7 +193,7 @@ func (s *Service) backupRecord(ctx context.Context) (settings *command.BackupSet
 		return nil, r, err
 	}
 	defer v.Close()
-	r.setting = command.SettingsOfCoverage + command.BackupJournal
+	r.setting = backupCoverage
 	r.CoverageRecord, r.revision, err = command.ReadCoverageRecord(v, r.setting)
 	return settings, r, err
 }

@@ -98,6 +98,12 @@ func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]b
 	return page, err
 }
 
+// AckJournal implements journal.Source. It also records that the journal depends on this node's history.
+func (s *Service) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
+	s.state.NoteJournal(name)
+	return s.Node.AckJournal(ctx, name, ack)
+}
+
 // otherCluster returns the error for a journal that another cluster has written. The files are
 // intact, but the error has the code of command.ErrJournal because writers of earlier releases
 // check for that code.

@@ -103,7 +103,7 @@ func (s *Service) conflict(ctx context.Context, p *backupConfig, current *comman
 
 // ReviewSettings returns a sentence for each likely mistake in valid settings: a location inside a data
 // directory on this host, an identity file that matches no recipient, and no encryption
-// for a backup that had it before it was turned off.
+// for a backup that had it before it was turned off or the cluster was rebuilt.
 func (s *Service) ReviewSettings(ctx context.Context, next *command.BackupSettings) (warnings []string, err error) {
 	p, err := parseSettings(next)
 	if err != nil {
@@ -117,7 +117,7 @@ func (s *Service) ReviewSettings(ctx context.Context, next *command.BackupSettin
 	}
 	current, record, err := s.backupRecord(ctx)
 	if current == nil && record.WasEncrypted && len(next.Recipients) == 0 {
-		warnings = append(warnings, "the backup was encrypted before it was turned off, but these settings write it in plain text (give --recipient again)")
+		warnings = append(warnings, "the previous backup was encrypted, but these settings write the new one in plain text (give --recipient again)")
 	}
 	return warnings, err
 }

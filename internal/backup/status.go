@@ -55,6 +55,9 @@ func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
 	for _, r := range records {
 		b.Losses = append(b.Losses, r.Losses...)
 		b.Unrecovered = append(b.Unrecovered, r.Unrecovered...)
+		for _, m := range dueMoves(r.Moves, b.Settings) {
+			b.UnrecordedMoves = append(b.UnrecordedMoves, m.From)
+		}
 	}
 	if b.Coverage, err = s.historyCoverage(); err != nil || b.Settings == nil && len(records) == 0 {
 		return b, err

@@ -41,7 +41,7 @@ const reportLimit = 3 * time.Second
 func awaitBackup(ctx context.Context, c *client.Client, limit time.Duration, done func(b *command.Backup, waited time.Duration) bool) (command.Backup, error) {
 	for began := time.Now(); ; {
 		b, err := c.Backup(ctx)
-		if waited := time.Since(began); err != nil || b.Settings == nil || waited >= limit || done(&b, waited) {
+		if waited := time.Since(began); err != nil || waited >= limit || b.Settings == nil && len(b.UnrecordedMoves) == 0 || done(&b, waited) {
 			return b, err
 		}
 		if !retry.Sleep(ctx, 200*time.Millisecond) {
@@ -66,7 +66,7 @@ status is 1 with --strict, and otherwise 0 with a warning.`,
 	}
 	cmd.Flags().BoolVar(&strict, "strict", false, "fail if no backup is configured")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
-		b, err := awaitBackup(cmd.Context(), c, reportLimit, func(b *command.Backup, _ time.Duration) bool { return b.Journal != nil })
+		b, err := awaitBackup(cmd.Context(), c, reportLimit, func(b *command.Backup, _ time.Duration) bool { return b.Journal != nil || b.Settings == nil })
 		if err != nil {
 			return err
 		}
@@ -140,7 +140,7 @@ means that the settings are stored.`,
 				// still be using the previous settings.
 				return waited > reportLimit
 			}
-			return b.Check != nil && b.Journal != nil && b.Journal.State == "level"
+			return b.Check != nil && b.Journal != nil && b.Journal.State == "level" && (len(b.UnrecordedMoves) == 0 || waited > reportLimit)
 		}); err != nil {
 			return err
 		}
@@ -261,11 +261,12 @@ func newBackupOff() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		b, err := c.Backup(ctx)
+		b, err := awaitBackup(ctx, c, reportLimit, func(b *command.Backup, _ time.Duration) bool { return b.Settings != nil })
 		if err != nil {
 			return err
 		}
 		if before.Settings != nil && b.Settings == nil {
+			defer warnOfUnrecordedMoves(cmd, &b)
 			return conn.Line(cmd, &b, "stopped the backup; its files remain in %s", before.Settings.To)
 		}
 		return printBackup(cmd, conn, &b)
@@ -284,7 +285,8 @@ NAME is "history", "backup" or the name of a journal. Without NAME, all losses
 are acknowledged. The command lists the losses that it acknowledges.
 
 It also clears the warning of "holdfast doctor" about writes that only the
-backup or a journal has after a rollback or a site promotion.`,
+backup or a journal has after a rollback or a site promotion, and ends the
+attempts to record a move of the backup at a location that is gone.`,
 		Example: `  holdfast backup acknowledge
   holdfast backup acknowledge history`,
 		Args: cliutil.Args(0, 1),
@@ -293,9 +295,16 @@ backup or a journal has after a rollback or a site promotion.`,
 		if len(args) > 0 && args[0] == "" {
 			return problem.New("omit it to acknowledge all losses", "NAME is empty")
 		}
-		losses, err := c.AcknowledgeLosses(cmd.Context(), append(args, "")[0])
+		name := append(args, "")[0]
+		before, _ := c.Backup(cmd.Context()) // only for the note
+		losses, err := c.AcknowledgeLosses(cmd.Context(), name)
 		if err != nil {
 			return err
+		}
+		if name == "" || name == command.BackupJournal {
+			for _, location := range before.UnrecordedMoves {
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: the cluster no longer tries to record that the backup has left %q; do not take that location for complete\n", location)
+			}
 		}
 		if len(losses) == 0 {
 			return conn.Line(cmd, losses, "there are no losses to acknowledge")

@@ -59,7 +59,14 @@ func explainBackupChange(cmd *cobra.Command, before, after *command.Backup) {
 	}
 }
 
+func warnOfUnrecordedMoves(cmd *cobra.Command, b *command.Backup) {
+	for _, location := range b.UnrecordedMoves {
+		cliutil.Warner(cmd)(command.DescribeUnrecordedMove(location) + "; " + command.UnrecordedMoveRemedy)
+	}
+}
+
 func printBackup(cmd *cobra.Command, conn *cliutil.Conn, b *command.Backup) error {
+	defer warnOfUnrecordedMoves(cmd, b)
 	if keepsUnencrypted(b) {
 		defer cliutil.Warner(cmd)(command.DescribeUnencrypted(b.Check.UnencryptedUntil) + "; " + command.UnencryptedRemedy)
 	}

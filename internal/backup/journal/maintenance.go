@@ -23,7 +23,12 @@ func (w *Writer) maintain(ctx context.Context, t Timeline) error {
 	period := min(max(w.cfg.BaseEvery, time.Second), time.Minute)
 	// On a store without conditional writes, two writers can claim a location at the same time. The
 	// first round comes early so that the loser notices soon.
-	for pause := min(period, firstMaintenance); retry.Sleep(ctx, pause); pause = period {
+	for left := min(period, firstMaintenance); retry.Sleep(ctx, min(left, time.Second)); {
+		if left -= time.Second; left > 0 {
+			w.advanceEnd(ctx, t)
+			continue
+		}
+		left = period
 		err := w.maintainOnce(ctx, t)
 		if errors.Is(err, errReload) {
 			return err

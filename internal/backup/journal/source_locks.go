@@ -52,7 +52,7 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 			source.Pause.Cover(s)
 		}
 	}
-	if source.Elsewhere = r.MetElsewhere(locks.required); len(source.Elsewhere) > 0 {
+	if source.Elsewhere = r.MetElsewhere(locks.required); len(source.Elsewhere) > 0 || r.DepartureFrom(r.newest()) != nil {
 		source.Pause.Length = max(source.Pause.Length, command.UnknownLocksPause)
 	}
 	return source

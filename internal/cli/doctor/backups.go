@@ -35,12 +35,16 @@ type Backups struct {
 	Outdated []string `json:",omitempty"`
 	// Unmet is the number of prefixes that require a journal which does not exist.
 	Unmet int `json:",omitempty"`
+	// Stalled is the number of other prefixes whose required journals are not in sync.
+	Stalled int `json:",omitempty"`
 	// Coverage lists the intervals that can be restored. Losses lists the intervals that no longer
 	// can be, and that no operator has acknowledged.
 	Coverage command.Coverage `json:",omitempty"`
 	Losses   []command.Loss   `json:",omitempty"`
 	// Unrecovered is as in command.Backup.
 	Unrecovered []command.Loss `json:",omitempty"`
+	// UnrecordedMoves is the length of command.Backup.UnrecordedMoves.
+	UnrecordedMoves int `json:",omitempty"`
 }
 
 func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
@@ -55,6 +59,7 @@ func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
 	}
 	b.Set, b.Journals = backup.Settings != nil, map[string]string{}
 	b.Coverage, b.Losses, b.Unrecovered = backup.Coverage, backup.Losses, backup.Unrecovered
+	b.UnrecordedMoves = len(backup.UnrecordedMoves)
 	if check := backup.Check; check != nil {
 		b.Checked, b.Failed, b.Restored = check.Time, check.Problem != "", check.Restored
 		b.UnencryptedUntil, b.LacksKey = check.UnencryptedUntil, check.LacksKey
@@ -62,6 +67,8 @@ func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
 	journals, err := c.Journals(ctx)
 	if err == nil {
 		b.Unmet = len(command.UnmetRequirements(backup.Required, journals))
+		inSync := slices.DeleteFunc(slices.Clone(journals), func(j command.Journal) bool { return j.State != "level" })
+		b.Stalled = len(command.UnmetRequirements(backup.Required, inSync)) - b.Unmet
 	}
 	for _, j := range journals {
 		b.Journals[j.Name] = j.State
@@ -95,6 +102,9 @@ func (b Backups) diagnose(r reporter) {
 	for i := range b.Losses {
 		r.add(Critical, "backups", "find the cause and save a snapshot, then run holdfast backup acknowledge", "lost backup coverage: %s", b.Losses[i].Describe())
 	}
+	if b.UnrecordedMoves > 0 {
+		r.add(Warning, "backups", command.UnrecordedMoveRemedy, "%s", command.DescribeUnrecordedMove("an earlier location, which holdfast backup status names,"))
+	}
 	for i := range b.Unrecovered {
 		l := &b.Unrecovered[i]
 		remedy := fmt.Sprintf("run holdfast journal recover LOCATION --timeline %d, and repeat the changes of settings that it names; to dismiss the rest, run holdfast backup acknowledge %s", l.Timeline, l.Name)
@@ -103,6 +113,10 @@ func (b Backups) diagnose(r reporter) {
 		}) {
 			remedy = fmt.Sprintf("if you have restored that timeline or do not need its writes, run holdfast backup acknowledge %s; otherwise, because history no longer reaches back to the loss, "+
 				"find the last revision that the cluster kept with holdfast journal print, and run holdfast journal recover LOCATION --timeline %d --after-rev REVISION", l.Name, l.Timeline)
+		}
+		if l.Location != "" {
+			remedy = fmt.Sprintf("the backup had been moved, so recover its earlier location first, then run holdfast journal recover %q --timeline %d --after-rev %d and holdfast backup acknowledge %s",
+				l.Location, l.Timeline, l.First.Revision, l.Name)
 		}
 		r.add(Warning, "backups", remedy, "%s has writes up to revision %d that the cluster lost in a rollback or a site promotion; "+
 			"settings such as journal requirements and revocations may be among them", l.Label(), l.Last.Revision)
@@ -115,6 +129,9 @@ func (b Backups) diagnose(r reporter) {
 	}
 	if b.Unmet > 0 {
 		r.add(Critical, "backups", command.MissingJournalRemedy, "a required backup or journal does not exist, so writes fail under %d of the prefixes in holdfast backup status", b.Unmet)
+	}
+	if b.Stalled > 0 {
+		r.add(Critical, "backups", "see holdfast journals and the log of the writer", "a required backup or journal is not in sync, so writes may fail under %d of the prefixes in holdfast backup status", b.Stalled)
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.Journals)) {
 		diagnoseJournal(r, name, b.Journals[name])
