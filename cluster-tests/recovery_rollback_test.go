@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -181,4 +183,25 @@ func TestDiskRollback_OvertakenLearnerSavesTheLostWrites(t *testing.T) {
 		t.Errorf("%s lacks the lost write", files[0])
 	}
 	c.waitReady(learner)
+}
+
+func TestRecovery_FollowsABackupThatWasMovedInTheLostWrites(t *testing.T) {
+	t.Parallel()
+	c, old, next, disk := startCluster(t, threeSites[:1]), t.TempDir(), t.TempDir(), t.TempDir()
+	n := c.nodes[0]
+	c.expect(n, true, "", "backup", "set", "--to", old, "--wait", "1m")
+	c.stop(n)
+	c.must(exec.Command("cp", "-a", n.data+"/.", disk).Run())
+	c.start(n)
+	c.waitReady(n)
+	c.expect(n, true, "", "kv", "put", "a", "old", "--journaled", "backup", "--wait", "1m")
+	c.expect(n, true, "", "backup", "set", "--to", next, "--wait", "1m")
+	c.expect(n, true, "", "kv", "put", "b", "next", "--journaled", "backup")
+	c.stop(n)
+	c.must(os.RemoveAll(n.data))
+	c.must(exec.Command("cp", "-a", disk, n.data).Run())
+	c.start(n)
+	c.expectSoon(n, true, "backup timeline 2", "backup", "status")
+	c.expect(n, false, next, "journal", "recover", old, "--timeline", "1", "--yes")
+	c.expect(n, true, "old", "kv", "get", "a")
 }

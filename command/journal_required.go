@@ -53,6 +53,18 @@ func (r JournalRequirement) Timeout() time.Duration {
 	return d
 }
 
+// TimeoutFor is like Timeout, but at most a third of any TTL that c sets. The TTL runs during the wait, and
+// the client needs the rest of it for its next renewal.
+func (r JournalRequirement) TimeoutFor(c Command) time.Duration {
+	d := r.Timeout()
+	for op := range Ops(c) {
+		if op.TTL > 0 {
+			d = min(d, (op.TTL / 3).Round(time.Millisecond))
+		}
+	}
+	return d
+}
+
 // Validate returns an error if r is malformed, or if no key could match it.
 func (r JournalRequirement) Validate() error {
 	switch _, need := ParseJournaled(r.Journaled); {
@@ -94,11 +106,15 @@ func AsJournalBarrier(c Command) (prefix string, revision uint64, ok bool) {
 }
 
 // AppliesTo reports whether c may change a key under the prefix, or is a JournalBarrier for such a key.
+// A renewal that keeps the TTL changes only a deadline, which journals do not store.
 func (r JournalRequirement) AppliesTo(c Command) bool {
 	if prefix, _, ok := AsJournalBarrier(c); ok {
 		return strings.HasPrefix(prefix, r.Prefix) || strings.HasPrefix(r.Prefix, prefix)
 	}
 	for op := range Ops(c) {
+		if op.Verb == VerbRenew && op.TTL == 0 {
+			continue
+		}
 		if op.Verb.Writes() && (strings.HasPrefix(op.Key, r.Prefix) || op.Verb.IsTree() && strings.HasPrefix(r.Prefix, op.Key)) {
 			return true
 		}

@@ -73,15 +73,15 @@ func (n *Node) assembleReplica(e *env, p Parts) {
 	n.transfers = stateTransfer{
 		env: e, state: p.State, logs: p.Logs, identity: p.Identity, transport: p.Transport, traffic: &n.traffic,
 		cluster: &n.cluster, shortcuts: &n.shortcuts, handover: &n.handover, localLog: &n.localLog,
-		logKeeper: &n.logKeeper, guard: &n.guard, pauser: &n.pauser, verifier: &n.verifier,
+		logKeeper: &n.logKeeper, guard: &n.guard, pauser: &n.pauser, verifier: &n.verifier, journals: &n.journals,
 	}
 	n.shortcuts = shortcuts{
 		env: e, state: p.State, logs: p.Logs, snapshots: p.Snapshots, transport: p.Transport, cluster: &n.cluster,
-		disk: &n.disk,
+		disk: &n.disk, reports: &n.reports, journals: &n.journals,
 	}
 	n.disk = diskMonitor{
 		env: e, state: p.State, transport: p.Transport, device: p.Disk, failed: p.Failed, group: n.group,
-		cluster: &n.cluster, reports: &n.reports, raft: &n.raft, gate: &n.gate, handover: &n.handover,
+		cluster: &n.cluster, reports: &n.reports, raft: &n.raft, gate: &n.gate, handover: &n.handover, fence: &n.fence,
 	}
 	n.compactor = compactor{
 		env: e, state: p.State, group: n.group, deletes: &n.gate.deletes, cluster: &n.cluster, reports: &n.reports,
@@ -156,7 +156,7 @@ func (n *Node) assembleLeadership(e *env, p Parts) {
 func (n *Node) assembleMembership(e *env, p Parts) {
 	n.joiner = joiner{
 		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser,
-		writes: &n.writes, fence: &n.fence, raft: &n.raft, roster: &n.roster, firstVoters: addressBook{at: map[string]bool{}},
+		writes: &n.writes, fence: &n.fence, raft: &n.raft, peers: &n.peers, roster: &n.roster, firstVoters: addressBook{at: map[string]bool{}},
 	}
 	n.roster = roster{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &n.cluster, reports: &n.reports,
@@ -208,7 +208,7 @@ func (n *Node) assembleStatus(e *env, p Parts) {
 	}
 	n.prober = prober{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, disk: &n.disk, verifier: &n.verifier,
-		reads: &n.reads, availability: &n.availability, rollbacks: &n.rollbacks,
+		reads: &n.reads, availability: &n.availability, rollbacks: &n.rollbacks, fence: &n.fence,
 	}
 	n.reporter = reporter{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &n.traffic, cluster: &n.cluster,

@@ -62,10 +62,11 @@ type clusterTime struct {
 	since   time.Duration // start of the leadership, on the monotonic clock
 	elapsed func() time.Duration
 
-	locksUnknown atomic.Bool  // command.LockPause.Unknown, for reporting
-	withheldKeys atomic.Value // command.ReplicaStatus.WithheldKeys
-	unprotected  unprotectedLocks
-	unreached    atomic.Uint64 // command.ReplicaStatus.UnreachedRevision
+	locksUnknown    atomic.Bool  // command.LockPause.Unknown, for reporting
+	withheldKeys    atomic.Value // command.ReplicaStatus.WithheldKeys
+	unheardJournals atomic.Value // command.ReplicaStatus.UnheardJournals
+	unprotected     unprotectedLocks
+	unreached       atomic.Uint64 // command.ReplicaStatus.UnreachedRevision
 	// These cluster times are only for reporting; see knownLockPause.
 	locksPausedUntil, witnessesAwaitedUntil atomic.Int64
 }

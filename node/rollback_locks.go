@@ -37,7 +37,7 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 		if slices.Contains(p.Heard, id) {
 			return false
 		}
-		c = lockCover{view: view, pause: p, now: now, jump: rb.state.LastJump()}
+		c = lockCover{view: view, pause: p, now: now, jump: rb.state.LastJump(), resumed: w.LostAfter(rb.state.Outages())}
 		if common, lost := rb.divergence(view, w); lost {
 			c.addWitness(w, common)
 		}
@@ -145,10 +145,11 @@ func (rb *rollbackDetector) divergence(view command.View, w command.Witness) (co
 
 // lockCover adds the report of one witness to a pause.
 type lockCover struct {
-	view  command.View
-	pause *command.LockPause
-	now   command.Stamp
-	jump  uint64 // the first revision after the last recovery
+	view    command.View
+	pause   *command.LockPause
+	now     command.Stamp
+	jump    uint64 // the first revision after the last recovery
+	resumed uint64 // the revision to which the cluster was rolled back, or 0 if that is unknown
 
 	changed, unknown    bool
 	withheld, uncovered []string
@@ -160,13 +161,14 @@ func (c *lockCover) addWitness(w command.Witness, common uint64) {
 	if w.Unreadable {
 		c.changed, c.unknown, p.Unknown = !p.Unknown, true, true
 		c.extend(command.UnknownLocksPause)
-	} else if w.Longest > p.Longest { // a TTL is recorded before its lock, which the journal may lack
+	}
+	if w.Longest > p.Longest { // a TTL is recorded before its lock, which the journal may lack
 		c.extend(w.Longest)
 	}
 	// Only a revision that the cluster may have assigned since its last recovery is no evidence of a loss.
 	current := c.jump <= w.Revision && w.Revision <= c.view.Revision() && !isFenced(c.view, w)
 	for _, l := range w.Locks {
-		if l.Revision > common && !c.isKnown(l) && (current || !c.addLock(l)) {
+		if l.Revision > common && !c.isKnown(l) && (current || !c.addLock(l) || c.wasRegranted(l)) {
 			c.uncovered = append(c.uncovered, l.Name())
 		}
 	}
@@ -183,7 +185,20 @@ func (c *lockCover) extend(length time.Duration) {
 func (c *lockCover) isKnown(l command.WitnessedLock) bool {
 	current, _ := c.view.Get(string(l.Key))
 	list, _ := c.view.Get(l.Name())
-	return current.Session == l.Session.ID && (!l.Admitted || bytes.Contains(list.Value, []byte(l.Session.ID)))
+	return current.Session != "" && current.Session == l.Session.ID && (!l.Admitted || bytes.Contains(list.Value, []byte(l.Session.ID)))
+}
+
+// wasRegranted reports whether another session has held l between the rollback and the jump.
+func (c *lockCover) wasRegranted(l command.WitnessedLock) (found bool) {
+	if c.resumed == 0 {
+		return false
+	}
+	_ = c.view.KeyHistory(string(l.Key), func(ch command.Change) bool { // the result only adds a warning
+		at, holder := ch.At.Revision, ch.Record.Session
+		found = c.resumed < at && at < c.jump && holder != "" && holder != l.Session.ID
+		return !found && at > c.resumed
+	})
+	return found
 }
 
 // addLock pauses a lost lock for as long as its holder may be running, and reports whether it could.

@@ -85,3 +85,33 @@ func (rb *rollbackDetector) heardEdges(edges []storedEdge) bool {
 	reports, err := rb.survey.collect(rb.ctx, "*")
 	return err == nil && !slices.ContainsFunc(edges, func(e storedEdge) bool { return !reports.of(e.EdgeRecord).Connected() })
 }
+
+// unheardWatch tracks the journals that have had no chance to reveal a rollback since this node started.
+type unheardWatch struct {
+	begun bool
+	jump  uint64 // the last jump when this node first led
+	names []string
+}
+
+// unheardJournals returns the journals without which the leader grants locks. A dead backup must not stop locks
+// after a power cut, so only the operator can tell whether that is safe. A later jump settles the question.
+func (rb *rollbackDetector) unheardJournals(clock *clusterTime, w *unheardWatch) []string {
+	if w.begun && (len(w.names) == 0 || w.jump != rb.state.LastJump()) {
+		return nil
+	}
+	journals, err := rb.journals.listJournals(rb.ctx, struct{}{})
+	if err != nil {
+		return nil
+	}
+	var names []string
+	for _, j := range journals {
+		if j.Durable.Revision == 0 && (!w.begun || slices.Contains(w.names, j.Name)) {
+			names = append(names, j.Name)
+		}
+	}
+	*w = unheardWatch{begun: true, jump: rb.state.LastJump(), names: names}
+	if time.Duration(clock.now()-clock.base) < witnessWait || clock.knownLockPause() > 0 || rb.state.Level() < command.LevelFleets {
+		return nil
+	}
+	return names
+}

@@ -72,3 +72,16 @@ func TestSession_IsNotRenewedAfterARestoreThatMayHaveLostItsLocks(t *testing.T) 
 		c.awaitInSync()
 	})
 }
+
+func TestLockPause_IsExtendedWhileANodeOfAnotherClusterRuns(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		m, survivor := newCluster(t, nil).leader(), newCluster(t, nil).leader()
+		if _, err := m.n.Load().Propose(t.Context(), &command.AdvanceRevision{}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := survivor.tr.CallAddr(t.Context(), m.addr, 0, nil); err == nil {
+			t.Fatal("the node of another cluster was accepted")
+		}
+		eventually(t, "the pause is extended", func() bool { return m.n.Load().Status().LocksPaused > 4*time.Minute })
+	})
+}

@@ -38,9 +38,12 @@ type reporter struct {
 	detector interface {
 		elections() (changes, forced uint64)
 	}
-	watchdog     interface{ stalled(id string) time.Duration }
-	joiner       interface{ whyOutside() string }
-	peers        interface{ refused() string }
+	watchdog interface{ stalled(id string) time.Duration }
+	joiner   interface{ whyOutside() string }
+	peers    interface {
+		refused() string
+		droppedNames() []string
+	}
 	fence        interface{ fencedOff() error }
 	router       *router
 	availability interface {
@@ -96,6 +99,7 @@ func (re *reporter) Status() command.NodeStatus {
 		s.LocksPaused, s.LocksUnknown = t.knownLockPause(), t.locksUnknown.Load()
 		s.UnprotectedKeys = t.unprotected.describe(t.now())
 		s.WithheldKeys, _ = t.withheldKeys.Load().(string)
+		s.UnheardJournals, _ = t.unheardJournals.Load().(string)
 		s.UnreachedRevision = t.unreached.Load()
 	}
 	s.Degraded, s.FaultyLinks = re.availability.problem(links, now).text, re.cluster.describeLinks(links.Faulty(re.id))
@@ -184,7 +188,7 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 	if !re.cluster.isLeader() {
 		return nil, 0, command.ErrNotLeader
 	}
-	return re.sites(func(m command.Member, s *command.Server) {
+	sites, revision, err := re.sites(func(m command.Member, s *command.Server) {
 		if link := re.transport.Link(m.ID); link.Encrypted {
 			s.TLS = command.TLSUsed
 		} else if link.Connected && re.ownTLS() == command.TLSUsed {
@@ -203,9 +207,17 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 		}
 		s.Lag, s.Disk, s.Priority = v.lag, v.report.Disk, v.report.Priority
 		s.DiskFree, s.Degraded = v.report.FreeMiB<<20, v.report.Degraded
-		s.Applied, s.Lineage = v.report.Revision, hex.EncodeToString(v.report.Lineage[:])
+		if !v.detached {
+			s.Applied, s.Lineage = v.report.Revision, hex.EncodeToString(v.report.Lineage[:])
+		}
 		s.LastContact = v.since.Round(time.Millisecond).String()
 	})
+	for i := range sites {
+		if sites[i].Leader {
+			sites[i].DroppedNodes = re.peers.droppedNames()
+		}
+	}
+	return sites, revision, err
 }
 
 func (re *reporter) ownTLS() command.TLSUse {
@@ -218,15 +230,16 @@ func (re *reporter) ownTLS() command.TLSUse {
 // memberView is the leader's view of another member, based on the member's last report and on the
 // state of the link to it.
 type memberView struct {
-	link    command.Link
-	report  reported
-	heard   bool          // whether the member has reported to this leader
-	since   time.Duration // age of the report
-	silent  bool
-	fresh   bool   // whether this leader is too new to have heard from all members
-	applied uint64 // the last index that the member is known to have applied
-	target  uint64 // the index against which its lag is measured
-	lag     command.Lag
+	link     command.Link
+	report   reported
+	heard    bool          // whether the member has reported to this leader
+	since    time.Duration // age of the report
+	silent   bool
+	detached bool   // whether the report is from a detached learner, and so has no revision
+	fresh    bool   // whether this leader is too new to have heard from all members
+	applied  uint64 // the last index that the member is known to have applied
+	target   uint64 // the index against which its lag is measured
+	lag      command.Lag
 }
 
 // viewOf returns the leader's view of a member. The held argument is the last index that the member
@@ -235,6 +248,9 @@ func (re *reporter) viewOf(id string, held uint64) memberView {
 	v := memberView{link: re.transport.Link(id), applied: held, lag: command.Lag{Seconds: -1, ETA: -1}}
 	now := re.cfg.Clock.Steady()
 	v.report, v.heard = re.reports.get(id)
+	if r, ok := re.reports.detached.Load(id); ok && (!v.heard || r.(reported).at > v.report.at) {
+		v.report, v.heard, v.detached = r.(reported), true, true
+	}
 	v.since = now - v.report.at
 	silentAfter := command.SilentAfter + 2*re.transport.RoundTrip(id)
 	v.silent = !v.heard || v.since > silentAfter

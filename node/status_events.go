@@ -25,12 +25,16 @@ type eventLog struct {
 	cluster      *clusterView
 	pauser       interface{ Paused() bool }
 	availability interface{ currentProblem() problem }
-	rollbacks    interface{ coverSilentJournals(*clusterTime) }
-	gate         interface {
+	rollbacks    interface {
+		coverSilentJournals(*clusterTime)
+		unheardJournals(*clusterTime, *unheardWatch) []string
+	}
+	gate interface {
 		startedLockPause(clock *clusterTime) (command.LockPause, error)
 	}
 
 	// Only the goroutine of run uses the fields below.
+	unheard     unheardWatch
 	began, last time.Time // of the first and the latest observation
 	leader      namedLeader
 	problem     problemKind // the last problem that was logged

@@ -65,6 +65,12 @@ func (ev *eventLog) recordLockPause() {
 	t.locksPausedUntil.Store(int64(until))
 	t.locksUnknown.Store(w.pause.Unknown)
 	ev.logLockPause(t.knownLockPause(), until)
+	unheard := strings.Join(ev.rollbacks.unheardJournals(t, &ev.unheard), ", ")
+	if was, _ := t.unheardJournals.Load().(string); unheard != was {
+		if t.unheardJournals.Store(unheard); unheard != "" {
+			ev.log.Warn(command.UnheardJournals, "journals", unheard, "remedy", command.UnheardJournalsRemedy)
+		}
+	}
 }
 
 func (ev *eventLog) logLockPause(left time.Duration, until command.Stamp) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -29,6 +30,10 @@ type prober struct {
 		localIndex(ctx context.Context, lease bool) (ReadIndex, error)
 		remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error)
 	}
+	fence interface {
+		isDetached() bool
+		reportDetached(ctx context.Context, r Report) error
+	}
 	rollbacks interface {
 		examineReport(ctx context.Context, id string, r Report) error
 	}
@@ -47,6 +52,9 @@ func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool
 		return pb.reads.localIndex(ctx, true)
 	}
 	report := pb.report(staleness, known)
+	if pb.fence.isDetached() {
+		return ReadIndex{}, pb.fence.reportDetached(ctx, report)
+	}
 	p, rest, err := pb.send(ctx, report)
 	if err == nil && len(rest) > 0 {
 		err = pb.verifier.applyComparison(report, comparison(rest[0]))
@@ -95,9 +103,13 @@ func (pb *prober) report(staleness time.Duration, known bool) Report {
 	} else if p := pb.availability.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
 		r.Degraded = p.text
 	}
+	r.FeedsJournal = pb.state.FeedsJournal()
 	r.NoEdges = pb.cfg.Edges == nil || !pb.cfg.Edges.HasEdges()
 	if pb.cfg.Problem != nil {
 		r.Problem = pb.cfg.Problem()
+	}
+	if failure := pb.Failure(); failure != nil && disk.State == command.DiskFailed && pb.cfg.Self.Role == command.RoleLearner {
+		r.Problem = strings.TrimSuffix(command.GetsNoUpdates+failure.Error()+"; "+r.Problem, "; ")
 	}
 	if known {
 		r.StalenessMS = staleness.Milliseconds()

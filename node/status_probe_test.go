@@ -23,9 +23,9 @@ func TestCompactReport_CarriesEveryField(t *testing.T) {
 		if got, err := decodeCompactReport(append(b, "a later field"...)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("got %+v, %v; want %+v", got, err, want)
 		}
-		want.NoEdges, want.Problem = false, ""
+		want.NoEdges, want.Problem, want.FeedsJournal = false, "", false
 		b = want.encodeCompact()
-		b = b[:len(b)-2] // as an older version sends it
+		b = b[:len(b)-3] // as an older version sends it
 		if got, err := decodeCompactReport(b); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("from an older version: got %+v, %v; want %+v", got, err, want)
 		}

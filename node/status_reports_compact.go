@@ -29,10 +29,15 @@ func (r *Report) encodeCompact() []byte {
 	if r.NoEdges {
 		noEdges = 1
 	}
-	if r.Problem == command.NoRoomForCopy {
-		return bytesutil.AppendText(append(b, noEdges), compactNoRoom)
+	problem := r.Problem
+	if problem == command.NoRoomForCopy {
+		problem = compactNoRoom
 	}
-	return bytesutil.AppendText(append(b, noEdges), r.Problem)
+	b = bytesutil.AppendText(append(b, noEdges), problem)
+	if r.FeedsJournal {
+		return append(b, 1)
+	}
+	return append(b, 0)
 }
 
 // decodeCompactReport reverses [Report.encodeCompact].
@@ -48,6 +53,7 @@ func decodeCompactReport(b []byte) (r Report, err error) {
 	if len(f.Left) > 0 {                         // likewise
 		r.Problem = string(f.Bytes())
 	}
+	r.FeedsJournal = len(f.Left) > 0 && f.Byte() == 1
 	if r.Problem == compactNoRoom {
 		r.Problem = command.NoRoomForCopy
 	}

@@ -29,6 +29,8 @@ func (wg *writeGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) err
 	var err error
 	if w.Restore != "" {
 		needed = wg.state.HasResults()
+	} else if w.Level == command.LevelExpiry && wg.state.LastJump() > 0 {
+		needed = true // see command.LockPause.Jumped
 	} else if !needed {
 		needed, err = hasSessions(wg.state)
 	}

@@ -71,10 +71,11 @@ func (jr *journalTracker) awaitRequired(ctx context.Context, c command.Command, 
 			continue
 		}
 		names, need := command.ParseJournaled(r.Journaled)
-		wait := max(r.Timeout()-time.Since(began), min(r.Timeout(), journalPoll))
+		timeout := r.TimeoutFor(c)
+		wait := max(timeout-time.Since(began), min(timeout, journalPoll))
 		if have := jr.AwaitJournals(ctx, names, need, revision, wait); len(have) < need {
 			return command.ErrNotJournaled.With("revision %d is committed and requires %s, but within %s it was confirmed by %s%s",
-				revision, r.Journaled, r.Wait, cmp.Or(strings.Join(have, ","), "no journal"), jr.describeMissing(names))
+				revision, r.Journaled, timeout, cmp.Or(strings.Join(have, ","), "no journal"), jr.describeMissing(names))
 		}
 	}
 	return nil

@@ -60,8 +60,11 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	if _, revision, ok := command.AsJournalBarrier(c); ok {
 		return command.Result{OK: true, Revision: revision, Err: pr.journals.awaitRequired(ctx, c, revision)}, nil
 	}
-	if err := pr.availability.awaitAvailability(ctx); err != nil {
-		return command.Result{}, notWritten(err)
+	ctx, detached := pr.router.fence.withDetachedWrite(ctx, c)
+	if !detached { // the probes of a detached learner always fail
+		if err := pr.availability.awaitAvailability(ctx); err != nil {
+			return command.Result{}, notWritten(err)
+		}
 	}
 	var (
 		tracked *pending.Write
@@ -87,7 +90,7 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		if tracked == nil {
 			prepare()
 		}
-		w.Term = pr.cluster.leaderTerm()
+		w.Term = pr.router.leaderTerm(ctx)
 		res, err = pr.sendToLeader(ctx, tracked, w, leader)
 		if !errors.Is(err, command.ErrOutcomeUnknown) {
 			return err

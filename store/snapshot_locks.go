@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -48,19 +47,10 @@ func (s *SourceLocks) Add(holders ...command.WitnessedLock) {
 // AddPause records the part of the source's own pause that remains at its cluster time now. A timed pause of some
 // keys becomes one of all keys, because another cluster's time cannot express its end.
 func (s *SourceLocks) AddPause(p command.LockPause, now command.Stamp) {
-	left := max(time.Duration(p.Until-now), p.Extension)
-	if p.Until == 0 && !p.Provisional {
-		left = max(left, p.Length)
-	}
+	left := p.Left(now)                 // Inherit keeps an indefinite pause
 	if left > 0 && len(p.Awaited) > 0 { // those journals will never report to the new cluster
 		left = max(left, command.UnknownLocksPause)
 	}
-	for _, k := range p.Keys {
-		if k.Until < command.Never {
-			left = max(left, time.Duration(k.Until-now))
-		}
-	}
-	left = min((left + time.Second - 1).Truncate(time.Second), command.MaxLockPause) // Inherit keeps an indefinite pause
 	s.Pause.Inherit(p)
 	s.Pause.Length, s.Pause.Extension = max(s.Pause.Length, left), max(s.Pause.Extension, left)
 }

@@ -126,7 +126,7 @@ func (b *Batch) pauseLocks(indefinite bool) error {
 		return err
 	}
 	now, _ := b.Stamp()
-	p.Until, p.ExpireThrough = now+command.Stamp(p.Length), b.Revision()
+	p.Until, p.ExpireThrough, p.Jumped = now+command.Stamp(p.Length), b.Revision(), now
 	return b.Set(lockPauseKey, bytesutil.MustJSON(p), 0)
 }
 

@@ -112,6 +112,9 @@ func checkEdgePeer(nc net.Conn, mine, theirs *greeting) error {
 func (t *Transport) serveEdge(c *conn, theirs greeting) error {
 	mine := greeting{Hello: t.hello(), Records: !IsEncrypted(c.Conn), Parts: true}
 	l, err := acceptEdge(c.Conn, purposeEdge, mine, theirs)
+	if err == nil || errors.Is(err, command.ErrWrongCluster) {
+		t.foreign.note(mine.Hello, theirs.Hello)
+	}
 	if err != nil {
 		return err
 	}

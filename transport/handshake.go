@@ -187,6 +187,7 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 			if a.Epoch == b.Epoch && !command.SameFork(a, b) {
 				err := fmt.Errorf("according to %s, %s is the home site of epoch %d, but according to %s it is %s: two sites were promoted independently; stop one of them and rejoin its nodes",
 					mine.Name, a.Site, a.Epoch, theirs.Name, b.Site)
+				t.noteRival(command.Rival{Node: theirs.Name, Revision: max(theirs.Revision, b.Begins), Home: b.Site, Promoted: b.At})
 				if _, told := t.loggedForks.LoadOrStore(b.Site+b.At.String(), true); !told {
 					t.log.Error("found a second home site", "error", err, a.Site, describeDivergence(mine.Hello, a), b.Site, describeDivergence(theirs.Hello, b))
 				}
@@ -237,6 +238,7 @@ func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 	var forkErr error
 	if certErr == nil { // only an authenticated peer may fence this node
 		forkErr = t.checkForks(&mine, &theirs)
+		t.foreign.note(mine.Hello, theirs.Hello)
 	}
 	switch {
 	case certErr != nil:
@@ -380,6 +382,9 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: own}
 	case len(theirs.Refusal) > 0:
 		reason := decodePeerError(theirs.Hello, theirs.Refusal)
+		if errors.Is(own, command.ErrWrongCluster) && command.Permanent(reason) {
+			reason = own // the removals and lockouts of another cluster do not apply to this node
+		}
 		t.cfg.Node.Refused(theirs.Hello, reason)
 		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: reason}
 	case own == nil && p == purposeRaft && theirs.MayOnlyLearn && t.cfg.Node.Votes(theirs.ID):

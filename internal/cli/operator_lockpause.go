@@ -55,16 +55,23 @@ you end the pause.
 
 Use "end" once you know that all those holders have stopped. This also frees the
 locks that were held without a TTL. With a duration, all locks are paused for
-that long from now. With "indefinite", they are paused until you use "end".`,
+at least that long from now. With "indefinite", they are paused until you use
+"end".`,
 		Example: `  holdfast operator lock-pause end
   holdfast operator lock-pause 10m15s --yes`,
 		Args: cliutil.Args(1, 1),
 	}
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
+	shorten := cmd.Flags().Bool("shorten", false, "let DURATION replace a longer pause, even if an earlier holder still runs")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		action, result := "grant locks again, even if an earlier holder still runs", "locks are granted again"
 		length, _ := time.ParseDuration(args[0]) // 0 if it is not a duration
-		if length > 0 {
+		extends := length > 0 && !*shorten
+		if *shorten && length <= 0 {
+			return problem.New("remove the flag", "--shorten only applies to a positive duration")
+		} else if extends {
+			action, result = fmt.Sprintf("pause all locks for at least %v", length), fmt.Sprintf("locks are paused for at least %v; only --shorten cuts a longer pause short", length)
+		} else if length > 0 {
 			action, result = fmt.Sprintf("pause all locks for %v, in place of the current pause", length), fmt.Sprintf("locks are paused for %v", length)
 		} else if args[0] == "indefinite" {
 			length, action, result = command.IndefinitePause, "pause all locks until you end the pause", locksStayPaused
@@ -74,7 +81,13 @@ that long from now. With "indefinite", they are paused until you use "end".`,
 		if err := cliutil.Confirm(cmd, *yes, action); err != nil {
 			return err
 		}
-		if _, err := c.SetLockPause(cmd.Context(), length); err != nil {
+		var err error
+		if extends {
+			_, err = c.ExtendLockPause(cmd.Context(), "", length)
+		} else {
+			_, err = c.SetLockPause(cmd.Context(), length)
+		}
+		if err != nil {
 			return err
 		}
 		if length == 0 && noteRetainedLocks(cmd, c) {

@@ -1,9 +1,14 @@
 package cli
 
 import (
+	"encoding/json"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 func TestRestorePrefix_GuardsTheLocksOfAnotherCluster(t *testing.T) {
@@ -27,15 +32,19 @@ func TestRestorePrefix_GuardsTheFencingTokensOfAnotherCluster(t *testing.T) {
 	l, file := newSingleNode(t), filepath.Join(t.TempDir(), "a.snap")
 	startNodeWithKeys(t, l, "plain/k")
 	succeed(t, "lock", "a/job", "--", "true")
-	succeed(t, "operator", "advance-revision", "--yes")
+	var source struct{ Revision uint64 }
+	if err := json.Unmarshal([]byte(succeed(t, "operator", "advance-revision", "--yes", "--json").out), &source); err != nil || source.Revision < command.ClockRevision(time.Now()) {
+		t.Fatalf("the jump has led to revision %d: %v", source.Revision, err)
+	}
+	advice := fmt.Sprint("advance-revision --after-rev ", source.Revision)
 	succeed(t, "snapshot", "save", file)
 	startNodeWithKeys(t, newSingleNode(t), "c")
 	restore := []string{"restore", "--from", file, "--prefix", "a/", "--yes"}
-	wantDiagnostic(t, 0, "advance-revision --after-rev 10737418", restore...)
+	wantDiagnostic(t, 0, advice, restore...)
 	succeed(t, "kv", "delete", "a/job")
 	t.Setenv("HOLDFAST_STRICT", "1")
-	wantDiagnostic(t, 1, "advance-revision --after-rev 10737418", restore...)
+	wantDiagnostic(t, 1, advice, restore...)
 	succeed(t, "restore", "--from", file, "--prefix", "plain/", "--yes")
-	succeed(t, "operator", "advance-revision", "--after-rev", "1073741899", "--yes")
+	succeed(t, "operator", "advance-revision", "--after-rev", fmt.Sprint(source.Revision), "--yes")
 	succeed(t, restore...)
 }
