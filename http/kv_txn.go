@@ -7,6 +7,7 @@ import (
 	nethttp "net/http"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
@@ -221,6 +222,12 @@ func (t *txn) read() error {
 		return err
 	}
 	x.releaseBody() // a read may wait for minutes, and must not hold up writes
+	return t.readWith(opts, w)
+}
+
+// readWith evaluates a read-only transaction with the given consistency, and sends the response.
+func (t *txn) readWith(opts command.ReadOptions, w waits) error {
+	x := t.x
 	var revision uint64
 	var inDoubt bool
 	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
@@ -236,8 +243,12 @@ func (t *txn) read() error {
 	if err != nil {
 		return x.failRead(&info, err)
 	}
-	if inDoubt {
+	if inDoubt || t.confirmsLockWhileStopped(opts) {
 		return t.write()
+	}
+	if opts.Mode == command.ReadDefault && t.confirmsLock() && (!info.StalenessKnown || info.Staleness > maxHolderStaleness) {
+		opts.Mode = command.ReadConsistent
+		return t.readWith(opts, w)
 	}
 	if err := t.checkHoldersAtLeader(opts.Mode); err != nil {
 		return err
@@ -270,6 +281,21 @@ func (t *txn) checkHoldersAtLeader(mode command.ReadMode) error {
 		}
 	}
 	return nil
+}
+
+// maxHolderStaleness is how old a replica may be to confirm a holder for a client that has not asked for a stale
+// read. It is above the staleness of an idle edge, and below the default lock delay.
+const maxHolderStaleness = 10 * time.Second
+
+// confirmsLock reports whether the transaction has passed its checks, and one of them was of a lock's holder.
+func (t *txn) confirmsLock() bool {
+	return len(t.errors) == 0 && slices.ContainsFunc(t.ops, func(op command.TxnOp) bool { return op.ChecksHolder() })
+}
+
+// confirmsLockWhileStopped reports whether the transaction would confirm a holder from a replica that has stopped
+// following the leader, and would do so forever. A client that sets max_stale has accepted the replica's age.
+func (t *txn) confirmsLockWhileStopped(opts command.ReadOptions) bool {
+	return opts.Mode != command.ReadConsistent && opts.MaxStale == 0 && t.confirmsLock() && !t.x.s.status.ReplicaStatus().Running
 }
 
 // checksLockInDoubt reports whether the transaction checks a holder from before a recovery. Only the leader can

@@ -54,6 +54,9 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 		defer cancel()
 	}
 	for _, prefix := range s.flags.prefixes {
+		if err := catchUpUnderLock(ctx, s.c, prefix, s.log); err != nil {
+			return nil, err
+		}
 		cache, err := s.c.Cache(ctx, prefix, client.CacheOptions{})
 		if err != nil {
 			if err == context.Cause(ctx) && !s.needsLeader { // No attempt has ended, so err names no cause.

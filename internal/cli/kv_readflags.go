@@ -116,6 +116,8 @@ func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
 		opts = append(opts, client.MaxStale(f.maxStale))
 	case f.stale:
 		opts = append(opts, client.Stale())
+	case readsUnderLock(cmd):
+		opts = append(opts, client.Consistent())
 	}
 	if f.minIndex > 0 {
 		opts = append(opts, client.MinIndex(f.minIndex, f.wait))

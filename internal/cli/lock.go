@@ -45,7 +45,8 @@ func newLock() *cobra.Command {
 		Use:   "lock [flags] KEY -- COMMAND [ARG]...",
 		Short: "Run a command while holding a lock",
 		Long: `Acquire the lock on KEY, run COMMAND, and release the lock. The key keeps its
-value and flags.
+value and flags. If the node is behind, COMMAND waits up to a minute for it, so
+that reads there show the previous holder's writes.
 
 If the lock is lost or holdfast receives a termination signal, COMMAND and its
 child processes get SIGTERM. Any that remain get SIGKILL 5 seconds after the
@@ -88,6 +89,12 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 			if cmd.Flags().Changed("lock-delay") {
 				opts.LockDelay = &delay
 			}
+			if delay < lockKillAfter {
+				if err := cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use at least "+lockKillAfter.String(),
+					"with --lock-delay %v, the next holder of a lost lock can start before this command has been killed", delay)); err != nil {
+					return err
+				}
+			}
 			conn.OnHealth = reportLock(cmd.ErrOrStderr())
 			c, err := conn.Open()
 			if err != nil {
@@ -106,7 +113,12 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 			if err != nil {
 				return cliutil.WithStatus(1, err) // other statuses are reserved for the child command
 			}
-			return runLocked(cmd, l, c.RootSite(), maxSuspension(opts.TTL, delay), args[1:])
+			address, err := awaitReplica(cmd, c, l)
+			if err != nil {
+				_ = unlock(cmd, l) // otherwise the lock expires
+				return cliutil.WithStatus(1, fmt.Errorf("the command was not started: %w", err))
+			}
+			return runLocked(cmd, l, lockEnvironment(c, address), maxSuspension(opts.TTL, delay), args[1:])
 		},
 	}
 	conn.Add(cmd)
@@ -231,18 +243,15 @@ func handleLeftovers(cmd *cobra.Command, name string, killed bool) {
 	stopDescendants(lockKillAfter)
 }
 
-// runLocked runs a child command while holding l, and then releases l. If the lock is in the
-// keys of a site, rootSite names it, so that the child uses the same keys. The child is killed if it
-// stays suspended for the given time.
-func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, suspension time.Duration, line []string) error {
+// runLocked runs a child command while holding l, and then releases l. env has further variables for it.
+// The child is killed if it stays suspended for the given time.
+func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time.Duration, line []string) error {
 	child := exec.CommandContext(l.Context(), line[0], line[1:]...)
 	// The child is the user's own program, and may use the terminal.
 	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), termsafe.Unwrap(cmd.OutOrStdout()), termsafe.Unwrap(cmd.ErrOrStderr())
 	session := "HOLDFAST_LOCK_SESSION=" + l.Session
-	child.Env = append(os.Environ(), "HOLDFAST_LOCK_KEY="+l.Key, session, fmt.Sprint("HOLDFAST_LOCK_FENCE=", l.Fence))
-	if rootSite != "" {
-		child.Env = append(child.Env, cliutil.EnvName("root-site")+"="+rootSite)
-	}
+	child.Env = append(os.Environ(), "HOLDFAST_LOCK_KEY="+l.Key, session, fmt.Sprint(fenceVariable+"=", l.Fence))
+	child.Env = append(child.Env, env...)
 	// Signal all descendants, not just the child. Otherwise the processes that a script started
 	// would keep running alongside the next lock holder.
 	child.Cancel = func() error { signalDescendants(syscall.SIGTERM); return nil }
@@ -271,10 +280,7 @@ func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, suspension t
 		awaitDescendants(0)
 	}
 	dog.stop()
-	// Unlocking takes a read and two writes, each of which may cross a long link.
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), 3*client.DefaultTimeout)
-	defer cancel()
-	uerr := l.Unlock(bounded)
+	uerr := unlock(cmd, l)
 	var ended *exec.ExitError
 	switch {
 	case killed:
@@ -297,4 +303,12 @@ func runLocked(cmd *cobra.Command, l *client.Lock, rootSite string, suspension t
 		return fmt.Errorf("the command finished, but the lock could not be released and will expire instead: %w", uerr)
 	}
 	return nil
+}
+
+// unlock releases l, even if the command has been interrupted.
+func unlock(cmd *cobra.Command, l *client.Lock) error {
+	// Unlocking takes a read and two writes, each of which may cross a long link.
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), 3*client.DefaultTimeout)
+	defer cancel()
+	return l.Unlock(bounded)
 }

@@ -143,3 +143,9 @@ func TestTxn_GuardsADeleteThatPassesALockToAnotherSession(t *testing.T) {
 		}
 	}
 }
+
+func TestLock_ObjectsToADelayThatEndsBeforeTheCommandIsKilled(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	wantGuarded(t, "lock --lock-delay 1s job -- true", "use at least 5s")
+	wantNoWarning(t, "lock --lock-delay 5s job -- true")
+}
