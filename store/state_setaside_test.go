@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -112,6 +113,63 @@ func TestSetAside_SavesTheChangesAroundACorruptRecord(t *testing.T) {
 		got := asideLinesOf(t, path)
 		if slices.Sort(got); !slices.Equal(got, []string{"put a=x", "put c=x", "put first=x", "put last=x"}) {
 			t.Errorf("compacted %v: %q", compacted, got)
+		}
+	}
+}
+
+func TestSetAside_HasTheDeletesOrIsMarkedIncomplete(t *testing.T) {
+	for _, history := range []string{"whole", "compacted", "new learner", "returning learner", "compacted deletes"} {
+		t.Run(history, func(t *testing.T) {
+			s := someState(t)
+			common := putKey(t, s, "gone", "1")
+			returning := openLearner(t, s)
+			deleteKey(t, s, "gone")
+			writeBacklog(t, s, 1)
+			switch history {
+			case "compacted":
+				inOneEntry(t, s, func(b *Batch) { b.Compact(common + 2) })
+			case "new learner":
+				s = newLearner(t, alwaysOmitPast(s), StateConfig{})
+			case "compacted deletes":
+				last := deleteKey(t, s, "hot/0")
+				inOneEntry(t, s, func(b *Batch) { b.Compact(last) })
+			case "returning learner":
+				syncState(t, s, returning)
+				s = returning
+			}
+			path := filepath.Join(t.TempDir(), "aside")
+			if _, err := s.SetAside(t.Context(), common, path); err != nil {
+				t.Fatal(err)
+			}
+			data, err := os.ReadFile(path)
+			if marked := strings.Contains(string(data), `"incomplete":true,"compacted":`); err != nil || marked != strings.HasPrefix(history, "compacted") {
+				t.Errorf("marked %v, error %v", marked, err)
+			} else if !marked && !slices.Contains(asideLinesOf(t, path), "delete gone=") {
+				t.Error("the delete is missing")
+			}
+		})
+	}
+}
+
+func TestReportLoss_NeedsNoBackfill(t *testing.T) {
+	from := someState(t)
+	common := putKey(t, from, "lock", "1")
+	inOneEntry(t, from, func(b *Batch) {
+		b.SetSession(&command.Session{ID: "holder"})
+		setKey(t, b, KeptName(SpaceRetained, "lock"), "holder")
+	})
+	deleteKey(t, from, "lock")
+	writeBacklog(t, from, 1)
+	to := newLearner(t, alwaysOmitPast(from), StateConfig{})
+	for common, want := range map[uint64]int{common: 1, to.Revision(): 0} {
+		locks, allRecords := 0, false
+		err := command.ReportLoss(t.Context(), to.View, "l1", common, func(_ context.Context, w command.Witness) error {
+			locks += len(w.Locks)
+			allRecords = allRecords || w.Records != nil && w.Trusted && !w.Records.Incomplete
+			return nil
+		})
+		if err != nil || locks != want || want > 0 && !allRecords {
+			t.Errorf("after revision %d: %d locks, all records %v, error %v", common, locks, allRecords, err)
 		}
 	}
 }

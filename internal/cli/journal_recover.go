@@ -26,6 +26,10 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
+// unseenWrites describes the later writes that cannot be conflicts, because they create no revision, as in Consul.
+const unseenWrites = "a later put of a key's unchanged value, or a delete of a missing key, leaves no trace and is not shown as a conflict; " +
+	"if clients have used the cluster since the loss, check that these changes are still wanted"
+
 // recovery holds the flags and the state of one run of journal recover.
 type recovery struct {
 	conn               cliutil.Conn
@@ -139,6 +143,9 @@ func (f *recovery) run(cmd *cobra.Command) error {
 			return err
 		}
 	}
+	if writes > 0 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", unseenWrites)
+	}
 	f.locks.describe(cmd)
 	f.required.compare(cmd, c)
 	if !f.dryRun && (writes+len(f.required) > 0 || f.locks.needPause()) {
@@ -216,7 +223,8 @@ func (f *recovery) acknowledge(cmd *cobra.Command, c *client.Client) {
 		remains := func(o command.Loss) bool {
 			return sameSource(o) && !slices.ContainsFunc(f.whole, func(m command.Moment) bool { return m.Revision == o.Last.Revision && m.Time.Equal(o.Last.Time) })
 		}
-		if !slices.ContainsFunc(b.Losses, sameSource) && !slices.ContainsFunc(b.Unrecovered, remains) {
+		moving := l.Name == command.BackupJournal && len(b.UnrecordedMoves) > 0
+		if !moving && !slices.ContainsFunc(b.Losses, sameSource) && !slices.ContainsFunc(b.Unrecovered, remains) {
 			if _, err := c.AcknowledgeLosses(cmd.Context(), l.Name); err == nil {
 				continue
 			}
@@ -272,6 +280,8 @@ func (f *recovery) readForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 		if reached := r.Quarantined(span.Timeline); reached > span.Last.Revision {
 			incomplete = problem.New("to recover them, copy the missing or corrupt files from elsewhere",
 				"revisions %d to %d of timeline %d are not recovered, because they are quarantined, and the first of them is missing or corrupt", span.Last.Revision+1, reached, span.Timeline.Number)
+		} else if d := r.DepartureFrom(span); d != nil {
+			incomplete = departureError(d)
 		} else if len(settings) == 0 && f.prefix == "" && f.after == 0 {
 			f.whole = append(f.whole, span.Last)
 		}
@@ -324,9 +334,10 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 					k.shared, k.settled = earlier.shared, earlier.settled
 				}
 				k.last.Session, k.Ephemeral = strings.Clone(c.Record.Session), c.Record.Session == command.EphemeralSession
-				if lost[k.Key] = k; c.Deleted {
-					k.Action = "delete"
+				if c.Deleted {
+					k.Action, k.Expired = "delete", bytes.Equal(c.Author, command.ExpiryAuthor)
 				}
+				k.addTo(lost)
 			}
 			return nil
 		})
@@ -392,10 +403,12 @@ func printLost(cmd *cobra.Command, keys []*lostKey) error {
 				line += "  ends with its session"
 			case k.Ephemeral:
 				line = fmt.Sprintf("%-8s %s  ends with its session", "skip", k.Key)
+			case k.Action == "none" && k.Expired && k.current > 0:
+				line = fmt.Sprintf("%-8s %s  expired in the lost writes, and keeps its TTL here", "skip", k.Key)
+			case k.Action == "none":
+				continue
 			}
-			if k.Action != "none" || k.Ephemeral {
-				fmt.Fprintln(w, cliutil.Printable(line))
-			}
+			fmt.Fprintln(w, cliutil.Printable(line))
 		}
 		return nil
 	})

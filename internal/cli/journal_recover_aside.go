@@ -45,23 +45,28 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 		if err == nil && c.TTL != "" {
 			ttl, err = time.ParseDuration(c.TTL)
 		}
-		if err != nil || c.Revision == 0 || c.Key == "" || c.Op != "put" && c.Op != "delete" {
+		isChange, isMark := c.Key != "" && (c.Op == "put" || c.Op == "delete"), c.Op == store.AsideNoChange && c.Incomplete
+		if err != nil || c.Revision == 0 || !isChange && !isMark {
 			return nil, problem.New("give the location of a backup or journal, or a file that a node or holdfast rejoin has set aside",
 				"%s is not a set-aside file: record %d is not a valid change", path, n)
 		}
 		// Files of earlier releases lack After. The result is the same after a promotion, which skips
 		// the revisions between the fork and the first lost change.
 		fork = min(fork, cmp.Or(c.After, c.Revision-1))
-		if c.Incomplete {
+		if c.Compacted > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s may be incomplete, because the node had compacted the history up to revision %d; it has the last values, but no deletes from that time\n", path, c.Compacted)
+			incomplete = problem.New("recover the backup, a journal or the files of other nodes too, or repeat those deletes", "keys that were deleted in the lost revisions %d to %d may still exist", fork+1, c.Compacted)
+		} else if c.Incomplete {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s may be incomplete, because the node's replica was corrupt; a key may be missing, or lack its last change\n", path)
 			incomplete = problem.New("recover the files of other nodes too, or search the node's set-aside-*.db for the values that you miss", "changes that the node could not read are not recovered")
 		}
 		cluster, f.end = cmp.Or(cluster, c.Cluster), max(f.end, c.Revision)
-		if strings.HasPrefix(c.Key, f.prefix) {
-			lost[c.Key] = &lostKey{
-				Key: c.Key, Action: c.Op, Revision: c.Revision, Ephemeral: c.Ephemeral, maybeEphemeral: c.MaybeEphemeral && !f.permanent,
+		if isChange && strings.HasPrefix(c.Key, f.prefix) {
+			k := &lostKey{
+				Key: c.Key, Action: c.Op, Revision: c.Revision, Expired: c.Expired, Ephemeral: c.Ephemeral, maybeEphemeral: c.MaybeEphemeral && !f.permanent,
 				last: command.Record{Value: c.Value, Flags: c.Flags, TTL: ttl},
 			}
+			k.addTo(lost)
 		}
 	}
 	// Conflicts are found by revision, which means nothing in an unrelated cluster.

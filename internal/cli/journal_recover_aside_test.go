@@ -54,6 +54,14 @@ func TestJournalRecover_KeepsNewerValuesThanThoseOfASetAsideFile(t *testing.T) {
 			if r := cli(t, "", "journal", "recover", file, "--yes"); r.status != 1 || !strings.Contains(r.out, "recovered 1 key;") || !strings.Contains(r.err, "incomplete") {
 				t.Errorf("an incomplete file: %+v", r)
 			}
+			for change, want := range map[string]string{`"op":"put","key":"last"`: "recovered 1 key;", `"op":"none"`: "recovered 0 keys;"} {
+				if err := os.WriteFile(file, fmt.Appendf(nil, `{"revision":%d,%s,"incomplete":true,"compacted":%[1]d}`, revision, change), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				if r := cli(t, "", "journal", "recover", file, "--yes"); r.status != 1 || !strings.Contains(r.out, want) || !strings.Contains(r.err, "may still exist") {
+					t.Errorf("a file without deletes: %+v", r)
+				}
+			}
 		})
 	}
 }
@@ -78,4 +86,17 @@ func TestKVImport_DoesNotTurnASetAsideDeleteIntoAnEmptyValue(t *testing.T) {
 	if got := string(n.entries["a"].Value); got != "x" {
 		t.Errorf("the value is %q", got)
 	}
+}
+
+func TestJournalRecover_LeavesExpiryToTheCluster(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "permanent")
+	t.Chdir(t.TempDir())
+	succeedLines(t, "kv put heartbeat x --ttl 1h", "kv put shortened x --ttl 1h", "kv put deleted x --ttl 1h")
+	editFile(t, "aside", `{"revision":101,"op":"put","key":"shortened","ttl":"1s"}
+{"revision":102,"op":"delete","key":"shortened","expired":true}
+{"revision":103,"op":"delete","key":"heartbeat","expired":true}
+{"revision":104,"op":"delete","key":"permanent","expired":true}
+{"revision":105,"op":"delete","key":"deleted"}`)
+	wantLine(t, "journal recover aside --yes", 0, "expired in the lost writes")
+	succeed(t, "kv", "list").wantOutput(t, "heartbeat\n")
 }

@@ -145,7 +145,7 @@ func (k *fork) locate(ctx context.Context, r *journal.Reader, coverage command.C
 	r.Timeline = span.Timeline
 	switch {
 	case k.kept == 0:
-		return problem.New("specify --timeline, and --after-rev with the last revision of it that the cluster still has; if you have already restored that timeline, run holdfast backup acknowledge NAME instead", "history no longer shows where the cluster left timeline %d", span.Timeline)
+		return problem.New("specify --timeline, and --after-rev with the last revision of it that the cluster still has, or with its first revision if all of it is lost; if you have already restored that timeline, run holdfast backup acknowledge NAME instead", "history no longer shows where the cluster left timeline %d, which begins at revision %d", span.Timeline, span.First.Revision)
 	case k.kept < span.First.Revision && (k.span == 0 || !keepsKeys(&coverage[k.span-1], span)):
 		return lostRestoreError(k.kept, span, span)
 	}
@@ -207,7 +207,7 @@ func keepsKeys(prev, next *command.Interval) bool {
 	if beginsEpoch(next) {
 		return prev.First.Epoch < next.First.Epoch
 	}
-	return next.Follows == prev.Last.Revision && next.First.Revision > next.Follows && (next.First.Revision-next.Follows)%(1<<30) == 0
+	return next.Follows == prev.Last.Revision && command.IsJump(next.Follows, next.First.Revision)
 }
 
 // baseHeader returns the header of a base snapshot without downloading its contents.

@@ -24,7 +24,10 @@ type lostKey struct {
 	TTL string `json:",omitempty"`
 	// Ephemeral is set if the key was to end with its session. It is then deleted instead of written.
 	Ephemeral bool `json:",omitempty"`
+	// Expired is set if the last change was the key's expiry.
+	Expired bool `json:",omitempty"`
 
+	// last is the record after the last change. After an expiry, it has the TTL of the previous lost change, if any.
 	last command.Record
 	// fork is the revision at which the timelines diverged.
 	fork uint64
@@ -42,9 +45,20 @@ type lostKey struct {
 // conflictMaybeEphemeral is the conflict of a key that only --allow-permanent recovers.
 const conflictMaybeEphemeral = "was locked, and may have been meant to end with its session"
 
+// addTo stores k in lost, in place of the key's earlier change.
+func (k *lostKey) addTo(lost map[string]*lostKey) {
+	if earlier := lost[k.Key]; earlier != nil && k.Expired {
+		k.last.TTL = earlier.last.TTL
+	}
+	lost[k.Key] = k
+}
+
 // compare decides what to do with a key, from its current state.
 func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) error {
-	if k.TTL = command.FormatTTL(k.last.TTL); k.Ephemeral {
+	if !k.Expired {
+		k.TTL = command.FormatTTL(k.last.TTL)
+	}
+	if k.Ephemeral {
 		k.Action = "delete"
 	}
 	now, _, err := c.Get(ctx, k.Key, client.Consistent())
@@ -55,6 +69,9 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 	k.current = now.ModifyRevision
 	equal := k.Action == "put" && exists && now.Copied().Equal(k.last.Copied())
 	switch {
+	case k.Expired && now.TTL > 0 && (k.last.TTL == 0 || k.last.TTL == now.TTL):
+		k.Action = "none" // its client may be renewing it here, and otherwise it expires by itself
+		return nil
 	case now.Session != "":
 		return k.compareLocked(ctx, c, now.Session, equal)
 	case k.Action == "delete" && !exists, equal && (!k.maybeEphemeral || !k.isShared(k.current)):

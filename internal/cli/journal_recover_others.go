@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -34,4 +35,13 @@ func (f *recovery) checkOtherJournals(cmd *cobra.Command, c *client.Client) erro
 		return nil
 	}
 	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), hazard)
+}
+
+// departureError says that the lost writes continue after a backup's end.
+func departureError(d *journal.Departure) error {
+	remedy := "recover them from a journal or a set-aside file if you have one, and stop the clients that may have acquired locks since"
+	if d.To != "" {
+		remedy = "run holdfast journal recover for that location too; holdfast doctor shows the command if the cluster can read it"
+	}
+	return problem.New(remedy, "the recovery is incomplete: %s", d)
 }

@@ -66,10 +66,15 @@ const (
 	endUnknownRemedy = "if it is a copy, copy the rest of it; only early releases wrote no manifest"
 )
 
-// warnIfEndUnknown tells the user if nothing proves that the journal's last file is its newest.
+// warnIfEndUnknown tells the user if nothing proves that the journal's last file is its newest, or if the
+// cluster has continued without it.
 func warnIfEndUnknown(cmd *cobra.Command, r *journal.Reader) {
 	if r.EndUnknown() {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; %s\n", endUnknown, endUnknownRemedy)
+	}
+	end, _ := r.Newest() // the caller reports missing files
+	if d := r.DepartureFrom(end.Span); d != nil {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", d)
 	}
 }
 
