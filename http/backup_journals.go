@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/undo"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // Backups provides journals, the built-in backup and access to past states. Package backup
@@ -27,6 +28,7 @@ type Backups interface {
 	CheckSettings(context.Context, *command.BackupSettings) error
 	ReviewSettings(context.Context, *command.BackupSettings) (warnings []string, err error)
 	AcknowledgeLosses(ctx context.Context, name string) ([]command.Loss, error)
+	PrepareMove(ctx context.Context, next string) error
 	ForgetCoverage(ctx context.Context, name string) error
 
 	FindInHistory(revision uint64, at time.Time) (command.Found, error)
@@ -157,6 +159,10 @@ func (s *Server) ackJournal(x *exchange) error {
 	if err == nil {
 		err = x.decodeSetting("Acknowledgement", decode, &ack)
 	}
+	ack.Token = ""
+	if who := x.identity(); who != nil && who.Token != nil && who.AuthMethod == "" && who.Accessor != acl.Anonymous {
+		ack.Token = who.Accessor
+	}
 	if err == nil {
 		response.Wanted, err = s.cfg.Backups.AckJournal(x.r.Context(), name, ack)
 	}
@@ -244,6 +250,9 @@ func (s *Server) putBackup(x *exchange) error {
 		return unconfirmed(warning)
 	case warning != "":
 		x.log().Warn("the backup settings may be a mistake", "because", warning)
+	}
+	if err := s.cfg.Backups.PrepareMove(x.r.Context(), settings.To); err != nil {
+		return err
 	}
 	value, _ := json.Marshal(settings)
 	x.logAction("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)

@@ -278,7 +278,24 @@ func (s *Server) addMembers(ctx context.Context, set siteSet, p siteProgress) er
 				p.add(site.Name, site.Labels, server.ID, server.Applied)
 			}
 		}
+		if err == nil && len(site.DroppedNodes) > 0 {
+			err = s.addDropped(ctx, set, site.DroppedNodes, p)
+		}
 	}
+	return err
+}
+
+// addDropped adds the learners that still serve although they are no longer members. They get no writes.
+func (s *Server) addDropped(ctx context.Context, set siteSet, nodes []string, p siteProgress) error {
+	_, err := s.unguarded.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		labels, err := command.ReadSiteLabels(v)
+		for _, node := range nodes {
+			if site, _, _ := strings.Cut(node, "/"); set.has(site, labels[site]) {
+				p.add(site, labels[site], node, 0)
+			}
+		}
+		return err
+	})
 	return err
 }
 

@@ -63,6 +63,8 @@ type RestoredDir struct {
 	HasTokens bool
 	// RequiresTLS is set if the new cluster requires TLS between nodes, as the old one did.
 	RequiresTLS bool `json:",omitempty"`
+	// Recipients lists the public keys for which the old cluster's backup was encrypted.
+	Recipients []string `json:",omitempty"`
 	// Ephemeral is the number of keys that were left out because they end with their session.
 	Ephemeral uint64 `json:",omitempty"`
 	// LockPause is how long the new cluster grants no locks; see command.LockPause.
@@ -195,6 +197,11 @@ func (d *dirRestorer) copyRecords() error {
 			return err
 		}
 	}
+	if len(r.Recipients) > 0 {
+		if err := d.appendRecord(wasEncryptedRecord()); err != nil {
+			return err
+		}
+	}
 	return d.appendRecord(lockPauseRecord(pause))
 }
 
@@ -215,6 +222,9 @@ func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
 	if d.sessions.observe(rec); d.sessions.isEphemeral(rec) {
 		r.Ephemeral++
 		return nil
+	}
+	if rec.Key == backupKey {
+		r.Recipients = backupRecipients(rec.Value)
 	}
 	if rec.Key == requiredJournalsKey {
 		if err := json.Unmarshal(rec.Value, &r.Required); err != nil {

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
@@ -57,9 +58,9 @@ func Restorable(key string) bool {
 
 // InformsRestore reports whether a restore needs the record with this key, either to take it or to
 // derive from it which keys are ephemeral, which locks must pause, which writes must wait for journals, and
-// whether the data was protected by TLS.
+// whether the data was protected by TLS and encrypted backups.
 func InformsRestore(key string) bool {
-	return Restorable(key) || strings.HasPrefix(key, SpaceSessions) || key == lockPauseKey || key == requiredJournalsKey || key == tlsSettingKey
+	return Restorable(key) || strings.HasPrefix(key, SpaceSessions) || key == lockPauseKey || key == requiredJournalsKey || key == tlsSettingKey || key == backupKey
 }
 
 // replacedByRestore reports whether the snapshot file alone determines a record.
@@ -185,6 +186,7 @@ type restoredTotals struct {
 	snapshotTotals
 	changed   bool // a record is dropped or unlocked
 	hasTokens bool
+	encrypted bool // the file's cluster had an encrypted backup
 	sessions  pastSessions
 	locks     pastLocks
 	required  []byte // the value of the file's command.SettingRequiredJournals, or nil
@@ -201,6 +203,9 @@ func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 	switch {
 	case rec.Key == requiredJournalsKey:
 		k.changed, k.required = true, slices.Clone(rec.Value)
+		return nil
+	case rec.Key == backupKey:
+		k.changed, k.encrypted = true, len(backupRecipients(rec.Value)) > 0
 		return nil
 	case mergedByRestore(rec.Key):
 		k.changed, k.sites = true, append(k.sites, cloneRecord(*rec))
@@ -264,6 +269,9 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 			if err := p.addRequiredJournals(a.totals.required); err != nil {
 				return err
 			}
+		}
+		if foreign && a.totals.encrypted {
+			p.addWasEncrypted()
 		}
 		for _, rec := range p.tokens {
 			if !a.totals.hasTokens && !a.totals.uses[rec.Key] {
@@ -427,7 +435,7 @@ func (p *preservedState) add(rec command.Record) command.Record {
 func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.Writer) error {
 	info := SnapshotInfo{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
 	if p.jumps {
-		info.Revision = a.info.Reached() + epochGap
+		info.Revision = max(a.info.Reached(), command.Outages{}.RecoveryFloor(a.info.Reached(), a.info.Wall, time.Now())) + epochGap
 	}
 	if len(p.records) > 0 {
 		info.Revision = max(info.Revision, p.revision) + 1

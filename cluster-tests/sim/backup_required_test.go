@@ -63,6 +63,13 @@ func TestJournalRequirement_MakesEveryWriteWait(t *testing.T) {
 				wantError(t, a.only(m.Name, "").AwaitRequiredJournals(a.ctx, prefix), command.ErrNotJournaled, "")
 			}
 		}
+		for _, m := range a.members { // a heartbeat outlasts the wait of its renewal
+			kv := a.only(m.Name, "")
+			_, _, err := kv.Put(a.ctx, "state/alive", nil, client.TTL(3*time.Second))
+			wantError(t, err, command.ErrNotJournaled, "")
+			_, _, err = kv.Renew(a.ctx, "state/alive")
+			a.must(err)
+		}
 		_, _, err := a.kv.Copy(a.ctx, "other", "state/copy", client.CopyOptions{})
 		wantError(t, err, command.ErrNotJournaled, "")
 		_, err = a.kv.Import(a.ctx, func(yield func(client.Pair, error) bool) { yield(client.Pair{Key: "state/imported"}, nil) }, client.ImportOptions{})

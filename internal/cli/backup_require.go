@@ -62,6 +62,9 @@ status" lists the prefixes.`,
 		}
 		setIfGiven(cmd, "journaled", &r.Journaled, *journaled)
 		setIfGiven(cmd, "wait", &r.Wait, wait.String())
+		if err := checkWriterVersions(cmd, c, r); err != nil {
+			return err
+		}
 		if err := ifUnchanged(ctx, b.RequiredIndex, func(ctx context.Context) error { return c.SetJournalRequirement(ctx, r) }); err != nil {
 			return err
 		}
@@ -70,6 +73,19 @@ status" lists the prefixes.`,
 		}
 		return conn.Line(cmd, r, "writes under %q wait up to %s for %s", prefix, r.Wait, r.Journaled)
 	})
+}
+
+// checkWriterVersions objects to requiring a journal whose writer cannot read all that the cluster may send it.
+func checkWriterVersions(cmd *cobra.Command, c *client.Client, r command.JournalRequirement) error {
+	names, _ := command.ParseJournaled(r.Journaled) // the node rejects an invalid list
+	journals, err := c.Journals(cmd.Context())
+	for _, j := range journals {
+		if j.Outdated && slices.Contains(names, j.Name) {
+			hazard := fmt.Sprintf("the writer of journal %s runs an older release, and fails at its next base snapshot, as do the writes that require it", j.Name)
+			return cliutil.Guard(cmd, "", hazard, "upgrade the writer first")
+		}
+	}
+	return guardFailedRead(cmd, "the versions of the journals' writers", err)
 }
 
 // requirementRows returns the table of the prefixes that require journals.

@@ -93,3 +93,16 @@ func checkRestoredSessions(cmd *cobra.Command, c *client.Client, mirrored comman
 		return slices.ContainsFunc(current, func(o command.MirrorStatus) bool { return o.Prefix == m.Prefix && slices.Equal(o.Except, m.Except) })
 	}), s)
 }
+
+// checkRevivedMirrors objects to restoring a lost timeline while the cluster has a mirror that the timeline lacks.
+// A rollback may have undone its switchover, and it would overwrite the restored keys.
+func checkRevivedMirrors(cmd *cobra.Command, c *client.Client, mirrored command.MirroredScopes) error {
+	current, err := c.Mirrors(cmd.Context())
+	for _, m := range current {
+		if !slices.ContainsFunc(mirrored, func(s command.MirroredScope) bool { return s.Prefix == m.Prefix }) {
+			hazard := fmt.Sprintf("the lost timeline has no mirror at %q, but the cluster does, and it would overwrite the restored keys", m.Prefix)
+			return cliutil.Guard(cmd, "", hazard, "run holdfast mirrors release "+m.ID+" first")
+		}
+	}
+	return guardFailedRead(cmd, "the cluster's mirrors", err)
+}

@@ -179,6 +179,11 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 	if err != nil {
 		return client.Meta{}, err
 	}
+	if kept.lost {
+		if err := checkRevivedMirrors(cmd, c, info.Mirrored); err != nil {
+			return client.Meta{}, err
+		}
+	}
 	timeout := quickPlanTime
 	if cliutil.Strict() { // a slow response must not decide whether locks stay paused
 		timeout = max(timeout, 30*time.Second)

@@ -115,6 +115,9 @@ func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a s
 	if err == nil && requiredTLS {
 		err = f.checkRequiresTLS(cmd, c)
 	}
+	if err == nil {
+		err = checkJournalTokens(cmd, c, restored)
+	}
 	if err != nil {
 		return err
 	}
@@ -182,6 +185,8 @@ func (f *undoFlags) checkLaterRestrictions(cmd *cobra.Command) error {
 		incomplete = err
 	} else if err := f.guardRestrictions(cmd, latest.restrictionsSince(restored)); err != nil {
 		return err
+	} else if err := f.guardLaterRequirements(cmd, restored, latest); err != nil {
+		return err
 	}
 	if incomplete == nil || ctx.Err() != nil || !latest.hasAny(command.SettingsOfSecrets) && !restored.hasAny(command.SettingsOfSecrets) && len(store.SitePoliciesIn(restored)) == 0 {
 		return context.Cause(ctx)
@@ -199,10 +204,16 @@ func currentSettings(ctx context.Context, c *client.Client) (settingValues, erro
 	return readSettings(snapshot)
 }
 
+// settingsAt returns the restorable settings and the required journals at p.
 func settingsAt(ctx context.Context, r *journal.Reader, p journal.Point) (s settingValues, err error) {
 	err = r.Tolerate(func() error {
 		s = settingValues{}
-		_, err := r.Replay(ctx, p, p.Revision, nil, func(c *command.Change) error { s.apply(c); return nil })
+		_, err := r.Replay(ctx, p, p.Revision, nil, func(c *command.Change) error {
+			if s.apply(c); c.Record.Key == store.SpaceSettings+command.SettingRequiredJournals {
+				s[command.SettingRequiredJournals] = string(c.Record.Value)
+			}
+			return nil
+		})
 		return err
 	})
 	return s, err

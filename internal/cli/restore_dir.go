@@ -160,6 +160,10 @@ func (f *undoFlags) printNextSteps(w io.Writer, r store.RestoredDir) error {
 	if r.HasTokens {
 		shared += " --acl"
 	}
+	var encryption string
+	for _, recipient := range r.Recipients {
+		encryption += " --recipient " + cliutil.Printable(shellQuote(recipient))
+	}
 	_, err := fmt.Fprintf(w, `restored %s from index %d to %s; the new cluster %s is at index %d
 
 Add the old cluster's address, TLS and ACL flags to the commands below.
@@ -170,8 +174,8 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
      holdfast agent --node NAME --site %[7]s --home --data-dir DIR %[9]s --join RAFT_ADDRESS_OF_%[6]s
 3. Start the learners and edges with empty data directories.
 4. Start a backup in a new location, and create journals and mirrors again:
-     holdfast backup set --to LOCATION
-`, units.Plural(r.Keys, "key"), r.Revision, t.Dir, command.ShortID(r.NewCluster.ID), r.Index, t.Node, t.Site, shellQuote(t.Dir), shared)
+     holdfast backup set --to LOCATION%[10]s
+`, units.Plural(r.Keys, "key"), r.Revision, t.Dir, command.ShortID(r.NewCluster.ID), r.Index, t.Node, t.Site, shellQuote(t.Dir), shared, encryption)
 	note := func(applies bool, text string) {
 		if err == nil && applies {
 			_, err = fmt.Fprintf(w, "\nnote: %s\n", text)

@@ -76,6 +76,7 @@ func addFullRestoreFlags(cmd *cobra.Command) {
 	cmd.Flags().Bool("all", false, "confirm a full restore that deletes most of the cluster's keys")
 	cmd.Flags().Bool(allowPermanent, false, mirroredPermanentHelp)
 	cmd.Flags().Bool("allow-wider", false, unprotectedRestoreHelp+", or that brings back revoked access")
+	cmd.Flags().Bool("allow-token-loss", false, "confirm a full restore that deletes the token of a journal's writer")
 }
 
 // addAllowForeign adds the flag that confirms a source for which foreignSource reports a hazard.

@@ -1,13 +1,17 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -63,4 +67,44 @@ func (f *undoFlags) guardRebuild(cmd *cobra.Command, info store.SnapshotInfo, ha
 		}
 	}
 	return cliutil.Guard(cmd, "", hazard, advice)
+}
+
+// guardLaterRequirements requires --allow-wider for each requirement that a rebuild loses, because it was set
+// after the restored point in time.
+func (f *undoFlags) guardLaterRequirements(cmd *cobra.Command, restored, latest settingValues) error {
+	var before, after []command.JournalRequirement // a missing setting requires nothing
+	_ = json.Unmarshal([]byte(restored[command.SettingRequiredJournals]), &before)
+	_ = json.Unmarshal([]byte(latest[command.SettingRequiredJournals]), &after)
+	for _, r := range after {
+		if slices.ContainsFunc(before, func(o command.JournalRequirement) bool { return o.Prefix == r.Prefix && o.Journaled == r.Journaled }) {
+			continue
+		}
+		hazard := fmt.Sprintf("a requirement was set after the restored point in time, so a rebuilt cluster lacks it until you run holdfast backup require %s --journaled %s",
+			quotePrefix(r.Prefix), r.Journaled)
+		if err := f.guardAccess(cmd, hazard, "restore a later time"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkJournalTokens requires --allow-token-loss if a restore deletes or restricts the token of a journal's writer.
+func checkJournalTokens(cmd *cobra.Command, c *client.Client, restored settingValues) error {
+	if !restored.hasAny(command.SettingsOfSecrets) { // the cluster keeps its own
+		return nil
+	}
+	var journals []command.Journal
+	err := readForGuard(cmd, "the tokens of the journals", func(ctx context.Context) (err error) {
+		journals, err = c.Journals(ctx)
+		return err
+	}, "allow-token-loss")
+	for _, j := range journals {
+		if j.Location == "" && j.Name != command.BackupJournal {
+			cliutil.Warner(cmd)(fmt.Sprintf("journal %s has not reported to this leader; check after the restore that its writer's token still works", j.Name))
+		} else if j.Token != "" && !acl.MayWriteACLs(restored, j.Token) {
+			hazard := fmt.Sprintf("the restore deletes or restricts the token of journal %s, which then stops, and writes that require it fail", j.Name)
+			return cliutil.Guard(cmd, "allow-token-loss", hazard, "give its writer a token that had those rights at the restored point in time")
+		}
+	}
+	return err
 }

@@ -167,7 +167,11 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	}
 	printPointInTime(cmd, p.Found, source)
 	if !f.when.given() {
-		warnIfEndUnknown(cmd, r)
+		if d := r.DepartureFrom(p.Span); d == nil || f.output != "" {
+			warnIfEndUnknown(cmd, r)
+		} else if err := cliutil.Guard(cmd, "", d.String(), fmt.Sprintf("restore from a later source, or accept the loss with --rev %d", p.Revision)); err != nil {
+			return err
+		}
 		if err := guardLostContinuation(cmd, r.Coverage(), p); err != nil {
 			return err
 		}

@@ -122,3 +122,14 @@ func grantsMore(a, b []Rule, mode command.ACLMode) bool {
 			x.granted(r, x.trees[r].matchPrefix(name)) > y.granted(r, y.trees[r].matchPrefix(name))
 	})
 }
+
+// MayWriteACLs reports whether the settings have a token with the given accessor ID and acl = "write".
+func MayWriteACLs(settings map[string]string, accessor string) bool {
+	state := newAccessState(settings)
+	for name, value := range settings {
+		if strings.HasPrefix(name, spaceTokens) && strings.Contains(value, accessor) && state.record(name).Accessor == accessor {
+			return New(state.rules(state.record(name)), Deny).May(Write, ACL, "")
+		}
+	}
+	return false
+}

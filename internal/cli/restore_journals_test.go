@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestRestoreDir_NamesALaterRequirement(t *testing.T) {
+	startStrictWithACLs(t, "t/a")
+	backup := t.TempDir()
+	succeedLines(t, "backup set --to "+backup, "kv put t/a good")
+	var good struct{ ModifyIndex uint64 }
+	if err := json.Unmarshal([]byte(succeedLines(t, "kv get t/a --json")), &good); err != nil {
+		t.Fatal(err)
+	}
+	succeedLines(t, "backup require t/", "kv put t/a bad")
+	restore := fmt.Sprintf("restore --from %s --rev %d --data-dir new --node n1 --site home", backup, good.ModifyIndex)
+	wantLine(t, restore, 1, `backup require "t/"`)
+	wantLine(t, restore+" --allow-wider", 0, `backup require "t/"`)
+}
+
+func TestJournal_IsNotStoppedByMistake(t *testing.T) {
+	startStrictWithACLs(t, "t/a")
+	succeedLines(t, "snapshot save before")
+	token := tokenFrom(t, "acl", "token", "create", "--read-prefix=t/")
+	succeedLines(t, "snapshot save weak", "acl token update --policy=global-management "+token.AccessorID, "snapshot save strong")
+	writer, err := client.New(client.Config{Addresses: []string{os.Getenv("HOLDFAST_HTTP_ADDR")}, Token: token.SecretID})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer writer.Close()
+	if _, err := writer.AckJournal(t.Context(), "j", command.JournalAck{Location: "/journal"}); err != nil { // as an old release does
+		t.Fatal(err)
+	}
+	wantLine(t, "backup require t/ --journaled j", 1, "older release")
+	wantLine(t, "snapshot restore before --yes", 1, "token of journal j")
+	wantLine(t, "snapshot restore weak --yes", 1, "token of journal j")
+	succeedLines(t, "snapshot restore strong --yes", "snapshot restore before --yes --allow-token-loss")
+}
