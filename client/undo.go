@@ -29,6 +29,25 @@ func InBackup() ReadOption {
 	return func(o *readOptions) { o.query.Set("in", command.SourceBackup) }
 }
 
+// ListInBackup returns the records that the cluster's backup has under prefix as of a revision. The token
+// must be able to read the whole prefix. It fails as described for [InBackup].
+func (c *Client) ListInBackup(ctx context.Context, prefix string, revision uint64) ([]command.Record, Meta, error) {
+	if strings.HasPrefix(prefix, "/") {
+		return nil, Meta{}, leadingSlashError("prefix", prefix)
+	}
+	o := read([]ReadOption{Stale(), InBackup()})
+	o.query.Set("recurse", "")
+	changes, a, err := c.changes(ctx, "/v1/history/"+prefix, Span{To: revision}, o)
+	if errors.Is(err, command.ErrKeyNotFound) || err == nil && a.meta.Oldest > revision { // The response is the history of one key.
+		return nil, a.meta, errors.New("this node is too old to read a prefix from the backup")
+	}
+	records := make([]command.Record, len(changes))
+	for i, ch := range changes {
+		records[i] = ch.Record
+	}
+	return records, a.meta, err
+}
+
 // UndoOptions configures [Client.Undo]. Set one of Time, Revision, Change and Archive, or select
 // changes by range or author.
 type UndoOptions struct {

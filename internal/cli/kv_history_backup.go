@@ -146,12 +146,35 @@ func whyNoBackup(ctx context.Context, c *client.Client, cause error) string {
 
 // getFromBackup returns the record that key had at a revision that history no longer has.
 func getFromBackup(ctx context.Context, c *client.Client, key string, revision uint64) (command.Record, error) {
-	changes, _, err := c.History(ctx, key, client.Span{To: revision, Limit: 1}, client.Stale(), client.InBackup())
+	changes, meta, err := c.History(ctx, key, client.Span{To: revision, Limit: 1}, client.Stale(), client.InBackup())
 	switch {
+	case errors.Is(err, command.ErrKeyNotFound), err == nil && len(changes) == 0 && meta.Oldest > revision: // The response is from history.
+		return command.Record{}, errors.New("this node is too old to read it")
 	case err != nil:
 		return command.Record{}, err
 	case len(changes) == 0 || changes[0].Op == client.OpDelete:
 		return command.Record{}, command.ErrKeyNotFound
 	}
 	return changes[0].Record, nil
+}
+
+// listFromBackup is like getFromBackup for a prefix. Its error extends compacted, the error from history.
+func listFromBackup(ctx context.Context, c *client.Client, prefix string, revision uint64, compacted error) ([]command.Record, client.Meta, error) {
+	records, meta, err := c.ListInBackup(ctx, prefix, revision)
+	if err != nil {
+		err = &rewordedError{compacted.Error() + ". " + whyNoBackup(ctx, c, err), compacted}
+	}
+	return records, meta, err
+}
+
+// keysFromBackup is like listFromBackup, but returns names as client.Client.Keys does.
+func keysFromBackup(ctx context.Context, c *client.Client, prefix, separator string, revision uint64, compacted error) (keys []string, _ client.Meta, _ error) {
+	records, meta, err := listFromBackup(ctx, c, prefix, revision, compacted)
+	for _, r := range records {
+		if group, _, found := strings.Cut(strings.TrimPrefix(r.Key, prefix), separator); found && separator != "" {
+			r.Key = prefix + group + separator
+		}
+		keys = append(keys, r.Key)
+	}
+	return slices.Compact(keys), meta, err
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -44,9 +45,15 @@ func TestKVHistory_ContinuesInTheBackup(t *testing.T) {
 	putNow(l, "gone", "once")
 	succeed(t, "kv", "delete", "gone", "--reason", "slip")
 	deleted := putNow(l, "other", "2")
+	succeed(t, "kv", "put", "dir/sub/a", "1")
+	full := putNow(l, "dir/sub/b", "2")
+	succeed(t, "kv", "delete", "--recurse", "dir/")
+	refilled := putNow(l, "dir/sub/b", "3")
+	var last writeReport
+	_ = json.Unmarshal([]byte(succeed(t, "kv", "put", "dir/late", "4", "--json", "--journaled", "backup", "--wait", "1m").out), &last)
 	eventually(t, "history is compacted", func() bool {
 		putNow(l, "other", time.Now().String())
-		return strings.Contains(cli(t, "", "kv", "get", "k", "--recurse", "--at", deleted).err, "compacted")
+		return strings.Contains(cli(t, "", "kv", "export", "k", "--rev", fmt.Sprint(last.Index)).err, "compacted")
 	})
 	wantValues := func(want, note string, args ...string) {
 		t.Helper()
@@ -74,6 +81,16 @@ func TestKVHistory_ContinuesInTheBackup(t *testing.T) {
 	if r := cli(t, "", "kv", "get", "gone", "--at", deleted); r.status != 1 || !strings.Contains(r.err, "did not exist") {
 		t.Errorf("%+v", r)
 	}
+	for want, args := range map[string][]string{
+		"":                           {"--recurse", "--at", one},
+		"dir/sub/a:1\ndir/sub/b:2\n": {"--recurse", "--at", full},
+		"dir/sub/b:3\n":              {"--recurse", "--at", refilled},
+		"dir/sub/\n":                 {"--keys", "--separator=/", "--at", full},
+	} {
+		if r := cli(t, "", append([]string{"kv", "get", "dir/"}, args...)...); r.status != 0 || r.out != want {
+			t.Errorf("%q: %+v", args, r)
+		}
+	}
 	cli(t, "", "undo", "", "--author", "reason:slip").wantError(t, "has been compacted and was not searched")
 
 	succeed(t, "backup", "off")
@@ -97,7 +114,7 @@ func TestKVHistory_ContinuesPastAGapInTheBackup(t *testing.T) {
 		_ = json.Unmarshal([]byte(succeed(t, "kv", "put", "other", time.Now().String(), "--json").out), &written)
 		eventually(t, "history is compacted", func() bool {
 			succeed(t, "kv", "put", "other", time.Now().String())
-			return strings.Contains(cli(t, "", "kv", "get", "k", "--recurse", "--rev", fmt.Sprint(written.Index)).err, "compacted")
+			return strings.Contains(cli(t, "", "kv", "export", "k", "--rev", fmt.Sprint(written.Index)).err, "compacted")
 		})
 	}
 	compact() // the writer stops meanwhile
@@ -116,5 +133,37 @@ func TestKVHistory_ContinuesPastAGapInTheBackup(t *testing.T) {
 		if got != want || !strings.Contains(r.err, "has a gap") {
 			t.Errorf("%s: got %q, want %q: %s", key, got, want, r.err)
 		}
+	}
+}
+
+func TestKVGet_AuthorizesAPrefixInTheBackup(t *testing.T) {
+	startStrictWithACLs(t, "app/a", "app/secret", "other")
+	succeed(t, "backup", "set", "--to", filepath.Join(t.TempDir(), "backup"))
+	var last writeReport
+	_ = json.Unmarshal([]byte(succeedLines(t, "kv put other 2 --json --journaled backup --wait 1m")), &last)
+	cli(t, `key_prefix "app/" {policy="read"} key "app/secret" {policy="deny"}`, "acl", "policy", "put", "team", "-")
+	team := tokenFrom(t, "acl", "token", "create", "--policy=team").SecretID
+	rooted := tokenFrom(t, "acl", "token", "create", "--read-prefix=app/", "--root=app/").SecretID
+	succeedLines(t, "snapshot save f", "snapshot restore f --yes") // This discards history.
+	wantLine(t, fmt.Sprint("kv get --recurse app/ --token ", team, " --rev ", last.Index), 1, "The backup cannot be used")
+	if got := succeedLines(t, fmt.Sprint("kv list --token ", rooted, " --rev ", last.Index)); got != "a\nsecret" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestKVGet_DoesNotTakeAnOlderNodesHistoryForTheBackup(t *testing.T) {
+	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+		switch w.Header().Set("X-Holdfast-Oldest", "9"); r.URL.Path {
+		case "/v1/history/a":
+			return false
+		case "/v1/history/gone":
+			w.WriteHeader(http.StatusNotFound)
+		default:
+			http.Error(w, `{"error":"compacted","message":"compacted"}`, http.StatusGone)
+		}
+		return true
+	})
+	for _, args := range []string{"a --recurse", "gone --recurse", "gone"} {
+		wantLine(t, "kv get --rev 5 "+args, 1, "too old")
 	}
 }
