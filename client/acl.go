@@ -117,6 +117,9 @@ type Decision struct {
 	Partly bool `json:",omitempty"`
 	// ExposedTo is set by [Client.AuthorizeCopy].
 	ExposedTo string `json:",omitempty"`
+	// Examples has a key for each rule that could affect a copy. [Client.AuthorizeCopy] sets it if it gets no keys
+	// and the token has acl:read.
+	Examples []string `json:",omitempty"`
 	// Site is the site at which the decision holds. It is set if the token uses {site}, and by AuthorizeAt.
 	Site string `json:",omitempty"`
 }

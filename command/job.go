@@ -176,6 +176,8 @@ type Job struct {
 	// ACLModes has the ACL mode of the source and then of each target, or "" where it is unknown. It is set
 	// only in the response that creates the job.
 	ACLModes []ACLMode `json:",omitempty"`
+	// Clusters identifies the source and then each target, as they were when the job was created.
+	Clusters []string `json:",omitempty"`
 	JobProgress
 }
 

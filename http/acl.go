@@ -347,6 +347,8 @@ type authorization struct {
 	// a reader that is denied a key, but may read its copy. In the first check, it means that this is possible.
 	CopyTo    *string `json:",omitempty"`
 	ExposedTo string  `json:",omitempty"`
+	// Examples has a key for each rule that could affect a copy. It needs acl:read, and a request without keys.
+	Examples []string `json:",omitempty"`
 	// Mirror is the ID of a mirror that blocks the write although the token allows it.
 	Mirror string `json:",omitempty"`
 	// Site is the site at which the result holds, if the token uses {site} or the request has named one.

@@ -118,6 +118,15 @@ func (o origin) rerootedAt(name, root, from, to string) string {
 	return fmt.Sprintf("%s comes from a token with the root prefix %q, but this command works under %q", o.subject(name), o.Root, root)
 }
 
+// guardRerooted requires --allow-wider for a result of rerootedAt, because the clients of the other root can read even keys
+// that replace nothing. The flag named by accepted, which allows replacing keys in that root, confirms this too.
+func guardRerooted(cmd *cobra.Command, hazard, accepted string) error {
+	if hazard == "" || allSet(cmd, accepted) {
+		return nil
+	}
+	return cliutil.Guard(cmd, "allow-wider", hazard+", where other clients may read the keys", "check the token")
+}
+
 // subject returns the words by which a message refers to the named file.
 func (o origin) subject(name string) string {
 	if o.Inherited {
@@ -195,7 +204,10 @@ func (o origin) checkReaders(cmd *cobra.Command, c *client.Client, cluster, from
 	if from == to {
 		return nil
 	}
-	return checkDenyRules(cmd, c, from, to, list, o.Mode.Enforces() && !remote)
+	if err := checkDenyRules(cmd, c, from, to, list, o.Mode.Enforces() && !remote); err != nil {
+		return err
+	}
+	return renaming{from: from, to: to, list: list, external: o.Cluster == "" || o.Cluster != cluster}.checkReplication(cmd, c)
 }
 
 // jobExposure is like exposedAt for the stores of a job, whose modes are as in command.Job.ACLModes.
@@ -221,26 +233,26 @@ func jobExposure(spec *command.JobSpec, modes []command.ACLMode) string {
 }
 
 // checkJobExposure has a node read the ACL modes of a job's stores, if they could stop the command.
-// Unless it returns true, the caller warns once the job has started.
-func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) (settled bool, err error) {
+// Unless it returns true, the caller warns once the job has started. clusters is command.Job.Clusters, or nil.
+func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) (settled bool, clusters []string, err error) {
 	remote := func(e command.Endpoint) bool { return !e.Local() }
 	if allSet(cmd, "allow-wider") || !remote(spec.From) && !slices.ContainsFunc(spec.To, remote) {
-		return true, nil
+		return true, nil, nil
 	}
 	if !cliutil.MustConfirm(cmd, false) && !allSet(cmd, "dry-run") {
-		return false, nil
+		return false, nil, nil
 	}
 	preview := previewOf(spec)
 	job, err := c.StartJob(cmd.Context(), preview)
 	if predatesPreviews(err, &preview) || errors.Is(err, command.ErrMirrored) {
-		return false, nil // An older node knows no modes, and a mirrored target already has the keys or rejects the job.
+		return false, nil, nil // An older node knows no modes, and a mirrored target already has the keys or rejects the job.
 	} else if err != nil {
-		return false, err
+		return false, nil, err
 	}
 	if err := c.EndJob(context.WithoutCancel(cmd.Context()), job.ID, false); err != nil {
-		return false, err
+		return false, nil, err
 	}
-	return true, guardExposure(cmd, jobExposure(spec, job.ACLModes))
+	return true, job.Clusters, guardExposure(cmd, jobExposure(spec, job.ACLModes))
 }
 
 // fileSource is the origin of a file that a directTask sends, with the hazard that foreignTo has found for each target.
@@ -260,6 +272,11 @@ func (d *directTask) checkOrigin(from transfer.Info, to []transfer.Info) error {
 		} else if to[i].Cluster == file.Cluster {
 			root := cmp.Or(strings.TrimSuffix(to[i].Scope.Prefix, e.Prefix), "/")
 			file.foreign[i] = file.rerootedAt("the file", root, d.source.Prefix, e.Prefix)
+			if d.Spec.Kind != command.JobCompare {
+				if err := guardRerooted(d.report.cmd, file.foreign[i], "allow-foreign"); err != nil {
+					return err
+				}
+			}
 		}
 	}
 	from.Cluster, from.ACLMode = cmp.Or(from.Cluster, file.Cluster), from.ACLMode.AtLeast(file.Mode)

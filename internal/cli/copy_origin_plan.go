@@ -111,6 +111,10 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
 		if err := o.checkReaders(cmd, c, o.cluster, o.Prefix+o.folder, o.target, o.sourceKeys); err != nil {
 			return err
 		}
+	} else if o.isNewPrefix() {
+		if err := (renaming{from: o.Prefix + o.folder, to: o.target, list: o.sourceKeys}).checkReplication(cmd, c); err != nil {
+			return err
+		}
 	}
 	if err := o.checkForeign(cmd); err != nil || allSet(cmd, "force") {
 		return err
@@ -130,7 +134,10 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
 			return cliutil.Guard(cmd, "force", fmt.Sprintf("this command %ss %q, but %s %s", change.Action, change.Key, o.subject(o.path), reason), advice)
 		}
 	}
-	return nil
+	if slices.Contains(slices.Concat(o.Stored, o.Pruned), o.place()) {
+		return nil
+	}
+	return guardRerooted(cmd, o.rerootedAt(o.path, o.root, o.Prefix+o.folder, o.target), "force")
 }
 
 // checkForeign requires --allow-foreign to destroy keys in another cluster. The deletions of --prune need --force instead.
@@ -242,6 +249,51 @@ func warnOfNewerKey(cmd *cobra.Command, c *client.Client, source planSource, pre
 	if last, _, _ := c.History(ctx, newest.Key, client.Span{Limit: 1}); len(last) > 0 && last[0].Time.Sub(info.ModTime()) > fileTimeResolution {
 		cliutil.Warner(cmd)(fmt.Sprintf("this command %ss %q, which was written after %s was last modified", action, newest.Key, source.name))
 	}
+}
+
+// checkOutdated objects if a source without an origin looks like an earlier state of the stored keys. It asks on a terminal.
+// A script gets only a warning, even in strict mode, because a Git checkout that reverts a change looks the same.
+func checkOutdated(cmd *cobra.Command, c *client.Client, source planSource, stored []command.Record, changes []keysync.Change) error {
+	sign := outdatedSign(cmd.Context(), c, source, stored, changes)
+	if sign == "" {
+		return nil
+	}
+	hazard := source.name + " may be an outdated copy, because this command " + sign
+	if cliutil.Interactive(cmd) && cliutil.IsTerminal(cmd.ErrOrStderr()) && !allSet(cmd, "yes") {
+		return cliutil.Guard(cmd, "force", hazard, "fetch all current keys, and repeat your edits")
+	}
+	cliutil.Warner(cmd)(hazard)
+	return nil
+}
+
+// outdatedSign describes a change to which checkOutdated objects, or returns "".
+func outdatedSign(ctx context.Context, c *client.Client, source planSource, stored []command.Record, changes []keysync.Change) string {
+	var youngest uint64
+	existing := recordsByKey(stored)
+	for _, r := range source.records {
+		youngest = max(youngest, existing[r.Key].CreateRevision)
+	}
+	var updates []keysync.Change
+	for _, change := range changes {
+		if change.Action == keysync.Update && !bytes.Equal(change.Old.Value, change.New.Value) {
+			updates = append(updates, change)
+		} else if change.Action == keysync.Delete && youngest > 0 && change.Old.CreateRevision > youngest {
+			return fmt.Sprintf("deletes %q, which was created after all keys that it keeps", change.Key)
+		}
+	}
+	slices.SortStableFunc(updates, func(a, b keysync.Change) int { return cmp.Compare(b.Old.ModifyRevision, a.Old.ModifyRevision) })
+	ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
+	defer cancel()
+	const versions = 20
+	for _, change := range updates[:min(len(updates), maxKeysProbed)] {
+		history, _, _ := c.History(ctx, change.Key, client.Span{Limit: versions}, client.Stale())
+		for _, past := range history {
+			if past.Op != client.OpDelete && bytes.Equal(past.Record.Value, change.New.Value) {
+				return fmt.Sprintf("reverts %q to its value at revision %d", change.Key, past.Index)
+			}
+		}
+	}
+	return ""
 }
 
 // advance updates the record after a plan has been applied in whole or in part, so that the next plan does

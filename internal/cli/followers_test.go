@@ -361,16 +361,24 @@ func TestKVPull_DoesNotRecreateFilesThatMayHaveBeenDeleted(t *testing.T) {
 	pull(filepath.Join(t.TempDir(), "missing"), 0, 1)
 	pull(dirWith(t, map[string]string{".git/HEAD": "skipped", "empty": ""}), 0, 1)
 
-	dir := dirWith(t, map[string]string{"sub/other": "kept"})
+	dir := dirWith(t, map[string]string{"sub/other": "kept", "app.pid": "1"})
+	pull(dir, 0, 1)
+
+	needExtendedAttributes(t)
+	remove := func() {
+		if err := os.Remove(filepath.Join(dir, "version")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	remove()
+	pull(dir, 0, 1) // No later revision has been pulled.
+
+	c.write()
+	succeed(t, "kv", "pull", "--http-addr", c.b.address, "app/", dir)
+	remove()
+	_ = unix.Removexattr(dir, originAttribute) // as a pull of another prefix would replace it
 	pull(dir, cliutil.ExitUnavailable, 0)
 	pull(dir, 0, 1, "--stale")
-
-	// Nothing was deleted from this directory after the node was cut off.
-	dir = dirWith(t, map[string]string{"other": "kept"})
-	if err := os.Chtimes(dir, time.Time{}, time.Now().Add(-time.Hour)); err != nil {
-		t.Fatal(err)
-	}
-	pull(dir, 0, 1)
 }
 
 func TestKVFiles_KeepAnEmptyFileThatMayBeANewerValue(t *testing.T) {

@@ -132,7 +132,8 @@ func (d *directTask) run(ctx context.Context) error {
 	if err := d.checkOrigin(from, to); err != nil {
 		return err
 	}
-	if err := d.checkDenyRules(); err != nil {
+	clusters := transfer.Identify(from, to...).Clusters()
+	if err := d.checkDenyRules(clusters); err != nil {
 		return err
 	}
 	d.UseRetry(d.retryRemote)
@@ -150,6 +151,9 @@ func (d *directTask) run(ctx context.Context) error {
 		return err
 	}
 	if err := checkJobSlashes(d.report.cmd, nil, &d.Spec); err != nil {
+		return err
+	}
+	if err := d.checkEarlierJobs(clusters); err != nil {
 		return err
 	}
 	proceed, err := d.flags.confirm(d.report.cmd, &d.Spec, func(r *jobReport) error {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // authorizeBytes limits the names in a request. A node accepts this much even if every character is escaped.
@@ -104,6 +107,27 @@ func publishedKey(ctx context.Context, c *client.Client, local bool, from, to st
 	return "", nil
 }
 
+// localized returns spec with "here" in place of the addresses of this cluster. clusters is command.Job.Clusters, or nil.
+func (f *jobFlags) localized(spec command.JobSpec, clusters []string) *command.JobSpec {
+	isHere := func(e command.Endpoint) bool { return e.Local() || shareAddress(e.Addresses, f.conn.Addresses) }
+	fromHere := isHere(spec.From)
+	spec.To = slices.Clone(spec.To)
+	for i, to := range spec.To {
+		same := len(clusters) > 0 && clusters[0] != "" && clusters[0] == clusters[1+i]
+		if fromHere && isHere(to) || same && (fromHere || isHere(to)) {
+			spec.From, spec.To[i] = command.Endpoint{Prefix: spec.From.Prefix}, command.Endpoint{Prefix: to.Prefix}
+		}
+	}
+	return &spec
+}
+
+// shareAddress reports whether two lists have a host and port in common.
+func shareAddress(a, b []string) bool {
+	return slices.ContainsFunc(a, func(x string) bool {
+		return slices.ContainsFunc(b, func(y string) bool { return path.Base(x) == path.Base(y) })
+	})
+}
+
 // renamedTargets returns the targets at which a job gives other names to keys of this cluster, or of a file.
 func renamedTargets(spec *command.JobSpec) []command.Endpoint {
 	return slices.DeleteFunc(slices.Clone(spec.To), func(to command.Endpoint) bool {
@@ -111,28 +135,77 @@ func renamedTargets(spec *command.JobSpec) []command.Endpoint {
 	})
 }
 
-// checkJobDenyRules calls checkDenyRules for those keys of list that a job selects.
+// checkJobDenyRules calls checkDenyRules and checkReplication for those keys of list that a job selects.
 func checkJobDenyRules(cmd *cobra.Command, c *client.Client, spec *command.JobSpec, list keyLister, protected bool) error {
 	scope, named := command.Scope{Prefix: spec.From.Prefix, Except: spec.Except}, slices.Sorted(slices.Values(spec.Keys))
-	selected := func(ctx context.Context) ([]string, error) {
-		keys, err := list(ctx)
-		return slices.DeleteFunc(keys, func(key string) bool {
-			_, isNamed := slices.BinarySearch(named, strings.TrimPrefix(key, scope.Prefix))
-			return !scope.Contains(key) || len(named) > 0 && !isNamed
-		}), err
+	selects := func(key string) bool {
+		_, isNamed := slices.BinarySearch(named, strings.TrimPrefix(key, scope.Prefix))
+		return scope.Contains(key) && (len(named) == 0 || isNamed)
 	}
 	for _, to := range renamedTargets(spec) {
-		if err := checkDenyRules(cmd, c, scope.Prefix, to.Prefix, selected, protected); err != nil {
+		r := renaming{from: scope.Prefix, to: to.Prefix, moves: spec.Mode == command.ModeMove, external: !protected}
+		var future []string
+		if spec.Kind == command.JobMirror {
+			var err error
+			if future, err = r.futureKeys(cmd, c); err != nil {
+				return err
+			}
+		}
+		r.list = func(ctx context.Context) ([]string, error) {
+			keys, err := list(ctx)
+			return slices.DeleteFunc(append(keys, future...), func(key string) bool { return !selects(key) }), err
+		}
+		if err := checkDenyRules(cmd, c, r.from, r.to, r.list, protected); err != nil {
+			return err
+		}
+		if err := r.checkReplication(cmd, c); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// futureKeys returns keys that stand for those that a mirror may copy later, one for each ACL rule and each prefix
+// of a site. It requires --allow-wider if a deny rule matters that the token cannot read.
+func (r renaming) futureKeys(cmd *cobra.Command, c *client.Client) (keys []string, err error) {
+	if allSet(cmd, "allow-wider") {
+		return nil, nil
+	}
+	r.from, r.to = strings.TrimLeft(r.from, "/"), strings.TrimLeft(r.to, "/")
+	keys = []string{r.from + acl.ExampleKey}
+	var hidden bool
+	if err := readForGuard(cmd, "the deny rules of the ACL policies", func(ctx context.Context) error {
+		decisions, _, err := c.AuthorizeCopy(ctx, r.from, r.to)
+		for _, d := range decisions {
+			keys, hidden = append(keys, d.Examples...), d.ExposedTo != "" && len(d.Examples) == 0
+		}
+		return err
+	}, "allow-wider"); err != nil {
+		return nil, err
+	}
+	err = readForGuard(cmd, "which sites hold the keys", func(ctx context.Context) error {
+		root, held, err := r.sitesAtStake(ctx, c)
+		for _, site := range slices.Sorted(maps.Keys(held)) {
+			for _, prefix := range held[site] {
+				if rest, ok := strings.CutPrefix(prefix, root+r.to); ok {
+					keys = append(keys, r.from+rest+acl.ExampleKey)
+				}
+			}
+		}
+		return err
+	}, "allow-wider")
+	if err == nil && hidden {
+		hazard := fmt.Sprintf("another client is denied keys under %q, and may be able to read their copies", r.from)
+		err = cliutil.Guard(cmd, "allow-wider", hazard, `check this with a token that has acl = "read"`)
+	}
+	return keys, err
+}
+
 // checkDenyRules is like checkJobDenyRules for a task that runs in this process.
-func (d *directTask) checkDenyRules() error {
+func (d *directTask) checkDenyRules(clusters []string) error {
 	spec, list := d.Spec, d.fileKeys
-	if spec.From = d.source; len(renamedTargets(&spec)) == 0 {
+	spec.From = d.source
+	if spec = *d.flags.localized(spec, clusters); len(renamedTargets(&spec)) == 0 {
 		return nil
 	}
 	c, err := d.flags.conn.Open()

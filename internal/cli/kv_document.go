@@ -115,7 +115,7 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 		return format != document.JSON && len(next) > 0 && len(next) < len(old) && bytes.HasPrefix(old, next) &&
 			bytes.HasSuffix(text, next) && !bytes.HasSuffix(text, []byte("\n"))
 	}
-	return &planSource{name: name, file: in.File(), records: records, replaces: true, partial: partial, unfinished: unfinished, origins: origins, digest: contentDigest(file), endsInside: endsInside}, err
+	return &planSource{name: name, file: in.File(), records: records, replaces: true, partial: partial, unfinished: unfinished, format: format, origins: origins, digest: contentDigest(file), endsInside: endsInside}, err
 }
 
 // formatOf returns the format that --format names, or else the one that path indicates, if any.
@@ -224,7 +224,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 			if !differs(records) {
 				return nil
 			}
-			return []fileChange{{output, output}}
+			return []fileChange{{path: output}}
 		},
 		replaced: func(records []command.Record) []replacedFile {
 			if !differs(records) {

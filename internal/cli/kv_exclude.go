@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
+	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 )
 
 // quotedInPattern matches the escaped characters and the character classes of a pattern.
@@ -72,4 +73,21 @@ func excludesAny(pattern, dir, prefix string, records []command.Record) bool {
 		return nil
 	})
 	return found
+}
+
+// excludeAttribute holds the --exclude patterns of the last kv sync of a directory, one per line.
+const excludeAttribute = "user.holdfast.exclude"
+
+// checkEarlierExcludes requires --force to change a key that the last sync of a directory has excluded.
+func checkEarlierExcludes(cmd *cobra.Command, dir, prefix string, plan *keysync.Plan) error {
+	for pattern := range strings.Lines(fileNote(dir, excludeAttribute)) {
+		filter := keydir.Filter{Hidden: true, Exclude: []string{strings.TrimSuffix(pattern, "\n")}}
+		for _, change := range plan.Changes {
+			if filter.Skips(strings.TrimPrefix(change.Key, prefix)) {
+				hazard := fmt.Sprintf("this command %ss %q, which the last sync of %s excluded", change.Action, change.Key, dir)
+				return cliutil.Guard(cmd, "force", hazard, "add --exclude "+shellQuote(filter.Exclude[0]))
+			}
+		}
+	}
+	return nil
 }

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"fmt"
+	"hash/crc32"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -37,21 +39,47 @@ func isEarlierOutput(path string, info os.FileInfo, meta client.Meta) bool {
 	return unmodified && err == nil && revision < meta.Index
 }
 
+// revisionAttribute returns the attribute of a directory that holds the revision of the last pull of prefix.
+// Several prefixes may share a directory, and its modification time also changes with unrelated files.
+func revisionAttribute(prefix string, meta client.Meta) string {
+	return fmt.Sprintf("user.holdfast.revision.%08x", crc32.ChecksumIEEE([]byte(meta.ClusterID()+"/"+prefix)))
+}
+
+// recordPull notes that prefix has just been pulled into dir from the listing that meta describes.
+func recordPull(dir, prefix string, meta client.Meta) {
+	setFileNote(dir, revisionAttribute(prefix, meta), strconv.FormatUint(meta.Index, 10))
+}
+
+// hasLaterPull reports whether the keys under prefix were last pulled into dir at a revision that the node lacks.
+// They may have been pulled into a parent directory, as part of a shorter prefix.
+func hasLaterPull(dir, prefix string, meta client.Meta) bool {
+	for dir, _ = filepath.Abs(dir); ; dir = filepath.Dir(dir) {
+		if revision, _ := strconv.ParseUint(fileNote(dir, revisionAttribute(prefix, meta)), 10, 64); revision > max(meta.Index, meta.Applied) {
+			return true
+		}
+		var nested bool
+		if prefix, nested = strings.CutSuffix(prefix, filepath.Base(dir)+"/"); !nested {
+			return false
+		}
+	}
+}
+
 // fileTimeResolution is the coarsest resolution of modification times, that of FAT.
 const fileTimeResolution = 2 * time.Second
 
 // protectNewerFiles checks whether writing l would undo a change that was made to the files after l was last
 // known to be current, or that is recorded to come from a later revision. If so, it replaces l with a
 // listing that the leader has confirmed, or returns an error. With --stale it only warns.
-func (f *followFlags) protectNewerFiles(cmd *cobra.Command, l *client.Listing, target followTarget) error {
+func (f *followFlags) protectNewerFiles(cmd *cobra.Command, prefix string, l *client.Listing, target followTarget) error {
 	var newer []string
 	behind := max(l.Meta.Index, l.Meta.Applied) < originAt(target.path).Revision
+	pulledLater := hasLaterPull(target.path, prefix, l.Meta)
 	for _, c := range target.changes(l.Records) {
-		info, err := os.Stat(c.dated)
-		if err == nil && (info.Mode().IsRegular() || c.dated != c.path) && (behind || !info.ModTime().Add(fileTimeResolution).Before(l.FreshAsOf) && !isEarlierOutput(c.dated, info, l.Meta)) {
-			if c.dated != c.path {
-				c.path += " (missing)"
-			}
+		switch info, err := os.Stat(c.path); {
+		case c.missing && pulledLater: // a later revision may have deleted its key
+			newer = append(newer, c.path+" (missing)")
+		case err != nil || !info.Mode().IsRegular():
+		case behind || !info.ModTime().Add(fileTimeResolution).Before(l.FreshAsOf) && !isEarlierOutput(c.path, info, l.Meta):
 			newer = append(newer, c.path)
 		}
 	}

@@ -74,11 +74,12 @@ type planSource struct {
 	records    []command.Record
 	skipped    []string
 	filter     keydir.Filter
-	file       *os.File // the document, if it is a regular file
-	partial    bool     // set if the document has partialComment
-	unfinished bool     // set if the document has lost its endComment
-	origins    []origin // of the document
-	digest     string   // the contentDigest of the document
+	file       *os.File        // the document, if it is a regular file
+	partial    bool            // set if the document has partialComment
+	unfinished bool            // set if the document has lost its endComment
+	format     document.Format // empty for a directory
+	origins    []origin        // of the document
+	digest     string          // the contentDigest of the document
 	// emptyFolders holds the prefixes of the directories that exist, but have no files.
 	emptyFolders map[string]bool
 	// options returns the rules for the plan, given the keys that exist.
@@ -164,6 +165,7 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 		if err != nil {
 			return err
 		}
+		setFileNote(source.name, excludeAttribute, strings.Join(source.filter.Exclude, "\n"))
 		if report.Transactions > 1 && f.waits.sites != "" && f.waits.sites != "all" {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: --await has checked that the sites hold the keys of only the last of %d transactions; check holdfast sites policies\n", report.Transactions)
 		}
@@ -236,6 +238,11 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		if err := o.check(cmd, c); err != nil {
 			return nil, err
 		}
+		if source.format == document.Env {
+			if err := o.checkVariableNames(cmd, c); err != nil {
+				return nil, err
+			}
+		}
 		if err := o.checkFiles(cmd, c, source); err != nil {
 			return nil, err
 		}
@@ -243,6 +250,14 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Delete)
 			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Update)
 		}
+		if o.Revision == 0 && source.format == document.JSON && !f.force {
+			if err := checkOutdated(cmd, c, source, stored, o.changes); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if err := checkEarlierExcludes(cmd, source.name, prefix, plan); err != nil {
+		return nil, err
 	}
 	if err := checkAttributes(cmd, plan); err != nil {
 		return nil, err

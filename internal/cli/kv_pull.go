@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -68,9 +67,11 @@ type followTarget struct {
 	typed bool
 }
 
-// fileChange is a file that would be replaced, deleted or created. The modification time of dated
-// tells when its current state arose: dated is the file itself, or the directory that it is missing from.
-type fileChange struct{ path, dated string }
+// fileChange is a file that would be replaced or deleted, or created if missing is set.
+type fileChange struct {
+	path    string
+	missing bool
+}
 
 // isEmptyFile reports whether path is a regular file of length zero.
 func isEmptyFile(path string) bool {
@@ -98,6 +99,11 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	c, opts, err := f.reads.open(cmd, &f.conn)
 	if err != nil {
 		return err
+	}
+	if f.watch && !f.reads.stale {
+		if err := catchUpUnderLock(cmd.Context(), c, prefix, cmd.ErrOrStderr()); err != nil {
+			return err
+		}
 	}
 	f.client = c
 	started, written, filtered, partial := false, false, false, false
@@ -204,7 +210,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		listed = true
 		// Later listings are never older than the one that was written.
 		if !written && !f.reads.consistent {
-			if err := f.protectNewerFiles(cmd, l, target); err != nil {
+			if err := f.protectNewerFiles(cmd, prefix, l, target); err != nil {
 				if !f.watch || cmd.Context().Err() != nil {
 					return err
 				}
@@ -408,12 +414,9 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		o.Newest = newestRevision(records)
 		o.Newest = o.writeOriginFile(cmd, p.writer.Dir, p.last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0)
 		wrote(o)
-		noted := map[string]bool{".": true} // run notes the directory itself.
-		for _, name := range slices.Concat(r.Created, r.Updated, r.Deleted) {
-			for ; !noted[name]; name = path.Dir(name) {
-				noted[name] = true
-				recordOutput(p.path(name), meta)
-			}
+		recordPull(p.writer.Dir, p.writer.Prefix, meta)
+		for _, name := range slices.Concat(r.Created, r.Updated) {
+			recordOutput(p.path(name), meta)
 		}
 	}
 	last := p.last
@@ -525,20 +528,13 @@ func (p *puller) changes(records []command.Record) (changes []fileChange) {
 		return nil // The write fails in the same way.
 	}
 	for _, name := range slices.Concat(r.Updated, r.Deleted) {
-		changes = append(changes, fileChange{p.path(name), p.path(name)})
+		changes = append(changes, fileChange{path: p.path(name)})
 	}
 	if len(r.Created) == 0 || !p.isPopulated() {
 		return changes
 	}
-	// The deletion of a file has modified the nearest directory that is left.
 	for _, name := range r.Created {
-		dir := path.Dir(name)
-		for ; dir != "."; dir = path.Dir(dir) {
-			if info, err := os.Stat(p.path(dir)); err == nil && info.IsDir() {
-				break
-			}
-		}
-		changes = append(changes, fileChange{p.path(name), p.path(dir)})
+		changes = append(changes, fileChange{path: p.path(name), missing: true})
 	}
 	return changes
 }

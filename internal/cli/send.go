@@ -55,6 +55,7 @@ func (f *jobFlags) addDirect(cmd *cobra.Command) {
 
 func (f *jobFlags) addMode(cmd *cobra.Command) {
 	cmd.Flags().StringVar((*string)(&f.spec.Mode), "mode", "", "copy mode: keep (the default), overwrite, repair or move")
+	cmd.Flags().Bool("allow-narrower", false, movedAwayHelp)
 	cmd.Flags().BoolVar(&f.spec.AllowPermanent, allowPermanent, false, allowPermanentHelp)
 }
 
@@ -90,11 +91,14 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if err := checkExcepts(cmd, c, &f.spec); err != nil {
 		return err
 	}
-	if err := checkJobDenyRules(cmd, c, &f.spec, copiedKeys(c, f.spec.From.Prefix, true), true); err != nil {
+	settled, clusters, err := checkJobExposure(cmd, c, &f.spec)
+	if err != nil {
 		return err
 	}
-	settled, err := checkJobExposure(cmd, c, &f.spec)
-	if err != nil {
+	if err := checkJobDenyRules(cmd, c, f.localized(f.spec, clusters), copiedKeys(c, f.spec.From.Prefix, true), true); err != nil {
+		return err
+	}
+	if err := f.checkEarlierJobs(cmd, c, command.Job{JobSpec: f.spec, Clusters: clusters}); err != nil {
 		return err
 	}
 	if proceed, err := f.confirm(cmd, &f.spec, func(r *jobReport) error { return runComparison(c, r) }); !proceed {

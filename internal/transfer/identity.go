@@ -60,3 +60,11 @@ func (known Identities) check(from Info, to ...Info) error {
 
 // overlaps reports whether two stores have keys in common.
 func (i *Info) overlaps(o Info) bool { return i.Cluster == o.Cluster && i.Scope.Overlaps(o.Scope) }
+
+// Clusters returns the value of command.Job.Clusters.
+func (all Identities) Clusters() (clusters []string) {
+	for _, id := range all {
+		clusters = append(clusters, id.Cluster)
+	}
+	return clusters
+}

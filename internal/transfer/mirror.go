@@ -153,7 +153,8 @@ type Mirror struct {
 }
 
 var (
-	errReleased = command.ErrInvalidJob.With("the mirror was released at its target, so it can no longer write there")
+	// ErrReleased ends a mirror whose target has been made writable.
+	ErrReleased = command.ErrInvalidJob.With("the mirror was released at its target, so it can no longer write there")
 	// errSourceInconsistent restarts a resync in which two reads of the source disagreed.
 	errSourceInconsistent = errors.New("two reads of the source disagree")
 )
@@ -182,7 +183,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 			m.needsResync, pause = true, min(max(m.resyncTook, restartPause), longestRestartPause)
 		case errors.Is(err, command.ErrCompacted):
 			m.requestResync("the source's history does not continue from the target's position (%v)", err)
-		case err == errReleased && m.Switch: // an earlier run released it, but stopped before reporting that
+		case err == ErrReleased && m.Switch: // an earlier run released it, but stopped before reporting that
 			return cmp.Or(m.compare(ctx, true), m.findLosses(ctx, false))
 		default:
 			return err
@@ -253,7 +254,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 	}
 	i := slices.IndexFunc(m.toInfo.Mirrors, func(o Owned) bool { return o.ID == m.ID })
 	if i < 0 {
-		return errReleased
+		return ErrReleased
 	}
 	own := m.toInfo.Mirrors[i]
 	if !slices.Equal(own.Cursor, m.stored) {

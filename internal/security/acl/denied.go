@@ -56,3 +56,28 @@ func DeniedReaders(r Records, prefix string, byDefault Access) (readers []Denied
 	}
 	return readers, cmp.Or(rolesErr, err)
 }
+
+// ExampleKey is appended to a prefix to stand for the keys that may be created under it.
+const ExampleKey = "any-key"
+
+// ExampleKeys returns a key under from for each rule that names a key under from or its copy under to. Together
+// they stand for all keys that a mirror may ever copy.
+func ExampleKeys(r Records, from, to string) ([]string, error) {
+	policies, err := Policies(r)
+	keys := []string{from + ExampleKey}
+	for _, p := range policies {
+		rules, _, _ := Parse(p.Rules) // They were validated when they were stored.
+		for _, rule := range rules {
+			if rule.Prefix {
+				rule.Name += ExampleKey
+			}
+			for _, prefix := range []string{from, to} {
+				if rest, ok := strings.CutPrefix(rule.Name, prefix); ok && rule.Resource == Key {
+					keys = append(keys, from+rest)
+				}
+			}
+		}
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys), err
+}

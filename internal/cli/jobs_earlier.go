@@ -1,0 +1,200 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+// This file has the checks that compare a command with the jobs that the cluster still lists.
+
+// copyJobs returns the jobs that write keys, oldest first, if the token may list them. The flags are those of readForGuard.
+func copyJobs(cmd *cobra.Command, c *client.Client, flags ...string) (jobs []command.Job, err error) {
+	err = readForGuard(cmd, "the cluster's jobs", func(ctx context.Context) (err error) {
+		jobs, err = c.Jobs(ctx)
+		return err
+	}, flags...)
+	slices.SortFunc(jobs, func(a, b command.Job) int { return a.Created.Compare(b.Created) })
+	return slices.DeleteFunc(jobs, func(j command.Job) bool { return j.Kind == command.JobCompare }), err
+}
+
+// mirrorsFromHere reports whether j still copies the changes of this cluster's keys.
+func mirrorsFromHere(j command.Job) bool {
+	return j.Kind == command.JobMirror && j.State != command.JobDone && j.From.Local()
+}
+
+// leavesOut reports whether --except keeps j from copying the source's key.
+func leavesOut(j command.Job, key string) bool {
+	return strings.HasPrefix(key, j.From.Prefix) && !sends(j, key)
+}
+
+// sends reports whether j covers the source's key.
+func sends(j command.Job, key string) bool {
+	return command.Scope{Prefix: j.From.Prefix, Except: j.Except}.Contains(key)
+}
+
+// jobStore is the source or a target of a job.
+type jobStore struct {
+	command.Endpoint
+	cluster string // empty if it is unknown
+}
+
+func storesOf(j command.Job) (from jobStore, to []jobStore) {
+	for i, e := range append([]command.Endpoint{j.From}, j.To...) {
+		if to = append(to, jobStore{Endpoint: e}); i < len(j.Clusters) {
+			to[i].cluster = j.Clusters[i]
+		}
+	}
+	return to[0], to[1:]
+}
+
+// overlaps reports whether both may have keys in common.
+func (s jobStore) overlaps(o jobStore) bool {
+	same := s.cluster != "" && s.cluster == o.cluster || s.Local() && o.Local() || shareAddress(s.Addresses, o.Addresses)
+	return same && command.Scope{Prefix: s.Prefix}.Overlaps(command.Scope{Prefix: o.Prefix})
+}
+
+// checkEarlierJobs compares next with the jobs between the same stores. It may add to f.gaps.
+func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next command.Job) error {
+	if next.Kind == command.JobCompare || len(next.Keys) > 0 {
+		return nil
+	}
+	jobs, err := copyJobs(cmd, c, "allow-wider")
+	from, targets := storesOf(next)
+	for i := 0; i < len(targets) && err == nil; i++ {
+		err = f.checkJobsBetween(cmd, &next.JobSpec, from, targets[i], jobs)
+	}
+	return err
+}
+
+// checkJobsBetween implements checkEarlierJobs for one target. It goes back to the last mirror or repair of all
+// these keys. A later job that has sent excluded keys on purpose ends the search for exclusions.
+func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, from, to jobStore, jobs []command.Job) error {
+	var excludesSettled bool
+	for _, j := range slices.Backward(jobs) {
+		if excludesSettled {
+			j.Except = nil
+		}
+		var copied string // the keys of spec, as the source of j names them
+		switch source, targets := storesOf(j); {
+		case source.overlaps(from) && slices.ContainsFunc(targets, to.overlaps):
+			if err := checkRepeatedJob(cmd, spec, j); err != nil {
+				return err
+			}
+			copied = from.Prefix
+		case source.overlaps(to) && slices.ContainsFunc(targets, from.overlaps):
+			// The target of a running mirror has its own check; see checkMirroredSource.
+			if len(j.Except) > 0 && spec.Prunes() && (j.Kind == command.JobSend || j.State.Over()) {
+				f.gaps = append(f.gaps, &sourceGap{
+					contains: func(key string) bool { return leavesOut(j, to.Prefix+key) },
+					hazard:   fmt.Sprintf("this deletes keys that job %s never copied to the source", j.ID),
+					advice:   "repeat its --except", flag: "force",
+				})
+			}
+			copied = to.Prefix
+		default:
+			continue
+		}
+		if strings.HasPrefix(copied, j.From.Prefix) && len(j.Keys) == 0 && j.FirstRevision == 0 {
+			if excludesSettled = true; j.Kind == command.JobMirror || j.Prunes() {
+				break
+			}
+		}
+	}
+	return nil
+}
+
+// checkRepeatedJob objects if spec drops an exclusion of the earlier job, or overwrites the target of its switchover.
+func checkRepeatedJob(cmd *cobra.Command, spec *command.JobSpec, earlier command.Job) error {
+	scope := command.Scope{Prefix: spec.From.Prefix, Except: spec.Except}
+	for _, except := range earlier.Except {
+		// A job with as many exclusions has changed them, and not forgotten one.
+		if prefix := earlier.From.Prefix + except; len(spec.Except) < len(earlier.Except) && prefix != scope.Prefix && scope.Contains(prefix) {
+			if err := cliutil.Guard(cmd, "allow-wider", fmt.Sprintf("this copies %q, which job %s left out", prefix, earlier.ID), "repeat its --except"); err != nil {
+				return err
+			}
+		}
+	}
+	handedOver := earlier.State == command.JobDone || strings.Contains(earlier.Problem, transfer.ErrReleased.Error())
+	if earlier.Kind == command.JobMirror && handedOver && destructiveAction(spec) != "" && spec.Mode != command.ModeMove {
+		hazard := fmt.Sprintf("mirror %s was switched over or released at %v, and this replaces the writes made there since", earlier.ID, earlier.To[0])
+		return cliutil.Guard(cmd, "force", hazard, "check the direction")
+	}
+	return nil
+}
+
+// checkEarlierJobs is like jobFlags.checkEarlierJobs for a task between this cluster and another store.
+func (d *directTask) checkEarlierJobs(clusters []string) error {
+	spec := d.Spec
+	if spec.From = d.source; d.fileKeys != nil && d.flags.file.Cluster == "" || !spec.From.Local() && !slices.ContainsFunc(spec.To, command.Endpoint.Local) {
+		return nil
+	}
+	c, err := d.flags.conn.Open()
+	if err == nil {
+		err = d.flags.checkEarlierJobs(d.report.cmd, c, command.Job{JobSpec: spec, Clusters: clusters})
+	}
+	if cannotConnect(err) {
+		return nil // as in checkDenyRules
+	}
+	return err
+}
+
+// checkMirrors requires --allow-wider if a running mirror leaves out a key but would send its copy, and
+// --allow-narrower if a move takes a key out of a mirror.
+func (r renaming) checkMirrors(cmd *cobra.Command, c *client.Client) error {
+	jobs, err := copyJobs(cmd, c, "allow-wider")
+	jobs = slices.DeleteFunc(jobs, func(j command.Job) bool {
+		return !mirrorsFromHere(j) || !command.Scope{Prefix: j.From.Prefix}.Overlaps(command.Scope{Prefix: r.from})
+	})
+	if len(jobs) > 0 && r.moves {
+		err = r.guardKeys(cmd, "allow-narrower", "mirror the new name first, and end this mirror", func(key, target string) string {
+			for _, j := range jobs {
+				if sends(j, key) && !sends(j, target) {
+					return fmt.Sprintf("mirror %s does not cover %q, so it would delete its copy of %q at %v", j.ID, target, key, j.To[0])
+				}
+			}
+			return ""
+		})
+	}
+	if len(jobs) == 0 || err != nil {
+		return err
+	}
+	return r.guardKeys(cmd, "allow-wider", "choose a name that the mirror leaves out", func(key, target string) string {
+		for _, j := range jobs {
+			if leavesOut(j, key) && sends(j, target) {
+				return fmt.Sprintf("mirror %s leaves out %q, but would send it to %v as %q", j.ID, key, j.To[0], target)
+			}
+		}
+		return ""
+	})
+}
+
+// warnOfMirroredSecrets follows a change of a policy. It warns if a mirror within the cluster copies keys out of a deny rule.
+func warnOfMirroredSecrets(cmd *cobra.Command, c *client.Client) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	defer cancel()
+	jobs, _ := c.Jobs(ctx) // the token may only manage ACLs
+	for _, j := range jobs {
+		if !mirrorsFromHere(j) || !j.To[0].Local() {
+			continue
+		}
+		hazard, _ := escapedDenyRule(ctx, c, j.From.Prefix, j.To[0].Prefix, func(ctx context.Context) ([]string, error) {
+			decisions, _, err := c.AuthorizeCopy(ctx, j.From.Prefix, j.To[0].Prefix)
+			if len(decisions) == 0 {
+				return nil, err
+			}
+			return slices.DeleteFunc(decisions[0].Examples, func(key string) bool { return leavesOut(j, key) }), nil
+		})
+		if hazard != "" {
+			cliutil.Warner(cmd)(fmt.Sprintf("%s, to which mirror %s copies it; deny the copy too", hazard, j.ID))
+		}
+	}
+}
