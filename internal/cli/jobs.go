@@ -103,6 +103,9 @@ func showJob(j *namedJob) error {
 		if err := wideTable(j.cmd, &j.conn, nil, jobRows(j.Job), 0); err != nil {
 			return err
 		}
+		for _, except := range j.Except {
+			fmt.Fprintf(j.cmd.ErrOrStderr(), "note: the job leaves out %q\n", j.From.Prefix+except)
+		}
 	}
 	return j.report(true).follow(j.c, j.ID, func(command.Job) bool { return true })
 }
@@ -141,6 +144,9 @@ func newJobsResume() *cobra.Command {
 		if err := side.rejectUnused(j.cmd, append([]command.Endpoint{j.From}, j.To...)...); err != nil {
 			return err
 		}
+		if err := j.checkRerun(); err != nil {
+			return err
+		}
 		renewed := make([]command.JobRenewal, max(1, len(side.token), len(side.tokenFile), len(side.certificate), len(side.key), len(side.ca), len(side.serverName)))
 		for i := range renewed {
 			var e command.Endpoint
@@ -161,7 +167,22 @@ give it new credentials or CA certificates for the other store.`
 	cmd.PreRunE = dropEmptyJobFlags
 	side.add(cmd, "remote")
 	cmd.Flags().StringVar(&ownerCA, "owner-ca-file", "", "`file` with the owner's new CA certificates, for a mirror that forwards writes")
+	cmd.Flags().Bool("force", false, "confirm a new run of a job that overwrites or deletes keys")
 	return cmd
+}
+
+// checkRerun requires --force to restart a destructive send. Its stores may have changed since it was
+// previewed, and a new preview would need its credentials.
+func (j *namedJob) checkRerun() error {
+	action, state := destructiveAction(&j.JobSpec), "has stopped"
+	if action == "" || j.Kind != command.JobSend || !j.State.Over() && j.State != command.JobPaused {
+		return nil
+	}
+	if j.State == command.JobDone {
+		state = "has finished"
+	}
+	hazard := fmt.Sprintf("job %s %s, and a new run will %s, including those written since", j.ID, state, action)
+	return cliutil.Guard(j.cmd, "force", hazard, "end the job and repeat the original command, which checks the changes first")
 }
 
 func newJobsEnd() *cobra.Command {

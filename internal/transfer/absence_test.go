@@ -103,7 +103,7 @@ func startMirror(t *testing.T, from Store, to Target) *Mirror {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if err := m.Run(t.Context()); t.Context().Err() == nil && !errors.Is(err, errReleased) {
+		if err := m.Run(t.Context()); t.Context().Err() == nil && !errors.Is(err, ErrReleased) {
 			t.Errorf("the mirror ended: %v", err)
 		}
 	}()

@@ -137,7 +137,10 @@ func (m *Mirror) handOverGuarantees(ctx context.Context) (err error) {
 	if m.fromInfo.LockPause = max(m.fromInfo.LockPause, known, command.MinLockPause); !m.locked {
 		m.fromInfo.LockPause = 0
 	}
-	if err := m.checkJournaled(); err != nil || m.sourceGuarantees() == m.cursor.SourceGuarantees {
+	if err = m.checkJournaled(); err == nil && len(m.toInfo.Journaled) > 0 {
+		_, err = m.to.Apply(ctx, Batch{}) // waits until the target's journals have the mirrored writes
+	}
+	if err != nil || m.sourceGuarantees() == m.cursor.SourceGuarantees {
 		return err
 	}
 	return m.advance(ctx, nil, m.cursor)

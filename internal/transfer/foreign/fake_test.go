@@ -19,30 +19,42 @@ import (
 )
 
 // pipeListener accepts in-memory connections, which work in virtual time.
-type pipeListener chan net.Conn
+type pipeListener struct {
+	conns  chan net.Conn
+	closed chan struct{}
+}
 
 func (l pipeListener) Accept() (net.Conn, error) {
-	if conn, ok := <-l; ok {
+	select {
+	case conn := <-l.conns:
 		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
 	}
-	return nil, net.ErrClosed
 }
-func (l pipeListener) Close() error { close(l); return nil }
+func (l pipeListener) Close() error { close(l.closed); return nil }
 func (pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
+
+// dial may be called after Close, because net/http continues to dial for a canceled request.
+func (l pipeListener) dial(context.Context, string) (net.Conn, error) {
+	ours, theirs := net.Pipe()
+	select {
+	case l.conns <- theirs:
+		return ours, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
 
 // openStore serves a handler in memory, and returns its prefix app/ as a store.
 func openStore(t *testing.T, system command.System, token string, handler http.Handler) Store {
-	listener, server := make(pipeListener, 64), &http.Server{Handler: handler}
+	listener, server := pipeListener{make(chan net.Conn), make(chan struct{})}, &http.Server{Handler: handler}
 	if f, ok := handler.(*fakeEtcd); ok {
 		server.ConnState = f.trackConn
 	}
 	go func() { _ = server.Serve(listener) }()
 	endpoint := command.Endpoint{System: system, Addresses: []string{"http://fake:1"}, Credentials: command.Credentials{Token: token}}
-	link, err := transfer.NewLink(endpoint, transfer.Network{Dial: func(context.Context, string) (net.Conn, error) {
-		ours, theirs := net.Pipe()
-		listener <- theirs
-		return ours, nil
-	}})
+	link, err := transfer.NewLink(endpoint, transfer.Network{Dial: listener.dial})
 	must(t, err)
 	store, err := Open(link, Names{Scope: command.Scope{Prefix: "app/"}}, t.TempDir())
 	must(t, err)

@@ -56,7 +56,7 @@ func (r *record) runnable() bool { return !r.Paused && !r.outcome.State.Over() }
 // job returns the API form of the record. The argument duties lists the task leases, from which job
 // takes the progress that the lease holder has reported.
 func (r *record) job(duties []command.Duty) command.Job {
-	j := command.Job{JobSpec: r.Spec, Created: r.Created, JobProgress: r.outcome.JobProgress}
+	j := command.Job{JobSpec: r.Spec, Created: r.Created, Clusters: r.Stores.Clusters(), JobProgress: r.outcome.JobProgress}
 	if !r.runnable() {
 		return j
 	}

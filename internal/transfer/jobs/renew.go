@@ -72,7 +72,7 @@ func (m *Manager) updateOwner(ctx context.Context, r *record) error {
 	}
 	i := slices.IndexFunc(info.Mirrors, func(o transfer.Owned) bool { return o.ID == r.Mirror })
 	if i < 0 {
-		return command.ErrInvalidJob.With("the mirror was released at its target, so it can no longer write there")
+		return transfer.ErrReleased
 	}
 	mirror := info.Mirrors[i].Mirror
 	mirror.Owner.CA, mirror.Owner.ServerName = owner.CA, owner.ServerName

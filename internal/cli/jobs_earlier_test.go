@@ -1,0 +1,43 @@
+package cli
+
+import (
+	"encoding/json"
+	"testing"
+)
+
+func TestJobs_RememberWhatAnEarlierJobLeftOut(t *testing.T) {
+	startStrictWithACLs(t, "app/a", "app/b", "app/secret/pw")
+	const mirror = "mirror app/ --to here/copy/ --except app/secret/ --replace --yes"
+	succeedLines(t, mirror+" --id m", "kv cp app/a app/c")
+	wantLine(t, "kv cp app/secret/pw app/old", 1, "mirror m leaves out")
+	wantLine(t, "kv mv --recurse app/ other/", 1, "would delete its copy")
+	editFile(t, "rules", `key_prefix "" {policy="read"} key "app/b" {policy="deny"}`)
+	wantLine(t, "acl policy put team rules", 0, "mirror m copies it")
+	succeedLines(t, "acl policy delete team --yes", "jobs switch m --yes", "kv put app/db/x 1", "send app/db/ --to here/copy/db/", "kv export app/ -o file")
+	wantLine(t, "send app/ --file file --to here/copy/", 1, "job m left out")
+	wantLine(t, mirror, 1, "was switched over")
+	wantLine(t, "send app/ --to here/copy/", 1, "job m left out")
+	wantLine(t, "mirror copy/ --to here/app/ --replace --yes", 1, "never copied")
+	wantLine(t, "compare here/app/ here/copy/ --repair b-to-a --yes", 1, "never copied")
+	succeedLines(t, "send copy/ --to here/app/ --except copy/secret/ --mode repair --yes")
+}
+
+func TestKVMove_GuardsLeavingARequiredPrefix(t *testing.T) {
+	startStrictWithACLs(t, "tf/a")
+	succeedLines(t, "backup set --to "+t.TempDir(), "backup require tf/", "kv mv tf/a tf/b")
+	wantLine(t, "kv mv --recurse tf/ terraform/", 1, "--allow-narrower")
+}
+
+func TestMirror_DoesNotOverwriteAReleasedTarget(t *testing.T) {
+	startStrictWithACLs(t, "app/a")
+	const mirror = "mirror app/ --to here/copy/ --replace --yes"
+	succeedLines(t, mirror+" --id m")
+	wantLine(t, "acl mode off --yes", 1, "a mirror keeps copying")
+	var mirrors []struct{ ID string }
+	if err := json.Unmarshal([]byte(succeedLines(t, "mirrors --json")), &mirrors); err != nil {
+		t.Fatal(err)
+	}
+	succeedLines(t, "mirrors release --yes "+mirrors[0].ID, "kv put app/a 2")
+	wantLine(t, "jobs follow m", 1, "released")
+	wantLine(t, mirror, 1, "was switched over or released")
+}

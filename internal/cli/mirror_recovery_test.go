@@ -1,0 +1,67 @@
+package cli
+
+import (
+	"context"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+// startLocalMirror starts a node on which the job m mirrors app/ to copy/, and returns its client.
+func startLocalMirror(t *testing.T) *client.Client {
+	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	succeedLines(t, "mirror app/ --to here/copy/ --id m")
+	c, err := client.New(client.Config{Addresses: []string{os.Getenv("HOLDFAST_HTTP_ADDR")}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func TestJobsSwitch_WaitsForTheRequiredJournalsOfTheTarget(t *testing.T) {
+	c := startLocalMirror(t)
+	ctx, stall := context.WithCancel(t.Context())
+	acknowledge := func() {
+		now, _ := baseHeader(ctx, c, command.BaseRequest{})
+		_, _ = c.AckJournal(ctx, "j", command.JournalAck{Location: "/journal", Level: command.Level, Durable: now.Moment})
+	}
+	acknowledge()
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for ctx.Err() == nil {
+			acknowledge()
+		}
+	})
+	succeedLines(t, "backup require copy/ --journaled j --wait 3s")
+	stall()
+	writer.Wait()
+	job, err := c.SwitchJob(t.Context(), "m")
+	eventually(t, "the switchover ends or reports a problem", func() bool {
+		if err == nil {
+			job, err = c.Job(t.Context(), "m")
+		}
+		return err != nil || job.State.Over() || job.Problem != ""
+	})
+	if job.State == command.JobDone || !strings.Contains(job.Problem, "journal") {
+		t.Errorf("the job is %s with the problem %q: %v", job.State, job.Problem, err)
+	}
+}
+
+func TestCheckRevivedMirrors_AcceptsOnlyTheMirrorsOfTheTimeline(t *testing.T) {
+	c, cmd := startLocalMirror(t), &cobra.Command{}
+	cmd.SetContext(t.Context())
+	t.Setenv(cliutil.StrictVariable, "1")
+	for prefix, accepted := range map[string]bool{"copy/": true, "other/": false} {
+		if err := checkRevivedMirrors(cmd, c, command.MirroredScopes{{Scope: command.Scope{Prefix: prefix}}}); (err == nil) != accepted {
+			t.Errorf("with a mirror at %q in the timeline: %v", prefix, err)
+		}
+	}
+}
