@@ -202,7 +202,7 @@ func TestAgent_RejectsBadInput(t *testing.T) {
 		{name: "a learner's data started as a voter of its site", says: []string{"home", "--role learner"}, args: func(t *testing.T, dir string) []string {
 			return append(replaceFlag(whole(t, dir), "--role", "voter"), "--home")
 		}},
-		{name: "a data directory of another cluster", args: with(whole, "--join", other.nodes[0].raft), says: []string{"another cluster", "--join"}},
+		{name: "a spare's data directory of another cluster", args: with(copyOf(s1, func(*testing.T, string) {}), "--join", other.nodes[0].raft), says: []string{"another cluster", "--join"}},
 	} {
 		t.Run(r.name, func(t *testing.T) {
 			dir := t.TempDir()

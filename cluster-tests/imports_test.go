@@ -216,7 +216,7 @@ var importMap = []rule{
 	{"internal/cli/otlp", nil,
 		"it exports spans, whatever they describe"},
 	{"internal/cli/cliutil", []string{
-		"client", "command", "internal/util/atomicfile", "internal/util/problem", "internal/util/termsafe", "internal/util/units", "store/datadir",
+		"client", "command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem", "internal/util/termsafe", "internal/util/units", "store/datadir",
 	},
 		"it has the helpers that all commands share"},
 	{"internal/cli/agentcmd", []string{

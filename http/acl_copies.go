@@ -36,7 +36,22 @@ func (x *exchange) findExposures(asked []authorization) error {
 			asked[i].ExposedTo = "another client"
 		}
 	}
+	if err == nil && seesRules && len(asked) == 1 {
+		asked[0].Examples, err = x.exampleKeys(who.Root, from, to)
+	}
 	return err
+}
+
+// exampleKeys returns the result of acl.ExampleKeys, relative to root.
+func (x *exchange) exampleKeys(root, from, to string) (keys []string, err error) {
+	_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{}, func(v command.View) (err error) {
+		keys, err = acl.ExampleKeys(v, from, to)
+		return err
+	})
+	for i, key := range keys {
+		keys[i] = strings.TrimPrefix(key, root)
+	}
+	return keys, err
 }
 
 func (x *exchange) deniedReaders(prefix string) (readers []acl.DeniedReader, err error) {

@@ -213,7 +213,7 @@ func (x *exchange) visibleJournals(journals []command.Journal) []command.Journal
 	journals = slices.Clone(journals)
 	for i := range journals {
 		j := &journals[i]
-		j.Durable.Lineage, j.Coverage = "", withoutLineages(j.Coverage)
+		j.Token, j.Durable.Lineage, j.Coverage = "", "", withoutLineages(j.Coverage)
 		redactProblem(&j.Problem)
 	}
 	return journals
@@ -242,7 +242,7 @@ func (x *exchange) visibleLosses(losses []command.Loss) []command.Loss {
 	}
 	losses = slices.Clone(losses)
 	for i := range losses {
-		losses[i].First.Lineage, losses[i].Last.Lineage = "", ""
+		losses[i].First.Lineage, losses[i].Last.Lineage, losses[i].Location = "", "", ""
 	}
 	return losses
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	nethttp "net/http"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -79,12 +80,31 @@ func (s *Server) advanceRevision(x *exchange) error {
 	if after > command.MaxAdvance {
 		return badRequest("Invalid after: must be at most 2^50")
 	}
+	if _, err := s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+		after = max(after, recoveryFloor(v, time.Now()))
+		return nil
+	}); err != nil {
+		return err
+	}
 	res, err := x.propose(&command.AdvanceRevision{After: after})
 	if err != nil {
 		return err
 	}
 	x.noteChange("revision", nil, res.Revision)
 	return x.replyValue(struct{ Revision uint64 }{res.Revision})
+}
+
+// recoveryFloor returns the revision that a jump must pass, in case the rollback has also lost an earlier jump.
+func recoveryFloor(v command.View, now time.Time) uint64 {
+	history, ok := v.(interface {
+		Outages() command.Outages
+		Stamp() (command.Stamp, time.Time)
+	})
+	if !ok {
+		return command.ClockRevision(now)
+	}
+	_, saved := history.Stamp()
+	return history.Outages().RecoveryFloor(v.Revision(), saved, now)
 }
 
 func (s *Server) promoteSite(x *exchange) error {

@@ -191,6 +191,7 @@ func (stubBackups) ReviewSettings(context.Context, *command.BackupSettings) ([]s
 	return nil, nil
 }
 func (stubBackups) CheckSettings(context.Context, *command.BackupSettings) error { return nil }
+func (stubBackups) PrepareMove(context.Context, string) error                    { return nil }
 func (stubBackups) ForgetCoverage(context.Context, string) error                 { return nil }
 
 func (b stubBackups) AwaitJournals(_ context.Context, names []string, _ int, revision uint64, _ time.Duration) []string {

@@ -99,7 +99,7 @@ func routes() []route {
 		{method: get, path: "/v1/bulk/*prefix", params: exports, handle: (*Server).getBulk, rule: ruleData, edge: true},
 		{method: put, path: "/v1/bulk/*prefix", params: writes, handle: (*Server).putBulk, rule: ruleData, edge: true},
 
-		{method: get, path: "/v1/history/*key", params: changes | set(paramIn), handle: (*Server).getHistory, rule: ruleData, edge: true},
+		{method: get, path: "/v1/history/*key", params: changes | set(paramIn, paramRecurse), handle: (*Server).getHistory, rule: ruleData, edge: true},
 		{method: get, path: "/v1/changes/*prefix", params: feed, handle: (*Server).getChanges, rule: ruleData, edge: true},
 
 		{method: get, path: "/v1/status/leader", params: everywhere, handle: (*Server).getLeader, rule: ruleOpen, edge: true},

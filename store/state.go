@@ -47,8 +47,8 @@ type StateConfig struct {
 	// RewriteFree is the number of bytes of the file that must be free before it is rewritten to a
 	// smaller one. More than half of the file must be free as well. The default is 64 MiB.
 	RewriteFree int64
-	// PresentFirst makes an empty replica ask its peer for only the current keys and values in its
-	// first state transfer. The caller then fetches the older history with Backfill. It is meant for a
+	// PresentFirst makes a replica that is empty or far behind ask for only the current keys and values in a
+	// state transfer. The caller then fetches the older history with Backfill. It is meant for a
 	// replica behind a slow link, so it also lets an interrupted transfer resume after a restart.
 	PresentFirst bool
 	// MaxDelta, if not 0, makes CopyRequest ask only for a delta of at most this many bytes.

@@ -76,7 +76,11 @@ var plants = []plant{
 		base += command.Stamp(time.Hour)
 	}
 	ld.cluster.setTenure(ld.cluster.newTenure(term, base))`},
-	{"rolled-back-let-in", "node/member_peers.go", `	if pe.readOnly != nil { // it accepts no data from any peer`, `	if pe.readOnly != nil || planted.Bug("rolled-back-let-in") {`},
+	{"rolled-back-let-in", "node/member_peers.go", `	if d := pe.disk.Disk(); d.State.Down() {`, `	if planted.Bug("rolled-back-let-in") {
+		pe.noteStart(peer)
+		return nil
+	}
+	if d := pe.disk.Disk(); d.State.Down() {`},
 	{"certificate-from-the-answer", "node/read_index.go", `	return p, rest, nil`, `	if planted.Bug("certificate-from-the-answer") {
 		p.AsOf = Now(rd.cfg.Clock)
 	}

@@ -230,10 +230,14 @@ func newCluster(p plan) (*Cluster, error) {
 }
 
 // start starts the process of a stopped node.
-func (c *Cluster) start(m *member) {
+func (c *Cluster) start(m *member) { c.startRun(m, false) }
+
+// startRun is like start. If exitExpected is set, the process may end by itself.
+func (c *Cluster) startRun(m *member, exitExpected bool) {
 	m.host.Boot()
 	ctx, stop := context.WithCancelCause(context.Background())
 	r := &run{process: m.host.Begin(), dir: m.cfg.DataDir, stop: stop, ended: make(chan struct{})}
+	r.exitExpected.Store(exitExpected)
 	m.run = r
 	cfg, host := m.cfg, c.hostFor(ctx, m, r)
 	fmt.Fprintf(m.log, "---- %v start in %s\n", time.Now().UTC().Format(time.TimeOnly), filepath.Base(cfg.DataDir))

@@ -215,6 +215,9 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 	_, err := c.do(ctx, c.members[i], http.MethodDelete, "/v1/operator/raft/peer?address="+url.QueryEscape(m.cfg.AdvertiseRaft), nil)
 	if err != nil {
 		m.run.exitExpected.Store(false)
+		if strings.Contains(err.Error(), "not a majority") { // a voter may still be recovering from the last fault
+			return fmt.Errorf("%w: %w", fault.ErrMissed, err)
+		}
 		return err
 	}
 	select {

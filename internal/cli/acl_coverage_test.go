@@ -23,7 +23,7 @@ func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {
 		cli(t, "", "acl", "token", "create", "--read-prefix=app").wantResult(t, 1, "app-secrets/")
 		cli(t, "", "sites", "set", "a-*", "--prefix=app", "--allow-wider").wantResult(t, 0)
 		cli(t, "", "sites", "set", "a-*", "--prefix=app", "--read-only").wantResult(t, 0)
-		cli(t, "", "sites", "set", "c-*", "--prefix=app/db").wantResult(t, 0, "does not end with a slash")
+		cli(t, "", "sites", "set", "c-*", "--prefix=app/db").wantResult(t, 1, "does not end with a slash")
 		t.Setenv(cliutil.StrictVariable, "")
 		cli(t, "", "sites", "set", "d-*", "--prefix=app").wantResult(t, 0, "app-secrets/")
 	})
@@ -69,4 +69,19 @@ func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {
 		t.Setenv(cliutil.StrictVariable, "")
 		cli(t, "", "kv", "render", "app/", token).wantResult(t, 0, "cannot read all keys")
 	})
+}
+
+func TestPolicyPut_GuardsAMisspelledDenyRule(t *testing.T) {
+	startStrictWithACLs(t, "app/a", "app/open/x", "app/secret/pw", "app/shop-1/x")
+	put := func(rule string) cliResult {
+		return cli(t, `key_prefix "app/" {policy="read"} `+rule+` {policy="deny"}`, "acl", "policy", "put", "team", "-")
+	}
+	cli(t, `key_prefix "app/" {policy="write"} key_prefix "app/secrets/" {policy="read"}`, "acl", "policy", "put", "team", "-").wantResult(t, 1, "app/secret/pw")
+	put(`key "app/secret"`).wantResult(t, 1, "app/secret/pw")
+	for _, prefix := range []string{"secret/", "app//secret/", "app/secret/ ", "App/secret/", "app/secrets/", "app/secert/"} {
+		put(`key_prefix "`+prefix+`"`).wantResult(t, 1, "app/secret/pw")
+	}
+	for _, prefix := range []string{"app/secret/", "app/future/", "app/shop-2/", "app/open/secret/"} {
+		put(`key_prefix "`+prefix+`"`).wantResult(t, 0)
+	}
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 
@@ -40,6 +41,7 @@ without --acl before you relax the mode.`,
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().BoolVar(&force, "force", false, "set the mode even if older edges cannot enforce it; they then get no more updates")
+	cmd.Flags().Bool("allow-wider", false, "confirm relaxing the mode although mirrors copy keys to this cluster")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		var result struct{ Mode command.ACLMode }
 		if len(args) == 0 {
@@ -53,6 +55,9 @@ without --acl before you relax the mode.`,
 		}
 		edges, _, _ := c.Edges(cmd.Context(), client.EdgeFilter{}) // warnOfOldACLMode reports a failure
 		if err := checkEdgesEnforce(edges.Edges, result.Mode, force, cliutil.Warner(cmd)); err != nil {
+			return err
+		}
+		if err := checkMirroredExposure(cmd, c, result.Mode); err != nil {
 			return err
 		}
 		// Repeating the strictest mode needs no confirmation. It is still written, because the read may be stale.
@@ -69,6 +74,26 @@ without --acl before you relax the mode.`,
 		warnOfOldACLMode(cmd, c)
 		return conn.Line(cmd, result, "The cluster's ACL mode is %s. Each node follows it once it has received the change, unless its own flags are stricter.", result.Mode)
 	})
+}
+
+// checkMirroredExposure requires --allow-wider to relax the mode of a mirror's target. The mirror has
+// compared the modes only at its start.
+func checkMirroredExposure(cmd *cobra.Command, c *client.Client, mode command.ACLMode) error {
+	if mode == command.ACLDeny {
+		return nil
+	}
+	var mirrors []command.MirrorStatus
+	if err := readForGuard(cmd, "whether this cluster is the target of a mirror", func(ctx context.Context) error {
+		current, _, err := c.ACLMode(ctx)
+		if err == nil && mode.Compare(current) < 0 {
+			mirrors, err = c.Mirrors(ctx)
+		}
+		return err
+	}, "allow-wider"); err != nil || len(mirrors) == 0 {
+		return err
+	}
+	hazard := fmt.Sprintf("a mirror keeps copying keys to %q, which would need no token here even if they do at their source", mirrors[0].Prefix)
+	return cliutil.Guard(cmd, "allow-wider", hazard, "end the mirror and delete its keys first")
 }
 
 // checkEdgesEnforce requires --force if an edge is known to ignore the mode, and names those that may.

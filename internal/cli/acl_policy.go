@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -104,6 +105,9 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 			}
 			for _, w := range p.Warnings {
 				_, _ = fmt.Fprintln(cmd.ErrOrStderr(), w)
+			}
+			if strings.Contains(p.Rules, "deny") {
+				warnOfMirroredSecrets(cmd, c)
 			}
 			done := "created"
 			if found {

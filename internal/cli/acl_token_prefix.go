@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -75,20 +76,22 @@ func checkSinglePrefix(cmd *cobra.Command, prefix string) error {
 	return cliutil.Guard(cmd, "yes", fmt.Sprintf("%q is one prefix that contains a comma", prefix), "give each prefix separately")
 }
 
-// checkGrantedPrefix warns of granting a prefix such as "app". That is an error in strict mode if there
-// are keys both under "app/" and under a name such as "app-secrets/". override says how to grant it anyway.
+// checkGrantedPrefix objects to granting a prefix such as "app", which also covers "app-secrets/" as soon as
+// that has keys. override says how to grant it anyway.
 func checkGrantedPrefix(cmd *cobra.Command, c *client.Client, prefix, override string) error {
-	if prefix == "" || strings.HasSuffix(prefix, "/") {
+	if !lacksSlash(prefix) {
 		return nil
 	}
-	const hazard = "the prefix %q does not end with a slash, so it also covers keys such as %q"
-	if name, err := siblingOf(cmd, c, prefix, nil); err != nil {
+	sibling, isKey, err := siblingOf(cmd, c, prefix, nil)
+	if err != nil {
 		return err
-	} else if name != "" {
-		return cliutil.Guard(cmd, "", fmt.Sprintf(hazard, prefix, name), fmt.Sprintf("write %q, or %s if that is intended", prefix+"/", override))
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "warning: "+hazard+"\n", prefix, prefix+"2/key")
-	return nil
+	hazard := fmt.Sprintf("the prefix %q does not end with a slash, so it also covers keys such as %q", prefix, cmp.Or(sibling, prefix+"2/key"))
+	if isKey && sibling == "" { // the user means that one key
+		cliutil.Warner(cmd)(hazard)
+		return nil
+	}
+	return cliutil.Guard(cmd, "", hazard, fmt.Sprintf("write %q, or %s if that is intended", prefix+"/", override))
 }
 
 // generatedPolicy returns a policy with one rule. Its name follows from the rule, so that tokens

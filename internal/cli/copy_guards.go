@@ -22,7 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-const allKeysHelp = "confirm an empty prefix, which selects all keys, or one such as app that matches both app/ and apple/"
+const allKeysHelp = "confirm an empty prefix, which selects all keys, or one such as app that also matches apple/"
 
 // checkEmptyPrefix requires --all if the command was given an empty prefix, as an argument or in a flag.
 // If implied is true, a prefix that was left out counts as empty too.
@@ -43,14 +43,14 @@ func warnOfEmptySource(cmd *cobra.Command, prefix string) {
 }
 
 // checkJobSlashes requires --all if a job copies or deletes the keys of a prefix that lacks its slash.
-// The argument c is the cluster that runs the job, or nil. If that is the source, its keys decide.
-// Other stores are not listed, because they may be reachable only from a node.
+// The argument c is the cluster that runs the job, or nil. If that is the source, its keys decide, except
+// for a mirror, which also copies future keys. Other stores are not listed, because they may be reachable only from a node.
 func checkJobSlashes(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) error {
 	if spec.Kind == command.JobCompare || len(spec.Keys) > 0 {
 		return nil
 	}
 	var unlisted []command.Endpoint
-	if c == nil || !spec.From.Local() {
+	if c == nil || !spec.From.Local() || spec.Kind == command.JobMirror {
 		unlisted = append(unlisted, spec.From)
 	} else if err := checkMissingSlash(cmd, c, spec.From.Prefix, "all"); err != nil {
 		return err
@@ -71,16 +71,14 @@ func checkSavedSiblings(cmd *cobra.Command, a snapshotFile, prefix string) error
 	if !lacksSlash(prefix) {
 		return nil
 	}
-	inside, sibling := false, ""
+	var sibling string
 	_, err := store.ReadSnapshot(io.NewSectionReader(a.file, 0, a.file.Size()), func(r command.Record) error {
-		if strings.HasPrefix(r.Key, prefix+"/") {
-			inside = true
-		} else if sibling == "" && r.Key != prefix {
+		if sibling == "" && r.Key != prefix && !strings.HasPrefix(r.Key, prefix+"/") {
 			sibling = strings.Clone(r.Key)
 		}
 		return nil
 	})
-	if err != nil || !inside {
+	if err != nil {
 		return err
 	}
 	return guardSibling(cmd, prefix, sibling, "all")

@@ -47,3 +47,29 @@ func TestOrigin_SurvivesACopyOfADirectory(t *testing.T) {
 		wantLine(t, "kv sync --hidden to/whole app/", 0, "0 created, 1 updated")
 	}
 }
+
+func TestKVLoad_WarnsOfAnOutdatedCopyWithoutOrigin(t *testing.T) {
+	startStrictWithACLs(t, "app/a", "app/b", "app/c")
+	text := succeedLines(t, "kv render app/ --format json")
+	for _, key := range []string{"app/a", "app/new"} {
+		succeedLines(t, "kv put "+key+" later")
+		cli(t, text, "kv", "load", "--format=json", "--prune", "--yes", "-", "app/").wantResult(t, 0, "may be an outdated copy")
+	}
+	editFile(t, "edited.json", `{"a":"edited","c":"app/c","d":"added"}`)
+	wantNoWarning(t, "kv load --prune --yes edited.json app/")
+}
+
+func TestOrigin_GuardsNewKeysUnderAnotherRoot(t *testing.T) {
+	startStrictWithACLs(t, "a/db/password")
+	under := func(root string) string {
+		return " --token " + tokenFrom(t, "acl", "token", "create", "--write-prefix="+root, "--root="+root).SecretID
+	}
+	a, b := under("a/"), under("b/")
+	editFile(t, "f", succeedLines(t, "kv export db/"+a))
+	editFile(t, "f.yaml", succeedLines(t, "kv render db/"+a))
+	for _, line := range []string{"kv import f", "kv load f.yaml db/", "send db/ --file f --to here"} {
+		wantLine(t, line+b, 1, "--allow-wider")
+		wantNoWarning(t, line+a)
+	}
+	wantNoWarning(t, "kv import f --prefix a/", "kv import f --allow-wider"+b)
+}

@@ -40,7 +40,7 @@ func editFile(t *testing.T, path, text string) {
 
 func TestOrigin_LimitsARepairToTheExportedPrefix(t *testing.T) {
 	startStrictWithKeys(t, "n/shop-1/x n/shop-2/x")
-	redirectLine(t, "kv export n/shop-", "n.json")
+	redirectLine(t, "kv export --all n/shop-", "n.json")
 	const repair = "compare n.json here --prefix n/ --repair a-to-b"
 	wantLine(t, repair, 0, "done: 2 equal")
 	wantNoWarning(t, "kv put n/shop-3/x 1", repair+" --yes", "kv put n/depot/x 1")

@@ -68,7 +68,7 @@ func newKVGet() *cobra.Command {
 		Short: "Print the value of a key",
 		Long: `Print the value of a key, followed by a newline. With --recurse, print
 "key:value" for every key that starts with KEY. With --keys, print only the key
-names. With --rev or --at, a single key is read from the backup if history is
+names. With --rev or --at, the keys are read from the backup if history is
 too short.`,
 		Example: `  holdfast kv get app/colour
   holdfast kv get --recurse app/
@@ -210,6 +210,11 @@ func printRecordTable(w io.Writer, records []command.Record, width int) error {
 func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads readFlags, prefix, separator string, count bool, opts []client.ReadOption) error {
 	if count && separator == "" {
 		n, meta, err := c.Count(cmd.Context(), prefix, opts...)
+		if errors.Is(err, command.ErrCompacted) && reads.rev > 0 {
+			var keys []string
+			keys, meta, err = keysFromBackup(cmd.Context(), c, prefix, "", reads.rev, err)
+			n = uint64(len(keys))
+		}
 		if err != nil {
 			return err
 		}
@@ -222,6 +227,9 @@ func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads re
 		return err
 	}
 	keys, meta, err := c.Keys(cmd.Context(), prefix, separator, opts...)
+	if errors.Is(err, command.ErrCompacted) && reads.rev > 0 {
+		keys, meta, err = keysFromBackup(cmd.Context(), c, prefix, separator, reads.rev, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -252,6 +260,9 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 	print func(io.Writer, []command.Record) error,
 ) error {
 	records, meta, err := c.List(cmd.Context(), prefix, opts...)
+	if errors.Is(err, command.ErrCompacted) && reads.rev > 0 {
+		records, meta, err = listFromBackup(cmd.Context(), c, prefix, reads.rev, err)
+	}
 	if err != nil {
 		return err
 	}

@@ -92,8 +92,10 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().Bool("all", false, "confirm a FROM such as app that matches both app/ and apple/")
 	cmd.Flags().Bool("allow-empty", false, "accept a TO that has an empty segment, or is / with --recurse")
 	cmd.Flags().Bool("force", false, "confirm that --overwrite changes the TTL of a key")
-	cmd.Flags().Bool("allow-wider", false, "confirm a target at which a token can read keys that it is denied at the source")
-	if !f.empties {
+	cmd.Flags().Bool("allow-wider", false, exposureHelp)
+	if f.empties {
+		cmd.Flags().Bool("allow-narrower", false, movedAwayHelp)
+	} else {
 		cmd.Flags().BoolVar(&f.permanent, allowPermanent, false, "allow permanent copies of keys that may end with a session of another site, or of a mirror's source")
 	}
 	return cmd
@@ -141,6 +143,9 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		}
 	}
 	if err := checkDenyRules(cmd, c, from, to, copiedKeys(c, from, o.Recurse), true); err != nil {
+		return err
+	}
+	if err := (renaming{from: from, to: to, list: copiedKeys(c, from, o.Recurse), moves: f.empties}).checkReplication(cmd, c); err != nil {
 		return err
 	}
 	progress := cliutil.NewProgress(cmd.ErrOrStderr())

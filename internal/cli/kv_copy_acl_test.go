@@ -1,7 +1,11 @@
 package cli
 
 import (
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
+	"path"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
@@ -38,4 +42,26 @@ func TestCopies_GuardAPublicPrefixOfAnotherCluster(t *testing.T) {
 		wantLine(t, line, 1, "--allow-wider")
 	}
 	succeedLines(t, "kv import f --prefix closed/", send+"/private/")
+}
+
+func TestMirror_GuardsKeysThatDoNotExistYet(t *testing.T) {
+	startStrictWithACLs(t, "app/k")
+	editFile(t, "team", `key_prefix "" {policy="read"} key_prefix "app/secret/" {policy="deny"} key_prefix "safe/secret/" {policy="deny"}`)
+	editFile(t, "public", `key_prefix "www/public/" {policy="read"}`)
+	succeedLines(t, "acl policy put team team", "acl policy put public public", "acl token update anonymous --policy public --allow-wider")
+	wantLine(t, "mirror app/ --to here/copy/", 1, `deny access to "app/secret/`)
+	wantLine(t, "mirror app/ --to here/www/", 1, "without a token")
+	succeedLines(t, "send app/ --to here/once/", "mirror app/ --to here/safe/", "mirror app/ --to here/part/ --except app/secret/ --allow-unmatched")
+}
+
+func TestSend_GuardsItsOwnClusterUnderAnyAddress(t *testing.T) {
+	startStrictWithACLs(t, "app/secret/x")
+	cli(t, `key_prefix "app/" {policy="read"} key_prefix "app/secret/" {policy="deny"}`, "acl", "policy", "put", "team", "-")
+	editFile(t, "token", tokenFrom(t, "acl", "token", "create", "--policy=global-management").SecretID)
+	address := path.Base(os.Getenv("HOLDFAST_HTTP_ADDR"))
+	proxy := httptest.NewServer(httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address}))
+	defer proxy.Close()
+	for _, store := range []string{"consul://" + address, proxy.URL} {
+		wantLine(t, "send app/secret/ --to-token-file token --to "+store+"/app/old/", 1, `policy "team"`)
+	}
 }

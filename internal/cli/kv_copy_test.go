@@ -11,8 +11,12 @@ import (
 // serveInTurn responds to each request with the next of the bodies, and then drops the connection.
 func serveInTurn(t *testing.T, bodies ...string) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.Contains(r.URL.Path, "/acl/") {
+		if strings.Contains(r.URL.Path, "/acl/") || r.URL.Path == "/v1/site-policies" || r.URL.Path == "/v1/jobs" {
 			_, _ = io.WriteString(w, "[]")
+			return
+		}
+		if r.URL.Path == "/v1/backup" {
+			_, _ = io.WriteString(w, `{"Required":[]}`)
 			return
 		}
 		if len(bodies) == 0 {

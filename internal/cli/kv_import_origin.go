@@ -28,6 +28,7 @@ type importCheck struct {
 	c       *client.Client
 	prefix  string // is added to each key
 	cluster string // of the target
+	root    string // of the token, if the input names one
 	streams bool   // the input can be read only once, so the checks can only warn
 	skipped bool   // no node responded before the import
 }
@@ -64,13 +65,16 @@ func (k *importCheck) start(in *cliutil.Source) error {
 	if k.streams && hazard != "" {
 		return cliutil.Guard(k.cmd, "allow-foreign", hazard+", where it may replace keys", foreignAdvice)
 	}
-	return guardForeign(k.cmd, hazard, replaced)
+	if replaced != "" {
+		return guardForeign(k.cmd, hazard, replaced)
+	}
+	return guardRerooted(k.cmd, k.rerootedAt("the file", k.root, "", k.prefix), "allow-foreign")
 }
 
 // findReplaced describes the hazard if the target has keys, and may not be the input's origin. Unless f is nil,
 // it also returns the first key that the import changes there.
 func (k *importCheck) findReplaced(f *os.File) (hazard, replaced string, err error) {
-	root, err := k.currentRoot(k.cmd, k.c, "allow-foreign")
+	k.root, err = k.currentRoot(k.cmd, k.c, "allow-foreign")
 	if err != nil || allSet(k.cmd, "allow-foreign") && !k.Mode.Enforces() {
 		return "", "", err
 	}
@@ -79,7 +83,7 @@ func (k *importCheck) findReplaced(f *os.File) (hazard, replaced string, err err
 		if k.cluster = meta.ClusterID(); err != nil || len(keys) == 0 && !meta.Filtered || allSet(k.cmd, "allow-foreign") {
 			return err
 		}
-		if hazard = cmp.Or(k.foreignTo(meta.Address, k.cluster), k.rerootedAt("the file", root, "", k.prefix)); k.Cluster == "" {
+		if hazard = cmp.Or(k.foreignTo(meta.Address, k.cluster), k.rerootedAt("the file", k.root, "", k.prefix)); k.Cluster == "" {
 			hazard = k.unknownAt(meta.Address)
 		}
 		if hazard != "" && f != nil {

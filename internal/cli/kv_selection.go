@@ -40,49 +40,26 @@ func hasEmptySegment(name string) bool {
 	return strings.Contains(strings.ReplaceAll(name, "://", ":"), "//")
 }
 
-// checkMissingSlash requires the named flag if a prefix such as "app" matches both "app/" and other names,
-// such as "apple/", among the cluster's keys and the known ones.
+// checkMissingSlash requires the named flag if a prefix such as "app" matches names outside "app/", such as
+// "apple/". A command that changes only some of the matching keys passes those that it knows.
 func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string, known ...string) error {
 	if confirmed, _ := cmd.Flags().GetBool(flag); confirmed || !lacksSlash(prefix) {
 		return nil
 	}
-	sibling, err := siblingOf(cmd, c, prefix, known, flag)
+	sibling, isKey, err := siblingOf(cmd, c, prefix, known, flag)
 	if err != nil {
 		return err
 	}
-	if sibling == "" {
-		return checkKeyAsPrefix(cmd, c, prefix, flag, known)
+	if sibling == "" || !isKey {
+		return guardSibling(cmd, prefix, sibling, flag)
 	}
-	return guardSibling(cmd, prefix, sibling, flag)
-}
-
-// checkKeyAsPrefix requires the named flag if a prefix such as "job1" is itself a key, and the command also
-// changes a key such as "job10". A command with --recurse changes every key that matches.
-func checkKeyAsPrefix(cmd *cobra.Command, c *client.Client, prefix, flag string, changed []string) error {
-	isSibling := func(key string) bool { return key != prefix && !strings.HasPrefix(key, prefix+"/") }
-	recursive := allSet(cmd, "recurse")
-	if !recursive && !slices.ContainsFunc(changed, isSibling) {
-		return nil
+	advice := "check the prefix"
+	if allSet(cmd, "recurse") {
+		advice = "leave out --recurse for a single key"
+	} else if len(known) > 0 {
+		advice = "restore a single key with holdfast restore --from LOCATION --rev REVISION --key KEY"
 	}
-	names := changed
-	if !slices.Contains(names, prefix) {
-		err := readForGuard(cmd, fmt.Sprintf("whether %q is a key", prefix), func(ctx context.Context) (err error) {
-			names, _, err = c.Keys(ctx, prefix, "/", client.Consistent(), client.Limit(3)) // as in siblingOf
-			return err
-		}, flag)
-		if err != nil || !slices.Contains(names, prefix) {
-			return err
-		}
-	}
-	advice := "restore a single key with holdfast restore --from LOCATION --rev REVISION --key KEY"
-	if recursive {
-		changed, advice = names, "leave out --recurse for a single key"
-	}
-	i := slices.IndexFunc(changed, isSibling)
-	if i < 0 {
-		return nil
-	}
-	return cliutil.Guard(cmd, flag, fmt.Sprintf("besides the key of that name, the prefix %q also matches %q", prefix, changed[i]), advice)
+	return cliutil.Guard(cmd, flag, fmt.Sprintf("besides the key of that name, the prefix %q also matches %q", prefix, sibling), advice)
 }
 
 // quotePrefix quotes a prefix for a printed command. It uses double quotes unless a shell would change their contents.
@@ -104,31 +81,31 @@ func guardSibling(cmd *cobra.Command, prefix, sibling, flag string) error {
 // lacksSlash reports whether prefix ends inside a segment of a key.
 func lacksSlash(prefix string) bool { return prefix != "" && !strings.HasSuffix(prefix, "/") }
 
-// siblingOf returns a name such as "apple/" that a prefix such as "app" matches besides "app/". It returns
-// "" unless there are keys under both, among those that it can list and the known ones.
-// The flags are those of readForGuard.
-func siblingOf(cmd *cobra.Command, c *client.Client, prefix string, known []string, flags ...string) (string, error) {
+// siblingOf returns a name such as "apple/" that a prefix such as "app" matches besides "app/", or "". isKey is set
+// if "app" is a key and there are none under "app/". known is as in checkMissingSlash, and flags as in readForGuard.
+func siblingOf(cmd *cobra.Command, c *client.Client, prefix string, known []string, flags ...string) (sibling string, isKey bool, err error) {
+	prefix = strings.TrimLeft(prefix, "/")
 	folder, mode := prefix+"/", client.Consistent()
 	if cmd.Flags().Lookup("stale") != nil { // A command that only reads must work without a leader.
 		mode = client.Stale()
 	}
 	var inside, names []string
-	err := readForGuard(cmd, fmt.Sprintf("which keys the prefix %q matches", prefix), func(ctx context.Context) (err error) {
-		if inside, _, err = c.Keys(ctx, folder, "/", mode, client.Limit(1)); err == nil && len(inside)+len(known) > 0 {
+	err = readForGuard(cmd, fmt.Sprintf("which keys the prefix %q matches", prefix), func(ctx context.Context) (err error) {
+		if inside, _, err = c.Keys(ctx, folder, "/", mode, client.Limit(1)); err == nil {
 			names, _, err = c.Keys(ctx, prefix, "/", mode, client.Limit(3)) // prefix, folder and one more
 		}
 		return err
 	}, flags...)
 	isInside := func(name string) bool { return strings.HasPrefix(name, folder) }
-	if err != nil || len(inside) == 0 && !slices.ContainsFunc(known, isInside) {
-		return "", err
+	names = slices.Concat(names, inside, known)
+	isKey = slices.Contains(names, prefix) && !slices.ContainsFunc(names, isInside)
+	if isKey && len(known) > 0 {
+		names = known
 	}
-	for _, name := range slices.Concat(names, known) {
-		if name != prefix && !isInside(name) {
-			return name, nil
-		}
+	if i := slices.IndexFunc(names, func(name string) bool { return name != prefix && !isInside(name) }); i >= 0 {
+		sibling = names[i]
 	}
-	return "", nil
+	return sibling, isKey, err
 }
 
 // checkPruneShare objects if --prune deletes most of the existing keys or files, which is how a truncated

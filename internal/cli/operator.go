@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -90,6 +91,9 @@ lockout add".`,
 					continue
 				}
 				id = p.ID
+				if p.Voter {
+					warnOfOfflineEdges(cmd, c)
+				}
 				if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), fmt.Sprintf("permanently remove the member %s at %s", p.Node, p.Address)); err != nil {
 					return err
 				}
@@ -104,6 +108,23 @@ lockout add".`,
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	conn.Add(cmd)
 	return cmd
+}
+
+// warnOfOfflineEdges names the edges that will not learn of a change of the voters. No member can dial an
+// edge, so one that knows no current address stays cut off. The removal may be urgent, so errors are ignored.
+func warnOfOfflineEdges(cmd *cobra.Command, c *client.Client) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), 5*time.Second)
+	defer cancel()
+	list, _, _ := c.Edges(ctx, client.EdgeFilter{})
+	var offline []string
+	for _, e := range list.Edges {
+		if !e.Connected() {
+			offline = append(offline, e.Name)
+		}
+	}
+	if len(offline) > 0 {
+		cliutil.Warner(cmd)(fmt.Sprintf("offline edges (%s) cannot learn new addresses; until they are back, keep a voter or spare at a peer address that they know", cliutil.Some(offline, 5)))
+	}
 }
 
 func newListPeers() *cobra.Command {
@@ -273,6 +294,12 @@ changed.`,
 		a, _, err := c.Autopilot(cmd.Context())
 		if err != nil {
 			return err
+		}
+		if requested.CleanupDeadServers && !a.CleanupDeadServers && !fs.Changed("learner-cleanup-time") {
+			hazard := fmt.Sprintf("cleanup also removes a learner that has been cut off for %v; it keeps serving its site, but --await and alerts no longer count it", a.LearnerCleanupTime)
+			if err := cliutil.Guard(cmd, "", hazard, "set --learner-cleanup-time above the longest outage of a site"); err != nil {
+				return err
+			}
 		}
 		for name, take := range given {
 			if fs.Changed(name) {

@@ -42,8 +42,26 @@ no nodes yet. See "holdfast edges" for details.`,
 			explainNoLeader(cmd, conn, c, sites)
 		}
 		addPolicies(cmd, c, sites, meta)
+		warnOfUnlistedNodes(cmd, c)
 		return printSites(cmd, conn, sites)
 	})
+}
+
+// warnOfUnlistedNodes names the dropped nodes and those of other clusters that contact the node, because the list may lack their sites.
+func warnOfUnlistedNodes(cmd *cobra.Command, c *client.Client) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	defer cancel()
+	status, _, _ := c.ReplicaStatus(ctx) // the token may be allowed to list only the sites
+	var names []string
+	for _, n := range status.ForeignNodes {
+		names = append(names, n.String())
+	}
+	if len(names) > 0 {
+		cliutil.Warner(cmd)(fmt.Sprintf("%s: recently %s; %s", strings.Join(names, ", "), command.ForeignNodeProblem, command.ForeignNodeRemedy))
+	}
+	if dropped := status.DroppedNodes; len(dropped) > 0 {
+		cliutil.Warner(cmd)(fmt.Sprintf("%s: %s; %s", strings.Join(dropped, ", "), command.DroppedNodeProblem, command.DroppedNodeRemedy))
+	}
 }
 
 // explainNoLeader warns that the node knows no leader, or no members at all. For the table, it also

@@ -117,7 +117,7 @@ func empty(path string) error {
 var isNodeData = regexp.MustCompile(`^(` +
 	`(state|stable|log|rewrite)\.db|log|marker|ballast|incoming|archives|replacement|restoring|diverged|unsynced|delta\.copy|` +
 	`identity\.(json|spare)|siblings\.json|replica\.(db|head|spare|settings|unstored|reserve|work|new)|` +
-	`\.(clock|revocations|acl-reset|job-key-.*|holdfast-tmp-.*)` +
+	`\.(clock|members|revocations|acl-reset|job-key-.*|holdfast-tmp-.*)` +
 	`)(\.(tmp|new|part|sums|spare|probe|damaged-\d+))*$`).MatchString
 
 // removeContents durably removes the node's data, except the identity and the entries named in keep.

@@ -19,13 +19,14 @@ const kindOf = (c) => ({ delete: "deleted", lock: "locked", unlock: "unlocked" }
 
 /**
  * events yields the server-sent events of a response. EventSource is not used, because it would need the token in the
- * URL.
+ * URL. It also yields the stream's comments.
  */
 async function* events(reply) {
   let event = {};
   for await (const some of lines(reply)) {
     for (const line of some) {
       const [, field, value] = line.match(/^(\w*):? ?(.*)/s);
+      if (!field && value) yield { comment: value };
       event[field] = value;
       if (field !== "data") continue;
       yield { ...event, data: parse(value) };
@@ -44,7 +45,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
   const nothing = () => (sight === "anonymous" ? askToLogIn() : empty(`No matching changes${readable[sight]} yet`, "New changes appear here as they happen."));
   let from = Math.max(1, state.revision - reach + 1);
   let [rows, place, stream, trouble, timer] = [[], null, null, null, null];
-  let [paused, atOldest] = [false, from === 1];
+  let [paused, replaying, atOldest] = [false, false, from === 1];
 
   function draw() {
     timer = null;
@@ -53,7 +54,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       stream?.abort();
       draw();
     };
-    render(top, heading(["Changes ", paused || trouble ? badge("paused") : badge("live", "good")],
+    render(top, heading(["Changes ", paused || trouble ? badge("paused") : replaying ? badge("catching up", "warn") : badge("live", "good")],
       rows.length === kept ? `The latest ${kept} changes` : `Since revision ${number(from)}`,
       !atOldest && rows.length < kept && linkButton("Show older changes", link("changes", prefix, { ...query, reach: reach * 10 })),
       button(paused ? "Resume" : "Pause", switchPause)));
@@ -67,9 +68,14 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
     const reply = await request(path("changes", prefix), {
       query: { ...held(prefix), stream: true, stale: true, from }, headers: place && { "Last-Event-ID": place }, signal: AbortSignal.any([signal, stream.signal]),
     });
-    trouble = null;
+    [trouble, replaying] = [null, false];
     timer ??= setTimeout(draw, drawEvery);
-    for await (const { id, event, data } of events(reply)) {
+    for await (const { id, event, data, comment } of events(reply)) {
+      if (comment) {
+        replaying = { replaying: true, replayed: false }[comment] ?? replaying;
+        timer ??= setTimeout(draw, drawEvery);
+        continue;
+      }
       if (event === "compacted") return beginAt(data.Oldest);
       place = id;
       if (!data.KV || !matches(data)) continue;

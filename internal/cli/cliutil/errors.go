@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -179,7 +180,7 @@ func ErrorCode(err error) string {
 func DidYouMean(got string, known []string, before, fallback string) string {
 	best, distance := "", max(2, len(got)/3)+1
 	for _, k := range known {
-		d := editDistance(strings.ToLower(got), k)
+		d := bytesutil.EditDistance(strings.ToLower(got), k)
 		if strings.HasPrefix(k, got) && len(got) > 1 {
 			d = min(d, 1)
 		}
@@ -191,28 +192,6 @@ func DidYouMean(got string, known []string, before, fallback string) string {
 		return fallback
 	}
 	return fmt.Sprintf("did you mean %s%s?", before, best)
-}
-
-// editDistance returns the Levenshtein distance in bytes between a and b. It treats '-' and '_' as
-// equal.
-func editDistance(a, b string) int {
-	a, b = strings.ReplaceAll(a, "_", "-"), strings.ReplaceAll(b, "_", "-")
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := 1
-			if a[i] == b[j] {
-				cost = 0
-			}
-			diagonal, row[j+1] = row[j+1], min(row[j+1]+1, row[j]+1, diagonal+cost)
-		}
-	}
-	return row[len(b)]
 }
 
 // ErrNo makes a command exit without an error message, with status 1 unless WithStatus sets another.

@@ -28,6 +28,10 @@ const portRemedy = "bring the address up or repair the file on the node's host, 
 
 // addProblem reports a node's command.ReplicaStatus.Problem.
 func (r reporter) addProblem(problem string) {
+	if strings.HasPrefix(problem, command.GetsNoUpdates) {
+		r.add(Critical, "disks", "make sure that the learner's disk accepts writes and has room; it then recovers by itself, so keep its data directory", "%s", problem)
+		return
+	}
 	if strings.Contains(problem, command.MayAcceptDeletedToken) {
 		r.add(Warning, "access", "restore the node's link, repair its disk, and resume it if it is paused", "%s", problem)
 		return
@@ -45,6 +49,8 @@ func (r reporter) addProblem(problem string) {
 
 func (c Cluster) diagnose(r reporter) {
 	c.Edges.WithoutSubset = slices.DeleteFunc(slices.Clone(c.Edges.WithoutSubset), func(site string) bool { return slices.Contains(c.Access.Lost.KeyLimited, site) })
+	c.diagnoseForeignNodes(r)
+	c.diagnoseDroppedNodes(r)
 	c.Edges.diagnose(r)
 	c.Readmissions.diagnose(r)
 	c.diagnoseRotation(r)
@@ -80,7 +86,9 @@ func (c Cluster) diagnose(r reporter) {
 		if s.Voter {
 			voters, severity = voters+1, Critical
 		}
-		if s.Problem != "" && !slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == s.Name && n.Replica.Problem != "" }) {
+		if s.Problem != "" && !slices.ContainsFunc(c.Nodes, func(n Node) bool {
+			return n.Name == s.Name && (n.Replica.Problem != "" || n.Replica.Disk == command.DiskFailed)
+		}) {
 			r.at(s.Name).addProblem(s.Problem)
 		}
 		if c.isCutOff(s.Name) {
@@ -194,6 +202,13 @@ func (n Node) diagnose(r reporter) {
 	}
 	if keys := n.Replica.UnprotectedKeys; keys != "" {
 		r.add(Warning, "locks", "stop their earlier holders; this warning ends an hour after the report", "these locks were acquired in lost writes and reported too late, so they may have two holders: %s", keys)
+	}
+	if rival := n.Replica.Rival; rival != nil {
+		r.add(Critical, "members", "choose the site to keep, stop the nodes that follow the other, and run holdfast rejoin for each of them",
+			"two sites were promoted independently: %s has recently reported %s as the home site, at revision %d", rival.Node, rival.Home, rival.Revision)
+	}
+	if names := n.Replica.UnheardJournals; names != "" {
+		r.add(Warning, "locks", command.UnheardJournalsRemedy, "%s: %s", command.UnheardJournals, names)
 	}
 	if n.Replica.LocksUnknown {
 		r.add(Warning, "locks", command.UnknownLocksRemedy, "%s", command.UnknownLocks)

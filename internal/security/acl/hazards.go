@@ -368,27 +368,22 @@ func (w *review) checkPolicy(id string) {
 		case r.Access == Deny && endsSegment && !slices.ContainsFunc(rules, isPrefixRule):
 			w.warn("the deny rule key %q does not protect the keys under that prefix (write key_prefix %[1]q)", r.Name)
 		case r.Access != Deny && r.Prefix && !endsSegment:
-			if key := siblingOf(w.before, r.Name); key != "" {
-				w.warn("besides %q, the prefix %q also matches %q", r.Name+"/", r.Name, key)
+			w.warn("besides %q, the prefix %q also matches %q", r.Name+"/", r.Name, cmp.Or(siblingOf(w.before, r.Name), r.Name+"2/key"))
+		case r.Access != Write:
+			if key := missedKey(w.before, r, rules); key != "" {
+				w.warn("the rule %v matches no key, and does not protect the similar %q", &r, key)
 			}
 		}
 	}
 }
 
 // siblingOf returns a key such as "apple/x" that a prefix such as "app" matches besides the keys under
-// "app/". It returns "" unless both exist.
+// "app/", or "" if there is none.
 func siblingOf(v command.View, prefix string) string {
-	first := func(prefix, after string) (found string) {
-		_ = v.ScanKeys(prefix, after, func(key string, _ uint64) bool { found = strings.Clone(key); return false })
-		return found
-	}
-	if first(prefix+"/", "") == "" {
-		return ""
-	}
-	if key := first(prefix, prefix); !strings.HasPrefix(key, prefix+"/") {
+	if key := firstKey(v, prefix, prefix); !strings.HasPrefix(key, prefix+"/") {
 		return key
 	}
-	return first(prefix, prefix+"/\xff")
+	return firstKey(v, prefix, prefix+"/\xff")
 }
 
 // checkBindingRule warns if the change of the named setting widens the access of all logins of an auth method.
