@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -227,7 +226,7 @@ func simulate(t *testing.T, s *scenario) *outcome {
 		s.plan.disks = mountDisks(t, names)
 	}
 	o := &outcome{seed: s.seed, dir: dir}
-	h := &watchdog{seed: s.seed}
+	h := &watchdog{test: t.Name(), seed: s.seed}
 	defer h.watch()()
 	o.inBubble(t, func(t *testing.T) {
 		began := time.Now()
@@ -428,41 +427,3 @@ func describe(r fault.Record) string {
 	}
 	return s
 }
-
-// watchdog monitors a run from outside its synctest bubble, where real time passes even if virtual
-// time is stuck.
-type watchdog struct {
-	seed  uint64
-	beats chan string
-}
-
-// watch starts the watchdog. If the run reports no progress for stuckAfter, the watchdog panics
-// with the stacks of all goroutines. The returned function stops it.
-func (w *watchdog) watch() (stop func()) {
-	w.beats = make(chan string)
-	done := make(chan struct{})
-	go func() {
-		late := time.NewTimer(stuckAfter)
-		last := "the beginning"
-		for {
-			select {
-			case last = <-w.beats:
-				late.Reset(stuckAfter)
-			case <-late.C:
-				panic(fmt.Sprintf("seed %d: nothing has moved for %v since %s\n%s", w.seed, stuckAfter, last, stacks()))
-			case <-done:
-				return
-			}
-		}
-	}()
-	return func() { close(done) }
-}
-
-// stacks returns the stack traces of all goroutines.
-func stacks() []byte {
-	b := make([]byte, 64<<20)
-	return b[:runtime.Stack(b, true)]
-}
-
-// alive reports progress to the watchdog. It is called from inside the bubble.
-func (w *watchdog) alive(where string) { w.beats <- where }
