@@ -54,11 +54,11 @@ func (n *Node) assembleRaft(e *env, p Parts) {
 func (n *Node) assembleReplica(e *env, p Parts) {
 	n.guard = stateGuard{
 		env: e, state: p.State, raftLog: n.raft.raftLog, cluster: &n.cluster, verifier: &n.verifier,
-		tracer: &n.tracer, fence: &n.fence, stateJumped: n.stateJumped, stateMu: newStateLock(),
+		tracer: &n.tracer, fence: &n.fence, stateJumped: n.stateJumped,
 	}
 	n.verifier = verifier{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports,
-		repairer: &n.repairer, shortcuts: &n.shortcuts, disk: &n.disk, fence: &n.fence, peers: &n.peers, saving: newStateLock(),
+		repairer: &n.repairer, shortcuts: &n.shortcuts, disk: &n.disk, fence: &n.fence, peers: &n.peers,
 	}
 	n.verifier.voterStarts.Store(1)
 	if revision := p.Identity.Diverged(); revision != 0 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
@@ -45,7 +46,7 @@ type logKeeper struct {
 	logHolds  atomic.Int64 // number of repairs in progress; see holdLog
 	offers    atomic.Int64 // number of calls of OfferCopy in progress; see extendLog
 	budgetMu  sync.Mutex   // held while Raft's configuration is updated
-	trimMu    sync.Mutex   // held by trimLog; see blockTrimming
+	trimMu    wake.Mutex   // held by trimLog; see blockTrimming
 }
 
 // logLimit converts Config.LogRetention to a number of entries.

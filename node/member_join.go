@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // joiner forms a new cluster or joins an existing one, and keeps this node's entry in the members
@@ -46,7 +46,7 @@ type joiner struct {
 
 	outside atomic.Pointer[string] // why this node is not a member yet; nil if it is one
 	forming struct {               // locked while this node forms a cluster or makes a promise
-		sync.Mutex
+		wake.Mutex
 		init *command.Init // set once all candidates have promised to join
 		at   time.Time     // when init was set
 	}

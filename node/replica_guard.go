@@ -5,17 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"go.opentelemetry.io/otel/trace"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
@@ -36,7 +35,7 @@ type stateGuard struct {
 
 	// stateMu is locked exclusively while the state is replaced under a running Raft instance. It
 	// is read-locked to apply entries, to open a view, and to complete a Raft snapshot.
-	stateMu stateLock
+	stateMu wake.Mutex
 	// cutsLog is true if the snapshot that the leader is sending ends before this node's log does,
 	// or at the same index with an entry of another term.
 	cutsLog atomic.Bool
@@ -192,21 +191,6 @@ func (sg *stateGuard) stateError() error {
 	}
 	return nil
 }
-
-// stateLock is like sync.RWMutex, but blocks on a channel. In tests that use testing/synctest, a
-// goroutine that is blocked on a mutex would keep virtual time from advancing.
-type stateLock struct{ shares *semaphore.Weighted }
-
-// Lock locks l exclusively. Acquire cannot fail, because its context is never canceled.
-func (l stateLock) Lock() { _ = l.shares.Acquire(context.Background(), math.MaxInt64) }
-
-func (l stateLock) Unlock() { l.shares.Release(math.MaxInt64) }
-
-func (l stateLock) RLock() { _ = l.shares.Acquire(context.Background(), 1) }
-
-func (l stateLock) RUnlock() { l.shares.Release(1) }
-
-func newStateLock() stateLock { return stateLock{semaphore.NewWeighted(math.MaxInt64)} }
 
 // stateReplaced reports that a state transfer has been installed, and returns the state's new index.
 func (sg *stateGuard) stateReplaced() (index uint64) {

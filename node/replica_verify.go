@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // Two nodes with the same revision but different lineages have different data. That should never
@@ -66,7 +67,7 @@ type verifier struct {
 	// savedLineage is the lineage of the state that setAsideIfDiverged has last saved.
 	savedLineage atomic.Value
 	checked      atomic.Pointer[historyCheck]
-	saving       stateLock // held while Config.SetAside runs
+	saving       wake.Mutex // held while Config.SetAside runs
 }
 
 // checkWithLeader verifies that a non-voter's state matches the leader's before the node serves

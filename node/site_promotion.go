@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // A promotion makes another site the home site, when no quorum is left to decide that through the
@@ -79,7 +80,7 @@ type promotion struct {
 	}
 
 	claimed   claimed
-	accepting sync.Mutex // held during acceptPromotion
+	accepting wake.Mutex // held during acceptPromotion
 	scrub     *seedScrub // guarded by accepting
 }
 

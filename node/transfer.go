@@ -8,13 +8,13 @@ import (
 	"io"
 	"net"
 	"os"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // transferWait is how long the sender of a state transfer waits to catch up with the requester.
@@ -75,7 +75,7 @@ type stateTransfer struct {
 	fetches   flight.Group[struct{}]
 	fetchFrom atomic.Value // string; ID of the member that the next fetch asks
 	catchUp   atomic.Pointer[command.CatchUp]
-	mu        sync.Mutex // held while a transfer is received, until it is installed or staged
+	mu        wake.Mutex // held while a transfer is received, until it is installed or staged
 	nextFetch time.Time  // guarded by mu; see deferralPause
 }
 

@@ -27,7 +27,7 @@ func TestSwapState_RejectsGapBetweenTransferAndLog(t *testing.T) {
 	for first, want := range map[uint64]error{51: errSwapped, 52: command.ErrNotReady} {
 		tr := stateTransfer{
 			state: stagedState{}, logs: logFrom{first: first},
-			guard: &stateGuard{stateMu: newStateLock()}, logKeeper: &logKeeper{},
+			guard: &stateGuard{}, logKeeper: &logKeeper{},
 		}
 		if err := tr.swapState(); !errors.Is(err, want) {
 			t.Errorf("with a log from entry %d: %v, want %v", first, err, want)

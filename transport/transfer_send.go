@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"sync"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
@@ -91,7 +91,7 @@ type transferWriter struct {
 	limit *rate.Limiter // nil if there is no rate limit
 	count transferMeter
 
-	mu         sync.Mutex // guards the fields below
+	mu         wake.Mutex // guards the fields below
 	buf        []byte     // header and data of the current chunk
 	compressed []byte     // header and data of a compressed chunk
 	zstd       *zstd.Encoder

@@ -9,12 +9,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -36,7 +36,7 @@ var (
 
 // revocationsFile is the state of that file. It outlives a run, because a write may hang.
 type revocationsFile struct {
-	writing sync.Mutex
+	writing wake.Mutex
 	failure atomic.Pointer[error] // why the file lacks overrides, or nil
 }
 

@@ -44,7 +44,7 @@ type Overrides struct {
 	fetched position
 	changed wake.Signal
 
-	refreshing sync.Mutex
+	refreshing wake.Mutex
 	progress   progress // guarded by refreshing
 }
 

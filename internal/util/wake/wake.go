@@ -1,5 +1,5 @@
-// Package wake provides ways to wake goroutines without blocking: a broadcast signal that can be
-// used in a select statement, and a non-blocking channel send.
+// Package wake provides ways to wake goroutines through channels: a broadcast signal that can be
+// used in a select statement, a non-blocking send, and a mutex for long waits.
 package wake
 
 import "sync"
