@@ -21,7 +21,8 @@ import (
 //
 // After a burst of writes the default wastes memory. So the soft memory limit is memoryGoal. The
 // limit is raised to memorySlack times the live heap when that is higher, or the collector would
-// run all the time.
+// run all the time. The work of a collection grows with the part of the heap that has pointers, such as
+// the tokens that are indexed for edges, so there is room for that much more garbage.
 //
 // A value is copied several times on its way into the state. If large values are allowed, the goal
 // has room for valueCopies copies. Otherwise the collector would run for each copy and release
@@ -54,13 +55,15 @@ func limitMemory(ctx context.Context, maxValue int) {
 	go func() {
 		defer limit(math.MaxInt64)
 		defer percent(100)
-		samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
+		samples := []metrics.Sample{
+			{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/scan/heap:bytes"},
+		}
 		values := valueTraffic{room: uint64(goal - memoryGoal)}
 		lastLimit, lastPercent := goal, 0
 		retry.Every(ctx, time.Second, func() {
 			metrics.Read(samples)
 			live, stacks := samples[0].Value.Uint64(), samples[1].Value.Uint64()
-			if want := memoryLimit(goal, live, stacks); want != lastLimit {
+			if want := memoryLimit(goal, live, stacks, samples[3].Value.Uint64()); want != lastLimit {
 				limit(want)
 				lastLimit = want
 			}
@@ -119,9 +122,10 @@ func (v *valueTraffic) ended(allocated uint64) bool {
 }
 
 // memoryLimit returns the soft memory limit for the given live heap and goroutine stacks. Stacks
-// count because many idle connections use nearly as much stack as heap.
-func memoryLimit(goal int64, live, stacks uint64) int64 {
-	return max(goal, int64(memorySlack*float64(live)+float64(stacks)))
+// count because many idle connections use nearly as much stack as heap. scannable is the part of the
+// heap that has pointers, which includes garbage.
+func memoryLimit(goal int64, live, stacks, scannable uint64) int64 {
+	return max(goal, int64(memorySlack*float64(live)+float64(stacks+min(live, scannable))))
 }
 
 // garbagePercent returns the GOGC value for the given live heap. It is at least 100, and allows

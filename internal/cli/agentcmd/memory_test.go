@@ -9,13 +9,19 @@ import (
 func TestMemoryLimit_StaysAboveLiveMemory(t *testing.T) {
 	for _, live := range []uint64{0, 10 << 20, memoryGoal / 2, memoryGoal, 4 << 30} {
 		for _, stacks := range []uint64{0, memoryGoal / 2, memoryGoal} {
-			if got := memoryLimit(memoryGoal, live, stacks); got < memoryGoal || got < int64(live)*5/4+int64(stacks) {
+			if got := memoryLimit(memoryGoal, live, stacks, 0); got < memoryGoal || got < int64(live)*5/4+int64(stacks) {
 				t.Errorf("limit for %d bytes in use and %d of stacks is %d", live, stacks, got)
 			}
 		}
 	}
-	if got := memoryLimit(memoryGoal, 50<<20, 1<<20); got != memoryGoal {
+	if got := memoryLimit(memoryGoal, 50<<20, 1<<20, 50<<20); got != memoryGoal {
 		t.Errorf("limit for little in use is %d; want %d", got, memoryGoal)
+	}
+}
+
+func TestMemoryLimit_LetsAHeapOfPointersDouble(t *testing.T) {
+	if got := memoryLimit(memoryGoal, memoryGoal, 0, memoryGoal/2); got < 2*memoryGoal {
+		t.Errorf("the limit is %d, want at least %d", got, 2*memoryGoal)
 	}
 }
 
