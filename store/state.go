@@ -59,6 +59,9 @@ type StateConfig struct {
 	// any one corrupt page. That takes a spare file and one pass over the state file, so it is for a
 	// replica that may have no peer to repair it. The page is still reported by Damaged.
 	// OpenStateReadOnly always rescues.
+	//
+	// Such a replica also flushes changes of ACLs at once. If a power cut tore its Raft log, it would
+	// otherwise accept a revoked token, or reject a new one, for as long as it is cut off.
 	Rescue bool
 	// MinMarker is an index that the caller knows to have been applied in this directory. OpenState
 	// durably raises the commit marker to it, because a failed disk may have lost the marker's last
@@ -590,7 +593,9 @@ func (s *State) publish(b *Batch) error {
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
 	s.wakeWatches(b.top.history[b.own:])
-	if first || s.readyToFlush(n) {
+	if b.access && s.cfg.Rescue {
+		s.wantDurable(n.seq)
+	} else if first || s.readyToFlush(n) {
 		s.wakeFlusher()
 	}
 	return nil

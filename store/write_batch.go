@@ -31,6 +31,7 @@ type Batch struct {
 	other    bool // the pending revision changes a member or the cluster
 	sessions bool // the pending revision changes a session
 	settings bool // the batch changes a setting
+	access   bool // see changesAccess
 	unmarked bool // Publish leaves the commit marker as it is
 	quotas   batchQuotas
 	author   []byte
@@ -489,6 +490,7 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 		b.kv = b.kv || !isSystem(c.Rec.Key)
 		b.sessions = b.sessions || strings.HasPrefix(c.Rec.Key, SpaceSessions)
 		b.settings = b.settings || outdatesSettings(p)
+		b.access = b.access || changesAccess(c.Rec.Key)
 		b.quotas.outdated = b.quotas.outdated || strings.HasPrefix(c.Rec.Key, spaceQuotas)
 		b.seen = lookup{p.Rec.Key, inMemory(p), true}
 		delete(b.planned, p.Rec.Key)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -83,6 +84,11 @@ func (s *State) wantDurable(seq uint64) {
 	for w := s.wanted.Load(); w < seq && !s.wanted.CompareAndSwap(w, seq); w = s.wanted.Load() {
 	}
 	s.wakeFlusher()
+}
+
+// changesAccess reports whether key is an ACL setting, other than the time at which a token was last used.
+func changesAccess(key string) bool {
+	return strings.HasPrefix(key, SpaceSettings+command.SettingsOfTokens) && !strings.HasPrefix(key, SpaceSettings+command.SettingsOfUses)
 }
 
 // runFlusher flushes memtables when they are due and runs compaction steps in between, until the
