@@ -76,7 +76,7 @@ warns and continues, but needs --allow-empty if their policy would have --no-key
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if policy.HistoryAge != "" && policy.HistoryLimit() < command.MinHistoryAge {
-				return problem.New("use a value such as 10m, or remove the limit with --history-age= --allow-wider", "--history-age %.80q is not a duration of at least one minute", policy.HistoryAge)
+				return problem.New("use minutes or hours, such as 10m or 24h, or remove the limit with --history-age= --allow-wider", "--history-age %.80q is not a duration of at least one minute", policy.HistoryAge)
 			}
 			given := cmd.Flags().Changed
 			change := &command.SitePolicyChange{
