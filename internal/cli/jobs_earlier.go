@@ -116,8 +116,7 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 func checkRepeatedJob(cmd *cobra.Command, spec *command.JobSpec, earlier command.Job) error {
 	scope := command.Scope{Prefix: spec.From.Prefix, Except: spec.Except}
 	for _, except := range earlier.Except {
-		// A job with as many exclusions has changed them, and not forgotten one.
-		if prefix := earlier.From.Prefix + except; len(spec.Except) < len(earlier.Except) && prefix != scope.Prefix && scope.Contains(prefix) {
+		if prefix := earlier.From.Prefix + except; prefix != scope.Prefix && scope.Contains(prefix) {
 			if err := cliutil.Guard(cmd, "allow-wider", fmt.Sprintf("this copies %q, which job %s left out", prefix, earlier.ID), "repeat its --except"); err != nil {
 				return err
 			}

@@ -41,3 +41,9 @@ func TestMirror_DoesNotOverwriteAReleasedTarget(t *testing.T) {
 	wantLine(t, "jobs follow m", 1, "released")
 	wantLine(t, mirror, 1, "was switched over or released")
 }
+
+func TestJobs_GuardAnExclusionThatIsReplacedByAnother(t *testing.T) {
+	startStrictWithACLs(t, "app/a", "app/tmp/x", "app/secret/pw")
+	succeedLines(t, "send app/ --to here/copy/ --except app/secret/")
+	wantLine(t, "send app/ --to here/copy/ --except app/tmp/", 1, "left out")
+}
