@@ -84,3 +84,13 @@ func TestLogin_GuardsAnUnrelatedFile(t *testing.T) {
 	wantGuarded(t, login+"config", "other than a token")
 	wantNoWarning(t, login+"empty", login+"new", login+"new")
 }
+
+func TestRestore_GuardsDeletingMostOfAPrefix(t *testing.T) {
+	startStrictWithACLs(t, "app/a")
+	succeedLines(t, "snapshot save s")
+	for i := range 20 {
+		succeedLines(t, fmt.Sprintf("kv put app/%d 1", i))
+	}
+	wantLine(t, "restore --from s --prefix app/ --yes", 1, "at least 20 of")
+	succeedLines(t, "restore --from s --prefix app/ --yes --all")
+}

@@ -73,7 +73,7 @@ const unprotectedRestoreHelp = "confirm a restore after which protected keys nee
 
 // addFullRestoreFlags adds the flags that checkMostKeysDeleted, checkRestoredSessions, checkACLMode and checkRevokedAccess require.
 func addFullRestoreFlags(cmd *cobra.Command) {
-	cmd.Flags().Bool("all", false, "confirm a full restore that deletes most of the cluster's keys")
+	cmd.Flags().Bool("all", false, "confirm a restore that deletes most of the keys")
 	cmd.Flags().Bool(allowPermanent, false, mirroredPermanentHelp)
 	cmd.Flags().Bool("allow-wider", false, unprotectedRestoreHelp+", or that brings back revoked access")
 	cmd.Flags().Bool("allow-token-loss", false, "confirm a full restore that deletes the token of a journal's writer")
@@ -144,16 +144,23 @@ func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.S
 	return checkMostKeysDeleted(cmd, sum, keys)
 }
 
-// checkPrefixSource requires --allow-empty if a prefix that has keys is restored from a source that has none under it.
+// checkPrefixSource requires --allow-empty if a prefix that has keys is restored from a source that has none under
+// it, and --all if the source lacks most of them.
 func (f *undoFlags) checkPrefixSource(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) error {
-	if a.Keys > 0 {
+	const advice = "check --from and the point in time"
+	if a.Keys > 0 && cmd.Flags().Changed("key") {
 		return nil
 	}
 	current, _, err := c.Count(cmd.Context(), prefix)
-	if err == nil && current > 0 {
-		return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("the source has no key that begins with %q, so this command only deletes keys", prefix), "check --from and the point in time")
+	switch {
+	case a.Keys == 0 && current > 0:
+		return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("the source has no key that begins with %q, so this command only deletes keys", prefix), advice)
+	case a.Keys == 0:
+		return guardFailedRead(cmd, "whether the empty source deletes keys", err, "allow-empty")
+	case current > 2*a.Keys:
+		return cliutil.Guard(cmd, "all", fmt.Sprintf("this restore would delete at least %d of the %d keys under %q", current-a.Keys, current, prefix), advice)
 	}
-	return guardFailedRead(cmd, "whether the empty source deletes keys", err, "allow-empty")
+	return guardFailedRead(cmd, "how many keys the restore deletes", err, "all")
 }
 
 // checkACLMode warns if a snapshot file was saved under a stricter ACL mode than the cluster has, or may
