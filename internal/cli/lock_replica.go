@@ -33,7 +33,10 @@ func awaitReplica(cmd *cobra.Command, c *client.Client, l *client.Lock) (address
 		switch {
 		case cmd.Context().Err() != nil || l.Context().Err() != nil:
 			return "", errors.Join(context.Cause(cmd.Context()), context.Cause(l.Context()))
-		case err != nil && !errors.Is(err, command.ErrKeyNotFound): // the command's reads fail too
+		case err != nil && !errors.Is(err, command.ErrKeyNotFound):
+			if !isUnreadable(err) {
+				cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether the node has the writes of the previous holder, so read with --consistent: %v", err))
+			}
 			return "", nil
 		case max(meta.Index, meta.Applied) >= l.Fence:
 			return meta.Address, nil
