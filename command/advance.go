@@ -30,6 +30,11 @@ func (*AdvanceRevision) Kind() Kind { return KindAdvanceRevision }
 
 func (c *AdvanceRevision) append(b []byte) []byte { return binary.AppendUvarint(b, c.After) }
 
+// FencingRemedy says how the former target of a mirror continues above the given revision of its source.
+func FencingRemedy(revision uint64) string {
+	return fmt.Sprintf("if clients lock these keys, stop them at the source and run holdfast operator advance-revision --after-rev %d at the target", revision)
+}
+
 // Witness is a replica or a journal that has a revision which the cluster may have lost in a rollback.
 type Witness struct {
 	// Name describes the witness in the leader's log.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -226,7 +227,7 @@ func (j *namedJob) end(releases, force bool) (err error) {
 		err = j.c.EndJob(j.cmd.Context(), j.ID, force)
 	}
 	if err == nil && releases && j.To[0].System == "" {
-		noteReleasedLocks(j.cmd, j.LockPause)
+		noteReleasedLocks(j.cmd, j.LockPause, cmp.Or(j.Lag, &command.MirrorLag{}).Revision)
 	}
 	return err
 }

@@ -151,7 +151,7 @@ fails and writes nothing more.`,
 		if err := release(cmd.Context(), args[0]); err != nil {
 			return err
 		}
-		noteReleasedLocks(cmd, m.LockPause)
+		noteReleasedLocks(cmd, m.LockPause, m.Revision)
 		return conn.Line(cmd, struct{ OK bool }{true}, "released %s: its keys are now writable in this cluster", args[0])
 	})
 }
@@ -172,7 +172,11 @@ func guardRelease(cmd *cobra.Command, prefix string, source command.SourceGuaran
 }
 
 // noteReleasedLocks describes the pause that follows the release of a mirror. Its length is 0 if none is known.
-func noteReleasedLocks(cmd *cobra.Command, pause time.Duration) {
+// revision is the last known revision of the source, or 0.
+func noteReleasedLocks(cmd *cobra.Command, pause time.Duration, revision uint64) {
+	if pause > 0 && revision > 0 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: the target issues its own fencing tokens;", command.FencingRemedy(revision))
+	}
 	switch w := cmd.ErrOrStderr(); {
 	case pause > 0 && cliutil.Strict():
 		fmt.Fprintln(w, "note: for the mirror's keys at the target,", locksStayPaused)

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -93,6 +94,27 @@ func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
 			t.Errorf("%q: %+v", args, r)
 		}
 	}
+}
+
+func TestJobsSwitch_StopsIfFencingTokensWouldGoBack(t *testing.T) {
+	source := newSingleNode(t)
+	startNodeWithKeys(t, source, "switched/a", "forced/a", "ended/a")
+	succeedLines(t, "lock switched/job -- true", "operator advance-revision --yes", "operator lock-pause end --yes")
+	startNodeWithKeys(t, newSingleNode(t), "a")
+	for _, id := range []string{"switched", "forced", "ended"} {
+		succeed(t, "mirror", id+"/", "--id", id, "--from", "http://"+source.cfg.HTTP)
+	}
+	t.Setenv(cliutil.StrictVariable, "1")
+	advice := regexp.MustCompile(`operator advance-revision --after-rev \d+`)
+	wantDiagnostic(t, 0, "--after-rev", "jobs", "end", "ended", "--yes")
+	if out := succeedLines(t, "jobs switch forced --yes"); !advice.MatchString(out) {
+		t.Errorf("a confirmed switchover gives no advice: %s", out)
+	}
+	r := cli(t, "", "jobs", "switch", "switched")
+	if r.status == 0 || !advice.MatchString(r.err) {
+		t.Fatalf("the switchover does not stop: %+v", r)
+	}
+	succeedLines(t, advice.FindString(r.err)+" --yes", "jobs switch switched")
 }
 
 func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {

@@ -47,6 +47,27 @@ func (c *call) lockInUse(ctx context.Context) (name *string, err error) {
 	return name, err
 }
 
+// checkFencing adds a note to Losses if the target would issue lower fencing tokens than the source may have.
+// A strict switchover fails instead. The mirror cannot advance the revisions itself, because that needs an
+// operator's rights, and pauses all locks at the target.
+func (m *Mirror) checkFencing(ctx context.Context) error {
+	from, err := m.from.Info(ctx)
+	if err != nil || from.LockPause == 0 && !m.locked {
+		return err
+	}
+	to, err := m.to.Info(ctx)
+	last := max(from.Revision, from.Index)
+	if err != nil || !to.TTLs || to.Revision >= last { // only a target with TTLs can advance its revisions
+		return err
+	}
+	note := "fencing tokens go back at the target: " + command.FencingRemedy(last)
+	if m.Strict {
+		return command.ErrInvalidJob.With("%s, and switch again; otherwise switch with --yes", note)
+	}
+	m.addLoss(note)
+	return nil
+}
+
 // describePause says how the target protects the source's locks after a switchover.
 func (m *Mirror) describePause() string {
 	switch prefix := m.toInfo.Scope.Prefix; {

@@ -434,6 +434,10 @@ func (m *Mirror) compare(ctx context.Context, switched bool) error {
 // has paused, or "" if there are none. It is safe to call concurrently with Run.
 func (m *Mirror) Losses() string { return *cmp.Or(m.losses.Load(), new(string)) }
 
+func (m *Mirror) addLoss(note string) {
+	m.losses.Store(new(strings.TrimPrefix(m.Losses()+"; "+note, "; ")))
+}
+
 // findLosses sets the result of Losses. The source has ended those keys so far, and nothing does at the target.
 // If reject is set, it returns an error instead.
 func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
@@ -499,6 +503,9 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 	if err := m.findLosses(ctx, m.Strict); err != nil {
 		return false, err
 	}
+	if err := m.checkFencing(ctx); err != nil {
+		return false, err
+	}
 	if err := m.handOverGuarantees(ctx); err != nil {
 		return false, err
 	}
@@ -507,7 +514,7 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 	}
 	err = m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID, m.PauseLocks) })
 	if err == nil && m.locked {
-		m.losses.Store(new(strings.TrimPrefix(m.Losses()+"; "+m.describePause(), "; ")))
+		m.addLoss(m.describePause())
 	}
 	return true, err
 }
