@@ -87,6 +87,9 @@ type Config struct {
 	// OnRightsLost, if not nil, is called when the token loses the right to read some keys under a watched prefix, so
 	// that the watch omits their changes. Calls may overlap, and must not block. It needs protocol version 8.
 	OnRightsLost func(prefix string)
+	// OnRightsGained is like OnRightsLost, but is called when the token may have gained such a right. The watch does not
+	// repeat the changes that it has omitted, so start it again with Start.Init. A [Cache] does that by itself.
+	OnRightsGained func(prefix string)
 }
 
 // Client is a client of one Holdfast cluster. Create it with [New].
@@ -168,7 +171,7 @@ func New(cfg Config) (*Client, error) {
 		c.rootSite.warn = cfg.OnRootSiteNeeded
 	}
 	c.cluster.surveyor, c.cluster.addresses = make(chan struct{}, 1), map[string]addressCluster{}
-	c.health.rightsLost = cfg.OnRightsLost
+	c.health.rightsLost, c.health.rightsGained = cfg.OnRightsLost, cfg.OnRightsGained
 	c.health.report, c.health.problems = cfg.OnHealth, map[*follower]FollowerHealth{}
 	if cfg.Login != nil {
 		if cfg.Token != "" {

@@ -37,8 +37,9 @@ func (h FollowerHealth) severity() int {
 
 // healthReporter combines the health of a client's followers, and reports when the worst changes.
 type healthReporter struct {
-	report     func(FollowerHealth) // nil if Config.OnHealth is
-	rightsLost func(prefix string)  // Config.OnRightsLost
+	report       func(FollowerHealth) // nil if Config.OnHealth is
+	rightsLost   func(prefix string)  // Config.OnRightsLost
+	rightsGained func(prefix string)  // Config.OnRightsGained
 
 	mu       sync.Mutex
 	problems map[*follower]FollowerHealth // guarded by mu

@@ -156,6 +156,7 @@ type watcher struct {
 	cluster   string // ID of the cluster being watched; empty until a server reports it
 	subset    string // identifies the held part of the prefix; empty if the server holds all of it
 	rules     string // Meta.rules of the first response
+	lastRules string // Meta.rules of the last response, or changedRules
 	events    int
 	ended     error // if not nil, the error that run returns
 
@@ -212,6 +213,7 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 	if !w.connected {
 		w.rules = meta.rules
 	}
+	w.noteRules(meta.rules)
 	subset := res.Header.Get("X-Holdfast-Held-Subset")
 	if (w.connected || w.resumed) && subset != w.subset {
 		w.ended = subsetChangedError(s, meta.Applied)
@@ -230,9 +232,7 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 			}
 			return dog.cause(unexpectedEOF(err))
 		}
-		if r.rightsLost && w.c.health.rightsLost != nil && !w.onlyLists {
-			w.c.health.rightsLost(w.prefix)
-		}
+		w.noteRightsComment(r.comment)
 		if len(r.data) > 0 {
 			// Time spent in fn does not count toward the idle timeout.
 			dog.timer.Stop()

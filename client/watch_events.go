@@ -17,13 +17,13 @@ type eventReader struct {
 	r *bufio.Reader
 	// These fields and data describe the last event that was read. An event without an ID leaves
 	// the previous ID in place.
-	id, name   string
-	data       []byte // valid until the next event
-	isItem     bool   // data is an item of package compact, and not JSON
-	rightsLost bool   // the event is the server's comment that it now hides more keys
-	replaying  bool   // the server has said that the stream waits for changes that an edge has yet to fetch
-	line       []byte
-	begun      bool // set once a valid event line or comment has arrived
+	id, name  string
+	data      []byte // valid until the next event
+	isItem    bool   // data is an item of package compact, and not JSON
+	comment   string // set if the event is a comment
+	replaying bool   // the server has said that the stream waits for changes that an edge has yet to fetch
+	line      []byte
+	begun     bool // set once a valid event line or comment has arrived
 }
 
 // errNoEvents means that the response body is not a stream of server-sent events.
@@ -32,7 +32,7 @@ var errNoEvents = errors.New("no event")
 // next reads one event. An event without data is a heartbeat, which may update the ID. next returns
 // io.EOF if the stream ends, even in the middle of an event.
 func (e *eventReader) next() error {
-	e.name, e.data, e.isItem, e.rightsLost = "", e.data[:0], false, false
+	e.name, e.data, e.isItem, e.comment = "", e.data[:0], false, ""
 	id := e.id
 	for {
 		line, err := e.readLine()
@@ -52,7 +52,7 @@ func (e *eventReader) next() error {
 		value = bytes.TrimPrefix(value, []byte(" "))
 		switch string(field) {
 		case "":
-			e.rightsLost = string(value) == "rights lost"
+			e.comment = string(value)
 			e.replaying = string(value) == "replaying" || e.replaying && string(value) != "replayed"
 		case "id":
 			id = string(value)

@@ -256,8 +256,11 @@ func (f *feed) run() error {
 			b = f.appendDelay(b, caughtUp)
 		}
 		if now := f.x.identity(); now != who {
-			// This is a comment, because older clients would take an event for a change.
+			// These are comments, because older clients would take an event for a change.
 			if now.HidesMoreThan(who.Authorizer, f.full) && f.send([]byte(": rights lost\n\n")) != nil {
+				return nil
+			}
+			if who.HidesMoreThan(now.Authorizer, f.full) && f.send([]byte(": rights gained\n\n")) != nil {
 				return nil
 			}
 			who = now

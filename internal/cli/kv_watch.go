@@ -55,7 +55,9 @@ Without --init, it warns that it cannot report the deletes of other keys.
 
 With --init and without --after, it does the same if the changes that it needs
 have been compacted, or if an edge no longer holds the prefix. Otherwise it
-exits with status 1, because it could not report the deletes that it has missed.`,
+exits with status 1, because it could not report the deletes that it has missed.
+With --init, it also prints the keys again if its token gains the right to read
+more of them. It prints no delete for a key that the token may not read.`,
 		Example: `  holdfast kv watch app/
   holdfast kv watch app/ --init --json`,
 		Args: cliutil.Args(0, 1),
@@ -72,6 +74,8 @@ exits with status 1, because it could not report the deletes that it has missed.
 			conn.OnRightsLost = func(prefix string) {
 				fmt.Fprintf(stderr, "warning: the token has lost the right to read some keys under %q, so their changes are omitted\n", prefix)
 			}
+			var w keyWatch
+			conn.OnRightsGained = func(string) { w.rightsGained() }
 			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
 				return err
@@ -104,7 +108,7 @@ exits with status 1, because it could not report the deletes that it has missed.
 				cancel()
 			}
 			defer m.start(cmd.Context())()
-			w := keyWatch{c: c, prefix: prefix, opts: opts, held: reads.held, out: cmd.OutOrStdout(), log: stderr, unhealthy: &unhealthy, format: printEvent}
+			w = keyWatch{c: c, prefix: prefix, opts: opts, held: reads.held, out: cmd.OutOrStdout(), log: stderr, unhealthy: &unhealthy, format: printEvent}
 			if conn.JSON {
 				w.format = printEventJSON
 			}
@@ -176,14 +180,17 @@ type keyWatch struct {
 	complete bool
 	lastID   string // of the last line
 	revision uint64 // the highest that was printed since the cluster's history was last replaced
+
+	interrupt context.CancelCauseFunc // ends the current call of watch
 }
 
 // run prints events until ctx is done, and lists the keys again if the watch cannot continue.
 func (w *keyWatch) run(ctx context.Context, start client.Start) error {
-	err := w.c.Watch(ctx, w.prefix, start, w.print, w.opts...)
+	err := w.watch(ctx, start, func() {})
 	for ctx.Err() == nil {
 		lost, _ := errors.AsType[*client.Error](err)
 		switch {
+		case errors.Is(err, errRightsChanged):
 		case lost != nil && lost.Rebuilt:
 			w.revision = 0
 		case !w.complete && errors.Is(err, command.ErrCompacted):
@@ -193,13 +200,41 @@ func (w *keyWatch) run(ctx context.Context, start client.Start) error {
 		case !errors.Is(err, command.ErrCompacted) && !errors.Is(err, command.ErrOutsideSubset):
 			return err
 		}
-		fmt.Fprintf(w.log, "holdfast: %v; printing the current keys once a node serves them\n", lost)
+		if lost != nil {
+			err = lost
+		}
+		fmt.Fprintf(w.log, "holdfast: %v; printing the current keys once a node serves them\n", err)
 		if !w.complete {
 			fmt.Fprintln(w.log, `warning: deletes may be missing, because the watch did not begin with all keys; treat each key that is not listed before the next "sync" line as deleted, or use --init`)
 		}
 		err = w.resync(ctx)
 	}
 	return nil // an interrupt is the normal way to stop
+}
+
+var errRightsChanged = errors.New("the token's rights may have changed")
+
+// watch prints the events of one call of Client.Watch, and calls before ahead of each.
+func (w *keyWatch) watch(ctx context.Context, start client.Start, before func()) error {
+	ctx, w.interrupt = context.WithCancelCause(ctx)
+	defer w.interrupt(nil)
+	return w.c.Watch(ctx, w.prefix, start, func(e client.Event) error {
+		if before(); e.Op == client.OpSync {
+			if err := w.printDeletes(ctx, e.Index); err != nil {
+				return err
+			}
+		}
+		return w.print(e)
+	}, w.opts...)
+}
+
+// rightsGained is called during watch if the output may lack changes that the token can read now.
+func (w *keyWatch) rightsGained() {
+	if w.complete {
+		w.interrupt(errRightsChanged)
+	} else {
+		fmt.Fprintf(w.log, "warning: %v, and changes that were omitted are not repeated; use --init to get the current keys\n", errRightsChanged)
+	}
 }
 
 // resync waits until a node serves the prefix, and then watches it from the current state.
@@ -211,13 +246,12 @@ func (w *keyWatch) resync(ctx context.Context) error {
 	for began, warned := false, false; ; warned = true {
 		err := w.checkNotBehind(ctx)
 		if err == nil {
-			err = w.c.Watch(ctx, w.prefix, client.Start{Init: true}, func(e client.Event) error {
+			err = w.watch(ctx, client.Start{Init: true}, func() {
 				if !began && warned && !w.unhealthy.Load() {
 					report(client.FollowerHealth{})
 				}
 				began = true
-				return w.print(e)
-			}, w.opts...)
+			})
 		}
 		// For example, the node is replacing its replica.
 		waits := isUnavailable(err) || w.complete && errors.Is(err, command.ErrOutsideSubset)
@@ -247,23 +281,40 @@ func (w *keyWatch) checkNotBehind(ctx context.Context) error {
 	return err
 }
 
-// print prints e. At the end of a listing, it first prints a delete for each key that has disappeared.
-func (w *keyWatch) print(e client.Event) error {
-	switch {
-	case e.Op == client.OpDelete:
-		delete(w.keys, e.Record.Key)
-	case e.Op != client.OpSync:
-		w.keys[e.Record.Key] = true
-	default:
-		for _, key := range slices.Sorted(maps.Keys(w.keys)) {
-			if w.keys[key] {
+// printDeletes ends the listing at a revision with a delete for each key that has disappeared. It skips
+// the keys that the token may not read, because those may still exist.
+func (w *keyWatch) printDeletes(ctx context.Context, revision uint64) error {
+	var missing []client.Permission
+	for _, key := range slices.Sorted(maps.Keys(w.keys)) {
+		if !w.keys[key] {
+			missing = append(missing, client.Permission{Resource: "key", Access: "read", Segment: key})
+		}
+	}
+	const keysPerRequest = 64
+	for batch := range slices.Chunk(missing, keysPerRequest) {
+		decisions, _, err := w.c.Authorize(ctx, "", batch...)
+		if cannotConnect(err) || ctx.Err() != nil { // A node without ACLs responds with an error.
+			return fmt.Errorf("%w: %w", errRightsChanged, err)
+		}
+		for i, p := range batch {
+			if i < len(decisions) && !decisions[i].Allow {
 				continue
 			}
-			gone := client.Change{Index: e.Index, Op: client.OpDelete, Record: command.Record{Key: key}}
+			gone := client.Change{Index: revision, Op: client.OpDelete, Record: command.Record{Key: p.Segment}}
 			if err := w.print(client.Event{ID: w.lastID, Change: gone}); err != nil {
 				return err
 			}
 		}
+	}
+	return nil
+}
+
+// print prints e, and records its effect.
+func (w *keyWatch) print(e client.Event) error {
+	if e.Op == client.OpDelete {
+		delete(w.keys, e.Record.Key)
+	} else if e.Op != client.OpSync {
+		w.keys[e.Record.Key] = true
 	}
 	w.lastID, w.revision = e.ID, max(w.revision, e.Index)
 	return w.format(w.out, e)

@@ -83,3 +83,25 @@ func TestKVWatch_ReportsABriefLossOfRights(t *testing.T) {
 		}
 	}
 }
+
+func TestKVWatch_CatchesUpWhenItsRightsReturn(t *testing.T) {
+	startBootstrapped(t)
+	deny := func(prefix string) {
+		cli(t, `key_prefix "w/" {policy="read"} key_prefix "`+prefix+`" {policy="deny"}`, "acl", "policy", "put", "w", "-")
+	}
+	deny("other/")
+	succeedLines(t, "kv put w/a/changed 1", "kv put w/a/gone 1", "kv put w/b/hidden 1")
+	p := startProcess(t, "kv", "watch", "--init", "w/", "--token", tokenFrom(t, "acl", "token", "create", "--policy=w").SecretID)
+	p.await("sync")
+	deny("w/a/")
+	p.await("lost the right")
+	succeedLines(t, "kv put w/a/changed missed", "kv delete w/a/gone", "kv put w/during 1")
+	p.await("w/during")
+	deny("w/b/")
+	p.await("missed")
+	p.await("delete  w/a/gone")
+	succeedLines(t, "kv put w/after 1")
+	if p.await("w/after"); strings.Contains(p.printed(), "delete  w/b/hidden") {
+		t.Error("a key that is only hidden is reported as deleted")
+	}
+}

@@ -25,7 +25,8 @@ type Conn struct {
 	DialTimeout time.Duration               // zero means the client's default; no flag sets it
 	OnHealth    func(client.FollowerHealth) // see client.Config; no flag sets it
 
-	OnRightsLost func(prefix string) // see client.Config; no flag sets it
+	OnRightsLost   func(prefix string) // see client.Config; no flag sets it
+	OnRightsGained func(prefix string) // likewise
 
 	Addresses []string
 	Token     string
@@ -94,7 +95,10 @@ func (f *Conn) Open() (*client.Client, error) {
 		}
 		login = &client.Login{AuthMethod: f.AuthMethod, BearerTokenFile: f.BearerTokenFile, FallbackTokenFile: f.FallbackTokenFile}
 	}
-	c, err := client.New(client.Config{Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, OnRootSiteNeeded: f.warnOfSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout, OnHealth: f.OnHealth, OnRightsLost: f.OnRightsLost})
+	c, err := client.New(client.Config{
+		Addresses: addresses, Token: token, Login: login, RootSite: f.RootSite, Reason: f.Reason, TLS: conf, DialTimeout: f.DialTimeout,
+		OnRootSiteNeeded: f.warnOfSite, OnHealth: f.OnHealth, OnRightsLost: f.OnRightsLost, OnRightsGained: f.OnRightsGained,
+	})
 	if err != nil {
 		return nil, problem.New("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
 	}
