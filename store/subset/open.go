@@ -51,9 +51,8 @@ func (r *Replica) open() error {
 		return err
 	}
 	r.loadDeletedTokens()
-	settings := readSettings(r.path(settingsName))
-	r.settingsDigest = settings.Digest()
-	spare := readSpare(r.path(spareName), settings)
+	r.settings = readSettings(r.path(settingsName))
+	spare := readSpare(r.path(spareName), r.settings.catalog)
 	s, cause := r.loadOrCreate()
 	if cause != nil {
 		var err error

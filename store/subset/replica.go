@@ -51,8 +51,7 @@ type Replica struct {
 	proofSynced bool
 	// spareCatalog is the catalog of the last commit that was published or opened.
 	spareCatalog *Catalog
-	// settingsDigest is the digest of the entries in the settings file, or 0.
-	settingsDigest uint64
+	settings     settingsFile
 
 	current                 atomic.Pointer[snapshot]
 	deleted                 atomic.Pointer[fingerprints]

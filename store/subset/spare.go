@@ -21,12 +21,11 @@ type spare struct {
 	// index holds the newest entries of the index. They share a page with the first versions, and
 	// they name the keys whose pages a power loss is most likely to have torn.
 	index []record
-	// catalog is the commit's catalog. If that is too large, it has only the common entries, or
-	// without a current settings file only EntryCluster and EntrySubset. digest is that of the whole
-	// catalog.
+	// catalog is the commit's catalog. If that is large and the settings file is not current, it has only
+	// the common entries, or only EntryCluster and EntrySubset. digest is that of the whole catalog.
 	catalog *Catalog
 	digest  uint64
-	// hasCommon is set if catalog has been taken from the settings file.
+	// hasCommon is set if catalog consists of the common entries.
 	hasCommon bool
 }
 
@@ -148,8 +147,10 @@ func readSpare(path string, settings *Catalog) *spare {
 	}
 	if e, ok := p.catalog.Get(entryCommon); ok {
 		p.catalog = p.catalog.With(CatalogDiff{Delete: []string{entryCommon}})
-		if p.hasCommon = bytes.Equal(e.Value, binary.BigEndian.AppendUint64(nil, settings.Digest())); p.hasCommon {
+		if settings.Digest() == p.digest {
 			p.catalog = settings
+		} else if p.hasCommon = bytes.Equal(e.Value, binary.BigEndian.AppendUint64(nil, settings.commonDigest())); p.hasCommon {
+			p.catalog = (*Catalog)(nil).With(CatalogDiff{Put: settings.commonEntries()})
 		}
 	}
 	return p
@@ -167,14 +168,14 @@ func decodeEntries(f *bytesutil.Fields) *Catalog {
 	return (*Catalog)(nil).With(all)
 }
 
-// writeInPlace overwrites a file in place, which usually works on a full disk as well.
-func writeInPlace(path string, b []byte, sync bool) error {
+// writeInPlace replaces the content of a file from an offset on, which usually works on a full disk as well.
+func writeInPlace(path string, offset int, b []byte, sync bool) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, fileMode)
 	if err != nil {
 		return err
 	}
-	if _, err = f.WriteAt(b, 0); err == nil {
-		err = f.Truncate(int64(len(b)))
+	if _, err = f.WriteAt(b, int64(offset)); err == nil {
+		err = f.Truncate(int64(offset + len(b)))
 	}
 	if err == nil && sync {
 		err = f.Sync()
@@ -192,13 +193,16 @@ func (r *Replica) saveSpare(s *snapshot, sync bool) {
 	// A replica without any proof serves no reads, so the first one must not depend on the head file.
 	sync = sync || certified != 0 && !r.proofSynced
 	b, whole := spareOf(s, certified).encode()
-	if err := writeInPlace(r.path(spareName), b, sync); err != nil {
+	if err := writeInPlace(r.path(spareName), 0, b, sync); err != nil {
 		_ = os.Remove(r.path(spareName)) // it may describe a file that has been replaced
 		r.log.Debug("cannot write the spare copy of the replica's metadata", "error", err)
 	} else if sync {
 		r.proofSynced = certified != 0
 	}
-	if !whole {
-		r.saveSettings(s.Catalog)
+	if whole {
+		return
+	}
+	if err := r.settings.save(s.Catalog, sync); err != nil {
+		r.log.Debug("cannot write the spare copy of the replica's catalog", "error", err)
 	}
 }

@@ -2,20 +2,27 @@ package subset
 
 import (
 	"bytes"
+	"maps"
 	"os"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A catalog that is too large for the spare file has a second copy of its common entries in the
-// settings file. These are the policies, the roles and all else on which many clients depend. They
-// rarely change, so a login or a new session does not write the file.
+// A catalog that is too large for the spare file has its second copy in the settings file. That file
+// consists of the byte settingsFormat and a log of entries, in which the last one with a name counts.
+// A commit appends only its changes, and the file is rewritten once it has doubled.
 //
-// The file consists of the byte settingsFormat and the entries. It is used only if they have the
-// digest that the spare of the commit names, which rules out both a corrupt and an outdated file.
+// The entries are used only if they have the digest that the spare of the commit names, which rules out
+// both a corrupt and an outdated file. A power cut can lose the end of the file, so the spare has a second
+// digest for the common entries: the policies, the roles and all else on which many clients depend.
+// Their changes are always synced.
 
 const settingsFormat = 1
+
+// entryDeleted is the name of an entry in the settings file whose value names a deleted entry.
+const entryDeleted = "~deleted"
 
 // individual holds the names of the entries that concern one token or one session. All other
 // entries are common, including the anonymous token. No entry has the name at which a range begins.
@@ -75,28 +82,75 @@ func (missing gaps) ofIndividuals() (parts gaps) {
 	return parts
 }
 
-// readSettings returns the entries in the settings file, or nil if that is missing or invalid.
-func readSettings(path string) *Catalog {
-	b, err := os.ReadFile(path)
-	if err != nil || len(b) == 0 || b[0] != settingsFormat {
-		return nil
-	}
-	return decodeEntries(&bytesutil.Fields{Left: b[1:]})
+// settingsFile describes the content of the settings file.
+type settingsFile struct {
+	path    string
+	catalog *Catalog // nil if the file is missing or invalid
+	// size is the length of the file's valid part, and limit the length at which it is rewritten.
+	size, limit int
+	// onlyCommon is set if the disk had no room for the individual entries.
+	onlyCommon bool
 }
 
-// saveSettings writes the settings file for c, unless it is current. The caller holds publishing.
-func (r *Replica) saveSettings(c *Catalog) {
-	digest := c.commonDigest()
-	if digest == r.settingsDigest {
-		return
+// readSettings reads the settings file up to its first invalid entry.
+func readSettings(path string) settingsFile {
+	file := settingsFile{path: path}
+	b, err := os.ReadFile(path)
+	if err != nil || len(b) == 0 || b[0] != settingsFormat {
+		return file
 	}
-	b := []byte{settingsFormat}
-	for _, e := range c.commonEntries() {
+	entries, f := map[string]Entry{}, &bytesutil.Fields{Left: b[1:]}
+	for e := DecodeEntry(f); !f.Failed() && e.Name != ""; e = DecodeEntry(f) {
+		if file.size = len(b) - len(f.Left); e.Name == entryDeleted {
+			delete(entries, string(e.Value))
+		} else {
+			entries[e.Name] = e
+		}
+	}
+	for _, e := range entries {
+		file.limit += 2 * (len(e.Name) + len(e.Value))
+	}
+	file.catalog = (*Catalog)(nil).With(CatalogDiff{Put: slices.Collect(maps.Values(entries))})
+	return file
+}
+
+// save brings the file up to date with c.
+func (f *settingsFile) save(c *Catalog, sync bool) error {
+	sameCommon := f.catalog != nil && c.commonDigest() == f.catalog.commonDigest()
+	if c.Digest() == f.catalog.Digest() || f.onlyCommon && sameCommon {
+		f.catalog = c // DiffFrom is fast only for catalogs that share their memory
+		return nil
+	}
+	if f.catalog != nil && !f.onlyCommon {
+		b := appendDiff(nil, c.DiffFrom(f.catalog))
+		if f.size+len(b) <= f.limit && writeInPlace(f.path, f.size, b, sync || !sameCommon) == nil {
+			f.catalog, f.size = c, f.size+len(b)
+			return nil
+		}
+	}
+	err := f.rewrite(c, c.DiffFrom(nil))
+	if f.onlyCommon = err != nil; f.onlyCommon {
+		err = f.rewrite(c, CatalogDiff{Put: c.commonEntries()})
+	}
+	return err
+}
+
+// rewrite replaces the file's content with the given entries of c.
+func (f *settingsFile) rewrite(c *Catalog, entries CatalogDiff) error {
+	b := appendDiff([]byte{settingsFormat}, entries)
+	err := writeInPlace(f.path, 0, b, true)
+	if f.catalog, f.size, f.limit = c, len(b), 2*len(b); err != nil {
+		f.catalog = nil
+	}
+	return err
+}
+
+func appendDiff(b []byte, d CatalogDiff) []byte {
+	for _, name := range d.Delete {
+		b = AppendEntry(b, Entry{Name: entryDeleted, Value: []byte(name)})
+	}
+	for _, e := range d.Put {
 		b = AppendEntry(b, e)
 	}
-	r.settingsDigest = digest
-	if err := writeInPlace(r.path(settingsName), b, true); err != nil {
-		r.settingsDigest = 0
-		r.log.Debug("cannot write the spare copy of the replica's settings", "error", err)
-	}
+	return b
 }

@@ -38,13 +38,21 @@ func readSetting(t *testing.T, r *Replica, name string) (string, error) {
 	return string(value), err
 }
 
-func TestOpen_KeepsTheCommonEntriesOfALargeCatalogIfAnyPageIsTorn(t *testing.T) {
+func TestOpen_KeepsALargeCatalogIfAnyPageIsTorn(t *testing.T) {
 	settings := map[string]string{"acl/policy/p": strings.Repeat("p", maxSpareCatalog), "acl/role/r": "role", "sites/policy/s": "site"}
 	r := openWithManyTokens(t, settings)
-	must(t, r.Apply(next(r, "l", "later")))
+	added, revoked := command.SettingsOfSecrets+"added", command.SettingsOfSecrets+"revoked"
+	for _, d := range []CatalogDiff{
+		{Put: []Entry{jsonEntry(EntryOfSetting+added, 1), jsonEntry(EntryOfSetting+revoked, 2)}},
+		{Delete: []string{EntryOfSetting + revoked}},
+	} {
+		u := next(r, "l", "later")
+		u.Catalog = d
+		must(t, r.Apply(u))
+	}
+	settings[added], settings[revoked] = "1", ""
 	settings["acl/policy/absent"], settings["sites/labels/absent"], settings[command.SettingAnonymousToken] = "", "", ""
 	whole, size, dir := readFile(t, r.path(replicaName))[:r.Stats().FileBytes], os.Getpagesize(), crashed(t, r)
-	lostTokens := false
 	for at := 0; at < len(bytes.TrimRight(whole, "\x00")); at += size {
 		file := bytes.Clone(whole)
 		clear(file[at:][:size])
@@ -57,15 +65,11 @@ func TestOpen_KeepsTheCommonEntriesOfALargeCatalogIfAnyPageIsTorn(t *testing.T) 
 		}
 		for i := range 64 {
 			got, err := readSetting(t, opened, fmt.Sprintf("%s%02x", command.SettingsOfSecrets, 4*i))
-			if err == nil && got == "" || err != nil && !strings.Contains(fmt.Sprint(opened.Damaged()), "requests that need them fail") {
+			if got == "" || err != nil {
 				t.Fatalf("page %d: token %d is lost, with error %v and damage %v", at/size, i, err, opened.Damaged())
 			}
-			lostTokens = lostTokens || err != nil
 		}
 		must(t, opened.Close())
-	}
-	if !lostTokens {
-		t.Error("the spare file holds the whole catalog")
 	}
 }
 
@@ -87,15 +91,37 @@ func TestOpen_IgnoresAnOutdatedSettingsFile(t *testing.T) {
 	}
 }
 
-func TestApply_WritesNoSettingsFileForATokenOrASession(t *testing.T) {
-	r := openWithManyTokens(t, nil)
-	must(t, os.Remove(r.path(settingsName)))
+func TestOpen_KeepsThePoliciesButRevivesNoTokenIfTheSettingsFileLacksItsEnd(t *testing.T) {
+	token := command.SettingsOfSecrets + "revoked"
+	r := openWithManyTokens(t, map[string]string{"acl/policy/p": "denies", token: "valid"})
 	u := next(r)
-	u.Catalog.Put = []Entry{jsonEntry(EntryOfSession+"new", "")}
-	for _, prefix := range []string{command.SettingsOfSecrets, command.SettingsOfAccessors, command.SettingsOfExpiries, command.SettingsOfLoginTokens, command.SettingsOfUses} {
-		u.Catalog.Put = append(u.Catalog.Put, jsonEntry(EntryOfSetting+prefix+"new", ""))
-	}
+	u.Catalog.Delete = []string{EntryOfSetting + token}
 	must(t, r.Apply(u))
-	_, err := os.Stat(r.path(settingsName))
-	wantError(t, err, os.ErrNotExist)
+	dir, file := crashed(t, r), readFile(t, r.path(settingsName))
+	storetest.Write(t, filepath.Join(dir, settingsName), file[:len(file)-5])
+	corruptText(t, filepath.Join(dir, replicaName), "denies")
+	r = open(t, dir)
+	for name, want := range map[string]string{"acl/policy/p": "denies", token: ""} {
+		if got, err := readSetting(t, r, name); got != want {
+			t.Errorf("%s is %q, with error %v", name, got, err)
+		}
+	}
+}
+
+func TestApply_AppendsToTheSettingsFileUntilItHasDoubled(t *testing.T) {
+	r := openWithManyTokens(t, nil)
+	first := len(readFile(t, r.path(settingsName)))
+	size, rewrites := first, 0
+	for i := range 30 {
+		u := next(r)
+		u.Catalog.Put = []Entry{jsonEntry(EntryOfSession+"new", strings.Repeat("x", first/20+i))}
+		must(t, r.Apply(u))
+		before := size
+		if size = len(readFile(t, r.path(settingsName))); size < before+first/20 {
+			rewrites++
+		}
+	}
+	if rewrites != 1 || size > 2*first {
+		t.Errorf("after %d rewrites, the file has grown from %d to %d bytes", rewrites, first, size)
+	}
 }
