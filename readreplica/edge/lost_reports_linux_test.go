@@ -34,8 +34,11 @@ func TestWitness_ReportsLostWritesOrThatItCannot(t *testing.T) {
 			listed           string
 			withheld, unsure bool // about the lock
 		}{
-			"paused edge":    {paused: true, listed: "ACL token", withheld: true},
-			"edge's tokens":  {spoil: func(h *host) { h.corrupt("a till") }, listed: incomplete, withheld: true, unsure: true},
+			"paused edge":   {paused: true, listed: "ACL token", withheld: true},
+			"edge's tokens": {spoil: func(h *host) { h.corrupt("a till") }, listed: "ACL token", withheld: true, unsure: true},
+			"edge's tokens and their copy": {
+				spoil: func(h *host) { h.corrupt("a till"); h.corruptIn("replica.settings", "a till") }, listed: incomplete, withheld: true, unsure: true,
+			},
 			"no commit":      {spoil: func(h *host) { h.tearPages("") }, listed: incomplete, unsure: true},
 			"learner's lock": {learner: true, spoil: func(h *host) { h.corruptIn("state.db", "a holder") }, listed: "ACL token", withheld: true, unsure: true},
 			"learner's tokens": {
