@@ -156,7 +156,7 @@ type watcher struct {
 	cluster   string // ID of the cluster being watched; empty until a server reports it
 	subset    string // identifies the held part of the prefix; empty if the server holds all of it
 	rules     string // Meta.rules of the first response
-	lastRules string // Meta.rules of the last response, or changedRules
+	lastRules string // Meta.rules as the last stream has stated them
 	events    int
 	ended     error // if not nil, the error that run returns
 

@@ -1,7 +1,6 @@
 package client
 
-// changedRules stands for the rules of a stream after they have changed. It equals no Meta.rules.
-const changedRules = "changed"
+import "strings"
 
 // noteRightsComment reports the change of the token's rights that a comment in the stream announces, if any.
 func (w *watcher) noteRightsComment(comment string) {
@@ -10,10 +9,10 @@ func (w *watcher) noteRightsComment(comment string) {
 		w.reportRights(w.c.health.rightsLost)
 	case "rights gained":
 		w.reportRights(w.c.health.rightsGained)
-	default:
-		return
 	}
-	w.lastRules = changedRules
+	if rules, ok := strings.CutPrefix(comment, "rules "); ok {
+		w.lastRules = rules
+	}
 }
 
 // noteRules reports a change of rights between two streams. rules is empty if the token may read all keys.

@@ -27,8 +27,16 @@ func (x *exchange) markFiltered() {
 func (x *exchange) markRules(prefix string) {
 	if !x.mayReadTree(prefix) {
 		x.markFiltered()
-		x.setHeader("X-Holdfast-Rules", strconv.FormatUint(x.guard.identity().ReadDigest(x.root()+prefix), 16))
+		x.setHeader("X-Holdfast-Rules", rulesID(x.guard.identity().Authorizer, x.root()+prefix))
 	}
+}
+
+// rulesID identifies the rules that hide keys under prefix. It is empty if there are none.
+func rulesID(a *acl.Authorizer, prefix string) string {
+	if a.DecideTree(acl.Read, acl.Key, prefix).Allowed {
+		return ""
+	}
+	return strconv.FormatUint(a.ReadDigest(prefix), 16)
 }
 
 // mayReadTree reports whether the client may read every possible key under prefix.

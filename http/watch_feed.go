@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -222,6 +223,21 @@ func (f *feed) resume(id string) (err error) {
 	return nil
 }
 
+// rightsComments announces a change of the keys that the token may read, or returns "". It uses comments,
+// because older clients would take an event for a change.
+func (f *feed) rightsComments(before, now *acl.Authorizer) (text string) {
+	if now.HidesMoreThan(before, f.full) {
+		text = ": rights lost\n\n"
+	}
+	if before.HidesMoreThan(now, f.full) {
+		text += ": rights gained\n\n"
+	}
+	if text != "" {
+		text += ": rules " + rulesID(now, f.full) + "\n\n"
+	}
+	return text
+}
+
 // run sends events until the feed ends. If it returns an error, the caller must abort the
 // connection.
 func (f *feed) run() error {
@@ -256,11 +272,7 @@ func (f *feed) run() error {
 			b = f.appendDelay(b, caughtUp)
 		}
 		if now := f.x.identity(); now != who {
-			// These are comments, because older clients would take an event for a change.
-			if now.HidesMoreThan(who.Authorizer, f.full) && f.send([]byte(": rights lost\n\n")) != nil {
-				return nil
-			}
-			if who.HidesMoreThan(now.Authorizer, f.full) && f.send([]byte(": rights gained\n\n")) != nil {
+			if note := f.rightsComments(who.Authorizer, now.Authorizer); note != "" && f.send([]byte(note)) != nil {
 				return nil
 			}
 			who = now
