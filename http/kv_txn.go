@@ -254,6 +254,9 @@ func (t *txn) readWith(opts command.ReadOptions, w waits) error {
 		return err
 	}
 	x.readHeaders(&info, 0)
+	for _, prefix := range t.trees() {
+		x.markHiddenKeys(prefix, revision)
+	}
 	// Wait until the sites and journals have the state that was read.
 	x.awaitInHeaders(w, revision)
 	if len(t.errors) > 0 {

@@ -131,11 +131,15 @@ func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
 	return opts, nil
 }
 
-// report warns about a response that is filtered, unexpectedly stale or from an abandoned node, and with --verbose prints where the response came from and how old it is.
-func (f *readFlags) report(w io.Writer, m client.Meta) {
+func warnIfFiltered(w io.Writer, m client.Meta) {
 	if m.Filtered {
 		_, _ = fmt.Fprintln(w, "warning: some results are omitted because the token lacks permission to read them")
 	}
+}
+
+// report warns about a response that is filtered, unexpectedly stale or from an abandoned node, and with --verbose prints where the response came from and how old it is.
+func (f *readFlags) report(w io.Writer, m client.Meta) {
+	warnIfFiltered(w, m)
 	if m.WrongCluster {
 		_, _ = fmt.Fprintf(w, "warning: %s gets no updates, because its peers belong to another cluster, as they do after a rebuild; run `holdfast status` there\n", m.Node)
 	}

@@ -73,6 +73,7 @@ but --journaled or --await was not satisfied.`,
 			if err != nil {
 				return err
 			}
+			warnIfFiltered(cmd.ErrOrStderr(), meta)
 			return reportTxn(cmd, conn, ops, res, meta)
 		},
 	}
