@@ -20,6 +20,7 @@ type pair struct {
 	Partition string
 
 	MaybeEphemeral bool `json:"maybe_ephemeral"`
+	Session        any  // of a listing, which does not state its behavior
 }
 
 // pairFields lists the known fields of a record. Besides the fields of pair, it has the read-only
@@ -116,6 +117,9 @@ func (rr *recordReader) next() (p pair, err error) {
 			return p, badRequest("the record has no value, and has the unknown field " + strconv.Quote(name)).advise("the fields of a record are key, flags, value and ttl")
 		}
 		p.Value = nil
+	}
+	if p.Session != nil && p.Session != "" && !p.Ephemeral {
+		p.MaybeEphemeral = true
 	}
 	return p, nil
 }

@@ -354,14 +354,16 @@ func parsePair(raw []byte) (client.Pair, string) {
 		TTL       string
 		Ephemeral bool
 		Maybe     bool `json:"maybe_ephemeral"`
+		Session   any  // of a listing, which does not state its behavior
 		Op        any  // of a change in a set-aside file
 
 		Namespace, Partition string
 		// These are the other fields of a record in the HTTP API. They are accepted and ignored.
-		LockIndex, CreateIndex, ModifyIndex, Session, Expires json.RawMessage
+		LockIndex, CreateIndex, ModifyIndex, Expires json.RawMessage
 	}
 	err := json.Unmarshal(raw, &v)
-	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL, Ephemeral: v.Ephemeral, MaybeEphemeral: v.Maybe}
+	locked := v.Session != nil && v.Session != ""
+	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL, Ephemeral: v.Ephemeral, MaybeEphemeral: v.Maybe || locked && !v.Ephemeral}
 	if v.Key != nil {
 		p.Key = *v.Key
 	}

@@ -32,5 +32,5 @@ func (c *maybeEphemeralCheck) watch(pairs iter.Seq2[client.Pair, error]) iter.Se
 }
 
 func maybeEphemeralError(key string) error {
-	return problem.New("export at a voter or learner of the cluster that owns the key, or confirm with --force", "%q may end with its session, but an imported copy is permanent", key)
+	return problem.New("run holdfast kv export at a voter or learner of the cluster that owns the key, or confirm with --force", "%q may end with its session, but an imported copy is permanent", key)
 }

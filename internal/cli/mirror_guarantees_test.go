@@ -154,3 +154,12 @@ func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
 		t.Errorf("the pause ends by itself: %+v", r)
 	}
 }
+
+func TestKVImport_GuardsTheLockedKeysOfAListing(t *testing.T) {
+	startStrictWithACLs(t)
+	editFile(t, "held.json", `[{"Key": "m/held", "Value": "MQ==", "Session": "s"}]`)
+	editFile(t, "free.json", `[{"Key": "m/free", "Value": "MQ==", "Session": ""}]`)
+	wantLine(t, "kv import held.json", 1, "may end with its session")
+	wantLine(t, "send m/ --file held.json --to here", 1, "--allow-permanent")
+	succeedLines(t, "kv import free.json")
+}
