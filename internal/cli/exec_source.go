@@ -37,9 +37,9 @@ type envSource struct {
 	needsLeader bool // the client gets its token from a login, and has no fallback
 
 	caches []*client.Cache // one for each prefix
-	// required records for each prefix whether it had keys at the start.
-	required []bool
-	started  bool // the keys have been read once
+	// counts has the number of each prefix's keys in the last environment, or 0 if it had none at the start.
+	counts  []int
+	started bool // the keys have been read once
 }
 
 // open loads the keys, and returns the first environment.
@@ -128,30 +128,35 @@ func (s *envSource) recordsAt(ctx context.Context, views []*client.CacheView, re
 	return records, nil
 }
 
-// checkEmpty returns an error if a prefix that had keys at the start has lost them all. A prefix that is
-// empty at the start is only a likely mistake, because it may be meant for optional overrides.
+// checkEmpty returns an error if a prefix that had keys at the start has lost them all, and objects if it has
+// lost most of them. A prefix that is empty at the start is only a likely mistake, because it may be meant for
+// optional overrides.
 func (s *envSource) checkEmpty(records []iter.Seq[command.Record]) error {
-	first := s.required == nil
+	counts := make([]int, len(records))
 	for i, prefix := range s.flags.prefixes {
-		hasKeys := false
 		for r := range records[i] {
-			if hasKeys = setsVariable(r, prefix); hasKeys {
-				break
+			if setsVariable(r, prefix) {
+				counts[i]++
 			}
 		}
-		if first {
-			s.required = append(s.required, hasKeys)
-		}
+		const remedy = "restore them, or start again with --allow-empty"
+		var err error
 		switch {
-		case hasKeys:
-		case s.required[i]:
-			return problem.New("restore them, or start again with --allow-empty", "there are no keys under %q any more", prefix)
-		case first:
-			if err := cliutil.WarnOrRefuse(s.log, problem.New("check --prefix, or add --allow-empty", "there are no keys under %q", prefix)); err != nil {
-				return err
-			}
+		case s.counts == nil && counts[i] == 0:
+			err = cliutil.WarnOrRefuse(s.log, problem.New("check --prefix, or add --allow-empty", "there are no keys under %q", prefix))
+		case s.counts == nil:
+		case s.counts[i] == 0:
+			counts[i] = 0 // the prefix stays optional
+		case counts[i] == 0:
+			err = problem.New(remedy, "there are no keys under %q any more", prefix)
+		case s.counts[i] > 2*counts[i]:
+			err = cliutil.WarnOrRefuse(s.log, problem.New(remedy, "the number of keys under %q has fallen from %d to %d", prefix, s.counts[i], counts[i]))
+		}
+		if err != nil {
+			return err
 		}
 	}
+	s.counts = counts
 	return nil
 }
 

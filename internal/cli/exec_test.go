@@ -238,3 +238,15 @@ func TestExec_DeliversEachSignalOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestExec_KeepsRunningWhileMostKeysAreMissing(t *testing.T) {
+	startStrictWithACLs(t, "app/a", "app/b", "app/c")
+	p := startExec(t, "--prefix app/ --restart --debounce 1ms", "sh", "-c", `echo "started $A,$B."; sleep 60`)
+	p.await("started app/a,app/b.")
+	succeedLines(t, "kv delete --recurse --yes app/", "kv put app/a 2")
+	p.await("a change is not applied: the number of keys")
+	succeedLines(t, "kv put app/b 2")
+	if p.await("started 2,2."); strings.Contains(p.printed(), "started 2,.") {
+		t.Error("the command was restarted with one key")
+	}
+}
