@@ -11,3 +11,15 @@ func TestKVLoad_GuardsKeysThatAnEnvFileHasRenamed(t *testing.T) {
 	editFile(t, "open.env", "open_b=1\n")
 	succeedLines(t, "kv load open.env app/", "kv load a.env copy/ --allow-wider")
 }
+
+func TestKVLoad_GuardsAnEntryThatChangesItsType(t *testing.T) {
+	startStrictWithACLs(t, "app/x")
+	editFile(t, "all.yaml", "db: {host: a, password: b}\nhosts: [a, b]\n")
+	succeedLines(t, "kv load all.yaml app/")
+	for _, mistake := range []string{"db:\n  host:c\n", "db:\n  - host: c\n", "hosts:\n  1: c\n"} {
+		editFile(t, "some.yaml", mistake)
+		wantLine(t, "kv load some.yaml app/", 1, "changes the type")
+	}
+	editFile(t, "other.yaml", "db: {host: c}\nhosts: [c]\n")
+	succeedLines(t, "kv load other.yaml app/", "kv load some.yaml app/ --force", "kv get app/db/password")
+}

@@ -61,7 +61,7 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.atomic, "atomic", false, "change nothing unless all changes fit in one transaction")
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values, or an empty segment in PREFIX")
-	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, or changing keys that pulled or rendered files never held or that were written after a dry run, and allow --prune to delete most or all of the existing keys, or those that a truncated file may have lost")
+	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, changing the type of a map or list, or changing keys that pulled or rendered files never held or that were written after a dry run, and allow --prune to delete most or all of the existing keys, or those that a truncated file may have lost")
 	fs.Bool("allow-wider", false, exposureHelp)
 	addAllowForeign(cmd)
 	fs.BoolVar(&f.all, "all", false, allHelp)
@@ -227,6 +227,11 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	if err := checkTruncation(cmd, source, plan); err != nil {
 		return nil, err
 	}
+	if source.replaces && !f.prune { // --prune has its own confirmation
+		if err := checkRetyped(cmd, source.name, document.Retyped(source.records, stored, prefix), plan); err != nil {
+			return nil, err
+		}
+	}
 	f.origins = planOrigins(source, meta.ClusterID(), prefix, plan)
 	if deletes := plan.Count(keysync.Delete); source.partial && deletes > 0 && !f.origins[0].Partial {
 		hazard := fmt.Sprintf("a comment marks %s as partial, so this command deletes %s that it may never have covered", source.name, units.Plural(deletes, "key"))
@@ -299,6 +304,19 @@ func checkTruncation(cmd *cobra.Command, source planSource, plan *keysync.Plan) 
 	hazard := fmt.Sprintf("%s may be truncated, because it ends in the middle of the stored value of %q; loading it deletes %s, such as %q",
 		source.name, plan.Changes[cut].Key, units.Plural(len(deleted), "key"), deleted[0].Key)
 	return cliutil.Guard(cmd, "force", hazard, "check its end")
+}
+
+// checkRetyped requires --force if the plan deletes a value under one of the given prefixes, whose type the
+// file changes. In YAML, one missing space or stray dash does that.
+func checkRetyped(cmd *cobra.Command, file string, prefixes []string, plan *keysync.Plan) error {
+	for _, c := range plan.Changes {
+		for _, folder := range foldersAbove(c.Key) {
+			if _, found := slices.BinarySearch(prefixes, folder); found && c.Action == keysync.Delete && document.HasValue(c.Old) {
+				return cliutil.Guard(cmd, "force", fmt.Sprintf("%s changes the type of %q, which deletes keys such as %q", file, folder, c.Key), "check the syntax of that entry")
+			}
+		}
+	}
+	return nil
 }
 
 // checkAttributes requires --force if the plan removes an attribute that a file cannot express.
