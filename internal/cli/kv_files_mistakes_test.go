@@ -166,3 +166,10 @@ func TestPrune_WarnsOfAKeyThatIsNewerThanItsSource(t *testing.T) {
 	succeedLines(t, "kv put app/a later")
 	wantLine(t, "kv load f.env app/", 0, `updates "app/a", which was written after`)
 }
+
+func TestKVLoad_GuardsStoringItsOwnToken(t *testing.T) {
+	startStrictWithACLs(t)
+	editFile(t, "ci.env", "A=1\nHOLDFAST_TOKEN="+os.Getenv("CONSUL_HTTP_TOKEN")+"\n")
+	wantLine(t, "kv load ci.env app/", 1, "own token")
+	succeedLines(t, "kv load ci.env app/ --allow-wider")
+}

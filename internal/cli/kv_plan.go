@@ -264,6 +264,9 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 	if err := checkEarlierExcludes(cmd, source.name, prefix, plan); err != nil {
 		return nil, err
 	}
+	if err := checkOwnToken(cmd, c, plan); err != nil {
+		return nil, err
+	}
 	if err := checkAttributes(cmd, plan); err != nil {
 		return nil, err
 	}
@@ -317,6 +320,18 @@ func checkRetyped(cmd *cobra.Command, file string, prefixes []string, plan *keys
 		}
 	}
 	return nil
+}
+
+// checkOwnToken requires --allow-wider if the plan stores the secret with which the command runs.
+func checkOwnToken(cmd *cobra.Command, c *client.Client, plan *keysync.Plan) error {
+	const shortest = 16 // A shorter secret could be part of a value by chance.
+	secret, err := c.Secret(cmd.Context())
+	for _, change := range plan.Changes {
+		if len(secret) >= shortest && bytes.Contains(change.New.Value, []byte(secret)) && !bytes.Contains(change.Old.Value, []byte(secret)) {
+			return cliutil.Guard(cmd, "allow-wider", fmt.Sprintf("the value for %q contains this command's own token", change.Key), "remove it from the source")
+		}
+	}
+	return err
 }
 
 // checkAttributes requires --force if the plan removes an attribute that a file cannot express.
