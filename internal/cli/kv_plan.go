@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -283,116 +282,6 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 		}
 	}
 	return plan, f.checkPreview(cmd, source, meta.ClusterID(), prefix, plan)
-}
-
-// checkTruncation requires --force if the plan destroys values and the source seems to have lost its end.
-func checkTruncation(cmd *cobra.Command, source planSource, plan *keysync.Plan) error {
-	if n := plan.Count(keysync.Delete) + plan.Count(keysync.Update); source.unfinished && n > 0 {
-		hazard := fmt.Sprintf("%s may be truncated, because it lacks the line %q that kv render wrote; loading it replaces or deletes %s", source.name, endComment, units.Plural(n, "key"))
-		return cliutil.Guard(cmd, "force", hazard, "check its end")
-	}
-	var deleted []command.Record
-	for _, c := range plan.Changes {
-		if c.Action == keysync.Delete {
-			deleted = append(deleted, c.Old)
-		}
-	}
-	if len(deleted) == 0 || source.endsInside == nil {
-		return nil
-	}
-	cut := slices.IndexFunc(plan.Changes, func(c keysync.Change) bool { return source.endsInside(c.Old.Value, c.New.Value) })
-	if cut < 0 {
-		return nil
-	}
-	hazard := fmt.Sprintf("%s may be truncated, because it ends in the middle of the stored value of %q; loading it deletes %s, such as %q",
-		source.name, plan.Changes[cut].Key, units.Plural(len(deleted), "key"), deleted[0].Key)
-	return cliutil.Guard(cmd, "force", hazard, "check its end")
-}
-
-// checkRetyped requires --force if the plan deletes a value under one of the given prefixes, whose type the
-// file changes. In YAML, one missing space or stray dash does that.
-func checkRetyped(cmd *cobra.Command, file string, prefixes []string, plan *keysync.Plan) error {
-	for _, c := range plan.Changes {
-		for _, folder := range foldersAbove(c.Key) {
-			if _, found := slices.BinarySearch(prefixes, folder); found && c.Action == keysync.Delete && document.HasValue(c.Old) {
-				return cliutil.Guard(cmd, "force", fmt.Sprintf("%s changes the type of %q, which deletes keys such as %q", file, folder, c.Key), "check the syntax of that entry")
-			}
-		}
-	}
-	return nil
-}
-
-// checkOwnToken requires --allow-wider if the plan stores the secret with which the command runs.
-func checkOwnToken(cmd *cobra.Command, c *client.Client, plan *keysync.Plan) error {
-	const shortest = 16 // A shorter secret could be part of a value by chance.
-	secret, err := c.Secret(cmd.Context())
-	for _, change := range plan.Changes {
-		if len(secret) >= shortest && bytes.Contains(change.New.Value, []byte(secret)) && !bytes.Contains(change.Old.Value, []byte(secret)) {
-			return cliutil.Guard(cmd, "allow-wider", fmt.Sprintf("the value for %q contains this command's own token", change.Key), "remove it from the source")
-		}
-	}
-	return err
-}
-
-// checkAttributes requires --force if the plan removes an attribute that a file cannot express.
-func checkAttributes(cmd *cobra.Command, plan *keysync.Plan) error {
-	var lost lostAttributes
-	for _, c := range plan.Changes {
-		if c.Action == keysync.Update {
-			lost.add(&c.Old, c.New.Content())
-		}
-	}
-	return lost.guard(cmd, "force", "leave them out of the source")
-}
-
-// checkEmpty holds a plan that erases values because the source, or an entry in it, is empty. That is
-// what a failed template or a truncated file looks like.
-func (f *planFlags) checkEmpty(cmd *cobra.Command, prefix string, source planSource, stored []command.Record, plan *keysync.Plan) error {
-	if source.replaces && !f.prune && document.ReplacesAll(source.records, stored, prefix) && slices.ContainsFunc(source.records, document.HasValue) {
-		return problem.New("check the file and the prefix, or add --prune --force", "nothing was changed, because %s would replace all keys under %q: one is a list, and the other a map", source.name, cmp.Or(prefix, "/"))
-	}
-	if f.allowEmpty {
-		return nil
-	}
-	var blanked, pruned []string
-	for _, c := range plan.Changes {
-		switch {
-		case !document.HasValue(c.Old) || document.HasValue(c.New):
-		case c.Action == keysync.Update:
-			blanked = append(blanked, c.Key)
-		case f.prune:
-			pruned = append(pruned, c.Key)
-		}
-	}
-	some := func(keys []string) string { return cliutil.Printable(cliutil.Some(keys, namesShown)) }
-	// A script may well empty its only value, such as a block list. A document that also lacks other keys looks truncated.
-	onlyValue := len(source.records) == 1 && len(pruned) == 0 && (!source.replaces || len(stored) == 1)
-	if erased := slices.Concat(blanked, pruned); len(erased) > 0 && !onlyValue && !slices.ContainsFunc(source.records, document.HasValue) {
-		return problem.New("check its contents, or add --allow-empty", "nothing was changed, because %s has only empty values, and would erase %s", source.name, some(erased))
-	}
-	if source.replaces {
-		if emptied := document.Emptied(source.records, stored, prefix); len(emptied) > 0 && !f.prune {
-			return problem.New("remove the entry to keep those keys, or add --allow-empty to delete them", "nothing was changed, because an empty entry in %s would delete the keys under %s", source.name, cmp.Or(some(emptied), "/"))
-		} else if len(emptied) > 0 {
-			hazard := fmt.Sprintf("an empty entry in %s makes --prune delete all keys under %s", source.name, cmp.Or(some(emptied), "/"))
-			if err := cliutil.Guard(cmd, "allow-empty", hazard, "restore its contents or remove the entry"); err != nil {
-				return err
-			}
-		}
-	}
-	pruned = slices.DeleteFunc(pruned, func(key string) bool {
-		return !slices.ContainsFunc(foldersAbove(key), func(folder string) bool { return source.emptyFolders[folder] })
-	})
-	if len(pruned) > 0 {
-		hazard := fmt.Sprintf("a subdirectory of %s is empty, so --prune deletes all of its keys: %s", source.name, some(pruned))
-		if err := cliutil.Guard(cmd, "allow-empty", hazard, "restore its files or remove the subdirectory"); err != nil {
-			return err
-		}
-	}
-	if len(blanked) > 0 {
-		return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("%s has no value for %s, and the stored value is replaced", source.name, some(blanked)), "check its contents")
-	}
-	return nil
 }
 
 // hidesKeys reports whether ACLs may have hidden keys from the listing of prefix that returned meta.
