@@ -81,12 +81,12 @@ func (r *Replica) open() error {
 	}
 	r.certified.Store(s.meta.certified)
 	r.current.Store(s)
-	if r.spareCatalog = s.Catalog; spare.hasLaterCatalog(s) {
+	if spare.hasLaterCatalog(s) {
 		r.setInMemory(s.Head.WithCatalogOf(spare.meta.head), spare.catalog.DiffFrom(s.Catalog))
 	} else if damage != nil && (spare == nil || spare.meta.commit != s.meta.commit) {
 		r.salvageCatalog(p)
 	} else {
-		r.saveSpare(s, false)
+		r.saveSpare(s)
 	}
 	if damage != nil {
 		s.reader.file.note(damage)

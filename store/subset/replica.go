@@ -49,9 +49,7 @@ type Replica struct {
 	headFile   headFile
 	// proofSynced is set once the spare file has been synced with a freshness proof.
 	proofSynced bool
-	// spareCatalog is the catalog of the last commit that was published or opened.
-	spareCatalog *Catalog
-	settings     settingsFile
+	settings    settingsFile
 
 	current                 atomic.Pointer[snapshot]
 	deleted                 atomic.Pointer[fingerprints]
@@ -152,8 +150,9 @@ func (r *Replica) saveProgress(s *snapshot) error {
 	if s.isRescued() {
 		return nil
 	}
+	// A replica without any proof serves no reads, so the first one must not depend on the head file.
 	if !r.proofSynced && r.certified.Load() != 0 {
-		r.saveSpare(s, true)
+		r.saveSpare(s)
 	}
 	return r.headFile.write(progress{commit: s.meta.commit, head: s.Head, certified: r.certified.Load()})
 }
@@ -167,8 +166,7 @@ func (r *Replica) publish(s *snapshot) {
 	}
 	// If the header of this commit is torn later, only the spare keeps Open from falling back to the
 	// previous commit, which may have a token that this one has deleted.
-	r.saveSpare(s, s.reader.file != r.current.Load().reader.file || withdraws(r.spareCatalog, s.Catalog))
-	r.spareCatalog = s.Catalog
+	r.saveSpare(s)
 	if r.deletedUnsaved {
 		r.saveDeletedTokens()
 	}

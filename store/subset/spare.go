@@ -36,7 +36,7 @@ const entryCommon = "~common"
 const (
 	spareFormat = 1
 	// These limit, in bytes, what each commit writes to the spare file.
-	maxSpareCatalog = 32 << 10
+	maxSpareCatalog = 8 << 10
 	maxSpareFree    = 16 << 10
 	maxSpareIndex   = 4 << 10
 )
@@ -168,41 +168,39 @@ func decodeEntries(f *bytesutil.Fields) *Catalog {
 	return (*Catalog)(nil).With(all)
 }
 
-// writeInPlace replaces the content of a file from an offset on, which usually works on a full disk as well.
-func writeInPlace(path string, offset int, b []byte, sync bool) error {
+// writeInPlace overwrites a file in place, which usually works on a full disk as well.
+func writeInPlace(path string, b []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, fileMode)
 	if err != nil {
 		return err
 	}
-	if _, err = f.WriteAt(b, int64(offset)); err == nil {
-		err = f.Truncate(int64(offset + len(b)))
+	if _, err = f.WriteAt(b, 0); err == nil {
+		err = f.Truncate(int64(len(b)))
 	}
-	if err == nil && sync {
+	if err == nil {
 		err = f.Sync()
 	}
 	return cmp.Or(err, f.Close())
 }
 
-// saveSpare writes the spare file for s, and the settings file if it needs one. The caller holds
-// publishing.
-func (r *Replica) saveSpare(s *snapshot, sync bool) {
+// saveSpare writes the spare file for s, and the settings file if it needs one. Both are synced,
+// because the power cut that tears a page would otherwise lose them too. The caller holds publishing.
+func (r *Replica) saveSpare(s *snapshot) {
 	if s.isRescued() {
 		return
 	}
 	certified := r.certified.Load()
-	// A replica without any proof serves no reads, so the first one must not depend on the head file.
-	sync = sync || certified != 0 && !r.proofSynced
 	b, whole := spareOf(s, certified).encode()
-	if err := writeInPlace(r.path(spareName), 0, b, sync); err != nil {
+	if err := writeInPlace(r.path(spareName), b); err != nil {
 		_ = os.Remove(r.path(spareName)) // it may describe a file that has been replaced
 		r.log.Debug("cannot write the spare copy of the replica's metadata", "error", err)
-	} else if sync {
+	} else {
 		r.proofSynced = certified != 0
 	}
 	if whole {
 		return
 	}
-	if err := r.settings.save(s.Catalog, sync); err != nil {
+	if err := r.settings.save(s.Catalog); err != nil {
 		r.log.Debug("cannot write the spare copy of the replica's catalog", "error", err)
 	}
 }

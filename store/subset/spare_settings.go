@@ -2,6 +2,8 @@ package subset
 
 import (
 	"bytes"
+	"cmp"
+	"io"
 	"maps"
 	"os"
 	"slices"
@@ -12,12 +14,12 @@ import (
 
 // A catalog that is too large for the spare file has its second copy in the settings file. That file
 // consists of the byte settingsFormat and a log of entries, in which the last one with a name counts.
-// A commit appends only its changes, and the file is rewritten once it has doubled.
+// An empty name ends the log. The file is created twice as large as its entries, so that commits can append
+// their changes even on a full disk. The log is compacted when it reaches the end of the file.
 //
 // The entries are used only if they have the digest that the spare of the commit names, which rules out
-// both a corrupt and an outdated file. A power cut can lose the end of the file, so the spare has a second
+// both a corrupt and an outdated file. In case the disk has no room for all entries, the spare has a second
 // digest for the common entries: the policies, the roles and all else on which many clients depend.
-// Their changes are always synced.
 
 const settingsFormat = 1
 
@@ -86,10 +88,7 @@ func (missing gaps) ofIndividuals() (parts gaps) {
 type settingsFile struct {
 	path    string
 	catalog *Catalog // nil if the file is missing or invalid
-	// size is the length of the file's valid part, and limit the length at which it is rewritten.
-	size, limit int
-	// onlyCommon is set if the disk had no room for the individual entries.
-	onlyCommon bool
+	size    int      // the offset of the end of the log
 }
 
 // readSettings reads the settings file up to its first invalid entry.
@@ -107,42 +106,60 @@ func readSettings(path string) settingsFile {
 			entries[e.Name] = e
 		}
 	}
-	for _, e := range entries {
-		file.limit += 2 * (len(e.Name) + len(e.Value))
+	if len(entries) > 0 {
+		file.catalog = (*Catalog)(nil).With(CatalogDiff{Put: slices.Collect(maps.Values(entries))})
 	}
-	file.catalog = (*Catalog)(nil).With(CatalogDiff{Put: slices.Collect(maps.Values(entries))})
 	return file
 }
 
-// save brings the file up to date with c.
-func (f *settingsFile) save(c *Catalog, sync bool) error {
-	sameCommon := f.catalog != nil && c.commonDigest() == f.catalog.commonDigest()
-	if c.Digest() == f.catalog.Digest() || f.onlyCommon && sameCommon {
+// save brings the file up to date with c. If the disk has no room for that, the file keeps the entries
+// that it has, unless the common ones have changed.
+func (f *settingsFile) save(c *Catalog) error {
+	if c.Digest() == f.catalog.Digest() {
 		f.catalog = c // DiffFrom is fast only for catalogs that share their memory
 		return nil
 	}
-	if f.catalog != nil && !f.onlyCommon {
-		b := appendDiff(nil, c.DiffFrom(f.catalog))
-		if f.size+len(b) <= f.limit && writeInPlace(f.path, f.size, b, sync || !sameCommon) == nil {
-			f.catalog, f.size = c, f.size+len(b)
-			return nil
-		}
+	file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE, fileMode)
+	if err != nil {
+		return err
 	}
-	err := f.rewrite(c, c.DiffFrom(nil))
-	if f.onlyCommon = err != nil; f.onlyCommon {
-		err = f.rewrite(c, CatalogDiff{Put: c.commonEntries()})
+	defer file.Close() // write has synced it
+	room := extend(file, 0)
+	if b := appendDiff(nil, c.DiffFrom(f.catalog)); f.catalog != nil && f.size+len(b) < room {
+		return f.write(file, f.size, b, c)
+	}
+	b := appendDiff([]byte{settingsFormat}, c.DiffFrom(nil))
+	if extend(file, 2*len(b)) <= len(b) {
+		if c.commonDigest() == f.catalog.commonDigest() {
+			return command.ErrDiskFull
+		}
+		common := CatalogDiff{Put: c.commonEntries()}
+		b, c = appendDiff([]byte{settingsFormat}, common), (*Catalog)(nil).With(common)
+	} else if room > 4*len(b) {
+		_ = file.Truncate(int64(2 * len(b))) // only frees space
+	}
+	return f.write(file, 0, b, c)
+}
+
+// write ends the log with b at an offset, after which it describes c.
+func (f *settingsFile) write(file *os.File, offset int, b []byte, c *Catalog) error {
+	_, err := file.WriteAt(append(b, 0), int64(offset))
+	if err = cmp.Or(err, file.Sync()); err == nil {
+		f.catalog, f.size = c, offset+len(b)
+	} else if offset == 0 {
+		f.catalog = nil
 	}
 	return err
 }
 
-// rewrite replaces the file's content with the given entries of c.
-func (f *settingsFile) rewrite(c *Catalog, entries CatalogDiff) error {
-	b := appendDiff([]byte{settingsFormat}, entries)
-	err := writeInPlace(f.path, 0, b, true)
-	if f.catalog, f.size, f.limit = c, len(b), 2*len(b); err != nil {
-		f.catalog = nil
+// extend appends zeros to a file that is shorter than size, as far as the disk allows, and returns its length.
+func extend(file *os.File, size int) int {
+	length, err := file.Seek(0, io.SeekEnd)
+	if err != nil {
+		return 0
 	}
-	return err
+	added, _ := file.Write(make([]byte, max(size-int(length), 0)))
+	return int(length) + added
 }
 
 func appendDiff(b []byte, d CatalogDiff) []byte {

@@ -98,7 +98,7 @@ func TestOpen_KeepsThePoliciesButRevivesNoTokenIfTheSettingsFileLacksItsEnd(t *t
 	u.Catalog.Delete = []string{EntryOfSetting + token}
 	must(t, r.Apply(u))
 	dir, file := crashed(t, r), readFile(t, r.path(settingsName))
-	storetest.Write(t, filepath.Join(dir, settingsName), file[:len(file)-5])
+	storetest.Write(t, filepath.Join(dir, settingsName), file[:r.settings.size-5])
 	corruptText(t, filepath.Join(dir, replicaName), "denies")
 	r = open(t, dir)
 	for name, want := range map[string]string{"acl/policy/p": "denies", token: ""} {
@@ -108,20 +108,24 @@ func TestOpen_KeepsThePoliciesButRevivesNoTokenIfTheSettingsFileLacksItsEnd(t *t
 	}
 }
 
-func TestApply_AppendsToTheSettingsFileUntilItHasDoubled(t *testing.T) {
+func TestApply_KeepsTheSettingsFileCurrentWithoutMoreSpace(t *testing.T) {
 	r := openWithManyTokens(t, nil)
-	first := len(readFile(t, r.path(settingsName)))
-	size, rewrites := first, 0
+	length := len(readFile(t, r.path(settingsName)))
+	compactions := 0
 	for i := range 30 {
-		u := next(r)
-		u.Catalog.Put = []Entry{jsonEntry(EntryOfSession+"new", strings.Repeat("x", first/20+i))}
+		before, u := r.settings.size, next(r)
+		u.Catalog.Put = []Entry{jsonEntry(EntryOfSession+"new", strings.Repeat("x", length/40+i))}
 		must(t, r.Apply(u))
-		before := size
-		if size = len(readFile(t, r.path(settingsName))); size < before+first/20 {
-			rewrites++
+		if r.settings.size < before {
+			compactions++
+		} else if compactions == 0 && len(readFile(t, r.path(settingsName))) != length {
+			t.Fatalf("change %d has made the file longer", i)
+		}
+		if readSettings(r.path(settingsName)).catalog.Digest() != r.State().Catalog.Digest() {
+			t.Fatalf("the file lacks change %d", i)
 		}
 	}
-	if rewrites != 1 || size > 2*first {
-		t.Errorf("after %d rewrites, the file has grown from %d to %d bytes", rewrites, first, size)
+	if compactions != 1 {
+		t.Errorf("the log was compacted %d times, want once", compactions)
 	}
 }
