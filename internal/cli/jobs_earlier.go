@@ -64,13 +64,34 @@ func (s jobStore) overlaps(o jobStore) bool {
 
 // checkEarlierJobs compares next with the jobs between the same stores. It may add to f.gaps.
 func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next command.Job) error {
-	if next.Kind == command.JobCompare || len(next.Keys) > 0 {
-		return nil
+	if err := checkMovedMirrors(cmd, c, next); err != nil || next.Kind == command.JobCompare || len(next.Keys) > 0 {
+		return err
 	}
 	jobs, err := copyJobs(cmd, c, "allow-wider")
 	from, targets := storesOf(next)
 	for i := 0; i < len(targets) && err == nil; i++ {
 		err = f.checkJobsBetween(cmd, &next.JobSpec, from, targets[i], jobs)
+	}
+	return err
+}
+
+// checkMovedMirrors requires --allow-narrower if next moves keys of a running mirror to another store.
+// renaming.checkMirrors handles the moves within this cluster.
+func checkMovedMirrors(cmd *cobra.Command, c *client.Client, next command.Job) error {
+	if next.Mode != command.ModeMove || len(renamedTargets(&next.JobSpec)) > 0 {
+		return nil
+	}
+	from, _ := storesOf(next)
+	moved := command.Scope{Prefix: from.Prefix, Except: next.Except}
+	jobs, err := copyJobs(cmd, c, "allow-narrower")
+	for _, j := range jobs {
+		source, _ := storesOf(j)
+		if j.Kind != command.JobMirror || j.State == command.JobDone || !source.overlaps(from) || !moved.Overlaps(command.Scope{Prefix: source.Prefix, Except: j.Except}) {
+			continue
+		}
+		if len(next.Keys) == 0 || slices.ContainsFunc(next.Keys, func(key string) bool { return sends(j, from.Prefix+key) }) {
+			return cliutil.Guard(cmd, "allow-narrower", fmt.Sprintf("mirror %s would delete its copies of the moved keys at %v", j.ID, j.To[0]), "end that mirror first")
+		}
 	}
 	return err
 }

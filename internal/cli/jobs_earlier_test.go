@@ -3,6 +3,8 @@ package cli
 import (
 	"encoding/json"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestJobs_RememberWhatAnEarlierJobLeftOut(t *testing.T) {
@@ -46,4 +48,14 @@ func TestJobs_GuardAnExclusionThatIsReplacedByAnother(t *testing.T) {
 	startStrictWithACLs(t, "app/a", "app/tmp/x", "app/secret/pw")
 	succeedLines(t, "send app/ --to here/copy/ --except app/secret/")
 	wantLine(t, "send app/ --to here/copy/ --except app/tmp/", 1, "left out")
+}
+
+func TestSend_GuardsMovingMirroredKeysToAnotherCluster(t *testing.T) {
+	other := newSingleNode(t)
+	startNodeWithKeys(t, other, "a")
+	startLocalMirror(t)
+	t.Setenv(cliutil.StrictVariable, "1")
+	move := "send app/ --mode move --yes --to " + other.cfg.HTTP
+	wantLine(t, move, 1, "mirror m")
+	succeedLines(t, move+" --allow-narrower")
 }
