@@ -64,6 +64,9 @@ a terminal. Labels can be changed only through a member at the home site.`,
 				err = confirmLabelCase(cmd, known, sites, change.Set)
 			}
 			if err == nil {
+				err = checkSpelling(cmd, c, labelTerms(change.Set))
+			}
+			if err == nil {
 				err = confirmOutrankedPolicies(cmd, c, known, sites, change)
 			}
 			if err != nil {

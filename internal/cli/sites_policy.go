@@ -369,10 +369,10 @@ func changeSitePolicyAtOlderNode(cmd *cobra.Command, c *client.Client, before co
 	return p, meta, err
 }
 
-// checkPolicyName calls checkSiteName for the name of a new policy.
+// checkPolicyName calls checkSiteName or checkSpelling for the name of a new policy.
 func checkPolicyName(cmd *cobra.Command, c *client.Client, name string) error {
 	if !command.IsSiteName(name) {
-		return nil
+		return checkSpelling(cmd, c, strings.Split(name, "+"))
 	}
 	all, _, err := c.SitePolicies(cmd.Context())
 	if err != nil {
