@@ -51,8 +51,18 @@ func fileNote(path, attribute string) string {
 
 // setFileNote sets an extended attribute if possible. It does not touch a file that has the value already.
 func setFileNote(path, attribute, value string) {
-	if fileNote(path, attribute) != value {
-		_ = unix.Setxattr(path, attribute, []byte(value), 0)
+	if fileNote(path, attribute) == value || unix.Setxattr(path, attribute, []byte(value), 0) != unix.EACCES {
+		return
+	}
+	// Even the owner needs the permission to write, which a mode such as 0400 withholds.
+	f, err := os.Open(path)
+	if err != nil {
+		return
+	}
+	defer func() { _ = f.Close() }()
+	if info, err := f.Stat(); err == nil && f.Chmod(info.Mode()|0o200) == nil {
+		_ = unix.Fsetxattr(int(f.Fd()), attribute, []byte(value), 0)
+		_ = f.Chmod(info.Mode())
 	}
 }
 
@@ -151,7 +161,9 @@ func (o origin) writeAt(path string) {
 }
 
 func (o origin) writeTo(f *os.File) {
-	_ = unix.Fsetxattr(int(f.Fd()), originAttribute, o.encode(), 0)
+	if unix.Fsetxattr(int(f.Fd()), originAttribute, o.encode(), 0) != nil {
+		setFileNote(pathOf(f), originAttribute, string(o.encode()))
+	}
 	o.writeEntry(pathOf(f))
 }
 

@@ -32,6 +32,9 @@ func (f *planFlags) checkPreview(cmd *cobra.Command, source planSource, cluster,
 	if f.dryRun {
 		text, _ := json.Marshal(preview{cluster, prefix, f.listedAt, time.Now()}) // All of its types can be encoded.
 		setFileNote(source.name, previewAttribute, string(text))
+		if fileNote(source.name, previewAttribute) != string(text) {
+			fmt.Fprintf(cmd.ErrOrStderr(), "note: cannot record the dry run on %s, so the real run will not stop for keys that are written in between\n", source.name)
+		}
 		return nil
 	}
 	var p preview

@@ -37,6 +37,9 @@ var otherOutput = regexp.MustCompile(`^(PK\x03\x04|\[?\s*(\{\s*"key":|\]?\s*$))`
 // checkUnrelated guards a file that WriteOutput cannot have written, such as a document. checkOverwrite
 // guards the kinds of files that are recognized.
 func checkUnrelated(cmd *cobra.Command, path string) error {
+	if ReplacesContents(path) && FileHead(path) == nil {
+		return Guard(cmd, "force", "the previous "+path+" cannot be read, so it may hold other data", "name another file or move this one away")
+	}
 	if !ReplacesContents(path) || recognizeFile(path) != nil || otherOutput.Match(FileHead(path)) {
 		return nil
 	}
