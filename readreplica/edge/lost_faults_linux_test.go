@@ -113,6 +113,9 @@ func TestEdge_HandlesLostWritesDespiteAFault(t *testing.T) {
 					})
 					if stop(e); c.corrupt != "" {
 						e.corrupt(c.corrupt)
+						if c.corrupt == "a till" {
+							e.corruptIn("replica.settings", c.corrupt)
+						}
 					} else if c.torn != "" {
 						e.tearPages(c.torn)
 					}

@@ -24,7 +24,7 @@
 //	replica.db        the replica, synced before a change becomes visible
 //	replica.head      the head and the time of the last freshness proof, if they are newer than replica.db; not synced
 //	replica.spare     a second copy of the records that all keys depend on
-//	replica.settings  a second copy of a catalog that is too large for the spare
+//	replica.settings  a second copy of the catalog, which may be too large for the spare
 //	replica.deleted   fingerprints of the last tokens that were deleted
 //	replica.unstored  reserved space for changes of the catalog that cannot be committed
 //	replica.reserve   reserved space for the commits that free space on a full disk

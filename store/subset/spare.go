@@ -25,13 +25,21 @@ type spare struct {
 	// the common entries, or only EntryCluster and EntrySubset. digest is that of the whole catalog.
 	catalog *Catalog
 	digest  uint64
-	// hasCommon is set if catalog consists of the common entries.
+	// hasCommon is set if catalog has all common entries.
 	hasCommon bool
+	// copied is the digest of those entries of the commit that the settings file has, or 0 if it is outdated.
+	copied uint64
 }
 
-// entryCommon names an entry that exists only in a spare file without the whole catalog. Its value is
-// the digest of the common entries.
-const entryCommon = "~common"
+// These entries exist only in a spare file without the whole catalog.
+const (
+	entryCommon = "~common" // holds the digest of the common entries
+	entryCopied = "~copied" // holds spare.copied
+)
+
+func digestEntry(name string, digest uint64) Entry {
+	return Entry{Name: name, Value: binary.BigEndian.AppendUint64(nil, digest)}
+}
 
 const (
 	spareFormat = 1
@@ -88,11 +96,11 @@ func (p *spare) numbers() []*uint64 {
 	return []*uint64{&c.Root, &c.Freelist, &c.Pages, &c.TxID, &c.Sum, &p.digest}
 }
 
-// encode returns the content of the spare file, and whether that has the whole catalog:
+// encode returns the content of the spare file:
 //
 //	CRC-32C of the rest (4) | format | page size | numbers | meta | has free (1) | free | count | index | entries
-func (p *spare) encode() (b []byte, whole bool) {
-	b = binary.AppendUvarint(append(make([]byte, 4, 4096), spareFormat), uint64(p.commit.PageSize))
+func (p *spare) encode() []byte {
+	b := binary.AppendUvarint(append(make([]byte, 4, 4096), spareFormat), uint64(p.commit.PageSize))
 	for _, n := range p.numbers() {
 		b = binary.AppendUvarint(b, *n)
 	}
@@ -111,8 +119,9 @@ func (p *spare) encode() (b []byte, whole bool) {
 		b = AppendEntry(b, e)
 		return len(b)-start <= maxSpareCatalog
 	})
-	if whole = len(b)-start <= maxSpareCatalog; !whole {
-		b = AppendEntry(b[:start], Entry{Name: entryCommon, Value: binary.BigEndian.AppendUint64(nil, p.catalog.commonDigest())})
+	if len(b)-start > maxSpareCatalog {
+		b = AppendEntry(b[:start], digestEntry(entryCommon, p.catalog.commonDigest()))
+		b = AppendEntry(b, digestEntry(entryCopied, p.copied))
 		for _, name := range []string{EntryCluster, EntrySubset} {
 			if e, ok := p.catalog.Get(name); ok {
 				b = AppendEntry(b, e)
@@ -120,7 +129,7 @@ func (p *spare) encode() (b []byte, whole bool) {
 		}
 	}
 	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
-	return b, whole
+	return b
 }
 
 // readSpare returns the content of the spare file, or nil if that is missing or invalid. settings is
@@ -145,13 +154,17 @@ func readSpare(path string, settings *Catalog) *spare {
 	if p.catalog = decodeEntries(f); p.catalog == nil {
 		return nil
 	}
-	if e, ok := p.catalog.Get(entryCommon); ok {
-		p.catalog = p.catalog.With(CatalogDiff{Delete: []string{entryCommon}})
-		if settings.Digest() == p.digest {
-			p.catalog = settings
-		} else if p.hasCommon = bytes.Equal(e.Value, binary.BigEndian.AppendUint64(nil, settings.commonDigest())); p.hasCommon {
-			p.catalog = (*Catalog)(nil).With(CatalogDiff{Put: settings.commonEntries()})
-		}
+	names := func(name string, digest uint64) bool {
+		e, _ := p.catalog.Get(name)
+		return settings != nil && bytes.Equal(e.Value, digestEntry(name, digest).Value)
+	}
+	switch {
+	case names(entryCopied, settings.Digest()):
+		p.catalog, p.hasCommon = settings, true
+	case names(entryCommon, settings.commonDigest()):
+		p.catalog, p.hasCommon = (*Catalog)(nil).With(CatalogDiff{Put: settings.commonEntries()}), true
+	default:
+		p.catalog = p.catalog.With(CatalogDiff{Delete: []string{entryCommon, entryCopied}})
 	}
 	return p
 }
@@ -183,24 +196,23 @@ func writeInPlace(path string, b []byte) error {
 	return cmp.Or(err, f.Close())
 }
 
-// saveSpare writes the spare file for s, and the settings file if it needs one. Both are synced,
+// saveSpare writes the settings file and the spare file for s. Both are synced,
 // because the power cut that tears a page would otherwise lose them too. The caller holds publishing.
 func (r *Replica) saveSpare(s *snapshot) {
 	if s.isRescued() {
 		return
 	}
 	certified := r.certified.Load()
-	b, whole := spareOf(s, certified).encode()
-	if err := writeInPlace(r.path(spareName), b); err != nil {
+	p := spareOf(s, certified)
+	if err := r.settings.save(s.Catalog); err != nil {
+		r.log.Debug("cannot write the spare copy of the replica's catalog", "error", err)
+	} else {
+		p.copied = r.settings.catalog.Digest()
+	}
+	if err := writeInPlace(r.path(spareName), p.encode()); err != nil {
 		_ = os.Remove(r.path(spareName)) // it may describe a file that has been replaced
 		r.log.Debug("cannot write the spare copy of the replica's metadata", "error", err)
 	} else {
 		r.proofSynced = certified != 0
-	}
-	if whole {
-		return
-	}
-	if err := r.settings.save(s.Catalog); err != nil {
-		r.log.Debug("cannot write the spare copy of the replica's catalog", "error", err)
 	}
 }

@@ -12,16 +12,20 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A catalog that is too large for the spare file has its second copy in the settings file. That file
+// The settings file has a second copy of the catalog, for when that is too large for the spare file. It
 // consists of the byte settingsFormat and a log of entries, in which the last one with a name counts.
 // An empty name ends the log. The file is created twice as large as its entries, so that commits can append
 // their changes even on a full disk. The log is compacted when it reaches the end of the file.
 //
 // The entries are used only if they have the digest that the spare of the commit names, which rules out
-// both a corrupt and an outdated file. In case the disk has no room for all entries, the spare has a second
+// both a corrupt and an outdated file. In case the file has lost its end, the spare has a second
 // digest for the common entries: the policies, the roles and all else on which many clients depend.
 
-const settingsFormat = 1
+const (
+	settingsFormat = 1
+	// minSettingsSize reserves room for a small catalog to outgrow the spare file.
+	minSettingsSize = 4 * maxSpareCatalog
+)
 
 // entryDeleted is the name of an entry in the settings file whose value names a deleted entry.
 const entryDeleted = "~deleted"
@@ -112,8 +116,8 @@ func readSettings(path string) settingsFile {
 	return file
 }
 
-// save brings the file up to date with c. If the disk has no room for that, the file keeps the entries
-// that it has, unless the common ones have changed.
+// save brings the file up to date with c. If the disk has no room for that, it leaves out the new
+// tokens and sessions.
 func (f *settingsFile) save(c *Catalog) error {
 	if c.Digest() == f.catalog.Digest() {
 		f.catalog = c // DiffFrom is fast only for catalogs that share their memory
@@ -128,18 +132,30 @@ func (f *settingsFile) save(c *Catalog) error {
 	if b := appendDiff(nil, c.DiffFrom(f.catalog)); f.catalog != nil && f.size+len(b) < room {
 		return f.write(file, f.size, b, c)
 	}
-	b := appendDiff([]byte{settingsFormat}, c.DiffFrom(nil))
-	if extend(file, 2*len(b)) <= len(b) {
-		if c.commonDigest() == f.catalog.commonDigest() {
-			return command.ErrDiskFull
+	b := encodeSettings(c)
+	wanted := max(2*len(b), minSettingsSize)
+	if room = extend(file, wanted); room <= len(b) {
+		if c = f.partThatFits(c, room); c.Digest() == f.catalog.Digest() {
+			return nil
 		}
-		common := CatalogDiff{Put: c.commonEntries()}
-		b, c = appendDiff([]byte{settingsFormat}, common), (*Catalog)(nil).With(common)
-	} else if room > 4*len(b) {
-		_ = file.Truncate(int64(2 * len(b))) // only frees space
+		b = encodeSettings(c)
+	} else if room > 2*wanted {
+		_ = file.Truncate(int64(wanted)) // only frees space
 	}
 	return f.write(file, 0, b, c)
 }
+
+// partThatFits returns the common entries of c and, if the room suffices, the others that the file has already.
+func (f *settingsFile) partThatFits(c *Catalog, room int) *Catalog {
+	common := CatalogDiff{Put: c.commonEntries()}
+	part := c.With(CatalogDiff{Delete: f.catalog.DiffFrom(c).Delete, Put: common.Put})
+	if len(encodeSettings(part)) < room {
+		return part
+	}
+	return (*Catalog)(nil).With(common)
+}
+
+func encodeSettings(c *Catalog) []byte { return appendDiff([]byte{settingsFormat}, c.DiffFrom(nil)) }
 
 // write ends the log with b at an offset, after which it describes c.
 func (f *settingsFile) write(file *os.File, offset int, b []byte, c *Catalog) error {

@@ -129,3 +129,22 @@ func TestApply_KeepsTheSettingsFileCurrentWithoutMoreSpace(t *testing.T) {
 		t.Errorf("the log was compacted %d times, want once", compactions)
 	}
 }
+
+func TestOpen_KeepsTheOldTokensIfTheSettingsFileHadNoRoomForNewOnes(t *testing.T) {
+	old, revoked := command.SettingsOfSecrets+"old", command.SettingsOfSecrets+"revoked"
+	r := openWithManyTokens(t, map[string]string{old: "valid", revoked: "valid"})
+	before, u := r.settings, next(r)
+	u.Catalog = CatalogDiff{Put: []Entry{jsonEntry(EntryOfSetting+old+"er", strings.Repeat("valid", 100))}, Delete: []string{EntryOfSetting + revoked}}
+	must(t, r.Apply(u))
+	part, p, dir := before.partThatFits(r.State().Catalog, before.size), spareOf(r.current.Load(), 0), crashed(t, r)
+	p.copied = part.Digest()
+	storetest.Write(t, filepath.Join(dir, settingsName), encodeSettings(part))
+	storetest.Write(t, filepath.Join(dir, spareName), p.encode())
+	corruptText(t, filepath.Join(dir, replicaName), "valid")
+	r = open(t, dir)
+	for name, want := range map[string]string{old: "valid", revoked: ""} {
+		if got, err := readSetting(t, r, name); got != want {
+			t.Errorf("%s is %q, with error %v", name, got, err)
+		}
+	}
+}
