@@ -19,7 +19,7 @@ func TestExclusions_MustMatchSomething(t *testing.T) {
 	succeed(t, "kv", "export", "-o", "file")
 	for _, line := range []string{
 		"send app/ --to here/x/ --except app/secrte",
-		"send app/ --to here/x/ --except app/a,secret",
+		"send app/ --to here/w/ --except app/a,secret",
 		"send app/ --file file --to here/x/ --except app/secrte",
 		"compare here/app/ here/x/ --repair a-to-b --yes --except app/secrte",
 		"kv pull app/ d --exclude /app/secret",

@@ -25,7 +25,7 @@ func TestSend_RejectsAMoveIntoAMirror(t *testing.T) {
 	for _, move := range []string{"p/ --to consul://", "q/ --to consul://", "q/ --to http://"} {
 		wantLine(t, "send --mode move --yes "+move+b, 1, "mirror")
 	}
-	wantLine(t, "send --mode move --yes q/ --to consul://"+b+"/archive/", 0, "1 moved")
+	wantLine(t, "send --mode move --yes q/ --to consul://"+b+"/archive/ --allow-narrower", 0, "1 moved")
 }
 
 func TestRepair_ChecksWhatAMirrorCovers(t *testing.T) {
