@@ -93,6 +93,8 @@ type Config struct {
 	// MayVote, if set, returns an error if this node cannot become a voter because it has a
 	// learner's certificate.
 	MayVote func() error
+	// CheckSeed, if set, returns an error if this node would stop after its restart as the seed of a promotion.
+	CheckSeed func() error
 	// OwnCA is true if certificates are issued by the nodes that hold the cluster secret.
 	OwnCA bool
 	// TrustedCAs returns the fingerprints of the CAs that this node trusts. It must be set if OwnCA is true.

@@ -253,6 +253,8 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 		s.Unfit = pm.guard.stateError().Error()
 	case len(pm.state.Damaged()) > 0:
 		s.Unfit = unfitCorrupt
+	case pm.cfg.CheckSeed != nil && pm.cfg.CheckSeed() != nil:
+		s.Unfit = pm.cfg.CheckSeed().Error()
 	case pm.pauser.Paused():
 		s.Unfit = "it is paused"
 	case s.Certified.IsZero():

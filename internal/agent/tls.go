@@ -175,7 +175,15 @@ func (r *nodeRun) checkMissingCertificate() error {
 	switch setting, _ := r.info.tlsSetting(); {
 	case r.certificates != nil && setting != command.TLSRequired:
 		return r.certificates.missing
-	case r.certificates == nil && setting == command.TLSRequired && !r.cfg.TLS.OffOnPurpose && r.isVoterOrSpare():
+	case r.isVoterOrSpare():
+		return r.checkVoterTLS()
+	}
+	return nil
+}
+
+// checkVoterTLS returns an error if the node lacks the TLS flags that a voter needs.
+func (r *nodeRun) checkVoterTLS() error {
+	if setting, _ := r.info.tlsSetting(); r.certificates == nil && setting == command.TLSRequired && !r.cfg.TLS.OffOnPurpose {
 		return problem.New("start it with its TLS flags, or with --tls off if you are turning TLS off for the whole cluster",
 			"the cluster requires TLS between nodes, but %s was started without --tls", r.cfg.Node)
 	}

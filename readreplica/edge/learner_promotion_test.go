@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/agent"
+
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -128,4 +130,19 @@ func TestPromotion_LearnerThatIsAheadKeepsServingAndRejoins(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPromoteSite_RejectsASeedThatWasStartedWithoutTLS(t *testing.T) {
+	simulate(t, func(w *world) {
+		n1 := w.startHomeForRecovery("east")
+		seed := w.startLearner("east")
+		time.Sleep(time.Minute)
+		stop(n1, seed)
+		seed.cfg.TLS = agent.TLS{Mode: agent.TLSOff}
+		launch(seed)
+		time.Sleep(time.Minute)
+		if _, _, err := seed.kv().PromoteSite(w.ctx, seed.Site, "", false); err == nil || !strings.Contains(err.Error(), "without --tls") {
+			w.Errorf("the plan does not name the missing flags: %v", err)
+		}
+	})
 }
