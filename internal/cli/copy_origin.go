@@ -190,6 +190,9 @@ func (o origin) checkExposure(cmd *cobra.Command, c *client.Client) error {
 	if err := guardFailedRead(cmd, "the cluster's ACL mode", err, "allow-wider"); err != nil {
 		return err
 	}
+	if secret, _ := c.Secret(cmd.Context()); !mode.Valid() && secret == "" && (err == nil || isUnreadable(err)) {
+		mode = command.ACLAllow // as in jobExposure
+	}
 	return guardExposure(cmd, o.exposedAt("this cluster", mode))
 }
 
@@ -211,18 +214,18 @@ func (o origin) checkReaders(cmd *cobra.Command, c *client.Client, cluster, from
 }
 
 // jobExposure is like exposedAt for the stores of a job, whose modes are as in command.Job.ACLModes.
-// Consul and etcd report no mode, so their credentials stand in for it.
+// Consul, etcd and older clusters report no mode, so their credentials stand in for it.
 func jobExposure(spec *command.JobSpec, modes []command.ACLMode) string {
 	if spec.Kind == command.JobCompare || len(modes) != 1+len(spec.To) {
 		return ""
 	}
 	source := origin{Mode: modes[0]}
-	if spec.From.System != "" && spec.From.Credentials.Token != "" {
+	if !source.Mode.Valid() && spec.From.Credentials.Token != "" {
 		source.Mode = command.ACLAllow
 	}
 	for i, e := range spec.To {
 		mode := modes[1+i]
-		if e.System != "" && e.Credentials == (command.Credentials{}) {
+		if !mode.Valid() && !e.Local() && e.Credentials == (command.Credentials{}) {
 			mode = command.ACLAllow
 		}
 		if hazard := source.exposedAt(e.String(), mode); hazard != "" {
