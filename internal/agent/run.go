@@ -249,6 +249,9 @@ func (r *nodeRun) identify() error {
 	if r.outdated.Outdated != nil {
 		a.identity, r.cfg.BootstrapExpect, r.recovery.starting = datadir.NewIdentity(r.cfg.Node, r.cfg.Site), 0, false
 	}
+	if err := r.preventSecondCluster(); err != nil {
+		return err
+	}
 	if err := r.recovery.checkIdentity(r.cfg, a.identity.ID); err != nil {
 		return err
 	}
@@ -260,6 +263,20 @@ func (r *nodeRun) identify() error {
 	}
 	a.self = selfOf(r.cfg, a.identity.ID)
 	return r.loadClock()
+}
+
+// preventSecondCluster makes a node that holdfast rejoin has emptied join its cluster, even if it has kept its old flags.
+func (r *nodeRun) preventSecondCluster() error {
+	if r.cfg.BootstrapExpect == 0 || r.info.identity.ClusterID != "" || !datadir.IsRejoining(r.cfg.DataDir) {
+		return nil
+	}
+	err := problem.New("set --role learner and --join with a node of the new home site, and remove --home; for a new cluster, use another --data-dir",
+		"holdfast rejoin has emptied %s, so --bootstrap-expect could form a second, empty cluster", r.cfg.DataDir)
+	if r.cfg.BootstrapExpect = 0; len(r.cfg.Join) == 0 {
+		return err
+	}
+	r.log.Warn("ignoring --bootstrap-expect", "because", err)
+	return nil
 }
 
 func (r *nodeRun) listenForNodes() (err error) {

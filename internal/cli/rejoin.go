@@ -201,6 +201,9 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	if err != nil || r.byItself {
 		return r, err
 	}
+	if err := datadir.MarkRejoining(path); err != nil {
+		return r, err
+	}
 	return r, dir.Empty()
 }
 

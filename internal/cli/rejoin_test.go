@@ -1,13 +1,17 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -114,6 +118,13 @@ func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
 	}
 	if _, ok, err := datadir.Inspect(other.cfg.DataDir); ok || err != nil {
 		t.Errorf("the directory still has an identity: %v, %v", ok, err)
+	}
+	other.cfg.HTTP = "127.0.0.1:0"
+	// With its old flags, the node would form a second cluster.
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if err := agent.Run(ctx, other.cfg.Config, agent.Host{Log: io.Discard}); err == nil || !strings.Contains(err.Error(), "second, empty cluster") {
+		t.Errorf("a start with --bootstrap-expect: %v", err)
 	}
 }
 

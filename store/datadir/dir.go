@@ -70,6 +70,7 @@ const (
 	RestoringFile   = "restoring"
 	SiblingsFile    = "siblings.json"
 	DivergedFile    = "diverged"
+	RejoiningFile   = ".rejoining"
 	RemovedFile     = "removed"
 	JournalsFile    = "journals.list"
 )
