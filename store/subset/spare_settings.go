@@ -116,7 +116,7 @@ func readSettings(path string) settingsFile {
 	return file
 }
 
-// save brings the file up to date with c. If the disk has no room for that, it leaves out the new
+// save brings the file up to date with c. If the disk has no room for that, it leaves out the newest
 // tokens and sessions.
 func (f *settingsFile) save(c *Catalog) error {
 	if c.Digest() == f.catalog.Digest() {
@@ -135,7 +135,7 @@ func (f *settingsFile) save(c *Catalog) error {
 	b := encodeSettings(c)
 	wanted := max(2*len(b), minSettingsSize)
 	if room = extend(file, wanted); room <= len(b) {
-		if c = f.partThatFits(c, room); c.Digest() == f.catalog.Digest() {
+		if c = partThatFits(c, room); c.Digest() == f.catalog.Digest() {
 			return nil
 		}
 		b = encodeSettings(c)
@@ -145,14 +145,16 @@ func (f *settingsFile) save(c *Catalog) error {
 	return f.write(file, 0, b, c)
 }
 
-// partThatFits returns the common entries of c and, if the room suffices, the others that the file has already.
-func (f *settingsFile) partThatFits(c *Catalog, room int) *Catalog {
-	common := CatalogDiff{Put: c.commonEntries()}
-	part := c.With(CatalogDiff{Delete: f.catalog.DiffFrom(c).Delete, Put: common.Put})
-	if len(encodeSettings(part)) < room {
-		return part
+// partThatFits drops the newest individual entries of c, until its encoding is shorter than room.
+func partThatFits(c *Catalog, room int) *Catalog {
+	entries := c.DiffFrom((*Catalog)(nil).With(CatalogDiff{Put: c.commonEntries()})).Put
+	slices.SortStableFunc(entries, func(a, b Entry) int { return cmp.Compare(b.CreateRevision, a.CreateRevision) })
+	var dropped CatalogDiff
+	for size := len(encodeSettings(c)); size >= room && len(entries) > 0; entries = entries[1:] {
+		dropped.Delete = append(dropped.Delete, entries[0].Name)
+		size -= len(AppendEntry(nil, entries[0]))
 	}
-	return (*Catalog)(nil).With(common)
+	return c.With(dropped)
 }
 
 func encodeSettings(c *Catalog) []byte { return appendDiff([]byte{settingsFormat}, c.DiffFrom(nil)) }

@@ -133,10 +133,16 @@ func TestApply_KeepsTheSettingsFileCurrentWithoutMoreSpace(t *testing.T) {
 func TestOpen_KeepsTheOldTokensIfTheSettingsFileHadNoRoomForNewOnes(t *testing.T) {
 	old, revoked := command.SettingsOfSecrets+"old", command.SettingsOfSecrets+"revoked"
 	r := openWithManyTokens(t, map[string]string{old: "valid", revoked: "valid"})
-	before, u := r.settings, next(r)
-	u.Catalog = CatalogDiff{Put: []Entry{jsonEntry(EntryOfSetting+old+"er", strings.Repeat("valid", 100))}, Delete: []string{EntryOfSetting + revoked}}
+	u := next(r)
+	u.Catalog = CatalogDiff{Delete: []string{EntryOfSetting + revoked}, Put: []Entry{
+		{Name: EntryOfSetting + old + "-successor", Value: bytes.Repeat([]byte("valid"), 100), CreateRevision: 1000},
+	}}
 	must(t, r.Apply(u))
-	part, p, dir := before.partThatFits(r.State().Catalog, before.size), spareOf(r.current.Load(), 0), crashed(t, r)
+	room := r.settings.size
+	u = next(r)
+	u.Catalog.Put = []Entry{jsonEntry(EntryOfSetting+"acl/policy/p", strings.Repeat("p", 300))}
+	must(t, r.Apply(u))
+	part, p, dir := partThatFits(r.State().Catalog, room), spareOf(r.current.Load(), 0), crashed(t, r)
 	p.copied = part.Digest()
 	storetest.Write(t, filepath.Join(dir, settingsName), encodeSettings(part))
 	storetest.Write(t, filepath.Join(dir, spareName), p.encode())
