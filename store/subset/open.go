@@ -81,6 +81,7 @@ func (r *Replica) open() error {
 	}
 	r.certified.Store(s.meta.certified)
 	r.current.Store(s)
+	r.prepareUnstored() // revocations need the space more than the spare copies do
 	if spare.hasLaterCatalog(s) {
 		r.setInMemory(s.Head.WithCatalogOf(spare.meta.head), spare.catalog.DiffFrom(s.Catalog))
 	} else if damage != nil && (spare == nil || spare.meta.commit != s.meta.commit) {
@@ -93,7 +94,6 @@ func (r *Replica) open() error {
 	}
 	r.loadUnstored(spare)
 	r.resumeWork()
-	r.prepareUnstored()
 	return nil
 }
 
