@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -293,7 +294,8 @@ func (w *keyWatch) printDeletes(ctx context.Context, revision uint64) error {
 	const keysPerRequest = 64
 	for batch := range slices.Chunk(missing, keysPerRequest) {
 		decisions, _, err := w.c.Authorize(ctx, "", batch...)
-		if cannotConnect(err) || ctx.Err() != nil { // A node without ACLs responds with an error.
+		if e, ok := errors.AsType[*client.Error](err); err != nil && (!ok || e.Status != http.StatusUnauthorized && e.Status != http.StatusNotFound) {
+			// Those responses come from a node without ACLs, and from one that is too old for the request.
 			return fmt.Errorf("%w: %w", errRightsChanged, err)
 		}
 		for i, p := range batch {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -9,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/client"
 )
 
 func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
@@ -90,6 +93,10 @@ func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
 
 func TestKVWatch_LosesNoDeleteSilentlyWithoutInit(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			http.Error(w, "ACL support disabled", http.StatusUnauthorized)
+			return
+		}
 		stream := "id: 9.0\nevent: put\ndata: {\"Index\":9,\"KV\":{\"Key\":\"a\"}}\n\nevent: compacted\ndata: {\"Index\":3}\n\n"
 		if r.URL.Query().Has("init") {
 			stream = "id: 3\nevent: sync\ndata: {\"Index\":3}\n\nevent: compacted\ndata: {\"Oldest\":7}\n\n"
@@ -116,6 +123,8 @@ func TestKVWatch_InitResyncsAfterCompaction(t *testing.T) {
 		case r.URL.Query().Has("keys"):
 			w.Header().Set("X-Holdfast-Applied", "9")
 			_, _ = io.WriteString(w, "[]")
+		case r.Method == http.MethodPost:
+			http.Error(w, "ACL support disabled", http.StatusUnauthorized)
 		case r.URL.Path != "/v1/changes/" || len(streams) == 0:
 			http.Error(w, `{"error":"forbidden","message":"ACL not found"}`, http.StatusForbidden)
 		default:
@@ -131,5 +140,21 @@ func TestKVWatch_InitResyncsAfterCompaction(t *testing.T) {
 	}
 	if strings.Contains(r.err, "waiting for the cluster") {
 		t.Errorf("the cluster is blamed for a deleted token: %s", r.err)
+	}
+}
+
+func TestKVWatch_ReportsNoDeleteIfItCannotCheckItsRights(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "failed", http.StatusInternalServerError)
+	}))
+	defer server.Close()
+	c, err := client.New(client.Config{Addresses: []string{server.URL}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	w := keyWatch{c: c, keys: map[string]bool{"hidden": false}, out: &out, format: printEvent}
+	if err := w.printDeletes(t.Context(), 9); !errors.Is(err, errRightsChanged) || out.Len() > 0 {
+		t.Errorf("printed %q, with error %v", &out, err)
 	}
 }
