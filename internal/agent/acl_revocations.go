@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -29,10 +28,7 @@ const (
 // counts as stalled.
 const revocationsRetry = 5 * time.Second
 
-var (
-	errRevocationsTooMany = fmt.Errorf("they exceed the space that %s reserves", revocationsName)
-	errRevocationsStalled = errors.New("the disk does not respond")
-)
+var errRevocationsStalled = errors.New("the disk does not respond")
 
 // revocationsFile is the state of that file. It outlives a run, because a write may hang.
 type revocationsFile struct {
@@ -47,7 +43,10 @@ func (r *nodeRun) keepRevocations() {
 		return
 	}
 	overrides := &r.recovery.overrides
-	file := atomicfile.Reserved{Path: filepath.Join(r.cfg.DataDir, revocationsName), Perm: datadir.FileMode, Format: revocationsFormat, Slot: revocationsSlot}
+	file := atomicfile.Reserved{
+		Path: filepath.Join(r.cfg.DataDir, revocationsName), Host: filepath.Join(r.cfg.DataDir, datadir.MarkerFile),
+		Perm: datadir.FileMode, Format: revocationsFormat, Slot: revocationsSlot,
+	}
 	b, err := file.Read()
 	if err == nil {
 		err = overrides.Load(r.info.self.ID, b)
@@ -66,18 +65,12 @@ func (r *nodeRun) recordRevocations(file atomicfile.Reserved) {
 	overrides, state := &r.recovery.overrides, &r.recovery.revocations
 	state.writing.Lock()
 	defer state.writing.Unlock()
-	for saved := []byte(nil); r.ctx.Err() == nil; {
+	for r.ctx.Err() == nil {
 		changed := overrides.Changed()
-		b, fits := overrides.Encode(r.info.self.ID, file.Capacity())
 		var again <-chan time.Time
-		var err error
-		if !bytes.Equal(b, saved) {
-			if saved, err = b, state.write(file, b); err != nil {
-				saved, again = nil, time.After(revocationsRetry)
-			}
-		}
-		if err == nil && !fits {
-			err = errRevocationsTooMany
+		inMarker, err := state.write(file, func(limit int) []byte { return overrides.Encode(r.info.self.ID, limit) })
+		if err != nil || inMarker {
+			again = time.After(revocationsRetry)
 		}
 		if err == nil {
 			state.failure.Store(nil)
@@ -92,24 +85,24 @@ func (r *nodeRun) recordRevocations(file atomicfile.Reserved) {
 	}
 }
 
-// write overwrites the file, and sets failure while that stalls.
-func (f *revocationsFile) write(file atomicfile.Reserved, b []byte) error {
+// write calls file.Write, and sets failure while that stalls.
+func (f *revocationsFile) write(file atomicfile.Reserved, encode func(limit int) []byte) (inHost bool, err error) {
 	done := make(chan error, 1)
 	go func() {
 		// No file may appear at the mount point of a disk that has gone.
 		_, err := os.Stat(filepath.Join(filepath.Dir(file.Path), datadir.IdentityFile))
 		if err == nil {
-			err = file.Write(b)
+			inHost, err = file.Write(encode)
 		}
 		done <- err
 	}()
 	select {
-	case err := <-done:
-		return err
+	case err = <-done:
 	case <-time.After(revocationsRetry):
 		f.failure.Store(&errRevocationsStalled)
-		return <-done
+		err = <-done
 	}
+	return inHost, err
 }
 
 // revocationsProblem describes why a learner may accept a deleted token, now or after a restart. It
@@ -119,8 +112,10 @@ func (r *nodeRun) revocationsProblem() string {
 		return "it may have lost revocations, so it " + command.MayAcceptDeletedToken
 	}
 	switch err := r.recovery.revocations.failure.Load(); {
+	case err == nil && r.recovery.overrides.HasOmissions():
+		return "the disk had no room for some changes of tokens or policies, so the requests that need them fail until this node has a link"
 	case err == nil:
-	case *err != errRevocationsTooMany && !r.cfg.ACL.Enabled && r.recovery.overrides.EnforcesACLs():
+	case !r.cfg.ACL.Enabled && r.recovery.overrides.EnforcesACLs():
 		return fmt.Sprintf("it cannot record revocations (%v) and has not stored the cluster's ACL mode, so after a restart without --acl it may serve keys without a token, and %s",
 			*err, command.MayAcceptDeletedToken)
 	case r.checksTokens.Load():

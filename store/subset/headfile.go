@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"os"
 
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -23,8 +24,9 @@ type progress struct {
 	certified int64
 }
 
-// headFileSize is the fixed size of the file. It fits in one sector, and is written in one call.
-const headFileSize = 256
+// headFileSize is the fixed size of the progress. It fits in one sector, and is written in one call. The rest of
+// the disk block may hold an unstored.
+const headFileSize = atomicfile.HostOffset
 
 func (h *headFile) read() (p progress, ok bool) {
 	b, err := os.ReadFile(h.path)

@@ -132,9 +132,6 @@ func (r *Replica) Check() {
 		err = r.applyRecords(s, &Update{Head: s.Head})
 	}
 	r.repairUnstored()
-	if r.cannotRecordRevocations.Load() {
-		r.saveUnstored()
-	}
 	// Each step runs even after an error, because it may free the space that an earlier one lacked.
 	reclaimErr := r.reclaim()
 	eraseErr := r.eraseWithdrawn()

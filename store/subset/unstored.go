@@ -5,9 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
-	"strings"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
@@ -20,6 +18,10 @@ type unstored struct {
 	commit, base uint64
 	head         Head
 	diff         CatalogDiff
+	// omitted has the names of the changed entries for which diff had no room, and common is the range of those
+	// that concern more than one token.
+	omitted bytesutil.Bloom
+	common  NameRange
 }
 
 const (
@@ -28,14 +30,15 @@ const (
 )
 
 func (r *Replica) unstoredFile() atomicfile.Reserved {
-	return atomicfile.Reserved{Path: r.path(unstoredName), Perm: fileMode, Format: unstoredFormat, Slot: unstoredSlot}
+	return atomicfile.Reserved{Path: r.path(unstoredName), Perm: fileMode, Format: unstoredFormat, Slot: unstoredSlot, Host: r.path(headName)}
 }
 
 // encode returns the content of the file:
 //
-//	commit | base | head | count | deleted names | entries
+//	commit | base | head | omitted | common | count | deleted names | entries
 func (u *unstored) encode() []byte {
 	b := u.head.Append(binary.AppendUvarint(binary.AppendUvarint(nil, u.commit), u.base))
+	b = bytesutil.AppendText(bytesutil.AppendText(bytesutil.AppendText(b, []byte(u.omitted)), u.common.From), u.common.To)
 	b = binary.AppendUvarint(b, uint64(len(u.diff.Delete)))
 	for _, name := range u.diff.Delete {
 		b = bytesutil.AppendText(b, name)
@@ -54,6 +57,7 @@ func readUnstored(file atomicfile.Reserved) *unstored {
 	}
 	f := &bytesutil.Fields{Left: b}
 	u := &unstored{commit: f.Uvarint(), base: f.Uvarint(), head: DecodeHead(f)}
+	u.omitted, u.common = f.Bytes(), NameRange{string(f.Bytes()), string(f.Bytes())}
 	for n := f.Uvarint(); n > 0 && !f.Failed(); n-- {
 		u.diff.Delete = append(u.diff.Delete, string(f.Bytes()))
 	}
@@ -66,31 +70,18 @@ func readUnstored(file atomicfile.Reserved) *unstored {
 	return u
 }
 
-// write overwrites the file. If u does not fit, write leaves out the sessions, and the tokens that are
-// not in the stored catalog.
-func (u *unstored) write(file atomicfile.Reserved, stored *Catalog) error {
-	b := u.encode()
-	if len(b) > file.Capacity() {
-		isSession := func(name string) bool { return strings.HasPrefix(name, EntryOfSession) }
-		u.diff.Delete = slices.DeleteFunc(u.diff.Delete, func(name string) bool { return isSession(name) || name == EntryLost })
-		u.diff.Put = append(slices.DeleteFunc(u.diff.Put, func(e Entry) bool {
-			setting, isSetting := strings.CutPrefix(e.Name, EntryOfSetting)
-			return isSession(e.Name) || isSetting && command.IsSettingOfOneToken(setting) && stored.get(e.Name) == nil
-		}), Entry{Name: EntryPartial})
-		b = u.encode()
-	}
-	return file.Write(b)
-}
-
 // saveUnstored records how the current catalog differs from the stored one. If there is no difference,
 // it only reserves the space. The caller holds writing.
 func (r *Replica) saveUnstored() {
-	file := r.unstoredFile()
-	err := file.Reserve()
-	if s := r.current.Load(); r.stored != nil {
+	s := r.current.Load()
+	inHead, err := r.unstoredFile().Write(func(limit int) []byte {
+		if r.stored == nil {
+			return nil
+		}
 		u := unstored{commit: s.meta.commit, base: r.stored.Digest(), head: s.Head, diff: s.Catalog.DiffFrom(r.stored.Catalog)}
-		err = u.write(file, r.stored.Catalog)
-	}
+		return u.encodeWithin(limit, r.stored.Catalog)
+	})
+	r.unstoredNeedsRepair = inHead || err != nil
 	if was := r.cannotRecordRevocations.Swap(err != nil); err != nil && !was {
 		r.log.Debug("cannot record revocations", "error", err)
 	}
@@ -106,7 +97,7 @@ func (r *Replica) loadUnstored(spare *spare) {
 	if u.base != s.Catalog.Digest() { // more entries may have been lost since
 		u.diff.Delete = slices.DeleteFunc(u.diff.Delete, func(name string) bool { return name == EntryLost })
 	}
-	r.setInMemory(s.Head.WithCatalogOf(u.head), u.diff)
+	r.setInMemory(s.Head.WithCatalogOf(u.head), u.applyTo(s.Catalog).DiffFrom(s.Catalog))
 }
 
 // prepareUnstored reserves the file, and notes whether it is corrupt. A new file gets an empty record, so
@@ -115,17 +106,20 @@ func (r *Replica) prepareUnstored() {
 	file := r.unstoredFile()
 	_, err := file.Read()
 	if errors.Is(err, fs.ErrNotExist) {
-		err = file.Write(nil)
+		r.saveUnstored()
+		return
 	}
-	r.unstoredNeedsRepair = err != nil
+	reserveErr := file.Reserve()
+	r.unstoredNeedsRepair = err != nil || reserveErr != nil
 	r.mayHaveLostRevocations.Store(err != nil && r.State().Head.Revision > 0)
-	r.cannotRecordRevocations.Store(file.Reserve() != nil)
+	r.cannotRecordRevocations.Store(reserveErr != nil && syncWritable(file.Host) != nil)
 }
 
-// repairUnstored overwrites a corrupt file once the next restart need not warn of it. The caller holds writing.
+// repairUnstored repeats a write that has failed. It also creates a missing file, and overwrites a corrupt one
+// once the next restart need not warn of it. The caller holds writing.
 func (r *Replica) repairUnstored() {
-	if r.unstoredNeedsRepair && !r.mayHaveLostRevocations.Load() && r.stored == nil {
-		r.unstoredNeedsRepair = r.unstoredFile().Write(nil) != nil
+	if r.stored != nil && r.cannotRecordRevocations.Load() || r.stored == nil && r.unstoredNeedsRepair && !r.mayHaveLostRevocations.Load() {
+		r.saveUnstored()
 	}
 }
 

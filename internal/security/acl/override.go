@@ -39,6 +39,7 @@ type Overrides struct {
 	mu       sync.Mutex
 	settings map[string]override // by name, guarded by mu
 	lost     bool                // guarded by mu; see Lost
+	omitted  omissions           // guarded by mu
 	// fetched is the position of the oldest token that Records has fetched since the last request for
 	// changes, or zero. Its later changes may have been ignored, so they are requested again. It is guarded by mu.
 	fetched position
@@ -147,7 +148,7 @@ func enforces(mode []byte) bool {
 	return json.Unmarshal(mode, &s) == nil && s.Mode.Enforces()
 }
 
-// Lost reports whether overrides may be missing, because they were not all recorded before a restart.
+// Lost reports whether overrides may be missing, because their file was corrupt at a restart.
 // That ends when the member has learned of all changes from the leader.
 func (o *Overrides) Lost() bool {
 	o.mu.Lock()
@@ -161,6 +162,25 @@ func (o *Overrides) SetLost(lost bool) {
 	defer o.mu.Unlock()
 	if o.lost != lost {
 		o.lost = lost
+		o.changed.Notify()
+	}
+}
+
+// HasOmissions reports whether some requests fail, because Load found only the names of the settings that they need.
+func (o *Overrides) HasOmissions() bool { return len(o.omissions().names) > 0 }
+
+func (o *Overrides) omissions() omissions {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.omitted
+}
+
+// clearOmissions records that the member has fetched all changes.
+func (o *Overrides) clearOmissions() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.omitted.names) > 0 {
+		o.omitted = omissions{}
 		o.changed.Notify()
 	}
 }
@@ -189,6 +209,8 @@ func (o overlay) has(name string) bool {
 func (o overlay) Setting(name string) (value []byte, revision uint64, err error) {
 	if s, overridden := o.get(name); overridden {
 		return s.Value, s.ModifyRevision, nil
+	} else if o.overrides.omissions().has(name) {
+		return nil, 0, errOmitted
 	}
 	return o.view.Setting(name)
 }
@@ -196,7 +218,9 @@ func (o overlay) Setting(name string) (value []byte, revision uint64, err error)
 // Settings implements Records.
 func (o overlay) Settings(name, after string, fn func(command.Setting) bool) error {
 	s, overridden := o.get(name)
-	if !overridden {
+	if !overridden && o.overrides.omissions().has(name) {
+		return errOmitted
+	} else if !overridden {
 		return o.view.Settings(name, after, fn)
 	}
 	if exists(s.Setting) {

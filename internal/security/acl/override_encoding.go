@@ -15,18 +15,61 @@ import (
 // Changed returns a channel that is closed when the result of Encode may have changed.
 func (o *Overrides) Changed() <-chan struct{} { return o.changed.Wait() }
 
-// Encode returns the overrides for Load, in at most limit bytes, and reports whether all of them fit.
-// owner is the ID of the member, because the revisions mean nothing to a node with other data.
+// omissions names the settings whose overrides Encode had no room for. Reading one fails until the member
+// has fetched it again, because the version in its state may grant a right that was withdrawn.
+type omissions struct {
+	names bytesutil.Bloom
+	// common is set if a name concerns more than one token. Otherwise, no false match can stop all requests.
+	common bool
+}
+
+var errOmitted = command.ErrDamaged.With("this node had no disk space for a change of a token or a policy that this request may need, and has yet to fetch it again")
+
+func (m omissions) has(name string) bool {
+	return (m.common || command.IsSettingOfOneToken(name)) && name != command.SettingACLMode && m.names.MayContain(name)
+}
+
+// The flags at the start of the encoding.
+const (
+	flagLost = 1 << iota
+	flagOmitsCommon
+)
+
+// Encode returns the overrides for Load, in at most limit bytes. If they do not all fit, it keeps only the names of
+// some. owner is the ID of the member, because the revisions mean nothing to a node with other data.
 //
-//	1 if overrides are missing | owner | for each: name | value | create and modify revision | epoch | revision
-func (o *Overrides) Encode(owner string, limit int) (b []byte, fits bool) {
+//	flags | owner | omitted names | for each: name | value | create and modify revision | epoch | revision
+func (o *Overrides) Encode(owner string, limit int) []byte {
 	o.mu.Lock()
-	all, lost := slices.Collect(maps.Values(o.settings)), o.lost
+	all, lost, omitted := slices.Collect(maps.Values(o.settings)), o.lost, o.omitted
 	o.mu.Unlock()
 	slices.SortFunc(all, func(a, b override) int {
 		return cmp.Or(cmp.Compare(a.rank(), b.rank()), strings.Compare(a.Name, b.Name))
 	})
-	b, fits = bytesutil.AppendText([]byte{0}, owner), true
+	header := func() []byte {
+		var flags byte
+		if lost {
+			flags |= flagLost
+		}
+		if omitted.common {
+			flags |= flagOmitsCommon
+		}
+		return bytesutil.AppendText(bytesutil.AppendText([]byte{flags}, owner), []byte(omitted.names))
+	}
+	kept, left := encodeOverrides(all, limit-len(header()))
+	if len(left) > 0 || len(omitted.names) > limit/3 {
+		omitted.names = omitted.names.Resized(limit / 3)
+		kept, left = encodeOverrides(all, limit-len(header()))
+	}
+	for _, name := range left {
+		omitted.names.Add(name)
+		omitted.common = omitted.common || !command.IsSettingOfOneToken(name)
+	}
+	return append(header(), kept...)
+}
+
+// encodeOverrides returns the encoding of the overrides that fit in limit bytes, and the names of the others.
+func encodeOverrides(all []override, limit int) (b []byte, left []string) {
 	for _, s := range all {
 		next := bytesutil.AppendText(bytesutil.AppendText(b, s.Name), string(s.Value))
 		for _, n := range []uint64{s.CreateRevision, s.ModifyRevision, s.at.Epoch, s.at.Revision} {
@@ -35,30 +78,30 @@ func (o *Overrides) Encode(owner string, limit int) (b []byte, fits bool) {
 		if len(next) <= limit {
 			b = next
 		} else {
-			fits = false
+			left = append(left, s.Name)
 		}
 	}
-	if lost || !fits {
-		b[0] = 1
-	}
-	return b, fits
+	return b, left
 }
 
-// rank orders the overrides for scarce space: first what concerns many tokens, then the deleted tokens.
+// rank orders the overrides for scarce space: the ACL mode, other settings that concern many tokens, and then
+// the valid tokens. The name alone is enough to reject a deleted token.
 func (s override) rank() int {
 	switch {
-	case !command.IsSettingOfOneToken(s.Name):
+	case s.Name == command.SettingACLMode:
 		return 0
-	case !exists(s.Setting):
+	case !command.IsSettingOfOneToken(s.Name):
 		return 1
+	case exists(s.Setting):
+		return 2
 	}
-	return 2
+	return 3
 }
 
 // Load adds the overrides that Encode has returned for the same owner. It keeps any later ones that o has.
 func (o *Overrides) Load(owner string, b []byte) error {
 	f := &bytesutil.Fields{Left: b}
-	lost, of := f.Uvarint() != 0, string(f.Bytes())
+	flags, of, omitted := f.Uvarint(), string(f.Bytes()), slices.Clone(f.Bytes())
 	var all []override
 	for len(f.Left) > 0 && !f.Failed() {
 		s := command.Setting{Name: string(f.Bytes()), Value: slices.Clone(f.Bytes()), CreateRevision: f.Uvarint(), ModifyRevision: f.Uvarint()}
@@ -72,7 +115,9 @@ func (o *Overrides) Load(owner string, b []byte) error {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.lost = o.lost || lost
+	if o.lost = o.lost || flags&flagLost != 0; len(omitted) > 0 {
+		o.omitted = omissions{omitted, flags&flagOmitsCommon != 0}
+	}
 	for _, s := range all {
 		o.put(s)
 	}

@@ -44,7 +44,7 @@ func (o *Overrides) Refresh(ctx context.Context, m Member) {
 		*p = progress{state: state, followed: state}
 	}
 	o.dropUpTo(state)
-	if trails, _ := m.Trails(); !trails && !m.CannotApply() && !o.Lost() {
+	if trails, _ := m.Trails(); !trails && !m.CannotApply() && !o.Lost() && !o.HasOmissions() {
 		return
 	}
 	for {
@@ -56,7 +56,9 @@ func (o *Overrides) Refresh(ctx context.Context, m Member) {
 			return
 		}
 		if !more && len(p.uncompared)+len(p.differing) == 0 {
-			o.SetLost(p.unreadable)
+			if o.SetLost(p.unreadable); !p.unreadable {
+				o.clearOmissions()
+			}
 			return
 		}
 	}

@@ -1,6 +1,7 @@
 package atomicfile
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -21,44 +22,79 @@ type Reserved struct {
 	Format byte
 	// Slot is the size of each half of the file.
 	Slot int
+	// Host is the path of a file that uses only the first HostOffset bytes of its first disk block. The rest of
+	// that block serves as a single slot if the disk was already full when the space was to be reserved.
+	Host string
 }
 
 const slotHeader = 9
 
 var (
-	errNoIntactSlot = errors.New("neither of the file's two copies is intact")
+	errNoIntactSlot = errors.New("the file has no intact copy of its content")
 	errTooLarge     = errors.New("the content exceeds the reserved space")
 )
 
-// Capacity returns the size of the largest content that fits.
-func (r Reserved) Capacity() int { return r.Slot - slotHeader }
-
-// Read returns the content of the first intact slot.
+// Read returns the content of the first intact slot, beginning with the one in Host.
 func (r Reserved) Read() ([]byte, error) {
+	borrowed := r.readHost()
+	if content, ok := r.decodeSlot(borrowed); ok {
+		return content, nil
+	}
 	f, err := os.Open(r.Path)
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) && len(bytes.Trim(borrowed, "\x00")) > 0 {
+		return nil, errNoIntactSlot
+	} else if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	for slot := range 2 {
 		b := make([]byte, r.Slot)
 		n, _ := f.ReadAt(b, int64(slot*r.Slot)) // the checksum decides whether enough was read
-		end := 8 + uint64(binary.BigEndian.Uint32(b[4:]))
-		if b[8] == r.Format && end >= slotHeader && end <= uint64(n) && binary.BigEndian.Uint32(b) == bytesutil.CRC32C(0, b[4:end]) {
-			return b[slotHeader:end], nil
+		if content, ok := r.decodeSlot(b[:n]); ok {
+			return content, nil
 		}
 	}
 	return nil, errNoIntactSlot
 }
 
-// Write stores content in both slots. It needs free space only if the file does not have its full size.
-func (r Reserved) Write(content []byte) error {
-	if len(content) > r.Capacity() {
-		return errTooLarge
-	}
+func (r Reserved) encodeSlot(content []byte) []byte {
 	b := append(append(make([]byte, 8, slotHeader+len(content)), r.Format), content...)
 	binary.BigEndian.PutUint32(b[4:], uint32(len(b)-8))
 	binary.BigEndian.PutUint32(b, bytesutil.CRC32C(0, b[4:]))
+	return b
+}
+
+func (r Reserved) decodeSlot(b []byte) (content []byte, ok bool) {
+	if len(b) < slotHeader || b[8] != r.Format {
+		return nil, false
+	}
+	end := 8 + uint64(binary.BigEndian.Uint32(b[4:]))
+	if end < slotHeader || end > uint64(len(b)) || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:end]) {
+		return nil, false
+	}
+	return b[slotHeader:end], true
+}
+
+// Write stores the result of encode, which must not exceed the limit that it is given. If the file cannot be
+// written, Write uses Host and reports that, so that the caller can try again later.
+func (r Reserved) Write(encode func(limit int) []byte) (inHost bool, err error) {
+	if err = r.writeSlots(r.encodeSlot(encode(r.Slot - slotHeader))); err == nil {
+		return false, r.clearHost()
+	}
+	for _, block := range []int{largeBlock, smallBlock} {
+		size := block - HostOffset
+		if b := r.encodeSlot(encode(size - slotHeader)); len(b) <= size && r.writeHost(b) == nil {
+			return true, nil
+		}
+	}
+	return false, err
+}
+
+// writeSlots stores b in both slots. It needs free space only if the file does not have its full size.
+func (r Reserved) writeSlots(b []byte) error {
+	if len(b) > r.Slot {
+		return errTooLarge
+	}
 	if _, err := os.Stat(r.Path); errors.Is(err, fs.ErrNotExist) {
 		return r.create(b)
 	}
@@ -87,9 +123,9 @@ func (r Reserved) create(slot []byte) error {
 	return err
 }
 
-// Reserve creates the file, or extends it to its full size. It fails if the file cannot be written.
+// Reserve extends the existing file to its full size. It fails if the file cannot be written.
 func (r Reserved) Reserve() error {
-	f, err := os.OpenFile(r.Path, os.O_WRONLY|os.O_CREATE, r.Perm)
+	f, err := os.OpenFile(r.Path, os.O_WRONLY, r.Perm)
 	if err != nil {
 		return err
 	}
