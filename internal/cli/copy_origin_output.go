@@ -39,7 +39,12 @@ func (o origin) noteKey(dir string, r command.Record) {
 	}
 }
 
-func contentDigest(contents []byte) string { return fmt.Sprintf("%.12x", sha256.Sum256(contents)) }
+func contentDigest(contents []byte) string {
+	sum := sha256.Sum256(contents)
+	return digestOfSum(sum[:])
+}
+
+func digestOfSum(sum []byte) string { return fmt.Sprintf("%.12x", sum) }
 
 // regularContents returns the contents of path, or nil unless it is a readable regular file of at most maxDocument bytes.
 func regularContents(path string) (contents []byte) {

@@ -94,9 +94,9 @@ contains only the keys that the token can read, and is marked as partial.`,
 			var (
 				seen cliutil.ProgressState
 				meta client.Meta
+				sum  = sha256.New()
 			)
 			write := func(w io.Writer) error {
-				sum := sha256.New()
 				failed := writePairs(io.MultiWriter(w, sum), format == "ndjson", func(each func(exportRecord) error) error {
 					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
 						if err := each(exportRecord{Pair: pair, Partial: incomplete, Mode: mode, Origin: mark}); err != nil {
@@ -133,7 +133,9 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if !cmd.Flags().Changed("rev") { // only current locks can be listed
 				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
 			}
-			originRecorder(cmd, conn, c, cmp.Or(output, "-"))(origin{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete})
+			originRecorder(cmd, conn, c, cmp.Or(output, "-"))(origin{
+				Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete, Digest: digestOfSum(sum.Sum(nil)),
+			})
 			if seen.Records == 0 {
 				warnOfEmptySource(cmd, prefix)
 			}

@@ -184,7 +184,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 	addOriginFlags(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")
-	cmd.Flags().Bool("force", false, "confirm changing TTLs or locked keys, a --prefix without a final slash, or importing a set-aside file, a truncated export or keys that may end with a session")
+	cmd.Flags().Bool("force", false, "confirm changing TTLs or locked keys, a --prefix without a final slash, or importing a set-aside file, a truncated export, an outdated export with edits, or keys that may end with a session")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "maximum time to retry without progress")
 	cmd.Flags().Var(&batch, "batch", "approximate maximum size of each request")
 	return cmd

@@ -59,6 +59,9 @@ func (k *importCheck) start(in *cliutil.Source) error {
 	if err == nil && !k.streams {
 		err = k.checkReaders(k.cmd, k.c, k.cluster, "", k.prefix, keysOfFile(f, foreign.Names{}))
 	}
+	if err == nil && !k.streams && hazard == "" {
+		err = k.checkEdited(f)
+	}
 	if err != nil {
 		return err
 	}
@@ -121,30 +124,52 @@ func (k *importCheck) watch(pairs iter.Seq2[client.Pair, error]) iter.Seq2[clien
 // errEnough ends an export early.
 var errEnough = errors.New("one key is enough")
 
-// firstReplaced returns the first existing key that an import of f would change, or "".
-func firstReplaced(ctx context.Context, c *client.Client, f *os.File, prefix string) (key string, err error) {
-	hashed := func(p client.Pair) command.Content {
-		sum := sha256.Sum256(p.Value)
-		ttl, _ := time.ParseDuration(p.TTL)
-		return command.Content{Value: sum[:], Flags: p.Flags, TTL: ttl}
-	}
+// importedKeys holds the contents of an import by key, with hashes in place of the values.
+type importedKeys struct {
+	contents map[string]command.Content
+	prefix   string // of all keys
+}
+
+func hashedContent(p client.Pair) command.Content {
+	sum := sha256.Sum256(p.Value)
+	ttl, _ := time.ParseDuration(p.TTL)
+	return command.Content{Value: sum[:], Flags: p.Flags, TTL: ttl}
+}
+
+// readImportedKeys returns the keys that an import of f writes under prefix.
+func readImportedKeys(f *os.File, prefix string) importedKeys {
 	var extent exportExtent
-	imported := map[string]command.Content{}
+	contents := map[string]command.Content{}
 	for p, err := range parsePairs(io.NewSectionReader(f, 0, math.MaxInt64)) {
 		if err == nil && !p.Ephemeral { // The import reports a malformed record.
 			extent.add(p.Key)
-			imported[strings.TrimLeft(prefix+p.Key, "/")] = hashed(p)
+			contents[strings.TrimLeft(prefix+p.Key, "/")] = hashedContent(p)
 		}
 	}
-	_, err = c.Export(ctx, prefix+extent.shared, func(p client.Pair) error {
-		if next, ok := imported[p.Key]; !ok || next.Equal(hashed(p)) {
-			return nil
+	return importedKeys{contents, prefix + extent.shared}
+}
+
+// compare calls fn for each of the keys that exists in the cluster, until fn returns false.
+func (k importedKeys) compare(ctx context.Context, c *client.Client, at client.ReadOption, fn func(key string, equal bool) bool) error {
+	_, err := c.Export(ctx, k.prefix, func(p client.Pair) error {
+		if next, ok := k.contents[p.Key]; ok && !fn(p.Key, next.Equal(hashedContent(p))) {
+			return errEnough
 		}
-		key = p.Key
-		return errEnough
-	}, client.Consistent(), client.Partial(), client.Held())
-	if key != "" {
-		return key, nil
+		return nil
+	}, at, client.Partial(), client.Held())
+	if errors.Is(err, errEnough) {
+		return nil
 	}
-	return "", err
+	return err
+}
+
+// firstReplaced returns the first existing key that an import of f would change, or "".
+func firstReplaced(ctx context.Context, c *client.Client, f *os.File, prefix string) (first string, err error) {
+	err = readImportedKeys(f, prefix).compare(ctx, c, client.Consistent(), func(key string, equal bool) bool {
+		if !equal {
+			first = key
+		}
+		return equal
+	})
+	return first, err
 }
