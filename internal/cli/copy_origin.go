@@ -51,7 +51,7 @@ type origin struct {
 	Stored []string `json:",omitzero"`
 	// Keys is the number of keys in a rendered file.
 	Keys int `json:",omitzero"`
-	// Digest is the contentDigest of a rendered file when it was last written or loaded.
+	// Digest is the contentDigest of an export, or of a rendered file when it was last written or loaded.
 	Digest string `json:",omitzero"`
 	// Inherited is set if the record was found under the file's name, and so may describe an earlier file.
 	Inherited bool `json:"-"`
@@ -247,15 +247,37 @@ func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpe
 	}
 	preview := previewOf(spec)
 	job, err := c.StartJob(cmd.Context(), preview)
-	if predatesPreviews(err, &preview) || errors.Is(err, command.ErrMirrored) {
-		return false, nil, nil // An older node knows no modes, and a mirrored target already has the keys or rejects the job.
+	if predatesPreviews(err, &preview) {
+		return true, nil, guardExposure(cmd, jobExposure(spec, modesOfJob(cmd, c, spec, nil)))
+	} else if errors.Is(err, command.ErrMirrored) {
+		return false, nil, nil // A mirrored target already has the keys or rejects the job.
 	} else if err != nil {
 		return false, nil, err
 	}
 	if err := c.EndJob(context.WithoutCancel(cmd.Context()), job.ID, false); err != nil {
 		return false, nil, err
 	}
-	return true, job.Clusters, guardExposure(cmd, jobExposure(spec, job.ACLModes))
+	return true, job.Clusters, guardExposure(cmd, jobExposure(spec, modesOfJob(cmd, c, spec, job.ACLModes)))
+}
+
+// modesOfJob returns the reported modes. If the node is too old to report any, it finds out only whether that node checks tokens.
+func modesOfJob(cmd *cobra.Command, c *client.Client, spec *command.JobSpec, reported []command.ACLMode) []command.ACLMode {
+	if len(reported) > 0 {
+		return reported
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
+	defer cancel()
+	local := command.ACLDeny
+	if _, _, err := c.Token(ctx, "self", client.Stale()); hasNoACLs(err) {
+		local = command.ACLOff
+	}
+	modes := make([]command.ACLMode, 1+len(spec.To))
+	for i, e := range append([]command.Endpoint{spec.From}, spec.To...) {
+		if e.Local() {
+			modes[i] = local
+		}
+	}
+	return modes
 }
 
 // fileSource is the origin of a file that a directTask sends, with the hazard that foreignTo has found for each target.

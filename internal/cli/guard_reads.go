@@ -84,3 +84,9 @@ func allSet(cmd *cobra.Command, flags ...string) bool {
 		return !set
 	})
 }
+
+// hasNoACLs reports whether err is the response to an ACL request from a node that has ACLs off, or is too old for the request.
+func hasNoACLs(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusNotFound)
+}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -294,8 +293,7 @@ func (w *keyWatch) printDeletes(ctx context.Context, revision uint64) error {
 	const keysPerRequest = 64
 	for batch := range slices.Chunk(missing, keysPerRequest) {
 		decisions, _, err := w.c.Authorize(ctx, "", batch...)
-		if e, ok := errors.AsType[*client.Error](err); err != nil && (!ok || e.Status != http.StatusUnauthorized && e.Status != http.StatusNotFound) {
-			// Those responses come from a node without ACLs, and from one that is too old for the request.
+		if err != nil && !hasNoACLs(err) {
 			return fmt.Errorf("%w: %w", errRightsChanged, err)
 		}
 		for i, p := range batch {

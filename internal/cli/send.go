@@ -108,8 +108,10 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if hazard := jobExposure(&f.spec, job.ACLModes); hazard != "" && !settled {
-		cliutil.Warner(cmd)(hazard + "; enforce ACLs at the target, or confirm with --allow-wider")
+	if !settled {
+		if hazard := jobExposure(&f.spec, modesOfJob(cmd, c, &f.spec, job.ACLModes)); hazard != "" {
+			cliutil.Warner(cmd)(hazard + "; enforce ACLs at the target, or confirm with --allow-wider")
+		}
 	}
 	if f.detach {
 		if job.Kind == command.JobSend && job.From.System != "" && !job.AllowPermanent {
