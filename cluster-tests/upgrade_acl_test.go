@@ -1,6 +1,7 @@
 package clustertests
 
 import (
+	"encoding/json"
 	"net/http"
 	"slices"
 	"testing"
@@ -39,4 +40,46 @@ func TestUpgrade_KeepsACLsAsTheyWereAlthoughNoNodeGetsTheFlag(t *testing.T) {
 			c.expectSoon(c.nodes[0], true, map[int]string{http.StatusOK: "off", http.StatusForbidden: "deny"}[want], "acl", "mode", "--token", admin)
 		})
 	}
+}
+
+func TestUpgrade_OnlyVoterKeepsACLsAsTheyWereAtItsLastWrite(t *testing.T) {
+	t.Parallel()
+	old := releaseOrSkip(t, thirdRelease)
+	for _, want := range []string{"deny", "off"} {
+		t.Run(want, func(t *testing.T) {
+			c := newCluster(t, voters[:1])
+			n := c.nodes[0]
+			c.skipFinalCheck = true // the final check has no token
+			plain := slices.Clone(n.args)
+			start := func(program string, flags ...string) {
+				n.bin, n.args = program, slices.Concat(plain, flags)
+				c.start(n)
+				c.waitReady(n)
+			}
+			start(old, "--acl")
+			var admin struct{ SecretID string }
+			if _, body := c.statusOf(n, http.MethodPut, "/v1/acl/bootstrap", ""); json.Unmarshal([]byte(body), &admin) != nil {
+				t.Fatal(body)
+			}
+			if want == "off" {
+				c.stop(n)
+				start(old)
+			}
+			c.expect(n, true, "", "kv", "put", "key", "value", "--token", admin.SecretID)
+			c.stop(n)
+			start(c.bin)
+			c.expectSoon(n, true, want, "acl", "mode", "--token", admin.SecretID)
+			c.expect(n, want == "off", "", "kv", "get", "key")
+		})
+	}
+}
+
+func TestSend_FromAnOlderClusterWarnsOfAnOpenTarget(t *testing.T) {
+	t.Parallel()
+	c, admin := startReleaseWithACLs(t, releaseOrSkip(t, thirdRelease))
+	open := newCluster(t, voters[:1])
+	open.start(open.nodes[0])
+	open.waitReady(open.nodes[0])
+	c.expect(c.nodes[0], true, "", "kv", "put", "app/key", "value", "--token", admin)
+	c.expect(c.nodes[0], true, "need no token", "send", "app/", "--to", open.nodes[0].http, "--token", admin)
 }

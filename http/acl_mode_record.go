@@ -96,7 +96,11 @@ func (s *Server) recordACLFlags(ctx context.Context) error {
 		return errNothingToRecord
 	}
 	name, next := s.status.Status().Name, setting
-	next.WasEnforced = next.WasEnforced || s.enforcement.ofLeader.Load() == leaderChecksTokens
+	if first > 0 && next.Mode == "" && !next.WasEnforced && !flags.Enforces() {
+		if next.WasEnforced, err = s.wereACLsEnforced(setting); err != nil {
+			return err
+		}
+	}
 	if first == 0 {
 		next = next.BeforeBootstrap(members, name, flags)
 	} else {
@@ -112,6 +116,23 @@ func (s *Server) recordACLFlags(ctx context.Context) error {
 	// If another voter is faster, its change causes the next attempt.
 	_, err = s.unguarded.Propose(ctx, &command.SettingsChange{Changes: []command.SettingChange{change}})
 	return err
+}
+
+// wereACLsEnforced reports whether an earlier version has enforced the cluster's tokens until its upgrade. If the
+// first voter to record its flags is the leader, it has no node to ask, and goes by history.
+func (s *Server) wereACLsEnforced(setting command.ACLSetting) (bool, error) {
+	if answer := s.enforcement.ofLeader.Load(); answer != 0 || len(setting.Flags) > 0 {
+		return answer == leaderChecksTokens, nil
+	}
+	if s.status.Status().State != "Leader" {
+		return false, command.ErrNotReady.With("the leader has not said whether it checks tokens")
+	}
+	v, err := s.cfg.ACL.View()
+	if err != nil {
+		return false, err
+	}
+	defer v.Close()
+	return acl.EnforcedAtLastWrite(v)
 }
 
 // firstACLSetting returns the change that records the mode together with the first token. self is this node's name.

@@ -2,6 +2,7 @@ package acl
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -22,4 +23,26 @@ func IsAssumedOff(v command.View) bool {
 	setting, _, _ := command.ReadACLSetting(v) // RecordedMode reports these errors
 	first, _ := Bootstrapped(v)
 	return first > 0 && setting.Mode == command.ACLOff && setting.ChosenAt == 0
+}
+
+// EnforcedAtLastWrite reports whether the newest key was written with a token, or before the bootstrap. It ignores
+// locks, which the cluster releases without a token.
+func EnforcedAtLastWrite(v command.View) (enforced bool, err error) {
+	var newest string
+	revision, err := Bootstrapped(v)
+	err = cmp.Or(err, v.Scan("", "", func(r command.Record) bool {
+		if r.ModifyRevision > revision && r.LockIndex == 0 {
+			newest, revision = strings.Clone(r.Key), r.ModifyRevision
+		}
+		return true
+	}))
+	if err != nil || newest == "" {
+		return true, err
+	}
+	err = v.KeyHistory(newest, func(c command.Change) bool {
+		author := command.DecodeAuthor(c.Author)
+		enforced = author != nil && author.Accessor != command.UUID{}
+		return false
+	})
+	return enforced, err
 }
