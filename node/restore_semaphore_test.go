@@ -79,7 +79,7 @@ func TestRestore_AdmitsNoSecondHolderToASemaphoreIfTheLeaderFails(t *testing.T) 
 		if _, err := c.leader().restore(c.leader().archive()); err != nil {
 			t.Fatal(err)
 		}
-		if enter("second") {
+		if enter("second") || enter(`{"Limit":1,"Holders":{"unknown":true}}`) {
 			t.Error("the semaphore has a second holder")
 		}
 		c.awaitInSync()

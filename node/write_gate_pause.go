@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -185,7 +186,14 @@ func examineLocks(view command.View, c command.Command, p *command.LockPause, no
 // addsHolder reports whether a new list of a semaphore's holders may name a contender that the current one
 // does not. Such a contender has locked its own key earlier, so a pause of locks alone would not stop it.
 func addsHolder(view command.View, key string, list []byte) (adds bool) {
-	current, _ := view.Get(key) // a list that cannot be read counts as empty
+	current, _ := view.Get(key)                  // a list that cannot be read counts as empty
+	var consul struct{ Holders map[string]bool } // this format also names the contenders that a recovery has lost
+	_ = json.Unmarshal(list, &consul)
+	for session := range consul.Holders {
+		if !bytes.Contains(current.Value, []byte(session)) {
+			return true
+		}
+	}
 	err := view.Locks(strings.TrimSuffix(key, command.SemaphoreSuffix)+"/", func(_, session string) bool {
 		adds = bytes.Contains(list, []byte(session)) && !bytes.Contains(current.Value, []byte(session))
 		return !adds
