@@ -15,6 +15,8 @@ const (
 	SettingsOfMoves = "move/"
 	// SettingMirrors holds the list of all mirrors whose target is this cluster.
 	SettingMirrors = SettingsOfMoves + "mirrors"
+	// SettingReleasedMirrors lists the last MaxMirrors mirrors with MirrorCopy.Ephemeral that were released.
+	SettingReleasedMirrors = SettingsOfMoves + "released"
 	// SettingsOfJobs holds each job under its ID, and SettingsOfOutcomes the job's outcome. The
 	// outcome is written by the node that ran the job, which may be a learner.
 	SettingsOfJobs     = SettingsOfMoves + "jobs/"
@@ -65,6 +67,33 @@ func ReadMirroredScopes(v View) (all MirroredScopes, err error) {
 		err = json.Unmarshal(setting, &all)
 	}
 	return all, err
+}
+
+// ReleasedMirror is an element of SettingReleasedMirrors.
+type ReleasedMirror struct {
+	Scope
+	// Until is the last revision before the release.
+	Until uint64
+}
+
+// ReadReleasedMirrors returns the value of SettingReleasedMirrors and its revision.
+func ReadReleasedMirrors(v View) (all []ReleasedMirror, revision uint64, err error) {
+	setting, revision, err := v.Setting(SettingReleasedMirrors)
+	if len(setting) > 0 {
+		err = json.Unmarshal(setting, &all)
+	}
+	return all, revision, err
+}
+
+// ScopesReleasedSince returns the scopes in SettingReleasedMirrors that were still mirrored at a past revision.
+func ScopesReleasedSince(v View, revision uint64) (scopes MirroredScopes, err error) {
+	released, _, err := ReadReleasedMirrors(v)
+	for _, m := range released {
+		if revision < m.Until {
+			scopes = append(scopes, MirroredScope{m.Scope, MirrorCopy{Ephemeral: true}})
+		}
+	}
+	return scopes, err
 }
 
 // MayEnd reports whether a key may end with a session or lease at the source of its mirror.

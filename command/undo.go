@@ -37,6 +37,8 @@ type UndoPlan struct {
 	Lost bool `json:",omitempty"`
 	// PausesLocks is set if the snapshot file shows holders that the cluster does not know, so that the restore pauses locks.
 	PausesLocks bool `json:",omitempty"`
+	// MaybeEphemeral is set if a mirror had written the keys at that point, and some may have ended with a session at its source.
+	MaybeEphemeral bool `json:",omitempty"`
 	// Selection is nil unless the undo selects changes by author or range.
 	Selection *UndoSelection `json:",omitempty"`
 }

@@ -425,6 +425,12 @@ func (u *undoRun) run(ctx context.Context) (err error) {
 	if u.selects() {
 		u.plan.Selection = &command.UndoSelection{First: u.req.To + 1, Last: u.req.Last, Author: u.req.Author}
 	}
+	if u.plan.Source != "archive" { // a snapshot file names its own mirrors
+		released, _, _ := readFrom(u.x, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (command.MirroredScopes, error) {
+			return command.ScopesReleasedSince(v, u.plan.To.Revision)
+		})
+		u.plan.MaybeEphemeral = released.Within(command.Scope{Prefix: u.x.root() + u.req.Prefix}).Ephemeral
+	}
 	u.sum, err = undo.Run(ctx, u.x.store, u.req, func(steps []command.UndoStep, progress command.UndoProgress) error {
 		u.open()
 		for i := range steps {

@@ -587,6 +587,10 @@ func (s *Server) getBulk(x *exchange) error {
 	revision, info, err := readFrom(x, opts, func(v command.View) (uint64, error) {
 		x.clusterHeader(v.Cluster().ID)
 		mirrored, _ = command.ReadMirroredScopes(v) // A corrupt setting must not prevent the rescue of the keys.
+		if past > 0 {
+			released, _ := command.ScopesReleasedSince(v, past)
+			mirrored = append(mirrored, released...)
+		}
 		return v.Revision(), nil
 	})
 	if err != nil {

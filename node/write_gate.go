@@ -64,7 +64,7 @@ func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 			if res, refused, err := wg.enforceLockPause(ctx, w); refused || err != nil {
 				return res, err
 			}
-			if err := wg.pauseReleasedLocks(w.Command); err != nil {
+			if err := wg.prepareRelease(w.Command); err != nil {
 				return command.Result{}, err
 			}
 			if res, err := wg.submitEvenIfFull(ctx, w); err != errRestoring {

@@ -1,10 +1,7 @@
 package node
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
-	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -104,55 +101,4 @@ func releasedMirror(c command.Command) *command.MirrorSet {
 		return set
 	}
 	return nil
-}
-
-// pauseReleasedLocks pauses the locks on a mirror's keys if c releases it, because the source may have granted them.
-func (wg *writeGate) pauseReleasedLocks(c command.Command) error {
-	set := releasedMirror(c)
-	if set == nil {
-		return nil
-	}
-	m := &set.Mirror
-	clock := wg.cluster.tenure()
-	if clock == nil {
-		return command.ErrNotLeader
-	}
-	length, err := wg.lockPauseOfSource(m.ID)
-	if err != nil || length <= 0 {
-		return err
-	}
-	now := clock.now()
-	keys := command.PausedKeys{Key: []byte(m.Prefix), IsPrefix: true, Except: m.Except, Until: now + command.Stamp(length)}
-	if set.PauseLocks {
-		keys.Until = command.Never
-	}
-	var full error
-	_, err = wg.updateLockPause(func(_ command.View, p *command.LockPause) bool {
-		if slices.ContainsFunc(p.Keys, func(k command.PausedKeys) bool {
-			return k.Until == keys.Until && k.IsPrefix && string(k.Key) == m.Prefix && slices.Equal(k.Except, m.Except)
-		}) {
-			return false
-		}
-		p.Keys = append(slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= now }), keys)
-		if len(p.Keys) > command.MaxPausedKeys+command.MaxMirrors {
-			full = command.ErrBusy.With("%s on too many prefixes to add this mirror's, because %s", command.LocksPaused, command.LockPauseReason)
-		}
-		return full == nil
-	})
-	return cmp.Or(err, full)
-}
-
-// lockPauseOfSource returns the SourceGuarantees.LockPause in a mirror's cursor, or the maximum if the cursor is invalid.
-func (wg *writeGate) lockPauseOfSource(mirror string) (time.Duration, error) {
-	view, err := wg.state.View()
-	if err != nil {
-		return 0, err
-	}
-	defer view.Close()
-	cursor, err := view.MirrorCursor(mirror)
-	var source command.SourceGuarantees
-	if len(cursor) > 0 && json.Unmarshal(cursor, &source) != nil {
-		return command.MaxLockPause, err
-	}
-	return min(source.LockPause, command.MaxLockPause), err
 }

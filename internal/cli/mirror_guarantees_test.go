@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -162,4 +163,20 @@ func TestKVImport_GuardsTheLockedKeysOfAListing(t *testing.T) {
 	wantLine(t, "kv import held.json", 1, "may end with its session")
 	wantLine(t, "send m/ --file held.json --to here", 1, "--allow-permanent")
 	succeedLines(t, "kv import free.json")
+}
+
+func TestUndo_GuardsTheSessionKeysOfAFormerMirror(t *testing.T) {
+	succeed(t, "mirror", "m/", "--id", "m", "--from", startMigration(t))
+	revision := func() uint64 {
+		var written writeReport
+		_ = json.Unmarshal([]byte(succeedLines(t, "kv incr counter --json")), &written)
+		return written.Index
+	}
+	mirrored := revision()
+	succeedLines(t, "jobs switch m")
+	released := revision()
+	t.Setenv(cliutil.StrictVariable, "1")
+	wantLine(t, fmt.Sprint("undo m/ --yes --rev ", mirrored), 1, "--allow-permanent")
+	wantLine(t, fmt.Sprint("kv export m/ --rev ", mirrored), 0, "maybe_ephemeral")
+	wantNoWarning(t, "kv delete m/plain", fmt.Sprint("undo m/ --yes --rev ", released))
 }

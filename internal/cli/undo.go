@@ -186,6 +186,12 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		if err := checkMissingSlash(cmd, c, prefix, "all", preview.firstKeys...); err != nil {
 			return err
 		}
+		if plan.MaybeEphemeral && (sum.Created > 0 || preview.partial) {
+			const hazard = "some of the keys may have ended with a session at the source of their former mirror, and would come back as permanent keys"
+			if err := cliutil.Guard(cmd, allowPermanent, hazard, "check the keys with --dry-run"); err != nil {
+				return err
+			}
+		}
 		if err := cliutil.Confirm(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
 			return err
 		}

@@ -1,0 +1,87 @@
+package node
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
+
+// prepareRelease commits the changes that must precede c, if it releases a mirror.
+func (wg *writeGate) prepareRelease(c command.Command) error {
+	set := releasedMirror(c)
+	if set == nil {
+		return nil
+	}
+	if err := wg.pauseReleasedLocks(set); err != nil {
+		return err
+	}
+	return wg.recordReleased(set.Mirror.Scope)
+}
+
+// recordReleased adds a mirror's scope to command.SettingReleasedMirrors if its history may have keys that ended with a session.
+func (wg *writeGate) recordReleased(scope command.Scope) error {
+	view, err := wg.state.View()
+	if err != nil {
+		return err
+	}
+	mirrored, _ := command.ReadMirroredScopes(view)      // the state machine reports this error
+	released, at, _ := command.ReadReleasedMirrors(view) // an invalid list must not prevent a release
+	released = append(released[max(0, len(released)+1-command.MaxMirrors):], command.ReleasedMirror{Scope: scope, Until: view.Revision()})
+	view.Close()
+	put := &command.SettingPut{Name: command.SettingReleasedMirrors, Value: bytesutil.MustJSON(released), CAS: true, Index: at}
+	if mirrored.Within(scope).Ephemeral && wg.submitOwn(put) != nil {
+		return command.ErrNotLeader // the release has not been proposed, so it can be retried
+	}
+	return nil
+}
+
+// pauseReleasedLocks pauses the locks on a mirror's keys, because the source may have granted them.
+func (wg *writeGate) pauseReleasedLocks(set *command.MirrorSet) error {
+	m := &set.Mirror
+	clock := wg.cluster.tenure()
+	if clock == nil {
+		return command.ErrNotLeader
+	}
+	length, err := wg.lockPauseOfSource(m.ID)
+	if err != nil || length <= 0 {
+		return err
+	}
+	now := clock.now()
+	keys := command.PausedKeys{Key: []byte(m.Prefix), IsPrefix: true, Except: m.Except, Until: now + command.Stamp(length)}
+	if set.PauseLocks {
+		keys.Until = command.Never
+	}
+	var full error
+	_, err = wg.updateLockPause(func(_ command.View, p *command.LockPause) bool {
+		if slices.ContainsFunc(p.Keys, func(k command.PausedKeys) bool {
+			return k.Until == keys.Until && k.IsPrefix && string(k.Key) == m.Prefix && slices.Equal(k.Except, m.Except)
+		}) {
+			return false
+		}
+		p.Keys = append(slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Until <= now }), keys)
+		if len(p.Keys) > command.MaxPausedKeys+command.MaxMirrors {
+			full = command.ErrBusy.With("%s on too many prefixes to add this mirror's, because %s", command.LocksPaused, command.LockPauseReason)
+		}
+		return full == nil
+	})
+	return cmp.Or(err, full)
+}
+
+// lockPauseOfSource returns the SourceGuarantees.LockPause in a mirror's cursor, or the maximum if the cursor is invalid.
+func (wg *writeGate) lockPauseOfSource(mirror string) (time.Duration, error) {
+	view, err := wg.state.View()
+	if err != nil {
+		return 0, err
+	}
+	defer view.Close()
+	cursor, err := view.MirrorCursor(mirror)
+	var source command.SourceGuarantees
+	if len(cursor) > 0 && json.Unmarshal(cursor, &source) != nil {
+		return command.MaxLockPause, err
+	}
+	return min(source.LockPause, command.MaxLockPause), err
+}
