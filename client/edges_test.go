@@ -163,3 +163,31 @@ func TestWatch_DoesNotResumeWithAnotherHeldSubset(t *testing.T) {
 		t.Errorf("with another subset: %v", err)
 	}
 }
+
+func TestWatch_SkipsAnEdgeOfAnotherSiteThatHoldsOtherKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		atOwn, events, stop := 0, 0, errors.New("stop")
+		c, _ := New(Config{Addresses: []string{"own:1", "other:1"}, HTTP: &http.Client{Transport: stream(func(r *http.Request) (*http.Response, error) {
+			site, w := r.URL.Hostname(), httptest.NewRecorder()
+			if site == "own" {
+				if atOwn++; atOwn == 2 || atOwn == 3 {
+					return nil, io.ErrUnexpectedEOF
+				}
+			}
+			w.Header().Set("X-Holdfast-Held", "true")
+			w.Header().Set("X-Holdfast-Site", site)
+			w.Header().Set("X-Holdfast-Held-Subset", site)
+			io.WriteString(w, putEvent("8.0", 8))
+			return w.Result(), nil
+		})}})
+		err := c.Watch(t.Context(), "", Start{}, func(Event) error {
+			if events++; events == 2 {
+				return stop
+			}
+			return nil
+		}, Held())
+		if err != stop || atOwn != 4 {
+			t.Errorf("got %v after %d attempts at its own edge", err, atOwn)
+		}
+	})
+}

@@ -155,6 +155,7 @@ type watcher struct {
 	resumed   bool   // the watch continues an earlier one
 	cluster   string // ID of the cluster being watched; empty until a server reports it
 	subset    string // identifies the held part of the prefix; empty if the server holds all of it
+	edgeSite  string // the site of the last stream, if an edge has applied the Held option to it
 	rules     string // Meta.rules of the first response
 	lastRules string // Meta.rules as the last stream has stated them
 	events    int
@@ -198,6 +199,10 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 	received.Add(1)
 	defer func() { _ = res.Body.Close() }()
 	meta := parseMeta(s, res.Header)
+	subset := res.Header.Get("X-Holdfast-Held-Subset")
+	if subset != "" && subset != w.subset && w.edgeSite != "" && meta.Site != w.edgeSite {
+		return otherSubsetError(s)
+	}
 	w.follower.awaited = 0
 	if dog.timer.Stop(); w.leavesStale(ctx, meta) {
 		return nil
@@ -214,12 +219,13 @@ func (w *watcher) follow(ctx context.Context, s server, received *atomic.Int64) 
 		w.rules = meta.rules
 	}
 	w.noteRules(meta.rules)
-	subset := res.Header.Get("X-Holdfast-Held-Subset")
 	if (w.connected || w.resumed) && subset != w.subset {
 		w.ended = subsetChangedError(s, meta.Applied)
 		return nil
 	}
-	w.subset = subset
+	if w.subset, w.edgeSite = subset, ""; meta.Held {
+		w.edgeSite = meta.Site
+	}
 	dog.limit = heartbeatInterval + w.c.timeout
 	dog.reset()
 	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, 64<<10), id: w.request.lastEventID}
@@ -375,6 +381,14 @@ func subsetChangedError(s server, oldest uint64) error {
 		Address: s.address, Code: command.ErrCompacted.Code, Oldest: oldest, sentinel: command.ErrCompacted,
 		Message: "the edge's subset changed, or the watch moved to a node that holds other keys",
 		Hint:    "restart the watch from the current state",
+	}
+}
+
+// otherSubsetError makes a watch with the Held option skip an edge of another site, where its keys would seem deleted.
+func otherSubsetError(s server) error {
+	return &Error{
+		Address: s.address, Status: http.StatusServiceUnavailable, Code: command.ErrOutsideSubset.Code, sentinel: command.ErrOutsideSubset,
+		Message: s.address + " is an edge of another site, and holds other keys",
 	}
 }
 
