@@ -45,6 +45,8 @@ func unreachableRemedy(err *client.UnreachableError) string {
 			return named.Hint + " (see --http-addr)"
 		case errors.As(t.Err, new(x509.UnknownAuthorityError)):
 			return "pass the CA certificate with --ca-file; holdfast operator ca prints it on a host that has the cluster secret"
+		case errors.As(t.Err, new(x509.CertificateInvalidError)):
+			return "check this host's clock, and the validity of the node's certificate"
 		case errors.As(t.Err, new(x509.HostnameError)):
 			return "use a name from the certificate in --http-addr or --tls-server-name"
 		case errors.As(t.Err, &alert) && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate"):
