@@ -118,7 +118,9 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	if err != nil {
 		return err
 	}
-	conn.OnHealth = reportKeys(cmd.ErrOrStderr())
+	source := &envSource{needsLeader: conn.AuthMethod != "" && conn.FallbackTokenFile == "", flags: flags, line: line, log: cmd.ErrOrStderr()}
+	source.warnings = retryWarner{w: source.log, prefix: "the command keeps running, and a change is not applied: "}
+	conn.OnHealth = source.warnings.reportKeys
 	c, err := conn.Open()
 	if err != nil {
 		return cliutil.WithStatus(execFailed, err)
@@ -131,7 +133,7 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 	if err != nil {
 		return cliutil.WithStatus(execFailed, err)
 	}
-	source := &envSource{c: c, needsLeader: conn.AuthMethod != "" && conn.FallbackTokenFile == "", flags: flags, inherited: flags.inherit(os.Environ(), token), line: line, log: cmd.ErrOrStderr()}
+	source.c, source.inherited = c, flags.inherit(os.Environ(), token)
 	defer source.close()
 	env, err := source.open(cmd.Context())
 	if err != nil {

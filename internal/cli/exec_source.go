@@ -34,6 +34,7 @@ type envSource struct {
 	inherited   map[string]string
 	line        []string
 	log         io.Writer
+	warnings    retryWarner
 	needsLeader bool // the client gets its token from a login, and has no fallback
 
 	caches []*client.Cache // one for each prefix
@@ -171,7 +172,6 @@ func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []s
 			}
 		}()
 	}
-	warnings := retryWarner{w: s.log, prefix: "the command keeps running, and a change is not applied: "}
 	for {
 		select {
 		case <-ctx.Done():
@@ -187,7 +187,7 @@ func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []s
 		case ctx.Err() != nil:
 			return
 		case err != nil:
-			warnings.warn(err)
+			s.warnings.warn(err)
 			// Nothing else announces that the cluster or the program is back.
 			if errors.Is(err, errKeysUnavailable) || cliutil.ExitStatus(err) > execFailed {
 				retry.Sleep(ctx, execRetryDelay)
@@ -195,7 +195,7 @@ func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []s
 			}
 			continue
 		}
-		if warnings.succeeded(); !slices.Equal(next, env) {
+		if s.warnings.succeeded(); !slices.Equal(next, env) {
 			select {
 			case updates <- next:
 				env = next

@@ -38,7 +38,7 @@ func TestEnvSource_StartsAtTheRevisionOfALaggingPrefix(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := envSource{c: c, flags: &execFlags{}, inherited: map[string]string{}, line: []string{"true"}, log: io.Discard}
+	s := envSource{c: c, flags: &execFlags{}, inherited: map[string]string{}, line: []string{"true"}, log: io.Discard, warnings: retryWarner{w: io.Discard}}
 	s.flags.prefixes = []string{"own/", "config/"}
 	for i, value := range []string{"old", "new"} {
 		cli(t, "", "kv", "put", "config/V", value)

@@ -95,7 +95,8 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	if err := checkWholeStore(cmd, prefix); err != nil {
 		return err
 	}
-	f.conn.OnHealth = reportKeys(cmd.ErrOrStderr())
+	warnings := retryWarner{w: cmd.ErrOrStderr()}
+	f.conn.OnHealth = warnings.reportKeys
 	c, opts, err := f.reads.open(cmd, &f.conn)
 	if err != nil {
 		return err
@@ -107,7 +108,6 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	}
 	f.client = c
 	started, written, filtered, partial := false, false, false, false
-	warnings := retryWarner{w: cmd.ErrOrStderr()}
 	// A node does not tell a client without a token that it has filtered a response.
 	anonymous := !f.conn.Authenticates()
 	var previous []command.Record

@@ -3,7 +3,9 @@ package cli
 import (
 	"fmt"
 	"io"
+	"sync"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -11,7 +13,11 @@ import (
 type retryWarner struct {
 	w      io.Writer
 	prefix string
-	last   string // the cause of the last warning
+
+	mu           sync.Mutex
+	last         string // the cause of the last warning; guarded by mu
+	failing      bool   // guarded by mu
+	owesRecovery bool   // reportKeys has held back its report of a recovery; guarded by mu
 }
 
 // warn prints err, unless the last warning had the same cause. The text of an outage changes with its
@@ -22,11 +28,32 @@ func (r *retryWarner) warn(err error) {
 	if isUnavailable(err) {
 		cause = cliutil.ErrorCode(err)
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if cause != r.last {
 		fmt.Fprintf(r.w, "warning: %s%s\n", r.prefix, text)
 	}
-	r.last = cause
+	r.last, r.failing = cause, true
 }
 
 // succeeded makes the next failure print a warning again.
-func (r *retryWarner) succeeded() { r.last = "" }
+func (r *retryWarner) succeeded() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.owesRecovery {
+		reportKeys(r.w)(client.FollowerHealth{})
+	}
+	r.last, r.failing, r.owesRecovery = "", false, false
+}
+
+// reportKeys is like the function of that name. While the step fails, the recovery of a node does not make the
+// output current, so the report waits for the step, and the step's warning is repeated.
+func (r *retryWarner) reportKeys(h client.FollowerHealth) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.owesRecovery = r.failing && h.Err == nil && !h.Stale; r.owesRecovery {
+		r.last = ""
+	} else {
+		reportKeys(r.w)(h)
+	}
+}

@@ -28,3 +28,16 @@ func TestRetryWarner_WarnsOnceForEachOutage(t *testing.T) {
 		t.Errorf("four problems printed %q", &out)
 	}
 }
+
+func TestRetryWarner_ReportsNoRecoveryWhileItsStepFails(t *testing.T) {
+	var out strings.Builder
+	r := retryWarner{w: &out}
+	r.warn(errors.New("frozen"))
+	r.reportKeys(client.FollowerHealth{})
+	r.warn(errors.New("frozen"))
+	r.succeeded()
+	r.succeeded()
+	if want := "warning: frozen\nwarning: frozen\nholdfast: the keys are up to date again\n"; out.String() != want {
+		t.Errorf("got %q, want %q", &out, want)
+	}
+}
