@@ -55,8 +55,8 @@ type ACLSetting struct {
 	Flags map[string]ACLMode `json:",omitempty"`
 	// WasEnforced is set while Mode is empty, if the tokens are known to have been in use.
 	WasEnforced bool `json:",omitempty"`
-	// Unflagged is set if no voter's flags are as strict as Mode, or if an operator has chosen to enforce ACLs.
-	// The setting then needs LevelFleets, because an older version would follow only its flags.
+	// Unflagged is set if no voter's flags are as strict as Mode. The setting then needs LevelFleets,
+	// because an older version would follow only its flags.
 	Unflagged bool `json:",omitempty"`
 	// ChosenAt is a lower bound of the revision at which an operator last set the mode, or 0 if it only follows from flags.
 	ChosenAt uint64 `json:",omitempty"`
@@ -123,8 +123,7 @@ func (s ACLSetting) WithFlags(members []Member, name string, flags ACLMode) ACLS
 	case s.Mode == "" && majority == ACLOff && s.WasEnforced:
 		next.Mode = ACLDeny
 	}
-	next.Unflagged = AllSupport(members, LevelFleets) &&
-		(next.ChosenAt > 0 && next.Mode.Enforces() || modes[0] != "" && next.Mode.Compare(strictest) > 0)
+	next.Unflagged = AllSupport(members, LevelFleets) && modes[0] != "" && next.Mode.Compare(strictest) > 0
 	return next
 }
 

@@ -21,7 +21,6 @@ func TestACLSetting_WithFlags(t *testing.T) {
 		{"flags never lower the mode", ACLSetting{Mode: ACLDeny, Flags: flags{"n2": ACLOff, "n3": ACLOff}}, ACLOff, ACLDeny, true},
 		{"an earlier version had turned ACLs off", ACLSetting{Flags: flags{"n2": ACLOff}}, ACLOff, ACLOff, false},
 		{"one voter forgets the flag in an upgrade", ACLSetting{Flags: flags{"n2": ACLDeny}}, ACLOff, ACLDeny, false},
-		{"a chosen mode rules out a downgrade", ACLSetting{Mode: ACLDeny, ChosenAt: 7}, ACLDeny, ACLDeny, true},
 		{"all voters forget it", ACLSetting{WasEnforced: true, Flags: flags{"n2": ACLOff}}, ACLOff, ACLDeny, false},
 	} {
 		if got := tt.before.WithFlags(members, "n1", tt.ofN1); got.Mode != tt.want || got.Unflagged != tt.unflagged {

@@ -72,7 +72,14 @@ func (c *SitePolicyChange) Overridden(before SitePolicies, sites SiteLabels) map
 		return nil // the first is meant only for the sites without a policy
 	}
 	overridden, after := map[string]string{}, before.With(c.Site, c.Apply(nil))
-	for site, labels := range sites {
+	names := sites.Names()
+	for _, p := range before {
+		if IsSiteName(p.Site) { // its edges may not have joined yet
+			names = append(names, p.Site)
+		}
+	}
+	for _, site := range names {
+		labels := sites[site]
 		if p := after.Select(site, labels); SelectsSite(c.Site, site, labels) && p.Site != c.Site && changes(p) {
 			overridden[site] = p.Site
 		}

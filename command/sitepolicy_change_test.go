@@ -23,3 +23,10 @@ func TestSitePolicyChange_KeepsWhatItDoesNotName(t *testing.T) {
 		t.Errorf("%+v has lost its history age", p)
 	}
 }
+
+func TestSitePolicyChange_IsOverriddenAtASiteThatHasNotJoined(t *testing.T) {
+	change := SitePolicyChange{Site: "shop-*", NoKeys: new(true)}
+	if got := change.Overridden(SitePolicies{{Site: "shop-9", ReadOnly: true}}, nil); got["shop-9"] != "shop-9" {
+		t.Errorf("got %v", got)
+	}
+}
