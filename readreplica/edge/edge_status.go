@@ -161,8 +161,8 @@ func (e *Edge) degraded() string {
 	}
 	if damage := e.cfg.Replica.Damaged(); damage != nil {
 		reasons = append(reasons, damage.Error())
-	} else if e.cfg.Replica.State().HasLostEntries() {
-		reasons = append(reasons, "the disk had no room for some changes of policies or settings, so the requests that need them fail until this edge has a link")
+	} else if e.cfg.Replica.HasOmissions() || e.cfg.Replica.State().HasLostEntries() {
+		reasons = append(reasons, "the disk had no room for some changes of tokens or policies, so the requests that need them fail until this edge has a link")
 	}
 	if len(reasons) > 0 && e.cfg.Replica.MayForgetRevocations() {
 		reasons = append(reasons, cannotRecordReason)

@@ -57,6 +57,7 @@ type Replica struct {
 	closed                  atomic.Bool
 	cannotRecordRevocations atomic.Bool // see MayForgetRevocations
 	mayHaveLostRevocations  atomic.Bool
+	loadedOmissions         bool // set only by Open
 	diskError               atomic.Pointer[error]
 	certified               atomic.Int64 // Unix nanoseconds
 	settingsChanges         atomic.Uint64

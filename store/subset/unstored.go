@@ -97,6 +97,7 @@ func (r *Replica) loadUnstored(spare *spare) {
 	if u.base != s.Catalog.Digest() { // more entries may have been lost since
 		u.diff.Delete = slices.DeleteFunc(u.diff.Delete, func(name string) bool { return name == EntryLost })
 	}
+	r.loadedOmissions = len(u.omitted) > 0
 	r.setInMemory(s.Head.WithCatalogOf(u.head), u.applyTo(s.Catalog).DiffFrom(s.Catalog))
 }
 

@@ -1,6 +1,7 @@
 package subset
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -34,7 +35,9 @@ func upgradedOnAFullDisk(t *testing.T, entries []Entry) *Replica {
 }
 
 func TestOpen_KeepsRevocationsWithoutReservedSpace(t *testing.T) {
-	token := func(i int) string { return fmt.Sprintf("%s%064d", EntryOfSetting+command.SettingsOfSecrets, i) }
+	token := func(i int) string {
+		return fmt.Sprintf("%s%x", EntryOfSetting+command.SettingsOfSecrets, sha256.Sum256([]byte{byte(i)}))
+	}
 	policy := func(i int) string { return fmt.Sprintf("%sacl/policy/%d", EntryOfSetting, i) }
 	for _, changes := range []int{1, 100} {
 		var entries []Entry
@@ -44,7 +47,7 @@ func TestOpen_KeepsRevocationsWithoutReservedSpace(t *testing.T) {
 		r := upgradedOnAFullDisk(t, entries)
 		var d CatalogDiff
 		for i := range changes {
-			d.Delete, d.Put = append(d.Delete, token(i)), append(d.Put, jsonEntry(policy(i), "denies"), jsonEntry(policy(1000+i), "denies"))
+			d.Delete, d.Put = append(d.Delete, token(i)), append(d.Put, jsonEntry(policy(i), strings.Repeat("denies", 2000)), jsonEntry(policy(1000+i), "denies"))
 		}
 		r.applyInMemory(r.State().Head, d)
 		for restart := range 2 {
@@ -61,7 +64,7 @@ func TestOpen_KeepsRevocationsWithoutReservedSpace(t *testing.T) {
 					t.Fatalf("after %d changes, %s is %q, with error %v", changes, put.Name, e.Value, err)
 				}
 			}
-			if _, kept, err := r.State().entry(policy(150)); !kept || r.MayForgetRevocations() || r.MayHaveLostRevocations() {
+			if _, kept, err := r.State().entry(policy(150)); !kept || r.HasOmissions() != (changes > 1) || r.MayForgetRevocations() || r.MayHaveLostRevocations() {
 				t.Errorf("an unchanged policy is kept: %v (%v); may forget: %v; may have lost: %v", kept, err, r.MayForgetRevocations(), r.MayHaveLostRevocations())
 			}
 		}

@@ -20,8 +20,9 @@ func (u *unstored) encodeWithin(limit int, stored *Catalog) []byte {
 		return b
 	}
 	changes := withdrawingChanges(u.diff, stored)
+	const bytesPerName = 8 // enough to make a false match very rare
 	for room := limit; ; room = room * 3 / 4 {
-		if b = u.summary(changes, room, limit/3).encode(); len(b) <= limit || room == 0 {
+		if b = u.summary(changes, room, min(limit/2, 64+bytesPerName*len(changes))).encode(); len(b) <= limit || room == 0 {
 			return b
 		}
 	}
@@ -46,7 +47,9 @@ func withdrawingChanges(d CatalogDiff, stored *Catalog) (changes []entryChange) 
 	changes = slices.DeleteFunc(changes, func(c entryChange) bool {
 		return c.Name == EntryPartial || isIndividual(c.Name) && (!isOfOneToken(c.Name) || stored.get(c.Name) == nil)
 	})
-	slices.SortStableFunc(changes, func(a, b entryChange) int { return cmp.Compare(a.rank(), b.rank()) })
+	slices.SortStableFunc(changes, func(a, b entryChange) int {
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(len(a.Value), len(b.Value)))
+	})
 	return changes
 }
 
@@ -66,9 +69,9 @@ func isIndividual(name string) bool {
 	return slices.ContainsFunc(individual, func(r NameRange) bool { return r.From <= name && name < r.To })
 }
 
+// isOfOneToken reports whether an entry holds a token. The other individual entries grant nothing.
 func isOfOneToken(name string) bool {
-	setting, isSetting := strings.CutPrefix(name, EntryOfSetting)
-	return isSetting && command.IsSettingOfOneToken(setting)
+	return strings.HasPrefix(name, EntryOfSetting+command.SettingsOfSecrets) && isIndividual(name)
 }
 
 // summary returns u with the changes that fit in about room bytes, and with the names of the others in a filter.
@@ -117,4 +120,9 @@ func (u *unstored) applyTo(c *Catalog) *Catalog {
 	}
 	first := catalogKey(u.common.From)
 	return c.withGaps(gaps{{After: first[:len(first)-1], Before: catalogKey(u.common.To)}})
+}
+
+// HasOmissions reports whether some requests fail, because Open found only the names of the entries that they need.
+func (r *Replica) HasOmissions() bool {
+	return r.loadedOmissions && r.State().Catalog.get(EntryPartial) != nil
 }

@@ -23,7 +23,7 @@ type Reserved struct {
 	// Slot is the size of each half of the file.
 	Slot int
 	// Host is the path of a file that uses only the first HostOffset bytes of its first disk block. The rest of
-	// that block serves as a single slot if the disk was already full when the space was to be reserved.
+	// that block serves as a single compressed slot if the disk was already full when the space was to be reserved.
 	Host string
 }
 
@@ -38,7 +38,7 @@ var (
 func (r Reserved) Read() ([]byte, error) {
 	borrowed := r.readHost()
 	if content, ok := r.decodeSlot(borrowed); ok {
-		return content, nil
+		return bytesutil.Inflate(content, maxHostContent)
 	}
 	f, err := os.Open(r.Path)
 	if errors.Is(err, fs.ErrNotExist) && len(bytes.Trim(borrowed, "\x00")) > 0 {
@@ -82,8 +82,7 @@ func (r Reserved) Write(encode func(limit int) []byte) (inHost bool, err error) 
 		return false, r.clearHost()
 	}
 	for _, block := range []int{largeBlock, smallBlock} {
-		size := block - HostOffset
-		if b := r.encodeSlot(encode(size - slotHeader)); len(b) <= size && r.writeHost(b) == nil {
+		if b := r.compressSlot(encode, block-HostOffset); b != nil && r.writeHost(b) == nil {
 			return true, nil
 		}
 	}

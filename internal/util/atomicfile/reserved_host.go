@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"io"
 	"os"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // HostOffset is the offset of the slot in a Reserved.Host.
@@ -15,6 +17,20 @@ const (
 	largeBlock = 4096
 	smallBlock = 1024
 )
+
+// maxHostContent limits the content of the slot in a host before compression.
+const maxHostContent = 64 << 10
+
+// compressSlot returns a slot of at most size bytes with as much content as possible, or nil if none fits.
+func (r Reserved) compressSlot(encode func(limit int) []byte, size int) []byte {
+	for limit := maxHostContent; limit > size/2; limit = limit * 3 / 4 {
+		content := encode(limit)
+		if b := r.encodeSlot(bytesutil.Deflate(content)); len(content) <= limit && len(b) <= size {
+			return b
+		}
+	}
+	return nil
+}
 
 // readHost returns as much of the slot in the host as can be read.
 func (r Reserved) readHost() []byte {
