@@ -36,10 +36,11 @@ type Member interface {
 // entries. Each applies until the member's state has caught up with it. The zero value is ready for use,
 // and it is safe for concurrent use.
 type Overrides struct {
-	mu       sync.Mutex
-	settings map[string]override // by name, guarded by mu
-	lost     bool                // guarded by mu; see Lost
-	omitted  omissions           // guarded by mu
+	mu         sync.Mutex
+	settings   map[string]override // by name, guarded by mu
+	lost       bool                // guarded by mu; see Lost
+	omitted    omissions           // guarded by mu
+	unverified unverified          // guarded by mu
 	// fetched is the position of the oldest token that Records has fetched since the last request for
 	// changes, or zero. Its later changes may have been ignored, so they are requested again. It is guarded by mu.
 	fetched position
@@ -90,14 +91,22 @@ func (o *Overrides) apply(v command.View, changes TokenChanges, asked bool) (cha
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if changes.Gap && changes.Epoch == positionOf(v).Epoch {
+		o.distrustNewTokens(v, changes.position)
+	}
 	for i, s := range changes.Settings {
 		old, overridden := o.settings[s.Name]
 		if overridden {
 			own[i] = &old.Setting
+		} else if asked && own[i] != nil && o.unverified.hides(v, *own[i]) {
+			own[i] = nil
 		}
 		switch was := own[i]; {
-		case was != nil && exists(*was) == exists(s) && bytes.Equal(was.Value, s.Value):
 		case was != nil && !exists(*was) && !overridden && !asked && isFetchedOnUse(s.Name):
+			if !exists(s) || s.ModifyRevision > s.CreateRevision {
+				o.distrustNewTokens(v, changes.position)
+			}
+		case was != nil && exists(*was) == exists(s) && bytes.Equal(was.Value, s.Value):
 		case s.Name == command.SettingACLMode && changes.Epoch != positionOf(v).Epoch && !enforces(s.Value):
 			// A promoted site may never have received the write that turned ACLs on.
 		default:
@@ -211,6 +220,8 @@ func (o overlay) Setting(name string) (value []byte, revision uint64, err error)
 		return s.Value, s.ModifyRevision, nil
 	} else if o.overrides.omissions().has(name) {
 		return nil, 0, errOmitted
+	} else if o.isUnverified(name) {
+		return nil, 0, nil
 	}
 	return o.view.Setting(name)
 }
@@ -218,13 +229,14 @@ func (o overlay) Setting(name string) (value []byte, revision uint64, err error)
 // Settings implements Records.
 func (o overlay) Settings(name, after string, fn func(command.Setting) bool) error {
 	s, overridden := o.get(name)
-	if !overridden && o.overrides.omissions().has(name) {
-		return errOmitted
-	} else if !overridden {
-		return o.view.Settings(name, after, fn)
-	}
-	if exists(s.Setting) {
+	switch {
+	case overridden && exists(s.Setting):
 		fn(s.Setting)
+	case overridden:
+	case o.overrides.omissions().has(name):
+		return errOmitted
+	case !o.isUnverified(name):
+		return o.view.Settings(name, after, fn)
 	}
 	return nil
 }

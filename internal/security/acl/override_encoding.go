@@ -38,10 +38,10 @@ const (
 // Encode returns the overrides for Load, in at most limit bytes. If they do not all fit, it keeps only the names of
 // some. owner is the ID of the member, because the revisions mean nothing to a node with other data.
 //
-//	flags | owner | omitted names | for each: name | value | create and modify revision | epoch | revision
+//	flags | owner | omitted names | unverified | for each: name | value | create and modify revision | epoch | revision
 func (o *Overrides) Encode(owner string, limit int) []byte {
 	o.mu.Lock()
-	all, lost, omitted := slices.Collect(maps.Values(o.settings)), o.lost, o.omitted
+	all, lost, omitted, u := slices.Collect(maps.Values(o.settings)), o.lost, o.omitted, o.unverified
 	o.mu.Unlock()
 	slices.SortFunc(all, func(a, b override) int {
 		return cmp.Or(cmp.Compare(a.rank(), b.rank()), strings.Compare(a.Name, b.Name))
@@ -54,11 +54,12 @@ func (o *Overrides) Encode(owner string, limit int) []byte {
 		if omitted.common {
 			flags |= flagOmitsCommon
 		}
-		return bytesutil.AppendText(bytesutil.AppendText([]byte{flags}, owner), []byte(omitted.names))
+		b := bytesutil.AppendText(bytesutil.AppendText([]byte{flags}, owner), []byte(omitted.names))
+		return binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, u.after), u.until.Epoch), u.until.Revision)
 	}
 	kept, left := encodeOverrides(all, limit-len(header()))
-	if len(left) > 0 || len(omitted.names) > limit/3 {
-		omitted.names = omitted.names.Resized(limit / 3)
+	if len(left) > 0 || len(omitted.names) > limit/2 {
+		omitted.names = omitted.names.Resized(limit / 2)
 		kept, left = encodeOverrides(all, limit-len(header()))
 	}
 	for _, name := range left {
@@ -102,6 +103,7 @@ func (s override) rank() int {
 func (o *Overrides) Load(owner string, b []byte) error {
 	f := &bytesutil.Fields{Left: b}
 	flags, of, omitted := f.Uvarint(), string(f.Bytes()), slices.Clone(f.Bytes())
+	u := unverified{f.Uvarint(), position{f.Uvarint(), f.Uvarint()}}
 	var all []override
 	for len(f.Left) > 0 && !f.Failed() {
 		s := command.Setting{Name: string(f.Bytes()), Value: slices.Clone(f.Bytes()), CreateRevision: f.Uvarint(), ModifyRevision: f.Uvarint()}
@@ -118,6 +120,7 @@ func (o *Overrides) Load(owner string, b []byte) error {
 	if o.lost = o.lost || flags&flagLost != 0; len(omitted) > 0 {
 		o.omitted = omissions{omitted, flags&flagOmitsCommon != 0}
 	}
+	o.unverified = cmp.Or(o.unverified, u)
 	for _, s := range all {
 		o.put(s)
 	}

@@ -58,6 +58,7 @@ func (o *Overrides) Refresh(ctx context.Context, m Member) {
 		if !more && len(p.uncompared)+len(p.differing) == 0 {
 			if o.SetLost(p.unreadable); !p.unreadable {
 				o.clearOmissions()
+				o.trustTokensOf(state)
 			}
 			return
 		}
@@ -67,7 +68,7 @@ func (o *Overrides) Refresh(ctx context.Context, m Member) {
 // ask sends a request to the leader, and applies the response.
 func (o *Overrides) ask(ctx context.Context, m Member, c TokenCheck) (TokenChanges, error) {
 	changes, err := m.CheckTokens(ctx, c)
-	if err != nil || len(changes.Settings) == 0 {
+	if err != nil || len(changes.Settings) == 0 && !changes.Gap {
 		return changes, err
 	}
 	v, err := m.View()
