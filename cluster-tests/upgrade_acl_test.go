@@ -3,8 +3,13 @@ package clustertests
 import (
 	"encoding/json"
 	"net/http"
+	"os/exec"
 	"slices"
 	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // thirdRelease is the commit of the last release that recorded no ACL mode.
@@ -82,4 +87,66 @@ func TestSend_FromAnOlderClusterWarnsOfAnOpenTarget(t *testing.T) {
 	open.waitReady(open.nodes[0])
 	c.expect(c.nodes[0], true, "", "kv", "put", "app/key", "value", "--token", admin)
 	c.expect(c.nodes[0], true, "need no token", "send", "app/", "--to", open.nodes[0].http, "--token", admin)
+}
+
+// awaitACLNote waits until the node's data directory has the given note.
+func (c *cluster) awaitACLNote(n *node, want command.ACLNote) {
+	c.t.Helper()
+	if !eventually(time.Minute, func() bool {
+		id, err := datadir.ReadIdentity(n.data)
+		return err == nil && id.ACLs == want
+	}) {
+		c.t.Fatalf("%s lacks the note %q", n.name, want)
+	}
+}
+
+func TestDowngrade_IsRefusedWhileANodeReliesOnTheClustersACLMode(t *testing.T) {
+	t.Parallel()
+	old := releaseOrSkip(t, thirdRelease)
+	c, admin := startReleaseWithACLs(t, old)
+	east := c.nodes[3]
+	east.args = slices.DeleteFunc(east.args, func(arg string) bool { return arg == "--acl" })
+	for _, n := range c.nodes {
+		c.stop(n)
+		n.bin = c.bin
+		c.start(n)
+		c.waitReady(n)
+	}
+	check := func(want command.ACLNote) {
+		t.Helper()
+		c.awaitACLNote(east, want)
+		c.stop(east)
+		if out, err := exec.Command(old, "check", east.data).CombinedOutput(); (err != nil) != (want == command.ACLsRequired) {
+			t.Errorf("with the note %q, the older binary reports %v: %s", want, err, out)
+		}
+		east.args = append(east.args, "--acl")
+		c.start(east)
+		c.waitReady(east)
+	}
+	check(command.ACLsRequired)
+	check("")
+	c.expectSoon(c.nodes[0], true, "", "acl", "mode", "deny", "--yes", "--token", admin)
+	check(command.ACLsRequired)
+}
+
+func TestUpgrade_CutOffLearnerRemembersThatACLsWereOff(t *testing.T) {
+	t.Parallel()
+	c, admin := startReleaseWithACLs(t, releaseOrSkip(t, thirdRelease))
+	c.expect(c.nodes[0], true, "", "kv", "put", "key", "value", "--token", admin)
+	east := c.nodes[3]
+	for _, n := range c.nodes {
+		if c.stop(n); n == east {
+			n.bin = c.bin
+		}
+		n.args = slices.DeleteFunc(n.args, func(arg string) bool { return arg == "--acl" })
+		c.start(n)
+		c.waitReady(n)
+	}
+	c.expectSoon(east, true, "value", "kv", "get", "key")
+	c.awaitACLNote(east, command.ACLsIgnored)
+	for _, n := range c.nodes {
+		c.stop(n)
+	}
+	c.start(east)
+	c.expectSoon(east, true, "value", "kv", "get", "key", "--stale")
 }

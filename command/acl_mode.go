@@ -64,6 +64,16 @@ type ACLSetting struct {
 	SinceBootstrap bool `json:",omitempty"`
 }
 
+// ACLNote is a fact about ACLs that a node keeps in its data directory, because earlier versions record no mode.
+type ACLNote string
+
+const (
+	// ACLsIgnored means that the cluster has tokens, but that its leader has an earlier version and does not check them.
+	ACLsIgnored ACLNote = "ignored"
+	// ACLsRequired means that no version that follows only its flags may serve the node's data.
+	ACLsRequired ACLNote = "required"
+)
+
 // ACLStatus is the cluster's ACL mode, with the reasons why the cluster may be more open than intended.
 type ACLStatus struct {
 	Mode ACLMode

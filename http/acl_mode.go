@@ -29,6 +29,8 @@ type enforcement struct {
 type cachedMode struct {
 	changed uint64
 	mode    command.ACLMode
+	// settled is set if the cluster enforces ACLs by an operator's choice, and not only by the flags that it had at an upgrade.
+	settled bool
 }
 
 // flags returns the mode with which the node was started.
@@ -52,7 +54,7 @@ func (s *Server) aclMode() command.ACLMode {
 	if last == nil || last.changed != changed {
 		last = s.readACLMode(changed, last)
 	}
-	if last.mode == "" && s.enforcement.ofLeader.Load() == leaderIgnoresTokens {
+	if last.mode == "" && s.isLeaderIgnoringTokens() {
 		return command.ACLOff
 	}
 	return last.mode
@@ -68,6 +70,7 @@ func (s *Server) readACLMode(changed uint64, last *cachedMode) *cachedMode {
 	if mode == command.ACLOff && acl.IsAssumedOff(v) && !s.enforcement.warned.Swap(true) {
 		s.log.Error(command.AssumedOff, "remedy", command.AssumedOffRemedy)
 	}
+	setting, _, _ := command.ReadACLSetting(v) // modeIn has reported this error
 	v.Close()
 	if err != nil && last != nil {
 		return last
@@ -75,7 +78,7 @@ func (s *Server) readACLMode(changed uint64, last *cachedMode) *cachedMode {
 	if mode != command.ACLOff {
 		s.cfg.ACL.Enforcing()
 	}
-	next := &cachedMode{changed, mode}
+	next := &cachedMode{changed, mode, setting.Mode.Enforces() && (setting.ChosenAt > 0 || setting.SinceBootstrap)}
 	if err != nil {
 		next.changed-- // so that it is read again
 	}

@@ -39,6 +39,9 @@ func (s *Server) recordACLModeLoop() {
 		if last := s.enforcement.cached.Load(); last != nil && last.mode == "" {
 			s.askLeaderAboutTokens(ctx)
 		}
+		if err := s.updateACLNote(); err != nil {
+			s.log.Debug("cannot note the state of ACLs in the data directory", "error", err)
+		}
 		if !recorded || seen != changed {
 			err := s.recordACLFlags(ctx)
 			if seen, recorded = changed, err == nil; !recorded && !errors.Is(err, errNothingToRecord) {
@@ -121,7 +124,7 @@ func (s *Server) recordACLFlags(ctx context.Context) error {
 // wereACLsEnforced reports whether an earlier version has enforced the cluster's tokens until its upgrade. If the
 // first voter to record its flags is the leader, it has no node to ask, and goes by history.
 func (s *Server) wereACLsEnforced(setting command.ACLSetting) (bool, error) {
-	if answer := s.enforcement.ofLeader.Load(); answer != 0 || len(setting.Flags) > 0 {
+	if answer := s.enforcement.ofLeader.Load(); answer != 0 || len(setting.Flags) > 0 || s.isLeaderIgnoringTokens() {
 		return answer == leaderChecksTokens, nil
 	}
 	if s.status.Status().State != "Leader" {

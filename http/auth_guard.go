@@ -59,6 +59,11 @@ type ACL struct {
 	// must then be set too. It is called before the node checks its first token, and may be called again.
 	View      func() (command.View, error)
 	Enforcing func()
+	// Notes, if set, keeps a command.ACLNote across restarts.
+	Notes interface {
+		ACLNote() command.ACLNote
+		SetACLNote(command.ACLNote) error
+	}
 	// Reset reports whether an operator on this host has requested a second bootstrap. It returns
 	// an error if this node cannot allow one. Done clears the request after the bootstrap.
 	Reset func() (wanted bool, err error)

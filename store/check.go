@@ -164,8 +164,8 @@ func (c *checker) identity() error {
 	case id.Edge:
 		return &datadir.Error{Path: c.dir, Cause: "belongs to an edge, and only a member's can be checked",
 			Remedy: "start the edge, which verifies its whole replica and fetches it again if it is corrupt"}
-	case id.Format > datadir.EdgeFormat:
-		return &datadir.Error{Path: c.dir, Cause: fmt.Sprintf("was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, datadir.EdgeFormat),
+	case id.Format > datadir.ACLFormat:
+		return &datadir.Error{Path: c.dir, Cause: fmt.Sprintf("was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, datadir.ACLFormat),
 			Remedy: "check it with that release"}
 	default:
 		c.id = id

@@ -60,6 +60,7 @@ func (r *nodeRun) acl(view func() (command.View, error)) *http.ACL {
 		a.Records = r.tokenRecords
 		r.keepRevocations() // even while ACLs are off, because the disk may be full by the time they come on
 	}
+	a.Notes = r.dir
 	a.Enforcing = func() { r.checksTokens.Store(true) }
 	r.checksTokens.Store(cfg.ACL.Enabled)
 	file := filepath.Join(cfg.DataDir, resetFile)

@@ -474,6 +474,27 @@ func (d *Dir) SetPaused(paused bool) error {
 	return d.change("the paused state", func(id *Identity) { id.Paused = paused })
 }
 
+// ACLNote returns Identity.ACLs.
+func (d *Dir) ACLNote() command.ACLNote { return d.Identity().ACLs }
+
+// SetACLNote durably sets Identity.ACLs, and the format that goes with it.
+func (d *Dir) SetACLNote(note command.ACLNote) error {
+	// No file may appear at the mount point of a disk that has gone, or hide a corrupt identity.
+	if _, err := readIdentityFile(filepath.Join(d.path, IdentityFile)); err != nil {
+		return err
+	}
+	return d.change("the state of ACLs", func(id *Identity) {
+		switch id.ACLs = note; {
+		case note == command.ACLsRequired:
+			id.Format = ACLFormat
+		case id.Edge:
+			id.Format = EdgeFormat
+		default:
+			id.Format = IdentityFormat
+		}
+	})
+}
+
 // SetOutdated durably records that the directory no longer belongs to a member of the cluster.
 func (d *Dir) SetOutdated(o command.Outdated) error {
 	return d.change("the outdated state", func(id *Identity) { id.Outdated = &o })

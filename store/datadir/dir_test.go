@@ -160,7 +160,7 @@ func TestOpen_RejectsBadDirectoryAndChangesNothing(t *testing.T) {
 		{"a newer release wrote it", raftlog.WAL, func(t testing.TB, d string) string {
 			rewriteIdentity(t, d, func(id *Identity) { id.Format = 7 })
 			return d
-		}, "it has format 7, and this version supports up to format 2"},
+		}, "it has format 7, and this version supports up to format 3"},
 		{"the log store is unknown", raftlog.WAL, func(t testing.TB, d string) string {
 			rewriteIdentity(t, d, func(id *Identity) { id.LogStore = "tape" })
 			return d

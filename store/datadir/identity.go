@@ -20,8 +20,10 @@ const (
 	// IdentityFormat is the layout of a member's directory.
 	IdentityFormat = 1
 	// EdgeFormat is the layout of an edge's directory, which older builds would take for that of a
-	// member without data. It is the newest layout.
+	// member without data.
 	EdgeFormat = 2
+	// ACLFormat replaces both while Identity.ACLs is command.ACLsRequired. It is the newest layout.
+	ACLFormat = 3
 )
 
 // Identity identifies a node and records what its data directory holds. It is created with the
@@ -33,7 +35,7 @@ type Identity struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
 	Site string `json:"site"`
-	// Edge is set if the directory belongs to an edge. Of the fields below, an edge uses only Paused and Starts.
+	// Edge is set if the directory belongs to an edge. Of the fields below, an edge uses only Paused, ACLs and Starts.
 	Edge bool `json:"edge,omitempty"`
 	// ClusterID and Epoch identify the cluster that the node belongs to. They are zero until the
 	// node has joined one.
@@ -44,6 +46,8 @@ type Identity struct {
 	LogStore string `json:"log_store,omitempty"`
 	// Paused is set if an operator has paused replication to this node.
 	Paused bool `json:"paused,omitempty"`
+	// ACLs is usually empty.
+	ACLs command.ACLNote `json:"acls,omitempty"`
 	// Starts counts how often the directory has been opened.
 	Starts uint64 `json:"starts"`
 	// HasState and HasMarker are set once the state file and the commit marker have existed. From

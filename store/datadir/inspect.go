@@ -108,8 +108,8 @@ func inspectOnce(path string) (Identity, bool, error) {
 		return fail(err, "give this user read permission", "has an %s that cannot be read", IdentityFile)
 	case err != nil:
 		return fail(err, identityRemedy, "has a corrupt %s", IdentityFile)
-	case id.Format > EdgeFormat:
-		return fail(nil, "run the newer release instead", "was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, EdgeFormat)
+	case id.Format > ACLFormat:
+		return fail(nil, "run the newer release instead", "was written by a newer release: it has format %d, and this version supports up to format %d", id.Format, ACLFormat)
 	}
 	if id.Emptied {
 		return fail(nil, "run holdfast rejoin again to complete it", "was only partly reset, because a rejoin was interrupted")

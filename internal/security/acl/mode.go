@@ -25,11 +25,17 @@ func IsAssumedOff(v command.View) bool {
 	return first > 0 && setting.Mode == command.ACLOff && setting.ChosenAt == 0
 }
 
-// EnforcedAtLastWrite reports whether the newest key was written with a token, or before the bootstrap. It ignores
-// locks, which the cluster releases without a token.
+// EnforcedAtLastWrite reports whether the newest key was written with a token, or before the last change of
+// a token or a policy. It ignores locks, which the cluster releases without a token.
 func EnforcedAtLastWrite(v command.View) (enforced bool, err error) {
 	var newest string
-	revision, err := Bootstrapped(v)
+	var revision uint64
+	for _, space := range []string{spaceTokens, spacePolicies} {
+		err = cmp.Or(err, v.Settings(space, "", func(s command.Setting) bool {
+			revision = max(revision, s.ModifyRevision)
+			return true
+		}))
+	}
 	err = cmp.Or(err, v.Scan("", "", func(r command.Record) bool {
 		if r.ModifyRevision > revision && r.LockIndex == 0 {
 			newest, revision = strings.Clone(r.Key), r.ModifyRevision
