@@ -192,7 +192,7 @@ func newJobsEnd() *cobra.Command {
 		active := j.Kind == command.JobMirror && j.State != command.JobDone
 		if active && !force {
 			unfinished := j.State != command.JobFollowing && (j.Lag == nil || j.Lag.Revision == 0) // A paused job reports no lag.
-			if err := guardRelease(j.cmd, j.To[0].Prefix, j.SourceGuarantees, unfinished); err != nil {
+			if err := guardRelease(j.cmd, j.To[0].Prefix, j.SourceGuarantees, unfinished || j.Problem != ""); err != nil {
 				return err
 			}
 		}

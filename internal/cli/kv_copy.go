@@ -148,6 +148,9 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	if err := (renaming{from: from, to: to, list: copiedKeys(c, from, o.Recurse), moves: f.empties}).checkReplication(cmd, c); err != nil {
 		return err
 	}
+	if o.Recurse {
+		warnOfUnfinishedSource(cmd, f.conn, c, from)
+	}
 	progress := cliutil.NewProgress(cmd.ErrOrStderr())
 	o.Progress = func(r client.CopyResult) {
 		progress.Show(cliutil.ProgressState{Records: r.Keys, Bytes: r.Bytes, Done: int64(r.Keys), Total: int64(r.Total)})

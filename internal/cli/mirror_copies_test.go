@@ -83,3 +83,20 @@ func TestRead_GuardsAnUnfinishedMirror(t *testing.T) {
 	wantLine(t, "kv pull n/ d --partial", 0, "1 created")
 	wantLine(t, "mirrors release m --yes", 0, "may be missing")
 }
+
+func TestMirror_PassesOnThatItsSourceLacksKeys(t *testing.T) {
+	startStrictWithKeys(t, "b/small")
+	succeed(t, "kv", "put", "b/large", strings.Repeat("x", 2000))
+	source, target := os.Getenv("HOLDFAST_HTTP_ADDR"), newSingleNode(t)
+	target.cfg.MaxValue = 1024
+	startNodeWithKeys(t, target)
+	succeedLines(t, "mirror b/ --id ab --detach --from "+source)
+	incomplete := func(want int) {
+		eventually(t, "the mirrors are incomplete", func() bool { return strings.Count(succeedLines(t, "mirrors"), "incomplete") == want })
+	}
+	incomplete(1)
+	wantLine(t, "kv cp --recurse b/ copy/", 0, "may be partial")
+	wantLine(t, "mirror b/ --to here/c/ --id bc --detach", 0, "may be partial")
+	incomplete(2)
+	wantLine(t, "jobs end ab --yes", 0, "may be missing")
+}

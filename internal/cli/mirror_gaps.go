@@ -87,3 +87,12 @@ func (f *followFlags) guardMirrorGaps(cmd *cobra.Command, gaps *transfer.MirrorG
 	}
 	return nil
 }
+
+// warnOfUnfinishedSource warns if the source of a copy in this cluster is a mirror that lacks keys.
+func warnOfUnfinishedSource(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), mirrorAdviceTimeout)
+	defer cancel()
+	if gaps := findMirrorGaps(ctx, conn, c, prefix, ""); gaps != nil && gaps.Unfinished {
+		cliutil.Warner(cmd)(fmt.Sprintf("the copy may be partial, because a mirror has not copied all keys under %q; see holdfast mirrors", prefix))
+	}
+}

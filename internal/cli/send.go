@@ -91,6 +91,9 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	if err := checkExcepts(cmd, c, &f.spec); err != nil {
 		return err
 	}
+	if f.spec.From.Local() {
+		warnOfUnfinishedSource(cmd, f.conn, c, f.spec.From.Prefix)
+	}
 	settled, clusters, err := checkJobExposure(cmd, c, &f.spec)
 	if err != nil {
 		return err

@@ -60,6 +60,11 @@ func readMirrorCoverage(ctx context.Context, s *Snapshot, info Info) (mirrorCove
 	return c, nil
 }
 
+// lacksMirroredKeys reports whether a mirror has yet to copy some keys to the store.
+func (i *Info) lacksMirroredKeys() bool {
+	return slices.ContainsFunc(i.Mirrors, func(m Owned) bool { return m.Copy.Unfinished })
+}
+
 // mirrorAbove returns the index of a mirror whose prefix includes a relative key, or -1.
 func (c *mirrorCoverage) mirrorAbove(key string) int {
 	return slices.IndexFunc(c.Mirrors, func(m Owned) bool { return strings.HasPrefix(c.Scope.Prefix+key, m.Prefix) })

@@ -263,8 +263,12 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 		}
 		m.adopt(own.Cursor)
 	}
+	lacked := m.fromInfo.lacksMirroredKeys()
 	if m.fromInfo, err = m.from.Info(ctx); err != nil {
 		return err
+	}
+	if lacks := m.fromInfo.lacksMirroredKeys(); lacks && !m.cursor.Incomplete || lacked && !lacks {
+		m.needsResync = true // which sets Cursor.Incomplete
 	}
 	m.assumeLockPause()
 	m.ephemeral.CompareAndSwap(false, slices.ContainsFunc(m.fromInfo.Mirrors, func(o Owned) bool { return o.Copy.Ephemeral }))
@@ -421,7 +425,7 @@ func (m *Mirror) resync(ctx context.Context) error {
 	m.compared, m.resyncTook = time.Now(), time.Since(began)
 	m.meter.setCaughtUp(began)
 	m.meter.verified.Store(source.Interruptions)
-	return m.advance(ctx, nil, Cursor{At: from.At, TTLs: m.carriesTTLs(), Incomplete: m.Counter.Counts().Refused > 0})
+	return m.advance(ctx, nil, Cursor{At: from.At, TTLs: m.carriesTTLs(), Incomplete: m.Counter.Counts().Refused > 0 || m.fromInfo.lacksMirroredKeys()})
 }
 
 func (m *Mirror) compare(ctx context.Context, switched bool) error {
