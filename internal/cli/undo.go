@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -123,6 +124,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	fs.StringVar(&o.Author, "author", "", "undo only this author's changes: a token's description or accessor ID, an IP address, or reason:TEXT")
 	fs.Bool("all", false, allKeysHelp)
 	fs.Bool(allowPermanent, false, mirroredPermanentHelp)
+	fs.Bool("partial", false, "confirm undoing a move only at its target, which can delete the only copy of its keys")
 	fs.Bool("allow-wider", false, unprotectedRestoreHelp)
 	fs.BoolVar(&o.Force, "force", false, "also overwrite keys that others have changed since")
 	fs.Uint64Var(&o.Index, "resume", 0, "index from the error message of an interrupted undo, to resume it")
@@ -148,6 +150,8 @@ type undoPreview struct {
 	partial bool
 	// firstKeys holds the keys of the first shownSteps steps.
 	firstKeys []string
+	// replaced holds the first steps that delete or overwrite a key, one for each revision.
+	replaced []command.UndoStep
 	// lastConflict is the key of the last conflict that was listed.
 	lastConflict string
 	// meanwhile holds the keys that were listed as changed since the plan.
@@ -174,6 +178,11 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	}
 	if resumed && (sum.Created > 0 || preview.partial) && (o.Force || plan.Selection == nil && o.Change == 0) {
 		if err := guardCompactedPlan(cmd, c, prefix, plan.Index); err != nil {
+			return err
+		}
+	}
+	if !resumed && cmd.Name() == "undo" { // A restore states that it discards all later changes.
+		if err := checkUndoneMoves(cmd, c, prefix, preview.replaced); err != nil {
 			return err
 		}
 	}
@@ -319,6 +328,10 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 			}
 			if len(preview.firstKeys) < shownSteps {
 				preview.firstKeys = append(preview.firstKeys, s.Key)
+			}
+			known := slices.ContainsFunc(preview.replaced, func(o command.UndoStep) bool { return o.Index == s.Index })
+			if s.Conflict == "" && s.Action != command.UndoCreate && s.Index > 0 && !known && len(preview.replaced) < maxKeysProbed {
+				preview.replaced = append(preview.replaced, s)
 			}
 			if shown[s.Conflict != ""]++; s.Conflict != "" {
 				preview.lastConflict = s.Key
