@@ -119,11 +119,11 @@ is marked as ephemeral is left out, because its key ends with a session.
 			force, _ := cmd.Flags().GetBool("force")
 			unsure := maybeEphemeralCheck{refuse: cliutil.MustConfirm(cmd, force)}
 			warned := false
-			undo := importUndo{prefix: prefix}
+			var undo undoHint
 			if !conn.JSON && !check.skipped {
-				undo.start(cmd.Context(), c)
+				undo.start(cmd.Context(), c, prefix)
 			}
-			done, err := c.Import(cmd.Context(), unsure.watch(check.watch(undo.watch(parsePairs(counted)))), client.ImportOptions{
+			done, err := c.Import(cmd.Context(), unsure.watch(check.watch(undo.watch(prefix, parsePairs(counted)))), client.ImportOptions{
 				Prefix:     prefix,
 				KeepTTLs:   cliutil.MustConfirm(cmd, force),
 				BatchBytes: int(batch),
@@ -158,7 +158,10 @@ is marked as ephemeral is left out, because its key ends with a session.
 			} else if err != nil {
 				return stoppedImport(err, done)
 			}
-			undo.print(cmd, done.Index)
+			undo.print(cmd, c, undo.extent.shared, done.Index)
+			if check.Partial {
+				fmt.Fprintln(cmd.ErrOrStderr(), "note: the export is marked as partial, so its source has keys that were not imported")
+			}
 			if err := waits.check(done.Awaited, done.Index); err != nil && done.Records > 0 {
 				return err
 			}

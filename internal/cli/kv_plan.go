@@ -306,11 +306,6 @@ func checkVisible(cmd *cobra.Command, prefix string, hidden, prune bool) error {
 	return nil
 }
 
-// printUndoHint prints the command that reverts a range of revisions under prefix.
-func printUndoHint(cmd *cobra.Command, prefix string, first, last uint64) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "note: to undo these changes, run holdfast undo %s --first-rev %d --last-rev %d\n", quotePrefix(prefix), first, last)
-}
-
 // apply makes the changes, and returns the index of the last write.
 func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, plan *keysync.Plan, opts []client.WriteOption) (uint64, error) {
 	if len(plan.Changes) == 0 {
@@ -335,7 +330,11 @@ func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, p
 	if err == nil {
 		// A truncated source looks like a deliberate removal of its last keys.
 		if plan.Count(keysync.Delete) > 0 && !f.conn.JSON {
-			printUndoHint(cmd, prefix, f.listedAt+1, meta.Index)
+			hint := undoHint{before: f.listedAt}
+			for _, change := range plan.Changes {
+				hint.add(change.Key)
+			}
+			hint.print(cmd, c, prefix, meta.Index)
 		}
 		return meta.Index, f.waits.checkWrite(meta)
 	}
