@@ -258,9 +258,13 @@ func checkOutdated(cmd *cobra.Command, c *client.Client, source planSource, stor
 	if sign == "" {
 		return nil
 	}
-	hazard := source.name + " may be an outdated copy, because this command " + sign
+	return askOrWarn(cmd, "force", source.name+" may be an outdated copy, because this command "+sign, "fetch all current keys, and repeat your edits")
+}
+
+// askOrWarn is like cliutil.Guard, but never stops a script.
+func askOrWarn(cmd *cobra.Command, flag, hazard, advice string) error {
 	if cliutil.Interactive(cmd) && cliutil.IsTerminal(cmd.ErrOrStderr()) && !allSet(cmd, "yes") {
-		return cliutil.Guard(cmd, "force", hazard, "fetch all current keys, and repeat your edits")
+		return cliutil.Guard(cmd, flag, hazard, advice)
 	}
 	cliutil.Warner(cmd)(hazard)
 	return nil
@@ -300,11 +304,7 @@ func outdatedSign(ctx context.Context, c *client.Client, source planSource, stor
 // not take these writes for those of another client. The argument pruned is set if --prune has succeeded.
 func (o *planOrigin) advance(ctx context.Context, c *client.Client, source planSource, succeeded, pruned bool) {
 	if o.Revision == 0 {
-		if source.replaces {
-			setFileNote(pathOf(source.file), sourceAttribute, "1")
-		} else {
-			setFileNote(source.name, sourceAttribute, "1")
-		}
+		o.noteTarget(source)
 		return
 	}
 	next := o.origin

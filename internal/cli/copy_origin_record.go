@@ -33,7 +33,7 @@ const (
 	entryAttribute = "user.holdfast.entry."
 	// pulledAttribute holds the headDigest of a protected file that kv pull has written, and so may delete.
 	pulledAttribute = "user.holdfast.pulled"
-	// sourceAttribute marks a file or directory without an origin that kv load or kv sync has stored.
+	// sourceAttribute lists the last places, one on each line, to which kv load or kv sync has stored a file or directory without an origin.
 	sourceAttribute = "user.holdfast.source"
 )
 

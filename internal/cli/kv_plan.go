@@ -254,6 +254,11 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Delete)
 			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Update)
 		}
+		if o.Revision == 0 && o.Cluster == "" && !f.force {
+			if err := o.checkUsualTarget(cmd, source); err != nil {
+				return nil, err
+			}
+		}
 		if o.Revision == 0 && source.format == document.JSON && !f.force {
 			if err := checkOutdated(cmd, c, source, stored, o.changes); err != nil {
 				return nil, err
