@@ -129,6 +129,11 @@ func (f *recovery) run(cmd *cobra.Command) error {
 			return err
 		}
 	}
+	if !f.force {
+		if err := keepRenewedKeys(ctx, c, keys); err != nil {
+			return err
+		}
+	}
 	if err := f.keepLaterRecoveries(cmd, c, keys); err != nil {
 		return err
 	}

@@ -100,3 +100,12 @@ func TestJournalRecover_LeavesExpiryToTheCluster(t *testing.T) {
 	wantLine(t, "journal recover aside --yes", 0, "expired in the lost writes")
 	succeed(t, "kv", "list").wantOutput(t, "heartbeat\n")
 }
+
+func TestJournalRecover_KeepsAKeyThatWasWrittenAgainWithItsTTL(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t), "permanent")
+	t.Chdir(t.TempDir())
+	succeedLines(t, "kv put live x --ttl 1h", "kv put idle x --ttl 1h", "operator advance-revision --yes", "kv put live x --ttl 1h")
+	editFile(t, "aside", `{"revision":101,"op":"delete","key":"live"} {"revision":102,"op":"delete","key":"idle"}`)
+	wantLine(t, "journal recover aside --yes", 1, "written again")
+	succeed(t, "kv", "list").wantOutput(t, "live\npermanent\n")
+}

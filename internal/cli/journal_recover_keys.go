@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -34,6 +35,8 @@ type lostKey struct {
 	// The field shared is the key's revision when the timelines diverged, and the field current is
 	// its revision now. Each is 0 if the key did not exist at that time.
 	shared, current uint64
+	// currentTTL is the TTL that the key has now.
+	currentTTL time.Duration
 	// settled is true once shared is known.
 	settled bool
 	// recovered is set if the key has changed after an earlier run had recovered it.
@@ -66,7 +69,7 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 	if !exists && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
 	}
-	k.current = now.ModifyRevision
+	k.current, k.currentTTL = now.ModifyRevision, now.TTL
 	equal := k.Action == "put" && exists && now.Copied().Equal(k.last.Copied())
 	switch {
 	case k.Expired && now.TTL > 0 && (k.last.TTL == 0 || k.last.TTL == now.TTL):
