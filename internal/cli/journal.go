@@ -191,6 +191,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		if err := checkCanClaim(cmd, &cfg, override, yes); err != nil {
 			return err
 		}
+		warnOfMovedJournal(cmd, c, &cfg)
 		cfg.Source, cfg.Log = c, hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Output: cmd.ErrOrStderr(), JSONFormat: conn.JSON})
 		cfg.Log.Info("following", "nodes", strings.Join(c.Addresses(), ","), "to", files.location)
 		w := journal.NewWriter(cfg)
@@ -223,6 +224,18 @@ func checkRetention(cmd *cobra.Command, keep, baseEvery time.Duration) error {
 	}
 	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("give the retention in days, such as 180d, or set --base-every to 1h or less",
 		"--keep is only %v, because m means minutes, not months", keep))
+}
+
+// warnOfMovedJournal warns if the journal had another location, which cannot show that it is incomplete.
+func warnOfMovedJournal(cmd *cobra.Command, c *client.Client, cfg *journal.Config) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	defer cancel()
+	all, _ := c.Journals(ctx) // the token may not be allowed to list journals
+	for _, j := range all {
+		if j.Name == cfg.Name && j.Location != "" && j.Location != cfg.Store.String() {
+			cliutil.Warner(cmd)(fmt.Sprintf("journal %s was written to %s until now; a recovery from there would lack all later writes", j.Name, j.Location))
+		}
+	}
 }
 
 // checkCanFollow fails at startup for problems that retrying would not fix, such as a corrupt
