@@ -3,6 +3,7 @@ package command
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -105,7 +106,17 @@ type CoverageRecord struct {
 	// Moves lists the moves of the backup that its earlier locations do not record yet. A move is added before
 	// the settings change, so one that begins at the current location has not happened.
 	Moves []BackupMove `json:",omitempty"`
+	// Unshared lists the IDs of the members on whose hosts Location is another directory than on the writer's.
+	Unshared []string `json:",omitempty"`
 }
+
+// DescribeUnshared explains Backup.Unshared.
+func DescribeUnshared(nodes []string) string {
+	return "the backup's path leads to other storage on " + strings.Join(nodes, ", ") + " than on its writer, so a change of the writer splits the backup"
+}
+
+// UnsharedRemedy is the remedy for the problem that DescribeUnshared describes.
+const UnsharedRemedy = "mount the same volume on all members, including the writer"
 
 // BackupMove says that the backup has left the location From after Revision. To is empty if it was turned off.
 type BackupMove struct {
@@ -144,6 +155,8 @@ func (r *CoverageRecord) Put(setting string, revision uint64) *SettingPut {
 func (r *CoverageRecord) Update(location string, c Coverage, retainedFrom, now time.Time) (lost Coverage) {
 	if r.Location == location {
 		lost = c.Lost(r.Coverage, retainedFrom)
+	} else {
+		r.Unshared = nil
 	}
 	if last := len(r.Coverage) - 1; r.Off && last >= 0 {
 		lost = slices.DeleteFunc(lost, func(gap Interval) bool { return gap.First.Revision > r.Coverage[last].Last.Revision })

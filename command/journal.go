@@ -210,6 +210,8 @@ type Backup struct {
 	Unrecovered []Loss `json:",omitempty"`
 	// UnrecordedMoves lists the earlier locations that do not record yet that the backup was moved or turned off.
 	UnrecordedMoves []string `json:",omitempty"`
+	// Unshared names the members that would write the backup to another directory than its current writer does.
+	Unshared []string `json:",omitempty"`
 }
 
 // BackupCheck is the result of a trial restore.

@@ -63,9 +63,10 @@ func (s *Service) unrecordedMoves() []command.BackupMove {
 	return dueMoves(r.Moves, settings)
 }
 
-// RunMoves runs recordMoves, and returns soon after ctx is done even if a location hangs.
-func (s *Service) RunMoves(ctx context.Context) {
-	stop := start(ctx, s.recordMoves)
+// TendLocations runs recordMoves and checkSharing for the member with the given ID, and returns soon after ctx is
+// done even if a location hangs.
+func (s *Service) TendLocations(ctx context.Context, self string) {
+	stop := start(ctx, s.recordMoves, func(ctx context.Context) { s.checkSharing(ctx, self) })
 	<-ctx.Done()
 	stop()
 }

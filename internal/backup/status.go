@@ -55,6 +55,11 @@ func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
 	for _, r := range records {
 		b.Losses = append(b.Losses, r.Losses...)
 		b.Unrecovered = append(b.Unrecovered, r.Unrecovered...)
+		for _, m := range s.state.Members() {
+			if slices.Contains(r.Unshared, m.ID) && b.Settings != nil && r.Location == strings.TrimPrefix(b.Settings.To, "file://") {
+				b.Unshared = append(b.Unshared, m.Name)
+			}
+		}
 		for _, m := range dueMoves(r.Moves, b.Settings) {
 			b.UnrecordedMoves = append(b.UnrecordedMoves, m.From)
 		}

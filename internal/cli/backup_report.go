@@ -36,6 +36,8 @@ func backupProblem(b *command.Backup) error {
 		return problem.New(retries+"; a large first snapshot takes time, so run holdfast backup status later", "the current state has not been written to %s yet", b.Settings.To)
 	case j.State != "level":
 		return problem.New(retries, "the backup is behind by %s revisions", journalLag(j))
+	case len(b.Unshared) > 0:
+		return problem.New(command.UnsharedRemedy, "%s", command.DescribeUnshared(b.Unshared))
 	}
 	return nil
 }

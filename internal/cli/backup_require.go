@@ -62,6 +62,9 @@ status" lists the prefixes.`,
 		}
 		setIfGiven(cmd, "journaled", &r.Journaled, *journaled)
 		setIfGiven(cmd, "wait", &r.Wait, wait.String())
+		if len(b.Unshared) > 0 {
+			cliutil.Warner(cmd)(command.DescribeUnshared(b.Unshared) + "; " + command.UnsharedRemedy)
+		}
 		if err := checkWriterVersions(cmd, c, r); err != nil {
 			return err
 		}

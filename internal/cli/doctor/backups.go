@@ -43,6 +43,8 @@ type Backups struct {
 	Losses   []command.Loss   `json:",omitempty"`
 	// Unrecovered is as in command.Backup.
 	Unrecovered []command.Loss `json:",omitempty"`
+	// Unshared is as in command.Backup.
+	Unshared []string `json:",omitempty"`
 	// UnrecordedMoves is the length of command.Backup.UnrecordedMoves.
 	UnrecordedMoves int `json:",omitempty"`
 }
@@ -59,7 +61,7 @@ func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
 	}
 	b.Set, b.Journals = backup.Settings != nil, map[string]string{}
 	b.Coverage, b.Losses, b.Unrecovered = backup.Coverage, backup.Losses, backup.Unrecovered
-	b.UnrecordedMoves = len(backup.UnrecordedMoves)
+	b.UnrecordedMoves, b.Unshared = len(backup.UnrecordedMoves), backup.Unshared
 	if check := backup.Check; check != nil {
 		b.Checked, b.Failed, b.Restored = check.Time, check.Problem != "", check.Restored
 		b.UnencryptedUntil, b.LacksKey = check.UnencryptedUntil, check.LacksKey
@@ -101,6 +103,9 @@ func (b Backups) diagnose(r reporter) {
 	const status = "fix the problem that holdfast backup status shows"
 	for i := range b.Losses {
 		r.add(Critical, "backups", "find the cause and save a snapshot, then run holdfast backup acknowledge", "lost backup coverage: %s", b.Losses[i].Describe())
+	}
+	if len(b.Unshared) > 0 {
+		r.add(Critical, "backups", command.UnsharedRemedy, "%s", command.DescribeUnshared(b.Unshared))
 	}
 	if b.UnrecordedMoves > 0 {
 		r.add(Warning, "backups", command.UnrecordedMoveRemedy, "%s", command.DescribeUnrecordedMove("an earlier location, which holdfast backup status names,"))
