@@ -60,3 +60,11 @@ func IsContenderKey(key string) bool {
 	name := key[strings.LastIndexByte(key, '/')+1:]
 	return name != "" && uuidPattern.FindString(name) == name
 }
+
+// ConsulLockFlags are the flags that Consul's lock clients require of a key. They refuse to lock a
+// key with other flags, so writing the value of a lock preserves these.
+const ConsulLockFlags = 0x2ddccbc058a50c18
+
+// ConsulSemaphoreFlags mark the keys of Consul's own semaphore clients, which leave the list of holders before
+// they delete their key. Other clients may give up their place by the delete alone.
+const ConsulSemaphoreFlags = 0xe0f69a2baa414de0

@@ -66,7 +66,13 @@ func destroySession(b *store.Batch, c command.SessionDestroy) error {
 		return err
 	}
 	for _, h := range holds {
-		if err := revokeLock(b, h[len(lockIndexKey(id, "")):], &s, awaited); err != nil {
+		key, awaited := h[len(lockIndexKey(id, "")):], awaited
+		if c.Expired && len(awaited) == 0 {
+			if awaited, err = listedHolder(b, key, id); err != nil {
+				return err
+			}
+		}
+		if err := revokeLock(b, key, &s, awaited); err != nil {
 			return err
 		}
 	}
@@ -166,7 +172,7 @@ func putLocked(b *store.Batch, before string, rec *command.Record) error {
 		return nil
 	}
 	hold := command.Record{Key: lockIndexKey(rec.Session, rec.Key), CreateRevision: b.NextRevision()}
-	if protectsHolders(b) && (rec.Flags == consulLockFlags || rec.Flags == consulSemaphoreFlags) {
+	if protectsHolders(b) && (rec.Flags == command.ConsulLockFlags || rec.Flags == command.ConsulSemaphoreFlags) {
 		hold.Flags = rec.Flags // for outlastsDeletion, because any put replaces the key's own flags
 	}
 	b.Put(hold)

@@ -70,11 +70,11 @@ func outlastsDeletion(b *store.Batch, key, holder string, how deletion) (outlast
 	}
 	rec, _, err := b.Get(key)
 	rec.Flags = cmp.Or(hold.Flags, rec.Flags)
-	if list := rec.Semaphore(); list != "" && rec.Flags == consulSemaphoreFlags {
+	if list := rec.Semaphore(); list != "" && rec.Flags == command.ConsulSemaphoreFlags {
 		holders, _, err := b.Get(list)
 		return bytes.Contains(holders.Value, []byte(holder)), false, err
 	}
-	return rec.Flags == consulLockFlags, false, err // Consul's own lock clients never delete a key that is held
+	return rec.Flags == command.ConsulLockFlags, false, err // Consul's own lock clients never delete a key that is held
 }
 
 // protectHolder keeps other sessions from the lock on a key that is being deleted.

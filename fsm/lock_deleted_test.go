@@ -80,7 +80,7 @@ func TestDeletedLock_StaysWithItsQueuedHolder(t *testing.T) {
 
 func TestDeletedLock_IsDelayedUnlessTheDeleteMayBeARelease(t *testing.T) {
 	for name, d := range deletions {
-		for _, flags := range []uint64{0, consulLockFlags} {
+		for _, flags := range []uint64{0, command.ConsulLockFlags} {
 			t.Run(name, func(t *testing.T) {
 				m := protecting(t)
 				for range 2 { // the holder itself need not wait
@@ -159,7 +159,7 @@ func TestDeletedLock_IsFreeOnceItsClientDestroysTheSession(t *testing.T) {
 
 func TestDeletedLock_IsDelayedAfterAPutHasDroppedItsFlags(t *testing.T) {
 	m := protecting(t)
-	m.must(&command.Put{Key: "k", Mode: command.PutAcquire, Session: "a", Flags: consulLockFlags})
+	m.must(&command.Put{Key: "k", Mode: command.PutAcquire, Session: "a", Flags: command.ConsulLockFlags})
 	m.must(&command.Put{Key: "k"})
 	m.must(&command.Delete{Key: "k"})
 	m.wantAcquire("b", false)

@@ -39,10 +39,6 @@ const (
 	maxAdvanced = 256
 )
 
-// consulLockFlags are the flags that Consul's lock clients require of a key. They refuse to lock a
-// key with other flags, so writing the value of a lock preserves these.
-const consulLockFlags = 0x2ddccbc058a50c18
-
 // lock applies a command.Lock.
 func lock(b *store.Batch, c *command.Lock) (command.Result, error) {
 	if err := markQueuesUsed(b); err != nil {
@@ -404,7 +400,7 @@ func isFresh(b *store.Batch, arrived uint64) bool {
 }
 
 func setLockValue(rec *command.Record, value []byte) {
-	if rec.Value = value; rec.Flags != consulLockFlags {
+	if rec.Value = value; rec.Flags != command.ConsulLockFlags {
 		rec.Flags = 0
 	}
 }

@@ -216,7 +216,7 @@ func TestLock_KeepsTheValueOrConsulsFlags(t *testing.T) {
 		keep        bool
 		flags, want uint64
 		value       string
-	}{{true, 9, 9, "old"}, {false, 9, 0, ""}, {false, consulLockFlags, consulLockFlags, ""}} {
+	}{{true, 9, 9, "old"}, {false, 9, 0, ""}, {false, command.ConsulLockFlags, command.ConsulLockFlags, ""}} {
 		m := queued(t, "holder")
 		m.must(session("waiter", 0, command.BehaviorRelease))
 		m.do(&command.Lock{Key: "k", Session: "waiter", Keep: tt.keep, Wait: true})

@@ -13,10 +13,6 @@ import (
 // In Consul's recipe for semaphores, a contender takes the place of any holder whose own key is not locked.
 // While a lock outlasts such a key (see lock_deleted.go), the list of holders must therefore not pass its place on.
 
-// consulSemaphoreFlags mark the keys of Consul's own semaphore clients, which leave the list of holders before
-// they delete their key. Other clients may give up their place by the delete alone.
-const consulSemaphoreFlags = 0xe0f69a2baa414de0
-
 // displacesHolder reports whether list, as the new value of key, admits a session to a semaphore and omits
 // a contender that may still count itself as a holder.
 func displacesHolder(b *store.Batch, key string, list []byte) (bool, error) {
@@ -78,6 +74,19 @@ func (d *draft) displacesHolder(key string, list []byte) (bool, error) {
 		}
 	}
 	return displacesHolder(d.b, key, list)
+}
+
+// listedHolder returns session if key is its contender's key in a semaphore that lists it as a holder. A lock-delay
+// that names the session keeps its place.
+func listedHolder(b *store.Batch, key, session string) ([]byte, error) {
+	contender := command.Record{Key: key, Session: session}
+	if contender.Semaphore() == "" {
+		return nil, nil
+	}
+	if list, _, err := b.Get(contender.Semaphore()); !bytes.Contains(list.Value, []byte(session)) {
+		return nil, err
+	}
+	return []byte(session), nil
 }
 
 // sessionsOnlyIn returns the sessions that list names and other does not.

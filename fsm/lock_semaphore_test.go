@@ -87,12 +87,23 @@ func TestSemaphore_WaitsForAListedConsulClientWhoseKeyIsDeleted(t *testing.T) {
 	for _, del := range []command.Command{&command.Delete{Key: own}, txnOf(command.TxnOp{Verb: command.VerbDelete, Key: own})} {
 		for list, free := range map[string]bool{firstContender: false, "": true} {
 			m := heldSemaphore(t)
-			m.must(&command.Put{Key: own, Flags: consulSemaphoreFlags})
+			m.must(&command.Put{Key: own, Flags: command.ConsulSemaphoreFlags})
 			m.wantHolders(list, true)
 			m.must(del)
 			m.wantHolders(secondContender, free)
 			m.pass(25 * time.Second)
 			m.wantHolders(secondContender, true)
 		}
+	}
+}
+
+func TestSemaphore_WaitsForTheLockDelayOfAnExpiredHolder(t *testing.T) {
+	for list, free := range map[string]bool{firstContender: false, "": true} {
+		m := heldSemaphore(t)
+		m.wantHolders(list, true)
+		m.must(&command.SessionDestroy{ID: firstContender, Expired: true})
+		m.wantHolders(secondContender, free)
+		m.pass(testLockDelay)
+		m.wantHolders(secondContender, true)
 	}
 }

@@ -156,7 +156,7 @@ func (s *Server) getSites(x *exchange) error {
 	}
 	var err error
 	if x.known, err = x.q.index(); err == nil {
-		err = x.untilNewIndex(command.Target{Kind: command.TargetMembers}, false, look)
+		err = x.untilNewIndex(command.Target{Kind: command.TargetMembers}, command.ReadStale, look)
 	}
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ func (x *exchange) block(t command.Target, o command.ReadOptions, evaluate func(
 		return info, err
 	}
 	if x.known == 0 {
-		return x.store.Read(x.r.Context(), o, evaluate)
+		return x.readTarget(t, o, evaluate)
 	}
 	return x.blockRead(t, o, evaluate, index)
 }
@@ -48,9 +48,9 @@ func (x *exchange) block(t command.Target, o command.ReadOptions, evaluate func(
 // blockRead is the blocking part of block. It is a separate function so that non-blocking reads do
 // not allocate its closures.
 func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
-	err = x.untilNewIndex(t, o.Mode != command.ReadStale, func() (uint64, error) {
+	err = x.untilNewIndex(t, o.Mode, func() (uint64, error) {
 		lost := false
-		info, err = x.store.Read(x.r.Context(), o, func(v command.View) error {
+		info, err = x.readTarget(t, o, func(v command.View) error {
 			err := evaluate(v)
 			lost = v.Given(x.known) != nil || max(*index, 1) < x.known && x.known < max(v.Restored(), v.Advanced())
 			return err
@@ -103,9 +103,9 @@ func (x *exchange) knows(index uint64) bool { return x.known > 0 && max(index, 1
 
 // untilNewIndex repeats a read until it returns an index that the client has not seen. It repeats
 // the read after each change of the watched data t, and one last time when the wait ends or the
-// server stops. If needsLeader is set, it also repeats the read when the leader is lost, so that
+// server stops. If the mode needs a leader, it also repeats the read when the leader is lost, so that
 // the query fails instead of waiting.
-func (x *exchange) untilNewIndex(t command.Target, needsLeader bool, read func() (index uint64, err error)) error {
+func (x *exchange) untilNewIndex(t command.Target, mode command.ReadMode, read func() (index uint64, err error)) error {
 	wait, err := x.q.waiting()
 	if err != nil {
 		return err
@@ -113,25 +113,27 @@ func (x *exchange) untilNewIndex(t command.Target, needsLeader bool, read func()
 	fill(&wait, defaultWait)
 	x.pending = pending{deadline: x.start.Add(wait + rand.N(wait/jitterParts+1))}
 	for again := true; again && err == nil; {
-		again, err = x.readAndSleep(t, needsLeader, read)
+		again, err = x.readAndSleep(t, mode, read)
 	}
 	return err
 }
 
 // readAndSleep calls read once and, if the index is not new, sleeps until something may have
 // changed. It reports whether to read again.
-func (x *exchange) readAndSleep(t command.Target, needsLeader bool, read func() (uint64, error)) (again bool, err error) {
+func (x *exchange) readAndSleep(t command.Target, mode command.ReadMode, read func() (uint64, error)) (again bool, err error) {
 	stopping := x.s.stopping.Err() != nil
 	if stopping || time.Until(x.pending.deadline) <= 0 {
 		x.known = 0 // respond with any index
 	}
-	if stopping && needsLeader && !x.s.knowsLeader() {
+	if stopping && mode != command.ReadStale && !x.s.knowsLeader() {
 		return false, command.ErrStopping // a read would wait for a leader in vain
 	}
 	changed, stop := x.store.Watch(t)
 	defer stop()
 	var leaderless <-chan struct{}
-	if needsLeader {
+	if mode == command.ReadConsistent {
+		leaderless = x.s.unconfirmed.Wait()
+	} else if mode != command.ReadStale {
 		leaderless = x.s.leaderless.Wait()
 	}
 	index, err := read()

@@ -209,6 +209,7 @@ func TestBlockingQuery_FailsWhenRequiredLeaderIsLost(t *testing.T) {
 		{"index=1&wait=1m&consistent", "Candidate", true},
 		{"index=1&wait=1m&stale", "Follower", false},
 		{"index=1&wait=1m", "Learner", false},
+		{"index=1&wait=1m&consistent", "Learner", true},
 	} {
 		for _, asleep := range []bool{false, true} {
 			n := newFakeNode()
@@ -221,7 +222,7 @@ func TestBlockingQuery_FailsWhenRequiredLeaderIsLost(t *testing.T) {
 					send()
 				}
 				n.mu.Lock()
-				n.status.Leader, n.status.State = "", row.state
+				n.status.Leader, n.status.State, n.status.LastContact = "", row.state, time.Minute
 				looks := 0
 				n.read = func(context.Context, command.ReadOptions) error {
 					if looks++; row.ends {
