@@ -149,7 +149,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return err
 	}
 	if o.Recurse {
-		warnOfUnfinishedSource(cmd, f.conn, c, from)
+		warnOfUnfinishedSource(cmd, c, from)
 	}
 	progress := cliutil.NewProgress(cmd.ErrOrStderr())
 	o.Progress = func(r client.CopyResult) {

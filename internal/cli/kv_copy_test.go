@@ -11,7 +11,7 @@ import (
 // serveInTurn responds to each request with the next of the bodies, and then drops the connection.
 func serveInTurn(t *testing.T, bodies ...string) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.Contains(r.URL.Path, "/acl/") || r.URL.Path == "/v1/site-policies" || r.URL.Path == "/v1/jobs" {
+		if strings.Contains(r.URL.Path, "/acl/") || r.URL.Path == "/v1/site-policies" || r.URL.Path == "/v1/jobs" || r.URL.Query().Has("count") {
 			_, _ = io.WriteString(w, "[]")
 			return
 		}

@@ -89,10 +89,10 @@ func (f *followFlags) guardMirrorGaps(cmd *cobra.Command, gaps *transfer.MirrorG
 }
 
 // warnOfUnfinishedSource warns if the source of a copy in this cluster is a mirror that lacks keys.
-func warnOfUnfinishedSource(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix string) {
+func warnOfUnfinishedSource(cmd *cobra.Command, c *client.Client, prefix string) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), mirrorAdviceTimeout)
 	defer cancel()
-	if gaps := findMirrorGaps(ctx, conn, c, prefix, ""); gaps != nil && gaps.Unfinished {
+	if _, meta, _ := c.Count(ctx, strings.TrimLeft(prefix, "/"), client.Stale()); meta.UnfinishedMirror {
 		cliutil.Warner(cmd)(fmt.Sprintf("the copy may be partial, because a mirror has not copied all keys under %q; see holdfast mirrors", prefix))
 	}
 }

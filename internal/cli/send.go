@@ -92,7 +92,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 		return err
 	}
 	if f.spec.From.Local() {
-		warnOfUnfinishedSource(cmd, f.conn, c, f.spec.From.Prefix)
+		warnOfUnfinishedSource(cmd, c, f.spec.From.Prefix)
 	}
 	settled, clusters, err := checkJobExposure(cmd, c, &f.spec)
 	if err != nil {
