@@ -434,7 +434,9 @@ func (p *preservedState) add(rec command.Record) command.Record {
 // take the place of the uploaded file's own sessions and locks.
 func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.Writer) error {
 	info := SnapshotInfo{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
-	if p.jumps {
+	if p.jumps && a.info.Cluster != p.cluster { // this may repeat a rebuild into a data directory
+		info.Revision = rebuiltRevision(a.info.Reached(), a.info.Wall, time.Now())
+	} else if p.jumps {
 		info.Revision = max(a.info.Reached(), command.Outages{}.RecoveryFloor(a.info.Reached(), a.info.Wall, time.Now())) + epochGap
 	}
 	if len(p.records) > 0 {
