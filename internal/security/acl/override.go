@@ -78,7 +78,7 @@ func fetchesTokens(m Member) bool {
 }
 
 // apply stores the settings of a response that differ from the member's, and reports whether there were any.
-// It ignores the tokens that the member does not know of, unless it has asked for them.
+// It ignores most tokens that the member does not know of, unless it has asked for them.
 func (o *Overrides) apply(v command.View, changes TokenChanges, asked bool) (changed bool) {
 	if !changes.isAfter(positionOf(v)) {
 		return false
@@ -102,7 +102,7 @@ func (o *Overrides) apply(v command.View, changes TokenChanges, asked bool) (cha
 			own[i] = nil
 		}
 		switch was := own[i]; {
-		case was != nil && !exists(*was) && !overridden && !asked && isFetchedOnUse(s.Name):
+		case was != nil && !exists(*was) && !overridden && !asked && isFetchedOnUse(s.Name) && !o.keepsUnasked(s):
 			if !exists(s) || s.ModifyRevision > s.CreateRevision {
 				o.distrustNewTokens(v, changes.position)
 			}
@@ -120,6 +120,14 @@ func (o *Overrides) apply(v command.View, changes TokenChanges, asked bool) (cha
 		o.changed.Notify()
 	}
 	return changed
+}
+
+// keepsUnasked reports whether to store a new token before its first use. It may replace a revoked one, and the link
+// may fail before then. A client that logs in uses its token at once. The caller holds mu.
+func (o *Overrides) keepsUnasked(s command.Setting) bool {
+	const maxOverrides = 1000
+	var t struct{ AuthMethod string }
+	return len(o.settings) < maxOverrides && json.Unmarshal(s.Value, &t) == nil && t.AuthMethod == ""
 }
 
 // put stores an override unless o has a later one, because responses can arrive out of order. The caller holds mu.

@@ -2,7 +2,7 @@ package acl
 
 import "github.com/holdfast-db/holdfast/command"
 
-// A member keeps no overrides for tokens that it does not have, because there can be any number of them. While it
+// A member keeps no overrides for most tokens that it does not have, because there can be any number of them. While it
 // catches up, it can therefore apply the creation of a token that it knows to have been revoked. It treats such tokens
 // as unknown until it has asked the leader again, so that they do not become valid if the link fails at that point.
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // replayView is a state with a token for each revision so far.
@@ -51,4 +52,14 @@ func TestOverrides_RejectAReplayedTokenThatWasRevoked(t *testing.T) {
 	o.apply(v, revocation, false)
 	o.trustTokensOf(positionOf(v))
 	expect("after the next check", 1, 3, 4)
+}
+
+func TestOverrides_KeepANewTokenUnlessItComesFromALogin(t *testing.T) {
+	for method, want := range map[string]bool{"": true, "ci": false} {
+		s := tokenOfRevision(2)
+		s.Value = bytesutil.MustJSON(Token{AuthMethod: method})
+		if got := new(Overrides).apply(replayView{revision: 1}, TokenChanges{position: position{1, 2}, Settings: []command.Setting{s}}, false); got != want {
+			t.Errorf("a token of the auth method %q was kept: %v", method, got)
+		}
+	}
 }
