@@ -10,3 +10,10 @@ func TestKVSync_GuardsTheTargetOfAnotherDirectory(t *testing.T) {
 	wantLine(t, "kv sync staging production/", 1, "these keys come from production")
 	wantLine(t, "kv sync staging test/", 0, "has so far been stored")
 }
+
+func TestKVPull_GuardsAForgottenExclude(t *testing.T) {
+	startStrictWithKeys(t, "p/a p/secret/k")
+	succeedLines(t, "kv pull --exclude secret p/ d")
+	wantLine(t, "kv pull p/ d", 1, "--exclude")
+	wantNoWarning(t, "kv pull --force p/ d", "kv pull p/ d")
+}

@@ -91,3 +91,18 @@ func checkEarlierExcludes(cmd *cobra.Command, dir, prefix string, plan *keysync.
 	}
 	return nil
 }
+
+// checkPulledExcludes requires --force if a pull writes a file that the last pull of its prefix to that directory excluded.
+func checkPulledExcludes(cmd *cobra.Command, w *keydir.Writer, records []command.Record) error {
+	last := directoryOrigin(w.Dir)
+	for _, pattern := range last.Filter.Exclude {
+		filter := keydir.Filter{Hidden: true, Exclude: []string{pattern}}
+		for _, r := range records {
+			name := strings.TrimPrefix(r.Key, w.Prefix)
+			if last.Prefix == w.Prefix && filter.Skips(name) && !w.Filter.Skips(name) {
+				return cliutil.Guard(cmd, "force", fmt.Sprintf("this command writes %q, which the last pull to %s excluded", r.Key, w.Dir), "add --exclude "+shellQuote(pattern))
+			}
+		}
+	}
+	return nil
+}

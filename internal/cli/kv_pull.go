@@ -397,6 +397,9 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		if err := checkExcludes(cmd, p.writer.Filter.Exclude, p.writer.Dir, p.writer.Prefix, records); err != nil {
 			return err
 		}
+		if err := checkPulledExcludes(cmd, &p.writer, records); err != nil {
+			return err
+		}
 	}
 	if p.last == nil && p.writer.Prune {
 		if err := p.confirmPrune(cmd, records); err != nil {
