@@ -49,6 +49,7 @@ func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
 	addAllowForeign(cmd)
 	cmd.Flags().StringVar(&f.files.location, "from", "", "location of a backup or journal (a directory or s3://bucket/prefix), or a snapshot file")
 	cmd.Flags().Bool("allow-empty", false, "confirm deleting the keys under a prefix that is empty in --from")
+	cmd.Flags().Bool("partial", false, "confirm undoing a move only at its target, which can delete the only copy of its keys")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
 }
@@ -124,7 +125,6 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	fs.StringVar(&o.Author, "author", "", "undo only this author's changes: a token's description or accessor ID, an IP address, or reason:TEXT")
 	fs.Bool("all", false, allKeysHelp)
 	fs.Bool(allowPermanent, false, mirroredPermanentHelp)
-	fs.Bool("partial", false, "confirm undoing a move only at its target, which can delete the only copy of its keys")
 	fs.Bool("allow-wider", false, unprotectedRestoreHelp)
 	fs.BoolVar(&o.Force, "force", false, "also overwrite keys that others have changed since")
 	fs.Uint64Var(&o.Index, "resume", 0, "index from the error message of an interrupted undo, to resume it")
@@ -181,7 +181,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 			return err
 		}
 	}
-	if !resumed && cmd.Name() == "undo" { // A restore states that it discards all later changes.
+	if !resumed {
 		if err := checkUndoneMoves(cmd, c, prefix, preview.replaced); err != nil {
 			return err
 		}

@@ -35,7 +35,7 @@ func checkUndoneMoves(cmd *cobra.Command, c *client.Client, prefix string, steps
 	if err != nil || hazard == "" {
 		return err
 	}
-	return cliutil.Guard(cmd, "partial", hazard+", so this undo may delete its only copy", "move the keys back, undo a prefix that covers both names")
+	return cliutil.Guard(cmd, "partial", hazard+", so this command may delete its only copy", "move the keys back, use a prefix that covers both names")
 }
 
 // renamedInto describes a key outside prefix that a revision has deleted while it wrote the same value under prefix, and that is still missing.
@@ -71,7 +71,7 @@ func movedByJob(cmd *cobra.Command, c *client.Client, prefix string, steps []com
 	for _, s := range steps {
 		i := slices.IndexFunc(jobs, func(j command.Job) bool { return s.Author.Reason == cmp.Or(j.Reason, ofSend+j.ID) })
 		if i < 0 && strings.HasPrefix(s.Author.Reason, ofSend) {
-			cliutil.Warner(cmd)(fmt.Sprintf("%q comes from %s; if that job moved its keys, this undo deletes their only copy", s.Key, s.Author.Reason))
+			cliutil.Warner(cmd)(fmt.Sprintf("%q comes from %s; if that job moved its keys, this command deletes their only copy", s.Key, s.Author.Reason))
 			break
 		}
 		if i >= 0 && jobs[i].Mode == command.ModeMove && (!jobs[i].From.Local() || !strings.HasPrefix(jobs[i].From.Prefix, prefix)) {
