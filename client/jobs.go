@@ -41,6 +41,18 @@ func (c *Client) Jobs(ctx context.Context) ([]command.Job, error) {
 	return withoutMeta(call[[]command.Job](ctx, c, getRequest(jobsPath)))
 }
 
+// JobsWithEnded is like [Client.Jobs], but appends the last removed mirrors, moves and sends with exceptions, and the
+// mirrors that the cluster has released as their target. Their state is done. Older nodes remember none.
+func (c *Client) JobsWithEnded(ctx context.Context) ([]command.Job, error) {
+	r := getRequest(jobsPath)
+	r.query.Set("in", "history")
+	jobs, _, err := call[[]command.Job](ctx, c, r)
+	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest {
+		return c.Jobs(ctx)
+	}
+	return jobs, err
+}
+
 // Job returns the job with the given ID, or [command.ErrJobNotFound].
 func (c *Client) Job(ctx context.Context, id string) (command.Job, error) {
 	return withoutMeta(call[command.Job](ctx, c, getRequest(jobsPath+"/"+id)))

@@ -15,8 +15,10 @@ const (
 	SettingsOfMoves = "move/"
 	// SettingMirrors holds the list of all mirrors whose target is this cluster.
 	SettingMirrors = SettingsOfMoves + "mirrors"
-	// SettingReleasedMirrors lists the last MaxMirrors mirrors with MirrorCopy.Ephemeral that were released.
+	// SettingReleasedMirrors lists the last MaxMirrors mirrors that this cluster has released as their target.
 	SettingReleasedMirrors = SettingsOfMoves + "released"
+	// SettingEndedJobs lists the last removed jobs that a later job could undo by mistake.
+	SettingEndedJobs = SettingsOfMoves + "ended"
 	// SettingsOfJobs holds each job under its ID, and SettingsOfOutcomes the job's outcome. The
 	// outcome is written by the node that ran the job, which may be a learner.
 	SettingsOfJobs     = SettingsOfMoves + "jobs/"
@@ -71,9 +73,10 @@ func ReadMirroredScopes(v View) (all MirroredScopes, err error) {
 
 // ReleasedMirror is an element of SettingReleasedMirrors.
 type ReleasedMirror struct {
-	Scope
-	// Until is the last revision before the release.
+	Mirror
+	// Until is the last revision before the release, and At is its time.
 	Until uint64
+	At    time.Time
 }
 
 // ReadReleasedMirrors returns the value of SettingReleasedMirrors and its revision.
@@ -90,7 +93,7 @@ func ScopesReleasedSince(v View, revision uint64) (scopes MirroredScopes, err er
 	released, _, err := ReadReleasedMirrors(v)
 	for _, m := range released {
 		if revision < m.Until {
-			scopes = append(scopes, MirroredScope{m.Scope, MirrorCopy{Ephemeral: true}})
+			scopes = append(scopes, MirroredScope{m.Scope, m.Copy})
 		}
 	}
 	return scopes, err

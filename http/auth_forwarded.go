@@ -189,7 +189,7 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 func changesOnlyJobs(c command.Command) bool {
 	change, ok := c.(*command.SettingsChange)
 	return ok && !slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool {
-		return !strings.HasPrefix(c.Name, command.SettingsOfJobs) && !strings.HasPrefix(c.Name, command.SettingsOfOutcomes)
+		return !strings.HasPrefix(c.Name, command.SettingsOfJobs) && !strings.HasPrefix(c.Name, command.SettingsOfOutcomes) && c.Name != command.SettingEndedJobs
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 // A job reads and writes this cluster with the permissions of that caller's token.
 type Jobs interface {
 	List(ctx context.Context) ([]command.Job, error)
+	Ended(ctx context.Context) ([]command.Job, error)
 	Get(ctx context.Context, id string) (command.Job, error)
 	// Results returns a command.JobResults encoded as JSON.
 	Results(ctx context.Context, by command.Author, id, after string) (json.RawMessage, error)
@@ -36,7 +37,7 @@ const (
 func jobRoutes(everywhere params) []route {
 	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
 	return []route{
-		{method: get, path: jobsPath, params: everywhere, handle: jobHandler((*jobRequest).list), rule: ruleOperatorRead},
+		{method: get, path: jobsPath, params: everywhere | set(paramIn), handle: jobHandler((*jobRequest).list), rule: ruleOperatorRead},
 		{method: post, path: jobsPath, params: everywhere, handle: jobHandler((*jobRequest).create), rule: ruleOperatorWrite},
 		{method: get, path: jobsPath + "/:id", params: everywhere, handle: jobHandler((*jobRequest).get), rule: ruleOperatorRead},
 		{method: del, path: jobsPath + "/:id", params: everywhere | set(paramForce, paramStrict), handle: jobHandler((*jobRequest).end), rule: ruleOperatorWrite},
@@ -74,7 +75,16 @@ func jobHandler(respond func(*jobRequest) (any, error)) handlerFunc {
 }
 
 func (r *jobRequest) list() (any, error) {
+	withEnded := r.x.q.has(paramIn)
+	if withEnded && r.x.q.get(paramIn) != "history" {
+		return nil, badRequest("Invalid in: it must be history").advise("omit it to list only the current jobs")
+	}
 	jobs, err := r.jobs.List(r.ctx)
+	if err == nil && withEnded {
+		var ended []command.Job
+		ended, err = r.jobs.Ended(r.ctx)
+		jobs = append(jobs, ended...)
+	}
 	for i := range jobs {
 		jobs[i] = r.x.visibleJob(jobs[i])
 	}

@@ -19,21 +19,28 @@ func (wg *writeGate) prepareRelease(c command.Command) error {
 	if err := wg.pauseReleasedLocks(set); err != nil {
 		return err
 	}
-	return wg.recordReleased(set.Mirror.Scope)
+	return wg.recordReleased(set.Mirror.ID)
 }
 
-// recordReleased adds a mirror's scope to command.SettingReleasedMirrors if its history may have keys that ended with a session.
-func (wg *writeGate) recordReleased(scope command.Scope) error {
+// recordReleased adds a mirror to command.SettingReleasedMirrors.
+func (wg *writeGate) recordReleased(id string) error {
 	view, err := wg.state.View()
 	if err != nil {
 		return err
 	}
-	mirrored, _ := command.ReadMirroredScopes(view)      // the state machine reports this error
+	setting, _, _ := view.Setting(command.SettingMirrors) // the state machine reports these errors
+	mirrors, _ := command.DecodeMirrors(setting)
 	released, at, _ := command.ReadReleasedMirrors(view) // an invalid list must not prevent a release
-	released = append(released[max(0, len(released)+1-command.MaxMirrors):], command.ReleasedMirror{Scope: scope, Until: view.Revision()})
+	next := command.ReleasedMirror{Until: view.Revision(), At: wg.cfg.Clock.Wall().UTC()}
 	view.Close()
-	put := &command.SettingPut{Name: command.SettingReleasedMirrors, Value: bytesutil.MustJSON(released), CAS: true, Index: at}
-	if mirrored.Within(scope).Ephemeral && wg.submitOwn(put) != nil {
+	i := slices.IndexFunc(mirrors, func(m command.Mirror) bool { return m.ID == id })
+	if i < 0 {
+		return nil
+	}
+	next.Mirror = mirrors[i]
+	next.Owner.CA = ""
+	released = append(released[max(0, len(released)+1-command.MaxMirrors):], next)
+	if wg.submitOwn(&command.SettingPut{Name: command.SettingReleasedMirrors, Value: bytesutil.MustJSON(released), CAS: true, Index: at}) != nil {
 		return command.ErrNotLeader // the release has not been proposed, so it can be retried
 	}
 	return nil

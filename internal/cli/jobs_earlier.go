@@ -14,12 +14,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// This file has the checks that compare a command with the jobs that the cluster still lists.
+// This file has the checks that compare a command with the jobs that the cluster lists or remembers.
 
 // copyJobs returns the jobs that write keys, oldest first, if the token may list them. The flags are those of readForGuard.
 func copyJobs(cmd *cobra.Command, c *client.Client, flags ...string) (jobs []command.Job, err error) {
 	err = readForGuard(cmd, "the cluster's jobs", func(ctx context.Context) (err error) {
-		jobs, err = c.Jobs(ctx)
+		jobs, err = c.JobsWithEnded(ctx)
 		return err
 	}, flags...)
 	slices.SortFunc(jobs, func(a, b command.Job) int { return a.Created.Compare(b.Created) })
@@ -110,6 +110,13 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 			if err := checkRepeatedJob(cmd, spec, j); err != nil {
 				return err
 			}
+			if j.Mode == command.ModeMove && spec.Prunes() {
+				f.gaps = append(f.gaps, &sourceGap{
+					contains: func(key string) bool { return sends(j, from.Prefix+key) },
+					hazard:   fmt.Sprintf("this deletes keys that job %s may have moved to the target", j.ID),
+					advice:   "leave them out with --except", flag: "force",
+				})
+			}
 			copied = from.Prefix
 		case source.overlaps(to) && slices.ContainsFunc(targets, from.overlaps):
 			// The target of a running mirror has its own check; see checkMirroredSource.
@@ -145,7 +152,7 @@ func checkRepeatedJob(cmd *cobra.Command, spec *command.JobSpec, earlier command
 	}
 	handedOver := earlier.State == command.JobDone || strings.Contains(earlier.Problem, transfer.ErrReleased.Error())
 	if earlier.Kind == command.JobMirror && handedOver && destructiveAction(spec) != "" && spec.Mode != command.ModeMove {
-		hazard := fmt.Sprintf("mirror %s was switched over or released at %v, and this replaces the writes made there since", earlier.ID, earlier.To[0])
+		hazard := fmt.Sprintf("mirror %s was switched over or released at %v, and this replaces any writes made there since", earlier.ID, earlier.To[0])
 		return cliutil.Guard(cmd, "force", hazard, "check the direction")
 	}
 	return nil

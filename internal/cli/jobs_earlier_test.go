@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"os"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
@@ -58,4 +59,14 @@ func TestSend_GuardsMovingMirroredKeysToAnotherCluster(t *testing.T) {
 	move := "send app/ --mode move --yes --to " + other.cfg.HTTP
 	wantLine(t, move, 1, "mirror m")
 	succeedLines(t, move+" --allow-narrower")
+}
+
+func TestJobs_AreComparedWithEndedOnesAtBothClusters(t *testing.T) {
+	b := "http://" + startMirrorPair(t, "g/a g/b g/secret/k m/a m/b m/old/k")
+	a := os.Getenv("HOLDFAST_HTTP_ADDR")
+	succeedLines(t, "mirror g/ --except g/secret/ --id g --to "+b, "jobs end g --yes")
+	wantLine(t, "mirror g/ --replace --yes --to "+b, 1, "left out")
+	wantLine(t, "mirror g/ --replace --yes --http-addr "+b+" --to "+a, 1, "never copied")
+	succeedLines(t, "send m/ --to "+b, "send m/old/ --mode move --yes --id m --to "+b, "jobs end m")
+	wantLine(t, "compare here "+b+" --prefix m/ --repair a-to-b --yes", 1, "may have moved")
 }
