@@ -199,7 +199,7 @@ func TestEdge_AppliesRevocationsThatItCannotStore(t *testing.T) {
 					w.Errorf("the edge is degraded because %q", s.Degraded)
 				}
 				mend()
-				time.Sleep(5 * time.Second) // until the edge has checked its disk
+				w.within(time.Minute, "the edge notices the repair", func() bool { return !strings.Contains(e.status().Degraded, "cannot write") })
 				stop(e)
 				launch(e)
 				expectRevoked()

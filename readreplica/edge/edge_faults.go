@@ -14,8 +14,16 @@ const checkPeriod = 2 * time.Second
 // checkReplica lets the replica recover from local faults until ctx is done. It needs no upstream,
 // so it also runs while the edge is cut off or paused.
 func (e *Edge) checkReplica(ctx context.Context) {
-	for retry.Sleep(ctx, checkPeriod) {
-		if e.cfg.Replica.Check(); e.status.noteDisk(e.cfg.Replica.DiskError()) {
+	for failed := false; retry.Sleep(ctx, checkPeriod); {
+		e.cfg.Replica.Check()
+		err := e.cfg.Replica.DiskError()
+		if e.status.noteDisk(err) {
+			e.rerouted.Notify()
+		}
+		// Without an upstream, no update arrives whose write could show that the disk has recovered.
+		if failed = failed || err != nil; failed && err == nil && e.upstream.Load() == nil {
+			failed = false
+			e.status.noteWrite(nil)
 			e.rerouted.Notify()
 		}
 	}
