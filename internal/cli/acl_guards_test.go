@@ -207,3 +207,10 @@ func TestTokenCreate_WarnsThatModeAllowIgnoresPrefixes(t *testing.T) {
 	admin := tokenFrom(t, "acl", "bootstrap")
 	wantOnStderr(t, 0, "outside its prefixes", "acl", "token", "create", "--read-prefix", "shop/", "--token", admin.SecretID)
 }
+
+func TestLogin_InTheEnvironmentIsNotSilentlyOverridden(t *testing.T) {
+	startStrictWithACLs(t, "a")
+	t.Setenv("HOLDFAST_AUTH_METHOD", "k8s")
+	wantLine(t, "kv delete a", 1, "HOLDFAST_AUTH_METHOD is ignored")
+	wantNoWarning(t, "kv get a --token "+os.Getenv("CONSUL_HTTP_TOKEN"))
+}

@@ -39,9 +39,10 @@ type Conn struct {
 	AuthMethod, BearerTokenFile string
 	FallbackTokenFile           string // see client.Login
 
-	flags      *pflag.FlagSet    // nil unless Add was called
-	stderr     func() io.Writer  // nil unless Add was called
-	warnOfSite func(site string) // nil unless Add was called
+	flags        *pflag.FlagSet   // nil unless Add was called
+	stderr       func() io.Writer // nil unless Add was called
+	checkedLogin bool
+	warnOfSite   func(site string) // nil unless Add was called
 }
 
 // Add adds the connection flags and --json to cmd.
@@ -102,7 +103,24 @@ func (f *Conn) Open() (*client.Client, error) {
 	if err != nil {
 		return nil, problem.New("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
 	}
+	if token != "" && f.ignoresLogin(c) {
+		return c, WarnOrRefuse(f.stderr(), problem.New("unset one of them, or choose with --token or --auth-method",
+			"HOLDFAST_AUTH_METHOD is ignored, because the environment also has a token, which may have other rights and another root prefix"))
+	}
 	return c, nil
+}
+
+// ignoresLogin reports, once, whether c's token is from the environment and overrides a login that is configured there. The
+// token of such a login, as holdfast exec can pass it on, is no conflict, and neither is any token for holdfast login.
+func (f *Conn) ignoresLogin(c *client.Client) bool {
+	if f.AuthMethod == "" || f.flags == nil || f.checkedLogin || onCommandLine(f.flags, "token") || f.flags.Lookup("token-sink-file") != nil {
+		return false
+	}
+	f.checkedLogin = true
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	own, _, err := c.Token(ctx, "self", client.Stale())
+	return err == nil && own.AuthMethod != f.AuthMethod // the command itself reports an error
 }
 
 // Secret returns the token to send. It comes from --token, or else from Consul's environment

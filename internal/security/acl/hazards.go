@@ -402,7 +402,15 @@ func (w *review) checkBindingRule(setting string) {
 		w.warn("the binding rule loses its selector, so every login of %s gets the %s %s", is.AuthMethod, is.BindType, is.BindName)
 	case managesACLs(w.boundBy(&is)) && !managesACLs(w.boundBy(&was)):
 		w.warn(`the binding rule has no selector, so every login of %s gets acl = "write"`, is.AuthMethod)
+	case was.ID == "" && !strings.Contains(is.BindName, "${") && w.separatesBySelector(&is):
+		w.warn("the binding rule has no selector, unlike the others, so every login of %s gets the %s %s", is.AuthMethod, is.BindType, is.BindName)
 	}
+}
+
+// separatesBySelector reports whether only selectors keep the logins of b's auth method apart so far.
+func (w *review) separatesBySelector(b *BindingRule) bool {
+	others, _ := BindingRules(w.before, b.AuthMethod)
+	return len(others) > 0 && !slices.ContainsFunc(others, func(o *BindingRule) bool { return o.Selector == "" })
 }
 
 // boundBy returns the grants of the policy or role that b names.
