@@ -77,6 +77,8 @@ type ReleasedMirror struct {
 	// Until is the last revision before the release, and At is its time.
 	Until uint64
 	At    time.Time
+	// Delivered is the last revision of the owner that the keys reflected, or 0 if it is unknown.
+	Delivered uint64 `json:",omitempty"`
 }
 
 // ReadReleasedMirrors returns the value of SettingReleasedMirrors and its revision.

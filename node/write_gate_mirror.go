@@ -31,7 +31,10 @@ func (wg *writeGate) recordReleased(id string) error {
 	setting, _, _ := view.Setting(command.SettingMirrors) // the state machine reports these errors
 	mirrors, _ := command.DecodeMirrors(setting)
 	released, at, _ := command.ReadReleasedMirrors(view) // an invalid list must not prevent a release
-	next := command.ReleasedMirror{Until: view.Revision(), At: wg.cfg.Clock.Wall().UTC()}
+	var cursor struct{ At, Reached struct{ Revision uint64 } }
+	stored, _ := view.MirrorCursor(id)
+	_ = json.Unmarshal(stored, &cursor) // without it, no write counts as delivered
+	next := command.ReleasedMirror{Until: view.Revision(), At: wg.cfg.Clock.Wall().UTC(), Delivered: max(cursor.At.Revision, cursor.Reached.Revision)}
 	view.Close()
 	i := slices.IndexFunc(mirrors, func(m command.Mirror) bool { return m.ID == id })
 	if i < 0 {

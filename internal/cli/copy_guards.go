@@ -131,12 +131,17 @@ type pruneTally []struct {
 	firstDestroyed string
 	// doubtful is the first change that rests on a partial or outdated mirror.
 	doubtful *command.KeyResult
+	// undelivered is the first change with the detail transfer.WouldDropUndelivered.
+	undelivered *command.KeyResult
 }
 
 func (p pruneTally) add(k command.KeyResult) {
 	t := &p[k.Target]
 	if t.doubtful == nil && (k.Detail == transfer.WouldRevertOwner || k.Detail == transfer.WouldDeleteUncovered) {
 		t.doubtful = new(k)
+	}
+	if t.undelivered == nil && k.Detail == transfer.WouldDropUndelivered {
+		t.undelivered = new(k)
 	}
 	if k.To != nil && k.Outcome == command.OutcomeDifferent && !t.destroys {
 		t.destroys, t.firstDestroyed = true, k.Key

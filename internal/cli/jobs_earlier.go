@@ -127,7 +127,7 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 					advice:   "repeat its --except", flag: "force",
 				})
 			}
-			copied = to.Prefix
+			copied, f.failsBack = to.Prefix, f.failsBack || j.Kind == command.JobMirror && !excludesSettled
 		default:
 			continue
 		}

@@ -70,3 +70,11 @@ func TestJobs_AreComparedWithEndedOnesAtBothClusters(t *testing.T) {
 	succeedLines(t, "send m/ --to "+b, "send m/old/ --mode move --yes --id m --to "+b, "jobs end m")
 	wantLine(t, "compare here "+b+" --prefix m/ --repair a-to-b --yes", 1, "may have moved")
 }
+
+func TestMirror_FailbackKeepsWritesThatWereNeverDelivered(t *testing.T) {
+	b := "http://" + startMirrorPair(t, "g/a g/b")
+	succeedLines(t, "mirror g/ --id g --to "+b, "jobs switch g", "kv put g/late 1", "kv put g/a newer --http-addr "+b)
+	failback := "mirror g/ --replace --yes --from " + b
+	wantLine(t, failback, 1, `"g/late" would be overwritten or deleted`)
+	wantNoWarning(t, "kv put g/late 1 --http-addr "+b, failback)
+}

@@ -22,6 +22,8 @@ func (f *jobFlags) checkMirroredSource(cmd *cobra.Command, spec *command.JobSpec
 	for i := range tally {
 		if k := tally[i].doubtful; k != nil {
 			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), mirrorCopyAdvice)
+		} else if k := tally[i].undelivered; k != nil && f.failsBack {
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "list such keys with --dry-run, and send them to the source first")
 		}
 	}
 	// A target that is reached as Consul or etcd does not know its mirror, but the cluster that runs the job does.

@@ -14,6 +14,7 @@ import (
 const (
 	WouldRevertOwner     = "would be overwritten or deleted, although the source is a mirror of the target, and may be partial or out of date"
 	WouldDeleteUncovered = "would be deleted, although the source is a mirror that may never have received it"
+	WouldDropUndelivered = "would be overwritten or deleted, although it was written after the target's former mirror had stopped"
 )
 
 // mirrorCoverage describes which keys the mirrors in a store have copied.
@@ -76,6 +77,16 @@ func (c *mirrorCoverage) mayLack(key string) bool {
 	return slices.ContainsFunc(c.gaps, inGap) || c.narrower && c.mirrorAbove(key) < 0
 }
 
+// hasMissed reports whether a released mirror from the given cluster ended before that cluster wrote the item.
+func (c *mirrorCoverage) hasMissed(cluster string, it *Item) bool {
+	for _, m := range slices.Backward(c.Released) {
+		if m.OwnerCluster == cluster && cluster != "" && m.Contains(c.Scope.Prefix+it.Key) {
+			return it.Revision > m.Delivered
+		}
+	}
+	return false
+}
+
 // doubts returns a function that gives the Detail for a change that the copy cannot justify at a target, or "".
 func (c *mirrorCoverage) doubts(to *Info) func(pair) string {
 	toOwner := slices.ContainsFunc(c.origins()[1:], func(o Origin) bool { return MayBeSameCluster(o.Cluster, to.Cluster) && o.Overlaps(to.Scope) })
@@ -85,6 +96,8 @@ func (c *mirrorCoverage) doubts(to *Info) func(pair) string {
 			return WouldDeleteUncovered
 		case p.to != nil && toOwner && c.mirrorAbove(p.key()) >= 0:
 			return WouldRevertOwner
+		case p.to != nil && c.hasMissed(to.Cluster, p.to):
+			return WouldDropUndelivered
 		}
 		return ""
 	}

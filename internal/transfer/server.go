@@ -166,6 +166,8 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		mirrors, err := Mirrors(v)
 		mirrors = slices.DeleteFunc(mirrors, func(m Owned) bool { return !m.Overlaps(c.scope) })
 		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors}
+		released, _, _ := command.ReadReleasedMirrors(v) // only a warning depends on them
+		info.Released = slices.DeleteFunc(released, func(m command.ReleasedMirror) bool { return !m.Overlaps(c.scope) })
 		info.Oldest, info.Restored = v.OldestRevision(), v.Restored()
 		info.TTLs = command.AllSupport(members, command.LevelFleets)
 		if c.Anonymous != nil {

@@ -137,6 +137,8 @@ type Info struct {
 	SomePublic, AllPublic bool `json:",omitempty"`
 	// Mirrors lists the mirrors that own keys in the scope.
 	Mirrors []Owned `json:",omitempty"`
+	// Released lists the earlier mirrors of keys in the scope, oldest first.
+	Released []command.ReleasedMirror `json:",omitempty"`
 	// LockPause is as in command.SourceGuarantees.
 	LockPause time.Duration `json:",omitempty"`
 	// Journaled lists the prefixes, relative to the scope, under which writes wait for journals.
