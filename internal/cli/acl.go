@@ -277,6 +277,9 @@ func (f *tokenFlags) apply(cmd *cobra.Command, t *client.Token) error {
 		t.Sites = f.sites
 	}
 	if given("from") {
+		if err := checkRanges(cmd, f.from); err != nil {
+			return err
+		}
 		t.Addresses = f.from
 	}
 	if given("certificate") {

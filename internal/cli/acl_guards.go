@@ -3,6 +3,8 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -65,4 +67,14 @@ func checkTokenKeepsSites(cmd *cobra.Command, c *client.Client, old, next []stri
 		return nil
 	}
 	return cliutil.Guard(cmd, "allow-token-loss", "--site replaces the token's sites, so it stops working at "+cliutil.Some(lost, namesShown), "list every site that needs the token")
+}
+
+// checkRanges objects to one host's address with a length that has probably lost a digit, as in 10.1.2.3/2.
+func checkRanges(cmd *cobra.Command, ranges []string) error {
+	for _, text := range ranges {
+		if p, err := netip.ParsePrefix(text); err == nil && p != p.Masked() && p.Bits() < p.Addr().BitLen()/4 {
+			return cliutil.Guard(cmd, "", fmt.Sprintf("--from %s allows all of %s", text, p.Masked()), "correct the length, or write the range in that form")
+		}
+	}
+	return nil
 }

@@ -214,3 +214,20 @@ func TestLogin_InTheEnvironmentIsNotSilentlyOverridden(t *testing.T) {
 	wantLine(t, "kv delete a", 1, "HOLDFAST_AUTH_METHOD is ignored")
 	wantNoWarning(t, "kv get a --token "+os.Getenv("CONSUL_HTTP_TOKEN"))
 }
+
+func TestBindingRule_NeedsASelectorIfAllOthersHaveOne(t *testing.T) {
+	startStrictWithACLs(t)
+	config := fmt.Sprintf(`{"JWTValidationPubKeys": [%q], "JWTSupportedAlgs": ["ES256"], "BoundAudiences": ["a"], "ClaimMappings": {"sub": "sub"}}`,
+		logintest.New("https://issuer.test").PublicKey())
+	cli(t, config, "acl", "auth-method", "create", "m", "-")
+	cli(t, `key_prefix "a/" {policy="write"}`, "acl", "policy", "put", "team", "-")
+	const create = "acl binding-rule create --method=m --bind-type=policy --bind-name=team"
+	succeedLines(t, create+" --selector=value.sub==a")
+	wantLine(t, create, 1, "has no selector")
+}
+
+func TestACLToken_GuardsARangeThatHasLostADigit(t *testing.T) {
+	startStrictWithACLs(t)
+	wantLine(t, "acl token create --from 10.1.2.3/2", 1, "0.0.0.0/2")
+	succeedLines(t, "acl token create --from 10.1.2.3/24,0.0.0.0/0")
+}
