@@ -221,9 +221,10 @@ type Server struct {
 	// leaderless wakes blocking queries while there is no leader. A query that kept waiting would
 	// imply that nothing has changed, which a node that is cut off cannot know.
 	leaderless wake.Signal
-	// unconfirmed does the same for consistent queries, also on a learner or an edge. cutOff is the last result of isCutOff.
+	// unconfirmed does the same for consistent queries, also on a learner or an edge.
 	unconfirmed wake.Signal
-	cutOff      atomic.Bool
+	// mayBeStale is set when a blocking query notices staleness, until a consistent read succeeds. Only then does readTarget look for locks.
+	mayBeStale atomic.Bool
 	// queued maps the key and the session of a waiting lock request to its pending.left. The replica of an edge
 	// does not show that a session has left a queue.
 	queued sync.Map

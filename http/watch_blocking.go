@@ -145,7 +145,11 @@ func (x *exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 	}
 	x.resetReply()
 	x.out = nil // free the buffer, because thousands of queries may be asleep
-	err = x.sleep(changed, leaderless, nil)
+	if mode == command.ReadConsistent {
+		err = x.sleepWhileHeld(t, changed, leaderless)
+	} else {
+		err = x.sleep(changed, leaderless, nil)
+	}
 	x.out = make([]byte, 0, initialBuffer)
 	return true, err
 }

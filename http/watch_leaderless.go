@@ -1,10 +1,8 @@
 package http
 
 import (
-	"strings"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -27,7 +25,7 @@ func (s *Server) watchLeader() {
 	seen := time.Now()
 	retry.Every(s.stopping, leaderlessEvery, func() {
 		st := s.status.Status()
-		if s.cutOff.Store(isCutOff(&st)); s.cutOff.Load() {
+		if st.Leader == "" && st.LastContact >= cutOffAfter {
 			s.unconfirmed.Notify()
 		}
 		if st.Leader != "" || st.State == "Learner" {
@@ -37,26 +35,4 @@ func (s *Server) watchLeader() {
 			s.unconfirmed.Notify()
 		}
 	})
-}
-
-func isCutOff(st *command.NodeStatus) bool { return st.LastContact >= cutOffAfter+2*st.RoundTrip }
-
-// readTarget is like Store.Read. While the node is cut off, a consistent read of a lock fails without waiting for a
-// leader. Consul's clients ignore failed renewals, and give up a lock only after several such reads have failed.
-func (x *exchange) readTarget(t command.Target, o command.ReadOptions, evaluate func(command.View) error) (command.ReadInfo, error) {
-	if o.Mode == command.ReadConsistent && x.s.cutOff.Load() && !x.s.knowsLeader() {
-		var rec command.Record
-		info, _ := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
-			key := t.Key
-			if t.Kind == command.TargetPrefix {
-				key = strings.TrimSuffix(key, "/") + command.SemaphoreSuffix
-			}
-			rec, err = v.Get(key)
-			return err // the consistent read reports it
-		})
-		if rec.Flags == command.ConsulLockFlags && rec.Session != "" || rec.Flags == command.ConsulSemaphoreFlags {
-			return info, command.ErrNoLeader
-		}
-	}
-	return x.store.Read(x.r.Context(), o, evaluate)
 }

@@ -4,31 +4,43 @@ import (
 	"bufio"
 	"context"
 	"net"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestConsistentRead_OfAConsulLockFailsAtOnceWhileCutOff(t *testing.T) {
-	for path, waits := range map[string]bool{"s?recurse&": false, "plain?": true} {
+func TestBlockingQuery_OfAConsulLockAsksTheLeaderWhileTheReplicaIsStale(t *testing.T) {
+	for leader, want := range map[string]int{"confirms": 200, "denies": 500, "is silent": 500} {
 		n := newFakeNode()
-		n.apply(&command.Put{Key: "s/.lock", Flags: command.ConsulSemaphoreFlags})
-		n.status.Leader, n.status.LastContact = "", time.Minute
-		var waited atomic.Bool
-		n.read = func(_ context.Context, o command.ReadOptions) error {
-			if o.Mode == command.ReadStale {
-				return nil
+		n.apply(&command.Put{Key: "lock"})
+		n.records["lock"] = command.Record{Key: "lock", Flags: command.ConsulLockFlags, Session: "holder", ModifyRevision: 1}
+		n.propose = func(ctx context.Context, _ command.Command) (command.Result, error) {
+			if command.ProofOf(ctx).Secret != "secret" {
+				t.Error("the leader does not get the token")
 			}
-			waited.Store(true)
-			return command.ErrNoLeader
+			if leader == "is silent" {
+				<-ctx.Done()
+			}
+			return command.Result{OK: leader == "confirms"}, ctx.Err()
 		}
 		inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
-			time.Sleep(2 * leaderlessEvery)
-			send(c, "GET /v1/kv/"+path+"consistent")
-			if res, _ := readResponse(t, bufio.NewReader(c), "GET"); res.StatusCode != 500 || waited.Load() != waits {
-				t.Errorf("%s: status %d; waited for a leader: %v", path, res.StatusCode, waited.Load())
+			began, responses := time.Now(), bufio.NewReader(c)
+			sleeps(t, func() { send(c, "GET /v1/kv/lock?consistent&token=secret&index=1&wait=1m") })
+			n.mu.Lock()
+			n.info.Staleness, n.info.StalenessKnown = time.Minute, true
+			n.read = func(_ context.Context, o command.ReadOptions) error {
+				if o.Mode == command.ReadConsistent && !o.Confirmed {
+					t.Errorf("the leader %s, and a read waits for the replica", leader)
+				}
+				return nil
+			}
+			n.mu.Unlock()
+			first, _ := readResponse(t, responses, "GET")
+			send(c, "GET /v1/kv/lock?consistent&token=secret")
+			retry, _ := readResponse(t, responses, "GET")
+			if took := time.Since(began); first.StatusCode != want || retry.StatusCode != want || (took > 20*time.Second) != (want == 200) {
+				t.Errorf("the leader %s: got %d and %d after %v", leader, first.StatusCode, retry.StatusCode, took)
 			}
 		})
 	}

@@ -1,0 +1,152 @@
+package http
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Consul's lock and semaphore clients ignore failed renewals. They learn of a loss only from a consistent blocking
+// query, and give up only after several such reads have failed. A node whose replica is stale therefore has the
+// leader confirm the lock, which needs no replication. Without that confirmation, it fails these reads quickly.
+
+const (
+	// lockCheckEvery is how often a waiting query checks the node's staleness, and the timeout of a confirmation.
+	lockCheckEvery = 2 * time.Second
+	// lockConfirmAfter is the age of the last proof at which a waiting query asks the leader.
+	lockConfirmAfter = cutOffAfter / 2
+)
+
+var errLockChanged = command.ErrBehind.With("the lock has changed at the leader")
+
+// consulLock describes a held lock or semaphore as this node's replica has it.
+type consulLock struct {
+	// checks succeed at the leader if the holders are still the same.
+	checks []command.TxnOp
+	info   command.ReadInfo
+	// staleness is that of the replica, and limit is the time for which the holders are safe without news.
+	staleness, limit time.Duration
+}
+
+// findLock returns the lock or semaphore that a read of t would monitor, or nil.
+func (x *exchange) findLock(t command.Target) *consulLock {
+	if t.Kind != command.TargetKey && t.Kind != command.TargetPrefix {
+		return nil
+	}
+	var l consulLock
+	var err error
+	l.info, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		l.checks, l.limit = checksOfLock(v, t), 0
+		for _, op := range l.checks {
+			if op.Verb == command.VerbCheckSession {
+				s, _ := v.Session(op.Session) // an unknown TTL gets the shortest limit
+				limit := max(cutOffAfter, s.Lifetime()/4)
+				l.limit = min(cmp.Or(l.limit, limit), limit)
+			}
+		}
+		return nil
+	})
+	if err != nil || l.limit == 0 {
+		return nil // the consistent read reports an error
+	}
+	if l.staleness = l.info.Staleness; !l.info.StalenessKnown {
+		l.staleness = time.Since(x.s.status.Status().Started)
+	}
+	return &l
+}
+
+// checksOfLock returns consulLock.checks, which has no check of a session unless t is a held lock or semaphore.
+func checksOfLock(v command.View, t command.Target) []command.TxnOp {
+	key, prefix := t.Key, strings.TrimSuffix(t.Key, "/")
+	if t.Kind == command.TargetPrefix {
+		key = prefix + command.SemaphoreSuffix
+	}
+	rec, _ := v.Get(key)
+	checks := []command.TxnOp{{Verb: command.VerbCheckIndex, Key: key, Index: rec.ModifyRevision}}
+	if rec.Flags == command.ConsulLockFlags && rec.Session != "" {
+		return append(checks, command.TxnOp{Verb: command.VerbCheckSession, Key: key, Session: strings.Clone(rec.Session)})
+	}
+	if rec.Flags == command.ConsulSemaphoreFlags {
+		for _, id := range command.SessionsIn(rec.Value) {
+			if own, _ := v.Get(prefix + "/" + id); own.Session == id {
+				checks = append(checks, command.TxnOp{Verb: command.VerbCheckSession, Key: prefix + "/" + id, Session: strings.Clone(id)})
+			}
+		}
+	}
+	return checks
+}
+
+// confirmLock returns nil if the leader confirms that l is current.
+func (x *exchange) confirmLock(l *consulLock) error {
+	st := x.s.status.Status()
+	if st.Leader == "" {
+		return command.ErrNoLeader
+	}
+	ctx, cancel := context.WithTimeout(x.r.Context(), lockCheckEvery+2*st.RoundTrip)
+	defer cancel()
+	if secret := x.secret(); secret != "" { // attachProof skips reads
+		ctx = command.WithProof(ctx, command.Proof{Secret: secret, Checked: x.guard != nil})
+	}
+	switch res, err := x.store.Propose(ctx, &command.Txn{Ops: l.checks}); {
+	case err != nil:
+		return command.ErrBehind.With("the leader has not confirmed the lock: %v", err)
+	case !res.OK:
+		return errLockChanged
+	}
+	return nil
+}
+
+// sleepWhileHeld is like sleep for a consistent query. If t is a lock, it fails once that may be lost.
+func (x *exchange) sleepWhileHeld(t command.Target, changed, leaderless <-chan struct{}) error {
+	for confirmed, wasLock := time.Now(), false; ; wasLock = true {
+		due := make(chan struct{})
+		timer := time.AfterFunc(lockCheckEvery, func() { close(due) })
+		if err := x.sleep(changed, due, nil); timer.Stop() || err != nil {
+			return err
+		}
+		l, began := x.findLock(t), time.Now()
+		if l == nil && !wasLock {
+			return x.sleep(changed, leaderless, nil)
+		} else if l == nil {
+			return nil
+		}
+		age := min(l.staleness, began.Sub(confirmed))
+		if age < lockConfirmAfter {
+			continue
+		}
+		x.s.mayBeStale.Store(true)
+		switch err := x.confirmLock(l); {
+		case err == nil:
+			confirmed = began
+		case err == errLockChanged:
+			return nil // the next read shows the change, or fails
+		case age+time.Since(began) >= l.limit:
+			return err
+		}
+	}
+}
+
+// readTarget is like Store.Read. A consistent read of a lock does not wait for a replica that is too stale.
+func (x *exchange) readTarget(t command.Target, o command.ReadOptions, evaluate func(command.View) error) (command.ReadInfo, error) {
+	if o.Mode != command.ReadConsistent || o.Confirmed {
+		return x.store.Read(x.r.Context(), o, evaluate)
+	}
+	mayBeStale := x.s.mayBeStale.Load()
+	if mayBeStale {
+		if l := x.findLock(t); l != nil && l.staleness >= l.limit {
+			if err := x.confirmLock(l); err != nil {
+				return l.info, err
+			}
+			o.Confirmed = t.Kind == command.TargetKey // a semaphore may have new contenders
+		}
+	}
+	info, err := x.store.Read(x.r.Context(), o, evaluate)
+	if failed := errors.Is(err, command.ErrBehind) || errors.Is(err, command.ErrNoLeader); failed && x.q.has(paramIndex) || err == nil && mayBeStale && !o.Confirmed {
+		x.s.mayBeStale.Store(failed)
+	}
+	return info, err
+}
