@@ -303,10 +303,6 @@ func outdatedSign(ctx context.Context, c *client.Client, source planSource, stor
 // advance updates the record after a plan has been applied in whole or in part, so that the next plan does
 // not take these writes for those of another client. The argument pruned is set if --prune has succeeded.
 func (o *planOrigin) advance(ctx context.Context, c *client.Client, source planSource, succeeded, pruned bool) {
-	if o.Revision == 0 {
-		o.noteTarget(source)
-		return
-	}
 	next := o.origin
 	if o.returns() {
 		// The plan's own listing lacks the keys that other clients have written in the meantime.

@@ -33,7 +33,7 @@ const (
 	entryAttribute = "user.holdfast.entry."
 	// pulledAttribute holds the headDigest of a protected file that kv pull has written, and so may delete.
 	pulledAttribute = "user.holdfast.pulled"
-	// sourceAttribute lists the last places, one on each line, to which kv load or kv sync has stored a file or directory without an origin.
+	// sourceAttribute holds the targets to which kv load or kv sync has stored a file or directory without an origin.
 	sourceAttribute = "user.holdfast.source"
 )
 
@@ -115,10 +115,13 @@ func (o origin) orInherited(path string) origin {
 // writeEntry records the origin of the file at path on its directory.
 func (o origin) writeEntry(path string) {
 	if dir, attribute, ok := directoryEntry(path); ok {
-		text := string(o.encode())
-		trimEntries(dir, attribute, len(attribute)+len(text)+len(fileNote(dir, originAttribute)))
-		setFileNote(dir, attribute, text)
+		setEntry(dir, attribute, string(o.encode()))
 	}
+}
+
+func setEntry(dir, attribute, text string) {
+	trimEntries(dir, attribute, len(attribute)+len(text)+len(fileNote(dir, originAttribute)))
+	setFileNote(dir, attribute, text)
 }
 
 // maxDirectoryNotes leaves room for access lists in the 4 KiB that ext4 has for all attributes of a directory.

@@ -17,3 +17,22 @@ func TestKVPull_GuardsAForgottenExclude(t *testing.T) {
 	wantLine(t, "kv pull p/ d", 1, "--exclude")
 	wantNoWarning(t, "kv pull --force p/ d", "kv pull p/ d")
 }
+
+func TestKVLoad_RemembersWhereAnEditedFileWasStored(t *testing.T) {
+	open := newSingleNode(t)
+	startNodeWithKeys(t, open)
+	startStrictWithACLs(t)
+	t.Chdir(dirWith(t, map[string]string{"staging/f.yaml": "k: s\n", "production/f.yaml": "k: p\n"}))
+	wantNoWarning(t, "kv load staging/f.yaml staging/", "kv load production/f.yaml production/")
+	saveByRename(t, "staging/f.yaml", "k: edited\n")
+	wantLine(t, "kv load staging/f.yaml production/", 1, "these keys come from")
+	wantLine(t, "kv load staging/f.yaml staging/ --http-addr "+open.cfg.HTTP, 1, "--allow-wider")
+}
+
+func TestKVSync_RemembersAnExcludeThroughARunWithoutPrune(t *testing.T) {
+	needExtendedAttributes(t)
+	startStrictWithKeys(t, "app/a app/run/k")
+	t.Chdir(dirWith(t, map[string]string{"d/a": "1"}))
+	succeedLines(t, "kv sync --prune --yes --exclude run d app/", "kv sync d app/")
+	wantLine(t, "kv sync --prune --yes d app/", 1, "excluded")
+}

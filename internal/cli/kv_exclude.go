@@ -106,3 +106,14 @@ func checkPulledExcludes(cmd *cobra.Command, w *keydir.Writer, records []command
 	}
 	return nil
 }
+
+// noteExcludes records the patterns of a sync. Unless it replaces them, it keeps the earlier ones, which a later --prune needs.
+func noteExcludes(source planSource, replaces bool) {
+	patterns := slices.Clone(source.filter.Exclude)
+	for pattern := range strings.SplitSeq(fileNote(source.name, excludeAttribute), "\n") {
+		if !replaces && pattern != "" && !slices.Contains(patterns, pattern) {
+			patterns = append(patterns, pattern)
+		}
+	}
+	setFileNote(source.name, excludeAttribute, strings.Join(patterns, "\n"))
+}

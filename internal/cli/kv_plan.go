@@ -159,12 +159,16 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 		}
 		report.Index, err = f.apply(cmd, c, prefix, plan, opts)
 		for _, o := range f.origins {
-			o.advance(cmd.Context(), c, source, err == nil, f.prune && err == nil)
+			if o.Revision != 0 {
+				o.advance(cmd.Context(), c, source, err == nil, f.prune && err == nil)
+			} else if err == nil {
+				o.noteTarget(cmd, f.conn, c, source)
+			}
 		}
 		if err != nil {
 			return err
 		}
-		setFileNote(source.name, excludeAttribute, strings.Join(source.filter.Exclude, "\n"))
+		noteExcludes(source, f.prune || f.force)
 		if report.Transactions > 1 && f.waits.sites != "" && f.waits.sites != "all" {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: --await has checked that the sites hold the keys of only the last of %d transactions; check holdfast sites policies\n", report.Transactions)
 		}
@@ -254,8 +258,8 @@ func (f *planFlags) plan(cmd *cobra.Command, c *client.Client, prefix string, so
 			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Delete)
 			warnOfNewerKey(cmd, c, source, prefix, o.changes, keysync.Update)
 		}
-		if o.Revision == 0 && o.Cluster == "" && !f.force {
-			if err := o.checkUsualTarget(cmd, source); err != nil {
+		if o.Revision == 0 && o.Cluster == "" {
+			if err := o.checkUsualTarget(cmd, c, source); err != nil {
 				return nil, err
 			}
 		}

@@ -23,7 +23,7 @@ func (f *jobFlags) checkMirroredSource(cmd *cobra.Command, spec *command.JobSpec
 		if k := tally[i].doubtful; k != nil {
 			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), mirrorCopyAdvice)
 		} else if k := tally[i].undelivered; k != nil && f.failsBack {
-			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "list such keys with --dry-run, and send them to the source first")
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "list such keys with --dry-run, and first copy them to the source with holdfast send --keys FILE --mode overwrite")
 		}
 	}
 	// A target that is reached as Consul or etcd does not know its mirror, but the cluster that runs the job does.
