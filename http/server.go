@@ -223,8 +223,10 @@ type Server struct {
 	leaderless wake.Signal
 	// unconfirmed does the same for consistent queries, also on a learner or an edge.
 	unconfirmed wake.Signal
-	// mayBeStale is set when a blocking query notices staleness, until a consistent read succeeds. Only then does readTarget look for locks.
+	// mayBeStale is set when a blocking query or a lock notices staleness, until a consistent read succeeds. Only then does readTarget look for locks.
 	mayBeStale atomic.Bool
+	// unappliedLocks maps the keys of Consul locks that were just written through this node to their revisions, if it was behind.
+	unappliedLocks sync.Map
 	// queued maps the key and the session of a waiting lock request to its pending.left. The replica of an edge
 	// does not show that a session has left a queue.
 	queued sync.Map

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Consul's lock and semaphore clients ignore failed renewals. They learn of a loss only from a consistent blocking
@@ -19,13 +21,15 @@ const (
 	lockCheckEvery = 2 * time.Second
 	// lockConfirmAfter is the age of the last proof at which a waiting query asks the leader.
 	lockConfirmAfter = cutOffAfter / 2
+	// unappliedLockMemory outlasts the retries of a client.
+	unappliedLockMemory = time.Minute
 )
 
 var errLockChanged = command.ErrBehind.With("the lock has changed at the leader")
 
 // consulLock describes a held lock or semaphore as this node's replica has it.
 type consulLock struct {
-	// checks succeed at the leader if the holders are still the same.
+	// checks succeed at the leader if the holders are still the same. It is nil if the replica lacks the last change.
 	checks []command.TxnOp
 	info   command.ReadInfo
 	// staleness is that of the replica, and limit is the time for which the holders are safe without news.
@@ -40,6 +44,10 @@ func (x *exchange) findLock(t command.Target) *consulLock {
 	var l consulLock
 	var err error
 	l.info, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		if revision, ok := x.s.unappliedLocks.Load(x.root() + keyOfLock(t)); ok && revision.(uint64) > v.Revision() {
+			l.checks, l.limit = nil, cutOffAfter
+			return nil
+		}
 		l.checks, l.limit = checksOfLock(v, t), 0
 		for _, op := range l.checks {
 			if op.Verb == command.VerbCheckSession {
@@ -59,12 +67,33 @@ func (x *exchange) findLock(t command.Target) *consulLock {
 	return &l
 }
 
+// keyOfLock returns the key that names the holders, if t is a lock or a semaphore.
+func keyOfLock(t command.Target) string {
+	if t.Kind == command.TargetPrefix {
+		return strings.TrimSuffix(t.Key, "/") + command.SemaphoreSuffix
+	}
+	return t.Key
+}
+
+// afterConsulLock follows a put. It remembers a lock that the replica does not show yet, and slows down a
+// semaphore's client, which repeats a refused write without a pause.
+func (x *exchange) afterConsulLock(put *command.Put, res command.Result) {
+	const maxBackoff = 100 * time.Millisecond
+	switch {
+	case put.Flags != command.ConsulLockFlags && put.Flags != command.ConsulSemaphoreFlags:
+	case !res.OK && put.Mode == command.PutCAS:
+		retry.Sleep(x.r.Context(), rand.N(maxBackoff))
+	case res.OK && res.Revision > x.s.status.Status().Revision:
+		s, key, revision := x.s, strings.Clone(x.root()+x.pathKey(false)), res.Revision
+		s.unappliedLocks.Store(key, revision)
+		s.mayBeStale.Store(true)
+		time.AfterFunc(unappliedLockMemory, func() { s.unappliedLocks.CompareAndDelete(key, revision) })
+	}
+}
+
 // checksOfLock returns consulLock.checks, which has no check of a session unless t is a held lock or semaphore.
 func checksOfLock(v command.View, t command.Target) []command.TxnOp {
-	key, prefix := t.Key, strings.TrimSuffix(t.Key, "/")
-	if t.Kind == command.TargetPrefix {
-		key = prefix + command.SemaphoreSuffix
-	}
+	key, prefix := keyOfLock(t), strings.TrimSuffix(t.Key, "/")
 	rec, _ := v.Get(key)
 	checks := []command.TxnOp{{Verb: command.VerbCheckIndex, Key: key, Index: rec.ModifyRevision}}
 	if rec.Flags == command.ConsulLockFlags && rec.Session != "" {
@@ -85,6 +114,8 @@ func (x *exchange) confirmLock(l *consulLock) error {
 	st := x.s.status.Status()
 	if st.Leader == "" {
 		return command.ErrNoLeader
+	} else if l.checks == nil {
+		return errLockChanged
 	}
 	ctx, cancel := context.WithTimeout(x.r.Context(), lockCheckEvery+2*st.RoundTrip)
 	defer cancel()

@@ -3,6 +3,7 @@ package http
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"net"
 	"testing"
 	"time"
@@ -44,4 +45,21 @@ func TestBlockingQuery_OfAConsulLockAsksTheLeaderWhileTheReplicaIsStale(t *testi
 			}
 		})
 	}
+}
+
+func TestConsistentRead_OfAConsulLockThatIsNotAppliedFailsAtOnce(t *testing.T) {
+	n := newFakeNode()
+	n.info.Staleness, n.info.StalenessKnown, n.behind = time.Minute, true, true
+	n.propose = func(context.Context, command.Command) (command.Result, error) {
+		return command.Result{OK: true, Revision: 1000}, nil
+	}
+	inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
+		responses := bufio.NewReader(c)
+		send(c, fmt.Sprint("PUT /v1/kv/s/.lock?cas=0&flags=", uint64(command.ConsulSemaphoreFlags)))
+		readResponse(t, responses, "PUT")
+		send(c, "GET /v1/kv/s?recurse&consistent")
+		if res, body := readResponse(t, responses, "GET"); res.StatusCode != 500 {
+			t.Errorf("got %d %s", res.StatusCode, body)
+		}
+	})
 }

@@ -4,20 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	nethttp "net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
-
-// maxSemaphoreBackoff limits the delay of a refusal to Consul's semaphore client, which repeats its write without a pause.
-const maxSemaphoreBackoff = 100 * time.Millisecond
 
 // proposeAndReply proposes a write, and responds with true or false depending on whether its
 // condition held. session is the ID of the session that the write uses, if any.
@@ -40,8 +34,8 @@ func (x *exchange) proposeAndReply(c command.Command, session string) error {
 	if !res.OK && x.q.has(paramAcquire) {
 		x.noteWaiter(x.pathKey(false), session)(waiterLinger)
 	}
-	if put, ok := forOwner.(*command.Put); ok && !res.OK && put.Flags == command.ConsulSemaphoreFlags {
-		retry.Sleep(x.r.Context(), rand.N(maxSemaphoreBackoff))
+	if put, ok := forOwner.(*command.Put); ok {
+		x.afterConsulLock(put, res)
 	}
 	x.out = strconv.AppendBool(x.out[:0], res.OK)
 	return x.replyJSON(x.statusOf(res.OK))
