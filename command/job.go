@@ -178,6 +178,8 @@ type Job struct {
 	ACLModes []ACLMode `json:",omitempty"`
 	// Clusters identifies the source and then each target, as they were when the job was created.
 	Clusters []string `json:",omitempty"`
+	// Ended is set for a job that the cluster only remembers.
+	Ended bool `json:",omitempty"`
 	JobProgress
 }
 

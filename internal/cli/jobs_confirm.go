@@ -140,7 +140,7 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 		if err := f.guardMostDeleted(cmd, spec, tally, r.counts.Equal, preview); err != nil {
 			return err
 		}
-		if err := f.checkMirroredSource(cmd, spec, tally); err != nil {
+		if err := f.checkMirroredSource(cmd, spec, tally, r.counts.Equal); err != nil {
 			return err
 		}
 		return lost.guard(cmd, "force", "leave them out with --except")

@@ -127,10 +127,11 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 					advice:   "repeat its --except", flag: "force",
 				})
 			}
-			copied, f.failsBack = to.Prefix, f.failsBack || j.Kind == command.JobMirror && !excludesSettled
+			copied = to.Prefix
 		default:
 			continue
 		}
+		f.followsMirror = f.followsMirror || j.Kind == command.JobMirror && !excludesSettled
 		if strings.HasPrefix(copied, j.From.Prefix) && len(j.Keys) == 0 && j.FirstRevision == 0 {
 			if excludesSettled = true; j.Kind == command.JobMirror || j.Prunes() {
 				break
@@ -149,6 +150,9 @@ func checkRepeatedJob(cmd *cobra.Command, spec *command.JobSpec, earlier command
 				return err
 			}
 		}
+	}
+	if earlier.Ended && earlier.To[0].System == "" {
+		return nil // The target knows which keys are newer; see checkMirroredSource.
 	}
 	handedOver := earlier.State == command.JobDone || strings.Contains(earlier.Problem, transfer.ErrReleased.Error())
 	if earlier.Kind == command.JobMirror && handedOver && destructiveAction(spec) != "" && spec.Mode != command.ModeMove {

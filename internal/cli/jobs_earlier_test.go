@@ -67,6 +67,8 @@ func TestJobs_AreComparedWithEndedOnesAtBothClusters(t *testing.T) {
 	succeedLines(t, "mirror g/ --except g/secret/ --id g --to "+b, "jobs end g --yes")
 	wantLine(t, "mirror g/ --replace --yes --to "+b, 1, "left out")
 	wantLine(t, "mirror g/ --replace --yes --http-addr "+b+" --to "+a, 1, "never copied")
+	succeedLines(t, "kv put g/a newer --http-addr "+b)
+	wantLine(t, "mirror g/ --except g/secret/ --replace --yes --to "+b, 1, "after an earlier mirror")
 	succeedLines(t, "send m/ --to "+b, "send m/old/ --mode move --yes --id m --to "+b, "jobs end m")
 	wantLine(t, "compare here "+b+" --prefix m/ --repair a-to-b --yes", 1, "may have moved")
 }

@@ -17,12 +17,13 @@ const mirrorCopyAdvice = "leave such keys out with --except, use holdfast send -
 const mirroredPermanentHelp = "allow permanent copies of mirrored keys that may end with a session or lease at their source"
 
 // checkMirroredSource requires --force if a preview has found that a mirror's copy would destroy keys that it may
-// never have received.
-func (f *jobFlags) checkMirroredSource(cmd *cobra.Command, spec *command.JobSpec, tally pruneTally) error {
+// never have received. The argument equal is as in pruneTally.sizes.
+func (f *jobFlags) checkMirroredSource(cmd *cobra.Command, spec *command.JobSpec, tally pruneTally, equal uint64) error {
 	for i := range tally {
+		atSource, _ := tally.sizes(i, equal) // The job has a stricter check for an empty source.
 		if k := tally[i].doubtful; k != nil {
 			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), mirrorCopyAdvice)
-		} else if k := tally[i].undelivered; k != nil && f.failsBack {
+		} else if k := tally[i].undelivered; k != nil && f.followsMirror && atSource > 0 {
 			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "list such keys with --dry-run, and first copy them to the source with holdfast send --keys FILE --mode overwrite")
 		}
 	}

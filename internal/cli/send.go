@@ -24,7 +24,7 @@ type jobFlags struct {
 	force         bool
 	file          fileSource
 	gaps          sourceGaps
-	failsBack     bool // the last mirror between the same stores ran in the other direction
+	followsMirror bool // the last job between the same stores, in either direction, was a mirror
 	// unknownSessions is set if the source is a file with keys that may end with their session.
 	unknownSessions bool
 	// compared is the source of holdfast compare, whose spec has no source address.

@@ -14,7 +14,7 @@ import (
 const (
 	WouldRevertOwner     = "would be overwritten or deleted, although the source is a mirror of the target, and may be partial or out of date"
 	WouldDeleteUncovered = "would be deleted, although the source is a mirror that may never have received it"
-	WouldDropUndelivered = "would be overwritten or deleted, although it was written after the target's former mirror had stopped"
+	WouldDropUndelivered = "would be overwritten or deleted, although it was written after an earlier mirror had stopped"
 )
 
 // mirrorCoverage describes which keys the mirrors in a store have copied.
@@ -77,14 +77,22 @@ func (c *mirrorCoverage) mayLack(key string) bool {
 	return slices.ContainsFunc(c.gaps, inGap) || c.narrower && c.mirrorAbove(key) < 0
 }
 
-// hasMissed reports whether a released mirror from the given cluster ended before that cluster wrote the item.
-func (c *mirrorCoverage) hasMissed(cluster string, it *Item) bool {
-	for _, m := range slices.Backward(c.Released) {
-		if m.OwnerCluster == cluster && cluster != "" && m.Contains(c.Scope.Prefix+it.Key) {
-			return it.Revision > m.Delivered
+// isLaterThanMirrors reports whether the target has written an item after the end of the last released mirror between
+// the two stores, in either direction.
+func (c *mirrorCoverage) isLaterThanMirrors(to *Info, it *Item) bool {
+	var found bool
+	var last uint64 // the target's revision
+	for _, m := range c.Released {
+		if m.OwnerCluster == to.Cluster && to.Cluster != "" && m.Contains(c.Scope.Prefix+it.Key) {
+			found, last = true, max(last, m.Delivered)
 		}
 	}
-	return false
+	for _, m := range to.Released {
+		if m.Contains(to.Scope.Prefix + it.Key) {
+			found, last = true, max(last, m.Until)
+		}
+	}
+	return found && it.Revision > last
 }
 
 // doubts returns a function that gives the Detail for a change that the copy cannot justify at a target, or "".
@@ -96,7 +104,7 @@ func (c *mirrorCoverage) doubts(to *Info) func(pair) string {
 			return WouldDeleteUncovered
 		case p.to != nil && toOwner && c.mirrorAbove(p.key()) >= 0:
 			return WouldRevertOwner
-		case p.to != nil && c.hasMissed(to.Cluster, p.to):
+		case p.to != nil && c.isLaterThanMirrors(to, p.to):
 			return WouldDropUndelivered
 		}
 		return ""

@@ -54,7 +54,7 @@ func endedJob(spec command.JobSpec, created time.Time, clusters []string) comman
 	for _, e := range endpoints(&spec) {
 		e.CA = ""
 	}
-	return command.Job{JobSpec: spec, Created: created, Clusters: clusters, JobProgress: command.JobProgress{State: command.JobDone}}
+	return command.Job{JobSpec: spec, Created: created, Clusters: clusters, Ended: true, JobProgress: command.JobProgress{State: command.JobDone}}
 }
 
 // Ended returns the jobs that remove has remembered, and a job for each mirror that this cluster has released as its target.
