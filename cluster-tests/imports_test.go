@@ -159,7 +159,7 @@ var importMap = []rule{
 	{"internal/backup/journal/journaltest", []string{"command", "fsm", "internal/backup/journal", "store"},
 		"it provides an in-memory store and cluster for tests"},
 	{"internal/backup", []string{
-		"command", "internal/backup/journal", "internal/backup/undo", "internal/util/retry",
+		"command", "internal/backup/journal", "internal/backup/undo", "internal/security/acl", "internal/util/retry",
 		"internal/util/units", "store",
 	},
 		"it declares the interface that it needs from a node"},

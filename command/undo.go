@@ -39,6 +39,9 @@ type UndoPlan struct {
 	PausesLocks bool `json:",omitempty"`
 	// MaybeEphemeral is set if a mirror had written the keys at that point, and some may have ended with a session at its source.
 	MaybeEphemeral bool `json:",omitempty"`
+	// Regained describes the access that a full restore of this cluster's snapshot file would bring back. It is set only
+	// in a preview without a prefix, for a token that may read everything.
+	Regained []string `json:",omitempty"`
 	// Selection is nil unless the undo selects changes by author or range.
 	Selection *UndoSelection `json:",omitempty"`
 }

@@ -497,6 +497,9 @@ func (u *undoRun) log(failure error) {
 // open starts the response and writes the plan, unless the response has already started. Before
 // that, a failure can still be reported with an HTTP status.
 func (u *undoRun) open() {
+	if !u.x.seesEverything() {
+		u.plan.Regained = nil
+	}
 	if x := u.x; !x.w.Written() {
 		x.w.Header()["Content-Type"] = kindNDJSON
 		x.indexHeader(u.req.Index)

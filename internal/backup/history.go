@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -154,7 +155,14 @@ func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix 
 	var ancestor bool
 	past := s.sorted(ctx, func(fn func(*command.Change) error) error {
 		locks, emit := journal.NewLocks(), store.MarkEphemeral(store.Under(&prefix, fn))
-		info, err := store.ReplaySnapshot(archive, func(c *command.Change) error { locks.Observe(c); return emit(c) })
+		restored := accessSettings{}
+		info, err := store.ReplaySnapshot(archive, func(c *command.Change) error {
+			if name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings); ok && prefix == "" && !apply {
+				restored.add(name, c.Record.Value)
+			}
+			locks.Observe(c)
+			return emit(c)
+		})
 		plan.To.Moment = command.Moment{Cluster: command.ShortID(info.Cluster), Revision: info.Revision, Time: info.Wall}
 		if err != nil {
 			return err
@@ -164,6 +172,9 @@ func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix 
 			return err
 		}
 		own := v.Cluster().ID
+		if info.Cluster == own {
+			plan.Regained = restored.regainedAt(v, s.now())
+		}
 		v.Close()
 		plan.Lost = s.state.HasLost(&info)
 		ancestor = !plan.Lost && info.Cluster == own

@@ -52,11 +52,12 @@ export function saveSnapshot() {
 async function compare({ file, signal, say }) {
   say("Verifying the file…");
   const steps = [];
-  let source;
+  let source, regained;
   for await (const line of records(await request("restore/", { method: "POST", query: { force: true, max_steps: stepsShown }, body: file, signal }))) {
     if (line.Errors?.length) throw new Refusal(line.Errors[0].status, line.Errors[0]);
     source ??= line.Plan?.To.Cluster;
-    if (line.Summary) return { file, steps, source, ...line.Summary };
+    regained ??= line.Plan?.Regained;
+    if (line.Summary) return { file, steps, source, regained, ...line.Summary };
     if (line.Key && steps.length < stepsShown) steps.push(line);
     if (line.Progress) say(`Found ${plural(line.Progress.Keys, "difference")}…`);
   }
@@ -74,7 +75,7 @@ export async function restoreSnapshot() {
     choices: [{ label: "Show the changes", run: compare }],
   });
   if (!plan) return;
-  const { file, steps, source, Created, Reverted, Deleted } = plan;
+  const { file, steps, source, regained, Created, Reverted, Deleted } = plan;
   // A cluster that cannot be read must still be restorable.
   const [current, acls, listing] = await Promise.all([count(""), get("acl/mode"), read("kv/", { keys: true, limit: 1 })].map((reply) => reply.catch(() => null)));
   const isOurs = source && listing?.headers.get("X-Holdfast-Cluster")?.startsWith(source);
@@ -95,6 +96,7 @@ export async function restoreSnapshot() {
       notice("bad", "All history is discarded, and so are writes made since this comparison.", "The restore can be undone only from a backup, a journal or another snapshot."),
       notice("warn", "Tokens, policies, roles and settings are replaced too, so revoked access can come back.", state.guarded && "If your token is not in the file, you will need one that is. ",
         "To list those changes, run ", h("code", "holdfast snapshot restore --dry-run"), "."),
+      regained && notice("bad", "This brings back revoked access, so repeat these changes afterwards.", regained.join("; ")),
       deletesMost && notice("bad", "This deletes most of the cluster's keys.", "Check that the file is of this cluster, and not of only one prefix."),
       ["off", "allow"].includes(acls?.Mode) && notice("warn", `This cluster's ACL mode is ${acls.Mode}.`, "Keys that needed a token when the file was saved may need none afterwards."),
       typed("replace everything"),
