@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/pem"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -230,4 +233,29 @@ func TestACLToken_GuardsARangeThatHasLostADigit(t *testing.T) {
 	startStrictWithACLs(t)
 	wantLine(t, "acl token create --from 10.1.2.3/2", 1, "0.0.0.0/2")
 	succeedLines(t, "acl token create --from 10.1.2.3/24,0.0.0.0/0")
+}
+
+func TestJoinTokenRevoke_ObjectsToAnotherClustersToken(t *testing.T) {
+	startStrictWithKeys(t, "a")
+	token := "hfjoin_" + base64.RawURLEncoding.EncodeToString([]byte(`{"ca":"other","id":"x"}`)) + ".signature"
+	wantLine(t, "operator join-token revoke "+token, 1, "does not use the join token's CA")
+}
+
+// The web UI shows this part of the plan.
+func TestRestorePlan_NamesRevokedTokensOnlyToAdministrators(t *testing.T) {
+	startStrictWithACLs(t, "a")
+	cli(t, `key_prefix "" {policy="read"}`, "acl", "policy", "put", "all", "-", "--allow-wider")
+	reader, revoked := tokenFrom(t, "acl", "token", "create", "--policy=all"), tokenFrom(t, "acl", "token", "create", "--policy=all")
+	succeedLines(t, "snapshot save s.snap", "acl token delete --yes "+revoked.AccessorID)
+	for token, want := range map[string]int{os.Getenv("CONSUL_HTTP_TOKEN"): 1, reader.SecretID: 0} {
+		c, err := client.New(client.Config{Addresses: []string{os.Getenv("HOLDFAST_HTTP_ADDR")}, Token: token})
+		if err != nil {
+			t.Fatal(err)
+		}
+		file := regularContents("s.snap")
+		plan, _, err := c.Undo(t.Context(), "", client.UndoOptions{Archive: io.NewSectionReader(bytes.NewReader(file), 0, int64(len(file))), DryRun: true})
+		if c.Close(); len(plan.Regained) != want {
+			t.Errorf("got %q with error %v, want %d entries", plan.Regained, err, want)
+		}
+	}
 }

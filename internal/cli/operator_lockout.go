@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -176,6 +177,9 @@ operator lockout".`,
 		id := args[0]
 		token, err := pki.ParseToken(id)
 		if err == nil {
+			if err := checkTokenAuthority(cmd, c, token); err != nil {
+				return err
+			}
 			record := token.Record()
 			id, record.Revoked = record.ID, true
 			_, err = c.RecordJoinToken(cmd.Context(), record)
@@ -187,4 +191,13 @@ operator lockout".`,
 		}
 		return conn.Line(cmd, struct{ Revoked string }{id}, "Revoked join token %s.", id)
 	})
+}
+
+// checkTokenAuthority objects to recording a join token in a cluster that would not accept it.
+func checkTokenAuthority(cmd *cobra.Command, c *client.Client, token pki.JoinToken) error {
+	status, _, err := c.ReplicaStatus(cmd.Context())
+	if err != nil || status.TLS != nil && slices.Contains(status.TLS.Authorities, token.Authority) {
+		return nil // A revocation must not depend on this read.
+	}
+	return cliutil.Guard(cmd, "", "this cluster does not use the join token's CA, so the command has no effect on the cluster that does", "check --http-addr")
 }

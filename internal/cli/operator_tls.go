@@ -241,6 +241,9 @@ with --register.`,
 					return err
 				}
 				defer c.Close()
+				if err := checkTokenAuthority(cmd, c, parsed); err != nil {
+					return err
+				}
 				if _, err := c.RecordJoinToken(cmd.Context(), parsed.Record()); err != nil {
 					return err
 				}
