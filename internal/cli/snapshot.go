@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -84,7 +85,9 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			if err != nil {
 				return err
 			}
-			p.clear()
+			if p.clear(); stale && !meta.KnownLeader {
+				warnOfNewerSurvivor(cmd, c, meta.Site, r.Revision)
+			}
 			if r.Keys == 0 {
 				if err := confirmEmptySnapshot(cmd, r.File); err != nil || !cliutil.Strict() {
 					return err
@@ -105,6 +108,18 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 		return conn.LineTo(messages, r, "saved %s and %s at index %d to %s (%s)%s",
 			units.Plural(r.Keys, "key"), units.Plural(r.Sessions, "session"), r.Revision, r.File, units.Bytes(r.Size), replaced)
 	})
+}
+
+// warnOfNewerSurvivor names the member with the most writes after revision. The plan of a promotion finds that without a
+// leader, and changes nothing.
+func warnOfNewerSurvivor(cmd *cobra.Command, c *client.Client, site string, revision uint64) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), 2*lookupTimeout)
+	defer cancel()
+	if plan, _, err := c.PromoteSite(ctx, site, "", true); err != nil {
+		cliutil.Warner(cmd)("this node has no leader, and other members may have later writes; compare their revisions with holdfast status before you rebuild from this file")
+	} else if plan.Revision > revision {
+		cliutil.Warner(cmd)(fmt.Sprintf("this file ends at revision %d, but %s has revision %d; save a snapshot there before you rebuild", revision, plan.Source, plan.Revision))
+	}
 }
 
 // checkPreviousSnapshot asks for a confirmation if path is a valid snapshot file with the keys of
