@@ -4,6 +4,8 @@ package command
 // and edges of a lost cluster do after a rebuild. It is only a report, and must never grant anything.
 type ForeignNode struct {
 	Site, Name, ClusterID string
+	// Votes is set if the node has tried to send Raft messages, so its cluster may still grant locks.
+	Votes bool `json:"-"`
 }
 
 // ForeignNodeProblem and ForeignNodeRemedy describe a ForeignNode to the operator.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -26,7 +27,8 @@ func (rb *rollbackDetector) watchRivals() {
 }
 
 // coverForeignNodes extends a running pause if a node of another cluster tries to connect. After a rebuild, that
-// is a survivor whose clients may still hold locks, which it cannot report.
+// is a survivor whose clients may still hold locks, which it cannot report. A voter may even grant new ones, so the
+// pause does not end while it keeps trying.
 func (rb *rollbackDetector) coverForeignNodes() {
 	clock := rb.cluster.tenure()
 	if clock == nil || clock.knownLockPause() == 0 {
@@ -39,6 +41,9 @@ func (rb *rollbackDetector) coverForeignNodes() {
 	_, err := rb.gate.updateLockPause(func(_ command.View, p *command.LockPause) bool {
 		c := lockCover{pause: p, now: clock.now()}
 		c.extend(command.UnknownLocksPause)
+		if p.Until-c.now < command.Stamp(time.Minute) && slices.ContainsFunc(foreign, func(n command.ForeignNode) bool { return n.Votes }) {
+			c.extend(p.Length + command.UnknownLocksPause)
+		}
 		extended = extended || c.changed
 		return c.changed
 	})

@@ -113,7 +113,7 @@ func (t *Transport) serveEdge(c *conn, theirs greeting) error {
 	mine := greeting{Hello: t.hello(), Records: !IsEncrypted(c.Conn), Parts: true}
 	l, err := acceptEdge(c.Conn, purposeEdge, mine, theirs)
 	if err == nil || errors.Is(err, command.ErrWrongCluster) {
-		t.foreign.note(mine.Hello, theirs.Hello)
+		t.foreign.note(mine.Hello, theirs.Hello, purposeEdge)
 	}
 	if err != nil {
 		return err

@@ -26,15 +26,19 @@ type foreignNodes struct {
 
 type foreignAttempt struct {
 	clusterID string
-	at        time.Time
+	at, voted time.Time
 }
 
 // note records a peer that is in another cluster than self, and forgets one that no longer is. The
 // peer's certificate must have been verified.
-func (f *foreignNodes) note(self, peer command.Hello) {
+func (f *foreignNodes) note(self, peer command.Hello, p purpose) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	key := [2]string{peer.Site, peer.Name}
+	voted := f.seen[key].voted
+	if p == purposeRaft && !peer.MayOnlyLearn {
+		voted = time.Now()
+	}
 	delete(f.seen, key)
 	if self.ClusterID == "" || peer.ClusterID == "" || self.ClusterID == peer.ClusterID {
 		return
@@ -45,7 +49,7 @@ func (f *foreignNodes) note(self, peer command.Hello) {
 		f.expire()
 	}
 	if len(f.seen) < maxForeignNodes && len(peer.Site)+len(peer.Name)+len(peer.ClusterID) <= maxForeignBytes {
-		f.seen[key] = foreignAttempt{peer.ClusterID, time.Now()}
+		f.seen[key] = foreignAttempt{peer.ClusterID, time.Now(), voted}
 	}
 }
 
@@ -59,7 +63,7 @@ func (t *Transport) ForeignNodes() (nodes []command.ForeignNode) {
 	t.foreign.mu.Lock()
 	t.foreign.expire()
 	for key, a := range t.foreign.seen {
-		nodes = append(nodes, command.ForeignNode{Site: key[0], Name: key[1], ClusterID: a.clusterID})
+		nodes = append(nodes, command.ForeignNode{Site: key[0], Name: key[1], ClusterID: a.clusterID, Votes: time.Since(a.voted) < foreignMemory})
 	}
 	t.foreign.mu.Unlock()
 	slices.SortFunc(nodes, func(a, b command.ForeignNode) int {

@@ -13,7 +13,9 @@ import (
 func TestForeignNodes_AreBoundedAndExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tr Transport
-		note := func(name string) { tr.foreign.note(hello("n1"), command.Hello{ClusterID: "old", Name: name}) }
+		note := func(name string) {
+			tr.foreign.note(hello("n1"), command.Hello{ClusterID: "old", Name: name}, purposeCall)
+		}
 		for i := range maxForeignNodes + 1 {
 			note(strconv.Itoa(i))
 		}

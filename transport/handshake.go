@@ -115,6 +115,8 @@ type RefusedError struct {
 	// and a cause such as ErrStaleEpoch describes the peer rather than this node.
 	ByPeer bool
 	Err    error
+	// Remote describes the peer, if that has sent the refusal.
+	Remote command.Hello
 }
 
 // Error implements error.
@@ -238,7 +240,7 @@ func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 	var forkErr error
 	if certErr == nil { // only an authenticated peer may fence this node
 		forkErr = t.checkForks(&mine, &theirs)
-		t.foreign.note(mine.Hello, theirs.Hello)
+		t.foreign.note(mine.Hello, theirs.Hello, p)
 	}
 	switch {
 	case certErr != nil:
@@ -386,7 +388,7 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 			reason = own // the removals and lockouts of another cluster do not apply to this node
 		}
 		t.cfg.Node.Refused(theirs.Hello, reason)
-		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: reason}
+		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: reason, Remote: theirs.Hello}
 	case own == nil && p == purposeRaft && theirs.MayOnlyLearn && t.cfg.Node.Votes(theirs.ID):
 		own = learnerCertificateError(theirs.Hello) // Raft would count its responses as a voter's
 	case own == nil:
