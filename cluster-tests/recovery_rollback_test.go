@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 // backUp stops a node, copies its data directory and restarts it, as an operator would. The
@@ -204,4 +205,43 @@ func TestRecovery_FollowsABackupThatWasMovedInTheLostWrites(t *testing.T) {
 	c.expectSoon(n, true, "backup timeline 2", "backup", "status")
 	c.expect(n, false, next, "journal", "recover", old, "--timeline", "1", "--yes")
 	c.expect(n, true, "old", "kv", "get", "a")
+}
+
+func TestDiskLoss_FirstVoterDoesNotStopTheOthersAfterAPowerCut(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, voters)
+	n := c.nodes[0]
+	c.write("a", 1)
+	for _, m := range c.nodes {
+		c.wait(time.Minute, m.name+" has joined for good", func() bool { id, _ := datadir.ReadIdentity(m.data); return id.Epoch > 0 })
+		c.expectSoon(m, true, "", "kv", "get", "a", "--consistent")
+	}
+	for _, m := range c.nodes {
+		c.kill(m)
+	}
+	c.wipe(n)
+	n.args = append(slices.Clone(n.args[:slices.Index(n.args, "--bootstrap-expect")]), "--bootstrap-expect", "1")
+	c.skipFinalCheck = true
+	c.start(n)
+	c.waitReady(n)
+	c.start(c.nodes[1])
+	c.start(c.nodes[2])
+	c.expectSoon(c.nodes[1], true, "", "kv", "get", "a", "--consistent")
+	c.expectSoon(n, false, "--bootstrap-expect with --join", "status", "--ready")
+}
+
+func TestJoin_DoesNotReplaceAMemberOfAnotherSite(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, threeSites[:4])
+	east := c.nodes[3]
+	c.stop(east)
+	args := slices.Clone(east.args)
+	args[slices.Index(args, "--site")+1], args[slices.Index(args, "--data-dir")+1] = "west", t.TempDir()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if out, _ := exec.CommandContext(ctx, c.bin, args...).CombinedOutput(); !strings.Contains(string(out), "is a member at site "+east.site) {
+		t.Errorf("the node of the other site printed %s", out)
+	}
+	c.start(east)
+	c.waitReady(east)
 }

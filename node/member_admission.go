@@ -149,6 +149,9 @@ func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 		if old.ID == ro.id || alive {
 			return "", command.ErrNameInUse.With("%s is already running at %s", old.Name, old.RaftAddr)
 		}
+		if old.ID != m.ID && old.Site != m.Site { // it may only be cut off, and its site depends on it
+			return "", command.ErrNameInUse.With("%s is a member at site %s; to move the name, run holdfast operator remove-peer first", old.Name, old.Site)
+		}
 		if old.ID != m.ID {
 			former = old.ID
 		}

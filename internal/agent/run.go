@@ -334,10 +334,23 @@ func (r *nodeRun) runPreflight() error {
 // Like a running learner, a restarted one stops only if it was removed. openState handles changed settings.
 func (r *nodeRun) fatalToMember(err error) error {
 	isRejection := command.Permanent(err) || errors.Is(err, command.ErrForbidden)
-	if isRejection && !r.nodeConfig.Self.Role.MayVote() && !errors.Is(err, command.ErrRemoved) {
+	if isRejection && !r.nodeConfig.Self.Role.MayVote() && !errors.Is(err, command.ErrRemoved) || r.mayComeFromEmptiedMember(err) {
 		return nil
 	}
 	return err
+}
+
+// mayComeFromEmptiedMember reports whether err may be a rejection by a member that has lost its disk and formed a new
+// cluster. That node must stop, and not those with the data. A rebuilt cluster differs by its high revisions.
+func (r *nodeRun) mayComeFromEmptiedMember(err error) bool {
+	refusal, ok := errors.AsType[*transport.RefusedError](err)
+	if !ok || !errors.Is(err, command.ErrWrongCluster) || refusal.Remote.Revision >= command.MinJump {
+		return false
+	}
+	// Until the state is open and the log is replayed, the members are unknown. The caller checks again later.
+	return r.state == nil || len(r.state.Members()) == 0 || slices.ContainsFunc(r.state.Members(), func(m command.Member) bool {
+		return m.Name == refusal.Remote.Name && m.RaftAddr == refusal.Remote.RaftAddr
+	})
 }
 
 func (r *nodeRun) openDir() error {
@@ -388,7 +401,7 @@ func (r *nodeRun) openState() (err error) {
 		if r.state.Revision() > 0 && r.state.Head().Cluster.Datacenter == r.cfg.Datacenter && !r.nodeConfig.DiffersFrom(r.state.Members()) {
 			err = r.fatalToMember(err) // the settings are unchanged, but autopilot has dropped the member
 		}
-		if err != nil {
+		if err != nil && !r.mayComeFromEmptiedMember(err) {
 			return err
 		}
 	}
