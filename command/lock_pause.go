@@ -82,6 +82,8 @@ type LockPause struct {
 	Unreached uint64 `json:",omitempty"`
 	// Heard identifies the latest reports of fenced nodes, which repeat them after each restart.
 	Heard []string `json:",omitempty"`
+	// Fenced names the latest fenced nodes that have reported at all.
+	Fenced []string `json:",omitempty"`
 	// Awaited names the journals that were required at a rollback or a site promotion, until they report or the leader stops waiting.
 	Awaited []string `json:",omitempty"`
 	// Keys lists the locks that have a pause of their own.
@@ -220,7 +222,7 @@ func (p *LockPause) Next(now Stamp) LockPause {
 	}
 	return LockPause{
 		Cluster: p.Cluster, Length: max(left, p.Extension, p.Longest), Longest: p.Longest, Recent: p.Longest, Review: p.Review, Keys: p.Keys,
-		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown, Unreached: p.Unreached, Heard: p.Heard, Awaited: p.Awaited,
+		Uncarried: p.Uncarried, ExpireThrough: p.ExpireThrough, Unknown: p.Unknown, Unreached: p.Unreached, Heard: p.Heard, Fenced: p.Fenced, Awaited: p.Awaited,
 	}
 }
 

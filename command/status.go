@@ -172,6 +172,8 @@ type ReplicaStatus struct {
 	Rival *Rival `json:",omitempty"`
 	// ForeignNodes lists the nodes of other clusters that this member has rejected in the last 90 seconds.
 	ForeignNodes []ForeignNode `json:",omitempty"`
+	// FencedNodes lists the former members that have reported writes which the last week's promotion has lost, and have not rejoined.
+	FencedNodes []string `json:",omitempty"`
 	// DroppedNodes lists, as "site/name", the nodes that keep contacting this voter although they are no longer members.
 	DroppedNodes []string `json:",omitempty"`
 	// Refused is the reason why another node recently rejected this node's connection, or empty.

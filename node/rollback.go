@@ -82,7 +82,7 @@ func (rb *rollbackDetector) answerWitness(ctx context.Context, w command.Witness
 	if w.Records != nil {
 		return struct{}{}, rb.examineRecords(ctx, w)
 	}
-	if err := rb.keepRestrictions(w); err != nil || !w.ConcernsLocks() {
+	if err := cmp.Or(rb.keepRestrictions(w), rb.noteFenced(w)); err != nil || !w.ConcernsLocks() {
 		return struct{}{}, err
 	}
 	return struct{}{}, rb.coverLocks(w)

@@ -3,6 +3,7 @@ package node_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -281,6 +282,7 @@ func TestFence_OneContactFencesAllOfOldHomeSite(t *testing.T) {
 				t.Errorf("%s shows itself as %+v", name, s)
 			}
 		}
+		eventually(t, "the new home site lists n1", func() bool { return slices.Contains(east.n.Load().FencedNodes(), "n1") })
 		// The node stays fenced after a restart.
 		n1.stop()
 		n1.start()

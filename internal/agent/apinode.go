@@ -35,7 +35,7 @@ func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	status := s.replica.ReplicaStatus()
 	status.Refused, status.Safeguards = s.RefusedBecause(), s.safeguards()
 	status.ClockProblem, status.Problem = s.clock.Problem(), s.problem()
-	status.DroppedNodes = s.DroppedNodes()
+	status.DroppedNodes, status.FencedNodes = s.DroppedNodes(), s.FencedNodes()
 	if r, ok := s.rejected.Rival(); ok {
 		status.Rival = &r
 	}

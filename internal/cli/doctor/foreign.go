@@ -32,6 +32,10 @@ func (c *Cluster) diagnoseForeignNodes(r reporter) {
 func (c *Cluster) diagnoseDroppedNodes(r reporter) {
 	dropped := map[string]bool{}
 	for _, n := range c.Nodes {
+		if fenced := n.Replica.FencedNodes; len(fenced) > 0 {
+			r.at(cliutil.Some(fenced, maxNamed)).add(Warning, "members", "run holdfast rejoin on each, which sets those writes aside, and start it again",
+				"%s from before the promotion may have the only copy of acknowledged writes", units.Plural(len(fenced), "node"))
+		}
 		for _, name := range n.Replica.DroppedNodes {
 			dropped[cliutil.Printable(name)] = true
 		}

@@ -1,0 +1,46 @@
+package node
+
+import (
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// fencedMemory is how long after a promotion the fenced nodes stay listed, because some never rejoin.
+const fencedMemory = 7 * 24 * time.Hour
+
+// FencedNodes returns the value of command.ReplicaStatus.FencedNodes, if this node leads.
+func (n *Node) FencedNodes() (names []string) {
+	clock := n.cluster.tenure()
+	if clock == nil {
+		return nil
+	}
+	v, err := n.View()
+	if err != nil {
+		return nil
+	}
+	defer v.Close()
+	pause, _, _ := command.ReadLockPause(v) // the pause reports its own errors
+	members := n.cluster.state.Members()
+	for _, name := range pause.Fenced {
+		if time.Duration(clock.now()-pause.Jumped) < fencedMemory && !slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == name }) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// noteFenced adds w to command.LockPause.Fenced if it is a former member. A learner sets its writes aside by itself.
+func (rb *rollbackDetector) noteFenced(w command.Witness) error {
+	_, err := rb.gate.updateLockPause(func(v command.View, p *command.LockPause) bool {
+		isMember := slices.ContainsFunc(rb.state.Members(), func(m command.Member) bool { return m.Name == w.Name })
+		if isMember || !isFenced(v, w) || !command.NamePattern.MatchString(w.Name) || slices.Contains(p.Fenced, w.Name) {
+			return false
+		}
+		p.Fenced = append(p.Fenced[max(len(p.Fenced)+1-maxFenced, 0):], w.Name)
+		return true
+	})
+	return err
+}
