@@ -178,13 +178,28 @@ func (w *Writer) expire(ctx context.Context, c *Catalog) error {
 			break
 		}
 	}
-	if w.cfg.Keep == 0 || oldest == nil || oldest.To.Lineage == c.Spans[0].First().Lineage {
+	if w.cfg.Keep == 0 || oldest == nil || oldest.To.Lineage == c.Spans[0].First().Lineage || len(c.Spans) > 1 && w.mayHaveUnrecovered(ctx) {
 		return nil
 	}
 	if err := w.noteRead(oldest, oldest.verifyChecksum(ctx, w.cfg.Store)); err != nil {
 		return err
 	}
 	return putBytes(ctx, w.cfg.Store, oldest.as(markerOldest), nil)
+}
+
+// mayHaveUnrecovered reports whether the cluster may still need this journal to recover lost writes.
+func (w *Writer) mayHaveUnrecovered(ctx context.Context) bool {
+	cluster, ok := w.cfg.Source.(interface {
+		Backup(context.Context) (command.Backup, error)
+	})
+	if !ok {
+		return false
+	}
+	b, err := cluster.Backup(ctx)
+	if err != nil {
+		return !errors.Is(err, command.ErrForbidden) // otherwise such a token would never free any space
+	}
+	return slices.ContainsFunc(b.Unrecovered, func(l command.Loss) bool { return l.Name == w.cfg.Name })
 }
 
 // sweep deletes expired, redundant and abandoned files.
