@@ -84,6 +84,8 @@ type LockPause struct {
 	Heard []string `json:",omitempty"`
 	// Fenced names the latest fenced nodes that have reported at all.
 	Fenced []string `json:",omitempty"`
+	// LostSessions holds the Session.GiveUpTime of lost holders by their IDs, for the reports of edges, which may lack it.
+	LostSessions map[string]time.Duration `json:",omitempty"`
 	// Awaited names the journals that were required at a rollback or a site promotion, until they report or the leader stops waiting.
 	Awaited []string `json:",omitempty"`
 	// Keys lists the locks that have a pause of their own.

@@ -168,9 +168,32 @@ func (c *lockCover) addWitness(w command.Witness, common uint64) {
 	// Only a revision that the cluster may have assigned since its last recovery is no evidence of a loss.
 	current := c.jump <= w.Revision && w.Revision <= c.view.Revision() && !isFenced(c.view, w)
 	for _, l := range w.Locks {
+		if w.Site == "" && !current && l.Revision > common && !c.isKnown(l) {
+			c.learnSession(l.Session)
+		}
 		if l.Revision > common && !c.isKnown(l) && (current || !c.addLock(l) || c.wasRegranted(l)) {
 			c.uncovered = append(c.uncovered, l.Name())
 		}
+	}
+}
+
+// learnSession records the TTL of a lost holder, and limits the pauses that were indefinite because it was unknown.
+func (c *lockCover) learnSession(s command.Session) {
+	p := c.pause
+	if s.Lifetime() == 0 || s.ID == "" || len(s.ID) > command.MaxKey {
+		return
+	}
+	need := min(s.GiveUpTime(), command.MaxLockPause)
+	for i := range p.Keys {
+		if k := &p.Keys[i]; k.Holder == s.ID && k.Until >= command.Never {
+			k.Until, c.changed = c.now+command.Stamp(need), true
+		}
+	}
+	if _, known := p.LostSessions[s.ID]; !known && len(p.LostSessions) < command.MaxPausedKeys {
+		if p.LostSessions == nil {
+			p.LostSessions = map[string]time.Duration{}
+		}
+		p.LostSessions[s.ID], c.changed = need, true
 	}
 }
 
@@ -206,6 +229,8 @@ func (c *lockCover) addLock(l command.WitnessedLock) bool {
 	p, name, holder := c.pause, l.Name(), l.Session.ID
 	if s, err := c.view.Session(holder); err == nil {
 		l.Session, l.Unknown = s, false
+	} else if giveUp, known := p.LostSessions[holder]; known && l.Unknown {
+		l.Session.TTL, l.Unknown = giveUp.String(), false
 	}
 	current, _ := c.view.Get(name)
 	rival, err := c.view.Session(current.Session)

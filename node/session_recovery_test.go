@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -84,4 +85,25 @@ func TestLockPause_IsExtendedWhileANodeOfAnotherClusterRuns(t *testing.T) {
 		}
 		eventually(t, "the pause is extended", func() bool { return m.n.Load().Status().LocksPaused > 4*time.Minute })
 	})
+}
+
+func TestLockPause_UsesATTLThatAnyWitnessKnows(t *testing.T) {
+	edge := command.Witness{Name: "edge", Site: "shop", Revision: 100, Locks: []command.WitnessedLock{{Key: []byte("k"), Revision: 99, Session: command.Session{ID: "s"}, Unknown: true}}}
+	learner := command.Witness{Name: "learner", Revision: 100, Locks: []command.WitnessedLock{{Key: []byte("k"), Revision: 99, Session: command.Session{ID: "s", TTL: "1m"}}}}
+	for _, order := range [][]command.Witness{{edge}, {edge, learner}, {learner, edge}} {
+		t.Run(fmt.Sprint(order[0].Name, len(order)), func(t *testing.T) {
+			simulated(t, func(t *testing.T) {
+				c := newCluster(t, nil)
+				c.propose(&command.AdvanceRevision{})
+				for _, w := range order {
+					if err := c.leader().n.Load().ReportWitness(t.Context(), w); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if p := c.lockPause(); p.End("k") < command.Stamp(time.Minute) || (p.End("k") >= command.Never) != (len(order) == 1) {
+					t.Errorf("after %d reports, beginning with the %s: %+v", len(order), order[0].Name, p)
+				}
+			})
+		})
+	}
 }
