@@ -341,10 +341,10 @@ func (r *nodeRun) fatalToMember(err error) error {
 }
 
 // mayComeFromEmptiedMember reports whether err may be a rejection by a member that has lost its disk and formed a new
-// cluster. That node must stop, and not those with the data. A rebuilt cluster differs by its high revisions.
+// cluster. That node must stop, and not the voters with the data. A rebuilt cluster differs by its high revisions.
 func (r *nodeRun) mayComeFromEmptiedMember(err error) bool {
 	refusal, ok := errors.AsType[*transport.RefusedError](err)
-	if !ok || !errors.Is(err, command.ErrWrongCluster) || refusal.Remote.Revision >= command.MinJump {
+	if !ok || r.nodeConfig.Self.Role != command.RoleVoter || !errors.Is(err, command.ErrWrongCluster) || refusal.Remote.Revision >= command.MinJump {
 		return false
 	}
 	// Until the state is open and the log is replayed, the members are unknown. The caller checks again later.
