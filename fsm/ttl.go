@@ -19,7 +19,7 @@ func expire(b *store.Batch, c *command.Expire) error {
 	for _, d := range c.Deadlines {
 		current, err := b.HasDeadline(d)
 		if current && uint64(d.At) <= now(b) {
-			err = expireKey(b, d, pause.Jumped)
+			err = expireKey(b, d, &pause)
 		}
 		if err != nil {
 			return err
@@ -28,15 +28,15 @@ func expire(b *store.Batch, c *command.Expire) error {
 	return nil
 }
 
-// expireKey handles a deadline that has passed. jumped is command.LockPause.Jumped.
-func expireKey(b *store.Batch, d command.Deadline, jumped command.Stamp) error {
+// expireKey handles a deadline that has passed.
+func expireKey(b *store.Batch, d command.Deadline, pause *command.LockPause) error {
 	mirrors, err := b.Mirrors()
 	if err != nil {
 		return err
 	}
 	mirrored := slices.ContainsFunc(mirrors, func(m command.Mirror) bool { return m.Contains(d.Key) })
 	if d.At != 0 && !mirrored {
-		return expireOrPostpone(b, d.Key, jumped)
+		return expireOrPostpone(b, d.Key, pause)
 	}
 	rec, _, err := b.Get(d.Key)
 	if err != nil {
@@ -51,15 +51,22 @@ func expireKey(b *store.Batch, d command.Deadline, jumped command.Stamp) error {
 	return b.Renew(d.Key, rec.TTL)
 }
 
-// expireOrPostpone deletes a key, unless a renewal that was lost at the time jumped would still keep it alive.
-func expireOrPostpone(b *store.Batch, key string, jumped command.Stamp) error {
-	if since := time.Duration(now(b)) - time.Duration(jumped); jumped > 0 && since >= 0 {
+// reconnectTime is the time that remote nodes get to find a promoted site, before which their clients cannot renew.
+const reconnectTime = 30 * time.Second
+
+// expireOrPostpone deletes a key, unless a renewal that was lost in the last recovery would still keep it alive.
+func expireOrPostpone(b *store.Batch, key string, pause *command.LockPause) error {
+	if since := time.Duration(now(b)) - time.Duration(pause.Jumped); pause.Jumped > 0 && since >= 0 {
 		rec, _, err := b.Get(key)
 		if err != nil {
 			return err
 		}
-		if since < rec.TTL {
-			return b.Renew(key, rec.TTL-since)
+		life := rec.TTL
+		if rec.ModifyRevision <= pause.ExpireThrough {
+			life = max(life, reconnectTime)
+		}
+		if since < life {
+			return b.Renew(key, life-since)
 		}
 	}
 	return erase(b, key, deletedIndirectly)

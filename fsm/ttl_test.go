@@ -195,3 +195,13 @@ func TestExpire_WaitsForAWholeTTLAfterARecovery(t *testing.T) {
 	m.must(&command.Expire{Deadlines: m.deadlines()})
 	m.wantDeadline(0)
 }
+
+func TestExpire_LetsRemoteSitesReconnectAfterARecovery(t *testing.T) {
+	m := newMachine(t)
+	m.must(putFor("k", "v", 5*time.Second))
+	m.now = time.Second
+	m.must(&command.AdvanceRevision{})
+	m.now = 10 * time.Second
+	m.must(&command.Expire{Deadlines: m.deadlines()})
+	m.wantDeadline(31 * time.Second)
+}

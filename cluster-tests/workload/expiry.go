@@ -38,8 +38,8 @@ type ExpiryListing struct {
 const (
 	longestTTL = 3 * time.Second
 	// lastExpiryTime is how long the keys may take to expire after all faults are healed. It leaves
-	// room for a busy machine.
-	lastExpiryTime = longestTTL + 15*time.Second
+	// room for a busy machine, and for the 30 s that keys get after a promotion.
+	lastExpiryTime = longestTTL + 45*time.Second
 )
 
 // NewExpiry returns a new Expiry workload.

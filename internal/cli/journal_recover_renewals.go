@@ -31,7 +31,7 @@ func keepRenewedKeys(ctx context.Context, c *client.Client, keys []*lostKey) err
 			break
 		}
 		at, err = store.ReadRenewals(page, at, func(key string, revision uint64, left time.Duration) {
-			// The cluster itself postpones an expiry by less than the whole TTL.
+			// The cluster itself postpones an expiry by another amount than the TTL.
 			if k := expiring[key]; k != nil && revision > max(k.fork, k.current) && left == k.currentTTL {
 				k.Conflict = "renewed or written again since"
 			}
