@@ -32,7 +32,7 @@ type consulLock struct {
 	// checks succeed at the leader if the holders are still the same. It is nil if the replica lacks the last change.
 	checks []command.TxnOp
 	info   command.ReadInfo
-	// staleness is that of the replica, and limit is the time for which the holders are safe without news.
+	// staleness is how stale the replica is. Past limit, the lock may have new holders that the replica does not show.
 	staleness, limit time.Duration
 }
 

@@ -63,8 +63,9 @@ func (s *Service) recordOfDirectory() (r command.CoverageRecord, revision uint64
 	return r, revision
 }
 
-// differsFromWriter reports whether dir lacks what the writer has stored. It looks twice, because a listing can
-// miss files that are being merged, and because the writer may have yet to notice a loss of files.
+// differsFromWriter reports whether dir lacks revisions that the backup's writer has stored. It confirms a
+// difference after one second, because a listing can miss files that are being merged, and because the writer
+// may not have noticed yet that files were lost.
 func (s *Service) differsFromWriter(ctx context.Context, dir journal.Dir) (bool, error) {
 	for again := false; ; again = true {
 		all, err := s.Node.Journals(ctx)

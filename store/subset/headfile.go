@@ -25,7 +25,7 @@ type progress struct {
 }
 
 // headFileSize is the fixed size of the progress. It fits in one sector, and is written in one call. The rest of
-// the disk block may hold an unstored.
+// the disk block may hold a record of the revocations that the replica could not store.
 const headFileSize = atomicfile.HostOffset
 
 func (h *headFile) read() (p progress, ok bool) {

@@ -11,7 +11,7 @@ import (
 // IsOtherStorage reports whether a writer on this host would use d although it lacks a journal that has reached the
 // given revision elsewhere. The usual cause is a mount point without its volume.
 func (d Dir) IsOtherStorage(ctx context.Context, reached uint64) bool {
-	// Opening a directory makes an NFS client check what it has cached.
+	// Read the parent first, so that an NFS client does not answer from a stale cache that d is missing.
 	if _, err := os.ReadDir(filepath.Dir(filepath.Clean(string(d)))); err != nil {
 		return false // Make fails here, or the directory cannot be examined
 	}
