@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 func TestRestore_BringsLockoutsIntoARebuiltCluster(t *testing.T) {
@@ -97,4 +98,21 @@ func TestLockout_AsksForANewSecretOnlyIfTheHostMayHoldIt(t *testing.T) {
 		return strings.Contains(out, "a cluster secret is ignored")
 	})
 	expectExposed(false)
+}
+
+func TestLockout_RepeatSparesTheReplacement(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, voters[:1])
+	n, stolen := c.nodes[0], c.startRemote("e1", nil)
+	c.expectAdmitted(stolen)
+	id, err := datadir.ReadIdentity(stolen.data)
+	c.must(err)
+	stolen.kill()
+	c.expect(n, false, "is recorded", "operator", "lockout", "add", "--node", "e1")
+	replacement := c.startRemote("e1", nil)
+	c.expectAdmitted(replacement)
+	c.expect(n, false, "has joined since", "operator", "lockout", "add", "--node", id.ID)
+	c.env = append(c.env, "HOLDFAST_STRICT=1")
+	c.expect(n, false, "has joined since", "operator", "lockout", "add", "--node", "e1", "--yes")
+	c.expect(replacement.node, true, "", "kv", "put", "a", "1")
 }

@@ -309,6 +309,8 @@ func planLockout(r command.LockoutRequest, home string, nodes []command.Member, 
 		}
 	}
 	switch {
+	case len(targets) > 0 && r.Node != l.Node && !slices.ContainsFunc(targets, func(m command.Member) bool { return m.ID == r.Node }):
+		err = command.ErrNoTarget.With("%s is locked out already, and %s has joined since: to lock out that node too, give its ID", r.Node, targets[0].ID)
 	case l.Node == "" && l.Site == home:
 		err = command.ErrNoTarget.With("%s is the home site: lock out single nodes, or promote another site first", home)
 	case l.Site == "" || len(targets) == 0 && repeated < 0 && !r.Force:
