@@ -245,3 +245,18 @@ func TestJoin_DoesNotReplaceAMemberOfAnotherSite(t *testing.T) {
 	c.start(east)
 	c.waitReady(east)
 }
+
+func TestRollback_KeepsARequirementThatTheBackupHas(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, voters[:1])
+	n := c.nodes[0]
+	c.expect(n, true, "", "backup", "set", "--to", t.TempDir(), "--wait", "1m")
+	putBack := c.backUp(n)
+	c.expectSoon(n, true, "", "backup", "require", "vault/")
+	c.expect(n, true, "", "kv", "put", "vault/a", "1")
+	c.stop(n)
+	putBack()
+	c.start(n)
+	c.expectSoon(n, true, "backup timeline 2", "backup", "status")
+	c.expect(n, true, "vault/", "backup", "status")
+}

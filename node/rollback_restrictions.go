@@ -81,3 +81,39 @@ func lostSubset(v command.View, w command.Witness, since uint64) ([]command.Sett
 	keys = keys.Intersect(command.NewSubset(w.Restrictions.Keys...))
 	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + w.Site, Value: bytesutil.MustJSON(keys)}}, nil
 }
+
+// restoreRequirements repeats the requirements of journals that were added or tightened in the lost writes of w,
+// unless an operator has changed any since. Clients could not notice that their writes no longer wait.
+func (rb *rollbackDetector) restoreRequirements(w command.Witness) error {
+	v, err := rb.state.View()
+	if err != nil {
+		return err
+	}
+	_, lost := rb.divergence(v, w)
+	all, at, err := command.ReadJournalRequirements(v)
+	v.Close()
+	if err != nil || !lost || at > w.Revision {
+		return err
+	}
+	needed := func(r command.JournalRequirement) int {
+		_, need := command.ParseJournaled(r.Journaled)
+		return need
+	}
+	var restored []string
+	for _, r := range slices.DeleteFunc(slices.Clone(w.Required), func(r command.JournalRequirement) bool { return r.Validate() != nil }) {
+		i, exists := slices.BinarySearchFunc(all, r, func(a, b command.JournalRequirement) int { return cmp.Compare(a.Prefix, b.Prefix) })
+		if exists && needed(r) > needed(all[i]) {
+			all[i], restored = r, append(restored, r.Prefix)
+		} else if !exists && len(all) < command.MaxJournalRequirements {
+			all, restored = slices.Insert(all, i, r), append(restored, r.Prefix)
+		}
+	}
+	if restored == nil {
+		return nil
+	}
+	err = commitIfUnchanged(rb.ctx, rb.writes, command.SettingChange{Name: command.SettingRequiredJournals, Value: bytesutil.MustJSON(all), CAS: true, Index: at})
+	if err == nil {
+		rb.log.Warn("the cluster had lost requirements of journals, and enforces them again", "witness", w.Name, "prefixes", restored)
+	}
+	return err
+}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -36,6 +37,7 @@ type journalTracker struct {
 	*env
 	rollbacks interface {
 		coverLocks(command.Witness) error
+		restoreRequirements(command.Witness) error
 		recordUnrecovered(command.Witness, command.Coverage) error
 	}
 	state   StateReader
@@ -101,7 +103,7 @@ func (jr *journalTracker) AckJournal(ctx context.Context, name string, ack comma
 func (jr *journalTracker) recordAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
 	if w := a.Ack.Abandoned; w != nil {
 		w.Name = a.Name
-		if err := jr.rollbacks.coverLocks(*w); err != nil {
+		if err := cmp.Or(jr.rollbacks.coverLocks(*w), jr.rollbacks.restoreRequirements(*w)); err != nil {
 			return 0, err
 		}
 		return 0, jr.rollbacks.recordUnrecovered(*w, a.Ack.Coverage)

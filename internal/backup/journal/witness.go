@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A report of locks is split into requests of about reportSize bytes, in which a lock needs lockOverhead besides its key.
@@ -141,7 +142,7 @@ func (w *Writer) reportLocation(ctx context.Context, r *Reader, location string)
 	return nil
 }
 
-// addLocks adds the locks and the pause at the end of the intact files to report. After an error, there may be others.
+// addLocks adds the locks, the pause and the requirements at the end of the intact files to report. After an error, there may be others.
 func (r *Reader) addLocks(ctx context.Context, report *command.Witness) error {
 	end, incomplete := r.Newest()
 	if end.Span == nil {
@@ -152,6 +153,9 @@ func (r *Reader) addLocks(ctx context.Context, report *command.Witness) error {
 		return err
 	}
 	report.Locks = locks.Held()
+	if len(bytesutil.MustJSON(locks.required)) <= reportSize { // holdfast journal recover restores any number
+		report.Required = locks.required
+	}
 	report.AddPause(locks.pause, locks.pausedAt, end.Stamp)
 	return incomplete
 }
