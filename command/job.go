@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"strings"
 	"time"
 )
@@ -272,4 +273,17 @@ type JobResults struct {
 	Next string
 	// Omitted is the number of results that the node had no room to keep.
 	Omitted uint64 `json:",omitempty"`
+}
+
+// MoveReasonSuffix ends the default reason of a job that deletes its source, so that the target's history shows
+// which keys have no other copy.
+const MoveReasonSuffix = " (move)"
+
+// WriteReason returns the reason that the job's writes get.
+func (s *JobSpec) WriteReason() string {
+	reason := strings.TrimSpace(string(s.Kind) + " " + s.ID)
+	if s.Mode == ModeMove {
+		reason += MoveReasonSuffix
+	}
+	return cmp.Or(s.Reason, reason)
 }

@@ -54,6 +54,9 @@ func (f *jobFlags) newDirectTask(cmd *cobra.Command) *directTask {
 	d.report = newJobReport(cmd, &f.conn, &d.Spec, f.quiet)
 	d.Counter.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary reports the error
 	d.network = transfer.Network{Limits: transfer.NewLimit(f.spec.Rate), Count: d.Counter.Wire, Reason: f.spec.Reason}
+	if f.spec.Mode == command.ModeMove {
+		d.network.Reason = f.spec.WriteReason()
+	}
 	return d
 }
 

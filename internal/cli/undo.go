@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -150,8 +149,8 @@ type undoPreview struct {
 	partial bool
 	// firstKeys holds the keys of the first shownSteps steps.
 	firstKeys []string
-	// replaced holds the first steps that delete or overwrite a key, one for each revision.
-	replaced []command.UndoStep
+	// replaced describes the listed steps that delete or overwrite a key.
+	replaced replacedWrites
 	// lastConflict is the key of the last conflict that was listed.
 	lastConflict string
 	// meanwhile holds the keys that were listed as changed since the plan.
@@ -182,7 +181,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		}
 	}
 	if !resumed {
-		if err := checkUndoneMoves(cmd, c, prefix, preview.replaced); err != nil {
+		if err := checkUndoneMoves(cmd, c, prefix, o, preview); err != nil {
 			return err
 		}
 	}
@@ -312,7 +311,7 @@ func pinned(o client.UndoOptions, plan command.UndoPlan) client.UndoOptions {
 func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) (preview undoPreview, err error) {
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
-	preview.meanwhile = map[string]bool{}
+	preview.meanwhile, preview.replaced = map[string]bool{}, replacedWrites{}
 	err = cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 		if !f.dryRun && !f.conn.JSON {
 			o.MaxSteps, o.Progress = shownSteps, func(p command.UndoProgress) {
@@ -329,10 +328,7 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 			if len(preview.firstKeys) < shownSteps {
 				preview.firstKeys = append(preview.firstKeys, s.Key)
 			}
-			known := slices.ContainsFunc(preview.replaced, func(o command.UndoStep) bool { return o.Index == s.Index })
-			if s.Conflict == "" && s.Action != command.UndoCreate && s.Index > 0 && !known && len(preview.replaced) < maxKeysProbed {
-				preview.replaced = append(preview.replaced, s)
-			}
+			preview.replaced.add(s)
 			if shown[s.Conflict != ""]++; s.Conflict != "" {
 				preview.lastConflict = s.Key
 			}

@@ -18,3 +18,23 @@ func TestUndo_KeepsTheOnlyCopyOfMovedKeys(t *testing.T) {
 	wantLine(t, "restore --from s.snap --yes --prefix app/b/", 1, "only copy")
 	wantNoWarning(t, undo+"app/")
 }
+
+func TestUndo_FindsAMoveAmongManyOtherChanges(t *testing.T) {
+	startStrictWithKeys(t, "old/k app/a")
+	var moved writeReport
+	_ = json.Unmarshal([]byte(succeedLines(t, "kv mv old/k app/z --json")), &moved)
+	for i := range shownSteps + 20 {
+		succeedLines(t, fmt.Sprintf("kv put app/k%d v", i))
+	}
+	wantLine(t, fmt.Sprintf("undo --yes --first-rev %d app/", moved.Index), 1, "only copy")
+}
+
+func TestUndo_KeepsKeysThatAnotherClusterHasMovedHere(t *testing.T) {
+	b := "http://" + startMirrorPair(t, "m/a c/a")
+	var before writeReport
+	_ = json.Unmarshal([]byte(succeedLines(t, "kv put other 1 --json --http-addr "+b)), &before)
+	succeedLines(t, "send m/ --mode move --yes --to "+b, "send c/ --to "+b)
+	undo := fmt.Sprintf("undo --yes --http-addr %s --first-rev %d ", b, before.Index)
+	wantLine(t, undo+"m/", 1, "only copy")
+	succeedLines(t, undo+"c/")
+}

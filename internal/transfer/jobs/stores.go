@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -53,7 +52,7 @@ func (m *Manager) unmatchedExcepts(ctx context.Context, r *record, credentials [
 // openWith is like open, given the credentials of each endpoint.
 func (m *Manager) openWith(r *record, credentials []command.Credentials, tally *transfer.Counter) (*task, error) {
 	t, author, ownLimit := &task{Task: transfer.Task{Spec: r.Spec, Counter: tally, Known: r.Stores}}, r.Author, transfer.NewLimit(r.Spec.Rate)
-	author.Reason = cmp.Or(r.Spec.Reason, string(r.Spec.Kind)+" "+r.Spec.ID)
+	author.Reason = r.Spec.WriteReason()
 	var stores []transfer.Store
 	for i, e := range endpoints(&r.Spec) {
 		e, scope := *e, command.Scope{Prefix: e.Prefix, Except: r.Spec.Except}
