@@ -58,8 +58,11 @@ func storesOf(j command.Job) (from jobStore, to []jobStore) {
 
 // overlaps reports whether both may have keys in common.
 func (s jobStore) overlaps(o jobStore) bool {
-	same := s.cluster != "" && s.cluster == o.cluster || s.Local() && o.Local() || shareAddress(s.Addresses, o.Addresses)
-	return same && command.Scope{Prefix: s.Prefix}.Overlaps(command.Scope{Prefix: o.Prefix})
+	return s.sharesCluster(o) && command.Scope{Prefix: s.Prefix}.Overlaps(command.Scope{Prefix: o.Prefix})
+}
+
+func (s jobStore) sharesCluster(o jobStore) bool {
+	return s.cluster != "" && s.cluster == o.cluster || s.Local() && o.Local() || shareAddress(s.Addresses, o.Addresses)
 }
 
 // checkEarlierJobs compares next with the jobs between the same stores. It may add to f.gaps.
@@ -128,6 +131,11 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 				})
 			}
 			copied = to.Prefix
+		case source.overlaps(from) && !to.sharesCluster(from) && slices.ContainsFunc(targets, to.sharesCluster):
+			if err := checkDroppedExclusions(cmd, spec, j); err != nil {
+				return err
+			}
+			continue
 		default:
 			continue
 		}
@@ -141,8 +149,8 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 	return nil
 }
 
-// checkRepeatedJob objects if spec drops an exclusion of the earlier job, or overwrites the target of its switchover.
-func checkRepeatedJob(cmd *cobra.Command, spec *command.JobSpec, earlier command.Job) error {
+// checkDroppedExclusions objects if spec copies keys that the earlier job has left out.
+func checkDroppedExclusions(cmd *cobra.Command, spec *command.JobSpec, earlier command.Job) error {
 	scope := command.Scope{Prefix: spec.From.Prefix, Except: spec.Except}
 	for _, except := range earlier.Except {
 		if prefix := earlier.From.Prefix + except; prefix != scope.Prefix && scope.Contains(prefix) {
@@ -150,6 +158,14 @@ func checkRepeatedJob(cmd *cobra.Command, spec *command.JobSpec, earlier command
 				return err
 			}
 		}
+	}
+	return nil
+}
+
+// checkRepeatedJob objects if spec drops an exclusion of the earlier job, or overwrites the target of its switchover.
+func checkRepeatedJob(cmd *cobra.Command, spec *command.JobSpec, earlier command.Job) error {
+	if err := checkDroppedExclusions(cmd, spec, earlier); err != nil {
+		return err
 	}
 	if earlier.Ended && earlier.To[0].System == "" {
 		return nil // The target knows which keys are newer; see checkMirroredSource.

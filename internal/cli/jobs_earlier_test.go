@@ -80,3 +80,9 @@ func TestMirror_FailbackKeepsWritesThatWereNeverDelivered(t *testing.T) {
 	wantLine(t, failback, 1, `"g/late" would be overwritten or deleted`)
 	wantNoWarning(t, "kv put g/late 1 --http-addr "+b, failback)
 }
+
+func TestJobs_GuardADroppedExclusionAtANewPrefixOfTheTarget(t *testing.T) {
+	b := "http://" + startMirrorPair(t, "g/a g/secret/k")
+	succeedLines(t, "send g/ --except g/secret/ --to "+b+"/v1/")
+	wantLine(t, "send g/ --to "+b+"/v2/", 1, "left out")
+}
