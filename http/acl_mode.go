@@ -86,7 +86,7 @@ func (s *Server) readACLMode(changed uint64, last *cachedMode) *cachedMode {
 		if last != nil && last.mode != mode {
 			s.log.Warn("the ACL mode of this node has changed", "from", cmp.Or(last.mode, "unknown"), "to", mode)
 		} else if last == nil && mode != s.cfg.ACL.flags() {
-			s.log.Info("enforcing the cluster's ACL mode, which is stricter than this node's flags", "mode", mode)
+			s.log.Info("enforcing the cluster's ACL mode, which is stricter than this node's flags; only holdfast acl mode relaxes it", "mode", mode)
 		}
 	}
 	return next
