@@ -37,6 +37,9 @@ func (n *Node) Learner() bool { return n.cluster.Learner() }
 // KnowsLeader reports whether this node currently knows which node is the leader.
 func (n *Node) KnowsLeader() bool { return n.cluster.KnowsLeader() }
 
+// IsLeader reports whether this node is Raft's leader.
+func (n *Node) IsLeader() bool { return n.cluster.isLeader() }
+
 // LastContact returns the time since this node last heard from a leader, or 0 if it is the leader.
 // If it has never heard from one, LastContact returns the time since the node started, and ok is
 // false.
@@ -345,7 +348,7 @@ func (n *Node) Refused(by command.Hello, reason error) { n.peers.Refused(by, rea
 // Mistaken records that a voter of another cluster expects its member want at this node's address.
 // If this node has that member's name and has just formed a cluster by itself, it has lost its disk
 // and should have joined instead. It then marks itself as outdated, so that clients neither read an
-// empty store nor write to it.
+// empty store nor write to it. A node that has just started from a restored data directory halts if the caller leads.
 func (n *Node) Mistaken(by command.Hello, want string) { n.joiner.mistaken(by, want) }
 
 // RefusedBecause returns the reason why a peer recently rejected this node's handshake, or "" if

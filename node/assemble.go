@@ -157,6 +157,7 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 	n.joiner = joiner{
 		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser,
 		writes: &n.writes, fence: &n.fence, raft: &n.raft, peers: &n.peers, roster: &n.roster, firstVoters: addressBook{at: map[string]bool{}},
+		started: time.Now(),
 	}
 	n.roster = roster{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &n.cluster, reports: &n.reports,

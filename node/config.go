@@ -73,6 +73,8 @@ type Config struct {
 	// AskLeader is true if default reads at a learner go through the leader. Such a learner is not
 	// ready while it has no leader.
 	AskLeader bool
+	// Strict makes the node stop, instead of only reporting it, if it seems to have formed a cluster by mistake.
+	Strict bool
 	// MaxData is the total size of keys and values, in bytes, at or above which this node rejects
 	// puts while it is the leader. 0 means no limit. Writes that are already in flight are still
 	// applied, so the data may slightly exceed the limit.

@@ -259,26 +259,6 @@ func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[str
 	return nil
 }
 
-// mistakeWindow is how long a single-node cluster counts as new. A leader tries to reach a missing
-// member once a second. The limit keeps another cluster from stopping one that is in use.
-const mistakeWindow = 5 * time.Minute
-
-// mistaken implements [Node.Mistaken].
-func (jn *joiner) mistaken(by command.Hello, want string) {
-	sameName := len(want) == len(jn.id) && strings.HasPrefix(want, jn.cfg.Self.Name+"-")
-	if jn.cfg.BootstrapExpect != 1 || !sameName || len(jn.cluster.servers()) != 1 {
-		return
-	}
-	jn.forming.Lock()
-	isNew := time.Since(jn.forming.at) < mistakeWindow
-	jn.forming.Unlock()
-	if isNew {
-		jn.fence.markOutdated(command.Outdated{Ahead: true, Why: fmt.Sprintf(
-			"%s has formed an empty cluster, although it is a member of the running cluster %s; replace --bootstrap-expect with --join %s",
-			jn.cfg.Self.Name, by.ClusterID, by.RaftAddr)})
-	}
-}
-
 // accept durably records this node's promise to be an initial voter of the cluster. It accepts the
 // same promise again, but never a promise to a different cluster.
 func (jn *joiner) accept(p promise) error {
@@ -294,6 +274,7 @@ func (jn *joiner) accept(p promise) error {
 	for _, m := range p.Members {
 		jn.transport.Learn(m.ID, m.RaftAddr)
 	}
+	jn.forming.at = time.Now()
 	return jn.identity.SetCluster(p.ClusterID, promisedEpoch)
 }
 

@@ -88,6 +88,7 @@ func (n *Node) Start() {
 		n.detector.run,
 		n.joiner.identityLoop,
 		n.joiner.run,
+		n.joiner.watchPredecessor,
 		n.peers.run,
 		n.verifier.connectToVoters,
 		n.verifier.offerLineages,

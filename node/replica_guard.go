@@ -183,7 +183,7 @@ func (sg *stateGuard) Archive(ctx context.Context, begin func(revision uint64) i
 
 // stateError returns the reason why this node's state must not be read, or nil.
 func (sg *stateGuard) stateError() error {
-	if err := sg.fence.fencedOff(); errors.Is(err, command.ErrAhead) {
+	if err := sg.fence.fencedOff(); errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrNotReady) {
 		return err
 	}
 	if at := sg.verifier.Diverged(); at != 0 {

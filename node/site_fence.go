@@ -217,6 +217,17 @@ func (fc *fence) markOutdated(o command.Outdated) {
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send
 }
 
+// halt stops this node from serving until it is restarted, and changes nothing on its disk.
+func (fc *fence) halt(why, remedy string) {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	reason := *command.ErrNotReady
+	reason.Detail, reason.Hint = why+"; "+remedy, ""
+	if fc.fencedBecause.CompareAndSwap(nil, &fencing{&reason}) {
+		fc.left <- struct{}{} // never blocks: the channel has room for the only send
+	}
+}
+
 // recordOutdated stores o for the next start if the disk allows it, and returns o.Err().
 func (fc *fence) recordOutdated(o command.Outdated) error {
 	if err := fc.identity.SetOutdated(o); err != nil {
@@ -245,6 +256,10 @@ func (fc *fence) run() {
 	}
 	fc.cluster.notify()
 	if fc.endOutdated() {
+		return
+	}
+	if errors.Is(fc.fencedOff(), command.ErrNotReady) { // see halt
+		fc.fenceOff()
 		return
 	}
 	if !errors.Is(fc.fencedOff(), command.ErrFenced) {

@@ -80,6 +80,8 @@ type Config struct {
 	// AskLeader makes a learner handle reads without a consistency mode as a voter does, by
 	// checking with the leader.
 	AskLeader bool
+	// Strict makes the node stop, instead of only reporting it, if it seems to have formed a cluster by mistake.
+	Strict bool
 	// SessionTTLMin is the shortest session TTL that this node accepts from clients. It should be
 	// the same on all nodes.
 	SessionTTLMin time.Duration

@@ -105,6 +105,9 @@ func (a *nodeInfo) Hello() command.Hello {
 	h.ClusterID, h.Epoch, h.Starts = id.ClusterID, id.Epoch, id.Starts
 	h.Applied, _ = d.state.Applied()
 	h.Revision = d.state.Revision()
+	if n := a.node.Load(); n != nil {
+		h.Leads = n.IsLeader()
+	}
 	h.LastIndex = h.Applied
 	if _, last, err := d.logs.Bounds(); err == nil {
 		h.LastIndex = max(last, h.Applied)

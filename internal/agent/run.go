@@ -294,7 +294,7 @@ func (r *nodeRun) configureNode() error {
 		Self: r.info.self, Home: cfg.Home, BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Datacenter: cfg.Datacenter,
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
-		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader,
+		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader, Strict: cfg.Strict,
 		OwnCA: cfg.TLS.Mode == TLSAuto, TrustedCAs: r.certificates.caFingerprints, RepeatDeletions: acl.RepeatDeletions, CheckSeed: r.checkVoterTLS,
 		MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, CheckTokens: checkTokens, Problem: r.memberProblem, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, Edges: edgeFeed{r},
 		SetAside: func(ctx context.Context, after uint64) error {

@@ -25,6 +25,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.BoolVar(&f.validate, "validate", false, "check the settings and exit without starting the node")
 	})
 	cliutil.InSection(flags, "Cluster flags", func(fs *pflag.FlagSet) {
+		fs.BoolVar(&f.Strict, "strict", false, "stop at a likely mistake: a forgotten safeguard, or an empty cluster in place of one whose nodes still call")
 		fs.IntVar(&f.BootstrapExpect, "bootstrap-expect", 0, "number of voters that form a new cluster: 1, 3 or 5")
 		fs.StringSliceVar(&f.Join, "join", nil, "peer `addresses` of cluster members, comma-separated or repeated")
 		fs.StringVar(&f.Datacenter, "datacenter", "dc1", "datacenter `name` that Consul clients see")

@@ -41,7 +41,7 @@ func (c *Config) checkSafeguards(requireTLS bool, removed []string) error {
 		forgotten := !isSet[name] && slices.Contains(recorded, name) && !slices.Contains(removed, name)
 		if forgotten && (name != "client-ca" || c.HTTPS != "") { // a closed port needs no protection
 			err := problem.New("set it again, or confirm once with --remove-safeguard "+name, "--%s has protected this node's ports, but is no longer set", name)
-			if requireTLS || cliutil.Strict() {
+			if requireTLS || c.Strict {
 				return err
 			}
 			c.Warnings = append(c.Warnings, cliutil.Explain(err))
