@@ -121,7 +121,7 @@ with empty data directories.`,
 	cmd.Flags().StringVarP(&f.output, "output", "o", "", "snapshot file to write, instead of changing a cluster")
 	f.addTarget(cmd)
 	addFullRestoreFlags(cmd)
-	cmd.Flag("all").Usage += ", or a prefix such as app that matches both app/ and apple/"
+	cmd.Flag("all").Usage += " or cannot be undone, or a prefix such as app that matches both app/ and apple/"
 	adviseOnFlag(cmd, "to", "use --at for a point in time, or --output to write a snapshot file")
 	return cmd
 }
@@ -155,6 +155,8 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 			return err
 		}
 	} else if err := checkUnconfirmedRestore(cmd, c, a.file, a.Keys); err != nil {
+		return err
+	} else if err := checkReversible(cmd, c, a); err != nil {
 		return err
 	}
 	meta, err := f.restoreAll(cmd, c, a.file, &a.SnapshotInfo)

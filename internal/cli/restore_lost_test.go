@@ -83,12 +83,12 @@ func TestRestore_NamesTheLockedKeysThatItKeeps(t *testing.T) {
 	s.move("held", absentKey, keyState{"release", "new"})
 	for strict := range 2 {
 		t.Setenv(cliutil.StrictVariable, fmt.Sprint(strict))
-		wantOnStderr(t, strict, `the source: "held";`, "restore", "--from", file, "--yes")
+		wantOnStderr(t, strict, `the source: "held";`, "restore", "--from", file, "--yes", "--all")
 		wantOnStderr(t, strict, `the source: "held";`, "snapshot", "restore", file, "--yes")
 	}
 	succeed(t, "lock", "--try", "free", "--", "true") // the cluster's own past needs no pause
 	s.move("held", keyState{"release", "new"}, keyState{"permanent", "new"})
-	succeed(t, "restore", "--from", file, "--yes")
+	succeed(t, "restore", "--from", file, "--yes", "--all")
 }
 
 // runRemedy runs the restore command at the end of a line of message.

@@ -117,3 +117,10 @@ func TestUndo_ObjectsToATimeOfDayFromAZoneFurtherEast(t *testing.T) {
 		succeed(t, "undo", "app/", "--since", meant, "--yes")
 	}
 }
+
+func TestRestore_GuardsAForgottenPrefixThatCannotBeUndone(t *testing.T) {
+	startStrictWithKeys(t, "app/a db/a")
+	succeedLines(t, "snapshot save s.snap", "kv put app/a bad", "kv put db/a good")
+	wantLine(t, "restore --from s.snap --yes", 1, "cannot be undone")
+	succeedLines(t, "restore --from s.snap --yes --all")
+}

@@ -144,6 +144,26 @@ func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.S
 	return checkMostKeysDeleted(cmd, sum, keys)
 }
 
+// checkReversible requires --all for a full restore without a preview, if it discards writes that no backup or
+// journal has. A forgotten --prefix would otherwise lose them for good.
+func checkReversible(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
+	var irreversible bool
+	err := readForGuard(cmd, "whether the restore can be undone", func(ctx context.Context) error {
+		keys, meta, err := c.Keys(ctx, "", "", client.Limit(1))
+		// checkSourceCluster covers the keys of another cluster.
+		if err != nil || len(keys) == 0 || meta.Index <= a.Revision || command.ShortID(meta.ClusterID()) != command.ShortID(a.Cluster) {
+			return err
+		}
+		journals, err := c.Journals(ctx)
+		irreversible = err == nil && !slices.ContainsFunc(journals, func(j command.Journal) bool { return j.State == "level" })
+		return err
+	}, "all")
+	if err != nil || !irreversible {
+		return err
+	}
+	return cliutil.Guard(cmd, "all", "this restore reverts all keys, and cannot be undone because no backup or journal has the current state", "add --prefix")
+}
+
 // checkPrefixSource requires --allow-empty if a prefix that has keys is restored from a source that has none under
 // it, and --all if the source lacks most of them.
 func (f *undoFlags) checkPrefixSource(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) error {
