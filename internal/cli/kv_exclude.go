@@ -78,14 +78,28 @@ func excludesAny(pattern, dir, prefix string, records []command.Record) bool {
 // excludeAttribute holds the --exclude patterns of the last kv sync of a directory, one per line.
 const excludeAttribute = "user.holdfast.exclude"
 
-// checkEarlierExcludes requires --force to change a key that the last sync of a directory has excluded.
+// checkEarlierExcludes requires --force to change a key whose file was excluded by the last sync or pull of a directory that contains it.
 func checkEarlierExcludes(cmd *cobra.Command, dir, prefix string, plan *keysync.Plan) error {
-	for pattern := range strings.Lines(fileNote(dir, excludeAttribute)) {
-		filter := keydir.Filter{Hidden: true, Exclude: []string{strings.TrimSuffix(pattern, "\n")}}
-		for _, change := range plan.Changes {
-			if filter.Skips(strings.TrimPrefix(change.Key, prefix)) {
-				hazard := fmt.Sprintf("this command %ss %q, which the last sync of %s excluded", change.Action, change.Key, dir)
-				return cliutil.Guard(cmd, "force", hazard, "add --exclude "+shellQuote(filter.Exclude[0]))
+	root, _ := filepath.Abs(dir)
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+		return nil // the source is a document
+	}
+	patterns := map[string][]string{} // by directory
+	for _, change := range plan.Changes {
+		file := filepath.Join(root, strings.TrimPrefix(change.Key, prefix))
+		for parent := filepath.Dir(file); parent != "/"; parent = filepath.Dir(parent) {
+			if patterns[parent] == nil {
+				patterns[parent] = append(strings.Split(fileNote(parent, excludeAttribute), "\n"), directoryOrigin(parent).Filter.Exclude...)
+			}
+			for _, pattern := range patterns[parent] {
+				excludes := func(path string) bool {
+					name, inside := strings.CutPrefix(path, parent+"/")
+					return inside && pattern != "" && keydir.Filter{Hidden: true, Exclude: []string{pattern}}.Skips(name)
+				}
+				if excludes(file) && !excludes(root) { // naming an excluded directory is no mistake
+					hazard := fmt.Sprintf("this command %ss %q, which the last sync or pull of %s excluded", change.Action, change.Key, parent)
+					return cliutil.Guard(cmd, "force", hazard, "add --exclude "+shellQuote(pattern))
+				}
 			}
 		}
 	}
