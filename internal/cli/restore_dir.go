@@ -122,14 +122,14 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 	}
 	err = f.withPlainSnapshot(cmd, &restored.SnapshotInfo, func(plain io.Reader) (err error) {
 		defer progress.Clear()
-		required := fileRequirements{}
+		var journals fileJournals
 		to.Check = func(info store.SnapshotInfo) error {
 			progress.Clear()
-			return f.guardRequiredJournals(cmd, info, required)
+			return f.guardRequiredJournals(cmd, info, journals)
 		}
 		restored, err = store.RestoreDir(cmd.Context(), to, store.RestoreSource{Replay: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
-			info, err := store.ReplaySnapshot(plain, func(c *command.Change) error { required.observe(c); return fn(c) })
-			if len(required) > 0 { // those journals may know of later locks
+			info, err := store.ReplaySnapshot(plain, func(c *command.Change) error { journals.observe(c); return fn(c) })
+			if len(journals.required) > 0 { // those journals may know of later locks
 				info.Locks.Pause.Length = max(info.Locks.Pause.Length, command.UnknownLocksPause)
 			}
 			if err == nil && !info.Covers("") {

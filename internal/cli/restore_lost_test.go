@@ -209,3 +209,10 @@ func TestRestore_ObjectsToLocksThatBothClustersHold(t *testing.T) {
 		wantOnStderr(t, strict, `two holders: "held"`, "restore", "--from", file, "--yes", "--allow-foreign")
 	}
 }
+
+func TestRestore_ObjectsToARebuildFromAFileIfTheClusterHadABackup(t *testing.T) {
+	startStrictWithKeys(t, "k")
+	backup := t.TempDir()
+	succeedLines(t, "backup set --wait 1m --to "+backup, "snapshot save file")
+	wantLine(t, "restore --from file --data-dir new --node n1 --site home", 1, backup)
+}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -16,32 +17,51 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// fileRequirements names, by prefix, the journals that writes had to wait for when a snapshot file was saved.
-type fileRequirements map[string][]string
+// fileJournals describes the backup and the journals that a cluster had when a snapshot file was saved.
+type fileJournals struct {
+	all []string
+	// required names, by prefix, the journals that writes had to wait for.
+	required map[string][]string
+}
 
-func (r fileRequirements) observe(c *command.Change) {
-	if c.Record.Key != store.SpaceSettings+command.SettingRequiredJournals {
-		return
-	}
-	var required []command.JournalRequirement
-	_ = json.Unmarshal(c.Record.Value, &required) // an invalid setting names no journal
-	for _, req := range required {
-		r[req.Prefix], _ = command.ParseJournaled(req.Journaled)
+// observe ignores invalid settings, which name no journal.
+func (j *fileJournals) observe(c *command.Change) {
+	switch name, isJournal := strings.CutPrefix(c.Record.Key, store.SpaceSettings+command.SettingsOfJournals); {
+	case isJournal && name != command.BackupJournal:
+		j.all = append(j.all, "the journal "+name)
+	case c.Record.Key == store.SpaceSettings+command.SettingBackup:
+		var backup command.BackupSettings
+		if json.Unmarshal(c.Record.Value, &backup) == nil && backup.To != "" {
+			j.all = append(j.all, "the backup at "+backup.To)
+		}
+	case c.Record.Key == store.SpaceSettings+command.SettingRequiredJournals:
+		var required []command.JournalRequirement
+		_ = json.Unmarshal(c.Record.Value, &required)
+		j.required = map[string][]string{}
+		for _, r := range required {
+			j.required[r.Prefix], _ = command.ParseJournaled(r.Journaled)
+		}
 	}
 }
 
 // guardRequiredJournals is guardOtherJournals for a snapshot file, which no write waits for. The file's own cluster
 // is exempt, because it can still use its journals afterwards. --rev accepts the file, and must be its revision.
-func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info store.SnapshotInfo, required fileRequirements) error {
+func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info store.SnapshotInfo, journals fileJournals) error {
 	if f.when.given() && f.when.revision != info.Revision {
 		return problem.New("specify the location of a backup or journal, or omit the point in time",
 			"%s is a snapshot file, which holds a single point in time, revision %d", f.files.location, info.Revision)
 	}
-	elsewhere := (&store.SourceLocks{Elsewhere: required}).Under(info.Prefix).Elsewhere
-	if f.unjournaled = len(elsewhere) > 0; !f.unjournaled || f.when.given() {
+	elsewhere := (&store.SourceLocks{Elsewhere: journals.required}).Under(info.Prefix).Elsewhere
+	var hazard string
+	switch f.unjournaled = len(elsewhere) > 0; {
+	case f.unjournaled:
+		hazard = describeElsewhere(elsewhere, info.Revision)
+	case len(journals.all) > 0 && info.Covers("") && f.output == "":
+		hazard = fmt.Sprintf("the file ends at revision %d, and later writes may be in %s", info.Revision, strings.Join(journals.all, " or "))
+	}
+	if hazard == "" || f.when.given() {
 		return nil
 	}
-	hazard := describeElsewhere(elsewhere, info.Revision)
 	accept := fmt.Sprint("--rev ", info.Revision)
 	if cmd.Flags().Lookup("rev") == nil {
 		accept = f.restoreCommand(cmd, info.Revision)

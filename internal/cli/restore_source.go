@@ -264,7 +264,7 @@ func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Ti
 // fromSnapshotFile copies the selected records of a snapshot file.
 func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
 	err = f.withPlainSnapshot(cmd, &info, func(plain io.Reader) error {
-		required := fileRequirements{}
+		var journals fileJournals
 		err := cliutil.Buffered(to, func(w io.Writer) error {
 			return store.WriteSnapshot(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
 				write := store.ForSnapshotOf(prefix, func(c *command.Change) error {
@@ -278,14 +278,14 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 				info, err = store.ReplaySnapshot(plain, func(c *command.Change) error {
 					store.NoteACLMode(&c.Record, &mode)
 					locks.Observe(c)
-					required.observe(c)
+					journals.observe(c)
 					return write(c)
 				})
 				if prefix != nil && info.Covers(*prefix) {
 					if info.Prefix == "" { // the new file has no sessions to show the TTLs of the holders
 						info.Locks.Add(slices.DeleteFunc(locks.Held(), func(l command.WitnessedLock) bool { return !strings.HasPrefix(string(l.Key), *prefix) })...)
 					}
-					info.Locks.Elsewhere = required
+					info.Locks.Elsewhere = journals.required
 					info.Prefix, info.ACLMode, info.Locks = *prefix, info.ACLMode.AtLeast(mode), info.Locks.Under(*prefix)
 				}
 				return err
@@ -294,7 +294,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 		if err != nil {
 			return err
 		}
-		return f.guardRequiredJournals(cmd, info, required)
+		return f.guardRequiredJournals(cmd, info, journals)
 	})
 	return info, err
 }

@@ -219,11 +219,11 @@ restored except for locked keys that differ from it.`,
 			}
 			source := snapshotFile{r.SnapshotInfo, io.NewSectionReader(f, 0, int64(r.Size))}
 			flags.files.location = args[0]
-			required := fileRequirements{}
-			if _, err := store.ReplaySnapshot(bufio.NewReader(io.NewSectionReader(f, 0, int64(r.Size))), func(c *command.Change) error { required.observe(c); return nil }); err != nil {
+			var journals fileJournals
+			if _, err := store.ReplaySnapshot(bufio.NewReader(io.NewSectionReader(f, 0, int64(r.Size))), func(c *command.Change) error { journals.observe(c); return nil }); err != nil {
 				return err
 			}
-			if err := flags.guardRequiredJournals(cmd, r.SnapshotInfo, required); err != nil {
+			if err := flags.guardRequiredJournals(cmd, r.SnapshotInfo, journals); err != nil {
 				return err
 			}
 			if err := checkSource(cmd, c, source, ""); err != nil {
