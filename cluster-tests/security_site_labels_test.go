@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -128,4 +129,21 @@ func TestEdge_BecomesReadyAtSiteWithoutKeys(t *testing.T) {
 	c.expect(shop, false, "no keys", "kv", "get", "config/a")
 	c.expectStatus(0, "sites set shop-1 --prefix config/ --allow-wider")
 	c.expectSoon(shop, true, "17", "kv", "get", "config/a")
+}
+
+func TestPromotion_NamesTheEdgesThatGetAllKeys(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, voters[:1])
+	learner := c.startRemote("e1", nil)
+	c.expectAdmitted(learner)
+	c.waitReady(c.startRemote("till", nil, "--role", "edge").node)
+	c.expectStatus(0, "sites set * --no-keys --allow-empty")
+	c.expect(learner.node, true, "", "kv", "put", "k", "v")
+	c.expect(learner.node, true, "v", "kv", "get", "k", "--consistent")
+	c.kill(c.nodes[0])
+	c.skipFinalCheck = true
+	c.wait(time.Minute, "the plan names the edge", func() bool {
+		out, _, _ := c.run(time.Minute, learner.node, "operator", "promote-site", "east")
+		return strings.Contains(out, "get all keys") && strings.Contains(out, "till")
+	})
 }

@@ -200,6 +200,8 @@ type PromotionPlan struct {
 	// Unreachable lists the members that did not respond. HomeReached lists the voters of the old
 	// home site that did.
 	Unreachable, HomeReached []string
+	// WidenedEdges lists the site's edges that get all keys, because no policy applies at the home site.
+	WidenedEdges []string `json:",omitempty"`
 	// Confirm is the text that confirms exactly this plan.
 	Confirm string
 	// Started is true if the plan was confirmed and is in progress. The seed completes it even

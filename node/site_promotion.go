@@ -164,6 +164,7 @@ func (pm *promotion) planPromotion(ctx context.Context, site string, force bool)
 	if err := checkHomeLost(&plan, force); err != nil {
 		return plan, request, err
 	}
+	plan.WidenedEdges = pm.restrictedEdges(site)
 	request, err = chooseSeed(&plan)
 	if err == nil && pm.cfg.MayVote != nil && pm.cfg.MayVote() != nil { // the seed would reject a request from this node
 		err = command.ErrWrongCertificate.With("%s has a learner's certificate and cannot start a promotion: send the command to %s", pm.cfg.Self.Name, plan.Seed)
@@ -293,6 +294,28 @@ func (pm *promotion) reaches(ctx context.Context) (reached []string) {
 	}
 	slices.Sort(reached)
 	return reached
+}
+
+// restrictedEdges returns the names of a site's edges, unless its policy is known to give them all keys. An unreadable
+// record must not prevent a promotion.
+func (pm *promotion) restrictedEdges(site string) (names []string) {
+	v, err := pm.state.View()
+	if err != nil {
+		return nil
+	}
+	defer v.Close()
+	policies, err := command.ReadSitePolicies(v)
+	labels, labelsErr := command.ReadLabels(v, site)
+	if err == nil && labelsErr == nil && policies.Select(site, labels).Subset(site).Includes(command.AllKeys()) {
+		return nil
+	}
+	edges, _ := command.ReadEdges(v)
+	for _, e := range edges {
+		if e.Site == site {
+			names = append(names, e.Name)
+		}
+	}
+	return names
 }
 
 // checkHomeLost fills in p.Unreachable and p.HomeReached. It returns command.ErrHomeReachable if

@@ -149,6 +149,9 @@ all current values, but cannot read, watch or undo to earlier revisions.
 `, s.Name, s.HistoryFrom)
 		}
 	}
+	if len(p.WidenedEdges) > 0 {
+		text += fmt.Sprintf("No policy applies at the home site, so these edges get all keys unless you stop them first: %s.\n", strings.Join(p.WidenedEdges, ", "))
+	}
 	if len(p.HomeReached) > 0 {
 		text += fmt.Sprintf("These voters of the old home site are reachable, and are overridden: %s.\n", strings.Join(p.HomeReached, ", "))
 	}

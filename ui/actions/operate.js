@@ -72,6 +72,7 @@ export async function promote(site) {
       h("p", `Epoch ${plan.Epoch} begins. ${plan.Seed} becomes the only voter and continues with the data of ${plan.Source}: revision ${number(plan.Revision)}, plus any later entries in that node's log.`),
       notice("bad", "May be lost:", `every write that was acknowledged at ${plan.HomeSite} after `, moment(plan.Certified, "the cluster was created"),
         ". Afterwards, repeat any ACL revocations, lockouts and changes of site policies that were made since then."),
+      plan.WidenedEdges?.length > 0 && notice("warn", "These edges get all keys unless you stop them first:", plan.WidenedEdges.join(", ")),
       plan.HomeReached.length > 0 && notice("warn", "These voters of the old home site are reachable, and will be overridden:", plan.HomeReached.join(", ")),
       h("p", "If the old home site is still running, it accepts writes until it first contacts the new one. Those writes are not merged, but you can save them with ", h("code", "holdfast rejoin"), "."),
       h("p", "A lock can get a second holder if the first is still running. To keep locks paused until you have stopped those holders, use ", h("code", "holdfast operator promote-site"), " instead."),
