@@ -91,6 +91,9 @@ func (m *gainMeter) measure(site string, was, is *command.SitePolicy) (*command.
 		}
 		wider.Keys, wider.Bytes = all.keys-kept.keys, all.bytes-kept.bytes
 		gain += fmt.Sprintf(" (now %s, %s)", units.Plural(wider.Keys, "more key"), units.Bytes(wider.Bytes))
+		if wider.Keys == 0 {
+			gain += ", and may get the history of deleted ones"
+		}
 	}
 	wider.Description = fmt.Sprintf("site %s would %s, because it would go from %s to %s", site, gain, from, describePolicy(is, site))
 	return wider, nil
