@@ -81,6 +81,8 @@ type ACLStatus struct {
 	Assumed bool `json:",omitempty"`
 	// LostMode is the strictest KeptMode in force, if it is stricter than Mode.
 	LostMode ACLMode `json:",omitempty"`
+	// DenyingNodes lists the voters and spares whose flags deny by default although Mode is allow.
+	DenyingNodes []string `json:",omitempty"`
 	// NarrowedSites counts the sites from which SettingsOfKeptSubsets withholds keys.
 	NarrowedSites int `json:",omitempty"`
 }

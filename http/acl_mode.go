@@ -186,6 +186,9 @@ type aclModeSetting struct{ Mode command.ACLMode }
 func getACLMode(v command.View) (command.ACLStatus, error) {
 	mode, err := acl.RecordedMode(v)
 	status := command.ACLStatus{Mode: cmp.Or(mode, "unknown"), Assumed: acl.IsAssumedOff(v)}
+	if setting, _, _ := command.ReadACLSetting(v); mode == command.ACLAllow { // RecordedMode has reported this error
+		status.DenyingNodes = setting.StricterThan(mode)
+	}
 	err = cmp.Or(err, status.ReadLosses(v))
 	return status, err
 }

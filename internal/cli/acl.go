@@ -51,6 +51,9 @@ lose the token, see "holdfast acl reset".`,
 			return err
 		}
 		defer c.Close()
+		if mode, _, _ := c.ACLMode(cmd.Context()); mode == command.ACLAllow { // earlier versions have no mode
+			cliutil.Warner(cmd)("the cluster's ACL mode is allow, so clients without a token can use all keys until you run holdfast acl mode deny")
+		}
 		warnOfOldACLMode(cmd, c)
 		return nil
 	})

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"reflect"
 	"testing"
 	"time"
 
@@ -243,7 +244,7 @@ func testKeptRestrictions(t *testing.T, promote bool) {
 			if got, _ := edge.request(http.MethodGet, "/v1/kv/secret?stale&token="+w.token, "", "", ""); got != secret {
 				w.Errorf("the edge responds for the secret with %d, want %d", got, secret)
 			}
-			if got, _, err := n1.kv().ACLStatus(w.ctx); err != nil || got != want {
+			if got, _, err := n1.kv().ACLStatus(w.ctx); err != nil || !reflect.DeepEqual(got, want) {
 				w.Errorf("got %+v, %v, want %+v", got, err, want)
 			}
 		}

@@ -34,6 +34,10 @@ func (a Access) diagnose(r reporter) {
 	if a.Assumed {
 		r.add(Warning, "access", command.AssumedOffRemedy, "%s", command.AssumedOff)
 	}
+	if len(a.DenyingNodes) > 0 {
+		r.add(Warning, "access", "once all clients have tokens, run holdfast acl mode deny",
+			"the cluster's ACL mode is allow, so clients need a token only at %s", strings.Join(a.DenyingNodes, ", "))
+	}
 	if a.LostMode != "" {
 		r.add(Critical, "access", command.LostModeRemedy, "a promotion or a rollback has lost the ACL mode %s; the nodes that had it keep it, but the others are in the mode %s", a.LostMode, a.Mode)
 	}
