@@ -22,6 +22,12 @@ const (
 	followTimeout  = time.Minute
 )
 
+// RememberSend adds a send that the caller has run by itself to the results of [Client.JobsWithEnded]. It starts no job.
+func (c *Client) RememberSend(ctx context.Context, spec command.JobSpec) error {
+	_, err := c.controlJob(ctx, http.MethodPost, "/v1/ended-jobs", spec)
+	return err
+}
+
 // StartJob starts a background job that sends, mirrors or compares keys between stores, and returns
 // the job without waiting for it to finish. Use [Client.FollowJob] to wait.
 //

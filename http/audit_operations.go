@@ -43,6 +43,7 @@ var operatorActions = map[string]string{
 	"DELETE " + lockoutsPath + "/*name":        "lifted a lockout",
 	"PUT " + joinTokensPath:                    loggedElsewhere,
 	"DELETE " + joinTokensPath + "/*id":        "revoked a join token",
+	"POST " + endedJobsPath:                    "recorded a send that a client has run",
 	"PUT " + jobsPath + "/:id/pause":           "paused a job",
 	"PUT " + jobsPath + "/:id/switch":          "started switching a mirror over to its target",
 	"DELETE /v1/mirrors/*id":                   "detached a mirror; its keys are now writable",

@@ -16,6 +16,7 @@ import (
 type Jobs interface {
 	List(ctx context.Context) ([]command.Job, error)
 	Ended(ctx context.Context) ([]command.Job, error)
+	Remember(ctx context.Context, spec command.JobSpec) (command.Job, error)
 	Get(ctx context.Context, id string) (command.Job, error)
 	// Results returns a command.JobResults encoded as JSON.
 	Results(ctx context.Context, by command.Author, id, after string) (json.RawMessage, error)
@@ -27,7 +28,8 @@ type Jobs interface {
 }
 
 const (
-	jobsPath = "/v1/jobs"
+	jobsPath      = "/v1/jobs"
+	endedJobsPath = "/v1/ended-jobs"
 	// maxJob is the maximum size of a job's description in bytes, including its list of keys.
 	maxJob = 1 << 20
 )
@@ -39,6 +41,7 @@ func jobRoutes(everywhere params) []route {
 	return []route{
 		{method: get, path: jobsPath, params: everywhere | set(paramIn), handle: jobHandler((*jobRequest).list), rule: ruleOperatorRead},
 		{method: post, path: jobsPath, params: everywhere, handle: jobHandler((*jobRequest).create), rule: ruleOperatorWrite},
+		{method: post, path: endedJobsPath, params: everywhere, handle: jobHandler((*jobRequest).remember), rule: ruleOperatorWrite},
 		{method: get, path: jobsPath + "/:id", params: everywhere, handle: jobHandler((*jobRequest).get), rule: ruleOperatorRead},
 		{method: del, path: jobsPath + "/:id", params: everywhere | set(paramForce, paramStrict), handle: jobHandler((*jobRequest).end), rule: ruleOperatorWrite},
 		{method: get, path: jobsPath + "/:id/results", params: everywhere | set(paramAfter), handle: jobHandler((*jobRequest).results), rule: ruleOperatorRead},
@@ -192,6 +195,16 @@ func (r *jobRequest) create() (any, error) {
 	job, err := r.jobs.Create(r.ctx, r.by, spec)
 	r.x.object = &auditObject{ID: job.ID, Name: fmt.Sprintf("%s from %v to %v", job.Kind, job.From, job.To)}
 	r.x.noteChange("job", nil, auditedJob(job))
+	return job, err
+}
+
+func (r *jobRequest) remember() (any, error) {
+	var spec command.JobSpec
+	if err := r.decode(&spec); err != nil {
+		return nil, err
+	}
+	job, err := r.jobs.Remember(r.ctx, spec)
+	r.x.noteChange("ended job", nil, auditedJob(job))
 	return job, err
 }
 

@@ -167,6 +167,7 @@ func (d *directTask) run(ctx context.Context) error {
 	if !proceed {
 		return err
 	}
+	defer d.remember(ctx)
 	return d.perform(ctx, &d.Task, d.report)
 }
 

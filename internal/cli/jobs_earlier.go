@@ -65,6 +65,48 @@ func (s jobStore) sharesCluster(o jobStore) bool {
 	return s.cluster != "" && s.cluster == o.cluster || s.Local() && o.Local() || shareAddress(s.Addresses, o.Addresses)
 }
 
+// remoteJobs returns the sends of another Holdfast cluster. It ignores errors, because that cluster may be reachable only
+// from a node, or with few rights. The address may even mean another host here, so it sends a token only to the expected cluster.
+func (s jobStore) remoteJobs(ctx context.Context) []command.Job {
+	link, err := transfer.NewLink(s.Endpoint, transfer.Network{})
+	if err != nil {
+		return nil
+	}
+	defer link.Close()
+	if s.Local() || s.System != "" || s.cluster == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
+	defer cancel()
+	anonymous, err := client.New(client.Config{Addresses: s.Addresses, HTTP: link.HTTPClient()})
+	if err != nil {
+		return nil
+	}
+	defer anonymous.Close()
+	_, meta, _ := anonymous.Keys(ctx, s.Prefix, "", client.Stale(), client.Limit(1))
+	if command.ShortID(meta.ClusterID()) != command.ShortID(s.cluster) {
+		return nil
+	}
+	c, err := client.New(client.Config{Addresses: s.Addresses, HTTP: link.HTTPClient(), Token: s.Credentials.Token})
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+	jobs, _ := c.JobsWithEnded(ctx)
+	absolute := func(e *command.Endpoint) {
+		if e.Local() {
+			e.Addresses = s.Addresses
+		}
+	}
+	for i := range jobs {
+		absolute(&jobs[i].From)
+		for k := range jobs[i].To {
+			absolute(&jobs[i].To[k])
+		}
+	}
+	return slices.DeleteFunc(jobs, func(j command.Job) bool { return j.Kind != command.JobSend }) // both sides know of a mirror
+}
+
 // checkEarlierJobs compares next with the jobs between the same stores. It may add to f.gaps.
 func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next command.Job) error {
 	if err := checkMovedMirrors(cmd, c, next); err != nil || next.Kind == command.JobCompare || len(next.Keys) > 0 {
@@ -72,6 +114,10 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 	}
 	jobs, err := copyJobs(cmd, c, "allow-wider")
 	from, targets := storesOf(next)
+	for _, s := range append([]jobStore{from}, targets...) {
+		jobs = append(jobs, s.remoteJobs(cmd.Context())...)
+	}
+	slices.SortStableFunc(jobs, func(a, b command.Job) int { return a.Created.Compare(b.Created) })
 	for i := 0; i < len(targets) && err == nil; i++ {
 		err = f.checkJobsBetween(cmd, &next.JobSpec, from, targets[i], jobs)
 	}
@@ -103,6 +149,7 @@ func checkMovedMirrors(cmd *cobra.Command, c *client.Client, next command.Job) e
 // these keys. A later job that has sent excluded keys on purpose ends the search for exclusions.
 func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, from, to jobStore, jobs []command.Job) error {
 	var excludesSettled bool
+	replaysDeletes := spec.Prunes() || spec.FirstRevision != 0 && (spec.Mode == command.ModeOverwrite || spec.Mode == command.ModeRepair)
 	for _, j := range slices.Backward(jobs) {
 		if excludesSettled {
 			j.Except = nil
@@ -113,7 +160,7 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 			if err := checkRepeatedJob(cmd, spec, j); err != nil {
 				return err
 			}
-			if j.Mode == command.ModeMove && spec.Prunes() {
+			if j.Mode == command.ModeMove && replaysDeletes {
 				f.gaps = append(f.gaps, &sourceGap{
 					contains: func(key string) bool { return sends(j, from.Prefix+key) },
 					hazard:   fmt.Sprintf("this deletes keys that job %s may have moved to the target", j.ID),
@@ -154,7 +201,7 @@ func checkDroppedExclusions(cmd *cobra.Command, spec *command.JobSpec, earlier c
 	scope := command.Scope{Prefix: spec.From.Prefix, Except: spec.Except}
 	for _, except := range earlier.Except {
 		if prefix := earlier.From.Prefix + except; prefix != scope.Prefix && scope.Contains(prefix) {
-			if err := cliutil.Guard(cmd, "allow-wider", fmt.Sprintf("this copies %q, which job %s left out", prefix, earlier.ID), "repeat its --except"); err != nil {
+			if err := cliutil.Guard(cmd, "allow-wider", fmt.Sprintf("this copies or deletes keys under %q, which job %s left out", prefix, earlier.ID), "repeat its --except"); err != nil {
 				return err
 			}
 		}
@@ -178,10 +225,34 @@ func checkRepeatedJob(cmd *cobra.Command, spec *command.JobSpec, earlier command
 	return nil
 }
 
+// asJob describes the task as a job, and reports whether it is one between this cluster and another store.
+func (d *directTask) asJob() (spec command.JobSpec, ok bool) {
+	spec = d.Spec
+	spec.From = d.source
+	return spec, (d.fileKeys == nil || d.flags.file.Cluster != "") && (spec.From.Local() || slices.ContainsFunc(spec.To, command.Endpoint.Local))
+}
+
+// remember tells the cluster of a task's exclusions, or that they were dropped on purpose, if the token may do that.
+func (d *directTask) remember(ctx context.Context) {
+	spec, ok := d.asJob()
+	if !ok || spec.Kind != command.JobSend || len(spec.Keys) > 0 || len(spec.Except) == 0 && !allSet(d.report.cmd, "allow-wider") {
+		return
+	}
+	spec.From.Credentials, spec.To = command.Credentials{}, slices.Clone(spec.To)
+	for i := range spec.To {
+		spec.To[i].Credentials = command.Credentials{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	if c, err := d.flags.conn.Open(); err == nil {
+		_ = c.RememberSend(ctx, spec) // the task itself needs neither this cluster nor operator rights
+	}
+}
+
 // checkEarlierJobs is like jobFlags.checkEarlierJobs for a task between this cluster and another store.
 func (d *directTask) checkEarlierJobs(clusters []string) error {
-	spec := d.Spec
-	if spec.From = d.source; d.fileKeys != nil && d.flags.file.Cluster == "" || !spec.From.Local() && !slices.ContainsFunc(spec.To, command.Endpoint.Local) {
+	spec, ok := d.asJob()
+	if !ok {
 		return nil
 	}
 	c, err := d.flags.conn.Open()

@@ -86,3 +86,23 @@ func TestJobs_GuardADroppedExclusionAtANewPrefixOfTheTarget(t *testing.T) {
 	succeedLines(t, "send g/ --except g/secret/ --to "+b+"/v1/")
 	wantLine(t, "send g/ --to "+b+"/v2/", 1, "left out")
 }
+
+func TestJobs_KeepMovedKeysOnEveryRoute(t *testing.T) {
+	b := "http://" + startMirrorPair(t, "m/a m/b m/c m/old/k")
+	a := os.Getenv("HOLDFAST_HTTP_ADDR")
+	succeedLines(t, "send m/ --to "+b, "send m/old/ --mode move --yes --to "+b)
+	wantLine(t, "send m/ --first-rev 3 --mode overwrite --yes --to "+b, 1, "may have moved")
+	wantLine(t, "mirror m/ --replace --yes --from "+a+" --http-addr "+b, 1, "may have moved")
+	wantLine(t, "compare "+a+" here --prefix m/ --repair a-to-b --yes --http-addr "+b, 1, "may have moved")
+}
+
+func TestJobs_RememberTheExclusionsOfCopiesWithoutAJob(t *testing.T) {
+	b := "http://" + startMirrorPair(t, "f/a f/secret/k r/a r/secret/k")
+	t.Chdir(t.TempDir())
+	succeedLines(t, "kv export f/ -o file")
+	for prefix, line := range map[string]string{"f/": "send f/ --file file --to " + b, "r/": "compare here " + b + " --prefix r/ --repair a-to-b --yes"} {
+		succeedLines(t, line+" --except "+prefix+"secret/")
+		wantLine(t, line, 1, "left out")
+		succeedLines(t, line+" --allow-wider", line)
+	}
+}

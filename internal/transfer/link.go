@@ -95,6 +95,9 @@ func NewLink(e command.Endpoint, n Network) (*Link, error) {
 // it drops a connection, when a request fails, and when Interrupt is called.
 func (l *Link) Interruptions() uint64 { return 1 + l.interruptions.Load() }
 
+// HTTPClient returns a client with the link's TLS settings. It adds no token.
+func (l *Link) HTTPClient() *http.Client { return l.client }
+
 // Interrupt records another sign that a server may have been restarted or restored.
 func (l *Link) Interrupt() { l.interruptions.Add(1) }
 

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -13,6 +14,9 @@ import (
 
 // keptEnded is the length of command.SettingEndedJobs.
 const keptEnded = 64
+
+// maxRemembered limits the encoded size of a job that a client adds to that setting.
+const maxRemembered = 8 << 10
 
 // endedJobs is the content of that setting.
 type endedJobs struct {
@@ -34,30 +38,51 @@ func (m *Manager) remove(ctx context.Context, r *record) error {
 	if err := m.change(ctx, r.removal()...); err != nil || !differ || len(s.Keys) > 0 {
 		return err
 	}
-	job := endedJob(*s, r.Created, r.Stores.Clusters())
-	var err error = errChanged
-	for err == errChanged {
-		var e endedJobs
-		if e, err = read(ctx, m.Node, command.ReadConsistent, readEnded); err == nil {
-			value := bytesutil.MustJSON(append(e.jobs[max(0, len(e.jobs)+1-keptEnded):], job))
-			err = m.change(ctx, command.SettingChange{Name: command.SettingEndedJobs, Value: value, CAS: true, Index: e.revision})
-		}
-	}
-	if err != nil {
+	if err := m.remember(ctx, endedJob(*s, r.Created, r.Stores.Clusters())); err != nil {
 		m.Log.Warn("cannot remember a removed job, so later jobs are not compared with it", "job", s.ID, "error", err)
 	}
 	return nil
 }
 
+// Remember adds a send that a client has run by itself to the ended jobs.
+func (m *Manager) Remember(ctx context.Context, spec command.JobSpec) (command.Job, error) {
+	if err := Complete(&spec); err != nil {
+		return command.Job{}, err
+	}
+	job := endedJob(spec, time.Now().UTC(), nil)
+	if spec.Kind != command.JobSend || len(spec.Keys) > 0 || len(bytesutil.MustJSON(job)) > maxRemembered {
+		return command.Job{}, command.ErrInvalidJob.With("only a send of a prefix can be remembered, in at most %d bytes", maxRemembered)
+	}
+	return job, m.remember(ctx, job)
+}
+
+// remember appends job to the ended jobs. It drops an equal one, so that a scheduled job does not displace all others.
+func (m *Manager) remember(ctx context.Context, job command.Job) error {
+	for {
+		e, err := read(ctx, m.Node, command.ReadConsistent, readEnded)
+		if err != nil {
+			return err
+		}
+		e.jobs = slices.DeleteFunc(e.jobs, func(o command.Job) bool {
+			o.ID, o.Created, o.Reason = job.ID, job.Created, job.Reason
+			return bytes.Equal(bytesutil.MustJSON(o), bytesutil.MustJSON(job))
+		})
+		value := bytesutil.MustJSON(append(e.jobs[max(0, len(e.jobs)+1-keptEnded):], job))
+		if err := m.change(ctx, command.SettingChange{Name: command.SettingEndedJobs, Value: value, CAS: true, Index: e.revision}); err != errChanged {
+			return err
+		}
+	}
+}
+
 func endedJob(spec command.JobSpec, created time.Time, clusters []string) command.Job {
 	spec.To, spec.Owner = slices.Clone(spec.To), command.Endpoint{}
 	for _, e := range endpoints(&spec) {
-		e.CA = ""
+		e.CA, e.Credentials = "", command.Credentials{}
 	}
 	return command.Job{JobSpec: spec, Created: created, Clusters: clusters, Ended: true, JobProgress: command.JobProgress{State: command.JobDone}}
 }
 
-// Ended returns the jobs that remove has remembered, and a job for each mirror that this cluster has released as its target.
+// Ended returns the remembered jobs, and a job for each mirror that this cluster has released as its target.
 func (m *Manager) Ended(ctx context.Context) ([]command.Job, error) {
 	return read(ctx, m.Node, command.ReadConsistent, func(v command.View) ([]command.Job, error) {
 		e, err := readEnded(v)
