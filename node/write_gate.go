@@ -209,10 +209,15 @@ func (wg *writeGate) hasResultOf(onceKey string) bool {
 // submitOwn commits a command that the leader itself issues. It is admitted even if the disk is
 // full.
 func (wg *writeGate) submitOwn(c command.Command) error {
+	_, err := wg.commitOwn(c)
+	return err
+}
+
+// commitOwn is like submitOwn, but also returns the result.
+func (wg *writeGate) commitOwn(c command.Command) (command.Result, error) {
 	ctx, cancel := context.WithTimeout(wg.ctx, wg.cfg.Wait)
 	defer cancel()
-	_, err := wg.group.Submit(ctx, groupcommit.Write{Command: c, Encoded: command.Append(nil, c)})
-	return err
+	return wg.group.Submit(ctx, groupcommit.Write{Command: c, Encoded: command.Append(nil, c)})
 }
 
 // setSessionDeadlines commits a command.SetSessionDeadlines, if this node still leads in term. A full

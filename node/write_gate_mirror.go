@@ -43,7 +43,8 @@ func (wg *writeGate) recordReleased(id string) error {
 	next.Mirror = mirrors[i]
 	next.Owner.CA = ""
 	released = append(released[max(0, len(released)+1-command.MaxMirrors):], next)
-	if wg.submitOwn(&command.SettingPut{Name: command.SettingReleasedMirrors, Value: bytesutil.MustJSON(released), CAS: true, Index: at}) != nil {
+	res, err := wg.commitOwn(&command.SettingPut{Name: command.SettingReleasedMirrors, Value: bytesutil.MustJSON(released), CAS: true, Index: at})
+	if err != nil || !res.OK && res.Err == nil {
 		return command.ErrNotLeader // the release has not been proposed, so it can be retried
 	}
 	return nil
