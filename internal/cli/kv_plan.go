@@ -165,10 +165,10 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 				o.noteTarget(cmd, f.conn, c, source)
 			}
 		}
+		noteExcludes(source, err == nil && (f.prune || f.force)) // a failed sync will be repeated
 		if err != nil {
 			return err
 		}
-		noteExcludes(source, f.prune || f.force)
 		if report.Transactions > 1 && f.waits.sites != "" && f.waits.sites != "all" {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: --await has checked that the sites hold the keys of only the last of %d transactions; check holdfast sites policies\n", report.Transactions)
 		}
