@@ -136,7 +136,7 @@ func TestPromotion_NamesTheEdgesThatGetAllKeys(t *testing.T) {
 	c := startCluster(t, voters[:1])
 	learner := c.startRemote("e1", nil)
 	c.expectAdmitted(learner)
-	c.waitReady(c.startRemote("till", nil, "--role", "edge").node)
+	c.expectSoon(c.startRemote("till", nil, "--role", "edge").node, true, "", "status", "--ready")
 	c.expectStatus(0, "sites set * --no-keys --allow-empty")
 	c.expect(learner.node, true, "", "kv", "put", "k", "v")
 	c.expect(learner.node, true, "v", "kv", "get", "k", "--consistent")
