@@ -112,11 +112,26 @@ func (c *Client) RemoveJournalRequirement(ctx context.Context, prefix string) er
 // if you skip a write because the key already has the wanted contents, which may come from a write that
 // failed with [command.ErrNotJournaled]. Nodes below protocol version 8 respond with status 404.
 func (c *Client) AwaitRequiredJournals(ctx context.Context, prefix string) error {
-	path, err := keyPath("/v1/journaled/", "prefix", prefix)
-	if err == nil {
-		_, err = c.doMeta(ctx, request{method: http.MethodPost, path: path}, new(bool)) // safe to repeat, so not marked as a write
-	}
+	_, err := c.awaitRequired(ctx, prefix)
 	return err
+}
+
+// RequiresJournals reports whether a write of any key under prefix would wait for journals, and waits as such a
+// write would. Unlike [Client.Backup], it works at an edge, and needs only read access to the prefix.
+func (c *Client) RequiresJournals(ctx context.Context, prefix string) (bool, error) {
+	meta, err := c.awaitRequired(ctx, prefix)
+	if errors.Is(err, command.ErrNotJournaled) {
+		return true, nil
+	}
+	return meta.Journaled != "", err
+}
+
+func (c *Client) awaitRequired(ctx context.Context, prefix string) (Meta, error) {
+	path, err := keyPath("/v1/journaled/", "prefix", prefix)
+	if err != nil {
+		return Meta{}, err
+	}
+	return c.doMeta(ctx, request{method: http.MethodPost, path: path}, new(bool)) // safe to repeat, so not marked as a write
 }
 
 // AcknowledgeLosses clears the alert for ranges of revisions that can no longer be restored, and

@@ -95,13 +95,18 @@ func (s *Server) postJournaled(x *exchange) error {
 			return err
 		}
 	}
-	return x.replyOrFail(true, x.awaitRequired(x.pathArg()))
+	required, err := x.awaitRequired(x.pathArg())
+	if required && err == nil {
+		x.w.Header().Set("X-Holdfast-Journaled", "required")
+	}
+	return x.replyOrFail(true, err)
 }
 
-// awaitRequired waits until the journals that are required for keys under prefix have the current revision.
-func (x *exchange) awaitRequired(prefix string) error {
+// awaitRequired waits until the journals that are required for keys under prefix have the current revision, and
+// reports whether there are any.
+func (x *exchange) awaitRequired(prefix string) (required bool, err error) {
 	var barrier command.Command
-	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	_, err = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		all, _, err := command.ReadJournalRequirements(v)
 		members, membersErr := v.Members()
 		onEdge := x.s.notOnEdge("reading the requirements") != nil
@@ -111,8 +116,8 @@ func (x *exchange) awaitRequired(prefix string) error {
 		return cmp.Or(err, membersErr)
 	})
 	if err != nil || barrier == nil {
-		return err
+		return false, err
 	}
 	res, err := x.store.Propose(x.r.Context(), barrier)
-	return cmp.Or(err, res.Err)
+	return res.NeedsJournal, cmp.Or(err, res.Err)
 }

@@ -530,7 +530,7 @@ func (u *undoRun) end(err error) error {
 		u.log(err)
 	}
 	if u.req.Apply && err == nil { // an earlier run may have made some of the writes
-		err = u.x.awaitRequired(u.req.Prefix)
+		_, err = u.x.awaitRequired(u.req.Prefix)
 	}
 	if u.req.Apply && err == nil && u.waits.wanted() && u.awaitReplication() != nil {
 		u.sum.Await = command.AwaitTimeout

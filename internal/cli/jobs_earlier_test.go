@@ -31,6 +31,15 @@ func TestKVMove_GuardsLeavingARequiredPrefix(t *testing.T) {
 	wantLine(t, "kv mv --recurse tf/ terraform/", 1, "--allow-narrower")
 }
 
+func TestKVMove_GuardsRequirementsAndMirrorsThatItsTokenCannotList(t *testing.T) {
+	startStrictWithACLs(t, "team/x/a", "team/x/tf/a", "team/x/z", "team/m/a", "team/m/secret/k")
+	succeedLines(t, "backup set --to "+t.TempDir(), "backup require team/x/tf/", "mirror team/m/ --to here/copy/ --except team/m/secret/")
+	t.Setenv("CONSUL_HTTP_TOKEN", tokenFrom(t, "acl", "token", "create", "--root", "team/", "--write-prefix", "team/").SecretID)
+	succeedLines(t, "kv mv x/tf/a x/tf/b", "kv mv x/a x/b", "kv cp m/a m/b")
+	wantLine(t, "kv mv --recurse x/ y/", 1, `"x/tf/b" wait for a backup`)
+	wantLine(t, "kv cp m/secret/k m/k", 1, "a mirror")
+}
+
 func TestMirror_DoesNotOverwriteAReleasedTarget(t *testing.T) {
 	startStrictWithACLs(t, "app/a")
 	const mirror = "mirror app/ --to here/copy/ --replace --yes"

@@ -58,26 +58,6 @@ func (r renaming) checkReplication(cmd *cobra.Command, c *client.Client) error {
 	return err
 }
 
-// checkRequirements requires --allow-narrower if a key leaves the prefixes whose writes wait for journals.
-func (r renaming) checkRequirements(cmd *cobra.Command, c *client.Client) error {
-	var b command.Backup
-	if err := readForGuard(cmd, "which prefixes require journals", func(ctx context.Context) (err error) {
-		b, err = c.Backup(ctx)
-		return err
-	}, "allow-narrower"); err != nil || len(b.Required) == 0 {
-		return err
-	}
-	waits := func(key string) bool {
-		return slices.ContainsFunc(b.Required, func(q command.JournalRequirement) bool { return strings.HasPrefix(key, q.Prefix) })
-	}
-	return r.guardKeys(cmd, "allow-narrower", "run holdfast backup require for the target first", func(key, target string) string {
-		if !waits(key) || waits(target) {
-			return ""
-		}
-		return fmt.Sprintf("writes to %q wait for a backup or journal, but writes to %q would not", key, target)
-	})
-}
-
 // guardKeys requires flag for the first key for which hazardOf returns a text.
 func (r renaming) guardKeys(cmd *cobra.Command, flag, advice string, hazardOf func(key, target string) string) error {
 	keys, err := r.list(cmd.Context())

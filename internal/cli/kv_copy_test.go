@@ -15,8 +15,8 @@ func serveInTurn(t *testing.T, bodies ...string) {
 			_, _ = io.WriteString(w, "[]")
 			return
 		}
-		if r.URL.Path == "/v1/backup" {
-			_, _ = io.WriteString(w, `{"Required":[]}`)
+		if strings.HasPrefix(r.URL.Path, "/v1/journaled/") {
+			_, _ = io.WriteString(w, "true")
 			return
 		}
 		if len(bodies) == 0 {

@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+// checkRequirements requires --allow-narrower if a key leaves the prefixes whose writes wait for journals.
+func (r renaming) checkRequirements(cmd *cobra.Command, c *client.Client) error {
+	var key string
+	err := readForGuard(cmd, "which prefixes require journals", func(ctx context.Context) error {
+		if required, err := c.RequiresJournals(ctx, r.from); !required {
+			return err
+		}
+		keys, err := r.list(ctx)
+		if err == nil && len(keys) > 0 {
+			key, err = r.leavesRequirements(ctx, c, slices.Sorted(slices.Values(keys)))
+		}
+		return err
+	}, "allow-narrower")
+	if err != nil || key == "" {
+		return err
+	}
+	hazard := fmt.Sprintf("writes to %q wait for a backup or journal, but writes to %q would not", key, r.to+strings.TrimPrefix(key, r.from))
+	return cliutil.Guard(cmd, "allow-narrower", hazard, "run holdfast backup require for the target first")
+}
+
+// leavesRequirements returns the first of the sorted keys to which checkRequirements objects, or "". It bisects
+// them, because edges and most tokens cannot list the requirements.
+func (r renaming) leavesRequirements(ctx context.Context, c *client.Client, keys []string) (string, error) {
+	// No requirement continues with this character, so only those that cover a whole name overlap the longer one.
+	const end = "\U0010FFFD"
+	shared := keys[0]
+	for !strings.HasPrefix(keys[len(keys)-1], shared) {
+		_, size := utf8.DecodeLastRuneInString(shared)
+		shared = shared[:len(shared)-size]
+	}
+	if required, err := c.RequiresJournals(ctx, shared); !required {
+		return "", err
+	}
+	if kept, err := c.RequiresJournals(ctx, r.to+strings.TrimPrefix(shared, r.from)+end); kept || err != nil {
+		return "", err
+	}
+	if len(keys) == 1 {
+		return keys[0], nil
+	}
+	if key, err := r.leavesRequirements(ctx, c, keys[:len(keys)/2]); key != "" || err != nil {
+		return key, err
+	}
+	return r.leavesRequirements(ctx, c, keys[len(keys)/2:])
+}
