@@ -566,3 +566,10 @@ func TestEmpty_MustFinishBeforeDirectoryIsUsed(t *testing.T) {
 		}
 	}
 }
+
+func TestReadIdentity_OpensTheSampleOfFormat3(t *testing.T) {
+	id, err := ReadIdentity("testdata/format-3")
+	if err != nil || id.Format != ACLFormat || id.ACLs != command.ACLsRequired || id.Name != "n1" {
+		t.Errorf("got %+v, %v", id, err)
+	}
+}
