@@ -477,7 +477,7 @@ func (r *nodeRun) serve(watch func() error) {
 	r.replica.Start()
 	r.recovery.nodeUp()
 	r.background.Go(r.syncTLSSetting)
-	r.background.Go(func() { r.backups.Run(r.ctx) })
+	r.background.Go(func() { r.backups.Run(r.ctx, r.info.self.ID) })
 	r.background.Go(func() { r.backups.TendLocations(r.ctx, r.info.self.ID) })
 	r.background.Go(func() { r.node.RecordLag(r.ctx, func() int64 { return r.replica.ReplicaStatus().Staleness }) })
 	r.background.Go(r.enforceNodeRanges)

@@ -29,9 +29,9 @@ type leaseReport struct {
 	Check    *command.BackupCheck
 }
 
-// Run writes the backup whenever one is configured and this node holds the backup's task lease. It
+// Run writes the backup whenever one is configured and the member with the given ID holds the backup's task lease. It
 // returns when ctx is done.
-func (s *Service) Run(ctx context.Context) {
+func (s *Service) Run(ctx context.Context, self string) {
 	for ctx.Err() == nil {
 		changed, stop := s.state.Watch(command.Target{Kind: command.TargetSettings})
 		settings, err := s.settings()
@@ -42,7 +42,7 @@ func (s *Service) Run(ctx context.Context) {
 			}
 		}
 		stop()
-		if settings != nil && s.claimLease(ctx, nil) {
+		if settings != nil && s.awaitTurn(ctx, self) && s.claimLease(ctx, nil) {
 			s.writeBackup(ctx, settings)
 		}
 		if settings != nil || err != nil {

@@ -50,6 +50,24 @@ func (s *Service) checkSharing(ctx context.Context, self string) {
 	}
 }
 
+// awaitTurn keeps a member that lacks the backup's volume from claiming the task lease, unless no other has written for
+// stuckTimeout. The last writer may have been the only one without the volume. It returns false if ctx is done.
+func (s *Service) awaitTurn(ctx context.Context, self string) bool {
+	for written := time.Now(); time.Since(written) < stuckTimeout; {
+		if record, revision := s.recordOfDirectory(); revision == 0 || !slices.Contains(record.Unshared, self) {
+			break
+		}
+		all, _ := s.Node.Journals(ctx) // without a leader, no member can write
+		if !slices.ContainsFunc(all, func(j command.Journal) bool { return j.Name == command.BackupJournal && j.State == "silent" }) {
+			written = time.Now()
+		}
+		if !retry.Sleep(ctx, sharingRetry) {
+			return false
+		}
+	}
+	return true
+}
+
 // recordOfDirectory returns the backup's coverage record, and a revision of 0 unless the backup is written to a directory.
 func (s *Service) recordOfDirectory() (r command.CoverageRecord, revision uint64) {
 	v, err := s.state.View()
