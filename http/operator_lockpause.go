@@ -34,11 +34,12 @@ func (s *Server) setLockPause(x *exchange) error {
 		return badRequest("Invalid Cause: it only applies to an extension, and cannot be longer than a key").advise(`add "Extend": true, or shorten it`)
 	}
 	put := &command.SettingPut{Name: command.SettingLockPause, CAS: true}
-	if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	plan := func(v command.View) error {
+		length, withhold := length, body.Withhold
 		p, revision, err := command.ReadLockPause(v)
 		if body.Cause != "" {
 			if p.Cause == body.Cause {
-				length, body.Withhold = 0, nil
+				length, withhold = 0, nil
 			}
 			p.Cause = body.Cause
 		}
@@ -47,7 +48,7 @@ func (s *Server) setLockPause(x *exchange) error {
 		} else {
 			p.Length, p.Until, p.Extension, p.Awaited = length, 0, 0, nil
 		}
-		for _, key := range body.Withhold {
+		for _, key := range withhold {
 			if body.Prefixes {
 				p.WithholdPrefix(string(key))
 			} else {
@@ -61,12 +62,14 @@ func (s *Server) setLockPause(x *exchange) error {
 		}
 		put.Value, put.Index = bytesutil.MustJSON(p), revision
 		return err
-	}); err != nil {
-		return err
 	}
-	res, err := x.propose(put)
-	if err == nil && !res.OK {
-		err = command.ErrBusy.With("the pause was changed concurrently, and nothing was written")
+	for range maxACLAttempts { // the leader changes the pause too
+		if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, plan); err != nil {
+			return err
+		}
+		if res, err := x.propose(put); err != nil || res.OK {
+			return x.replyOrFail(true, err)
+		}
 	}
-	return x.replyOrFail(true, err)
+	return command.ErrBusy.With("the pause was changed concurrently, and nothing was written")
 }
