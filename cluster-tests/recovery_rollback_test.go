@@ -260,3 +260,19 @@ func TestRollback_KeepsARequirementThatTheBackupHas(t *testing.T) {
 	c.expectSoon(n, true, "backup timeline 2", "backup", "status")
 	c.expect(n, true, "vault/", "backup", "status")
 }
+
+func TestRollback_ReportsABackupThatOnlyALearnerKnows(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, append(threeSites[:1:1], threeSites[3]))
+	n, learner := c.nodes[0], c.nodes[1]
+	putBack := c.backUp(n)
+	c.expect(n, true, "", "backup", "set", "--to", t.TempDir(), "--wait", "1m")
+	c.expectSoon(n, true, "", "backup", "require", "vault/")
+	c.expect(n, true, "", "kv", "put", "vault/a", "1")
+	c.expectSoon(learner, true, "1", "kv", "get", "vault/a", "--consistent")
+	c.stop(n)
+	putBack()
+	c.start(n)
+	c.expectSoon(n, false, "backup settings", "doctor")
+	c.expectSoon(n, false, "not journaled", "kv", "put", "vault/b", "1")
+}

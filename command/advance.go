@@ -63,7 +63,7 @@ type Witness struct {
 	Unreadable bool `json:",omitempty"`
 	// Time is the time of Revision. Only journals set it, which leave it to the leader to tell which revisions are lost.
 	Time time.Time `json:",omitzero"`
-	// Required holds the requirements at Revision. Only journals set it.
+	// Required holds the requirements at Revision. Members report them in Records instead.
 	Required []JournalRequirement `json:",omitempty"`
 	// Location is set if the backup has continued at another location, which the report describes.
 	Location string `json:",omitempty"`

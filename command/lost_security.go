@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// A promotion or a rollback may lose changes of the records that control access. A Witness describes its
+// A promotion or a rollback may lose changes of the records that control access and backups. A Witness describes its
 // versions of them, and the leader lists those that differ until an operator acknowledges the list. The
 // leader changes the records only for a trusted witness. See also KeptPolicies.
 
@@ -39,6 +39,8 @@ var securityKinds = []securityKind{
 	{SettingsOfTokens + "policy/", "ACL policy", false},
 	{SettingsOfTokens + "role/", "ACL role", false},
 	{SettingsOfSecrets, "ACL token", false},
+	{SettingRequiredJournals, "backup requirements", true},
+	{SettingBackup, "backup settings", true},
 	{SettingsOfJoinTokens, "join token", true},
 	{SettingsOfSiteLabels, "labels of site", true},
 	{SettingsOfLockouts, "lockout", true},
@@ -92,7 +94,7 @@ func (s Setting) Version() RecordVersion {
 // WitnessedRecords holds a witness's versions of some security records, by the names of their settings.
 type WitnessedRecords struct {
 	Versions map[string]RecordVersion
-	// Values holds the site policies and lockouts among them that may have been changed in the lost writes.
+	// Values holds the site policies, lockouts and requirements among them that may have been changed in the lost writes.
 	Values map[string][]byte `json:",omitempty"`
 	// The witness has no other records whose names follow After, up to and including Through.
 	After, Through string `json:",omitempty"`
@@ -102,7 +104,7 @@ type WitnessedRecords struct {
 
 // AddValue adds a setting to Values, if it is of a kind that belongs there.
 func (w *WitnessedRecords) AddValue(name string, value []byte) {
-	if len(value) > 0 && (strings.HasPrefix(name, SettingsOfSitePolicies) || strings.HasPrefix(name, SettingsOfLockouts)) {
+	if len(value) > 0 && (strings.HasPrefix(name, SettingsOfSitePolicies) || strings.HasPrefix(name, SettingsOfLockouts) || name == SettingRequiredJournals) {
 		if w.Values == nil {
 			w.Values = map[string][]byte{}
 		}
@@ -221,7 +223,7 @@ func lostRecord(s Setting) LostRecord {
 	} else if !kind.restricts {
 		_ = json.Unmarshal(s.Value, &record) // the name of the setting is the fallback
 	}
-	return LostRecord{s.Name, kind.noun + " " + cmp.Or(record.Accessor, record.Name, s.Name[len(kind.prefix):])}
+	return LostRecord{s.Name, strings.TrimSpace(kind.noun + " " + cmp.Or(record.Accessor, record.Name, s.Name[len(kind.prefix):]))}
 }
 
 // LostSecurity lists the lost changes that no operator has acknowledged.

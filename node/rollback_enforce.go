@@ -116,6 +116,9 @@ func (rb *rollbackDetector) enforce(w command.Witness, lost []command.LostRecord
 			rb.log.Warn("enforced lost security changes", "witness", w.Name, "kept-policies", policies != nil, "deleted-tokens", deletions != nil)
 		}
 	}
+	if w.Trusted && json.Unmarshal(w.Records.Values[command.SettingRequiredJournals], &w.Required) == nil {
+		err = cmp.Or(err, rb.restoreRequirements(w))
+	}
 	for _, r := range lockouts {
 		_, lockErr := rb.lockOut(rb.ctx, r)
 		err = cmp.Or(err, lockErr)
