@@ -120,3 +120,11 @@ func TestOrigin_UnknownIsNotTakenAsSafe(t *testing.T) {
 	}
 	wantNoWarning(t, "kv import f --prefix new/", "kv import f --allow-foreign", "kv import f")
 }
+
+func TestSend_GuardsASnapshotFileUnderARoot(t *testing.T) {
+	startStrictWithACLs(t, "cfg/secret", "team/cfg/a")
+	succeedLines(t, "snapshot save file")
+	t.Setenv("CONSUL_HTTP_TOKEN", tokenFrom(t, "acl", "token", "create", "--root", "team/", "--write-prefix", "team/").SecretID)
+	wantLine(t, "send cfg/ --file file --to here", 1, "root prefix")
+	succeedLines(t, "send team/cfg/ --file file --to here/cfg/")
+}

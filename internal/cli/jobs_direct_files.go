@@ -155,7 +155,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 		if err == nil && !info.Covers(names.Prefix) {
 			err = &partialFileError{info.Prefix}
 		}
-		return keyFile{origin: origin{Cluster: info.Cluster, Mode: info.ACLMode}, mirrored: info.Mirrored}, err
+		return keyFile{origin: origin{Cluster: info.Cluster, Mode: info.ACLMode, Root: "/"}, mirrored: info.Mirrored}, err
 	}
 	names.MayBeOurs = true
 	add = names.Adding(add)
