@@ -56,7 +56,7 @@ func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info store.Snapsho
 	switch f.unjournaled = len(elsewhere) > 0; {
 	case f.unjournaled:
 		hazard = describeElsewhere(elsewhere, info.Revision)
-	case len(journals.all) > 0 && info.Covers("") && f.output == "":
+	case len(journals.all) > 0 && info.Covers("") && f.output == "" && !allSet(cmd, "allow-foreign"): // that flag announces a copy, not a rebuild
 		hazard = fmt.Sprintf("the file ends at revision %d, and later writes may be in %s", info.Revision, strings.Join(journals.all, " or "))
 	}
 	if hazard == "" || f.when.given() {
