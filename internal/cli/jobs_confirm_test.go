@@ -19,6 +19,9 @@ func newJobStub(t *testing.T, differences []command.KeyResult) *stubNode {
 			http.Error(w, "ACL support disabled", http.StatusUnauthorized)
 			return true
 		}
+		if strings.HasPrefix(r.URL.Path, "/v1/journaled/") {
+			return json.NewEncoder(w).Encode(true) == nil
+		}
 		switch r.Method {
 		case http.MethodDelete:
 			return false
