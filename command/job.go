@@ -177,6 +177,9 @@ type Job struct {
 	// ACLModes has the ACL mode of the source and then of each target, or "" where it is unknown. It is set
 	// only in the response that creates the job.
 	ACLModes []ACLMode `json:",omitempty"`
+	// Unjournaled lists the prefixes of a move's source whose writes would wait for no journal at a target. It is set
+	// only in the response that creates the job or its preview.
+	Unjournaled []string `json:",omitempty"`
 	// Clusters identifies the source and then each target, as they were when the job was created.
 	Clusters []string `json:",omitempty"`
 	// Ended is set for a job that the cluster only remembers.

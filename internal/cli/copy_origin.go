@@ -235,11 +235,11 @@ func jobExposure(spec *command.JobSpec, modes []command.ACLMode) string {
 	return ""
 }
 
-// checkJobExposure has a node read the ACL modes of a job's stores, if they could stop the command.
+// checkJobExposure has a node read the ACL modes and requirements of a job's stores, if they could stop the command.
 // Unless it returns true, the caller warns once the job has started. clusters is command.Job.Clusters, or nil.
 func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) (settled bool, clusters []string, err error) {
 	remote := func(e command.Endpoint) bool { return !e.Local() }
-	if allSet(cmd, "allow-wider") || !remote(spec.From) && !slices.ContainsFunc(spec.To, remote) {
+	if allSet(cmd, "allow-wider") && spec.Mode != command.ModeMove || !remote(spec.From) && !slices.ContainsFunc(spec.To, remote) {
 		return true, nil, nil
 	}
 	if !cliutil.MustConfirm(cmd, false) && !allSet(cmd, "dry-run") {
@@ -255,6 +255,9 @@ func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpe
 		return false, nil, err
 	}
 	if err := c.EndJob(context.WithoutCancel(cmd.Context()), job.ID, false); err != nil {
+		return false, nil, err
+	}
+	if err := guardUnjournaled(cmd, job); err != nil {
 		return false, nil, err
 	}
 	return true, job.Clusters, guardExposure(cmd, jobExposure(spec, modesOfJob(cmd, c, spec, job.ACLModes)))

@@ -115,3 +115,11 @@ func TestJobs_RememberTheExclusionsOfCopiesWithoutAJob(t *testing.T) {
 		succeedLines(t, line+" --allow-wider", line)
 	}
 }
+
+func TestSend_GuardsMovingRequiredKeysToAnotherCluster(t *testing.T) {
+	b := "http://" + startMirrorPair(t, "tf/a other/a")
+	succeedLines(t, "backup set --to "+t.TempDir(), "backup require tf/", "send other/ --mode move --yes --to "+b)
+	move := "send tf/ --mode move --yes --allow-wider --to " + b
+	wantLine(t, move, 1, "wait for a backup")
+	succeedLines(t, move+" --allow-narrower")
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -31,6 +32,15 @@ func (r renaming) checkRequirements(cmd *cobra.Command, c *client.Client) error 
 	}
 	hazard := fmt.Sprintf("writes to %q wait for a backup or journal, but writes to %q would not", key, r.to+strings.TrimPrefix(key, r.from))
 	return cliutil.Guard(cmd, "allow-narrower", hazard, "run holdfast backup require for the target first")
+}
+
+// guardUnjournaled is like checkRequirements, for a job that moves keys between stores.
+func guardUnjournaled(cmd *cobra.Command, job command.Job) error {
+	if len(job.Unjournaled) == 0 {
+		return nil
+	}
+	hazard := fmt.Sprintf("writes under %q wait for a backup or journal at the source, but would not at the target", job.Unjournaled[0])
+	return cliutil.Guard(cmd, "allow-narrower", hazard, "run holdfast backup require at the target first")
 }
 
 // leavesRequirements returns the first of the sorted keys to which checkRequirements objects, or "". It bisects

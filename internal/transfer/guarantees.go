@@ -136,14 +136,19 @@ func (m *Mirror) deleteEphemeral(ctx context.Context) error {
 	})
 }
 
+// Unjournaled returns the prefixes, relative to the scopes, under which writes wait for journals at the source but not at the target.
+func Unjournaled(from, to Info) []string {
+	return slices.DeleteFunc(slices.Clone(from.Journaled), func(prefix string) bool {
+		return slices.ContainsFunc(to.Journaled, func(have string) bool { return strings.HasPrefix(prefix, have) })
+	})
+}
+
 // checkJournaled returns an error if some writes wait for journals at the source, but would not at the target.
 func (m *Mirror) checkJournaled() error {
-	for _, prefix := range m.fromInfo.Journaled {
-		if !slices.ContainsFunc(m.toInfo.Journaled, func(have string) bool { return strings.HasPrefix(prefix, have) }) {
-			return command.ErrInvalidJob.With("writes under %q wait for a backup or journal at the source, but would not at the target: "+
-				"run holdfast backup require %q at the target or remove the requirement at the source, and then switch again",
-				m.fromInfo.Scope.Prefix+prefix, m.toInfo.Scope.Prefix+prefix)
-		}
+	if lost := Unjournaled(m.fromInfo, m.toInfo); len(lost) > 0 {
+		return command.ErrInvalidJob.With("writes under %q wait for a backup or journal at the source, but would not at the target: "+
+			"run holdfast backup require %q at the target or remove the requirement at the source, and then switch again",
+			m.fromInfo.Scope.Prefix+lost[0], m.toInfo.Scope.Prefix+lost[0])
 	}
 	return nil
 }

@@ -99,6 +99,11 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	}
 	job := r.job(nil)
 	job.ACLModes = transfer.ACLModes(from, to...)
+	for i := 0; i < len(to) && spec.Mode == command.ModeMove; i++ {
+		for _, prefix := range transfer.Unjournaled(from, to[i]) {
+			job.Unjournaled = append(job.Unjournaled, spec.From.Prefix+prefix)
+		}
+	}
 	if err == nil && spec.IsPreview() {
 		job.Unmatched = m.unmatchedExcepts(ctx, r, credentials)
 	}
