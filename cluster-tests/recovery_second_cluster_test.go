@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 )
 
@@ -30,25 +31,51 @@ func TestRebuild_StopsWhileTheOldClusterHasALeader(t *testing.T) {
 	c.expect(n, true, "", "kv", "put", "a", "rebuilt")
 }
 
-func TestDiskLoss_OnlyVoterStopsWhenItsLearnerCalls(t *testing.T) {
+func TestDiskLoss_StrictVoterStopsWhenItsOldSiteCalls(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, voters[:1])
-	n := c.nodes[0]
-	c.expect(n, true, "", "kv", "put", "a", "kept")
-	learner := c.startRemote("e1", nil).node
-	c.expectSoon(learner, true, "kept", "kv", "get", "a")
-	c.stop(n)
-	unmounted := n.data + ".unmounted"
-	c.must(os.Rename(n.data, unmounted))
-	n.args = append(n.args, "--strict")
-	for range 2 { // a restart confirms nothing
-		c.start(n)
-		c.expectSoon(n, false, "is mounted", "status", "--ready")
-		c.expect(n, false, "is mounted", "kv", "get", "a", "--stale")
-		c.stop(n)
+	for _, role := range []string{"learner", "edge"} {
+		t.Run(role, func(t *testing.T) {
+			c := startCluster(t, voters[:1])
+			n, site := c.nodes[0], c.startRemote("e1", nil, "--role", role)
+			c.expect(n, true, "", "kv", "put", "a", "kept")
+			c.expectSoon(site.node, true, "kept", "kv", "get", "a")
+			c.must(site.process.Signal(syscall.SIGSTOP))
+			c.stop(n)
+			unmounted := n.data + ".unmounted"
+			c.must(os.Rename(n.data, unmounted))
+			n.args = append(n.args, "--strict")
+			c.start(n)
+			c.expectSoon(n, true, "", "kv", "put", "early", "1")
+			c.must(site.process.Signal(syscall.SIGCONT))
+			for range 2 { // a restart confirms nothing
+				c.expectSoon(n, false, "is mounted", "status", "--ready")
+				c.expect(n, false, "is mounted", "kv", "get", "a", "--stale")
+				c.stop(n)
+				c.start(n)
+			}
+			c.stop(n)
+			c.must(os.RemoveAll(n.data))
+			c.must(os.Rename(unmounted, n.data))
+			c.start(n)
+			c.expectSoon(site.node, true, "kept", "kv", "get", "a", "--consistent")
+		})
 	}
-	c.must(os.RemoveAll(n.data))
-	c.must(os.Rename(unmounted, n.data))
+}
+
+func TestStrict_IgnoresAStrayNodeOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	other, c := startCluster(t, voters[:1]), newCluster(t, voters[:1])
+	n, edge := c.nodes[0], other.startRemote("e1", nil, "--role", "edge")
+	other.expectSoon(edge.node, true, "", "kv", "put", "a", "1")
+	other.expectSoon(edge.node, true, "1", "kv", "get", "a")
+	c.must(edge.process.Signal(syscall.SIGTERM))
+	<-edge.exited
+	other.stop(other.nodes[0])
+	other.skipFinalCheck = true
+	n.args = append(n.args, "--strict")
 	c.start(n)
-	c.expectSoon(learner, true, "kept", "kv", "get", "a", "--consistent")
+	c.waitReady(n)
+	c.startRemote("e1", nil, "--role", "edge", "--data-dir", edge.data)
+	c.expectSoon(n, false, "another cluster", "doctor")
+	c.expect(n, true, "", "kv", "put", "a", "1")
 }

@@ -25,6 +25,8 @@ type Hello struct {
 	// Applied is the highest Raft index that the node's state machine has seen. That entry is
 	// committed, so LastIndex must never drop below it.
 	Applied uint64 `json:"applied"`
+	// Expects is set by an edge to the ID of the member that its replica lists at the dialed address.
+	Expects string `json:"expects,omitempty"`
 	// Leads is true if the node is the leader of its cluster.
 	Leads bool `json:"leads,omitempty"`
 	// TLS is true if the node has a certificate. It then uses plaintext only with peers that have

@@ -345,11 +345,12 @@ func (n *Node) Check(peer command.Hello) error { return n.peers.Check(peer) }
 // if the peer is a voter too.
 func (n *Node) Refused(by command.Hello, reason error) { n.peers.Refused(by, reason) }
 
-// Mistaken records that a voter of another cluster expects its member want at this node's address.
-// If this node has that member's name and has just formed a cluster by itself, it has lost its disk
-// and should have joined instead. It then marks itself as outdated, so that clients neither read an
-// empty store nor write to it. A node that has just started from a restored data directory halts if the caller leads.
-func (n *Node) Mistaken(by command.Hello, want string) { n.joiner.mistaken(by, want) }
+// Mistaken records that a node of another cluster, which is a voter if votes is set, expects its member want at this
+// node's address. If this node has that member's name, it may have started a second cluster by mistake. It then stops
+// serving, so that clients neither read the wrong store nor write to it.
+func (n *Node) Mistaken(by command.Hello, want string, votes bool) {
+	n.joiner.mistaken(by, want, votes)
+}
 
 // RefusedBecause returns the reason why a peer recently rejected this node's handshake, or "" if
 // none did.

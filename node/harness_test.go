@@ -269,7 +269,7 @@ func (p peerSide) Refused(by command.Hello, reason error) {
 	}
 }
 
-func (peerSide) Mistaken(command.Hello, string) {}
+func (peerSide) Mistaken(command.Hello, string, bool) {}
 
 func (p peerSide) HoldsEntry(index, term uint64) bool {
 	n := p.m.n.Load()

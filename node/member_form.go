@@ -222,6 +222,9 @@ func sameName(among map[string]command.Member, m command.Member) (command.Member
 // id is the cluster that any of the candidates has already promised to join, or "" if none has.
 // Reusing it completes an earlier attempt that failed halfway.
 func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[string]command.Member) error {
+	if err := jn.checkNoPredecessor(); err != nil {
+		return err
+	}
 	members := slices.SortedFunc(maps.Values(candidates), func(a, b command.Member) int { return strings.Compare(a.ID, b.ID) })
 	if members[0].ID != jn.id {
 		return fmt.Errorf("%s has not formed the cluster yet", members[0].Name)
@@ -270,6 +273,9 @@ func (jn *joiner) accept(p promise) error {
 	}
 	if !slices.ContainsFunc(p.Members, func(m command.Member) bool { return m.ID == jn.id }) {
 		return command.ErrWrongIdentity.With("%s is not one of the initial voters", jn.cfg.Self.Name)
+	}
+	if err := jn.checkNoPredecessor(); err != nil {
+		return err
 	}
 	for _, m := range p.Members {
 		jn.transport.Learn(m.ID, m.RaftAddr)

@@ -45,9 +45,10 @@ type joiner struct {
 		setMember(ctx context.Context, m command.Member) error
 	}
 
-	started time.Time
-	outside atomic.Pointer[string] // why this node is not a member yet; nil if it is one
-	forming struct {               // locked while this node forms a cluster or makes a promise
+	started     time.Time
+	predecessor atomic.Pointer[predecessorCall]
+	outside     atomic.Pointer[string] // why this node is not a member yet; nil if it is one
+	forming     struct {               // locked while this node forms a cluster or makes a promise
 		wake.Mutex
 		init *command.Init // set once all candidates have promised to join
 		at   time.Time     // when init was set, or this node made its promise

@@ -88,7 +88,6 @@ func (n *Node) Start() {
 		n.detector.run,
 		n.joiner.identityLoop,
 		n.joiner.run,
-		n.joiner.watchPredecessor,
 		n.peers.run,
 		n.verifier.connectToVoters,
 		n.verifier.offerLineages,

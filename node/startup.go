@@ -56,6 +56,9 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 	if err := n.localLog.verifyTail(); err != nil {
 		return nil, err
 	}
+	if err := n.joiner.recallPredecessor(); err != nil {
+		return nil, err
+	}
 	if err := n.startRaft(); err != nil {
 		return nil, err
 	}

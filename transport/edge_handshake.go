@@ -114,6 +114,9 @@ func (t *Transport) serveEdge(c *conn, theirs greeting) error {
 	l, err := acceptEdge(c.Conn, purposeEdge, mine, theirs)
 	if err == nil || errors.Is(err, command.ErrWrongCluster) {
 		t.foreign.note(mine.Hello, theirs.Hello, purposeEdge)
+		if theirs.Expects != "" && theirs.ClusterID != mine.ClusterID {
+			t.cfg.Node.Mistaken(theirs.Hello, theirs.Expects, false)
+		}
 	}
 	if err != nil {
 		return err

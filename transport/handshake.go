@@ -253,8 +253,8 @@ func (t *Transport) acceptHandshake(c *conn, theirs greeting) (err error) {
 		err = forkErr
 	case theirs.Want != "" && theirs.Want != mine.ID:
 		err = command.ErrWrongIdentity.With("expected node %s, but this is node %s", theirs.Want, mine.ID)
-		if p == purposeRaft && theirs.ClusterID != mine.ClusterID {
-			t.cfg.Node.Mistaken(theirs.Hello, theirs.Want)
+		if theirs.ClusterID != mine.ClusterID {
+			t.cfg.Node.Mistaken(theirs.Hello, theirs.Want, p == purposeRaft)
 		}
 	default:
 		err = checkPeer(mine.Hello, theirs.Hello, p)

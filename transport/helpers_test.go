@@ -286,7 +286,7 @@ func (nopNode) Resolve(string) (addr string, ok bool)       { return "", false }
 func (nopNode) Check(command.Hello) error                   { return nil }
 func (nopNode) Forks() []command.Fork                       { return nil }
 func (nopNode) Newer([]command.Fork)                        {}
-func (nopNode) Mistaken(command.Hello, string)              {}
+func (nopNode) Mistaken(command.Hello, string, bool)        {}
 func (nopNode) Refused(command.Hello, error)                {}
 func (nopNode) MayStand() bool                              { return false }
 func (nopNode) Votes(string) bool                           { return true }

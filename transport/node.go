@@ -30,9 +30,9 @@ type Node interface {
 	Newer(forks []command.Fork)
 	// Refused is called when a peer rejects a connection from this node.
 	Refused(by command.Hello, reason error)
-	// Mistaken is called when an authenticated voter of another cluster opens a Raft connection to
-	// this node, in the belief that it is the member with the ID want.
-	Mistaken(by command.Hello, want string)
+	// Mistaken is called when an authenticated node of another cluster connects to this node, in the belief
+	// that it is the member with the ID want. votes is set for a Raft connection.
+	Mistaken(by command.Hello, want string, votes bool)
 	// MayStand reports whether this node may currently be told to start an election, by a peer or
 	// by itself. While it returns false, TimeoutNow requests fail without reaching Raft. The check
 	// is needed because Raft obeys such a request even on a learner.

@@ -180,9 +180,9 @@ func (a *nodeInfo) Refused(by command.Hello, reason error) {
 	}
 }
 
-func (a *nodeInfo) Mistaken(by command.Hello, want string) {
+func (a *nodeInfo) Mistaken(by command.Hello, want string, votes bool) {
 	if n := a.node.Load(); n != nil {
-		n.Mistaken(by, want)
+		n.Mistaken(by, want, votes)
 	}
 }
 

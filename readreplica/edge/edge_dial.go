@@ -68,6 +68,11 @@ func (f *finder) helloTo(address string) command.Hello {
 	if known := f.known(); !f.isListed(address) && slices.Contains(known.Addresses, address) {
 		hello.ClusterID = known.ID
 	}
+	for _, m := range f.edge.cluster().Members {
+		if m.RaftAddr == address {
+			hello.Expects = m.ID
+		}
+	}
 	return hello
 }
 

@@ -495,6 +495,14 @@ func (d *Dir) SetACLNote(note command.ACLNote) error {
 	})
 }
 
+// Predecessor returns Identity.Predecessor.
+func (d *Dir) Predecessor() string { return d.Identity().Predecessor }
+
+// SetPredecessor durably sets Identity.Predecessor.
+func (d *Dir) SetPredecessor(evidence string) error {
+	return d.change("the earlier cluster", func(id *Identity) { id.Predecessor = evidence })
+}
+
 // SetOutdated durably records that the directory no longer belongs to a member of the cluster.
 func (d *Dir) SetOutdated(o command.Outdated) error {
 	return d.change("the outdated state", func(id *Identity) { id.Outdated = &o })
