@@ -1,9 +1,11 @@
 package page
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
+	"strings"
 	"testing"
 )
 
@@ -108,4 +110,13 @@ func (c cluster) rootedAt(root string) cluster {
 	c.decode(&made, "PUT", "acl/token", fmt.Sprintf(`{"Root": %q, "Policies": [{"Name": "global-management"}]}`, root))
 	c.token = made.SecretID
 	return c
+}
+
+func TestExport_MarksProtectedKeys(t *testing.T) {
+	c := startCluster(t, "--acl")
+	c.put("app/a", "1", "app/b", "2")
+	export := c.as("reader", `key_prefix "app/" { policy = "read" }`).reader().opens("keys/app/").downloads("Export", "app.json")
+	if !json.Valid([]byte(export)) || !strings.Contains(export, `"acl_mode":"deny"`) || strings.Contains(export, "partial") {
+		t.Errorf("the export is %s", export)
+	}
 }

@@ -14,10 +14,18 @@ const asideStart = '{"revision":'; // the first bytes of a set-aside file
 
 const stemOf = (prefix) => lastPart(prefix).replace("/", "") || "holdfast";
 
+/** marked adds fields to the first record of an export, so that an import can tell that it is partial or protected. */
+async function marked(blob, fields) {
+  const start = (await blob.slice(0, 16).text()).indexOf("{") + 1;
+  return start > 0 ? new Blob([blob.slice(0, start), fields, blob.slice(start)], { type: blob.type }) : blob;
+}
+
 export async function exportFolder(prefix, rev) {
   const file = `${stemOf(prefix)}${rev ? `-at-${rev}` : ""}.json`;
   toast(`Preparing ${file}…`);
-  download(file, await (await read(path("bulk", prefix), { ...held(prefix), rev })).blob());
+  const reply = await read(path("bulk", prefix), { ...held(prefix), rev });
+  const mode = state.guarded && ((await get("acl/mode").catch(() => null))?.Mode === "allow" ? "allow" : "deny");
+  download(file, await marked(await reply.blob(), `${holdsAll(prefix) ? "" : '"partial":true,'}${mode ? `"acl_mode":"${mode}",` : ""}`));
   toast(`Exported ${file}${holdsAll(prefix) ? "" : ", with only the keys that this edge holds"}`);
 }
 
