@@ -4,13 +4,20 @@ import (
 	"io"
 	"os"
 	"regexp"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 var (
 	isAgeKey = regexp.MustCompile(`^(#.*\n|\s)*AGE-SECRET-KEY-`).Match
 	// A generated cluster secret is 32 bytes in base64, so its last character has only four bits.
 	isClusterSecret = onlyLinesOf(`[\w-]{42}[AEIMQUYcgkosw048]`).Match
-	credentials     = onlyLinesOf(`(\w+=)?[\w+/.-]{32,}=*`)
+	// isOtherSecret matches a token, a JSON Web Token, a private key, or the output of openssl rand.
+	isOtherSecret = regexp.MustCompile(`^\s*(` + uuidPattern + `$|eyJ[\w-]+\.eyJ|hfjoin_|-----BEGIN |[0-9a-f]{32,}$|[\w+/]{42,}=+$)`).MatchString
+	isSecretFlag  = regexp.MustCompile(`(secret|token|identity)-file$|(tls|client)-key$`).MatchString
+	credentials   = onlyLinesOf(`(\w+=)?[\w+/.-]{32,}=*`)
 )
 
 // onlyLinesOf matches a text in which every line matches pattern, apart from comments and empty lines.
@@ -28,6 +35,23 @@ func SecretKind(text []byte) string {
 		return StrayKind("", text)
 	}
 	return ""
+}
+
+// checkSecretPath rejects a secret in a flag that names the file with that secret. Errors, logs and support bundles quote such paths.
+func checkSecretPath(f *pflag.Flag) error {
+	if !isSecretFlag(f.Name) {
+		return nil
+	}
+	paths := []string{f.Value.String()}
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		paths = list.GetSlice()
+	}
+	for _, path := range paths {
+		if _, err := os.Lstat(path); err != nil && (SecretKind([]byte(path)) != "" || isOtherSecret(path)) {
+			return problem.New("put the secret in a file, and name that file", "--%s seems to hold a secret instead of a path", f.Name)
+		}
+	}
+	return nil
 }
 
 // FileHead returns the bytes that identify the kind of a regular file. It returns nil for an unreadable file,

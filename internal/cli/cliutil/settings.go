@@ -71,6 +71,7 @@ func ApplySettings(cmd *cobra.Command) (err error) {
 			_ = cmd.Flags().SetAnnotation(f.Name, leftBlank, nil) // the flag exists
 		}
 	})
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { err = cmp.Or(err, checkSecretPath(f)) })
 	return err
 }
 
