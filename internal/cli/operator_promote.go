@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -177,7 +176,7 @@ func askConfirmation(cmd *cobra.Command, p *command.PromotionPlan) (string, erro
 	if _, err := fmt.Fprint(cmd.OutOrStdout(), "confirm: "); err != nil {
 		return "", err
 	}
-	line, err := bufio.NewReader(cliutil.CancelableReader(cmd.Context(), cmd.InOrStdin())).ReadString('\n')
+	line, err := cliutil.ReadAnswer(cmd)
 	if line = strings.TrimSpace(line); err == nil && strings.TrimSuffix(line, command.ConfirmPauseLocks) != p.Confirm {
 		return "", problem.New("enter the confirmation text shown in the plan", "not confirmed; nothing was changed")
 	}

@@ -1,7 +1,6 @@
 package cliutil
 
 import (
-	"bufio"
 	"fmt"
 	"io"
 	"os"
@@ -84,10 +83,31 @@ func Confirm(cmd *cobra.Command, yes bool, to string) error {
 	}
 	if Interactive(cmd) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s? [y/N] ", to)
-		line, _ := bufio.NewReader(CancelableReader(cmd.Context(), cmd.InOrStdin())).ReadString('\n')
+		line, _ := ReadAnswer(cmd)
 		if line = strings.ToLower(strings.TrimSpace(line)); line == "y" || line == "yes" {
 			return nil
 		}
 	}
 	return problem.New("use --yes to "+to, "nothing was changed")
+}
+
+// ReadAnswer reads one line from the terminal. It reads no further, because the next line answers the next prompt.
+func ReadAnswer(cmd *cobra.Command) (string, error) {
+	line, err := io.ReadAll(cancelableReader(cmd.Context(), &lineReader{r: cmd.InOrStdin()}))
+	return string(line), err
+}
+
+// lineReader ends after the first line of r.
+type lineReader struct {
+	r     io.Reader
+	ended bool
+}
+
+func (l *lineReader) Read(p []byte) (int, error) {
+	if l.ended {
+		return 0, io.EOF
+	}
+	n, err := l.r.Read(p[:min(1, len(p))])
+	l.ended = n > 0 && p[0] == '\n'
+	return n, err
 }

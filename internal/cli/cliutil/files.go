@@ -317,7 +317,7 @@ func OpenSource(cmd *cobra.Command, path string) (*Source, error) {
 			return nil, err
 		}
 	}
-	s.Reader = CancelableReader(ctx, in)
+	s.Reader = cancelableReader(ctx, in)
 	return s, nil
 }
 
@@ -347,8 +347,8 @@ func openFile(ctx context.Context, path string, flag int) (*os.File, error) {
 	}
 }
 
-// CancelableReader wraps r, which may block forever, so that reads fail once ctx is cancelled.
-func CancelableReader(ctx context.Context, r io.Reader) io.Reader {
+// cancelableReader wraps r, which may block forever, so that reads fail once ctx is cancelled.
+func cancelableReader(ctx context.Context, r io.Reader) io.Reader {
 	out, in := io.Pipe()
 	context.AfterFunc(ctx, func() { _ = in.CloseWithError(context.Cause(ctx)) })
 	go func() { // runs until r ends or the process exits
