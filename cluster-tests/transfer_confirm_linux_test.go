@@ -1,8 +1,11 @@
 package clustertests
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"strings"
@@ -12,22 +15,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// runWithTerminal runs a command with a terminal as its standard input and types one line. It
-// checks that the command succeeds or fails as expected and that its output contains all parts.
-func (c *cluster) runWithTerminal(typed string, succeeds bool, line string, parts ...string) {
-	c.t.Helper()
+// openTerminal returns the two ends of a pseudo-terminal.
+func (c *cluster) openTerminal() (keyboard, terminal *os.File) {
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
 		c.t.Skip("no pseudo-terminal:", err)
 	}
-	defer keyboard.Close()
+	c.t.Cleanup(func() { keyboard.Close() })
 	c.must(unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
 	number, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPTN)
 	c.must(err)
-	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
+	terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	c.must(err)
-	defer terminal.Close()
-	_, err = keyboard.WriteString(typed + "\n")
+	c.t.Cleanup(func() { terminal.Close() })
+	return keyboard, terminal
+}
+
+// runWithTerminal runs a command with a terminal as its standard input and types one line. It
+// checks that the command succeeds or fails as expected and that its output contains all parts.
+func (c *cluster) runWithTerminal(typed string, succeeds bool, line string, parts ...string) {
+	c.t.Helper()
+	keyboard, terminal := c.openTerminal()
+	_, err := keyboard.WriteString(typed + "\n")
 	c.must(err)
 
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
@@ -79,4 +88,41 @@ func TestTransferCommands_ConfirmAndLogDestructiveChanges(t *testing.T) {
 	c.expectStatus(1, "kv put d/k 1")
 	c.runWithTerminal("y", true, "jobs end m", "deleted job m")
 	c.awaitLog(c.nodes[0], "mirror released")
+}
+
+// confirmAfter runs a command at a terminal. It confirms the first prompt after calling meanwhile, declines any
+// second one, and returns the rest of standard error.
+func (c *cluster) confirmAfter(meanwhile func(), line string) string {
+	keyboard, terminal := c.openTerminal()
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, c.bin, append(strings.Fields(line), "--http-addr", c.nodes[0].http)...)
+	cmd.Stdin = terminal
+	pipe, err := cmd.StderrPipe()
+	c.must(cmp.Or(err, cmd.Start()))
+	messages := bufio.NewReader(pipe)
+	_, err = messages.ReadString(']')
+	c.must(err)
+	meanwhile()
+	_, err = keyboard.WriteString("y\nn\n")
+	c.must(err)
+	rest, _ := io.ReadAll(messages)
+	_ = cmd.Wait() // the caller checks the effects
+	c.must(ctx.Err())
+	return string(rest)
+}
+
+func TestPrompts_DoNotConfirmChangesThatWereMadeWhileTheyWaited(t *testing.T) {
+	t.Parallel()
+	c, dir := startCluster(t, voters[:1]), t.TempDir()
+	for _, line := range []string{"kv put a/1 1", "kv put a/2 1", "kv put a/3 1", "kv put a/4 1", "send a/ --to here/b/", "kv pull a/ " + dir, "kv delete a/4"} {
+		c.expectStatus(0, line)
+	}
+	edit := func() { c.must(os.WriteFile(dir+"/1", []byte("edit"), 0o600)) }
+	out := c.confirmAfter(edit, "kv pull --prune a/ "+dir)
+	if text, _ := os.ReadFile(dir + "/1"); string(text) != "edit" {
+		t.Errorf("the pull has replaced the edit: %s", out)
+	}
+	c.confirmAfter(func() { c.expectStatus(0, "kv put b/late 1") }, "send a/ --to here/b/ --mode repair")
+	c.expectStatus(0, "kv get b/late")
 }

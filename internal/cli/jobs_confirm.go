@@ -80,11 +80,15 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 	}
 	action := destructiveAction(spec)
 	lists := f.dryRun || action != "" && cliutil.MustConfirm(cmd, f.yes)
+	shown := destroyedKeys{}
 	// A warning alone is not worth the wait for a script that has asked not to wait.
 	if lists || f.gaps.needPreview(cmd) || f.checksSessions(cmd, spec) || overwrites && (!f.force || f.file.needsPreview(cmd)) && (!f.detach || cliutil.Strict()) {
 		var found command.JobCounts
 		began := time.Now()
 		if err := f.runPreview(cmd, spec, lists, func(r *jobReport) error {
+			if observe := r.observe; lists && cliutil.Interactive(cmd) {
+				r.observe = func(k command.KeyResult) { observe(k); shown.add(k) }
+			}
 			err := preview(r)
 			found = r.counts
 			return err
@@ -98,8 +102,41 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 			return false, newJobReport(cmd, &f.conn, spec, f.quiet).summary(command.Job{JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done})
 		}
 	}
-	err = cliutil.Confirm(cmd, !lists, action)
+	if err = cliutil.Confirm(cmd, !lists, action); err == nil && lists && overwrites {
+		err = f.confirmLateChanges(cmd, spec, shown, preview)
+	}
 	return err == nil, err
+}
+
+// destroyedKeys is the set of the targets' key versions that a preview replaces or deletes.
+type destroyedKeys map[string]bool
+
+// add reports whether k is such a result, and was not in the set.
+func (d destroyedKeys) add(k command.KeyResult) bool {
+	if k.Outcome != command.OutcomeDifferent || k.To == nil {
+		return false
+	}
+	version := fmt.Sprintf("%d/%d/%s", k.Target, k.To.Index, k.Key)
+	isNew := !d[version]
+	d[version] = true
+	return isNew
+}
+
+// confirmLateChanges repeats the preview after a prompt, which may have waited for long. It asks again if the
+// job would now destroy more than was shown.
+func (f *jobFlags) confirmLateChanges(cmd *cobra.Command, spec *command.JobSpec, shown destroyedKeys, preview func(*jobReport) error) error {
+	var late []string
+	comparison := previewOf(spec)
+	r := newJobReport(cmd, &f.conn, &comparison, false)
+	r.out, r.heading, r.observe = bufio.NewWriter(io.Discard), "preview", func(k command.KeyResult) {
+		if shown.add(k) {
+			late = append(late, spec.To[k.Target].Prefix+k.Key)
+		}
+	}
+	if err := preview(r); err != nil && err != cliutil.ErrNo && !predatesPreviews(err, &comparison) {
+		return err
+	}
+	return cliutil.Confirm(cmd, len(late) == 0, cliutil.Printable("also replace or delete these keys, which have changed since the preview: "+cliutil.Some(late, namesShown)))
 }
 
 // runPreview checks the changes of a job, and prints them if lists is set.

@@ -309,6 +309,7 @@ type puller struct {
 	mode   string
 	yes    bool
 	force  bool
+	began  time.Time
 	last   *keydir.Result
 }
 
@@ -378,7 +379,7 @@ func (p *puller) configure(prefix, dir string) (err error) {
 	if w.Prefix, err = folderPrefix(prefix); err != nil {
 		return err
 	}
-	w.Dir = dir
+	w.Dir, p.began = dir, time.Now()
 	return checkDirectory(dir, w.Filter)
 }
 
@@ -407,6 +408,9 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 		}
 	} else if p.last == nil {
 		p.reportLeftovers(cmd, records)
+	}
+	if err := p.checkLateEdits(cmd, records); err != nil {
+		return err
 	}
 	r, err := p.writer.Write(records)
 	if err != nil {
@@ -585,6 +589,23 @@ func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record) erro
 	}
 	question := fmt.Sprintf("delete %s from %s (%s)", units.Plural(len(r.Deleted), "file"), p.writer.Dir, cliutil.Printable(cliutil.Some(r.Deleted, namesShown)))
 	return cliutil.Confirm(cmd, p.writer.DryRun || !cliutil.MustConfirm(cmd, p.yes), question)
+}
+
+// checkLateEdits stops the first write if it destroys a file that was changed while a prompt waited, after the other checks.
+func (p *puller) checkLateEdits(cmd *cobra.Command, records []command.Record) error {
+	if p.last != nil || p.writer.DryRun || !cliutil.Interactive(cmd) {
+		return nil
+	}
+	r, err := p.trial(records)
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.Concat(r.Updated, r.Deleted) {
+		if info, err := os.Lstat(p.path(name)); err == nil && info.ModTime().After(p.began) && time.Since(info.ModTime()) >= 0 {
+			return problem.New("run the command again", "nothing was changed, because %s was written after this command had started", p.path(name))
+		}
+	}
+	return nil
 }
 
 func (p *puller) print(out io.Writer, r *keydir.Result, index uint64) error {
