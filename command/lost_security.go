@@ -174,7 +174,7 @@ func (w WitnessedRecords) LostIn(v View, revision uint64) (lost []LostRecord, er
 			return nil, err
 		}
 		if lacksChange(v, ours, theirs, revision) {
-			lost = append(lost, lostRecord(ours))
+			lost = append(lost, w.withRequirements(lostRecord(ours)))
 		}
 	}
 	err = scanSecurityRecords(v, w.After, func(s Setting) bool {
@@ -185,6 +185,19 @@ func (w WitnessedRecords) LostIn(v View, revision uint64) (lost []LostRecord, er
 	})
 	slices.SortFunc(lost, func(a, b LostRecord) int { return cmp.Compare(a.Description, b.Description) })
 	return lost, err
+}
+
+// withRequirements adds the witness's requirements to the description of their record, because the cluster cannot show them.
+func (w WitnessedRecords) withRequirements(r LostRecord) LostRecord {
+	var all []JournalRequirement
+	if r.Setting == SettingRequiredJournals && json.Unmarshal(w.Values[r.Setting], &all) == nil {
+		var texts []string
+		for _, q := range all {
+			texts = append(texts, fmt.Sprintf("%q --journaled %q", q.Prefix, q.Journaled))
+		}
+		r.Description += fmt.Sprintf(" (%.1000s)", cmp.Or(strings.Join(texts, "; "), "none"))
+	}
+	return r
 }
 
 // lacksChange tells a lost change from one that was made after the witness's revision. In doubt, it returns true.

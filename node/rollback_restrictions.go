@@ -82,7 +82,7 @@ func lostSubset(v command.View, w command.Witness, since uint64) ([]command.Sett
 	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + w.Site, Value: bytesutil.MustJSON(keys)}}, nil
 }
 
-// restoreRequirements repeats the requirements of journals that were added or tightened in the lost writes of w,
+// restoreRequirements repeats the requirements of journals that were set in the lost writes of w and are no weaker,
 // unless an operator has changed any since. Clients could not notice that their writes no longer wait.
 func (rb *rollbackDetector) restoreRequirements(w command.Witness) error {
 	v, err := rb.state.View()
@@ -102,7 +102,7 @@ func (rb *rollbackDetector) restoreRequirements(w command.Witness) error {
 	var restored []string
 	for _, r := range slices.DeleteFunc(slices.Clone(w.Required), func(r command.JournalRequirement) bool { return r.Validate() != nil }) {
 		i, exists := slices.BinarySearchFunc(all, r, func(a, b command.JournalRequirement) int { return cmp.Compare(a.Prefix, b.Prefix) })
-		if exists && needed(r) > needed(all[i]) {
+		if exists && r != all[i] && needed(r) >= needed(all[i]) {
 			all[i], restored = r, append(restored, r.Prefix)
 		} else if !exists && len(all) < command.MaxJournalRequirements {
 			all, restored = slices.Insert(all, i, r), append(restored, r.Prefix)
