@@ -26,6 +26,8 @@ type SourceLocks struct {
 	Pause command.LockPause `json:",omitzero"`
 	// Elsewhere names, by prefix, the journals that may have acknowledged writes which the source, another journal, lacks.
 	Elsewhere map[string][]string `json:"-"`
+	// Required lists the prefixes under which writes waited for journals. A file with all settings may omit it.
+	Required []string `json:",omitempty"`
 	// Unrecovered is as in command.Backup, at the restored point of a journal.
 	Unrecovered []command.Loss `json:"-"`
 }
@@ -65,6 +67,12 @@ func (s *SourceLocks) Under(prefix string) SourceLocks {
 	under.Pause.Keys, under.Elsewhere = nil, maps.Clone(s.Elsewhere)
 	overlaps := func(other string) bool { return strings.HasPrefix(other, prefix) || strings.HasPrefix(prefix, other) }
 	maps.DeleteFunc(under.Elsewhere, func(other string, _ []string) bool { return !overlaps(other) })
+	under.Required = nil
+	for _, required := range s.Required {
+		if overlaps(required) {
+			under.Required = append(under.Required, max(required, prefix))
+		}
+	}
 	inDoubt := len(under.Elsewhere) > 0
 	for _, k := range s.Pause.Keys {
 		if key := string(k.Key); k.IsPrefix {

@@ -257,7 +257,7 @@ func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpe
 	if err := c.EndJob(context.WithoutCancel(cmd.Context()), job.ID, false); err != nil {
 		return false, nil, err
 	}
-	if err := guardUnjournaled(cmd, job); err != nil {
+	if err := guardUnjournaled(cmd, job.Unjournaled...); err != nil {
 		return false, nil, err
 	}
 	return true, job.Clusters, guardExposure(cmd, jobExposure(spec, modesOfJob(cmd, c, spec, job.ACLModes)))

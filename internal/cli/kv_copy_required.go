@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -34,20 +33,18 @@ func (r renaming) checkRequirements(cmd *cobra.Command, c *client.Client) error 
 	return cliutil.Guard(cmd, "allow-narrower", hazard, "run holdfast backup require for the target first")
 }
 
-// guardUnjournaled is like checkRequirements, for a job that moves keys between stores.
-func guardUnjournaled(cmd *cobra.Command, job command.Job) error {
-	if len(job.Unjournaled) == 0 {
+// guardUnjournaled is like checkRequirements, for the prefixes that lose their requirement in another store.
+func guardUnjournaled(cmd *cobra.Command, prefixes ...string) error {
+	if len(prefixes) == 0 {
 		return nil
 	}
-	hazard := fmt.Sprintf("writes under %q wait for a backup or journal at the source, but would not at the target", job.Unjournaled[0])
+	hazard := fmt.Sprintf("writes under %q wait for a backup or journal at the source, but would not at the target", prefixes[0])
 	return cliutil.Guard(cmd, "allow-narrower", hazard, "run holdfast backup require at the target first")
 }
 
 // leavesRequirements returns the first of the sorted keys to which checkRequirements objects, or "". It bisects
 // them, because edges and most tokens cannot list the requirements.
 func (r renaming) leavesRequirements(ctx context.Context, c *client.Client, keys []string) (string, error) {
-	// No requirement continues with this character, so only those that cover a whole name overlap the longer one.
-	const end = "\U0010FFFD"
 	shared := keys[0]
 	for !strings.HasPrefix(keys[len(keys)-1], shared) {
 		_, size := utf8.DecodeLastRuneInString(shared)
@@ -56,7 +53,7 @@ func (r renaming) leavesRequirements(ctx context.Context, c *client.Client, keys
 	if required, err := c.RequiresJournals(ctx, shared); !required {
 		return "", err
 	}
-	if kept, err := c.RequiresJournals(ctx, r.to+strings.TrimPrefix(shared, r.from)+end); kept || err != nil {
+	if kept, err := alwaysRequiresJournals(ctx, c, r.to+strings.TrimPrefix(shared, r.from)); kept || err != nil {
 		return "", err
 	}
 	if len(keys) == 1 {
@@ -66,4 +63,11 @@ func (r renaming) leavesRequirements(ctx context.Context, c *client.Client, keys
 		return key, err
 	}
 	return r.leavesRequirements(ctx, c, keys[len(keys)/2:])
+}
+
+// alwaysRequiresJournals reports whether every write under prefix waits for journals.
+func alwaysRequiresJournals(ctx context.Context, c *client.Client, prefix string) (bool, error) {
+	// No requirement continues with this character, so only those that cover a whole name overlap the longer one.
+	const end = "\U0010FFFD"
+	return c.RequiresJournals(ctx, prefix+end)
 }

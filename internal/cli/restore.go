@@ -116,6 +116,7 @@ with empty data directories.`,
 	}
 	f.add(cmd, "at")
 	f.files.addTimeline(cmd)
+	cmd.Flags().Bool("allow-narrower", false, unjournaledRestoreHelp)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to restore (default: the whole cluster)")
 	cmd.Flags().StringVar(&key, "key", "", "single key to restore, without the other keys that begin with its name")
 	cmd.Flags().StringVarP(&f.output, "output", "o", "", "snapshot file to write, instead of changing a cluster")

@@ -42,3 +42,14 @@ func TestJournal_IsNotStoppedByMistake(t *testing.T) {
 	wantLine(t, "snapshot restore weak --yes", 1, "token of journal j")
 	succeedLines(t, "snapshot restore strong --yes", "snapshot restore before --yes --allow-token-loss")
 }
+
+func TestRestorePrefix_GuardsARequirementThatTheTargetLacks(t *testing.T) {
+	startStrictWithKeys(t, "other/a")
+	backup := t.TempDir()
+	succeedLines(t, "backup set --wait 1m --to "+backup, "backup require tf/", "kv put tf/a 1", "restore --prefix tf/ -o file --from "+backup)
+	startNodeWithKeys(t, newSingleNode(t), "k")
+	for _, source := range []string{backup, "file"} {
+		wantLine(t, "restore --prefix tf/ --yes --from "+source, 1, "--allow-narrower")
+	}
+	succeedLines(t, "restore --prefix other/ --yes --from "+backup, "restore --prefix tf/ --yes --allow-narrower --from file")
+}

@@ -89,6 +89,31 @@ func (f *undoFlags) guardRebuild(cmd *cobra.Command, info store.SnapshotInfo, ha
 	return cliutil.Guard(cmd, "", hazard, advice)
 }
 
+const unjournaledRestoreHelp = "confirm restoring a prefix that requires journals only in the cluster that it comes from"
+
+// checkRestoredRequirements requires --allow-narrower if a prefix of another cluster is restored, and its writes would
+// no longer wait for journals. A full restore brings the requirements along.
+func checkRestoredRequirements(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
+	if a.Covers("") || len(a.Locks.Required) == 0 {
+		return nil
+	}
+	var lost string
+	err := readForGuard(cmd, "which prefixes require journals", func(ctx context.Context) error {
+		foreign, _, err := foreignSource(ctx, c, a.Cluster, a.Prefix)
+		for i := 0; foreign != "" && i < len(a.Locks.Required) && err == nil; i++ {
+			var kept bool
+			if kept, err = alwaysRequiresJournals(ctx, c, a.Locks.Required[i]); !kept && err == nil {
+				lost = a.Locks.Required[i]
+			}
+		}
+		return err
+	}, "allow-narrower")
+	if err != nil || lost == "" {
+		return err
+	}
+	return guardUnjournaled(cmd, lost)
+}
+
 // guardLaterRequirements requires --allow-wider for each requirement that a rebuild loses, because it was set
 // after the restored point in time.
 func (f *undoFlags) guardLaterRequirements(cmd *cobra.Command, restored, latest settingValues) error {

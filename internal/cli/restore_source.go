@@ -64,6 +64,9 @@ func checkSource(cmd *cobra.Command, c *client.Client, info snapshotFile, prefix
 	if err := checkRestoredSessions(cmd, c, info.Mirrored, command.Scope{Prefix: prefix}); err != nil {
 		return err
 	}
+	if err := checkRestoredRequirements(cmd, c, info); err != nil {
+		return err
+	}
 	return checkRestoredMirror(cmd, c, info, prefix)
 }
 
@@ -286,6 +289,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 						info.Locks.Add(slices.DeleteFunc(locks.Held(), func(l command.WitnessedLock) bool { return !strings.HasPrefix(string(l.Key), *prefix) })...)
 					}
 					info.Locks.Elsewhere = journals.required
+					info.Locks.Required = append(info.Locks.Required, slices.Sorted(maps.Keys(journals.required))...)
 					info.Prefix, info.ACLMode, info.Locks = *prefix, info.ACLMode.AtLeast(mode), info.Locks.Under(*prefix)
 				}
 				return err

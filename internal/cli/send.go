@@ -113,7 +113,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 		return err
 	}
 	if !settled {
-		_ = guardUnjournaled(cmd, job) // the job has started, so this only warns
+		_ = guardUnjournaled(cmd, job.Unjournaled...) // the job has started, so this only warns
 		if hazard := jobExposure(&f.spec, modesOfJob(cmd, c, &f.spec, job.ACLModes)); hazard != "" && !allSet(cmd, "allow-wider") {
 			cliutil.Warner(cmd)(hazard + "; enforce ACLs at the target, or confirm with --allow-wider")
 		}

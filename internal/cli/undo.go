@@ -114,6 +114,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	}
 	f.add(cmd, "to")
 	f.files.addTimeline(cmd)
+	cmd.Flags().Bool("allow-narrower", false, unjournaledRestoreHelp)
 	f.waits.add(cmd)
 	fs := cmd.Flags()
 	fs.Uint64Var(&o.Change, "change", 0, "single revision to undo, as holdfast kv history shows it")

@@ -52,6 +52,9 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 			source.Pause.Cover(s)
 		}
 	}
+	for _, r := range locks.required {
+		source.Required = append(source.Required, r.Prefix)
+	}
 	if source.Elsewhere = r.MetElsewhere(locks.required); len(source.Elsewhere) > 0 || r.DepartureFrom(r.newest()) != nil {
 		source.Pause.Length = max(source.Pause.Length, command.UnknownLocksPause)
 	}
