@@ -79,3 +79,42 @@ func TestStrict_IgnoresAStrayNodeOfAnotherCluster(t *testing.T) {
 	c.expectSoon(n, false, "another cluster", "doctor")
 	c.expect(n, true, "", "kv", "put", "a", "1")
 }
+
+func TestRebuild_StrictVoterRemembersThatTheOldClusterRejectedIt(t *testing.T) {
+	t.Parallel()
+	c, file := startCluster(t, voters), filepath.Join(t.TempDir(), "s.snap")
+	n := c.nodes[0]
+	c.expect(n, true, "", "snapshot", "save", file)
+	c.expect(n, true, "", "kv", "put", "a", "newer")
+	c.stop(n)
+	c.wipe(n)
+	c.expect(n, true, "restored", "restore", "--from", file, "--data-dir", n.data, "--node", n.name, "--site", n.site)
+	n.args, c.skipFinalCheck = append(n.args, "--strict"), true
+	c.expect(n, false, "another cluster", n.args...)
+	c.stop(c.nodes[1])
+	c.stop(c.nodes[2])
+	c.start(n)
+	c.expectSoon(n, false, "has started a new cluster", "status", "--ready")
+	c.start(c.nodes[1])
+	c.start(c.nodes[2])
+	c.expectSoon(c.nodes[1], true, "newer", "kv", "get", "a", "--consistent")
+}
+
+func TestDiskLoss_StrictVoterFormsNoClusterOnceItsOldSiteHasCalled(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, voters[:1])
+	n, site := c.nodes[0], c.startRemote("e1", nil)
+	c.expectAdmitted(site)
+	c.stop(n)
+	c.wipe(n)
+	n.args = append(n.args, "--strict")
+	for range 2 {
+		c.start(n)
+		c.expectSoon(n, false, "is mounted", "status", "--ready")
+		site.kill()
+		c.stop(n)
+	}
+	n.args = append(n.args, "--strict=false")
+	c.start(n)
+	c.waitReady(n)
+}

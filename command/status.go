@@ -37,6 +37,13 @@ type Hello struct {
 	MayOnlyLearn bool `json:"-"`
 }
 
+// Predecessor is the evidence that a voter's address belongs to another cluster than the one that it has started, or would start.
+type Predecessor struct {
+	Evidence string `json:"evidence"`
+	// Replaced is set if the voter's own cluster exists already.
+	Replaced bool `json:"replaced,omitempty"`
+}
+
 // Outdated records why a data directory is no longer valid for its member. The node can only join
 // again as a new member.
 type Outdated struct {

@@ -46,7 +46,7 @@ type joiner struct {
 	}
 
 	started     time.Time
-	predecessor atomic.Pointer[predecessorCall]
+	predecessor atomic.Pointer[string] // describes the last call that mistaken has seen
 	outside     atomic.Pointer[string] // why this node is not a member yet; nil if it is one
 	forming     struct {               // locked while this node forms a cluster or makes a promise
 		wake.Mutex

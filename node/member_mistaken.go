@@ -15,20 +15,12 @@ import (
 // second. The limit keeps another cluster from stopping one that is in use.
 const mistakeWindow = 5 * time.Minute
 
-// A voter with Config.Strict listens for such calls for predecessorWait before it forms a cluster. A call then prevents
-// that for predecessorMemory, which exceeds the longest pause between two calls.
-const (
-	predecessorWait   = 3 * time.Second
-	predecessorMemory = 90 * time.Second
-)
+// predecessorWait is how long a voter with Config.Strict listens for such calls before it forms a cluster. It
+// exceeds the pause between two calls of a learner or an edge.
+const predecessorWait = 6 * time.Second
 
-const predecessorRemedy = "check that the data directory is mounted, or rebuild it with holdfast restore --data-dir; to start over, restart with --strict=false"
-
-// predecessorCall is a call from a node of the cluster that this node's address used to belong to.
-type predecessorCall struct {
-	text string
-	at   time.Time
-}
+const predecessorRemedy = "check that the data directory is mounted; if that cluster runs, use --join with an empty directory; " +
+	"if it is lost, rebuild it with holdfast restore --data-dir; to replace it, stop its nodes and start once with --strict=false"
 
 // justFormed reports whether this node has helped to form an empty cluster within mistakeWindow.
 func (jn *joiner) justFormed() bool {
@@ -43,21 +35,17 @@ func (jn *joiner) mistaken(by command.Hello, want string, votes bool) {
 	if by.ClusterID == "" || len(want) != len(jn.id) || !strings.HasPrefix(want, name+"-") {
 		return
 	}
-	call := &predecessorCall{fmt.Sprintf("%.64s at %.64s knows %s as a member of cluster %s", by.Name, by.Site, name, command.ShortID(by.ClusterID)), time.Now()}
-	jn.predecessor.Store(call)
+	evidence := fmt.Sprintf("%.64s at %.64s knows %s as a member of cluster %s", by.Name, by.Site, name, command.ShortID(by.ClusterID))
+	jn.predecessor.Store(&evidence)
 	switch alone := len(jn.cluster.servers()) == 1 && jn.cluster.isVoter(); {
 	case votes && alone && jn.cfg.BootstrapExpect == 1 && jn.justFormed():
 		jn.fence.markOutdated(command.Outdated{Ahead: true, Why: fmt.Sprintf(
 			"%s has formed an empty cluster, although it is a member of the running cluster %s; replace --bootstrap-expect with --join %s",
 			name, by.ClusterID, by.RaftAddr)})
 	case votes && alone && by.Leads && time.Since(jn.started) < mistakeWindow:
-		jn.fence.halt(fmt.Sprintf("%s runs a cluster of its own, but is a member of cluster %s, which %s still leads", name, command.ShortID(by.ClusterID), by.Name),
-			fmt.Sprintf("to return to that cluster, move the data directory away and restart with --join %s; to replace it, stop its nodes and restart this one", by.RaftAddr))
+		jn.haltForPredecessor(evidence + ", which it still leads")
 	case jn.cfg.Strict && jn.fence.fencedOff() == nil && jn.isUnproven():
-		if err := jn.identity.SetPredecessor(call.text); err != nil {
-			jn.log.Error("cannot record why this node stops, so it will serve again after a restart", "error", err)
-		}
-		jn.haltForPredecessor(call.text)
+		jn.haltForPredecessor(evidence)
 	}
 }
 
@@ -73,28 +61,45 @@ func (jn *joiner) isUnproven() bool {
 	return view.Revision() < command.MinJump && (isNew || leads && view.KVRevision() == 0)
 }
 
-func (jn *joiner) haltForPredecessor(call string) {
-	jn.fence.halt("this node has formed a new cluster, but "+call+"; writes and locks since then exist only in the new one", predecessorRemedy)
+// recordPredecessor makes the evidence outlast a restart, which the other cluster's nodes may not notice in time.
+func (jn *joiner) recordPredecessor(p command.Predecessor) {
+	if err := jn.identity.SetPredecessor(p); err != nil {
+		jn.log.Error("cannot record the evidence of another cluster, so a restart forgets it", "error", err)
+	}
 }
 
-// recallPredecessor runs at startup. It repeats an earlier halt, unless the operator has overruled it.
+// haltForPredecessor stops this node, and with Config.Strict also its later runs.
+func (jn *joiner) haltForPredecessor(evidence string) {
+	if jn.cfg.Strict && !jn.identity.Predecessor().Replaced {
+		jn.recordPredecessor(command.Predecessor{Evidence: evidence, Replaced: true})
+	}
+	jn.fence.halt("this node has started a new cluster, but "+evidence+"; any writes and locks since then exist only in the new one", predecessorRemedy)
+}
+
+// recallPredecessor runs at startup. It acts on the recorded evidence, unless the operator has overruled it.
 func (jn *joiner) recallPredecessor() error {
-	switch call := jn.identity.Predecessor(); {
-	case call == "":
-	case jn.cfg.Strict:
-		jn.haltForPredecessor(call)
+	switch p := jn.identity.Predecessor(); {
+	case p.Evidence == "":
+	case !jn.cfg.Strict:
+		return jn.identity.SetPredecessor(command.Predecessor{})
+	case p.Replaced:
+		jn.haltForPredecessor(p.Evidence)
 	default:
-		return jn.identity.SetPredecessor("")
+		jn.predecessor.Store(&p.Evidence)
 	}
 	return nil
 }
 
-// checkNoPredecessor returns the reason why this node must not help to form a cluster yet, or nil.
+// checkNoPredecessor returns the reason why this node must not help to form a cluster, or nil. It may still join one.
 func (jn *joiner) checkNoPredecessor() error {
-	switch call := jn.predecessor.Load(); {
+	switch evidence := jn.predecessor.Load(); {
 	case !jn.cfg.Strict:
-	case call != nil && time.Since(call.at) < predecessorMemory:
-		return fmt.Errorf("%s has no data and forms no cluster, because %s; if that cluster runs, use --join; otherwise %s", jn.cfg.Self.Name, call.text, predecessorRemedy)
+	case evidence != nil:
+		if jn.identity.Predecessor().Evidence == "" {
+			jn.log.Error("this node has no data, and forms no cluster", "because", *evidence, "remedy", predecessorRemedy)
+			jn.recordPredecessor(command.Predecessor{Evidence: *evidence})
+		}
+		return fmt.Errorf("%s has no data and forms no cluster, because %s; %s", jn.cfg.Self.Name, *evidence, predecessorRemedy)
 	case time.Since(jn.started) < predecessorWait:
 		return fmt.Errorf("%s is listening for nodes of an earlier cluster before it forms one", jn.cfg.Self.Name)
 	}

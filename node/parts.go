@@ -261,9 +261,9 @@ type Identity interface {
 	SetPaused(paused bool) error
 	// SetOutdated records that the node may only rejoin the cluster as a new member.
 	SetOutdated(o command.Outdated) error
-	// Predecessor returns the evidence that this node has formed its cluster by mistake, or "".
-	Predecessor() string
-	SetPredecessor(evidence string) error
+	// Predecessor returns the recorded evidence of an earlier cluster, or the zero value.
+	Predecessor() command.Predecessor
+	SetPredecessor(p command.Predecessor) error
 	// Diverged returns a revision at which the state is known to differ from the leader's, or 0.
 	Diverged() uint64
 	SetDiverged(revision uint64) error

@@ -104,7 +104,9 @@ func (a *nodeInfo) Hello() command.Hello {
 	id := d.dir.Identity()
 	h.ClusterID, h.Epoch, h.Starts = id.ClusterID, id.Epoch, id.Starts
 	h.Applied, _ = d.state.Applied()
-	h.Revision = d.state.Revision()
+	if !id.Predecessor.Replaced { // otherwise the members of that cluster would yield to a restored node
+		h.Revision = d.state.Revision()
+	}
 	if n := a.node.Load(); n != nil {
 		h.Leads = n.IsLeader()
 	}

@@ -325,7 +325,7 @@ func (r *nodeRun) runPreflight() error {
 		return node.Preflight(r.ctx, r.nodeConfig, id.ClusterID, r.transport)
 	})
 	if id.ClusterID != "" && id.Epoch != 0 {
-		return r.fatalToMember(r.preflight.within(preflightTimeout))
+		return r.notePredecessor(r.fatalToMember(r.preflight.within(preflightTimeout)))
 	}
 	return r.preflight.await()
 }
@@ -338,6 +338,21 @@ func (r *nodeRun) fatalToMember(err error) error {
 		return nil
 	}
 	return err
+}
+
+// notePredecessor returns err. If a strict voter has never run since it was restored, and another cluster has rejected
+// it, it records that first. The node would otherwise serve whenever it starts before the others.
+func (r *nodeRun) notePredecessor(err error) error {
+	id := r.info.identity
+	refusal, ok := errors.AsType[*transport.RefusedError](err)
+	if !ok || !r.cfg.Strict || !errors.Is(err, command.ErrWrongCluster) || id.ClusterID == "" || id.Starts > 0 {
+		return err
+	}
+	if r.dir == nil && r.openDir() != nil {
+		return err
+	}
+	evidence := fmt.Sprintf("%s, which --join names, was running in cluster %s", refusal.Peer, command.ShortID(refusal.Remote.ClusterID))
+	return errors.Join(err, r.dir.SetPredecessor(command.Predecessor{Evidence: evidence, Replaced: true}))
 }
 
 // mayComeFromEmptiedMember reports whether err may be a rejection by a member that has lost its disk and formed a new
@@ -402,7 +417,7 @@ func (r *nodeRun) openState() (err error) {
 			err = r.fatalToMember(err) // the settings are unchanged, but autopilot has dropped the member
 		}
 		if err != nil && !r.mayComeFromEmptiedMember(err) {
-			return err
+			return r.notePredecessor(err)
 		}
 	}
 	if stored := r.state.Head().Cluster.Datacenter; stored != "" && stored != r.cfg.Datacenter {

@@ -496,11 +496,11 @@ func (d *Dir) SetACLNote(note command.ACLNote) error {
 }
 
 // Predecessor returns Identity.Predecessor.
-func (d *Dir) Predecessor() string { return d.Identity().Predecessor }
+func (d *Dir) Predecessor() command.Predecessor { return d.Identity().Predecessor }
 
 // SetPredecessor durably sets Identity.Predecessor.
-func (d *Dir) SetPredecessor(evidence string) error {
-	return d.change("the earlier cluster", func(id *Identity) { id.Predecessor = evidence })
+func (d *Dir) SetPredecessor(p command.Predecessor) error {
+	return d.change("the earlier cluster", func(id *Identity) { id.Predecessor = p })
 }
 
 // SetOutdated durably records that the directory no longer belongs to a member of the cluster.

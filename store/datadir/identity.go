@@ -68,8 +68,8 @@ type Identity struct {
 	// Outdated is the reason why the directory no longer belongs to a member, or nil if it still
 	// does.
 	Outdated *command.Outdated `json:"outdated,omitempty"`
-	// Predecessor is the evidence that the node has formed its cluster in place of another, by mistake.
-	Predecessor string `json:"predecessor,omitempty"`
+	// Predecessor is recorded by a strict voter, and cleared when it starts without that setting.
+	Predecessor command.Predecessor `json:"predecessor,omitzero"`
 	// Emptied is set while Empty removes the directory's contents. By then, any changes that the
 	// cluster never saw have been saved to a file by store.State.SetAside.
 	Emptied bool `json:"emptied,omitempty"`
