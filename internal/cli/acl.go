@@ -44,7 +44,7 @@ lose the token, see "holdfast acl reset".`,
 			return err
 		}
 		if err := printNewToken(cmd, conn, t); err != nil {
-			return err
+			return problem.New("run holdfast acl reset on a voter's host, and bootstrap again", "ACLs are bootstrapped, but the token could not be printed: %v", err)
 		}
 		asManager := cliutil.Conn{Addresses: conn.Addresses, TLS: conn.TLS, Token: t.SecretID}
 		if c, err = asManager.Open(); err != nil {
