@@ -90,9 +90,9 @@ func TestTransferCommands_ConfirmAndLogDestructiveChanges(t *testing.T) {
 	c.awaitLog(c.nodes[0], "mirror released")
 }
 
-// confirmAfter runs a command at a terminal. It confirms the first prompt after calling meanwhile, declines any
-// second one, and returns the rest of standard error.
-func (c *cluster) confirmAfter(meanwhile func(), line string) string {
+// confirmAfter runs a command at a terminal. It confirms one prompt after calling each function, declines any
+// further one, and returns the rest of standard error.
+func (c *cluster) confirmAfter(line string, meanwhile ...func()) string {
 	keyboard, terminal := c.openTerminal()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
@@ -101,10 +101,14 @@ func (c *cluster) confirmAfter(meanwhile func(), line string) string {
 	pipe, err := cmd.StderrPipe()
 	c.must(cmp.Or(err, cmd.Start()))
 	messages := bufio.NewReader(pipe)
-	_, err = messages.ReadString(']')
-	c.must(err)
-	meanwhile()
-	_, err = keyboard.WriteString("y\nn\n")
+	for _, change := range meanwhile {
+		_, err = messages.ReadString(']')
+		c.must(err)
+		change()
+		_, err = keyboard.WriteString("y\n")
+		c.must(err)
+	}
+	_, err = keyboard.WriteString("n\n")
 	c.must(err)
 	rest, _ := io.ReadAll(messages)
 	_ = cmd.Wait() // the caller checks the effects
@@ -119,10 +123,10 @@ func TestPrompts_DoNotConfirmChangesThatWereMadeWhileTheyWaited(t *testing.T) {
 		c.expectStatus(0, line)
 	}
 	edit := func() { c.must(os.WriteFile(dir+"/1", []byte("edit"), 0o600)) }
-	out := c.confirmAfter(edit, "kv pull --prune a/ "+dir)
+	out := c.confirmAfter("kv pull --prune a/ "+dir, edit)
 	if text, _ := os.ReadFile(dir + "/1"); string(text) != "edit" {
 		t.Errorf("the pull has replaced the edit: %s", out)
 	}
-	c.confirmAfter(func() { c.expectStatus(0, "kv put b/late 1") }, "send a/ --to here/b/ --mode repair")
-	c.expectStatus(0, "kv get b/late")
+	c.confirmAfter("send a/ --to here/b/ --mode repair", func() { c.expectStatus(0, "kv put b/late 1") }, func() { c.expectStatus(0, "kv put b/later 1") })
+	c.expectStatus(0, "kv get b/later")
 }

@@ -122,7 +122,7 @@ func (d destroyedKeys) add(k command.KeyResult) bool {
 	return isNew
 }
 
-// confirmLateChanges repeats the preview after a prompt, which may have waited for long. It asks again if the
+// confirmLateChanges repeats the preview after a prompt, which may have waited for long. It asks again for as long as the
 // job would now destroy more than was shown.
 func (f *jobFlags) confirmLateChanges(cmd *cobra.Command, spec *command.JobSpec, shown destroyedKeys, preview func(*jobReport) error) error {
 	var late []string
@@ -136,7 +136,13 @@ func (f *jobFlags) confirmLateChanges(cmd *cobra.Command, spec *command.JobSpec,
 	if err := preview(r); err != nil && err != cliutil.ErrNo && !predatesPreviews(err, &comparison) {
 		return err
 	}
-	return cliutil.Confirm(cmd, len(late) == 0, cliutil.Printable("also replace or delete these keys, which have changed since the preview: "+cliutil.Some(late, namesShown)))
+	if len(late) == 0 {
+		return nil
+	}
+	if err := cliutil.Confirm(cmd, false, cliutil.Printable("also replace or delete these keys, which have changed since the preview: "+cliutil.Some(late, namesShown))); err != nil {
+		return err
+	}
+	return f.confirmLateChanges(cmd, spec, shown, preview)
 }
 
 // runPreview checks the changes of a job, and prints them if lists is set.
