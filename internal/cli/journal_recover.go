@@ -167,8 +167,12 @@ func (f *recovery) run(cmd *cobra.Command) error {
 			incomplete, f.whole = cmp.Or(incomplete, err), nil
 		}
 		for _, k := range keys {
+			planned := k.Conflict
 			if err := k.write(ctx, c); err != nil {
 				return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("run the same command again to finish", "the recovery was interrupted at %q: %w", k.Key, err))
+			}
+			if k.Conflict != planned {
+				cliutil.Warner(cmd)(fmt.Sprintf("%q was not recovered: %s", k.Key, k.Conflict))
 			}
 		}
 		writes, conflicts = countLost(keys)
@@ -195,6 +199,9 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	remedy := "use --force to overwrite the keys that are not locked"
 	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == conflictMaybeEphemeral }) {
 		remedy = "if a key that was locked must outlast its session, recover it with --prefix and --" + allowPermanent + "; --force overwrites only the other keys"
+	}
+	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == conflictSemaphore }) {
+		remedy = "a semaphore's clients write its list of holders again, so it needs no action; --force overwrites only the other keys"
 	}
 	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == command.ConflictLocked }) {
 		remedy = "run the command again once the sessions of the locked keys have expired or been destroyed; --force overwrites only the other keys"

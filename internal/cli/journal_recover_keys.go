@@ -12,6 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
+// conflictSemaphore is the conflict of a semaphore's list of holders that the cluster has refused.
+const conflictSemaphore = "changed since, or locks are paused"
+
 // lostKey is a key that was changed in a timeline after the cluster's history diverged from that
 // timeline.
 type lostKey struct {
@@ -202,7 +205,9 @@ func (k *lostKey) write(ctx context.Context, c *client.Client) (err error) {
 	case k.Action == "delete":
 		done, _, err = c.Delete(ctx, k.Key, client.CAS(k.current))
 	}
-	if err == nil && !done {
+	if err == nil && !done && strings.HasSuffix(k.Key, command.SemaphoreSuffix) {
+		k.Conflict = conflictSemaphore
+	} else if err == nil && !done {
 		k.Conflict = "changed since"
 	}
 	return err
