@@ -97,17 +97,21 @@ contains only the keys that the token can read, and is marked as partial.`,
 				sum  = sha256.New()
 			)
 			write := func(w io.Writer) error {
+				unwritten := mark
 				failed := writePairs(io.MultiWriter(w, sum), format == "ndjson", func(each func(exportRecord) error) error {
 					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
-						if err := each(exportRecord{Pair: pair, Partial: incomplete, Mode: mode, Origin: mark}); err != nil {
+						if err := each(exportRecord{Pair: pair, Partial: incomplete, Mode: mode, Origin: unwritten}); err != nil {
 							return err
 						}
-						mark = nil
+						unwritten = nil
 						seen.Records++
 						seen.Bytes += uint64(len(pair.Key) + len(pair.Value))
 						p.Show(seen)
 						return nil
 					}, opts...)
+					if id := meta.ClusterID(); err == nil && mark != nil && id != "" && id != mark.Cluster {
+						err = problem.New("list the nodes of only one cluster in --http-addr", "nodes of both cluster %s and cluster %s have responded", command.ShortID(mark.Cluster), command.ShortID(id))
+					}
 					if err == nil {
 						err = checkExportOrigin(cmd, c, previous, origin{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Partial: incomplete})
 					}
