@@ -48,7 +48,7 @@ be read.`,
 			if len(v.Faults) > 0 {
 				return problem.New("run holdfast journal --repair --to LOCATION to list the files to quarantine", "%w", command.ErrJournal)
 			}
-			if strict && v.EndUnknown {
+			if (strict || cliutil.Strict()) && v.EndUnknown {
 				return problem.New(endUnknownRemedy, "%w", command.ErrJournal.With(endUnknown))
 			}
 			warnIfEndUnknown(cmd, r)

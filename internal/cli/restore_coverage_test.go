@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // startNodeWithKeys starts a node that has the given keys, and points the CLI at it.
@@ -104,5 +106,9 @@ func TestBackup_AbsenceIsReported(t *testing.T) {
 	}
 	if r := cli(t, "", "journal", "verify", copied, "--strict"); r.status != 1 {
 		t.Errorf("%+v", r)
+	}
+	t.Setenv(cliutil.StrictVariable, "1")
+	for _, line := range []string{"journal verify ", "restore --yes --from ", "restore -o " + filepath.Join(t.TempDir(), "file") + " --from "} {
+		wantLine(t, line+copied, 1, "no manifest.json")
 	}
 }

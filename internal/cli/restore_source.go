@@ -170,7 +170,11 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	}
 	printPointInTime(cmd, p.Found, source)
 	if !f.when.given() {
-		if d := r.DepartureFrom(p.Span); d == nil || f.output != "" {
+		if d := r.DepartureFrom(p.Span); r.EndUnknown() {
+			if err := cliutil.Guard(cmd, "", endUnknown, fmt.Sprintf("use a complete copy, or accept this one with --rev %d", p.Revision)); err != nil {
+				return err
+			}
+		} else if d == nil || f.output != "" {
 			warnIfEndUnknown(cmd, r)
 		} else if err := cliutil.Guard(cmd, "", d.String(), fmt.Sprintf("restore from a later source, or accept the loss with --rev %d", p.Revision)); err != nil {
 			return err
