@@ -129,4 +129,7 @@ func TestPrompts_DoNotConfirmChangesThatWereMadeWhileTheyWaited(t *testing.T) {
 	}
 	c.confirmAfter("send a/ --to here/b/ --mode repair", func() { c.expectStatus(0, "kv put b/late 1") }, func() { c.expectStatus(0, "kv put b/later 1") })
 	c.expectStatus(0, "kv get b/later")
+	c.expectStatus(0, "kv put a/1 2")
+	c.confirmAfter("send a/ --to here/b/ --mode repair", func() { c.expectStatus(0, "kv delete a/1") })
+	c.expectStatus(0, "kv get b/1")
 }

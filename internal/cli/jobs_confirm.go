@@ -102,13 +102,18 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 			return false, newJobReport(cmd, &f.conn, spec, f.quiet).summary(command.Job{JobSpec: command.JobSpec{Kind: spec.Kind, Mode: spec.Mode}, Created: began, JobProgress: done})
 		}
 	}
-	if err = cliutil.Confirm(cmd, !lists, action); err == nil && lists && overwrites {
-		err = f.confirmLateChanges(cmd, spec, shown, preview)
+	if err = cliutil.Confirm(cmd, !lists, action); err != nil || !lists || !overwrites {
+		return err == nil, err
 	}
-	return err == nil, err
+	late, err := f.lateChanges(cmd, spec, shown, preview)
+	if err != nil || len(late) == 0 {
+		return err == nil, err
+	}
+	cliutil.Warner(cmd)("the plan has changed since the preview, for " + cliutil.Some(late, namesShown))
+	return f.confirm(cmd, spec, preview)
 }
 
-// destroyedKeys is the set of the targets' key versions that a preview replaces or deletes.
+// destroyedKeys is the set of the targets' key versions that a preview replaces or deletes, each with the kind of change.
 type destroyedKeys map[string]bool
 
 // add reports whether k is such a result, and was not in the set.
@@ -116,16 +121,18 @@ func (d destroyedKeys) add(k command.KeyResult) bool {
 	if k.Outcome != command.OutcomeDifferent || k.To == nil {
 		return false
 	}
-	version := fmt.Sprintf("%d/%d/%s", k.Target, k.To.Index, k.Key)
+	version := fmt.Sprintf("%d %d %q %s", k.Target, k.To.Index, k.Key, k.Detail)
+	if k.From != nil { // a newer value alone needs no new confirmation
+		version += fmt.Sprint(" ", k.From.Size == 0, k.From.Flags, k.From.TTL)
+	}
 	isNew := !d[version]
 	d[version] = true
 	return isNew
 }
 
-// confirmLateChanges repeats the preview after a prompt, which may have waited for long. It asks again for as long as the
-// job would now destroy more than was shown.
-func (f *jobFlags) confirmLateChanges(cmd *cobra.Command, spec *command.JobSpec, shown destroyedKeys, preview func(*jobReport) error) error {
-	var late []string
+// lateChanges repeats the preview after a prompt, which may have waited for long. It returns the keys that the job
+// would now destroy in another way than was shown.
+func (f *jobFlags) lateChanges(cmd *cobra.Command, spec *command.JobSpec, shown destroyedKeys, preview func(*jobReport) error) (late []string, err error) {
 	comparison := previewOf(spec)
 	r := newJobReport(cmd, &f.conn, &comparison, false)
 	r.out, r.heading, r.observe = bufio.NewWriter(io.Discard), "preview", func(k command.KeyResult) {
@@ -134,15 +141,9 @@ func (f *jobFlags) confirmLateChanges(cmd *cobra.Command, spec *command.JobSpec,
 		}
 	}
 	if err := preview(r); err != nil && err != cliutil.ErrNo && !predatesPreviews(err, &comparison) {
-		return err
+		return nil, err
 	}
-	if len(late) == 0 {
-		return nil
-	}
-	if err := cliutil.Confirm(cmd, false, cliutil.Printable("also replace or delete these keys, which have changed since the preview: "+cliutil.Some(late, namesShown))); err != nil {
-		return err
-	}
-	return f.confirmLateChanges(cmd, spec, shown, preview)
+	return late, nil
 }
 
 // runPreview checks the changes of a job, and prints them if lists is set.
