@@ -72,7 +72,9 @@ func continueInBackup(ctx context.Context, c *client.Client, key string, span cl
 	// Each round adds the interval that precedes the revision start, which the options in source can read.
 	start, source := oldest, opts
 	want := client.Span{From: span.From, To: min(cmp.Or(span.To, oldest), oldest), Limit: span.Limit}
-	for first := true; len(changes) < span.Limit && start > max(span.From, 1); first = false {
+	// A change from before start may have been restored, so that newer ones precede it in the backup.
+	isFull := func() bool { return len(changes) >= span.Limit && changes[span.Limit-1].Index > start }
+	for first := true; span.Limit > 0 && !isFull() && start > max(span.From, 1); first = false {
 		older, meta, err := c.History(ctx, key, want, inBackup...)
 		failed, ok := errors.AsType[*client.Error](err)
 		gap := ok && failed.Next > 0

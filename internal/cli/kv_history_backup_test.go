@@ -167,3 +167,10 @@ func TestKVGet_DoesNotTakeAnOlderNodesHistoryForTheBackup(t *testing.T) {
 		wantLine(t, "kv get --rev 5 "+args, 1, "too old")
 	}
 }
+
+func TestKVHistory_DoesNotSkipToARestoredChangeAtItsLimit(t *testing.T) {
+	startStrictWithKeys(t, "other")
+	succeedLines(t, "backup set --wait 1m --to "+t.TempDir(), "kv put k v0", "snapshot save file", "kv put k v1 --journaled backup --wait 1m",
+		"snapshot restore file --yes", "kv put k v2 --journaled backup --wait 1m")
+	wantLine(t, "kv history k --limit 2", 0, "is a full restore")
+}
