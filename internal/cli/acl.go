@@ -51,8 +51,8 @@ lose the token, see "holdfast acl reset".`,
 			return err
 		}
 		defer c.Close()
-		if mode, _, _ := c.ACLMode(cmd.Context()); mode == command.ACLAllow { // earlier versions have no mode
-			cliutil.Warner(cmd)("the cluster's ACL mode is allow, so clients without a token can use all keys until you run holdfast acl mode deny")
+		if status, _, _ := c.ACLStatus(cmd.Context()); len(status.DenyingNodes) > 0 { // earlier versions have no mode
+			cliutil.Warner(cmd)("the cluster's ACL mode is allow, so clients without a token can use all keys at other nodes until you run holdfast acl mode deny")
 		}
 		warnOfOldACLMode(cmd, c)
 		return nil
