@@ -48,7 +48,7 @@ var declaredCommands = map[string]commandFlags{
 	"quota delete":    {},
 	"session list":    {args: []string{}},
 	"session destroy": {notEmpty: "await journaled", args: []string{"id"}},
-	"undo":            {notEmpty: "await journaled from to since until author identity-file", args: []string{"a", "--rev", "1"}, unobservable: "all allow-empty allow-foreign allow-permanent allow-wider partial"}, // need an empty prefix, and an empty, foreign, mirrored or protected source
+	"undo":            {notEmpty: "await journaled from to since until author identity-file", args: []string{"a", "--rev", "1"}, unobservable: "all allow-empty allow-foreign allow-narrower allow-permanent allow-wider partial"}, // need an empty prefix, and an empty, foreign, mirrored or protected source
 
 	// The effects of these commands' flags need files, processes or a cluster, and are checked by their own tests.
 	"agent": {}, "rejoin": {}, "dev": {notEmpty: "dir"}, "dev status": {}, "check": {}, "bench": {}, "lock": {},
