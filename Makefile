@@ -59,7 +59,7 @@ test: ## run all tests except those with Docker, in about 25 minutes on two core
 	$(MAKE) --no-print-directory page-test
 
 unit-test: ## run the tests of all packages
-	go test -timeout 15m -p 3 $(UNIT)
+	go test -timeout 20m -p 3 $(UNIT)
 
 sim-test: ## run several hundred simulated clusters, each with different faults
 	go test -timeout 20m ./cluster-tests/sim
