@@ -37,7 +37,8 @@ type Hello struct {
 	MayOnlyLearn bool `json:"-"`
 }
 
-// Predecessor is the evidence that a voter's address belongs to another cluster than the one that it has started, or would start.
+// Predecessor records that an earlier cluster still counts this voter as a member. A new cluster at the
+// voter's address is then probably a mistake.
 type Predecessor struct {
 	Evidence string `json:"evidence"`
 	// Replaced is set if the voter's own cluster exists already.

@@ -12,7 +12,7 @@ import (
 // first. Only the calls of the first cluster's nodes reveal that mistake.
 
 // mistakeWindow is how long a cluster counts as new. A leader tries to reach a missing member once a
-// second. The limit keeps another cluster from stopping one that is in use.
+// second. After this time, connections from another cluster no longer stop a cluster that has keys.
 const mistakeWindow = 5 * time.Minute
 
 // predecessorWait is how long a voter with Config.Strict listens for such calls before it forms a cluster. It

@@ -46,7 +46,7 @@ type Identity struct {
 	LogStore string `json:"log_store,omitempty"`
 	// Paused is set if an operator has paused replication to this node.
 	Paused bool `json:"paused,omitempty"`
-	// ACLs records what the next start must know about this node's ACL enforcement. It is usually empty.
+	// ACLs tells the next start whether ACLs were required or ignored; see command.ACLNote. It may be empty.
 	ACLs command.ACLNote `json:"acls,omitempty"`
 	// Starts counts how often the directory has been opened.
 	Starts uint64 `json:"starts"`
