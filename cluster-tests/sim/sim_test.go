@@ -102,3 +102,15 @@ func runSeeds(t *testing.T, seeds int, o options) {
 	t.Logf("%d seeds, %v of virtual time in %v: %.0f virtual seconds a second; %d faults, %d requests",
 		seeds, time.Duration(virtual.Load()).Round(time.Second), took.Round(time.Millisecond), float64(virtual.Load())/float64(took), all, requests.Load())
 }
+
+// In this seed, all nodes restart just before the final check, and a journal never reports again.
+func TestLocks_AreFreeAfterTheWaitForWitnesses(t *testing.T) {
+	t.Parallel()
+	all, err := fault.Named("all")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out := simulate(t, newScenario(1798719039, options{faults: all, length: 15 * time.Second, edgesEvery: 5})); len(out.failures) > 0 {
+		t.Error(out)
+	}
+}

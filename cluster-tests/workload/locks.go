@@ -190,24 +190,12 @@ func (w *Locks) Finish(ctx context.Context, e *Env) error {
 	}
 	c := e.sessionClient(w.Name(), finalClient)
 	for _, behavior := range []string{"release", "delete"} {
-		session, ok := c.open(ctx, Session{TTL: w.ttl, Behavior: behavior})
-		if !ok {
-			return fmt.Errorf("no session")
-		}
 		for i := range locksPerBehavior {
 			key := fmt.Sprintf("locks/%s/%d", behavior, i)
-			p := e.History.Call(history.Op{Workload: w.Name(), Client: finalClient + 1, Node: e.Nodes[0].Name, Name: "free", In: key})
-			free := false
-			for !free && ctx.Err() == nil && e.History.Now()-p.Called() < w.ttl+expirySlack {
-				free = c.grab(ctx, "acquire", LockRequest{key, session, c.value("held")}).OK
-				c.renew(ctx, session)
-				if !free {
-					retry.Sleep(ctx, w.ttl/20)
-				}
-			}
-			p.Decided(free)
+			c.checkFree(ctx, key, Session{TTL: w.ttl, Behavior: behavior}, w.ttl+expirySlack, func(h *holder) bool {
+				return h.grab(ctx, "acquire", LockRequest{key, h.session, h.value("held")}).OK
+			})
 		}
-		c.destroy(ctx, session)
 	}
 	return e.readAllLogs(ctx, w.Name())
 }

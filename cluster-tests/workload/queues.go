@@ -118,14 +118,9 @@ func (w *Queues) Finish(ctx context.Context, e *Env) error {
 	recordOutcome(p, a, nil, func(a Response) (any, error) { return a.Entries() }, http.StatusNotFound)
 	c := e.sessionClient(w.Name(), finalClient)
 	for _, key := range queuedLocks {
-		p, free := e.History.Call(history.Op{Workload: w.Name(), Client: finalClient + 1, Name: "free", In: key}), false
-		for !free && e.History.Now()-p.Called() < 4*expirySlack && retry.Sleep(ctx, slowPace) {
-			if h, ok := c.hold(ctx, Session{TTL: 2 * w.ttl, Behavior: "release"}); ok {
-				free = h.tryLock(ctx, LockRequest{key, h.session, last}, true).OK
-				h.destroy(ctx, h.session)
-			}
-		}
-		p.Decided(free)
+		c.checkFree(ctx, key, Session{TTL: 2 * w.ttl, Behavior: "release"}, 4*expirySlack, func(h *holder) bool {
+			return h.tryLock(ctx, LockRequest{key, h.session, last}, true).OK
+		})
 	}
 	return nil
 }

@@ -165,19 +165,15 @@ func (w *Semaphores) Finish(ctx context.Context, e *Env) error {
 	if err := e.awaitExpiry(ctx, w.Name(), w.ttl); err != nil {
 		return err
 	}
-	h, ok := e.sessionClient(w.Name(), finalClient).hold(ctx, Session{TTL: w.ttl, Behavior: "delete"})
-	if !ok {
-		return fmt.Errorf("no session")
-	}
+	c := e.sessionClient(w.Name(), finalClient)
 	for i := range semaphores {
 		dir := fmt.Sprintf("semaphores/%d/", i)
-		limited, cancel := context.WithTimeout(ctx, w.ttl+expirySlack)
-		in := h.grab(ctx, "acquire", LockRequest{dir + h.session, h.session, h.value("contender")}).OK && h.swap(limited, dir, true)
-		cancel()
-		p := e.History.Call(history.Op{Workload: w.Name(), Client: finalClient + 1, Node: e.Nodes[0].Name, Name: "free", In: dir})
-		p.Decided(in)
+		c.checkFree(ctx, dir, Session{TTL: w.ttl, Behavior: "delete"}, w.ttl+expirySlack, func(h *holder) bool {
+			limited, cancel := context.WithTimeout(ctx, w.ttl+expirySlack)
+			defer cancel()
+			return h.grab(ctx, "acquire", LockRequest{dir + h.session, h.session, h.value("contender")}).OK && h.swap(limited, dir, true)
+		})
 	}
-	h.destroy(ctx, h.session)
 	return e.readAllLogs(ctx, w.Name())
 }
 

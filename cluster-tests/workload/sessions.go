@@ -129,6 +129,19 @@ func (c *sessionClient) hold(ctx context.Context, s Session) (h *holder, ok bool
 	return &holder{sessionClient: c, Session: s, session: id, renewed: c.e.History.Now()}, ok
 }
 
+// checkFree records whether acquire succeeds within the timeout. Each attempt has a new session, because a
+// leader that waits for the witnesses of a rollback may take longer than the TTL to refuse a lock.
+func (c *sessionClient) checkFree(ctx context.Context, key string, s Session, timeout time.Duration, acquire func(*holder) bool) {
+	p, free := c.e.History.Call(history.Op{Workload: c.name, Client: finalClient + 1, Node: c.e.Nodes[0].Name, Name: "free", In: key}), false
+	for !free && c.e.History.Now()-p.Called() < timeout && retry.Sleep(ctx, slowPace) {
+		if h, ok := c.hold(ctx, s); ok {
+			free = acquire(h)
+			h.destroy(ctx, h.session)
+		}
+	}
+	p.Decided(free)
+}
+
 // renew renews a session. gone is true if the session no longer exists.
 func (c *sessionClient) renew(ctx context.Context, id string) (gone bool) {
 	c.ask(ctx, "renew", id, http.MethodPut, "/v1/session/renew/"+id, nil, func(p *history.Pending, a Response, err error) {
