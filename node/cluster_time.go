@@ -17,6 +17,11 @@ const (
 	leaderServiceTime = 500 * time.Millisecond
 	// followerServiceTime is the most that another member counts for one successful freshness probe.
 	followerServiceTime = 750 * time.Millisecond
+	// A leader whose peer port is blocked still commits entries, but gets no probes. It stops counting
+	// voterSilence after the last one. If it has not been replaced by blockedPortTimeout, it counts again,
+	// because a dead holder's session must not last for ever.
+	voterSilence       = time.Second
+	blockedPortTimeout = 10 * time.Second
 )
 
 // serviceClock measures the time during which this node knew the cluster to be serving. It stops by

@@ -81,12 +81,17 @@ func (ld *leaderLoop) run() {
 	}
 }
 
-// confirmService keeps the cluster time running, unless entries are waiting and none is being applied.
+// confirmService keeps the cluster time running, unless entries are waiting and none is being applied, or
+// the other voters have just become unable to forward renewals.
 func (ld *leaderLoop) confirmService() {
-	now := ld.cfg.Clock.Steady()
+	now, validFor := ld.cfg.Clock.Steady(), leaderServiceTime
+	others, _ := ld.cluster.voters()
+	if last, ok := ld.reports.latestOf(others); ok && now-last < blockedPortTimeout {
+		validFor = min(validFor, max(last+voterSilence-now, 0))
+	}
 	if applied, _ := ld.state.Applied(); applied != ld.applied || applied >= ld.cluster.LastIndex() {
 		ld.applied = applied
-		ld.cluster.service.confirm(now, leaderServiceTime)
+		ld.cluster.service.confirm(now, validFor)
 	}
 }
 

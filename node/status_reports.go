@@ -100,6 +100,16 @@ func (rs *reports) get(id string) (reported, bool) {
 	return v, ok
 }
 
+// latestOf returns when the latest report of any of the members arrived, if there is one.
+func (rs *reports) latestOf(ids []string) (at time.Duration, ok bool) {
+	for _, id := range ids {
+		if r, known := rs.get(id); known {
+			at, ok = max(at, r.at), true
+		}
+	}
+	return at, ok
+}
+
 func (rs *reports) clear() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
 )
@@ -52,6 +53,21 @@ func TestClusterTime_StandsStillWithoutAQuorum(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestClusterTime_StandsStillWhileTheLeadersPortIsBlocked(t *testing.T) {
+	t.Parallel()
+	withPair(t, plan{voters: 3}, plan{}, func(t *testing.T, a, _ *side) {
+		leader, _ := a.Leader(a.ctx)
+		followers := slices.DeleteFunc([]string{"a-n1", "a-n2", "a-n3"}, func(name string) bool { return name == leader })
+		a.kv = a.only(followers[0], "")
+		time.Sleep(3 * time.Second)
+		a.putExpiring("k", 1500*time.Millisecond)
+		a.must(a.SetGrey(a.ctx, []fault.Pair{{From: followers[0], To: leader}, {From: followers[1], To: leader}}, fault.Grey{PortBlocked: true}))
+		_, _, err := a.kv.Renew(a.ctx, "k")
+		a.must(err)
+		a.must(a.SetGrey(a.ctx, nil, fault.Grey{}))
+	})
 }
 
 func TestSession_ExpiresDespiteRepeatedElections(t *testing.T) {
