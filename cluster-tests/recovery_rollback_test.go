@@ -276,3 +276,24 @@ func TestRollback_ReportsABackupThatOnlyALearnerKnows(t *testing.T) {
 	c.expectSoon(n, false, "backup settings", "doctor")
 	c.expectSoon(n, false, "not journaled", "kv", "put", "vault/b", "1")
 }
+
+func TestRollback_KeepsTheRequirementsOfASecondWitness(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, append(threeSites[:1:1], threeSites[3:5]...))
+	n, learners := c.nodes[0], c.nodes[1:]
+	putBack := c.backUp(n)
+	c.expect(n, true, "", "backup", "set", "--to", t.TempDir(), "--wait", "1m")
+	for _, l := range learners {
+		c.expectSoon(n, true, "", "backup", "require", l.name+"/")
+		c.expect(n, true, "", "kv", "put", l.name+"/a", "1")
+		c.expectSoon(l, true, "1", "kv", "get", l.name+"/a", "--consistent")
+		c.stop(l)
+	}
+	c.stop(n)
+	putBack()
+	c.start(n)
+	for _, l := range learners {
+		c.start(l)
+		c.expectSoon(n, false, "not journaled", "kv", "put", l.name+"/b", "1")
+	}
+}

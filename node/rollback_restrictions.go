@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -82,6 +83,10 @@ func lostSubset(v command.View, w command.Witness, since uint64) ([]command.Sett
 	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + w.Site, Value: bytesutil.MustJSON(keys)}}, nil
 }
 
+// settingRequirementsSource holds the revision of the witness from which the requirements of journals were last
+// restored. It is written together with them, which tells that write apart from an operator's.
+const settingRequirementsSource = command.SettingsOfBackups + "restored-from"
+
 // restoreRequirements repeats the requirements of journals that were set in the lost writes of w and are no weaker,
 // unless an operator has changed any since. Clients could not notice that their writes no longer wait.
 func (rb *rollbackDetector) restoreRequirements(w command.Witness) error {
@@ -91,8 +96,13 @@ func (rb *rollbackDetector) restoreRequirements(w command.Witness) error {
 	}
 	_, lost := rb.divergence(v, w)
 	all, at, err := command.ReadJournalRequirements(v)
+	chosenAt := at
+	source, restoredAt, sourceErr := v.Setting(settingRequirementsSource)
+	if restoredAt == at {
+		chosenAt, _ = binary.Uvarint(source)
+	}
 	v.Close()
-	if err != nil || !lost || at > w.Revision {
+	if err = cmp.Or(err, sourceErr); err != nil || !lost || chosenAt > w.Revision {
 		return err
 	}
 	needed := func(r command.JournalRequirement) int {
@@ -111,7 +121,9 @@ func (rb *rollbackDetector) restoreRequirements(w command.Witness) error {
 	if restored == nil {
 		return nil
 	}
-	err = commitIfUnchanged(rb.ctx, rb.writes, command.SettingChange{Name: command.SettingRequiredJournals, Value: bytesutil.MustJSON(all), CAS: true, Index: at})
+	err = commitIfUnchanged(rb.ctx, rb.writes,
+		command.SettingChange{Name: command.SettingRequiredJournals, Value: bytesutil.MustJSON(all), CAS: true, Index: at},
+		command.SettingChange{Name: settingRequirementsSource, Value: binary.AppendUvarint(nil, w.Revision)})
 	if err == nil {
 		rb.log.Warn("the cluster had lost requirements of journals, and enforces them again", "witness", w.Name, "prefixes", restored)
 	}
