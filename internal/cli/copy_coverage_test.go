@@ -25,10 +25,11 @@ func TestCoverage_GuardsEveryCommandThatDeletes(t *testing.T) {
 	expand := strings.NewReplacer("EMPTY", empty.cfg.HTTP, "EXCEPT", except.cfg.HTTP, "NARROW", narrow.cfg.HTTP, "OWNER", owner.cfg.HTTP,
 		"BACKUP", filepath.Join(filepath.Dir(except.cfg.DataDir), "backup")).Replace
 	for _, line := range []string{
-		"mirror m/ --except m/z/ --to http://EXCEPT", "mirror m/in/ --to http://NARROW", "backup set --to BACKUP --http-addr EXCEPT",
+		"mirror m/ --except m/z/ --to http://EXCEPT", "mirror m/in/ --to http://NARROW",
 		"snapshot save empty.snap --http-addr EMPTY", "snapshot save except.snap --http-addr EXCEPT", "snapshot save narrow.snap --http-addr NARROW",
 		"snapshot save full.snap", "restore --from full.snap --prefix m/in/ -o prefix.snap", "restore --from except.snap --prefix m/ -o derived.snap",
 		"kv export m/in/ -o prefix.json", "kv export m/ -o except.json --http-addr EXCEPT", "send m/ --to here/copy/",
+		"backup set --to BACKUP --http-addr EXCEPT", // after the files, which would otherwise meet the guard for later writes first
 	} {
 		succeed(t, strings.Fields(expand(line))...)
 	}

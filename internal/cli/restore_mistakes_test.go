@@ -124,3 +124,20 @@ func TestRestore_GuardsAForgottenPrefixThatCannotBeUndone(t *testing.T) {
 	wantLine(t, "restore --from s.snap --yes", 1, "cannot be undone")
 	succeedLines(t, "restore --from s.snap --yes --all")
 }
+
+func TestRestore_GuardsAForgottenPrefixIfItCannotListJournals(t *testing.T) {
+	startStrictWithACLs(t, "app/a", "db/a")
+	editFile(t, "rules", `acl = "write" key_prefix "" { policy = "write" }`)
+	succeedLines(t, "acl policy put restore rules")
+	t.Setenv("CONSUL_HTTP_TOKEN", tokenFrom(t, "acl", "token", "create", "--policy", "restore").SecretID)
+	succeedLines(t, "snapshot save s.snap", "kv put db/a good")
+	wantLine(t, "restore --from s.snap --yes", 1, "cannot be undone")
+}
+
+func TestRestore_NamesTheBackupOfAForeignFile(t *testing.T) {
+	b := startMirrorPair(t, "a")
+	succeedLines(t, "backup set --to "+t.TempDir(), "snapshot save s.snap")
+	for _, restore := range []string{"restore --from", "snapshot restore"} {
+		wantLine(t, restore+" s.snap --yes --allow-foreign --http-addr "+b, 1, "later writes may be in the backup")
+	}
+}

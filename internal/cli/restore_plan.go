@@ -155,13 +155,13 @@ func checkReversible(cmd *cobra.Command, c *client.Client, a snapshotFile) error
 			return err
 		}
 		journals, err := c.Journals(ctx)
-		irreversible = err == nil && !slices.ContainsFunc(journals, func(j command.Journal) bool { return j.State == "level" })
+		irreversible = (err == nil || isUnreadable(err)) && !slices.ContainsFunc(journals, func(j command.Journal) bool { return j.State == "level" })
 		return err
 	}, "all")
 	if err != nil || !irreversible {
 		return err
 	}
-	return cliutil.Guard(cmd, "all", "this restore reverts all keys, and cannot be undone because no backup or journal has the current state", "add --prefix")
+	return cliutil.Guard(cmd, "all", "this restore reverts all keys, and cannot be undone because no backup or journal is known to have the current state", "add --prefix")
 }
 
 // checkPrefixSource requires --allow-empty if a prefix that has keys is restored from a source that has none under

@@ -56,7 +56,7 @@ func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info store.Snapsho
 	switch f.unjournaled = len(elsewhere) > 0; {
 	case f.unjournaled:
 		hazard = describeElsewhere(elsewhere, info.Revision)
-	case len(journals.all) > 0 && info.Covers("") && f.output == "" && !allSet(cmd, "allow-foreign"): // that flag announces a copy, not a rebuild
+	case len(journals.all) > 0 && info.Covers("") && f.output == "":
 		hazard = fmt.Sprintf("the file ends at revision %d, and later writes may be in %s", info.Revision, strings.Join(journals.all, " or "))
 	}
 	if hazard == "" || f.when.given() {
@@ -145,7 +145,10 @@ func checkJournalTokens(cmd *cobra.Command, c *client.Client, restored settingVa
 	}, "allow-token-loss")
 	for _, j := range journals {
 		if j.Location == "" && j.Name != command.BackupJournal {
-			cliutil.Warner(cmd)(fmt.Sprintf("journal %s has not reported to this leader; check after the restore that its writer's token still works", j.Name))
+			hazard := fmt.Sprintf("journal %s has not reported to this leader, so the restore may delete its writer's token", j.Name)
+			if err := cliutil.Guard(cmd, "allow-token-loss", hazard, "start or remove that journal"); err != nil {
+				return err
+			}
 		} else if j.Token != "" && !acl.MayWriteACLs(restored, j.Token) {
 			hazard := fmt.Sprintf("the restore deletes or restricts the token of journal %s, which then stops, and writes that require it fail", j.Name)
 			return cliutil.Guard(cmd, "allow-token-loss", hazard, "give its writer a token that had those rights at the restored point in time")
