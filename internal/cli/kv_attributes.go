@@ -51,8 +51,8 @@ func (l *lostAttributes) addCopiedTTL(key, old, next string) {
 	}
 }
 
-// addPreviewed records a result of a job's preview. It disregards the TTLs of a repair, which asks for an
-// exact copy, and those of other systems, which do not store them.
+// addPreviewed records a result of a job's preview. A repair asks for an exact copy, so its TTLs count only if
+// they make a permanent key expire. Other systems do not store TTLs.
 func (l *lostAttributes) addPreviewed(spec *command.JobSpec, k command.KeyResult) {
 	if k.Outcome != command.OutcomeDifferent || k.From == nil || k.To == nil {
 		return
@@ -61,8 +61,12 @@ func (l *lostAttributes) addPreviewed(spec *command.JobSpec, k command.KeyResult
 	if k.Detail == transfer.WouldOverwriteHeld {
 		l.held = append(l.held, target.Prefix+k.Key)
 	}
-	if spec.Mode == command.ModeOverwrite && target.System == "" {
+	switch {
+	case target.System != "":
+	case spec.Mode == command.ModeOverwrite:
 		l.addCopiedTTL(target.Prefix+k.Key, k.To.TTL, k.From.TTL)
+	case spec.Mode == command.ModeRepair && k.To.TTL == "" && k.From.TTL != "":
+		l.permanent = append(l.permanent, target.Prefix+k.Key)
 	}
 }
 

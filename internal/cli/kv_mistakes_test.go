@@ -277,3 +277,11 @@ func TestTxn_GuardsAMissingValue(t *testing.T) {
 	wantGuarded(t, "txn ops", "erases")
 	wantNoWarning(t, "txn ops", "kv put k 1", "txn ops --allow-empty")
 }
+
+func TestRepair_GuardsAddingATTLToAPermanentKey(t *testing.T) {
+	startStrictWithKeys(t, "copy/a")
+	succeedLines(t, "kv put app/a 1 --ttl 1h")
+	const repair = "send app/ --to here/copy/ --mode repair --yes"
+	wantLine(t, repair, 1, "are permanent")
+	succeedLines(t, repair+" --force")
+}
