@@ -180,6 +180,8 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 	switch {
 	case f.Action == command.ActionJournal, f.Proof != nil && f.Proof.Restore:
 		return g.need(acl.Write, acl.ACL, "")
+	case f.Action == command.ActionRenew:
+		return g.mayUseSession(ctx, command.TraitsOf(f.Command).EndsSession)
 	case f.Action == command.ActionOperate, changesOnlyJobs(f.Command):
 		return g.need(acl.Write, acl.Operator, "")
 	}

@@ -438,7 +438,7 @@ func (g *guard) mayPropose(ctx context.Context, c command.Command) error {
 	case command.RightCreateSession:
 		return g.need(acl.Write, acl.Session, t.CreatesSession.Node)
 	case command.RightEndSession:
-		return g.mayUseSession(ctx, t.EndsSession)
+		return g.mayEndSession(ctx, t.EndsSession)
 	case command.RightMirror:
 		if m := &t.SetsMirror.Mirror; !m.Forward {
 			return g.enforce(g.identity().DecideScope(acl.Write, m.Scope), acl.Write, acl.Key, m.Prefix, "_prefix")
@@ -465,73 +465,6 @@ func (g *guard) mayOperate(op *command.TxnOp) error {
 		return g.needTree(access, acl.Key, op.Key)
 	}
 	return g.need(access, acl.Key, op.Key)
-}
-
-// mayUseSession checks that the token has write access to the session's node. A session that does
-// not exist needs no permission.
-func (g *guard) mayUseSession(ctx context.Context, id string) error {
-	node, foreign, err := g.findSession(ctx, id)
-	switch {
-	case err != nil:
-		return err
-	case foreign:
-		return command.ErrSessionNotFound.With("no session with that ID belongs to this token")
-	case node == "":
-		return nil
-	}
-	return g.need(acl.Write, acl.Session, node)
-}
-
-// mayLockWith rejects a lock with a session from outside of the token's root, as if the session did not exist.
-func (g *guard) mayLockWith(ctx context.Context, id string) error {
-	if g.identity().Root == "" {
-		return nil
-	}
-	_, foreign, err := g.findSession(ctx, id)
-	if err == nil && foreign {
-		err = command.ErrInvalidSession
-	}
-	return err
-}
-
-// findSession returns the node of a session, or "" if there is no such session. foreign reports
-// whether the session was created under a different root prefix than the token's. An edge
-// does not find the sessions of other sites, and leaves the decision about those to the leader.
-func (g *guard) findSession(ctx context.Context, id string) (node string, foreign bool, err error) {
-	look := func(mode command.ReadMode) error {
-		_, err := g.store.Read(ctx, command.ReadOptions{Mode: mode}, func(v command.View) error {
-			s, err := v.Session(id)
-			if node, foreign = s.Node, err == nil && !g.knowsSession(&s); foreign {
-				err = command.ErrSessionNotFound
-			}
-			return err
-		})
-		return err
-	}
-	err = look(command.ReadStale)
-	// The session may not have reached this replica yet.
-	if isNotHeld(err) {
-		err = look(command.ReadConsistent)
-	}
-	if isNotHeld(err) {
-		err = nil
-	}
-	return node, foreign, err
-}
-
-// knowsSession reports whether a session is visible under the token's root prefix. A token without
-// a root sees all sessions.
-func (g *guard) knowsSession(s *command.Session) bool {
-	root := g.identity().Root
-	return root == "" || s.Root == root
-}
-
-// RenewSession implements Store.
-func (g *guard) RenewSession(ctx context.Context, id string) (command.Session, error) {
-	if err := g.mayUseSession(ctx, id); err != nil {
-		return command.Session{}, err
-	}
-	return g.store.RenewSession(ctx, id)
 }
 
 // Read implements Store. A read may wait for minutes, so it is repeated if the token may have

@@ -126,9 +126,7 @@ func (s *State) SpaceToEndSession(id string) (bytes uint64, err error) {
 	} else if err != nil {
 		return 0, err
 	}
-	holds := SpaceHolds + id + "/"
-	err = v.ScanKeys(holds, "", func(hold string, _ uint64) bool {
-		key := hold[len(holds):]
+	err = v.LocksOf(id, func(key string) bool {
 		change := deleteOverhead + 2*uint64(len(key))
 		bytes += 2 * change // the key and its record under SpaceHolds
 		if session.LockDelay > 0 {

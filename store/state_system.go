@@ -78,6 +78,12 @@ func (v *View) Sessions(fn func(command.Session) bool) error {
 	return errors.Join(err, bad)
 }
 
+// LocksOf calls fn for each key that a session holds, until fn returns false.
+func (v *View) LocksOf(session string, fn func(key string) bool) error {
+	holds := SpaceHolds + session + "/"
+	return v.ScanKeys(holds, "", func(hold string, _ uint64) bool { return fn(hold[len(holds):]) })
+}
+
 // Locks calls fn for each locked key under a prefix, in the order of the sessions that hold them,
 // until fn returns false.
 func (v *View) Locks(prefix string, fn func(key, session string) bool) error {

@@ -4,6 +4,8 @@ import (
 	"compress/gzip"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"net"
@@ -15,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -164,4 +167,37 @@ func TestACL_TokenCommands(t *testing.T) {
 	t.Run("a pipe that failed empties no policy", func(t *testing.T) {
 		cli(t, "\r\n", "acl", "policy", "put", "a", "-").wantError(t, "no rules")
 	})
+}
+
+func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
+	startStrictWithACLs(t)
+	editFile(t, "rules", `session_prefix "" { policy = "write" }`)
+	succeedLines(t, "acl policy put janitor rules")
+	with := func(flags string) *client.Client {
+		token := tokenFrom(t, strings.Fields("acl token create "+flags)...)
+		c, err := client.New(client.Config{Addresses: []string{os.Getenv("HOLDFAST_HTTP_ADDR")}, Token: token.SecretID})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(c.Close)
+		return c
+	}
+	const ofA = "--sessions --write-prefix a/"
+	other := with("--sessions --write-prefix b/")
+	for i, c := range []struct{ holder, destroyer string }{{ofA, ofA}, {ofA, "--policy janitor"}, {ofA + " --root a/", ofA}} {
+		holder := with(c.holder)
+		id, _, err := holder.CreateSession(t.Context(), client.Session{})
+		if err == nil && c.holder == ofA {
+			_, _, err = holder.Put(t.Context(), fmt.Sprint("a/", i), nil, client.Acquire(id))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := other.DestroySession(t.Context(), id); !errors.Is(err, command.ErrForbidden) {
+			t.Errorf("%v: another team got %v", c, err)
+		}
+		if _, err := with(c.destroyer).DestroySession(t.Context(), id); err != nil {
+			t.Errorf("%v: %v", c, err)
+		}
+	}
 }

@@ -93,6 +93,12 @@ func (a *Authorizer) decideScope(access Access, r Resource, s command.Scope) Dec
 	return Decision{Allowed: true, Rule: rule}
 }
 
+// MayWriteUnder reports whether the rules allow writing any possible key under prefix.
+func (a *Authorizer) MayWriteUnder(prefix string) bool {
+	allowed, uniform := a.Uniform(Write, Key, prefix)
+	return allowed || !uniform
+}
+
 // ReadDigest returns a hash of the rules that decide which keys under prefix may be read.
 func (a *Authorizer) ReadDigest(prefix string) uint64 {
 	tree, sum := &a.trees[Key], fnv.New64a()
