@@ -290,3 +290,18 @@ func (s *JobSpec) WriteReason() string {
 	}
 	return cmp.Or(s.Reason, reason)
 }
+
+// MirrorsFromHere reports whether j still copies the changes of this cluster's keys.
+func (j *Job) MirrorsFromHere() bool {
+	return j.Kind == JobMirror && j.State != JobDone && j.From.Local()
+}
+
+// Sends reports whether the job covers the source's key.
+func (s *JobSpec) Sends(key string) bool {
+	return Scope{Prefix: s.From.Prefix, Except: s.Except}.Contains(key)
+}
+
+// LeavesOut reports whether Except keeps the job from copying the source's key.
+func (s *JobSpec) LeavesOut(key string) bool {
+	return strings.HasPrefix(key, s.From.Prefix) && !s.Sends(key)
+}

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -24,16 +25,17 @@ func (x *exchange) findExposures(asked []authorization) error {
 		under = ""
 	}
 	readers, err := x.deniedReaders(under)
-	mirrors := x.hiddenMirrors(from)
+	mirrors, mirrorsErr := x.hiddenMirrors(from)
+	if err = cmp.Or(err, mirrorsErr); err != nil {
+		return err
+	}
 	for i := range asked {
 		key := who.Root + asked[i].Segment
 		copied := to + strings.TrimPrefix(key, from)
 		visible := seesRules || who.May(acl.Read, acl.Key, key) && who.May(acl.Write, acl.Key, copied)
 		switch at := slices.IndexFunc(readers, func(r acl.DeniedReader) bool { return i == 0 || visible && r.Gains(key, copied) }); {
 		case at < 0:
-			if slices.ContainsFunc(mirrors, func(s command.Scope) bool {
-				return i == 0 || visible && strings.HasPrefix(key, s.Prefix) && !s.Contains(key) && s.Contains(copied)
-			}) {
+			if slices.ContainsFunc(mirrors, func(j command.Job) bool { return i == 0 || visible && j.LeavesOut(key) && j.Sends(copied) }) {
 				asked[i].ExposedTo = "a mirror"
 			}
 		case seesRules:
@@ -42,27 +44,23 @@ func (x *exchange) findExposures(asked []authorization) error {
 			asked[i].ExposedTo = "another client"
 		}
 	}
-	if err == nil && seesRules && len(asked) == 1 {
+	if seesRules && len(asked) == 1 {
 		asked[0].Examples, err = x.exampleKeys(who.Root, from, to)
 	}
 	return err
 }
 
-// hiddenMirrors returns the scopes of the running mirrors that may leave out keys under prefix, if the client may read
+// hiddenMirrors returns the running mirrors that may leave out keys under prefix, if the client may read
 // those keys but cannot compare them with the jobs itself.
-func (x *exchange) hiddenMirrors(prefix string) (scopes []command.Scope) {
+func (x *exchange) hiddenMirrors(prefix string) ([]command.Job, error) {
 	who := x.guard.identity()
 	if x.s.cfg.Jobs == nil || !who.May(acl.Read, acl.Key, prefix) || who.Root == "" && x.mayReadTree("") && who.May(acl.Read, acl.Operator, "") {
-		return nil
+		return nil, nil
 	}
-	jobs, _ := x.s.cfg.Jobs.List(x.r.Context()) // this needs only the leader, as the copy does
-	for _, j := range jobs {
-		if j.Kind == command.JobMirror && j.State != command.JobDone && j.From.Local() && len(j.Except) > 0 &&
-			(command.Scope{Prefix: j.From.Prefix}).Overlaps(command.Scope{Prefix: prefix}) {
-			scopes = append(scopes, command.Scope{Prefix: j.From.Prefix, Except: j.Except})
-		}
-	}
-	return scopes
+	jobs, err := x.s.cfg.Jobs.List(x.r.Context()) // this needs only the leader, as the copy does
+	return slices.DeleteFunc(jobs, func(j command.Job) bool {
+		return !j.MirrorsFromHere() || len(j.Except) == 0 || !(command.Scope{Prefix: j.From.Prefix}).Overlaps(command.Scope{Prefix: prefix})
+	}), err
 }
 
 // exampleKeys returns the result of acl.ExampleKeys, relative to root.

@@ -239,10 +239,10 @@ func jobExposure(spec *command.JobSpec, modes []command.ACLMode) string {
 // Unless it returns true, the caller warns once the job has started. clusters is command.Job.Clusters, or nil.
 func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) (settled bool, clusters []string, err error) {
 	remote := func(e command.Endpoint) bool { return !e.Local() }
-	if allSet(cmd, "allow-wider") && spec.Mode != command.ModeMove || !remote(spec.From) && !slices.ContainsFunc(spec.To, remote) {
+	if allSet(cmd, "allow-wider") && spec.Mode != command.ModeMove && !replaysDeletes(spec) || !remote(spec.From) && !slices.ContainsFunc(spec.To, remote) {
 		return true, nil, nil
 	}
-	if !cliutil.MustConfirm(cmd, false) && !allSet(cmd, "dry-run") {
+	if !cliutil.MustConfirm(cmd, false) && !allSet(cmd, "dry-run") && !replaysDeletes(spec) {
 		return false, nil, nil
 	}
 	preview := previewOf(spec)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -24,21 +25,6 @@ func copyJobs(cmd *cobra.Command, c *client.Client, flags ...string) (jobs []com
 	}, flags...)
 	slices.SortFunc(jobs, func(a, b command.Job) int { return a.Created.Compare(b.Created) })
 	return slices.DeleteFunc(jobs, func(j command.Job) bool { return j.Kind == command.JobCompare }), err
-}
-
-// mirrorsFromHere reports whether j still copies the changes of this cluster's keys.
-func mirrorsFromHere(j command.Job) bool {
-	return j.Kind == command.JobMirror && j.State != command.JobDone && j.From.Local()
-}
-
-// leavesOut reports whether --except keeps j from copying the source's key.
-func leavesOut(j command.Job, key string) bool {
-	return strings.HasPrefix(key, j.From.Prefix) && !sends(j, key)
-}
-
-// sends reports whether j covers the source's key.
-func sends(j command.Job, key string) bool {
-	return command.Scope{Prefix: j.From.Prefix, Except: j.Except}.Contains(key)
 }
 
 // jobStore is the source or a target of a job.
@@ -65,34 +51,34 @@ func (s jobStore) sharesCluster(o jobStore) bool {
 	return s.cluster != "" && s.cluster == o.cluster || s.Local() && o.Local() || shareAddress(s.Addresses, o.Addresses)
 }
 
-// remoteJobs returns the sends of another Holdfast cluster. It ignores errors, because that cluster may be reachable only
-// from a node, or with few rights. The address may even mean another host here, so it sends a token only to the expected cluster.
-func (s jobStore) remoteJobs(ctx context.Context) []command.Job {
+// remoteJobs returns the sends of another Holdfast cluster, or nothing if only a node can reach that cluster.
+// The address may even mean another host here, so it sends a token only to the expected cluster.
+func (s jobStore) remoteJobs(ctx context.Context) ([]command.Job, error) {
+	if s.Local() || s.System != "" || s.cluster == "" {
+		return nil, nil
+	}
 	link, err := transfer.NewLink(s.Endpoint, transfer.Network{})
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	defer link.Close()
-	if s.Local() || s.System != "" || s.cluster == "" {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
-	defer cancel()
 	anonymous, err := client.New(client.Config{Addresses: s.Addresses, HTTP: link.HTTPClient()})
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	defer anonymous.Close()
-	_, meta, _ := anonymous.Keys(ctx, s.Prefix, "", client.Stale(), client.Limit(1))
+	probe, cancel := context.WithTimeout(ctx, adviceTimeout)
+	defer cancel()
+	_, meta, _ := anonymous.Keys(probe, s.Prefix, "", client.Stale(), client.Limit(1))
 	if command.ShortID(meta.ClusterID()) != command.ShortID(s.cluster) {
-		return nil
+		return nil, nil
 	}
 	c, err := client.New(client.Config{Addresses: s.Addresses, HTTP: link.HTTPClient(), Token: s.Credentials.Token})
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	defer c.Close()
-	jobs, _ := c.JobsWithEnded(ctx)
+	jobs, err := c.JobsWithEnded(ctx)
 	absolute := func(e *command.Endpoint) {
 		if e.Local() {
 			e.Addresses = s.Addresses
@@ -104,7 +90,7 @@ func (s jobStore) remoteJobs(ctx context.Context) []command.Job {
 			absolute(&jobs[i].To[k])
 		}
 	}
-	return slices.DeleteFunc(jobs, func(j command.Job) bool { return j.Kind != command.JobSend }) // both sides know of a mirror
+	return slices.DeleteFunc(jobs, func(j command.Job) bool { return j.Kind != command.JobSend }), err // both sides know of a mirror
 }
 
 // checkEarlierJobs compares next with the jobs between the same stores. It may add to f.gaps.
@@ -115,7 +101,11 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 	jobs, err := copyJobs(cmd, c, "allow-wider")
 	from, targets := storesOf(next)
 	for _, s := range append([]jobStore{from}, targets...) {
-		jobs = append(jobs, s.remoteJobs(cmd.Context())...)
+		err = cmp.Or(err, readForGuard(cmd, "the jobs of "+s.String(), func(ctx context.Context) error {
+			remote, err := s.remoteJobs(ctx)
+			jobs = append(jobs, remote...)
+			return err
+		}, "allow-wider", "force"))
 	}
 	slices.SortStableFunc(jobs, func(a, b command.Job) int { return a.Created.Compare(b.Created) })
 	for i := 0; i < len(targets) && err == nil; i++ {
@@ -138,18 +128,22 @@ func checkMovedMirrors(cmd *cobra.Command, c *client.Client, next command.Job) e
 		if j.Kind != command.JobMirror || j.State == command.JobDone || !source.overlaps(from) || !moved.Overlaps(command.Scope{Prefix: source.Prefix, Except: j.Except}) {
 			continue
 		}
-		if len(next.Keys) == 0 || slices.ContainsFunc(next.Keys, func(key string) bool { return sends(j, from.Prefix+key) }) {
+		if len(next.Keys) == 0 || slices.ContainsFunc(next.Keys, func(key string) bool { return j.Sends(from.Prefix + key) }) {
 			return cliutil.Guard(cmd, "allow-narrower", fmt.Sprintf("mirror %s would delete its copies of the moved keys at %v", j.ID, j.To[0]), "end that mirror first")
 		}
 	}
 	return err
 }
 
+// replaysDeletes reports whether a job deletes keys at its target because they were deleted at its source.
+func replaysDeletes(spec *command.JobSpec) bool {
+	return spec.Prunes() || spec.FirstRevision != 0 && (spec.Mode == command.ModeOverwrite || spec.Mode == command.ModeRepair)
+}
+
 // checkJobsBetween implements checkEarlierJobs for one target. It goes back to the last mirror or repair of all
 // these keys. A later job that has sent excluded keys on purpose ends the search for exclusions.
 func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, from, to jobStore, jobs []command.Job) error {
 	var excludesSettled bool
-	replaysDeletes := spec.Prunes() || spec.FirstRevision != 0 && (spec.Mode == command.ModeOverwrite || spec.Mode == command.ModeRepair)
 	for _, j := range slices.Backward(jobs) {
 		if excludesSettled {
 			j.Except = nil
@@ -160,9 +154,9 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 			if err := checkRepeatedJob(cmd, spec, j); err != nil {
 				return err
 			}
-			if j.Mode == command.ModeMove && replaysDeletes {
+			if j.Mode == command.ModeMove && replaysDeletes(spec) {
 				f.gaps = append(f.gaps, &sourceGap{
-					contains: func(key string) bool { return sends(j, from.Prefix+key) },
+					contains: func(key string) bool { return j.Sends(from.Prefix + key) },
 					hazard:   fmt.Sprintf("this deletes keys that job %s may have moved to the target", j.ID),
 					advice:   "leave them out with --except", flag: "force",
 				})
@@ -172,7 +166,7 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 			// The target of a running mirror has its own check; see checkMirroredSource.
 			if len(j.Except) > 0 && spec.Prunes() && (j.Kind == command.JobSend || j.State.Over()) {
 				f.gaps = append(f.gaps, &sourceGap{
-					contains: func(key string) bool { return leavesOut(j, to.Prefix+key) },
+					contains: func(key string) bool { return j.LeavesOut(to.Prefix + key) },
 					hazard:   fmt.Sprintf("this deletes keys that job %s never copied to the source", j.ID),
 					advice:   "repeat its --except", flag: "force",
 				})
@@ -270,12 +264,12 @@ func (d *directTask) checkEarlierJobs(clusters []string) error {
 func (r renaming) checkMirrors(cmd *cobra.Command, c *client.Client) error {
 	jobs, err := copyJobs(cmd, c, "allow-wider")
 	jobs = slices.DeleteFunc(jobs, func(j command.Job) bool {
-		return !mirrorsFromHere(j) || !command.Scope{Prefix: j.From.Prefix}.Overlaps(command.Scope{Prefix: r.from})
+		return !j.MirrorsFromHere() || !command.Scope{Prefix: j.From.Prefix}.Overlaps(command.Scope{Prefix: r.from})
 	})
 	if len(jobs) > 0 && r.moves {
 		err = r.guardKeys(cmd, "allow-narrower", "mirror the new name first, and end this mirror", func(key, target string) string {
 			for _, j := range jobs {
-				if sends(j, key) && !sends(j, target) {
+				if j.Sends(key) && !j.Sends(target) {
 					return fmt.Sprintf("mirror %s does not cover %q, so it would delete its copy of %q at %v", j.ID, target, key, j.To[0])
 				}
 			}
@@ -287,7 +281,7 @@ func (r renaming) checkMirrors(cmd *cobra.Command, c *client.Client) error {
 	}
 	return r.guardKeys(cmd, "allow-wider", "choose a name that the mirror leaves out", func(key, target string) string {
 		for _, j := range jobs {
-			if leavesOut(j, key) && sends(j, target) {
+			if j.LeavesOut(key) && j.Sends(target) {
 				return fmt.Sprintf("mirror %s leaves out %q, but would send it to %v as %q", j.ID, key, j.To[0], target)
 			}
 		}
@@ -301,7 +295,7 @@ func warnOfMirroredSecrets(cmd *cobra.Command, c *client.Client) {
 	defer cancel()
 	jobs, _ := c.Jobs(ctx) // the token may only manage ACLs
 	for _, j := range jobs {
-		if !mirrorsFromHere(j) || !j.To[0].Local() {
+		if !j.MirrorsFromHere() || !j.To[0].Local() {
 			continue
 		}
 		hazard, _ := escapedDenyRule(ctx, c, j.From.Prefix, j.To[0].Prefix, func(ctx context.Context) ([]string, error) {
@@ -309,7 +303,7 @@ func warnOfMirroredSecrets(cmd *cobra.Command, c *client.Client) {
 			if len(decisions) == 0 {
 				return nil, err
 			}
-			return slices.DeleteFunc(decisions[0].Examples, func(key string) bool { return leavesOut(j, key) }), nil
+			return slices.DeleteFunc(decisions[0].Examples, func(key string) bool { return j.LeavesOut(key) }), nil
 		})
 		if hazard != "" {
 			cliutil.Warner(cmd)(fmt.Sprintf("%s, to which mirror %s copies it; deny the copy too", hazard, j.ID))

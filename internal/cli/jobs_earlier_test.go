@@ -103,6 +103,9 @@ func TestJobs_KeepMovedKeysOnEveryRoute(t *testing.T) {
 	wantLine(t, "send m/ --first-rev 3 --mode overwrite --yes --to "+b, 1, "may have moved")
 	wantLine(t, "mirror m/ --replace --yes --from "+a+" --http-addr "+b, 1, "may have moved")
 	wantLine(t, "compare "+a+" here --prefix m/ --repair a-to-b --yes --http-addr "+b, 1, "may have moved")
+	wantLine(t, "mirror m/ --replace --yes --allow-wider --from "+a+" --http-addr "+b, 1, "may have moved")
+	t.Setenv(cliutil.StrictVariable, "0")
+	wantLine(t, "mirror m/ --replace --yes --from "+a+" --http-addr "+b, 0, "may have moved")
 }
 
 func TestJobs_RememberTheExclusionsOfCopiesWithoutAJob(t *testing.T) {
