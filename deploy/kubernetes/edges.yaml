@@ -32,7 +32,8 @@ data:
         "holdfast-shop-17-api.holdfast.svc",
         "holdfast-shop-17-api.holdfast.svc.cluster.local"
       ],
-      "log-format": "json"
+      "log-format": "json",
+      "strict": true
     }
 
 ---
@@ -102,7 +103,7 @@ spec:
         app.kubernetes.io/name: holdfast
         app.kubernetes.io/instance: holdfast-shop-17
       annotations:
-        checksum/settings: b54d9eaa98495f4761123ba14d0d2144033b9cc1fdf91a9f42b5e00afa29bcda
+        checksum/settings: 9f50054f64a04ecdc8af0783b9862d8860cf1c40be11b1711d4d4a9d37575758
     spec:
       automountServiceAccountToken: false
       # Service link variables would begin with HOLDFAST_, and be mistaken for settings.

@@ -8,6 +8,8 @@ site: home
 home: true
 bootstrap-expect: 1
 data-dir: /var/lib/holdfast
+# Stop at a likely mistake, such as a data directory that is not mounted.
+strict: true
 
 # To form a cluster of three voters, give each a different node name, set bootstrap-expect to 3, and set the keys
 # below. For a learner at a remote site, also change site, and remove home and bootstrap-expect.

@@ -53,6 +53,8 @@ tls:
 # Additional flags for `holdfast agent`, such as {acl: true, max-value: 1MiB}. Put secrets in extraEnv.
 settings:
   log-format: json
+  # Keeps voters that have lost their volumes from forming an empty cluster while the old one has other nodes.
+  strict: true
 
 # The persistent volume of each pod. An empty className selects the default StorageClass. Kubernetes rejects an
 # upgrade that changes these values; docs/guides/kubernetes.md shows how to enlarge the volumes.
