@@ -78,20 +78,20 @@ func (g *guard) RenewSession(ctx context.Context, id string) (command.Session, e
 // cannot tell apart. An operator may end any session, and so may a token whose only purpose is to manage sessions.
 func (g *guard) mayEndSession(ctx context.Context, id string) error {
 	who := g.identity()
-	if err := g.mayUseSession(ctx, id); err != nil || who.Root != "" || who.May(acl.Write, acl.Operator, "") || !who.MayWriteUnder("") {
+	if err := g.mayUseSession(ctx, id); err != nil || who.Root != "" || who.May(acl.Write, acl.Operator, "") || !who.MayUnder(acl.Read, "") {
 		return err
 	}
 	var foreign bool
 	_, err := g.store.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		s, err := v.Session(id)
-		foreign = !who.MayWriteUnder(s.Root)
+		foreign = !who.MayUnder(acl.Write, s.Root) && s.Root != ""
 		locks, ok := v.(interface {
-			LocksOf(session string, fn func(key string) bool) error
+			ClaimsOf(session string, fn func(key string) bool) error
 		})
-		if err != nil || foreign || !ok { // an edge leaves the decision to the leader
+		if err != nil && !isNotHeld(err) || foreign || !ok { // an edge leaves the decision to the leader
 			return err
 		}
-		return locks.LocksOf(id, func(key string) bool { foreign = !who.May(acl.Write, acl.Key, key); return foreign })
+		return locks.ClaimsOf(id, func(key string) bool { foreign = !who.May(acl.Write, acl.Key, key); return foreign })
 	})
 	if foreign {
 		return g.deny("key:write' on the keys of the session", "", nil, "the session belongs to another application; check its ID, or use a token with operator:write")

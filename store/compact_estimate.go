@@ -126,7 +126,7 @@ func (s *State) SpaceToEndSession(id string) (bytes uint64, err error) {
 	} else if err != nil {
 		return 0, err
 	}
-	err = v.LocksOf(id, func(key string) bool {
+	err = v.keysOf(SpaceHolds, id, func(key string) bool {
 		change := deleteOverhead + 2*uint64(len(key))
 		bytes += 2 * change // the key and its record under SpaceHolds
 		if session.LockDelay > 0 {

@@ -78,10 +78,21 @@ func (v *View) Sessions(fn func(command.Session) bool) error {
 	return errors.Join(err, bad)
 }
 
-// LocksOf calls fn for each key that a session holds, until fn returns false.
-func (v *View) LocksOf(session string, fn func(key string) bool) error {
-	holds := SpaceHolds + session + "/"
-	return v.ScanKeys(holds, "", func(hold string, _ uint64) bool { return fn(hold[len(holds):]) })
+// ClaimsOf calls fn for each key whose lock a session holds, retains or waits for, until fn returns false.
+func (v *View) ClaimsOf(session string, fn func(key string) bool) error {
+	more := true
+	for _, space := range [...]string{SpaceHolds, SpaceRetained + "s/", SpaceDelays + "s/", SpaceTickets} {
+		if err := v.keysOf(space, session, func(key string) bool { more = fn(key); return more }); err != nil || !more {
+			return err
+		}
+	}
+	return nil
+}
+
+// keysOf calls fn for the keys of a session in a space whose records are named SESSION/KEY, until fn returns false.
+func (v *View) keysOf(space, session string, fn func(key string) bool) error {
+	prefix := space + session + "/"
+	return v.ScanKeys(prefix, "", func(name string, _ uint64) bool { return fn(name[len(prefix):]) })
 }
 
 // Locks calls fn for each locked key under a prefix, in the order of the sessions that hold them,

@@ -183,7 +183,7 @@ func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
 		return c
 	}
 	const ofA = "--sessions --write-prefix a/"
-	other := with("--sessions --write-prefix b/")
+	other := with("--sessions --read-prefix b/")
 	for i, c := range []struct{ holder, destroyer string }{{ofA, ofA}, {ofA, "--policy janitor"}, {ofA + " --root a/", ofA}} {
 		holder := with(c.holder)
 		id, _, err := holder.CreateSession(t.Context(), client.Session{})

@@ -93,9 +93,9 @@ func (a *Authorizer) decideScope(access Access, r Resource, s command.Scope) Dec
 	return Decision{Allowed: true, Rule: rule}
 }
 
-// MayWriteUnder reports whether the rules allow writing any possible key under prefix.
-func (a *Authorizer) MayWriteUnder(prefix string) bool {
-	allowed, uniform := a.Uniform(Write, Key, prefix)
+// MayUnder reports whether the rules grant access to any possible key under prefix.
+func (a *Authorizer) MayUnder(access Access, prefix string) bool {
+	allowed, uniform := a.Uniform(access, Key, prefix)
 	return allowed || !uniform
 }
 
