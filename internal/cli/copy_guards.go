@@ -131,8 +131,9 @@ type pruneTally []struct {
 	firstDestroyed string
 	// doubtful is the first change that rests on a partial or outdated mirror.
 	doubtful *command.KeyResult
-	// undelivered is the first change with the detail transfer.WouldDropUndelivered.
-	undelivered *command.KeyResult
+	// undelivered is the first change with the detail transfer.WouldDropUndelivered or transfer.WouldDropForeignCopy,
+	// and moved is the first with transfer.WouldDeleteMoved.
+	undelivered, moved *command.KeyResult
 }
 
 func (p pruneTally) add(k command.KeyResult) {
@@ -140,7 +141,10 @@ func (p pruneTally) add(k command.KeyResult) {
 	if t.doubtful == nil && (k.Detail == transfer.WouldRevertOwner || k.Detail == transfer.WouldDeleteUncovered) {
 		t.doubtful = new(k)
 	}
-	if t.undelivered == nil && k.Detail == transfer.WouldDropUndelivered {
+	if t.moved == nil && k.Detail == transfer.WouldDeleteMoved {
+		t.moved = new(k)
+	}
+	if t.undelivered == nil && (k.Detail == transfer.WouldDropUndelivered || k.Detail == transfer.WouldDropForeignCopy) {
 		t.undelivered = new(k)
 	}
 	if k.To != nil && k.Outcome == command.OutcomeDifferent && !t.destroys {

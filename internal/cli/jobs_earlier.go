@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -51,7 +52,7 @@ func (s jobStore) sharesCluster(o jobStore) bool {
 	return s.cluster != "" && s.cluster == o.cluster || s.Local() && o.Local() || shareAddress(s.Addresses, o.Addresses)
 }
 
-// remoteJobs returns the sends of another Holdfast cluster, or nothing if only a node can reach that cluster.
+// remoteJobs returns the sends and ended mirrors of another Holdfast cluster, or nothing if only a node can reach that cluster.
 // The address may even mean another host here, so it sends a token only to the expected cluster.
 func (s jobStore) remoteJobs(ctx context.Context) ([]command.Job, error) {
 	if s.Local() || s.System != "" || s.cluster == "" {
@@ -90,7 +91,7 @@ func (s jobStore) remoteJobs(ctx context.Context) ([]command.Job, error) {
 			absolute(&jobs[i].To[k])
 		}
 	}
-	return slices.DeleteFunc(jobs, func(j command.Job) bool { return j.Kind != command.JobSend }), err // both sides know of a mirror
+	return slices.DeleteFunc(jobs, func(j command.Job) bool { return j.Kind != command.JobSend && !j.Ended }), err
 }
 
 // checkEarlierJobs compares next with the jobs between the same stores. It may add to f.gaps.
@@ -104,6 +105,13 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 		err = cmp.Or(err, readForGuard(cmd, "the jobs of "+s.String(), func(ctx context.Context) error {
 			remote, err := s.remoteJobs(ctx)
 			jobs = append(jobs, remote...)
+			if errors.Is(err, command.ErrForbidden) && replaysDeletes(&next.JobSpec) {
+				f.gaps = append(f.gaps, &sourceGap{
+					contains: func(string) bool { return true },
+					hazard:   fmt.Sprintf("the token may not list the jobs of %v, so this may delete keys that one of them has moved or left out", s.Endpoint),
+					advice:   "give the token operator:read", flag: "force",
+				})
+			}
 			return err
 		}, "allow-wider", "force"))
 	}
@@ -172,7 +180,8 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 				})
 			}
 			copied = to.Prefix
-		case source.overlaps(from) && !to.sharesCluster(from) && slices.ContainsFunc(targets, to.sharesCluster):
+		case source.overlaps(from) && !to.sharesCluster(from) && slices.ContainsFunc(targets, to.sharesCluster),
+			j.Kind == command.JobMirror && j.Ended && !to.sharesCluster(from) && to.overlaps(targets[0]): // the source may have been rebuilt
 			if err := checkDroppedExclusions(cmd, spec, j); err != nil {
 				return err
 			}
@@ -187,6 +196,7 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 			}
 		}
 	}
+	f.followsMirror = f.followsMirror || !excludesSettled
 	return nil
 }
 

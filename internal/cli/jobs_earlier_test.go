@@ -126,3 +126,22 @@ func TestSend_GuardsMovingRequiredKeysToAnotherCluster(t *testing.T) {
 	wantLine(t, move, 1, "wait for a backup")
 	succeedLines(t, move+" --allow-narrower")
 }
+
+func TestJobs_GuardATargetWhoseSourceWasRebuilt(t *testing.T) {
+	b := "http://" + startMirrorPair(t, "m/a m/b m/old/k p/a p/b p/late p/secret/k")
+	succeedLines(t, "send m/old/ --mode move --yes --to "+b, "send m/ --to "+b, "mirror p/ --except p/secret/ --id p --to "+b, "jobs switch p")
+	startNodeWithKeys(t, newSingleNode(t), "m/a", "m/b", "p/a", "p/b", "p/secret/k")
+	wantLine(t, "send m/ --mode repair --yes --to "+b, 1, "has moved it")
+	wantLine(t, "send p/ --to "+b, 1, "left out")
+	const mirror = "mirror p/ --except p/secret/ --replace --yes --to "
+	wantLine(t, mirror+b, 1, "a rebuild has lost")
+	succeedLines(t, mirror+b+" --force")
+}
+
+func TestRepair_GuardsDeletesIfItCannotListTheOtherClustersJobs(t *testing.T) {
+	startStrictWithACLs(t, "x/a", "x/b", "x/secret")
+	a := os.Getenv("HOLDFAST_HTTP_ADDR")
+	editFile(t, "token", tokenFrom(t, "acl", "token", "create", "--write-prefix", "x/").SecretID)
+	startNodeWithKeys(t, newSingleNode(t), "x/a", "x/b")
+	wantLine(t, "send x/ --mode repair --yes --to-token-file token --to "+a, 1, "may not list the jobs")
+}

@@ -23,6 +23,8 @@ func (f *jobFlags) checkMirroredSource(cmd *cobra.Command, spec *command.JobSpec
 		atSource, _ := tally.sizes(i, equal) // The job has a stricter check for an empty source.
 		if k := tally[i].doubtful; k != nil {
 			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), mirrorCopyAdvice)
+		} else if k := tally[i].moved; k != nil && len(spec.Keys) == 0 {
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "leave it out with --except")
 		} else if k := tally[i].undelivered; k != nil && f.followsMirror && atSource > 0 {
 			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "list such keys with --dry-run, and first copy them to the source with holdfast send --keys FILE --mode overwrite")
 		}

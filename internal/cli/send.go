@@ -24,7 +24,7 @@ type jobFlags struct {
 	force         bool
 	file          fileSource
 	gaps          sourceGaps
-	followsMirror bool // the last job between the same stores, in either direction, was a mirror
+	followsMirror bool // the last job between the same stores, in either direction, was a mirror or is unknown
 	// unknownSessions is set if the source is a file with keys that may end with their session.
 	unknownSessions bool
 	// compared is the source of holdfast compare, whose spec has no source address.

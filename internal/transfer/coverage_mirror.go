@@ -15,6 +15,8 @@ const (
 	WouldRevertOwner     = "would be overwritten or deleted, although the source is a mirror of the target, and may be partial or out of date"
 	WouldDeleteUncovered = "would be deleted, although the source is a mirror that may never have received it"
 	WouldDropUndelivered = "would be overwritten or deleted, although it was written after an earlier mirror had stopped"
+	WouldDropForeignCopy = "would be overwritten or deleted, although the target was a mirror of another cluster, and may have writes that a rebuild has lost"
+	WouldDeleteMoved     = "would be deleted, although a job has moved it to the target"
 )
 
 // mirrorCoverage describes which keys the mirrors in a store have copied.
@@ -95,6 +97,17 @@ func (c *mirrorCoverage) isLaterThanMirrors(to *Info, it *Item) bool {
 	return found && it.Revision > last
 }
 
+// wasMirroredFromElsewhere reports whether the target's last mirror of a key came from another cluster than this one.
+// A rebuilt cluster has a new ID, and has forgotten its jobs.
+func (c *mirrorCoverage) wasMirroredFromElsewhere(to *Info, key string) bool {
+	for _, m := range slices.Backward(to.Released) {
+		if m.Contains(to.Scope.Prefix + key) {
+			return m.OwnerCluster != "" && c.Cluster != "" && c.Cluster != to.Cluster && m.OwnerCluster != c.Cluster
+		}
+	}
+	return false
+}
+
 // doubts returns a function that gives the Detail for a change that the copy cannot justify at a target, or "".
 func (c *mirrorCoverage) doubts(to *Info) func(pair) string {
 	toOwner := slices.ContainsFunc(c.origins()[1:], func(o Origin) bool { return MayBeSameCluster(o.Cluster, to.Cluster) && o.Overlaps(to.Scope) })
@@ -104,6 +117,10 @@ func (c *mirrorCoverage) doubts(to *Info) func(pair) string {
 			return WouldDeleteUncovered
 		case p.to != nil && toOwner && c.mirrorAbove(p.key()) >= 0:
 			return WouldRevertOwner
+		case p.from == nil && p.to.Moved:
+			return WouldDeleteMoved
+		case p.to != nil && c.wasMirroredFromElsewhere(to, p.key()):
+			return WouldDropForeignCopy
 		case p.to != nil && c.isLaterThanMirrors(to, p.to):
 			return WouldDropUndelivered
 		}

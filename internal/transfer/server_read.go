@@ -138,10 +138,9 @@ type viewTable struct {
 	revision uint64
 	mirrored command.MirroredScopes
 
-	// These fields cache the last author that was decoded: its encoded form, and the time of the
-	// original write that it records.
+	// These fields cache the last author that was decoded: its encoded form, and the result.
 	author  []byte
-	written time.Time
+	decoded command.Author
 }
 
 func (t *viewTable) item(ch *command.Change) Item {
@@ -155,9 +154,10 @@ func (t *viewTable) item(ch *command.Change) Item {
 		it.Ephemeral, _ = t.view.IsEphemeral(*rec) // Without its session, the key counts as an ordinary lock.
 	}
 	if !bytes.Equal(ch.Author, t.author) {
-		t.author, t.written = ch.Author, cmp.Or(command.DecodeAuthor(ch.Author), &command.Author{}).Written
+		t.author, t.decoded = ch.Author, *cmp.Or(command.DecodeAuthor(ch.Author), &command.Author{})
 	}
-	if written := cmp.Or(t.written, ch.Wall); !written.IsZero() {
+	it.Moved = strings.HasSuffix(t.decoded.Reason, command.MoveReasonSuffix)
+	if written := cmp.Or(t.decoded.Written, ch.Wall); !written.IsZero() {
 		it.Written = written.UnixNano()
 	}
 	return it

@@ -59,6 +59,8 @@ type Item struct {
 	// It is also true for all keys of a mirror with command.MirrorCopy.Ephemeral.
 	// It is also true for a key with an etcd lease, which may only be the expiry of ordinary data.
 	MaybeEphemeral bool
+	// Moved is true if a job has moved the key to this store, which may then have the only copy.
+	Moved bool
 }
 
 // Content returns what the key contains. The item must have its value.

@@ -23,8 +23,9 @@ const (
 	bitHeld
 	bitHashed
 	bitTTL       // older releases cannot decode this; see Request.TTLs
-	bitEphemeral // older releases ignore this and the next
+	bitEphemeral // older releases ignore this and the following
 	bitMaybeEphemeral
+	bitMoved
 )
 
 const (
@@ -132,6 +133,9 @@ func appendItem(b []byte, it, prev *Item) []byte {
 	if it.MaybeEphemeral {
 		bits |= bitMaybeEphemeral
 	}
+	if it.Moved {
+		bits |= bitMoved
+	}
 	if it.Held {
 		bits |= bitHeld
 	}
@@ -156,6 +160,7 @@ func takeItem(f *bytesutil.Fields, prev *Item) Item {
 	it := Item{
 		Deleted: bits&bitDeleted != 0, Held: bits&bitHeld != 0, Ephemeral: bits&bitEphemeral != 0, Key: string(f.Bytes()), Flags: f.Uvarint(),
 		Revision: prev.Revision + uint64(f.Varint()), Written: prev.Written + f.Varint(), MaybeEphemeral: bits&bitMaybeEphemeral != 0,
+		Moved: bits&bitMoved != 0,
 	}
 	if bits&bitTTL != 0 {
 		it.TTL = time.Duration(f.Uvarint())
