@@ -152,7 +152,9 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", unseenWrites)
 	}
 	f.locks.describe(cmd)
-	f.required.compare(cmd, c)
+	if !f.required.compare(cmd, c) {
+		f.whole = nil
+	}
 	if !f.dryRun && (writes+len(f.required) > 0 || f.locks.needPause()) {
 		if err := checkMissingSlash(cmd, c, f.prefix, "all", slices.Sorted(maps.Keys(lost))...); err != nil {
 			return err

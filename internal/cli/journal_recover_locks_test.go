@@ -40,8 +40,10 @@ func TestJournalRecover_ProtectsLostLocksAndNamesLostRequirements(t *testing.T) 
 	}
 	succeed(t, "journal", "recover", backup, "--timeline", "1", "--dry-run") // reveals the rollback
 	succeed(t, "kv", "put", "other", "1", "--journaled", "backup", "--wait", "1m")
-	wantPause("for another 5h", true)                 // the backup's writer has reported the lock
-	succeed(t, "backup", "require", "a/", "--remove") // and the requirement
+	wantPause("for another 5h", true) // the backup's writer has reported the lock
+	succeed(t, "backup", "require", "a/", "--wait", "9s")
+	wantOnStderr(t, 0, "now has another requirement", "journal", "recover", backup, "--timeline", "1", "--dry-run")
+	succeed(t, "backup", "require", "a/", "--remove")
 	succeed(t, "operator", "lock-pause", "end", "--yes")
 	r := succeed(t, "journal", "recover", backup, "--timeline", "1", "--dry-run")
 	if !strings.Contains(r.err, `"long"`) || strings.Contains(r.err, "freed") || !strings.Contains(r.err, `holdfast backup require "a/" --journaled backup --wait 10s`) {

@@ -34,16 +34,24 @@ func (l *lostRequirements) add(kept, latest []command.JournalRequirement, prefix
 	return commands
 }
 
-// compare drops the prefixes that have a requirement again, and describes the others.
-func (l *lostRequirements) compare(cmd *cobra.Command, c *client.Client) {
+// compare drops the prefixes that have a requirement again, and describes the others. It reports whether all of the
+// former require the same journals as in the lost writes. If not, only the operator knows which choice is wanted.
+func (l *lostRequirements) compare(cmd *cobra.Command, c *client.Client) (same bool) {
 	if len(*l) == 0 {
-		return
+		return true
 	}
 	b, _ := c.Backup(cmd.Context()) // if the token lacks access, restore reports that
-	*l = slices.DeleteFunc(*l, func(r command.JournalRequirement) bool { return hasRequirement(b.Required, r.Prefix) })
+	same = true
 	for _, r := range *l {
-		fmt.Fprintln(cmd.ErrOrStderr(), "the recovery repeats this lost change:", cliutil.Printable(requireCommand(r)))
+		if !hasRequirement(b.Required, r.Prefix) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "the recovery repeats this lost change:", cliutil.Printable(requireCommand(r)))
+		} else if !slices.Contains(b.Required, r) {
+			cliutil.Warner(cmd)("this lost change is not recovered, because the prefix now has another requirement: " + requireCommand(r))
+			same = false
+		}
 	}
+	*l = slices.DeleteFunc(*l, func(r command.JournalRequirement) bool { return hasRequirement(b.Required, r.Prefix) })
+	return same
 }
 
 // restore sets as many of the requirements as it can.
