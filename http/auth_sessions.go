@@ -88,7 +88,7 @@ func (g *guard) mayEndSession(ctx context.Context, id string) error {
 		locks, ok := v.(interface {
 			ClaimsOf(session string, fn func(key string) bool) error
 		})
-		if err != nil && !isNotHeld(err) || foreign || !ok { // an edge leaves the decision to the leader
+		if err != nil || foreign || !ok { // an edge leaves the decision to the leader
 			return err
 		}
 		return locks.ClaimsOf(id, func(key string) bool { foreign = !who.May(acl.Write, acl.Key, key); return foreign })

@@ -82,7 +82,7 @@ func (v *View) Sessions(fn func(command.Session) bool) error {
 func (v *View) ClaimsOf(session string, fn func(key string) bool) error {
 	more := true
 	for _, space := range [...]string{SpaceHolds, SpaceRetained + "s/", SpaceDelays + "s/", SpaceTickets} {
-		if err := v.keysOf(space, session, func(key string) bool { more = fn(key); return more }); err != nil || !more {
+		if err := v.keysOf(space, session, func(key string) bool { more = key == "" || fn(key); return more }); err != nil || !more {
 			return err
 		}
 	}

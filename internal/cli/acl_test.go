@@ -184,6 +184,19 @@ func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
 	}
 	const ofA = "--sessions --write-prefix a/"
 	other := with("--sessions --read-prefix b/")
+	own := with(ofA)
+	lock, err := own.Lock(t.Context(), "a/deleted", client.LockOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	succeedLines(t, "kv delete a/deleted --force")
+	if _, err := other.DestroySession(t.Context(), lock.Session); !errors.Is(err, command.ErrForbidden) {
+		t.Errorf("another team got %v for a retained lock", err)
+	}
+	_, _, _ = own.Put(t.Context(), "a/deleted", nil, client.Release(lock.Session))
+	if _, err := own.DestroySession(t.Context(), lock.Session); err != nil {
+		t.Errorf("the owner got %v after its release", err)
+	}
 	for i, c := range []struct{ holder, destroyer string }{{ofA, ofA}, {ofA, "--policy janitor"}, {ofA + " --root a/", ofA}} {
 		holder := with(c.holder)
 		id, _, err := holder.CreateSession(t.Context(), client.Session{})
