@@ -172,7 +172,7 @@ var (
 	// ErrKeyExists means that a copy or a move would replace a key that has different contents.
 	ErrKeyExists = sentinel("key_exists", "target key already exists", "choose another target, or allow overwriting")
 	// ErrKeyLocked means that a key cannot be moved, or overwritten by a copy, because a session holds its lock.
-	ErrKeyLocked = sentinel("key_locked", "key is locked", "release the lock first")
+	ErrKeyLocked = sentinel("key_locked", "key is locked", "stop the lock's holder, or revoke its session")
 	// ErrContended means that other clients kept changing the keys of a copy or a move.
 	ErrContended = sentinel("contended", "keys keep changing", "retry when the keys are no longer being written")
 

@@ -48,7 +48,7 @@ func (x *exchange) findLock(t command.Target) *consulLock {
 			l.checks, l.limit = nil, cutOffAfter
 			return nil
 		}
-		l.checks, l.limit = checksOfLock(v, t), 0
+		l.checks, l.limit = checksOfLock(v, t, x.q.get(paramSession)), 0
 		for _, op := range l.checks {
 			if op.Verb == command.VerbCheckSession {
 				s, _ := v.Session(op.Session) // an unknown TTL gets the shortest limit
@@ -92,11 +92,12 @@ func (x *exchange) afterConsulLock(put *command.Put, res command.Result) {
 }
 
 // checksOfLock returns consulLock.checks, which has no check of a session unless t is a held lock or semaphore.
-func checksOfLock(v command.View, t command.Target) []command.TxnOp {
+// The Go client sets no flags, but names its session in the read.
+func checksOfLock(v command.View, t command.Target, reader string) []command.TxnOp {
 	key, prefix := keyOfLock(t), strings.TrimSuffix(t.Key, "/")
 	rec, _ := v.Get(key)
 	checks := []command.TxnOp{{Verb: command.VerbCheckIndex, Key: key, Index: rec.ModifyRevision}}
-	if rec.Flags == command.ConsulLockFlags && rec.Session != "" {
+	if rec.Session != "" && (rec.Flags == command.ConsulLockFlags || rec.Session == reader) {
 		return append(checks, command.TxnOp{Verb: command.VerbCheckSession, Key: key, Session: strings.Clone(rec.Session)})
 	}
 	if rec.Flags == command.ConsulSemaphoreFlags {

@@ -11,11 +11,16 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestBlockingQuery_OfAConsulLockAsksTheLeaderWhileTheReplicaIsStale(t *testing.T) {
+func TestBlockingQuery_OfALockAsksTheLeaderWhileTheReplicaIsStale(t *testing.T) {
+	t.Run("Consul's client", func(t *testing.T) { monitorStaleLock(t, command.ConsulLockFlags, "") })
+	t.Run("the Go client", func(t *testing.T) { monitorStaleLock(t, 0, "&session=holder") })
+}
+
+func monitorStaleLock(t *testing.T, flags uint64, query string) {
 	for leader, want := range map[string]int{"confirms": 200, "denies": 500, "is silent": 500} {
 		n := newFakeNode()
 		n.apply(&command.Put{Key: "lock"})
-		n.records["lock"] = command.Record{Key: "lock", Flags: command.ConsulLockFlags, Session: "holder", ModifyRevision: 1}
+		n.records["lock"] = command.Record{Key: "lock", Flags: flags, Session: "holder", ModifyRevision: 1}
 		n.propose = func(ctx context.Context, _ command.Command) (command.Result, error) {
 			if command.ProofOf(ctx).Secret != "secret" {
 				t.Error("the leader does not get the token")
@@ -27,7 +32,7 @@ func TestBlockingQuery_OfAConsulLockAsksTheLeaderWhileTheReplicaIsStale(t *testi
 		}
 		inVirtualTime(t, n, func(t *testing.T, c net.Conn) {
 			began, responses := time.Now(), bufio.NewReader(c)
-			sleeps(t, func() { send(c, "GET /v1/kv/lock?consistent&token=secret&index=1&wait=1m") })
+			sleeps(t, func() { send(c, "GET /v1/kv/lock?consistent&token=secret&index=1&wait=1m"+query) })
 			n.mu.Lock()
 			n.info.Staleness, n.info.StalenessKnown = time.Minute, true
 			n.read = func(_ context.Context, o command.ReadOptions) error {
@@ -38,7 +43,7 @@ func TestBlockingQuery_OfAConsulLockAsksTheLeaderWhileTheReplicaIsStale(t *testi
 			}
 			n.mu.Unlock()
 			first, _ := readResponse(t, responses, "GET")
-			send(c, "GET /v1/kv/lock?consistent&token=secret")
+			send(c, "GET /v1/kv/lock?consistent&token=secret"+query)
 			retry, _ := readResponse(t, responses, "GET")
 			if took := time.Since(began); first.StatusCode != want || retry.StatusCode != want || (took > 20*time.Second) != (want == 200) {
 				t.Errorf("the leader %s: got %d and %d after %v", leader, first.StatusCode, retry.StatusCode, took)

@@ -52,7 +52,7 @@ var adviceByCode = map[string]string{
 	"invalid_session":        "the session may have expired; holdfast session list shows the current sessions",
 	"job_not_found":          "holdfast jobs and holdfast mirrors list them",
 	"key_exists":             "choose another target, or add --overwrite",
-	"key_locked":             "release the lock first; holdfast session list shows the sessions",
+	"key_locked":             "stop the lock's holder, or end its session with holdfast session destroy; holdfast session list shows the sessions",
 	"method_not_allowed":     "check that the node's version supports this command; holdfast sites shows the versions",
 	"mirrored":               "write to the cluster that owns the keys; holdfast mirrors shows the owner",
 	"name_in_use":            "choose a different name with --node",
