@@ -22,6 +22,16 @@ const (
 	followTimeout  = time.Minute
 )
 
+// Copies returns the jobs that have copied keys to or from a prefix. It needs only read access to that prefix.
+func (c *Client) Copies(ctx context.Context, prefix string) (command.CopyHistory, error) {
+	path, err := keyPath("/v1/copies/", "prefix", prefix)
+	if err != nil {
+		return command.CopyHistory{}, err
+	}
+	history, _, err := call[command.CopyHistory](ctx, c, getRequest(path))
+	return history, err
+}
+
 // RememberSend adds a send that the caller has run by itself to the results of [Client.JobsWithEnded]. It starts no job.
 func (c *Client) RememberSend(ctx context.Context, spec command.JobSpec) error {
 	_, err := c.controlJob(ctx, http.MethodPost, "/v1/ended-jobs", spec)

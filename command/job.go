@@ -305,3 +305,11 @@ func (s *JobSpec) Sends(key string) bool {
 func (s *JobSpec) LeavesOut(key string) bool {
 	return strings.HasPrefix(key, s.From.Prefix) && !s.Sends(key)
 }
+
+// CopyHistory describes the jobs that have copied keys to or from a prefix.
+type CopyHistory struct {
+	// Jobs has no addresses and no progress, and is narrowed to the prefix.
+	Jobs []Job
+	// Recovered is set if the cluster was rebuilt, rolled back or promoted, and may have lost jobs and writes.
+	Recovered bool
+}

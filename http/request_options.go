@@ -117,6 +117,7 @@ func routeOptions() map[string]options {
 		"GET /v1/journals":         clusterState,
 		"GET /v1/backup":           clusterState,
 		"GET /v1/jobs":             clusterState,
+		"GET /v1/copies/*prefix":   clusterState,
 		"GET /v1/jobs/:id":         clusterState,
 		"GET /v1/jobs/:id/results": clusterState,
 		"GET /v1/quotas":           clusterState,

@@ -76,6 +76,7 @@ var promisesOfRoutes = map[string]string{
 	"DELETE /v1/backup/losses/*name":     "",
 
 	"GET /v1/jobs":             boundedRead,
+	"GET /v1/copies/*prefix":   boundedRead,
 	"POST /v1/ended-jobs":      "",
 	"POST /v1/jobs":            "",
 	"GET /v1/jobs/:id":         boundedRead,

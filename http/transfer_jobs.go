@@ -41,6 +41,7 @@ func jobRoutes(everywhere params) []route {
 	return []route{
 		{method: get, path: jobsPath, params: everywhere | set(paramIn), handle: jobHandler((*jobRequest).list), rule: ruleOperatorRead},
 		{method: post, path: jobsPath, params: everywhere, handle: jobHandler((*jobRequest).create), rule: ruleOperatorWrite},
+		{method: get, path: "/v1/copies/*prefix", params: everywhere, handle: (*Server).getCopies, rule: ruleData},
 		{method: post, path: endedJobsPath, params: everywhere, handle: jobHandler((*jobRequest).remember), rule: ruleOperatorWrite},
 		{method: get, path: jobsPath + "/:id", params: everywhere, handle: jobHandler((*jobRequest).get), rule: ruleOperatorRead},
 		{method: del, path: jobsPath + "/:id", params: everywhere | set(paramForce, paramStrict), handle: jobHandler((*jobRequest).end), rule: ruleOperatorWrite},

@@ -30,7 +30,7 @@ func (f *grantFlags) add(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	fs.StringArrayVar(&f.read, "read-prefix", nil, "key `prefix` that the token may only read, even within a --write-prefix; may be repeated")
 	fs.StringArrayVar(&f.write, "write-prefix", nil, "key `prefix` that the token may read and write; may be repeated")
-	fs.BoolVar(&f.sessions, "sessions", false, "let the token create and destroy sessions, including those of other clients; locks need this")
+	fs.BoolVar(&f.sessions, "sessions", false, "let the token create and destroy sessions; locks need this")
 }
 
 // policies returns the policies that the flags stand for, for a token with the given root.

@@ -124,8 +124,8 @@ func guardUnmatched(cmd *cobra.Command, spec *command.JobSpec, unmatched []strin
 
 // pruneTally counts the results of a repair's preview for each target.
 type pruneTally []struct {
-	created, changed, deleted uint64
-	firstDeleted              string
+	created, changed, deleted  uint64
+	firstCreated, firstDeleted string
 	// destroys is set if an existing key is replaced or deleted, and firstDestroyed is the first such key.
 	destroys       bool
 	firstDestroyed string
@@ -155,7 +155,7 @@ func (p pruneTally) add(k command.KeyResult) {
 	case k.From == nil:
 		t.deleted, t.firstDeleted = t.deleted+1, cmp.Or(t.firstDeleted, k.Key)
 	case k.To == nil:
-		t.created++
+		t.created, t.firstCreated = t.created+1, cmp.Or(t.firstCreated, k.Key)
 	default:
 		t.changed++
 	}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,60 +51,27 @@ func (s jobStore) sharesCluster(o jobStore) bool {
 	return s.cluster != "" && s.cluster == o.cluster || s.Local() && o.Local() || shareAddress(s.Addresses, o.Addresses)
 }
 
-// remoteJobs returns the sends and ended mirrors of another Holdfast cluster, or nothing if only a node can reach that cluster.
-// The address may even mean another host here, so it sends a token only to the expected cluster.
-func (s jobStore) remoteJobs(ctx context.Context) ([]command.Job, error) {
-	if s.Local() || s.System != "" || s.cluster == "" {
-		return nil, nil
-	}
-	link, err := transfer.NewLink(s.Endpoint, transfer.Network{})
-	if err != nil {
-		return nil, err
-	}
-	defer link.Close()
-	anonymous, err := client.New(client.Config{Addresses: s.Addresses, HTTP: link.HTTPClient()})
-	if err != nil {
-		return nil, err
-	}
-	defer anonymous.Close()
-	probe, cancel := context.WithTimeout(ctx, adviceTimeout)
-	defer cancel()
-	_, meta, _ := anonymous.Keys(probe, s.Prefix, "", client.Stale(), client.Limit(1))
-	if command.ShortID(meta.ClusterID()) != command.ShortID(s.cluster) {
-		return nil, nil
-	}
-	c, err := client.New(client.Config{Addresses: s.Addresses, HTTP: link.HTTPClient(), Token: s.Credentials.Token})
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	jobs, err := c.JobsWithEnded(ctx)
-	absolute := func(e *command.Endpoint) {
-		if e.Local() {
-			e.Addresses = s.Addresses
-		}
-	}
-	for i := range jobs {
-		absolute(&jobs[i].From)
-		for k := range jobs[i].To {
-			absolute(&jobs[i].To[k])
-		}
-	}
-	return slices.DeleteFunc(jobs, func(j command.Job) bool { return j.Kind != command.JobSend && !j.Ended }), err
-}
-
 // checkEarlierJobs compares next with the jobs between the same stores. It may add to f.gaps.
 func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next command.Job) error {
 	if err := checkMovedMirrors(cmd, c, next); err != nil || next.Kind == command.JobCompare || len(next.Keys) > 0 {
 		return err
 	}
-	jobs, err := copyJobs(cmd, c, "allow-wider")
+	var jobs []command.Job
+	var err error
 	from, targets := storesOf(next)
-	for _, s := range append([]jobStore{from}, targets...) {
-		err = cmp.Or(err, readForGuard(cmd, "the jobs of "+s.String(), func(ctx context.Context) error {
-			remote, err := s.remoteJobs(ctx)
-			jobs = append(jobs, remote...)
-			if errors.Is(err, command.ErrForbidden) && replaysDeletes(&next.JobSpec) {
+	stores := append([]jobStore{from}, targets...)
+	if !slices.ContainsFunc(stores, jobStore.Local) { // this cluster also remembers the jobs that it runs between others
+		jobs, err = copyJobs(cmd, c, "allow-wider")
+	}
+	for i := 0; i < len(stores) && err == nil; i++ {
+		s := stores[i]
+		err = readForGuard(cmd, "the cluster's jobs", func(ctx context.Context) error {
+			h, err := s.history(ctx, c)
+			h.Jobs = slices.DeleteFunc(h.Jobs, func(j command.Job) bool {
+				return slices.ContainsFunc(jobs, func(o command.Job) bool { return o.ID == j.ID && o.Created.Equal(j.Created) })
+			})
+			jobs, f.recovered = append(jobs, h.Jobs...), f.recovered || h.Recovered
+			if errors.Is(err, command.ErrForbidden) && !s.Local() && replaysDeletes(&next.JobSpec) { // an older cluster
 				f.gaps = append(f.gaps, &sourceGap{
 					contains: func(string) bool { return true },
 					hazard:   fmt.Sprintf("the token may not list the jobs of %v, so this may delete keys that one of them has moved or left out", s.Endpoint),
@@ -113,7 +79,7 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 				})
 			}
 			return err
-		}, "allow-wider", "force"))
+		}, "allow-wider")
 	}
 	slices.SortStableFunc(jobs, func(a, b command.Job) int { return a.Created.Compare(b.Created) })
 	for i := 0; i < len(targets) && err == nil; i++ {
@@ -197,6 +163,7 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 		}
 	}
 	f.followsMirror = f.followsMirror || !excludesSettled
+	f.firstAfterRecovery = f.firstAfterRecovery || f.recovered && !excludesSettled
 	return nil
 }
 
@@ -236,10 +203,10 @@ func (d *directTask) asJob() (spec command.JobSpec, ok bool) {
 	return spec, (d.fileKeys == nil || d.flags.file.Cluster != "") && (spec.From.Local() || slices.ContainsFunc(spec.To, command.Endpoint.Local))
 }
 
-// remember tells the cluster of a task's exclusions, or that they were dropped on purpose, if the token may do that.
+// remember tells the cluster of a task's exclusions, or that they were dropped on purpose or by a recovery, if the token may do that.
 func (d *directTask) remember(ctx context.Context) {
 	spec, ok := d.asJob()
-	if !ok || spec.Kind != command.JobSend || len(spec.Keys) > 0 || len(spec.Except) == 0 && !allSet(d.report.cmd, "allow-wider") {
+	if !ok || spec.Kind != command.JobSend || len(spec.Keys) > 0 || len(spec.Except) == 0 && !d.flags.firstAfterRecovery && !allSet(d.report.cmd, "allow-wider") {
 		return
 	}
 	spec.From.Credentials, spec.To = command.Credentials{}, slices.Clone(spec.To)
@@ -263,6 +230,7 @@ func (d *directTask) checkEarlierJobs(clusters []string) error {
 	if err == nil {
 		err = d.flags.checkEarlierJobs(d.report.cmd, c, command.Job{JobSpec: spec, Clusters: clusters})
 	}
+	d.flags.firstAfterRecovery = d.flags.firstAfterRecovery && d.fileKeys == nil // a file has its own guards
 	if cannotConnect(err) {
 		return nil // as in checkDenyRules
 	}

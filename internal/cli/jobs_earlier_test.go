@@ -138,10 +138,24 @@ func TestJobs_GuardATargetWhoseSourceWasRebuilt(t *testing.T) {
 	succeedLines(t, mirror+b+" --force")
 }
 
-func TestRepair_GuardsDeletesIfItCannotListTheOtherClustersJobs(t *testing.T) {
-	startStrictWithACLs(t, "x/a", "x/b", "x/secret")
-	a := os.Getenv("HOLDFAST_HTTP_ADDR")
-	editFile(t, "token", tokenFrom(t, "acl", "token", "create", "--write-prefix", "x/").SecretID)
-	startNodeWithKeys(t, newSingleNode(t), "x/a", "x/b")
-	wantLine(t, "send x/ --mode repair --yes --to-token-file token --to "+a, 1, "may not list the jobs")
+func TestJobs_AreComparedWithThoseThatTheTokenCannotList(t *testing.T) {
+	other := newSingleNode(t)
+	startNodeWithKeys(t, other)
+	startStrictWithACLs(t, "x/y/a", "x/y/b", "x/y/c", "x/y/secret/k")
+	editFile(t, "token", tokenFrom(t, "acl", "token", "create", "--write-prefix", "x/y/").SecretID)
+	succeedLines(t, "send x/ --except x/y/secret/ --allow-wider --to http://"+other.cfg.HTTP, "kv put x/y/new 1")
+	back := "send x/y/ --mode repair --yes --to-token-file token --to " + os.Getenv("HOLDFAST_HTTP_ADDR") + " --http-addr " + other.cfg.HTTP
+	wantLine(t, back, 1, "never copied")
+	wantLine(t, back+" --except x/y/secret/", 0, "1 deleted")
+}
+
+func TestJobs_GuardTheFirstCopyAfterARebuild(t *testing.T) {
+	b := " --to http://" + startMirrorPair(t, "a/1 a/secret/k n/1 n/2 new/1")
+	succeedLines(t, "send a/ --except a/secret/"+b, "snapshot save s.snap", "kv put n/late 1", "send n/"+b)
+	startNodeWithKeys(t, newSingleNode(t))
+	succeedLines(t, "restore --from s.snap --yes --allow-foreign", "send new/"+b)
+	wantLine(t, "send a/"+b, 1, "on purpose")
+	repair := "send n/ --mode repair --yes" + b
+	wantLine(t, repair, 1, "only copy")
+	succeedLines(t, repair+" --force", "kv put n/1 changed", repair)
 }

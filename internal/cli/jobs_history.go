@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+// history returns what a store remembers of the jobs that have written keys. local is the client of this cluster.
+func (s jobStore) history(ctx context.Context, local *client.Client) (command.CopyHistory, error) {
+	if s.Local() {
+		return readCopyHistory(ctx, local, s.Prefix)
+	}
+	h, err := s.remoteHistory(ctx)
+	absolute := func(e *command.Endpoint) {
+		if e.Local() {
+			e.Addresses = s.Addresses
+		}
+	}
+	for i := range h.Jobs {
+		absolute(&h.Jobs[i].From)
+		for k := range h.Jobs[i].To {
+			absolute(&h.Jobs[i].To[k])
+		}
+	}
+	h.Jobs = slices.DeleteFunc(h.Jobs, func(j command.Job) bool { return j.Kind != command.JobSend && !j.Ended })
+	return h, err
+}
+
+// remoteHistory reads the history of another Holdfast cluster, or nothing if only a node can reach that cluster.
+// The address may even mean another host here, so it sends a token only to the expected cluster.
+func (s jobStore) remoteHistory(ctx context.Context) (none command.CopyHistory, err error) {
+	if s.System != "" || s.cluster == "" {
+		return none, nil
+	}
+	link, err := transfer.NewLink(s.Endpoint, transfer.Network{})
+	if err != nil {
+		return none, err
+	}
+	defer link.Close()
+	anonymous, err := client.New(client.Config{Addresses: s.Addresses, HTTP: link.HTTPClient()})
+	if err != nil {
+		return none, err
+	}
+	defer anonymous.Close()
+	probe, cancel := context.WithTimeout(ctx, adviceTimeout)
+	defer cancel()
+	_, meta, _ := anonymous.Keys(probe, s.Prefix, "", client.Stale(), client.Limit(1))
+	if command.ShortID(meta.ClusterID()) != command.ShortID(s.cluster) {
+		return none, nil
+	}
+	c, err := client.New(client.Config{Addresses: s.Addresses, HTTP: link.HTTPClient(), Token: s.Credentials.Token})
+	if err != nil {
+		return none, err
+	}
+	defer c.Close()
+	return readCopyHistory(ctx, c, s.Prefix)
+}
+
+// readCopyHistory prefers the full list of jobs, which has their addresses, and which older nodes serve too.
+func readCopyHistory(ctx context.Context, c *client.Client, prefix string) (command.CopyHistory, error) {
+	h, narrowErr := c.Copies(ctx, prefix)
+	if narrowErr != nil && !isUnreadable(narrowErr) {
+		return h, narrowErr
+	}
+	jobs, err := c.JobsWithEnded(ctx)
+	if narrowErr == nil && errors.Is(err, command.ErrForbidden) {
+		return h, nil
+	}
+	h.Jobs = slices.DeleteFunc(jobs, func(j command.Job) bool { return j.Kind == command.JobCompare })
+	return h, err
+}
+
+// checkFirstAfterRecovery guards the first job between two stores that already share keys, if a recovery may have
+// lost the jobs that explain their differences. The argument equal is as in pruneTally.sizes.
+func (f *jobFlags) checkFirstAfterRecovery(cmd *cobra.Command, spec *command.JobSpec, tally pruneTally, equal uint64) (err error) {
+	const cause = "a recovery may have lost writes and earlier jobs between these stores"
+	for i, t := range tally {
+		if !f.firstAfterRecovery || equal+t.changed == 0 {
+			continue
+		}
+		if t.destroys {
+			hazard := fmt.Sprintf("%s, so the target may have the only copy of keys such as %q", cause, spec.To[i].Prefix+t.firstDestroyed)
+			err = cliutil.Guard(cmd, "force", hazard, "list the changes with --dry-run")
+		}
+		if t.created > 0 && err == nil {
+			hazard := fmt.Sprintf("%s, which may have left out keys such as %q on purpose", cause, spec.From.Prefix+t.firstCreated)
+			err = cliutil.Guard(cmd, "allow-wider", hazard, "list the changes with --dry-run, and repeat any --except")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
