@@ -82,7 +82,7 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 	lists := f.dryRun || action != "" && cliutil.MustConfirm(cmd, f.yes)
 	shown := destroyedKeys{}
 	// A warning alone is not worth the wait for a script that has asked not to wait.
-	if lists || f.firstAfterRecovery || f.gaps.needPreview(cmd) || f.checksSessions(cmd, spec) || overwrites && (!f.force || f.file.needsPreview(cmd)) && (!f.detach || cliutil.Strict()) {
+	if lists || f.unconfirmed.any() || f.gaps.needPreview(cmd) || f.checksSessions(cmd, spec) || overwrites && (!f.force || f.file.needsPreview(cmd)) && (!f.detach || cliutil.Strict()) {
 		var found command.JobCounts
 		began := time.Now()
 		if err := f.runPreview(cmd, spec, lists, func(r *jobReport) error {

@@ -56,8 +56,11 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 	if err := checkMovedMirrors(cmd, c, next); err != nil || next.Kind == command.JobCompare || len(next.Keys) > 0 {
 		return err
 	}
-	var jobs []command.Job
-	var err error
+	var (
+		jobs      []command.Job
+		recovered bool
+		err       error
+	)
 	from, targets := storesOf(next)
 	stores := append([]jobStore{from}, targets...)
 	if !slices.ContainsFunc(stores, jobStore.Local) { // this cluster also remembers the jobs that it runs between others
@@ -70,7 +73,7 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 			h.Jobs = slices.DeleteFunc(h.Jobs, func(j command.Job) bool {
 				return slices.ContainsFunc(jobs, func(o command.Job) bool { return o.ID == j.ID && o.Created.Equal(j.Created) })
 			})
-			jobs, f.recovered = append(jobs, h.Jobs...), f.recovered || h.Recovered
+			jobs, recovered = append(jobs, h.Jobs...), recovered || h.Recovered
 			if errors.Is(err, command.ErrForbidden) && !s.Local() && replaysDeletes(&next.JobSpec) { // an older cluster
 				f.gaps = append(f.gaps, &sourceGap{
 					contains: func(string) bool { return true },
@@ -83,6 +86,9 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 	}
 	slices.SortStableFunc(jobs, func(a, b command.Job) int { return a.Created.Compare(b.Created) })
 	for i := 0; i < len(targets) && err == nil; i++ {
+		if recovered {
+			f.unconfirmed.add(&next.JobSpec, from, targets[i], jobs)
+		}
 		err = f.checkJobsBetween(cmd, &next.JobSpec, from, targets[i], jobs)
 	}
 	return err
@@ -163,7 +169,6 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 		}
 	}
 	f.followsMirror = f.followsMirror || !excludesSettled
-	f.firstAfterRecovery = f.firstAfterRecovery || f.recovered && !excludesSettled
 	return nil
 }
 
@@ -206,7 +211,7 @@ func (d *directTask) asJob() (spec command.JobSpec, ok bool) {
 // remember tells the cluster of a task's exclusions, or that they were dropped on purpose or by a recovery, if the token may do that.
 func (d *directTask) remember(ctx context.Context) {
 	spec, ok := d.asJob()
-	if !ok || spec.Kind != command.JobSend || len(spec.Keys) > 0 || len(spec.Except) == 0 && !d.flags.firstAfterRecovery && !allSet(d.report.cmd, "allow-wider") {
+	if !ok || spec.Kind != command.JobSend || len(spec.Keys) > 0 || len(spec.Except) == 0 && !d.flags.unconfirmed.any() && !allSet(d.report.cmd, "allow-wider") {
 		return
 	}
 	spec.From.Credentials, spec.To = command.Credentials{}, slices.Clone(spec.To)
@@ -230,7 +235,9 @@ func (d *directTask) checkEarlierJobs(clusters []string) error {
 	if err == nil {
 		err = d.flags.checkEarlierJobs(d.report.cmd, c, command.Job{JobSpec: spec, Clusters: clusters})
 	}
-	d.flags.firstAfterRecovery = d.flags.firstAfterRecovery && d.fileKeys == nil // a file has its own guards
+	if d.fileKeys != nil && spec.To[0].Local() { // an import has its own guards
+		d.flags.unconfirmed = unconfirmedChanges{}
+	}
 	if cannotConnect(err) {
 		return nil // as in checkDenyRules
 	}

@@ -155,6 +155,8 @@ func TestJobs_GuardTheFirstCopyAfterARebuild(t *testing.T) {
 	startNodeWithKeys(t, newSingleNode(t))
 	succeedLines(t, "restore --from s.snap --yes --allow-foreign", "send new/"+b)
 	wantLine(t, "send a/"+b, 1, "on purpose")
+	wantLine(t, "send a/ --file s.snap"+b, 1, "on purpose")
+	succeedLines(t, "send n/"+b)
 	repair := "send n/ --mode repair --yes" + b
 	wantLine(t, repair, 1, "only copy")
 	succeedLines(t, repair+" --force", "kv put n/1 changed", repair)

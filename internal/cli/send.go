@@ -25,8 +25,7 @@ type jobFlags struct {
 	file          fileSource
 	gaps          sourceGaps
 	followsMirror bool // the last job between the same stores, in either direction, was a mirror or is unknown
-	// recovered is set if either store has been through a recovery, and firstAfterRecovery if no job between them is known either.
-	recovered, firstAfterRecovery bool
+	unconfirmed   unconfirmedChanges
 	// unknownSessions is set if the source is a file with keys that may end with their session.
 	unknownSessions bool
 	// compared is the source of holdfast compare, whose spec has no source address.

@@ -31,17 +31,23 @@ func readEnded(v command.View) (e endedJobs, err error) {
 	return e, err
 }
 
-// remove deletes a job. It remembers one after which the stores differ on purpose.
+// remove deletes a job. It remembers one after which the stores differ on purpose and, after a recovery, any send,
+// because the first one between two stores then needs a confirmation.
 func (m *Manager) remove(ctx context.Context, r *record) error {
 	s := &r.Spec
-	differ := s.Kind == command.JobMirror || s.Kind == command.JobSend && (len(s.Except) > 0 || s.Mode == command.ModeMove)
-	if err := m.change(ctx, r.removal()...); err != nil || !differ || len(s.Keys) > 0 {
+	revision, _ := read(ctx, m.Node, command.ReadStale, func(v command.View) (uint64, error) { return v.Revision(), nil })
+	matters := leavesDifferences(s) || s.Kind == command.JobSend && revision >= command.MinJump
+	if err := m.change(ctx, r.removal()...); err != nil || !matters || len(s.Keys) > 0 {
 		return err
 	}
 	if err := m.remember(ctx, endedJob(*s, r.Created, r.Stores.Clusters())); err != nil {
 		m.Log.Warn("cannot remember a removed job, so later jobs are not compared with it", "job", s.ID, "error", err)
 	}
 	return nil
+}
+
+func leavesDifferences(s *command.JobSpec) bool {
+	return s.Kind == command.JobMirror || s.Kind == command.JobSend && (len(s.Except) > 0 || s.Mode == command.ModeMove)
 }
 
 // Remember adds a send that a client has run by itself to the ended jobs.
@@ -67,7 +73,11 @@ func (m *Manager) remember(ctx context.Context, job command.Job) error {
 			o.ID, o.Created, o.Reason = job.ID, job.Created, job.Reason
 			return bytes.Equal(bytesutil.MustJSON(o), bytesutil.MustJSON(job))
 		})
-		value := bytesutil.MustJSON(append(e.jobs[max(0, len(e.jobs)+1-keptEnded):], job))
+		if e.jobs = append(e.jobs, job); len(e.jobs) > keptEnded {
+			i := max(0, slices.IndexFunc(e.jobs, func(o command.Job) bool { return !leavesDifferences(&o.JobSpec) }))
+			e.jobs = slices.Delete(e.jobs, i, i+1)
+		}
+		value := bytesutil.MustJSON(e.jobs)
 		if err := m.change(ctx, command.SettingChange{Name: command.SettingEndedJobs, Value: value, CAS: true, Index: e.revision}); err != errChanged {
 			return err
 		}
