@@ -92,6 +92,7 @@ const (
 	KindWithdraw            Kind = 27
 	KindSessionRevoke       Kind = 28
 	KindSessionExpire       Kind = 29
+	KindPurge               Kind = 30
 )
 
 // Command is one write in the Raft log. It holds everything that is needed to apply it, so that all

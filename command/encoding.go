@@ -240,6 +240,8 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = &Unlock{Key: body.string(), Session: body.string()}
 	case KindWithdraw:
 		c = &Withdraw{Mode: WithdrawMode(body.Byte()), Key: body.string(), Session: body.string()}
+	case KindPurge:
+		c = &Purge{}
 	case KindAdvanceLocks:
 		c = &AdvanceLocks{}
 	case KindExpire:

@@ -42,6 +42,7 @@ var everyCommand = []Command{
 	&Withdraw{Key: "a", Session: "s", Mode: WithdrawWaiter},
 	&Unlock{Key: "a", Session: "s"},
 	&AdvanceLocks{},
+	&Purge{},
 	&Put{Key: "a", Value: []byte("v"), TTL: time.Minute},
 	&Txn{Ops: []TxnOp{{Verb: VerbRenew, Key: "a", Value: []byte{}, TTL: MaxTTL}}},
 	&QuotaSet{Prefix: "a/", Limits: QuotaLimits{MaxKeys: 1, MaxBytes: 2}},

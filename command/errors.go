@@ -147,6 +147,10 @@ var (
 	ErrBusy = sentinel("busy", "too many writes are waiting",
 		"retry later, with fewer writes at once; if this continues, check the cluster with holdfast status")
 
+	// ErrTooManyRequests means that a client has exceeded its rate. The request had no effect.
+	ErrTooManyRequests = sentinel("too_many_requests", "too many requests",
+		"wait for the time in Retry-After, or raise the token's --rate-limit or the node's --rate-per-address")
+
 	// ErrDataFull means that the data has reached the size limit configured on the leader. Nothing
 	// was proposed.
 	ErrDataFull = sentinel("data_full", "data has reached its size limit (--max-data-size)",

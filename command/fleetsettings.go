@@ -12,7 +12,7 @@ import (
 func IsFleetSetting(name string, value []byte) bool {
 	s := Setting{Name: name, Value: value}
 	return strings.HasPrefix(name, SettingsOfSiteLabels) || isFleetPolicy(s) || isPerSite(s) || bindsToSites(s) || isUnflagged(s) ||
-		name == SettingRequiredJournals
+		name == SettingRequiredJournals || strings.HasPrefix(name, SettingsOfQuotas) && bytes.Contains(value, []byte(`"MaxBytesPerHour"`))
 }
 
 // levelOfChanges returns LevelFleets if any of the changes needs that level, and otherwise 0.

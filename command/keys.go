@@ -119,6 +119,7 @@ func (*MirrorSet) op(int) (TxnOp, bool)           { return TxnOp{}, false }
 func (*QuotaSet) op(int) (TxnOp, bool)            { return TxnOp{}, false }
 func (*AdvanceRevision) op(int) (TxnOp, bool)     { return TxnOp{}, false }
 func (*SetSessionDeadlines) op(int) (TxnOp, bool) { return TxnOp{}, false }
+func (*Purge) op(int) (TxnOp, bool)               { return TxnOp{}, false }
 func (*AdvanceLocks) op(int) (TxnOp, bool)        { return TxnOp{}, false }
 func (*Stage) op(int) (TxnOp, bool)               { return TxnOp{}, false }
 func (*Restore) op(int) (TxnOp, bool)             { return TxnOp{}, false }
@@ -217,6 +218,7 @@ func (c *SettingPut) withRoot(string) Command          { return c }
 func (c *SettingsChange) withRoot(string) Command      { return c }
 func (c *AdvanceRevision) withRoot(string) Command     { return c }
 func (c *SetSessionDeadlines) withRoot(string) Command { return c }
+func (c *Purge) withRoot(string) Command               { return c }
 func (c *AdvanceLocks) withRoot(string) Command        { return c }
 func (c *QuotaSet) withRoot(string) Command            { return c }
 func (c *Stage) withRoot(string) Command               { return c }

@@ -24,6 +24,9 @@ type Once struct {
 	Command   Command // must not be another Once
 }
 
+// DefaultOnceBytes is the default of Once.Limit.
+const DefaultOnceBytes = 64 << 20
+
 // MaxOnceKey is the maximum length of an idempotency key in bytes.
 const MaxOnceKey = 128
 
@@ -57,3 +60,11 @@ func decodeOnce(body *reader) (*Once, error) {
 	c.Command, body.Left, err = Decode(body.Left)
 	return c, err
 }
+
+// Purge deletes some of the stored results and lock-delays that have expired. Otherwise only later ones displace them.
+type Purge struct{}
+
+// Kind implements Command.
+func (*Purge) Kind() Kind { return KindPurge }
+
+func (*Purge) append(b []byte) []byte { return b }

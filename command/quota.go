@@ -22,6 +22,9 @@ type QuotaLimits struct {
 	MaxKeys uint64
 	// MaxBytes limits the total size of the keys and their current values.
 	MaxBytes uint64
+	// MaxBytesPerHour limits the size of the keys and values that are written within an hour. The leader
+	// enforces it, and it needs LevelFleets.
+	MaxBytesPerHour uint64 `json:",omitempty"`
 }
 
 // QuotaUsage is the number of keys under a prefix, and the total size of these keys and their values.

@@ -41,6 +41,8 @@ type Session struct {
 	StandsFor string `json:"stands_for,omitempty"`
 	// CreateRevision is set by the state machine. A session never changes.
 	CreateRevision uint64 `json:"-"`
+	// Creator is set only where the API lists sessions for an operator.
+	Creator *Author `json:"-"`
 }
 
 // Lifetime returns the session's TTL as a duration, or 0 if the session never expires.

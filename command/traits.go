@@ -134,7 +134,7 @@ func (*Expire) traits() Traits {
 
 func (c *QuotaSet) traits() Traits {
 	t := Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelQuotas}
-	if c.PerSite || c.CAS != nil {
+	if c.PerSite || c.CAS != nil || c.Limits.MaxBytesPerHour > 0 {
 		t.Level = LevelFleets
 	}
 	return t
@@ -189,6 +189,10 @@ func (c *Unlock) traits() Traits {
 
 func (*Withdraw) traits() Traits {
 	return Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true, Level: LevelFleets}
+}
+
+func (*Purge) traits() Traits {
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Level: LevelFleets}
 }
 
 func (*AdvanceLocks) traits() Traits {

@@ -59,6 +59,8 @@ func (c *AdvanceRevision) validate() error {
 	}
 	return nil
 }
+func (*Purge) validate() error { return nil }
+
 func (*AdvanceLocks) validate() error { return nil }
 func (*Expire) validate() error       { return nil }
 func (c *Lock) validate() error       { return validName("session id", c.Session) }

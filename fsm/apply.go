@@ -87,6 +87,8 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		res, err = unlock(b, c)
 	case *command.Withdraw:
 		res.OK, err = withdraw(b, c)
+	case *command.Purge:
+		err = purge(b)
 	case *command.AdvanceLocks:
 		err = advanceLocks(b)
 	case *command.Expire:

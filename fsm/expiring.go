@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"time"
 
@@ -98,4 +99,10 @@ func deleteExpired(b *store.Batch, space string, most int) error {
 		}
 	}
 	return err
+}
+
+// purge applies a command.Purge.
+func purge(b *store.Batch) error {
+	const most = 256
+	return cmp.Or(deleteExpired(b, store.SpaceOnce, most), deleteExpired(b, store.SpaceDelays, most))
 }

@@ -1,0 +1,287 @@
+package share
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Cost measures work.
+type Cost int64
+
+// Request is the Cost of an ordinary request.
+const Request Cost = 1 << 16
+
+const (
+	// competesFor is how long an owner counts as active after a request for data.
+	competesFor = 10 * time.Second
+	// accountLife is the number of calls of Meter.Sample after which an unused account is forgotten. It
+	// outlasts the longest blocking query.
+	accountLife = 70
+	// maxClients is the number of owners whose requests a report lists.
+	maxClients = 100
+)
+
+// Meter records which owners use one node. The zero value is ready to use.
+type Meter struct {
+	mu       sync.Mutex
+	accounts map[command.Owner]*Account
+	// active holds the two owners that have used data most recently, which shows for any owner whether it is alone.
+	active [2]struct {
+		owner command.Owner
+		at    time.Time
+	}
+	sampled   [2]time.Time // when the current and the previous interval began
+	resources []resource
+}
+
+type resource struct {
+	name, unit string
+	parts      []Holdings
+}
+
+// Holdings is a resource of a node, or a part of one.
+type Holdings interface {
+	// Held returns a copy of the amounts that are taken, and the capacity.
+	Held() (held Pool[command.Owner], capacity int64)
+}
+
+// Account holds the recent use that one owner has made of a node.
+type Account struct {
+	meter *Meter
+	owner command.Owner
+	pacer *Pacer
+
+	// These fields are guarded by Meter.mu.
+	info      command.OwnerInfo
+	intervals [2]counts // like Meter.sampled
+	idle      int
+	delayedAt time.Time
+}
+
+type counts struct {
+	requests, delayed, rejected int64
+	cost                        Cost // beyond that of ordinary requests
+}
+
+// Register adds a resource to the meter's reports.
+func (m *Meter) Register(name, unit string, parts ...Holdings) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.resources = append(m.resources, resource{name, unit, parts})
+}
+
+// Begin counts a request, and returns the account of its owner. Only an owner that uses data competes
+// with others, so that monitoring slows nobody down.
+func (m *Meter) Begin(info command.OwnerInfo, usesData bool, now time.Time) *Account {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	a := m.account(info)
+	if a.intervals[0].requests++; usesData {
+		m.markActive(a.owner, now)
+	}
+	return a
+}
+
+// Forwarded is like Begin for a write that another node has counted.
+func (m *Meter) Forwarded(info command.OwnerInfo) *Account {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.markActive(info.AccessorID.Owner(), time.Now())
+	return m.account(info)
+}
+
+func (m *Meter) account(info command.OwnerInfo) *Account {
+	owner := info.AccessorID.Owner()
+	a := m.accounts[owner]
+	if a == nil {
+		if m.accounts == nil {
+			m.accounts, m.sampled = map[command.Owner]*Account{}, [2]time.Time{time.Now(), time.Now()}
+		}
+		a = &Account{meter: m, owner: owner, pacer: NewPacer()}
+		m.accounts[owner] = a
+	}
+	a.info, a.idle = info, 0
+	return a
+}
+
+func (m *Meter) markActive(owner command.Owner, now time.Time) {
+	if m.active[0].owner != owner {
+		m.active[1] = m.active[0]
+	}
+	m.active[0].owner, m.active[0].at = owner, now
+}
+
+// Active returns up to two owners that have used data within the last second.
+func (m *Meter) Active() (owners [2]command.Owner) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i, a := range m.active {
+		if time.Since(a.at) < time.Second {
+			owners[i] = a.owner
+		}
+	}
+	return owners
+}
+
+// NoteActive records the result of Active at another node.
+func (m *Meter) NoteActive(owners [2]command.Owner) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, owner := range owners {
+		if owner != 0 {
+			m.markActive(owner, time.Now())
+		}
+	}
+}
+
+// Contended reports whether any other owner than the given one is active.
+func (m *Meter) Contended(owner command.Owner) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	other := m.active[0]
+	if other.owner == owner {
+		other = m.active[1]
+	}
+	return other.owner != 0 && time.Since(other.at) < competesFor
+}
+
+// Charge records work beyond that of an ordinary request.
+func (a *Account) Charge(cost Cost) {
+	a.meter.mu.Lock()
+	defer a.meter.mu.Unlock()
+	a.intervals[0].cost, a.idle = a.intervals[0].cost+cost, 0
+}
+
+// Reject records a request that has exceeded a limit.
+func (a *Account) Reject() {
+	a.meter.mu.Lock()
+	defer a.meter.mu.Unlock()
+	a.intervals[0].rejected++
+}
+
+// Delay records that an operation was held back.
+func (a *Account) Delay() {
+	a.meter.mu.Lock()
+	defer a.meter.mu.Unlock()
+	a.intervals[0].delayed, a.delayedAt = a.intervals[0].delayed+1, time.Now()
+}
+
+// DelayedWithin reports whether Delay was called within the last d.
+func (a *Account) DelayedWithin(d time.Duration) bool {
+	a.meter.mu.Lock()
+	defer a.meter.mu.Unlock()
+	return time.Since(a.delayedAt) < d
+}
+
+// Pace holds the owner's work to rate, in ordinary requests per second, while another owner is active. It
+// lets more through if an operation would otherwise wait for longer than the timeout, because a client that
+// gives up has in effect been rejected. It reports whether it has waited.
+func (a *Account) Pace(ctx context.Context, cost Cost, rate float64, timeout time.Duration) bool {
+	if !a.meter.Contended(a.owner) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	gap := time.Duration(float64(cost) / float64(Request) / rate * float64(time.Second))
+	delayed, _ := a.pacer.Wait(ctx, func(waiters int64) time.Duration { return min(gap, timeout*3/4/time.Duration(waiters)) })
+	if delayed {
+		a.Delay()
+	}
+	return delayed
+}
+
+// Sample begins a new interval. Reports cover that interval and the previous one.
+func (m *Meter) Sample(now time.Time) {
+	holders := m.holdings()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.sampled = [2]time.Time{now, m.sampled[0]}
+	for owner, a := range m.accounts {
+		a.intervals = [2]counts{{}, a.intervals[0]}
+		if a.idle++; a.idle > accountLife && !slices.ContainsFunc(holders, func(h holding) bool { return h.held.Of(owner) > 0 }) {
+			delete(m.accounts, owner)
+		}
+	}
+}
+
+type holding struct {
+	command.ResourceUsage
+	held Pool[command.Owner]
+}
+
+func (m *Meter) holdings() (all []holding) {
+	m.mu.Lock()
+	resources := m.resources
+	m.mu.Unlock()
+	for _, r := range resources {
+		h := holding{ResourceUsage: command.ResourceUsage{Name: r.name, Unit: r.unit}}
+		for _, part := range r.parts {
+			held, capacity := part.Held()
+			h.held.Merge(&held, 1)
+			h.Capacity += capacity
+		}
+		all = append(all, h)
+	}
+	return all
+}
+
+// Describe returns what the meter knows about an owner, which may be nothing.
+func (m *Meter) Describe(owner command.Owner) command.OwnerInfo {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if a := m.accounts[owner]; a != nil {
+		return a.info
+	}
+	return command.OwnerInfo{}
+}
+
+// Report returns the use of the node with the given name.
+func (m *Meter) Report(node string) command.Usage {
+	var u command.Usage
+	for _, h := range m.holdings() {
+		h.Node = node
+		u.Resources = append(u.Resources, Report(h.ResourceUsage, &h.held, m.Describe))
+	}
+	m.mu.Lock()
+	seconds := max(time.Since(m.sampled[1]).Seconds(), 1)
+	for _, a := range m.accounts {
+		for _, c := range a.intervals {
+			if c != (counts{}) {
+				u.Clients = append(u.Clients, command.ClientUsage{
+					OwnerInfo: a.info, Requests: float64(c.requests) / seconds, Cost: (float64(c.requests) + float64(c.cost)/float64(Request)) / seconds,
+					Delayed: float64(c.delayed) / seconds, Rejected: float64(c.rejected) / seconds,
+				})
+			}
+		}
+	}
+	m.mu.Unlock()
+	return Combine(u)
+}
+
+// Combine merges reports, and adds up the rates of each owner.
+func Combine(reports ...command.Usage) command.Usage {
+	all := command.Usage{Resources: []command.ResourceUsage{}}
+	clients := map[command.Owner]command.ClientUsage{}
+	for _, u := range reports {
+		all.Resources, all.Missing = append(all.Resources, u.Resources...), append(all.Missing, u.Missing...)
+		for _, c := range u.Clients {
+			sum := clients[c.AccessorID.Owner()]
+			c.Requests, c.Cost, c.Delayed, c.Rejected = c.Requests+sum.Requests, c.Cost+sum.Cost, c.Delayed+sum.Delayed, c.Rejected+sum.Rejected
+			clients[c.AccessorID.Owner()] = c
+		}
+	}
+	all.Clients = slices.AppendSeq([]command.ClientUsage{}, maps.Values(clients))
+	slices.SortFunc(all.Clients, func(a, b command.ClientUsage) int {
+		return cmp.Or(cmp.Compare(b.Cost, a.Cost), cmp.Compare(a.AccessorID.Owner(), b.AccessorID.Owner()))
+	})
+	all.Clients = all.Clients[:min(len(all.Clients), maxClients)]
+	slices.SortStableFunc(all.Resources, func(a, b command.ResourceUsage) int { return cmp.Compare(a.Node, b.Node) })
+	slices.Sort(all.Missing)
+	return all
+}
