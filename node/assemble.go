@@ -3,6 +3,7 @@ package node
 import (
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
@@ -85,7 +86,7 @@ func (n *Node) assembleReplica(e *env, p Parts) {
 	}
 	n.compactor = compactor{
 		env: e, state: p.State, group: n.group, deletes: &n.gate.deletes, cluster: &n.cluster, reports: &n.reports,
-		guard: &n.guard, gate: &n.gate, journals: &n.journals, disk: &n.disk,
+		guard: &n.guard, gate: &n.gate, journals: &n.journals, disk: &n.disk, restorer: &n.restorer,
 	}
 }
 
@@ -102,10 +103,12 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	n.authorizer = authorizer{env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, guard: &n.guard, tasks: &n.tasks}
 	n.gate = writeGate{
 		env: e, state: p.State, group: n.group, cluster: &n.cluster, guard: &n.guard, verifier: &n.verifier,
-		fence: &n.fence, disk: &n.disk, heavy: make(chan struct{}, 1), restricting: make(chan struct{}, 1),
+		fence: &n.fence, disk: &n.disk, heavy: share.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
 		rollbacks: &n.rollbacks, journals: &n.journals,
 	}
-	n.tracer = writeTracer{env: e, state: p.State, gate: &n.gate, router: &n.router, notices: map[string]int{}}
+	n.shares = shareGate{env: e, state: p.State, cluster: &n.cluster, gate: &n.gate, small: share.NewPacer(), large: share.NewPacer()}
+	n.shares.ledger = n.shares.newLedger()
+	n.tracer = writeTracer{env: e, state: p.State, gate: &n.shares, router: &n.router, notices: map[string]int{}}
 	n.sessions = sessions{
 		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &n.cluster, guard: &n.guard,
 		reads: &n.reads, gate: &n.gate, authorizer: &n.authorizer, router: &n.router, handovers: make(chan string, 1),

@@ -69,6 +69,9 @@ const (
 	methodDeflatedReports uint8 = 115 // like methodEdgeReports, with the response as a DEFLATE stream
 	methodLogin           uint8 = 120 // command.Login -> the response of Config.Login; leader only
 	methodCheckTokens     uint8 = 121 // the request and response of Config.CheckTokens; leader only
+	methodUsage           uint8 = 130 // nothing -> command.Usage of the called node
+	methodAllUsage        uint8 = 131 // nothing -> command.Usage of the cluster; leader only
+	methodRestoring       uint8 = 132 // nothing -> whether the called node is running a restore
 )
 
 // Call serves a request from another node. It implements the transport's handler, and blocks until
@@ -175,6 +178,12 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return json.Marshal(n.reporter.lagLog.history())
 	case methodTime:
 		return encodeResult(hostTime())
+	case methodUsage:
+		return json.Marshal(n.env.cfg.Meter.Report(n.env.cfg.Self.Name))
+	case methodAllUsage:
+		return answerWith(ctx, req, n.gatherUsage)
+	case methodRestoring:
+		return n.restorer.answerRestoring(ctx, req)
 	case methodWaiters:
 		return json.Marshal(n.sessions.lockWaiters.List(n.env.cfg.Clock.Steady()))
 	case methodAllWaiters:

@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
 )
 
 // Config holds a node's identity and settings.
@@ -79,6 +80,11 @@ type Config struct {
 	// puts while it is the leader. 0 means no limit. Writes that are already in flight are still
 	// applied, so the data may slightly exceed the limit.
 	MaxData uint64
+	// OnceBytes and SessionBytes are the capacities of command.ResourceResults and command.ResourceSessions
+	// while this node leads.
+	OnceBytes, SessionBytes int64
+	// Meter records the requests of this node's clients.
+	Meter *share.Meter
 
 	// LeaderPriority is this voter's preference for being the leader. A leader transfers leadership
 	// to a voter with a higher priority. After a leader fails, the priority breaks ties between
@@ -165,6 +171,8 @@ func (c *Config) validate() error {
 	c.LogRetention = cmp.Or(c.LogRetention, DefaultLogRetention)
 	c.LeaderHoldOff = cmp.Or(c.LeaderHoldOff, DefaultLeaderHoldOff)
 	c.LogOutage = cmp.Or(c.LogOutage, DefaultLogOutage)
+	c.OnceBytes, c.SessionBytes = cmp.Or(c.OnceBytes, command.DefaultOnceBytes), cmp.Or(c.SessionBytes, DefaultSessionBytes)
+	c.Meter = cmp.Or(c.Meter, &share.Meter{})
 	c.History = cmp.Or(c.History, DefaultHistory)
 	if c.Clock == nil {
 		c.Clock = SystemClock{}

@@ -27,7 +27,7 @@ type stagedWatch struct {
 	changed, checked time.Duration
 }
 
-// dropAbandonedRestore deletes the chunks of a restore that has made no progress for too long.
+// dropAbandonedRestore deletes the chunks of a restore that its node no longer runs, or that has made no progress for too long.
 func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) error {
 	if now-w.checked < stagedPeriod {
 		return nil
@@ -44,7 +44,7 @@ func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) err
 	if cp.disk.Disk().State == command.DiskFull || cp.disk.quorumIsFull() {
 		life = stagedTimeoutFull
 	}
-	if id == "" || now-w.changed < life {
+	if id == "" || now-w.changed < life && !cp.restorer.isAbandoned(id) {
 		return nil
 	}
 	if err := cp.gate.submitOwn(&command.Stage{ID: id}); err != nil {

@@ -31,6 +31,7 @@ type compactor struct {
 	reports  *reports
 	guard    interface{ View() (command.View, error) }
 	gate     interface{ submitOwn(c command.Command) error }
+	restorer interface{ isAbandoned(id string) bool }
 	journals interface {
 		lateJournals(revision uint64) (late []string, copied bool)
 		oldestNeeded(limit uint64) (uint64, error)

@@ -38,6 +38,7 @@ type Node struct {
 	reads      reader
 	writes     proposer
 	authorizer authorizer
+	shares     shareGate
 	gate       writeGate
 	tracer     writeTracer
 	sessions   sessions
@@ -110,6 +111,8 @@ func (n *Node) Start() {
 		n.sessions.run,
 		n.sessions.runQueues,
 		n.expirer.run,
+		n.shares.purgeLoop,
+		func() { n.shares.ledger.Run(n.env.ctx) },
 	} {
 		n.env.spawn(run)
 	}

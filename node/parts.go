@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/node/internal/ledger"
 )
 
 // Parts holds the storage, state machine and transport that a node runs on. Package agent builds
@@ -42,6 +43,7 @@ type Disk interface {
 
 // State is the node's store. Each component depends only on the interfaces below that it uses.
 type State interface {
+	ChargeState
 	CompactionState
 	SpaceState
 	TransferState
@@ -129,6 +131,14 @@ type StateReader interface {
 	// Damaged returns the corruption that has been found. CorruptionFound is signaled at each new finding.
 	Damaged() []command.Damage
 	CorruptionFound() <-chan struct{}
+}
+
+// ChargeState shows who uses the shared resources.
+type ChargeState interface {
+	StateReader
+	ledger.State
+	// FirstExpiry returns the earliest deadline of any stored result or lock-delay, or command.Never.
+	FirstExpiry() (command.Stamp, error)
 }
 
 // CompactionState finds the data that the leader can drop.

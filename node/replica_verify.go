@@ -151,6 +151,7 @@ func (vf *verifier) Diverged() uint64 {
 // compares with the leader's.
 func (vf *verifier) recordReport(id string, r Report, applied uint64) comparison {
 	v := vf.compare(r)
+	vf.cfg.Meter.NoteActive(r.Active)
 	member := vf.reports.record(id, r, v, vf.cfg.Clock.Steady(), applied)
 	if compacted := r.Revision > 0 && r.Revision < vf.state.OldestRevision(); v == equal || compacted || vf.disk.transferRescues(r) {
 		vf.shortcuts.seekShortcut(id, r)

@@ -5,9 +5,12 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -69,7 +72,7 @@ func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 		return err
 	}
 	err = rs.state.SpoolRestore(ctx, archive, ready, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
-		c := command.Restore{ID: rand.Text() + digestMark + digest}
+		c := command.Restore{ID: restorePrefix(rs.id) + rand.Text() + digestMark + digest}
 		var staged uint64
 		if c.Pieces, staged, err = rs.stage(ctx, c.ID, archive); err == nil {
 			c.SHA256 = sum()
@@ -94,6 +97,31 @@ func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 		return err
 	})
 	return revision, err
+}
+
+// restorePrefix begins the IDs of a member's restores.
+func restorePrefix(member string) string {
+	return fmt.Sprintf("%.6x.", sha256.Sum256([]byte(member)))
+}
+
+// answerRestoring serves methodRestoring.
+func (rs *restorer) answerRestoring(context.Context, []byte) ([]byte, error) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	return json.Marshal(len(rs.open) > 0)
+}
+
+// isAbandoned reports whether the member that began a restore confirms that it runs none, as after a restart.
+func (rs *restorer) isAbandoned(id string) bool {
+	ctx, cancel := context.WithTimeout(rs.ctx, buildPollTimeout)
+	defer cancel()
+	for _, m := range rs.state.Members() {
+		if strings.HasPrefix(id, restorePrefix(m.ID)) {
+			running, err := rs.router.callOn(ctx, m.ID, methodRestoring, nil, rs.answerRestoring)
+			return err == nil && string(running) == "false"
+		}
+	}
+	return false
 }
 
 // upToDate blocks until this node has applied all acknowledged writes, and knows the members. A new

@@ -103,6 +103,9 @@ func (pb *prober) report(staleness time.Duration, known bool) Report {
 	} else if p := pb.availability.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
 		r.Degraded = p.text
 	}
+	if pb.cfg.Self.Role.MayVote() {
+		r.Active = pb.cfg.Meter.Active()
+	}
 	r.FeedsJournal = pb.state.FeedsJournal()
 	r.NoEdges = pb.cfg.Edges == nil || !pb.cfg.Edges.HasEdges()
 	if pb.cfg.Problem != nil {

@@ -36,6 +36,8 @@ type Report struct {
 	Problem string `json:"problem,omitempty"`
 	// FeedsJournal is set by a learner that must catch up in order, because a journal is written from it.
 	FeedsJournal bool `json:"feeds_journal,omitempty"`
+	// Active is a voter's share.Meter.Active, from which the leader learns of clients that only read.
+	Active [2]command.Owner `json:"active,omitzero"`
 }
 
 // reports holds the latest report of each member, on the leader.

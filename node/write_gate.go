@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
@@ -49,7 +50,7 @@ type writeGate struct {
 	}
 
 	deletes deleteBudget
-	heavy   chan struct{} // semaphore of size 1, held by the large write whose turn it is
+	heavy   *share.Semaphore // of size 1, held by the large write whose turn it is
 
 	restricting chan struct{} // semaphore of size 1; see submitInTurn
 	restoring   atomic.Bool   // see submitRestore
@@ -102,15 +103,14 @@ func (wg *writeGate) submitByCost(ctx context.Context, w groupcommit.Write) (com
 		turn, cancel = context.WithDeadline(ctx, w.Expires)
 		defer cancel()
 	}
-	select {
-	case wg.heavy <- struct{}{}:
-		began := time.Now()
-		defer func() { // give other writes as much time as this one has taken
-			time.AfterFunc(time.Since(began), func() { <-wg.heavy })
-		}()
-	case <-turn.Done():
+	user := share.UserOf(w.Author)
+	if wg.heavy.Acquire(turn, user, 1) != nil {
 		return command.Result{}, errNoTurn
 	}
+	began := time.Now()
+	defer func() { // give other writes as much time as this one has taken
+		time.AfterFunc(time.Since(began), func() { wg.heavy.Release(user, 1) })
+	}()
 	// On a disk that is low on space, the free space must reflect earlier deletes.
 	if (deletes >= hugeTree || deletes >= largeTree && isLow(wg.disk.Disk())) && wg.state.Flush(turn) != nil {
 		return command.Result{}, errNoTurn

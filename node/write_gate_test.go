@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
@@ -65,7 +66,7 @@ func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &treeState{view: treeView{keys: row.keys, bytes: row.bytes}}
-			gate := writeGate{state: s, disk: roomyDisk{}, heavy: make(chan struct{}, 1)}
+			gate := writeGate{state: s, disk: roomyDisk{}, heavy: share.NewSemaphore(1, 0)}
 			gate.group = groupcommit.New(groupcommit.Config{Apply: applied, MaxInFlight: 1, Stamp: func() (command.Stamp, time.Time) { return 7, time.Unix(9, 0) }})
 			gate.group.Lead(1)
 			ask := func() error {
@@ -79,7 +80,7 @@ func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 			if err := ask(); !errors.Is(err, row.alone) || s.flushed != row.flushed {
 				t.Errorf("%s: %v, %d flushes", name, err, s.flushed)
 			}
-			gate.heavy <- struct{}{}
+			gate.heavy.TryAcquire(share.User{}, 1)
 			if err := ask(); !errors.Is(err, row.busy) {
 				t.Errorf("%s beside another: %v", name, err)
 			}

@@ -72,6 +72,7 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		res     command.Result
 	)
 	describe(&w, c)
+	w.Author = command.AuthorIn(ctx)
 	author := pr.ownAuthor(ctx, c)
 	defer func() {
 		if tracked != nil {
@@ -223,6 +224,7 @@ func (pr *proposer) authorizeProposal(ctx context.Context, from command.Hello, w
 	if from.MayOnlyLearn && !command.TraitsOf(p.Command).FromLearner {
 		return p, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot restore a snapshot file or change the cluster's settings", from.Name)
 	}
+	w.Author = author
 	if verified := author.Encode(); !bytes.Equal(verified, p.Author) && pr.state.Level() >= command.LevelTokens {
 		p.Author = verified
 		w.Encoded = command.AppendProposal(nil, &p)

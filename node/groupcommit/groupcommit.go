@@ -77,6 +77,7 @@ type Write struct {
 	Ends    string          // the session that the write destroys, if any
 	Once    string          // the idempotency key, if any
 	Command command.Command // the command, without its idempotency key; may be nil for the leader's own writes
+	Author  *command.Author // the verified author, if any
 	Trees   command.Command // the part of the write that reads or deletes whole prefixes
 	// Expires is the time at which the write is dropped if it is still queued. If it is zero, only
 	// the context limits the wait.

@@ -10,8 +10,8 @@ import (
 // The queue of pending writes is full when it has reached either limit. A queue below the limits
 // accepts a write of any size.
 const (
-	maxQueuedBytes  = 128 << 20
-	maxQueuedWrites = 1 << 15
+	MaxQueuedBytes  = 128 << 20
+	MaxQueuedWrites = 1 << 15
 )
 
 // sweepInterval is how often the queue is searched for expired writes.
@@ -22,7 +22,7 @@ var errDropped = command.ErrBusy.With("the write timed out in the leader's queue
 
 // enqueue adds a write to the queue, or returns command.ErrBusy. Called with mu held.
 func (g *Group) enqueue(p *proposal) error {
-	if g.bytes >= maxQueuedBytes || len(g.pending) >= maxQueuedWrites {
+	if g.bytes >= MaxQueuedBytes || len(g.pending) >= MaxQueuedWrites {
 		return command.ErrBusy.With("the leader's queue is full (%d writes, %d MiB), and nothing was written", len(g.pending), g.bytes>>20)
 	}
 	g.pending = append(g.pending, p)

@@ -81,7 +81,7 @@ func TestGroup_RejectsWritesWhenTheQueueIsFull(t *testing.T) {
 	for name, tc := range map[string]struct{ size, fit int }{
 		"default values": {command.DefaultMaxValue, 256},
 		"largest values": {32 << 20, 4},
-		"small values":   {1, maxQueuedWrites},
+		"small values":   {1, MaxQueuedWrites},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -1,0 +1,224 @@
+// Package ledger tells the leader how much of the cluster's shared resources each owner uses.
+//
+// The ledger reads the state in the background, so applying a write costs nothing more. A write is
+// charged by an estimate from its admission until the ledger has read its revision.
+package ledger
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
+)
+
+// State is the part of the store that a Ledger reads. Package store describes the methods.
+type State interface {
+	Revision() uint64
+	OldestRevision() uint64
+	HistoryStart(keep command.Retention) (uint64, error)
+	StoredCharges(fn func(command.Charge)) (revision uint64, err error)
+	Charges(after, stored uint64, fn func(command.Charge)) (reached uint64, err error)
+}
+
+// Amounts holds a number of bytes for each resource that a write can be refused.
+type Amounts [command.ResourceHistory]int64
+
+// Config configures a Ledger.
+type Config struct {
+	State    State
+	Capacity Amounts
+	History  command.Retention
+	Now      func() command.Stamp
+	Quotas   func() *Quotas
+}
+
+// Claim is an estimate of what one write will use.
+type Claim struct {
+	share.User
+	Amounts
+	Hourly share.Pool[string]
+}
+
+const (
+	// smallShare is the part of a resource, as a divisor, that an owner may use even if administrators or
+	// an earlier release have filled it.
+	smallShare = 1024
+	// refreshEvery is how often the ledger is refreshed during writes, unless they are large.
+	refreshEvery = 100 * time.Millisecond
+)
+
+// balance holds amounts by resource and owner, and by the prefix of an hourly quota.
+type balance struct {
+	pools  [len(Amounts{})]share.Pool[command.Owner]
+	hourly share.Pool[string]
+}
+
+func (b *balance) add(c *Claim, sign int64) {
+	for r, n := range c.Amounts {
+		b.pools[r].Add(c.Owner, sign*n)
+	}
+	b.hourly.Merge(&c.Hourly, sign)
+}
+
+func (b *balance) merge(o *balance, sign int64) {
+	for r := range b.pools {
+		b.pools[r].Merge(&o.pools[r], sign)
+	}
+	b.hourly.Merge(&o.hourly, sign)
+}
+
+// Ledger accounts for the shared resources. Its methods are safe for concurrent use.
+type Ledger struct {
+	cfg     Config
+	wanted  chan struct{} // capacity 1; asks Run for a refresh
+	reading chan struct{} // semaphore of size 1
+	count   count         // guarded by reading
+
+	mu sync.Mutex
+	// counted is the last result of count. claimed holds the estimates of the writes that it may lack, and
+	// settled those of them that have finished.
+	counted, claimed, settled balance
+	displacing                map[command.Owner]bool
+	refreshed                 time.Time
+	unread                    int64 // bytes written since then
+}
+
+// New returns a Ledger, which reads nothing until it is used.
+func New(cfg Config) *Ledger {
+	return &Ledger{cfg: cfg, wanted: make(chan struct{}, 1), reading: make(chan struct{}, 1), count: newCount(cfg.History)}
+}
+
+// Run refreshes the ledger while there are writes, until ctx is done.
+func (l *Ledger) Run(ctx context.Context) {
+	for {
+		select {
+		case <-l.wanted:
+			if l.Refresh(ctx) != nil { // the store reports its own faults
+				retry.Sleep(ctx, time.Second)
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Refresh brings the ledger up to date. If ctx ends first, a later call continues the work.
+func (l *Ledger) Refresh(ctx context.Context) error { return l.read(ctx, func() {}) }
+
+// read is like Refresh, and then calls fn, which may use l.count.
+func (l *Ledger) read(ctx context.Context, fn func()) error {
+	select {
+	case l.reading <- struct{}{}:
+		defer func() { <-l.reading }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	l.mu.Lock()
+	settled := l.settled
+	l.settled, l.refreshed, l.unread = balance{}, time.Now(), 0
+	l.mu.Unlock()
+
+	err := l.count.catchUp(ctx, l.cfg.State, l.cfg.Quotas())
+	l.count.forget(l.cfg.Now(), l.cfg.State.OldestRevision())
+	var counted balance
+	for r := range l.count.held {
+		counted.pools[r].Merge(&l.count.held[r], 1)
+	}
+	counted.hourly.Merge(&l.count.hourly.Pool, 1)
+	displacing := l.count.displacing()
+
+	l.mu.Lock()
+	l.counted, l.displacing = counted, displacing
+	l.claimed.merge(&settled, -1)
+	l.mu.Unlock()
+	fn()
+	return err
+}
+
+// Age returns the time since the last refresh began.
+func (l *Ledger) Age() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Since(l.refreshed)
+}
+
+// Reserve charges c, unless its owner has no room for it. After a success, the caller must call Settle once the
+// write has finished. displaces reports whether the owner's writes threaten the recent history of others.
+func (l *Ledger) Reserve(c *Claim, quotas *Quotas) (displaces bool, refusal *command.Error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for prefix, n := range c.Hourly.All() {
+		if limit, used := quotas.limitOf(prefix), l.counted.hourly.Of(prefix)+l.claimed.hourly.Of(prefix); used+n > limit {
+			return false, command.ErrQuotaExceeded.With("%q is limited to %d %s; it has had %d, and the write would add %d", prefix, limit, command.BytesPerHour, used, n)
+		}
+	}
+	for r, n := range c.Amounts {
+		counted, claimed, capacity := &l.counted.pools[r], &l.claimed.pools[r], l.cfg.Capacity[r]
+		total := counted.Total() + claimed.Total() + n
+		if n == 0 || c.Exempt() || total <= capacity/2 {
+			continue
+		}
+		if own := counted.Of(c.Owner) + claimed.Of(c.Owner); own+n > max(share.Limit(capacity, total), capacity/smallShare) {
+			return false, command.ShareExceeded(command.Resource(r), own, capacity)
+		}
+	}
+	l.claimed.add(c, 1)
+	return l.displacing[c.Owner] && !c.Exempt(), nil
+}
+
+// Settle ends a claim, whether or not its write has succeeded.
+func (l *Ledger) Settle(c *Claim) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	queued := c.Amounts[command.ResourceWrites]
+	c.Amounts[command.ResourceWrites] = 0
+	l.claimed.pools[command.ResourceWrites].Add(c.Owner, -queued)
+	l.settled.add(c, 1)
+	if l.unread += queued; uint64(l.unread) > l.cfg.History.Bytes/windowParts || time.Since(l.refreshed) > refreshEvery {
+		wake.TrySend(l.wanted, struct{}{})
+	}
+}
+
+// IsHalfFull reports whether at least half of r was in use at the last refresh.
+func (l *Ledger) IsHalfFull(r command.Resource) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.counted.pools[r].Total() >= l.cfg.Capacity[r]/2
+}
+
+// maxHourlyListed is the number of hourly quotas that a report lists.
+const maxHourlyListed = 10
+
+// Report returns the current use of all resources, and of the fullest hourly quotas.
+func (l *Ledger) Report(ctx context.Context, known func(command.Owner) command.OwnerInfo) (all []command.ResourceUsage, err error) {
+	add := func(r command.Resource, p *share.Pool[command.Owner], capacity int64) {
+		describe := func(o command.Owner) command.OwnerInfo { return cmp.Or(known(o), l.count.names[o]) }
+		all = append(all, share.Report(command.ResourceUsage{Name: r.String(), Unit: "bytes", Capacity: capacity}, p, describe))
+	}
+	err = l.read(ctx, func() {
+		add(command.ResourceHistory, &l.count.history.Pool, l.count.history.size)
+		for r := range command.ResourceWrites {
+			add(r, &l.count.held[r], l.cfg.Capacity[r])
+		}
+		l.mu.Lock()
+		add(command.ResourceWrites, &l.claimed.pools[command.ResourceWrites], l.cfg.Capacity[command.ResourceWrites])
+		l.mu.Unlock()
+		var hourly []command.ResourceUsage
+		for prefix, used := range l.count.hourly.All() {
+			if limit := l.cfg.Quotas().limitOf(prefix); limit > 0 {
+				hourly = append(hourly, command.ResourceUsage{Name: command.HourlyQuota + prefix, Unit: "bytes", Used: used, Capacity: limit, Owners: []command.OwnerUsage{}})
+			}
+		}
+		slices.SortFunc(hourly, func(a, b command.ResourceUsage) int {
+			return cmp.Or(cmp.Compare(b.Ratio(), a.Ratio()), cmp.Compare(a.Name, b.Name))
+		})
+		all = append(all, hourly[:min(len(hourly), maxHourlyListed)]...)
+	})
+	return all, err
+}

@@ -1,0 +1,212 @@
+package node
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/ledger"
+)
+
+const (
+	// DefaultSessionBytes is the default of Config.SessionBytes. With it, the sessions of a site fit into the
+	// one message in which earlier releases send them to an edge.
+	DefaultSessionBytes = 32 << 20
+	// loginBytes is the capacity of command.ResourceLogins, which is enough for half a million tokens.
+	loginBytes = 256 << 20
+	// recordOverhead is about the size of a system record's name and fixed fields.
+	recordOverhead = 128
+
+	// historyWait is how long the leader holds back a write before the sender must propose it again, and
+	// maxHistoryGap the longest pause that one write causes.
+	historyWait   = 3 * time.Second
+	maxHistoryGap = 5 * time.Second
+	// smallWrite is the size up to which a write does not wait behind its owner's larger ones, as it may be a heartbeat.
+	smallWrite = 1 << 10
+
+	// purgeAfter is how long expired results and lock-delays may stay while there is room for them.
+	purgeAfter = 10 * time.Minute
+)
+
+// shareGate runs on the leader, and admits a write only if its owner stays within its share of the cluster's resources.
+type shareGate struct {
+	*env
+	state   ChargeState
+	cluster *clusterView
+	gate    interface {
+		submit(ctx context.Context, w groupcommit.Write) (command.Result, error)
+		submitOwn(c command.Command) error
+		hasResultOf(onceKey string) bool
+		spaceToRenew(c command.Command) (space uint64, ok bool)
+	}
+
+	ledger       *ledger.Ledger
+	small, large *share.Pacer // for the writes that displace history
+	quotas       atomic.Pointer[cachedQuotas]
+}
+
+// cachedQuotas holds the hourly quotas as of a value of State.SettingsChanged.
+type cachedQuotas struct {
+	changed uint64
+	*ledger.Quotas
+}
+
+func (sg *shareGate) newLedger() *ledger.Ledger {
+	return ledger.New(ledger.Config{
+		State: sg.state, History: sg.cfg.History, Quotas: sg.hourlyQuotas,
+		Now: func() command.Stamp { now, _ := sg.cluster.stamp(); return now },
+		Capacity: ledger.Amounts{
+			command.ResourceResults: sg.cfg.OnceBytes, command.ResourceSessions: sg.cfg.SessionBytes,
+			command.ResourceLogins: loginBytes, command.ResourceWrites: groupcommit.MaxQueuedBytes,
+		},
+	})
+}
+
+// hourlyQuotas returns those that can be read. The state machine rejects writes while any cannot.
+func (sg *shareGate) hourlyQuotas() *ledger.Quotas {
+	changed := sg.state.SettingsChanged()
+	if c := sg.quotas.Load(); c != nil && c.changed == changed {
+		return c.Quotas
+	}
+	view, err := sg.state.View()
+	if err != nil {
+		return &ledger.Quotas{}
+	}
+	defer view.Close()
+	quotas, err := ledger.ReadQuotas(view)
+	if err == nil {
+		sg.quotas.Store(&cachedQuotas{changed, quotas})
+	}
+	return quotas
+}
+
+// submit commits a client's write. A refusal is returned as the write's result, which all releases treat as final.
+func (sg *shareGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+	quotas := sg.hourlyQuotas()
+	claim := sg.estimate(&w, quotas)
+	if claim.Owner == 0 && !quotas.Any() || sg.state.Level() < command.LevelFleets {
+		return sg.gate.submit(ctx, w)
+	}
+	if claim.Hourly.Total() > 0 && sg.ledger.Age() > time.Second { // as at a new leader
+		sg.refresh(ctx)
+	}
+	displaces, refusal := sg.ledger.Reserve(&claim, quotas)
+	if refusal != nil { // it may rest on estimates or old figures, or the write may add nothing
+		if sg.refresh(ctx); sg.gate.hasResultOf(w.Once) {
+			claim = ledger.Claim{}
+		} else if _, renews := sg.gate.spaceToRenew(w.Command); renews {
+			claim.Hourly = share.Pool[string]{}
+		}
+		if displaces, refusal = sg.ledger.Reserve(&claim, quotas); refusal != nil {
+			return command.Result{Err: refusal}, nil
+		}
+	}
+	defer sg.ledger.Settle(&claim)
+	if displaces && w.Adds && !sg.awaitHistory(ctx, &w) {
+		return command.Result{Err: command.ErrHistoryShare}, nil
+	}
+	return sg.gate.submit(ctx, w)
+}
+
+// refresh updates the ledger, as far as a write can wait for that.
+func (sg *shareGate) refresh(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = sg.ledger.Refresh(ctx)
+}
+
+// estimate returns what w will use if it succeeds.
+func (sg *shareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledger.Claim {
+	claim, size := ledger.Claim{User: share.UserOf(w.Author)}, int64(len(w.Encoded))
+	claim.Amounts[command.ResourceWrites] = max(size, groupcommit.MaxQueuedBytes/groupcommit.MaxQueuedWrites)
+	if w.Once != "" && claim.Owner != 0 {
+		claim.Amounts[command.ResourceResults] = recordOverhead + 2*int64(len(w.Once)) + sg.resultSize(w.Command)
+	}
+	switch c := w.Command.(type) {
+	case *command.SessionCreate:
+		claim.Amounts[command.ResourceSessions] = size
+	case *command.Lock:
+		if c.Wait && !c.Resume {
+			claim.Amounts[command.ResourceSessions] = size
+		}
+	case *command.SettingsChange:
+		for _, change := range c.Changes {
+			if login, ok := command.LoginOf(change.Name, change.Value); ok && w.Author == nil {
+				claim.User, claim.Amounts[command.ResourceLogins] = share.UserOf(login), recordOverhead+int64(len(change.Value))
+			}
+		}
+	case *command.Transfer:
+		if c.Mirror != "" { // quotas never reject a mirror
+			return claim
+		}
+	}
+	if quotas.Any() {
+		for op := range command.Ops(w.Command) {
+			if op.Verb.Writes() && !op.Verb.Deletes() {
+				quotas.Add(&claim.Hourly, op.Key, len(op.Key)+len(op.Value))
+			}
+		}
+	}
+	return claim
+}
+
+// resultSize estimates the records in the stored result of c, which has their keys but not their values.
+func (sg *shareGate) resultSize(c command.Command) (size int64) {
+	const fields = 16
+	if c.Kind() != command.KindTxn {
+		return 0
+	}
+	for op := range command.Ops(c) {
+		if size += fields + int64(len(op.Key)); op.Verb != command.VerbGetTree {
+			continue
+		}
+		if view, err := sg.state.View(); err == nil { // the write gate reports these errors
+			_ = view.ScanKeys(op.Key, "", func(key string, _ uint64) bool {
+				size += fields + int64(len(key))
+				return size <= sg.cfg.OnceBytes
+			})
+			view.Close()
+		}
+	}
+	return size
+}
+
+// awaitHistory spreads the scarce part of history over the time for which it is protected. It reports whether w may proceed.
+func (sg *shareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) bool {
+	size, pacer := uint64(len(w.Encoded)), sg.small
+	if space, renews := sg.gate.spaceToRenew(w.Command); renews {
+		size = space
+	}
+	if size > smallWrite {
+		pacer = sg.large
+	}
+	part := float64(size) / (float64(sg.cfg.History.Bytes) * (1 - command.ScarceAt))
+	gap := min(time.Duration(part*float64(min(sg.cfg.History.Age, ledger.ProtectedHistory))), maxHistoryGap)
+	ctx, cancel := context.WithTimeout(ctx, min(historyWait, sg.cfg.Wait/2))
+	defer cancel()
+	_, err := pacer.Wait(ctx, func(int64) time.Duration { return gap })
+	return err == nil
+}
+
+// purgeLoop deletes expired results and lock-delays while this node leads, until the node stops.
+func (sg *shareGate) purgeLoop() {
+	retry.Every(sg.ctx, compactionInterval, func() {
+		for sg.needsPurge() && sg.gate.submitOwn(&command.Purge{}) == nil && retry.Sleep(sg.ctx, expiryPause) {
+			sg.refresh(sg.ctx)
+		}
+	})
+}
+
+// needsPurge reports whether a purge is due. Only a lack of room justifies the first command that prevents a downgrade.
+func (sg *shareGate) needsPurge() bool {
+	clock, scarce := sg.cluster.tenure(), sg.ledger.IsHalfFull(command.ResourceResults)
+	if clock == nil || sg.state.Level() < command.LevelFleets || !scarce && !sg.state.HasUsedLevel(command.LevelFleets) {
+		return false
+	}
+	first, err := sg.state.FirstExpiry()
+	return err == nil && first <= clock.now() && (scarce || time.Duration(clock.now()-first) >= purgeAfter)
+}
