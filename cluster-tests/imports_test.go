@@ -106,8 +106,12 @@ var importMap = []rule{
 		"it is tested without a node"},
 	{"node/internal/sessiontimer", []string{"command"},
 		"it is tested without a node"},
+	{"internal/share", []string{"command", "internal/util/retry"},
+		"it divides resources among owners, whatever the resources are"},
+	{"node/internal/ledger", []string{"command", "internal/share", "internal/util/retry", "internal/util/wake"},
+		"it counts what the store reports, and needs no cluster"},
 	{"node", []string{
-		"command", "internal/peerproto", "internal/util/bytesutil", "internal/util/deadline",
+		"command", "internal/peerproto", "internal/share", "node/internal/ledger", "internal/util/bytesutil", "internal/util/deadline",
 		"internal/util/flight", "internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog",
 		"node/internal/linkmap", "node/internal/pending", "node/internal/promoter",
 		"node/internal/sessiontimer",
@@ -168,7 +172,7 @@ var importMap = []rule{
 	{"internal/configfiles/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
 		"it converts between files and records, and knows nothing about the network"},
 	{"internal/transfer", []string{
-		"command", "internal/security/acl", "internal/util/bytesutil", "internal/util/retry", "store/disk",
+		"command", "internal/security/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "store/disk",
 	},
 		"it compares and copies between stores, in a node or in the CLI"},
 	{"internal/transfer/foreign", []string{
@@ -188,7 +192,7 @@ var importMap = []rule{
 		"it encodes JSON, whatever it describes"},
 	{"http", []string{
 		"command", "http/fastconn", "http/internal/connlimit", "http/internal/jsonenc", "internal/backup/undo",
-		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/keycopy", "internal/security/acl", "internal/security/login", "internal/transfer",
+		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/keycopy", "internal/security/acl", "internal/security/login", "internal/share", "internal/transfer",
 		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "ui",
 	},
 		"it declares the interfaces that it needs, so that the API is tested without a cluster"},
@@ -198,7 +202,7 @@ var importMap = []rule{
 		"it reads and writes like any client, so that ACLs apply to it"},
 	{"internal/agent", []string{
 		"command", "docs", "fsm", "http", "internal/backup", "internal/homeclock", "internal/peerproto", "internal/security/acl",
-		"internal/security/pki", "internal/security/tlsnet", "internal/transfer", "internal/transfer/jobs",
+		"internal/security/pki", "internal/security/tlsnet", "internal/share", "internal/transfer", "internal/transfer/jobs",
 		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem", "internal/util/retry", "internal/util/wake",
 		"node", "readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog",
 		"store/subset", "transport",

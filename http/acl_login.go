@@ -80,6 +80,13 @@ func (s *Server) postLogin(x *exchange) error {
 	}
 	if err != nil {
 		x.failedLogin = &failedLogin{l.AuthMethod, err.Error()}
+		limited := errors.Is(err, command.ErrTooManyRequests)
+		if limited {
+			x.setHeader("Retry-After", "1")
+		}
+		if limited || s.cfg.Meter.Contended(0) { // a failed login has no owner to charge
+			x.delayRejection()
+		}
 		return err
 	}
 	// A client that tracks its site can then learn it from a saved secret, even after the token has expired.
@@ -183,6 +190,10 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 		return nil, err
 	}
 	secret, term := newUUID(), s.status.Status().Term
+	unbound := newLoginToken(m, claims, l, secret)
+	if err := s.admitLogin(ctx, &unbound); err != nil {
+		return nil, err
+	}
 	var (
 		t       acl.Token
 		reply   tokenReply
@@ -190,7 +201,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 		refused bool
 	)
 	err = s.readTokens(ctx, false, func(v command.View) (err error) {
-		t = newLoginToken(m, claims, l, secret)
+		t = unbound
 		if version, err = grant(v, m, claims, &t); err != nil {
 			return err
 		}
@@ -222,7 +233,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 func newLoginToken(m *acl.AuthMethod, claims *login.Claims, l command.Login, secret string) acl.Token {
 	now := time.Now().UTC()
 	t := acl.Token{
-		Secret: acl.Hash(secret), Accessor: newUUID(), Description: "token created via login", Local: m.TokenLocality != "global",
+		Secret: acl.Hash(secret), Accessor: newUUID(), Description: command.LoginDescription, Local: m.TokenLocality != "global",
 		Created: now, Expires: now.Add(cmp.Or(m.MaxTokenTTL, defaultLoginTTL)), AuthMethod: m.Name, Workload: claims.Workload(),
 	}
 	if claims.Subject != "" {

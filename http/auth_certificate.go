@@ -17,9 +17,12 @@ type tlsConn interface{ ConnectionState() tls.ConnectionState }
 // tlsConnKey is the context key for the tlsConn of a request.
 type tlsConnKey struct{}
 
-// withConn adds the TLS connection that c wraps, if there is one, to ctx.
+// withConn adds the counted connection and the TLS connection that c wraps, if it does, to ctx.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	for {
+		if counted, ok := c.(*countedConn); ok {
+			ctx = context.WithValue(ctx, connectionKey{}, counted)
+		}
 		if s, ok := c.(tlsConn); ok {
 			return context.WithValue(ctx, tlsConnKey{}, s)
 		}

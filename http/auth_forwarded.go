@@ -38,6 +38,9 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 		return f.Author, nil
 	}
 	who, err := s.identifyForwarded(ctx, f)
+	if err == nil && s.paceForwarded(ctx, who, f) {
+		who, err = s.identifyForwarded(ctx, f) // the token may have changed meanwhile
+	}
 	if mode == "" && s.enforcement.ofLeader.Load() == 0 && (err != nil || who.Accessor == acl.Anonymous) {
 		return nil, s.unknownModeError()
 	}
@@ -65,7 +68,7 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 	if f.Author != nil {
 		author = *f.Author
 	}
-	author.Accessor, author.Token = who.ID, who.Description
+	author.Accessor, author.Token, author.Administrator = who.ID, who.Description, who.IsAdministrator()
 	return &author, nil
 }
 

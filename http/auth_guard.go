@@ -117,6 +117,9 @@ func (x *exchange) authorize(rt *route) error {
 	if err := g.lookUpCertificate(rt); err != nil {
 		return err
 	}
+	if err := x.openAccount(rt); err != nil {
+		return err
+	}
 	if err := x.checkTokenRate(); err != nil {
 		return err
 	}
@@ -404,6 +407,10 @@ func (s *Server) readTokens(ctx context.Context, newest bool, fn func(command.Vi
 
 // Propose implements Store.
 func (g *guard) Propose(ctx context.Context, c command.Command) (command.Result, error) {
+	return g.x.proposePaced(ctx, c, func() (command.Result, error) { return g.propose(ctx, c) })
+}
+
+func (g *guard) propose(ctx context.Context, c command.Command) (command.Result, error) {
 	if err := g.identify(); err != nil {
 		return command.Result{}, err
 	}
@@ -519,6 +526,9 @@ var guardedReads = sync.Pool{New: func() any {
 	r := &guardedRead{}
 	r.run = func(v command.View) error {
 		r.view.viewMetadata, r.view.view = v, v
+		if x := r.view.g.x; x.scans {
+			defer x.oweTime(time.Now())
+		}
 		return r.fn(&r.view)
 	}
 	return r

@@ -56,10 +56,17 @@ type tokenRates struct {
 
 type rateKey struct {
 	group string // the token's rate group, or else its accessor ID
-	// renewals is set for the separate bucket of session renewals. A program that exceeds its limit
-	// should not lose its locks as well.
-	renewals bool
+	lane  lane
 }
+
+// lane selects one of a token's buckets. A program that exceeds its limit should not lose its locks or its token as well.
+type lane uint8
+
+const (
+	laneRequests lane = iota
+	laneRenewals
+	laneLogins
+)
 
 // take is like bucket.take for the bucket with the given key.
 func (r *tokenRates) take(key rateKey, rate float64, now time.Time) (wait int) {
@@ -97,7 +104,11 @@ func (x *exchange) checkTokenRate() error {
 	if t.RateLimit == 0 {
 		return nil
 	}
-	wait := x.s.rates.take(rateKey{cmp.Or(t.RateGroup, t.Accessor), x.base == "/v1/session/renew"}, t.RateLimit, x.start)
+	key := rateKey{cmp.Or(t.RateGroup, t.Accessor), laneRequests}
+	if x.base == "/v1/session/renew" {
+		key.lane = laneRenewals
+	}
+	wait := x.s.rates.take(key, t.RateLimit, x.start)
 	if wait == 0 {
 		return nil
 	}

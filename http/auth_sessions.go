@@ -85,9 +85,7 @@ func (g *guard) mayEndSession(ctx context.Context, id string) error {
 	_, err := g.store.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		s, err := v.Session(id)
 		foreign = !who.MayUnder(acl.Write, s.Root) && s.Root != ""
-		locks, ok := v.(interface {
-			ClaimsOf(session string, fn func(key string) bool) error
-		})
+		locks, ok := v.(sessionDetails)
 		if err != nil || foreign || !ok { // an edge leaves the decision to the leader
 			return err
 		}

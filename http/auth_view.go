@@ -190,7 +190,12 @@ func (v guardedView) RetainedLocks(prefix string, fn func(key, session string) b
 }
 
 func (v guardedView) Sessions(fn func(command.Session) bool) error {
+	who := v.g.identity()
+	seesOwners := who.Root == "" && who.May(acl.Read, acl.Operator, "")
 	return v.view.Sessions(func(s command.Session) bool {
+		if seesOwners {
+			s.Creator = creatorOf(v.view, s.ID)
+		}
 		return !v.g.knowsSession(&s) || !v.g.identity().May(acl.Read, acl.Session, s.Node) || fn(s)
 	})
 }

@@ -521,6 +521,7 @@ func (u *undoRun) line(v any) {
 func (u *undoRun) send() error {
 	defer u.x.resetReply()
 	u.x.extendWriteDeadline()
+	defer u.x.payForPiece(len(u.x.out))
 	return cmp.Or(u.x.write(u.x.out), nethttp.NewResponseController(u.x.w).Flush())
 }
 

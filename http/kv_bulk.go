@@ -40,13 +40,13 @@ func (s *Server) putBulk(x *exchange) error {
 	prefix := x.pathArg()
 	waits, err := x.parseWaits()
 	if err = cmp.Or(checkKey(prefix), err); err == nil {
-		err = x.waitFor(s.admission.uploads, 1, errNoUploadSlot)
+		err = x.waitFor(s.admission.uploads, 1, admissionTimeout, errNoUploadSlot)
 	}
 	if err != nil {
 		x.discardBody(false)
 		return err
 	}
-	defer s.admission.uploads.Release(1)
+	defer s.admission.uploads.Release(x.user, 1)
 	// Progress is sent while the body is still arriving.
 	_ = nethttp.NewResponseController(x.w).EnableFullDuplex()
 	// net/http cancels the request's context when the body is interrupted. That would hide the
@@ -701,6 +701,7 @@ func (e *export) send() error {
 	}
 	x.extendWriteDeadline()
 	_, err := x.w.Write(x.out)
+	x.payForPiece(2 * len(x.out)) // an export reads without a view, so this includes its scan
 	x.out = x.out[:0]
 	return err
 }

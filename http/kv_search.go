@@ -105,6 +105,7 @@ func (s *Server) getSearch(x *exchange) error {
 	x.markHiddenKeys(wanted.prefix, revision)
 	x.w.Header()["Content-Type"] = kindNDJSON
 	x.begin(nethttp.StatusOK)
+	defer func() { x.payForPiece(len(x.out)) }()
 	for {
 		x.extendWriteDeadline()
 		if x.write(x.out) != nil || reached.Done || x.r.Context().Value(headKey{}) != nil {

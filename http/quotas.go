@@ -52,10 +52,13 @@ func (x *exchange) visibleQuotaError(err error) error {
 	return err
 }
 
-// countQuotaRejection counts the request as rejected by a quota, if p says so.
+// countQuotaRejection counts the request as rejected by a quota or another limit, if p says so.
 func (x *exchange) countQuotaRejection(p *problem) {
 	if x.overQuota = p.code == command.ErrQuotaExceeded.Code; x.overQuota {
 		x.s.metrics.overQuota.Add(1)
+	}
+	if x.account != nil && (x.overQuota || p.status == nethttp.StatusTooManyRequests || p.hint == command.OverShareRemedy) {
+		x.account.Reject()
 	}
 }
 
@@ -66,10 +69,14 @@ func (s *Server) putQuota(x *exchange) error {
 		return err
 	}
 	if limits == (command.QuotaLimits{}) {
-		return badRequest("Invalid quota: it has no limit").advise("set MaxKeys, MaxBytes or both")
+		return badRequest("Invalid quota: it has no limit").advise("set MaxKeys, MaxBytes or MaxBytesPerHour")
 	}
 	tooMany := badRequest(fmt.Sprintf("Invalid quota: the cluster has %d quotas, which is the limit", command.MaxQuotas)).advise("delete a quota first")
-	return x.changeQuota(limits, fmt.Sprintf("%d keys, %d bytes", limits.MaxKeys, limits.MaxBytes), tooMany)
+	described := fmt.Sprintf("%d keys, %d bytes", limits.MaxKeys, limits.MaxBytes)
+	if limits.MaxBytesPerHour > 0 {
+		described += fmt.Sprintf(", %d bytes per hour", limits.MaxBytesPerHour)
+	}
+	return x.changeQuota(limits, described, tooMany)
 }
 
 // deleteQuota serves DELETE /v1/quotas/PREFIX.

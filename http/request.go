@@ -4,12 +4,14 @@ import (
 	nethttp "net/http"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gin-gonic/gin"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/internal/share"
 )
 
 const (
@@ -67,6 +69,13 @@ type exchange struct {
 	ownGuard guard
 
 	memory bodyMemory
+
+	// user and account are zero unless the request has a valid token. owed is the share.Cost that it has yet to
+	// pay, and scans is set if its reads may visit many keys.
+	user    share.User
+	account *share.Account
+	owed    atomic.Int64
+	scans   bool
 
 	read keyRead
 	// known is the index that the client of a blocking query has already seen. The query waits for
@@ -223,6 +232,10 @@ func (x *exchange) release() {
 	x.s, x.store, x.guard, x.w, x.setter, x.r = nil, nil, nil, nil, nil, nil
 	x.login, x.failedLogin, x.object, x.id, x.span = false, nil, nil, "", nil
 	x.ownGuard, x.changes = guard{}, nil
+	if x.account != nil {
+		x.user, x.account, x.scans = share.User{}, nil, false
+		x.owed.Store(0)
+	}
 	x.read.clear()
 	x.compact = false
 	x.known, x.pending, x.indenter, x.lateStatus, x.overQuota = 0, pending{}, nil, 0, false

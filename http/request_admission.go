@@ -4,9 +4,8 @@ import (
 	"context"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
 )
 
 // A write holds its body in memory, in up to three copies, until the leader has decided it. These
@@ -48,16 +47,16 @@ var (
 // A small body that has already arrived completely queues for the short pool instead. That way,
 // clients that stall in the middle of large values cannot hold up ordinary writes.
 type admission struct {
-	shared, reserved, short, waiting, uploads *semaphore.Weighted
+	shared, reserved, short, waiting, uploads *share.Semaphore
 	reservedBytes                             int64
 }
 
 func newAdmission(maxValue int64) admission {
 	size := max(minReservedBodyBytes, 2*maxValue)
 	return admission{
-		shared: semaphore.NewWeighted(sharedBodyBytes), waiting: semaphore.NewWeighted(waitingBodyBytes),
-		reserved: semaphore.NewWeighted(size), reservedBytes: size, short: semaphore.NewWeighted(shortBodyBytes),
-		uploads: semaphore.NewWeighted(maxUploads),
+		shared: share.NewSemaphore(sharedBodyBytes, 0), waiting: share.NewSemaphore(waitingBodyBytes, 0),
+		reserved: share.NewSemaphore(size, 0), reservedBytes: size, short: share.NewSemaphore(shortBodyBytes, 0),
+		uploads: share.NewSemaphore(maxUploads, maxUploads),
 	}
 }
 
@@ -65,7 +64,7 @@ func newAdmission(maxValue int64) admission {
 // fields shared and reserved is positive.
 type bodyMemory struct {
 	shared, reserved int64
-	pool             *semaphore.Weighted // the semaphore that reserved was taken from
+	pool             *share.Semaphore // the semaphore that reserved was taken from
 	waited           bool
 }
 
@@ -77,7 +76,7 @@ func (x *exchange) admitBody(received, size, whole int64) error {
 	if whole <= smallBody || m.reserved > 0 || size <= m.shared {
 		return nil
 	}
-	if a.shared.TryAcquire(size - m.shared) {
+	if a.shared.TryAcquire(x.user, size-m.shared) {
 		m.shared = size
 		return nil
 	}
@@ -85,17 +84,17 @@ func (x *exchange) admitBody(received, size, whole int64) error {
 	if received == whole && whole <= unadmittedBuffer {
 		pool = a.short
 	}
-	if whole = min(whole, a.reservedBytes); !pool.TryAcquire(whole) {
-		if !a.waiting.TryAcquire(received) {
+	if whole = min(whole, a.reservedBytes); !pool.TryAcquire(x.user, whole) {
+		if !a.waiting.TryAcquire(x.user, received) {
 			return errNoBodyMemory
 		}
-		err := x.waitFor(pool, whole, errNoBodyMemory)
-		if a.waiting.Release(received); err != nil {
+		err := x.waitFor(pool, whole, admissionTimeout, errNoBodyMemory)
+		if a.waiting.Release(x.user, received); err != nil {
 			return err
 		}
 		m.waited = true
 	}
-	a.shared.Release(m.shared)
+	a.shared.Release(x.user, m.shared)
 	m.shared, m.reserved, m.pool = 0, whole, pool
 	return nil
 }
@@ -104,24 +103,31 @@ func (x *exchange) admitBody(received, size, whole int64) error {
 func (x *exchange) releaseBody() {
 	switch m := x.memory; {
 	case m.shared > 0:
-		x.s.admission.shared.Release(m.shared)
+		x.s.admission.shared.Release(x.user, m.shared)
 	case m.reserved > 0:
-		m.pool.Release(m.reserved)
+		m.pool.Release(x.user, m.reserved)
 	}
 	x.memory = bodyMemory{}
 }
 
-// waitFor acquires n units of sem. It returns the given error if that takes longer than
-// admissionTimeout, or command.ErrStopping if the server stops first.
-func (x *exchange) waitFor(sem *semaphore.Weighted, n int64, busy error) error {
-	if sem.TryAcquire(n) {
+// waitFor acquires n units of sem. It returns the error busy if that takes longer than the timeout, or
+// command.ErrStopping if the server stops first. A token that is being slowed down waits for its own
+// earlier requests, so it gets more time.
+func (x *exchange) waitFor(sem *share.Semaphore, n int64, timeout time.Duration, busy error) error {
+	if sem.TryAcquire(x.user, n) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(x.r.Context(), admissionTimeout)
+	ctx, cancel := context.WithTimeout(x.r.Context(), max(timeout, maxHoldBack))
 	defer cancel()
 	defer context.AfterFunc(x.s.stopping, cancel)()
+	account := x.account
+	defer time.AfterFunc(timeout, func() {
+		if account == nil || !account.DelayedWithin(timeout) {
+			cancel()
+		}
+	}).Stop()
 	switch {
-	case sem.Acquire(ctx, n) == nil:
+	case sem.Acquire(ctx, x.user, n) == nil:
 		return nil
 	case x.s.stopping.Err() != nil:
 		return command.ErrStopping

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
 )
 
 // stalledServer returns a server whose writes block until commit is closed. waiting counts the
@@ -98,7 +99,7 @@ func TestAdmission_BoundsBodiesOfStalledWrites(t *testing.T) {
 			close(commit)
 			want(t, <-small, nethttp.StatusOK, "true")
 			synctest.Wait()
-			if a := s.admission; !a.shared.TryAcquire(sharedBodyBytes) || !a.reserved.TryAcquire(a.reservedBytes) || !a.short.TryAcquire(shortBodyBytes) || !a.waiting.TryAcquire(waitingBodyBytes) {
+			if a := s.admission; !a.shared.TryAcquire(share.User{}, sharedBodyBytes) || !a.reserved.TryAcquire(share.User{}, a.reservedBytes) || !a.short.TryAcquire(share.User{}, shortBodyBytes) || !a.waiting.TryAcquire(share.User{}, waitingBodyBytes) {
 				t.Errorf("%s: memory was not released", name)
 			}
 		})

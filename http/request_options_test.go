@@ -149,6 +149,7 @@ var promisesOfRoutes = map[string]string{
 
 	"GET /v1/site-labels":            boundedRead,
 	"GET /v1/site-policies":          boundedRead,
+	"GET /v1/usage":                  "",
 	"GET /v1/quotas":                 boundedRead,
 	"PUT /v1/quotas/*prefix":         "cas",
 	"DELETE /v1/quotas/*prefix":      "cas",

@@ -47,6 +47,7 @@ func (x *exchange) reply(status int, kind []string) error {
 	if x.indenter == nil && (size > bufferedByServer || status >= nethttp.StatusBadRequest) {
 		x.setHeader("Content-Length", strconv.FormatInt(size, 10))
 	}
+	x.payForReply(size)
 	x.begin(status)
 	for _, b := range x.more {
 		if x.write(b) != nil {
@@ -97,6 +98,7 @@ func (x *exchange) replyStatus(status int, v any) error {
 
 // replyEmpty sends a status and headers only.
 func (x *exchange) replyEmpty(status int) error {
+	x.payForReply(0)
 	x.begin(status)
 	x.w.WriteHeaderNow()
 	return nil
@@ -172,7 +174,7 @@ func (x *exchange) fail(err error) {
 	} else if p.status >= 500 && x.s.log.IsDebug() {
 		x.log().Debug("request failed", "method", x.r.Method, "path", x.loggablePath(), "error", err)
 	}
-	if x.countQuotaRejection(p); x.overQuota {
+	if x.countQuotaRejection(p); x.overQuota || p.code == command.ErrOnceFull.Code && x.account != nil {
 		x.delayRejection()
 	}
 	x.resetReply()

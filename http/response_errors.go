@@ -81,6 +81,8 @@ var errorTable = map[string]errorRow{
 	command.ErrKeyReused.Code:       {status: nethttp.StatusUnprocessableEntity},
 	command.ErrOnceFull.Code:        {status: nethttp.StatusTooManyRequests},
 
+	command.ErrTooManyRequests.Code: {status: nethttp.StatusTooManyRequests},
+
 	command.ErrJournal.Code:        {status: nethttp.StatusInternalServerError},
 	command.ErrUnknownJournal.Code: {status: nethttp.StatusNotFound},
 	command.ErrNotJournaled.Code:   {status: nethttp.StatusGatewayTimeout},
@@ -201,6 +203,10 @@ func explain(err error) (p *problem, known bool) {
 				}
 			case e.Code == command.ErrBusy.Code && strings.HasPrefix(e.Detail, command.LocksPaused): // not an overload
 				p.text, p.hint = e.Detail, command.LockPauseRemedy
+			case strings.HasPrefix(e.Detail, command.OverShare):
+				p.text, p.hint = e.Detail, command.OverShareRemedy
+			case e.Code == command.ErrQuotaExceeded.Code && strings.Contains(e.Detail, command.BytesPerHour):
+				p.hint = command.HourlyQuotaRemedy
 			case r.detail && e.Detail != "":
 				p.text = e.Detail
 			}

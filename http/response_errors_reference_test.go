@@ -145,7 +145,6 @@ var ownErrorDocs = []errorDoc{
 	{codeUnconfirmed, "409", "A change of ACLs or of the backup is probably a mistake", hintUnconfirmed},
 	{codeChanged, "409", "The object was modified after the given index", "read it again and retry the change"},
 	{codeTooLarge, "413", "names what is too large", "stay within the [limits](limits.md)"},
-	{codeTooMany, "429", "too many requests", "wait for the time in Retry-After, or raise the token's --rate-limit or the node's --rate-per-address"},
 	{codeTooManyConns, "429, 503", "too many connections from one address (429) or in total (503)", "reuse connections, or try another node"},
 	{codeCancelled, "500", "Request was cancelled", "read the key before you retry a write"},
 	{codeNoDatacenter, "500", errNoDatacenter.text, errNoDatacenter.hint},

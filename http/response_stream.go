@@ -6,12 +6,15 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
 )
 
 // newPageSlots returns the semaphore that limits how many pages of large responses are built at
 // once. It leaves half of the CPUs free for other work, such as the heartbeats that keep the leader
 // elected.
-func newPageSlots() chan struct{} { return make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)) }
+func newPageSlots() *share.Semaphore {
+	return share.NewSemaphore(int64(max(1, runtime.GOMAXPROCS(0)/2)), 0)
+}
 
 // stream sends a large list whose first page is in x.out. While x.read.hasNextPage is set,
 // it calls the given function to build the following page in x.out. It holds only one page at a
@@ -38,6 +41,7 @@ func (x *exchange) stream(next func() error) error {
 		}
 		if !x.read.hasNextPage {
 			x.endIndented()
+			x.payForPiece(len(x.out))
 			return nil
 		}
 		x.read.from = x.read.to
@@ -65,14 +69,13 @@ func (x *exchange) tryPages(next func() error) error {
 	return nil
 }
 
-// pageAt waits for a page slot, and then calls page with a view of the state at revision.
+// pageAt pays for the previous page, waits for a page slot, and then calls page with a view of the state at revision.
 func (x *exchange) pageAt(revision uint64, page func(command.View) error) error {
-	select {
-	case x.s.pageSlots <- struct{}{}:
-		defer func() { <-x.s.pageSlots }()
-	case <-x.r.Context().Done():
-		return x.r.Context().Err()
+	x.payForPiece(len(x.out))
+	if err := x.s.pageSlots.Acquire(x.r.Context(), x.user, 1); err != nil {
+		return err
 	}
+	defer x.s.pageSlots.Release(x.user, 1)
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}
 	_, err := x.store.Read(x.r.Context(), o, func(v command.View) error {
 		x.resetReply()

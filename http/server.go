@@ -15,13 +15,13 @@ import (
 	"github.com/gin-gonic/gin"
 	"github.com/hashicorp/go-hclog"
 	"go.opentelemetry.io/otel/trace"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/http/internal/connlimit"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/security/login"
+	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
@@ -30,7 +30,7 @@ import (
 const (
 	DefaultSessionTTLMin = 10 * time.Second
 	DefaultOnceRetention = 15 * time.Minute
-	DefaultOnceBytes     = 64 << 20
+	DefaultOnceBytes     = command.DefaultOnceBytes
 )
 
 // Config configures a Server. The zero value of each field selects a sensible default.
@@ -103,6 +103,10 @@ type Config struct {
 	// Quotas returns the quotas in the local state, with their usage. By default there are none.
 	Quotas func() ([]command.Quota, error)
 
+	// Meter records who uses this node. Usage reports on the whole cluster; by default, only Meter is reported.
+	Meter *share.Meter
+	Usage UsageSource
+
 	// Audit, if set, receives one line of JSON for each request that is denied or that changes the
 	// cluster's configuration or ACLs. Each line is a single call of Write.
 	Audit io.Writer
@@ -156,6 +160,7 @@ func (c *Config) fill() {
 	fill(&c.SessionTTLMin, DefaultSessionTTLMin)
 	fill(&c.OnceRetention, DefaultOnceRetention)
 	fill(&c.OnceBytes, DefaultOnceBytes)
+	fill(&c.Meter, &share.Meter{})
 	if c.Log == nil {
 		c.Log = hclog.NewNullLogger()
 	}
@@ -198,12 +203,13 @@ type Server struct {
 
 	barriers       barriers
 	feeds          *feedHub
-	pageSlots      chan struct{}       // see newPageSlots
-	responseMemory *semaphore.Weighted // bytes of large transaction results not yet sent
-	copies         *semaphore.Weighted // steps of copies and moves in progress
+	pageSlots      *share.Semaphore // see newPageSlots
+	responseMemory *share.Semaphore // bytes of large transaction results not yet sent
+	copies         *share.Semaphore // steps of copies and moves in progress
 	admission      admission
 	limiter        *connlimit.Limiter
 	clients        clients
+	openConns      connectionPool
 	rates          tokenRates
 	tokens         *acl.Resolver // nil if Config.ACL is nil
 	enforcement    enforcement
@@ -257,9 +263,12 @@ func New(cfg Config, n Node) *Server {
 	s.connections, s.disconnect = context.WithCancel(context.Background())
 	s.barriers.timeout, s.cancelGrace = barrierTimeout, cancelGrace
 	s.toNetHTTP, s.handoffEnded = newHandoff(), make(chan struct{})
-	s.feeds, s.pageSlots, s.responseMemory = newFeedHub(s), newPageSlots(), semaphore.NewWeighted(maxResponseMemory)
-	s.copies = semaphore.NewWeighted(maxCopies)
+	s.feeds, s.pageSlots, s.responseMemory = newFeedHub(s), newPageSlots(), share.NewSemaphore(maxResponseMemory, 0)
+	s.copies = share.NewSemaphore(maxCopies, maxCopies)
 	s.admission = newAdmission(cfg.MaxValue)
+	s.openConns.capacity = s.connectionCapacity
+	fill[UsageSource](&s.cfg.Usage, ownUsage{s})
+	s.registerResources()
 	s.untilEnforced = &untilEnforced{n, s}
 	if cfg.ACL != nil {
 		s.tokens = &acl.Resolver{Read: s.lookUpTokens, Changed: n.SettingsChanged, Records: cfg.ACL.Records, Default: s.defaultAccess, Now: cfg.ACL.Now, Expired: cfg.ACL.Expired, Site: n.Status().Site}
@@ -267,7 +276,7 @@ func New(cfg Config, n Node) *Server {
 			s.log.Warn("cannot fetch the signing keys of an auth method", "method", method, "error", err)
 		}
 	}
-	s.metrics = newMetrics(&s.cfg, n)
+	s.metrics = newMetrics(&s.cfg, n, s.scrapeUsage)
 	handlers := map[string]fastconn.Handler{}
 	s.engine = s.newEngine(handlers)
 	s.fast = fastconn.New(s.fastConfig(handlers))
@@ -305,6 +314,9 @@ func (s *Server) Serve(l net.Listener) error {
 	if s.tokens != nil {
 		go s.reportUsesLoop()
 		go s.sweepLoginsLoop()
+		if !s.isEdge() {
+			go s.sweepSessionsLoop()
+		}
 		if s.cfg.ACL.View != nil {
 			go s.recordACLModeLoop()
 		}

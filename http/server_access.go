@@ -10,8 +10,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/connlimit"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -88,7 +90,7 @@ func (s *Server) admit(conn net.Conn) (net.Conn, *connlimit.Rejection) {
 	access := s.cfg.Access()
 	address, local := access.addressOf(conn.RemoteAddr().String())
 	if local {
-		return conn, nil
+		return s.openConns.add(conn, nil), nil
 	}
 	if !access.admits(address) {
 		return nil, &connlimit.Rejection{Status: nethttp.StatusForbidden, Text: fmt.Sprintf("%s is not allowed to use this node: the address is not in --allow-clients", address)}
@@ -112,8 +114,7 @@ func (s *Server) admit(conn net.Conn) (net.Conn, *connlimit.Rejection) {
 	if one.conns == nil {
 		one.conns = map[*countedConn]struct{}{}
 	}
-	counted := &countedConn{Conn: conn}
-	counted.closed = func() { c.closed(address, counted) }
+	counted := s.openConns.add(conn, func(conn *countedConn) { c.closed(address, conn) })
 	one.conns[counted] = struct{}{}
 	return counted, nil
 }
@@ -169,6 +170,9 @@ type countedConn struct {
 	net.Conn
 	once   sync.Once
 	closed func()
+
+	claimed atomic.Bool   // set once the owner is final
+	owner   command.Owner // guarded by connectionPool.mu
 }
 
 // Close implements net.Conn.

@@ -24,7 +24,11 @@ func (s *Server) getMultiplex(x *exchange) error {
 	if !ok {
 		return badRequest("This connection cannot be upgraded")
 	}
-	base := x.r.Clone(context.WithValue(s.requests, tlsConnKey{}, x.r.Context().Value(tlsConnKey{})))
+	ctx := s.requests
+	for _, key := range []any{tlsConnKey{}, connectionKey{}} {
+		ctx = context.WithValue(ctx, key, x.r.Context().Value(key))
+	}
+	base := x.r.Clone(ctx)
 	for _, name := range []string{"Connection", "Upgrade"} {
 		base.Header.Del(name)
 	}

@@ -137,6 +137,7 @@ func routes() []route {
 		{method: put, path: "/v1/snapshot", params: everywhere, handle: (*Server).putSnapshot, rule: ruleACLWrite},
 		{method: get, path: "/v1/sites", params: blocking, handle: (*Server).getSites, rule: ruleToken, edge: true},
 		{method: get, path: "/v1/sites/:name/applied", params: blocking, handle: (*Server).getApplied, rule: ruleToken, edge: true},
+		{method: get, path: "/v1/usage", params: everywhere, handle: (*Server).getUsage, rule: ruleOperatorRead, edge: true},
 		{method: get, path: "/v1/lag", params: everywhere, handle: (*Server).getLag, rule: ruleToken, edge: true},
 		{method: get, path: "/v1/replica/status", params: everywhere, handle: (*Server).getReplicaStatus, rule: ruleAgentRead, edge: true},
 		{method: put, path: "/v1/replica/pause", params: everywhere, handle: (*Server).pauseReplica, rule: ruleAgentWrite, edge: true},

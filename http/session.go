@@ -198,7 +198,7 @@ func (x *exchange) endSession(revoke bool) error {
 	if err != nil {
 		return err
 	}
-	if _, err := x.propose(&command.SessionDestroy{ID: id, Revoke: revoke}); err != nil {
+	if _, err := x.propose(&command.SessionDestroy{ID: id, Revoke: revoke || x.mustRevoke(id)}); err != nil {
 		return err
 	}
 	return x.replyValue(true)
@@ -327,6 +327,10 @@ func appendSession(b []byte, s *command.Session) []byte {
 		b = append(b, s.ServiceChecks...)
 	} else {
 		b = append(b, "null"...)
+	}
+	if a := s.Creator; a != nil {
+		b = append(b, `,"Owner":`...)
+		b = jsonenc.AppendString(b, command.OwnerInfo{AccessorID: a.Accessor, Description: a.Token, Root: s.Root}.String())
 	}
 	b = append(b, `,"CreateIndex":`...)
 	b = jsonenc.AppendUint(b, s.CreateRevision)

@@ -61,7 +61,7 @@ func DescribeMetrics(others []Metric) []MetricInfo {
 		{refusedConnections.Name, "counter", refusedConnections.Help, nil},
 		{quotaRejections.Name, "counter", quotaRejections.Help, nil},
 	}
-	for _, m := range slices.Concat(nodeMetrics, journalMetrics, edgeMetrics, quotaMetrics) {
+	for _, m := range slices.Concat(nodeMetrics, journalMetrics, edgeMetrics, quotaMetrics, usageMetrics) {
 		all = append(all, MetricInfo{"holdfast_" + m.name, typeName[m.kind == prometheus.CounterValue], m.help, m.labels})
 	}
 	for _, m := range others {
@@ -70,7 +70,7 @@ func DescribeMetrics(others []Metric) []MetricInfo {
 	return all
 }
 
-func newMetrics(cfg *Config, n StatusSource) *metrics {
+func newMetrics(cfg *Config, n StatusSource, usage func() command.Usage) *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		requests: prometheus.NewHistogramVec(requestSeconds, requestLabels),
@@ -82,7 +82,7 @@ func newMetrics(cfg *Config, n StatusSource) *metrics {
 		prometheus.NewGaugeFunc(requestsInFlight, func() float64 { return float64(m.inFlight.Load()) }),
 		prometheus.NewCounterFunc(refusedConnections, func() float64 { return float64(m.refused.Load()) }),
 		prometheus.NewCounterFunc(quotaRejections, func() float64 { return float64(m.overQuota.Load()) }),
-		newNodeCollector(cfg, n),
+		newNodeCollector(cfg, n, usage),
 	)
 	for _, o := range cfg.Metrics {
 		if o.Counter {
@@ -132,6 +132,7 @@ type scrape struct {
 	journals []command.Journal // set only on the leader
 	backup   command.Backup
 	quotas   []command.Quota
+	usage    command.Usage
 	edges    *edgeCounts // set only on the leader
 }
 
@@ -252,14 +253,15 @@ type nodeCollector struct {
 	backups Backups // may be nil
 	edges   edgeCounter
 	quotas  func() ([]command.Quota, error)
+	usage   func() command.Usage
 	node    StatusSource
 	descs   []*prometheus.Desc // parallel to metrics
 }
 
-func newNodeCollector(cfg *Config, n StatusSource) *nodeCollector {
+func newNodeCollector(cfg *Config, n StatusSource, usage func() command.Usage) *nodeCollector {
 	c := &nodeCollector{
-		node: n, backups: cfg.Backups, edges: edgeCounter{registry: cfg.Edges}, quotas: cfg.Quotas,
-		metrics: slices.Concat(nodeMetrics, journalMetrics, edgeMetrics, quotaMetrics),
+		node: n, backups: cfg.Backups, edges: edgeCounter{registry: cfg.Edges}, quotas: cfg.Quotas, usage: usage,
+		metrics: slices.Concat(nodeMetrics, journalMetrics, edgeMetrics, quotaMetrics, usageMetrics),
 	}
 	for _, m := range c.metrics {
 		c.descs = append(c.descs, prometheus.NewDesc("holdfast_"+m.name, m.help, m.labels, nil))
@@ -276,7 +278,7 @@ func (c *nodeCollector) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *nodeCollector) Collect(out chan<- prometheus.Metric) {
-	s := &scrape{node: c.node.Status(), replica: c.node.ReplicaStatus()}
+	s := &scrape{node: c.node.Status(), replica: c.node.ReplicaStatus(), usage: c.usage()}
 	quotas, _ := c.quotas() // other metrics report a state that cannot be read
 	s.quotas = exportedQuotas(quotas)
 	if s.node.State == "Leader" {

@@ -40,6 +40,7 @@ func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
 	}
 	t := x.s.Transfers(a)
 	if g := x.guard; g != nil {
+		t.Node = meteredStore{x.s.unguarded, x}
 		t.Who = func(context.Context) (*acl.Identity, error) {
 			err := g.identify()
 			return g.identity(), err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -19,14 +20,13 @@ func (s *Server) postYAML(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	select {
 	// Limit concurrent parses, because a syntax tree is many times larger than its text.
-	case s.pageSlots <- struct{}{}:
-	case <-x.r.Context().Done():
-		return x.r.Context().Err()
+	if err := s.pageSlots.Acquire(x.r.Context(), x.user, 1); err != nil {
+		return err
 	}
 	problem := func() string {
-		defer func() { <-s.pageSlots }()
+		defer s.pageSlots.Release(x.user, 1)
+		defer x.oweTime(time.Now())
 		return yamlProblem(text)
 	}()
 	return x.replyValue(struct{ Problem string }{problem})

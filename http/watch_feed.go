@@ -382,6 +382,7 @@ func (f *feed) send(b []byte) error {
 	}
 	// A failed flush cancels the request's context.
 	_ = nethttp.NewResponseController(f.x.w).Flush()
+	f.x.payForPiece(len(b))
 	return nil
 }
 

@@ -1,16 +1,14 @@
 package http
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	nethttp "net/http"
 	"strconv"
 	"strings"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
 )
 
 // proposeAndReply proposes a write, and responds with true or false depending on whether its
@@ -169,11 +167,9 @@ func (x *exchange) awaitInHeaders(w waits, revision uint64) {
 
 // acquire takes n units of a resource that a write needs. It returns the error busy if they do not
 // become available in time, and otherwise a function that the caller must call to release them.
-func (x *exchange) acquire(resource *semaphore.Weighted, n int64, busy error) (release func(), err error) {
-	ctx, cancel := context.WithTimeoutCause(x.r.Context(), x.s.cfg.WriteTimeout, busy)
-	defer cancel()
-	if resource.Acquire(ctx, n) != nil {
-		return nil, context.Cause(ctx)
+func (x *exchange) acquire(resource *share.Semaphore, n int64, busy error) (release func(), err error) {
+	if err := x.waitFor(resource, n, x.s.cfg.WriteTimeout, busy); err != nil {
+		return nil, err
 	}
-	return func() { resource.Release(n) }, nil
+	return func() { resource.Release(x.user, n) }, nil
 }

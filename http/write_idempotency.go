@@ -29,6 +29,9 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 	}
 	key = x.storedIdempotencyKey(key, c)
 	once := &command.Once{Key: key, Retention: x.s.cfg.OnceRetention, Limit: uint64(x.s.cfg.OnceBytes), Command: c}
+	if x.user.Administrator {
+		once.Limit += once.Limit / 8 // even many tokens together cannot lock out an operator
+	}
 	sum := sha256.Sum256(command.Append(nil, c))
 	copy(once.Request[:], sum[:])
 	return once, nil

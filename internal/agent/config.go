@@ -90,6 +90,8 @@ type Config struct {
 	// on all nodes.
 	OnceRetention time.Duration
 	OnceBytes     int64
+	// SessionBytes is the total size of sessions and lock waiters that tokens share.
+	SessionBytes int64
 
 	// LogRetention is the approximate number of bytes of Raft log that are kept, so that a node
 	// that was offline can catch up from the log.

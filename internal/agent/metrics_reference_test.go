@@ -33,6 +33,7 @@ var metricSections = []struct{ title, prefixes, note string }{
 	{"State transfers", "copies_", ""},
 	{"Disk", "disk_", "Of the slow, full, stalled and failed metrics, only the one for the most severe current condition is 1."},
 	{"Store", "store_", ""},
+	{"Shared resources", "usage_", "Every node exports its own [shared resources](shared-resources.md) and its ten costliest clients. The leader adds the resources of the cluster."},
 	{"Quotas", "quota_", "Every member exports these metrics for each [quota](api.md#quotas)."},
 	{"HTTP", "http_", ""},
 	{"TLS", "tls_", "Only nodes that use TLS export these metrics. For alerts, prefer the timestamp to the number of days."},

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/backup"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/node"
@@ -295,6 +296,7 @@ func (r *nodeRun) configureNode() error {
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader, Strict: cfg.Strict,
+		OnceBytes: cfg.OnceBytes, SessionBytes: cfg.SessionBytes, Meter: &share.Meter{},
 		OwnCA: cfg.TLS.Mode == TLSAuto, TrustedCAs: r.certificates.caFingerprints, RepeatDeletions: acl.RepeatDeletions, CheckSeed: r.checkVoterTLS,
 		MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Login: r.serveLogin, CheckTokens: checkTokens, Problem: r.memberProblem, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked, Edges: edgeFeed{r},
 		SetAside: func(ctx context.Context, after uint64) error {
@@ -455,6 +457,7 @@ func (r *nodeRun) newNode() (err error) {
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
 		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Lockouts: n, Logins: n, Edges: front, Quotas: r.state.Quotas, Dial: r.host.dial,
+		Meter: r.nodeConfig.Meter, Usage: n,
 		Access: r.clientAccess(), ACL: r.acl(r.state.View), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), jobMetrics(r.jobs), r.certificates.metrics(), r.clockMetrics()), Log: r.log.Named("http"),
 	}, front)
 	return nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -116,7 +117,7 @@ func (n *testNode) want(pairs string) {
 }
 
 func (n *testNode) under(prefix string, except ...string) *Cluster {
-	s := &Server{Node: n, MaxValue: command.DefaultMaxValue, CheckKey: func(string) error { return nil }, Slots: make(chan struct{}, 1)}
+	s := &Server{Node: n, MaxValue: command.DefaultMaxValue, CheckKey: func(string) error { return nil }, Slots: share.NewSemaphore(1, 0)}
 	return &Cluster{Scope: command.Scope{Prefix: prefix, Except: except}, Call: func(ctx context.Context, sent *Request) (_ *Reply, err error) {
 		r, got := &Request{}, &Reply{}
 		if r.Items, err = n.carry(Encode(sent, sent.Items), r); err != nil {

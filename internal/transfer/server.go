@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/share"
 )
 
 // MaxExcept is the maximum number of prefixes that a scope may exclude.
@@ -35,7 +36,7 @@ type Server struct {
 	MaxValue uint64
 	CheckKey func(key string) error
 	// Slots is a semaphore that limits the number of concurrent page reads.
-	Slots chan struct{}
+	Slots *share.Semaphore
 	// Log, if set, records destructive writes and changes of ownership.
 	Log hclog.Logger
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -91,12 +92,11 @@ func (c *call) query(ctx context.Context, at Position, q *Query) (page Page, err
 	if err := c.viewAt(ctx, o, at, func(command.View) error { return nil }); err != nil {
 		return page, err
 	}
-	select {
-	case c.Slots <- struct{}{}:
-		defer func() { <-c.Slots }()
-	case <-ctx.Done():
-		return page, ctx.Err()
+	user := share.UserOf(&c.Author)
+	if err := c.Slots.Acquire(ctx, user, 1); err != nil {
+		return page, err
 	}
+	defer c.Slots.Release(user, 1)
 	err = c.viewAt(ctx, readStale, at, func(v command.View) (err error) {
 		mirrored, err := command.ReadMirroredScopes(v)
 		if err == nil {

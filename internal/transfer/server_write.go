@@ -20,7 +20,9 @@ func (c *call) propose(ctx context.Context, cmd command.Command) (command.Result
 	if err := c.view(ctx, readStale, CheckLevel); err != nil {
 		return command.Result{}, err
 	}
-	res, err := c.Node.Propose(command.WithAuthor(ctx, &c.Author), cmd)
+	author := c.Author
+	author.Administrator = c.who.IsAdministrator()
+	res, err := c.Node.Propose(command.WithAuthor(ctx, &author), cmd)
 	return res, cmp.Or(err, res.Err)
 }
 

@@ -101,6 +101,7 @@ type agentFlags struct {
 	tlsMode                   string
 	logLevel, logFormat       string
 	maxValue, maxDataSize     cliutil.ByteSize
+	sessionBytes              cliutil.ByteSize
 	historyBytes, onceBytes   cliutil.ByteSize
 	logRetention, catchUpRate cliutil.ByteSize
 	wanRate                   cliutil.ByteSize
@@ -115,7 +116,7 @@ type agentFlags struct {
 func NewCommand(run Runner) *cobra.Command {
 	f := agentFlags{
 		maxValue: command.DefaultMaxValue, historyBytes: cliutil.ByteSize(node.DefaultHistory.Bytes), logRetention: node.DefaultLogRetention,
-		onceBytes: http.DefaultOnceBytes, diskReserve: cliutil.ByteSize(disk.DefaultLimits.Reserve),
+		onceBytes: http.DefaultOnceBytes, sessionBytes: node.DefaultSessionBytes, diskReserve: cliutil.ByteSize(disk.DefaultLimits.Reserve),
 	}
 	cmd := &cobra.Command{
 		Use:   "agent --node NAME --site NAME --data-dir DIR [flags]",

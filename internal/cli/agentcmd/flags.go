@@ -67,6 +67,7 @@ func (f *agentFlags) add(flags *pflag.FlagSet) {
 		fs.StringVar(&f.defaultRead, "default-read", "stale", "consistency `mode` on a learner for reads that specify none: stale or leader")
 		fs.DurationVar(&f.SessionTTLMin, "session-ttl-min", http.DefaultSessionTTLMin, "minimum TTL of a session, 1s to 24h")
 		fs.DurationVar(&f.OnceRetention, "idempotency-retention", http.DefaultOnceRetention, "time for which the results of writes with idempotency keys are kept, 1s to 168h")
+		fs.Var(&f.sessionBytes, "session-bytes", "total size of sessions and lock waiters that ACL tokens share, 1MiB to 4GiB")
 		fs.Var(&f.onceBytes, "idempotency-bytes", "maximum total size of the kept results of writes with idempotency keys, 1MiB to 4GiB")
 	})
 	cliutil.InSection(flags, "History and replication flags", func(fs *pflag.FlagSet) {

@@ -101,6 +101,7 @@ func (f agentFlags) check() (Config, error) {
 	}
 
 	c.MaxValue, c.MaxDataSize, c.OnceBytes = int(f.maxValue), uint64(f.maxDataSize), int64(f.onceBytes)
+	c.SessionBytes = int64(f.sessionBytes)
 	c.History.Bytes, c.LogRetention, c.Disk.Reserve = uint64(f.historyBytes), uint64(f.logRetention), uint64(f.diskReserve)
 	c.CatchUpRate, c.WANRate = int64(f.catchUpRate), int64(f.wanRate)
 	c.AskLeader = f.defaultRead == "leader"
@@ -116,6 +117,7 @@ func (f agentFlags) check() (Config, error) {
 		oneOf("--default-read", f.defaultRead, "stale", "leader"),
 		inRange("--session-ttl-min", c.SessionTTLMin, minSessionTTLMin, maxSessionTTLMin),
 		inRange("--idempotency-retention", c.OnceRetention, minOnceRetention, maxOnceRetention),
+		inRange("--session-bytes", f.sessionBytes, minOnceBytes, maxOnceBytes),
 		inRange("--idempotency-bytes", f.onceBytes, minOnceBytes, maxOnceBytes),
 		atLeast("--log-retention-outage", c.LogOutage, minLogOutage),
 		require(c.ScrubPeriod == 0 || c.ScrubPeriod >= time.Minute, "use 1m or more, or 0 to disable scrubbing", "--scrub-period %v is out of range", c.ScrubPeriod),

@@ -18,6 +18,8 @@ type Authorizer struct {
 	// always requires a rule.
 	defaultAccess Access
 	trees         [numResources]ruleTree
+	// administers is set if a rule, and not just the default, allows changing ACLs or operating the cluster.
+	administers bool
 }
 
 // New returns an authorizer for the rules. defaultAccess applies when no rule matches.
@@ -46,6 +48,8 @@ func New(rules []Rule, defaultAccess Access) *Authorizer {
 	if len(limits) > 0 {
 		*keys = newRuleTree(append(limits, keys.rules...))
 	}
+	operates := a.Decide(Write, Operator, "")
+	a.administers = a.May(Write, ACL, "") || operates.Allowed && operates.Rule != nil
 	return a
 }
 

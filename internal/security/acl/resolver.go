@@ -412,3 +412,11 @@ func (r *Resolver) rulesOf(p *Policy) ([]Rule, error) {
 	r.parsed[p.ID] = parsedPolicy{p.Rules, rules}
 	return rules, nil
 }
+
+// IsAdministrator reports whether the identity is exempt from the limits on shared resources. It may be nil.
+func (i *Identity) IsAdministrator() bool { return i != nil && i.Root == "" && i.administers }
+
+// OwnerInfo describes the identity as a user of shared resources.
+func (i *Identity) OwnerInfo() command.OwnerInfo {
+	return command.OwnerInfo{AccessorID: i.ID, Description: i.Description, Root: i.Root}
+}

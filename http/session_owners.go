@@ -1,0 +1,129 @@
+package http
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+)
+
+const (
+	// orphanLife is how long an idle session without a TTL outlasts its owner. A program may keep a session while
+	// its token is replaced, so this is long.
+	orphanLife = 24 * time.Hour
+	// orphanCheckEvery is how often the leader looks for such sessions.
+	orphanCheckEvery = 10 * time.Minute
+)
+
+// sessionDetails is implemented by the views of members, but not by those of edges. Package store describes the methods.
+type sessionDetails interface {
+	SessionCreator(id string) *command.Author
+	ClaimsOf(session string, fn func(key string) bool) error
+}
+
+// creatorOf returns the author of a session, or nil if v does not know its token.
+func creatorOf(v command.View, id string) *command.Author {
+	if details, ok := v.(sessionDetails); ok {
+		if a := details.SessionCreator(id); a != nil && a.Accessor.Owner() != 0 {
+			return a
+		}
+	}
+	return nil
+}
+
+// mustRevoke reports whether the client is ending the session of another token whose holder may not notice
+// before its TTL has passed. Consul's tools have only one way to end a session. One without a lock-delay has opted out.
+func (x *exchange) mustRevoke(id string) (revoke bool) {
+	if x.user.Owner == 0 {
+		return false
+	}
+	_, _ = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error { // a destroy needs no replica
+		s, err := v.Session(id)
+		if err == nil && s.LockDelay > 0 && s.Lifetime() > 0 {
+			creator := creatorOf(v, id)
+			revoke = creator != nil && creator.Accessor.Owner() != x.user.Owner && checkSupport(v, command.LevelFleets, "") == nil
+		}
+		return err
+	})
+	return revoke
+}
+
+// sweepSessionsLoop ends the sessions that findOrphans has listed for orphanLife, until the server stops.
+// All members keep track of that time, so that an election does not restart it.
+func (s *Server) sweepSessionsLoop() {
+	var since map[string]time.Time
+	for retry.Sleep(s.stopping, orphanCheckEvery) {
+		since = s.sweepSessions(s.stopping, since, time.Now())
+	}
+}
+
+// sweepSessions is one round of sweepSessionsLoop. It takes and returns the times at which sessions were first listed.
+func (s *Server) sweepSessions(ctx context.Context, since map[string]time.Time, now time.Time) map[string]time.Time {
+	var orphans []string
+	if !s.checksTokens() || s.readTokens(ctx, false, func(v command.View) (err error) {
+		orphans, err = s.findOrphans(v)
+		return err
+	}) != nil {
+		return nil
+	}
+	next, ended := map[string]time.Time{}, 0
+	for _, id := range orphans {
+		if next[id] = cmp.Or(since[id], now); now.Sub(next[id]) < orphanLife || s.status.Status().State != "Leader" {
+			continue
+		}
+		var idle bool
+		if s.readTokens(ctx, true, func(v command.View) error { idle = isIdle(v, id); return nil }) == nil && idle {
+			if res, err := s.unguarded.Propose(ctx, &command.SessionDestroy{ID: id, Revoke: true}); err == nil && res.OK {
+				ended++
+			}
+		}
+	}
+	if ended > 0 {
+		s.log.Info("ended idle sessions without a TTL whose tokens are gone or have lost their rights", "sessions", ended)
+	}
+	return next
+}
+
+// findOrphans returns the idle sessions without a TTL whose owner has no token left that may use them.
+func (s *Server) findOrphans(v command.View) (ids []string, err error) {
+	var endless []command.Session
+	if err := v.Sessions(func(session command.Session) bool {
+		if session.Lifetime() == 0 {
+			endless = append(endless, session)
+		}
+		return true
+	}); err != nil || len(endless) == 0 {
+		return nil, err
+	}
+	tokens, err := acl.Tokens(v)
+	accessors := map[command.Owner][]string{}
+	for _, t := range tokens {
+		owner := command.ParseUUID(t.Accessor).Owner()
+		accessors[owner] = append(accessors[owner], t.Accessor)
+	}
+	for _, session := range endless {
+		mayUse := func(accessor string) bool {
+			who, err := s.tokens.ByAccessor(v, accessor)
+			return !errors.Is(err, acl.ErrNotFound) && (err != nil || !who.Expired(s.tokens.Time()) && (who.DependsOnSite() || who.May(acl.Write, acl.Session, session.Node)))
+		}
+		if creator := creatorOf(v, session.ID); creator != nil && isIdle(v, session.ID) && !slices.ContainsFunc(accessors[creator.Accessor.Owner()], mayUse) {
+			ids = append(ids, session.ID)
+		}
+	}
+	return ids, err
+}
+
+// isIdle reports whether a session is known to neither hold nor await a lock.
+func isIdle(v command.View, id string) bool {
+	details, idle := v.(sessionDetails)
+	if !idle {
+		return false
+	}
+	err := details.ClaimsOf(id, func(string) bool { idle = false; return false })
+	return idle && err == nil
+}

@@ -1,0 +1,92 @@
+package http
+
+import (
+	"cmp"
+	"math"
+	"net"
+	nethttp "net/http"
+	"sync"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
+)
+
+// ownFiles is about the number of file descriptors that a node has open without any client.
+const ownFiles = 64
+
+// connectionPool charges each client connection to the token of its first request.
+type connectionPool struct {
+	capacity func() int64
+
+	mu   sync.Mutex
+	open share.Pool[command.Owner] // guarded by mu
+}
+
+// connectionCapacity returns the number of clients that the node can serve at once.
+func (s *Server) connectionCapacity() int64 {
+	files := int64(min(s.limiter.Limit(), math.MaxInt32))
+	return min(max(files-ownFiles, files/2), cmp.Or(int64(s.cfg.Access().Connections), files))
+}
+
+// Held implements share.Holdings.
+func (p *connectionPool) Held() (held share.Pool[command.Owner], capacity int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	held.Merge(&p.open, 1)
+	return held, p.capacity()
+}
+
+// connectionKey is the context key for the *countedConn of a request.
+type connectionKey struct{}
+
+// add counts a new connection, which has no owner yet.
+// The function closed, if any, is called once when it is closed.
+func (p *connectionPool) add(conn net.Conn, closed func(*countedConn)) *countedConn {
+	c := &countedConn{Conn: conn}
+	c.closed = func() {
+		if p.remove(c); closed != nil {
+			closed(c)
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.open.Add(0, 1)
+	return c
+}
+
+func (p *connectionPool) remove(c *countedConn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c.claimed.Store(true)
+	p.open.Add(c.owner, -1)
+}
+
+// claim makes u the owner of c, unless u has used up its share.
+func (p *connectionPool) claim(c *countedConn, u share.User) bool {
+	capacity := p.capacity()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !u.Exempt() && !p.open.Allows(u.Owner, 0, capacity) {
+		return false
+	}
+	if !c.claimed.Swap(true) {
+		c.owner = u.Owner
+		p.open.Add(0, -1)
+		p.open.Add(u.Owner, 1)
+	}
+	return true
+}
+
+// claimConnection rejects the first request on a connection if its token has too many others.
+func (x *exchange) claimConnection() error {
+	c, _ := x.r.Context().Value(connectionKey{}).(*countedConn)
+	if c == nil || c.claimed.Load() || x.s.openConns.claim(c, x.user) {
+		return nil
+	}
+	x.closeConnAfter()
+	x.setHeader("Retry-After", "1")
+	return &problem{
+		status: nethttp.StatusTooManyRequests, code: codeTooManyConns,
+		text: "too many connections: " + command.OverShare + " at this node", hint: "close or reuse connections, or use another node",
+	}
+}
