@@ -52,3 +52,9 @@ func withModifyIndex(ctx context.Context, r request) request {
 	}
 	return r
 }
+
+// Usage reports which tokens and login subjects use the cluster's shared resources. It needs operator:read.
+// An edge reports only on itself, and sets Meta.Edge.
+func (c *Client) Usage(ctx context.Context) (command.Usage, Meta, error) {
+	return call[command.Usage](ctx, c, getRequest("/v1/usage"))
+}

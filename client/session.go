@@ -35,6 +35,8 @@ type Session struct {
 	// up to twice as long. If TTL is empty, the session lives until it is destroyed.
 	TTL         string `json:",omitempty"`
 	CreateIndex uint64 `json:",omitempty"`
+	// Owner names the token or login subject that created the session. Members set it in lists for a token with operator:read.
+	Owner string `json:",omitempty"`
 }
 
 // wireSession is the JSON form of a Session in responses.
@@ -69,6 +71,7 @@ func (c *Client) createSession(ctx context.Context, r request, s Session) (id st
 	if d := s.LockDelay; d != nil && *d > 0 && *d < Duration(time.Microsecond) {
 		s.LockDelay = new(Duration(time.Microsecond))
 	}
+	s.Owner = "" // s may come from a list
 	r.path, r.contentType = "/v1/session/create", "application/json"
 	created, meta, err := callJSON[struct{ ID string }](ctx, c, r, s)
 	return created.ID, meta, err

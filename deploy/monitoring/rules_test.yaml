@@ -75,6 +75,17 @@ tests:
       - expr: count by (alertname) (ALERTS{alertname="HoldfastNodeAwaitsReadmission", alertstate="firing"})
         eval_time: 6m
         exp_samples: [{labels: '{alertname="HoldfastNodeAwaitsReadmission"}', value: 1}]
+  - name: a team has nearly filled the history
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_usage_ratio{job="holdfast", instance="n1", resource="history"}', values: 0.82x10}
+      - {series: 'holdfast_usage_largest_ratio{job="holdfast", instance="n1", resource="history", owner="a"}', values: 0.6x10}
+      - {series: 'holdfast_usage_ratio{job="holdfast", instance="n1", resource="sessions"}', values: 0.79x10}
+      - {series: 'holdfast_usage_largest_ratio{job="holdfast", instance="n1", resource="sessions", owner="b"}', values: 0.79x10}
+    promql_expr_test:
+      - expr: count by (alertname, owner) (ALERTS{alertname="HoldfastSharedResourceNearlyFull", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="HoldfastSharedResourceNearlyFull", owner="a"}', value: 1}]
   - name: one of two quotas is nearly full
     interval: 1m
     input_series:

@@ -228,6 +228,13 @@ alerts:
     summary: The keys under a prefix use 80% or more of their quota.
     cause: The keys or values under that prefix have grown. At 100%, writes that add to them fail with status 507.
     remedy: Have the owner of the prefix delete keys, or raise the quota with `holdfast quota set`.
+  - name: HoldfastSharedResourceNearlyFull
+    severity: warning
+    expr: holdfast_usage_largest_ratio and on (job, instance, resource) holdfast_usage_ratio >= 0.8
+    for: 1m
+    summary: A resource that all clients share is 80% or more used, and the label owner names its largest user.
+    cause: That user is about to be slowed down or rejected. If the resource is history, undo will soon reach back less far than `--history-age`.
+    remedy: Run `holdfast top`. Have the owner use less, limit it with `holdfast quota set --bytes-per-hour`, or enlarge the resource.
   - name: HoldfastRequestsFail
     node: true
     severity: warning
@@ -366,6 +373,7 @@ dashboards:
       - {title: Staleness, unit: s, expr: "holdfast_replica_staleness_seconds{$here}"}
       - {title: Learner lag, unit: bytes, legend: "{{learner}}", expr: "max by (learner) (holdfast_learner_lag_bytes{$here})"}
       - {title: Learner lag as a share of the retained log, unit: percentunit, legend: "{{learner}}", expr: "max by (learner) (holdfast_learner_log_used_ratio{$here})"}
+      - {title: Shared resources used, unit: percentunit, legend: "{{resource}}", expr: "max by (resource) (holdfast_usage_ratio{$here})"}
       - {title: Quotas used, unit: percentunit, legend: "{{prefix}}", expr: "max by (prefix) (holdfast_quota_used_ratio{$here})"}
       - {title: Edges, legend: "{{state}}", expr: "max by (state) (holdfast_edges{$here})"}
       - {title: Edge sites that need attention, legend: "{{site}} {{trouble}}", expr: "max by (site, trouble) (holdfast_edge_site_troubled_edges{$here}) or max by (site) (holdfast_edge_site_unreachable{$here}) or on () 0 * max(holdfast_edges{$here})"}

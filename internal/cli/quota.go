@@ -41,8 +41,8 @@ func quotaPrefix(arg string) (string, error) {
 
 func newQuotaSet() *cobra.Command {
 	var (
-		keys  uint64
-		bytes cliutil.ByteSize
+		keys          uint64
+		bytes, hourly cliutil.ByteSize
 	)
 	cmd := &cobra.Command{
 		Use:   "set PREFIX",
@@ -52,7 +52,8 @@ you do not give stays as it is, and 0 removes it.
 
 A write that would exceed a limit fails and changes nothing. Deletes, and other
 writes that add nothing, always work. Quotas may be nested, and a write must
-fit into all that contain its keys.
+fit into all that contain its keys. --bytes-per-hour also counts overwrites,
+which fill history; holdfast top shows how much of it is used.
 
 With {site} in PREFIX, each site gets an allowance of its own with these limits.
 A quota with exactly one site's prefix replaces that site's allowance.`,
@@ -62,6 +63,7 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 	}
 	cmd.Flags().Uint64Var(&keys, "keys", 0, "maximum number of keys")
 	cmd.Flags().Var(&bytes, "bytes", "maximum total size of the keys and their values, without history")
+	cmd.Flags().Var(&hourly, "bytes-per-hour", "maximum total size of the keys and values written within an hour")
 	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		prefix, err := quotaPrefix(args[0])
 		if err != nil {
@@ -84,8 +86,11 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 		if given("bytes") {
 			q.MaxBytes = uint64(bytes)
 		}
-		if !given("keys") && !given("bytes") || q.QuotaLimits == (command.QuotaLimits{}) {
-			return problem.New("give --keys or --bytes above 0, or remove the quota with holdfast quota delete", "no limit was given")
+		if given("bytes-per-hour") {
+			q.MaxBytesPerHour = uint64(hourly)
+		}
+		if !given("keys") && !given("bytes") && !given("bytes-per-hour") || q.QuotaLimits == (command.QuotaLimits{}) {
+			return problem.New("give --keys, --bytes or --bytes-per-hour above 0, or remove the quota with holdfast quota delete", "no limit was given")
 		}
 		if err := ifUnchanged(cmd.Context(), q.ModifyIndex, func(ctx context.Context) error {
 			_, err := c.SetQuota(ctx, prefix, q.QuotaLimits)
@@ -178,6 +183,16 @@ func quotaRows(quotas ...command.Quota) [][]string {
 		rows = append(rows, []string{
 			cmp.Or(q.Prefix, wholeStore), usage(units.Count, q.Keys, q.MaxKeys), usage(units.Bytes, q.Bytes, q.MaxBytes), fmt.Sprintf("%.0f%%", percent),
 		})
+	}
+	if slices.ContainsFunc(quotas, func(q command.Quota) bool { return q.MaxBytesPerHour > 0 }) {
+		rows[0] = append(rows[0], "PER HOUR")
+		for i, q := range quotas {
+			limit := "no limit"
+			if q.MaxBytesPerHour > 0 {
+				limit = units.Bytes(q.MaxBytesPerHour)
+			}
+			rows[1+i] = append(rows[1+i], limit)
+		}
 	}
 	return rows
 }

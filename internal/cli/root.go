@@ -43,7 +43,7 @@ HOLDFAST_TOKEN.`,
 		newACL(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), newEdges(), newExec(), newExport(),
 		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), newLogin(), newLogout(), newMan(), newMirror(), newMirrors(),
 		newOperator(), newQuota(), newRejoin(), newReplica(), newReplicas(), newRestore(), newSend(), newSession(), newSites(),
-		newSnapshot(), newStatus(), doctor.NewSupportBundleCommand(), newTxn(), newUndo(), newVersion())
+		newSnapshot(), newStatus(), doctor.NewSupportBundleCommand(), newTop(), newTxn(), newUndo(), newVersion())
 }
 
 // prepareFlags runs before every command. It fills in flags from the root command's flags, the

@@ -44,6 +44,7 @@ var declaredCommands = map[string]commandFlags{
 	"txn":             {notEmpty: "await journaled", args: []string{"-"}, unobservable: "all force"},                                                 // needs a delete-tree
 	"quota set":       {},
 	"backup require":  {notEmpty: "journaled"},
+	"top":             {},
 	"quota list":      {},
 	"quota delete":    {},
 	"session list":    {args: []string{}},

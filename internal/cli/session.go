@@ -63,6 +63,12 @@ func sessionRows(sessions []client.Session) [][]string {
 		}
 		rows = append(rows, []string{s.ID, excerpt([]byte(s.Name)), s.Node, ttl, string(s.Behavior), delay, fmt.Sprint(s.CreateIndex)})
 	}
+	if slices.ContainsFunc(sessions, func(s client.Session) bool { return s.Owner != "" }) {
+		rows[0] = append(rows[0], "OWNER")
+		for i, s := range sessions {
+			rows[1+i] = append(rows[1+i], s.Owner)
+		}
+	}
 	return rows
 }
 

@@ -115,6 +115,9 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	}
 	e.host.Examine(cmd.Context(), local, f.timeout)
 	e.cluster = Examine(cmd.Context(), given.Addresses(), dial, f.timeout)
+	if cmd.Name() != "doctor" { // a support bundle leaves the organization
+		e.cluster.Usage.redact()
+	}
 	e.findings = Diagnose(e.host, e.cluster)
 	return e, cmd.Context().Err()
 }

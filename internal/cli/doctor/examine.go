@@ -25,6 +25,7 @@ type Cluster struct {
 	Edges        Edges
 	Placeholders Placeholders `json:",omitzero"`
 	Logins       Logins       `json:",omitzero"`
+	Usage        Usage        `json:",omitzero"`
 	Quotas       Quotas       `json:",omitzero"`
 	Access       Access       `json:",omitzero"`
 	Rotation     Rotation     `json:",omitzero"`
@@ -125,6 +126,10 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		c.Access = fetchAccess(ctx, dial, c.Nodes[i].Address)
 		if err := c.Quotas.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
 			c.Quotas.Unexamined = cliutil.Plain(err.Error())
+		}
+		// Other checks report an older member, and a token without operator:read.
+		if err := c.Usage.fetch(ctx, dial, c.Nodes[i].Address); err != nil && !older && !errors.Is(err, command.ErrForbidden) {
+			c.Usage.Unexamined = cliutil.Plain(err.Error())
 		}
 		if err := c.Logins.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
 			c.Logins.Unexamined = cliutil.Plain(err.Error())

@@ -184,6 +184,14 @@ groups:
         for: 5m
         labels:
           severity: warning
+      - alert: HoldfastSharedResourceNearlyFull
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastsharedresourcenearlyfull
+          summary: A resource that all clients share is 80% or more used, and the label owner names its largest user.
+        expr: holdfast_usage_largest_ratio and on (job, instance, resource) holdfast_usage_ratio >= 0.8
+        for: 1m
+        labels:
+          severity: warning
       - alert: HoldfastRequestsFail
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/reference/alerts.md#holdfastrequestsfail
