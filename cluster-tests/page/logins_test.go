@@ -10,6 +10,8 @@ import (
 	"encoding/base64"
 	"encoding/pem"
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -86,6 +88,8 @@ func TestAuthMethods_OnboardAndRemoveATeam(t *testing.T) {
 	}
 	p.clicks("Edit k8s").types("Issuer", "staging").clicks("Save").sees("BoundIssuer is removed or replaced").saves("Cancel")
 
+	p.opens("admin/tokens").clicks("Show 2 tokens of " + hostileName).sees("token created via login").finds(noMarkup).inspectsAll("logins")
+
 	var rules []struct{ ID, BindType string }
 	c.decode(&rules, "GET", "acl/binding-rules", "")
 	p.opens("admin/binding-rules").clicks("Edit policy team-a of k8s").types("Description", hostileName)
@@ -97,4 +101,35 @@ func TestAuthMethods_OnboardAndRemoveATeam(t *testing.T) {
 	p.clicks("Save").sees(overtaken).saves("Save").sees("== ops " + hostileName).finds(noMarkup)
 	p.clicks("Delete policy team-a of k8s").sees("no longer get this policy").saves("Delete").misses("== ops")
 	p.opens("admin/auth-methods").clicks("Delete k8s").sees("1 binding rule and 2 tokens").types("To confirm, type k8s", "k8s").saves("Delete").sees("No auth methods")
+}
+
+// readerWith is like reader, but a proxy replaces the responses for one path with body.
+func (c cluster) readerWith(path, body string) person {
+	return c.readerAt(c.behindProxy(nil, func(r *http.Response) error {
+		if r.Request.URL.Path == path {
+			r.Body.Close()
+			r.StatusCode, r.Body, r.Header = http.StatusOK, io.NopCloser(strings.NewReader(body)), http.Header{}
+		}
+		return nil
+	}).url)
+}
+
+func TestTokenList_GroupsTenThousandLogins(t *testing.T) {
+	skipUnlessAll(t)
+	var tokens []string
+	for i := range 10_000 {
+		description, owner := fmt.Sprintf(`token created via login as "web": {"pod":"%d"}`, i), 1
+		if i < 10 {
+			description, owner = "token created via login", 2+i
+		}
+		tokens = append(tokens, fmt.Sprintf(`{"AccessorID":"%08d-0000-0000-0000-%012x","Description":%q,"AuthMethod":"k%d","CreateTime":%q,"ExpirationTime":%[5]q}`,
+			i, owner, description, i%2, "2099-01-01T00:00:00Z"))
+	}
+	p := startCluster(t, "--acl").readerWith("/v1/acl/tokens", "["+strings.Join(tokens, ",")+"]")
+	began := time.Now()
+	p.opens("admin/tokens").sees("4 rows for 10,000 tokens", "No subject login: k0 Show 5 tokens")
+	loaded := time.Now()
+	p.clicks("Show 4,995 tokens of web").sees("1 to 50 of 4,999 rows").finds(`document.querySelectorAll("main tbody tr").length === 50`)
+	t.Logf("loaded in %v, expanded in %v", loaded.Sub(began), time.Since(loaded))
+	p.clicks("Hide 4,995 tokens of web").sees("4 rows").types("Filter tokens", "00007310-").sees(`"pod":"7310"`, "1 token")
 }

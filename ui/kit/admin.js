@@ -67,6 +67,7 @@ export const rowButton = (verb, record, action, kind) => button(`${verb}…`, ac
  *   words        returns the texts of a record that the filter searches
  *   columns, row the columns of the table, and a function that returns the cells of a record
  *   actions      returns the buttons of a record; its second argument says whether changes are allowed
+ *   group        optionally turns the matching records into the rows to show; its second argument redraws the list
  */
 export function showRecords({ root, key: tab, query, signal, live }, list) {
   const [one, many] = list.nouns;
@@ -84,28 +85,30 @@ export function showRecords({ root, key: tab, query, signal, live }, list) {
     draw();
   }
 
-  function pager(total) {
+  function pager(total, matches) {
     const turn = (text, by) => button(text, () => {
       first += by;
       draw();
     });
     return h("div.actions",
-      h("span.muted", total > page && `${number(first + 1)} to ${number(Math.min(total, first + page))} of `, plural(total, one, many)),
+      h("span.muted", total > page && `${number(first + 1)} to ${number(Math.min(total, first + page))} of `,
+        total !== matches && `${plural(total, "row")} for `, plural(matches, one, many)),
       first + page < total && turn("Next", page), first > 0 && turn("Previous", -page));
   }
 
   function draw() {
     const wanted = filter.trim().toLowerCase();
     const matching = records.filter((record) => list.words(record).some((word) => word?.toLowerCase().includes(wanted)));
-    if (first >= matching.length) first = 0;
-    const shown = matching.slice(first, first + page);
+    const listed = list.group?.(matching, draw) ?? matching;
+    if (first >= listed.length) first = 0;
+    const shown = listed.slice(first, first + page);
     const actions = shown.map((record) => list.actions(record, writable).filter(Boolean));
     bar.hidden = records.length === 0;
     render(top, intro(list.about, writable && button(`New ${one}…`, list.create, { kind: "primary", key: "n" })));
     if (matching.length === 0) return render(rows, records.length ? empty(`No ${one} matches the filter`) : empty(`No ${many}`, list.none));
     render(rows,
       recordTable(many, [...list.columns, actions.flat().length > 0 && ["Actions", "figure"]], shown.map((record, i) => [...list.row(record), h("div.actions", actions[i])])),
-      pager(matching.length));
+      pager(listed.length, matching.length));
   }
 
   const refresh = live("pulse", async () => {
