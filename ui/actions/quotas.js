@@ -20,22 +20,23 @@ function change(method, prefix, cas, options) {
 
 /** editQuota edits a quota, or creates one if none is given. A new one starts with the values of `like`. */
 export function editQuota(existing, like) {
-  const [quota, isNew] = [existing ?? { Prefix: like?.Prefix ?? "", MaxKeys: like?.MaxKeys ?? 0, MaxBytes: like?.MaxBytes ?? 0 }, !existing];
+  const [quota, isNew] = [existing ?? { Prefix: like?.Prefix ?? "", MaxKeys: like?.MaxKeys ?? 0, MaxBytes: like?.MaxBytes ?? 0, MaxBytesPerHour: like?.MaxBytesPerHour }, !existing];
   const prefix = textField(quota, "Prefix", "Prefix", { placeholder: "all keys", autofocus: isNew, disabled: !isNew, hint: "The quota covers all keys that begin with it, such as team-a/. With shops/{site}/, each site gets these limits." });
   const keys = limitField(quota, "MaxKeys", "Maximum number of keys");
   const bytes = sizeField(quota, "MaxBytes", "Maximum size", { hint: "For example, 100 MiB." });
+  const hourly = sizeField(quota, "MaxBytesPerHour", "Maximum writes per hour", { hint: "The total size of the keys and values written within an hour, such as 1 GiB." });
   const object = objector();
   return editRecord({
     noun, title: isNew ? "New quota" : "Edit the quota", record: quota, isNew, load,
-    fields: [prefix, keys, bytes],
+    fields: [prefix, keys, bytes, hourly],
     content: [
-      prefix.node, sideBySide(keys, bytes),
+      prefix.node, sideBySide(keys, bytes), hourly.node,
       h("p.muted", !isNew && !quota.PerSite && `The prefix now has ${plural(quota.Keys, "key")} and ${size(quota.Bytes)}. `, "A limit below the usage deletes nothing, but writes that add to the usage are rejected."),
     ],
-    async save({ Prefix, MaxKeys, MaxBytes, ModifyIndex }, signal) {
+    async save({ Prefix, MaxKeys, MaxBytes, MaxBytesPerHour, ModifyIndex }, signal) {
       const hazard = Prefix ? prefixHazard(Prefix) : "the prefix is empty, so the quota limits the whole store";
       if (isNew && hazard) object(hazard, Prefix);
-      await change("PUT", Prefix, isNew ? 0 : ModifyIndex, { json: { MaxKeys, MaxBytes }, signal });
+      await change("PUT", Prefix, isNew ? 0 : ModifyIndex, { json: { MaxKeys, MaxBytes, MaxBytesPerHour }, signal });
       toast("Saved the quota");
     },
   });

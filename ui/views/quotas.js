@@ -22,8 +22,8 @@ function usage(used, limit, format) {
 const eachSite = (limit, format) => (limit ? [format(limit), h("span.muted", " per site")] : h("span.muted", "no limit"));
 
 function row(q) {
-  if (q.PerSite) return [h("span.item", icon("folder"), name(q.Prefix)), eachSite(q.MaxKeys, number), eachSite(q.MaxBytes, size)];
-  return [keysOf(q.Prefix), usage(q.Keys, q.MaxKeys, number), usage(q.Bytes, q.MaxBytes, size)];
+  if (q.PerSite) return [h("span.item", icon("folder"), name(q.Prefix)), eachSite(q.MaxKeys, number), eachSite(q.MaxBytes, size), eachSite(q.MaxBytesPerHour, size)];
+  return [keysOf(q.Prefix), usage(q.Keys, q.MaxKeys, number), usage(q.Bytes, q.MaxBytes, size), q.MaxBytesPerHour ? `up to ${size(q.MaxBytesPerHour)}` : h("span.muted", "no limit")];
 }
 
 function actions(q, writable) {
@@ -46,7 +46,7 @@ export default async function showQuotas(view) {
     about: ["A write that would exceed a quota is rejected. Deletes always work.", !seesAll && " Only the quotas of keys that you may read are listed."],
     none: seesAll ? "A quota limits the number and the size of the keys under a prefix." : "No quota applies to the keys that you may read.",
     words: (q) => [q.Prefix],
-    columns: ["Prefix", "Keys", "Size"],
+    columns: ["Prefix", "Keys", "Size", "Writes per hour"],
     row, actions,
   });
 }
