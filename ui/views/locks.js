@@ -53,9 +53,9 @@ export default async function showLocks({ root, key: prefix, signal, live }) {
           lock.Waiters.length ? waiters(lock.Waiters) : h("span.muted", "no waiters"),
         ])),
       h("h2", "Sessions"),
-      sessions.length === 0 ? empty(`No sessions${readable[ofSessions]}`) : table("Sessions", ["Name", ["ID", "aside"], "Node", "TTL", "Lock delay", "On expiry", mayEnd.includes(true) && ["Action", "figure"]],
+      sessions.length === 0 ? empty(`No sessions${readable[ofSessions]}`) : table("Sessions", ["Name", ["ID", "aside"], sessions.some((s) => s.Owner) && "Owner", "Node", "TTL", "Lock delay", "On expiry", mayEnd.includes(true) && ["Action", "figure"]],
         sessions.map((s, i) => [
-          s.Name || "–", h("code", s.ID), s.Node, s.TTL || "none", span(s.LockDelay / 1e6), s.Behavior === "delete" ? "deletes its keys" : "releases its locks",
+          s.Name || "–", h("code", s.ID), h("bdi.name", s.Owner || "–"), s.Node, s.TTL || "none", span(s.LockDelay / 1e6), s.Behavior === "delete" ? "deletes its keys" : "releases its locks",
           mayEnd[i] && button("Destroy…", () => end(s), { kind: "danger", "aria-label": `Destroy ${called(s.ID)}` }),
         ])),
       all.length > limit && h("div", button("More sessions", more)));
