@@ -1,9 +1,9 @@
 // The parts that the administration views share: their styles, permission checks and lists of records.
 
 import { get } from "./api.js";
-import { fill, h, render } from "./dom.js";
+import { fill, h, render, svg } from "./dom.js";
 import { name, number, plural } from "./format.js";
-import { button, empty, input, table } from "./parts.js";
+import { badge, button, empty, input, table } from "./parts.js";
 import { link } from "./route.js";
 import { mayRead, mayWrite, on, state } from "./state.js";
 
@@ -50,6 +50,18 @@ export function recordTable(label, columns, rows) {
   for (const cell of card.querySelectorAll("td")) cell.dataset.label = titles[cell.cellIndex];
   card.classList.add("records");
   return card;
+}
+
+export const warnAt = 80; // percent, as in the alert
+
+/** usage renders the used part of a limit as text and as a bar. */
+export function usage(used, limit, format) {
+  if (!limit) return [format(used), h("span.muted", " (no limit)")];
+  const percent = Math.floor(used * 100 / limit);
+  const tone = percent >= 100 ? "bad" : percent >= warnAt ? "warn" : "info";
+  return h("div.usage",
+    h("div", h("span", format(used), h("span.muted", ` of ${format(limit)}`)), " ", badge(`${number(percent)} %`, tone)),
+    svg(`svg.${tone}`, { "aria-hidden": "true" }, svg("rect", { width: `${Math.min(100, used * 100 / limit)}%`, height: "100%" })));
 }
 
 /** rowButton renders a button for one row. Its accessible name includes the name of the row's record. */

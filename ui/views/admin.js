@@ -8,7 +8,7 @@ import { mayRead, state } from "../kit/state.js";
 
 const tabs = new Map(Object.entries({
   tokens: "Tokens", policies: "Policies", roles: "Roles", "auth-methods": "Auth methods", "binding-rules": "Binding rules",
-  access: "Check access", quotas: "Quotas", "site-policies": "Site policies", backup: "Backup", snapshots: "Snapshots",
+  access: "Check access", quotas: "Quotas", usage: "Usage", "site-policies": "Site policies", backup: "Backup", snapshots: "Snapshots",
 }));
 
 /** firstTab returns a tab that has something to show to this user. */

@@ -1,23 +1,12 @@
 // The list of quotas with their usage.
 
 import { deleteQuota, editQuota } from "../actions/quotas.js";
-import { by, notAtEdge, rowButton, showRecords } from "../kit/admin.js";
-import { fill, h, svg } from "../kit/dom.js";
+import { by, notAtEdge, rowButton, showRecords, usage } from "../kit/admin.js";
+import { fill, h } from "../kit/dom.js";
 import { name, number, parentOf, size } from "../kit/format.js";
-import { badge, icon } from "../kit/parts.js";
+import { icon } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { mayRead, state } from "../kit/state.js";
-
-const warnAt = 80; // percent, as in the alert
-
-function usage(used, limit, format) {
-  if (!limit) return [format(used), h("span.muted", " (no limit)")];
-  const percent = Math.floor(used * 100 / limit);
-  const tone = percent >= 100 ? "bad" : percent >= warnAt ? "warn" : "info";
-  return h("div.usage",
-    h("div", h("span", format(used), h("span.muted", ` of ${format(limit)}`)), " ", badge(`${number(percent)} %`, tone)),
-    svg(`svg.${tone}`, { "aria-hidden": "true" }, svg("rect", { width: `${Math.min(100, used * 100 / limit)}%`, height: "100%" })));
-}
 
 const eachSite = (limit, format) => (limit ? [format(limit), h("span.muted", " per site")] : h("span.muted", "no limit"));
 
