@@ -104,6 +104,7 @@ func (c *changes) nextHeader() {
 
 // getHistory serves GET /v1/history/KEY. It lists the retained changes of a key, newest first.
 func (s *Server) getHistory(x *exchange) error {
+	x.takeTurn()
 	if x.q.has(paramRecurse) && x.q.has(paramIn) {
 		return s.getPrefixOfBackup(x)
 	}
@@ -171,6 +172,9 @@ func (s *Server) getHistory(x *exchange) error {
 // getChanges serves GET /v1/changes/PREFIX. It lists the changes of all keys under a prefix, oldest
 // first, in whole revisions.
 func (s *Server) getChanges(x *exchange) error {
+	if !x.q.has(paramStream) {
+		x.takeTurn()
+	}
 	prefix := x.pathArg()
 	// Mark the response even if no unreadable key exists now, because such a key may have been
 	// deleted or may be written later.

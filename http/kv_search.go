@@ -113,6 +113,7 @@ func (s *Server) getSearch(x *exchange) error {
 		}
 		// If the client is gone, the next write fails.
 		_ = nethttp.NewResponseController(x.w).Flush()
+		x.payForPiece(len(x.out))
 		if cmp.Or(x.r.Context().Err(), s.stopping.Err()) != nil || nextPage() != nil {
 			panic(nethttp.ErrAbortHandler)
 		}

@@ -72,10 +72,12 @@ type exchange struct {
 
 	// user and account are zero unless the request has a valid token. owed is the share.Cost that it has yet to
 	// pay, and scans is set if its reads may visit many keys.
-	user    share.User
-	account *share.Account
-	owed    atomic.Int64
-	scans   bool
+	user         share.User
+	account      *share.Account
+	owed         atomic.Int64
+	scans        bool
+	hasTurn      bool        // see takeTurn
+	paidForWrite atomic.Bool // the cost of the body is paid
 
 	read keyRead
 	// known is the index that the client of a blocking query has already seen. The query waits for
@@ -233,6 +235,8 @@ func (x *exchange) release() {
 	x.login, x.failedLogin, x.object, x.id, x.span = false, nil, nil, "", nil
 	x.ownGuard, x.changes = guard{}, nil
 	if x.account != nil {
+		x.endTurn()
+		x.paidForWrite.Store(false)
 		x.user, x.account, x.scans = share.User{}, nil, false
 		x.owed.Store(0)
 	}

@@ -39,9 +39,8 @@ func (x *exchange) stream(next func() error) error {
 		if x.extendWriteDeadline(); x.write(x.out) != nil {
 			return nil // the client is gone
 		}
-		if !x.read.hasNextPage {
+		if x.payForPiece(len(x.out)); !x.read.hasNextPage {
 			x.endIndented()
-			x.payForPiece(len(x.out))
 			return nil
 		}
 		x.read.from = x.read.to
@@ -69,9 +68,8 @@ func (x *exchange) tryPages(next func() error) error {
 	return nil
 }
 
-// pageAt pays for the previous page, waits for a page slot, and then calls page with a view of the state at revision.
+// pageAt waits for a page slot, and then calls page with a view of the state at revision.
 func (x *exchange) pageAt(revision uint64, page func(command.View) error) error {
-	x.payForPiece(len(x.out))
 	if err := x.s.pageSlots.Acquire(x.r.Context(), x.user, 1); err != nil {
 		return err
 	}

@@ -77,6 +77,21 @@ func (x *exchange) openAccount(rt *route) error {
 	return x.claimConnection()
 }
 
+// takeTurn precedes work that may be large but is done in one piece, and so can be paid for only afterwards.
+// The turn lasts until the request has paid, or starts to wait for a change.
+func (x *exchange) takeTurn() {
+	if !x.user.Exempt() && !x.hasTurn && x.identity().RateLimit > 0 && x.s.cfg.Meter.Contended(x.user.Owner) {
+		x.hasTurn = x.account.TakeTurn(x.r.Context(), maxPacing/2)
+	}
+}
+
+func (x *exchange) endTurn() {
+	if x.hasTurn {
+		x.hasTurn = false
+		x.account.EndTurn()
+	}
+}
+
 // owe records work for which the request pays at the next call of payOwed.
 func (x *exchange) owe(cost share.Cost) {
 	if x.account != nil {
@@ -98,12 +113,20 @@ func (x *exchange) payOwed() (delayed bool) {
 func (x *exchange) payForPiece(size int) {
 	x.owe(costOfPiece + costOfSentByte*share.Cost(size))
 	x.payOwed()
+	x.endTurn()
 }
 
 // payForReply pays for a whole response before it is sent, and adds any delay to the staleness that it reports.
 func (x *exchange) payForReply(size int64) {
-	cost := costOfSentByte * share.Cost(size+max(x.r.ContentLength, 0))
-	if x.account == nil || cost+share.Cost(x.owed.Load()) <= ordinaryCost {
+	if x.account == nil {
+		return
+	}
+	defer x.endTurn()
+	if !x.paidForWrite.Load() {
+		size += max(x.r.ContentLength, 0)
+	}
+	cost := costOfSentByte * share.Cost(size)
+	if cost+share.Cost(x.owed.Load()) <= ordinaryCost {
 		return
 	}
 	x.releaseBody()
@@ -142,8 +165,11 @@ func (s *Server) paceForwarded(ctx context.Context, who *acl.Identity, f *comman
 
 // proposePaced pays for c, and calls propose until the leader no longer holds the write back.
 func (x *exchange) proposePaced(ctx context.Context, c command.Command, propose func() (command.Result, error)) (command.Result, error) {
-	if x.pay(ctx, costOfWrite(c)) && ctx.Err() != nil {
-		return command.Result{}, ctx.Err()
+	if cost := costOfWrite(c); cost > 0 {
+		x.paidForWrite.Store(true)
+		if x.pay(ctx, cost+share.Cost(x.owed.Swap(0))) && ctx.Err() != nil {
+			return command.Result{}, ctx.Err()
+		}
 	}
 	for began := (time.Time{}); ; {
 		res, err := propose()

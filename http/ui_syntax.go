@@ -20,6 +20,7 @@ func (s *Server) postYAML(x *exchange) error {
 	if err != nil {
 		return err
 	}
+	x.takeTurn()
 	// Limit concurrent parses, because a syntax tree is many times larger than its text.
 	if err := s.pageSlots.Acquire(x.r.Context(), x.user, 1); err != nil {
 		return err

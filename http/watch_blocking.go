@@ -158,6 +158,7 @@ func (x *exchange) readAndSleep(t command.Target, mode command.ReadMode, read fu
 // returns an error if the token is revoked or the request is canceled. If the request waits for a
 // write, it also returns an error when the token no longer allows that write.
 func (x *exchange) sleep(changed, leaderless <-chan struct{}, write command.Command) error {
+	x.endTurn()
 	over := time.NewTimer(time.Until(x.pending.deadline))
 	defer over.Stop()
 	for {

@@ -56,6 +56,7 @@ type Account struct {
 	meter *Meter
 	owner command.Owner
 	pacer *Pacer
+	turn  chan struct{} // semaphore of size 1; see TakeTurn
 
 	// These fields are guarded by Meter.mu.
 	info      command.OwnerInfo
@@ -103,7 +104,7 @@ func (m *Meter) account(info command.OwnerInfo) *Account {
 		if m.accounts == nil {
 			m.accounts, m.sampled = map[command.Owner]*Account{}, [2]time.Time{time.Now(), time.Now()}
 		}
-		a = &Account{meter: m, owner: owner, pacer: NewPacer()}
+		a = &Account{meter: m, owner: owner, pacer: NewPacer(), turn: make(chan struct{}, 1)}
 		m.accounts[owner] = a
 	}
 	a.info, a.idle = info, 0
@@ -195,6 +196,27 @@ func (a *Account) Pace(ctx context.Context, cost Cost, rate float64, timeout tim
 	}
 	return delayed
 }
+
+// TakeTurn makes the owner's operations of unknown cost run one at a time, so that each is paced before the next
+// begins. It gives up after the timeout, and much sooner if none is being paced. If it returns true, the caller must call EndTurn.
+func (a *Account) TakeTurn(ctx context.Context, timeout time.Duration) bool {
+	const unpaced = 200 * time.Millisecond
+	for began := time.Now(); ; {
+		select {
+		case a.turn <- struct{}{}:
+			return true
+		case <-ctx.Done():
+			return false
+		case <-time.After(unpaced):
+		}
+		if time.Since(began) >= timeout || a.pacer.waiters.Load() == 0 && !a.DelayedWithin(unpaced) {
+			return false
+		}
+	}
+}
+
+// EndTurn ends the turn that TakeTurn has granted.
+func (a *Account) EndTurn() { <-a.turn }
 
 // Sample begins a new interval. Reports cover that interval and the previous one.
 func (m *Meter) Sample(now time.Time) {
