@@ -160,8 +160,9 @@ bench-expiry: ## measure how 1,000,000 keys that expire together delay other wri
 migrate-test: bin/peers/etcd ## import from and export to a real etcd, and Consul if it is in the PATH
 	go test -run '^TestMigrate' -count 1 -timeout 1h -v ./cluster-tests -migrate
 
-bench-quotas: ## measure the cost of quotas, and the effect of a team that is over its limits
-	go test -run '^TestMeasureQuotas$$' -count 1 -timeout 10m -v ./cluster-tests -measure
+bench-quotas: ## measure the cost of quotas, and the effect of one team's heavy use on another
+	go test -p 1 -run '^$$' -bench Accounting ./http ./node/internal/ledger
+	go test -run '^TestMeasure(Quotas|Neighbors)$$' -count 1 -timeout 20m -v ./cluster-tests -measure
 
 .PHONY: bench-login
 bench-login: ## measure the cost of a login with 10 and with 100,000 live tokens

@@ -86,8 +86,8 @@ func setQuotas(c *cluster, api *client.Client, create bool) {
 	}
 }
 
-// printRatios prints a table row with the ratio of measure(true) to measure(false) over several rounds.
-func printRatios(name string, rounds int, measure func(with bool) float64) {
+// printRatios prints a table row with the ratio of measure(true) to measure(false) over several rounds, and returns its median.
+func printRatios(name string, rounds int, measure func(with bool) float64) float64 {
 	var ratios []float64
 	for range rounds {
 		first := rand.N(2) == 0
@@ -96,4 +96,5 @@ func printRatios(name string, rounds int, measure func(with bool) float64) {
 	}
 	slices.Sort(ratios)
 	fmt.Printf("| %s | %.2f | %.2f to %.2f |\n", name, median(ratios), ratios[rounds/4], ratios[rounds*3/4])
+	return median(ratios)
 }

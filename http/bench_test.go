@@ -223,3 +223,50 @@ func BenchmarkGuard(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkAccounting reports the time that the accounting of an uncontended request takes, as a percentage of
+// the whole request over loopback. The node behind the server takes no time.
+func BenchmarkAccounting(b *testing.B) {
+	const turn = 1000
+	for method, body := range map[string]string{"GET": "", "PUT": strings.Repeat("v", 256)} {
+		b.Run(method, func(b *testing.B) {
+			tokens := newGuarded(b)
+			secret, _ := tokens.token(`key_prefix "app/" { policy = "write" }`)
+			n := newInstant()
+			n.fakeNode = tokens.n
+			s := newTestServer(b, n)
+			s.tokens, s.cfg.ACL = tokens.tokens, tokens.cfg.ACL
+			l, _ := listen(b, s)
+			c := dial(b, l)
+			_ = c.SetDeadline(time.Time{})
+			request := fmt.Appendf(nil, "%s /v1/kv/app/config/key HTTP/1.1\r\nHost: localhost\r\nX-Consul-Token: %s\r\nContent-Length: %d\r\n\r\n%s", method, secret, len(body), body)
+			who, err := s.tokens.Resolve(b.Context(), secret, nil)
+			if err != nil {
+				b.Fatal(err)
+			}
+			ctx := withConn(b.Context(), s.openConns.add(nil, nil))
+			x := &exchange{s: s, guard: &guard{}, r: httptest.NewRequestWithContext(ctx, method, keyPath, nil), start: time.Now()}
+			x.guard.found.Store(who)
+			rt, put, reply := &route{rule: ruleData, fast: true}, &command.Put{Key: "app/config/key", Value: []byte(body)}, make([]byte, 4096)
+			var whole, accounting time.Duration
+			for b.Loop() {
+				began := time.Now()
+				for range turn {
+					_, _ = c.Write(request)
+					if _, err := c.Read(reply); err != nil || !bytes.HasPrefix(reply, []byte("HTTP/1.1 200")) {
+						b.Fatalf("%.100s, %v", reply, err)
+					}
+				}
+				whole, began = whole+time.Since(began), time.Now()
+				for range turn {
+					if _ = x.openAccount(rt); body != "" {
+						_, _ = x.proposePaced(ctx, put, func() (command.Result, error) { return command.Result{}, nil })
+					}
+					x.payForReply(512)
+				}
+				accounting += time.Since(began)
+			}
+			b.ReportMetric(100*float64(accounting)/float64(whole), "percent")
+		})
+	}
+}
