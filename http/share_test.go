@@ -1,0 +1,148 @@
+package http
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+)
+
+func TestConnections_OfOneTokenLeaveRoomForOthers(t *testing.T) {
+	s := newGuarded(t)
+	s.openConns.capacity = func() int64 { return 20 }
+	const rules = `key_prefix "" { policy = "read" }`
+	greedy, _ := s.token(rules)
+	other, _ := s.token(rules)
+	var open []*countedConn
+	connect := func(secret string) bool {
+		end, _ := net.Pipe()
+		conn, w := s.openConns.add(end, nil), httptest.NewRecorder()
+		s.ServeHTTP(w, httptest.NewRequestWithContext(withConn(t.Context(), conn), "GET", "/v1/kv/k?token="+secret, nil))
+		if open = append(open, conn); w.Header().Get("Connection") == "close" {
+			_ = conn.Close()
+		}
+		return w.Code == 404
+	}
+	for len(open) < 30 && connect(greedy) {
+	}
+	if len(open) != 17 || !connect(other) || !connect(s.root) {
+		t.Errorf("a request was rejected on connection %d", len(open))
+	}
+	for _, conn := range open {
+		_ = conn.Close()
+	}
+	if held, _ := s.openConns.Held(); held.Total() != 0 || !connect(greedy) {
+		t.Errorf("%d connections are still counted", held.Total())
+	}
+}
+
+func TestCost_SlowsDownOnlyLargeRequestsOfCompetingTeams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newGuarded(t)
+		var policy struct{ ID string }
+		var team struct{ SecretID string }
+		s.json(&policy, s.root, "PUT", "/v1/acl/policy", `{"Name": "team", "Rules": "key_prefix \"\" { policy = \"write\" }"}`)
+		s.json(&team, s.root, "PUT", "/v1/acl/token", `{"Policies": [{"Name": "team"}], "RateLimit": 200}`)
+		large := strings.Repeat("v", 500_000)
+		slowed := func(secret, method, path, body string) bool {
+			began := time.Now()
+			for i := 0; i < 30 && time.Since(began) == 0; i++ {
+				if w := ask(t, s, method, path, body, "X-Consul-Token", secret); w.Code != 200 {
+					t.Fatalf("%s %s: %d %s", method, path, w.Code, w.Body)
+				}
+			}
+			return time.Since(began) > 0
+		}
+		if slowed(team.SecretID, "PUT", "/v1/kv/a/1", large) || slowed(s.root, "PUT", "/v1/kv/a/2", large) {
+			t.Error("a lone team or an administrator was slowed down")
+		}
+		for line, body := range map[string]string{
+			"PUT /v1/kv/a/1": large, "PUT /v1/bulk/": `{"key":"b","value":"` + large + `"}`, "GET /v1/kv/a/1": "", "GET /v1/kv/a/?recurse": "", "GET /v1/bulk/a/": "",
+		} {
+			time.Sleep(time.Minute)
+			slowed(s.root, "PUT", "/v1/kv/k", "")
+			method, path, _ := strings.Cut(line, " ")
+			if !slowed(team.SecretID, method, path, body) || slowed(team.SecretID, "PUT", "/v1/kv/heartbeat", "1") {
+				t.Errorf("%s was not slowed down, or has delayed a small write", line)
+			}
+		}
+	})
+}
+
+func TestLogin_CountsTowardTheRateOfItsSubject(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newGuarded(t)
+		logIn := func(subject string) error {
+			return s.admitLogin(t.Context(), &acl.Token{Accessor: newUUID(), RateGroup: subject, RateLimit: 1})
+		}
+		if first, second, other := logIn("a"), logIn("a"), logIn("b"); first != nil || other != nil || !errors.Is(second, command.ErrTooManyRequests) {
+			t.Error(first, second, other)
+		}
+	})
+}
+
+// ownedSessions is a store whose sessions are named after the accessor IDs of their creators. The session
+// with the ID "holder" has a lock.
+type ownedSessions struct {
+	Store
+	sessions []command.Session
+	ended    []string
+}
+
+type ownedSessionsView struct {
+	command.View
+	sessions []command.Session
+}
+
+func (o *ownedSessions) Read(ctx context.Context, opts command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
+	return o.Store.Read(ctx, opts, func(v command.View) error { return fn(ownedSessionsView{v, o.sessions}) })
+}
+
+func (o *ownedSessions) Propose(_ context.Context, c command.Command) (command.Result, error) {
+	o.ended = append(o.ended, command.TraitsOf(c).EndsSession)
+	return command.Result{OK: true}, nil
+}
+
+func (v ownedSessionsView) Sessions(fn func(command.Session) bool) error {
+	slices.Values(v.sessions)(fn)
+	return nil
+}
+
+func (v ownedSessionsView) SessionCreator(id string) *command.Author {
+	i := slices.IndexFunc(v.sessions, func(s command.Session) bool { return s.ID == id })
+	return &command.Author{Accessor: command.ParseUUID(v.sessions[i].Name)}
+}
+
+func (v ownedSessionsView) ClaimsOf(id string, fn func(string) bool) error {
+	if id == "holder" {
+		fn("key")
+	}
+	return nil
+}
+
+func TestSweepSessions_EndsOnlyIdleSessionsWhoseOwnerIsLongGone(t *testing.T) {
+	s := newGuarded(t)
+	_, valid := s.token(`session_prefix "" { policy = "write" }`)
+	_, stripped := s.token(`key "k" { policy = "read" }`)
+	store := &ownedSessions{Store: s.unguarded, sessions: []command.Session{
+		{ID: "valid", Name: valid}, {ID: "earlier login", Name: newUUID()[:24] + valid[24:]}, {ID: "unknown"}, {ID: "holder", Name: newUUID()},
+		{ID: "renewed", Name: newUUID(), TTL: "1h"}, {ID: "stripped", Name: stripped}, {ID: "deleted", Name: newUUID()},
+	}}
+	s.unguarded = store
+	now := time.Now()
+	since := s.sweepSessions(t.Context(), nil, now)
+	if since = s.sweepSessions(t.Context(), since, now.Add(orphanLife-1)); store.ended != nil {
+		t.Errorf("ended %q too early", store.ended)
+	}
+	if s.sweepSessions(t.Context(), since, now.Add(orphanLife)); !slices.Equal(store.ended, []string{"stripped", "deleted"}) {
+		t.Errorf("ended %q", store.ended)
+	}
+}

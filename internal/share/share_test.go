@@ -1,0 +1,115 @@
+package share
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestPool_StopsTheLargestOwnerFirstAndLeavesRoom(t *testing.T) {
+	const capacity = 1 << 20
+	var p Pool[int]
+	fill := func(owner int) {
+		for p.Allows(owner, 1, capacity) {
+			p.Add(owner, 1)
+		}
+	}
+	p.Add(0, capacity/10)
+	if fill(1); float64(p.Total()) < command.ScarceAt*capacity || !p.Allows(0, capacity/20, capacity) {
+		t.Errorf("the largest owner has stopped at a total of %d", p.Total())
+	}
+	for owner := range 20 {
+		fill(owner)
+	}
+	if !p.Allows(-1, capacity/10_000, capacity) {
+		t.Errorf("twenty owners have taken %d, and left nothing for another", p.Total())
+	}
+}
+
+func TestSemaphore_KeepsRoomForOthers(t *testing.T) {
+	s := NewSemaphore(16, 1)
+	for owner, want := range []int{1: 13, 2: 1, 3: 1, 4: 1, 5: 1, 6: 0} {
+		var got int
+		for owner > 0 && s.TryAcquire(User{Owner: command.Owner(owner)}, 1) {
+			got++
+		}
+		if got != want {
+			t.Errorf("owner %d got %d units, want %d", owner, got, want)
+		}
+	}
+}
+
+func TestSemaphore_ServesOwnersInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewSemaphore(1, 0)
+		s.TryAcquire(User{}, 1)
+		var order []command.Owner
+		for _, owner := range []command.Owner{3, 1, 1, 1, 2} {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			go func() {
+				if u := (User{Owner: owner}); s.Acquire(ctx, u, 1) == nil {
+					order = append(order, owner)
+					s.Release(u, 1)
+				}
+			}()
+			if synctest.Wait(); owner == 3 {
+				cancel()
+			}
+		}
+		s.Release(User{}, 1)
+		synctest.Wait()
+		if held, _ := s.Held(); !slices.Equal(order, []command.Owner{1, 2, 1, 1}) || held.Total() != 0 || len(s.waiting) > 0 {
+			t.Errorf("served %v; %d units are held, and %d owners wait", order, held.Total(), len(s.waiting))
+		}
+	})
+}
+
+func ownerInfo(n byte) command.OwnerInfo { return command.OwnerInfo{AccessorID: command.UUID{15: n}} }
+
+func TestAccount_IsPacedOnlyWhileAnotherOwnerUsesData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m Meter
+		a := m.Begin(ownerInfo(1), true, time.Now())
+		want := func(when string, operations int, least, most time.Duration) {
+			began := time.Now()
+			var running sync.WaitGroup
+			for range operations {
+				running.Go(func() { a.Pace(t.Context(), 100*Request, 100, 8*time.Second) })
+			}
+			if running.Wait(); time.Since(began) < least || time.Since(began) > most {
+				t.Errorf("%s: took %v", when, time.Since(began))
+			}
+		}
+		m.Begin(ownerInfo(2), false, time.Now())
+		want("beside monitoring", 5, 0, 0)
+		m.NoteActive([2]command.Owner{2})
+		want("beside a client", 5, 3*time.Second, 3*time.Second)
+		want("with many connections", 500, 5*time.Second, 8*time.Second)
+		time.Sleep(competesFor)
+		want("alone again", 5, 0, 0)
+	})
+}
+
+func TestMeter_ForgetsIdleOwnersThatHoldNothing(t *testing.T) {
+	var m Meter
+	s := NewSemaphore(4, 0)
+	m.Register("slots", "", s)
+	m.Begin(ownerInfo(1), true, time.Now())
+	m.Begin(ownerInfo(2), true, time.Now()).Charge(Request)
+	s.TryAcquire(User{Owner: 1}, 1)
+	if u := m.Report("n"); len(u.Clients) != 2 || u.Clients[0].OwnerInfo != ownerInfo(2) {
+		t.Errorf("got %+v", u)
+	}
+	for range accountLife + 1 {
+		m.Sample(time.Now())
+	}
+	if u := m.Report("n"); len(m.accounts) != 1 || len(u.Clients) > 0 || u.Resources[0].Owners[0].OwnerInfo != ownerInfo(1) {
+		t.Errorf("%d accounts remain: %+v", len(m.accounts), u)
+	}
+}

@@ -1,0 +1,108 @@
+package ledger
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/share"
+)
+
+// fakeState has one charge in each revision.
+type fakeState struct {
+	charges []command.Charge
+	oldest  uint64
+}
+
+func (s *fakeState) Revision() uint64                               { return uint64(len(s.charges)) }
+func (s *fakeState) OldestRevision() uint64                         { return s.oldest }
+func (s *fakeState) HistoryStart(command.Retention) (uint64, error) { return s.oldest, nil }
+
+func (s *fakeState) StoredCharges(fn func(command.Charge)) (uint64, error) {
+	for _, c := range s.charges {
+		if c.Resource != command.ResourceHistory {
+			fn(c)
+		}
+	}
+	return s.Revision(), nil
+}
+
+func (s *fakeState) Charges(after, stored uint64, fn func(command.Charge)) (uint64, error) {
+	if s.oldest > max(after, stored) {
+		return after, command.ErrCompacted
+	}
+	for i, c := range s.charges {
+		if c.Revision = uint64(i + 1); c.Revision > max(after, s.oldest) && (c.Resource == command.ResourceHistory || c.Revision > stored) {
+			fn(c)
+		}
+	}
+	return s.Revision(), nil
+}
+
+type testLedger struct {
+	*Ledger
+	fakeState
+	now    command.Stamp
+	quotas Quotas
+}
+
+func newTestLedger() *testLedger {
+	l := &testLedger{}
+	l.quotas.limited = []command.Quota{{Prefix: "a/", QuotaLimits: command.QuotaLimits{MaxBytesPerHour: 100}}}
+	l.Ledger = New(Config{
+		State: &l.fakeState, Capacity: Amounts{1000, 1000, 1000, 1 << 20}, History: command.Retention{Age: time.Hour, Bytes: 1 << 30},
+		Now: func() command.Stamp { return l.now }, Quotas: func() *Quotas { return &l.quotas },
+	})
+	return l
+}
+
+func (l *testLedger) want(t *testing.T, c *Claim, admitted bool) {
+	t.Helper()
+	if err := l.Refresh(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, refusal := l.Reserve(c, &l.quotas); (refusal == nil) != admitted {
+		t.Errorf("the refusal is %v", refusal)
+	}
+}
+
+func TestLedger_CountsAWriteOnceFromItsAdmission(t *testing.T) {
+	l := newTestLedger()
+	claim := func(n int64) *Claim { return &Claim{User: share.User{Owner: 1}, Amounts: Amounts{n}} }
+	l.charges = make([]command.Charge, 1)
+	first := claim(500)
+	l.want(t, first, true)
+	l.want(t, claim(500), false)
+	l.charges = append(l.charges, command.Charge{Author: (&command.Author{Accessor: command.UUID{15: 1}}).Encode(), Bytes: 500})
+	l.oldest = l.Revision() // the ledger must count again
+	l.Settle(first)
+	l.want(t, claim(500), false)
+	l.want(t, claim(300), true)
+	l.want(t, &Claim{User: share.User{Owner: 2, Administrator: true}, Amounts: Amounts{500}}, true)
+}
+
+func TestLedger_FreesAnHourlyQuotaByTimeAndNotByCompaction(t *testing.T) {
+	l := newTestLedger()
+	l.charges = []command.Charge{{Resource: command.ResourceHistory, Key: "a/k", Written: 60}}
+	var c Claim
+	l.quotas.Add(&c.Hourly, "a/k", 60)
+	l.want(t, &c, false)
+	l.oldest, l.now = 1, command.Stamp(59*time.Minute)
+	l.want(t, &c, false)
+	l.now = command.Stamp(time.Hour)
+	l.want(t, &c, true)
+}
+
+// BenchmarkAccounting measures the ledger's work for one write, apart from reading its change.
+func BenchmarkAccounting(b *testing.B) {
+	l := newTestLedger()
+	change := command.Charge{Resource: command.ResourceHistory, Author: (&command.Author{Accessor: command.UUID{15: 1}}).Encode(), Key: "k", Bytes: 300}
+	for b.Loop() {
+		c := Claim{User: share.User{Owner: 1}, Amounts: Amounts{command.ResourceWrites: 4096}}
+		if _, refusal := l.Reserve(&c, &l.quotas); refusal != nil {
+			b.Fatal(refusal)
+		}
+		l.Settle(&c)
+		l.count.add(&change, &l.quotas)
+	}
+}
