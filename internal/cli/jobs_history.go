@@ -91,25 +91,24 @@ func (u *unconfirmedChanges) add(spec *command.JobSpec, from, to jobStore, jobs 
 	for _, j := range jobs {
 		source, targets := storesOf(j)
 		if source.sharesCluster(from) && strings.HasPrefix(from.Prefix, source.Prefix) && slices.ContainsFunc(targets, to.overlaps) && len(j.Keys) == 0 && j.FirstRevision == 0 {
-			creates, destroys = false, destroys && !j.Prunes() && (j.Mode != spec.Mode || j.Kind != spec.Kind || spec.Prunes())
+			narrower := slices.ContainsFunc(j.Except, func(except string) bool { return spec.Sends(source.Prefix + except) })
+			asDestructive := j.Prunes() || j.Mode == spec.Mode && j.Kind == spec.Kind && !spec.Prunes()
+			creates, destroys = false, destroys && (narrower || !asDestructive)
 		}
 	}
 	u.creates, u.destroys = u.creates || creates, u.destroys || destroys
 }
 
-// checkFirstAfterRecovery guards the first job between two stores that already share keys, if a recovery may have
+// checkFirstAfterRecovery guards the first job between two stores, unless it is a first copy, if a recovery may have
 // lost the jobs that explain their differences. The argument equal is as in pruneTally.sizes.
 func (f *jobFlags) checkFirstAfterRecovery(cmd *cobra.Command, spec *command.JobSpec, tally pruneTally, equal uint64) (err error) {
 	const cause = "a recovery may have lost writes and earlier jobs between these stores"
 	for i, t := range tally {
-		if equal+t.changed == 0 {
-			continue
-		}
 		if t.destroys && f.unconfirmed.destroys {
 			hazard := fmt.Sprintf("%s, so the target may have the only copy of keys such as %q", cause, spec.To[i].Prefix+t.firstDestroyed)
 			err = cliutil.Guard(cmd, "force", hazard, "list the changes with --dry-run")
 		}
-		if t.created > 0 && f.unconfirmed.creates && err == nil {
+		if t.created > 0 && f.unconfirmed.creates && equal+t.changed > 0 && err == nil {
 			hazard := fmt.Sprintf("%s, which may have left out keys such as %q on purpose", cause, spec.From.Prefix+t.firstCreated)
 			err = cliutil.Guard(cmd, "allow-wider", hazard, "list the changes with --dry-run, and repeat any --except")
 		}
