@@ -1,6 +1,9 @@
 package cli
 
 import (
+	"archive/zip"
+	"io/fs"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -17,5 +20,16 @@ func TestTop_NamesOwnersAndHourlyQuotas(t *testing.T) {
 	wantLine(t, "kv put k "+strings.Repeat("w", 90)+team, 1, "an hour old")
 	if r := cli(t, "", "doctor"); !strings.Contains(r.out, "hourly-quota:a/ is 93% used") {
 		t.Errorf("got %+v", r)
+	}
+	succeedLines(t, "support-bundle bundle.zip")
+	bundle, err := zip.OpenReader("bundle.zip")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer bundle.Close()
+	for _, f := range bundle.File {
+		if text, err := fs.ReadFile(bundle, f.Name); err != nil || regexp.MustCompile(`[":]a/`).Match(text) {
+			t.Errorf("%s names the team; error %v", f.Name, err)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"archive/zip"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"time"
 
@@ -13,6 +14,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
+
+// namingSeries matches the metrics whose labels name key prefixes or clients.
+var namingSeries = regexp.MustCompile(`(?m)^holdfast_(quota|usage)_.*(prefix=|owner=|` + command.HourlyQuota + `).*\n`)
 
 // NewSupportBundleCommand returns the support-bundle command.
 func NewSupportBundleCommand() *cobra.Command {
@@ -58,7 +62,7 @@ func (e examination) writeBundle(w io.Writer) error {
 	}
 	for i, n := range e.cluster.Nodes {
 		if n.Metrics != "" {
-			files = append(files, file{fmt.Sprintf("metrics/%d-%s.txt", i+1, command.NamePattern.FindString(n.Name)), n.Metrics})
+			files = append(files, file{fmt.Sprintf("metrics/%d-%s.txt", i+1, command.NamePattern.FindString(n.Name)), namingSeries.ReplaceAllString(n.Metrics, "")})
 		}
 	}
 	archive := zip.NewWriter(w)

@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -29,14 +30,12 @@ func (u *Usage) fetch(ctx context.Context, dial Dial, address string) error {
 	return err
 }
 
-// redact removes all names except the ends of accessor IDs.
+// redact removes the names of prefixes and owners.
 func (u *Usage) redact() {
 	for i := range u.scarce {
 		r := &u.scarce[i]
 		r.Name, _, _ = strings.Cut(r.Name, ":")
-		for k := range r.Owners {
-			r.Owners[k].Description, r.Owners[k].Root = "", ""
-		}
+		r.Owners = nil
 	}
 }
 
@@ -45,14 +44,16 @@ func (u *Usage) diagnose(r reporter) {
 		r.add(Warning, "limits", "run holdfast top", "cannot check the shared resources: %s", u.Unexamined)
 	}
 	for _, s := range u.scarce {
-		text, remedy := fmt.Sprintf("the resource %s is %.0f%% used", s.Name, 100*s.Ratio()), "see its users with holdfast top --all"
+		text, remedy := fmt.Sprintf("the resource %s is %.0f%% used", s.Name, math.Floor(100*s.Ratio())), "see its users with holdfast top --all"
 		if s.Node != "" {
 			text += " at " + s.Node
 		}
 		if len(s.Owners) > 0 {
 			text += ", and its largest user is " + s.Owners[0].String()
 		}
-		if s.Name == command.ResourceHistory.String() {
+		if strings.HasPrefix(s.Name, command.HourlyQuota) {
+			remedy = command.HourlyQuotaRemedy
+		} else if s.Name == command.ResourceHistory.String() {
 			text += "; at 100%, undo reaches back less far than --history-age"
 			remedy = "limit the writer with holdfast quota set --bytes-per-hour, or raise --history-bytes"
 		}
