@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"strings"
 )
 
@@ -19,6 +20,18 @@ func (id UUID) Owner() Owner {
 	return Owner(binary.BigEndian.Uint64(id[8:]) & (1<<(8*(len(id)-workloadOffset)) - 1))
 }
 
+// Team returns the owner whose share o uses. All tokens with the same root prefix have one share, so that a team
+// gains nothing by having many tokens. A root with {site} stands for many teams, and is disregarded.
+func (o Owner) Team(root string) Owner {
+	if root == "" || HasSitePlaceholder(root) {
+		return o
+	}
+	return Owner(maphash.String(teamSeed, root)) | 1<<63
+}
+
+// teamSeed may differ between processes, because teams are neither stored nor sent.
+var teamSeed = maphash.MakeSeed()
+
 // OwnerOf returns the owner of an encoded Author, which may be empty.
 func OwnerOf(author []byte) Owner {
 	if size := len(UUID{}); len(author) <= size || int(author[0]) != size {
@@ -29,7 +42,7 @@ func OwnerOf(author []byte) Owner {
 
 // OwnerInfo describes an Owner to an operator.
 type OwnerInfo struct {
-	// AccessorID and Description belong to the owner's token, or to one of its logins.
+	// AccessorID and Description belong to the owner's token, or to one of its logins. They are empty for a whole team.
 	AccessorID  UUID   `json:",omitzero"`
 	Description string `json:",omitempty"`
 	Root        string `json:",omitempty"`
@@ -38,7 +51,7 @@ type OwnerInfo struct {
 // String returns a name that is the same for all logins of a subject.
 func (o OwnerInfo) String() string {
 	if o.AccessorID == (UUID{}) {
-		return "no token"
+		return cmp.Or(strings.ToValidUTF8(o.Root, "?"), "no token")
 	}
 	name := o.Description
 	if subject, ok := strings.CutPrefix(name, LoginDescription+" as "); ok {
@@ -51,17 +64,18 @@ func (o OwnerInfo) String() string {
 // LoginDescription begins the description of each token that a login has created.
 const LoginDescription = "token created via login"
 
-// LoginOf returns the token that a setting stores, if a login has created it.
-func LoginOf(name string, value []byte) (*Author, bool) {
-	if !strings.HasPrefix(name, SettingsOfSecrets) {
-		return nil, false
+// StoredToken holds the fields of a token's setting that decide whom it is charged to.
+type StoredToken struct {
+	Accessor                      UUID
+	Description, AuthMethod, Root string
+}
+
+// TokenOf returns the token that a setting stores, or nil if it stores none.
+func TokenOf(name string, value []byte) (t *StoredToken) {
+	if !strings.HasPrefix(name, SettingsOfSecrets) || json.Unmarshal(value, &t) != nil {
+		return nil
 	}
-	var t struct {
-		Accessor                UUID
-		Description, AuthMethod string
-	}
-	err := json.Unmarshal(value, &t)
-	return &Author{Accessor: t.Accessor, Token: t.Description}, err == nil && t.AuthMethod != ""
+	return t
 }
 
 // Resource is something that the whole cluster shares, and that the leader accounts for.
@@ -87,6 +101,8 @@ type Charge struct {
 	Resource Resource
 	Author   []byte // encoded
 	Bytes    int64  // negative if the resource was freed
+	// Token replaces Author for ResourceLogins. Other tokens are passed too, because their roots define the teams.
+	Token *StoredToken
 	// The remaining fields are set for ResourceHistory. Key is empty unless a user's key has changed, and
 	// Written is then the size of that key and its value, or 0 for a delete.
 	Revision uint64
@@ -131,10 +147,12 @@ func (r *ResourceUsage) Largest() (name string, used int64) {
 	return prefix, r.Used
 }
 
-// OwnerUsage is one owner's part of a resource.
+// OwnerUsage is one owner's or one team's part of a resource.
 type OwnerUsage struct {
 	OwnerInfo
 	Used int64
+	// Members lists the largest owners in a team that has several, if they are known.
+	Members []OwnerUsage `json:",omitempty"`
 }
 
 // ClientUsage holds an owner's recent rates per second.
@@ -152,7 +170,7 @@ const (
 	// BytesPerHour is the unit in the error of such a quota.
 	BytesPerHour = "bytes of writes per hour"
 	// OverShare begins the Detail of the errors of ShareExceeded.
-	OverShare = "this token or login subject has used up its share"
+	OverShare = "this token or its team has used up its share"
 
 	// OverShareRemedy and HourlyQuotaRemedy replace the hints of those errors.
 	OverShareRemedy   = "use less of it, or retry later; an operator can see its users with holdfast top"

@@ -205,7 +205,7 @@ func (t *txn) reserve() (release func(), err error) {
 		// A local read error is ignored, because the transaction may still succeed on the leader.
 		return func() {}, nil
 	}
-	x.pay(x.r.Context(), costOfWrittenByte/4*share.Cost(size)) // all other writes wait while the state machine reads this
+	x.pay(x.r.Context(), costOfWrittenByte/4*share.Cost(size), maxPacing) // all other writes wait while the state machine reads this
 	return x.acquire(x.s.responseMemory, min(size, command.MaxAnswer), errNoResponseMemory)
 }
 

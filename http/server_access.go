@@ -1,6 +1,7 @@
 package http
 
 import (
+	"container/list"
 	"fmt"
 	"maps"
 	"net"
@@ -135,10 +136,13 @@ func (c *clients) closed(address netip.Addr, conn *countedConn) {
 const accessPeriod = time.Second
 
 // watchAccess closes the connections, including streams, of clients whose address is no longer
-// allowed. It runs until the server stops.
+// allowed, and surplus connections without a token. It runs until the server stops.
 func (s *Server) watchAccess() {
 	last := s.cfg.Access()
 	for retry.Sleep(s.stopping, accessPeriod) {
+		if s.checksTokens() {
+			s.openConns.evict()
+		}
 		if now := s.cfg.Access(); now != last {
 			last = now
 			s.clients.drop(now)
@@ -171,6 +175,8 @@ type countedConn struct {
 	once   sync.Once
 	closed func()
 
+	opened  time.Time
+	place   *list.Element // in connectionPool.unclaimed
 	claimed atomic.Bool   // set once the owner is final
 	owner   command.Owner // guarded by connectionPool.mu
 }

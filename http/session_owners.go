@@ -46,7 +46,7 @@ func (x *exchange) mustRevoke(id string) (revoke bool) {
 		s, err := v.Session(id)
 		if err == nil && s.LockDelay > 0 && s.Lifetime() > 0 {
 			creator := creatorOf(v, id)
-			revoke = creator != nil && creator.Accessor.Owner() != x.user.Owner && checkSupport(v, command.LevelFleets, "") == nil
+			revoke = creator != nil && creator.Accessor.Owner() != x.identity().ID.Owner() && checkSupport(v, command.LevelFleets, "") == nil
 		}
 		return err
 	})

@@ -2,10 +2,12 @@ package http
 
 import (
 	"cmp"
+	"container/list"
 	"math"
 	"net"
 	nethttp "net/http"
 	"sync"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/share"
@@ -18,8 +20,9 @@ const ownFiles = 64
 type connectionPool struct {
 	capacity func() int64
 
-	mu   sync.Mutex
-	open share.Pool[command.Owner] // guarded by mu
+	mu        sync.Mutex
+	open      share.Pool[command.Owner] // guarded by mu
+	unclaimed list.List                 // of *countedConn, oldest first; guarded by mu
 }
 
 // connectionCapacity returns the number of clients that the node can serve at once.
@@ -42,7 +45,7 @@ type connectionKey struct{}
 // add counts a new connection, which has no owner yet.
 // The function closed, if any, is called once when it is closed.
 func (p *connectionPool) add(conn net.Conn, closed func(*countedConn)) *countedConn {
-	c := &countedConn{Conn: conn}
+	c := &countedConn{Conn: conn, opened: time.Now()}
 	c.closed = func() {
 		if p.remove(c); closed != nil {
 			closed(c)
@@ -51,6 +54,7 @@ func (p *connectionPool) add(conn net.Conn, closed func(*countedConn)) *countedC
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.open.Add(0, 1)
+	c.place = p.unclaimed.PushBack(c)
 	return c
 }
 
@@ -58,19 +62,39 @@ func (p *connectionPool) remove(c *countedConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.claimed.Store(true)
+	p.unclaimed.Remove(c.place)
 	p.open.Add(c.owner, -1)
 }
 
-// claim makes u the owner of c, unless u has used up its share.
+// unclaimedGrace is how long a new connection has to present a token while connections are scarce.
+const unclaimedGrace = 2 * time.Second
+
+// evict closes the oldest connections without a token while those exceed their share.
+func (p *connectionPool) evict() {
+	for capacity := p.capacity(); ; {
+		p.mu.Lock()
+		oldest, allowed := p.unclaimed.Front(), p.open.Allows(0, 0, capacity)
+		p.mu.Unlock()
+		if allowed || oldest == nil || time.Since(oldest.Value.(*countedConn).opened) < unclaimedGrace {
+			return
+		}
+		c := oldest.Value.(*countedConn)
+		c.once.Do(c.closed)
+		go func() { _ = c.Close() }() // closing TLS may block
+	}
+}
+
+// claim makes u the owner of c, unless u has used up its share. Connections without a token give way first.
 func (p *connectionPool) claim(c *countedConn, u share.User) bool {
 	capacity := p.capacity()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !u.Exempt() && !p.open.Allows(u.Owner, 0, capacity) {
+	if !u.Exempt() && !p.open.Allows(u.Owner, 0, capacity) && p.open.Of(u.Owner) >= p.open.Of(0) {
 		return false
 	}
 	if !c.claimed.Swap(true) {
 		c.owner = u.Owner
+		p.unclaimed.Remove(c.place)
 		p.open.Add(0, -1)
 		p.open.Add(u.Owner, 1)
 	}

@@ -68,10 +68,18 @@ func costOfWrite(c command.Command) (cost share.Cost) {
 	return cost
 }
 
+// maxDelayOf returns the limit, or less if c is urgent.
+func maxDelayOf(c command.Command, limit time.Duration) time.Duration {
+	if own, urgent := share.Urgency(c); urgent {
+		return min(own, limit)
+	}
+	return limit
+}
+
 // openAccount charges the request to its token.
 func (x *exchange) openAccount(rt *route) error {
 	who := x.identity()
-	x.user = share.User{Owner: who.ID.Owner(), Administrator: who.IsAdministrator()}
+	x.user = share.User{Owner: who.ID.Owner().Team(who.Root), Administrator: who.IsAdministrator()}
 	x.account = x.s.cfg.Meter.Begin(who.OwnerInfo(), rt.rule == ruleData, x.start)
 	x.scans = !rt.fast || x.q.has(paramRecurse) || x.q.has(paramKeys) || x.q.has(paramCount)
 	return x.claimConnection()
@@ -80,7 +88,7 @@ func (x *exchange) openAccount(rt *route) error {
 // takeTurn precedes work that may be large but is done in one piece, and so can be paid for only afterwards.
 // The turn lasts until the request has paid, or starts to wait for a change.
 func (x *exchange) takeTurn() {
-	if !x.user.Exempt() && !x.hasTurn && x.identity().RateLimit > 0 && x.s.cfg.Meter.Contended(x.user.Owner) {
+	if !x.user.Exempt() && !x.hasTurn && x.identity().RateLimit > 0 && x.account.Contended() {
 		x.hasTurn = x.account.TakeTurn(x.r.Context(), maxPacing/2)
 	}
 }
@@ -106,7 +114,7 @@ func (x *exchange) oweTime(since time.Time) {
 
 // payOwed calls pay, unless the request has been ordinary since it last did. No view may be open.
 func (x *exchange) payOwed() (delayed bool) {
-	return share.Cost(x.owed.Load()) > ordinaryCost && x.pay(x.r.Context(), share.Cost(x.owed.Swap(0)))
+	return share.Cost(x.owed.Load()) > ordinaryCost && x.pay(x.r.Context(), share.Cost(x.owed.Swap(0)), maxPacing)
 }
 
 // payForPiece pays for a piece of a stream after it has been sent, so that the next one is up to date.
@@ -141,17 +149,17 @@ func (x *exchange) payForReply(size int64) {
 }
 
 // pay charges work to the request's token, and waits if the token must be slowed down.
-func (x *exchange) pay(ctx context.Context, cost share.Cost) (delayed bool) {
+func (x *exchange) pay(ctx context.Context, cost share.Cost, timeout time.Duration) (delayed bool) {
 	if x.account == nil || cost == 0 {
 		return false
 	}
-	if x.account.Charge(cost); x.user.Exempt() || !x.s.cfg.Meter.Contended(x.user.Owner) {
+	if x.account.Charge(cost); x.user.Exempt() || !x.account.Contended() {
 		return false
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(x.s.stopping, cancel)()
-	return x.account.Pace(ctx, cost, costRate(x.identity().Token), maxPacing)
+	return x.account.Pace(ctx, cost, costRate(x.identity().Token), timeout)
 }
 
 // paceForwarded is like pay on the leader, which knows of more competitors than the forwarding node.
@@ -160,14 +168,14 @@ func (s *Server) paceForwarded(ctx context.Context, who *acl.Identity, f *comman
 		return false
 	}
 	account, cost := s.cfg.Meter.Forwarded(who.OwnerInfo()), costOfWrite(f.Command)
-	return cost > 0 && !who.IsAdministrator() && account.Pace(ctx, cost, costRate(who.Token), maxForwardedPacing)
+	return cost > 0 && !who.IsAdministrator() && account.Pace(ctx, cost, costRate(who.Token), maxDelayOf(f.Command, maxForwardedPacing))
 }
 
 // proposePaced pays for c, and calls propose until the leader no longer holds the write back.
 func (x *exchange) proposePaced(ctx context.Context, c command.Command, propose func() (command.Result, error)) (command.Result, error) {
 	if cost := costOfWrite(c); cost > 0 {
 		x.paidForWrite.Store(true)
-		if x.pay(ctx, cost+share.Cost(x.owed.Swap(0))) && ctx.Err() != nil {
+		if x.pay(ctx, cost+share.Cost(x.owed.Swap(0)), maxDelayOf(c, maxPacing)) && ctx.Err() != nil {
 			return command.Result{}, ctx.Err()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/share"
 )
 
 func TestConnections_OfOneTokenLeaveRoomForOthers(t *testing.T) {
@@ -44,6 +45,22 @@ func TestConnections_OfOneTokenLeaveRoomForOthers(t *testing.T) {
 	}
 }
 
+func TestConnections_WithoutATokenGiveWayFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := connectionPool{capacity: func() int64 { return 20 }}
+		for i := range 33 {
+			end, _ := net.Pipe()
+			if c := p.add(end, nil); i >= 30 && !p.claim(c, share.User{Owner: 1}) {
+				t.Error("a small owner was rejected")
+			}
+		}
+		time.Sleep(unclaimedGrace)
+		if p.evict(); p.open.Of(1) != 3 || p.open.Total() != 16 {
+			t.Errorf("%d connections remain, and the owner has %d", p.open.Total(), p.open.Of(1))
+		}
+	})
+}
+
 func TestCost_SlowsDownOnlyLargeRequestsOfCompetingTeams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newGuarded(t)
@@ -72,6 +89,10 @@ func TestCost_SlowsDownOnlyLargeRequestsOfCompetingTeams(t *testing.T) {
 			method, path, _ := strings.Cut(line, " ")
 			if !slowed(team.SecretID, method, path, body) || slowed(team.SecretID, "PUT", "/v1/kv/heartbeat", "1") {
 				t.Errorf("%s was not slowed down, or has delayed a small write", line)
+			}
+			began := time.Now()
+			if slowed(team.SecretID, "PUT", "/v1/kv/heartbeat?ttl=2s", large[:10_000]); time.Since(began) > time.Second/2 {
+				t.Errorf("%s has delayed a large heartbeat by %v", line, time.Since(began))
 			}
 		}
 	})

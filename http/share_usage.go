@@ -7,7 +7,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // UsageSource reports who uses the shared resources. Package node describes the methods.
@@ -38,26 +37,7 @@ func (s *Server) registerResources() {
 // getUsage serves GET /v1/usage.
 func (s *Server) getUsage(x *exchange) error {
 	x.edgeHeader()
-	u, err := s.cfg.Usage.Usage(x.r.Context())
-	s.addRoots(x.r.Context(), &u)
-	return x.replyOrFail(u, err)
-}
-
-// addRoots looks up the owners that the leader knows only from history, which does not record their roots.
-func (s *Server) addRoots(ctx context.Context, u *command.Usage) {
-	for _, r := range u.Resources {
-		for i := range r.Owners {
-			if o := &r.Owners[i]; r.Node == "" && o.Root == "" && o.AccessorID.Owner() != 0 {
-				_ = s.readTokens(ctx, false, func(v command.View) error { // the token may be gone
-					t, err := acl.TokenByAccessor(v, o.AccessorID.String())
-					if err == nil {
-						o.Root = t.Root
-					}
-					return err
-				})
-			}
-		}
-	}
+	return x.replyOrFail(s.cfg.Usage.Usage(x.r.Context()))
 }
 
 // scrapeUsage returns the usage for this node's metrics, as far as it is known soon.
@@ -65,7 +45,6 @@ func (s *Server) scrapeUsage() command.Usage {
 	ctx, cancel := context.WithTimeout(s.stopping, time.Second)
 	defer cancel()
 	u, _ := s.cfg.Usage.LocalUsage(ctx)
-	s.addRoots(ctx, &u)
 	return u
 }
 

@@ -15,12 +15,11 @@ func (n *Node) Usage(ctx context.Context) (command.Usage, error) {
 
 // LocalUsage reports who uses this node and, on the leader, the resources of the whole cluster.
 func (n *Node) LocalUsage(ctx context.Context) (command.Usage, error) {
-	meter := n.env.cfg.Meter
-	u := meter.Report(n.env.cfg.Self.Name)
+	u := n.env.cfg.Meter.Report(n.env.cfg.Self.Name)
 	if !n.cluster.isLeader() {
 		return u, nil
 	}
-	shared, err := n.shares.ledger.Report(ctx, meter.Describe)
+	shared, err := n.shares.ledger.Report(ctx)
 	if err != nil {
 		return u, command.ErrNotReady.With("the leader has not counted the shared resources yet: %v", err)
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"sync/atomic"
 	"time"
@@ -25,8 +26,10 @@ const (
 	// maxHistoryGap the longest pause that one write causes.
 	historyWait   = 3 * time.Second
 	maxHistoryGap = 5 * time.Second
-	// smallWrite is the size up to which a write does not wait behind its owner's larger ones, as it may be a heartbeat.
-	smallWrite = 1 << 10
+	// smallWrite is the size up to which a write does not wait behind its owner's larger ones. Up to
+	// largestHeartbeat, an urgent write proceeds after its share.Urgency in any case.
+	smallWrite       = 1 << 10
+	largestHeartbeat = 32 << 10
 
 	// purgeAfter is how long expired results and lock-delays may stay while there is room for them.
 	purgeAfter = 10 * time.Minute
@@ -41,6 +44,7 @@ type shareGate struct {
 		submit(ctx context.Context, w groupcommit.Write) (command.Result, error)
 		submitOwn(c command.Command) error
 		hasResultOf(onceKey string) bool
+		everyPut(c command.Command, accept func(*command.TxnOp, *command.Record) bool) bool
 		spaceToRenew(c command.Command) (space uint64, ok bool)
 	}
 
@@ -98,7 +102,7 @@ func (sg *shareGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 	if refusal != nil { // it may rest on estimates or old figures, or the write may add nothing
 		if sg.refresh(ctx); sg.gate.hasResultOf(w.Once) {
 			claim = ledger.Claim{}
-		} else if _, renews := sg.gate.spaceToRenew(w.Command); renews {
+		} else if sg.gate.everyPut(w.Command, keepsOrGivesUp) {
 			claim.Hourly = share.Pool[string]{}
 		}
 		if displaces, refusal = sg.ledger.Reserve(&claim, quotas); refusal != nil {
@@ -112,6 +116,12 @@ func (sg *shareGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 	return sg.gate.submit(ctx, w)
 }
 
+// keepsOrGivesUp reports whether op only renews the key of rec, or confirms or releases its lock.
+func keepsOrGivesUp(op *command.TxnOp, rec *command.Record) bool {
+	holds := rec.Session != "" && rec.Session == op.Session
+	return renewsOrReleases(op, rec) || holds && (op.Verb == command.VerbUnlock || bytes.Equal(op.Value, rec.Value))
+}
+
 // refresh updates the ledger, as far as a write can wait for that.
 func (sg *shareGate) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -123,6 +133,9 @@ func (sg *shareGate) refresh(ctx context.Context) {
 func (sg *shareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledger.Claim {
 	claim, size := ledger.Claim{User: share.UserOf(w.Author)}, int64(len(w.Encoded))
 	claim.Amounts[command.ResourceWrites] = max(size, groupcommit.MaxQueuedBytes/groupcommit.MaxQueuedWrites)
+	if w.Author != nil {
+		claim.Amounts[command.ResourceHistory] = size
+	}
 	if w.Once != "" && claim.Owner != 0 {
 		claim.Amounts[command.ResourceResults] = recordOverhead + 2*int64(len(w.Once)) + sg.resultSize(w.Command)
 	}
@@ -135,8 +148,8 @@ func (sg *shareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledge
 		}
 	case *command.SettingsChange:
 		for _, change := range c.Changes {
-			if login, ok := command.LoginOf(change.Name, change.Value); ok && w.Author == nil {
-				claim.User, claim.Amounts[command.ResourceLogins] = share.UserOf(login), recordOverhead+int64(len(change.Value))
+			if t := command.TokenOf(change.Name, change.Value); t != nil && t.AuthMethod != "" && w.Author == nil {
+				claim.Owner, claim.Amounts[command.ResourceLogins] = t.Accessor.Owner(), recordOverhead+int64(len(change.Value))
 			}
 		}
 	case *command.Transfer:
@@ -186,10 +199,15 @@ func (sg *shareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) boo
 	}
 	part := float64(size) / (float64(sg.cfg.History.Bytes) * (1 - command.ScarceAt))
 	gap := min(time.Duration(part*float64(min(sg.cfg.History.Age, ledger.ProtectedHistory))), maxHistoryGap)
-	ctx, cancel := context.WithTimeout(ctx, min(historyWait, sg.cfg.Wait/2))
+	timeout := min(historyWait, sg.cfg.Wait/2)
+	limit, urgent := share.Urgency(w.Command)
+	if urgent = urgent && size <= largestHeartbeat; urgent {
+		timeout = min(timeout, limit)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, err := pacer.Wait(ctx, func(int64) time.Duration { return gap })
-	return err == nil
+	return err == nil || urgent
 }
 
 // purgeLoop deletes expired results and lock-delays while this node leads, until the node stops.

@@ -36,14 +36,13 @@ func resourceOf(key string) (command.Resource, bool) {
 
 // chargeRecord calls fn with the size of a record of resource r, multiplied by sign.
 func chargeRecord(r command.Resource, rec *command.Record, author []byte, sign int64, fn func(command.Charge)) {
-	if r == command.ResourceLogins { // the leader writes these on behalf of their subject
-		login, ok := command.LoginOf(rec.Key[len(SpaceSettings):], rec.Value)
-		if !ok {
+	c := command.Charge{Resource: r, Author: author, Bytes: sign * int64(len(rec.Key)+len(rec.Value))}
+	if r == command.ResourceLogins {
+		if c.Token = command.TokenOf(rec.Key[len(SpaceSettings):], rec.Value); c.Token == nil {
 			return
 		}
-		author = login.Encode()
 	}
-	fn(command.Charge{Resource: r, Author: author, Bytes: sign * int64(len(rec.Key)+len(rec.Value))})
+	fn(c)
 }
 
 // StoredCharges calls fn for each current record that counts toward a resource, and returns the revision of that state.

@@ -71,7 +71,10 @@ func TestShares_KeepRoomForOtherTeamsAcrossLeaders(t *testing.T) {
 				wantError(t, err, command.ShareExceeded(r, 0, 0), command.OverShare)
 				s.wantScarce(r)
 				s.must(errors.Join(use(s.ctx, b, 0), use(s.ctx, s.kv, 0), use(s.ctx, a, 0))) // the last one is a retry
+				second, _, err := s.kv.PutToken(s.ctx, client.Token{Root: "a/"})
+				s.must(err)
 				before := s.usageOf(r)
+				wantError(t, use(s.ctx, s.as(second.SecretID), 0), command.ShareExceeded(r, 0, 0), command.OverShare)
 				s.killLeader()
 				if after := s.usageOf(r); after.Used != before.Used {
 					t.Errorf("one leader has counted %+v, and the next %+v", before, after)
@@ -117,9 +120,15 @@ func TestQuota_LimitsTheBytesPerHour(t *testing.T) {
 			_, _, err := c.Put(s.ctx, "k", []byte(strings.Repeat(value, 1000)), client.TTL(time.Hour))
 			return err
 		}
-		s.must(errors.Join(put(a, "1"), put(a, "2"), put(b, "1")))
+		id, _, err := a.CreateSession(s.ctx, client.Session{})
+		s.must(err)
+		_, _, err = a.Put(s.ctx, "lock", nil, client.Acquire(id))
+		s.must(errors.Join(err, put(a, "1"), put(a, "2"), put(b, "1")))
 		wantError(t, put(a, "3"), command.ErrQuotaExceeded, "per hour")
 		s.must(put(a, "2")) // a heartbeat
+		_, _, releaseErr := a.Put(s.ctx, "lock", make([]byte, 1000), client.Release(id))
+		_, _, adminErr := s.kv.Put(s.ctx, "a/repaired", make([]byte, 1000))
+		s.must(errors.Join(releaseErr, adminErr))
 		s.killLeader()
 		wantError(t, put(a, "3"), command.ErrQuotaExceeded, "per hour")
 	})

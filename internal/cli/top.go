@@ -60,7 +60,9 @@ of one subject have in common. The command needs operator:read.`,
 // fullestResources keeps the fullest resource of each name, with only its largest user.
 func fullestResources(all []command.ResourceUsage) (kept []command.ResourceUsage) {
 	for _, r := range all {
-		r.Owners = r.Owners[:min(len(r.Owners), 1)]
+		if len(r.Owners) > 0 {
+			r.Owners = []command.OwnerUsage{{OwnerInfo: r.Owners[0].OwnerInfo, Used: r.Owners[0].Used}}
+		}
 		if i := slices.IndexFunc(kept, func(k command.ResourceUsage) bool { return k.Name == r.Name }); i < 0 {
 			kept = append(kept, r)
 		} else if r.Ratio() > kept[i].Ratio() {
@@ -95,6 +97,9 @@ func resourceRows(resources []command.ResourceUsage) [][]string {
 		}
 		for _, o := range r.Owners {
 			rows = append(rows, slices.Concat(row, []string{o.String(), format(uint64(o.Used))}))
+			for _, m := range o.Members {
+				rows = append(rows, slices.Concat(row, []string{"  " + m.String(), format(uint64(m.Used))}))
+			}
 		}
 	}
 	return rows

@@ -152,6 +152,9 @@ func (m *Meter) Contended(owner command.Owner) bool {
 	return other.owner != 0 && time.Since(other.at) < competesFor
 }
 
+// Contended reports whether another owner is active.
+func (a *Account) Contended() bool { return a.meter.Contended(a.owner) }
+
 // Charge records work beyond that of an ordinary request.
 func (a *Account) Charge(cost Cost) {
 	a.meter.mu.Lock()
@@ -184,7 +187,7 @@ func (a *Account) DelayedWithin(d time.Duration) bool {
 // lets more through if an operation would otherwise wait for longer than the timeout, because a client that
 // gives up has in effect been rejected. It reports whether it has waited.
 func (a *Account) Pace(ctx context.Context, cost Cost, rate float64, timeout time.Duration) bool {
-	if !a.meter.Contended(a.owner) {
+	if !a.Contended() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -220,15 +223,20 @@ func (a *Account) EndTurn() { <-a.turn }
 
 // Sample begins a new interval. Reports cover that interval and the previous one.
 func (m *Meter) Sample(now time.Time) {
-	holders := m.holdings()
+	holders, named := m.holdings(), map[command.Owner]bool{}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.sampled = [2]time.Time{now, m.sampled[0]}
 	for owner, a := range m.accounts {
 		a.intervals = [2]counts{{}, a.intervals[0]}
-		if a.idle++; a.idle > accountLife && !slices.ContainsFunc(holders, func(h holding) bool { return h.held.Of(owner) > 0 }) {
+		if a.idle++; a.idle <= accountLife {
+			continue
+		}
+		team := owner.Team(a.info.Root) // one account must remain to name a team that holds anything
+		if named[team] || !slices.ContainsFunc(holders, func(h holding) bool { return h.held.Of(team) > 0 }) {
 			delete(m.accounts, owner)
 		}
+		named[team] = true
 	}
 }
 
@@ -266,13 +274,15 @@ func (m *Meter) Describe(owner command.Owner) command.OwnerInfo {
 // Report returns the use of the node with the given name.
 func (m *Meter) Report(node string) command.Usage {
 	var u command.Usage
-	for _, h := range m.holdings() {
-		h.Node = node
-		u.Resources = append(u.Resources, Report(h.ResourceUsage, &h.held, m.Describe))
-	}
+	names := map[command.Owner]command.OwnerInfo{}
 	m.mu.Lock()
 	seconds := max(time.Since(m.sampled[1]).Seconds(), 1)
-	for _, a := range m.accounts {
+	for owner, a := range m.accounts {
+		if team := owner.Team(a.info.Root); team == owner {
+			names[owner] = a.info
+		} else {
+			names[team] = command.OwnerInfo{Root: a.info.Root}
+		}
 		for _, c := range a.intervals {
 			if c != (counts{}) {
 				u.Clients = append(u.Clients, command.ClientUsage{
@@ -283,6 +293,10 @@ func (m *Meter) Report(node string) command.Usage {
 		}
 	}
 	m.mu.Unlock()
+	for _, h := range m.holdings() {
+		h.Node = node
+		u.Resources = append(u.Resources, Report(h.ResourceUsage, &h.held, func(o command.Owner) command.OwnerUsage { return command.OwnerUsage{OwnerInfo: names[o]} }))
+	}
 	return Combine(u)
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -41,4 +42,23 @@ func (p *Pacer) Wait(ctx context.Context, gap func(waiters int64) time.Duration)
 	}
 	p.next = p.next.Add(gap(p.waiters.Load()))
 	return wait > 0, nil
+}
+
+// Urgency returns the longest delay that c can bear, if it writes a single key that expires or is locked. A longer
+// one could let a live program's heartbeat expire.
+func Urgency(c command.Command) (limit time.Duration, urgent bool) {
+	var puts int
+	for op := range command.Ops(c) {
+		if !op.Verb.Writes() {
+			continue
+		}
+		if puts++; puts > 1 {
+			return 0, false
+		} else if op.TTL > 0 && op.TTL <= 2*time.Minute {
+			limit = op.TTL / 12 // it may be delayed at its node, and twice at the leader
+		} else if op.Verb == command.VerbLock || op.Verb == command.VerbUnlock {
+			limit = time.Second
+		}
+	}
+	return limit, limit > 0
 }

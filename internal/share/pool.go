@@ -23,7 +23,7 @@ func Limit(capacity, total int64) int64 {
 	return int64(float64(capacity) * free * free)
 }
 
-// User is the client on whose behalf a resource is taken.
+// User is the client or team on whose behalf a resource is taken.
 type User struct {
 	command.Owner
 	Administrator bool
@@ -87,13 +87,15 @@ func (p *Pool[K]) Allows(k K, n, capacity int64) bool {
 const maxListed = 10
 
 // Report completes r with the total and the largest users of p.
-func Report(r command.ResourceUsage, p *Pool[command.Owner], describe func(command.Owner) command.OwnerInfo) command.ResourceUsage {
+func Report(r command.ResourceUsage, p *Pool[command.Owner], describe func(command.Owner) command.OwnerUsage) command.ResourceUsage {
 	owners := slices.SortedFunc(maps.Keys(p.used), func(a, b command.Owner) int {
 		return cmp.Or(cmp.Compare(p.used[b], p.used[a]), cmp.Compare(a, b))
 	})
 	r.Used, r.Owners = p.total, []command.OwnerUsage{}
 	for _, o := range owners[:min(len(owners), maxListed)] {
-		r.Owners = append(r.Owners, command.OwnerUsage{OwnerInfo: describe(o), Used: p.used[o]})
+		u := describe(o)
+		u.Used = p.used[o]
+		r.Owners = append(r.Owners, u)
 	}
 	return r
 }

@@ -11,7 +11,7 @@ const rates = ["Requests", "Cost", "Delayed", "Rejected"];
 
 /** ownerName must match command.OwnerInfo.String, so that an owner has the same name in the CLI. */
 function ownerName({ AccessorID, Description = "", Root = "" }) {
-  if (!AccessorID) return "no token";
+  if (!AccessorID) return Root || "no token";
   const subject = Description.match(/^token created via login as "?([^"]*)/)?.[1] ?? Description;
   const text = [Root, subject].map((part) => [...part].slice(0, 64).join("")).join(" ");
   return `${text.trim() || "token"} (${AccessorID.slice(-12)})`;

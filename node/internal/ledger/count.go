@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -26,7 +25,11 @@ type count struct {
 	// history covers Retention.Age, and protected at most ProtectedHistory. undoable is its part that changes keys.
 	history, protected, undoable window[command.Owner]
 	hourly                       window[string]
-	names                        map[command.Owner]command.OwnerInfo
+	// tokens holds the size of each owner's tokens, and names describes the owners that have any or use anything.
+	tokens share.Pool[command.Owner]
+	names  map[command.Owner]command.OwnerInfo
+	// changed lists the owners whose root has changed since the ledger last copied the teams.
+	changed []command.Owner
 }
 
 func newCount(keep command.Retention) count {
@@ -44,6 +47,7 @@ func (n *count) catchUp(ctx context.Context, state State, quotas *Quotas) (err e
 	for target := state.Revision(); n.reached < min(target, state.Revision()) || n.stored == 0 && target > 0; {
 		if n.stored == 0 {
 			clear(n.held[:])
+			n.tokens = share.Pool[command.Owner]{}
 			if n.stored, err = state.StoredCharges(add); err != nil {
 				return err
 			}
@@ -59,6 +63,10 @@ func (n *count) catchUp(ctx context.Context, state State, quotas *Quotas) (err e
 }
 
 func (n *count) add(c *command.Charge, quotas *Quotas) {
+	if c.Token != nil {
+		n.addToken(c.Token, c.Bytes)
+		return
+	}
 	owner := command.OwnerOf(c.Author)
 	if _, known := n.names[owner]; !known && owner != 0 {
 		a := command.DecodeAuthor(c.Author)
@@ -78,6 +86,47 @@ func (n *count) add(c *command.Charge, quotas *Quotas) {
 	}
 }
 
+func (n *count) addToken(t *command.StoredToken, size int64) {
+	owner := t.Accessor.Owner()
+	if n.tokens.Add(owner, size); t.AuthMethod != "" {
+		n.held[command.ResourceLogins].Add(owner, size)
+	}
+	if size > 0 {
+		if n.names[owner].Root != t.Root {
+			n.changed = append(n.changed, owner)
+		}
+		n.names[owner] = command.OwnerInfo{AccessorID: t.Accessor, Description: t.Description, Root: t.Root}
+	}
+}
+
+func (n *count) teamOf(o command.Owner) command.Owner { return o.Team(n.names[o].Root) }
+
+// byTeam returns the amounts in p by team.
+func (n *count) byTeam(p *share.Pool[command.Owner]) (teams share.Pool[command.Owner]) {
+	for owner, used := range p.All() {
+		teams.Add(n.teamOf(owner), used)
+	}
+	return teams
+}
+
+// report completes r with the largest teams in p, and with their members.
+func (n *count) report(r command.ResourceUsage, p *share.Pool[command.Owner]) command.ResourceUsage {
+	teams := n.byTeam(p)
+	return share.Report(r, &teams, func(team command.Owner) command.OwnerUsage {
+		var own share.Pool[command.Owner]
+		for owner, used := range p.All() {
+			if n.teamOf(owner) == team {
+				own.Add(owner, used)
+			}
+		}
+		members := share.Report(r, &own, func(o command.Owner) command.OwnerUsage { return command.OwnerUsage{OwnerInfo: n.names[o]} }).Owners
+		if len(members) == 1 {
+			return members[0]
+		}
+		return command.OwnerUsage{OwnerInfo: command.OwnerInfo{Root: members[0].Root}, Members: members}
+	})
+}
+
 // forget drops the changes that are too old at the time now, or that precede the compaction point.
 func (n *count) forget(now command.Stamp, oldest uint64) {
 	parts := len(n.history.parts)
@@ -85,28 +134,13 @@ func (n *count) forget(now command.Stamp, oldest uint64) {
 		w.forget(now, oldest)
 	}
 	n.hourly.forget(now, 0)
-	if len(n.history.parts) < parts {
-		maps.DeleteFunc(n.names, func(o command.Owner, _ command.OwnerInfo) bool {
-			return n.history.Of(o) == 0 && !slices.ContainsFunc(n.held[:], func(p share.Pool[command.Owner]) bool { return p.Of(o) != 0 })
-		})
+	if len(n.history.parts) == parts {
+		return
 	}
-}
-
-// displacing returns the owners that are about to push a much smaller owner's recent changes out of history.
-func (n *count) displacing() map[command.Owner]bool {
-	limit := share.Limit(n.protected.size, n.protected.Total())
-	if limit >= n.protected.Total() {
-		return nil
-	}
-	largest, smallest := int64(0), n.protected.Total()
-	for owner, used := range n.protected.All() {
-		if largest = max(largest, used); owner != 0 && n.undoable.Of(owner) > 0 {
-			smallest = min(smallest, used)
+	for o := range n.names {
+		if n.history.Of(o) == 0 && n.tokens.Of(o) == 0 && !slices.ContainsFunc(n.held[:], func(p share.Pool[command.Owner]) bool { return p.Of(o) != 0 }) {
+			delete(n.names, o)
+			n.changed = append(n.changed, o)
 		}
 	}
-	owners := map[command.Owner]bool{}
-	for owner, used := range n.protected.All() {
-		owners[owner] = used > max(limit, largest/4, 2*smallest)
-	}
-	return owners
 }

@@ -26,8 +26,8 @@ type State interface {
 	Charges(after, stored uint64, fn func(command.Charge)) (reached uint64, err error)
 }
 
-// Amounts holds a number of bytes for each resource that a write can be refused.
-type Amounts [command.ResourceHistory]int64
+// Amounts holds a number of bytes for each resource.
+type Amounts [command.NumResources]int64
 
 // Config configures a Ledger.
 type Config struct {
@@ -43,6 +43,8 @@ type Claim struct {
 	share.User
 	Amounts
 	Hourly share.Pool[string]
+
+	team command.Owner // set by Reserve
 }
 
 const (
@@ -51,24 +53,29 @@ const (
 	smallShare = 1024
 	// refreshEvery is how often the ledger is refreshed during writes, unless they are large.
 	refreshEvery = 100 * time.Millisecond
+	// A refresh visits every owner, so a slow one is followed by a pause of idleFactor times its length, up to maxIdle.
+	idleFactor = 50
+	maxIdle    = 2 * time.Second
 )
 
-// balance holds amounts by resource and owner, and by the prefix of an hourly quota.
+// balance holds amounts by resource, and by the prefix of an hourly quota. Its history is the protected part.
 type balance struct {
-	pools  [len(Amounts{})]share.Pool[command.Owner]
-	hourly share.Pool[string]
+	owners, teams [command.NumResources]share.Pool[command.Owner]
+	hourly        share.Pool[string]
 }
 
 func (b *balance) add(c *Claim, sign int64) {
 	for r, n := range c.Amounts {
-		b.pools[r].Add(c.Owner, sign*n)
+		b.owners[r].Add(c.Owner, sign*n)
+		b.teams[r].Add(c.team, sign*n)
 	}
 	b.hourly.Merge(&c.Hourly, sign)
 }
 
 func (b *balance) merge(o *balance, sign int64) {
-	for r := range b.pools {
-		b.pools[r].Merge(&o.pools[r], sign)
+	for r := range command.NumResources {
+		b.owners[r].Merge(&o.owners[r], sign)
+		b.teams[r].Merge(&o.teams[r], sign)
 	}
 	b.hourly.Merge(&o.hourly, sign)
 }
@@ -84,14 +91,17 @@ type Ledger struct {
 	// counted is the last result of count. claimed holds the estimates of the writes that it may lack, and
 	// settled those of them that have finished.
 	counted, claimed, settled balance
-	displacing                map[command.Owner]bool
+	undoable                  share.Pool[command.Owner]       // count.undoable by team
+	teams                     map[command.Owner]command.Owner // of the owners that have a root
 	refreshed                 time.Time
 	unread                    int64 // bytes written since then
 }
 
 // New returns a Ledger, which reads nothing until it is used.
 func New(cfg Config) *Ledger {
-	return &Ledger{cfg: cfg, wanted: make(chan struct{}, 1), reading: make(chan struct{}, 1), count: newCount(cfg.History)}
+	l := &Ledger{cfg: cfg, wanted: make(chan struct{}, 1), reading: make(chan struct{}, 1), count: newCount(cfg.History), teams: map[command.Owner]command.Owner{}}
+	l.cfg.Capacity[command.ResourceHistory] = l.count.history.size
+	return l
 }
 
 // Run refreshes the ledger while there are writes, until ctx is done.
@@ -99,9 +109,11 @@ func (l *Ledger) Run(ctx context.Context) {
 	for {
 		select {
 		case <-l.wanted:
+			began := time.Now()
 			if l.Refresh(ctx) != nil { // the store reports its own faults
 				retry.Sleep(ctx, time.Second)
 			}
+			retry.Sleep(ctx, min(idleFactor*time.Since(began), maxIdle))
 		case <-ctx.Done():
 			return
 		}
@@ -128,13 +140,22 @@ func (l *Ledger) read(ctx context.Context, fn func()) error {
 	l.count.forget(l.cfg.Now(), l.cfg.State.OldestRevision())
 	var counted balance
 	for r := range l.count.held {
-		counted.pools[r].Merge(&l.count.held[r], 1)
+		counted.owners[r].Merge(&l.count.held[r], 1)
+	}
+	counted.owners[command.ResourceHistory].Merge(&l.count.protected.Pool, 1)
+	for r := range counted.teams {
+		counted.teams[r] = l.count.byTeam(&counted.owners[r])
 	}
 	counted.hourly.Merge(&l.count.hourly.Pool, 1)
-	displacing := l.count.displacing()
+	undoable := l.count.byTeam(&l.count.undoable.Pool)
 
 	l.mu.Lock()
-	l.counted, l.displacing = counted, displacing
+	for _, o := range l.count.changed {
+		if l.teams[o] = l.count.teamOf(o); l.teams[o] == o {
+			delete(l.teams, o)
+		}
+	}
+	l.counted, l.undoable, l.count.changed = counted, undoable, nil
 	l.claimed.merge(&settled, -1)
 	l.mu.Unlock()
 	fn()
@@ -154,22 +175,45 @@ func (l *Ledger) Reserve(c *Claim, quotas *Quotas) (displaces bool, refusal *com
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for prefix, n := range c.Hourly.All() {
-		if limit, used := quotas.limitOf(prefix), l.counted.hourly.Of(prefix)+l.claimed.hourly.Of(prefix); used+n > limit {
+		if limit, used := quotas.limitOf(prefix), l.counted.hourly.Of(prefix)+l.claimed.hourly.Of(prefix); used+n > limit && !c.Administrator {
 			return false, command.ErrQuotaExceeded.With("%q is limited to %d %s; it has had %d, and the write would add %d", prefix, limit, command.BytesPerHour, used, n)
 		}
 	}
-	for r, n := range c.Amounts {
-		counted, claimed, capacity := &l.counted.pools[r], &l.claimed.pools[r], l.cfg.Capacity[r]
-		total := counted.Total() + claimed.Total() + n
-		if n == 0 || c.Exempt() || total <= capacity/2 {
-			continue
-		}
-		if own := counted.Of(c.Owner) + claimed.Of(c.Owner); own+n > max(share.Limit(capacity, total), capacity/smallShare) {
-			return false, command.ShareExceeded(command.Resource(r), own, capacity)
+	c.team = cmp.Or(l.teams[c.Owner], c.Owner)
+	for r := range command.NumResources {
+		if used, exceeds := l.exceeds(c, r); exceeds && r == command.ResourceHistory {
+			displaces = l.displaces(c.team, used+c.Amounts[r])
+		} else if exceeds {
+			return false, command.ShareExceeded(r, used, l.cfg.Capacity[r])
 		}
 	}
 	l.claimed.add(c, 1)
-	return l.displacing[c.Owner] && !c.Exempt(), nil
+	return displaces, nil
+}
+
+// exceeds reports whether c takes its team above its share of r, and if so how much the team uses. A small owner
+// does not suffer for the rest of its team, as long as half of the scarce part is free. The caller must hold mu.
+func (l *Ledger) exceeds(c *Claim, r command.Resource) (used int64, exceeds bool) {
+	n, capacity := c.Amounts[r], l.cfg.Capacity[r]
+	total := l.counted.teams[r].Total() + l.claimed.teams[r].Total() + n
+	if n == 0 || c.Exempt() || total <= capacity/2 {
+		return 0, false
+	}
+	used, small := l.counted.teams[r].Of(c.team)+l.claimed.teams[r].Of(c.team), capacity/smallShare
+	spared := l.counted.owners[r].Of(c.Owner)+l.claimed.owners[r].Of(c.Owner)+n <= small && float64(total) < float64(capacity)*(1+command.ScarceAt)/2
+	return used, used+n > max(share.Limit(capacity, total), small) && !spared
+}
+
+// displaces reports whether a team with the given amount of recent history is among the largest, and a much
+// smaller one has changed keys recently. The caller must hold mu.
+func (l *Ledger) displaces(team command.Owner, used int64) (displaces bool) {
+	for other, theirs := range l.counted.teams[command.ResourceHistory].All() {
+		if theirs > 4*used {
+			return false
+		}
+		displaces = displaces || other != 0 && other != team && 2*theirs < used && l.undoable.Of(other) > 0
+	}
+	return displaces
 }
 
 // Settle ends a claim, whether or not its write has succeeded.
@@ -178,7 +222,8 @@ func (l *Ledger) Settle(c *Claim) {
 	defer l.mu.Unlock()
 	queued := c.Amounts[command.ResourceWrites]
 	c.Amounts[command.ResourceWrites] = 0
-	l.claimed.pools[command.ResourceWrites].Add(c.Owner, -queued)
+	l.claimed.owners[command.ResourceWrites].Add(c.Owner, -queued)
+	l.claimed.teams[command.ResourceWrites].Add(c.team, -queued)
 	l.settled.add(c, 1)
 	if l.unread += queued; uint64(l.unread) > l.cfg.History.Bytes/windowParts || time.Since(l.refreshed) > refreshEvery {
 		wake.TrySend(l.wanted, struct{}{})
@@ -189,25 +234,24 @@ func (l *Ledger) Settle(c *Claim) {
 func (l *Ledger) IsHalfFull(r command.Resource) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.counted.pools[r].Total() >= l.cfg.Capacity[r]/2
+	return l.counted.owners[r].Total() >= l.cfg.Capacity[r]/2
 }
 
 // maxHourlyListed is the number of hourly quotas that a report lists.
-const maxHourlyListed = 10
+const maxHourlyListed = 100
 
 // Report returns the current use of all resources, and of the fullest hourly quotas.
-func (l *Ledger) Report(ctx context.Context, known func(command.Owner) command.OwnerInfo) (all []command.ResourceUsage, err error) {
-	add := func(r command.Resource, p *share.Pool[command.Owner], capacity int64) {
-		describe := func(o command.Owner) command.OwnerInfo { return cmp.Or(known(o), l.count.names[o]) }
-		all = append(all, share.Report(command.ResourceUsage{Name: r.String(), Unit: "bytes", Capacity: capacity}, p, describe))
+func (l *Ledger) Report(ctx context.Context) (all []command.ResourceUsage, err error) {
+	add := func(r command.Resource, p *share.Pool[command.Owner]) {
+		all = append(all, l.count.report(command.ResourceUsage{Name: r.String(), Unit: "bytes", Capacity: l.cfg.Capacity[r]}, p))
 	}
 	err = l.read(ctx, func() {
-		add(command.ResourceHistory, &l.count.history.Pool, l.count.history.size)
+		add(command.ResourceHistory, &l.count.history.Pool)
 		for r := range command.ResourceWrites {
-			add(r, &l.count.held[r], l.cfg.Capacity[r])
+			add(r, &l.count.held[r])
 		}
 		l.mu.Lock()
-		add(command.ResourceWrites, &l.claimed.pools[command.ResourceWrites], l.cfg.Capacity[command.ResourceWrites])
+		add(command.ResourceWrites, &l.claimed.owners[command.ResourceWrites])
 		l.mu.Unlock()
 		var hourly []command.ResourceUsage
 		for prefix, used := range l.count.hourly.All() {
