@@ -126,6 +126,8 @@ func guardUnmatched(cmd *cobra.Command, spec *command.JobSpec, unmatched []strin
 type pruneTally []struct {
 	created, changed, deleted  uint64
 	firstCreated, firstDeleted string
+	// createsOld is set if a created key was written before any recovery of its source.
+	createsOld bool
 	// destroys is set if an existing key is replaced or deleted, and firstDestroyed is the first such key.
 	destroys       bool
 	firstDestroyed string
@@ -156,6 +158,7 @@ func (p pruneTally) add(k command.KeyResult) {
 		t.deleted, t.firstDeleted = t.deleted+1, cmp.Or(t.firstDeleted, k.Key)
 	case k.To == nil:
 		t.created, t.firstCreated = t.created+1, cmp.Or(t.firstCreated, k.Key)
+		t.createsOld = t.createsOld || k.From.Index < command.MinJump
 	default:
 		t.changed++
 	}

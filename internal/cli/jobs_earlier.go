@@ -74,6 +74,9 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 				return slices.ContainsFunc(jobs, func(o command.Job) bool { return o.ID == j.ID && o.Created.Equal(j.Created) })
 			})
 			jobs, recovered = append(jobs, h.Jobs...), recovered || h.Recovered
+			if i == 0 && h.Recovered {
+				f.unconfirmed.exports = slices.ContainsFunc(targets, func(to jobStore) bool { return !to.sharesCluster(from) })
+			}
 			if errors.Is(err, command.ErrForbidden) && !s.Local() && replaysDeletes(&next.JobSpec) { // an older cluster
 				f.gaps = append(f.gaps, &sourceGap{
 					contains: func(string) bool { return true },

@@ -150,10 +150,11 @@ func TestJobs_AreComparedWithThoseThatTheTokenCannotList(t *testing.T) {
 }
 
 func TestJobs_GuardTheFirstCopyAfterARebuild(t *testing.T) {
-	b := " --to http://" + startMirrorPair(t, "a/1 a/secret/k n/1 n/2 new/1")
+	b := " --to http://" + startMirrorPair(t, "a/1 a/secret/k n/1 n/2")
 	succeedLines(t, "send a/ --except a/secret/"+b, "snapshot save s.snap", "kv put n/late 1", "send n/"+b)
 	startNodeWithKeys(t, newSingleNode(t))
-	succeedLines(t, "restore --from s.snap --yes --allow-foreign", "send new/"+b)
+	succeedLines(t, "restore --from s.snap --yes --allow-foreign", "kv put new/1 1", "send new/"+b)
+	wantLine(t, "send a/secret/"+b, 1, "on purpose")
 	wantLine(t, "send a/"+b, 1, "on purpose")
 	wantLine(t, "send a/ --file s.snap"+b, 1, "on purpose")
 	succeedLines(t, "send n/"+b)

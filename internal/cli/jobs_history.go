@@ -82,7 +82,11 @@ func readCopyHistory(ctx context.Context, c *client.Client, prefix string) (comm
 
 // unconfirmedChanges holds the kinds of changes that no known job has been allowed to make, in the same direction,
 // between two stores of which one has been through a recovery.
-type unconfirmedChanges struct{ creates, destroys bool }
+type unconfirmedChanges struct {
+	creates, destroys bool
+	// exports is set if keys leave a recovered cluster. Even an empty target may then lack them on purpose.
+	exports bool
+}
 
 func (u *unconfirmedChanges) any() bool { return u.creates || u.destroys }
 
@@ -99,7 +103,7 @@ func (u *unconfirmedChanges) add(spec *command.JobSpec, from, to jobStore, jobs 
 	u.creates, u.destroys = u.creates || creates, u.destroys || destroys
 }
 
-// checkFirstAfterRecovery guards the first job between two stores, unless it is a first copy, if a recovery may have
+// checkFirstAfterRecovery guards the first job between two stores, if a recovery may have
 // lost the jobs that explain their differences. The argument equal is as in pruneTally.sizes.
 func (f *jobFlags) checkFirstAfterRecovery(cmd *cobra.Command, spec *command.JobSpec, tally pruneTally, equal uint64) (err error) {
 	const cause = "a recovery may have lost writes and earlier jobs between these stores"
@@ -108,7 +112,7 @@ func (f *jobFlags) checkFirstAfterRecovery(cmd *cobra.Command, spec *command.Job
 			hazard := fmt.Sprintf("%s, so the target may have the only copy of keys such as %q", cause, spec.To[i].Prefix+t.firstDestroyed)
 			err = cliutil.Guard(cmd, "force", hazard, "list the changes with --dry-run")
 		}
-		if t.created > 0 && f.unconfirmed.creates && equal+t.changed > 0 && err == nil {
+		if t.created > 0 && f.unconfirmed.creates && (equal+t.changed > 0 || f.unconfirmed.exports && t.createsOld) && err == nil {
 			hazard := fmt.Sprintf("%s, which may have left out keys such as %q on purpose", cause, spec.From.Prefix+t.firstCreated)
 			err = cliutil.Guard(cmd, "allow-wider", hazard, "list the changes with --dry-run, and repeat any --except")
 		}
