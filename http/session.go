@@ -198,7 +198,7 @@ func (x *exchange) endSession(revoke bool) error {
 	if err != nil {
 		return err
 	}
-	if _, err := x.propose(&command.SessionDestroy{ID: id, Revoke: revoke || x.mustRevoke(id)}); err != nil {
+	if _, err := x.propose(&command.SessionDestroy{ID: id, Revoke: revoke}); err != nil {
 		return err
 	}
 	return x.replyValue(true)

@@ -36,23 +36,6 @@ func creatorOf(v command.View, id string) *command.Author {
 	return nil
 }
 
-// mustRevoke reports whether the client is ending the session of another token whose holder may not notice
-// before its TTL has passed. Consul's tools have only one way to end a session. One without a lock-delay has opted out.
-func (x *exchange) mustRevoke(id string) (revoke bool) {
-	if x.user.Owner == 0 {
-		return false
-	}
-	_, _ = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error { // a destroy needs no replica
-		s, err := v.Session(id)
-		if err == nil && s.LockDelay > 0 && s.Lifetime() > 0 {
-			creator := creatorOf(v, id)
-			revoke = creator != nil && creator.Accessor.Owner() != x.identity().ID.Owner() && checkSupport(v, command.LevelFleets, "") == nil
-		}
-		return err
-	})
-	return revoke
-}
-
 // sweepSessionsLoop ends the sessions that findOrphans has listed for orphanLife, until the server stops.
 // All members keep track of that time, so that an election does not restart it.
 func (s *Server) sweepSessionsLoop() {

@@ -60,6 +60,7 @@ type writeGate struct {
 
 // submit commits a client's write. It waits while a restore is being committed, and enforces a pause of locks.
 func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+	wg.revokeIfForeign(&w)
 	for {
 		if !wg.restoring.Load() || !mayChangeLocks(w) {
 			if res, refused, err := wg.enforceLockPause(ctx, w); refused || err != nil {

@@ -140,3 +140,14 @@ func (v *View) SessionCreator(id string) (a *command.Author) {
 	_ = v.KeyHistory(SpaceSessions+id, func(c command.Change) bool { a = command.DecodeAuthor(c.Author); return false })
 	return a
 }
+
+// SessionWithCreator returns the results of View.Session and View.SessionCreator for the current state.
+func (s *State) SessionWithCreator(id string) (command.Session, *command.Author, error) {
+	v, err := s.view()
+	if err != nil {
+		return command.Session{}, nil, err
+	}
+	defer v.Close()
+	session, err := v.Session(id)
+	return session, v.SessionCreator(id), err
+}
