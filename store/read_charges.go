@@ -54,7 +54,13 @@ func (s *State) StoredCharges(fn func(command.Charge)) (revision uint64, err err
 	defer v.Close()
 	for _, space := range chargedSpaces {
 		if err := v.ScanChangesAt(space.prefix, "", v.Revision(), func(c command.Change) bool {
-			chargeRecord(space.resource, &c.Record, c.Author, 1, fn)
+			chargeRecord(space.resource, &c.Record, c.Author, 1, func(charge command.Charge) {
+				if space.prefix == SpaceSessions {
+					session, _ := sessionOf(&c.Record) // an unreadable one is charged to its token alone
+					charge.Root = session.Root
+				}
+				fn(charge)
+			})
 			return true
 		}); err != nil {
 			return 0, err
@@ -94,6 +100,8 @@ func (s *State) Charges(after, stored uint64, fn func(command.Charge)) (reached 
 			c.Key, c.Written = o.Key, int64(len(o.Key)+len(o.Value))
 		case at.Rev > stored:
 			err = v.chargeChange(&o, fn)
+		case strings.HasPrefix(o.Key, SpaceSettings) && !o.Deleted: // a token that is gone still tells the team of its writes
+			chargeRecord(command.ResourceLogins, &command.Record{Key: o.Key, Value: o.Value}, nil, 0, fn)
 		}
 		fn(c)
 		return true, err

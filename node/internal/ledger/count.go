@@ -72,6 +72,11 @@ func (n *count) add(c *command.Charge, quotas *Quotas) {
 		a := command.DecodeAuthor(c.Author)
 		n.names[owner] = command.OwnerInfo{AccessorID: a.Accessor, Description: strings.Clone(a.Token)}
 	}
+	if c.Root != "" && owner != 0 && n.names[owner].Root == "" {
+		info := n.names[owner]
+		info.Root = c.Root
+		n.names[owner], n.changed = info, append(n.changed, owner)
+	}
 	if c.Resource != command.ResourceHistory {
 		n.held[c.Resource].Add(owner, c.Bytes)
 		return
@@ -91,7 +96,7 @@ func (n *count) addToken(t *command.StoredToken, size int64) {
 	if n.tokens.Add(owner, size); t.AuthMethod != "" {
 		n.held[command.ResourceLogins].Add(owner, size)
 	}
-	if size > 0 {
+	if size > 0 || n.tokens.Of(owner) == 0 {
 		if n.names[owner].Root != t.Root {
 			n.changed = append(n.changed, owner)
 		}
