@@ -119,7 +119,7 @@ func (sg *shareGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 // keepsOrGivesUp reports whether op only renews the key of rec, or confirms or releases its lock.
 func keepsOrGivesUp(op *command.TxnOp, rec *command.Record) bool {
 	holds := rec.Session != "" && rec.Session == op.Session
-	return renewsOrReleases(op, rec) || holds && (op.Verb == command.VerbUnlock || bytes.Equal(op.Value, rec.Value))
+	return renewsOrReleases(op, rec) || holds && (op.Verb == command.VerbUnlock && len(op.Value) <= smallWrite || bytes.Equal(op.Value, rec.Value))
 }
 
 // refresh updates the ledger, as far as a write can wait for that.

@@ -90,6 +90,20 @@ func TestShares_KeepRoomForOtherTeamsAcrossLeaders(t *testing.T) {
 	}
 }
 
+func TestShares_KeepTheSessionsOfADeletedTokenWithItsTeam(t *testing.T) {
+	withTeams(t, func(t *testing.T, s *side, a, _ *client.Client) {
+		_, _, createErr := a.CreateSession(s.ctx, client.Session{})
+		token, _, err := a.Token(s.ctx, "self")
+		s.must(errors.Join(createErr, err))
+		_, err = s.kv.DeleteToken(s.ctx, token.AccessorID)
+		s.must(err)
+		s.killLeader()
+		if u := s.usageOf(command.ResourceSessions); u.Owners[0].Root != "a/" {
+			t.Errorf("got %+v", u)
+		}
+	})
+}
+
 func TestShares_SlowDownATeamThatDisplacesRecentHistory(t *testing.T) {
 	withTeams(t, func(t *testing.T, s *side, a, b *client.Client) {
 		flood := func() (writes int) {
@@ -126,6 +140,8 @@ func TestQuota_LimitsTheBytesPerHour(t *testing.T) {
 		s.must(errors.Join(err, put(a, "1"), put(a, "2"), put(b, "1")))
 		wantError(t, put(a, "3"), command.ErrQuotaExceeded, "per hour")
 		s.must(put(a, "2")) // a heartbeat
+		_, _, err = a.Put(s.ctx, "lock", make([]byte, 5000), client.Release(id))
+		wantError(t, err, command.ErrQuotaExceeded, "per hour")
 		_, _, releaseErr := a.Put(s.ctx, "lock", make([]byte, 1000), client.Release(id))
 		_, _, adminErr := s.kv.Put(s.ctx, "a/repaired", make([]byte, 1000))
 		s.must(errors.Join(releaseErr, adminErr))

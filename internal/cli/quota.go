@@ -191,6 +191,9 @@ func quotaRows(quotas ...command.Quota) [][]string {
 			if q.MaxBytesPerHour > 0 {
 				limit = units.Bytes(q.MaxBytesPerHour)
 			}
+			if q.MaxKeys+q.MaxBytes == 0 {
+				rows[1+i][3] = "see holdfast top"
+			}
 			rows[1+i] = append(rows[1+i], limit)
 		}
 	}
