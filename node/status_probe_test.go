@@ -19,6 +19,7 @@ func TestCompactReport_CarriesEveryField(t *testing.T) {
 	for range 20 {
 		value, _ := quick.Value(reflect.TypeFor[Report](), random)
 		want := value.Interface().(Report)
+		want.Active = [2]command.Owner{} // only the home site reports this
 		b := want.encodeCompact()
 		if got, err := decodeCompactReport(append(b, "a later field"...)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("got %+v, %v; want %+v", got, err, want)

@@ -80,7 +80,7 @@ func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 			if err := ask(); !errors.Is(err, row.alone) || s.flushed != row.flushed {
 				t.Errorf("%s: %v, %d flushes", name, err, s.flushed)
 			}
-			gate.heavy.TryAcquire(share.User{}, 1)
+			_ = gate.heavy.Acquire(t.Context(), share.User{}, 1)
 			if err := ask(); !errors.Is(err, row.busy) {
 				t.Errorf("%s beside another: %v", name, err)
 			}
