@@ -36,8 +36,10 @@ type Author struct {
 	// Expired is set if no client made the change, and the cluster deleted the key because its TTL
 	// had run out.
 	Expired bool `json:",omitempty"`
-	// Administrator exempts a write from the limits on an Owner's share. It is neither stored nor forwarded.
-	Administrator bool `json:"-"`
+	// Administrator exempts a write from the limits on an Owner's share, and Team is the result of Owner.Team,
+	// or 0 if it is unknown. Neither is stored or forwarded.
+	Administrator bool  `json:"-"`
+	Team          Owner `json:"-"`
 }
 
 // CheckReason returns an error if reason is too long or is not a single line of UTF-8 text.

@@ -68,7 +68,7 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 	if f.Author != nil {
 		author = *f.Author
 	}
-	author.Accessor, author.Token, author.Administrator = who.ID, who.Description, who.IsAdministrator()
+	who.Sign(&author)
 	return &author, nil
 }
 

@@ -21,7 +21,7 @@ func (x *exchange) author(who *acl.Identity) (command.Author, error) {
 	}
 	a.Address, _ = x.s.cfg.Access().clientAddress(x.r)
 	if who != nil {
-		a.Accessor, a.Token, a.Administrator = who.ID, who.Description, who.IsAdministrator()
+		who.Sign(&a)
 	}
 	return a, nil
 }

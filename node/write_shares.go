@@ -95,7 +95,8 @@ func (sg *shareGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 	if claim.Owner == 0 && !quotas.Any() || sg.state.Level() < command.LevelFleets {
 		return sg.gate.submit(ctx, w)
 	}
-	if claim.Hourly.Total() > 0 && sg.ledger.Age() > time.Second { // as at a new leader
+	lasts := claim.Hourly.Total()+claim.Amounts[command.ResourceResults]+claim.Amounts[command.ResourceSessions] > 0
+	if lasts && sg.ledger.Age() > 3*time.Second { // as at a new leader
 		sg.refresh(ctx)
 	}
 	displaces, refusal := sg.ledger.Reserve(&claim, quotas)
@@ -134,7 +135,7 @@ func (sg *shareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledge
 	claim, size := ledger.Claim{User: share.UserOf(w.Author)}, int64(len(w.Encoded))
 	claim.Amounts[command.ResourceWrites] = max(size, groupcommit.MaxQueuedBytes/groupcommit.MaxQueuedWrites)
 	if w.Author != nil {
-		claim.Amounts[command.ResourceHistory] = size
+		claim.Team, claim.Amounts[command.ResourceHistory] = w.Author.Team, size
 	}
 	if w.Once != "" && claim.Owner != 0 {
 		claim.Amounts[command.ResourceResults] = recordOverhead + 2*int64(len(w.Once)) + sg.resultSize(w.Command)
@@ -150,6 +151,7 @@ func (sg *shareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledge
 		for _, change := range c.Changes {
 			if t := command.TokenOf(change.Name, change.Value); t != nil && t.AuthMethod != "" && w.Author == nil {
 				claim.Owner, claim.Amounts[command.ResourceLogins] = t.Accessor.Owner(), recordOverhead+int64(len(change.Value))
+				claim.Team = claim.Owner.Team(t.Root)
 			}
 		}
 	case *command.Transfer:

@@ -73,13 +73,13 @@ func TestShares_KeepRoomForOtherTeamsAcrossLeaders(t *testing.T) {
 				s.must(errors.Join(use(s.ctx, b, 0), use(s.ctx, s.kv, 0), use(s.ctx, a, 0))) // the last one is a retry
 				second, _, err := s.kv.PutToken(s.ctx, client.Token{Root: "a/"})
 				s.must(err)
-				before := s.usageOf(r)
 				wantError(t, use(s.ctx, s.as(second.SecretID), 0), command.ShareExceeded(r, 0, 0), command.OverShare)
+				before := s.usageOf(r)
 				s.killLeader()
+				wantError(t, use(s.ctx, a, -1), command.ShareExceeded(r, 0, 0), command.OverShare)
 				if after := s.usageOf(r); after.Used != before.Used {
 					t.Errorf("one leader has counted %+v, and the next %+v", before, after)
 				}
-				wantError(t, use(s.ctx, a, -1), command.ShareExceeded(r, 0, 0), command.OverShare)
 				time.Sleep(90 * time.Second)
 				if u := s.usageOf(r); u.Ratio() >= 0.5 || r == command.ResourceSessions && len(u.Owners) > 0 {
 					t.Errorf("after the expiry: %+v", u)

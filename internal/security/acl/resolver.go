@@ -420,3 +420,11 @@ func (i *Identity) IsAdministrator() bool { return i != nil && i.Root == "" && i
 func (i *Identity) OwnerInfo() command.OwnerInfo {
 	return command.OwnerInfo{AccessorID: i.ID, Description: i.Description, Root: i.Root}
 }
+
+// Sign records the identity as the author of a write.
+func (i *Identity) Sign(a *command.Author) {
+	a.Accessor, a.Token, a.Administrator = i.ID, i.Description, i.IsAdministrator()
+	if !i.PerSite {
+		a.Team = i.ID.Owner().Team(i.Root)
+	}
+}

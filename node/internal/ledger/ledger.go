@@ -43,8 +43,8 @@ type Claim struct {
 	share.User
 	Amounts
 	Hourly share.Pool[string]
-
-	team command.Owner // set by Reserve
+	// Team may be 0. Reserve then looks it up, but does not know a token that is newer than the last refresh.
+	Team command.Owner
 }
 
 const (
@@ -67,7 +67,7 @@ type balance struct {
 func (b *balance) add(c *Claim, sign int64) {
 	for r, n := range c.Amounts {
 		b.owners[r].Add(c.Owner, sign*n)
-		b.teams[r].Add(c.team, sign*n)
+		b.teams[r].Add(c.Team, sign*n)
 	}
 	b.hourly.Merge(&c.Hourly, sign)
 }
@@ -179,10 +179,10 @@ func (l *Ledger) Reserve(c *Claim, quotas *Quotas) (displaces bool, refusal *com
 			return false, command.ErrQuotaExceeded.With("%q is limited to %d %s; it has had %d, and the write would add %d", prefix, limit, command.BytesPerHour, used, n)
 		}
 	}
-	c.team = cmp.Or(l.teams[c.Owner], c.Owner)
+	c.Team = cmp.Or(c.Team, l.teams[c.Owner], c.Owner)
 	for r := range command.NumResources {
 		if used, exceeds := l.exceeds(c, r); exceeds && r == command.ResourceHistory {
-			displaces = l.displaces(c.team, used+c.Amounts[r])
+			displaces = l.displaces(c.Team, used+c.Amounts[r])
 		} else if exceeds {
 			return false, command.ShareExceeded(r, used, l.cfg.Capacity[r])
 		}
@@ -199,7 +199,7 @@ func (l *Ledger) exceeds(c *Claim, r command.Resource) (used int64, exceeds bool
 	if n == 0 || c.Exempt() || total <= capacity/2 {
 		return 0, false
 	}
-	used, small := l.counted.teams[r].Of(c.team)+l.claimed.teams[r].Of(c.team), capacity/smallShare
+	used, small := l.counted.teams[r].Of(c.Team)+l.claimed.teams[r].Of(c.Team), capacity/smallShare
 	spared := l.counted.owners[r].Of(c.Owner)+l.claimed.owners[r].Of(c.Owner)+n <= small && float64(total) < float64(capacity)*(1+command.ScarceAt)/2
 	return used, used+n > max(share.Limit(capacity, total), small) && !spared
 }
@@ -223,7 +223,7 @@ func (l *Ledger) Settle(c *Claim) {
 	queued := c.Amounts[command.ResourceWrites]
 	c.Amounts[command.ResourceWrites] = 0
 	l.claimed.owners[command.ResourceWrites].Add(c.Owner, -queued)
-	l.claimed.teams[command.ResourceWrites].Add(c.team, -queued)
+	l.claimed.teams[command.ResourceWrites].Add(c.Team, -queued)
 	l.settled.add(c, 1)
 	if l.unread += queued; uint64(l.unread) > l.cfg.History.Bytes/windowParts || time.Since(l.refreshed) > refreshEvery {
 		wake.TrySend(l.wanted, struct{}{})
