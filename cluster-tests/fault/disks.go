@@ -108,6 +108,10 @@ func failedDisks(who selector, failure DiskFailure) func(context.Context, *Scene
 		if err != nil {
 			return err
 		}
+		// A process that has not opened its data directory yet would create a new one, as after a wipe.
+		if failure.Away && slices.ContainsFunc(names, func(name string) bool { return !s.AwaitReady(ctx, name) }) {
+			return ErrMissed
+		}
 		d := s.Target.(Disks)
 		for _, name := range names {
 			s.Undo(func(ctx context.Context) error { return d.HealDisks(ctx, name) })
