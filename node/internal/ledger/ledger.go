@@ -133,7 +133,7 @@ func (l *Ledger) read(ctx context.Context, fn func()) error {
 	}
 	l.mu.Lock()
 	settled := l.settled
-	l.settled, l.refreshed, l.unread = balance{}, time.Now(), 0
+	l.settled, l.unread = balance{}, 0
 	l.mu.Unlock()
 
 	err := l.count.catchUp(ctx, l.cfg.State, l.cfg.Quotas())
@@ -155,14 +155,14 @@ func (l *Ledger) read(ctx context.Context, fn func()) error {
 			delete(l.teams, o)
 		}
 	}
-	l.counted, l.undoable, l.count.changed = counted, undoable, nil
+	l.counted, l.undoable, l.count.changed, l.refreshed = counted, undoable, nil, time.Now()
 	l.claimed.merge(&settled, -1)
 	l.mu.Unlock()
 	fn()
 	return err
 }
 
-// Age returns the time since the last refresh began.
+// Age returns the time since the last refresh finished.
 func (l *Ledger) Age() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

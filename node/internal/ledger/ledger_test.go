@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -79,6 +80,17 @@ func TestLedger_CountsAWriteOnceFromItsAdmission(t *testing.T) {
 	l.want(t, claim(500), false)
 	l.want(t, claim(300), true)
 	l.want(t, &Claim{User: share.User{Owner: 2, Administrator: true}, Amounts: Amounts{500}}, true)
+}
+
+func TestLedger_IsStaleUntilARefreshHasFinished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newTestLedger()
+		var during time.Duration
+		l.cfg.Now = func() command.Stamp { during = l.Age(); return 0 }
+		if l.want(t, &Claim{}, true); during < time.Hour || l.Age() != 0 {
+			t.Errorf("the age is %v during the first refresh, and %v after it", during, l.Age())
+		}
+	})
 }
 
 func TestLedger_FreesAnHourlyQuotaByTimeAndNotByCompaction(t *testing.T) {
