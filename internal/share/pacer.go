@@ -44,6 +44,9 @@ func (p *Pacer) Wait(ctx context.Context, gap func(waiters int64) time.Duration)
 	return wait > 0, nil
 }
 
+// largestUrgentLock is the size of a value above which a lock is paced like any other write. Its delay loses nothing.
+const largestUrgentLock = 32 << 10
+
 // Urgency returns the longest delay that c can bear, if it writes a single key that expires or is locked. A longer
 // one could let a live program's heartbeat expire.
 func Urgency(c command.Command) (limit time.Duration, urgent bool) {
@@ -56,7 +59,7 @@ func Urgency(c command.Command) (limit time.Duration, urgent bool) {
 			return 0, false
 		} else if op.TTL > 0 && op.TTL <= 2*time.Minute {
 			limit = op.TTL / 12 // it may be delayed at its node, and twice at the leader
-		} else if op.Verb == command.VerbLock || op.Verb == command.VerbUnlock {
+		} else if (op.Verb == command.VerbLock || op.Verb == command.VerbUnlock) && len(op.Value) <= largestUrgentLock {
 			limit = time.Second
 		}
 	}
