@@ -74,7 +74,8 @@ type heavyUse struct {
 	request     func(connection, i int) teamRequest
 }
 
-func heavyUses(jwt string) []heavyUse {
+// heavyUses takes a JWT, five sessions of which the first holds the lock "held", and the index of the key "blob".
+func heavyUses(jwt string, sessions []string, index uint64) []heavyUse {
 	imports := [2]string{bulkBody("import/", 1900, "A", 2000), bulkBody("import/", 1900, "B", 2000)}
 	tiny := [2]string{bulkBody("tiny/", 5000, "A", 4), bulkBody("tiny/", 5000, "B", 4)}
 	values := [2]string{strings.Repeat("a", 500_000), strings.Repeat("b", 500_000)}
@@ -118,6 +119,11 @@ func heavyUses(jwt string) []heavyUse {
 		{"lists of changes", 4, always("GET changes/data/?from=1", "")},
 		{"plans of an undo", 4, always("GET undo/data/?first_rev=2", "")},
 		{"syntax checks of 500 kB", 4, always("POST syntax/yaml", strings.Repeat("- a\n", 125_000))},
+		{"transactions that read 3 MB", 4, always("PUT txn", `[{"KV":{"Verb":"get-tree","Key":"data/"}}]`)},
+		{"lock waiters with 500 kB", 4, func(c, i int) teamRequest {
+			return teamRequest{line: "PUT lock/held?wait=10ms&session=" + sessions[1+c], body: values[i%2]}
+		}},
+		{"200 blocking queries", 200, always(fmt.Sprint("GET kv/blob?keys&wait=1s&index=", index), "")},
 		{"100 streams of a busy key", 101, watched("GET changes/hot/?stream")},
 	}
 }
@@ -189,11 +195,17 @@ func TestMeasureNeighbors(t *testing.T) {
 		teamRate, issuer.URL, logintest.Audience))
 	admin.must(t, "PUT acl/binding-rule", `{"AuthMethod":"k8s","BindType":"policy","BindName":"team"}`)
 	admin.must(t, "PUT bulk/a/", bulkBody("data/", 1900, "A", 2000)+bulkBody("left/", 1900, "A", 2000))
-	admin.must(t, "PUT kv/a/blob", strings.Repeat("a", 500_000))
+	_, blob, err := clientOf(t, leader).Put(t.Context(), "a/blob", make([]byte, 500_000))
+	c.must(err)
+	holder, sessions := newTeamClient(leader, admin.must(t, "PUT acl/token", `{"Root":"a/"}`)), make([]string, 5)
+	for i := range sessions {
+		sessions[i] = holder.must(t, "PUT session/create", "")
+	}
+	holder.must(t, "PUT lock/held?session="+sessions[0], "")
 	other := newTeamClient(leader, admin.must(t, "PUT acl/token", `{"Root":"b/"}`))
 
 	fmt.Print("\n| Heavy use | Median ratio | Quartiles |\n|---|--:|--:|\n")
-	for _, use := range heavyUses(issuer.JWT("a", nil)) {
+	for _, use := range heavyUses(issuer.JWT("a", nil), sessions, blob.Index) {
 		t.Run(use.name, func(t *testing.T) {
 			ratio := printRatios(use.name, 5, func(with bool) float64 {
 				var running sync.WaitGroup
