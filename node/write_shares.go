@@ -26,10 +26,8 @@ const (
 	// maxHistoryGap the longest pause that one write causes.
 	historyWait   = 3 * time.Second
 	maxHistoryGap = 5 * time.Second
-	// smallWrite is the size up to which a write does not wait behind its owner's larger ones. Up to
-	// largestHeartbeat, an urgent write proceeds after its share.Urgency in any case.
-	smallWrite       = 1 << 10
-	largestHeartbeat = 32 << 10
+	// smallWrite is the size up to which a write does not wait behind its owner's larger ones.
+	smallWrite = 1 << 10
 
 	// purgeAfter is how long expired results and lock-delays may stay while there is room for them.
 	purgeAfter = 10 * time.Minute
@@ -203,7 +201,7 @@ func (sg *shareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) boo
 	gap := min(time.Duration(part*float64(min(sg.cfg.History.Age, ledger.ProtectedHistory))), maxHistoryGap)
 	timeout := min(historyWait, sg.cfg.Wait/2)
 	limit, urgent := share.Urgency(w.Command)
-	if urgent = urgent && size <= largestHeartbeat; urgent {
+	if urgent = urgent && size <= share.LargestUrgent; urgent {
 		timeout = min(timeout, limit)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -44,24 +44,32 @@ func (p *Pacer) Wait(ctx context.Context, gap func(waiters int64) time.Duration)
 	return wait > 0, nil
 }
 
-// largestUrgentLock is the size of a value above which a lock is paced like any other write. Its delay loses nothing.
-const largestUrgentLock = 32 << 10
+// LargestUrgent is the size of a value above which a lock is paced like any other write, because its delay loses nothing.
+// It is also the size of the largest urgent write that may displace the history of others.
+const LargestUrgent = 32 << 10
 
-// Urgency returns the longest delay that c can bear, if it writes a single key that expires or is locked. A longer
+// Urgency returns the longest delay that c can bear, if it writes any key that expires or is locked. A longer
 // one could let a live program's heartbeat expire.
 func Urgency(c command.Command) (limit time.Duration, urgent bool) {
-	var puts int
 	for op := range command.Ops(c) {
-		if !op.Verb.Writes() {
-			continue
-		}
-		if puts++; puts > 1 {
-			return 0, false
-		} else if op.TTL > 0 && op.TTL <= 2*time.Minute {
-			limit = op.TTL / 12 // it may be delayed at its node, and twice at the leader
-		} else if (op.Verb == command.VerbLock || op.Verb == command.VerbUnlock) && len(op.Value) <= largestUrgentLock {
-			limit = time.Second
+		if own := urgencyOf(&op); own > 0 && (limit == 0 || own < limit) {
+			limit = own
 		}
 	}
 	return limit, limit > 0
+}
+
+// urgencyOf returns the longest delay that op can bear, or 0 if it is not urgent.
+func urgencyOf(op *command.TxnOp) time.Duration {
+	// A write may be delayed once at its node and twice at the leader, which adds up to a quarter of the TTL.
+	const parts = 12
+	switch {
+	case op.Verb == command.VerbRenew && op.TTL == 0: // the key may have any TTL
+		return command.MinTTL / parts
+	case op.TTL > 0 && op.TTL <= 2*time.Minute:
+		return op.TTL / parts
+	case (op.Verb == command.VerbLock || op.Verb == command.VerbUnlock) && len(op.Value) <= LargestUrgent:
+		return time.Second
+	}
+	return 0
 }
