@@ -78,7 +78,7 @@ func (g *guard) RenewSession(ctx context.Context, id string) (command.Session, e
 // cannot tell apart. An operator may end any session, and so may a token whose only purpose is to manage sessions.
 func (g *guard) mayEndSession(ctx context.Context, id string) error {
 	who := g.identity()
-	if err := g.mayUseSession(ctx, id); err != nil || who.Root != "" || who.May(acl.Write, acl.Operator, "") || !who.MayUnder(acl.Read, "") {
+	if err := g.mayUseSession(ctx, id); err != nil || who.Root != "" || who.IsAdministrator() || !who.MayUnder(acl.Read, "") {
 		return err
 	}
 	var foreign bool
