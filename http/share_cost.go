@@ -219,6 +219,13 @@ func (m meteredStore) Propose(ctx context.Context, c command.Command) (command.R
 		if err := m.x.guard.identify(); err != nil {
 			return command.Result{}, err
 		}
+		for op := range command.Ops(c) { // the token may have lost a right during the delay
+			if op.Verb.Writes() && op.Verb != command.VerbDeleteTree {
+				if err := m.x.guard.need(acl.Write, acl.Key, op.Key); err != nil {
+					return command.Result{}, err
+				}
+			}
+		}
 		return m.Store.Propose(ctx, c)
 	})
 }

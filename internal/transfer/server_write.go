@@ -21,7 +21,9 @@ func (c *call) propose(ctx context.Context, cmd command.Command) (command.Result
 		return command.Result{}, err
 	}
 	author := c.Author
-	author.Administrator = c.who.IsAdministrator()
+	if c.who != nil {
+		c.who.Sign(&author)
+	}
 	res, err := c.Node.Propose(command.WithAuthor(ctx, &author), cmd)
 	return res, cmp.Or(err, res.Err)
 }
