@@ -29,8 +29,8 @@ type Fork struct {
 	Committed uint64 `json:"committed"`
 	// At is the time of the promotion, by the wall clock of the new home site.
 	At time.Time `json:"at"`
-	// Advanced marks the jump of an AdvanceRevision, which starts no epoch. Only Epoch, Revision and
-	// Begins are then set.
+	// Advanced marks the jump of an AdvanceRevision, which starts no epoch. Only Epoch, Revision,
+	// Begins and At are then set.
 	Advanced bool `json:"advanced,omitempty"`
 }
 
@@ -217,3 +217,9 @@ func (p *PromotionPlan) ConfirmText() string {
 
 // PauseIndefinite is a value of PromotionPlan.LockPause.
 const PauseIndefinite = "indefinite"
+
+// RecoveryPeriod is the time after a Fork during which the cluster records writes that change nothing.
+const RecoveryPeriod = 30 * 24 * time.Hour
+
+// IsRecent reports whether now is within the RecoveryPeriod of the fork.
+func (f *Fork) IsRecent(now time.Time) bool { return now.Sub(f.At) < RecoveryPeriod }

@@ -119,6 +119,12 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 	default:
 		res = command.Result{Err: command.ErrInvalidCommand.With("kind %d", c.Kind())}
 	}
+	switch c.(type) {
+	case *command.Delete, *command.DeleteTree, *command.Txn:
+		if err == nil && res.OK {
+			err = b.MarkDeletes(c)
+		}
+	}
 	return res, err
 }
 

@@ -155,6 +155,9 @@ func (s *Server) getHistory(x *exchange) error {
 		x.closeList()
 		return cmp.Or(err, c.err)
 	}, &index)
+	if err == nil && info.Revision >= command.MinJump {
+		err = x.deletedHeader(key)
+	}
 	if err != nil {
 		return x.failRead(&info, err)
 	}

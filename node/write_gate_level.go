@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// Once the log has had a command of command.LevelFleets, a lock outlasts the deletion of its key, and a
-// restore keeps the results of idempotent writes. Such a command rules out a downgrade, so the leader
+// Once the log has had a command of command.LevelFleets, a lock outlasts the deletion of its key, a restore keeps the
+// results of idempotent writes, and writes that change nothing are recorded after a recovery. Such a command rules out a downgrade, so the leader
 // commits one only before a write for which these rules can matter.
 
 // raiseLevelFor commits a command of command.LevelFleets that changes nothing, if w needs one and all
@@ -19,6 +19,7 @@ func (wg *writeGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) err
 	if put, ok := w.Command.(*command.Put); ok { // the lock index records the flags of Consul's lock clients
 		needed = put.Mode == command.PutAcquire && put.Flags != 0
 	}
+	needed = needed || wg.followsPromotion(w.Command)
 	if !needed && !w.Deletes && w.Restore == "" {
 		return nil
 	}
@@ -53,4 +54,13 @@ func hasSessions(state StateReader) (found bool, err error) {
 	defer view.Close()
 	err = view.Sessions(func(command.Session) bool { found = true; return false })
 	return found, err
+}
+
+// followsPromotion reports whether c may contradict a write that a recent site promotion has lost, unnoticed.
+func (wg *writeGate) followsPromotion(c command.Command) bool {
+	if c == nil || wg.state.LastJump() == 0 || wg.state.HasUsedLevel(command.LevelFleets) || command.TraitsOf(c).Right != command.RightKeys {
+		return false
+	}
+	forks := wg.state.Forks()
+	return len(forks) > 0 && forks[len(forks)-1].IsRecent(wg.cfg.Clock.Wall())
 }

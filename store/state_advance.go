@@ -51,7 +51,8 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	_ = json.Unmarshal(rec.Value, &required) // a missing or invalid setting names no journal
 	pause.Await(required)
 	pause.Until, pause.ExpireThrough, pause.Jumped = b.meta.Stamp+command.Stamp(pause.Length), from, b.meta.Stamp
-	b.meta.Forks = append(slices.Clone(b.meta.Forks), command.Fork{Epoch: b.Cluster().Epoch, Revision: from, Begins: from + jump, Advanced: true})
+	_, now := b.Stamp()
+	b.meta.Forks = append(slices.Clone(b.meta.Forks), command.Fork{Epoch: b.Cluster().Epoch, Revision: from, Begins: from + jump, At: now.UTC(), Advanced: true})
 	b.meta.Revision = from + jump - 1 // Step increments it
 	b.SetCluster(b.Cluster())         // edges receive the forks with this record
 	// The lost history may have had the renewals that deleted these deadlines.

@@ -231,7 +231,7 @@ func (b *Batch) replaced(key string, l located, value []byte, flags uint64) (rec
 	if same = rec.Content().Without(command.AttrLifetime).Equal(command.Content{Value: value, Flags: flags}); !same {
 		rec.Value = nil
 	}
-	return rec, same, err
+	return rec, same && !b.mustRewrite(&rec), err
 }
 
 // Set sets the value and flags of key and removes its TTL. It does nothing if that changes nothing.

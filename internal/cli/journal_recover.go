@@ -26,9 +26,9 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// unseenWrites describes the later writes that cannot be conflicts, because they create no revision, as in Consul.
-const unseenWrites = "a later put of a key's unchanged value, or a delete of a missing key, leaves no trace and is not shown as a conflict; " +
-	"if clients have used the cluster since the loss, check that these changes are still wanted"
+// unseenWrites describes the later writes that cannot be conflicts, because the cluster has not recorded them.
+const unseenWrites = "a later write that changed nothing is shown as a conflict only if it was made within 30 days after " +
+	"the promotion or the detection of the rollback, and all members had been upgraded"
 
 // recovery holds the flags and the state of one run of journal recover.
 type recovery struct {
@@ -130,6 +130,9 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		}
 	}
 	if !f.force {
+		if err := guardRecoveryAtEdge(cmd, c); err != nil {
+			return err
+		}
 		if err := keepRenewedKeys(ctx, c, keys); err != nil {
 			return err
 		}
@@ -215,6 +218,14 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		remedy = "the keys that an earlier run recovered need no action, and --force would undo their newer changes; resolve any other conflict by hand, or run the command again once its lock has ended"
 	}
 	return problem.New(remedy, "kept %s", units.Plural(conflicts, "conflict"))
+}
+
+// guardRecoveryAtEdge objects if the node is an edge, which knows too little of the later writes.
+func guardRecoveryAtEdge(cmd *cobra.Command, c *client.Client) error {
+	if _, meta, _ := c.ReplicaStatus(cmd.Context()); meta.Edge { // the comparison has shown that the node responds
+		return cliutil.Guard(cmd, "", "an edge cannot show which lost keys have been deleted or renewed since", "run the command at a voter or a learner")
+	}
+	return nil
 }
 
 // describe returns the action that the user must confirm.

@@ -109,3 +109,19 @@ func TestJournalRecover_KeepsAKeyThatWasWrittenAgainWithItsTTL(t *testing.T) {
 	wantLine(t, "journal recover aside --yes", 1, "written again")
 	succeed(t, "kv", "list").wantOutput(t, "live\npermanent\n")
 }
+
+func TestJournalRecover_KeepsLaterWritesThatChangedNothing(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t))
+	t.Chdir(t.TempDir())
+	editFile(t, "txn", `[{"KV":{"Verb":"set","Key":"txn/put","Value":"eA=="}},{"KV":{"Verb":"delete","Key":"txn/deleted"}}]`)
+	succeedLines(t, "kv put put x", "kv put txn/put x", "kv put tree/old x", "kv put idle x", "operator advance-revision --yes",
+		"kv delete earlier", "operator advance-revision --yes",
+		"kv put put x", "kv delete deleted", "kv delete tree/ --recurse --yes", "txn txn")
+	var lost strings.Builder
+	for _, key := range strings.Fields("put deleted earlier tree/new txn/put txn/deleted idle deleted-not") {
+		fmt.Fprintf(&lost, `{"revision":101,"op":"put","key":%q,"value":"eQ=="}`, key)
+	}
+	editFile(t, "aside", lost.String())
+	wantLine(t, "journal recover aside --yes", 1, "kept 6 conflicts")
+	succeed(t, "kv", "list").wantOutput(t, "deleted-not\nidle\nput\ntxn/put\n")
+}

@@ -140,6 +140,10 @@ func (k *lostKey) checkHistory(ctx context.Context, c *client.Client) error {
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
 	}
+	if k.current == 0 && meta.Deleted > k.fork && (len(changes) == 0 || changes[0].Index < meta.Deleted) {
+		k.Conflict = "deleted since"
+		return nil
+	}
 	if len(changes) > 0 && k.supersedes(changes[0]) {
 		return nil
 	}

@@ -1,0 +1,36 @@
+package http
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// recoveredView is implemented by the views of members, but not by those of edges. Package store describes the methods.
+type recoveredView interface {
+	MarkedDelete(key string) (revision uint64, err error)
+	LastRecovery() (revision uint64, at time.Time)
+}
+
+// readRecovered calls fn if this node is a member of a cluster that has been through a recovery. It checks no permissions.
+func (x *exchange) readRecovered(fn func(recoveredView) error) error {
+	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		if r, ok := v.(recoveredView); ok && v.Revision() >= command.MinJump {
+			return fn(r)
+		}
+		return nil
+	})
+	return err
+}
+
+// deletedHeader reports a delete of key that its history does not show. The client must be allowed to read the key.
+func (x *exchange) deletedHeader(key string) error {
+	return x.readRecovered(func(v recoveredView) error {
+		revision, err := v.MarkedDelete(x.root() + key)
+		if revision > 0 {
+			x.setHeader("X-Holdfast-Deleted", strconv.FormatUint(revision, 10))
+		}
+		return err
+	})
+}
