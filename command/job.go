@@ -312,4 +312,15 @@ type CopyHistory struct {
 	Jobs []Job
 	// Recovered is set if the cluster was rebuilt, rolled back or promoted, and may have lost jobs and writes.
 	Recovered bool
+	// RecoveredAt is the time of the last such recovery, and RecoveredIndex the first revision after it.
+	RecoveredAt    time.Time `json:",omitzero"`
+	RecoveredIndex uint64    `json:",omitempty"`
 }
+
+// Overwrites reports whether the job may replace or delete keys at its targets.
+func (s *JobSpec) Overwrites() bool {
+	return s.Prunes() || s.Mode == ModeOverwrite || s.Mode == ModeRepair
+}
+
+// Hidden replaces a name or a secret that the client may not read.
+const Hidden = "<hidden>"

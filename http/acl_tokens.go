@@ -23,7 +23,7 @@ const maxCertificateName = 100
 
 // hidden is the placeholder for a redacted value. It also replaces token secrets, of which only the
 // hash is stored.
-const hidden = "<hidden>"
+const hidden = command.Hidden
 
 // tokenReply is the JSON form of a token in responses.
 type tokenReply struct {

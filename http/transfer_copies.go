@@ -22,13 +22,18 @@ func (s *Server) getCopies(x *exchange) error {
 	}
 	current, err := s.cfg.Jobs.List(x.r.Context())
 	ended, endedErr := s.cfg.Jobs.Ended(x.r.Context())
-	history := command.CopyHistory{Jobs: []command.Job{}, Recovered: s.status.Status().Revision >= command.MinJump}
+	history := command.CopyHistory{Jobs: []command.Job{}}
+	recoveryErr := x.readRecovered(func(v recoveredView) error {
+		history.Recovered = true
+		history.RecoveredIndex, history.RecoveredAt = v.LastRecovery()
+		return nil
+	})
 	for _, j := range slices.Concat(current, ended) {
 		if narrowed, ok := x.narrowJob(j, prefix); ok {
 			history.Jobs = append(history.Jobs, narrowed)
 		}
 	}
-	return x.replyOrFail(history, cmp.Or(err, endedErr))
+	return x.replyOrFail(history, cmp.Or(err, endedErr, recoveryErr))
 }
 
 // narrowJob returns the part of j that concerns prefix, relative to the client's root, if there is one.

@@ -126,8 +126,8 @@ func guardUnmatched(cmd *cobra.Command, spec *command.JobSpec, unmatched []strin
 type pruneTally []struct {
 	created, changed, deleted  uint64
 	firstCreated, firstDeleted string
-	// createsOld is set if a created key was written before any recovery of its source.
-	createsOld bool
+	// oldestCreated is the lowest revision that any created key has at the source.
+	oldestCreated uint64
 	// destroys is set if an existing key is replaced or deleted, and firstDestroyed is the first such key.
 	destroys       bool
 	firstDestroyed string
@@ -158,7 +158,9 @@ func (p pruneTally) add(k command.KeyResult) {
 		t.deleted, t.firstDeleted = t.deleted+1, cmp.Or(t.firstDeleted, k.Key)
 	case k.To == nil:
 		t.created, t.firstCreated = t.created+1, cmp.Or(t.firstCreated, k.Key)
-		t.createsOld = t.createsOld || k.From.Index < command.MinJump
+		if t.created == 1 || k.From.Index < t.oldestCreated {
+			t.oldestCreated = k.From.Index
+		}
 	default:
 		t.changed++
 	}

@@ -74,7 +74,7 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 			return false, err
 		}
 	}
-	overwrites := spec.Prunes() || spec.Mode == command.ModeOverwrite || spec.Mode == command.ModeRepair
+	overwrites := spec.Overwrites()
 	if f.force && !overwrites && !f.file.Partial {
 		return false, rejectGiven(cmd, "unless keys are overwritten, repaired or replaced", "force")
 	}

@@ -63,29 +63,30 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 	)
 	from, targets := storesOf(next)
 	stores := append([]jobStore{from}, targets...)
+	flags := []string{"allow-wider"}
+	if next.Overwrites() {
+		flags = append(flags, "force")
+	}
 	if !slices.ContainsFunc(stores, jobStore.Local) { // this cluster also remembers the jobs that it runs between others
-		jobs, err = copyJobs(cmd, c, "allow-wider")
+		jobs, err = copyJobs(cmd, c, flags...)
 	}
 	for i := 0; i < len(stores) && err == nil; i++ {
 		s := stores[i]
 		err = readForGuard(cmd, "the cluster's jobs", func(ctx context.Context) error {
 			h, err := s.history(ctx, c)
 			h.Jobs = slices.DeleteFunc(h.Jobs, func(j command.Job) bool {
-				return slices.ContainsFunc(jobs, func(o command.Job) bool { return o.ID == j.ID && o.Created.Equal(j.Created) })
+				return slices.ContainsFunc(jobs, sameJob(j))
 			})
 			jobs, recovered = append(jobs, h.Jobs...), recovered || h.Recovered
+			if h.RecoveredAt.After(f.unconfirmed.since) {
+				f.unconfirmed.since = h.RecoveredAt
+			}
 			if i == 0 && h.Recovered {
+				f.unconfirmed.sourceIndex = h.RecoveredIndex
 				f.unconfirmed.exports = slices.ContainsFunc(targets, func(to jobStore) bool { return !to.sharesCluster(from) })
 			}
-			if errors.Is(err, command.ErrForbidden) && !s.Local() && replaysDeletes(&next.JobSpec) { // an older cluster
-				f.gaps = append(f.gaps, &sourceGap{
-					contains: func(string) bool { return true },
-					hazard:   fmt.Sprintf("the token may not list the jobs of %v, so this may delete keys that one of them has moved or left out", s.Endpoint),
-					advice:   "give the token operator:read", flag: "force",
-				})
-			}
-			return err
-		}, "allow-wider")
+			return f.noteUnknownJobs(cmd, &next.JobSpec, s, err)
+		}, flags...)
 	}
 	slices.SortStableFunc(jobs, func(a, b command.Job) int { return a.Created.Compare(b.Created) })
 	for i := 0; i < len(targets) && err == nil; i++ {
@@ -95,6 +96,26 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 		err = f.checkJobsBetween(cmd, &next.JobSpec, from, targets[i], jobs)
 	}
 	return err
+}
+
+// noteUnknownJobs guards all deletes of a job if err says that the jobs of another cluster can never be read from
+// here. It returns any other error.
+func (f *jobFlags) noteUnknownJobs(cmd *cobra.Command, spec *command.JobSpec, s jobStore, err error) error {
+	cause, advice := "the token may not list the jobs of", "give the token operator:read" // at an older cluster
+	if errors.Is(err, errOnlyNodesReach) {
+		cause, advice = "this host cannot read the jobs of", "run the command on a host that reaches both clusters"
+		cliutil.Warner(cmd)(fmt.Sprintf("%s %v, so their exclusions are not checked", cause, s.Endpoint))
+	} else if !errors.Is(err, command.ErrForbidden) || s.Local() {
+		return err
+	}
+	if replaysDeletes(spec) {
+		f.gaps = append(f.gaps, &sourceGap{
+			contains: func(string) bool { return true },
+			hazard:   fmt.Sprintf("%s %v, so this may delete keys that one of them has moved or left out", cause, s.Endpoint),
+			advice:   advice, flag: "force",
+		})
+	}
+	return nil
 }
 
 // checkMovedMirrors requires --allow-narrower if next moves keys of a running mirror to another store.

@@ -162,3 +162,14 @@ func TestJobs_GuardTheFirstCopyAfterARebuild(t *testing.T) {
 	wantLine(t, repair, 1, "only copy")
 	succeedLines(t, repair+" --force", "kv put n/1 changed", repair)
 }
+
+func TestJobs_TakeNoConfirmationFromBeforeARecovery(t *testing.T) {
+	b := "http://" + startMirrorPair(t, "n/1 n/2 n/3 n/secret/k")
+	repair := "send n/ --except n/secret/ --mode repair --yes --to " + b
+	succeedLines(t, repair)
+	for range 2 {
+		succeedLines(t, "kv put n/lost 1 --http-addr "+b, "operator advance-revision --yes")
+		wantLine(t, repair, 1, "only copy")
+		succeedLines(t, repair+" --force", "kv incr n/count", repair)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -36,7 +37,15 @@ func (s jobStore) history(ctx context.Context, local *client.Client) (command.Co
 	return h, err
 }
 
-// remoteHistory reads the history of another Holdfast cluster, or nothing if only a node can reach that cluster.
+// errOnlyNodesReach means that a job's store responds to the cluster's nodes, but not to this command.
+var errOnlyNodesReach = errors.New("this host cannot reach the store")
+
+// sameJob returns a function that recognizes j in another list.
+func sameJob(j command.Job) func(command.Job) bool {
+	return func(o command.Job) bool { return o.ID == j.ID && o.Created.Equal(j.Created) }
+}
+
+// remoteHistory reads the history of another Holdfast cluster.
 // The address may even mean another host here, so it sends a token only to the expected cluster.
 func (s jobStore) remoteHistory(ctx context.Context) (none command.CopyHistory, err error) {
 	if s.System != "" || s.cluster == "" {
@@ -56,7 +65,7 @@ func (s jobStore) remoteHistory(ctx context.Context) (none command.CopyHistory, 
 	defer cancel()
 	_, meta, _ := anonymous.Keys(probe, s.Prefix, "", client.Stale(), client.Limit(1))
 	if command.ShortID(meta.ClusterID()) != command.ShortID(s.cluster) {
-		return none, nil
+		return none, errOnlyNodesReach
 	}
 	c, err := client.New(client.Config{Addresses: s.Addresses, HTTP: link.HTTPClient(), Token: s.Credentials.Token})
 	if err != nil {
@@ -76,6 +85,11 @@ func readCopyHistory(ctx context.Context, c *client.Client, prefix string) (comm
 	if narrowErr == nil && errors.Is(err, command.ErrForbidden) {
 		return h, nil
 	}
+	for _, narrow := range h.Jobs { // the full list hides the prefixes of a job that has any unreadable key
+		if i := slices.IndexFunc(jobs, sameJob(narrow)); i >= 0 && jobs[i].From.Prefix == command.Hidden {
+			jobs[i] = narrow
+		}
+	}
 	h.Jobs = slices.DeleteFunc(jobs, func(j command.Job) bool { return j.Kind == command.JobCompare })
 	return h, err
 }
@@ -86,15 +100,19 @@ type unconfirmedChanges struct {
 	creates, destroys bool
 	// exports is set if keys leave a recovered cluster. Even an empty target may then lack them on purpose.
 	exports bool
+	// since is the time of the last recovery of any store. Earlier jobs confirm nothing.
+	since time.Time
+	// sourceIndex is the first revision after the last recovery of the source.
+	sourceIndex uint64
 }
 
 func (u *unconfirmedChanges) any() bool { return u.creates || u.destroys }
 
 func (u *unconfirmedChanges) add(spec *command.JobSpec, from, to jobStore, jobs []command.Job) {
-	creates, destroys := true, spec.Prunes() || spec.Mode == command.ModeOverwrite || spec.Mode == command.ModeRepair
+	creates, destroys := true, spec.Overwrites()
 	for _, j := range jobs {
 		source, targets := storesOf(j)
-		if source.sharesCluster(from) && strings.HasPrefix(from.Prefix, source.Prefix) && slices.ContainsFunc(targets, to.overlaps) && len(j.Keys) == 0 && j.FirstRevision == 0 {
+		if j.Created.After(u.since) && source.sharesCluster(from) && strings.HasPrefix(from.Prefix, source.Prefix) && slices.ContainsFunc(targets, to.overlaps) && len(j.Keys) == 0 && j.FirstRevision == 0 {
 			narrower := slices.ContainsFunc(j.Except, func(except string) bool { return spec.Sends(source.Prefix + except) })
 			asDestructive := j.Prunes() || j.Mode == spec.Mode && j.Kind == spec.Kind && !spec.Prunes()
 			creates, destroys = false, destroys && (narrower || !asDestructive)
@@ -112,7 +130,7 @@ func (f *jobFlags) checkFirstAfterRecovery(cmd *cobra.Command, spec *command.Job
 			hazard := fmt.Sprintf("%s, so the target may have the only copy of keys such as %q", cause, spec.To[i].Prefix+t.firstDestroyed)
 			err = cliutil.Guard(cmd, "force", hazard, "list the changes with --dry-run")
 		}
-		if t.created > 0 && f.unconfirmed.creates && (equal+t.changed > 0 || f.unconfirmed.exports && t.createsOld) && err == nil {
+		if t.created > 0 && f.unconfirmed.creates && (equal+t.changed > 0 || f.unconfirmed.exports && t.oldestCreated < f.unconfirmed.sourceIndex) && err == nil {
 			hazard := fmt.Sprintf("%s, which may have left out keys such as %q on purpose", cause, spec.From.Prefix+t.firstCreated)
 			err = cliutil.Guard(cmd, "allow-wider", hazard, "list the changes with --dry-run, and repeat any --except")
 		}
