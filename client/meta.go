@@ -27,8 +27,8 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 			m.Index = number(value)
 		case "X-Holdfast-Applied":
 			m.Applied = number(value)
-		case "X-Holdfast-Deleted":
-			m.Deleted = number(value)
+		case "X-Holdfast-Touched":
+			m.Touched = number(value)
 		case "X-Holdfast-Oldest":
 			m.Oldest = number(value)
 		case "X-Holdfast-Next":

@@ -156,7 +156,7 @@ func (s *Server) getHistory(x *exchange) error {
 		return cmp.Or(err, c.err)
 	}, &index)
 	if err == nil && info.Revision >= command.MinJump {
-		err = x.deletedHeader(key)
+		err = x.touchedHeader(key)
 	}
 	if err != nil {
 		return x.failRead(&info, err)

@@ -9,7 +9,7 @@ import (
 
 // recoveredView is implemented by the views of members, but not by those of edges. Package store describes the methods.
 type recoveredView interface {
-	MarkedDelete(key string) (revision uint64, err error)
+	Touched(key string) (revision uint64, err error)
 	LastRecovery() (revision uint64, at time.Time)
 }
 
@@ -24,12 +24,12 @@ func (x *exchange) readRecovered(fn func(recoveredView) error) error {
 	return err
 }
 
-// deletedHeader reports a delete of key that its history does not show. The client must be allowed to read the key.
-func (x *exchange) deletedHeader(key string) error {
+// touchedHeader reports a delete or a renewal of key that its history does not show. The client must be allowed to read the key.
+func (x *exchange) touchedHeader(key string) error {
 	return x.readRecovered(func(v recoveredView) error {
-		revision, err := v.MarkedDelete(x.root() + key)
+		revision, err := v.Touched(x.root() + key)
 		if revision > 0 {
-			x.setHeader("X-Holdfast-Deleted", strconv.FormatUint(revision, 10))
+			x.setHeader("X-Holdfast-Touched", strconv.FormatUint(revision, 10))
 		}
 		return err
 	})

@@ -3,7 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"errors"
-	"math"
 	"strings"
 	"time"
 
@@ -140,22 +139,5 @@ func (s *State) Deadlines(fn func(command.Deadline) bool) error {
 	return v.ScanKeys(spaceExpiryQueue, "", func(name string, _ uint64) bool {
 		name = name[len(spaceExpiryQueue):]
 		return fn(command.Deadline{At: command.Stamp(binary.BigEndian.Uint64([]byte(name[:8]))), Key: name[8:]})
-	})
-}
-
-// ReadRenewals is like ReadPage for a whole page, but calls fn each time that a key was given a time to live.
-func ReadRenewals(page []byte, after command.Moment, fn func(key string, revision uint64, left time.Duration)) (command.Moment, error) {
-	stamps := map[uint64]command.Stamp{}
-	last, err := ReadPage(page, after, math.MaxUint64, nil, func(m command.Moment) { stamps[m.Revision] = m.Stamp })
-	if err != nil {
-		return last, err
-	}
-	return last, schema.EachChange(page, func(at schema.Position, enc []byte) error {
-		var c schema.Change
-		err := c.DecodeUnverified(at, enc)
-		if key, ok := strings.CutPrefix(c.Rec.Key, spaceExpiry); ok && c.Table == schema.TableKV && len(c.Rec.Value) >= 8 {
-			fn(key, at.Rev, time.Duration(command.Stamp(binary.BigEndian.Uint64(c.Rec.Value))-stamps[at.Rev]))
-		}
-		return err
 	})
 }

@@ -2,10 +2,12 @@ package store
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/sha256"
-	"encoding/hex"
+	"encoding/binary"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -16,18 +18,43 @@ import (
 // records these writes for command.RecoveryPeriod: the first put of each key counts as a change, and a delete
 // that finds no key, or that covers a prefix, leaves a mark.
 
+// spaceDeletes holds the marks in a hash table, which bounds their number. If the slot of a mark is taken, a wider mark
+// takes its place. A client that deletes very many missing keys thus ends up with one mark for their common prefix.
+const spaceDeletes = systemSpace + "g/"
+
+// deleteMark describes a set of deleted keys. Each kind has its own slots.
+type deleteMark struct{ kind, name string }
+
 const (
-	// spaceDeletes holds the marks in a hash table, which bounds their number. The value of a slot is the hash
-	// of the deleted key or prefix. It is empty after a collision, and then matches every name in the slot.
-	spaceDeletes = systemSpace + "g/"
-	// Keys and prefixes have separate slots.
-	markOfKey, markOfPrefix = "k", "p"
+	markOfKey      = "k"
+	markOfPrefix   = "p"
+	markOfTopLevel = "t" // all keys without a slash
 )
 
-// deleteMark returns the key and the value of the mark for a name.
-func deleteMark(kind, name string) (slot string, hash []byte) {
-	sum := sha256.Sum256([]byte(name))
-	return spaceDeletes + kind + hex.EncodeToString(sum[:2]), sum[2:10]
+// record returns the key and the value under which m is stored. Wider prefixes do not share slots with narrower
+// ones, and the empty prefix has a slot of its own.
+func (m deleteMark) record() (slot string, hash []byte) {
+	const depths = 4
+	sum := sha256.Sum256([]byte(m.name))
+	slot = spaceDeletes + m.kind
+	if m.name != "" {
+		slot += fmt.Sprintf("%d%x", min(strings.Count(m.name, "/"), depths), sum[:2])
+	}
+	return slot, sum[2:10]
+}
+
+// andWider returns m, followed by ever wider marks that cover it. The last one covers all keys.
+func (m deleteMark) andWider() []deleteMark {
+	marks := []deleteMark{m}
+	if m.kind == markOfKey && !strings.Contains(m.name, "/") {
+		marks = append(marks, deleteMark{kind: markOfTopLevel})
+	}
+	for i := len(m.name); i >= 0; i-- {
+		if i == 0 || m.name[i-1] == '/' {
+			marks = append(marks, deleteMark{markOfPrefix, m.name[:i]})
+		}
+	}
+	return marks
 }
 
 // recentRecovery returns the first revision after the last recovery, or 0 unless writes must be recorded.
@@ -56,52 +83,72 @@ func (b *Batch) MarkDeletes(c command.Command) error {
 	}
 	for op := range command.Ops(c) {
 		if op.Verb == command.VerbDeleteTree {
-			b.markDelete(markOfPrefix, op.Key, since)
+			b.markDelete(deleteMark{markOfPrefix, op.Key}, since)
 		} else if op.Verb.Deletes() {
 			if last, ok, err := b.lookupKey(op.Key); err != nil {
 				return b.fail(err)
 			} else if !ok || last.at.Rev != b.NextRevision() {
-				b.markDelete(markOfKey, op.Key, since)
+				b.markDelete(deleteMark{markOfKey, op.Key}, since)
 			}
 		}
 	}
 	return b.err
 }
 
-// markDelete stores one mark, unless it was already stored at or after the revision since.
-func (b *Batch) markDelete(kind, name string, since uint64) {
-	slot, hash := deleteMark(kind, name)
-	rec, ok, err := b.Get(slot)
-	switch {
-	case err != nil:
-		_ = b.fail(err)
-		return
-	case !ok:
-		rec = command.Record{Key: slot, CreateRevision: b.NextRevision()}
-	case !bytes.Equal(rec.Value, hash):
-		hash = nil
-	}
-	if rec.ModifyRevision < since || len(rec.Value) != len(hash) {
-		rec.Value = hash
-		b.Put(rec)
-	}
-}
-
-// MarkedDelete returns the revision of the last mark that covers key, or 0 if there is none.
-func (v *View) MarkedDelete(key string) (revision uint64, err error) {
-	look := func(kind, name string) {
-		slot, hash := deleteMark(kind, name)
-		rec, failed := v.Get(slot)
-		if failed == nil && (len(rec.Value) == 0 || bytes.Equal(rec.Value, hash)) {
-			revision = max(revision, rec.ModifyRevision)
-		} else if !errors.Is(failed, command.ErrKeyNotFound) {
-			err = cmp.Or(err, failed)
+// markDelete stores the narrowest mark for m that has room, unless one was stored at or after the revision since.
+func (b *Batch) markDelete(m deleteMark, since uint64) {
+	var narrowest command.Record
+	for _, m := range slices.Backward(m.andWider()) {
+		slot, hash := m.record()
+		switch rec, ok, err := b.Get(slot); {
+		case b.fail(err) != nil:
+			return
+		case !ok:
+			narrowest = command.Record{Key: slot, Value: hash, CreateRevision: b.NextRevision()}
+		case !bytes.Equal(rec.Value, hash):
+		case rec.ModifyRevision >= since:
+			return
+		default:
+			narrowest = rec
 		}
 	}
-	look(markOfKey, key)
-	for i := range len(key) + 1 {
-		look(markOfPrefix, key[:i])
+	b.Put(narrowest)
+}
+
+// Touched returns the revision of a write to key that its history does not show, or 0. That is the last
+// renewal of a key that exists, and otherwise the last mark that covers it.
+func (v *View) Touched(key string) (revision uint64, err error) {
+	if rec, err := v.Get(key); err == nil {
+		return v.lastRenewal(key, rec.TTL)
 	}
+	marks := deleteMark{markOfKey, key}.andWider()
+	for i := range len(key) {
+		marks = append(marks, deleteMark{markOfPrefix, key[:i+1]})
+	}
+	for _, m := range marks {
+		slot, hash := m.record()
+		if rec, err := v.Get(slot); err != nil && !errors.Is(err, command.ErrKeyNotFound) {
+			return 0, err
+		} else if bytes.Equal(rec.Value, hash) {
+			revision = max(revision, rec.ModifyRevision)
+		}
+	}
+	return revision, nil
+}
+
+// lastRenewal returns the revision at which a client last gave key its TTL, or 0. The cluster itself postpones an expiry
+// by another amount than the TTL. If history is too short to show that, the change counts as a renewal.
+func (v *View) lastRenewal(key string, ttl time.Duration) (revision uint64, err error) {
+	err = v.KeyHistory(spaceExpiry+key, func(c command.Change) bool {
+		if c.Deleted {
+			return false
+		}
+		deadline := command.Stamp(binary.BigEndian.Uint64(c.Record.Value))
+		if at, err := v.moment(c.At.Revision); err != nil || time.Duration(deadline-at.Stamp) == ttl {
+			revision = c.At.Revision
+		}
+		return revision == 0
+	})
 	return revision, err
 }
 

@@ -104,7 +104,7 @@ func TestJournalRecover_LeavesExpiryToTheCluster(t *testing.T) {
 func TestJournalRecover_KeepsAKeyThatWasWrittenAgainWithItsTTL(t *testing.T) {
 	startNodeWithKeys(t, newSingleNode(t), "permanent")
 	t.Chdir(t.TempDir())
-	succeedLines(t, "kv put live x --ttl 1h", "kv put idle x --ttl 1h", "operator advance-revision --yes", "kv put live x --ttl 1h")
+	succeedLines(t, "kv put live x --ttl 1h", "kv put idle x --ttl 1h", "operator advance-revision --yes", "kv put live x --ttl 1h", "operator advance-revision --yes")
 	editFile(t, "aside", `{"revision":101,"op":"delete","key":"live"} {"revision":102,"op":"delete","key":"idle"}`)
 	wantLine(t, "journal recover aside --yes", 1, "written again")
 	succeed(t, "kv", "list").wantOutput(t, "live\npermanent\n")
@@ -124,4 +124,22 @@ func TestJournalRecover_KeepsLaterWritesThatChangedNothing(t *testing.T) {
 	editFile(t, "aside", lost.String())
 	wantLine(t, "journal recover aside --yes", 1, "kept 6 conflicts")
 	succeed(t, "kv", "list").wantOutput(t, "deleted-not\nidle\nput\ntxn/put\n")
+}
+
+func TestJournalRecover_IgnoresManyDeletesUnderAnotherPrefix(t *testing.T) {
+	startNodeWithKeys(t, newSingleNode(t))
+	t.Chdir(t.TempDir())
+	succeedLines(t, "operator advance-revision --yes")
+	var lost strings.Builder
+	for i := range 200 {
+		var ops []string
+		for k := range 128 {
+			ops = append(ops, fmt.Sprintf(`{"KV":{"Verb":"delete","Key":"cache/%d-%d/k"}}`, i, k))
+		}
+		editFile(t, "txn", "["+strings.Join(ops, ",")+"]")
+		succeedLines(t, "txn txn")
+		fmt.Fprintf(&lost, `{"revision":101,"op":"put","key":"orders/%d"} {"revision":101,"op":"put","key":"cache/%[1]d-0/k"}`, i)
+	}
+	editFile(t, "aside", lost.String())
+	wantLine(t, "journal recover aside --yes", 1, "recovered 200 keys; 200 conflicts")
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -38,8 +37,6 @@ type lostKey struct {
 	// The field shared is the key's revision when the timelines diverged, and the field current is
 	// its revision now. Each is 0 if the key did not exist at that time.
 	shared, current uint64
-	// currentTTL is the TTL that the key has now.
-	currentTTL time.Duration
 	// settled is true once shared is known.
 	settled bool
 	// recovered is set if the key has changed after an earlier run had recovered it.
@@ -72,7 +69,7 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 	if !exists && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
 	}
-	k.current, k.currentTTL = now.ModifyRevision, now.TTL
+	k.current = now.ModifyRevision
 	equal := k.Action == "put" && exists && now.Copied().Equal(k.last.Copied())
 	switch {
 	case k.Expired && now.TTL > 0 && (k.last.TTL == 0 || k.last.TTL == now.TTL):
@@ -89,7 +86,7 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 			return err
 		}
 	}
-	if !force && (!exists || !k.isShared(k.current)) {
+	if !force && (!exists || now.TTL > 0 || !k.isShared(k.current)) {
 		if err := k.checkHistory(ctx, c); err != nil {
 			return err
 		}
@@ -140,8 +137,14 @@ func (k *lostKey) checkHistory(ctx context.Context, c *client.Client) error {
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
 	}
-	if k.current == 0 && meta.Deleted > k.fork && (len(changes) == 0 || changes[0].Index < meta.Deleted) {
-		k.Conflict = "deleted since"
+	if meta.Touched > k.fork && (len(changes) == 0 || changes[0].Index < meta.Touched) {
+		k.recovered, k.Conflict = slices.ContainsFunc(changes, k.isRecoveredBy), "renewed or written again since"
+		if k.current == 0 {
+			k.Conflict = "deleted since, or very many missing keys with its prefix were"
+		}
+		return nil
+	}
+	if k.current != 0 && k.isShared(k.current) {
 		return nil
 	}
 	if len(changes) > 0 && k.supersedes(changes[0]) {
