@@ -167,7 +167,7 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 		return command.ErrForbidden.With("token with AccessorID '%s' has %s in its root prefix, so its idempotency keys belong to one site, which %s does not support; upgrade that node",
 			who.Accessor, command.SitePlaceholder, f.Node)
 	}
-	g := &guard{store: s.unguarded}
+	g := &guard{store: s.unguarded, strict: s.cfg.Strict}
 	g.found.Store(who)
 	if f.Proof != nil && f.Proof.Operator {
 		if err := g.need(acl.Write, acl.Operator, ""); err != nil {

@@ -25,9 +25,10 @@ import (
 //
 // The goroutines of a bulk upload use one guard concurrently.
 type guard struct {
-	store Store
-	x     *exchange
-	found atomic.Pointer[acl.Identity]
+	strict bool // see Config.Strict
+	store  Store
+	x      *exchange
+	found  atomic.Pointer[acl.Identity]
 	// admitted holds the same identity as the field found, but is set only after the token has
 	// passed the checks of its site and address restrictions.
 	admitted atomic.Pointer[acl.Identity]
@@ -108,7 +109,7 @@ func (x *exchange) authorize(rt *route) error {
 		return nil
 	}
 	g := &x.ownGuard
-	g.store, g.x = x.s.unguarded, x
+	g.store, g.x, g.strict = x.s.unguarded, x, x.s.cfg.Strict
 	// The guard is set before the checks, so that the audit log can name a rejected token.
 	x.store, x.guard = g, g
 	if err := g.identify(); err != nil {

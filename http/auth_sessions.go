@@ -35,28 +35,33 @@ func (g *guard) mayLockWith(ctx context.Context, id string) error {
 }
 
 // findSession returns the node of a session, or "" if there is no such session. foreign reports
-// whether the session was created under a different root prefix than the token's. An edge
-// does not find the sessions of other sites, and leaves the decision about those to the leader.
+// whether the session was created under a different root prefix than the token's.
 func (g *guard) findSession(ctx context.Context, id string) (node string, foreign bool, err error) {
-	look := func(mode command.ReadMode) error {
+	err = g.readSession(ctx, id, func(_ command.View, s *command.Session) error {
+		if node, foreign = s.Node, !g.knowsSession(s); foreign {
+			return command.ErrSessionNotFound
+		}
+		return nil
+	})
+	return node, foreign, err
+}
+
+// readSession calls fn if a session exists. An edge does not find the sessions of other sites, and
+// leaves the decision about those to the leader.
+func (g *guard) readSession(ctx context.Context, id string, fn func(command.View, *command.Session) error) error {
+	for _, mode := range [...]command.ReadMode{command.ReadStale, command.ReadConsistent} { // it may not have reached this replica yet
 		_, err := g.store.Read(ctx, command.ReadOptions{Mode: mode}, func(v command.View) error {
 			s, err := v.Session(id)
-			if node, foreign = s.Node, err == nil && !g.knowsSession(&s); foreign {
-				err = command.ErrSessionNotFound
+			if err != nil {
+				return err
 			}
-			return err
+			return fn(v, &s)
 		})
-		return err
+		if !isNotHeld(err) {
+			return err
+		}
 	}
-	err = look(command.ReadStale)
-	// The session may not have reached this replica yet.
-	if isNotHeld(err) {
-		err = look(command.ReadConsistent)
-	}
-	if isNotHeld(err) {
-		err = nil
-	}
-	return node, foreign, err
+	return nil
 }
 
 // knowsSession reports whether a session is visible under the token's root prefix. A token without
@@ -75,26 +80,31 @@ func (g *guard) RenewSession(ctx context.Context, id string) (command.Session, e
 }
 
 // mayEndSession is like mayUseSession, but also protects the sessions of other teams, which rules for node names
-// cannot tell apart. An operator may end any session, and so may a token whose only purpose is to manage sessions.
+// cannot tell apart. An administrator may end any session. Outside strict mode, so may a token without
+// access to any key, whose purpose may be to manage sessions.
 func (g *guard) mayEndSession(ctx context.Context, id string) error {
 	who := g.identity()
-	if err := g.mayUseSession(ctx, id); err != nil || who.Root != "" || who.IsAdministrator() || !who.MayUnder(acl.Read, "") {
-		return err
+	if who.Root != "" || who.IsAdministrator() || !g.strict && !who.MayUnder(acl.Read, "") {
+		return g.mayUseSession(ctx, id)
 	}
+	var node string
 	var foreign bool
-	_, err := g.store.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
-		s, err := v.Session(id)
-		foreign = !who.MayUnder(acl.Write, s.Root) && s.Root != ""
-		locks, ok := v.(sessionDetails)
-		if err != nil || foreign || !ok { // an edge leaves the decision to the leader
-			return err
+	err := g.readSession(ctx, id, func(v command.View, s *command.Session) error {
+		node, foreign = s.Node, !who.MayUnder(acl.Write, s.Root) && s.Root != ""
+		details, ok := v.(sessionDetails)
+		if foreign || !ok { // an edge leaves the decision to the leader
+			return nil
 		}
-		return locks.ClaimsOf(id, func(key string) bool { foreign = !who.May(acl.Write, acl.Key, key); return foreign })
+		if creator := details.SessionCreator(id); creator != nil && creator.Accessor.Owner() == who.ID.Owner() {
+			return nil
+		}
+		return details.ClaimsOf(id, func(key string) bool { foreign = !who.May(acl.Write, acl.Key, key); return !foreign })
 	})
-	if foreign {
+	if err == nil && node != "" {
+		err = g.need(acl.Write, acl.Session, node)
+	}
+	if err == nil && foreign {
 		return g.deny("key:write' on the keys of the session", "", nil, "the session belongs to another application; check its ID, or use a token with operator:write")
-	} else if isNotHeld(err) {
-		return nil
 	}
 	return err
 }

@@ -103,6 +103,8 @@ type Config struct {
 	// Quotas returns the quotas in the local state, with their usage. By default there are none.
 	Quotas func() ([]command.Quota, error)
 
+	// Strict keeps a token without access to keys from ending the sessions of others.
+	Strict bool
 	// Meter records who uses this node. Usage reports on the whole cluster; by default, only Meter is reported.
 	Meter *share.Meter
 	Usage UsageSource

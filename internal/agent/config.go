@@ -81,6 +81,7 @@ type Config struct {
 	// checking with the leader.
 	AskLeader bool
 	// Strict makes the node stop, instead of only reporting it, if it seems to have formed a cluster by mistake.
+	// It also sets http.Config.Strict.
 	Strict bool
 	// SessionTTLMin is the shortest session TTL that this node accepts from clients. It should be
 	// the same on all nodes.

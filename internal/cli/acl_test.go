@@ -183,7 +183,7 @@ func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
 		return c
 	}
 	const ofA = "--sessions --write-prefix a/"
-	other := with("--sessions --read-prefix b/")
+	other := with("--sessions --write-prefix b/")
 	own := with(ofA)
 	lock, err := own.Lock(t.Context(), "a/deleted", client.LockOptions{})
 	if err != nil {
@@ -197,11 +197,14 @@ func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
 	if _, err := own.DestroySession(t.Context(), lock.Session); err != nil {
 		t.Errorf("the owner got %v after its release", err)
 	}
-	for i, c := range []struct{ holder, destroyer string }{{ofA, ofA}, {ofA, "--policy janitor"}, {ofA + " --root a/", ofA}} {
+	for i, c := range []struct{ holder, destroyer string }{{ofA, ofA}, {ofA, ""}, {ofA, "--policy janitor"}, {ofA + " --root a/", ofA}} {
 		holder := with(c.holder)
 		id, _, err := holder.CreateSession(t.Context(), client.Session{})
 		if err == nil && c.holder == ofA {
 			_, _, err = holder.Put(t.Context(), fmt.Sprint("a/", i), nil, client.Acquire(id))
+		}
+		if err == nil && c.destroyer == "" { // another team uses the wrong session
+			_, _, err = other.Put(t.Context(), "b/lock", nil, client.Acquire(id))
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -209,7 +212,10 @@ func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
 		if _, err := other.DestroySession(t.Context(), id); !errors.Is(err, command.ErrForbidden) {
 			t.Errorf("%v: another team got %v", c, err)
 		}
-		if _, err := with(c.destroyer).DestroySession(t.Context(), id); err != nil {
+		if c.destroyer != "" {
+			holder = with(c.destroyer)
+		}
+		if _, err := holder.DestroySession(t.Context(), id); err != nil {
 			t.Errorf("%v: %v", c, err)
 		}
 	}
