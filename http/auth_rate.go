@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	nethttp "net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -65,6 +66,7 @@ type lane uint8
 const (
 	laneRequests lane = iota
 	laneRenewals
+	laneKeyRenewals
 	laneLogins
 )
 
@@ -107,6 +109,8 @@ func (x *exchange) checkTokenRate() error {
 	key := rateKey{cmp.Or(t.RateGroup, t.Accessor), laneRequests}
 	if x.base == "/v1/session/renew" {
 		key.lane = laneRenewals
+	} else if x.q.has(paramRenew) && x.r.Method == nethttp.MethodPut && strings.HasPrefix(x.base, "/v1/kv") {
+		key.lane = laneKeyRenewals
 	}
 	wait := x.s.rates.take(key, t.RateLimit, x.start)
 	if wait == 0 {

@@ -22,6 +22,9 @@ func TestTokenRate_LimitsOnlyItsTokenAndSparesRenewals(t *testing.T) {
 			return fmt.Sprint(w.Code, " ", w.Header().Get("Retry-After"))
 		}
 		got := []string{write(token.SecretID), write(token.SecretID), write(s.root)}
+		if w := ask(t, s, "PUT", "/v1/kv/k?renew", nil, "X-Consul-Token", token.SecretID); w.Code == 429 {
+			t.Error("the renewal of a key was limited")
+		}
 		if w := ask(t, s, "PUT", "/v1/session/renew/"+newUUID(), nil, "X-Consul-Token", token.SecretID); w.Code != 200 {
 			t.Errorf("a renewal got %d %s", w.Code, w.Body)
 		}

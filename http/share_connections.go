@@ -101,13 +101,17 @@ func (p *connectionPool) claim(c *countedConn, u share.User) bool {
 	return true
 }
 
-// claimConnection rejects the first request on a connection if its token has too many others.
+// claimConnection rejects the first request on a connection if its token has too many others. A small write may be a
+// renewal or a release, so it is served before the connection is closed.
 func (x *exchange) claimConnection() error {
 	c, _ := x.r.Context().Value(connectionKey{}).(*countedConn)
 	if c == nil || c.claimed.Load() || x.s.openConns.claim(c, x.user) {
 		return nil
 	}
 	x.closeConnAfter()
+	if size := x.r.ContentLength; x.r.Method == nethttp.MethodPut && size >= 0 && size <= share.LargestUrgent && !x.q.has(paramWait) && !x.q.has(paramAwait) {
+		return nil
+	}
 	x.setHeader("Retry-After", "1")
 	return &problem{
 		status: nethttp.StatusTooManyRequests, code: codeTooManyConns,

@@ -37,7 +37,14 @@ func TestConnections_OfOneTokenLeaveRoomForOthers(t *testing.T) {
 	if len(open) != 17 || !connect(other) || !connect(s.root) {
 		t.Errorf("a request was rejected on connection %d", len(open))
 	}
-	for _, conn := range open {
+	s.n.renew = func(string) (command.Session, error) { return command.Session{}, nil }
+	end, _ := net.Pipe()
+	conn, w := s.openConns.add(end, nil), httptest.NewRecorder()
+	s.ServeHTTP(w, httptest.NewRequestWithContext(withConn(t.Context(), conn), "PUT", "/v1/session/renew/"+newUUID()+"?token="+greedy, nil))
+	if w.Code != 200 || w.Header().Get("Connection") != "close" {
+		t.Errorf("a renewal got %d %v", w.Code, w.Header())
+	}
+	for _, conn := range append(open, conn) {
 		_ = conn.Close()
 	}
 	if held, _ := s.openConns.Held(); held.Total() != 0 || !connect(greedy) {

@@ -117,6 +117,9 @@ func (sg *shareGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 
 // keepsOrGivesUp reports whether op only renews the key of rec, or confirms or releases its lock.
 func keepsOrGivesUp(op *command.TxnOp, rec *command.Record) bool {
+	if op.Verb == command.VerbRenew {
+		return op.TTL == 0 || op.TTL == rec.TTL
+	}
 	holds := rec.Session != "" && rec.Session == op.Session
 	return renewsOrReleases(op, rec) || holds && (op.Verb == command.VerbUnlock && len(op.Value) <= smallWrite || bytes.Equal(op.Value, rec.Value))
 }
@@ -160,11 +163,24 @@ func (sg *shareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledge
 	if quotas.Any() {
 		for op := range command.Ops(w.Command) {
 			if op.Verb.Writes() && !op.Verb.Deletes() {
-				quotas.Add(&claim.Hourly, op.Key, len(op.Key)+len(op.Value))
+				quotas.Add(&claim.Hourly, op.Key, len(op.Key)+len(op.Value)+sg.rewrittenBytes(op))
 			}
 		}
 	}
 	return claim
+}
+
+// rewrittenBytes returns the size of the value that a renewal stores again because it changes the key's TTL.
+func (sg *shareGate) rewrittenBytes(op command.TxnOp) (size int) {
+	if op.Verb == command.VerbRenew && op.TTL != 0 {
+		sg.gate.everyPut(&command.Txn{Ops: []command.TxnOp{op}}, func(op *command.TxnOp, rec *command.Record) bool {
+			if op.TTL != rec.TTL {
+				size = len(rec.Value)
+			}
+			return true
+		})
+	}
+	return size
 }
 
 // resultSize estimates the records in the stored result of c, which has their keys but not their values.
@@ -201,13 +217,18 @@ func (sg *shareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) boo
 	gap := min(time.Duration(part*float64(min(sg.cfg.History.Age, ledger.ProtectedHistory))), maxHistoryGap)
 	timeout := min(historyWait, sg.cfg.Wait/2)
 	limit, urgent := share.Urgency(w.Command)
-	if urgent = urgent && size <= share.LargestUrgent; urgent {
+	if urgent = urgent && (size <= share.LargestUrgent || sg.renewsAny(w.Command)); urgent {
 		timeout = min(timeout, limit)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, err := pacer.Wait(ctx, func(int64) time.Duration { return gap })
 	return err == nil || urgent
+}
+
+// renewsAny reports whether c writes a key that would otherwise expire. c must write some key.
+func (sg *shareGate) renewsAny(c command.Command) bool {
+	return !sg.gate.everyPut(c, func(_ *command.TxnOp, rec *command.Record) bool { return rec.TTL == 0 })
 }
 
 // purgeLoop deletes expired results and lock-delays while this node leads, until the node stops.

@@ -117,6 +117,14 @@ func TestShares_SlowDownATeamThatDisplacesRecentHistory(t *testing.T) {
 		s.must(err)
 		flood()
 		s.wantScarce(command.ResourceHistory)
+		_, _, err = a.Put(s.ctx, "heartbeat", nil, client.TTL(2*time.Second))
+		s.must(err)
+		for i := range 3 {
+			res, _, err := a.Txn(s.ctx, []client.TxnOp{{Verb: command.VerbRenew, Key: "heartbeat"}, {Verb: command.VerbSet, Key: "state", Value: make([]byte, 100_000+i)}})
+			if err != nil || !res.OK {
+				t.Fatalf("a heartbeat in a large transaction got %+v, %v", res, err)
+			}
+		}
 		time.Sleep(5 * time.Second)
 		_, _, err = b.Get(s.ctx, "config", client.AtRevision(good.Index, 0))
 		s.must(err)
@@ -139,7 +147,9 @@ func TestQuota_LimitsTheBytesPerHour(t *testing.T) {
 		_, _, err = a.Put(s.ctx, "lock", nil, client.Acquire(id))
 		s.must(errors.Join(err, put(a, "1"), put(a, "2"), put(b, "1")))
 		wantError(t, put(a, "3"), command.ErrQuotaExceeded, "per hour")
-		s.must(put(a, "2")) // a heartbeat
+		s.must(put(a, "2"))                                      // a heartbeat
+		_, _, err = a.Renew(s.ctx, "k", client.TTL(2*time.Hour)) // this stores the value again
+		wantError(t, err, command.ErrQuotaExceeded, "per hour")
 		_, _, err = a.Put(s.ctx, "lock", make([]byte, 5000), client.Release(id))
 		wantError(t, err, command.ErrQuotaExceeded, "per hour")
 		_, _, releaseErr := a.Put(s.ctx, "lock", make([]byte, 1000), client.Release(id))
