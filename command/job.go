@@ -312,7 +312,8 @@ type CopyHistory struct {
 	Jobs []Job
 	// Recovered is set if the cluster was rebuilt, rolled back or promoted, and may have lost jobs and writes.
 	Recovered bool
-	// RecoveredAt is the time of the last such recovery, and RecoveredIndex the first revision after it.
+	// RecoveredAt is the time of the last such recovery or restore, or else of the cluster's creation.
+	// RecoveredIndex is the first revision after it.
 	RecoveredAt    time.Time `json:",omitzero"`
 	RecoveredIndex uint64    `json:",omitempty"`
 }

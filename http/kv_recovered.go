@@ -9,14 +9,15 @@ import (
 
 // recoveredView is implemented by the views of members, but not by those of edges. Package store describes the methods.
 type recoveredView interface {
+	Revision() uint64
 	Touched(key string) (revision uint64, err error)
 	LastRecovery() (revision uint64, at time.Time)
 }
 
-// readRecovered calls fn if this node is a member of a cluster that has been through a recovery. It checks no permissions.
+// readRecovered calls fn if this node is a member. It checks no permissions.
 func (x *exchange) readRecovered(fn func(recoveredView) error) error {
 	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
-		if r, ok := v.(recoveredView); ok && v.Revision() >= command.MinJump {
+		if r, ok := v.(recoveredView); ok {
 			return fn(r)
 		}
 		return nil

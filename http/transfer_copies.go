@@ -24,7 +24,7 @@ func (s *Server) getCopies(x *exchange) error {
 	ended, endedErr := s.cfg.Jobs.Ended(x.r.Context())
 	history := command.CopyHistory{Jobs: []command.Job{}}
 	recoveryErr := x.readRecovered(func(v recoveredView) error {
-		history.Recovered = true
+		history.Recovered = v.Revision() >= command.MinJump
 		history.RecoveredIndex, history.RecoveredAt = v.LastRecovery()
 		return nil
 	})

@@ -300,7 +300,7 @@ func (r *restorer) deriveMeta(now *schema.Meta) {
 	m.LastDelete, m.Oldest, m.Buried = rev, rev, rev
 	m.Keys, m.DataBytes, m.SystemKeys, m.SystemBytes, m.OnceBytes = held.Keys, held.DataBytes, held.SystemKeys, held.SystemBytes, held.OnceBytes
 	m.Changes, m.ChangeBytes, m.Level = held.Changes, held.ChangeBytes, max(m.Level, held.Level)
-	m.Restored = schema.Restored{ID: r.staged.id, Revision: rev, Follows: now.Revision}
+	m.Restored = schema.Restored{ID: r.staged.id, Revision: rev, Follows: now.Revision, Wall: now.Wall}
 	m.RollHash(rev)
 	// The file has no obsolete records.
 	r.out.from.Compaction = schema.Local{Target: rev, NextRev: rev + 1}

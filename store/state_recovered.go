@@ -152,12 +152,17 @@ func (v *View) lastRenewal(key string, ttl time.Duration) (revision uint64, err 
 	return revision, err
 }
 
-// LastRecovery returns the first revision and the time of the last promotion, jump or rebuild. The time of a rebuild
-// is not stored. It is derived from the cluster time, and so is too late by the length of all outages since.
+// LastRecovery returns the first revision and the time of the last promotion, jump or restore, or else of the cluster.
 func (v *View) LastRecovery() (revision uint64, at time.Time) {
-	if forks := v.version.meta.Forks; len(forks) > 0 {
-		return forks[len(forks)-1].Begins, forks[len(forks)-1].At
+	m := &v.version.meta
+	if n := len(m.Forks); n > 0 && m.Forks[n-1].Begins > m.Restored.Revision {
+		return m.Forks[n-1].Begins, m.Forks[n-1].At
+	} else if m.Restored.Wall != 0 {
+		return m.Restored.Revision, time.Unix(0, m.Restored.Wall)
 	}
-	stamp, now := v.Stamp()
-	return max(v.Restored(), command.MinJump), now.Add(-time.Duration(stamp))
+	revision = max(m.Restored.Revision, 1)
+	if first, err := v.moment(revision); err == nil {
+		return revision, first.Time
+	}
+	return revision, time.Unix(0, m.Wall-int64(m.Stamp)) // too late by the length of all outages
 }

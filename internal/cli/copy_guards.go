@@ -136,12 +136,17 @@ type pruneTally []struct {
 	// undelivered is the first change with the detail transfer.WouldDropUndelivered or transfer.WouldDropForeignCopy,
 	// and moved is the first with transfer.WouldDeleteMoved.
 	undelivered, moved *command.KeyResult
+	// lostCopy is a change with transfer.WouldRevertCopy, or else with transfer.WouldDropEarlierCopy.
+	lostCopy *command.KeyResult
 }
 
 func (p pruneTally) add(k command.KeyResult) {
 	t := &p[k.Target]
 	if t.doubtful == nil && (k.Detail == transfer.WouldRevertOwner || k.Detail == transfer.WouldDeleteUncovered) {
 		t.doubtful = new(k)
+	}
+	if t.lostCopy == nil && k.Detail == transfer.WouldDropEarlierCopy || k.Detail == transfer.WouldRevertCopy {
+		t.lostCopy = new(k)
 	}
 	if t.moved == nil && k.Detail == transfer.WouldDeleteMoved {
 		t.moved = new(k)

@@ -53,13 +53,12 @@ func (s jobStore) sharesCluster(o jobStore) bool {
 
 // checkEarlierJobs compares next with the jobs between the same stores. It may add to f.gaps.
 func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next command.Job) error {
-	if err := checkMovedMirrors(cmd, c, next); err != nil || next.Kind == command.JobCompare || len(next.Keys) > 0 {
+	if err := checkMovedMirrors(cmd, c, next); err != nil || next.Kind == command.JobCompare || len(next.Keys) > 0 && !next.Overwrites() {
 		return err
 	}
 	var (
-		jobs      []command.Job
-		recovered bool
-		err       error
+		jobs []command.Job
+		err  error
 	)
 	from, targets := storesOf(next)
 	stores := append([]jobStore{from}, targets...)
@@ -77,7 +76,7 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 			h.Jobs = slices.DeleteFunc(h.Jobs, func(j command.Job) bool {
 				return slices.ContainsFunc(jobs, sameJob(j))
 			})
-			jobs, recovered = append(jobs, h.Jobs...), recovered || h.Recovered
+			jobs, f.unconfirmed.recovered = append(jobs, h.Jobs...), f.unconfirmed.recovered || h.Recovered
 			if h.RecoveredAt.After(f.unconfirmed.since) {
 				f.unconfirmed.since = h.RecoveredAt
 			}
@@ -90,10 +89,9 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 	}
 	slices.SortStableFunc(jobs, func(a, b command.Job) int { return a.Created.Compare(b.Created) })
 	for i := 0; i < len(targets) && err == nil; i++ {
-		if recovered {
-			f.unconfirmed.add(&next.JobSpec, from, targets[i], jobs)
+		if f.unconfirmed.add(&next.JobSpec, from, targets[i], jobs); len(next.Keys) == 0 {
+			err = f.checkJobsBetween(cmd, &next.JobSpec, from, targets[i], jobs)
 		}
-		err = f.checkJobsBetween(cmd, &next.JobSpec, from, targets[i], jobs)
 	}
 	return err
 }
@@ -235,7 +233,7 @@ func (d *directTask) asJob() (spec command.JobSpec, ok bool) {
 // remember tells the cluster of a task's exclusions, or that they were dropped on purpose or by a recovery, if the token may do that.
 func (d *directTask) remember(ctx context.Context) {
 	spec, ok := d.asJob()
-	if !ok || spec.Kind != command.JobSend || len(spec.Keys) > 0 || len(spec.Except) == 0 && !d.flags.unconfirmed.any() && !allSet(d.report.cmd, "allow-wider") {
+	if !ok || spec.Kind != command.JobSend || len(spec.Keys) > 0 || len(spec.Except) == 0 && !d.flags.unconfirmed.any() && !d.flags.unconfirmed.destroys && !allSet(d.report.cmd, "allow-wider") {
 		return
 	}
 	spec.From.Credentials, spec.To = command.Credentials{}, slices.Clone(spec.To)

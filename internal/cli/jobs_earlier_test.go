@@ -173,3 +173,24 @@ func TestJobs_TakeNoConfirmationFromBeforeARecovery(t *testing.T) {
 		succeedLines(t, repair+" --force", "kv incr n/count", repair)
 	}
 }
+
+func TestJobs_GuardCopiesThatTheSourceHasLost(t *testing.T) {
+	for name, lose := range map[string]func(t *testing.T, rollBack func()){
+		"restore":     func(t *testing.T, _ func()) { succeedLines(t, "snapshot restore s.snap --yes") },
+		"new cluster": func(t *testing.T, _ func()) { startNodeWithKeys(t, newSingleNode(t), "n/1", "n/2") },
+		"rollback":    func(_ *testing.T, rollBack func()) { rollBack() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			repair := "send n/ --mode repair --yes --to http://" + startMirrorPair(t, "other")
+			source := newSingleNode(t)
+			startNodeWithKeys(t, source, "k", "n/1", "n/2")
+			rollBack := saveDisk(keyStager{T: t}, source)
+			succeedLines(t, "snapshot save s.snap", "kv put n/1 newer", repair)
+			lose(t, rollBack)
+			editFile(t, "keys", "n/1\n")
+			wantLine(t, repair, 1, "--force")
+			wantLine(t, repair+" --keys keys", 1, "--force")
+			succeedLines(t, repair+" --force", "kv put n/2 changed", repair)
+		})
+	}
+}

@@ -95,9 +95,11 @@ func readCopyHistory(ctx context.Context, c *client.Client, prefix string) (comm
 }
 
 // unconfirmedChanges holds the kinds of changes that no known job has been allowed to make, in the same direction,
-// between two stores of which one has been through a recovery.
+// since either of two stores was created or recovered.
 type unconfirmedChanges struct {
 	creates, destroys bool
+	// recovered is command.CopyHistory.Recovered for any of the stores.
+	recovered bool
 	// exports is set if keys leave a recovered cluster. Even an empty target may then lack them on purpose.
 	exports bool
 	// since is the time of the last recovery of any store. Earlier jobs confirm nothing.
@@ -106,10 +108,10 @@ type unconfirmedChanges struct {
 	sourceIndex uint64
 }
 
-func (u *unconfirmedChanges) any() bool { return u.creates || u.destroys }
+func (u *unconfirmedChanges) any() bool { return u.recovered && (u.creates || u.destroys) }
 
 func (u *unconfirmedChanges) add(spec *command.JobSpec, from, to jobStore, jobs []command.Job) {
-	creates, destroys := true, spec.Overwrites()
+	creates, destroys := len(spec.Keys) == 0, spec.Overwrites()
 	for _, j := range jobs {
 		source, targets := storesOf(j)
 		if j.Created.After(u.since) && source.sharesCluster(from) && strings.HasPrefix(from.Prefix, source.Prefix) && slices.ContainsFunc(targets, to.overlaps) && len(j.Keys) == 0 && j.FirstRevision == 0 {
@@ -126,11 +128,13 @@ func (u *unconfirmedChanges) add(spec *command.JobSpec, from, to jobStore, jobs 
 func (f *jobFlags) checkFirstAfterRecovery(cmd *cobra.Command, spec *command.JobSpec, tally pruneTally, equal uint64) (err error) {
 	const cause = "a recovery may have lost writes and earlier jobs between these stores"
 	for i, t := range tally {
-		if t.destroys && f.unconfirmed.destroys {
+		if t.destroys && f.unconfirmed.destroys && f.unconfirmed.recovered {
 			hazard := fmt.Sprintf("%s, so the target may have the only copy of keys such as %q", cause, spec.To[i].Prefix+t.firstDestroyed)
 			err = cliutil.Guard(cmd, "force", hazard, "list the changes with --dry-run")
+		} else if k := t.lostCopy; k != nil && (f.unconfirmed.destroys || k.Detail == transfer.WouldRevertCopy) {
+			err = cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "list the changes with --dry-run")
 		}
-		if t.created > 0 && f.unconfirmed.creates && (equal+t.changed > 0 || f.unconfirmed.exports && t.oldestCreated < f.unconfirmed.sourceIndex) && err == nil {
+		if t.created > 0 && f.unconfirmed.recovered && f.unconfirmed.creates && (equal+t.changed > 0 || f.unconfirmed.exports && t.oldestCreated < f.unconfirmed.sourceIndex) && err == nil {
 			hazard := fmt.Sprintf("%s, which may have left out keys such as %q on purpose", cause, spec.From.Prefix+t.firstCreated)
 			err = cliutil.Guard(cmd, "allow-wider", hazard, "list the changes with --dry-run, and repeat any --except")
 		}

@@ -10,12 +10,14 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The Details of preview results that rest on a mirror's copy, which may be older or smaller than the original.
+// The Details of preview results that rest on a copy, which may be older or smaller than the original.
 const (
 	WouldRevertOwner     = "would be overwritten or deleted, although the source is a mirror of the target, and may be partial or out of date"
 	WouldDeleteUncovered = "would be deleted, although the source is a mirror that may never have received it"
 	WouldDropUndelivered = "would be overwritten or deleted, although it was written after an earlier mirror had stopped"
 	WouldDropForeignCopy = "would be overwritten or deleted, although the target was a mirror of another cluster, and may have writes that a rebuild has lost"
+	WouldRevertCopy      = "would be overwritten, although it is a copy of a later write, which the source may have lost"
+	WouldDropEarlierCopy = "would be overwritten or deleted, although it is a copy from before the source was created or restored"
 	WouldDeleteMoved     = "would be deleted, although a job has moved it to the target"
 )
 
@@ -123,6 +125,11 @@ func (c *mirrorCoverage) doubts(to *Info) func(pair) string {
 			return WouldDropForeignCopy
 		case p.to != nil && c.isLaterThanMirrors(to, p.to):
 			return WouldDropUndelivered
+		case p.to == nil || !p.to.Copied || c.Began == 0 || c.Cluster == to.Cluster:
+		case p.from != nil && p.from.Written != 0 && p.from.Written < p.to.Written:
+			return WouldRevertCopy
+		case p.to.Written < c.Began:
+			return WouldDropEarlierCopy
 		}
 		return ""
 	}

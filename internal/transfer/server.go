@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -170,6 +171,10 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		released, _, _ := command.ReadReleasedMirrors(v) // only a warning depends on them
 		info.Released = slices.DeleteFunc(released, func(m command.ReleasedMirror) bool { return !m.Overlaps(c.scope) })
 		info.Oldest, info.Restored = v.OldestRevision(), v.Restored()
+		if member, ok := v.(interface{ LastRecovery() (uint64, time.Time) }); ok {
+			_, began := member.LastRecovery()
+			info.Began = began.UnixNano()
+		}
 		info.TTLs = command.AllSupport(members, command.LevelFleets)
 		if c.Anonymous != nil {
 			if who, err := c.Anonymous(v); err == nil { // Otherwise no request without a token succeeds.

@@ -156,6 +156,7 @@ func (t *viewTable) item(ch *command.Change) Item {
 	if !bytes.Equal(ch.Author, t.author) {
 		t.author, t.decoded = ch.Author, *cmp.Or(command.DecodeAuthor(ch.Author), &command.Author{})
 	}
+	it.Copied = !t.decoded.Written.IsZero()
 	it.Moved = strings.HasSuffix(t.decoded.Reason, command.MoveReasonSuffix)
 	if written := cmp.Or(t.decoded.Written, ch.Wall); !written.IsZero() {
 		it.Written = written.UnixNano()

@@ -61,6 +61,8 @@ type Item struct {
 	MaybeEphemeral bool
 	// Moved is true if a job has moved the key to this store, which may then have the only copy.
 	Moved bool
+	// Copied is true if a job has written the key, and has kept the time of the original write.
+	Copied bool
 }
 
 // Content returns what the key contains. The item must have its value.
@@ -117,6 +119,8 @@ func EndOf(revision uint64) Position { return Position{Position: command.EndOf(r
 
 // Info describes a store.
 type Info struct {
+	// Began is command.CopyHistory.RecoveredAt in Unix nanoseconds, or 0 if it is unknown.
+	Began int64 `json:",omitempty"`
 	// Cluster identifies the cluster, and is empty for a file. Scope has the full prefix, including
 	// the token's root.
 	Cluster string

@@ -26,6 +26,7 @@ const (
 	bitEphemeral // older releases ignore this and the following
 	bitMaybeEphemeral
 	bitMoved
+	bitCopied
 )
 
 const (
@@ -133,6 +134,9 @@ func appendItem(b []byte, it, prev *Item) []byte {
 	if it.MaybeEphemeral {
 		bits |= bitMaybeEphemeral
 	}
+	if it.Copied {
+		bits |= bitCopied
+	}
 	if it.Moved {
 		bits |= bitMoved
 	}
@@ -160,7 +164,7 @@ func takeItem(f *bytesutil.Fields, prev *Item) Item {
 	it := Item{
 		Deleted: bits&bitDeleted != 0, Held: bits&bitHeld != 0, Ephemeral: bits&bitEphemeral != 0, Key: string(f.Bytes()), Flags: f.Uvarint(),
 		Revision: prev.Revision + uint64(f.Varint()), Written: prev.Written + f.Varint(), MaybeEphemeral: bits&bitMaybeEphemeral != 0,
-		Moved: bits&bitMoved != 0,
+		Moved: bits&bitMoved != 0, Copied: bits&bitCopied != 0,
 	}
 	if bits&bitTTL != 0 {
 		it.TTL = time.Duration(f.Uvarint())

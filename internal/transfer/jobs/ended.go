@@ -31,12 +31,12 @@ func readEnded(v command.View) (e endedJobs, err error) {
 	return e, err
 }
 
-// remove deletes a job. It remembers one after which the stores differ on purpose and, after a recovery, any send,
-// because the first one between two stores then needs a confirmation.
+// remove deletes a job. It remembers one after which the stores differ on purpose, and any send that confirms
+// later ones: the first that overwrites keys between two stores, or follows a recovery, may need a confirmation.
 func (m *Manager) remove(ctx context.Context, r *record) error {
 	s := &r.Spec
 	revision, _ := read(ctx, m.Node, command.ReadStale, func(v command.View) (uint64, error) { return v.Revision(), nil })
-	matters := leavesDifferences(s) || s.Kind == command.JobSend && revision >= command.MinJump
+	matters := leavesDifferences(s) || s.Kind == command.JobSend && (s.Overwrites() || revision >= command.MinJump)
 	if err := m.change(ctx, r.removal()...); err != nil || !matters || len(s.Keys) > 0 {
 		return err
 	}

@@ -91,6 +91,8 @@ type Restored struct {
 	// Follows is the revision before the restore. It is 0 if an older release, which did not record
 	// it, made the restore.
 	Follows uint64 `json:"follows,omitempty"`
+	// Wall is the time of the restore in Unix nanoseconds, or 0 like Follows.
+	Wall int64 `json:"wall,omitempty"`
 }
 
 // RollHash extends m.Hash with the numbers.
