@@ -217,18 +217,22 @@ func (sg *shareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) boo
 	gap := min(time.Duration(part*float64(min(sg.cfg.History.Age, ledger.ProtectedHistory))), maxHistoryGap)
 	timeout := min(historyWait, sg.cfg.Wait/2)
 	limit, urgent := share.Urgency(w.Command)
-	if urgent = urgent && (size <= share.LargestUrgent || sg.renewsAny(w.Command)); urgent {
+	if urgent {
 		timeout = min(timeout, limit)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, err := pacer.Wait(ctx, func(int64) time.Duration { return gap })
-	return err == nil || urgent
+	return err == nil || urgent && (size <= share.LargestUrgent || sg.isDue(w.Command))
 }
 
-// renewsAny reports whether c writes a key that would otherwise expire. c must write some key.
-func (sg *shareGate) renewsAny(c command.Command) bool {
-	return !sg.gate.everyPut(c, func(_ *command.TxnOp, rec *command.Record) bool { return rec.TTL == 0 })
+// isDue reports whether c writes a key that has used up a third of its TTL. c must write some key.
+func (sg *shareGate) isDue(c command.Command) bool {
+	now := sg.cfg.Clock.Wall()
+	return !sg.gate.everyPut(c, func(_ *command.TxnOp, rec *command.Record) bool {
+		left := rec.Expires.Sub(now)
+		return rec.TTL == 0 || rec.TTL*2/3 < left && left <= rec.TTL // more is left only if a clock is wrong
+	})
 }
 
 // purgeLoop deletes expired results and lock-delays while this node leads, until the node stops.

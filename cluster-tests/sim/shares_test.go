@@ -119,11 +119,15 @@ func TestShares_SlowDownATeamThatDisplacesRecentHistory(t *testing.T) {
 		s.wantScarce(command.ResourceHistory)
 		_, _, err = a.Put(s.ctx, "heartbeat", nil, client.TTL(2*time.Second))
 		s.must(err)
+		began := time.Now()
 		for i := range 3 {
 			res, _, err := a.Txn(s.ctx, []client.TxnOp{{Verb: command.VerbRenew, Key: "heartbeat"}, {Verb: command.VerbSet, Key: "state", Value: make([]byte, 100_000+i)}})
 			if err != nil || !res.OK {
 				t.Fatalf("a heartbeat in a large transaction got %+v, %v", res, err)
 			}
+		}
+		if took := time.Since(began); took < time.Second {
+			t.Errorf("a short TTL has let three large writes through in %v", took)
 		}
 		time.Sleep(5 * time.Second)
 		_, _, err = b.Get(s.ctx, "config", client.AtRevision(good.Index, 0))

@@ -45,7 +45,7 @@ func (p *Pacer) Wait(ctx context.Context, gap func(waiters int64) time.Duration)
 }
 
 // LargestUrgent is the size of a value above which a lock is paced like any other write, because its delay loses nothing.
-// It is also the size of the largest urgent write that may displace the history of others without renewing a key.
+// It is also the size of the largest urgent write that may displace the history of others before a key needs it.
 const LargestUrgent = 32 << 10
 
 // Urgency returns the longest delay that c can bear, if it writes any key that expires or is locked. A longer
