@@ -79,3 +79,5 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 		})
 	}
 }
+
+func (neverApplied) LastJump() uint64 { return 0 }
