@@ -23,280 +23,12 @@ type rule struct {
 
 // importMap lists what each package may import. Test files may import more, because a test of node
 // builds the real storage, for example. They may not import the packages in nobodyImports.
-var importMap = []rule{
-	{"internal/util/bytesutil", nil,
-		"a general helper, which any layer may use"},
-	{"internal/util/atomicfile", []string{"internal/util/bytesutil"},
-		"a general helper, which any layer may use"},
-	{"internal/util/deadline", nil,
-		"a general helper, which any layer may use"},
-	{"internal/util/flight", []string{"internal/util/deadline"},
-		"a general helper, which any layer may use"},
-	{"internal/util/problem", nil,
-		"a general helper, which any layer may use"},
-	{"internal/util/retry", nil,
-		"a general helper, which any layer may use"},
-	{"internal/util/termsafe", nil,
-		"a general helper, which any layer may use"},
-	{"internal/util/units", nil,
-		"a general helper, which any layer may use"},
-	{"internal/util/wake", nil,
-		"a general helper, which any layer may use"},
-	{"internal/homeclock", []string{"internal/util/bytesutil", "internal/util/retry", "internal/util/units"},
-		"it estimates the time, and knows nothing about its uses"},
-	{"command", []string{"internal/util/bytesutil"},
-		"it is the shared vocabulary, so every package would depend on its imports"},
-	{"internal/peerproto", []string{"command"},
-		"it defines the reports that transport produces and node acts on"},
-	{"store/disk", []string{"command", "internal/util/retry"},
-		"it knows a volume, but nothing about the data on it"},
-	{"store/boltfile", []string{"command"},
-		"it reads bbolt's files without bbolt, whatever they contain"},
-	{"store/raftlog/logtest", nil,
-		"it generates log entries for tests"},
-	{"store/raftlog", []string{
-		"command", "internal/peerproto", "internal/util/atomicfile", "internal/util/bytesutil",
-		"store/boltfile", "store/disk",
-	},
-		"it stores Raft's log and votes, which the state never touches"},
-	{"store/internal/schema", []string{"command", "internal/util/bytesutil"},
-		"it encodes records, and does no I/O"},
-	{"store/internal/marker", []string{"command", "internal/util/bytesutil", "store/disk"},
-		"it stores one index, independently of the state file"},
-	{"store/internal/pages", []string{
-		"command", "internal/util/atomicfile", "internal/util/bytesutil", "store/boltfile", "store/disk",
-	},
-		"it holds all knowledge of bbolt's page format"},
-	{"store/internal/watch", []string{"command"},
-		"it wakes blocking queries, on members and on edges"},
-	{"store/internal/storetest", nil,
-		"it has helpers for the tests of the store"},
-	{"store/datadir", []string{
-		"command", "internal/util/atomicfile", "internal/util/bytesutil", "store/boltfile", "store/disk",
-		"store/internal/pages", "store/raftlog",
-	},
-		"it manages the directory and the identity, and does not open the state"},
-	{"store/subset", []string{
-		"command", "internal/util/atomicfile", "internal/util/bytesutil", "store/boltfile", "store/disk",
-		"store/internal/schema", "store/internal/watch",
-	},
-		"it stores an edge's replica, which shares no format with a member's state"},
-	{"store", []string{
-		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
-		"internal/util/wake", "store/boltfile", "store/datadir", "store/disk", "store/internal/marker",
-		"store/internal/pages", "store/internal/schema", "store/internal/watch", "store/raftlog", "store/subset",
-	},
-		"it owns the state on disk, and knows nothing about the network"},
-	{"fsm", []string{"command", "internal/util/bytesutil", "store"},
-		"it must be deterministic, so no clock, setting or peer may reach it"},
-	{"transport", []string{
-		"command", "internal/peerproto", "internal/util/bytesutil", "internal/util/deadline",
-		"internal/util/retry", "internal/util/wake",
-	},
-		"it moves bytes between nodes, and does not interpret them"},
-	{"node/groupcommit", []string{"command", "internal/util/deadline"},
-		"it is tested without a node"},
-	{"node/internal/asynclog", []string{"command", "internal/util/wake"},
-		"it is tested without a node"},
-	{"node/internal/linkmap", []string{"internal/peerproto"},
-		"it is tested without a node"},
-	{"node/internal/pending", []string{"command", "internal/util/wake"},
-		"it is tested without a node"},
-	{"node/internal/promoter", []string{"command"},
-		"it is tested without a node"},
-	{"node/internal/sessiontimer", []string{"command"},
-		"it is tested without a node"},
-	{"internal/share", []string{"command", "internal/util/retry"},
-		"it divides resources among owners, whatever the resources are"},
-	{"node/internal/ledger", []string{"command", "internal/share", "internal/util/retry", "internal/util/wake"},
-		"it counts what the store reports, and needs no cluster"},
-	{"node", []string{
-		"command", "internal/peerproto", "internal/share", "node/internal/ledger", "internal/util/bytesutil", "internal/util/deadline",
-		"internal/util/flight", "internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog",
-		"node/internal/linkmap", "node/internal/pending", "node/internal/promoter",
-		"node/internal/sessiontimer",
-	},
-		"it receives its storage and transport through interfaces, so that tests can replace them"},
-	{"readreplica", []string{"command", "internal/homeclock", "internal/util/deadline", "internal/util/retry", "internal/util/wake", "node"},
-		"it wraps a node, and reaches the store only through that node"},
-	{"ui", nil,
-		"it embeds the web UI, which uses only the HTTP API"},
-	{"docs", nil,
-		"it embeds the description of the API"},
-	{"internal/httpwire/compact", []string{"command", "internal/util/bytesutil"},
-		"the binary encoding of records and changes, which the server and the Go client share"},
-	{"internal/httpwire/header", nil,
-		"it builds response headers for the servers that bypass net/http"},
-	{"internal/httpwire/lockstep", nil,
-		"it makes system calls on a socket, for the server and the load generator"},
-	{"internal/httpwire/multiplex", []string{"internal/httpwire/header", "internal/util/bytesutil"},
-		"the client and the server share its frames, and nothing else"},
-	{"internal/security/acl", []string{"command", "internal/util/bytesutil", "internal/util/wake"},
-		"it evaluates rules, and leaves identifying the caller to http"},
-	{"internal/security/login", []string{"command", "internal/security/acl"},
-		"it verifies JWTs and applies binding rules, and leaves storing tokens to http"},
-	{"internal/security/login/logintest", nil,
-		"it issues JWTs for tests"},
-	{"readreplica/edge", []string{
-		"command", "internal/homeclock", "internal/security/acl", "internal/util/bytesutil", "internal/util/flight", "internal/util/retry",
-		"internal/util/wake", "node", "readreplica", "store/disk", "store/subset", "transport",
-	},
-		"it reaches a member's store only through interfaces, and knows nothing about HTTP"},
-	{"internal/security/pki", []string{
-		"command", "internal/homeclock", "internal/peerproto", "internal/util/atomicfile", "internal/util/retry",
-		"internal/util/wake",
-	},
-		"it manages certificates, and does not use them"},
-	{"internal/security/tlsnet", []string{
-		"command", "internal/peerproto", "internal/security/pki", "internal/util/retry",
-	},
-		"it sits between a node and the network"},
-	{"internal/keycopy", []string{"command"},
-		"it plans ordinary transactions, so that ACLs apply to them"},
-	{"internal/backup/undo", []string{"command"},
-		"it reads and writes like any client, so that ACLs apply to it"},
-	{"internal/backup/journal", []string{
-		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
-		"internal/util/wake", "store", "store/datadir",
-	},
-		"it writes files outside the cluster, for a node or for a client"},
-	{"internal/backup/journal/journaltest", []string{"command", "fsm", "internal/backup/journal", "store"},
-		"it provides an in-memory store and cluster for tests"},
-	{"internal/backup", []string{
-		"command", "internal/backup/journal", "internal/backup/undo", "internal/security/acl", "internal/util/retry",
-		"internal/util/units", "store",
-	},
-		"it declares the interface that it needs from a node"},
-	{"internal/configfiles/document", []string{"command", "internal/util/problem"},
-		"it converts between text and records, and does no I/O"},
-	{"internal/configfiles/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
-		"it converts between files and records, and knows nothing about the network"},
-	{"internal/transfer", []string{
-		"command", "internal/security/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "store/disk",
-	},
-		"it compares and copies between stores, in a node or in the CLI"},
-	{"internal/transfer/foreign", []string{
-		"command", "internal/transfer", "internal/util/bytesutil", "internal/util/wake",
-	},
-		"it holds all knowledge of Consul's and etcd's servers and files"},
-	{"internal/transfer/jobs", []string{
-		"command", "internal/peerproto", "internal/transfer", "internal/transfer/foreign",
-		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
-	},
-		"it declares the interface that it needs from a node"},
-	{"http/fastconn", []string{"internal/httpwire/header", "internal/httpwire/lockstep"},
-		"it parses requests and writes responses, and leaves their meaning to http"},
-	{"http/internal/connlimit", nil,
-		"it limits connections, whatever they carry"},
-	{"http/internal/jsonenc", nil,
-		"it encodes JSON, whatever it describes"},
-	{"http", []string{
-		"command", "http/fastconn", "http/internal/connlimit", "http/internal/jsonenc", "internal/backup/undo",
-		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/keycopy", "internal/security/acl", "internal/security/login", "internal/share", "internal/transfer",
-		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "ui",
-	},
-		"it declares the interfaces that it needs, so that the API is tested without a cluster"},
-	{"client", []string{"command", "internal/httpwire/compact", "internal/httpwire/multiplex", "internal/util/retry", "internal/util/wake"},
-		"programs that embed it must not pull in the server"},
-	{"internal/configfiles/keysync", []string{"client", "command", "internal/util/problem"},
-		"it reads and writes like any client, so that ACLs apply to it"},
-	{"internal/agent", []string{
-		"command", "docs", "fsm", "http", "internal/backup", "internal/homeclock", "internal/peerproto", "internal/security/acl",
-		"internal/security/pki", "internal/security/tlsnet", "internal/share", "internal/transfer", "internal/transfer/jobs",
-		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem", "internal/util/retry", "internal/util/wake",
-		"node", "readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog",
-		"store/subset", "transport",
-	},
-		"it assembles a node in the same way for the binary and for tests"},
-	{"internal/devtools/cutnet", []string{"command", "internal/util/wake"},
-		"it sits between a node and the network, unknown to both"},
-	{"internal/devtools/devcluster", []string{
-		"client", "command", "internal/security/pki", "internal/util/problem", "internal/util/retry",
-		"internal/util/units", "internal/util/wake",
-	},
-		"it runs nodes as processes, and sees them as clients do"},
-	{"internal/devtools/bench", []string{"internal/httpwire/lockstep", "internal/util/problem", "internal/util/retry"},
-		"it loads servers of any kind, and must not favour Holdfast"},
-	{"internal/cli/otlp", nil,
-		"it exports spans, whatever they describe"},
-	{"internal/cli/cliutil", []string{
-		"client", "command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem", "internal/util/termsafe", "internal/util/units", "store/datadir",
-	},
-		"it has the helpers that all commands share"},
-	{"internal/cli/agentcmd", []string{
-		"command", "http", "internal/agent", "internal/cli/cliutil", "internal/cli/otlp",
-		"internal/devtools/cutnet", "internal/devtools/devcluster", "internal/security/pki", "internal/util/atomicfile",
-		"internal/util/problem", "internal/util/retry", "node", "readreplica/edge", "store/datadir", "store/disk",
-		"transport",
-	},
-		"it turns flags into the configuration of an agent"},
-	{"internal/cli/doctor", []string{
-		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/util/problem",
-		"internal/security/login", "internal/util/units", "store/disk",
-	},
-		"it sees nodes from outside, as an operator does"},
-	{"internal/cli", []string{
-		"client", "command", "internal/agent", "internal/backup/journal", "internal/cli/agentcmd",
-		"internal/cli/cliutil", "internal/cli/doctor", "internal/devtools/bench",
-		"internal/configfiles/document", "internal/configfiles/keydir", "internal/configfiles/keysync",
-		"internal/devtools/devcluster", "internal/security/acl", "internal/security/login", "internal/security/pki", "internal/transfer",
-		"internal/transfer/foreign", "internal/transfer/jobs", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem",
-		"internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "node", "store", "store/datadir", "transport",
-	},
-		"it parses commands, and leaves the work to other packages"},
-	{"cmd/holdfast", []string{"internal/cli", "internal/cli/cliutil"},
-		"it only starts the CLI"},
-	{"internal/testutil/allocs", nil,
-		"only tests may use it"},
-	{"internal/testutil/fakeclock", []string{"internal/util/retry"},
-		"only tests may use it"},
-	{"internal/testutil/faultfs", nil,
-		"only tests may use it"},
-	{"internal/testutil/simnet", []string{"internal/util/retry", "internal/util/wake"},
-		"only tests may use it"},
-	{"cluster-tests/history", nil,
-		"it records what clients observe, without interpreting it"},
-	{"cluster-tests/workload", []string{
-		"client", "cluster-tests/history", "command", "internal/backup/journal",
-		"internal/backup/journal/journaltest", "internal/util/retry", "store",
-	},
-		"workloads are clients, and must not know more about a node than clients do"},
-	{"cluster-tests/fault", []string{"internal/testutil/faultfs", "internal/util/retry"},
-		"faults are shared by real processes and the simulation, so they depend on neither"},
-	{"cluster-tests/progress", []string{"cluster-tests/fault", "cluster-tests/workload", "internal/util/retry"},
-		"it checks availability through the HTTP API only"},
-	{"cluster-tests/sim", []string{
-		"cluster-tests/fault", "cluster-tests/history", "cluster-tests/progress", "cluster-tests/workload",
-		"command", "internal/agent", "internal/testutil/faultfs", "internal/testutil/simnet",
-		"internal/util/atomicfile", "internal/util/retry", "node", "store/disk", "store/raftlog",
-	},
-		"it runs whole nodes on a simulated network and clock"},
-	{"cluster-tests", nil,
-		"it consists of tests, which may import everything"},
-	{"cluster-tests/peers/etcdclient", []string{"internal/devtools/bench"},
-		"it puts the same loads on etcd, from a separate module"},
-	{"cluster-tests/page", nil,
-		"it drives a browser, from a separate module"},
-	{"cluster-tests/models", nil,
-		"it runs Spin, and reads source files as text"},
-	{"cluster-tests/plant", nil,
-		"it edits source files as text"},
-	{"cluster-tests/debian-ndjson", nil,
-		"it is a standalone filter"},
-	{"examples/go-service", []string{"client"},
-		"it uses only what any program can import"},
-	{"deploy/monitoring", nil,
-		"it knows metrics only by name"},
-	{"deploy/tools/kubecheck", nil,
-		"it is a separate module, which keeps Kubernetes out of the main one"},
-	{"deploy/tools/release", nil,
-		"it is a separate module that packages the binary"},
-}
+var importMap = slices.Concat(sharedImports, storeImports, nodeImports, httpImports, toolsImports, cliImports)
 
 // nobodyImports lists the packages that no file may import, including tests.
 var nobodyImports = []string{"cluster-tests", "cluster-tests/sim", "cmd/holdfast"}
 
-// home restricts a third-party module to some of our packages.
+// home restricts a third-party module to some of our packages, and those below them.
 type home struct {
 	module string
 	in     []string
@@ -306,7 +38,7 @@ type home struct {
 var homes = []home{
 	{"github.com/gin-gonic/gin", []string{"http"},
 		"the web framework stays replaceable"},
-	{"go.etcd.io/bbolt", []string{"store", "store/boltfile", "store/internal/pages", "store/raftlog", "store/subset", "internal/transfer", "internal/transfer/foreign"},
+	{"go.etcd.io/bbolt", []string{"store", "internal/transfer"},
 		"store owns a node's files; transfer only sorts keys in temporary files and reads etcd's snapshots"},
 	{"github.com/tidwall/btree", []string{"client", "store"},
 		"it implements the memtable and the client's cache"},
@@ -320,7 +52,7 @@ var homes = []home{
 		"only journals use object stores"},
 	{"filippo.io/age", []string{"internal/backup/journal"},
 		"only journal files are encrypted"},
-	{"github.com/spf13/cobra", []string{"internal/cli", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/cli/doctor"},
+	{"github.com/spf13/cobra", []string{"internal/cli"},
 		"flags are parsed in the CLI and passed on as values"},
 	{"github.com/pelletier/go-toml", []string{"internal/cli/cliutil"},
 		"configuration files are parsed in one place and passed on as values"},
@@ -360,7 +92,7 @@ func checkFile(pkg, file string, src any) []string {
 			broken = append(broken, fmt.Sprintf("%s imports %s: %s may import %q only (%s)", file, ours, pkg, importMap[i].may, importMap[i].why))
 		case !isOurs && !test:
 			for _, h := range homes {
-				if (path == h.module || strings.HasPrefix(path, h.module+"/")) && !slices.Contains(h.in, pkg) {
+				if (path == h.module || strings.HasPrefix(path, h.module+"/")) && !slices.ContainsFunc(h.in, func(in string) bool { return pkg == in || strings.HasPrefix(pkg, in+"/") }) {
 					broken = append(broken, fmt.Sprintf("%s imports %s, which belongs to %q (%s)", file, path, h.in, h.why))
 				}
 			}
@@ -425,15 +157,18 @@ func TestImportMap_IsCompleteAndAcyclic(t *testing.T) {
 		if r.why == "" {
 			t.Errorf("%s: no reason is given", r.pkg)
 		}
-		// A package may import only packages that are listed before it, which rules out cycles.
-		for _, m := range r.may {
-			above := slices.IndexFunc(importMap, func(o rule) bool { return o.pkg == m })
-			self := slices.IndexFunc(importMap, func(o rule) bool { return o.pkg == r.pkg })
-			if above < 0 || above >= self {
-				t.Errorf("%s may import %s, which does not stand above it", r.pkg, m)
-			}
-		}
 		seen[r.pkg] = true
+	}
+	// Remove the packages whose imports have all been removed. Any that remain are on or above a cycle or an unknown package.
+	removed, left := map[string]bool{}, slices.Clone(importMap)
+	for range importMap {
+		left = slices.DeleteFunc(left, func(r rule) bool {
+			removed[r.pkg] = !slices.ContainsFunc(r.may, func(m string) bool { return !removed[m] })
+			return removed[r.pkg]
+		})
+	}
+	for _, r := range left {
+		t.Errorf("%s may import a package that is not in the map, or is part of a cycle", r.pkg)
 	}
 }
 

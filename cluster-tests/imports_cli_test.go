@@ -1,0 +1,34 @@
+package clustertests
+
+// cliImports is the part of importMap for the command line.
+var cliImports = []rule{
+	{"internal/cli/otlp", nil,
+		"it exports spans, whatever they describe"},
+	{"internal/cli/cliutil", []string{
+		"client", "command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem", "internal/util/termsafe", "internal/util/units", "store/datadir",
+	},
+		"it has the helpers that all commands share"},
+	{"internal/cli/agentcmd", []string{
+		"command", "http", "internal/agent", "internal/cli/cliutil", "internal/cli/otlp",
+		"internal/devtools/cutnet", "internal/devtools/devcluster", "internal/security/pki", "internal/util/atomicfile",
+		"internal/util/problem", "internal/util/retry", "node", "readreplica/edge", "store/datadir", "store/disk",
+		"transport",
+	},
+		"it turns flags into the configuration of an agent"},
+	{"internal/cli/doctor", []string{
+		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/util/problem",
+		"internal/security/login", "internal/util/units", "store/disk",
+	},
+		"it sees nodes from outside, as an operator does"},
+	{"internal/cli", []string{
+		"client", "command", "internal/agent", "internal/backup/journal", "internal/cli/agentcmd",
+		"internal/cli/cliutil", "internal/cli/doctor", "internal/devtools/bench",
+		"internal/configfiles/document", "internal/configfiles/keydir", "internal/configfiles/keysync",
+		"internal/devtools/devcluster", "internal/security/acl", "internal/security/login", "internal/security/pki", "internal/transfer",
+		"internal/transfer/foreign", "internal/transfer/jobs", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem",
+		"internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "node", "store", "store/datadir", "transport",
+	},
+		"it parses commands, and leaves the work to other packages"},
+	{"cmd/holdfast", []string{"internal/cli", "internal/cli/cliutil"},
+		"it only starts the CLI"},
+}

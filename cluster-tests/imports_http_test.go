@@ -1,0 +1,17 @@
+package clustertests
+
+// httpImports is the part of importMap for the HTTP server.
+var httpImports = []rule{
+	{"http/fastconn", []string{"internal/httpwire/header", "internal/httpwire/lockstep"},
+		"it parses requests and writes responses, and leaves their meaning to http"},
+	{"http/internal/connlimit", nil,
+		"it limits connections, whatever they carry"},
+	{"http/internal/jsonenc", nil,
+		"it encodes JSON, whatever it describes"},
+	{"http", []string{
+		"command", "http/fastconn", "http/internal/connlimit", "http/internal/jsonenc", "internal/backup/undo",
+		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/keycopy", "internal/security/acl", "internal/security/login", "internal/share", "internal/transfer",
+		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "ui",
+	},
+		"it declares the interfaces that it needs, so that the API is tested without a cluster"},
+}

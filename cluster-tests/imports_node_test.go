@@ -1,0 +1,46 @@
+package clustertests
+
+// nodeImports is the part of importMap for members, edges and their transport.
+var nodeImports = []rule{
+	{"transport", []string{
+		"command", "internal/peerproto", "internal/util/bytesutil", "internal/util/deadline",
+		"internal/util/retry", "internal/util/wake",
+	},
+		"it moves bytes between nodes, and does not interpret them"},
+	{"node/groupcommit", []string{"command", "internal/util/deadline"},
+		"it is tested without a node"},
+	{"node/internal/asynclog", []string{"command", "internal/util/wake"},
+		"it is tested without a node"},
+	{"node/internal/linkmap", []string{"internal/peerproto"},
+		"it is tested without a node"},
+	{"node/internal/pending", []string{"command", "internal/util/wake"},
+		"it is tested without a node"},
+	{"node/internal/promoter", []string{"command"},
+		"it is tested without a node"},
+	{"node/internal/sessiontimer", []string{"command"},
+		"it is tested without a node"},
+	{"node/internal/ledger", []string{"command", "internal/share", "internal/util/retry", "internal/util/wake"},
+		"it counts what the store reports, and needs no cluster"},
+	{"node", []string{
+		"command", "internal/peerproto", "internal/share", "node/internal/ledger", "internal/util/bytesutil", "internal/util/deadline",
+		"internal/util/flight", "internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog",
+		"node/internal/linkmap", "node/internal/pending", "node/internal/promoter",
+		"node/internal/sessiontimer",
+	},
+		"it receives its storage and transport through interfaces, so that tests can replace them"},
+	{"readreplica", []string{"command", "internal/homeclock", "internal/util/deadline", "internal/util/retry", "internal/util/wake", "node"},
+		"it wraps a node, and reaches the store only through that node"},
+	{"readreplica/edge", []string{
+		"command", "internal/homeclock", "internal/security/acl", "internal/util/bytesutil", "internal/util/flight", "internal/util/retry",
+		"internal/util/wake", "node", "readreplica", "store/disk", "store/subset", "transport",
+	},
+		"it reaches a member's store only through interfaces, and knows nothing about HTTP"},
+	{"internal/agent", []string{
+		"command", "docs", "fsm", "http", "internal/backup", "internal/homeclock", "internal/peerproto", "internal/security/acl",
+		"internal/security/pki", "internal/security/tlsnet", "internal/share", "internal/transfer", "internal/transfer/jobs",
+		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem", "internal/util/retry", "internal/util/wake",
+		"node", "readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog",
+		"store/subset", "transport",
+	},
+		"it assembles a node in the same way for the binary and for tests"},
+}
