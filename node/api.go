@@ -79,7 +79,7 @@ func (n *Node) Archive(ctx context.Context, begin func(revision uint64) io.Write
 // Diverged returns the first revision at which this node's state is known to differ from the
 // leader's, or 0 if no difference is known. [Node.View], [Node.Export] and [Node.Archive] fail
 // until a state transfer has replaced a diverged state.
-func (n *Node) Diverged() uint64 { return n.verifier.Diverged() }
+func (n *Node) Diverged() uint64 { return n.env.facts.Diverged() }
 
 // Divergences returns how often this node's state has been found to differ from the leader's since
 // the node started.
@@ -354,10 +354,10 @@ func (n *Node) Mistaken(by command.Hello, want string, votes bool) {
 
 // RefusedBecause returns the reason why a peer recently rejected this node's handshake, or "" if
 // none did.
-func (n *Node) RefusedBecause() string { return n.peers.RefusedBecause() }
+func (n *Node) RefusedBecause() string { return n.env.facts.RefusedBecause() }
 
 // WrongCluster reports whether a peer has recently rejected this node as a member of another cluster.
-func (n *Node) WrongCluster() bool { return n.peers.WrongCluster() }
+func (n *Node) WrongCluster() bool { return n.env.facts.WrongCluster() }
 
 // NoteSecretReplaced records that the cluster secret has been replaced, and that no earlier
 // certificate authority is trusted any more. Until a member connects again, this node does not know

@@ -39,7 +39,7 @@ func (n *Node) assembleRaft(e *env, p Parts) {
 	}
 	n.reports = reports{env: e, byID: map[string]reported{}}
 	n.router = router{
-		env: e, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser, fence: &n.fence,
+		env: e, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser,
 		availability: &n.availability,
 	}
 	n.localLog = localLog{
@@ -54,12 +54,12 @@ func (n *Node) assembleRaft(e *env, p Parts) {
 
 func (n *Node) assembleReplica(e *env, p Parts) {
 	n.guard = stateGuard{
-		env: e, state: p.State, raftLog: n.raft.raftLog, cluster: &n.cluster, verifier: &n.verifier,
-		tracer: &n.tracer, fence: &n.fence, stateJumped: n.stateJumped,
+		env: e, state: p.State, raftLog: n.raft.raftLog, cluster: &n.cluster,
+		tracer: &n.tracer, stateJumped: n.stateJumped,
 	}
 	n.verifier = verifier{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports,
-		repairer: &n.repairer, shortcuts: &n.shortcuts, disk: &n.disk, fence: &n.fence, peers: &n.peers,
+		shortcuts: &n.shortcuts, disk: &n.disk, fence: &n.fence, repairNeeded: make(chan struct{}, 1),
 	}
 	n.verifier.voterStarts.Store(1)
 	if revision := p.Identity.Diverged(); revision != 0 {
@@ -67,9 +67,9 @@ func (n *Node) assembleReplica(e *env, p Parts) {
 	}
 	n.repairer = repairer{
 		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, handover: &n.handover,
-		verifier: &n.verifier, transfers: &n.transfers, repairNeeded: make(chan struct{}, 1),
+		verifier: &n.verifier, transfers: &n.transfers, repairNeeded: n.verifier.repairNeeded,
 	}
-	n.pauser = pauser{env: e, identity: p.Identity, cluster: &n.cluster, peers: &n.peers}
+	n.pauser = pauser{env: e, identity: p.Identity, cluster: &n.cluster, transport: p.Transport}
 	n.pauser.initPause()
 	n.transfers = stateTransfer{
 		env: e, state: p.State, logs: p.Logs, identity: p.Identity, transport: p.Transport, traffic: &n.traffic,
@@ -102,8 +102,8 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	}
 	n.authorizer = authorizer{env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, guard: &n.guard, tasks: &n.tasks}
 	n.gate = writeGate{
-		env: e, state: p.State, group: n.group, cluster: &n.cluster, guard: &n.guard, verifier: &n.verifier,
-		fence: &n.fence, disk: &n.disk, heavy: share.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
+		env: e, state: p.State, group: n.group, cluster: &n.cluster, guard: &n.guard,
+		disk: &n.disk, heavy: share.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
 		rollbacks: &n.rollbacks, journals: &n.journals,
 	}
 	n.shares = shareGate{env: e, state: p.State, cluster: &n.cluster, gate: &n.gate, small: share.NewPacer(), large: share.NewPacer()}
@@ -142,8 +142,8 @@ func (n *Node) assembleLeadership(e *env, p Parts) {
 	}
 	n.handover = handover{
 		env: e, transport: p.Transport, group: n.group, cluster: &n.cluster, reports: &n.reports, raft: &n.raft,
-		router: &n.router, guard: &n.guard, verifier: &n.verifier, watchdog: &n.watchdog, health: &n.health,
-		fence: &n.fence, disk: &n.disk, transferring: make(chan struct{}, 1),
+		router: &n.router, health: &n.health,
+		disk: &n.disk, transferring: make(chan struct{}, 1),
 	}
 	n.watchdog = watchdog{
 		env: e, state: p.State, transport: p.Transport, group: n.group, raftLog: n.raft.raftLog, cluster: &n.cluster,
@@ -159,7 +159,7 @@ func (n *Node) assembleLeadership(e *env, p Parts) {
 func (n *Node) assembleMembership(e *env, p Parts) {
 	n.joiner = joiner{
 		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser,
-		writes: &n.writes, fence: &n.fence, raft: &n.raft, peers: &n.peers, roster: &n.roster, firstVoters: addressBook{at: map[string]bool{}},
+		writes: &n.writes, fence: &n.fence, raft: &n.raft, roster: &n.roster, firstVoters: addressBook{at: map[string]bool{}},
 		started: time.Now(),
 	}
 	n.roster = roster{
@@ -188,7 +188,6 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 		reports: &n.reports, verifier: &n.verifier, pauser: &n.pauser, watchdog: &n.watchdog, fence: &n.fence,
 		disk: &n.disk, rollbacks: &n.rollbacks,
 	}
-	n.peers.seen.incarnation = map[string]string{}
 	n.fence = fence{
 		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, raft: &n.raft,
 		logStore: p.Log, localLog: &n.localLog, left: make(chan struct{}, 1),
@@ -204,7 +203,7 @@ func (n *Node) assembleStatus(e *env, p Parts) {
 	n.traffic = traffic{byID: map[string]*memberTraffic{}}
 	n.availability = availability{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, pauser: &n.pauser,
-		disk: &n.disk, joiner: &n.joiner, peers: &n.peers,
+		disk: &n.disk,
 	}
 	n.events = eventLog{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser,
@@ -216,8 +215,8 @@ func (n *Node) assembleStatus(e *env, p Parts) {
 	}
 	n.reporter = reporter{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &n.traffic, cluster: &n.cluster,
-		reports: &n.reports, logKeeper: &n.logKeeper, guard: &n.guard, verifier: &n.verifier, pauser: &n.pauser,
-		disk: &n.disk, detector: &n.detector, watchdog: &n.watchdog, joiner: &n.joiner, peers: &n.peers,
-		fence: &n.fence, router: &n.router, availability: &n.availability,
+		reports: &n.reports, logKeeper: &n.logKeeper, guard: &n.guard, pauser: &n.pauser,
+		disk: &n.disk, detector: &n.detector, watchdog: &n.watchdog, peers: &n.peers,
+		router: &n.router, availability: &n.availability,
 	}
 }

@@ -19,7 +19,7 @@ const housekeepingPeriod = 5 * time.Second
 const retryInterval = 25 * time.Millisecond
 
 // env is the environment that all components of a node share: the configuration, the logger, the
-// node's lifetime, and the methods that report a failure or request a restart.
+// node's lifetime, the published facts, and the methods that report a failure or request a restart.
 type env struct {
 	cfg    Config
 	id     string
@@ -27,6 +27,7 @@ type env struct {
 	ctx    context.Context // canceled when the node stops
 	cancel context.CancelFunc
 	loops  sync.WaitGroup
+	facts  facts
 	// readOnly is nil unless the node was made by NewReadOnly.
 	readOnly *ReadOnly
 	failMu   sync.Mutex

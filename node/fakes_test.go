@@ -46,9 +46,3 @@ func (f appliedTerm) Term() uint64 { return f.term }
 func testCluster(state raft.RaftState, applied uint64) *clusterView {
 	return &clusterView{env: testEnv(Config{}), raftState: fixedRaft{state: state}, fsm: appliedTerm{term: applied}}
 }
-
-// soundReplica is a replica that is neither fenced nor diverged.
-type soundReplica struct{}
-
-func (soundReplica) fencedOff() error { return nil }
-func (soundReplica) Diverged() uint64 { return 0 }

@@ -37,17 +37,13 @@ type handover struct {
 		LinkMonitor
 		RaftControl
 	}
-	group    *groupcommit.Group
-	cluster  *clusterView
-	reports  *reports
-	raft     interface{ running() bool }
-	router   *router
-	guard    interface{ awaitsRepair() bool }
-	verifier interface{ stateTrusted() bool }
-	watchdog interface{ isApplyStalled() bool }
-	health   healthSource
-	fence    interface{ fencedOff() error }
-	disk     interface {
+	group   *groupcommit.Group
+	cluster *clusterView
+	reports *reports
+	raft    interface{ running() bool }
+	router  *router
+	health  healthSource
+	disk    interface {
 		Disk() command.Disk
 		diskProblem() error
 		raftStuck() error
@@ -212,7 +208,7 @@ func (ho *handover) finishWrites(ctx context.Context) error {
 	idle := ho.group.Lock()
 	for {
 		changed := ho.cluster.changes()
-		if idle == nil || ho.guard.awaitsRepair() || ho.watchdog.isApplyStalled() {
+		if idle == nil || ho.facts.repairAwaited.Load() || ho.facts.applyStalled.Load() {
 			return nil
 		}
 		select {
@@ -347,7 +343,7 @@ func (ho *handover) inTransfer() bool { return len(ho.transferring) > 0 }
 
 // Unfit implements [Node.Unfit].
 func (ho *handover) Unfit() error {
-	if err := ho.fence.fencedOff(); err != nil {
+	if err := ho.facts.fencedOff(); err != nil {
 		return err
 	}
 	if err := ho.Failure(); err != nil {
@@ -358,7 +354,7 @@ func (ho *handover) Unfit() error {
 
 // MayLead implements [Node.MayLead].
 func (ho *handover) MayLead() bool {
-	if !ho.raft.running() || ho.leaving.Load() || !ho.verifier.stateTrusted() || ho.Unfit() != nil {
+	if !ho.raft.running() || ho.leaving.Load() || !ho.facts.stateTrusted() || ho.Unfit() != nil {
 		return false
 	}
 	return ho.cluster.isVoter()

@@ -76,9 +76,6 @@ type watchdog struct {
 	}
 
 	steps atomic.Uint64 // number of steps taken
-	// applyStalled is set while leadership is being transferred because this node's state machine
-	// is stalled.
-	applyStalled atomic.Bool
 	// lostAt is when this node last gave up leadership because its requests were lost.
 	lostAt atomic.Pointer[time.Time]
 
@@ -239,8 +236,8 @@ func (wd *watchdog) transferForApply(string, int) {
 		return
 	}
 	wd.log.Warn("transferring leadership because this node does not apply committed entries", "to", wd.cluster.nameOf(to), "applied", applied)
-	wd.applyStalled.Store(true)
-	defer wd.applyStalled.Store(false)
+	wd.facts.applyStalled.Store(true)
+	defer wd.facts.applyStalled.Store(false)
 	if err := wd.handover.transferWithin(briefTransferTimeout, to); err != nil {
 		wd.log.Warn("cannot transfer leadership", "to", wd.cluster.nameOf(to), "error", err)
 	}
@@ -383,10 +380,6 @@ func (wd *watchdog) answerRestart(ctx context.Context, from string) error {
 	wd.Restart("replication from the leader was stalled")
 	return nil
 }
-
-// isApplyStalled reports whether leadership is being transferred because this node's state machine
-// is stalled.
-func (wd *watchdog) isApplyStalled() bool { return wd.applyStalled.Load() }
 
 // prune forgets the nodes for which gone returns true.
 func (wd *watchdog) prune(gone func(id string) bool) {

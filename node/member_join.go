@@ -29,16 +29,12 @@ type joiner struct {
 	pauser  interface{ Paused() bool }
 	writes  commandProposer
 	fence   interface {
-		fencedOff() error
 		markOutdated(o command.Outdated)
 		halt(why, remedy string)
 	}
 	raft interface {
 		BootstrapCluster(configuration raft.Configuration) raft.Future
 		wait(f raft.Future) error
-	}
-	peers interface {
-		noteRefusal(by, addr string, reason error)
 	}
 	roster interface {
 		resumeRemovals()
@@ -47,7 +43,6 @@ type joiner struct {
 
 	started     time.Time
 	predecessor atomic.Pointer[string] // describes the last call that mistaken has seen
-	outside     atomic.Pointer[string] // why this node is not a member yet; nil if it is one
 	forming     struct {               // locked while this node forms a cluster or makes a promise
 		wake.Mutex
 		init *command.Init // set once all candidates have promised to join
@@ -88,10 +83,10 @@ func (jn *joiner) run() {
 			if logged.IsNew(err) {
 				jn.logWaiting(text)
 			}
-			jn.outside.Store(&text)
+			jn.facts.outside.Store(&text)
 			pause = backoff.Next()
 		case done:
-			jn.outside.Store(nil)
+			jn.facts.outside.Store(nil)
 			logged = retry.Repeats{}
 			pause, backoff.Min = 2*time.Second, backoff.Max // once a member, always retry at the longest delay
 			jn.roster.resumeRemovals()
@@ -151,7 +146,7 @@ func (c *Config) DiffersFrom(members []command.Member) bool {
 // report shows a rejection in this node's status, unless the handshake has done so. peer is an address or an ID.
 func (jn *joiner) report(peer string, err error) {
 	if permanent(err) && !fromOtherCluster(err) {
-		jn.peers.noteRefusal("the cluster", peer, err)
+		jn.facts.noteRefusal("the cluster", peer, err)
 	}
 }
 
@@ -169,8 +164,8 @@ func (jn *joiner) joinStep() (done bool, err error) {
 	if jn.isKnownMember() {
 		return true, jn.recheckMembership(ctx)
 	}
-	if jn.fence.fencedOff() != nil {
-		return false, jn.fence.fencedOff()
+	if jn.facts.fencedOff() != nil {
+		return false, jn.facts.fencedOff()
 	}
 	if cluster, _ := jn.identity.Cluster(); cluster != "" && jn.cluster.LastIndex() > 0 {
 		if jn.pauser.Paused() {
@@ -331,12 +326,4 @@ func (jn *joiner) joinAt(ctx context.Context, addr string) error {
 		jn.log.Info("joined the cluster", "cluster", answer.ClusterID)
 	}
 	return nil
-}
-
-// whyOutside returns why this node is not a member yet, or "" if it is one.
-func (jn *joiner) whyOutside() string {
-	if why := jn.outside.Load(); why != nil {
-		return *why
-	}
-	return ""
 }

@@ -44,7 +44,7 @@ func (jn *joiner) mistaken(by command.Hello, want string, votes bool) {
 			name, by.ClusterID, by.RaftAddr)})
 	case votes && alone && by.Leads && time.Since(jn.started) < mistakeWindow:
 		jn.haltForPredecessor(evidence + ", which it still leads")
-	case jn.cfg.Strict && jn.fence.fencedOff() == nil && jn.isUnproven():
+	case jn.cfg.Strict && jn.facts.fencedOff() == nil && jn.isUnproven():
 		jn.haltForPredecessor(evidence)
 	}
 }

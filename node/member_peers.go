@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -29,7 +28,6 @@ type peers struct {
 		voterStarted()
 		sharesHistory(ctx context.Context) bool
 	}
-	pauser   interface{ Paused() bool }
 	watchdog interface {
 		prune(gone func(id string) bool)
 	}
@@ -42,9 +40,9 @@ type peers struct {
 		Disk() command.Disk
 		probeDisk() command.DiskState
 	}
+	pauser *pauser
 
 	dropped droppedNodes
-	refusal atomic.Pointer[refusal] // the most recent rejection of this node by a peer
 	// learnerCertificates has an entry for the ID of each member that has connected with TLS. The
 	// value is one of:
 	//
@@ -53,10 +51,6 @@ type peers struct {
 	//   - oldSecret{}, if it has not connected since the cluster secret was replaced.
 	learnerCertificates sync.Map
 	recordMu            sync.Mutex // held while a peer's stored record is read and updated
-	seen                struct {
-		sync.Mutex
-		incarnation map[string]string // the last run of each peer that passed Check, by ID
-	}
 }
 
 // rememberPeers stores the index that each member has reported as applied, so that Check can later
@@ -99,7 +93,11 @@ func (pe *peers) pruneNonMembers() {
 		}
 		return true
 	})
-	pruneMap(&pe.seen, pe.seen.incarnation, gone)
+	for id := range pe.facts.incarnations.Range {
+		if gone(id.(string)) {
+			pe.facts.incarnations.Delete(id)
+		}
+	}
 	pe.traffic.prune(gone)
 	pe.reports.prune(gone)
 	pe.watchdog.prune(gone)
@@ -206,22 +204,13 @@ func (pe *peers) noteStart(peer command.Hello) {
 	if s, known := pe.cluster.server(peer.ID); !known || s.Suffrage == raft.Voter {
 		pe.verifier.voterStarted()
 	}
-	pe.seen.Lock()
-	defer pe.seen.Unlock()
-	pe.seen.incarnation[peer.ID] = peer.Incarnation
+	pe.facts.incarnations.Store(peer.ID, peer.Incarnation)
 }
 
 // checkedBefore reports whether this run of the peer has already passed Check. It does not touch
 // the disk, so a known peer can reconnect while the disk hangs.
 func (pe *peers) checkedBefore(peer command.Hello) bool {
-	return pe.incarnationOf(peer.ID) == peer.Incarnation
-}
-
-// incarnationOf returns the last run of a peer that has passed Check, or "".
-func (pe *peers) incarnationOf(id string) string {
-	pe.seen.Lock()
-	defer pe.seen.Unlock()
-	return pe.seen.incarnation[id]
+	return pe.facts.incarnationOf(peer.ID) == peer.Incarnation
 }
 
 // rollbackReason describes the evidence that a peer's disk was rolled back, or returns "" if there
@@ -253,7 +242,7 @@ func (pe *peers) mayReject(id string) bool {
 
 // Refused implements [Node.Refused].
 func (pe *peers) Refused(by command.Hello, reason error) {
-	pe.noteRefusal(by.Name, by.RaftAddr, reason)
+	pe.facts.noteRefusal(by.Name, by.RaftAddr, reason)
 	// A learner that has failed or is paused may send no join request, from which others learn of their removal.
 	if errors.Is(reason, command.ErrRemoved) && pe.cfg.Self.Role == command.RoleLearner && (pe.Failure() != nil || pe.pauser.Paused()) {
 		pe.Fail(reason, true)
@@ -266,45 +255,6 @@ func (pe *peers) Refused(by command.Hello, reason error) {
 		return
 	}
 	pe.fence.markOutdated(outdatedBy(reason))
-}
-
-// noteRefusal records a rejection for the node's status.
-func (pe *peers) noteRefusal(by, addr string, reason error) {
-	pe.refusal.Store(&refusal{fmt.Sprintf("%s at %s rejects this node: %v", by, addr, reason), reason, time.Now()})
-}
-
-// refusal records why and when a peer rejected this node's handshake or join request.
-type refusal struct {
-	why   string
-	cause error
-	at    time.Time
-}
-
-// refusalTTL is how long a rejection is reported. A node that stays rejected tries again within
-// that time, which renews the report.
-const refusalTTL = 10 * time.Second
-
-// RefusedBecause implements [Node.RefusedBecause].
-func (pe *peers) RefusedBecause() string {
-	if r := pe.refusal.Load(); r != nil && time.Since(r.at) < refusalTTL {
-		return r.why
-	}
-	return ""
-}
-
-// WrongCluster implements [Node.WrongCluster].
-func (pe *peers) WrongCluster() bool {
-	r := pe.refusal.Load()
-	return r != nil && time.Since(r.at) < refusalTTL && errors.Is(r.cause, command.ErrWrongCluster)
-}
-
-// refused returns RefusedBecause as a suffix for a message that says that no leader is known. It
-// returns "" if no peer has rejected this node recently.
-func (pe *peers) refused() string {
-	if why := pe.RefusedBecause(); why != "" {
-		return ": " + why
-	}
-	return ""
 }
 
 // certificateOf returns a member's entry in learnerCertificates.
@@ -335,34 +285,13 @@ func (pe *peers) run() {
 	retry.Every(pe.ctx, housekeepingPeriod, func() {
 		pe.rememberPeers()
 		if pe.cluster.leaderID() == "" && !pe.pauser.Paused() && pe.Failure() == nil {
-			pe.pingVoters(pe.ctx)
+			pe.pauser.pingVoters(pe.ctx)
 		}
 	})
 }
 
 // pruneLoop forgets nodes that are not members, until the node stops.
 func (pe *peers) pruneLoop() { retry.Every(pe.ctx, prunePeriod, pe.pruneNonMembers) }
-
-// pingVotersTimeout is how long pingVoters waits for the voters. It can be short, because the
-// leader also tries to reach this node once a second.
-const pingVotersTimeout = time.Second
-
-// pingVoters announces this node to all voters. The leader then resumes replication to it, or a
-// voter tells it why it is rejected.
-func (pe *peers) pingVoters(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, pe.cluster.remoteTimeout(pingVotersTimeout, 3))
-	defer cancel()
-	others, _ := pe.cluster.voters()
-	var all sync.WaitGroup
-	for _, id := range others {
-		all.Go(func() {
-			if err := pe.transport.Announce(ctx, id); err != nil {
-				pe.log.Debug("cannot announce this node to a voter", "id", id, "error", err)
-			}
-		})
-	}
-	all.Wait()
-}
 
 // oldSecret is the value in peers.learnerCertificates for a member that has not connected since the
 // cluster secret was replaced.

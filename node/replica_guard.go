@@ -22,14 +22,12 @@ import (
 // replaced, and rejects reads while the state is known to be wrong.
 type stateGuard struct {
 	*env
-	state    StateReader
-	raftLog  *asynclog.Log
-	cluster  *clusterView
-	verifier interface{ Diverged() uint64 }
-	tracer   interface {
+	state   StateReader
+	raftLog *asynclog.Log
+	cluster *clusterView
+	tracer  interface {
 		applied(tracer trace.Tracer, first, last uint64, began time.Time)
 	}
-	fence interface{ fencedOff() error }
 	// stateJumped is called when the state has reached index without applying each entry.
 	stateJumped func(index uint64)
 
@@ -39,8 +37,6 @@ type stateGuard struct {
 	// cutsLog is true if the snapshot that the leader is sending ends before this node's log does,
 	// or at the same index with an entry of another term.
 	cutsLog atomic.Bool
-	// repairAwaited is true while entries are waiting for a corrupt record to be repaired.
-	repairAwaited atomic.Bool
 }
 
 // stateMachine wraps the state machine for Raft. It blocks while the state is being replaced, and
@@ -61,7 +57,7 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 	if tracer := m.guard.cfg.Tracer; tracer != nil {
 		defer m.guard.tracer.applied(tracer, l[0].Index, l[len(l)-1].Index, time.Now())
 	}
-	defer m.guard.repairAwaited.Store(false)
+	defer m.guard.facts.repairAwaited.Store(false)
 	backoff := retry.Backoff{Min: applyRetryDelay, Max: applyMaxRetryDelay}
 	for {
 		m.guard.stateMu.RLock()
@@ -70,7 +66,7 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 		if err, bad := responses[0].(error); !bad || !errors.Is(err, command.ErrDamaged) || m.guard.Failure() != nil {
 			return responses
 		}
-		if !m.guard.repairAwaited.Swap(true) {
+		if !m.guard.facts.repairAwaited.Swap(true) {
 			m.guard.cluster.notify()
 		}
 		if !backoff.Wait(m.guard.ctx) {
@@ -152,9 +148,6 @@ func (sg *stateGuard) shareState() (unlock func()) {
 	return sg.stateMu.RUnlock
 }
 
-// awaitsRepair reports whether the state machine is waiting for a corrupt record to be repaired.
-func (sg *stateGuard) awaitsRepair() bool { return sg.repairAwaited.Load() }
-
 // View implements [Node.View].
 func (sg *stateGuard) View() (command.View, error) {
 	sg.stateMu.RLock()
@@ -183,10 +176,10 @@ func (sg *stateGuard) Archive(ctx context.Context, begin func(revision uint64) i
 
 // stateError returns the reason why this node's state must not be read, or nil.
 func (sg *stateGuard) stateError() error {
-	if err := sg.fence.fencedOff(); errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrNotReady) {
+	if err := sg.facts.fencedOff(); errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrNotReady) {
 		return err
 	}
-	if at := sg.verifier.Diverged(); at != 0 {
+	if at := sg.facts.Diverged(); at != 0 {
 		return command.ErrDiverged.With("since revision %d", at)
 	}
 	return nil

@@ -34,7 +34,7 @@ func (vf *verifier) historyInDoubt(leader string) bool {
 	if vf.cfg.Self.Role != command.RoleLearner {
 		return false
 	}
-	if c := vf.checked.Load(); c != nil && (c.voterStarts == vf.voterStarts.Load() || c.leaderRun != "" && c.leaderRun == vf.peers.incarnationOf(leader)) {
+	if c := vf.checked.Load(); c != nil && (c.voterStarts == vf.voterStarts.Load() || c.leaderRun != "" && c.leaderRun == vf.facts.incarnationOf(leader)) {
 		return false
 	}
 	return vf.currentDivergence() == nil && !vf.cluster.isVoter()
@@ -49,7 +49,7 @@ func (vf *verifier) BeforeAppend(leader string) error {
 	defer cancel()
 	backoff := retry.Backoff{Min: retryInterval, Max: time.Second}
 	for vf.historyInDoubt(leader) {
-		check := historyCheck{vf.voterStarts.Load(), vf.peers.incarnationOf(leader)}
+		check := historyCheck{vf.voterStarts.Load(), vf.facts.incarnationOf(leader)}
 		if err := vf.checkHistory(ctx, leader); err == nil {
 			vf.checked.Store(&check)
 		} else if !backoff.Wait(ctx) {
@@ -159,7 +159,7 @@ func (vf *verifier) answerOffer(leader string, lineage []byte) ([]byte, error) {
 	if leader != vf.cluster.leaderID() || !vf.historyInDoubt(leader) {
 		return nil, nil
 	}
-	check := historyCheck{vf.voterStarts.Load(), vf.peers.incarnationOf(leader)}
+	check := historyCheck{vf.voterStarts.Load(), vf.facts.incarnationOf(leader)}
 	view, err := vf.state.View()
 	if err != nil {
 		return nil, err

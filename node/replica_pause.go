@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -16,9 +17,9 @@ import (
 // pauser pauses and resumes replication to this node.
 type pauser struct {
 	*env
-	identity Identity
-	cluster  *clusterView
-	peers    interface{ pingVoters(ctx context.Context) }
+	identity  Identity
+	cluster   *clusterView
+	transport Caller
 
 	on atomic.Bool
 
@@ -64,7 +65,7 @@ func (ps *pauser) Resume(ctx context.Context) error {
 	if err := ps.setPaused(false); err != nil {
 		return err
 	}
-	ps.peers.pingVoters(ctx)
+	ps.pingVoters(ctx)
 	return nil
 }
 
@@ -100,4 +101,25 @@ func (ps *pauser) syncing() (context.Context, error) {
 		return nil, command.ErrPaused
 	}
 	return ps.syncCtx, nil
+}
+
+// pingVotersTimeout is how long pingVoters waits for the voters. It can be short, because the
+// leader also tries to reach this node once a second.
+const pingVotersTimeout = time.Second
+
+// pingVoters announces this node to all voters. The leader then resumes replication to it, or a
+// voter tells it why it is rejected.
+func (ps *pauser) pingVoters(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, ps.cluster.remoteTimeout(pingVotersTimeout, 3))
+	defer cancel()
+	others, _ := ps.cluster.voters()
+	var all sync.WaitGroup
+	for _, id := range others {
+		all.Go(func() {
+			if err := ps.transport.Announce(ctx, id); err != nil {
+				ps.log.Debug("cannot announce this node to a voter", "id", id, "error", err)
+			}
+		})
+	}
+	all.Wait()
 }

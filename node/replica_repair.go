@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
@@ -44,8 +43,8 @@ type repairer struct {
 		repairFailed(err error) bool
 	}
 
-	repairNeeded chan struct{} // wakes run; see requestRepair
-	refusals     int           // refused attempts of the current repair; used only by run
+	repairNeeded <-chan struct{} // the verifier posts its requests here
+	refusals     int             // refused attempts of the current repair; used only by run
 }
 
 // run repairs the state whenever it is found to be corrupt or to differ from the leader's. It
@@ -179,9 +178,4 @@ func (rp *repairer) repairCorruption(ctx context.Context) error {
 		}
 	}
 	return problem
-}
-
-// requestRepair wakes run, which checks whether a repair is needed.
-func (rp *repairer) requestRepair() {
-	wake.TrySend(rp.repairNeeded, struct{}{})
 }

@@ -34,16 +34,6 @@ const (
 	unreached                   // the other member has not reached the revision; never sent to another node
 )
 
-// divergence describes a known difference between this node's state and the leader's.
-type divergence struct {
-	first atomic.Uint64 // the earliest revision that is known to differ
-	// settled is true if a majority of the voters agrees with the leader, so this node's state is
-	// wrong.
-	settled atomic.Bool
-	located bool        // findFirst has run; used only by the repairer
-	saved   atomic.Bool // see setAside
-}
-
 // verifier compares the state of the members with the leader's.
 type verifier struct {
 	*env
@@ -51,14 +41,12 @@ type verifier struct {
 	transport monitoredCaller
 	cluster   *clusterView
 	reports   *reports
-	repairer  interface{ requestRepair() }
 	shortcuts interface{ seekShortcut(id string, r Report) }
 	disk      interface{ transferRescues(r Report) bool }
 	fence     interface{ markAhead(why string) error }
-	peers     interface{ incarnationOf(id string) string }
+	// repairNeeded has room for one request to the repairer.
+	repairNeeded chan struct{}
 
-	// diverged is the known difference from the leader's state, or nil.
-	diverged    atomic.Pointer[divergence]
 	divergences atomic.Uint64 // see Node.Divergences
 	// voterStarts is 1 plus the number of times that this node has seen a voter start. verifiedAt
 	// is the value of voterStarts when this node's state last matched the leader's. If the two
@@ -132,21 +120,6 @@ func (vf *verifier) compareOnce(ctx context.Context, leader string) error {
 	}
 }
 
-// stateTrusted returns false if a majority of the voters has established that this node's state is
-// wrong.
-func (vf *verifier) stateTrusted() bool {
-	d := vf.diverged.Load()
-	return d == nil || !d.settled.Load()
-}
-
-// Diverged implements [Node.Diverged].
-func (vf *verifier) Diverged() uint64 {
-	if d := vf.diverged.Load(); d != nil {
-		return d.first.Load()
-	}
-	return 0
-}
-
 // recordReport runs on the leader. It stores a member's report, and returns how the member's state
 // compares with the leader's.
 func (vf *verifier) recordReport(id string, r Report, applied uint64) comparison {
@@ -161,7 +134,7 @@ func (vf *verifier) recordReport(id string, r Report, applied uint64) comparison
 	}
 	same, different, all := vf.compareWithVoters(member.differs, min(member.differsApplied, r.Applied))
 	if 2*different > all {
-		vf.repairer.requestRepair()
+		wake.TrySend(vf.repairNeeded, struct{}{})
 	}
 	if 2*same <= all {
 		return disputed
@@ -241,13 +214,13 @@ func (vf *verifier) applyComparison(r Report, v comparison) error {
 	case doubt:
 		return command.ErrDiverged.With("at revision %d", r.Revision)
 	}
-	d := vf.diverged.Load()
+	d := vf.facts.divergence.Load()
 	if d == nil {
 		d = vf.noteDivergence(max(r.Revision, 1))
 		vf.log.Error("this replica has diverged from the leader's; reads fail until it is repaired", "revision", r.Revision)
 	}
 	d.settled.Store(v == differs)
-	vf.repairer.requestRepair()
+	wake.TrySend(vf.repairNeeded, struct{}{})
 	return nil
 }
 
@@ -255,15 +228,15 @@ func (vf *verifier) applyComparison(r Report, v comparison) error {
 func (vf *verifier) noteDivergence(revision uint64) *divergence {
 	d := &divergence{}
 	d.first.Store(revision)
-	vf.diverged.Store(d)
+	vf.facts.divergence.Store(d)
 	vf.divergences.Add(1)
 	return d
 }
 
 // forgetDivergence allows reads again, and has the repairer remove its record of the difference.
 func (vf *verifier) forgetDivergence() {
-	if vf.diverged.Swap(nil) != nil {
-		vf.repairer.requestRepair()
+	if vf.facts.divergence.Swap(nil) != nil {
+		wake.TrySend(vf.repairNeeded, struct{}{})
 	}
 }
 
@@ -339,16 +312,16 @@ func (vf *verifier) compareAt(ctx context.Context, leader string, revision uint6
 // previous leader's, but no majority had confirmed that it is wrong, trustOwnState forgets the
 // difference. From now on the other members are compared with this node.
 func (vf *verifier) trustOwnState() {
-	if vf.stateTrusted() {
+	if vf.facts.stateTrusted() {
 		vf.forgetDivergence()
 	}
 }
 
 // currentDivergence returns the known difference from the leader's state, or nil.
-func (vf *verifier) currentDivergence() *divergence { return vf.diverged.Load() }
+func (vf *verifier) currentDivergence() *divergence { return vf.facts.divergence.Load() }
 
 // clearDivergence records that d is resolved, unless a newer divergence has replaced it.
-func (vf *verifier) clearDivergence(d *divergence) { vf.diverged.CompareAndSwap(d, nil) }
+func (vf *verifier) clearDivergence(d *divergence) { vf.facts.divergence.CompareAndSwap(d, nil) }
 
 // voterStarted makes checkWithLeader compare the state again.
 func (vf *verifier) voterStarted() { vf.voterStarts.Add(1) }

@@ -18,14 +18,9 @@ import (
 // read and write.
 type router struct {
 	*env
-	transport Caller
-	cluster   *clusterView
-	pauser    interface{ Paused() bool }
-	fence     interface {
-		fencedOff() error
-		withDetachedWrite(ctx context.Context, c command.Command) (context.Context, bool)
-		newLeaderFor(ctx context.Context) *newLeader
-	}
+	transport    Caller
+	cluster      *clusterView
+	pauser       interface{ Paused() bool }
 	availability interface{ currentProblem() problem }
 
 	leaderCtx leaderContext
@@ -55,9 +50,9 @@ func (rt *router) withLeaderFor(parent context.Context, bytes int, do func(ctx c
 	for {
 		changed := rt.cluster.changes()
 		leader := rt.cluster.leaderID()
-		if l := rt.fence.newLeaderFor(ctx); l != nil {
+		if l := rt.newLeaderFor(ctx); l != nil {
 			leader = l.id
-		} else if err := rt.fence.fencedOff(); err != nil {
+		} else if err := rt.facts.fencedOff(); err != nil {
 			return err
 		}
 		if rt.pauser.Paused() {
@@ -105,7 +100,7 @@ func (rt *router) atLeader(ctx context.Context, method uint8, req []byte, do han
 
 // call sends a request to the member with the given ID, which may be the new leader of a detached learner.
 func (rt *router) call(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
-	if l := rt.fence.newLeaderFor(ctx); l != nil && l.id == id {
+	if l := rt.newLeaderFor(ctx); l != nil && l.id == id {
 		return rt.transport.CallNewestEpoch(ctx, l.addr, method, req)
 	}
 	return rt.transport.Call(ctx, id, method, req)
@@ -113,7 +108,7 @@ func (rt *router) call(ctx context.Context, id string, method uint8, req []byte)
 
 // leaderTerm returns the term of the leader to which withLeader sends the requests with ctx.
 func (rt *router) leaderTerm(ctx context.Context) uint64 {
-	if l := rt.fence.newLeaderFor(ctx); l != nil {
+	if l := rt.newLeaderFor(ctx); l != nil {
 		return l.term
 	}
 	return rt.cluster.leaderTerm()

@@ -17,14 +17,8 @@ import (
 // detachedTimeout limits one report of a detached learner.
 const detachedTimeout = 2 * time.Second
 
-// newLeader is the leader of the newest epoch, as a detached learner knows it.
-type newLeader struct {
-	leaderInTerm
-	addr string
-}
-
 func (fc *fence) isDetached() bool {
-	return fc.readOnly != nil && fc.fencedOff() != nil && len(fc.newHomeAddresses()) > 0
+	return fc.readOnly != nil && fc.facts.fencedOff() != nil && len(fc.newHomeAddresses()) > 0
 }
 
 // reportDetached replaces the freshness probe of a detached learner. It finds the new leader, and sends it
@@ -36,18 +30,18 @@ func (fc *fence) reportDetached(ctx context.Context, r Report) error {
 		StalenessMS: r.StalenessMS, Disk: r.Disk, FreeMiB: r.FreeMiB, Problem: r.Problem, Degraded: "it cannot follow the new home site yet",
 	}})
 	addr := ""
-	if l := fc.newLeader.Load(); l != nil {
+	if l := fc.facts.newLeader.Load(); l != nil {
 		addr = l.addr
 	} else if all := fc.newHomeAddresses(); len(all) > 0 {
 		addr = all[fc.reportTurn.Add(1)%uint64(len(all))]
 	}
 	var p pong
 	if b, err := fc.transport.CallNewestEpoch(ctx, addr, methodPing, req); err != nil || json.Unmarshal(b, &p) != nil || p.LeaderAddr == "" {
-		fc.newLeader.Store(nil)
+		fc.facts.newLeader.Store(nil)
 	} else {
-		fc.newLeader.Store(&newLeader{leaderInTerm{p.Leader, p.Term}, p.LeaderAddr})
+		fc.facts.newLeader.Store(&newLeader{leaderInTerm{p.Leader, p.Term}, p.LeaderAddr})
 	}
-	return fc.fencedOff()
+	return fc.facts.fencedOff()
 }
 
 // noteDetached stores the report of a detached learner, and returns the address of the given leader.
@@ -57,32 +51,4 @@ func (pe *peers) noteDetached(from command.Hello, r Report, leader string) strin
 	}
 	m, _ := pe.cluster.member(leader)
 	return m.RaftAddr
-}
-
-// detachedWrite is the key of the context value that withDetachedWrite sets.
-type detachedWrite struct{}
-
-// withDetachedWrite reports whether this learner is detached and may forward c. If so, the router sends
-// the requests with the returned context to the new leader.
-//
-// That leader must first know of the lost writes, so that it reuses none of their revisions and keeps their
-// restrictions. Locks and sessions are never forwarded: a client that could renew its session would keep
-// trusting a lock that only this replica has.
-func (fc *fence) withDetachedWrite(ctx context.Context, c command.Command) (context.Context, bool) {
-	if fc.newLeader.Load() == nil || !fc.lossSettled.Load() || command.EdgeIn(ctx) != nil || len(acquiredLocks(c)) > 0 {
-		return ctx, false
-	}
-	switch withoutOnce(c).(type) {
-	case *command.Put, *command.PutMany, *command.Delete, *command.DeleteTree, *command.Txn:
-		return context.WithValue(ctx, detachedWrite{}, true), true
-	}
-	return ctx, false
-}
-
-// newLeaderFor returns the new leader if ctx comes from withDetachedWrite, and otherwise nil.
-func (fc *fence) newLeaderFor(ctx context.Context) *newLeader {
-	if l := fc.newLeader.Load(); l != nil && ctx.Value(detachedWrite{}) != nil {
-		return l
-	}
-	return nil
 }

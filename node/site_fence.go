@@ -30,21 +30,15 @@ type fence struct {
 		lastHeld() (index, term uint64, err error)
 	}
 
-	// fencedBecause is nil while this node participates in its epoch. It is set when the node
-	// learns of a later epoch, finds its data directory outdated, or accepts a promotion.
-	fencedBecause atomic.Pointer[fencing]
-	mu            sync.Mutex    // held while deciding whether to set fencedBecause
-	left          chan struct{} // capacity 1; tells run that fencedBecause is set
+	mu   sync.Mutex    // held while deciding whether to fence the node
+	left chan struct{} // capacity 1; tells run that the node is fenced
 
 	// heard holds the promotions that peers have reported to a learner, whose disk may not record them.
 	heard atomic.Pointer[[]command.Fork]
 	// homeTurn selects one of newHomeAddresses. It advances when a call fails.
 	homeTurn atomic.Uint64
-	// reportTurn is like homeTurn, for reportDetached, which sets newLeader.
+	// reportTurn is like homeTurn, for reportDetached.
 	reportTurn atomic.Uint64
-	newLeader  atomic.Pointer[newLeader]
-	// lossSettled is set if a promotion has lost none of this node's writes, or once the new leader knows of them.
-	lossSettled atomic.Bool
 }
 
 // HeardForks returns the promotions that peers have reported to this learner since it started.
@@ -60,18 +54,6 @@ func (fc *fence) heardForks() []command.Fork {
 // knownForks returns the promotions that this node has recorded or heard of.
 func (fc *fence) knownForks() []command.Fork {
 	return command.AllForks(fc.identity.Forks(), fc.heardForks())
-}
-
-// fencing holds the reason why a node has stopped participating in its epoch.
-type fencing struct{ err error }
-
-// fencedOff returns the reason why this node no longer participates in its epoch, or nil if it
-// still does.
-func (fc *fence) fencedOff() error {
-	if p := fc.fencedBecause.Load(); p != nil {
-		return p.err
-	}
-	return nil
 }
 
 // cannotFollow returns the reason why this node, which has writes that the promotion has lost, leaves its
@@ -121,7 +103,7 @@ func (fc *fence) Newer(forks []command.Fork) {
 		heard := command.AllForks(fc.heardForks(), forks)
 		fc.heard.Store(&heard)
 	}
-	if why := fc.fencedOff(); why != nil {
+	if why := fc.facts.fencedOff(); why != nil {
 		known := fc.identity.Forks()
 		if all := command.AllForks(known, forks); len(all) > len(known) && errors.Is(why, command.ErrFenced) {
 			_ = fc.identity.SetForks(all) // reportLoss needs the newest epoch, and its next handshake retries this
@@ -129,14 +111,14 @@ func (fc *fence) Newer(forks []command.Fork) {
 		return
 	}
 	// Reject writes before waiting for the disk.
-	fc.fencedBecause.Store(&fencing{command.ErrStopping.With("it is switching to epoch %d, in which %s is the home site", fork.Epoch, fork.Site)})
+	fc.facts.fenced.Store(new(error(command.ErrStopping.With("it is switching to epoch %d, in which %s is the home site", fork.Epoch, fork.Site))))
 	if err := fc.identity.SetForks(command.AllForks(forks, fc.identity.Forks())); err != nil {
 		fc.log.Error("cannot record that another site was promoted", "error", err)
 	}
 	if last, err := fc.lastEntry(); err != nil || !fc.mayFollow(forks, epoch, last) {
-		fc.fencedBecause.Store(&fencing{fc.cannotFollow(fork)})
+		fc.facts.fenced.Store(new(fc.cannotFollow(fork)))
 	} else if fc.readOnly != nil {
-		fc.fencedBecause.Store(&fencing{command.ErrNoLeader.With("%s was promoted to home site (epoch %d), and this learner cannot follow it until its data directory is usable", fork.Site, fork.Epoch)})
+		fc.facts.fenced.Store(new(error(command.ErrNoLeader.With("%s was promoted to home site (epoch %d), and this learner cannot follow it until its data directory is usable", fork.Site, fork.Epoch))))
 	}
 	fc.log.Warn("another site was promoted to home site", "site", fork.Site, "epoch", fork.Epoch, "own-epoch", epoch)
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send
@@ -161,7 +143,7 @@ func (fc *fence) followEpoch(ctx context.Context) error {
 		if errors.Is(why, command.ErrAhead) {
 			return &Restart{Reason: "this node must rejoin the cluster as a new member", Err: why}
 		}
-		fc.fencedBecause.Store(&fencing{why})
+		fc.facts.fenced.Store(&why)
 		fc.left <- struct{}{}
 		return nil
 	}
@@ -188,7 +170,7 @@ func (fc *fence) fenceAfter(why error, decide func() error) error {
 	defer fc.mu.Unlock()
 	err := decide()
 	if err == nil {
-		fc.fencedBecause.Store(&fencing{why})
+		fc.facts.fenced.Store(&why)
 	}
 	return err
 }
@@ -209,10 +191,10 @@ func (fc *fence) markAhead(why string) error {
 func (fc *fence) markOutdated(o command.Outdated) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	if fc.fencedBecause.Load() != nil {
+	if fc.facts.fenced.Load() != nil {
 		return
 	}
-	fc.fencedBecause.Store(&fencing{o.Err()})
+	fc.facts.fenced.Store(new(o.Err()))
 	_ = fc.recordOutdated(o)
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send
 }
@@ -223,7 +205,7 @@ func (fc *fence) halt(why, remedy string) {
 	defer fc.mu.Unlock()
 	reason := *command.ErrNotReady
 	reason.Detail, reason.Hint = why+"; "+remedy, ""
-	if fc.fencedBecause.CompareAndSwap(nil, &fencing{&reason}) {
+	if fc.facts.fenced.CompareAndSwap(nil, new(error(&reason))) {
 		fc.left <- struct{}{} // never blocks: the channel has room for the only send
 	}
 }
@@ -258,11 +240,11 @@ func (fc *fence) run() {
 	if fc.endOutdated() {
 		return
 	}
-	if errors.Is(fc.fencedOff(), command.ErrNotReady) { // see halt
+	if errors.Is(fc.facts.fencedOff(), command.ErrNotReady) { // see halt
 		fc.fenceOff()
 		return
 	}
-	if !errors.Is(fc.fencedOff(), command.ErrFenced) {
+	if !errors.Is(fc.facts.fencedOff(), command.ErrFenced) {
 		_ = fc.raft.shutdownRaft() // do not vote in the old epoch while stopping
 		fc.Restart("another site was promoted, and this node is switching to its epoch")
 		return
@@ -283,7 +265,7 @@ func (fc *fence) runReadOnly() {
 	switch last, err := fc.lastEntry(); {
 	case err != nil || epoch == 0:
 	case fc.mayFollow(fc.knownForks(), epoch, last):
-		fc.lossSettled.Store(true)
+		fc.facts.lossSettled.Store(true)
 	default:
 		fc.reportAndAnnounce()
 	}
@@ -300,7 +282,7 @@ func (fc *fence) reportAndAnnounce() {
 // endOutdated shuts down Raft and requests a restart if this node's data directory is outdated. It
 // reports whether it did.
 func (fc *fence) endOutdated() bool {
-	err := fc.fencedOff()
+	err := fc.facts.fencedOff()
 	if !errors.Is(err, command.ErrWentBack) && !errors.Is(err, command.ErrAhead) {
 		return false
 	}
@@ -312,7 +294,7 @@ func (fc *fence) endOutdated() bool {
 
 // fenceOff marks this node as failed, and shuts down its Raft instance permanently.
 func (fc *fence) fenceOff() {
-	fc.Fail(fc.fencedOff(), false)
+	fc.Fail(fc.facts.fencedOff(), false)
 	_ = fc.raft.shutdownRaft() // Fail has already logged the reason
 }
 

@@ -35,7 +35,7 @@ func (fc *fence) reportLoss() {
 		for _, addr := range fc.reportAddresses(newest.Site) {
 			err := fc.reportTo(addr, common)
 			if err == nil {
-				fc.lossSettled.Store(true)
+				fc.facts.lossSettled.Store(true)
 				fc.log.Info("told the new home site of the revision and the locks in the lost writes")
 				return
 			}

@@ -75,7 +75,6 @@ type promotion struct {
 	}
 	fence interface {
 		fenceAfter(why error, decide func() error) error
-		fencedOff() error
 		followEpoch(ctx context.Context) error
 	}
 
@@ -138,7 +137,7 @@ func (pm *promotion) sendPromotion(ctx context.Context, plan command.PromotionPl
 // It returns the plan to show to the operator, and the request to send to the seed.
 func (pm *promotion) planPromotion(ctx context.Context, site string, force bool) (command.PromotionPlan, command.Promotion, error) {
 	var request command.Promotion
-	if err := pm.fence.fencedOff(); err != nil {
+	if err := pm.facts.fencedOff(); err != nil {
 		return command.PromotionPlan{}, request, err
 	}
 	cluster, members, err := pm.cluster.clusterTable()
@@ -158,7 +157,7 @@ func (pm *promotion) planPromotion(ctx context.Context, site string, force bool)
 		return plan, request, pm.errNoMembers(site, members)
 	}
 	plan.Members = pm.promotionStatuses(ctx, members)
-	if err := pm.fence.fencedOff(); err != nil {
+	if err := pm.facts.fencedOff(); err != nil {
 		return plan, request, err // a handshake has just revealed a later epoch
 	}
 	if err := checkHomeLost(&plan, force); err != nil {
@@ -407,7 +406,7 @@ func (pm *promotion) acceptPromotion(p command.Promotion) error {
 	// All requests to this seed share one claim, so a duplicate that fails must not release it.
 	pm.accepting.Lock()
 	defer pm.accepting.Unlock()
-	if err := pm.fence.fencedOff(); err != nil {
+	if err := pm.facts.fencedOff(); err != nil {
 		return err
 	}
 	if err := pm.verifySeed(); err != nil {
@@ -441,8 +440,8 @@ func (pm *promotion) storePromotion(p command.Promotion) error {
 	switch {
 	case err != nil:
 		return err
-	case pm.fence.fencedOff() != nil:
-		return pm.fence.fencedOff()
+	case pm.facts.fencedOff() != nil:
+		return pm.facts.fencedOff()
 	case p.Epoch != epoch+1:
 		return command.ErrPlanChanged.With("%s is in epoch %d, but the promotion is for epoch %d", pm.cfg.Self.Name, epoch, p.Epoch)
 	case pm.cluster.leaderID() != "":

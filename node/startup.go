@@ -63,7 +63,7 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 		return nil, err
 	}
 	n.rollbacks.settled.Store(n.cluster.LastIndex() == 0) // a new data directory has not been rolled back
-	if n.fence.fencedOff() != nil {
+	if n.env.facts.fencedOff() != nil {
 		n.fence.fenceOff()
 	}
 	return n, nil

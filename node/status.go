@@ -32,19 +32,15 @@ type reporter struct {
 		logPlace(held, last, first uint64, progress float64) command.LogPlace
 	}
 	guard    interface{ stateError() error }
-	verifier interface{ Diverged() uint64 }
 	pauser   interface{ Paused() bool }
 	disk     interface{ Disk() command.Disk }
 	detector interface {
 		elections() (changes, forced uint64)
 	}
 	watchdog interface{ stalled(id string) time.Duration }
-	joiner   interface{ whyOutside() string }
 	peers    interface {
-		refused() string
 		droppedNames() []string
 	}
-	fence        interface{ fencedOff() error }
 	router       *router
 	availability interface {
 		because(faults []peerproto.LinkProbe) string
@@ -105,7 +101,7 @@ func (re *reporter) Status() command.NodeStatus {
 	s.Degraded, s.FaultyLinks = re.availability.problem(links, now).text, re.cluster.describeLinks(links.Faulty(re.id))
 	if re.pauser.Paused() {
 		s.Degraded = "replication to this node is paused"
-	} else if re.verifier.Diverged() != 0 {
+	} else if re.facts.Diverged() != 0 {
 		s.Degraded = divergedReason
 	}
 	switch failure := re.Failure(); {
@@ -115,12 +111,12 @@ func (re *reporter) Status() command.NodeStatus {
 		s.NotReadyBecause = failure.Error()
 	case s.Disk.State == command.DiskStalled:
 		s.NotReadyBecause = fmt.Sprintf("the disk is stalled: an attempt to %s has been running for %v", s.Disk.Call, s.Disk.Stalled.Round(time.Millisecond))
-	case re.verifier.Diverged() != 0:
+	case re.facts.Diverged() != 0:
 		s.NotReadyBecause = re.guard.stateError().Error()
 	case re.watchdog.stalled(re.id) != 0:
 		s.NotReadyBecause = fmt.Sprintf("this node is the leader, but has committed nothing for %v although a majority of the voters responds", re.watchdog.stalled(re.id).Round(time.Second))
-	case s.LeaderID == "" && s.Cluster.ID == "" && re.joiner.whyOutside() != "":
-		s.NotReadyBecause = re.joiner.whyOutside()
+	case s.LeaderID == "" && s.Cluster.ID == "" && re.facts.whyOutside() != "":
+		s.NotReadyBecause = re.facts.whyOutside()
 	case re.cluster.Learner() && re.state.LastCertified().IsZero():
 		s.NotReadyBecause = "the replica is not complete yet"
 		if s.Degraded != "" {
@@ -131,7 +127,7 @@ func (re *reporter) Status() command.NodeStatus {
 	case s.Degraded != "":
 		s.NotReadyBecause = s.Degraded
 	case s.LeaderID == "":
-		s.NotReadyBecause = "no known leader" + cmp.Or(re.peers.refused(), re.availability.because(links.Faulty(re.id)))
+		s.NotReadyBecause = "no known leader" + cmp.Or(re.facts.refused(), re.availability.because(links.Faulty(re.id)))
 	case s.Cluster.ID == "":
 		s.NotReadyBecause = "the replica is not complete yet"
 	case !re.availability.results(now).caughtUp:
@@ -335,7 +331,7 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 				s.LastContact = since.Round(time.Millisecond).String()
 			}
 			switch {
-			case errors.Is(re.fence.fencedOff(), command.ErrFenced):
+			case errors.Is(re.facts.fencedOff(), command.ErrFenced):
 				s.State = "fenced"
 			case re.Failure() != nil:
 				s.State = "failed"
@@ -343,7 +339,7 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 				s.State = string(s.Disk)
 			case re.pauser.Paused():
 				s.State = "paused"
-			case re.verifier.Diverged() != 0:
+			case re.facts.Diverged() != 0:
 				s.State, s.Degraded = "diverged", divergedReason
 			}
 		} else {

@@ -41,8 +41,6 @@ type availability struct {
 	reports   *reports
 	pauser    interface{ Paused() bool }
 	disk      interface{ Disk() command.Disk }
-	joiner    interface{ whyOutside() string }
-	peers     interface{ refused() string }
 
 	// rejecting is set while writes are rejected early; see awaitAvailability.
 	rejecting atomic.Bool
@@ -315,7 +313,7 @@ func (av *availability) commitStall(links linkmap.Map, r results) string {
 
 // leaderless explains why this node knows no leader.
 func (av *availability) leaderless(links linkmap.Map, r results) problem {
-	if why := av.joiner.whyOutside(); why != "" && len(links.Voters) == 0 {
+	if why := av.facts.whyOutside(); why != "" && len(links.Voters) == 0 {
 		return problem{kind: problemNotJoined, text: why}
 	}
 	name, took, faults := av.cfg.Self.Name, r.failing.Truncate(time.Second), links.Faulty(av.id)
@@ -323,7 +321,7 @@ func (av *availability) leaderless(links linkmap.Map, r results) problem {
 	answered := slices.ContainsFunc(links.Probes, func(p peerproto.LinkProbe) bool {
 		return time.Since(p.Latest) < r.failing && (p.State == peerproto.LinkOK || p.State.LosesLargeMessages())
 	})
-	switch rejected, voter := av.peers.refused(), av.cluster.isVoter(); {
+	switch rejected, voter := av.facts.refused(), av.cluster.isVoter(); {
 	case rejected != "":
 		return problem{kind: problemNoLeader, text: noLeader + rejected}
 	case !voter && !av.cfg.Home && !answered:

@@ -23,7 +23,6 @@ type prober struct {
 	verifier  interface {
 		recordReport(id string, r Report, applied uint64) comparison
 		applyComparison(r Report, v comparison) error
-		Diverged() uint64
 	}
 	reads interface {
 		answerIndex(ctx context.Context, from string, lease bool) ([]byte, error)
@@ -98,7 +97,7 @@ func (pb *prober) report(staleness time.Duration, known bool) Report {
 	r := Report{LastIndex: pb.cluster.LastIndex(), LastTerm: pb.cluster.lastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: pb.cfg.LeaderPriority, HistoryFrom: pb.state.HistoryFrom()}
 	// Report only the problems that the leader cannot see. It knows when it commits nothing, and
 	// the arrival of the report proves that it is reachable.
-	if pb.verifier.Diverged() != 0 {
+	if pb.facts.Diverged() != 0 {
 		r.Degraded = divergedReason
 	} else if p := pb.availability.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
 		r.Degraded = p.text

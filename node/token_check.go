@@ -15,7 +15,7 @@ const tokenCheckTimeout = 2 * time.Second
 
 // CannotApply reports whether a failed, stalled or full disk, corruption or a pause may keep this node from applying entries.
 func (n *Node) CannotApply() bool {
-	return n.Failure() != nil || n.disk.diskProblem() != nil || n.disk.Disk().State == command.DiskFull || n.guard.awaitsRepair() || n.pauser.Paused()
+	return n.Failure() != nil || n.disk.diskProblem() != nil || n.disk.Disk().State == command.DiskFull || n.env.facts.repairAwaited.Load() || n.pauser.Paused()
 }
 
 // Trails reports whether this node has been behind the leader, or unable to tell, for a few seconds.
@@ -67,7 +67,7 @@ func (n *Node) voterAddresses() []string {
 // newHomeAddresses returns where a learner may reach a promoted site that it cannot follow, because it
 // is fenced or read-only. It omits the members at other sites, which must not decide about tokens.
 func (fc *fence) newHomeAddresses() []string {
-	if fc.cfg.Self.Role != command.RoleLearner || fc.readOnly == nil && fc.fencedOff() == nil {
+	if fc.cfg.Self.Role != command.RoleLearner || fc.readOnly == nil && fc.facts.fencedOff() == nil {
 		return nil
 	}
 	cluster, members, err := fc.cluster.clusterTable()

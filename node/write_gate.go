@@ -30,13 +30,11 @@ var errNoTurn = command.ErrBusy.With("large deletes and transactions run one at 
 // writeGate runs on the leader, and admits writes to the log only if the cluster has room for them.
 type writeGate struct {
 	*env
-	state    SpaceState
-	group    *groupcommit.Group
-	cluster  *clusterView
-	guard    interface{ stateError() error }
-	verifier interface{ Diverged() uint64 }
-	fence    interface{ fencedOff() error }
-	disk     interface {
+	state   SpaceState
+	group   *groupcommit.Group
+	cluster *clusterView
+	guard   interface{ stateError() error }
+	disk    interface {
 		Disk() command.Disk
 		checkWrite(w groupcommit.Write) error
 		quorumFree(d command.Disk) uint64
@@ -150,10 +148,10 @@ func (wg *writeGate) cost(c command.Command) (deletes uint64, answer int64, err 
 // the write enters the log, because nodes with different limits must not apply one entry
 // differently. At the limit, a put is rejected even if it would replace a larger value; see submitEvenIfFull.
 func (wg *writeGate) admitWrite(w groupcommit.Write) error {
-	if err := wg.fence.fencedOff(); err != nil {
+	if err := wg.facts.fencedOff(); err != nil {
 		return err
 	}
-	if wg.verifier.Diverged() != 0 {
+	if wg.facts.Diverged() != 0 {
 		return command.ErrNotLeader.With("%v", wg.guard.stateError())
 	}
 	if wg.restoring.Load() && mayChangeLocks(w) {

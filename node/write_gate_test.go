@@ -98,7 +98,7 @@ type atLevel struct {
 func (s atLevel) Level() uint32 { return s.level }
 
 func TestWriteGate_RejectsACommandThatAMemberCannotDecode(t *testing.T) {
-	gate := writeGate{env: testEnv(Config{}), state: atLevel{level: 4}, fence: soundReplica{}, verifier: soundReplica{}, disk: roomyDisk{}}
+	gate := writeGate{env: testEnv(Config{}), state: atLevel{level: 4}, disk: roomyDisk{}}
 	for level, want := range map[uint32]error{0: nil, 4: nil, 5: command.ErrCommandLevel} {
 		if err := gate.admitWrite(groupcommit.Write{Level: level}); !errors.Is(err, want) {
 			t.Errorf("a command of level %d: %v, want %v", level, err, want)

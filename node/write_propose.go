@@ -60,7 +60,7 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	if _, revision, ok := command.AsJournalBarrier(c); ok {
 		return command.Result{OK: true, Revision: revision, Err: pr.journals.awaitRequired(ctx, c, revision), NeedsJournal: pr.journals.mayRequire(c)}, nil
 	}
-	ctx, detached := pr.router.fence.withDetachedWrite(ctx, c)
+	ctx, detached := pr.router.withDetachedWrite(ctx, c)
 	if !detached { // the probes of a detached learner always fail
 		if err := pr.availability.awaitAvailability(ctx); err != nil {
 			return command.Result{}, notWritten(err)
