@@ -30,9 +30,10 @@ func assemble(cfg Config, p Parts) *Node {
 }
 
 func (n *Node) assembleRaft(e *env, p Parts) {
+	n.diskStatus = diskStatus{env: e, device: p.Disk}
 	n.raft = raftRunner{
 		env: e, transport: p.Transport, raftLog: asynclog.New(p.Log, p.Logs.Room), cluster: &n.cluster,
-		disk: &n.disk, ended: make(chan struct{}),
+		ended: make(chan struct{}), disk: &n.diskStatus,
 	}
 	n.cluster = clusterView{
 		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, raftState: &n.raft, began: time.Now(),
@@ -46,8 +47,8 @@ func (n *Node) assembleRaft(e *env, p Parts) {
 		env: e, state: p.State, fsm: p.FSM, logs: p.Logs, logStore: p.Log, snapshots: p.Snapshots,
 	}
 	n.logKeeper = logKeeper{
-		env: e, logs: p.Logs, snapshots: p.Snapshots, raftLog: n.raft.raftLog, cluster: &n.cluster, disk: &n.disk,
-		raft: &n.raft, retention: retention{outage: e.cfg.LogOutage},
+		env: e, logs: p.Logs, snapshots: p.Snapshots, raftLog: n.raft.raftLog, cluster: &n.cluster,
+		raft: &n.raft, retention: retention{outage: e.cfg.LogOutage}, disk: &n.diskStatus,
 	}
 	n.recovery = recovery{env: e, state: p.State, logs: p.Logs, transfers: &n.transfers, localLog: &n.localLog}
 }
@@ -81,8 +82,8 @@ func (n *Node) assembleReplica(e *env, p Parts) {
 		disk: &n.disk, reports: &n.reports, journals: &n.journals,
 	}
 	n.disk = diskMonitor{
-		env: e, state: p.State, transport: p.Transport, device: p.Disk, failed: p.Failed, group: n.group,
-		cluster: &n.cluster, reports: &n.reports, raft: &n.raft, gate: &n.gate, handover: &n.handover, fence: &n.fence,
+		state: p.State, transport: p.Transport, failed: p.Failed, group: n.group,
+		cluster: &n.cluster, reports: &n.reports, raft: &n.raft, handover: &n.handover, fence: &n.fence, diskStatus: &n.diskStatus,
 	}
 	n.compactor = compactor{
 		env: e, state: p.State, group: n.group, deletes: &n.gate.deletes, cluster: &n.cluster, reports: &n.reports,
@@ -143,7 +144,7 @@ func (n *Node) assembleLeadership(e *env, p Parts) {
 	n.handover = handover{
 		env: e, transport: p.Transport, group: n.group, cluster: &n.cluster, reports: &n.reports, raft: &n.raft,
 		router: &n.router, health: &n.health,
-		disk: &n.disk, transferring: make(chan struct{}, 1),
+		transferring: make(chan struct{}, 1), disk: &n.diskStatus,
 	}
 	n.watchdog = watchdog{
 		env: e, state: p.State, transport: p.Transport, group: n.group, raftLog: n.raft.raftLog, cluster: &n.cluster,
@@ -176,8 +177,8 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 	}
 	n.health = healthMonitor{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, router: &n.router,
-		disk: &n.disk, writes: &n.writes, availability: &n.availability, raft: &n.raft, handover: &n.handover,
-		roster: &n.roster,
+		writes: &n.writes, availability: &n.availability, raft: &n.raft, handover: &n.handover,
+		roster: &n.roster, disk: &n.diskStatus,
 	}
 	n.lockouts = lockouts{
 		env: e, state: p.State, cluster: &n.cluster, router: &n.router, writes: &n.writes, handover: &n.handover,
@@ -202,8 +203,7 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 func (n *Node) assembleStatus(e *env, p Parts) {
 	n.traffic = traffic{byID: map[string]*memberTraffic{}}
 	n.availability = availability{
-		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, pauser: &n.pauser,
-		disk: &n.disk,
+		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, pauser: &n.pauser, disk: &n.diskStatus,
 	}
 	n.events = eventLog{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser,

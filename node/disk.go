@@ -3,8 +3,6 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -50,16 +48,14 @@ const (
 // diskMonitor monitors this node's disk, and moves leadership away when the disk hangs, fails,
 // slows down or fills up.
 type diskMonitor struct {
-	*env
+	*diskStatus
 	state     StateReader
 	transport Caller
-	device    Disk
 	failed    <-chan error
 	group     *groupcommit.Group
 	cluster   *clusterView
 	reports   *reports
 	raft      interface{ shutdownRaft() error }
-	gate      interface{ hasResultOf(onceKey string) bool }
 	fence     interface{ isDetached() bool }
 	handover  interface {
 		sendTimeoutNow(id string) error
@@ -67,14 +63,7 @@ type diskMonitor struct {
 		transferWithin(timeout time.Duration, to string) error
 	}
 
-	diskFailure atomic.Bool // whether a disk error caused the node's failure
-
 	now atomic.Pointer[command.Disk]
-	// ineligible is the reason why the disk keeps this node from leading, or nil if it does not.
-	ineligible atomic.Pointer[error]
-	// unsteady is set while the disk is on probation: it responds again after a hang, but does not
-	// count as healthy yet.
-	unsteady atomic.Bool
 	// mute is set while this node must not send Raft messages as the leader; see Node.Muted.
 	mute atomic.Bool
 	// lastQuorumFull is the latest result of quorumIsFull. It is false while this node does not
@@ -92,21 +81,6 @@ type diskMonitor struct {
 type leading struct {
 	term uint64
 	at   time.Time
-}
-
-// Disk implements [Node.Disk].
-func (dm *diskMonitor) Disk() command.Disk {
-	d := command.Disk{State: command.DiskOK}
-	if dm.device != nil {
-		d = dm.device.Look()
-	}
-	switch {
-	case dm.Failure() != nil && dm.diskFailure.Load():
-		d.State = command.DiskFailed
-	case d.State == command.DiskOK && dm.unsteady.Load():
-		d.State = command.DiskUnsteady
-	}
-	return d
 }
 
 // Muted implements [Node.Muted].
@@ -390,7 +364,7 @@ func (dm *diskMonitor) checkWrite(w groupcommit.Write) error {
 	switch d := dm.device.Look(); {
 	case d.State.Down():
 		return command.ErrNotLeader.With("its disk is %s", d.State)
-	case !w.Adds || d.State != command.DiskFull && !dm.lastQuorumFull.Load() || dm.gate.hasResultOf(w.Once):
+	case !w.Adds || d.State != command.DiskFull && !dm.lastQuorumFull.Load() || hasResultOf(dm.state, w.Once):
 		return nil
 	case d.State != command.DiskFull:
 		return command.ErrDiskFull.With("too few voters have more than the reserved %d MiB of free space (--disk-reserve)", d.Reserve>>20)
@@ -411,47 +385,5 @@ func (dm *diskMonitor) diskFailed(err error) {
 	dm.forceTransfer()
 	if err := dm.raft.shutdownRaft(); err != nil {
 		dm.log.Warn("cannot shut down Raft", "error", err)
-	}
-}
-
-// raftStuck returns an error if the disk has been hanging for more than a second, in which case
-// callers should not wait for Raft.
-func (dm *diskMonitor) raftStuck() error {
-	if d := dm.Disk(); d.State.Down() && d.Stalled > time.Second {
-		return fmt.Errorf("its disk is stalled: an attempt to %s has been running for %v", d.Call, d.Stalled.Round(time.Millisecond))
-	}
-	return nil
-}
-
-// diskProblem returns the reason why the disk keeps this node from leading, or nil.
-func (dm *diskMonitor) diskProblem() error {
-	if why := dm.ineligible.Load(); why != nil {
-		return *why
-	}
-	return nil
-}
-
-// diskProbeTimeout is how long probeDisk waits for its test write.
-const diskProbeTimeout = time.Second
-
-// probeDisk makes a test write, and returns the state of the disk. The write is needed because a
-// failed disk appears healthy until something is written to it.
-func (dm *diskMonitor) probeDisk() command.DiskState {
-	if dm.device == nil || dm.Disk().State.Down() {
-		return dm.Disk().State
-	}
-	done := make(chan error, 1)
-	go func() { done <- dm.device.Probe() }() // exits when the disk responds
-	select {
-	case err := <-done:
-		switch {
-		case errors.Is(err, command.ErrDiskFull):
-			return command.DiskFull
-		case err != nil:
-			return command.DiskFailed
-		}
-		return command.DiskOK
-	case <-time.After(diskProbeTimeout):
-		return command.DiskStalled
 	}
 }

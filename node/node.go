@@ -16,13 +16,14 @@ type Node struct {
 	stopOnce sync.Once
 
 	// Raft and its log.
-	raft      raftRunner
-	cluster   clusterView
-	reports   reports
-	router    router
-	localLog  localLog
-	logKeeper logKeeper
-	recovery  recovery
+	diskStatus diskStatus
+	raft       raftRunner
+	cluster    clusterView
+	reports    reports
+	router     router
+	localLog   localLog
+	logKeeper  logKeeper
+	recovery   recovery
 
 	// The local replica and its disk.
 	guard     stateGuard

@@ -91,7 +91,7 @@ func (wg *writeGate) submitByCost(ctx context.Context, w groupcommit.Write) (com
 	switch {
 	case err != nil:
 		return command.Result{}, err
-	case answer > command.MaxAnswer && !wg.hasResultOf(w.Once):
+	case answer > command.MaxAnswer && !hasResultOf(wg.state, w.Once):
 		return command.Result{}, command.ErrAnswerTooLarge
 	case deletes < largeTree && answer < largeResponse:
 		return wg.submitWithRoom(ctx, w, deletes)
@@ -169,7 +169,7 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	if wg.cfg.MaxData == 0 || !w.Grows {
 		return nil
 	}
-	if size := wg.state.DataBytes(); size >= wg.cfg.MaxData && !wg.hasResultOf(w.Once) {
+	if size := wg.state.DataBytes(); size >= wg.cfg.MaxData && !hasResultOf(wg.state, w.Once) {
 		return command.ErrDataFull.With("%d of %d bytes", size, wg.cfg.MaxData)
 	}
 	return nil
@@ -188,21 +188,6 @@ func checkLevel(state StateReader, level uint32) error {
 		return command.ErrCommandLevel.With("this write requires protocol version %d, but a member supports only version %d", level, supported)
 	}
 	return nil
-}
-
-// hasResultOf reports whether a write with the given idempotency key has already been applied.
-// Repeating such a write adds no data, and its sender must get the original result.
-func (wg *writeGate) hasResultOf(onceKey string) bool {
-	if onceKey == "" {
-		return false
-	}
-	view, err := wg.state.View()
-	if err != nil {
-		return false
-	}
-	defer view.Close()
-	known, err := view.Remembers(onceKey)
-	return err == nil && known
 }
 
 // submitOwn commits a command that the leader itself issues. It is admitted even if the disk is

@@ -116,7 +116,7 @@ func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, tr
 		return wg.group.Submit(ctx, w)
 	}
 	d := wg.disk.Disk()
-	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || wg.hasResultOf(w.Once) {
+	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || hasResultOf(wg.state, w.Once) {
 		return wg.group.Submit(ctx, w) // it takes no space, or is rejected anyway
 	}
 	if w.Once != "" && treeKeys == 0 && !wg.deletes.takeResult(wg.disk.usableFree(), d.Reserve) {

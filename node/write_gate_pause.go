@@ -35,7 +35,7 @@ func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 	var left, giveUp time.Duration
 	var expired []command.TxnError
 	var acquired map[string]string
-	repeated, lost := wg.hasResultOf(w.Once), false
+	repeated, lost := hasResultOf(wg.state, w.Once), false
 	if repeated {
 		acquired = acquiredLocks(w.Command)
 	}

@@ -41,7 +41,6 @@ type shareGate struct {
 	gate    interface {
 		submit(ctx context.Context, w groupcommit.Write) (command.Result, error)
 		submitOwn(c command.Command) error
-		hasResultOf(onceKey string) bool
 		everyPut(c command.Command, accept func(*command.TxnOp, *command.Record) bool) bool
 		spaceToRenew(c command.Command) (space uint64, ok bool)
 	}
@@ -99,7 +98,7 @@ func (sg *shareGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 	}
 	displaces, refusal := sg.ledger.Reserve(&claim, quotas)
 	if refusal != nil { // it may rest on estimates or old figures, or the write may add nothing
-		if sg.refresh(ctx); sg.gate.hasResultOf(w.Once) {
+		if sg.refresh(ctx); hasResultOf(sg.state, w.Once) {
 			claim = ledger.Claim{}
 		} else if sg.gate.everyPut(w.Command, keepsOrGivesUp) {
 			claim.Hourly = share.Pool[string]{}
