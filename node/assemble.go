@@ -135,7 +135,7 @@ func (n *Node) assembleLeadership(e *env, p Parts) {
 	n.leadership = leaderLoop{
 		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: n.group, cluster: &n.cluster,
 		reports: &n.reports, verifier: &n.verifier, reads: &n.reads, raft: &n.raft, handover: &n.handover,
-		health: &n.health, timers: n.sessions.timers, expirer: &n.expirer,
+		timers: n.sessions.timers, expirer: &n.expirer, pilots: &n.pilots,
 	}
 	n.detector = failureDetector{
 		env: e, transport: p.Transport, cluster: &n.cluster, watchdog: &n.watchdog, handover: &n.handover,
@@ -177,8 +177,11 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 	}
 	n.health = healthMonitor{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, router: &n.router,
-		writes: &n.writes, availability: &n.availability, raft: &n.raft, handover: &n.handover,
-		roster: &n.roster, disk: &n.diskStatus,
+		disk: &n.diskStatus,
+	}
+	n.pilots = pilotRunner{
+		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, health: &n.health,
+		writes: &n.writes, availability: &n.availability, raft: &n.raft, handover: &n.handover, roster: &n.roster,
 	}
 	n.lockouts = lockouts{
 		env: e, state: p.State, cluster: &n.cluster, router: &n.router, writes: &n.writes, handover: &n.handover,

@@ -33,7 +33,7 @@ type leaderLoop struct {
 		transferWithin(timeout time.Duration, to string) error
 		transfers() (running bool, finished uint64)
 	}
-	health interface {
+	pilots interface {
 		beginPilot(term uint64)
 		endPilot()
 	}
@@ -119,7 +119,7 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 	base, _ := ld.state.Stamp()
 	ld.cluster.setTenure(ld.cluster.newTenure(term, base))
 	ld.timers.Begin(term)
-	ld.health.beginPilot(term)
+	ld.pilots.beginPilot(term)
 	ld.preference.begin(ld.cfg.Clock.Steady(), ld.cfg.LeaderHoldOff)
 	return true
 }
@@ -128,7 +128,7 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 func (ld *leaderLoop) endLeading() {
 	ld.group.End()
 	ld.timers.End()
-	ld.health.endPilot()
+	ld.pilots.endPilot()
 	ld.cluster.setTenure(nil)
 	ld.reads.dropProof()
 	ld.transport.SetLeading(false)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -26,14 +27,44 @@ import (
 // assessment sends no requests, because the members report to the leader on their own.
 const pilotInterval = 100 * time.Millisecond
 
+// pilotRunner runs autopilot while this node leads.
+type pilotRunner struct {
+	*env
+	state        StateReader
+	transport    LinkMonitor
+	cluster      *clusterView
+	reports      *reports
+	health       *healthMonitor
+	writes       commandProposer
+	availability interface {
+		problem(links linkmap.Map, now time.Time) problem
+	}
+	raft interface {
+		autopilot.Raft
+		wait(f raft.Future) error
+	}
+	handover interface {
+		Unfit() error
+		transferLeadership(ctx context.Context, to string) error
+	}
+	roster interface {
+		checkQuorumWithout(ctx context.Context, id string) error
+		lockMembers(ctx context.Context) (unlock func(), err error)
+		majorityResponds(ctx context.Context, with, without string) error
+		removeFormerMembers(ctx context.Context) error
+	}
+
+	pilot atomic.Pointer[pilot] // nil while not leading
+}
+
 // pilot is the autopilot instance of one term. It implements autopilot.ApplicationIntegration.
 type pilot struct {
-	hm    *healthMonitor
-	term  uint64
-	began time.Duration // monotonic time
-	auto  *autopilot.Autopilot
-	ctx   context.Context
-	end   context.CancelFunc
+	runner *pilotRunner
+	term   uint64
+	began  time.Duration // monotonic time
+	auto   *autopilot.Autopilot
+	ctx    context.Context
+	end    context.CancelFunc
 	// removing is set while a dead member is being removed.
 	removing atomic.Bool
 	// wasHealthy holds each member's health at the previous assessment. NotifyState maintains it.
@@ -41,15 +72,16 @@ type pilot struct {
 }
 
 // beginPilot starts autopilot for a term in which this node leads.
-func (hm *healthMonitor) beginPilot(term uint64) {
-	p := &pilot{hm: hm, term: term, began: hm.cfg.Clock.Steady()}
-	p.ctx, p.end = context.WithCancel(hm.ctx)
+func (pr *pilotRunner) beginPilot(term uint64) {
+	p := &pilot{runner: pr, term: term, began: pr.cfg.Clock.Steady()}
+	p.ctx, p.end = context.WithCancel(pr.ctx)
 	// The library's logger is discarded, because this package logs each change where it makes it.
-	p.auto = autopilot.New(&pilotRaft{Raft: hm.raft, p: p}, p, autopilot.WithPromoter(promoter.Promoter{}),
+	p.auto = autopilot.New(&pilotRaft{Raft: pr.raft, p: p}, p, autopilot.WithPromoter(promoter.Promoter{}),
 		autopilot.WithLogger(hclog.NewNullLogger()), autopilot.WithUpdateInterval(pilotInterval), autopilot.WithReconcileInterval(pilotInterval))
 	p.auto.Start(p.ctx)
-	hm.pilot.Store(p)
-	hm.spawn(func() {
+	pr.pilot.Store(p)
+	pr.health.assessor.Store(p.auto)
+	pr.spawn(func() {
 		<-p.ctx.Done()
 		<-p.auto.Stop()
 	})
@@ -57,17 +89,18 @@ func (hm *healthMonitor) beginPilot(term uint64) {
 
 // endPilot stops autopilot without waiting for it. A membership change that is in progress finishes
 // or fails on its own.
-func (hm *healthMonitor) endPilot() {
-	if p := hm.pilot.Swap(nil); p != nil {
+func (pr *pilotRunner) endPilot() {
+	pr.health.assessor.Store(nil)
+	if p := pr.pilot.Swap(nil); p != nil {
 		p.end()
 	}
 }
 
 // AutopilotConfig implements autopilot.ApplicationIntegration.
 func (p *pilot) AutopilotConfig() *autopilot.Config {
-	pilot, err := p.hm.autopilot()
+	pilot, err := p.runner.autopilot()
 	if err != nil {
-		p.hm.log.Debug("cannot read the autopilot configuration", "error", err)
+		p.runner.log.Debug("cannot read the autopilot configuration", "error", err)
 		return nil
 	}
 	return &autopilot.Config{
@@ -83,14 +116,14 @@ func (p *pilot) AutopilotConfig() *autopilot.Config {
 // KnownServers implements autopilot.ApplicationIntegration. It returns the members in the members
 // table.
 func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
-	cluster, members, err := p.hm.cluster.clusterTable()
-	pilot, err2 := p.hm.autopilot()
+	cluster, members, err := p.runner.cluster.clusterTable()
+	pilot, err2 := p.runner.autopilot()
 	if err := errors.Join(err, err2); err != nil {
-		p.hm.log.Debug("cannot read the list of members", "error", err)
+		p.runner.log.Debug("cannot read the list of members", "error", err)
 		return nil
 	}
-	known, term := make(map[raft.ServerID]*autopilot.Server, len(members)), p.hm.cluster.lastTerm()
-	links := p.hm.cluster.links()
+	known, term := make(map[raft.ServerID]*autopilot.Server, len(members)), p.runner.cluster.lastTerm()
+	links := p.runner.cluster.links()
 	for _, m := range members {
 		st := p.memberHealth(m, term, &pilot, links)
 		st.Home = m.Site == cluster.HomeSite
@@ -102,7 +135,7 @@ func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Autopilot) *autopilot.Server {
 	srv := &autopilot.Server{
 		ID: raft.ServerID(m.ID), Name: m.Name, Address: raft.ServerAddress(m.ID), Version: m.Version,
-		NodeStatus: autopilot.NodeAlive, NodeType: promoter.NodeLearner, IsLeader: m.ID == p.hm.id, Ext: st,
+		NodeStatus: autopilot.NodeAlive, NodeType: promoter.NodeLearner, IsLeader: m.ID == p.runner.id, Ext: st,
 	}
 	switch m.Role {
 	case command.RoleVoter:
@@ -110,9 +143,9 @@ func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Auto
 	case command.RoleSpare:
 		srv.NodeType = promoter.NodeSpare
 	}
-	r, heard := p.hm.reports.get(m.ID)
+	r, heard := p.runner.reports.get(m.ID)
 	switch {
-	case srv.IsLeader && p.hm.handover.Unfit() != nil, st.IsDead(pilot):
+	case srv.IsLeader && p.runner.handover.Unfit() != nil, st.IsDead(pilot):
 		srv.NodeStatus = autopilot.NodeFailed
 	case st.Degraded, !srv.IsLeader && (!heard || r.Disk.Down()): // not dead, but not healthy either
 		srv.NodeStatus = autopilot.NodeUnknown
@@ -125,35 +158,35 @@ func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Auto
 // term is the term of the leader's last log entry.
 func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autopilot, links linkmap.Map) promoter.Health {
 	st := promoter.Health{Role: m.Role, CaughtUp: true}
-	if m.ID == p.hm.id {
-		if err := p.hm.handover.Unfit(); err != nil {
+	if m.ID == p.runner.id {
+		if err := p.runner.handover.Unfit(); err != nil {
 			st.Reason = err.Error()
-		} else if problem := p.hm.availability.problem(links, time.Now()); problem.kind == problemNoCommits || problem.kind == problemLink {
+		} else if problem := p.runner.availability.problem(links, time.Now()); problem.kind == problemNoCommits || problem.kind == problemLink {
 			st.Reason, st.Degraded = problem.text, true
 		}
 		return st
 	}
-	r, heard := p.hm.reports.get(m.ID)
-	if p.hm.transport.Link(m.ID).Paused {
+	r, heard := p.runner.reports.get(m.ID)
+	if p.runner.transport.Link(m.ID).Paused {
 		st.CaughtUp, st.Reason, st.Degraded = false, "it is paused", r.diverged() // its silence is intended
 		return st
 	}
 	if !heard {
-		st.Silent, st.CaughtUp, st.Reason = p.hm.cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
+		st.Silent, st.CaughtUp, st.Reason = p.runner.cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
 		return st
 	}
-	st.Silent, st.CaughtUp, st.Disk = p.hm.overdue(m.ID, r), p.hm.reports.caughtUp(m.ID), r.Disk
-	switch fault, faulty := links.Fault(p.hm.id, m.ID); {
+	st.Silent, st.CaughtUp, st.Disk = p.runner.overdue(m.ID, r), p.runner.reports.caughtUp(m.ID), r.Disk
+	switch fault, faulty := links.Fault(p.runner.id, m.ID); {
 	case faulty && fault.State.LosesLargeMessages():
-		st.Reason, st.Degraded = fault.Describe(p.hm.cluster.nameOf).Problem, true
+		st.Reason, st.Degraded = fault.Describe(p.runner.cluster.nameOf).Problem, true
 	case st.Silent > reportGrace+pilot.LastContactThreshold:
-		st.Reason = fmt.Sprintf("its last report was %v ago", (p.hm.cfg.Clock.Steady() - r.at).Round(100*time.Millisecond))
+		st.Reason = fmt.Sprintf("its last report was %v ago", (p.runner.cfg.Clock.Steady() - r.at).Round(100*time.Millisecond))
 	case r.diverged():
 		st.Reason, st.Degraded = divergedReason, true
 	case r.Degraded != "":
 		st.Reason, st.Degraded = r.Degraded, true
 	case faulty:
-		st.Reason, st.Degraded = fault.Describe(p.hm.cluster.nameOf).Problem, true
+		st.Reason, st.Degraded = fault.Describe(p.runner.cluster.nameOf).Problem, true
 	case r.LastTerm != term:
 		st.Reason = fmt.Sprintf("its log ends in term %d, but the leader is in term %d", r.LastTerm, term)
 	case r.Disk.Down():
@@ -167,20 +200,20 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 // overdue returns the age of a member's report minus the round-trip time to the member. The
 // subtraction allows for distant members, whose reports arrive less often because each takes a
 // round trip.
-func (hm *healthMonitor) overdue(id string, r reported) time.Duration {
-	return max(hm.cfg.Clock.Steady()-r.at-hm.transport.RoundTrip(id), 0)
+func (pr *pilotRunner) overdue(id string, r reported) time.Duration {
+	return max(pr.cfg.Clock.Steady()-r.at-pr.transport.RoundTrip(id), 0)
 }
 
 // FetchServerStats implements autopilot.ApplicationIntegration. It derives the statistics from the
 // members' reports, and sends no requests.
 func (p *pilot) FetchServerStats(_ context.Context, servers map[raft.ServerID]*autopilot.Server) map[raft.ServerID]*autopilot.ServerStats {
-	last := p.hm.cluster.LastIndex()
+	last := p.runner.cluster.LastIndex()
 	stats := make(map[raft.ServerID]*autopilot.ServerStats, len(servers))
 	for id := range servers {
-		if string(id) == p.hm.id {
-			stats[id] = &autopilot.ServerStats{LastTerm: p.hm.cluster.lastTerm(), LastIndex: last}
-		} else if r, ok := p.hm.reports.get(string(id)); ok {
-			silent := p.hm.overdue(string(id), r)
+		if string(id) == p.runner.id {
+			stats[id] = &autopilot.ServerStats{LastTerm: p.runner.cluster.lastTerm(), LastIndex: last}
+		} else if r, ok := p.runner.reports.get(string(id)); ok {
+			silent := p.runner.overdue(string(id), r)
 			stats[id] = &autopilot.ServerStats{
 				LastContact: max(silent-reportGrace, 0), LastTerm: r.LastTerm, LastIndex: last - min(r.missing(), last),
 			}
@@ -212,12 +245,12 @@ func (p *pilot) RemoveFailedServer(srv *autopilot.Server) {
 	if !p.removing.CompareAndSwap(false, true) {
 		return
 	}
-	p.hm.spawn(func() {
+	p.runner.spawn(func() {
 		defer p.removing.Store(false)
-		ctx, cancel := context.WithTimeout(p.ctx, p.hm.cfg.Wait)
+		ctx, cancel := context.WithTimeout(p.ctx, p.runner.cfg.Wait)
 		defer cancel()
 		if err := p.removeDead(ctx, string(srv.ID)); err != nil {
-			p.hm.log.Warn("cannot remove a dead member", "name", srv.Name, "id", srv.ID, "error", err)
+			p.runner.log.Warn("cannot remove a dead member", "name", srv.Name, "id", srv.ID, "error", err)
 		}
 	})
 }
@@ -242,7 +275,7 @@ func (r *pilotRaft) DemoteVoter(id raft.ServerID, _ uint64, _ time.Duration) raf
 
 // LeadershipTransferToServer implements autopilot.Raft.
 func (r *pilotRaft) LeadershipTransferToServer(id raft.ServerID, _ raft.ServerAddress) raft.Future {
-	return r.do("transfer leadership to", id, func(ctx context.Context) error { return r.p.hm.handover.transferLeadership(ctx, string(id)) })
+	return r.do("transfer leadership to", id, func(ctx context.Context) error { return r.p.runner.handover.transferLeadership(ctx, string(id)) })
 }
 
 // AddNonvoter implements autopilot.Raft. It always fails, because members are added only on their
@@ -260,7 +293,7 @@ func (r *pilotRaft) RemoveServer(raft.ServerID, uint64, time.Duration) raft.Inde
 var errNotAutopilots = errors.New("autopilot may not add or remove Raft servers directly")
 
 func (r *pilotRaft) do(what string, id raft.ServerID, fn func(context.Context) error) raft.IndexFuture {
-	ctx, cancel := context.WithTimeout(r.p.ctx, r.p.hm.cfg.Wait)
+	ctx, cancel := context.WithTimeout(r.p.ctx, r.p.runner.cfg.Wait)
 	defer cancel()
 	err := fn(ctx)
 	switch {
@@ -269,7 +302,7 @@ func (r *pilotRaft) do(what string, id raft.ServerID, fn func(context.Context) e
 	case r.p.ctx.Err() != nil, errors.Is(err, errOutdated), errors.Is(err, command.ErrNotLeader):
 	case r.logged != err.Error(): // autopilot retries often, so log each error only once
 		r.logged = err.Error()
-		r.p.hm.log.Warn("autopilot could not "+what+" a member", "name", r.p.hm.cluster.nameOf(string(id)), "id", id, "error", err)
+		r.p.runner.log.Warn("autopilot could not "+what+" a member", "name", r.p.runner.cluster.nameOf(string(id)), "id", id, "error", err)
 	}
 	return done{err}
 }
@@ -279,3 +312,18 @@ type done struct{ err error }
 
 func (d done) Error() error { return d.err }
 func (done) Index() uint64  { return 0 }
+
+// autopilot returns the cluster's autopilot setting, or the default if none is stored.
+func (pr *pilotRunner) autopilot() (command.Autopilot, error) {
+	view, err := pr.state.View()
+	if err != nil {
+		return command.Autopilot{}, err
+	}
+	defer view.Close()
+	value, revision, err := view.Setting(command.SettingAutopilot)
+	pilot := command.DefaultAutopilot
+	if err == nil && revision > 0 {
+		err = json.Unmarshal(value, &pilot)
+	}
+	return pilot, err
+}

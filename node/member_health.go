@@ -3,49 +3,29 @@ package node
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
-// healthMonitor runs autopilot while this node leads, and reports the health of the members.
+// healthMonitor reports the health of the members.
 type healthMonitor struct {
 	*env
-	state        StateReader
-	transport    LinkMonitor
-	cluster      *clusterView
-	reports      *reports
-	router       *router
-	disk         interface{ Disk() command.Disk }
-	writes       commandProposer
-	availability interface {
-		problem(links linkmap.Map, now time.Time) problem
-	}
-	raft interface {
-		autopilot.Raft
-		wait(f raft.Future) error
-	}
-	handover interface {
-		Unfit() error
-		transferLeadership(ctx context.Context, to string) error
-	}
-	roster interface {
-		checkQuorumWithout(ctx context.Context, id string) error
-		lockMembers(ctx context.Context) (unlock func(), err error)
-		majorityResponds(ctx context.Context, with, without string) error
-		removeFormerMembers(ctx context.Context) error
-	}
+	state     StateReader
+	transport LinkMonitor
+	cluster   *clusterView
+	reports   *reports
+	router    *router
+	disk      interface{ Disk() command.Disk }
 
-	pilot atomic.Pointer[pilot] // nil while not leading
+	// assessor is published by the component that runs autopilot. It is nil while this node does not lead.
+	assessor atomic.Pointer[autopilot.Autopilot]
 }
 
 // Health implements [Node.Health].
@@ -80,7 +60,7 @@ func (hm *healthMonitor) LocalHealth() (command.Health, error) {
 // leaderHealth returns the cluster's health according to autopilot, together with the members'
 // latest reports. It returns command.ErrNotLeader on any node but the leader.
 func (hm *healthMonitor) leaderHealth() (command.Health, error) {
-	p := hm.pilot.Load()
+	p := hm.assessor.Load()
 	if p == nil || !hm.cluster.isLeader() {
 		return command.Health{}, command.ErrNotLeader
 	}
@@ -88,7 +68,7 @@ func (hm *healthMonitor) leaderHealth() (command.Health, error) {
 	if err != nil {
 		return h, err
 	}
-	state := p.auto.GetState()
+	state := p.GetState()
 	h.Healthy, h.FailureTolerance, h.Leader = state.Healthy, state.FailureTolerance, hm.id
 	if !hm.cluster.links().SurvivesWithout(hm.id) {
 		h.FailureTolerance = 0
@@ -115,21 +95,6 @@ func (hm *healthMonitor) leaderHealth() (command.Health, error) {
 		}
 	}
 	return h, nil
-}
-
-// autopilot returns the cluster's autopilot setting, or the default if none is stored.
-func (hm *healthMonitor) autopilot() (command.Autopilot, error) {
-	view, err := hm.state.View()
-	if err != nil {
-		return command.Autopilot{}, err
-	}
-	defer view.Close()
-	value, revision, err := view.Setting(command.SettingAutopilot)
-	pilot := command.DefaultAutopilot
-	if err == nil && revision > 0 {
-		err = json.Unmarshal(value, &pilot)
-	}
-	return pilot, err
 }
 
 // healthSource is the part of healthMonitor that gives other components the leader's view of the

@@ -23,28 +23,28 @@ var errOutdated = errors.New("the Raft configuration has changed in the meantime
 // it fails if another leader has changed the configuration. It returns a nil future if there is
 // nothing to change.
 func (p *pilot) reconfigure(ctx context.Context, change func(index uint64) (raft.Future, error)) error {
-	unlock, err := p.hm.roster.lockMembers(ctx)
+	unlock, err := p.runner.roster.lockMembers(ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if !p.hm.cluster.leads(p.term) {
+	if !p.runner.cluster.leads(p.term) {
 		return command.ErrNotLeader
 	}
 	if !p.upToDate() {
 		return errOutdated
 	}
-	_, index := p.hm.state.Configuration() // Raft's configuration future does not report the index
+	_, index := p.runner.state.Configuration() // Raft's configuration future does not report the index
 	f, err := change(index)
 	if err != nil || f == nil {
 		return err
 	}
-	return raftError(p.hm.raft.wait(f))
+	return raftError(p.runner.raft.wait(f))
 }
 
 // upToDate reports whether autopilot's last assessment saw the current set of voters.
 func (p *pilot) upToDate() bool {
-	voters, self := p.hm.cluster.voters()
+	voters, self := p.runner.cluster.voters()
 	seen := p.auto.GetState().Voters
 	return len(seen) == len(voters)+self && !slices.ContainsFunc(voters, func(id string) bool { return !slices.Contains(seen, raft.ServerID(id)) })
 }
@@ -54,7 +54,7 @@ func (p *pilot) upToDate() bool {
 // have a role that may vote, and are caught up.
 func (p *pilot) promote(ctx context.Context, id string) error {
 	return p.reconfigure(ctx, func(index uint64) (raft.Future, error) {
-		s, ok := p.hm.cluster.server(id)
+		s, ok := p.runner.cluster.server(id)
 		if ok && s.Suffrage == raft.Voter {
 			return nil, nil
 		}
@@ -62,18 +62,18 @@ func (p *pilot) promote(ctx context.Context, id string) error {
 		if err != nil || !ok {
 			return nil, err
 		}
-		if err := p.hm.roster.majorityResponds(ctx, id, ""); err != nil {
+		if err := p.runner.roster.majorityResponds(ctx, id, ""); err != nil {
 			return nil, err
 		}
-		p.hm.log.Info("promoting a member to voter", "name", name, "id", id)
-		return p.hm.raft.AddVoter(s.ID, s.Address, index, p.hm.cfg.Wait), nil
+		p.runner.log.Info("promoting a member to voter", "name", name, "id", id)
+		return p.runner.raft.AddVoter(s.ID, s.Address, index, p.runner.cfg.Wait), nil
 	})
 }
 
 // eligible returns the member's name if it may be promoted now, and command.ErrNoTarget if it may
 // not.
 func (p *pilot) eligible(id string) (name string, err error) {
-	cluster, members, err := p.hm.cluster.clusterTable()
+	cluster, members, err := p.runner.cluster.clusterTable()
 	if err != nil {
 		return "", err
 	}
@@ -83,7 +83,7 @@ func (p *pilot) eligible(id string) (name string, err error) {
 		return "", command.ErrNoTarget.With("%s is not a member", id)
 	case !members[i].Role.MayVote(), members[i].Site != cluster.HomeSite:
 		return "", command.ErrNoTarget.With("%s is a %s at site %s and cannot become a voter", members[i].Name, members[i].Role, members[i].Site)
-	case !p.hm.reports.caughtUp(id):
+	case !p.runner.reports.caughtUp(id):
 		return "", command.ErrNoTarget.With("%s has not caught up", members[i].Name)
 	}
 	return members[i].Name, nil
@@ -92,45 +92,45 @@ func (p *pilot) eligible(id string) (name string, err error) {
 // demote makes a voter a non-voter. The node remains a member, and can be promoted again.
 func (p *pilot) demote(ctx context.Context, id string) error {
 	return p.reconfigure(ctx, func(index uint64) (raft.Future, error) {
-		if !p.hm.cluster.IsVoter(id) {
+		if !p.runner.cluster.IsVoter(id) {
 			return nil, nil
 		}
-		if id == p.hm.id {
+		if id == p.runner.id {
 			return nil, command.ErrNoTarget.With("%s is the leader", id)
 		}
-		if err := p.hm.roster.checkQuorumWithout(ctx, id); err != nil {
+		if err := p.runner.roster.checkQuorumWithout(ctx, id); err != nil {
 			return nil, err
 		}
-		p.hm.log.Info("demoting a voter", "name", p.hm.cluster.nameOf(id), "id", id)
-		return p.hm.raft.DemoteVoter(raft.ServerID(id), index, p.hm.cfg.Wait), nil
+		p.runner.log.Info("demoting a voter", "name", p.runner.cluster.nameOf(id), "id", id)
+		return p.runner.raft.DemoteVoter(raft.ServerID(id), index, p.runner.cfg.Wait), nil
 	})
 }
 
 // removeDead removes a member that has been dead for as long as the autopilot setting requires. The
 // removal is not permanent: if the node comes back, it rejoins on its own.
 func (p *pilot) removeDead(ctx context.Context, id string) error {
-	unlock, err := p.hm.roster.lockMembers(ctx)
+	unlock, err := p.runner.roster.lockMembers(ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	pilot, err := p.hm.autopilot()
+	pilot, err := p.runner.autopilot()
 	if err != nil {
 		return err
 	}
 	srv, known := p.KnownServers()[raft.ServerID(id)]
-	others, self := p.hm.cluster.voters()
+	others, self := p.runner.cluster.voters()
 	left := self + len(slices.DeleteFunc(others, func(other string) bool { return other == id }))
-	if !known || !p.hm.cluster.leads(p.term) || !promoter.Removable(&pilot, srv, left) {
+	if !known || !p.runner.cluster.leads(p.term) || !promoter.Removable(&pilot, srv, left) {
 		return nil // the member is back, or the removal is no longer allowed
 	}
-	if err := p.hm.roster.checkQuorumWithout(ctx, id); err != nil {
+	if err := p.runner.roster.checkQuorumWithout(ctx, id); err != nil {
 		return err
 	}
 	st, _ := promoter.HealthOf(srv)
-	p.hm.log.Info("removing a dead member", "name", srv.Name, "id", id, "silent", st.Silent.Round(time.Second))
-	if _, err := p.hm.writes.Propose(ctx, &command.MemberRemove{ID: id}); err != nil {
+	p.runner.log.Info("removing a dead member", "name", srv.Name, "id", id, "silent", st.Silent.Round(time.Second))
+	if _, err := p.runner.writes.Propose(ctx, &command.MemberRemove{ID: id}); err != nil {
 		return err
 	}
-	return p.hm.roster.removeFormerMembers(ctx)
+	return p.runner.roster.removeFormerMembers(ctx)
 }

@@ -61,6 +61,7 @@ type Node struct {
 	joiner    joiner
 	roster    roster
 	health    healthMonitor
+	pilots    pilotRunner
 	lockouts  lockouts
 	peers     peers
 	fence     fence
