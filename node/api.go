@@ -500,7 +500,7 @@ func (n *Node) ReportWitness(ctx context.Context, w command.Witness) error {
 // revision that any writer has waited for the journals to store. The call is a long poll: it
 // returns as soon as a writer waits for a revision that this journal lacks, or else after a second.
 func (n *Node) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return n.journals.AckJournal(ctx, name, ack)
+	return n.acks.AckJournal(ctx, name, ack)
 }
 
 // AwaitJournals waits until enough of the named journals have the given revision on disk, and

@@ -126,8 +126,9 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 		identity: p.Identity, gate: &n.gate, lockOut: n.lockouts.askAdmission,
 	}
 	n.tasks = taskLeases{env: e, state: p.State, cluster: &n.cluster, authorizer: &n.authorizer, router: &n.router}
+	n.acks = journalAcks{env: e, router: &n.router, tracker: &n.journals, writes: &n.writes, rollbacks: &n.rollbacks}
 	n.journals = journalTracker{
-		env: e, state: p.State, cluster: &n.cluster, router: &n.router, guard: &n.guard, writes: &n.writes, rollbacks: &n.rollbacks,
+		env: e, state: p.State, cluster: &n.cluster, router: &n.router, guard: &n.guard,
 	}
 }
 

@@ -241,7 +241,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case methodTasks:
 		return answerWith(ctx, req, n.tasks.listTasks)
 	case methodAckJournal:
-		return answerWith(ctx, req, n.journals.recordAck)
+		return answerWith(ctx, req, n.acks.answerAck)
 	case methodAwaitJournals:
 		return answerWith(ctx, req, n.journals.awaitAcks)
 	case methodRequired:

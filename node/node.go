@@ -46,6 +46,7 @@ type Node struct {
 	expirer    expirer
 	restorer   restorer
 	tasks      taskLeases
+	acks       journalAcks
 	journals   journalTracker
 	rollbacks  rollbackDetector
 	group      *groupcommit.Group

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -35,16 +34,10 @@ const (
 // journalTracker runs on the leader, and tracks how much each journal has stored.
 type journalTracker struct {
 	*env
-	rollbacks interface {
-		coverLocks(command.Witness) error
-		restoreRequirements(command.Witness) error
-		recordUnrecovered(command.Witness, command.Coverage) error
-	}
 	state   StateReader
 	cluster *clusterView
 	router  *router
 	guard   interface{ View() (command.View, error) }
-	writes  commandProposer
 
 	acked, wanted wake.Signal
 	required      atomic.Pointer[cachedRequirements]
@@ -95,22 +88,8 @@ func (jr *journalTracker) withAck(name string, fn func(*journalAck)) error {
 	return nil
 }
 
-// AckJournal implements [Node.AckJournal].
-func (jr *journalTracker) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return askLeader(ctx, jr.router, methodAckJournal, namedAck{name, ack}, jr.recordAck)
-}
-
+// recordAck stores an acknowledgement, and waits for up to journalPoll until a writer wants a later revision.
 func (jr *journalTracker) recordAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
-	if w := a.Ack.Abandoned; w != nil {
-		w.Name = a.Name
-		if err := cmp.Or(jr.rollbacks.coverLocks(*w), jr.rollbacks.restoreRequirements(*w)); err != nil {
-			return 0, err
-		}
-		return 0, jr.rollbacks.recordUnrecovered(*w, a.Ack.Coverage)
-	}
-	if err := jr.registerJournal(ctx, a.Name); err != nil {
-		return 0, err
-	}
 	poll, cancel := context.WithTimeout(ctx, journalPoll)
 	defer cancel()
 	claimed := a.Ack.Durable.Revision
@@ -153,21 +132,6 @@ func (jr *journalTracker) inOwnHistory(ctx context.Context, m command.Moment) bo
 	}
 	own, err := jr.state.Moment(m.Revision)
 	return err == nil && own.Lineage == m.Lineage
-}
-
-// registerJournal stores a journal's name in the replicated settings, so that later leaders notice
-// if the journal goes silent. The built-in backup journal is already registered by the backup's
-// settings.
-func (jr *journalTracker) registerJournal(ctx context.Context, name string) error {
-	if err := command.CheckJournalName(name); err != nil || name == command.BackupJournal {
-		return err
-	}
-	if err := jr.knowsJournals([]string{name}); !errors.Is(err, command.ErrUnknownJournal) {
-		return err
-	}
-	jr.forgetRemoved(jr.knowsJournals)
-	_, err := jr.writes.Propose(ctx, &command.SettingPut{Name: command.SettingsOfJournals + name, Value: []byte("{}")})
-	return err
 }
 
 // forgetRemoved drops the acknowledgements of journals that no longer exist. It uses the given

@@ -1,0 +1,57 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// journalAcks receives the journals' acknowledgements, and commits whatever follows from them.
+type journalAcks struct {
+	*env
+	router    *router
+	tracker   *journalTracker
+	rollbacks interface {
+		coverLocks(command.Witness) error
+		restoreRequirements(command.Witness) error
+		recordUnrecovered(command.Witness, command.Coverage) error
+	}
+	writes commandProposer
+}
+
+// AckJournal implements [Node.AckJournal].
+func (ja *journalAcks) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
+	return askLeader(ctx, ja.router, methodAckJournal, namedAck{name, ack}, ja.answerAck)
+}
+
+// answerAck serves methodAckJournal.
+func (ja *journalAcks) answerAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
+	if w := a.Ack.Abandoned; w != nil {
+		w.Name = a.Name
+		if err := cmp.Or(ja.rollbacks.coverLocks(*w), ja.rollbacks.restoreRequirements(*w)); err != nil {
+			return 0, err
+		}
+		return 0, ja.rollbacks.recordUnrecovered(*w, a.Ack.Coverage)
+	}
+	if err := ja.registerJournal(ctx, a.Name); err != nil {
+		return 0, err
+	}
+	return ja.tracker.recordAck(ctx, a)
+}
+
+// registerJournal stores a journal's name in the replicated settings, so that later leaders notice
+// if the journal goes silent. The built-in backup journal is already registered by the backup's
+// settings.
+func (ja *journalAcks) registerJournal(ctx context.Context, name string) error {
+	if err := command.CheckJournalName(name); err != nil || name == command.BackupJournal {
+		return err
+	}
+	if err := ja.tracker.knowsJournals([]string{name}); !errors.Is(err, command.ErrUnknownJournal) {
+		return err
+	}
+	ja.tracker.forgetRemoved(ja.tracker.knowsJournals)
+	_, err := ja.writes.Propose(ctx, &command.SettingPut{Name: command.SettingsOfJournals + name, Value: []byte("{}")})
+	return err
+}
