@@ -102,10 +102,13 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 		tracer: &n.tracer, availability: &n.availability, journals: &n.journals,
 	}
 	n.authorizer = authorizer{env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, guard: &n.guard, tasks: &n.tasks}
+	n.witnesses = witnessGate{
+		env: e, state: p.State, identity: p.Identity, cluster: &n.cluster, turn: make(chan struct{}, 1), requests: make(chan witnessRequest),
+	}
 	n.gate = writeGate{
 		env: e, state: p.State, group: n.group, cluster: &n.cluster, guard: &n.guard,
 		disk: &n.disk, heavy: share.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
-		rollbacks: &n.rollbacks, journals: &n.journals,
+		journals: &n.journals, witnesses: &n.witnesses,
 	}
 	n.shares = shareGate{env: e, state: p.State, cluster: &n.cluster, gate: &n.gate, small: share.NewPacer(), large: share.NewPacer()}
 	n.shares.ledger = n.shares.newLedger()
@@ -122,8 +125,8 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	}
 	n.rollbacks = rollbackDetector{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, router: &n.router,
-		reads: &n.reads, writes: &n.writes, survey: &n.roster.edges.survey, journals: &n.journals, turn: make(chan struct{}, 1),
-		identity: p.Identity, gate: &n.gate, lockOut: n.lockouts.askAdmission,
+		reads: &n.reads, writes: &n.writes, survey: &n.roster.edges.survey, journals: &n.journals,
+		identity: p.Identity, gate: &n.gate, lockouts: &n.lockouts, witnesses: &n.witnesses,
 	}
 	n.tasks = taskLeases{env: e, state: p.State, cluster: &n.cluster, authorizer: &n.authorizer, router: &n.router}
 	n.acks = journalAcks{env: e, router: &n.router, tracker: &n.journals, writes: &n.writes, rollbacks: &n.rollbacks}
@@ -191,7 +194,7 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 	n.peers = peers{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &n.traffic, cluster: &n.cluster,
 		reports: &n.reports, verifier: &n.verifier, pauser: &n.pauser, watchdog: &n.watchdog, fence: &n.fence,
-		disk: &n.disk, rollbacks: &n.rollbacks,
+		disk: &n.disk, witnesses: &n.witnesses,
 	}
 	n.fence = fence{
 		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, raft: &n.raft,

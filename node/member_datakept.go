@@ -59,7 +59,7 @@ func DataKept(ctx context.Context, cfg Config, t Caller) error {
 // answerPing returns this node's identity and leader, and the answers to the questions in q.
 func (pe *peers) answerPing(ctx context.Context, from command.Hello, q inquiry) pong {
 	term, leader := pe.cluster.raftTerm()
-	p := pong{ID: pe.id, Incarnation: pe.cfg.Incarnation, Leader: leader, Term: term, Settled: pe.rollbacks.isSettled()}
+	p := pong{ID: pe.id, Incarnation: pe.cfg.Incarnation, Leader: leader, Term: term, Settled: pe.witnesses.isSettled()}
 	if q.Detached != nil {
 		p.LeaderAddr = pe.noteDetached(from, *q.Detached, leader)
 	}

@@ -31,7 +31,7 @@ type peers struct {
 	watchdog interface {
 		prune(gone func(id string) bool)
 	}
-	rollbacks interface {
+	witnesses interface {
 		noteGreeting(peer command.Hello)
 		isSettled() bool
 	}
@@ -125,7 +125,7 @@ func (pe *peers) Check(peer command.Hello) error {
 	if peer.Starts == 0 {
 		return nil // the peer has not opened its data directory yet, and only asks questions
 	}
-	pe.rollbacks.noteGreeting(peer)
+	pe.witnesses.noteGreeting(peer)
 	if peer.MayOnlyLearn {
 		pe.learnerCertificates.LoadOrStore(peer.ID, true)
 	} else if peer.TLS {
@@ -275,7 +275,7 @@ type pong struct {
 	Kept *bool             `json:"kept,omitempty"`
 	// LeaderAddr answers inquiry.Detached.
 	LeaderAddr string `json:"leader_addr,omitempty"`
-	// Settled is the result of rollbackDetector.isSettled.
+	// Settled is the result of witnessGate.isSettled.
 	Settled bool `json:"settled,omitempty"`
 }
 

@@ -40,6 +40,7 @@ type Node struct {
 	writes     proposer
 	authorizer authorizer
 	shares     shareGate
+	witnesses  witnessGate
 	gate       writeGate
 	tracer     writeTracer
 	sessions   sessions
@@ -111,6 +112,7 @@ func (n *Node) Start() {
 		func() { n.transfers.releaseLoop(n.availability.results) },
 		n.fence.run,
 		n.rollbacks.watchRivals,
+		n.rollbacks.serveLocks,
 		n.sessions.run,
 		n.sessions.runQueues,
 		n.expirer.run,

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/hex"
 	"sync"
-	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
@@ -38,7 +37,6 @@ type rollbackDetector struct {
 	reads     indexReader
 	writes    commandProposer
 	survey    *edgeSurvey
-	lockOut   func(context.Context, admissionChange) (command.LockoutResult, error)
 	gate      interface {
 		updateLockPause(change func(command.View, *command.LockPause) bool) (command.LockPause, error)
 		submitOwn(c command.Command) error
@@ -46,14 +44,11 @@ type rollbackDetector struct {
 	journals interface {
 		listJournals(context.Context, struct{}) ([]command.Journal, error)
 	}
+	witnesses *witnessGate
+	lockouts  *lockouts
 
-	// greeted is the peer with the highest revision in a handshake, until it has been examined.
-	greeted atomic.Pointer[command.Witness]
-	turn    chan struct{} // semaphore of size 1, held during a jump
-	jumps   int           // guarded by turn
+	jumps int // guarded by turn
 
-	// settled is set once locks need not wait for witnesses any more. See awaitWitnesses.
-	settled atomic.Bool
 	polling sync.Once
 }
 
@@ -88,28 +83,14 @@ func (rb *rollbackDetector) answerWitness(ctx context.Context, w command.Witness
 	return struct{}{}, rb.coverLocks(w)
 }
 
-// noteGreeting remembers the revision of a peer that is ahead, which may replace its state before it
-// sends a probe.
-func (rb *rollbackDetector) noteGreeting(peer command.Hello) {
-	if id, _ := rb.identity.Cluster(); id == "" || peer.ClusterID != id || peer.Revision <= rb.state.Revision() {
-		return
-	}
-	w := &command.Witness{Name: peer.Name, Epoch: peer.Epoch, Revision: peer.Revision}
-	for {
-		if old := rb.greeted.Load(); old != nil && old.Revision >= w.Revision || rb.greeted.CompareAndSwap(old, w) {
-			return
-		}
-	}
-}
-
 func (rb *rollbackDetector) examineGreeting(ctx context.Context) error {
-	w := rb.greeted.Load()
+	w := rb.witnesses.greeted.Load()
 	if w == nil {
 		return nil
 	}
 	err := rb.examine(ctx, *w)
 	if err == nil {
-		rb.greeted.CompareAndSwap(w, nil)
+		rb.witnesses.greeted.CompareAndSwap(w, nil)
 	}
 	return err
 }
@@ -142,8 +123,8 @@ func (rb *rollbackDetector) examine(ctx context.Context, w command.Witness) erro
 		return err
 	}
 	select {
-	case rb.turn <- struct{}{}:
-		defer func() { <-rb.turn }()
+	case rb.witnesses.turn <- struct{}{}:
+		defer func() { <-rb.witnesses.turn }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -120,7 +120,7 @@ func (rb *rollbackDetector) enforce(w command.Witness, lost []command.LostRecord
 		err = cmp.Or(err, rb.restoreRequirements(w))
 	}
 	for _, r := range lockouts {
-		_, lockErr := rb.lockOut(rb.ctx, r)
+		_, lockErr := rb.lockouts.askAdmission(rb.ctx, r)
 		err = cmp.Or(err, lockErr)
 	}
 	return err

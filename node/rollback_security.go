@@ -12,8 +12,8 @@ import (
 // examineRecords lists and enforces the security changes that w has and the cluster lacks.
 func (rb *rollbackDetector) examineRecords(ctx context.Context, w command.Witness) error {
 	select {
-	case rb.turn <- struct{}{}:
-		defer func() { <-rb.turn }()
+	case rb.witnesses.turn <- struct{}{}:
+		defer func() { <-rb.witnesses.turn }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}

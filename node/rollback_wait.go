@@ -10,28 +10,27 @@ import (
 )
 
 const (
-	// witnessWait is the longest time of service for which locks wait after all voters have started. It
-	// covers the longest delay between an edge's attempts to connect, and the start of the backup's writer.
-	witnessWait = 8 * time.Second
 	// witnessPoll is how often the leader checks for the witnesses while a lock waits.
 	witnessPoll = 250 * time.Millisecond
 )
 
-// isSettled reports whether the cluster has served for long enough to have heard its witnesses.
-func (rb *rollbackDetector) isSettled() bool {
-	return rb.settled.Load() || rb.cluster.serviceTime() >= witnessWait
+// serveLocks responds to the requests of the witnessGate until the node stops.
+func (rb *rollbackDetector) serveLocks() {
+	for {
+		select {
+		case r := <-rb.witnesses.requests:
+			go func() { r.mayGrant <- rb.hearWitnesses(r.ctx) }()
+		case <-rb.ctx.Done():
+			return
+		}
+	}
 }
 
-// awaitWitnesses runs on the leader before it grants a lock. It waits until the witnesses have had their
-// chance to reveal a rollback, and for any jump in progress. It reports whether the lock may be granted,
-// and gives up early enough for the client to get a definite response.
-func (rb *rollbackDetector) awaitWitnesses(ctx context.Context) bool {
-	if rb.isSettled() && rb.greeted.Load() == nil && len(rb.turn) == 0 {
-		return true
-	}
+// hearWitnesses serves one such request. It gives up early enough for the client to get a definite response.
+func (rb *rollbackDetector) hearWitnesses(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, rb.cfg.Wait/2)
 	defer cancel()
-	for !rb.isSettled() || len(rb.turn) > 0 || rb.examineGreeting(ctx) != nil {
+	for !rb.witnesses.isSettled() || len(rb.witnesses.turn) > 0 || rb.examineGreeting(ctx) != nil {
 		rb.polling.Do(func() { go rb.pollWitnesses() })
 		if pause(ctx) != nil {
 			return false
@@ -42,9 +41,9 @@ func (rb *rollbackDetector) awaitWitnesses(ctx context.Context) bool {
 
 // pollWitnesses ends the wait early if this is an ordinary failover, or once all witnesses have been heard.
 func (rb *rollbackDetector) pollWitnesses() {
-	for !rb.isSettled() {
+	for !rb.witnesses.isSettled() {
 		if rb.cluster.tenure() != nil && (rb.state.Level() < command.LevelFleets || rb.maySettle()) {
-			rb.settled.Store(true)
+			rb.witnesses.settled.Store(true)
 		} else if !retry.Sleep(rb.ctx, witnessPoll) {
 			return
 		}

@@ -62,7 +62,7 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 	if err := n.startRaft(); err != nil {
 		return nil, err
 	}
-	n.rollbacks.settled.Store(n.cluster.LastIndex() == 0) // a new data directory has not been rolled back
+	n.witnesses.settled.Store(n.cluster.LastIndex() == 0) // a new data directory has not been rolled back
 	if n.env.facts.fencedOff() != nil {
 		n.fence.fenceOff()
 	}

@@ -43,7 +43,7 @@ type writeGate struct {
 	journals interface {
 		flushJournals(ctx context.Context, revision uint64)
 	}
-	rollbacks interface {
+	witnesses interface {
 		awaitWitnesses(ctx context.Context) bool
 	}
 

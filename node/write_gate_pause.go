@@ -26,7 +26,7 @@ func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 	if clock == nil { // the entry with the pause may not be applied yet
 		return res, false, command.ErrNotLeader
 	}
-	heard := wg.rollbacks.awaitWitnesses(ctx)
+	heard := wg.witnesses.awaitWitnesses(ctx)
 	var awaited command.Stamp
 	if !heard {
 		awaited = clock.now() + command.Stamp(max(witnessWait-wg.cluster.serviceTime(), time.Second))
