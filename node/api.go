@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"time"
 
@@ -97,7 +98,7 @@ func (n *Node) BeforeAppend(leader string) error { return n.verifier.BeforeAppen
 
 // MarkDiverged makes reads fail, and tells open streams to start over. The owner of a read-only node
 // calls it before it replaces the state with one that has a different history.
-func (n *Node) MarkDiverged() { n.verifier.noteDivergence(max(n.verifier.state.Revision(), 1)) }
+func (n *Node) MarkDiverged() { n.verifier.noteDivergence(max(n.parts.State.Revision(), 1)) }
 
 // Paused reports whether replication to this node is paused. A voter or a spare is never paused,
 // because the cluster may need it at any time.
@@ -268,13 +269,13 @@ func (n *Node) RemovePeer(ctx context.Context, id, address string) error {
 //   - command.ErrNameInUse: a member, an edge of another site or a connected edge has the name.
 //   - command.ErrForbidden: a policy restricts this node's site, so it may not feed edges.
 func (n *Node) RegisterEdge(ctx context.Context, r command.EdgeRecord) error {
-	return n.roster.edges.RegisterEdge(ctx, r)
+	return n.edges.RegisterEdge(ctx, r)
 }
 
 // RemoveEdge permanently removes the edge with the given name, which cannot register again under its
 // old ID. It returns command.ErrNoTarget if there is no such edge.
 func (n *Node) RemoveEdge(ctx context.Context, name string) error {
-	return n.roster.edges.RemoveEdge(ctx, name)
+	return n.edges.RemoveEdge(ctx, name)
 }
 
 // Edges returns the status of the registered edges whose site matches a name or a pattern, as
@@ -282,14 +283,14 @@ func (n *Node) RemoveEdge(ctx context.Context, name string) error {
 // edges, none of which is older than the call. It works without a leader, and contacts no other
 // node if no edge matches.
 func (n *Node) Edges(ctx context.Context, sites string) (command.Edges, error) {
-	return n.roster.edges.survey.selected(ctx, sites)
+	return n.survey.selected(ctx, sites)
 }
 
 // InspectEdge passes an inquiry to the edge that it names, and returns the response. The
 // inquiry travels on the link that the edge has opened. It works without a leader. Its errors are
 // command.ErrUnknownEdge, command.ErrEdgeUnreachable, command.ErrEdgeTooOld and command.ErrCommandLevel.
 func (n *Node) InspectEdge(ctx context.Context, q command.EdgeInquiry) (command.EdgeInspection, error) {
-	return n.roster.edges.InspectEdge(ctx, q)
+	return n.edges.InspectEdge(ctx, q)
 }
 
 // Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no
@@ -560,3 +561,72 @@ func (n *Node) Self() command.Member { return n.env.cfg.Self }
 
 // State returns the node's store.
 func (n *Node) State() State { return n.parts.State }
+
+// HomeTime returns the time on the leader's clock.
+func (n *Node) HomeTime(ctx context.Context) (time.Time, error) {
+	return queryLeader(ctx, &n.router, methodTime, hostTime)
+}
+
+// HeardForks returns the promotions that peers have reported to this learner since it started.
+func (n *Node) HeardForks() []command.Fork { return n.fence.heardForks() }
+
+// DroppedNodes returns the value of command.ReplicaStatus.DroppedNodes.
+func (n *Node) DroppedNodes() []string {
+	if trails, _ := n.Trails(); trails {
+		return nil // this node's members table may be out of date
+	}
+	return n.peers.droppedNames()
+}
+
+// Login passes a login or a logout to Config.Login on the leader, and returns its response.
+func (n *Node) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
+	return n.authorizer.Login(ctx, l)
+}
+
+// Readmit lets a learner or an edge, or all those of a site, renew an expired certificate for a
+// limited time. It returns command.ErrNoTarget if the request matches no such node.
+func (n *Node) Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
+	return n.lockouts.Readmit(ctx, r)
+}
+
+// CancelReadmission deletes the readmission of a node, or all those at a site. Certificates that were
+// renewed meanwhile stay valid.
+func (n *Node) CancelReadmission(ctx context.Context, name string) error {
+	return n.lockouts.CancelReadmission(ctx, name)
+}
+
+// CheckReadmitted reports whether a node may renew its expired certificate. If it may not, the leader
+// records that it is waiting. The error is command.ErrWrongCertificate if the node cannot be readmitted.
+func (n *Node) CheckReadmitted(ctx context.Context, e command.ExpiredNode) (bool, error) {
+	return n.lockouts.CheckReadmitted(ctx, e)
+}
+
+// ForgetExpired deletes the record that the node with the given name is waiting for a readmission.
+func (n *Node) ForgetExpired(ctx context.Context, name string) error {
+	return n.lockouts.ForgetExpired(ctx, name)
+}
+
+// FencedNodes returns the value of command.ReplicaStatus.FencedNodes, if this node leads.
+func (n *Node) FencedNodes() (names []string) { return n.rollbacks.FencedNodes() }
+
+// Usage reports who uses the shared resources of the cluster and of all members.
+func (n *Node) Usage(ctx context.Context) (command.Usage, error) { return n.reporter.Usage(ctx) }
+
+// LocalUsage reports who uses this node and, on the leader, the resources of the whole cluster.
+func (n *Node) LocalUsage(ctx context.Context) (command.Usage, error) {
+	return n.reporter.LocalUsage(ctx)
+}
+
+// CannotApply reports whether a failed, stalled or full disk, corruption or a pause may keep this node from applying entries.
+func (n *Node) CannotApply() bool { return n.tokens.CannotApply() }
+
+// Trails reports whether this node has been behind the leader, or unable to tell, for a few seconds.
+// responds reports whether the leader has responded to the last freshness probe.
+func (n *Node) Trails() (trails, responds bool) { return n.tokens.Trails() }
+
+// CheckTokens passes a request to Config.CheckTokens on the leader, and returns its response. It does
+// not wait for a leader, and does not retry. If search is set, a learner that no leader contacts, as after
+// autopilot has dropped it, tries one of the voters' addresses. That is slow while the learner is cut off.
+func (n *Node) CheckTokens(ctx context.Context, req []byte, search bool) ([]byte, error) {
+	return n.tokens.CheckTokens(ctx, req, search)
+}

@@ -101,7 +101,7 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 		cluster: &n.cluster, router: &n.router, pauser: &n.pauser, reads: &n.reads, authorizer: &n.authorizer,
 		tracer: &n.tracer, availability: &n.availability, journals: &n.journals,
 	}
-	n.authorizer = authorizer{env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, guard: &n.guard, tasks: &n.tasks}
+	n.authorizer = authorizer{env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, guard: &n.guard, tasks: &n.tasks, router: &n.router}
 	n.witnesses = witnessGate{
 		env: e, state: p.State, identity: p.Identity, cluster: &n.cluster, turn: make(chan struct{}, 1), requests: make(chan witnessRequest),
 	}
@@ -125,8 +125,8 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 	}
 	n.rollbacks = rollbackDetector{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, router: &n.router,
-		reads: &n.reads, writes: &n.writes, survey: &n.roster.edges.survey, journals: &n.journals,
-		identity: p.Identity, gate: &n.gate, lockouts: &n.lockouts, witnesses: &n.witnesses,
+		reads: &n.reads, writes: &n.writes, survey: &n.survey, journals: &n.journals,
+		identity: p.Identity, gate: &n.gate, lockouts: &n.lockouts, witnesses: &n.witnesses, guard: &n.guard,
 	}
 	n.tasks = taskLeases{env: e, state: p.State, cluster: &n.cluster, authorizer: &n.authorizer, router: &n.router}
 	n.acks = journalAcks{env: e, router: &n.router, tracker: &n.journals, writes: &n.writes, rollbacks: &n.rollbacks}
@@ -170,14 +170,15 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 	n.roster = roster{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &n.cluster, reports: &n.reports,
 		reads: &n.reads, writes: &n.writes, handover: &n.handover, health: &n.health, raft: &n.raft,
-		router: &n.router, turn: make(chan struct{}, 1),
+		router: &n.router, turn: make(chan struct{}, 1), edges: &n.edges,
 	}
-	n.roster.edges = edgeRegistry{
+	n.edges = edgeRegistry{
 		env: e, state: p.State, cluster: &n.cluster, router: &n.router, writes: &n.writes, authorizer: &n.authorizer,
-		survey: edgeSurvey{
-			env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, pauser: &n.pauser, authorizer: &n.authorizer,
-			writes: &n.writes,
-		},
+		survey: &n.survey,
+	}
+	n.survey = edgeSurvey{
+		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, pauser: &n.pauser, authorizer: &n.authorizer,
+		writes: &n.writes,
 	}
 	n.health = healthMonitor{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, router: &n.router,
@@ -220,10 +221,14 @@ func (n *Node) assembleStatus(e *env, p Parts) {
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, disk: &n.disk, verifier: &n.verifier,
 		reads: &n.reads, availability: &n.availability, rollbacks: &n.rollbacks, fence: &n.fence,
 	}
+	n.tokens = tokenChecker{
+		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, router: &n.router, disk: &n.diskStatus,
+		pauser: &n.pauser, availability: &n.availability, fence: &n.fence, joiner: &n.joiner,
+	}
 	n.reporter = reporter{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &n.traffic, cluster: &n.cluster,
 		reports: &n.reports, logKeeper: &n.logKeeper, guard: &n.guard, pauser: &n.pauser,
 		disk: &n.disk, detector: &n.detector, watchdog: &n.watchdog, peers: &n.peers,
-		router: &n.router, availability: &n.availability,
+		router: &n.router, availability: &n.availability, ledger: n.shares.ledger,
 	}
 }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"time"
 )
 
@@ -43,11 +42,6 @@ type SystemClock struct{}
 
 // Wall implements Clock.
 func (SystemClock) Wall() time.Time { return time.Now() }
-
-// HomeTime returns the time on the leader's clock.
-func (n *Node) HomeTime(ctx context.Context) (time.Time, error) {
-	return queryLeader(ctx, &n.router, methodTime, hostTime)
-}
 
 // hostTime serves methodTime. It reads the clock by which a voter checks tokens and certificates.
 func hostTime() (time.Time, error) { return time.Now().UTC(), nil }

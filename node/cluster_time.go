@@ -101,3 +101,9 @@ func (cv *clusterView) stamp() (command.Stamp, time.Time) {
 	s, _ := cv.state.Stamp()
 	return s, wall
 }
+
+// knownLockPause returns for how much longer locks are paused, without reading the state.
+func (t *clusterTime) knownLockPause() time.Duration {
+	until := max(t.locksPausedUntil.Load(), t.witnessesAwaitedUntil.Load())
+	return max(time.Duration(until-int64(t.now())), 0)
+}

@@ -190,3 +190,13 @@ func (c *Config) validate() error {
 func (c *Config) otherAddresses() []string {
 	return slices.DeleteFunc(slices.Clone(c.Join), func(addr string) bool { return addr == c.Self.RaftAddr })
 }
+
+// DiffersFrom reports whether members lists this node with other settings, as it does after a downgrade
+// or on a copy of the data directory.
+func (c *Config) DiffersFrom(members []command.Member) bool {
+	return slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == c.Self.ID && m != c.Self })
+}
+
+// DefaultSessionBytes is the default of Config.SessionBytes. With it, the sessions of a site fit into the
+// one message in which earlier releases send them to an edge.
+const DefaultSessionBytes = 32 << 20

@@ -119,14 +119,6 @@ func recordsOnlyUses(c command.Command) bool {
 	})
 }
 
-// withoutOnce returns the command that c makes idempotent, or c itself if it has no idempotency key.
-func withoutOnce(c command.Command) command.Command {
-	if once, ok := c.(*command.Once); ok {
-		return once.Command
-	}
-	return c
-}
-
 // resultForEdge returns the result of c as an edge may see it. The state machine
 // recognizes a repeated request by a hash that the sender supplies. An edge could therefore present
 // the idempotency key and the hash of another site's transaction together with a harmless command,

@@ -84,3 +84,7 @@ func isUnknownMethod(err error) bool {
 	return errors.Is(err, command.ErrPeer) &&
 		(strings.Contains(err.Error(), "does not support peer method") || strings.Contains(err.Error(), "is not known to this build"))
 }
+
+func errIgnoresEdges(m command.Member) error {
+	return command.ErrCommandLevel.With("%s runs version %s, which does not support edges", m.Name, m.Version)
+}

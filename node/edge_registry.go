@@ -26,9 +26,9 @@ type edgeRegistry struct {
 		leaderRules() (*siteRules, error)
 		checkFeeder(rules *siteRules, member command.Hello, edgeSite string) error
 	}
+	survey *edgeSurvey
 
-	survey edgeSurvey
-	names  nameLocks
+	names nameLocks
 }
 
 // RegisterEdge implements [Node.RegisterEdge].
@@ -158,10 +158,6 @@ func (er *edgeRegistry) admit(ctx context.Context, r command.EdgeRecord, old sto
 		}
 	}
 	return nil
-}
-
-func errIgnoresEdges(m command.Member) error {
-	return command.ErrCommandLevel.With("%s runs version %s, which does not support edges", m.Name, m.Version)
 }
 
 func errNameOfEdge(r command.EdgeRecord) error {
@@ -329,4 +325,24 @@ func commitIfUnchanged(ctx context.Context, writes commandProposer, changes ...c
 		return command.ErrNotLeader.With("the record of an edge was changed concurrently")
 	}
 	return err
+}
+
+// limitNewSite returns the change that withholds the keys of a lost narrowing from a site that has no edge yet.
+func (er *edgeRegistry) limitNewSite(rules *siteRules, site string) ([]command.SettingChange, error) {
+	keys := rules.keptSubset(site)
+	if keys.Includes(rules.edgeRestriction(site).Subset(site)) {
+		return nil, nil
+	}
+	if edges, err := er.survey.registered(site); err != nil || len(edges) > 0 {
+		return nil, err
+	}
+	v, err := er.state.View()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	keys, err = command.WithKeptSubset(v, site, keys)
+	value, _ := json.Marshal(keys) // strings cannot fail to encode
+	er.log.Error("the cluster has lost a narrower site policy, whose prefixes a new site gets", "site", site, "remedy", command.LostSubsetRemedy)
+	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + site, Value: value}}, err
 }

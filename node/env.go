@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -101,3 +102,22 @@ func pause(ctx context.Context) error {
 	retry.Sleep(ctx, retryInterval)
 	return ctx.Err()
 }
+
+// beatsPerHeartbeat is the number of times that a voter pings the leader per Config.Heartbeat.
+// The interval between two pings is called a beat.
+const beatsPerHeartbeat = 20
+
+// ReadOnly says why a node cannot use its data directory.
+type ReadOnly struct {
+	Why error
+	// Replacing is set if the node's owner fetches a new copy of the data whenever it reaches the cluster.
+	Replacing bool
+	// Unapplied holds the readable log entries after the state. They are never served, but may have granted locks.
+	Unapplied []*raft.Log
+}
+
+// startupGrace is the number of heartbeat timeouts for which a node that has just started may wait
+// for a leader and for other members without a warning. The nodes of a cluster rarely start at the same time.
+const startupGrace = 30
+
+const compactionInterval = 2 * time.Second

@@ -17,15 +17,9 @@ const (
 	// expires, so that other writes wait only for a few milliseconds.
 	expiryBatch = 512
 	expiryBytes = 64 << 10
-	// expiryPause is the minimum time between two commands, unless keys are waiting. Keys that expire
-	// within this time share a command.
-	expiryPause = 50 * time.Millisecond
 	// expiryPoll is how often the leader looks for an earlier deadline. It is below command.MinTTL, so
 	// no deadline is missed. A watch would wake the leader at every renewal.
 	expiryPoll = command.MinTTL / 2
-	// expirySpace is the approximate disk space for the three deletes of an expired key, without the
-	// key itself.
-	expirySpace = 512
 	// clockDrift is the share of a duration that is deducted before it counts as cluster time, because
 	// clocks differ slightly in speed.
 	clockDrift = 1000

@@ -3,7 +3,6 @@ package node
 import (
 	"errors"
 	"math"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -13,7 +12,6 @@ import (
 // These constants set how often the leader moves the compaction point. Steps must be large enough
 // to be worth a log entry, and small enough for every node to drop the obsolete records at once.
 const (
-	compactionInterval = 2 * time.Second
 	// The leader compacts in two cases. The first is when compaction would drop at least
 	// 1/compactionParts of the retained revisions. The second is when 1/compactionAgeParts of the
 	// retention age has passed since the last compaction.

@@ -21,8 +21,6 @@ const (
 	reclaimSettle = 3 * time.Second
 	// History is never dropped to free less than 1/reclaimMinShare of the disk reserve.
 	reclaimMinShare = 128
-	// reclaimJournalWait is how long running journals get to copy history before it is dropped.
-	reclaimJournalWait = 30 * time.Second
 )
 
 // reclaimLoop drops abandoned restores, and history whose space is needed, whenever this node is

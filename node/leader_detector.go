@@ -36,9 +36,6 @@ import (
 // election, and Raft's timers handle any failure that the detector misses.
 
 const (
-	// beatsPerHeartbeat is the number of times that a voter pings the leader per Config.Heartbeat.
-	// The interval between two pings is called a beat.
-	beatsPerHeartbeat = 20
 	// silentBeats is the number of beats without a response after which the leader counts as
 	// failed. A process that has just started waits equally long to hear from its first leader.
 	silentBeats = 6

@@ -428,3 +428,6 @@ func (ho *handover) transferWithin(timeout time.Duration, to string) error {
 	defer cancel()
 	return ho.transferLeadership(ctx, to)
 }
+
+// yieldTimeout is how long a leader whose state must be replaced tries to transfer leadership.
+const yieldTimeout = 5 * time.Second

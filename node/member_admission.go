@@ -34,9 +34,9 @@ type roster struct {
 		wait(f raft.Future) error
 	}
 	router *router
+	edges  *edgeRegistry
 
-	edges edgeRegistry
-	turn  chan struct{} // semaphore of capacity 1; see lockMembers
+	turn chan struct{} // semaphore of capacity 1; see lockMembers
 }
 
 // joined is the response to a join request.

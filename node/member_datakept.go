@@ -18,17 +18,6 @@ import (
 // dataKeptTimeout is how long majorityHasData waits for the voters to respond.
 const dataKeptTimeout = 3 * time.Second
 
-// inquiry holds the optional questions in a ping request. Older versions ignore it.
-type inquiry struct {
-	// Disk asks whether the responding node has its data and can write to its disk.
-	Disk bool `json:"disk,omitempty"`
-	// Without, if set, is the name of a member to leave out. It asks whether the other voters that
-	// have their data and can write still form a majority of all voters.
-	Without string `json:"without,omitempty"`
-	// Detached is the report of a detached learner. It asks for the leader's address.
-	Detached *Report `json:"detached,omitempty"`
-}
-
 // DataKept asks the members at the addresses in cfg.Join whether a majority of the voters, not
 // counting this node, has the cluster's data and can write. It returns nil if at least one member
 // confirms that.

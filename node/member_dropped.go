@@ -57,14 +57,6 @@ func (pe *peers) noteIfDropped(from command.Hello) {
 
 func (s callSpan) expired() bool { return time.Since(s.last) > droppedMemory }
 
-// DroppedNodes returns the value of command.ReplicaStatus.DroppedNodes.
-func (n *Node) DroppedNodes() []string {
-	if trails, _ := n.Trails(); trails {
-		return nil // this node's members table may be out of date
-	}
-	return n.peers.droppedNames()
-}
-
 // droppedNames returns the dropped nodes that keep calling, as site/name.
 func (pe *peers) droppedNames() (names []string) {
 	pe.dropped.Lock()

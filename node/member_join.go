@@ -122,25 +122,13 @@ func permanent(err error) bool {
 	return command.Permanent(err) || errors.Is(err, command.ErrForbidden) // see admitMember
 }
 
-// mustExit reports whether the node has to exit after a request to join has failed with err. Another
-// cluster cannot stop a learner that has data, because its site may depend on that data.
-func (c *Config) mustExit(err error, hasData bool) bool {
-	return permanent(err) && (c.Self.Role.MayVote() || !hasData || !fromOtherCluster(err))
-}
-
 // mustExit is like Config.mustExit, but also spares a learner that its own cluster does not take back.
 func (jn *joiner) mustExit(err error) bool {
 	hasData := jn.state.Revision() > 0
 	if hasData && !jn.cfg.Self.Role.MayVote() && !jn.cfg.DiffersFrom(jn.state.Members()) {
 		return permanent(err) && errors.Is(err, command.ErrRemoved)
 	}
-	return jn.cfg.mustExit(err, hasData)
-}
-
-// DiffersFrom reports whether members lists this node with other settings, as it does after a downgrade
-// or on a copy of the data directory.
-func (c *Config) DiffersFrom(members []command.Member) bool {
-	return slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == c.Self.ID && m != c.Self })
+	return mustExit(&jn.cfg, err, hasData)
 }
 
 // report shows a rejection in this node's status, unless the handshake has done so. peer is an address or an ID.
@@ -231,16 +219,11 @@ func (jn *joiner) isKnownMember() bool {
 	return ok
 }
 
-// entry returns the join request for this node.
-func (c *Config) entry(hasData bool) join {
-	return join{Member: c.Self, Datacenter: c.Datacenter, Incarnation: c.Incarnation, HasData: hasData}
-}
-
 // announce sends this node's join request to the leader. If no leader is known, it tries each of
 // knownAddresses.
 func (jn *joiner) announce(ctx context.Context) error {
 	if leader := jn.cluster.leaderID(); leader != "" {
-		_, err := jn.transport.Call(ctx, leader, methodJoin, bytesutil.MustJSON(jn.cfg.entry(jn.state.Revision() > 0)))
+		_, err := jn.transport.Call(ctx, leader, methodJoin, bytesutil.MustJSON(joinRequest(&jn.cfg, jn.state.Revision() > 0)))
 		jn.report(leader, err)
 		return err
 	}
@@ -301,7 +284,7 @@ func (jn *joiner) knownAddresses() []string {
 // disk does not list the current voters. The leader therefore names itself in joined.RefusedBy, and
 // askToJoin then connects to it.
 func (jn *joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
-	answer, err := ask[joined](ctx, jn.transport, addr, methodJoin, jn.cfg.entry(jn.state.Revision() > 0))
+	answer, err := ask[joined](ctx, jn.transport, addr, methodJoin, joinRequest(&jn.cfg, jn.state.Revision() > 0))
 	jn.report(addr, err)
 	if by := answer.RefusedBy; err == nil && by != nil {
 		// Call by address first, because an old disk may not know the leader's address.
@@ -326,4 +309,15 @@ func (jn *joiner) joinAt(ctx context.Context, addr string) error {
 		jn.log.Info("joined the cluster", "cluster", answer.ClusterID)
 	}
 	return nil
+}
+
+// joinRequest returns the join request for this node.
+func joinRequest(c *Config, hasData bool) join {
+	return join{Member: c.Self, Datacenter: c.Datacenter, Incarnation: c.Incarnation, HasData: hasData}
+}
+
+// mustExit reports whether the node has to exit after a request to join has failed with err. Another
+// cluster cannot stop a learner that has data, because its site may depend on that data.
+func mustExit(c *Config, err error, hasData bool) bool {
+	return permanent(err) && (c.Self.Role.MayVote() || !hasData || !fromOtherCluster(err))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"sync"
 	"time"
 
@@ -101,13 +100,6 @@ func (pe *peers) pruneNonMembers() {
 	pe.traffic.prune(gone)
 	pe.reports.prune(gone)
 	pe.watchdog.prune(gone)
-}
-
-// pruneMap locks mu, and deletes the entries of m for which gone returns true.
-func pruneMap[V any](mu sync.Locker, m map[string]V, gone func(id string) bool) {
-	mu.Lock()
-	defer mu.Unlock()
-	maps.DeleteFunc(m, func(id string, _ V) bool { return gone(id) })
 }
 
 // Check implements [Node.Check].
@@ -262,23 +254,6 @@ func (pe *peers) certificateOf(id string) (onlyLearns any, seen bool) {
 	return pe.learnerCertificates.Load(id)
 }
 
-// pong is the response to a ping. It identifies the responding node and its leader.
-type pong struct {
-	ID          string `json:"id"`
-	Incarnation string `json:"incarnation"`
-	// Leader is the ID of the leader that the node knows in Term, which may be the node itself.
-	Leader string `json:"leader"`
-	Term   uint64 `json:"term"`
-	// Disk and Kept answer inquiry.Disk and inquiry.Without. They are unset if the question was not
-	// asked.
-	Disk command.DiskState `json:"disk,omitempty"`
-	Kept *bool             `json:"kept,omitempty"`
-	// LeaderAddr answers inquiry.Detached.
-	LeaderAddr string `json:"leader_addr,omitempty"`
-	// Settled is the result of witnessGate.isSettled.
-	Settled bool `json:"settled,omitempty"`
-}
-
 // run records the progress of the peers, until the node stops. While no leader is known it also
 // contacts the voters, because a node learns that it is rejected only by connecting.
 func (pe *peers) run() {
@@ -304,4 +279,13 @@ func (pe *peers) NoteSecretReplaced() {
 			pe.learnerCertificates.Store(m.ID, oldSecret{})
 		}
 	}
+}
+
+// noteDetached stores the report of a detached learner, and returns the address of the given leader.
+func (pe *peers) noteDetached(from command.Hello, r Report, leader string) string {
+	if _, isMember := pe.cluster.member(from.ID); isMember {
+		pe.reports.detached.Store(from.ID, reported{Report: r, at: pe.cfg.Clock.Steady(), leader: pe.cluster.CommitIndex()})
+	}
+	m, _ := pe.cluster.member(leader)
+	return m.RaftAddr
 }

@@ -21,7 +21,7 @@ func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) erro
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	me := candidate{Member: cfg.Self, ClusterID: clusterID}
-	check := cfg.entry(clusterID != "")
+	check := joinRequest(&cfg, clusterID != "")
 	check.Check = true
 	type result struct {
 		welcome bool
@@ -35,7 +35,7 @@ func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) erro
 		switch v := <-responses; {
 		case v.welcome:
 			return nil // the leader has agreed, so do not wait for slow or dead nodes
-		case v.err != nil && cfg.mustExit(v.err, check.HasData):
+		case v.err != nil && mustExit(&cfg, v.err, check.HasData):
 			return v.err
 		}
 	}

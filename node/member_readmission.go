@@ -18,32 +18,6 @@ type readmissionChange struct {
 	Renewed string                      `json:"renewed,omitempty"`
 }
 
-// Readmit lets a learner or an edge, or all those of a site, renew an expired certificate for a
-// limited time. It returns command.ErrNoTarget if the request matches no such node.
-func (n *Node) Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
-	return n.lockouts.askReadmission(ctx, readmissionChange{Readmit: &r})
-}
-
-// CancelReadmission deletes the readmission of a node, or all those at a site. Certificates that were
-// renewed meanwhile stay valid.
-func (n *Node) CancelReadmission(ctx context.Context, name string) error {
-	_, err := n.lockouts.askReadmission(ctx, readmissionChange{Cancel: name})
-	return err
-}
-
-// CheckReadmitted reports whether a node may renew its expired certificate. If it may not, the leader
-// records that it is waiting. The error is command.ErrWrongCertificate if the node cannot be readmitted.
-func (n *Node) CheckReadmitted(ctx context.Context, e command.ExpiredNode) (bool, error) {
-	r, err := n.lockouts.askReadmission(ctx, readmissionChange{Expired: &e})
-	return err == nil && r.Site != "", err
-}
-
-// ForgetExpired deletes the record that the node with the given name is waiting for a readmission.
-func (n *Node) ForgetExpired(ctx context.Context, name string) error {
-	_, err := n.lockouts.askReadmission(ctx, readmissionChange{Renewed: name})
-	return err
-}
-
 func (lo *lockouts) askReadmission(ctx context.Context, c readmissionChange) (command.Readmission, error) {
 	if m, ok := lo.cluster.member(lo.cluster.leaderID()); ok && m.Level < command.LevelFleets {
 		return command.Readmission{}, command.ErrCommandLevel.With("the leader %s runs version %s, which cannot readmit nodes", m.Name, m.Version)
@@ -223,4 +197,27 @@ func (lo *lockouts) checkReadmitted(ctx context.Context, e command.ExpiredNode, 
 		lo.log.Warn("a node's certificate has expired; readmit it with holdfast operator readmit", "node", e.Name, "site", e.Site, "address", e.Address)
 	}
 	return r, err
+}
+
+// Readmit implements [Node.Readmit].
+func (lo *lockouts) Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
+	return lo.askReadmission(ctx, readmissionChange{Readmit: &r})
+}
+
+// CancelReadmission implements [Node.CancelReadmission].
+func (lo *lockouts) CancelReadmission(ctx context.Context, name string) error {
+	_, err := lo.askReadmission(ctx, readmissionChange{Cancel: name})
+	return err
+}
+
+// CheckReadmitted implements [Node.CheckReadmitted].
+func (lo *lockouts) CheckReadmitted(ctx context.Context, e command.ExpiredNode) (bool, error) {
+	r, err := lo.askReadmission(ctx, readmissionChange{Expired: &e})
+	return err == nil && r.Site != "", err
+}
+
+// ForgetExpired implements [Node.ForgetExpired].
+func (lo *lockouts) ForgetExpired(ctx context.Context, name string) error {
+	_, err := lo.askReadmission(ctx, readmissionChange{Renewed: name})
+	return err
 }

@@ -73,6 +73,9 @@ type Node struct {
 	availability availability
 	prober       prober
 	reporter     reporter
+	tokens       tokenChecker
+	edges        edgeRegistry
+	survey       edgeSurvey
 	events       eventLog
 	traffic      traffic
 }

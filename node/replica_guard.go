@@ -46,6 +46,9 @@ type stateMachine struct {
 	guard *stateGuard
 }
 
+// wrapFSM returns the state machine that Raft must use.
+func (sg *stateGuard) wrapFSM(fsm FSM) raft.BatchingFSM { return stateMachine{fsm, sg} }
+
 func (m stateMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
 // ApplyBatch applies entries once they are on this node's disk. Raft delivers each entry only once,
@@ -100,6 +103,9 @@ type snapshots struct {
 	raft.SnapshotStore
 	guard *stateGuard
 }
+
+// wrapSnapshots returns the snapshot store that Raft must use.
+func (sg *stateGuard) wrapSnapshots(s raft.SnapshotStore) raft.SnapshotStore { return snapshots{s, sg} }
 
 func (s snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	sink, err := s.SnapshotStore.Create(v, index, term, c, cIndex, t)

@@ -16,8 +16,6 @@ const (
 	// rangeTries is the number of refused attempts to fetch only the corrupt ranges before falling back
 	// to a full state transfer. An attempt that reaches no member does not count.
 	rangeTries = 3
-	// yieldTimeout is how long a leader whose state must be replaced tries to transfer leadership.
-	yieldTimeout = 5 * time.Second
 )
 
 // repairer replaces corrupt or diverged state with that of another member.

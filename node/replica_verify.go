@@ -23,17 +23,6 @@ import (
 // majority of the voters agrees with the leader. A leader that differs from a majority transfers
 // leadership, and is then checked like any other member.
 
-// comparison is the result of the leader's comparison of a member's state with its own.
-type comparison uint8
-
-const (
-	unknown   comparison = iota // the leader's history does not include the revision
-	equal                       // same as the leader's
-	differs                     // differs from the leader's and from a majority of the voters
-	disputed                    // differs from the leader's, but no majority agrees with the leader yet
-	unreached                   // the other member has not reached the revision; never sent to another node
-)
-
 // verifier compares the state of the members with the leader's.
 type verifier struct {
 	*env

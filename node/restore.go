@@ -26,9 +26,6 @@ const (
 	stageChunkSize = 128 << 10
 	// stageInFlight is the maximum number of chunks that are being proposed at a time.
 	stageInFlight = 8
-	// restoreTimeout is how long a chunk or the final restore command is retried while the cluster
-	// does not respond. A large snapshot file keeps the nodes busy for longer than Config.Wait.
-	restoreTimeout = 5 * time.Minute
 
 	// buildTimePerChunk scales the timeouts for building the restored state with the size of the
 	// snapshot file. A member gets Config.BuildPatience, plus buildTimePerChunk for each chunk, to

@@ -190,3 +190,7 @@ func (c *lockCarrier) delay(key string, d command.LockDelay) error {
 	rec.Key, rec.Session = key, s.ID
 	return cmp.Or(c.commit(&command.SessionCreate{Session: s}), c.put(command.PutAcquire, rec), c.commit(&command.SessionDestroy{ID: s.ID}))
 }
+
+// restoreTimeout is how long a chunk or the final restore command is retried while the cluster
+// does not respond. A large snapshot file keeps the nodes busy for longer than Config.Wait.
+const restoreTimeout = 5 * time.Minute

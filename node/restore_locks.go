@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -248,20 +247,4 @@ func (rs *restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *c
 	}
 	_, err = change(at, verb, was.Value)
 	return err
-}
-
-// readRecord returns a key's record from this node's state, or the zero value if the key does not
-// exist.
-func readRecord(state StateReader, key string) (command.Record, error) {
-	view, err := state.View()
-	if err != nil {
-		return command.Record{}, err
-	}
-	defer view.Close()
-	rec, err := view.Get(key)
-	if errors.Is(err, command.ErrKeyNotFound) {
-		return command.Record{}, nil
-	}
-	rec.Value = slices.Clone(rec.Value)
-	return rec, err
 }

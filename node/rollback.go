@@ -46,6 +46,7 @@ type rollbackDetector struct {
 	}
 	witnesses *witnessGate
 	lockouts  *lockouts
+	guard     *stateGuard
 
 	jumps int // guarded by turn
 

@@ -125,23 +125,3 @@ func (rb *rollbackDetector) enforce(w command.Witness, lost []command.LostRecord
 	}
 	return err
 }
-
-// limitNewSite returns the change that withholds the keys of a lost narrowing from a site that has no edge yet.
-func (er *edgeRegistry) limitNewSite(rules *siteRules, site string) ([]command.SettingChange, error) {
-	keys := rules.keptSubset(site)
-	if keys.Includes(rules.edgeRestriction(site).Subset(site)) {
-		return nil, nil
-	}
-	if edges, err := er.survey.registered(site); err != nil || len(edges) > 0 {
-		return nil, err
-	}
-	v, err := er.state.View()
-	if err != nil {
-		return nil, err
-	}
-	defer v.Close()
-	keys, err = command.WithKeptSubset(v, site, keys)
-	value, _ := json.Marshal(keys) // strings cannot fail to encode
-	er.log.Error("the cluster has lost a narrower site policy, whose prefixes a new site gets", "site", site, "remedy", command.LostSubsetRemedy)
-	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + site, Value: value}}, err
-}

@@ -10,28 +10,6 @@ import (
 // fencedMemory is how long after a promotion the fenced nodes stay listed, because some never rejoin.
 const fencedMemory = 7 * 24 * time.Hour
 
-// FencedNodes returns the value of command.ReplicaStatus.FencedNodes, if this node leads.
-func (n *Node) FencedNodes() (names []string) {
-	clock := n.cluster.tenure()
-	if clock == nil {
-		return nil
-	}
-	v, err := n.View()
-	if err != nil {
-		return nil
-	}
-	defer v.Close()
-	pause, _, _ := command.ReadLockPause(v) // the pause reports its own errors
-	members := n.cluster.state.Members()
-	for _, name := range pause.Fenced {
-		if time.Duration(clock.now()-pause.Jumped) < fencedMemory && !slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == name }) {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
 // noteFenced adds w to command.LockPause.Fenced if it is a former member. A learner sets its writes aside by itself.
 func (rb *rollbackDetector) noteFenced(w command.Witness) error {
 	_, err := rb.gate.updateLockPause(func(v command.View, p *command.LockPause) bool {
@@ -43,4 +21,26 @@ func (rb *rollbackDetector) noteFenced(w command.Witness) error {
 		return true
 	})
 	return err
+}
+
+// FencedNodes implements [Node.FencedNodes].
+func (rb *rollbackDetector) FencedNodes() (names []string) {
+	clock := rb.cluster.tenure()
+	if clock == nil {
+		return nil
+	}
+	v, err := rb.guard.View()
+	if err != nil {
+		return nil
+	}
+	defer v.Close()
+	pause, _, _ := command.ReadLockPause(v) // the pause reports its own errors
+	members := rb.state.Members()
+	for _, name := range pause.Fenced {
+		if time.Duration(clock.now()-pause.Jumped) < fencedMemory && !slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == name }) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }

@@ -204,3 +204,7 @@ func (rt *router) askLeaderBriefly(ctx context.Context, method uint8, answer any
 	b, err := rt.transport.Call(ctx, leader, method, bytesutil.MustJSON(nil))
 	return err == nil && json.Unmarshal(b, answer) == nil
 }
+
+// surveyTimeout is the timeout for fetching information from another node that is only used for
+// display.
+const surveyTimeout = time.Second

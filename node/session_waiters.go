@@ -15,9 +15,6 @@ import (
 const (
 	// maxWaiters is the maximum number of lock waiters that a node tracks.
 	maxWaiters = 4096
-	// surveyTimeout is the timeout for fetching information from another node that is only used for
-	// display.
-	surveyTimeout = time.Second
 )
 
 // WaiterList tracks the clients of one node that are waiting for locks. Its times are on the

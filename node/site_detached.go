@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -44,11 +45,26 @@ func (fc *fence) reportDetached(ctx context.Context, r Report) error {
 	return fc.facts.fencedOff()
 }
 
-// noteDetached stores the report of a detached learner, and returns the address of the given leader.
-func (pe *peers) noteDetached(from command.Hello, r Report, leader string) string {
-	if _, isMember := pe.cluster.member(from.ID); isMember {
-		pe.reports.detached.Store(from.ID, reported{Report: r, at: pe.cfg.Clock.Steady(), leader: pe.cluster.CommitIndex()})
+// newHomeAddresses returns where a learner may reach a promoted site that it cannot follow, because it
+// is fenced or read-only. It omits the members at other sites, which must not decide about tokens.
+func (fc *fence) newHomeAddresses() []string {
+	if fc.cfg.Self.Role != command.RoleLearner || fc.readOnly == nil && fc.facts.fencedOff() == nil {
+		return nil
 	}
-	m, _ := pe.cluster.member(leader)
-	return m.RaftAddr
+	cluster, members, err := fc.cluster.clusterTable()
+	if err != nil {
+		return nil
+	}
+	newest := command.Fork{Epoch: cluster.Epoch}
+	for _, f := range fc.knownForks() {
+		if f.Epoch > newest.Epoch {
+			newest = f
+		}
+	}
+	if newest.Epoch == cluster.Epoch {
+		return nil
+	}
+	return slices.DeleteFunc(fc.reportAddresses(newest.Site), func(addr string) bool {
+		return slices.ContainsFunc(members, func(m command.Member) bool { return m.RaftAddr == addr && m.Site != newest.Site })
+	})
 }

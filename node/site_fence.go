@@ -35,14 +35,9 @@ type fence struct {
 
 	// heard holds the promotions that peers have reported to a learner, whose disk may not record them.
 	heard atomic.Pointer[[]command.Fork]
-	// homeTurn selects one of newHomeAddresses. It advances when a call fails.
-	homeTurn atomic.Uint64
-	// reportTurn is like homeTurn, for reportDetached.
+	// reportTurn selects the address that reportDetached tries next.
 	reportTurn atomic.Uint64
 }
-
-// HeardForks returns the promotions that peers have reported to this learner since it started.
-func (n *Node) HeardForks() []command.Fork { return n.fence.heardForks() }
 
 func (fc *fence) heardForks() []command.Fork {
 	if forks := fc.heard.Load(); forks != nil {

@@ -10,15 +10,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// origins is the response to methodOrigins. It holds the responding node's cluster and epoch, and
-// the point at which each epoch began.
-type origins struct {
-	ClusterID string          `json:"cluster_id"`
-	Epoch     uint64          `json:"epoch"`
-	Forks     []command.Fork  `json:"forks"`
-	Outages   command.Outages `json:"outages,omitempty"`
-}
-
 func (pm *promotion) origins() origins {
 	id, epoch := pm.identity.Cluster()
 	return origins{ClusterID: id, Epoch: epoch, Forks: command.AllForks(pm.state.Forks(), pm.identity.Forks()), Outages: pm.state.Outages()}

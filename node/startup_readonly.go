@@ -1,21 +1,10 @@
 package node
 
 import (
-	"context"
-
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
-
-// ReadOnly says why a node cannot use its data directory.
-type ReadOnly struct {
-	Why error
-	// Replacing is set if the node's owner fetches a new copy of the data whenever it reaches the cluster.
-	Replacing bool
-	// Unapplied holds the readable log entries after the state. They are never served, but may have granted locks.
-	Unapplied []*raft.Log
-}
 
 // NewReadOnly returns a node that only serves the state in parts, because its data directory cannot be
 // used. The node behaves like one whose disk has failed: it serves stale reads and
@@ -52,14 +41,3 @@ func (noLogs) EntryBytes() uint64                       { return 0 }
 func (noLogs) Bytes(after, last uint64) uint64          { return 0 }
 func (noLogs) SetPeer(string, peerproto.PeerSeen) error { return nil }
 func (noLogs) Peers() map[string]peerproto.PeerSeen     { return nil }
-
-// FetchState updates a state, which belongs to no running node, with a state transfer from the
-// member at addr. If the transfer is interrupted, the next call continues it.
-func FetchState(ctx context.Context, cfg Config, state TransferState, t Transport, addr string) error {
-	if err := cfg.validate(); err != nil {
-		return err
-	}
-	tr := &stateTransfer{env: newEnv(cfg), state: state, transport: t}
-	defer tr.cancel()
-	return tr.repairFrom(ctx, addr, false)
-}

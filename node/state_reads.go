@@ -1,5 +1,12 @@
 package node
 
+import (
+	"errors"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
 // hasResultOf reports whether a write with the given idempotency key has already been applied.
 // Repeating such a write adds no data, and its sender must get the original result.
 func hasResultOf(state StateReader, onceKey string) bool {
@@ -13,4 +20,20 @@ func hasResultOf(state StateReader, onceKey string) bool {
 	defer view.Close()
 	known, err := view.Remembers(onceKey)
 	return err == nil && known
+}
+
+// readRecord returns a key's record from this node's state, or the zero value if the key does not
+// exist.
+func readRecord(state StateReader, key string) (command.Record, error) {
+	view, err := state.View()
+	if err != nil {
+		return command.Record{}, err
+	}
+	defer view.Close()
+	rec, err := view.Get(key)
+	if errors.Is(err, command.ErrKeyNotFound) {
+		return command.Record{}, nil
+	}
+	rec.Value = slices.Clone(rec.Value)
+	return rec, err
 }

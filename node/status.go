@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/node/internal/ledger"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
@@ -48,6 +49,7 @@ type reporter struct {
 		problem(links linkmap.Map, now time.Time) problem
 		results(now time.Time) results
 	}
+	ledger *ledger.Ledger
 
 	lagLog lagLog
 }

@@ -11,10 +11,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// startupGrace is the number of heartbeat timeouts for which a node that has just started may wait
-// for a leader and for other members without a warning. The nodes of a cluster rarely start at the same time.
-const startupGrace = 30
-
 // eventLog logs the changes that an operator needs in order to follow an incident: who leads, when
 // writes begin to fail and when they work again, and which members and sites the leader has lost.
 // It compares successive observations, so each change is logged once.
@@ -153,7 +149,7 @@ type problemEvent struct {
 	begins, ends string
 }
 
-func (k problemKind) event() problemEvent {
+func eventOf(k problemKind) problemEvent {
 	switch k {
 	case problemNoQuorum:
 		return problemEvent{hclog.Error, "quorum lost; writes fail until a majority of the voters is reachable", "quorum regained; writes succeed again"}
@@ -184,7 +180,7 @@ func (ev *eventLog) recordProblem(o observation) {
 		fallthrough
 	case p.kind == noProblem:
 		if !o.inactive {
-			ev.log.Info(ev.problem.event().ends, "leader", ev.leader.name, "after", o.at.Sub(ev.since).Round(time.Second))
+			ev.log.Info(eventOf(ev.problem).ends, "leader", ev.leader.name, "after", o.at.Sub(ev.since).Round(time.Second))
 		}
 	case o.at.Sub(ev.changed) < ev.cfg.Heartbeat:
 		return // the first probe to a new leader may be about to succeed
@@ -198,7 +194,7 @@ func (ev *eventLog) recordProblem(o observation) {
 		if ev.problem == noProblem {
 			ev.since = o.at.Add(-p.lasted)
 		}
-		e := p.kind.event()
+		e := eventOf(p.kind)
 		ev.log.Log(e.level, e.begins, "because", p.text)
 	}
 	ev.problem = p.kind

@@ -1,10 +1,7 @@
 package node
 
 import (
-	"fmt"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -19,12 +16,6 @@ type lockPauseWatch struct {
 	pause    command.LockPause
 	paused   bool
 	until    command.Stamp // the end of the pause at the last observation
-}
-
-// knownLockPause returns for how much longer locks are paused, without reading the state.
-func (t *clusterTime) knownLockPause() time.Duration {
-	until := max(t.locksPausedUntil.Load(), t.witnessesAwaitedUntil.Load())
-	return max(time.Duration(until-int64(t.now())), 0)
 }
 
 // recordLockPause updates the leader's knownLockPause, and logs when a pause begins, is extended and ends.
@@ -84,9 +75,7 @@ func (ev *eventLog) logLockPause(left time.Duration, until command.Stamp) {
 }
 
 const (
-	endlessSessions       = "sessions without a TTL have survived a recovery; any lock that they acquired in the lost writes can get a second holder when the pause ends"
-	endlessSessionsRemedy = "run holdfast journal recover, or run holdfast operator lock-pause indefinite and stop their clients"
-	maxLoggedSessions     = 20
+	endlessSessions = "sessions without a TTL have survived a recovery; any lock that they acquired in the lost writes can get a second holder when the pause ends"
 )
 
 // recordEndlessSessions logs the sessions without a TTL that were created up to the given revision. They can
@@ -102,37 +91,4 @@ func (ev *eventLog) recordEndlessSessions(view command.View, through uint64) {
 	if len(ids) > 0 {
 		ev.log.Warn(endlessSessions, "count", len(ids), "sessions", strings.Join(ids[:min(len(ids), maxLoggedSessions)], ","), "remedy", endlessSessionsRemedy)
 	}
-}
-
-// unprotectedShown is how long the leader's status names the lost locks that it could not pause.
-const unprotectedShown = command.Stamp(time.Hour)
-
-// unprotectedLocks holds command.ReplicaStatus.UnprotectedKeys.
-type unprotectedLocks struct {
-	mu    sync.Mutex
-	names []string // quoted
-	until command.Stamp
-}
-
-func (u *unprotectedLocks) add(keys []string, now command.Stamp) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if now >= u.until {
-		u.names = nil
-	}
-	for _, key := range keys {
-		if name := fmt.Sprintf("%.256q", key); len(u.names) < maxLoggedSessions && !slices.Contains(u.names, name) {
-			u.names = append(u.names, name)
-		}
-		u.until = now + unprotectedShown
-	}
-}
-
-func (u *unprotectedLocks) describe(now command.Stamp) string {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if now >= u.until {
-		return ""
-	}
-	return strings.Join(u.names, ", ")
 }

@@ -88,10 +88,6 @@ func (pb *prober) sendCompact(ctx context.Context, r Report) (p ReadIndex, rest 
 	return p, rest[1:], nil
 }
 
-// divergedReason is the Report.Degraded of a member that serves no reads until it is repaired. The
-// leader recognizes it by its text, which therefore must not change.
-const divergedReason = "its replica has diverged from the leader's"
-
 func (pb *prober) report(staleness time.Duration, known bool) Report {
 	disk := pb.disk.Disk()
 	r := Report{LastIndex: pb.cluster.LastIndex(), LastTerm: pb.cluster.lastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: pb.cfg.LeaderPriority, HistoryFrom: pb.state.HistoryFrom()}

@@ -176,3 +176,25 @@ func (rs *reports) caughtUp(id string) bool {
 func (r *reported) missing() uint64 {
 	return r.leader - min(r.LastIndex, r.leader)
 }
+
+// pruneMap locks mu, and deletes the entries of m for which gone returns true.
+func pruneMap[V any](mu sync.Locker, m map[string]V, gone func(id string) bool) {
+	mu.Lock()
+	defer mu.Unlock()
+	maps.DeleteFunc(m, func(id string, _ V) bool { return gone(id) })
+}
+
+// divergedReason is the Report.Degraded of a member that serves no reads until it is repaired. The
+// leader recognizes it by its text, which therefore must not change.
+const divergedReason = "its replica has diverged from the leader's"
+
+// comparison is the result of the leader's comparison of a member's state with its own.
+type comparison uint8
+
+const (
+	unknown   comparison = iota // the leader's history does not include the revision
+	equal                       // same as the leader's
+	differs                     // differs from the leader's and from a majority of the voters
+	disputed                    // differs from the leader's, but no majority agrees with the leader yet
+	unreached                   // the other member has not reached the revision; never sent to another node
+)

@@ -8,18 +8,18 @@ import (
 	"github.com/holdfast-db/holdfast/internal/share"
 )
 
-// Usage reports who uses the shared resources of the cluster and of all members.
-func (n *Node) Usage(ctx context.Context) (command.Usage, error) {
-	return askLeader(ctx, &n.router, methodAllUsage, struct{}{}, n.gatherUsage)
+// Usage implements [Node.Usage].
+func (re *reporter) Usage(ctx context.Context) (command.Usage, error) {
+	return askLeader(ctx, re.router, methodAllUsage, struct{}{}, re.gatherUsage)
 }
 
-// LocalUsage reports who uses this node and, on the leader, the resources of the whole cluster.
-func (n *Node) LocalUsage(ctx context.Context) (command.Usage, error) {
-	u := n.env.cfg.Meter.Report(n.env.cfg.Self.Name)
-	if !n.cluster.isLeader() {
+// LocalUsage implements [Node.LocalUsage].
+func (re *reporter) LocalUsage(ctx context.Context) (command.Usage, error) {
+	u := re.cfg.Meter.Report(re.cfg.Self.Name)
+	if !re.cluster.isLeader() {
 		return u, nil
 	}
-	shared, err := n.shares.ledger.Report(ctx)
+	shared, err := re.ledger.Report(ctx)
 	if err != nil {
 		return u, command.ErrNotReady.With("the leader has not counted the shared resources yet: %v", err)
 	}
@@ -28,19 +28,19 @@ func (n *Node) LocalUsage(ctx context.Context) (command.Usage, error) {
 }
 
 // gatherUsage implements Usage on the leader.
-func (n *Node) gatherUsage(ctx context.Context, _ struct{}) (command.Usage, error) {
-	own, err := n.LocalUsage(ctx)
-	if err != nil || !n.cluster.isLeader() {
+func (re *reporter) gatherUsage(ctx context.Context, _ struct{}) (command.Usage, error) {
+	own, err := re.LocalUsage(ctx)
+	if err != nil || !re.cluster.isLeader() {
 		return own, cmp.Or[error](err, command.ErrNotLeader)
 	}
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+n.parts.Transport.RoundTrip(""))
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+re.transport.RoundTrip(""))
 	defer cancel()
-	members := n.parts.State.Members()
+	members := re.state.Members()
 	results := fanOut(members, func(m command.Member) command.Usage {
-		if m.ID == n.env.id {
+		if m.ID == re.id {
 			return own
 		}
-		u, err := askMember[command.Usage](ctx, n.parts.Transport, m.ID, methodUsage, nil)
+		u, err := askMember[command.Usage](ctx, re.transport, m.ID, methodUsage, nil)
 		if err != nil {
 			u.Missing = []string{m.Name}
 		}

@@ -304,3 +304,6 @@ func (jr *journalTracker) lateJournals(revision uint64) (late []string, copied b
 	have := jr.AwaitJournals(jr.ctx, running, len(running), revision, reclaimJournalWait)
 	return slices.DeleteFunc(late, func(name string) bool { return slices.Contains(have, name) }), len(have) > 0
 }
+
+// reclaimJournalWait is how long running journals get to copy history before it is dropped.
+const reclaimJournalWait = 30 * time.Second

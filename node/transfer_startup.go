@@ -102,3 +102,14 @@ func (tr *stateTransfer) startupDelta(ctx context.Context) error {
 	}
 	return nil
 }
+
+// FetchState updates a state, which belongs to no running node, with a state transfer from the
+// member at addr. If the transfer is interrupted, the next call continues it.
+func FetchState(ctx context.Context, cfg Config, state TransferState, t Transport, addr string) error {
+	if err := cfg.validate(); err != nil {
+		return err
+	}
+	tr := &stateTransfer{env: newEnv(cfg), state: state, transport: t}
+	defer tr.cancel()
+	return tr.repairFrom(ctx, addr, false)
+}

@@ -35,6 +35,7 @@ type authorizer struct {
 	tasks     interface {
 		hasHeldTask(member, prefix string) (held bool)
 	}
+	router *router
 
 	// cached holds the rules until a setting changes.
 	cached atomic.Pointer[siteRules]

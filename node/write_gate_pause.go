@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -65,19 +64,6 @@ func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 		err = wg.recordGiveUpTime(ctx, giveUp, clock.now())
 	}
 	return res, refused, err
-}
-
-// acquiredLocks returns, by key, the sessions of the locks that c acquires and does not give up again.
-func acquiredLocks(c command.Command) map[string]string {
-	locks := map[string]string{}
-	for op := range command.Ops(c) {
-		if op.Verb == command.VerbLock {
-			locks[op.Key] = op.Session
-		} else if op.Verb == command.VerbUnlock || op.Verb.Deletes() {
-			maps.DeleteFunc(locks, func(key, _ string) bool { return key == op.Key || op.Verb.IsTree() && strings.HasPrefix(key, op.Key) })
-		}
-	}
-	return locks
 }
 
 // replayUnconfirmed returns the stored result of w, whose lock is lost or in doubt, unless that result would

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
@@ -79,3 +80,11 @@ func renewsOrReleases(op *command.TxnOp, rec *command.Record) bool {
 	}
 	return false
 }
+
+// expirySpace is the approximate disk space for the three deletes of an expired key, without the
+// key itself.
+const expirySpace = 512
+
+// expiryPause is the minimum time between two commands, unless keys are waiting. Keys that expire
+// within this time share a command.
+const expiryPause = 50 * time.Millisecond

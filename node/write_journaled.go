@@ -49,12 +49,6 @@ func (jr *journalTracker) mayRequire(c command.Command) bool {
 	return slices.ContainsFunc(all, func(r command.JournalRequirement) bool { return r.AppliesTo(c) })
 }
 
-// markIfRequired sets res.NeedsJournal if c has written a key that may require journals, or will at its
-// turn in the queue of a lock.
-func (pr *proposer) markIfRequired(c command.Command, res *command.Result) {
-	res.NeedsJournal = res.NeedsJournal || (res.OK || res.Queued) && pr.journals.mayRequire(c)
-}
-
 // awaitRequired waits until the required journals have the command c, which was committed at the
 // given revision. It returns command.ErrNotJournaled if they do not confirm that in time.
 func (jr *journalTracker) awaitRequired(ctx context.Context, c command.Command, revision uint64) error {

@@ -289,3 +289,9 @@ func (pr *proposer) answerProposeTraced(ctx context.Context, from command.Hello,
 type commandProposer interface {
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 }
+
+// markIfRequired sets res.NeedsJournal if c has written a key that may require journals, or will at its
+// turn in the queue of a lock.
+func (pr *proposer) markIfRequired(c command.Command, res *command.Result) {
+	res.NeedsJournal = res.NeedsJournal || (res.OK || res.Queued) && pr.journals.mayRequire(c)
+}

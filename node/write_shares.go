@@ -14,9 +14,6 @@ import (
 )
 
 const (
-	// DefaultSessionBytes is the default of Config.SessionBytes. With it, the sessions of a site fit into the
-	// one message in which earlier releases send them to an edge.
-	DefaultSessionBytes = 32 << 20
 	// loginBytes is the capacity of command.ResourceLogins, which is enough for half a million tokens.
 	loginBytes = 256 << 20
 	// recordOverhead is about the size of a system record's name and fixed fields.

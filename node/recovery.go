@@ -1,0 +1,88 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// recovery brings the log and the state into agreement before Raft starts.
+type recovery struct {
+	*env
+	state     StateReader
+	logs      Logs
+	transfers interface {
+		repairAtStart(ctx context.Context, cause error, repaired func() bool) error
+	}
+	localLog interface {
+		applyLog(to uint64) error
+		dropStaleLog() error
+		lastHeldIndex() (uint64, error)
+	}
+}
+
+// reconcileLog makes the log and the state consistent (steps 1 and 2 of New).
+func (rc *recovery) reconcileLog(ctx context.Context) error {
+	first, last, err := rc.logs.Bounds()
+	if err != nil {
+		return fmt.Errorf("read the log's bounds: %w", err)
+	}
+	holds, err := rc.localLog.lastHeldIndex()
+	if err != nil {
+		return err
+	}
+	marker, _ := rc.state.Marker()
+	switch {
+	case marker > last && marker > holds:
+		// Neither the log nor the state reaches an entry that this node once applied. It may also
+		// have lost later entries that it acknowledged, and it cannot tell which.
+		return command.ErrWentBack.With("its state once reached entry %d, but now ends at entry %d, and its log ends at entry %d", marker, holds, last)
+	case last == 0:
+		return nil
+	case first > holds+1:
+		rc.log.Warn("entries are missing between the state and the Raft log; a state transfer is needed first", "log-first", first, "state", holds)
+		gap := command.ErrDamaged.With("the state ends at entry %d, but the Raft log begins at entry %d", holds, first)
+		return rc.transfers.repairAtStart(ctx, gap, func() bool {
+			holds, err := rc.localLog.lastHeldIndex()
+			return err == nil && holds+1 >= first
+		})
+	}
+	return rc.localLog.dropStaleLog()
+}
+
+// replay applies the node's own log up to the commit marker (step 4 of New).
+func (rc *recovery) replay(ctx context.Context) error {
+	marker, _ := rc.state.Marker()
+	applied, err := rc.localLog.lastHeldIndex()
+	if err != nil {
+		return err
+	}
+	_, last, err := rc.logs.Bounds()
+	if err != nil {
+		return fmt.Errorf("read the log's bounds: %w", err)
+	}
+	to := min(marker, last)
+	if to <= applied {
+		return nil
+	}
+	began := time.Now()
+	for {
+		err := rc.localLog.applyLog(to)
+		if errors.Is(err, command.ErrDamaged) {
+			// The node does not serve reads yet, so there is time to fetch the record from a peer.
+			rc.log.Error("found a corrupt record while replaying the Raft log", "error", err)
+			if err = rc.transfers.repairAtStart(ctx, err, func() bool { return len(rc.state.Damaged()) == 0 }); err == nil {
+				continue
+			}
+		}
+		if err != nil {
+			return err
+		}
+		break
+	}
+	rc.log.Info("replayed the Raft log", "from", applied+1, "to", to, "took", time.Since(began))
+	return nil
+}
