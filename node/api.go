@@ -28,27 +28,27 @@ func (n *Node) Fatal() <-chan error { return n.env.Fatal() }
 func (n *Node) Failure() error { return n.env.Failure() }
 
 // IsVoter reports whether the member with the given ID is a voter in the latest Raft configuration.
-func (n *Node) IsVoter(id string) bool { return n.cluster.IsVoter(id) }
+func (n *Node) IsVoter(id string) bool { return n.stack.cluster.IsVoter(id) }
 
 // Learner reports whether this node acts as a learner, which serves default reads from its local
 // state. That is true of a node that was started as a learner, and of a spare while it is not a
 // voter.
-func (n *Node) Learner() bool { return n.cluster.Learner() }
+func (n *Node) Learner() bool { return n.stack.cluster.Learner() }
 
 // KnowsLeader reports whether this node currently knows which node is the leader.
-func (n *Node) KnowsLeader() bool { return n.cluster.KnowsLeader() }
+func (n *Node) KnowsLeader() bool { return n.stack.cluster.KnowsLeader() }
 
 // IsLeader reports whether this node is Raft's leader.
-func (n *Node) IsLeader() bool { return n.cluster.isLeader() }
+func (n *Node) IsLeader() bool { return n.stack.cluster.isLeader() }
 
 // LastContact returns the time since this node last heard from a leader, or 0 if it is the leader.
 // If it has never heard from one, LastContact returns the time since the node started, and ok is
 // false.
-func (n *Node) LastContact() (since time.Duration, ok bool) { return n.cluster.LastContact() }
+func (n *Node) LastContact() (since time.Duration, ok bool) { return n.stack.cluster.LastContact() }
 
 // RoundTrip returns the measured round-trip time from this node to the home site. It is 0 for a
 // node at the home site.
-func (n *Node) RoundTrip() time.Duration { return n.cluster.RoundTrip() }
+func (n *Node) RoundTrip() time.Duration { return n.stack.cluster.RoundTrip() }
 
 // HoldsEntry reports whether the local state is known to end with the entry that has the given
 // index and term, and the Raft log starts after that entry. The node can then accept the following
@@ -57,24 +57,24 @@ func (n *Node) RoundTrip() time.Duration { return n.cluster.RoundTrip() }
 // HoldsEntry returns false if the log still has an entry at that index. If the log's entry has a
 // different term, earlier entries may conflict too, so Raft must replace the log from the first
 // conflict.
-func (n *Node) HoldsEntry(index, term uint64) bool { return n.localLog.HoldsEntry(index, term) }
+func (n *Node) HoldsEntry(index, term uint64) bool { return n.stack.localLog.HoldsEntry(index, term) }
 
 // View opens a view of this node's current state. It returns command.ErrDiverged while the state is
 // known to differ from the leader's, and command.ErrAhead if the state has entries that the cluster
 // has lost.
-func (n *Node) View() (command.View, error) { return n.guard.View() }
+func (n *Node) View() (command.View, error) { return n.stack.guard.View() }
 
 // Export calls fn for every record under prefix, as of the given revision. Revision 0 means the
 // latest one. Export fails in the same cases as [Node.View].
 func (n *Node) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	return n.guard.Export(ctx, prefix, revision, fn)
+	return n.stack.guard.Export(ctx, prefix, revision, fn)
 }
 
 // Archive writes a snapshot file of this node's state. It calls begin with the snapshot's revision,
 // and writes to the writer that begin returns. It fails in the same cases as [Node.View], and with
 // the errors of [StateReader.Archive].
 func (n *Node) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
-	return n.guard.Archive(ctx, begin)
+	return n.stack.guard.Archive(ctx, begin)
 }
 
 // Diverged returns the first revision at which this node's state is known to differ from the
@@ -84,38 +84,38 @@ func (n *Node) Diverged() uint64 { return n.env.facts.Diverged() }
 
 // Divergences returns how often this node's state has been found to differ from the leader's since
 // the node started.
-func (n *Node) Divergences() uint64 { return n.verifier.divergences.Load() }
+func (n *Node) Divergences() uint64 { return n.stack.verifier.divergences.Load() }
 
 // VerifyHistory checks that the revisions of a non-voter are the cluster's, and not those of a
 // history that the voters have lost. It asks the leader only once after each start of this node or
 // of a voter, and does nothing while no leader is known. It returns command.ErrDiverged if the
 // histories differ, and command.ErrBehind if the leader no longer has this node's revision.
-func (n *Node) VerifyHistory(ctx context.Context) error { return n.verifier.VerifyHistory(ctx) }
+func (n *Node) VerifyHistory(ctx context.Context) error { return n.stack.verifier.VerifyHistory(ctx) }
 
 // BeforeAppend returns nil once this node may accept entries from the given leader. A learner first
 // makes sure that they do not overwrite writes that the voters have lost.
-func (n *Node) BeforeAppend(leader string) error { return n.verifier.BeforeAppend(leader) }
+func (n *Node) BeforeAppend(leader string) error { return n.stack.verifier.BeforeAppend(leader) }
 
 // MarkDiverged makes reads fail, and tells open streams to start over. The owner of a read-only node
 // calls it before it replaces the state with one that has a different history.
-func (n *Node) MarkDiverged() { n.verifier.noteDivergence(max(n.parts.State.Revision(), 1)) }
+func (n *Node) MarkDiverged() { n.stack.verifier.noteDivergence(max(n.parts.State.Revision(), 1)) }
 
 // Paused reports whether replication to this node is paused. A voter or a spare is never paused,
 // because the cluster may need it at any time.
-func (n *Node) Paused() bool { return n.pauser.Paused() }
+func (n *Node) Paused() bool { return n.stack.pauser.Paused() }
 
 // Pause stops replication to this node, including any state transfer in progress. The node stays
 // paused across restarts. Pausing a paused node has no effect. Pause returns command.ErrNotLearner
 // if this node is not a learner.
-func (n *Node) Pause(ctx context.Context) error { return n.pauser.Pause(ctx) }
+func (n *Node) Pause(ctx context.Context) error { return n.stack.pauser.Pause(ctx) }
 
 // Resume undoes [Node.Pause] and contacts the voters, so that the leader continues replication
 // immediately. It returns command.ErrNotLearner if this node is not a learner.
-func (n *Node) Resume(ctx context.Context) error { return n.pauser.Resume(ctx) }
+func (n *Node) Resume(ctx context.Context) error { return n.stack.pauser.Resume(ctx) }
 
 // Copy serves a peer's request for a state transfer, by writing the transfer to w.
 func (n *Node) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
-	return n.transfers.Copy(ctx, from, req, w)
+	return n.stack.transfers.Copy(ctx, from, req, w)
 }
 
 // OfferCopy tells a member to fetch the state that it lacks from this node, and returns when the
@@ -128,22 +128,24 @@ func (n *Node) Copy(ctx context.Context, from command.Hello, req []byte, w io.Wr
 // the entries that follow the transfer. The log is still bounded, so that a transfer that takes
 // hours cannot fill the disk. If those entries are gone by the end, the member is offered a second
 // transfer, which is a small delta.
-func (n *Node) OfferCopy(ctx context.Context, to string) error { return n.transfers.OfferCopy(ctx, to) }
+func (n *Node) OfferCopy(ctx context.Context, to string) error {
+	return n.stack.transfers.OfferCopy(ctx, to)
+}
 
 // CaughtUp records how this node caught up with the leader, for [Node.CatchUp] to return.
-func (n *Node) CaughtUp(c command.CatchUp) { n.transfers.CaughtUp(c) }
+func (n *Node) CaughtUp(c command.CatchUp) { n.stack.transfers.CaughtUp(c) }
 
 // CatchUp returns how this node last caught up with the leader: from the log or by a state
 // transfer. It returns the zero value if nothing has been recorded since the node started.
-func (n *Node) CatchUp() command.CatchUp { return n.transfers.CatchUp() }
+func (n *Node) CatchUp() command.CatchUp { return n.stack.transfers.CatchUp() }
 
 // Disk returns the health and the free space of this node's disk. It does not wait for the disk.
-func (n *Node) Disk() command.Disk { return n.disk.Disk() }
+func (n *Node) Disk() command.Disk { return n.stack.disk.Disk() }
 
 // Muted reports whether the transport must suppress this node's messages as a leader. That is the
 // case when its disk is down, so that Raft still considers itself the leader but can neither make
 // progress nor step down.
-func (n *Node) Muted() bool { return n.disk.Muted() }
+func (n *Node) Muted() bool { return n.stack.disk.Muted() }
 
 // Await blocks until this node has applied p.Index.
 //
@@ -157,7 +159,7 @@ func (n *Node) Muted() bool { return n.disk.Muted() }
 // After this node or any voter has started, a non-voter also compares its state with the leader's,
 // because the voters' disks may have been rolled back. Await returns command.ErrDiverged if the
 // states differ.
-func (n *Node) Await(ctx context.Context, p ReadIndex) error { return n.reads.Await(ctx, p) }
+func (n *Node) Await(ctx context.Context, p ReadIndex) error { return n.stack.reads.Await(ctx, p) }
 
 // ReadIndex asks the leader for the index that a read must wait for with [Node.Await]. If lease is
 // false, the leader confirms its leadership after the request has arrived, so the read is
@@ -166,7 +168,7 @@ func (n *Node) Await(ctx context.Context, p ReadIndex) error { return n.reads.Aw
 //
 // ReadIndex waits up to Config.Wait for a leader, and then returns command.ErrNoLeader.
 func (n *Node) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
-	return n.reads.ReadIndex(ctx, lease)
+	return n.stack.reads.ReadIndex(ctx, lease)
 }
 
 // AwaitWrite waits until this node's state reflects a result that [Node.Propose] returned. It
@@ -174,7 +176,7 @@ func (n *Node) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 // failed, or is still behind an earlier write for which the wait timed out. The result is final in
 // either case.
 func (n *Node) AwaitWrite(ctx context.Context, res command.Result) bool {
-	return n.writes.AwaitWrite(ctx, res)
+	return n.stack.writes.AwaitWrite(ctx, res)
 }
 
 // Propose executes a write exactly once, on whichever node is the leader, and returns its result.
@@ -200,24 +202,24 @@ func (n *Node) AwaitWrite(ctx context.Context, res command.Result) bool {
 // if this node is the leader. It rejects the write with command.ErrForbidden, command.ErrNotOnEdge
 // or command.ErrOutsideSubset, after which nothing was written.
 func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, error) {
-	return n.writes.Propose(ctx, c)
+	return n.stack.writes.Propose(ctx, c)
 }
 
 // MayRunJobs reports whether the leader would let this node run a job. The writes argument is true
 // for a job that changes this cluster. A job cannot present the secret of its ACL token to the
 // leader, so when ACLs are enabled, only voters and spares may run such a job.
-func (n *Node) MayRunJobs(writes bool) bool { return n.authorizer.MayRunJobs(writes) }
+func (n *Node) MayRunJobs(writes bool) bool { return n.stack.authorizer.MayRunJobs(writes) }
 
 // Condition returns the status that this node reports to the peers that ping it: its term, whether
 // it is the leader, and the reason why it must not lead, if there is one.
-func (n *Node) Condition() peerproto.Condition { return n.detector.Condition() }
+func (n *Node) Condition() peerproto.Condition { return n.stack.detector.Condition() }
 
 // MayStand reports whether this node may start an election now. If it may, the node reserves the
 // current term for itself, and rejects other voters' requests to reserve that term. The transport
 // calls MayStand for each TimeoutNow message and drops the message if the result is false. Without
 // this check, hashicorp/raft would make even a learner a candidate, and would make a leader or a
 // candidate start a new election.
-func (n *Node) MayStand() bool { return n.detector.MayStand() }
+func (n *Node) MayStand() bool { return n.stack.detector.MayStand() }
 
 // TransferLeader transfers leadership to the voter with the given ID or name, or to the best
 // candidate if to is empty. It returns when that voter is the leader. Writes that arrive in the
@@ -226,24 +228,24 @@ func (n *Node) MayStand() bool { return n.detector.MayStand() }
 // It returns command.ErrNoTarget if the member may not lead, is not caught up, or did not take
 // over, and command.ErrNoLeader if no leader was found.
 func (n *Node) TransferLeader(ctx context.Context, to string) error {
-	return n.handover.TransferLeader(ctx, to)
+	return n.stack.handover.TransferLeader(ctx, to)
 }
 
 // StepDown transfers leadership to another voter, and returns when there is a new leader. It does
 // nothing if this node is not the leader or is the only voter. Writes in flight are finished first.
 // Writes that arrive in the meantime wait and are sent to the new leader, so no write fails because
 // of the transfer.
-func (n *Node) StepDown(ctx context.Context) error { return n.handover.StepDown(ctx) }
+func (n *Node) StepDown(ctx context.Context) error { return n.stack.handover.StepDown(ctx) }
 
 // Unfit returns the reason why this node must not lead even if Raft elects it: it is fenced, it has
 // failed, or its disk is down. It returns nil if there is none. The other voters replace a leader
 // that reports such a reason immediately, even if it can no longer transfer leadership itself.
-func (n *Node) Unfit() error { return n.handover.Unfit() }
+func (n *Node) Unfit() error { return n.stack.handover.Unfit() }
 
 // MayLead reports whether this node may become the leader. It must be a voter in its latest
 // configuration, [Node.Unfit] must return nil, its state must not be known to be wrong, and
 // [Node.Leave] must not have been called.
-func (n *Node) MayLead() bool { return n.handover.MayLead() }
+func (n *Node) MayLead() bool { return n.stack.handover.MayLead() }
 
 // RemovePeer permanently removes the member with the given ID or node address from the cluster. If
 // the member is running, it learns of its removal, and it cannot rejoin under its old identity. A
@@ -253,7 +255,7 @@ func (n *Node) MayLead() bool { return n.handover.MayLead() }
 // RemovePeer returns command.ErrNoTarget if there is no such member, or if the remaining voters
 // would have no healthy majority, and command.ErrNoLeader if no leader was found.
 func (n *Node) RemovePeer(ctx context.Context, id, address string) error {
-	return n.roster.RemovePeer(ctx, id, address)
+	return n.stack.roster.RemovePeer(ctx, id, address)
 }
 
 // RegisterEdge records an edge that has connected to this node, and does nothing if the record is
@@ -269,13 +271,13 @@ func (n *Node) RemovePeer(ctx context.Context, id, address string) error {
 //   - command.ErrNameInUse: a member, an edge of another site or a connected edge has the name.
 //   - command.ErrForbidden: a policy restricts this node's site, so it may not feed edges.
 func (n *Node) RegisterEdge(ctx context.Context, r command.EdgeRecord) error {
-	return n.edges.RegisterEdge(ctx, r)
+	return n.stack.edges.RegisterEdge(ctx, r)
 }
 
 // RemoveEdge permanently removes the edge with the given name, which cannot register again under its
 // old ID. It returns command.ErrNoTarget if there is no such edge.
 func (n *Node) RemoveEdge(ctx context.Context, name string) error {
-	return n.edges.RemoveEdge(ctx, name)
+	return n.stack.edges.RemoveEdge(ctx, name)
 }
 
 // Edges returns the status of the registered edges whose site matches a name or a pattern, as
@@ -283,23 +285,23 @@ func (n *Node) RemoveEdge(ctx context.Context, name string) error {
 // edges, none of which is older than the call. It works without a leader, and contacts no other
 // node if no edge matches.
 func (n *Node) Edges(ctx context.Context, sites string) (command.Edges, error) {
-	return n.survey.selected(ctx, sites)
+	return n.stack.survey.selected(ctx, sites)
 }
 
 // InspectEdge passes an inquiry to the edge that it names, and returns the response. The
 // inquiry travels on the link that the edge has opened. It works without a leader. Its errors are
 // command.ErrUnknownEdge, command.ErrEdgeUnreachable, command.ErrEdgeTooOld and command.ErrCommandLevel.
 func (n *Node) InspectEdge(ctx context.Context, q command.EdgeInquiry) (command.EdgeInspection, error) {
-	return n.edges.InspectEdge(ctx, q)
+	return n.stack.edges.InspectEdge(ctx, q)
 }
 
 // Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no
 // leader was found.
-func (n *Node) Health(ctx context.Context) (command.Health, error) { return n.health.Health(ctx) }
+func (n *Node) Health(ctx context.Context) (command.Health, error) { return n.stack.health.Health(ctx) }
 
 // LocalHealth is like [Node.Health], but uses only this node's Raft configuration and omits the
 // fields that only the leader knows. It works without a leader.
-func (n *Node) LocalHealth() (command.Health, error) { return n.health.LocalHealth() }
+func (n *Node) LocalHealth() (command.Health, error) { return n.stack.health.LocalHealth() }
 
 // LockOut removes a host or all hosts of a site from the cluster, and invalidates their certificates and join tokens.
 // It can be repeated after any error.
@@ -307,24 +309,24 @@ func (n *Node) LocalHealth() (command.Health, error) { return n.health.LocalHeal
 // Errors: command.ErrNoTarget if no member or edge matches, or the cluster needs the voter for its majority;
 // command.ErrCommandLevel if a member would ignore the lockout.
 func (n *Node) LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
-	return n.lockouts.LockOut(ctx, r)
+	return n.stack.lockouts.LockOut(ctx, r)
 }
 
 // LiftLockout deletes the lockout with the given name. The members that it removed stay removed.
 func (n *Node) LiftLockout(ctx context.Context, name string) error {
-	return n.lockouts.LiftLockout(ctx, name)
+	return n.stack.lockouts.LiftLockout(ctx, name)
 }
 
 // RecordJoinToken registers a join token, revokes it if t.Revoked is set, or marks it as used if
 // t.UsedBy is set. A revocation or a use is never undone. Using a token that is revoked or already
 // used fails with command.ErrWrongCertificate.
 func (n *Node) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error {
-	return n.lockouts.RecordJoinToken(ctx, t)
+	return n.stack.lockouts.RecordJoinToken(ctx, t)
 }
 
 // RevokeJoinToken revokes a join token that the cluster has a record of.
 func (n *Node) RevokeJoinToken(ctx context.Context, id string) error {
-	return n.lockouts.RevokeJoinToken(ctx, id)
+	return n.stack.lockouts.RevokeJoinToken(ctx, id)
 }
 
 // Check validates the handshake of a peer. It returns an error if the peer was removed, if its
@@ -338,19 +340,19 @@ func (n *Node) RevokeJoinToken(ctx context.Context, id string) error {
 // A disk can only be rolled back between processes, so each incarnation is checked once, at its
 // first connection. Its later handshakes may arrive out of order, so a lower index in one of them
 // proves nothing.
-func (n *Node) Check(peer command.Hello) error { return n.peers.Check(peer) }
+func (n *Node) Check(peer command.Hello) error { return n.stack.peers.Check(peer) }
 
 // Refused records that a peer has rejected this node's handshake, and why. The peer may have seen
 // more starts or log entries from this node than this node's disk records. This node then concludes
 // that its disk was rolled back, and marks itself as outdated. A voter draws that conclusion only
 // if the peer is a voter too.
-func (n *Node) Refused(by command.Hello, reason error) { n.peers.Refused(by, reason) }
+func (n *Node) Refused(by command.Hello, reason error) { n.stack.peers.Refused(by, reason) }
 
 // Mistaken records that a node of another cluster, which is a voter if votes is set, expects its member want at this
 // node's address. If this node has that member's name, it may have started a second cluster by mistake. It then stops
 // serving, so that clients neither read the wrong store nor write to it.
 func (n *Node) Mistaken(by command.Hello, want string, votes bool) {
-	n.joiner.mistaken(by, want, votes)
+	n.stack.joiner.mistaken(by, want, votes)
 }
 
 // RefusedBecause returns the reason why a peer recently rejected this node's handshake, or "" if
@@ -363,13 +365,13 @@ func (n *Node) WrongCluster() bool { return n.env.facts.WrongCluster() }
 // NoteSecretReplaced records that the cluster secret has been replaced, and that no earlier
 // certificate authority is trusted any more. Until a member connects again, this node does not know
 // whether the member holds the new secret. The caller must then close all encrypted connections.
-func (n *Node) NoteSecretReplaced() { n.peers.NoteSecretReplaced() }
+func (n *Node) NoteSecretReplaced() { n.stack.peers.NoteSecretReplaced() }
 
 // Newer notifies this node of the epochs that another node knows. A new epoch begins each time a
 // site is promoted to be the home site. If any of the epochs is later than this node's own, Newer
 // stores that fact durably before it returns, and this node no longer votes, leads or accepts
 // writes.
-func (n *Node) Newer(forks []command.Fork) { n.fence.Newer(forks) }
+func (n *Node) Newer(forks []command.Fork) { n.stack.fence.Newer(forks) }
 
 // PromoteSite makes site the new home site after the current one is permanently lost. One of its
 // learners, the seed, starts a new epoch from the data of the most advanced learner.
@@ -390,7 +392,7 @@ func (n *Node) Newer(forks []command.Fork) { n.fence.Newer(forks) }
 //
 // After command.ErrOutcomeUnknown, the seed may have accepted the request.
 func (n *Node) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error) {
-	return n.promotion.PromoteSite(ctx, site, confirm, force)
+	return n.stack.promotion.PromoteSite(ctx, site, confirm, force)
 }
 
 // Probe is like [Node.ReadIndex] with a lease, but makes a single attempt. It also sends this
@@ -398,33 +400,35 @@ func (n *Node) PromoteSite(ctx context.Context, site, confirm string, force bool
 // staleness argument is the age of this node's state, and is ignored if the known argument is
 // false.
 func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
-	return n.prober.Probe(ctx, staleness, known)
+	return n.stack.prober.Probe(ctx, staleness, known)
 }
 
 // Status returns this node's current view of itself and of the cluster.
-func (n *Node) Status() command.NodeStatus { return n.reporter.Status() }
+func (n *Node) Status() command.NodeStatus { return n.stack.reporter.Status() }
 
 // Sites returns the sites with their members, and the revision of the members table. It works on
 // any node. The fields that only the leader knows, such as lag and last contact, are fetched from
 // the leader if it responds within a second plus two round trips, and are otherwise reported as
 // unknown. A paused node does not contact the leader.
 func (n *Node) Sites(ctx context.Context) ([]command.Site, uint64, error) {
-	return n.reporter.Sites(ctx)
+	return n.stack.reporter.Sites(ctx)
 }
 
 // RecordLag periodically samples the staleness of replicas until ctx is done. own returns this
 // node's staleness in milliseconds. Each voter records all members, so that the history survives a
 // change of leader. A learner records only itself, which causes no traffic between sites.
-func (n *Node) RecordLag(ctx context.Context, own func() int64) { n.reporter.RecordLag(ctx, own) }
+func (n *Node) RecordLag(ctx context.Context, own func() int64) { n.stack.reporter.RecordLag(ctx, own) }
 
 // LagHistory returns the leader's lag samples of the last hour, or this node's own if no leader
 // responds.
-func (n *Node) LagHistory(ctx context.Context) command.LagHistory { return n.reporter.LagHistory(ctx) }
+func (n *Node) LagHistory(ctx context.Context) command.LagHistory {
+	return n.stack.reporter.LagHistory(ctx)
+}
 
 // Replicas returns the leader's view of each learner. It returns command.ErrNoLeader if no leader
 // was found, and command.ErrPaused if this node is paused.
 func (n *Node) Replicas(ctx context.Context) ([]command.Replica, error) {
-	return n.reporter.Replicas(ctx)
+	return n.stack.reporter.Replicas(ctx)
 }
 
 // RenewSession restarts a session's timer on the leader and returns the session, which will then
@@ -435,20 +439,20 @@ func (n *Node) Replicas(ctx context.Context) ([]command.Replica, error) {
 // command.ErrNoLeader if no leader was found. If ctx names an edge, the renewal is authorized like
 // a write in [Node.Propose].
 func (n *Node) RenewSession(ctx context.Context, id string) (command.Session, error) {
-	return n.sessions.RenewSession(ctx, id)
+	return n.stack.sessions.RenewSession(ctx, id)
 }
 
 // NoteWaiter registers a client that is waiting for the lock on key. The caller calls the returned
 // function when the client stops waiting. [Node.Waiters] lists the client until then, and afterward
 // for the duration that is passed to the function.
 func (n *Node) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
-	return n.sessions.NoteWaiter(key, w)
+	return n.stack.sessions.NoteWaiter(key, w)
 }
 
 // Waiters returns the clients that are waiting for locks at any node. The leader collects them,
 // because remote sites may be unable to reach each other. If no leader responds, the result has
 // only this node's waiters and is marked as partial.
-func (n *Node) Waiters(ctx context.Context) command.Waiters { return n.sessions.Waiters(ctx) }
+func (n *Node) Waiters(ctx context.Context) command.Waiters { return n.stack.sessions.Waiters(ctx) }
 
 // Restore replaces the cluster's keys and settings on all nodes with the contents of a snapshot
 // file, and returns the revision of the restore. Current sessions and the keys that they hold are
@@ -468,7 +472,7 @@ func (n *Node) Waiters(ctx context.Context) command.Waiters { return n.sessions.
 //
 // After command.ErrOutcomeUnknown, the restore may have taken effect.
 func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
-	return n.restorer.Restore(ctx, archive)
+	return n.stack.restorer.Restore(ctx, archive)
 }
 
 // Claim acquires or renews the lease on a task, and reports whether this node holds it. If report
@@ -479,47 +483,47 @@ func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64,
 // A lease does not guarantee mutual exclusion. A holder that was cut off or suspended may still be
 // working when the next holder starts.
 func (n *Node) Claim(ctx context.Context, task string, report []byte) (held bool, err error) {
-	return n.tasks.Claim(ctx, task, report)
+	return n.stack.tasks.Claim(ctx, task, report)
 }
 
 // Duties returns the tasks that the current leader has leased out, sorted by name.
-func (n *Node) Duties(ctx context.Context) ([]command.Duty, error) { return n.tasks.Duties(ctx) }
+func (n *Node) Duties(ctx context.Context) ([]command.Duty, error) { return n.stack.tasks.Duties(ctx) }
 
 // AskJobs passes a request to the Config.Jobs function of the member with the given ID, which may
 // be this node, and returns the response.
 func (n *Node) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
-	return n.tasks.AskJobs(ctx, member, question)
+	return n.stack.tasks.AskJobs(ctx, member, question)
 }
 
 // ReportWitness tells the leader of a revision that the cluster may have lost. If it has, the leader
 // advances the revisions before ReportWitness returns.
 func (n *Node) ReportWitness(ctx context.Context, w command.Witness) error {
-	return n.rollbacks.ReportWitness(ctx, w)
+	return n.stack.rollbacks.ReportWitness(ctx, w)
 }
 
 // AckJournal tells the leader how much history the named journal has stored. It returns the highest
 // revision that any writer has waited for the journals to store. The call is a long poll: it
 // returns as soon as a writer waits for a revision that this journal lacks, or else after a second.
 func (n *Node) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return n.acks.AckJournal(ctx, name, ack)
+	return n.stack.acks.AckJournal(ctx, name, ack)
 }
 
 // AwaitJournals waits until enough of the named journals have the given revision on disk, and
 // returns the names of the journals that have it. The need argument is the number of journals
 // required, and the wait argument is the timeout.
 func (n *Node) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
-	return n.journals.AwaitJournals(ctx, names, need, revision, wait)
+	return n.stack.journals.AwaitJournals(ctx, names, need, revision, wait)
 }
 
 // Journals returns the leader's view of each journal.
 func (n *Node) Journals(ctx context.Context) ([]command.Journal, error) {
-	return n.journals.Journals(ctx)
+	return n.stack.journals.Journals(ctx)
 }
 
 // Leave is like [Node.StepDown], for a node that is about to stop. It also keeps the node from
 // being chosen as the leader again while it finishes its remaining work.
 func (n *Node) Leave(ctx context.Context) error {
-	return n.handover.Leave(ctx)
+	return n.stack.handover.Leave(ctx)
 }
 
 // Counts holds counters of a node's activity since it started.
@@ -539,7 +543,7 @@ type Counts struct {
 
 // Counts returns the current values of this node's counters.
 func (n *Node) Counts() Counts {
-	return Counts{IndexRequests: n.reads.indexRequests.Load(), Rounds: n.reads.roundCount.Load(), HandOvers: n.handover.transferCount.Load(), Unblocked: n.watchdog.steps.Load()}
+	return Counts{IndexRequests: n.stack.reads.indexRequests.Load(), Rounds: n.stack.reads.roundCount.Load(), HandOvers: n.stack.handover.transferCount.Load(), Unblocked: n.stack.watchdog.steps.Load()}
 }
 
 // Watch returns a channel that is closed when the next change of t becomes visible to views, or
@@ -564,69 +568,69 @@ func (n *Node) State() State { return n.parts.State }
 
 // HomeTime returns the time on the leader's clock.
 func (n *Node) HomeTime(ctx context.Context) (time.Time, error) {
-	return queryLeader(ctx, &n.router, methodTime, hostTime)
+	return queryLeader(ctx, &n.stack.router, methodTime, hostTime)
 }
 
 // HeardForks returns the promotions that peers have reported to this learner since it started.
-func (n *Node) HeardForks() []command.Fork { return n.fence.heardForks() }
+func (n *Node) HeardForks() []command.Fork { return n.stack.fence.heardForks() }
 
 // DroppedNodes returns the value of command.ReplicaStatus.DroppedNodes.
 func (n *Node) DroppedNodes() []string {
 	if trails, _ := n.Trails(); trails {
 		return nil // this node's members table may be out of date
 	}
-	return n.peers.droppedNames()
+	return n.stack.peers.droppedNames()
 }
 
 // Login passes a login or a logout to Config.Login on the leader, and returns its response.
 func (n *Node) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	return n.authorizer.Login(ctx, l)
+	return n.stack.authorizer.Login(ctx, l)
 }
 
 // Readmit lets a learner or an edge, or all those of a site, renew an expired certificate for a
 // limited time. It returns command.ErrNoTarget if the request matches no such node.
 func (n *Node) Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
-	return n.lockouts.Readmit(ctx, r)
+	return n.stack.lockouts.Readmit(ctx, r)
 }
 
 // CancelReadmission deletes the readmission of a node, or all those at a site. Certificates that were
 // renewed meanwhile stay valid.
 func (n *Node) CancelReadmission(ctx context.Context, name string) error {
-	return n.lockouts.CancelReadmission(ctx, name)
+	return n.stack.lockouts.CancelReadmission(ctx, name)
 }
 
 // CheckReadmitted reports whether a node may renew its expired certificate. If it may not, the leader
 // records that it is waiting. The error is command.ErrWrongCertificate if the node cannot be readmitted.
 func (n *Node) CheckReadmitted(ctx context.Context, e command.ExpiredNode) (bool, error) {
-	return n.lockouts.CheckReadmitted(ctx, e)
+	return n.stack.lockouts.CheckReadmitted(ctx, e)
 }
 
 // ForgetExpired deletes the record that the node with the given name is waiting for a readmission.
 func (n *Node) ForgetExpired(ctx context.Context, name string) error {
-	return n.lockouts.ForgetExpired(ctx, name)
+	return n.stack.lockouts.ForgetExpired(ctx, name)
 }
 
 // FencedNodes returns the value of command.ReplicaStatus.FencedNodes, if this node leads.
-func (n *Node) FencedNodes() (names []string) { return n.rollbacks.FencedNodes() }
+func (n *Node) FencedNodes() (names []string) { return n.stack.rollbacks.FencedNodes() }
 
 // Usage reports who uses the shared resources of the cluster and of all members.
-func (n *Node) Usage(ctx context.Context) (command.Usage, error) { return n.reporter.Usage(ctx) }
+func (n *Node) Usage(ctx context.Context) (command.Usage, error) { return n.stack.reporter.Usage(ctx) }
 
 // LocalUsage reports who uses this node and, on the leader, the resources of the whole cluster.
 func (n *Node) LocalUsage(ctx context.Context) (command.Usage, error) {
-	return n.reporter.LocalUsage(ctx)
+	return n.stack.reporter.LocalUsage(ctx)
 }
 
 // CannotApply reports whether a failed, stalled or full disk, corruption or a pause may keep this node from applying entries.
-func (n *Node) CannotApply() bool { return n.tokens.CannotApply() }
+func (n *Node) CannotApply() bool { return n.stack.tokens.CannotApply() }
 
 // Trails reports whether this node has been behind the leader, or unable to tell, for a few seconds.
 // responds reports whether the leader has responded to the last freshness probe.
-func (n *Node) Trails() (trails, responds bool) { return n.tokens.Trails() }
+func (n *Node) Trails() (trails, responds bool) { return n.stack.tokens.Trails() }
 
 // CheckTokens passes a request to Config.CheckTokens on the leader, and returns its response. It does
 // not wait for a leader, and does not retry. If search is set, a learner that no leader contacts, as after
 // autopilot has dropped it, tries one of the voters' addresses. That is slow while the learner is cut off.
 func (n *Node) CheckTokens(ctx context.Context, req []byte, search bool) ([]byte, error) {
-	return n.tokens.CheckTokens(ctx, req, search)
+	return n.stack.tokens.CheckTokens(ctx, req, search)
 }

@@ -29,7 +29,7 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 	if err != nil {
 		return nil, err
 	}
-	n.traffic.asked(from.ID, method)
+	n.stack.traffic.asked(from.ID, method)
 	return n.retryWhileTakingOffice(ctx, func() ([]byte, error) { return n.answer(ctx, from, method, req) })
 }
 
@@ -39,9 +39,9 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 // leader that it has already found.
 func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, error)) ([]byte, error) {
 	for {
-		changed := n.cluster.changes()
+		changed := n.stack.cluster.changes()
 		answer, err := do()
-		if !errors.Is(err, command.ErrNotLeader) || !n.cluster.takingOffice() {
+		if !errors.Is(err, command.ErrNotLeader) || !n.stack.cluster.takingOffice() {
 			return answer, err
 		}
 		if !retry.SleepOr(ctx, retryInterval, changed) {
@@ -61,33 +61,33 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		}
 		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate", from.Name)
 	}
-	if err := n.authorizer.authorizeCall(ctx, from, method, req); err != nil {
+	if err := n.stack.authorizer.authorizeCall(ctx, from, method, req); err != nil {
 		return nil, err
 	}
 	if method == methodPing || method == methodJoin || method == methodCheckTokens {
-		n.peers.noteIfDropped(from)
+		n.stack.peers.noteIfDropped(from)
 	}
 	switch method {
 	case methodPropose:
-		return n.writes.answerPropose(ctx, from, req)
+		return n.stack.writes.answerPropose(ctx, from, req)
 	case methodProposeTraced:
-		return n.writes.answerProposeTraced(ctx, from, req)
+		return n.stack.writes.answerProposeTraced(ctx, from, req)
 	case methodTraceEntry:
-		return n.tracer.answerTraceEntry(ctx, req)
+		return n.stack.tracer.answerTraceEntry(ctx, req)
 	case methodTerm:
-		return n.reads.answerTerm(), nil
+		return n.stack.reads.answerTerm(), nil
 	case methodReadIndex, methodLeaseIndex:
-		return n.reads.answerIndex(ctx, from.ID, method == methodLeaseIndex)
+		return n.stack.reads.answerIndex(ctx, from.ID, method == methodLeaseIndex)
 	case methodProbe:
-		return serve(req, func(r Report) ([]byte, error) { return n.prober.answerProbe(ctx, from.ID, r) })
+		return serve(req, func(r Report) ([]byte, error) { return n.stack.prober.answerProbe(ctx, from.ID, r) })
 	case methodCompactProbe:
-		return n.prober.answerCompactProbe(ctx, from.ID, req)
+		return n.stack.prober.answerCompactProbe(ctx, from.ID, req)
 	case methodHello:
-		return serve(req, func(c candidate) ([]byte, error) { return json.Marshal(n.joiner.hello(c)) })
+		return serve(req, func(c candidate) ([]byte, error) { return json.Marshal(n.stack.joiner.hello(c)) })
 	case methodPromise:
-		return serve(req, func(p promise) ([]byte, error) { return nil, n.joiner.accept(p) })
+		return serve(req, func(p promise) ([]byte, error) { return nil, n.stack.joiner.accept(p) })
 	case methodJoin:
-		return n.roster.answerJoin(ctx, from, req)
+		return n.stack.roster.answerJoin(ctx, from, req)
 	case methodPing:
 		var q inquiry
 		if len(req) > 0 {
@@ -95,102 +95,102 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 				return nil, err
 			}
 		}
-		return json.Marshal(n.peers.answerPing(ctx, from, q))
+		return json.Marshal(n.stack.peers.answerPing(ctx, from, q))
 	case methodSites:
-		sites, revision, err := n.reporter.leaderSites()
+		sites, revision, err := n.stack.reporter.leaderSites()
 		return encodeResult(sitesAnswer{Sites: sites, Revision: revision}, err)
 	case methodFetch:
-		return nil, n.transfers.fetch(ctx, from.ID, string(req) == journalsCanWaitFlag)
+		return nil, n.stack.transfers.fetch(ctx, from.ID, string(req) == journalsCanWaitFlag)
 	case methodOfferLineage:
-		return n.verifier.answerOffer(from.ID, req)
+		return n.stack.verifier.answerOffer(from.ID, req)
 	case methodLineage:
-		return n.verifier.answerLineage(req)
+		return n.stack.verifier.answerLineage(req)
 	case methodDecided:
-		return n.writes.answerDecided(ctx, req)
+		return n.stack.writes.answerDecided(ctx, req)
 	case methodRenew:
-		return n.sessions.answerRenew(ctx, req)
+		return n.stack.sessions.answerRenew(ctx, req)
 	case methodReplicas:
-		return encodeResult(n.reporter.replicas())
+		return encodeResult(n.stack.reporter.replicas())
 	case methodLag:
-		return json.Marshal(n.reporter.lagLog.history())
+		return json.Marshal(n.stack.reporter.lagLog.history())
 	case methodTime:
 		return encodeResult(hostTime())
 	case methodUsage:
 		return json.Marshal(n.env.cfg.Meter.Report(n.env.cfg.Self.Name))
 	case methodAllUsage:
-		return answerWith(ctx, req, n.reporter.gatherUsage)
+		return answerWith(ctx, req, n.stack.reporter.gatherUsage)
 	case methodRestoring:
-		return n.restorer.answerRestoring(ctx, req)
+		return n.stack.restorer.answerRestoring(ctx, req)
 	case methodWaiters:
-		return json.Marshal(n.sessions.lockWaiters.List(n.env.cfg.Clock.Steady()))
+		return json.Marshal(n.stack.sessions.lockWaiters.List(n.env.cfg.Clock.Steady()))
 	case methodAllWaiters:
-		return json.Marshal(n.sessions.gatherWaiters(ctx))
+		return json.Marshal(n.stack.sessions.gatherWaiters(ctx))
 	case methodHealth:
-		return encodeResult(n.health.leaderHealth())
+		return encodeResult(n.stack.health.leaderHealth())
 	case methodTransfer:
-		return n.handover.answerTransfer(ctx, req)
+		return n.stack.handover.answerTransfer(ctx, req)
 	case methodRemove:
-		return n.roster.answerRemove(ctx, req)
+		return n.stack.roster.answerRemove(ctx, req)
 	case methodAssessLeader:
 		return answerWith(ctx, req, func(_ context.Context, f leaderView) (leaderView, error) {
-			return n.detector.answerAssessLeader(from.ID, f)
+			return n.stack.detector.answerAssessLeader(from.ID, f)
 		})
 	case methodReserveTerm:
-		return serve(req, func(f leaderView) ([]byte, error) { return n.detector.answerReserveTerm(from.ID, f) })
+		return serve(req, func(f leaderView) ([]byte, error) { return n.stack.detector.answerReserveTerm(from.ID, f) })
 	case methodPromotionStatus:
-		return json.Marshal(n.promotion.promotionStatus(ctx))
+		return json.Marshal(n.stack.promotion.promotionStatus(ctx))
 	case methodPromote:
-		return serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.promotion.acceptPromotion(p) })
+		return serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.stack.promotion.acceptPromotion(p) })
 	case methodClaim:
-		return serve(req, func(c claim) ([]byte, error) { return nil, n.promotion.answerClaim(c) })
+		return serve(req, func(c claim) ([]byte, error) { return nil, n.stack.promotion.answerClaim(c) })
 	case methodOrigins:
-		return json.Marshal(n.promotion.origins())
+		return json.Marshal(n.stack.promotion.origins())
 	case methodBuild:
-		return n.restorer.answerBuild(ctx, req)
+		return n.stack.restorer.answerBuild(ctx, req)
 	case methodRestart:
-		return nil, n.watchdog.answerRestart(ctx, from.ID)
+		return nil, n.stack.watchdog.answerRestart(ctx, from.ID)
 	case methodClaimTask:
-		return answerWith(ctx, req, func(_ context.Context, c taskClaim) (bool, error) { return n.tasks.grantLease(from.ID, c) })
+		return answerWith(ctx, req, func(_ context.Context, c taskClaim) (bool, error) { return n.stack.tasks.grantLease(from.ID, c) })
 	case methodAdmission:
-		return n.lockouts.answerAdmission(ctx, from, req)
+		return n.stack.lockouts.answerAdmission(ctx, from, req)
 	case methodReadmission:
-		return n.lockouts.answerReadmission(ctx, from, req)
+		return n.stack.lockouts.answerReadmission(ctx, from, req)
 	case methodRegisterEdge:
-		return n.edges.answerRegister(ctx, from, req)
+		return n.stack.edges.answerRegister(ctx, from, req)
 	case methodRemoveEdge:
-		return n.edges.answerRemove(ctx, req)
+		return n.stack.edges.answerRemove(ctx, req)
 	case methodEdgeReports:
-		return serve(req, func(sites string) ([]byte, error) { return json.Marshal(n.survey.local(sites)) })
+		return serve(req, func(sites string) ([]byte, error) { return json.Marshal(n.stack.survey.local(sites)) })
 	case methodDeflatedReports:
-		return serve(req, n.survey.answerCompressed)
+		return serve(req, n.stack.survey.answerCompressed)
 	case methodAllEdgeReports:
-		return answerWith(ctx, req, n.survey.gather)
+		return answerWith(ctx, req, n.stack.survey.gather)
 	case methodInspectEdge:
-		return answerWith(ctx, req, n.edges.answerInspect)
+		return answerWith(ctx, req, n.stack.edges.answerInspect)
 	case methodLogin:
 		return answerWith(ctx, req, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
-			return n.authorizer.answerLogin(ctx, from, l)
+			return n.stack.authorizer.answerLogin(ctx, from, l)
 		})
 	case methodCheckTokens:
-		return n.authorizer.answerCheckTokens(from, req)
+		return n.stack.authorizer.answerCheckTokens(from, req)
 	case methodJobs:
-		return n.tasks.answerJobs(ctx, req)
+		return n.stack.tasks.answerJobs(ctx, req)
 	case methodTasks:
-		return answerWith(ctx, req, n.tasks.listTasks)
+		return answerWith(ctx, req, n.stack.tasks.listTasks)
 	case methodAckJournal:
-		return answerWith(ctx, req, n.acks.answerAck)
+		return answerWith(ctx, req, n.stack.acks.answerAck)
 	case methodAwaitJournals:
-		return answerWith(ctx, req, n.journals.awaitAcks)
+		return answerWith(ctx, req, n.stack.journals.awaitAcks)
 	case methodRequired:
-		return answerWith(ctx, req, n.journals.requirementsAt)
+		return answerWith(ctx, req, n.stack.journals.requirementsAt)
 	case methodWitness:
 		return answerWith(ctx, req, func(ctx context.Context, w command.Witness) (struct{}, error) {
-			return struct{}{}, n.rollbacks.ReportWitness(ctx, n.rollbacks.limitTrust(from, w))
+			return struct{}{}, n.stack.rollbacks.ReportWitness(ctx, n.stack.rollbacks.limitTrust(from, w))
 		})
 	case methodJournals:
-		return answerWith(ctx, req, n.journals.listJournals)
+		return answerWith(ctx, req, n.stack.journals.listJournals)
 	case methodTail:
-		return answerWith(ctx, req, func(_ context.Context, t committedTail) (tailPage, error) { return n.localLog.answerTail(t) })
+		return answerWith(ctx, req, func(_ context.Context, t committedTail) (tailPage, error) { return n.stack.localLog.answerTail(t) })
 	default:
 		return nil, fmt.Errorf("this version of holdfast does not support peer method %d", method)
 	}

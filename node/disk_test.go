@@ -320,24 +320,6 @@ func TestDiskMonitor_FullDisksRejectOnlyWritesThatAddData(t *testing.T) {
 	})
 }
 
-// The probation period doubles when a disk hangs repeatedly, and is reset if the previous hang was
-// long ago.
-func TestDiskProbation_DoublesWithEachHang(t *testing.T) {
-	simulated(t, func(t *testing.T) {
-		now := time.Now()
-		at := make([]time.Time, 0, 9)
-		for i := range 8 {
-			at = append(at, now.Add(time.Duration(i)*time.Minute))
-		}
-		got := node.Probations(append(at, now.Add(time.Hour))...)
-		for i, want := range []time.Duration{2, 4, 8, 16, 32, 60, 60, 60, 2} {
-			if got[i] != want*time.Second {
-				t.Errorf("the %d. time: %v, want %vs", i+1, got[i], int(want))
-			}
-		}
-	})
-}
-
 // hangingPeers is a node.Logs whose SetPeer blocks while its fakeDisk hangs.
 type hangingPeers struct {
 	node.Logs

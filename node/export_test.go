@@ -12,7 +12,7 @@ import (
 )
 
 // Raft gives tests direct access to the node's Raft instance.
-func (n *Node) Raft() *raft.Raft { return n.raft.Raft }
+func (n *Node) Raft() *raft.Raft { return n.stack.raft.Raft }
 
 // These are the methods that tests intercept.
 const (
@@ -38,39 +38,28 @@ func MustEncode(v any) []byte { return bytesutil.MustJSON(v) }
 
 // GiveVote and TakeVote promote and demote a member in the way that autopilot does.
 func (n *Node) GiveVote(ctx context.Context, id string) error {
-	return n.pilots.pilot.Load().promote(ctx, id)
+	return n.stack.pilots.pilot.Load().promote(ctx, id)
 }
 func (n *Node) TakeVote(ctx context.Context, id string) error {
-	return n.pilots.pilot.Load().demote(ctx, id)
+	return n.stack.pilots.pilot.Load().demote(ctx, id)
 }
 
 // ReportLate records a member's report as if it had arrived a minute ago, before this node became
 // the leader. Reported reports whether a member's report is stored.
 func (n *Node) ReportLate(id string) {
-	n.reports.record(id, Report{}, equal, n.env.cfg.Clock.Steady()-time.Minute, 0)
+	n.stack.reports.record(id, Report{}, equal, n.env.cfg.Clock.Steady()-time.Minute, 0)
 }
 
 func (n *Node) Reported(id string) bool {
-	_, ok := n.reports.get(id)
+	_, ok := n.stack.reports.get(id)
 	return ok
 }
 
 // Pilots reports whether this node is the leader and is running autopilot.
-func (n *Node) Pilots() bool { return n.pilots.pilot.Load() != nil }
+func (n *Node) Pilots() bool { return n.stack.pilots.pilot.Load() != nil }
 
 // LeaderView is the message in which voters exchange their view of a term.
 type LeaderView = leaderView
-
-// Probations simulates a disk that hangs at each of the given times. For each hang, it returns how
-// long the disk must respond before it counts as healthy again.
-func Probations(at ...time.Time) (all []time.Duration) {
-	var w diskHistory
-	for _, t := range at {
-		w.setProbation(t)
-		all = append(all, w.probation)
-	}
-	return all
-}
 
 // WriteWait is the timeout of AwaitWrite.
 const WriteWait = writeWait
@@ -79,10 +68,10 @@ const WriteWait = writeWait
 // status d. It first records two reports from every other voter. The reports show a healthy disk,
 // and a log that is behind by the number of entries given as lacking.
 func (n *Node) BetterDiskVoter(d command.Disk, lacking uint64) string {
-	others, _ := n.cluster.voters()
-	last := n.raft.LastIndex()
+	others, _ := n.stack.cluster.voters()
+	last := n.stack.raft.LastIndex()
 	for _, id := range slices.Concat(others, others) {
-		n.reports.record(id, Report{LastIndex: last - lacking, Disk: command.DiskOK}, equal, n.env.cfg.Clock.Steady(), last)
+		n.stack.reports.record(id, Report{LastIndex: last - lacking, Disk: command.DiskOK}, equal, n.env.cfg.Clock.Steady(), last)
 	}
-	return n.disk.betterDiskVoter(d)
+	return n.stack.disk.betterDiskVoter(d)
 }

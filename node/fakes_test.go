@@ -5,9 +5,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-
-	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
 // testEnv returns the environment for a component that is tested without a node.
@@ -15,14 +12,6 @@ func testEnv(cfg Config) *env {
 	cfg.Clock, cfg.Log = virtualClock{time.Now()}, hclog.NewNullLogger()
 	return newEnv(cfg)
 }
-
-// roomyDisk is a healthy disk without a reserve, which admits every write.
-type roomyDisk struct{}
-
-func (roomyDisk) Disk() command.Disk                 { return command.Disk{State: command.DiskOK} }
-func (roomyDisk) checkWrite(groupcommit.Write) error { return nil }
-func (roomyDisk) quorumFree(d command.Disk) uint64   { return d.Free }
-func (roomyDisk) usableFree() uint64                 { return 0 }
 
 // fixedRaft is a Raft instance that stays in one state, in term 1. It has no configuration.
 type fixedRaft struct {
@@ -44,5 +33,24 @@ func (f appliedTerm) Term() uint64 { return f.term }
 // testCluster returns the clusterView of a node that is in the given Raft state in term 1. The
 // applied argument is the latest term whose first entry the node has applied.
 func testCluster(state raft.RaftState, applied uint64) *clusterView {
-	return &clusterView{env: testEnv(Config{}), raftState: fixedRaft{state: state}, fsm: appliedTerm{term: applied}}
+	return &testCore(testEnv(Config{}), Parts{FSM: appliedTerm{term: applied}}, fixedRaft{state: state}).cluster
+}
+
+// virtualClock is a Clock for tests in virtual time. They must not use SystemClock, whose cached
+// offset assumes real time.
+type virtualClock struct{ began time.Time }
+
+func (c virtualClock) Steady() time.Duration { return time.Since(c.began) }
+
+func (virtualClock) Wall() time.Time { return time.Now() }
+
+// testCore assembles the core layer on the parts that a test needs, with r in place of a Raft instance.
+func testCore(e *env, p Parts, r raftState) *coreLayer {
+	if p.Logs == nil {
+		p.Logs = struct{ Logs }{}
+	}
+	l := &coreLayer{}
+	l.Assemble(e, p, Callbacks{})
+	l.cluster.raftState = r
+	return l
 }

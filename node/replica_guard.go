@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -25,11 +24,7 @@ type stateGuard struct {
 	state   StateReader
 	raftLog *asynclog.Log
 	cluster *clusterView
-	tracer  interface {
-		applied(tracer trace.Tracer, first, last uint64, began time.Time)
-	}
-	// stateJumped is called when the state has reached index without applying each entry.
-	stateJumped func(index uint64)
+	up      Callbacks
 
 	// stateMu is locked exclusively while the state is replaced under a running Raft instance. It
 	// is read-locked to apply entries, to open a view, and to complete a Raft snapshot.
@@ -58,7 +53,7 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 		return slices.Repeat([]any{error(command.ErrStopping)}, len(l))
 	}
 	if tracer := m.guard.cfg.Tracer; tracer != nil {
-		defer m.guard.tracer.applied(tracer, l[0].Index, l[len(l)-1].Index, time.Now())
+		defer m.guard.up.TraceApplied(tracer, l[0].Index, l[len(l)-1].Index, time.Now())
 	}
 	defer m.guard.facts.repairAwaited.Store(false)
 	backoff := retry.Backoff{Min: applyRetryDelay, Max: applyMaxRetryDelay}
@@ -194,6 +189,6 @@ func (sg *stateGuard) stateError() error {
 // stateReplaced reports that a state transfer has been installed, and returns the state's new index.
 func (sg *stateGuard) stateReplaced() (index uint64) {
 	index, _ = sg.state.Applied()
-	sg.stateJumped(index)
+	sg.up.StateJumped(index)
 	return index
 }

@@ -38,33 +38,33 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 		return nil, err
 	}
 	n := assemble(cfg, parts)
-	if err := n.recovery.reconcileLog(ctx); errors.Is(err, command.ErrWentBack) {
-		n.fence.markOutdated(outdatedBy(err))
+	if err := n.stack.recovery.reconcileLog(ctx); errors.Is(err, command.ErrWentBack) {
+		n.stack.fence.markOutdated(outdatedBy(err))
 		return nil, &Restart{Reason: "this node must rejoin the cluster as a new member", Err: err}
 	} else if err != nil {
 		return nil, err
 	}
-	if err := n.transfers.startupDelta(ctx); err != nil {
+	if err := n.stack.transfers.startupDelta(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.recovery.replay(ctx); err != nil {
+	if err := n.stack.recovery.replay(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.promotion.enterEpoch(ctx); err != nil {
+	if err := n.stack.promotion.enterEpoch(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.localLog.verifyTail(); err != nil {
+	if err := n.stack.localLog.verifyTail(); err != nil {
 		return nil, err
 	}
-	if err := n.joiner.recallPredecessor(); err != nil {
+	if err := n.stack.joiner.recallPredecessor(); err != nil {
 		return nil, err
 	}
 	if err := n.startRaft(); err != nil {
 		return nil, err
 	}
-	n.witnesses.settled.Store(n.cluster.LastIndex() == 0) // a new data directory has not been rolled back
+	n.stack.witnesses.settled.Store(n.stack.cluster.LastIndex() == 0) // a new data directory has not been rolled back
 	if n.env.facts.fencedOff() != nil {
-		n.fence.fenceOff()
+		n.stack.fence.fenceOff()
 	}
 	return n, nil
 }
@@ -81,22 +81,22 @@ func (n *Node) startRaft() error {
 	rc.CommitTimeout = n.env.cfg.CommitInterval
 	rc.MaxAppendEntries = maxAppendEntries
 	rc.SnapshotInterval = 10 * time.Second
-	rc.SnapshotThreshold, rc.TrailingLogs = n.logKeeper.logBudget()
+	rc.SnapshotThreshold, rc.TrailingLogs = n.stack.logKeeper.logBudget()
 	rc.NoSnapshotRestoreOnStart = true // the state file is the snapshot
 	rc.ShutdownOnRemove = false
 	rc.NoLegacyTelemetry = true
 	rc.Logger = n.env.cfg.RaftLog
-	n.parts.Transport.HoldResponses(n.raft.raftLog.WaitDurable)
-	n.parts.Transport.ReadEntriesFrom(n.raft.raftLog)
+	n.parts.Transport.HoldResponses(n.stack.raft.raftLog.WaitDurable)
+	n.parts.Transport.ReadEntriesFrom(n.stack.raft.raftLog)
 	// Wrap the transport to hide its Close method, which hashicorp/raft would call at shutdown. A
 	// node that leaves Raft because its disk has failed still needs to talk to its peers.
-	r, err := raft.NewRaft(rc, n.guard.wrapFSM(n.parts.FSM), n.raft.raftLog, n.parts.Stable,
-		n.guard.wrapSnapshots(n.parts.Snapshots), struct{ Transport }{n.parts.Transport})
+	r, err := raft.NewRaft(rc, n.stack.guard.wrapFSM(n.parts.FSM), n.stack.raft.raftLog, n.parts.Stable,
+		n.stack.guard.wrapSnapshots(n.parts.Snapshots), struct{ Transport }{n.parts.Transport})
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	n.raft.Raft = r
-	go n.raft.raftLog.Run()
+	n.stack.raft.Raft = r
+	go n.stack.raft.raftLog.Run()
 	return nil
 }
 

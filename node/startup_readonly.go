@@ -17,15 +17,15 @@ func NewReadOnly(cfg Config, parts Parts, ro ReadOnly) (*Node, error) {
 	parts.Log, parts.Stable, parts.Logs = empty, empty, noLogs{ro.Why}
 	n := assemble(cfg, parts)
 	n.env.readOnly = &ro
-	n.fence.logStore = raft.NewInmemStore() // Raft must not see these entries
-	if err := n.fence.logStore.StoreLogs(ro.Unapplied); err != nil {
+	n.stack.fence.logStore = raft.NewInmemStore() // Raft must not see these entries
+	if err := n.stack.fence.logStore.StoreLogs(ro.Unapplied); err != nil {
 		return nil, err
 	}
 	// Other components read the configuration from Raft, so it is started and shut down at once.
 	if err := n.startRaft(); err != nil {
 		return nil, err
 	}
-	n.disk.diskFailed(ro.Why)
+	n.stack.disk.diskFailed(ro.Why)
 	return n, nil
 }
 

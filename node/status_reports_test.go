@@ -1,6 +1,13 @@
 package node
 
-import "testing"
+import (
+	"math/rand"
+	"reflect"
+	"testing"
+	"testing/quick"
+
+	"github.com/holdfast-db/holdfast/command"
+)
 
 // After all voters were rolled back, a learner can have revision 17 at index 25, while the idle
 // cluster stays at revision 14.
@@ -29,5 +36,29 @@ func TestReports_KeepTheIndexAtWhichAMemberFirstDiffered(t *testing.T) {
 	rs.record("e1", Report{Revision: 14, Applied: 41}, equal, 0, 41)
 	if member := rs.record("e1", Report{Revision: 18, Applied: 50}, differs, 0, 50); voter.confirms(member.differs, member.differsApplied) {
 		t.Errorf("an old report confirms the leader against %+v", member)
+	}
+}
+
+func TestCompactReport_CarriesEveryField(t *testing.T) {
+	random := rand.New(rand.NewSource(1))
+	for range 20 {
+		value, _ := quick.Value(reflect.TypeFor[Report](), random)
+		want := value.Interface().(Report)
+		want.Active = [2]command.Owner{} // only the home site reports this
+		b := want.encodeCompact()
+		if got, err := decodeCompactReport(append(b, "a later field"...)); err != nil || !reflect.DeepEqual(got, want) {
+			t.Fatalf("got %+v, %v; want %+v", got, err, want)
+		}
+		want.NoEdges, want.Problem, want.FeedsJournal = false, "", false
+		b = want.encodeCompact()
+		b = b[:len(b)-3] // as an older version sends it
+		if got, err := decodeCompactReport(b); err != nil || !reflect.DeepEqual(got, want) {
+			t.Fatalf("from an older version: got %+v, %v; want %+v", got, err, want)
+		}
+		for n := range len(b) {
+			if _, err := decodeCompactReport(b[:n]); err == nil {
+				t.Fatalf("accepted the first %d of %d bytes", n, len(b))
+			}
+		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -44,13 +43,6 @@ func (s *scriptedState) ReceiveTransfer(_ context.Context, r io.Reader) (command
 func echo(_ context.Context, req []byte) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(req)), nil
 }
-
-// virtualClock is a Clock for tests in virtual time. They must not use SystemClock, whose cached
-// offset assumes real time.
-type virtualClock struct{ began time.Time }
-
-func (c virtualClock) Steady() time.Duration { return time.Since(c.began) }
-func (virtualClock) Wall() time.Time         { return time.Now() }
 
 func takeFrom(t *testing.T, s *scriptedState, open opener, check func(c command.CatchUp, err error)) {
 	t.Helper()

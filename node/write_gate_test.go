@@ -105,3 +105,14 @@ func TestWriteGate_RejectsACommandThatAMemberCannotDecode(t *testing.T) {
 		}
 	}
 }
+
+// roomyDisk is a healthy disk without a reserve, which admits every write.
+type roomyDisk struct{}
+
+func (roomyDisk) Disk() command.Disk { return command.Disk{State: command.DiskOK} }
+
+func (roomyDisk) checkWrite(groupcommit.Write) error { return nil }
+
+func (roomyDisk) quorumFree(d command.Disk) uint64 { return d.Free }
+
+func (roomyDisk) usableFree() uint64 { return 0 }

@@ -63,7 +63,7 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 			e := testEnv(Config{Self: command.Member{ID: "follower"}})
 			follower := &proposer{
 				env: e, state: state, pendingWrites: pending.NewTracker(),
-				tracer: &writeTracer{env: e, router: &router{env: e, transport: proposeLink{leader: leader}}},
+				tracer: &writeTracer{env: e, router: &testCore(e, Parts{Transport: proposeLink{leader: leader}}, nil).router},
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
 			defer cancel()

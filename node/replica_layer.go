@@ -1,0 +1,38 @@
+package node
+
+// replicaLayer holds the components of this package, and those of all layers below it.
+type replicaLayer struct {
+	storageLayer
+	shortcuts shortcuts     // chooses a state transfer where it is cheaper than the log
+	verifier  verifier      // compares the members' state with the leader's
+	transfers stateTransfer // sends and receives state transfers
+	repairer  repairer      // replaces corrupt or diverged state
+	recovery  recovery      // reconciles the log and the state before Raft starts
+}
+
+// Assemble builds the components and connects them.
+func (l *replicaLayer) Assemble(e *env, p Parts, up Callbacks) {
+	l.storageLayer.Assemble(e, p, up)
+	l.shortcuts = shortcuts{
+		env: e, state: p.State, logs: p.Logs, snapshots: p.Snapshots, transport: p.Transport, cluster: &l.cluster,
+		disk: &l.disk, reports: &l.reports, journals: &l.journals,
+	}
+	l.verifier = verifier{
+		env: e, state: p.State, transport: p.Transport, cluster: &l.cluster, reports: &l.reports,
+		shortcuts: &l.shortcuts, disk: &l.disk, fence: &l.fence, repairNeeded: make(chan struct{}, 1),
+	}
+	l.verifier.voterStarts.Store(1)
+	if revision := p.Identity.Diverged(); revision != 0 {
+		l.verifier.noteDivergence(revision)
+	}
+	l.transfers = stateTransfer{
+		env: e, state: p.State, logs: p.Logs, identity: p.Identity, transport: p.Transport, traffic: &l.traffic,
+		cluster: &l.cluster, shortcuts: &l.shortcuts, handover: &l.handover, localLog: &l.localLog,
+		logKeeper: &l.logKeeper, guard: &l.guard, pauser: &l.pauser, verifier: &l.verifier, journals: &l.journals,
+	}
+	l.repairer = repairer{
+		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.cluster, handover: &l.handover,
+		verifier: &l.verifier, transfers: &l.transfers, repairNeeded: l.verifier.repairNeeded,
+	}
+	l.recovery = recovery{env: e, state: p.State, logs: p.Logs, transfers: &l.transfers, localLog: &l.localLog}
+}

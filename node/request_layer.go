@@ -1,0 +1,46 @@
+package node
+
+import (
+	"github.com/holdfast-db/holdfast/internal/share"
+	"github.com/holdfast-db/holdfast/node/internal/pending"
+)
+
+// requestLayer holds the components of this package, and those of all layers below it.
+type requestLayer struct {
+	replicaLayer
+	reads      reader      // confirms leadership, and waits for the read index
+	authorizer authorizer  // applies site policies and ACLs to forwarded requests
+	tasks      taskLeases  // assigns background tasks to nodes
+	witnesses  witnessGate // holds back locks while a rollback may come to light
+	gate       writeGate   // applies the quota, the disk reserve and the limits on large writes
+	shares     shareGate   // keeps each team within its shares
+	tracer     writeTracer // passes every write on, and records the spans of traced ones
+	writes     proposer    // sends writes to the leader, and resolves lost responses
+}
+
+// Assemble builds the components and connects them.
+func (l *requestLayer) Assemble(e *env, p Parts, up Callbacks) {
+	l.replicaLayer.Assemble(e, p, up)
+	l.reads = reader{
+		env: e, state: p.State, fsm: p.FSM, identity: p.Identity, transport: p.Transport, cluster: &l.cluster,
+		verifier: &l.verifier, fence: &l.fence, router: &l.router,
+	}
+	l.authorizer = authorizer{env: e, state: p.State, transport: p.Transport, cluster: &l.cluster, guard: &l.guard, tasks: &l.tasks, router: &l.router}
+	l.tasks = taskLeases{env: e, state: p.State, cluster: &l.cluster, authorizer: &l.authorizer, router: &l.router}
+	l.witnesses = witnessGate{
+		env: e, state: p.State, identity: p.Identity, cluster: &l.cluster, turn: make(chan struct{}, 1), requests: make(chan witnessRequest),
+	}
+	l.gate = writeGate{
+		env: e, state: p.State, group: l.group, cluster: &l.cluster, guard: &l.guard,
+		disk: &l.disk, heavy: share.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
+		journals: &l.journals, witnesses: &l.witnesses,
+	}
+	l.shares = shareGate{env: e, state: p.State, cluster: &l.cluster, gate: &l.gate, small: share.NewPacer(), large: share.NewPacer()}
+	l.shares.ledger = l.shares.newLedger()
+	l.tracer = writeTracer{env: e, state: p.State, gate: &l.shares, router: &l.router, notices: map[string]int{}}
+	l.writes = proposer{
+		env: e, state: p.State, transport: p.Transport, group: l.group, pendingWrites: pending.NewTracker(),
+		cluster: &l.cluster, router: &l.router, pauser: &l.pauser, reads: &l.reads, authorizer: &l.authorizer,
+		tracer: &l.tracer, availability: &l.availability, journals: &l.journals,
+	}
+}
