@@ -65,7 +65,7 @@ func (pe *peers) droppedNames() (names []string) {
 	if len(calls) == 0 {
 		return nil
 	}
-	members := pe.cluster.state.Members()
+	members := pe.state.Members()
 	for d, span := range calls {
 		// A learner that has fetched a new copy of the data rejoins with another ID.
 		rejoined := func(m command.Member) bool { return m.ID == d.id || m.Name == d.name && m.RaftAddr == d.addr }

@@ -1,4 +1,4 @@
-package node
+package asynclog_test
 
 import (
 	"strings"
