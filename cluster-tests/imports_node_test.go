@@ -21,13 +21,23 @@ var nodeImports = []rule{
 		"it is tested without a node"},
 	{"node/internal/ledger", []string{"command", "internal/share", "internal/util/retry", "internal/util/wake"},
 		"it counts what the store reports, and needs no cluster"},
-	{"node", []string{
-		"command", "internal/peerproto", "internal/share", "node/internal/ledger", "internal/util/bytesutil", "internal/util/deadline",
-		"internal/util/flight", "internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog",
-		"node/internal/linkmap", "node/internal/pending", "node/internal/promoter",
-		"node/internal/sessiontimer",
+	{"node/internal/core", []string{
+		"command", "internal/peerproto", "internal/share", "internal/util/bytesutil", "internal/util/deadline",
+		"internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog", "node/internal/ledger",
+		"node/internal/linkmap",
 	},
 		"it receives its storage and transport through interfaces, so that tests can replace them"},
+	{"node/internal/coretest", []string{
+		"node/internal/core",
+	},
+		"it has the fakes for the tests of the layers"},
+	{"node", []string{
+		"command", "internal/peerproto", "internal/share", "internal/util/bytesutil", "internal/util/deadline",
+		"internal/util/flight", "internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog",
+		"node/internal/core", "node/internal/ledger", "node/internal/linkmap", "node/internal/pending",
+		"node/internal/promoter", "node/internal/sessiontimer",
+	},
+		"it only assembles, starts and stops the layers"},
 	{"readreplica", []string{"command", "internal/homeclock", "internal/util/deadline", "internal/util/retry", "internal/util/wake", "node"},
 		"it wraps a node, and reaches the store only through that node"},
 	{"readreplica/edge", []string{

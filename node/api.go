@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Fail records err as the reason why this node can no longer take part in the cluster. Only the
@@ -28,27 +29,27 @@ func (n *Node) Fatal() <-chan error { return n.env.Fatal() }
 func (n *Node) Failure() error { return n.env.Failure() }
 
 // IsVoter reports whether the member with the given ID is a voter in the latest Raft configuration.
-func (n *Node) IsVoter(id string) bool { return n.stack.cluster.IsVoter(id) }
+func (n *Node) IsVoter(id string) bool { return n.stack.Cluster.IsVoter(id) }
 
 // Learner reports whether this node acts as a learner, which serves default reads from its local
 // state. That is true of a node that was started as a learner, and of a spare while it is not a
 // voter.
-func (n *Node) Learner() bool { return n.stack.cluster.Learner() }
+func (n *Node) Learner() bool { return n.stack.Cluster.Learner() }
 
 // KnowsLeader reports whether this node currently knows which node is the leader.
-func (n *Node) KnowsLeader() bool { return n.stack.cluster.KnowsLeader() }
+func (n *Node) KnowsLeader() bool { return n.stack.Cluster.KnowsLeader() }
 
 // IsLeader reports whether this node is Raft's leader.
-func (n *Node) IsLeader() bool { return n.stack.cluster.isLeader() }
+func (n *Node) IsLeader() bool { return n.stack.Cluster.IsLeader() }
 
 // LastContact returns the time since this node last heard from a leader, or 0 if it is the leader.
 // If it has never heard from one, LastContact returns the time since the node started, and ok is
 // false.
-func (n *Node) LastContact() (since time.Duration, ok bool) { return n.stack.cluster.LastContact() }
+func (n *Node) LastContact() (since time.Duration, ok bool) { return n.stack.Cluster.LastContact() }
 
 // RoundTrip returns the measured round-trip time from this node to the home site. It is 0 for a
 // node at the home site.
-func (n *Node) RoundTrip() time.Duration { return n.stack.cluster.RoundTrip() }
+func (n *Node) RoundTrip() time.Duration { return n.stack.Cluster.RoundTrip() }
 
 // HoldsEntry reports whether the local state is known to end with the entry that has the given
 // index and term, and the Raft log starts after that entry. The node can then accept the following
@@ -80,7 +81,7 @@ func (n *Node) Archive(ctx context.Context, begin func(revision uint64) io.Write
 // Diverged returns the first revision at which this node's state is known to differ from the
 // leader's, or 0 if no difference is known. [Node.View], [Node.Export] and [Node.Archive] fail
 // until a state transfer has replaced a diverged state.
-func (n *Node) Diverged() uint64 { return n.env.facts.Diverged() }
+func (n *Node) Diverged() uint64 { return n.env.Facts.Diverged() }
 
 // Divergences returns how often this node's state has been found to differ from the leader's since
 // the node started.
@@ -102,16 +103,16 @@ func (n *Node) MarkDiverged() { n.stack.verifier.noteDivergence(max(n.parts.Stat
 
 // Paused reports whether replication to this node is paused. A voter or a spare is never paused,
 // because the cluster may need it at any time.
-func (n *Node) Paused() bool { return n.stack.pauser.Paused() }
+func (n *Node) Paused() bool { return n.stack.Pauser.Paused() }
 
 // Pause stops replication to this node, including any state transfer in progress. The node stays
 // paused across restarts. Pausing a paused node has no effect. Pause returns command.ErrNotLearner
 // if this node is not a learner.
-func (n *Node) Pause(ctx context.Context) error { return n.stack.pauser.Pause(ctx) }
+func (n *Node) Pause(ctx context.Context) error { return n.stack.Pauser.Pause(ctx) }
 
 // Resume undoes [Node.Pause] and contacts the voters, so that the leader continues replication
 // immediately. It returns command.ErrNotLearner if this node is not a learner.
-func (n *Node) Resume(ctx context.Context) error { return n.stack.pauser.Resume(ctx) }
+func (n *Node) Resume(ctx context.Context) error { return n.stack.Pauser.Resume(ctx) }
 
 // Copy serves a peer's request for a state transfer, by writing the transfer to w.
 func (n *Node) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
@@ -357,10 +358,10 @@ func (n *Node) Mistaken(by command.Hello, want string, votes bool) {
 
 // RefusedBecause returns the reason why a peer recently rejected this node's handshake, or "" if
 // none did.
-func (n *Node) RefusedBecause() string { return n.env.facts.RefusedBecause() }
+func (n *Node) RefusedBecause() string { return n.env.Facts.RefusedBecause() }
 
 // WrongCluster reports whether a peer has recently rejected this node as a member of another cluster.
-func (n *Node) WrongCluster() bool { return n.env.facts.WrongCluster() }
+func (n *Node) WrongCluster() bool { return n.env.Facts.WrongCluster() }
 
 // NoteSecretReplaced records that the cluster secret has been replaced, and that no earlier
 // certificate authority is trusted any more. Until a member connects again, this node does not know
@@ -558,17 +559,17 @@ func (n *Node) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
 func (n *Node) SettingsChanged() uint64 { return n.parts.State.SettingsChanged() }
 
 // Clock returns the clock by which the node measures leases and staleness.
-func (n *Node) Clock() Clock { return n.env.cfg.Clock }
+func (n *Node) Clock() core.Clock { return n.env.Cfg.Clock }
 
 // Self returns this node's member record, as given in Config.Self.
-func (n *Node) Self() command.Member { return n.env.cfg.Self }
+func (n *Node) Self() command.Member { return n.env.Cfg.Self }
 
 // State returns the node's store.
-func (n *Node) State() State { return n.parts.State }
+func (n *Node) State() core.State { return n.parts.State }
 
 // HomeTime returns the time on the leader's clock.
 func (n *Node) HomeTime(ctx context.Context) (time.Time, error) {
-	return queryLeader(ctx, &n.stack.router, methodTime, hostTime)
+	return core.QueryLeader(ctx, &n.stack.Router, core.MethodTime, core.HostTime)
 }
 
 // HeardForks returns the promotions that peers have reported to this learner since it started.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Call serves a request from another node. It implements the transport's handler, and blocks until
@@ -21,15 +22,15 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 	}
 	var err error
 	switch method {
-	case methodOnBehalf:
-		ctx, method, req, err = unwrapCall(ctx, req)
-	case methodForEdge:
-		ctx, method, req, err = unwrapForEdge(ctx, req)
+	case core.MethodOnBehalf:
+		ctx, method, req, err = core.UnwrapCall(ctx, req)
+	case core.MethodForEdge:
+		ctx, method, req, err = core.UnwrapForEdge(ctx, req)
 	}
 	if err != nil {
 		return nil, err
 	}
-	n.stack.traffic.asked(from.ID, method)
+	n.stack.Traffic.Asked(from.ID, method)
 	return n.retryWhileTakingOffice(ctx, func() ([]byte, error) { return n.answer(ctx, from, method, req) })
 }
 
@@ -39,24 +40,24 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 // leader that it has already found.
 func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, error)) ([]byte, error) {
 	for {
-		changed := n.stack.cluster.changes()
+		changed := n.stack.Cluster.Changes()
 		answer, err := do()
-		if !errors.Is(err, command.ErrNotLeader) || !n.stack.cluster.takingOffice() {
+		if !errors.Is(err, command.ErrNotLeader) || !n.stack.Cluster.TakingOffice() {
 			return answer, err
 		}
-		if !retry.SleepOr(ctx, retryInterval, changed) {
+		if !retry.SleepOr(ctx, core.RetryInterval, changed) {
 			return nil, err
 		}
 	}
 }
 
 // voterOnlyMethods lists the methods that a peer with a learner's certificate may not call.
-var voterOnlyMethods = []uint8{methodPromise, methodFetch, methodTransfer, methodRemove, methodRemoveEdge, methodAssessLeader, methodReserveTerm, methodPromote, methodClaim, methodTraceEntry, methodRestart, methodOfferLineage}
+var voterOnlyMethods = []uint8{core.MethodPromise, core.MethodFetch, core.MethodTransfer, core.MethodRemove, core.MethodRemoveEdge, core.MethodAssessLeader, core.MethodReserveTerm, core.MethodPromote, core.MethodClaim, core.MethodTraceEntry, core.MethodRestart, core.MethodOfferLineage}
 
 // answer authorizes a request and routes it to the component that serves its method.
 func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
 	if from.MayOnlyLearn && slices.Contains(voterOnlyMethods, method) {
-		if method == methodPromote || method == methodClaim {
+		if method == core.MethodPromote || method == core.MethodClaim {
 			return nil, command.ErrLearnersCertificate(from.Name)
 		}
 		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate", from.Name)
@@ -64,133 +65,133 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	if err := n.stack.authorizer.authorizeCall(ctx, from, method, req); err != nil {
 		return nil, err
 	}
-	if method == methodPing || method == methodJoin || method == methodCheckTokens {
+	if method == core.MethodPing || method == core.MethodJoin || method == core.MethodCheckTokens {
 		n.stack.peers.noteIfDropped(from)
 	}
 	switch method {
-	case methodPropose:
+	case core.MethodPropose:
 		return n.stack.writes.answerPropose(ctx, from, req)
-	case methodProposeTraced:
+	case core.MethodProposeTraced:
 		return n.stack.writes.answerProposeTraced(ctx, from, req)
-	case methodTraceEntry:
+	case core.MethodTraceEntry:
 		return n.stack.tracer.answerTraceEntry(ctx, req)
-	case methodTerm:
+	case core.MethodTerm:
 		return n.stack.reads.answerTerm(), nil
-	case methodReadIndex, methodLeaseIndex:
-		return n.stack.reads.answerIndex(ctx, from.ID, method == methodLeaseIndex)
-	case methodProbe:
-		return serve(req, func(r Report) ([]byte, error) { return n.stack.prober.answerProbe(ctx, from.ID, r) })
-	case methodCompactProbe:
+	case core.MethodReadIndex, core.MethodLeaseIndex:
+		return n.stack.reads.answerIndex(ctx, from.ID, method == core.MethodLeaseIndex)
+	case core.MethodProbe:
+		return core.Serve(req, func(r core.Report) ([]byte, error) { return n.stack.prober.answerProbe(ctx, from.ID, r) })
+	case core.MethodCompactProbe:
 		return n.stack.prober.answerCompactProbe(ctx, from.ID, req)
-	case methodHello:
-		return serve(req, func(c candidate) ([]byte, error) { return json.Marshal(n.stack.joiner.hello(c)) })
-	case methodPromise:
-		return serve(req, func(p promise) ([]byte, error) { return nil, n.stack.joiner.accept(p) })
-	case methodJoin:
+	case core.MethodHello:
+		return core.Serve(req, func(c candidate) ([]byte, error) { return json.Marshal(n.stack.joiner.hello(c)) })
+	case core.MethodPromise:
+		return core.Serve(req, func(p promise) ([]byte, error) { return nil, n.stack.joiner.accept(p) })
+	case core.MethodJoin:
 		return n.stack.roster.answerJoin(ctx, from, req)
-	case methodPing:
-		var q inquiry
+	case core.MethodPing:
+		var q core.Inquiry
 		if len(req) > 0 {
 			if err := json.Unmarshal(req, &q); err != nil {
 				return nil, err
 			}
 		}
 		return json.Marshal(n.stack.peers.answerPing(ctx, from, q))
-	case methodSites:
+	case core.MethodSites:
 		sites, revision, err := n.stack.reporter.leaderSites()
-		return encodeResult(sitesAnswer{Sites: sites, Revision: revision}, err)
-	case methodFetch:
+		return core.EncodeResult(sitesAnswer{Sites: sites, Revision: revision}, err)
+	case core.MethodFetch:
 		return nil, n.stack.transfers.fetch(ctx, from.ID, string(req) == journalsCanWaitFlag)
-	case methodOfferLineage:
+	case core.MethodOfferLineage:
 		return n.stack.verifier.answerOffer(from.ID, req)
-	case methodLineage:
+	case core.MethodLineage:
 		return n.stack.verifier.answerLineage(req)
-	case methodDecided:
+	case core.MethodDecided:
 		return n.stack.writes.answerDecided(ctx, req)
-	case methodRenew:
+	case core.MethodRenew:
 		return n.stack.sessions.answerRenew(ctx, req)
-	case methodReplicas:
-		return encodeResult(n.stack.reporter.replicas())
-	case methodLag:
+	case core.MethodReplicas:
+		return core.EncodeResult(n.stack.reporter.replicas())
+	case core.MethodLag:
 		return json.Marshal(n.stack.reporter.lagLog.history())
-	case methodTime:
-		return encodeResult(hostTime())
-	case methodUsage:
-		return json.Marshal(n.env.cfg.Meter.Report(n.env.cfg.Self.Name))
-	case methodAllUsage:
-		return answerWith(ctx, req, n.stack.reporter.gatherUsage)
-	case methodRestoring:
+	case core.MethodTime:
+		return core.EncodeResult(core.HostTime())
+	case core.MethodUsage:
+		return json.Marshal(n.env.Cfg.Meter.Report(n.env.Cfg.Self.Name))
+	case core.MethodAllUsage:
+		return core.AnswerWith(ctx, req, n.stack.reporter.gatherUsage)
+	case core.MethodRestoring:
 		return n.stack.restorer.answerRestoring(ctx, req)
-	case methodWaiters:
-		return json.Marshal(n.stack.sessions.lockWaiters.List(n.env.cfg.Clock.Steady()))
-	case methodAllWaiters:
+	case core.MethodWaiters:
+		return json.Marshal(n.stack.sessions.lockWaiters.List(n.env.Cfg.Clock.Steady()))
+	case core.MethodAllWaiters:
 		return json.Marshal(n.stack.sessions.gatherWaiters(ctx))
-	case methodHealth:
-		return encodeResult(n.stack.health.leaderHealth())
-	case methodTransfer:
+	case core.MethodHealth:
+		return core.EncodeResult(n.stack.health.leaderHealth())
+	case core.MethodTransfer:
 		return n.stack.handover.answerTransfer(ctx, req)
-	case methodRemove:
+	case core.MethodRemove:
 		return n.stack.roster.answerRemove(ctx, req)
-	case methodAssessLeader:
-		return answerWith(ctx, req, func(_ context.Context, f leaderView) (leaderView, error) {
+	case core.MethodAssessLeader:
+		return core.AnswerWith(ctx, req, func(_ context.Context, f leaderView) (leaderView, error) {
 			return n.stack.detector.answerAssessLeader(from.ID, f)
 		})
-	case methodReserveTerm:
-		return serve(req, func(f leaderView) ([]byte, error) { return n.stack.detector.answerReserveTerm(from.ID, f) })
-	case methodPromotionStatus:
+	case core.MethodReserveTerm:
+		return core.Serve(req, func(f leaderView) ([]byte, error) { return n.stack.detector.answerReserveTerm(from.ID, f) })
+	case core.MethodPromotionStatus:
 		return json.Marshal(n.stack.promotion.promotionStatus(ctx))
-	case methodPromote:
-		return serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.stack.promotion.acceptPromotion(p) })
-	case methodClaim:
-		return serve(req, func(c claim) ([]byte, error) { return nil, n.stack.promotion.answerClaim(c) })
-	case methodOrigins:
+	case core.MethodPromote:
+		return core.Serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.stack.promotion.acceptPromotion(p) })
+	case core.MethodClaim:
+		return core.Serve(req, func(c claim) ([]byte, error) { return nil, n.stack.promotion.answerClaim(c) })
+	case core.MethodOrigins:
 		return json.Marshal(n.stack.promotion.origins())
-	case methodBuild:
+	case core.MethodBuild:
 		return n.stack.restorer.answerBuild(ctx, req)
-	case methodRestart:
+	case core.MethodRestart:
 		return nil, n.stack.watchdog.answerRestart(ctx, from.ID)
-	case methodClaimTask:
-		return answerWith(ctx, req, func(_ context.Context, c taskClaim) (bool, error) { return n.stack.tasks.grantLease(from.ID, c) })
-	case methodAdmission:
+	case core.MethodClaimTask:
+		return core.AnswerWith(ctx, req, func(_ context.Context, c taskClaim) (bool, error) { return n.stack.tasks.grantLease(from.ID, c) })
+	case core.MethodAdmission:
 		return n.stack.lockouts.answerAdmission(ctx, from, req)
-	case methodReadmission:
+	case core.MethodReadmission:
 		return n.stack.lockouts.answerReadmission(ctx, from, req)
-	case methodRegisterEdge:
+	case core.MethodRegisterEdge:
 		return n.stack.edges.answerRegister(ctx, from, req)
-	case methodRemoveEdge:
+	case core.MethodRemoveEdge:
 		return n.stack.edges.answerRemove(ctx, req)
-	case methodEdgeReports:
-		return serve(req, func(sites string) ([]byte, error) { return json.Marshal(n.stack.survey.local(sites)) })
-	case methodDeflatedReports:
-		return serve(req, n.stack.survey.answerCompressed)
-	case methodAllEdgeReports:
-		return answerWith(ctx, req, n.stack.survey.gather)
-	case methodInspectEdge:
-		return answerWith(ctx, req, n.stack.edges.answerInspect)
-	case methodLogin:
-		return answerWith(ctx, req, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
+	case core.MethodEdgeReports:
+		return core.Serve(req, func(sites string) ([]byte, error) { return json.Marshal(n.stack.survey.local(sites)) })
+	case core.MethodDeflatedReports:
+		return core.Serve(req, n.stack.survey.answerCompressed)
+	case core.MethodAllEdgeReports:
+		return core.AnswerWith(ctx, req, n.stack.survey.gather)
+	case core.MethodInspectEdge:
+		return core.AnswerWith(ctx, req, n.stack.edges.answerInspect)
+	case core.MethodLogin:
+		return core.AnswerWith(ctx, req, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
 			return n.stack.authorizer.answerLogin(ctx, from, l)
 		})
-	case methodCheckTokens:
+	case core.MethodCheckTokens:
 		return n.stack.authorizer.answerCheckTokens(from, req)
-	case methodJobs:
+	case core.MethodJobs:
 		return n.stack.tasks.answerJobs(ctx, req)
-	case methodTasks:
-		return answerWith(ctx, req, n.stack.tasks.listTasks)
-	case methodAckJournal:
-		return answerWith(ctx, req, n.stack.acks.answerAck)
-	case methodAwaitJournals:
-		return answerWith(ctx, req, n.stack.journals.awaitAcks)
-	case methodRequired:
-		return answerWith(ctx, req, n.stack.journals.requirementsAt)
-	case methodWitness:
-		return answerWith(ctx, req, func(ctx context.Context, w command.Witness) (struct{}, error) {
+	case core.MethodTasks:
+		return core.AnswerWith(ctx, req, n.stack.tasks.listTasks)
+	case core.MethodAckJournal:
+		return core.AnswerWith(ctx, req, n.stack.acks.answerAck)
+	case core.MethodAwaitJournals:
+		return core.AnswerWith(ctx, req, n.stack.journals.awaitAcks)
+	case core.MethodRequired:
+		return core.AnswerWith(ctx, req, n.stack.journals.requirementsAt)
+	case core.MethodWitness:
+		return core.AnswerWith(ctx, req, func(ctx context.Context, w command.Witness) (struct{}, error) {
 			return struct{}{}, n.stack.rollbacks.ReportWitness(ctx, n.stack.rollbacks.limitTrust(from, w))
 		})
-	case methodJournals:
-		return answerWith(ctx, req, n.stack.journals.listJournals)
-	case methodTail:
-		return answerWith(ctx, req, func(_ context.Context, t committedTail) (tailPage, error) { return n.stack.localLog.answerTail(t) })
+	case core.MethodJournals:
+		return core.AnswerWith(ctx, req, n.stack.journals.listJournals)
+	case core.MethodTail:
+		return core.AnswerWith(ctx, req, func(_ context.Context, t committedTail) (tailPage, error) { return n.stack.localLog.answerTail(t) })
 	default:
 		return nil, fmt.Errorf("this version of holdfast does not support peer method %d", method)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A disk that fails returns errors, but a disk that hangs does not. Raft's main loop then blocks in
@@ -48,14 +49,14 @@ const (
 // diskMonitor monitors this node's disk, and moves leadership away when the disk hangs, fails,
 // slows down or fills up.
 type diskMonitor struct {
-	*diskStatus
-	state     StateReader
-	transport Caller
+	*core.DiskStatus
+	state     core.StateReader
+	transport core.Caller
 	failed    <-chan error
 	group     *groupcommit.Group
-	cluster   *clusterView
-	reports   *reports
-	raft      interface{ shutdownRaft() error }
+	cluster   *core.ClusterView
+	reports   *core.Reports
+	raft      interface{ ShutdownRaft() error }
 	fence     interface{ isDetached() bool }
 	handover  interface {
 		sendTimeoutNow(id string) error
@@ -89,7 +90,7 @@ func (dm *diskMonitor) Muted() bool { return dm.mute.Load() }
 // run checks the disk every diskPeriod, until the node stops.
 func (dm *diskMonitor) run() {
 	var w diskHistory
-	retry.Every(dm.ctx, diskPeriod, func() { dm.checkDisk(&w, dm.Disk(), time.Now()) })
+	retry.Every(dm.Ctx, diskPeriod, func() { dm.checkDisk(&w, dm.Disk(), time.Now()) })
 }
 
 // awaitDiskFailure handles the errors of the storage layer until the node stops.
@@ -98,7 +99,7 @@ func (dm *diskMonitor) awaitDiskFailure() {
 		select {
 		case err := <-dm.failed:
 			dm.diskFailed(err)
-		case <-dm.ctx.Done():
+		case <-dm.Ctx.Done():
 			return
 		}
 	}
@@ -118,7 +119,7 @@ type diskHistory struct {
 // checkDisk reacts to the current state d of the disk. It updates this node's eligibility to lead,
 // and gives up leadership if necessary.
 func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) {
-	if dm.cluster.isLeader() {
+	if dm.cluster.IsLeader() {
 		dm.led.Store(&leading{dm.cluster.CurrentTerm(), now})
 		dm.lastQuorumFull.Store(dm.quorumIsFull())
 		dm.lastQuorumFree.Store(dm.quorumFree(d))
@@ -128,7 +129,7 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 	}
 	before := dm.now.Swap(&d)
 	if before == nil || before.State != d.State {
-		dm.cluster.notify()
+		dm.cluster.Notify()
 	}
 	stalled := d.State == command.DiskStalled
 	switch {
@@ -142,29 +143,29 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 		dm.muteLeader()
 		// Voters start an election as soon as they hear that this node must not lead. Notify the
 		// chosen successor before that is published.
-		if term := dm.cluster.CurrentTerm(); dm.cluster.isLeader() && w.passed != term {
+		if term := dm.cluster.CurrentTerm(); dm.cluster.IsLeader() && w.passed != term {
 			w.passed = term
 			dm.forceTransfer()
 		}
-		if dm.ineligible.Load() == nil {
+		if dm.Ineligible.Load() == nil {
 			why := error(command.ErrNotLeader.With("its disk is %s: an attempt to %s has been running for %v", d.State, d.Call, d.Stalled.Round(time.Millisecond)))
-			dm.ineligible.Store(&why)
+			dm.Ineligible.Store(&why)
 		}
 		if now.Sub(w.sought) > findLeaderPeriod {
 			w.sought = now
-			dm.spawn(dm.findLeader)
+			dm.Spawn(dm.findLeader)
 		}
 		return
 	}
 	dm.mute.Store(false)
-	dm.cluster.setLeaderHint(nil)
-	dm.ineligible.Store(nil)
-	dm.unsteady.Store(now.Before(w.until))
+	dm.cluster.SetLeaderHint(nil)
+	dm.Ineligible.Store(nil)
+	dm.Unsteady.Store(now.Before(w.until))
 	rest := diskTransferInterval
 	if d.State == command.DiskFull {
 		rest = fullDiskTransferInterval
 	}
-	if dm.cluster.isLeader() && now.Sub(w.tried) > rest && !d.State.Well() {
+	if dm.cluster.IsLeader() && now.Sub(w.tried) > rest && !d.State.Well() {
 		if to := dm.betterDiskVoter(d); to != "" {
 			w.tried = now
 			dm.transferForDisk(to, d)
@@ -176,7 +177,7 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 // are waiting to be proposed.
 func (dm *diskMonitor) diskHangs(w *diskHistory, d command.Disk, now time.Time) {
 	w.setProbation(now)
-	dm.log.Error("the disk is stalled", "call", d.Call, "since", d.Stalled.Round(time.Millisecond))
+	dm.Log.Error("the disk is stalled", "call", d.Call, "since", d.Stalled.Round(time.Millisecond))
 	dm.group.RejectPending()
 }
 
@@ -192,24 +193,24 @@ func (w *diskHistory) setProbation(now time.Time) {
 
 // diskRecovered starts the probation period after the blocked call has returned.
 func (dm *diskMonitor) diskRecovered(w *diskHistory, now time.Time) {
-	dm.unsteady.Store(true)
+	dm.Unsteady.Store(true)
 	w.until = now.Add(w.probation)
-	dm.log.Warn("the disk responds again", "after", now.Sub(w.stalledAt).Round(time.Millisecond), "probation", w.probation)
-	dm.cluster.notify()
+	dm.Log.Warn("the disk responds again", "after", now.Sub(w.stalledAt).Round(time.Millisecond), "probation", w.probation)
+	dm.cluster.Notify()
 }
 
 // muteLeader suppresses this node's Raft messages if the node leads while its disk is down, so that
 // the followers elect another leader. It does not suppress them if the disks of all other voters
 // are down too, because none of those voters would be a better leader.
 func (dm *diskMonitor) muteLeader() {
-	dm.mute.Store(dm.cluster.isLeader() && dm.replaceable())
+	dm.mute.Store(dm.cluster.IsLeader() && dm.replaceable())
 }
 
 // replaceable reports whether there is another voter whose disk is not known to be down.
 func (dm *diskMonitor) replaceable() bool {
-	others, _ := dm.cluster.voters()
+	others, _ := dm.cluster.Voters()
 	return slices.ContainsFunc(others, func(id string) bool {
-		r, ok := dm.reports.get(id)
+		r, ok := dm.reports.Get(id)
 		return !ok || !r.Disk.Down()
 	})
 }
@@ -227,19 +228,19 @@ func (dm *diskMonitor) forceTransfer() {
 	dm.mute.Store(true)
 	others := dm.handover.transferCandidates()
 	logged := make(chan struct{})
-	dm.spawn(func() {
+	dm.Spawn(func() {
 		for i, id := range others {
 			err := dm.handover.sendTimeoutNow(id)
 			if i == 0 {
 				close(logged)
 			}
 			if err != nil {
-				dm.log.Warn("another voter did not take over leadership", "name", dm.cluster.nameOf(id), "id", id, "error", err)
+				dm.Log.Warn("another voter did not take over leadership", "name", dm.cluster.NameOf(id), "id", id, "error", err)
 				continue
 			}
-			dm.log.Warn("transferred leadership because of a disk fault", "to", dm.cluster.nameOf(id))
+			dm.Log.Warn("transferred leadership because of a disk fault", "to", dm.cluster.NameOf(id))
 			for began := time.Now(); time.Since(began) < electionWait; {
-				if dm.findLeader(); dm.cluster.hasLeaderHint() || pause(dm.ctx) != nil {
+				if dm.findLeader(); dm.cluster.HasLeaderHint() || core.Pause(dm.Ctx) != nil {
 					return
 				}
 			}
@@ -261,34 +262,34 @@ const findLeaderPeriod = 250 * time.Millisecond
 // as the leader hint.
 func (dm *diskMonitor) findLeader() {
 	if dm.fence.isDetached() {
-		dm.cluster.setLeaderHint(&leaderInTerm{})
+		dm.cluster.SetLeaderHint(&core.LeaderInTerm{})
 		return
 	}
-	others, _ := dm.cluster.voters()
-	for _, id := range dm.cluster.possibleVoters.Range {
+	others, _ := dm.cluster.Voters()
+	for _, id := range dm.cluster.PossibleVoters.Range {
 		if !slices.Contains(others, id.(string)) {
 			others = append(slices.Clip(others), id.(string))
 		}
 	}
-	ctx, cancel := context.WithTimeout(dm.ctx, findLeaderPeriod+dm.transport.RoundTrip(""))
+	ctx, cancel := context.WithTimeout(dm.Ctx, findLeaderPeriod+dm.transport.RoundTrip(""))
 	defer cancel()
-	answers := fanOut(others, func(id string) (p pong) {
-		if b, err := dm.transport.Call(ctx, id, methodPing, nil); err == nil {
+	answers := core.FanOut(others, func(id string) (p core.Pong) {
+		if b, err := dm.transport.Call(ctx, id, core.MethodPing, nil); err == nil {
 			_ = json.Unmarshal(b, &p) // an unreadable response names no leader
 		}
 		return p
 	})
-	var found leaderInTerm
+	var found core.LeaderInTerm
 	for range others {
-		if p := <-answers; p.Leader != "" && p.Leader != dm.id && p.Term > found.term {
-			found = leaderInTerm{p.Leader, p.Term}
+		if p := <-answers; p.Leader != "" && p.Leader != dm.ID && p.Term > found.Term {
+			found = core.LeaderInTerm{ID: p.Leader, Term: p.Term}
 		}
 	}
-	if dm.cluster.CurrentTerm() > found.term || !dm.Disk().State.Down() {
+	if dm.cluster.CurrentTerm() > found.Term || !dm.Disk().State.Down() {
 		return // this node's Raft instance knows a later term, or works again
 	}
 	if !dm.fence.isDetached() { // one of these handshakes may have reported a promotion
-		dm.cluster.setLeaderHint(&found)
+		dm.cluster.SetLeaderHint(&found)
 	}
 }
 
@@ -297,10 +298,10 @@ func (dm *diskMonitor) findLeader() {
 // clearly better disk.
 func (dm *diskMonitor) betterDiskVoter(d command.Disk) string {
 	for _, id := range dm.handover.transferCandidates() {
-		r, ok := dm.reports.get(id)
+		r, ok := dm.reports.Get(id)
 		// Writes are blocked while the target catches up, which is acceptable only if this disk is
 		// full.
-		if !ok || !dm.reports.caughtUp(id) || r.trails && d.State != command.DiskFull {
+		if !ok || !dm.reports.CaughtUp(id) || r.Trails && d.State != command.DiskFull {
 			continue
 		}
 		latency := time.Duration(r.DiskLatencyMS) * time.Millisecond
@@ -329,13 +330,13 @@ func (dm *diskMonitor) anyBetterDisk(d command.Disk) bool {
 	if dm.betterDiskVoter(d) != "" {
 		return true
 	}
-	leads := dm.cluster.tenure()
-	if leads != nil && dm.cfg.Clock.Steady()-leads.since > reportGrace {
+	leads := dm.cluster.Tenure()
+	if leads != nil && dm.Cfg.Clock.Steady()-leads.Since > core.ReportGrace {
 		return false
 	}
-	others, _ := dm.cluster.voters()
+	others, _ := dm.cluster.Voters()
 	return slices.ContainsFunc(others, func(id string) bool {
-		_, heard := dm.reports.get(id)
+		_, heard := dm.reports.Get(id)
 		return !heard
 	})
 }
@@ -346,11 +347,11 @@ func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
 	if !dm.transferring.CompareAndSwap(false, true) {
 		return
 	}
-	dm.log.Warn("transferring leadership to a voter with a healthier disk", "to", dm.cluster.nameOf(to), "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
-	dm.spawn(func() {
+	dm.Log.Warn("transferring leadership to a voter with a healthier disk", "to", dm.cluster.NameOf(to), "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
+	dm.Spawn(func() {
 		defer dm.transferring.Store(false)
 		if err := dm.handover.transferWithin(briefTransferTimeout, to); err != nil {
-			dm.log.Warn("cannot transfer leadership", "to", dm.cluster.nameOf(to), "error", err)
+			dm.Log.Warn("cannot transfer leadership", "to", dm.cluster.NameOf(to), "error", err)
 		}
 	})
 }
@@ -358,13 +359,13 @@ func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
 // checkWrite returns an error if the state of this leader's disk, or a lack of space on a majority
 // of the voters, keeps it from proposing w.
 func (dm *diskMonitor) checkWrite(w groupcommit.Write) error {
-	if dm.device == nil {
+	if dm.Device == nil {
 		return nil
 	}
-	switch d := dm.device.Look(); {
+	switch d := dm.Device.Look(); {
 	case d.State.Down():
 		return command.ErrNotLeader.With("its disk is %s", d.State)
-	case !w.Adds || d.State != command.DiskFull && !dm.lastQuorumFull.Load() || hasResultOf(dm.state, w.Once):
+	case !w.Adds || d.State != command.DiskFull && !dm.lastQuorumFull.Load() || core.HasResultOf(dm.state, w.Once):
 		return nil
 	case d.State != command.DiskFull:
 		return command.ErrDiskFull.With("too few voters have more than the reserved %d MiB of free space (--disk-reserve)", d.Reserve>>20)
@@ -372,18 +373,18 @@ func (dm *diskMonitor) checkWrite(w groupcommit.Write) error {
 		return command.ErrNotLeader.With("its disk is full")
 	default:
 		return command.ErrDiskFull.With("%s has %d MiB free and reserves %d MiB (--disk-reserve); writes resume at %d to %d MiB",
-			dm.cfg.Self.Name, d.Free>>20, d.Reserve>>20, d.Reserve*9/8>>20, d.Reserve*11/8>>20)
+			dm.Cfg.Self.Name, d.Free>>20, d.Reserve>>20, d.Reserve*9/8>>20, d.Reserve*11/8>>20)
 	}
 }
 
 // diskFailed shuts down this node's Raft instance after a disk error, and has another voter take
 // over if this node leads. The node continues to serve stale reads.
 func (dm *diskMonitor) diskFailed(err error) {
-	dm.diskFailure.Store(true)
+	dm.DiskFailure.Store(true)
 	dm.Fail(err, false)
 	dm.group.RejectPending()
 	dm.forceTransfer()
-	if err := dm.raft.shutdownRaft(); err != nil {
-		dm.log.Warn("cannot shut down Raft", "error", err)
+	if err := dm.raft.ShutdownRaft(); err != nil {
+		dm.Log.Warn("cannot shut down Raft", "error", err)
 	}
 }

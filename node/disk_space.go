@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A write needs space on a majority of the voters, so the leader considers their reports as well as
@@ -13,13 +14,13 @@ import (
 // quorumIsFull reports whether this leader cannot commit without a voter whose disk is full. Accepting more
 // data would use up that voter's reserve, and then not even a delete could be committed.
 func (dm *diskMonitor) quorumIsFull() bool {
-	others, self := dm.cluster.voters()
-	full, roomy, leads := 0, self, dm.cluster.tenure()
+	others, self := dm.cluster.Voters()
+	full, roomy, leads := 0, self, dm.cluster.Tenure()
 	for _, id := range others {
-		switch r, ok := dm.reports.recentReport(id); {
+		switch r, ok := dm.reports.RecentReport(id); {
 		case ok && r.Disk == command.DiskFull:
 			full++
-		case ok && !r.Disk.Down(), !ok && (leads == nil || dm.cfg.Clock.Steady()-leads.since < reportTTL):
+		case ok && !r.Disk.Down(), !ok && (leads == nil || dm.Cfg.Clock.Steady()-leads.Since < core.ReportTTL):
 			roomy++ // a new leader has not heard from every voter yet
 		}
 	}
@@ -29,14 +30,14 @@ func (dm *diskMonitor) quorumIsFull() bool {
 // quorumFree returns the number of bytes that are free both on this leader's disk d and on a
 // majority of the voters.
 func (dm *diskMonitor) quorumFree(d command.Disk) uint64 {
-	others, self := dm.cluster.voters()
+	others, self := dm.cluster.Voters()
 	needed := (len(others)+self)/2 + 1 - self
 	if needed <= 0 || needed > len(others) {
 		return d.Free
 	}
 	var free []uint64
 	for _, id := range others {
-		if r, ok := dm.reports.recentReport(id); ok && (r.FreeMiB > 0 || r.Disk == command.DiskFull) {
+		if r, ok := dm.reports.RecentReport(id); ok && (r.FreeMiB > 0 || r.Disk == command.DiskFull) {
 			free = append(free, r.FreeMiB<<20)
 		} else {
 			free = append(free, math.MaxUint64)
@@ -47,14 +48,14 @@ func (dm *diskMonitor) quorumFree(d command.Disk) uint64 {
 }
 
 // isOutOfSpace reports whether a member has so little space that it appends nothing to its log.
-func isOutOfSpace(r Report, reserve uint64) bool {
+func isOutOfSpace(r core.Report, reserve uint64) bool {
 	return r.Disk == command.DiskFull && r.FreeMiB<<20 < reserve/8
 }
 
 // transferRescues reports whether a member is out of space, but has enough left for a full state
 // transfer without history. Such a transfer replaces the member's state file and log, and so frees
 // their space.
-func (dm *diskMonitor) transferRescues(r Report) bool {
+func (dm *diskMonitor) transferRescues(r core.Report) bool {
 	return isOutOfSpace(r, dm.Disk().Reserve) && r.Revision < dm.state.Revision() && 2*dm.state.DataBytes() < r.FreeMiB<<20
 }
 

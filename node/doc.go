@@ -10,11 +10,11 @@
 // (fakes_test.go has the usual fakes). assemble.go connects them.
 //
 // All components share an env, which has the configuration, the logger and the node's lifetime.
-// Many also use the clusterView, the router and the reports, which they hold as concrete types.
+// Many also use the ClusterView, the router and the reports, which they hold as concrete types.
 //
 //	Files         Component        Responsibility
-//	raft          raftRunner       the hashicorp/raft instance and its futures
-//	cluster*      clusterView      members, voters, the leader and links, as known locally
+//	raft          RaftRunner       the hashicorp/raft instance and its futures
+//	cluster*      ClusterView      members, voters, the leader and links, as known locally
 //	router*       router           sends requests to the leader
 //	startup       recovery         reconciles the log and the state before Raft starts
 //	log_*         localLog         finds where the log and the state end

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // authorizeEdge is like authorize, for a request that the member named by feeder makes on behalf of
@@ -49,7 +50,7 @@ func (az *authorizer) checkEdgeRequest(edge command.EdgeOrigin, subset command.S
 		return command.ErrForbidden.With("%.80q is not a registered edge of site %.80q", edge.Node, edge.Site)
 	case recordsOnlyUses(c):
 		return nil
-	case !command.IsData(c) || withoutOnce(c).Kind() == command.KindTransfer:
+	case !command.IsData(c) || core.WithoutOnce(c).Kind() == command.KindTransfer:
 		return command.ErrNotOnEdge.With("only keys and sessions can be changed through %s", edge.Node)
 	}
 	for op := range command.Ops(c) {
@@ -128,7 +129,7 @@ func resultForEdge(c command.Command, res command.Result) command.Result {
 	if c.Kind() != command.KindOnce || res.Txn == nil {
 		return res
 	}
-	txn, ok := withoutOnce(c).(*command.Txn)
+	txn, ok := core.WithoutOnce(c).(*command.Txn)
 	if !ok || slices.ContainsFunc(res.Txn.Records, func(rec command.Record) bool { return !mayReturn(txn, &rec) }) ||
 		slices.ContainsFunc(res.Txn.Errors, func(e command.TxnError) bool { return !mayFailWith(txn, e) }) {
 		return command.Result{Err: command.ErrKeyReused}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 const (
@@ -17,7 +18,7 @@ const (
 // noteRival stores that the host r was denied the name of the connected edge old. Such a host keeps trying,
 // and serves whatever data it has.
 func (es *edgeSurvey) noteRival(old storedEdge, r command.EdgeRecord) {
-	now := es.cfg.Clock.Wall()
+	now := es.Cfg.Clock.Wall()
 	if now.Sub(old.Clone.Seen).Abs() < cloneRefresh {
 		return
 	}
@@ -31,7 +32,7 @@ func (es *edgeSurvey) noteRival(old storedEdge, r command.EdgeRecord) {
 // reconcileClones adds the stored evidence of clones to the reports. On the leader, it also stores the
 // evidence that is only in the reports.
 func (es *edgeSurvey) reconcileClones(reports *edgeReports, edges []storedEdge) {
-	now := es.cfg.Clock.Wall()
+	now := es.Cfg.Clock.Wall()
 	var changes []command.SettingChange
 	for _, e := range edges {
 		clone, sighting := e.Clone, reports.ByID[e.ID]
@@ -54,7 +55,7 @@ func (es *edgeSurvey) reconcileClones(reports *edgeReports, edges []storedEdge) 
 			changes = append(changes, e.replaceWith(e.EdgeRecord))
 		}
 	}
-	if len(changes) > 0 && es.cluster.isLeader() {
+	if len(changes) > 0 && es.cluster.IsLeader() {
 		es.storeClones(changes...)
 	}
 }
@@ -62,9 +63,9 @@ func (es *edgeSurvey) reconcileClones(reports *edgeReports, edges []storedEdge) 
 // storeClones commits changes of EdgeRecord.Clone. If that fails, the next survey or the rival's next
 // attempt repeats it.
 func (es *edgeSurvey) storeClones(changes ...command.SettingChange) {
-	ctx, cancel := context.WithTimeout(es.ctx, surveyTimeout)
+	ctx, cancel := context.WithTimeout(es.Ctx, core.SurveyTimeout)
 	defer cancel()
 	if err := commitIfUnchanged(ctx, es.writes, changes...); err != nil {
-		es.log.Debug("cannot store that an edge is cloned", "error", err)
+		es.Log.Debug("cannot store that an edge is cloned", "error", err)
 	}
 }

@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // inspectTimeout limits an inquiry on its way to an edge and back. It is longer than the time for which
 // the edge's upstream waits, because that one's error says more.
 const inspectTimeout = 25 * time.Second
 
-// memberInquiry is the request of methodInspectEdge.
+// memberInquiry is the request of MethodInspectEdge.
 type memberInquiry struct {
 	command.EdgeInquiry
 	// Member is the ID of the member that feeds the edge.
@@ -48,7 +49,7 @@ func (er *edgeRegistry) InspectEdge(ctx context.Context, inquiry command.EdgeInq
 	q := memberInquiry{inquiry, reports.ByID[stored.ID].Member}
 	// Remote sites may be unable to reach each other, so the leader passes the inquiry on.
 	next := q.Member
-	if leader := er.cluster.leaderID(); next != er.id && leader != er.id && leader != "" {
+	if leader := er.cluster.LeaderID(); next != er.ID && leader != er.ID && leader != "" {
 		next = leader
 	}
 	result, err = er.inquireAt(ctx, next, q)
@@ -67,21 +68,21 @@ func errNotConnected(name string, report command.EdgeReport, silent []string) er
 	return command.ErrEdgeUnreachable.With("%s has not connected since the members started", name)
 }
 
-// answerInspect serves methodInspectEdge.
+// answerInspect serves MethodInspectEdge.
 func (er *edgeRegistry) answerInspect(ctx context.Context, q memberInquiry) (command.EdgeInspection, error) {
 	return er.inquireAt(ctx, q.Member, q)
 }
 
 // inquireAt passes an inquiry to the member with the given ID, which may be this node.
 func (er *edgeRegistry) inquireAt(ctx context.Context, id string, q memberInquiry) (command.EdgeInspection, error) {
-	if id == er.id && er.cfg.Edges == nil {
-		return command.EdgeInspection{}, command.ErrEdgeUnreachable.With("%s feeds no edges", er.cfg.Self.Name)
-	} else if id == er.id {
-		return er.cfg.Edges.Inspect(ctx, q.EdgeInquiry)
+	if id == er.ID && er.Cfg.Edges == nil {
+		return command.EdgeInspection{}, command.ErrEdgeUnreachable.With("%s feeds no edges", er.Cfg.Self.Name)
+	} else if id == er.ID {
+		return er.Cfg.Edges.Inspect(ctx, q.EdgeInquiry)
 	}
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(er.survey.transport, inspectTimeout))
+	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(er.survey.transport, inspectTimeout))
 	defer cancel()
-	result, err := askMember[command.EdgeInspection](ctx, er.survey.transport, id, methodInspectEdge, q)
+	result, err := core.AskMember[command.EdgeInspection](ctx, er.survey.transport, id, core.MethodInspectEdge, q)
 	if _, coded := errors.AsType[*command.Error](err); err != nil && (!coded || errors.Is(err, command.ErrOutcomeUnknown)) {
 		err = command.ErrEdgeUnreachable.With("%s, which is on the way to %s, did not respond", command.NameOfID(id), q.Name)
 	}

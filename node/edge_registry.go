@@ -12,15 +12,16 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // edgeRegistry registers and removes edges. The leader decides each request from its own state, and
 // stores the record with a check-and-set, so that requests for different names run concurrently.
 type edgeRegistry struct {
-	*env
-	state      StateReader
-	cluster    *clusterView
-	router     *router
+	*core.Env
+	state      core.StateReader
+	cluster    *core.ClusterView
+	router     *core.Router
 	writes     commandProposer
 	authorizer interface {
 		leaderRules() (*siteRules, error)
@@ -37,16 +38,16 @@ func (er *edgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) 
 		return err
 	}
 	r.Barred, r.Replaced, r.Clone = nil, nil, command.EdgeClone{}
-	return er.router.withLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := er.router.callOn(ctx, leader, methodRegisterEdge, bytesutil.MustJSON(r), func(ctx context.Context, _ []byte) ([]byte, error) {
-			return nil, er.register(ctx, er.self(), r)
+	return er.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
+		_, err := er.router.CallOn(ctx, leader, core.MethodRegisterEdge, bytesutil.MustJSON(r), func(ctx context.Context, _ []byte) ([]byte, error) {
+			return nil, er.register(ctx, er.Self(), r)
 		})
-		return retryIfLost(er.router.explainEdgeCall(leader, err))
+		return core.RetryIfLost(er.router.ExplainEdgeCall(leader, err))
 	})
 }
 
 func (er *edgeRegistry) answerRegister(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
-	return serve(req, func(r command.EdgeRecord) ([]byte, error) {
+	return core.Serve(req, func(r command.EdgeRecord) ([]byte, error) {
 		if err := validateEdge(r); err != nil {
 			return nil, err
 		}
@@ -114,21 +115,21 @@ func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 		return err
 	}
 	// The leader writes the record on its own behalf, whichever client or edge ctx names.
-	own, cancel := context.WithTimeout(er.ctx, er.cfg.Wait)
+	own, cancel := context.WithTimeout(er.Ctx, er.Cfg.Wait)
 	defer cancel()
 	if err := commitIfUnchanged(own, er.writes, append(limits, old.replaceWith(r))...); err != nil {
-		if er.ctx.Err() != nil {
+		if er.Ctx.Err() != nil {
 			return command.ErrStopping
 		}
 		return err
 	}
-	er.log.Info("registered an edge", "name", r.Name, "site", r.Site, "id", r.ID)
+	er.Log.Info("registered an edge", "name", r.Name, "site", r.Site, "id", r.ID)
 	return nil
 }
 
 // admit returns an error if r may not take the place of old, the stored record of the same name.
 func (er *edgeRegistry) admit(ctx context.Context, r command.EdgeRecord, old storedEdge) error {
-	removed, err := er.cluster.isRemoved(r.ID)
+	removed, err := er.cluster.IsRemoved(r.ID)
 	if err != nil {
 		return err
 	}
@@ -138,7 +139,7 @@ func (er *edgeRegistry) admit(ctx context.Context, r command.EdgeRecord, old sto
 	for _, m := range er.state.Members() {
 		switch {
 		case m.Level < command.LevelEdges:
-			return errIgnoresEdges(m)
+			return core.ErrIgnoresEdges(m)
 		case m.Name == r.Name:
 			return command.ErrNameInUse.With("%s is a member at site %s", m.Name, m.Site)
 		}
@@ -215,7 +216,7 @@ func (er *edgeRegistry) admitWithoutKeys(m command.Member, p *command.SitePolicy
 		m.Site, p.Site, m.Role, m.Name, flag)
 }
 
-// edgeRemoval is the request of methodRemoveEdge.
+// edgeRemoval is the request of MethodRemoveEdge.
 type edgeRemoval struct {
 	Name string `json:"name"`
 	// Again is set if the response to an earlier attempt was lost. The request then succeeds if the
@@ -226,15 +227,15 @@ type edgeRemoval struct {
 // RemoveEdge implements [Node.RemoveEdge].
 func (er *edgeRegistry) RemoveEdge(ctx context.Context, name string) error {
 	r := edgeRemoval{Name: name}
-	return er.router.withLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := er.router.callOn(ctx, leader, methodRemoveEdge, bytesutil.MustJSON(r), er.answerRemove)
+	return er.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
+		_, err := er.router.CallOn(ctx, leader, core.MethodRemoveEdge, bytesutil.MustJSON(r), er.answerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
-		return retryIfLost(er.router.explainEdgeCall(leader, err))
+		return core.RetryIfLost(er.router.ExplainEdgeCall(leader, err))
 	})
 }
 
 func (er *edgeRegistry) answerRemove(ctx context.Context, req []byte) ([]byte, error) {
-	return serve(req, func(r edgeRemoval) ([]byte, error) { return nil, er.remove(ctx, r) })
+	return core.Serve(req, func(r edgeRemoval) ([]byte, error) { return nil, er.remove(ctx, r) })
 }
 
 // remove implements RemoveEdge on the leader.
@@ -254,7 +255,7 @@ func (er *edgeRegistry) remove(ctx context.Context, r edgeRemoval) error {
 	if err := commitIfUnchanged(ctx, er.writes, edge.removal()); err != nil {
 		return err
 	}
-	er.log.Info("removed an edge", "name", edge.Name, "site", edge.Site, "id", edge.ID)
+	er.Log.Info("removed an edge", "name", edge.Name, "site", edge.Site, "id", edge.ID)
 	return nil
 }
 
@@ -343,6 +344,6 @@ func (er *edgeRegistry) limitNewSite(rules *siteRules, site string) ([]command.S
 	defer v.Close()
 	keys, err = command.WithKeptSubset(v, site, keys)
 	value, _ := json.Marshal(keys) // strings cannot fail to encode
-	er.log.Error("the cluster has lost a narrower site policy, whose prefixes a new site gets", "site", site, "remedy", command.LostSubsetRemedy)
+	er.Log.Error("the cluster has lost a narrower site policy, whose prefixes a new site gets", "site", site, "remedy", command.LostSubsetRemedy)
 	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + site, Value: value}}, err
 }

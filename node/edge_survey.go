@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // silentMemberTimeout is how long, in addition to two round trips, a survey waits for a member that
@@ -21,11 +22,11 @@ const silentMemberTimeout = 100 * time.Millisecond
 // edgeSurvey collects what the members know about the edges that they feed. The leader asks the
 // members, because remote sites may be unable to reach each other.
 type edgeSurvey struct {
-	*env
-	state      StateReader
-	transport  monitoredCaller
-	cluster    *clusterView
-	reports    *reports
+	*core.Env
+	state      core.StateReader
+	transport  core.MonitoredCaller
+	cluster    *core.ClusterView
+	reports    *core.Reports
 	writes     commandProposer
 	pauser     interface{ Paused() bool }
 	authorizer interface {
@@ -46,8 +47,8 @@ type registeredEdges struct {
 	readmissions command.Readmissions
 }
 
-// edgeReports holds the reports of one or more members. It is the response of methodEdgeReports and
-// methodAllEdgeReports.
+// edgeReports holds the reports of one or more members. It is the response of MethodEdgeReports and
+// MethodAllEdgeReports.
 type edgeReports struct {
 	// ByID holds the best report of each edge.
 	ByID map[string]command.EdgeSighting `json:"by_id,omitempty"`
@@ -116,20 +117,20 @@ func (es *edgeSurvey) registered(sites string) (matching []storedEdge, err error
 // collect returns the reports of all members, from a survey that began after the call. The caller
 // must not modify them.
 func (es *edgeSurvey) collect(ctx context.Context, sites string) (edgeReports, error) {
-	if es.cluster.leaderID() == es.id {
+	if es.cluster.LeaderID() == es.ID {
 		return es.gather(ctx, sites)
 	}
 	return es.viaLeader.Do(ctx, sites, func() (edgeReports, error) {
-		leader, known := es.cluster.member(es.cluster.leaderID())
-		if !known || leader.ID == es.id || leader.Level < command.LevelEdges || es.pauser.Paused() {
-			return es.gather(es.ctx, sites)
+		leader, known := es.cluster.Member(es.cluster.LeaderID())
+		if !known || leader.ID == es.ID || leader.Level < command.LevelEdges || es.pauser.Paused() {
+			return es.gather(es.Ctx, sites)
 		}
 		// The leader may have to finish another survey before it starts this one.
-		all, ok := es.ask(leader.ID, methodAllEdgeReports, sites, 3*surveyTimeout)
+		all, ok := es.ask(leader.ID, core.MethodAllEdgeReports, sites, 3*core.SurveyTimeout)
 		if !ok {
-			return es.gather(es.ctx, sites)
+			return es.gather(es.Ctx, sites)
 		}
-		if i := slices.Index(all.Silent, es.cfg.Self.Name); i >= 0 {
+		if i := slices.Index(all.Silent, es.Cfg.Self.Name); i >= 0 {
 			all.Silent = slices.Delete(all.Silent, i, i+1)
 			all.merge(es.local(sites))
 		}
@@ -145,13 +146,13 @@ func (es *edgeSurvey) gather(ctx context.Context, sites string) (edgeReports, er
 			return edgeReports{}, err
 		}
 		began := time.Now()
-		responses := fanOut(feeders, func(m command.Member) edgeReports {
+		responses := core.FanOut(feeders, func(m command.Member) edgeReports {
 			if !es.pauser.Paused() && !es.transport.Link(m.ID).Paused {
-				method := methodEdgeReports
-				if m.Site != es.cfg.Self.Site && m.Level >= command.LevelFleets {
-					method = methodDeflatedReports
+				method := core.MethodEdgeReports
+				if m.Site != es.Cfg.Self.Site && m.Level >= command.LevelFleets {
+					method = core.MethodDeflatedReports
 				}
-				if reports, ok := es.ask(m.ID, method, sites, surveyTimeout); ok {
+				if reports, ok := es.ask(m.ID, method, sites, core.SurveyTimeout); ok {
 					return reports
 				}
 			}
@@ -180,7 +181,7 @@ func (es *edgeSurvey) otherFeeders() ([]command.Member, error) {
 		return nil, err
 	}
 	feeders := slices.DeleteFunc(slices.Clone(es.state.Members()), func(m command.Member) bool {
-		return m.ID == es.id || m.Level < command.LevelEdges || rules.restriction(m.Site) != nil || es.hasNoEdges(m)
+		return m.ID == es.ID || m.Level < command.LevelEdges || rules.restriction(m.Site) != nil || es.hasNoEdges(m)
 	})
 	es.silent.Range(func(id, _ any) bool {
 		if !slices.ContainsFunc(feeders, func(m command.Member) bool { return m.ID == id }) {
@@ -194,25 +195,25 @@ func (es *edgeSurvey) otherFeeders() ([]command.Member, error) {
 // hasNoEdges reports whether a member at another site has just told this leader that it knows of
 // no edges. Asking it would only cost WAN traffic, at every scrape.
 func (es *edgeSurvey) hasNoEdges(m command.Member) bool {
-	r, ok := es.reports.get(m.ID)
-	return ok && r.NoEdges && m.Site != es.cfg.Self.Site && es.cfg.Clock.Steady()-r.at < 2*reportGrace
+	r, ok := es.reports.Get(m.ID)
+	return ok && r.NoEdges && m.Site != es.Cfg.Self.Site && es.Cfg.Clock.Steady()-r.At < 2*core.ReportGrace
 }
 
 // ask requests reports from a member. ok is false if the member does not respond in time.
 func (es *edgeSurvey) ask(id string, method uint8, sites string, timeout time.Duration) (reports edgeReports, ok bool) {
 	var giveUp <-chan time.Time
 	// Only the leader is always connected to all members that are reachable.
-	if _, silent := es.silent.Load(id); silent || es.cluster.isLeader() && !es.transport.Link(id).Connected {
+	if _, silent := es.silent.Load(id); silent || es.cluster.IsLeader() && !es.transport.Link(id).Connected {
 		giveUp = time.After(silentMemberTimeout + 2*es.transport.RoundTrip(id))
 	}
 	response := make(chan edgeReports, 1)
 	go func() {
 		defer close(response)
-		ctx, cancel := context.WithTimeout(es.ctx, anySiteTimeout(es.transport, timeout))
+		ctx, cancel := context.WithTimeout(es.Ctx, core.AnySiteTimeout(es.transport, timeout))
 		defer cancel()
-		reports, err := callJSON[edgeReports](id, sites, func(req []byte) ([]byte, error) {
+		reports, err := core.CallJSON[edgeReports](id, sites, func(req []byte) ([]byte, error) {
 			b, err := es.transport.Call(ctx, id, method, req)
-			if err == nil && method == methodDeflatedReports {
+			if err == nil && method == core.MethodDeflatedReports {
 				return bytesutil.Inflate(b, maxEdgeReports)
 			}
 			return b, err
@@ -234,16 +235,16 @@ func (es *edgeSurvey) ask(id string, method uint8, sites string, timeout time.Du
 // maxEdgeReports limits the size of a member's reports in bytes, after decompression.
 const maxEdgeReports = 64 << 20
 
-// answerCompressed serves methodDeflatedReports.
+// answerCompressed serves MethodDeflatedReports.
 func (es *edgeSurvey) answerCompressed(sites string) ([]byte, error) {
 	return bytesutil.Deflate(bytesutil.MustJSON(es.local(sites))), nil
 }
 
 // local returns this node's own reports.
 func (es *edgeSurvey) local(sites string) (own edgeReports) {
-	if es.cfg.Edges != nil {
-		for _, r := range es.cfg.Edges.Reports(sites) {
-			r.Member = es.id
+	if es.Cfg.Edges != nil {
+		for _, r := range es.Cfg.Edges.Reports(sites) {
+			r.Member = es.ID
 			own.add(r)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 const (
@@ -32,9 +33,9 @@ const (
 // since the last entry. It adds the time that it has measured itself (see unrecordedTime). And in
 // case it has just restarted and cannot, the leader writes an entry now and then (see tickInterval).
 type expirer struct {
-	*env
-	state   StateReader
-	cluster *clusterView
+	*core.Env
+	state   core.StateReader
+	cluster *core.ClusterView
 	raftLog interface {
 		LastIndex() (uint64, error)
 		GetLog(index uint64, log *raft.Log) error
@@ -50,7 +51,7 @@ type expirer struct {
 
 // observe is called for every applied entry.
 func (ex *expirer) observe(index uint64) {
-	now := ex.cluster.serviceTime()
+	now := ex.cluster.ServiceTime()
 	ex.mu.Lock()
 	defer ex.mu.Unlock()
 	ex.lastIndex, ex.lastAt = index, now
@@ -72,7 +73,7 @@ func (ex *expirer) unrecordedTime() time.Duration {
 			return 0
 		}
 	}
-	idle := max(ex.cluster.service.confirmed()-at, 0)
+	idle := max(ex.cluster.Service.Confirmed()-at, 0)
 	return idle - idle/clockDrift
 }
 
@@ -84,12 +85,12 @@ func tickInterval(left, led time.Duration) time.Duration {
 
 // run expires keys while this node leads, until the node stops.
 func (ex *expirer) run() {
-	for logged := false; ex.ctx.Err() == nil; {
-		leadership := ex.cluster.changes()
+	for logged := false; ex.Ctx.Err() == nil; {
+		leadership := ex.cluster.Changes()
 		var due <-chan time.Time
 		var added <-chan struct{}
 		stop := func() {}
-		if clock := ex.cluster.tenure(); clock != nil {
+		if clock := ex.cluster.Tenure(); clock != nil {
 			added, stop = ex.state.Watch(command.Target{Kind: command.TargetExpiry})
 			wait, err := ex.expireDue(clock)
 			if wait > 0 {
@@ -97,7 +98,7 @@ func (ex *expirer) run() {
 			}
 			full := errors.Is(err, command.ErrDiskFull)
 			if full && !logged {
-				ex.log.Error("expired keys remain until there is enough disk space to delete them", "error", err)
+				ex.Log.Error("expired keys remain until there is enough disk space to delete them", "error", err)
 			}
 			logged = full
 		}
@@ -105,7 +106,7 @@ func (ex *expirer) run() {
 		case <-leadership:
 		case <-added:
 		case <-due:
-		case <-ex.ctx.Done():
+		case <-ex.Ctx.Done():
 		}
 		stop()
 	}
@@ -113,14 +114,14 @@ func (ex *expirer) run() {
 
 // expireDue proposes one command if keys are due, or if the cluster time has to be recorded. It
 // returns the time after which it must be called again, or 0 if no key has a TTL.
-func (ex *expirer) expireDue(clock *clusterTime) (wait time.Duration, err error) {
+func (ex *expirer) expireDue(clock *core.ClusterTime) (wait time.Duration, err error) {
 	var (
 		c     command.Expire
 		bytes int
 		full  bool
 		left  time.Duration // until the first deadline that has not passed; 0 if there is none
 	)
-	now := clock.now()
+	now := clock.Now()
 	if err := ex.state.Deadlines(func(d command.Deadline) bool {
 		if d.At > now {
 			left = time.Duration(d.At - now)
@@ -133,17 +134,17 @@ func (ex *expirer) expireDue(clock *clusterTime) (wait time.Duration, err error)
 		return expiryPoll, err
 	}
 	recorded, _ := ex.state.Stamp()
-	if len(c.Deadlines) == 0 && (left == 0 || time.Duration(now-recorded) < tickInterval(left, clock.elapsed())) {
+	if len(c.Deadlines) == 0 && (left == 0 || time.Duration(now-recorded) < tickInterval(left, clock.Elapsed())) {
 		return min(left, expiryPoll), nil
 	}
-	ctx, cancel := context.WithTimeout(ex.ctx, ex.cfg.Wait)
+	ctx, cancel := context.WithTimeout(ex.Ctx, ex.Cfg.Wait)
 	defer cancel()
 	w := groupcommit.Write{
 		Encoded: command.Append(nil, &c), Level: command.LevelExpiry,
 		Deletes: len(c.Deadlines) > 0, Space: uint64(expirySpace*len(c.Deadlines) + 4*bytes),
 	}
 	if _, err = ex.gate.submitWithRoom(ctx, w, 0); full && err == nil {
-		return time.Duration(clock.now()-now) + 1, nil // give other writes as much time as this one has taken
+		return time.Duration(clock.Now()-now) + 1, nil // give other writes as much time as this one has taken
 	}
 	return expiryPause, err
 }

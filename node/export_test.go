@@ -9,28 +9,29 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Raft gives tests direct access to the node's Raft instance.
-func (n *Node) Raft() *raft.Raft { return n.stack.raft.Raft }
+func (n *Node) Raft() *raft.Raft { return n.stack.Raft.Raft }
 
 // These are the methods that tests intercept.
 const (
-	MethodJoin         = methodJoin
-	MethodTerm         = methodTerm
-	MethodPropose      = methodPropose
-	MethodRemove       = methodRemove
-	MethodPromise      = methodPromise
-	MethodAssessLeader = methodAssessLeader
-	MethodReserveTerm  = methodReserveTerm
-	MethodHealth       = methodHealth
-	MethodReplicas     = methodReplicas
-	MethodJournals     = methodJournals
-	MethodDuties       = methodTasks
-	MethodAckJournal   = methodAckJournal
-	MethodForEdge      = methodForEdge
-	MethodRegisterEdge = methodRegisterEdge
-	MethodRemoveEdge   = methodRemoveEdge
+	MethodJoin         = core.MethodJoin
+	MethodTerm         = core.MethodTerm
+	MethodPropose      = core.MethodPropose
+	MethodRemove       = core.MethodRemove
+	MethodPromise      = core.MethodPromise
+	MethodAssessLeader = core.MethodAssessLeader
+	MethodReserveTerm  = core.MethodReserveTerm
+	MethodHealth       = core.MethodHealth
+	MethodReplicas     = core.MethodReplicas
+	MethodJournals     = core.MethodJournals
+	MethodDuties       = core.MethodTasks
+	MethodAckJournal   = core.MethodAckJournal
+	MethodForEdge      = core.MethodForEdge
+	MethodRegisterEdge = core.MethodRegisterEdge
+	MethodRemoveEdge   = core.MethodRemoveEdge
 )
 
 // MustEncode encodes a request as JSON.
@@ -47,11 +48,11 @@ func (n *Node) TakeVote(ctx context.Context, id string) error {
 // ReportLate records a member's report as if it had arrived a minute ago, before this node became
 // the leader. Reported reports whether a member's report is stored.
 func (n *Node) ReportLate(id string) {
-	n.stack.reports.record(id, Report{}, equal, n.env.cfg.Clock.Steady()-time.Minute, 0)
+	n.stack.Reports.Record(id, core.Report{}, core.Equal, n.env.Cfg.Clock.Steady()-time.Minute, 0)
 }
 
 func (n *Node) Reported(id string) bool {
-	_, ok := n.stack.reports.get(id)
+	_, ok := n.stack.Reports.Get(id)
 	return ok
 }
 
@@ -68,10 +69,10 @@ const WriteWait = writeWait
 // status d. It first records two reports from every other voter. The reports show a healthy disk,
 // and a log that is behind by the number of entries given as lacking.
 func (n *Node) BetterDiskVoter(d command.Disk, lacking uint64) string {
-	others, _ := n.stack.cluster.voters()
-	last := n.stack.raft.LastIndex()
+	others, _ := n.stack.Cluster.Voters()
+	last := n.stack.Raft.LastIndex()
 	for _, id := range slices.Concat(others, others) {
-		n.stack.reports.record(id, Report{LastIndex: last - lacking, Disk: command.DiskOK}, equal, n.env.cfg.Clock.Steady(), last)
+		n.stack.Reports.Record(id, core.Report{LastIndex: last - lacking, Disk: command.DiskOK}, core.Equal, n.env.Cfg.Clock.Steady(), last)
 	}
 	return n.stack.disk.betterDiskVoter(d)
 }

@@ -1,6 +1,10 @@
 package node
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/node/internal/core"
+)
 
 // failoverLayer holds the components of this package, and those of all layers below it.
 type failoverLayer struct {
@@ -11,19 +15,19 @@ type failoverLayer struct {
 }
 
 // Assemble builds the components and connects them.
-func (l *failoverLayer) Assemble(e *env, p Parts, up Callbacks) {
+func (l *failoverLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.requestLayer.Assemble(e, p, up)
 	l.watchdog = watchdog{
-		env: e, state: p.State, transport: p.Transport, group: l.group, raftLog: l.raft.raftLog, cluster: &l.cluster,
-		reports: &l.reports, transfers: &l.transfers, disk: &l.disk, availability: &l.availability,
+		Env: e, state: p.State, transport: p.Transport, group: l.Group, raftLog: l.Raft.RaftLog, cluster: &l.Cluster,
+		reports: &l.Reports, transfers: &l.transfers, disk: &l.disk, availability: &l.Availability,
 		handover: &l.handover, stalls: map[string]*stall{}, yielded: map[string]time.Time{},
 	}
 	l.detector = failureDetector{
-		env: e, transport: p.Transport, cluster: &l.cluster, watchdog: &l.watchdog, handover: &l.handover,
+		Env: e, transport: p.Transport, cluster: &l.Cluster, watchdog: &l.watchdog, handover: &l.handover,
 		wake: make(chan struct{}, 1),
 	}
 	l.linkWatcher = linkWatcher{
-		env: e, transport: p.Transport, cluster: &l.cluster, pauser: &l.pauser, detector: &l.detector,
-		handover: &l.handover, availability: &l.availability,
+		Env: e, transport: p.Transport, cluster: &l.Cluster, pauser: &l.Pauser, detector: &l.detector,
+		handover: &l.handover, availability: &l.Availability,
 	}
 }

@@ -268,7 +268,7 @@ func TestPropose_ResendsALostWriteWhileOtherWritesAreApplied(t *testing.T) {
 	})
 }
 
-// lossy is a transport that drops a number of methodPromise calls to one node.
+// lossy is a transport that drops a number of MethodPromise calls to one node.
 type lossy struct {
 	node.Transport
 	left *atomic.Int32
@@ -390,7 +390,7 @@ func TestLearner_StaysInContactDuringLongCatchUp(t *testing.T) {
 	})
 }
 
-// proposal returns a methodPropose request for term 1.
+// proposal returns a MethodPropose request for term 1.
 func proposal(encoded ...byte) []byte { return append([]byte{0, 0, 0, 0, 0, 0, 0, 1}, encoded...) }
 
 func TestCall_KeepsMalformedProposalOutOfLog(t *testing.T) {

@@ -1,5 +1,7 @@
 package node
 
+import "github.com/holdfast-db/holdfast/node/internal/core"
+
 // fleetLayer holds the components of this package, and those of all layers below it.
 type fleetLayer struct {
 	failoverLayer
@@ -8,14 +10,14 @@ type fleetLayer struct {
 }
 
 // Assemble builds the components and connects them.
-func (l *fleetLayer) Assemble(e *env, p Parts, up Callbacks) {
+func (l *fleetLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.failoverLayer.Assemble(e, p, up)
 	l.survey = edgeSurvey{
-		env: e, state: p.State, transport: p.Transport, cluster: &l.cluster, reports: &l.reports, pauser: &l.pauser, authorizer: &l.authorizer,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, pauser: &l.Pauser, authorizer: &l.authorizer,
 		writes: &l.writes,
 	}
 	l.edges = edgeRegistry{
-		env: e, state: p.State, cluster: &l.cluster, router: &l.router, writes: &l.writes, authorizer: &l.authorizer,
+		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, writes: &l.writes, authorizer: &l.authorizer,
 		survey: &l.survey,
 	}
 }

@@ -1,22 +1,24 @@
 package node
 
+import "github.com/holdfast-db/holdfast/node/internal/core"
+
 // handoverLayer holds the components of this package, and those of all layers below it.
 type handoverLayer struct {
-	coreLayer
+	core.Layer
 	health   healthMonitor // reports the health of the members
 	handover handover      // transfers leadership
 }
 
 // Assemble builds the components and connects them.
-func (l *handoverLayer) Assemble(e *env, p Parts, up Callbacks) {
-	l.coreLayer.Assemble(e, p, up)
+func (l *handoverLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
+	l.Layer.Assemble(e, p, up)
 	l.health = healthMonitor{
-		env: e, state: p.State, transport: p.Transport, cluster: &l.cluster, reports: &l.reports, router: &l.router,
-		disk: &l.diskStatus,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, router: &l.Router,
+		disk: &l.DiskStatus,
 	}
 	l.handover = handover{
-		env: e, transport: p.Transport, group: l.group, cluster: &l.cluster, reports: &l.reports, raft: &l.raft,
-		router: &l.router, health: &l.health,
-		transferring: make(chan struct{}, 1), disk: &l.diskStatus,
+		Env: e, transport: p.Transport, group: l.Group, cluster: &l.Cluster, reports: &l.Reports, raft: &l.Raft,
+		router: &l.Router, health: &l.health,
+		transferring: make(chan struct{}, 1), disk: &l.DiskStatus,
 	}
 }

@@ -50,6 +50,6 @@ func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) err
 	if err := cp.gate.submitOwn(&command.Stage{ID: id}); err != nil {
 		return err
 	}
-	cp.log.Warn("deleted the uploaded chunks of an unfinished restore", "pieces", pieces, "idle", (now - w.changed).Round(time.Second))
+	cp.Log.Warn("deleted the uploaded chunks of an unfinished restore", "pieces", pieces, "idle", (now - w.changed).Round(time.Second))
 	return nil
 }

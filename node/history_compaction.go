@@ -7,6 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // These constants set how often the leader moves the compaction point. Steps must be large enough
@@ -21,12 +22,12 @@ const (
 
 // compactor runs on the leader, and drops history that is too old or whose space is needed.
 type compactor struct {
-	*env
-	state    CompactionState
+	*core.Env
+	state    core.CompactionState
 	group    *groupcommit.Group
 	deletes  *deleteBudget
-	cluster  *clusterView
-	reports  *reports
+	cluster  *core.ClusterView
+	reports  *core.Reports
 	guard    interface{ View() (command.View, error) }
 	gate     interface{ submitOwn(c command.Command) error }
 	restorer interface{ isAbandoned(id string) bool }
@@ -36,7 +37,7 @@ type compactor struct {
 	}
 	disk interface {
 		Disk() command.Disk
-		transferRescues(r Report) bool
+		transferRescues(r core.Report) bool
 		quorumIsFull() bool
 	}
 }
@@ -44,13 +45,13 @@ type compactor struct {
 // run advances the compaction point according to Config.History whenever this node is the leader.
 // It returns when the node stops.
 func (cp *compactor) run() {
-	moved, logged := cp.cfg.Clock.Steady(), ""
-	retry.Every(cp.ctx, compactionInterval, func() {
-		if cp.cluster.tenure() == nil {
-			moved = cp.cfg.Clock.Steady() // not the leader
+	moved, logged := cp.Cfg.Clock.Steady(), ""
+	retry.Every(cp.Ctx, core.CompactionInterval, func() {
+		if cp.cluster.Tenure() == nil {
+			moved = cp.Cfg.Clock.Steady() // not the leader
 			return
 		}
-		due := cp.cfg.Clock.Steady()-moved >= cp.cfg.History.Age/compactionAgeParts
+		due := cp.Cfg.Clock.Steady()-moved >= cp.Cfg.History.Age/compactionAgeParts
 		did, err := cp.compact(due)
 		switch {
 		case err == nil:
@@ -58,10 +59,10 @@ func (cp *compactor) run() {
 		case errors.Is(err, command.ErrNotLeader), errors.Is(err, command.ErrOutcomeUnknown), errors.Is(err, command.ErrStopping):
 		case err.Error() != logged:
 			logged = err.Error()
-			cp.log.Warn("cannot compact history", "error", err)
+			cp.Log.Warn("cannot compact history", "error", err)
 		}
 		if did {
-			moved = cp.cfg.Clock.Steady()
+			moved = cp.Cfg.Clock.Steady()
 		}
 	})
 }
@@ -77,14 +78,14 @@ func (cp *compactor) compact(due bool) (did bool, err error) {
 	if start <= oldest || !due && (start-oldest)*compactionParts < newest-oldest {
 		return false, nil
 	}
-	_, err = cp.group.Submit(cp.ctx, groupcommit.Write{Encoded: command.Append(nil, &command.Compact{Revision: start})})
+	_, err = cp.group.Submit(cp.Ctx, groupcommit.Write{Encoded: command.Append(nil, &command.Compact{Revision: start})})
 	return err == nil, err
 }
 
 // historyStart returns the compaction point for Config.History. Up to the size limit, it also keeps the
 // changes that a working journal has yet to store, as when it catches up over a slow link.
 func (cp *compactor) historyStart() (uint64, error) {
-	start, err := cp.state.HistoryStart(cp.cfg.History)
+	start, err := cp.state.HistoryStart(cp.Cfg.History)
 	if err != nil {
 		return 0, err
 	}
@@ -92,6 +93,6 @@ func (cp *compactor) historyStart() (uint64, error) {
 	if err != nil || needed == start {
 		return start, err
 	}
-	limit, err := cp.state.HistoryStart(command.Retention{Changes: math.MaxUint64, Bytes: cp.cfg.History.Bytes})
+	limit, err := cp.state.HistoryStart(command.Retention{Changes: math.MaxUint64, Bytes: cp.Cfg.History.Bytes})
 	return max(needed, limit), err
 }

@@ -28,10 +28,10 @@ const (
 func (cp *compactor) reclaimLoop() {
 	var staged stagedWatch
 	var dropped uint64 // the compaction point after the last step
-	since, reported := cp.cfg.Clock.Steady(), ""
-	retry.Every(cp.ctx, reclaimPeriod, func() {
-		now := cp.cfg.Clock.Steady()
-		if cp.cluster.tenure() == nil { // not the leader
+	since, reported := cp.Cfg.Clock.Steady(), ""
+	retry.Every(cp.Ctx, reclaimPeriod, func() {
+		now := cp.Cfg.Clock.Steady()
+		if cp.cluster.Tenure() == nil { // not the leader
 			since, staged = now, stagedWatch{}
 			return
 		}
@@ -49,13 +49,13 @@ func (cp *compactor) reclaimLoop() {
 			} else if err == nil {
 				cp.deletes.nextRound()
 			}
-			since = cp.cfg.Clock.Steady()
+			since = cp.Cfg.Clock.Steady()
 		}
 		switch {
-		case err == nil, errors.Is(err, command.ErrNotLeader), errors.Is(err, command.ErrOutcomeUnknown), cp.ctx.Err() != nil:
+		case err == nil, errors.Is(err, command.ErrNotLeader), errors.Is(err, command.ErrOutcomeUnknown), cp.Ctx.Err() != nil:
 		case err.Error() != reported:
 			reported = err.Error()
-			cp.log.Warn("cannot free disk space", "error", err)
+			cp.Log.Warn("cannot free disk space", "error", err)
 		}
 	})
 }
@@ -76,9 +76,9 @@ func (cp *compactor) spaceWanted() (want, least uint64) {
 		}
 	}
 	consider(d.State, d.Free)
-	others, _ := cp.cluster.voters()
+	others, _ := cp.cluster.Voters()
 	for _, id := range others {
-		switch r, ok := cp.reports.recentReport(id); {
+		switch r, ok := cp.reports.RecentReport(id); {
 		case !ok:
 		case cp.disk.transferRescues(r.Report):
 			want, least = math.MaxUint64, d.Reserve/reclaimMinShare
@@ -121,10 +121,10 @@ func (cp *compactor) dropHistory(want, least uint64) error {
 	if err := cp.gate.submitOwn(&command.Compact{Revision: start}); err != nil {
 		return err
 	}
-	cp.log.Warn("compacted history early to free space, because a voter's disk is full or nearly full",
+	cp.Log.Warn("compacted history early to free space, because a voter's disk is full or nearly full",
 		"oldest-revision-was", oldest, "oldest-revision", start, "mib", bytes>>20)
 	if len(late) > 0 {
-		cp.log.Error("some journals may not have stored the compacted history; those will start a new timeline", "journals", late)
+		cp.Log.Error("some journals may not have stored the compacted history; those will start a new timeline", "journals", late)
 	}
 	if copied {
 		return nil
@@ -149,7 +149,7 @@ func (cp *compactor) recordHistoryLoss(first command.Moment, start uint64) error
 		Source: command.SourceHistory, Until: kept.Time,
 		First: command.Moment{Revision: first.Revision, Time: first.Time}, Last: command.Moment{Revision: start - 1, Time: kept.Time},
 	}
-	record.AddLosses(command.Coverage{lost}, cp.cfg.Clock.Wall())
+	record.AddLosses(command.Coverage{lost}, cp.Cfg.Clock.Wall())
 	return cp.gate.submitOwn(record.Put(command.SettingHistoryCoverage, revision))
 }
 

@@ -6,12 +6,13 @@ import (
 	"errors"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // journalAcks receives the journals' acknowledgements, and commits whatever follows from them.
 type journalAcks struct {
-	*env
-	router    *router
+	*core.Env
+	router    *core.Router
 	tracker   *journalTracker
 	rollbacks interface {
 		coverLocks(command.Witness) error
@@ -23,10 +24,10 @@ type journalAcks struct {
 
 // AckJournal implements [Node.AckJournal].
 func (ja *journalAcks) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return askLeader(ctx, ja.router, methodAckJournal, namedAck{name, ack}, ja.answerAck)
+	return core.AskLeader(ctx, ja.router, core.MethodAckJournal, namedAck{name, ack}, ja.answerAck)
 }
 
-// answerAck serves methodAckJournal.
+// answerAck serves MethodAckJournal.
 func (ja *journalAcks) answerAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
 	if w := a.Ack.Abandoned; w != nil {
 		w.Name = a.Name

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
@@ -45,12 +46,12 @@ const (
 
 // failureDetector detects a failed leader sooner than Raft's timers would, and starts an election.
 type failureDetector struct {
-	*env
+	*core.Env
 	transport interface {
-		monitoredCaller
-		RaftControl
+		core.MonitoredCaller
+		core.RaftControl
 	}
-	cluster  *clusterView
+	cluster  *core.ClusterView
 	watchdog interface{ losesRequests() bool }
 	handover interface {
 		MayLead() bool
@@ -89,27 +90,27 @@ func (fd *failureDetector) run() {
 	defer func() { unwatch() }()
 	counted := time.Now()
 	for {
-		changed := fd.cluster.changes()
+		changed := fd.cluster.Changes()
 		var now subject
-		if now.term, now.leader = fd.observeTerm(); !fd.cluster.isVoter() {
+		if now.term, now.leader = fd.observeTerm(); !fd.cluster.Votes() {
 			now.leader = "" // only voters monitor the leader
 		}
 		if now != watched {
 			unwatch()
 			watched, unwatch = now, fd.watchLeader(now.term, now.leader)
 		}
-		pause := fd.beat()
-		if settled := fd.cluster.KnowsLeader() && (fd.cluster.isVoter() || fd.cluster.Learner()); fd.checkLeader() && settled {
-			pause = fd.cfg.Heartbeat // check again in case a notification was missed
+		pause := fd.Beat()
+		if settled := fd.cluster.KnowsLeader() && (fd.cluster.Votes() || fd.cluster.Learner()); fd.checkLeader() && settled {
+			pause = fd.Cfg.Heartbeat // check again in case a notification was missed
 		}
 		select {
 		case <-changed:
 		case <-fd.wake:
 		case <-time.After(pause):
-		case <-fd.ctx.Done():
+		case <-fd.Ctx.Done():
 			return
 		}
-		if time.Since(counted) >= fd.beat() {
+		if time.Since(counted) >= fd.Beat() {
 			counted = time.Now()
 			fd.countLeaderlessBeat()
 		}
@@ -121,9 +122,9 @@ func (fd *failureDetector) run() {
 func (fd *failureDetector) observeTerm() (term uint64, leader string) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
-	term, known := fd.cluster.raftTerm() // read under mu, so that an older term cannot be recorded later
+	term, known := fd.cluster.RaftTerm() // read under mu, so that an older term cannot be recorded later
 	if term != fd.term {
-		fd.pace.next(time.Now(), fd.beat())
+		fd.pace.next(time.Now(), fd.Beat())
 		fd.term, fd.leader, fd.liveness, fd.leaderlessBeats = term, "", peerproto.Liveness{}, 0
 		fd.views, fd.polledAt, fd.polls = nil, time.Time{}, 0
 	}
@@ -134,7 +135,7 @@ func (fd *failureDetector) observeTerm() (term uint64, leader string) {
 			fd.changes++
 		}
 	}
-	if fd.leader == fd.id {
+	if fd.leader == fd.ID {
 		return fd.term, ""
 	}
 	return fd.term, fd.leader
@@ -142,7 +143,7 @@ func (fd *failureDetector) observeTerm() (term uint64, leader string) {
 
 // countLeaderlessBeat increments leaderlessBeats if Raft knows no leader.
 func (fd *failureDetector) countLeaderlessBeat() {
-	_, known := fd.cluster.raftTerm()
+	_, known := fd.cluster.RaftTerm()
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	if known == "" {
@@ -156,9 +157,9 @@ func (fd *failureDetector) watchLeader(term uint64, leader string) (stop func())
 	if leader == "" {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(fd.ctx)
-	fd.spawn(func() {
-		fd.transport.Watch(ctx, leader, fd.beat(), func(p peerproto.Liveness) {
+	ctx, cancel := context.WithCancel(fd.Ctx)
+	fd.Spawn(func() {
+		fd.transport.Watch(ctx, leader, fd.Beat(), func(p peerproto.Liveness) {
 			fd.mu.Lock()
 			current := fd.term == term && fd.leader == leader
 			if current {
@@ -183,7 +184,7 @@ func (fd *failureDetector) wakeDetector() {
 // leads, or if its Raft instance has shut down.
 func (fd *failureDetector) assessLeader() (f leaderView, why string) {
 	f.Term, _ = fd.observeTerm()
-	if state := fd.cluster.State(); !fd.cluster.isVoter() || state != raft.Follower && state != raft.Candidate {
+	if state := fd.cluster.State(); !fd.cluster.Votes() || state != raft.Follower && state != raft.Candidate {
 		return f, ""
 	}
 	fd.mu.Lock()
@@ -195,9 +196,9 @@ func (fd *failureDetector) assessLeader() (f leaderView, why string) {
 	if why == "" {
 		return f, ""
 	}
-	f.Leaderless, f.Priority, f.Isolated = true, fd.cfg.LeaderPriority, fd.cluster.links().Isolated(fd.id) || fd.watchdog.losesRequests()
+	f.Leaderless, f.Priority, f.Isolated = true, fd.Cfg.LeaderPriority, fd.cluster.Links().Isolated(fd.ID) || fd.watchdog.losesRequests()
 	f.Eligible = !stood && fd.handover.MayLead() && fd.cluster.State() == raft.Follower
-	f.LastTerm, f.LastIndex = fd.cluster.lastEntry()
+	f.LastTerm, f.LastIndex = fd.cluster.LastEntry()
 	return f, why
 }
 
@@ -209,7 +210,7 @@ func (fd *failureDetector) whyLeaderless() string {
 		timeout = silentBeats
 	}
 	switch p := fd.liveness; {
-	case fd.leader == fd.id:
+	case fd.leader == fd.ID:
 	case fd.leader != "" && p.Refused:
 		return "the connection to the leader was lost, and new connections are refused"
 	case fd.leader != "" && p.Replaced:
@@ -247,7 +248,7 @@ func (fd *failureDetector) checkLeader() (hasLeader bool) {
 		return false
 	}
 	fd.resetPolling()
-	if chooseCandidate(found) == fd.id && fd.electionAllowed() && !fd.forceElection(mine, why, others, need) {
+	if chooseCandidate(found) == fd.ID && fd.electionAllowed() && !fd.forceElection(mine, why, others, need) {
 		fd.releaseTerm(mine.Term)
 	}
 	return false
@@ -259,10 +260,10 @@ func (fd *failureDetector) enterTerm(mine leaderView, later pollResponse) {
 	if later.Term <= mine.Term {
 		return
 	}
-	ctx, cancel := context.WithTimeout(fd.ctx, silentBeats*fd.beat())
+	ctx, cancel := context.WithTimeout(fd.Ctx, silentBeats*fd.Beat())
 	defer cancel()
 	if err := fd.transport.InjectTerm(ctx, later.id, later.Term); err != nil {
-		fd.log.Warn("cannot advance Raft to a later term", "term", later.Term, "error", err)
+		fd.Log.Warn("cannot advance Raft to a later term", "term", later.Term, "error", err)
 		return
 	}
 	fd.resetPolling()
@@ -279,7 +280,7 @@ func (fd *failureDetector) resetPolling() {
 // otherVoters returns the voters to poll, and the size of a majority of all voters, including this
 // node. The failed leader is not polled, but it counts toward the total.
 func (fd *failureDetector) otherVoters() (others []string, need int) {
-	others, self := fd.cluster.voters()
+	others, self := fd.cluster.Voters()
 	need = (len(others)+self)/2 + 1
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
@@ -299,7 +300,7 @@ func (fd *failureDetector) stopPolling() {
 func (fd *failureDetector) mayPoll() bool {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
-	pause := min(graceBeats*fd.beat()<<min(fd.polls, 10), fd.cfg.Heartbeat)
+	pause := min(graceBeats*fd.Beat()<<min(fd.polls, 10), fd.Cfg.Heartbeat)
 	if !fd.hasNews && !fd.polledAt.IsZero() && time.Since(fd.polledAt) < pause {
 		return false
 	}
@@ -323,13 +324,13 @@ type pollResponse struct {
 // term. pollVoters waits for all responses, except that once a majority considers the term
 // leaderless, it waits at most half a ping interval longer.
 func (fd *failureDetector) pollVoters(mine leaderView, others []string, need int) (found map[string]leaderView, later pollResponse) {
-	ctx, cancel := context.WithTimeout(fd.ctx, silentBeats*fd.beat())
+	ctx, cancel := context.WithTimeout(fd.Ctx, silentBeats*fd.Beat())
 	defer cancel()
-	answers := fanOut(others, func(id string) pollResponse {
-		view, err := askMember[leaderView](ctx, fd.transport, id, methodAssessLeader, mine)
+	answers := core.FanOut(others, func(id string) pollResponse {
+		view, err := core.AskMember[leaderView](ctx, fd.transport, id, core.MethodAssessLeader, mine)
 		return pollResponse{id, view, err}
 	})
-	found = map[string]leaderView{fd.id: mine}
+	found = map[string]leaderView{fd.ID: mine}
 	var enough <-chan time.Time
 	for range others {
 		select {
@@ -347,13 +348,13 @@ func (fd *failureDetector) pollVoters(mine leaderView, others []string, need int
 			return found, later
 		}
 		if enough == nil && countLeaderless(found) >= need {
-			enough = time.After(fd.beat() / 2)
+			enough = time.After(fd.Beat() / 2)
 		}
 	}
 	return found, later
 }
 
-// answerAssessLeader serves methodAssessLeader. It records the sender's view and returns this
+// answerAssessLeader serves MethodAssessLeader. It records the sender's view and returns this
 // node's view. If the sender has just lost its leader, answerAssessLeader wakes the run loop, which
 // polls the voters at once if this node has lost the leader too.
 func (fd *failureDetector) answerAssessLeader(from string, theirs leaderView) (leaderView, error) {
@@ -387,7 +388,7 @@ func (fd *failureDetector) checkVoter(id string) error {
 // Condition implements [Node.Condition].
 func (fd *failureDetector) Condition() peerproto.Condition {
 	c := peerproto.Condition{Term: fd.cluster.CurrentTerm()}
-	c.Leads = fd.cluster.isLeader() // read after the term, so that the leader of that term never denies leading it
+	c.Leads = fd.cluster.IsLeader() // read after the term, so that the leader of that term never denies leading it
 	if err := fd.handover.Unfit(); err != nil {
 		c.Unfit = cmp.Or(err.Error(), "no reason given")
 	}
@@ -401,9 +402,9 @@ func (fd *failureDetector) checkLeaderLinks(links linkmap.Map) {
 	defer fd.mu.Unlock()
 	was := fd.linkFault
 	fd.linkFault = ""
-	if fd.leader != "" && fd.leader != fd.id {
-		if fault, against := links.AgainstLeader(fd.id, fd.leader, fd.leaderSince); against {
-			fd.linkFault = fault.Describe(fd.cluster.nameOf).Problem
+	if fd.leader != "" && fd.leader != fd.ID {
+		if fault, against := links.AgainstLeader(fd.ID, fd.leader, fd.leaderSince); against {
+			fd.linkFault = fault.Describe(fd.cluster.NameOf).Problem
 		}
 	}
 	if (was == "") != (fd.linkFault == "") {

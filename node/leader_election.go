@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // electionPace applies exponential backoff to forced elections while terms follow each other
@@ -34,7 +35,7 @@ func (p *electionPace) next(now time.Time, beat time.Duration) {
 // grace returns how long the current term's election may take before another one is forced. The
 // period doubles with each consecutive short term, up to twice Config.Heartbeat.
 func (p *electionPace) grace(beat time.Duration) time.Duration {
-	return min(graceBeats*beat<<min(p.shortTerms, 10), 2*beatsPerHeartbeat*beat)
+	return min(graceBeats*beat<<min(p.shortTerms, 10), 2*core.BeatsPerHeartbeat*beat)
 }
 
 // allows reports whether an election may be forced now. There is no delay unless the previous term
@@ -109,20 +110,20 @@ func countLeaderless(voters map[string]leaderView) (count int) {
 func (fd *failureDetector) electionAllowed() bool {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
-	return fd.pace.allows(time.Now(), fd.beat())
+	return fd.pace.allows(time.Now(), fd.Beat())
 }
 
 // forceElection asks the other voters to reserve the term for this node. If a majority agrees, and
 // the term is still leaderless and this node still eligible, it tells Raft to start an election.
 // That happens at most once per term. forceElection reports whether it told Raft.
 func (fd *failureDetector) forceElection(mine leaderView, why string, others []string, need int) bool {
-	if !fd.reserveTerm(fd.id, mine) {
+	if !fd.reserveTerm(fd.ID, mine) {
 		return false // this node has reserved the term for another voter
 	}
-	ctx, cancel := context.WithTimeout(fd.ctx, silentBeats*fd.beat())
+	ctx, cancel := context.WithTimeout(fd.Ctx, silentBeats*fd.Beat())
 	defer cancel()
-	answers := fanOut(others, func(id string) bool {
-		answer, err := fd.transport.Call(ctx, id, methodReserveTerm, bytesutil.MustJSON(mine))
+	answers := core.FanOut(others, func(id string) bool {
+		answer, err := fd.transport.Call(ctx, id, core.MethodReserveTerm, bytesutil.MustJSON(mine))
 		return err == nil && len(answer) == 1 && answer[0] == 1
 	})
 	yielded := 1
@@ -146,14 +147,14 @@ func (fd *failureDetector) forceElection(mine leaderView, why string, others []s
 	if why == noLeaderKnown {
 		level = hclog.Info
 	}
-	fd.log.Log(level, "starting an election", "term", mine.Term, "because", why, "voters", yielded)
+	fd.Log.Log(level, "starting an election", "term", mine.Term, "because", why, "voters", yielded)
 	if err := fd.transport.InjectTimeoutNow(ctx); err != nil {
-		fd.log.Warn("cannot start an election", "error", err)
+		fd.Log.Warn("cannot start an election", "error", err)
 	}
 	return true
 }
 
-// answerReserveTerm serves methodReserveTerm. It reserves the term for the sender if this node also
+// answerReserveTerm serves MethodReserveTerm. It reserves the term for the sender if this node also
 // considers the term leaderless, and if the sender's log is complete enough to get this node's
 // vote. The response is one byte: 1 if the term was reserved, and 0 if not.
 func (fd *failureDetector) answerReserveTerm(from string, theirs leaderView) ([]byte, error) {
@@ -178,7 +179,7 @@ func (fd *failureDetector) reserveTerm(id string, f leaderView) bool {
 	if fd.term != f.Term || fd.reservation.term == f.Term && fd.reservation.to != id && now.Before(fd.reservation.until) {
 		return false
 	}
-	fd.reservation = termReservation{term: f.Term, to: id, until: now.Add(silentBeats * fd.beat())}
+	fd.reservation = termReservation{term: f.Term, to: id, until: now.Add(silentBeats * fd.Beat())}
 	return true
 }
 
@@ -188,7 +189,7 @@ func (fd *failureDetector) MayStand() bool {
 		return false
 	}
 	term, _ := fd.observeTerm()
-	return fd.reserveTerm(fd.id, leaderView{Term: term})
+	return fd.reserveTerm(fd.ID, leaderView{Term: term})
 }
 
 // releaseTerm cancels this node's reservation of the term for its own candidacy. Another voter may
@@ -197,7 +198,7 @@ func (fd *failureDetector) MayStand() bool {
 func (fd *failureDetector) releaseTerm(term uint64) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
-	if fd.reservation.term == term && fd.reservation.to == fd.id {
+	if fd.reservation.term == term && fd.reservation.to == fd.ID {
 		fd.reservation = termReservation{}
 	}
 }

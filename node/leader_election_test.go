@@ -3,6 +3,8 @@ package node
 import (
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 func TestChooseCandidate_PrefersMostCompleteLog(t *testing.T) {
@@ -45,12 +47,12 @@ func TestElectionPace_BacksOffUntilATermLasts(t *testing.T) {
 		}
 		last := waited
 		waited = now.Sub(began)
-		if i > 1 && waited != min(2*last, 2*beatsPerHeartbeat*beat) {
+		if i > 1 && waited != min(2*last, 2*core.BeatsPerHeartbeat*beat) {
 			t.Errorf("election %d waited for %v, the one before for %v", i, waited, last)
 		}
 		p.next(now, beat)
 	}
-	if waited != 2*beatsPerHeartbeat*beat {
+	if waited != 2*core.BeatsPerHeartbeat*beat {
 		t.Errorf("in the end an election waits for %v", waited)
 	}
 	now = now.Add(2 * waited)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
@@ -34,9 +35,9 @@ const (
 
 // linkWatcher probes the links to other nodes, and moves leadership away from faulty ones.
 type linkWatcher struct {
-	*env
-	transport monitoredCaller
-	cluster   *clusterView
+	*core.Env
+	transport core.MonitoredCaller
+	cluster   *core.ClusterView
 	pauser    interface{ Paused() bool }
 	detector  interface{ checkLeaderLinks(links linkmap.Map) }
 	handover  interface {
@@ -45,8 +46,8 @@ type linkWatcher struct {
 		transferWithin(timeout time.Duration, to string) error
 	}
 	availability interface {
-		inTrouble(now time.Time) bool
-		updateAvailability(links linkmap.Map, now time.Time)
+		InTrouble(now time.Time) bool
+		UpdateAvailability(links linkmap.Map, now time.Time)
 	}
 }
 
@@ -75,25 +76,25 @@ type linkTransfer struct {
 
 // run evaluates the link probes and updates this node's availability, until the node stops.
 func (lw *linkWatcher) run() {
-	tick := time.NewTicker(lw.cfg.Heartbeat / linkChecks)
+	tick := time.NewTicker(lw.Cfg.Heartbeat / linkChecks)
 	defer tick.Stop()
-	defer lw.transport.MonitorLinks(nil, nil, lw.cfg.Heartbeat)
+	defer lw.transport.MonitorLinks(nil, nil, lw.Cfg.Heartbeat)
 	w := linkWatch{transfers: map[string]linkTransfer{}, failedLeaders: map[[2]string]time.Time{}, logged: map[[2]string]bool{}, explained: map[[2]string]time.Time{}}
 	for {
-		now, links := time.Now(), lw.cluster.links()
+		now, links := time.Now(), lw.cluster.Links()
 		lw.updateRoundTrip(&w)
 		lw.chooseLinks(&w, links, now)
-		w.noteLeaderFaults(links, lw.cluster.leaderID(), now)
-		if lw.cluster.isLeader() {
+		w.noteLeaderFaults(links, lw.cluster.LeaderID(), now)
+		if lw.cluster.IsLeader() {
 			lw.transferForLinks(&w, links, now)
 		} else {
 			lw.detector.checkLeaderLinks(links)
 		}
 		lw.logLinks(&w, links, now)
-		lw.availability.updateAvailability(links, now)
+		lw.availability.UpdateAvailability(links, now)
 		select {
 		case <-tick.C:
-		case <-lw.ctx.Done():
+		case <-lw.Ctx.Done():
 			return
 		}
 	}
@@ -111,31 +112,31 @@ func (w *linkWatch) noteLeaderFaults(links linkmap.Map, leader string, now time.
 // chooseLinks tells the transport which links to probe.
 func (lw *linkWatcher) chooseLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 	var voters, others []string
-	switch leader := lw.cluster.leaderID(); {
+	switch leader := lw.cluster.LeaderID(); {
 	case lw.Failure() != nil || lw.pauser.Paused():
-	case slices.Contains(links.Voters, lw.id):
-		voters, _ = lw.cluster.voters()
+	case slices.Contains(links.Voters, lw.ID):
+		voters, _ = lw.cluster.Voters()
 	default:
-		if lw.availability.inTrouble(now) || len(links.Faulty(lw.id)) > 0 {
-			w.probeUntil = now.Add(lw.cluster.remoteTimeout(2*lw.cfg.Wait, 12)) // long enough for two probes to fail
+		if lw.availability.InTrouble(now) || len(links.Faulty(lw.ID)) > 0 {
+			w.probeUntil = now.Add(lw.cluster.RemoteTimeout(2*lw.Cfg.Wait, 12)) // long enough for two probes to fail
 		}
-		if lw.availability.inTrouble(now) && lw.cluster.RoundTrip() > lw.cfg.Heartbeat/linkChecks && now.After(w.nextConnect) {
-			w.nextConnect = now.Add(lw.cluster.remoteTimeout(lw.cfg.Wait, 4))
+		if lw.availability.InTrouble(now) && lw.cluster.RoundTrip() > lw.Cfg.Heartbeat/linkChecks && now.After(w.nextConnect) {
+			w.nextConnect = now.Add(lw.cluster.RemoteTimeout(lw.Cfg.Wait, 4))
 			lw.connectToVoters(links.Voters)
 		}
-		if others = links.Voters; leader != "" && leader != lw.id { // links may be from before the bootstrap
+		if others = links.Voters; leader != "" && leader != lw.ID { // links may be from before the bootstrap
 			others = []string{leader}
 		}
 		if now.After(w.probeUntil) {
 			others = nil
 		}
 	}
-	lw.transport.MonitorLinks(voters, others, lw.cfg.Heartbeat)
+	lw.transport.MonitorLinks(voters, others, lw.Cfg.Heartbeat)
 }
 
 // transferForLinks transfers leadership to a voter with better links, if there is one.
 func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now time.Time) {
-	if links.Reach(lw.id) == len(links.Voters) || now.Before(w.nextTransfer) || lw.handover.inTransfer() {
+	if links.Reach(lw.ID) == len(links.Voters) || now.Before(w.nextTransfer) || lw.handover.inTransfer() {
 		return
 	}
 	var candidates []string
@@ -146,22 +147,22 @@ func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now tim
 	}
 	maps.DeleteFunc(w.transfers, func(_ string, t linkTransfer) bool { return now.Sub(t.last) > linkTransferMemory })
 	stable := func(candidate, voter string) time.Duration {
-		current, _ := links.Fault(lw.id, voter)
+		current, _ := links.Fault(lw.ID, voter)
 		if _, failed := w.failedLeaders[[2]string{candidate, voter}]; failed && current.State.LosesLargeMessages() {
 			return linkTransferMemory
 		}
-		return 2 * lw.cfg.Heartbeat << w.transfers[voter].count
+		return 2 * lw.Cfg.Heartbeat << w.transfers[voter].count
 	}
-	to, gained, fault := links.BetterLeader(lw.id, candidates, lw.cfg.Heartbeat/linkChecks, stable, now)
+	to, gained, fault := links.BetterLeader(lw.ID, candidates, lw.Cfg.Heartbeat/linkChecks, stable, now)
 	if to == "" {
 		return
 	}
 	w.transfers[gained] = linkTransfer{w.transfers[gained].count + 1, now}
-	w.nextTransfer = now.Add(lw.cfg.Heartbeat)
-	lw.log.Warn("transferring leadership to a voter with better links", "to", lw.cluster.nameOf(to), "because", fault.Describe(lw.cluster.nameOf).Problem)
-	lw.spawn(func() {
+	w.nextTransfer = now.Add(lw.Cfg.Heartbeat)
+	lw.Log.Warn("transferring leadership to a voter with better links", "to", lw.cluster.NameOf(to), "because", fault.Describe(lw.cluster.NameOf).Problem)
+	lw.Spawn(func() {
 		if err := lw.handover.transferWithin(briefTransferTimeout, to); err != nil {
-			lw.log.Warn("cannot transfer leadership", "to", lw.cluster.nameOf(to), "error", err)
+			lw.Log.Warn("cannot transfer leadership", "to", lw.cluster.NameOf(to), "error", err)
 		}
 	})
 }
@@ -169,16 +170,16 @@ func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now tim
 // logLinks logs each faulty link of this node once, and again when it works.
 func (lw *linkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 	current := map[[2]string]bool{}
-	for _, p := range links.Faulty(lw.id) {
+	for _, p := range links.Faulty(lw.ID) {
 		ends := [2]string{min(p.From, p.To), max(p.From, p.To)}
 		current[ends] = true
 		if lw.loggedAsEvent(p, now) {
 			w.explained[ends] = now
 		}
-		if delay := linkLogDelay * lw.cfg.Heartbeat; !w.logged[ends] && now.Sub(p.Since) > delay && now.Sub(w.explained[ends]) > delay {
+		if delay := linkLogDelay * lw.Cfg.Heartbeat; !w.logged[ends] && now.Sub(p.Since) > delay && now.Sub(w.explained[ends]) > delay {
 			w.logged[ends] = true
-			l := p.Describe(lw.cluster.nameOf)
-			lw.log.Warn("a link is faulty", "from", l.From, "to", l.To, "problem", l.Problem)
+			l := p.Describe(lw.cluster.NameOf)
+			lw.Log.Warn("a link is faulty", "from", l.From, "to", l.To, "problem", l.Problem)
 		}
 	}
 	maps.DeleteFunc(w.explained, func(ends [2]string, _ time.Time) bool { return !current[ends] })
@@ -188,7 +189,7 @@ func (lw *linkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) 
 		}
 		delete(w.logged, ends)
 		if len(links.Between(ends[0], ends[1])) > 0 { // otherwise the link is merely no longer probed
-			lw.log.Info("a link works again", "between", lw.cluster.nameOf(ends[0]), "and", lw.cluster.nameOf(ends[1]))
+			lw.Log.Info("a link works again", "between", lw.cluster.NameOf(ends[0]), "and", lw.cluster.NameOf(ends[1]))
 		}
 	}
 }
@@ -198,15 +199,15 @@ func (lw *linkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) 
 // leader.
 func (lw *linkWatcher) loggedAsEvent(p peerproto.LinkProbe, now time.Time) bool {
 	other := p.To
-	if other == lw.id {
+	if other == lw.ID {
 		other = p.From
 	}
-	heard, up := lw.transport.Link(other).LastContact, now.Sub(lw.cluster.startTime())
-	if up < lw.cfg.Heartbeat || heard.IsZero() && up < startupGrace*lw.cfg.Heartbeat {
+	heard, up := lw.transport.Link(other).LastContact, now.Sub(lw.cluster.StartTime())
+	if up < lw.Cfg.Heartbeat || heard.IsZero() && up < core.StartupGrace*lw.Cfg.Heartbeat {
 		return true // one of the two ends was still starting
 	}
-	follows := lw.cluster.isVoter() && lw.cluster.KnowsLeader() && !lw.cluster.isLeader()
-	return !follows && now.Sub(heard) > linkLogDelay*lw.cfg.Heartbeat
+	follows := lw.cluster.Votes() && lw.cluster.KnowsLeader() && !lw.cluster.IsLeader()
+	return !follows && now.Sub(heard) > linkLogDelay*lw.Cfg.Heartbeat
 }
 
 // updateRoundTrip records the round-trip time to the last known leader, on a node outside the home
@@ -214,9 +215,9 @@ func (lw *linkWatcher) loggedAsEvent(p peerproto.LinkProbe, now time.Time) bool 
 // is only a fallback, because the other nodes may have been measured only once, while they were
 // starting.
 func (lw *linkWatcher) updateRoundTrip(w *linkWatch) {
-	w.lastLeader = cmp.Or(lw.cluster.leaderID(), w.lastLeader)
-	if !lw.cfg.Home {
-		lw.cluster.setRoundTrip(cmp.Or(lw.transport.RoundTrip(w.lastLeader), lw.transport.RoundTrip("")))
+	w.lastLeader = cmp.Or(lw.cluster.LeaderID(), w.lastLeader)
+	if !lw.Cfg.Home {
+		lw.cluster.SetRoundTrip(cmp.Or(lw.transport.RoundTrip(w.lastLeader), lw.transport.RoundTrip("")))
 	}
 }
 
@@ -224,10 +225,10 @@ func (lw *linkWatcher) updateRoundTrip(w *linkWatch) {
 // leader, and connecting only then would cost several more round trips.
 func (lw *linkWatcher) connectToVoters(voters []string) {
 	for _, id := range voters {
-		lw.spawn(func() {
-			ctx, cancel := context.WithTimeout(lw.ctx, lw.cluster.remoteTimeout(lw.cfg.RoundTimeout, 4))
+		lw.Spawn(func() {
+			ctx, cancel := context.WithTimeout(lw.Ctx, lw.cluster.RemoteTimeout(lw.Cfg.RoundTimeout, 4))
 			defer cancel()
-			_, _ = lw.transport.Call(ctx, id, methodTerm, nil) // called only to open the connection
+			_, _ = lw.transport.Call(ctx, id, core.MethodTerm, nil) // called only to open the connection
 		})
 	}
 }

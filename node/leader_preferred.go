@@ -69,13 +69,13 @@ func (p *preference) pick(now time.Duration, better map[string]int) (id string) 
 // for long enough. It does not block.
 func (ld *leaderLoop) prefer() {
 	p := &ld.preference
-	now := ld.cfg.Clock.Steady()
+	now := ld.Cfg.Clock.Steady()
 	select {
 	case err := <-p.done:
 		p.done = nil
 		if err != nil {
-			ld.log.Info("cannot transfer leadership to the preferred leader", "error", err)
-			p.failed(ld.cfg.LeaderHoldOff)
+			ld.Log.Info("cannot transfer leadership to the preferred leader", "error", err)
+			p.failed(ld.Cfg.LeaderHoldOff)
 		}
 	default:
 		if p.done != nil {
@@ -84,7 +84,7 @@ func (ld *leaderLoop) prefer() {
 	}
 	better := map[string]int{}
 	for _, v := range ld.handover.eligibleVoters() {
-		if v.priority > ld.cfg.LeaderPriority && v.diskHealthy {
+		if v.priority > ld.Cfg.LeaderPriority && v.diskHealthy {
 			better[v.id] = v.priority
 		}
 	}
@@ -92,8 +92,8 @@ func (ld *leaderLoop) prefer() {
 	if id == "" {
 		return
 	}
-	ld.log.Info("transferring leadership to the preferred leader", "name", ld.cluster.nameOf(id), "id", id, "priority", better[id])
+	ld.Log.Info("transferring leadership to the preferred leader", "name", ld.cluster.NameOf(id), "id", id, "priority", better[id])
 	done := make(chan error, 1)
 	p.handed, p.handedAt, p.done = true, now, done
-	ld.spawn(func() { done <- ld.handover.transferWithin(transferTimeout, id) })
+	ld.Spawn(func() { done <- ld.handover.transferWithin(transferTimeout, id) })
 }

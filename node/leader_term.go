@@ -7,26 +7,27 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
 // leaderLoop starts the leader's work when this node is elected, and stops it when the term ends.
 type leaderLoop struct {
-	*env
-	state     StateReader
-	fsm       FSM
-	transport RaftControl
+	*core.Env
+	state     core.StateReader
+	fsm       core.FSM
+	transport core.RaftControl
 	group     *groupcommit.Group
 	timers    *sessiontimer.Timers
-	cluster   *clusterView
-	reports   *reports
+	cluster   *core.ClusterView
+	reports   *core.Reports
 	verifier  interface{ trustOwnState() }
 	reads     interface{ dropProof() }
 	expirer   interface{ unrecordedTime() time.Duration }
 	raft      interface {
 		LeaderCh() <-chan bool
-		apply(entry []byte) raft.ApplyFuture
-		wait(f raft.Future) error
+		Apply(entry []byte) raft.ApplyFuture
+		Wait(f raft.Future) error
 	}
 	handover interface {
 		eligibleVoters() []transferCandidate
@@ -52,7 +53,7 @@ func (ld *leaderLoop) run() {
 	var term uint64 // the term in which this node leads, or 0
 	for {
 		now := uint64(0)
-		if ld.cluster.isLeader() {
+		if ld.cluster.IsLeader() {
 			now = ld.cluster.CurrentTerm()
 		}
 		if now != term {
@@ -63,7 +64,7 @@ func (ld *leaderLoop) run() {
 				now = 0 // leadership was lost again; check again in the next iteration
 			}
 			term = now
-			ld.cluster.notify()
+			ld.cluster.Notify()
 		}
 		if term != 0 {
 			ld.confirmService()
@@ -72,7 +73,7 @@ func (ld *leaderLoop) run() {
 		select {
 		case <-ld.raft.LeaderCh():
 		case <-tick.C:
-		case <-ld.ctx.Done():
+		case <-ld.Ctx.Done():
 			if term != 0 {
 				ld.endLeading()
 			}
@@ -84,14 +85,14 @@ func (ld *leaderLoop) run() {
 // confirmService keeps the cluster time running, unless entries are waiting and none is being applied, or
 // the other voters have just become unable to forward renewals.
 func (ld *leaderLoop) confirmService() {
-	now, validFor := ld.cfg.Clock.Steady(), leaderServiceTime
-	others, _ := ld.cluster.voters()
-	if last, ok := ld.reports.latestOf(others); ok && now-last < blockedPortTimeout {
-		validFor = min(validFor, max(last+voterSilence-now, 0))
+	now, validFor := ld.Cfg.Clock.Steady(), core.LeaderServiceTime
+	others, _ := ld.cluster.Voters()
+	if last, ok := ld.reports.LatestOf(others); ok && now-last < core.BlockedPortTimeout {
+		validFor = min(validFor, max(last+core.VoterSilence-now, 0))
 	}
 	if applied, _ := ld.state.Applied(); applied != ld.applied || applied >= ld.cluster.LastIndex() {
 		ld.applied = applied
-		ld.cluster.service.confirm(now, validFor)
+		ld.cluster.Service.Confirm(now, validFor)
 	}
 }
 
@@ -101,26 +102,26 @@ func (ld *leaderLoop) confirmService() {
 func (ld *leaderLoop) beginLeading(term uint64) bool {
 	_, ld.transfersBefore = ld.handover.transfers()
 	ld.transport.SetLeading(true)
-	ld.reports.clear() // a late report from an earlier term would make a live member look dead
+	ld.reports.Clear() // a late report from an earlier term would make a live member look dead
 	ld.verifier.trustOwnState()
 	entry := command.Append(command.NewEntry(0), &command.Term{})
 	unrecorded := ld.expirer.unrecordedTime()
-	stamp, wall := ld.cluster.stamp()
+	stamp, wall := ld.cluster.Stamp()
 	command.SetTime(entry, stamp+command.Stamp(unrecorded), wall)
 	command.SetTerm(entry, term)
-	f := ld.raft.apply(entry)
+	f := ld.raft.Apply(entry)
 	ld.group.Lead(term)
-	ld.cluster.notify()
-	if err := ld.raft.wait(f); err != nil || ld.fsm.Term() != term {
+	ld.cluster.Notify()
+	if err := ld.raft.Wait(f); err != nil || ld.fsm.Term() != term {
 		ld.group.NoteRejection()
 		ld.endLeading()
 		return false
 	}
 	base, _ := ld.state.Stamp()
-	ld.cluster.setTenure(ld.cluster.newTenure(term, base))
+	ld.cluster.SetTenure(ld.cluster.NewTenure(term, base))
 	ld.timers.Begin(term)
 	ld.pilots.beginPilot(term)
-	ld.preference.begin(ld.cfg.Clock.Steady(), ld.cfg.LeaderHoldOff)
+	ld.preference.begin(ld.Cfg.Clock.Steady(), ld.Cfg.LeaderHoldOff)
 	return true
 }
 
@@ -129,19 +130,19 @@ func (ld *leaderLoop) endLeading() {
 	ld.group.End()
 	ld.timers.End()
 	ld.pilots.endPilot()
-	ld.cluster.setTenure(nil)
+	ld.cluster.SetTenure(nil)
 	ld.reads.dropProof()
 	ld.transport.SetLeading(false)
-	ld.reports.clear()
+	ld.reports.Clear()
 	const event = "this node is no longer the leader"
 	switch running, finished := ld.handover.transfers(); {
 	case running || finished != ld.transfersBefore:
-		ld.log.Info(event, "because", "it is transferring leadership")
-	case ld.ctx.Err() != nil:
-		ld.log.Info(event, "because", "it is stopping")
+		ld.Log.Info(event, "because", "it is transferring leadership")
+	case ld.Ctx.Err() != nil:
+		ld.Log.Info(event, "because", "it is stopping")
 	case ld.Failure() != nil:
-		ld.log.Warn(event, "because", "it has failed")
+		ld.Log.Warn(event, "because", "it has failed")
 	default:
-		ld.log.Warn(event, "because", "a majority of the voters no longer follows it, or it cannot write its Raft log")
+		ld.Log.Warn(event, "because", "a majority of the voters no longer follows it, or it cannot write its Raft log")
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // transferTimeout is how long a leadership transfer is retried, if an operator or the leader
@@ -32,21 +33,21 @@ const briefTransferTimeout = 2 * time.Second
 
 // handover transfers leadership, and decides which voters are eligible to lead.
 type handover struct {
-	*env
+	*core.Env
 	transport interface {
-		LinkMonitor
-		RaftControl
+		core.LinkMonitor
+		core.RaftControl
 	}
 	group   *groupcommit.Group
-	cluster *clusterView
-	reports *reports
-	raft    interface{ running() bool }
-	router  *router
+	cluster *core.ClusterView
+	reports *core.Reports
+	raft    interface{ Running() bool }
+	router  *core.Router
 	health  healthSource
 	disk    interface {
 		Disk() command.Disk
-		diskProblem() error
-		raftStuck() error
+		DiskProblem() error
+		RaftStuck() error
 	}
 
 	// transferring is a semaphore of capacity 1 that is held during a leadership transfer.
@@ -57,27 +58,27 @@ type handover struct {
 
 // TransferLeader implements [Node.TransferLeader].
 func (ho *handover) TransferLeader(ctx context.Context, to string) error {
-	_, err := ho.router.atLeader(ctx, methodTransfer, []byte(to), ho.answerTransfer)
+	_, err := ho.router.AtLeader(ctx, core.MethodTransfer, []byte(to), ho.answerTransfer)
 	return err
 }
 
 func (ho *handover) answerTransfer(ctx context.Context, to []byte) ([]byte, error) {
-	if !ho.cluster.isLeader() {
+	if !ho.cluster.IsLeader() {
 		return nil, command.ErrNotLeader
 	}
 	target, err := ho.transferTarget(ctx, string(to))
 	if err != nil {
 		return nil, err
 	}
-	if target == ho.id {
+	if target == ho.ID {
 		return nil, nil // the target is already the leader
 	}
-	if others, _ := ho.cluster.voters(); len(others) == 0 {
+	if others, _ := ho.cluster.Voters(); len(others) == 0 {
 		return nil, command.ErrNoTarget.With("there is no other voter")
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	ho.log.Info("transferring leadership at an operator's request", "to", cmp.Or(ho.cluster.nameOf(target), "any voter"))
+	ho.Log.Info("transferring leadership at an operator's request", "to", cmp.Or(ho.cluster.NameOf(target), "any voter"))
 	return nil, ho.transferLeadership(ctx, target)
 }
 
@@ -89,7 +90,7 @@ func (ho *handover) transferTarget(ctx context.Context, to string) (id string, e
 		return "", nil
 	}
 	// Retry for a while, because a new leader has not received any reports yet.
-	for deadline := time.Now().Add(2 * reportGrace); ; {
+	for deadline := time.Now().Add(2 * core.ReportGrace); ; {
 		h, err := ho.health.leaderHealth()
 		if err != nil {
 			return "", err
@@ -109,7 +110,7 @@ func (ho *handover) transferTarget(ctx context.Context, to string) (id string, e
 		case time.Now().After(deadline):
 			return "", command.ErrNoTarget.With("%s is not healthy", m.Name)
 		}
-		if err := pause(ctx); err != nil {
+		if err := core.Pause(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -117,16 +118,16 @@ func (ho *handover) transferTarget(ctx context.Context, to string) (id string, e
 
 // StepDown implements [Node.StepDown].
 func (ho *handover) StepDown(ctx context.Context) error {
-	if !ho.cluster.isLeader() {
+	if !ho.cluster.IsLeader() {
 		return nil
 	}
-	if others, _ := ho.cluster.voters(); len(others) == 0 {
+	if others, _ := ho.cluster.Voters(); len(others) == 0 {
 		return nil // there is no other voter to take over
 	}
-	if err := ho.disk.raftStuck(); err != nil {
+	if err := ho.disk.RaftStuck(); err != nil {
 		return err
 	}
-	for ho.cluster.isLeader() {
+	for ho.cluster.IsLeader() {
 		if err := ho.transferLeadership(ctx, ""); !errors.Is(err, command.ErrNotLeader) {
 			return err
 		}
@@ -150,11 +151,11 @@ func (ho *handover) transferLeadership(ctx context.Context, to string) error {
 		defer func() { <-ho.transferring }()
 	case <-ctx.Done():
 		return command.ErrNoTarget.With("another leadership transfer is in progress")
-	case <-ho.ctx.Done():
+	case <-ho.Ctx.Done():
 		return command.ErrStopping
 	}
 	declined := map[string]bool{}
-	for ho.cluster.isLeader() {
+	for ho.cluster.IsLeader() {
 		target := to
 		if target == "" {
 			target = ho.bestCandidate(declined)
@@ -167,11 +168,11 @@ func (ho *handover) transferLeadership(ctx context.Context, to string) error {
 			return ho.awaitLeader(ctx, to)
 		}
 		if !declined[target] {
-			ho.log.Info("leadership transfer failed; retrying", "by", ho.cluster.nameOf(target), "error", err)
+			ho.Log.Info("leadership transfer failed; retrying", "by", ho.cluster.NameOf(target), "error", err)
 		}
 		declined[target] = true
-		if pause(ctx) != nil {
-			return command.ErrNoTarget.With("%s did not take over leadership: %v", ho.cluster.nameOf(target), err)
+		if core.Pause(ctx) != nil {
+			return command.ErrNoTarget.With("%s did not take over leadership: %v", ho.cluster.NameOf(target), err)
 		}
 	}
 	return command.ErrNotLeader
@@ -193,7 +194,7 @@ func (ho *handover) transferTo(ctx context.Context, target string) error {
 	if err == nil {
 		err = ho.electInstead(ctx, target)
 	}
-	if err == nil || !ho.cluster.isLeader() {
+	if err == nil || !ho.cluster.IsLeader() {
 		ho.transferCount.Add(1)
 		return nil
 	}
@@ -207,8 +208,8 @@ func (ho *handover) transferTo(ctx context.Context, target string) error {
 func (ho *handover) finishWrites(ctx context.Context) error {
 	idle := ho.group.Lock()
 	for {
-		changed := ho.cluster.changes()
-		if idle == nil || ho.facts.repairAwaited.Load() || ho.facts.applyStalled.Load() {
+		changed := ho.cluster.Changes()
+		if idle == nil || ho.Facts.RepairAwaited.Load() || ho.Facts.ApplyStalled.Load() {
 			return nil
 		}
 		select {
@@ -235,14 +236,14 @@ func (ho *handover) electInstead(ctx context.Context, target string) error {
 	if err := ho.sendTimeoutNow(target); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, ho.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(ctx, ho.Cfg.Heartbeat)
 	defer cancel()
 	for {
-		changed := ho.cluster.changes()
-		if !ho.cluster.isLeader() {
+		changed := ho.cluster.Changes()
+		if !ho.cluster.IsLeader() {
 			return nil
 		}
-		if !retry.SleepOr(ctx, retryInterval, changed) {
+		if !retry.SleepOr(ctx, core.RetryInterval, changed) {
 			return command.ErrPeer.With("it was not elected: %v", ctx.Err())
 		}
 	}
@@ -251,7 +252,7 @@ func (ho *handover) electInstead(ctx context.Context, target string) error {
 // awaitLog waits, for at most Config.Heartbeat, until the voter has acknowledged all entries that
 // are in the log now.
 func (ho *handover) awaitLog(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, ho.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(ctx, ho.Cfg.Heartbeat)
 	defer cancel()
 	if err := ho.transport.AwaitReplicated(ctx, id, ho.cluster.CurrentTerm(), ho.cluster.LastIndex()); err != nil {
 		return command.ErrPeer.With("it has not caught up: %v", err)
@@ -264,15 +265,15 @@ func (ho *handover) awaitLog(ctx context.Context, id string) error {
 // won, command.ErrNotLeader if another voter won, and command.ErrNoLeader if ctx is done first.
 func (ho *handover) awaitLeader(ctx context.Context, want string) error {
 	for {
-		changed := ho.cluster.changes()
-		switch id := ho.cluster.leaderID(); {
-		case id == "", id == ho.id && !ho.cluster.isLeader(): // no leader yet, or stale information
-		case id == want, want == "" && id != ho.id:
+		changed := ho.cluster.Changes()
+		switch id := ho.cluster.LeaderID(); {
+		case id == "", id == ho.ID && !ho.cluster.IsLeader(): // no leader yet, or stale information
+		case id == want, want == "" && id != ho.ID:
 			return nil
 		default:
 			return command.ErrNotLeader.With("%s won the election instead of %s", id, cmp.Or(want, "another voter"))
 		}
-		if !retry.SleepOr(ctx, retryInterval, changed) {
+		if !retry.SleepOr(ctx, core.RetryInterval, changed) {
 			return command.ErrNoLeader.With("the leader has stepped down, but no new leader is known yet")
 		}
 	}
@@ -287,7 +288,7 @@ func (ho *handover) bestCandidate(declined map[string]bool) string {
 	if len(eligible) == 0 {
 		// If this node's own state is wrong, every other voter appears to have diverged, and
 		// transferCandidates is empty. Any voter will do then.
-		others, _ := ho.cluster.voters()
+		others, _ := ho.cluster.Voters()
 		others = append(ho.transferCandidates(), others...)
 		slices.SortStableFunc(others, func(a, b string) int { return lastIf(declined[a], declined[b]) })
 		return append(others, "")[0]
@@ -326,12 +327,12 @@ func (ho *handover) eligibleVoters() []transferCandidate {
 		return nil
 	}
 	var eligible []transferCandidate
-	links := ho.cluster.links()
+	links := ho.cluster.Links()
 	for _, m := range h.Members {
-		if links.Reach(m.ID) < links.Reach(ho.id) {
+		if links.Reach(m.ID) < links.Reach(ho.ID) {
 			continue
 		}
-		if r, reported := ho.reports.get(m.ID); reported && m.Voter && m.Healthy && r.differs == 0 && !r.Disk.Down() && m.ID != ho.id {
+		if r, reported := ho.reports.Get(m.ID); reported && m.Voter && m.Healthy && r.Differs == 0 && !r.Disk.Down() && m.ID != ho.ID {
 			eligible = append(eligible, transferCandidate{id: m.ID, priority: r.Priority, lastIndex: m.LastIndex, diskHealthy: r.Disk.Well()})
 		}
 	}
@@ -343,30 +344,30 @@ func (ho *handover) inTransfer() bool { return len(ho.transferring) > 0 }
 
 // Unfit implements [Node.Unfit].
 func (ho *handover) Unfit() error {
-	if err := ho.facts.fencedOff(); err != nil {
+	if err := ho.Facts.FencedOff(); err != nil {
 		return err
 	}
 	if err := ho.Failure(); err != nil {
 		return err
 	}
-	return ho.disk.diskProblem()
+	return ho.disk.DiskProblem()
 }
 
 // MayLead implements [Node.MayLead].
 func (ho *handover) MayLead() bool {
-	if !ho.raft.running() || ho.leaving.Load() || !ho.facts.stateTrusted() || ho.Unfit() != nil {
+	if !ho.raft.Running() || ho.leaving.Load() || !ho.Facts.StateTrusted() || ho.Unfit() != nil {
 		return false
 	}
-	return ho.cluster.isVoter()
+	return ho.cluster.Votes()
 }
 
 // transferCandidates returns the other voters, sorted by candidateRank with the best first. It
 // omits voters whose disk is down or whose state differs from this node's.
 func (ho *handover) transferCandidates() []string {
-	others, _ := ho.cluster.voters()
+	others, _ := ho.cluster.Voters()
 	others = slices.DeleteFunc(others, func(id string) bool {
-		r, ok := ho.reports.get(id)
-		return ok && (r.Disk.Down() || r.differs != 0)
+		r, ok := ho.reports.Get(id)
+		return ok && (r.Disk.Down() || r.Differs != 0)
 	})
 	slices.SortStableFunc(others, func(a, b string) int { return ho.candidateRank(a) - ho.candidateRank(b) })
 	return others
@@ -376,9 +377,9 @@ func (ho *handover) transferCandidates() []string {
 // penalties are, from largest to smallest: an unhealthy disk, a shorter log than this node's, not
 // being caught up, and not having reported.
 func (ho *handover) candidateRank(id string) int {
-	r, ok := ho.reports.get(id)
+	r, ok := ho.reports.Get(id)
 	rank := 0
-	for _, bad := range []bool{!r.Disk.Well(), r.LastIndex < ho.cluster.LastIndex(), !ho.reports.caughtUp(id), !ok} {
+	for _, bad := range []bool{!r.Disk.Well(), r.LastIndex < ho.cluster.LastIndex(), !ho.reports.CaughtUp(id), !ok} {
 		rank *= 2
 		if bad {
 			rank++
@@ -390,7 +391,7 @@ func (ho *handover) candidateRank(id string) int {
 // sendTimeoutNow tells a voter to start an election, and waits up to electionWait for its response.
 func (ho *handover) sendTimeoutNow(id string) error {
 	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ho.id), Addr: []byte(ho.id),
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ho.ID), Addr: []byte(ho.ID),
 	}}
 	done := make(chan error, 1)
 	go func() { // exits when the transport's own timeout expires, at the latest
@@ -424,7 +425,7 @@ func (ho *handover) Leave(ctx context.Context) error {
 
 // transferWithin calls transferLeadership, and gives up after timeout or when the node stops.
 func (ho *handover) transferWithin(timeout time.Duration, to string) error {
-	ctx, cancel := context.WithTimeout(ho.ctx, timeout)
+	ctx, cancel := context.WithTimeout(ho.Ctx, timeout)
 	defer cancel()
 	return ho.transferLeadership(ctx, to)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // The watchdog checks that the leader's Raft instance actually makes progress. The log of a member
@@ -52,22 +53,24 @@ const minYieldInterval = time.Hour
 // watchdog runs on the leader, and acts when replication, commits or the state machine stall
 // although the members respond.
 type watchdog struct {
-	*env
-	state     StateReader
+	*core.Env
+	state     core.StateReader
 	transport interface {
-		monitoredCaller
-		RaftControl
+		core.MonitoredCaller
+		core.RaftControl
 	}
 	group     *groupcommit.Group
 	raftLog   *asynclog.Log
-	cluster   *clusterView
-	reports   *reports
+	cluster   *core.ClusterView
+	reports   *core.Reports
 	transfers interface {
 		fetchMissing(ctx context.Context, from string) error
 	}
 	disk         interface{ Disk() command.Disk }
-	availability interface{ results(now time.Time) results }
-	handover     interface {
+	availability interface {
+		Results(now time.Time) core.Results
+	}
+	handover interface {
 		StepDown(ctx context.Context) error
 		eligibleVoters() []transferCandidate
 		sendTimeoutNow(id string) error
@@ -98,8 +101,8 @@ type stall struct {
 
 // run checks the progress of the members and of this node while it leads, until the node stops.
 func (wd *watchdog) run() {
-	retry.Every(wd.ctx, wd.cfg.Heartbeat/4, func() {
-		if term := wd.cluster.CurrentTerm(); wd.cluster.isLeader() && !wd.disk.Disk().State.Down() {
+	retry.Every(wd.Ctx, wd.Cfg.Heartbeat/4, func() {
+		if term := wd.cluster.CurrentTerm(); wd.cluster.IsLeader() && !wd.disk.Disk().State.Down() {
 			wd.checkProgress(term)
 		} else {
 			wd.forget()
@@ -120,13 +123,13 @@ func (wd *watchdog) checkProgress(term uint64) {
 	now, commit, last := time.Now(), wd.cluster.CommitIndex(), wd.cluster.LastIndex()
 	answering, voters, moving, losing := 1, 1, false, false
 	var behind []memberPosition
-	links := wd.cluster.links()
-	for _, s := range wd.cluster.servers() {
+	links := wd.cluster.Links()
+	for _, s := range wd.cluster.Servers() {
 		id := string(s.ID)
-		if id == wd.id {
+		if id == wd.ID {
 			continue
 		}
-		_, faulty := links.Fault(wd.id, id) // a restart would not repair a faulty link
+		_, faulty := links.Fault(wd.ID, id) // a restart would not repair a faulty link
 		answers := wd.isResponsive(id, now) && !faulty
 		r := wd.transport.Replication(id)
 		if r.Term != term {
@@ -150,15 +153,15 @@ func (wd *watchdog) checkProgress(term uint64) {
 		}
 		behind = append(behind, memberPosition{id, r.Index, answers && r.Index < last && !moves})
 	}
-	losing = losing && wd.availability.results(now).stalled > leaderStallHeartbeats*wd.cfg.Heartbeat && !wd.raftLog.IsWriting(commit+1)
+	losing = losing && wd.availability.Results(now).Stalled > leaderStallHeartbeats*wd.Cfg.Heartbeat && !wd.raftLog.IsWriting(commit+1)
 	wd.observe(lossStall, term, commit, losing && wd.lostMajority(term, commit), now, 0, wd.yieldForLoss)
 	moving = moving || wd.raftLog.IsWriting(commit+1) // diskMonitor handles a slow append
-	stalled := answering > voters/2 && !moving && (commit < last || wd.group.FailedWithin(wd.cfg.Heartbeat))
-	wd.observe(wd.id, term, commit, stalled, now, leaderStallHeartbeats*wd.cfg.Heartbeat, wd.unblockLeader)
+	stalled := answering > voters/2 && !moving && (commit < last || wd.group.FailedWithin(wd.Cfg.Heartbeat))
+	wd.observe(wd.ID, term, commit, stalled, now, leaderStallHeartbeats*wd.Cfg.Heartbeat, wd.unblockLeader)
 	applied, _ := wd.state.Applied()
 	overtaken := applied < commit && wd.voterAhead(applied) != ""
-	wd.observe(applyStall, term, applied, overtaken, now, leaderStallHeartbeats*wd.cfg.Heartbeat, wd.transferForApply)
-	if wd.withoutProgress(wd.id) > wd.cfg.Heartbeat {
+	wd.observe(applyStall, term, applied, overtaken, now, leaderStallHeartbeats*wd.Cfg.Heartbeat, wd.transferForApply)
+	if wd.withoutProgress(wd.ID) > wd.Cfg.Heartbeat {
 		return
 	}
 	for _, m := range behind {
@@ -177,11 +180,11 @@ const lossMemory = time.Minute
 // lostMajority reports whether requests to so many voters are lost that the remaining voters are
 // not a majority.
 func (wd *watchdog) lostMajority(term, commit uint64) bool {
-	links := wd.cluster.links()
+	links := wd.cluster.Links()
 	lost := 0
 	for _, id := range links.Voters {
 		r := wd.transport.Replication(id)
-		if _, faulty := links.Fault(wd.id, id); faulty || r.Failure != "" && (r.Term != term || r.Index <= commit) {
+		if _, faulty := links.Fault(wd.ID, id); faulty || r.Failure != "" && (r.Term != term || r.Index <= commit) {
 			lost++
 		}
 	}
@@ -195,19 +198,19 @@ func (wd *watchdog) yieldForLoss(string, int) {
 	slices.SortStableFunc(candidates, func(a, b string) int {
 		return cmp.Compare(wd.transport.Replication(b).Index, wd.transport.Replication(a).Index)
 	})
-	links := wd.cluster.links()
+	links := wd.cluster.Links()
 	for _, id := range candidates {
 		if links.Isolated(id) {
 			continue
 		}
-		wd.log.Warn("transferring leadership because replication from this node fails", "to", wd.cluster.nameOf(id), "error", wd.transport.Replication(id).Failure)
+		wd.Log.Warn("transferring leadership because replication from this node fails", "to", wd.cluster.NameOf(id), "error", wd.transport.Replication(id).Failure)
 		now := time.Now()
 		wd.lostAt.Store(&now)
 		if wd.handover.sendTimeoutNow(id) == nil {
 			break
 		}
 	}
-	retry.Sleep(wd.ctx, wd.cfg.Heartbeat) // give the election time to finish
+	retry.Sleep(wd.Ctx, wd.Cfg.Heartbeat) // give the election time to finish
 }
 
 // losesRequests reports whether this node has given up leadership within lossMemory because its
@@ -221,7 +224,7 @@ func (wd *watchdog) losesRequests() bool {
 // "" if there is none.
 func (wd *watchdog) voterAhead(applied uint64) string {
 	for _, v := range wd.handover.eligibleVoters() {
-		if r, ok := wd.reports.get(v.id); ok && r.Applied > applied {
+		if r, ok := wd.reports.Get(v.id); ok && r.Applied > applied {
 			return v.id
 		}
 	}
@@ -235,11 +238,11 @@ func (wd *watchdog) transferForApply(string, int) {
 	if to == "" {
 		return
 	}
-	wd.log.Warn("transferring leadership because this node does not apply committed entries", "to", wd.cluster.nameOf(to), "applied", applied)
-	wd.facts.applyStalled.Store(true)
-	defer wd.facts.applyStalled.Store(false)
+	wd.Log.Warn("transferring leadership because this node does not apply committed entries", "to", wd.cluster.NameOf(to), "applied", applied)
+	wd.Facts.ApplyStalled.Store(true)
+	defer wd.Facts.ApplyStalled.Store(false)
 	if err := wd.handover.transferWithin(briefTransferTimeout, to); err != nil {
-		wd.log.Warn("cannot transfer leadership", "to", wd.cluster.nameOf(to), "error", err)
+		wd.Log.Warn("cannot transfer leadership", "to", wd.cluster.NameOf(to), "error", err)
 	}
 }
 
@@ -251,13 +254,13 @@ type memberPosition struct {
 	stalled bool
 }
 
-func (wd *watchdog) stallTimeout() time.Duration { return memberStallHeartbeats * wd.cfg.Heartbeat }
+func (wd *watchdog) stallTimeout() time.Duration { return memberStallHeartbeats * wd.Cfg.Heartbeat }
 
 // isResponsive reports whether a member has been heard from recently and is able to accept entries.
 func (wd *watchdog) isResponsive(id string, now time.Time) bool {
 	link := wd.transport.Link(id)
-	r, ok := wd.reports.get(id)
-	return now.Sub(link.LastContact) < wd.cfg.Heartbeat+wd.transport.RoundTrip(id) && !link.Paused && (!ok || r.Disk != command.DiskFull && !r.Disk.Down())
+	r, ok := wd.reports.Get(id)
+	return now.Sub(link.LastContact) < wd.Cfg.Heartbeat+wd.transport.RoundTrip(id) && !link.Paused && (!ok || r.Disk != command.DiskFull && !r.Disk.Down())
 }
 
 // observe records the log position of a member or of the leader, and whether it is stalled there.
@@ -310,7 +313,7 @@ func (wd *watchdog) stalled(id string) time.Duration {
 
 // unblockMember takes the given step for a member that responds but makes no progress.
 func (wd *watchdog) unblockMember(id string, step int) {
-	log := wd.log.With("member", id, "for", wd.stalled(id).Round(time.Millisecond))
+	log := wd.Log.With("member", id, "for", wd.stalled(id).Round(time.Millisecond))
 	var err error
 	switch step {
 	case 1:
@@ -318,14 +321,14 @@ func (wd *watchdog) unblockMember(id string, step int) {
 		wd.transport.CloseStreamsTo(id)
 	case 2:
 		log.Warn("replication to a reachable member is stalled; asking it to restart")
-		_, err = wd.transport.Call(wd.ctx, id, methodRestart, nil)
+		_, err = wd.transport.Call(wd.Ctx, id, core.MethodRestart, nil)
 	default:
 		if !wd.mayYield(id) {
 			wd.transport.CloseStreamsTo(id)
 			return
 		}
 		log.Warn("replication to a reachable member is stalled; transferring leadership")
-		ctx, cancel := context.WithTimeout(wd.ctx, wd.stallTimeout())
+		ctx, cancel := context.WithTimeout(wd.Ctx, wd.stallTimeout())
 		defer cancel()
 		err = wd.handover.StepDown(ctx)
 	}
@@ -348,32 +351,32 @@ func (wd *watchdog) mayYield(id string) bool {
 
 // unblockLeader takes the given step for this node, which leads but commits nothing.
 func (wd *watchdog) unblockLeader(_ string, step int) {
-	others, _ := wd.cluster.voters()
+	others, _ := wd.cluster.Voters()
 	if step == 1 {
-		wd.log.Error("commits are stalled although a majority of the voters responds; reconnecting")
+		wd.Log.Error("commits are stalled although a majority of the voters responds; reconnecting")
 		for _, id := range others {
 			wd.transport.CloseStreamsTo(id)
 		}
 		return
 	}
-	wd.log.Error("commits are stalled although a majority of the voters responds; transferring leadership and restarting")
+	wd.Log.Error("commits are stalled although a majority of the voters responds; transferring leadership and restarting")
 	for _, id := range wd.handover.transferCandidates() {
-		if wd.handover.sendTimeoutNow(id) == nil && pause(wd.ctx) == nil && !wd.cluster.isLeader() {
+		if wd.handover.sendTimeoutNow(id) == nil && core.Pause(wd.Ctx) == nil && !wd.cluster.IsLeader() {
 			break
 		}
 	}
 	wd.Restart("commits were stalled while this node was the leader")
 }
 
-// answerRestart serves methodRestart, which the leader sends when replication to this member is
+// answerRestart serves MethodRestart, which the leader sends when replication to this member is
 // stalled. The member fetches the missing data by state transfer, and then restarts.
 func (wd *watchdog) answerRestart(ctx context.Context, from string) error {
-	if from != wd.cluster.leaderID() {
+	if from != wd.cluster.LeaderID() {
 		return errors.New("only the leader may request a restart")
 	}
 	ctx, end := context.WithCancel(ctx)
 	defer end()
-	defer context.AfterFunc(wd.ctx, end)()
+	defer context.AfterFunc(wd.Ctx, end)()
 	if err := wd.transfers.fetchMissing(ctx, from); err != nil {
 		return fmt.Errorf("state transfer before the restart: %w", err)
 	}
@@ -381,8 +384,8 @@ func (wd *watchdog) answerRestart(ctx context.Context, from string) error {
 	return nil
 }
 
-// prune forgets the nodes for which gone returns true.
-func (wd *watchdog) prune(gone func(id string) bool) {
-	pruneMap(&wd.mu, wd.stalls, func(id string) bool { return id != applyStall && id != lossStall && gone(id) })
-	pruneMap(&wd.mu, wd.yielded, gone)
+// Prune forgets the nodes for which gone returns true.
+func (wd *watchdog) Prune(gone func(id string) bool) {
+	core.PruneMap(&wd.mu, wd.stalls, func(id string) bool { return id != applyStall && id != lossStall && gone(id) })
+	core.PruneMap(&wd.mu, wd.yielded, gone)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // entry identifies a log entry on all nodes.
@@ -19,10 +20,10 @@ type entry struct{ index, term uint64 }
 // localLog keeps the Raft log consistent with the state while Raft is not running, and reports
 // where both end.
 type localLog struct {
-	*env
-	state     SpaceState
-	fsm       FSM
-	logs      Logs
+	*core.Env
+	state     core.SpaceState
+	fsm       core.FSM
+	logs      core.Logs
 	logStore  raft.LogStore
 	snapshots raft.SnapshotStore
 }
@@ -129,7 +130,7 @@ func (ll *localLog) dropStaleLog() error {
 			return nil
 		}
 	}
-	ll.log.Debug("discarding the Raft log because the state is newer", "log-last", last, "state", end.index)
+	ll.Log.Debug("discarding the Raft log because the state is newer", "log-last", last, "state", end.index)
 	return ll.logs.Reset()
 }
 
@@ -192,7 +193,7 @@ func Replay(log raft.LogStore, machine raft.BatchingFSM, after, to uint64) error
 	return nil
 }
 
-// committedTail is the request of methodTail. It asks a member for its log, starting at index From.
+// committedTail is the request of MethodTail. It asks a member for its log, starting at index From.
 type committedTail struct {
 	From uint64 `json:"from"`
 }

@@ -130,7 +130,7 @@ func TestHoldsEntry_IsFalseWhenLogConflictsWithState(t *testing.T) {
 	})
 }
 
-// older is a transport that rejects methodRestart, like a leader of an older release that never
+// older is a transport that rejects MethodRestart, like a leader of an older release that never
 // asks a member to restart.
 type older struct{ node.Transport }
 

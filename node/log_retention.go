@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Applied log entries are kept so that members can catch up after an outage. The log keeps the
@@ -30,11 +31,11 @@ const (
 
 // logKeeper decides how much of the Raft log is kept, and trims the rest.
 type logKeeper struct {
-	*env
-	logs      Logs
+	*core.Env
+	logs      core.Logs
 	snapshots raft.SnapshotStore
 	raftLog   *asynclog.Log
-	cluster   *clusterView
+	cluster   *core.ClusterView
 	disk      interface{ Disk() command.Disk }
 	raft      interface {
 		ReloadConfig(rc raft.ReloadableConfig) error
@@ -51,7 +52,7 @@ type logKeeper struct {
 
 // logLimit converts Config.LogRetention to a number of entries.
 func (lk *logKeeper) logLimit() uint64 {
-	return max(lk.cfg.LogRetention/max(lk.logs.EntryBytes(), 1), minTrailing)
+	return max(lk.Cfg.LogRetention/max(lk.logs.EntryBytes(), 1), minTrailing)
 }
 
 // retention records the log's last index over time, to estimate the age of entries.
@@ -108,7 +109,7 @@ func (r *retention) age(now time.Duration, index uint64) time.Duration {
 	return now - r.marks[i].at
 }
 
-// perSecond returns the recent growth of the log in entries per second.
+// PerSecond returns the recent growth of the log in entries per second.
 func (r *retention) perSecond(now time.Duration, last uint64) float64 {
 	const recent = 10 * time.Second
 	r.mu.Lock()
@@ -168,7 +169,7 @@ func (lk *logKeeper) blockTrimming() (release func()) {
 
 // logPlace describes how close a member is to falling behind the log. See retention.place.
 func (lk *logKeeper) logPlace(held, last, first uint64, progress float64) command.LogPlace {
-	return lk.retention.place(lk.cfg.Clock.Steady(), held, last, first, progress, lk.logLimit())
+	return lk.retention.place(lk.Cfg.Clock.Steady(), held, last, first, progress, lk.logLimit())
 }
 
 // logBudget returns the values for Raft's SnapshotThreshold and TrailingLogs, which count entries.
@@ -181,7 +182,7 @@ func (lk *logKeeper) logBudget() (threshold, trailing uint64) {
 	trailing = lk.logLimit()
 	if lk.offers.Load() > 0 {
 		trailing *= 2 // a member will need the entries after its state transfer
-	} else if entries, ok := lk.retention.within(lk.cfg.Clock.Steady(), lk.cluster.lastIndex()); ok {
+	} else if entries, ok := lk.retention.within(lk.Cfg.Clock.Steady(), lk.cluster.LastIndex()); ok {
 		trailing = max(min(trailing, entries), minTrailing)
 	}
 	return min(max(trailing/4, 64), 8192), trailing
@@ -197,14 +198,14 @@ func (lk *logKeeper) setLogBudget() {
 	}
 	rc.SnapshotThreshold, rc.TrailingLogs = threshold, trailing
 	if err := lk.raft.ReloadConfig(rc); err != nil {
-		lk.log.Warn("cannot set the retention of the Raft log", "error", err)
+		lk.Log.Warn("cannot set the retention of the Raft log", "error", err)
 	}
 }
 
 // budgetLoop keeps Raft's limits on the log's length up to date, until the node stops.
 func (lk *logKeeper) budgetLoop() {
-	retry.Every(lk.ctx, housekeepingPeriod, func() {
-		lk.retention.note(lk.cfg.Clock.Steady(), lk.cluster.lastIndex())
+	retry.Every(lk.Ctx, core.HousekeepingPeriod, func() {
+		lk.retention.note(lk.Cfg.Clock.Steady(), lk.cluster.LastIndex())
 		lk.setLogBudget()
 	})
 }

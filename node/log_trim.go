@@ -43,7 +43,7 @@ type logTrimmer struct {
 // trimLoop keeps the log within its limit in bytes until the node stops.
 func (lk *logKeeper) trimLoop() {
 	var t logTrimmer
-	retry.Every(lk.ctx, trimPeriod, func() {
+	retry.Every(lk.Ctx, trimPeriod, func() {
 		d := lk.disk.Disk()
 		if d.State.Down() || lk.Failure() != nil {
 			return
@@ -54,7 +54,7 @@ func (lk *logKeeper) trimLoop() {
 		}
 		if err != nil && !errors.Is(err, command.ErrStopping) && err.Error() != t.reported {
 			t.reported = err.Error()
-			lk.log.Warn("cannot free the space of old Raft log entries", "error", err)
+			lk.Log.Warn("cannot free the space of old Raft log entries", "error", err)
 		}
 	})
 }
@@ -65,7 +65,7 @@ func isLow(d command.Disk) bool { return d.State == command.DiskFull || d.Free <
 // logByteLimit returns how many bytes of the log to keep if the disk has enough space.
 func (lk *logKeeper) logByteLimit(last uint64) uint64 {
 	least := lk.logs.Bytes(last-min(last, minTrailing), last)
-	limit := max(lk.cfg.LogRetention, min(least, minTrailingBytes))
+	limit := max(lk.Cfg.LogRetention, min(least, minTrailingBytes))
 	if lk.logHolds.Load() > 0 || lk.offers.Load() > 0 {
 		limit = 2 * max(limit, minTrailingBytes) // the entries after a state transfer will be needed
 	}
@@ -108,7 +108,7 @@ func (lk *logKeeper) trimLog(t *logTrimmer, d command.Disk) error {
 	}
 	if (full || limit < wanted) && time.Since(t.warned) > trimWarnPeriod {
 		t.warned = time.Now()
-		lk.log.Warn("the disk is low on space: keeping less of the Raft log than --log-retention, so absent members will catch up by state transfer",
+		lk.Log.Warn("the disk is low on space: keeping less of the Raft log than --log-retention, so absent members will catch up by state transfer",
 			"mib", lk.logs.Bytes(first-1, keep-1)>>20)
 	}
 	return lk.raftLog.DeleteRange(first, keep-1)

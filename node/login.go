@@ -6,9 +6,10 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// answerLogin serves methodLogin. Site policies do not apply: the request carries its own
+// answerLogin serves MethodLogin. Site policies do not apply: the request carries its own
 // credentials, and the clients of a read-only site need tokens too.
 func (az *authorizer) answerLogin(ctx context.Context, from command.Hello, l command.Login) (json.RawMessage, error) {
 	rules, err := az.leaderRules()
@@ -20,10 +21,10 @@ func (az *authorizer) answerLogin(ctx context.Context, from command.Hello, l com
 	} else if err := az.checkFeeder(rules, from, l.Site); err != nil {
 		return nil, err
 	}
-	if az.cfg.Login == nil {
+	if az.Cfg.Login == nil {
 		return nil, command.ErrNotReady.With("the leader does not serve logins")
 	}
-	return az.cfg.Login(ctx, l)
+	return az.Cfg.Login(ctx, l)
 }
 
 // tokenCheckTimeout limits a call of CheckTokens at the home site. A client's request may wait for it.
@@ -35,12 +36,12 @@ type PausedReport struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-// answerCheckTokens serves methodCheckTokens. It also responds to a learner that autopilot has dropped,
+// answerCheckTokens serves MethodCheckTokens. It also responds to a learner that autopilot has dropped,
 // because that learner keeps serving. The transport does not let edges and locked-out nodes call it.
 func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte, error) {
-	_, isMember := az.cluster.member(from.ID)
+	_, isMember := az.cluster.Member(from.ID)
 	if !isMember {
-		removed, err := az.cluster.isRemoved(from.ID)
+		removed, err := az.cluster.IsRemoved(from.ID)
 		if removed {
 			az.transport.Disconnect(from.ID) // its next handshake tells it of the removal
 		}
@@ -48,20 +49,20 @@ func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte,
 			return nil, command.ErrForbidden.With("%s is not a member", from.Name)
 		}
 	}
-	forwards := isMember && from.Starts == 0 || !isMember && az.cluster.isVoter()
-	if leader := az.cluster.raftLeader(); forwards && leader != "" && leader != az.id {
+	forwards := isMember && from.Starts == 0 || !isMember && az.cluster.Votes()
+	if leader := az.cluster.RaftLeader(); forwards && leader != "" && leader != az.ID {
 		// The caller takes no part in Raft, so the leader may have joined after its last entry.
-		ctx, cancel := context.WithTimeout(az.ctx, tokenCheckTimeout)
+		ctx, cancel := context.WithTimeout(az.Ctx, tokenCheckTimeout)
 		defer cancel()
-		return az.transport.Call(ctx, leader, methodCheckTokens, req)
+		return az.transport.Call(ctx, leader, core.MethodCheckTokens, req)
 	}
 	if _, err := az.leaderRules(); err != nil {
 		return nil, err
 	}
 	if r := new(PausedReport); isMember && json.Unmarshal(req, r) == nil {
-		az.cluster.pausedProblems.Store(from.ID, r.Problem)
+		az.cluster.PausedProblems.Store(from.ID, r.Problem)
 	}
-	if az.cfg.CheckTokens == nil {
+	if az.Cfg.CheckTokens == nil {
 		return nil, command.ErrNotReady.With("the leader does not check tokens")
 	}
 	v, err := az.guard.View()
@@ -69,12 +70,12 @@ func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte,
 		return nil, err
 	}
 	defer v.Close()
-	return az.cfg.CheckTokens(v, req)
+	return az.Cfg.CheckTokens(v, req)
 }
 
 // Login implements [Node.Login].
 func (az *authorizer) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	return askLeader(ctx, az.router, methodLogin, l, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
-		return az.answerLogin(ctx, az.self(), l)
+	return core.AskLeader(ctx, az.router, core.MethodLogin, l, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
+		return az.answerLogin(ctx, az.Self(), l)
 	})
 }

@@ -10,16 +10,17 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // roster runs on the leader, and adds and removes members, one at a time.
 type roster struct {
-	*env
-	state     StateReader
-	logs      Logs
-	transport Caller
-	cluster   *clusterView
-	reports   *reports
+	*core.Env
+	state     core.StateReader
+	logs      core.Logs
+	transport core.Caller
+	cluster   *core.ClusterView
+	reports   *core.Reports
 	reads     interface {
 		askTerm(ctx context.Context, id string, term uint64) error
 	}
@@ -31,9 +32,9 @@ type roster struct {
 	raft   interface {
 		AddNonvoter(id raft.ServerID, address raft.ServerAddress, prevIndex uint64, timeout time.Duration) raft.IndexFuture
 		RemoveServer(id raft.ServerID, prevIndex uint64, timeout time.Duration) raft.IndexFuture
-		wait(f raft.Future) error
+		Wait(f raft.Future) error
 	}
-	router *router
+	router *core.Router
 	edges  *edgeRegistry
 
 	turn chan struct{} // semaphore of capacity 1; see lockMembers
@@ -51,13 +52,13 @@ type joined struct {
 // handleJoin adds a member to the cluster, or updates its entry in the members table. A node that
 // is not the leader forwards the request to the leader.
 func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
-	if !ro.cluster.isLeader() {
-		leader := ro.cluster.leaderID()
+	if !ro.cluster.IsLeader() {
+		leader := ro.cluster.LeaderID()
 		if leader == "" || j.Hops > 0 {
 			return joined{}, command.ErrNoLeader
 		}
 		j.Hops++
-		answer, err := askMember[joined](ctx, ro.transport, leader, methodJoin, j)
+		answer, err := core.AskMember[joined](ctx, ro.transport, leader, core.MethodJoin, j)
 		if errors.As(err, new(interface{ OfPeer() bool })) {
 			// The handshake between this node and the leader was rejected. Hide that error, or the
 			// joining node would conclude that it was rejected itself, and exit.
@@ -75,7 +76,7 @@ func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
 		return joined{}, err
 	}
 	defer unlockName()
-	cluster, members, err := ro.cluster.clusterTable()
+	cluster, members, err := ro.cluster.ClusterTable()
 	if err != nil {
 		return joined{}, err
 	}
@@ -91,7 +92,7 @@ func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
 		return answer, nil
 	}
 	if ro.logs.Peers()[j.Member.ID].WentBack != "" {
-		answer.RefusedBy = &ro.cfg.Self
+		answer.RefusedBy = &ro.Cfg.Self
 		return answer, nil
 	}
 	return answer, ro.add(ctx, j.Member, former)
@@ -105,7 +106,7 @@ func (ro *roster) lockMembers(ctx context.Context) (unlock func(), err error) {
 		return func() { <-ro.turn }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
-	case <-ro.ctx.Done():
+	case <-ro.Ctx.Done():
 		return nil, command.ErrStopping
 	}
 }
@@ -114,7 +115,7 @@ func (ro *roster) lockMembers(ctx context.Context) (unlock func(), err error) {
 // member of the same name, former is the ID of that member.
 func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, members []command.Member) (former string, err error) {
 	m := j.Member
-	switch removed, err := ro.cluster.isRemoved(m.ID); {
+	switch removed, err := ro.cluster.IsRemoved(m.ID); {
 	case err != nil:
 		return "", err
 	case removed:
@@ -143,10 +144,10 @@ func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 			continue
 		}
 		short, cancel := context.WithTimeout(ctx, time.Second+4*ro.transport.RoundTrip(old.ID))
-		there, err := ask[pong](short, ro.transport, old.RaftAddr, methodPing, nil)
+		there, err := core.Ask[core.Pong](short, ro.transport, old.RaftAddr, core.MethodPing, nil)
 		cancel()
 		alive := err == nil && there.ID == old.ID && there.Incarnation != j.Incarnation
-		if old.ID == ro.id || alive {
+		if old.ID == ro.ID || alive {
 			return "", command.ErrNameInUse.With("%s is already running at %s", old.Name, old.RaftAddr)
 		}
 		if old.ID != m.ID && old.Site != m.Site { // it may only be cut off, and its site depends on it
@@ -187,7 +188,7 @@ func (ro *roster) add(ctx context.Context, m command.Member, former string) erro
 		if err := ro.checkQuorumWithout(ctx, former); err != nil {
 			return err
 		}
-		ro.log.Info("replacing a member with a new node of the same name", "name", m.Name, "former", former, "now", m.ID)
+		ro.Log.Info("replacing a member with a new node of the same name", "name", m.Name, "former", former, "now", m.ID)
 		if _, err := ro.writes.Propose(ctx, &command.MemberRemove{ID: former, Barred: true}); err != nil {
 			return err
 		}
@@ -195,7 +196,7 @@ func (ro *roster) add(ctx context.Context, m command.Member, former string) erro
 			return err
 		}
 	}
-	_, members, err := ro.cluster.clusterTable()
+	_, members, err := ro.cluster.ClusterTable()
 	if err != nil {
 		return err
 	}
@@ -204,17 +205,17 @@ func (ro *roster) add(ctx context.Context, m command.Member, former string) erro
 			return err
 		}
 	}
-	if _, ok := ro.cluster.server(m.ID); ok {
+	if _, ok := ro.cluster.Server(m.ID); ok {
 		return nil
 	}
-	ro.log.Info("adding a member", "name", m.Name, "site", m.Site, "role", m.Role, "id", m.ID)
-	return raftError(ro.raft.wait(ro.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, ro.cfg.Wait)))
+	ro.Log.Info("adding a member", "name", m.Name, "site", m.Site, "role", m.Role, "id", m.ID)
+	return core.RaftError(ro.raft.Wait(ro.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, ro.Cfg.Wait)))
 }
 
-// answerJoin serves methodJoin. A node with a learner's certificate may send the request only for
+// answerJoin serves MethodJoin. A node with a learner's certificate may send the request only for
 // itself, and only to join as a learner.
 func (ro *roster) answerJoin(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
-	return answerWith(ctx, req, func(ctx context.Context, j join) (joined, error) {
+	return core.AnswerWith(ctx, req, func(ctx context.Context, j join) (joined, error) {
 		if m := j.Member; from.MayOnlyLearn && (m.ID != from.ID || m.Name != from.Name || m.Site != from.Site || m.Role != command.RoleLearner) {
 			if m.ID == from.ID && m.Role != command.RoleLearner {
 				return joined{}, command.ErrWrongCertificate.With("%s has a learner's certificate and cannot join as a %s: give it the cluster secret", from.Name, m.Role)

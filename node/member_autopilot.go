@@ -14,6 +14,7 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
@@ -29,19 +30,19 @@ const pilotInterval = 100 * time.Millisecond
 
 // pilotRunner runs autopilot while this node leads.
 type pilotRunner struct {
-	*env
-	state        StateReader
-	transport    LinkMonitor
-	cluster      *clusterView
-	reports      *reports
+	*core.Env
+	state        core.StateReader
+	transport    core.LinkMonitor
+	cluster      *core.ClusterView
+	reports      *core.Reports
 	health       *healthMonitor
 	writes       commandProposer
 	availability interface {
-		problem(links linkmap.Map, now time.Time) problem
+		Problem(links linkmap.Map, now time.Time) core.Problem
 	}
 	raft interface {
 		autopilot.Raft
-		wait(f raft.Future) error
+		Wait(f raft.Future) error
 	}
 	handover interface {
 		Unfit() error
@@ -73,15 +74,15 @@ type pilot struct {
 
 // beginPilot starts autopilot for a term in which this node leads.
 func (pr *pilotRunner) beginPilot(term uint64) {
-	p := &pilot{runner: pr, term: term, began: pr.cfg.Clock.Steady()}
-	p.ctx, p.end = context.WithCancel(pr.ctx)
+	p := &pilot{runner: pr, term: term, began: pr.Cfg.Clock.Steady()}
+	p.ctx, p.end = context.WithCancel(pr.Ctx)
 	// The library's logger is discarded, because this package logs each change where it makes it.
 	p.auto = autopilot.New(&pilotRaft{Raft: pr.raft, p: p}, p, autopilot.WithPromoter(promoter.Promoter{}),
 		autopilot.WithLogger(hclog.NewNullLogger()), autopilot.WithUpdateInterval(pilotInterval), autopilot.WithReconcileInterval(pilotInterval))
 	p.auto.Start(p.ctx)
 	pr.pilot.Store(p)
 	pr.health.assessor.Store(p.auto)
-	pr.spawn(func() {
+	pr.Spawn(func() {
 		<-p.ctx.Done()
 		<-p.auto.Stop()
 	})
@@ -100,7 +101,7 @@ func (pr *pilotRunner) endPilot() {
 func (p *pilot) AutopilotConfig() *autopilot.Config {
 	pilot, err := p.runner.autopilot()
 	if err != nil {
-		p.runner.log.Debug("cannot read the autopilot configuration", "error", err)
+		p.runner.Log.Debug("cannot read the autopilot configuration", "error", err)
 		return nil
 	}
 	return &autopilot.Config{
@@ -116,14 +117,14 @@ func (p *pilot) AutopilotConfig() *autopilot.Config {
 // KnownServers implements autopilot.ApplicationIntegration. It returns the members in the members
 // table.
 func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
-	cluster, members, err := p.runner.cluster.clusterTable()
+	cluster, members, err := p.runner.cluster.ClusterTable()
 	pilot, err2 := p.runner.autopilot()
 	if err := errors.Join(err, err2); err != nil {
-		p.runner.log.Debug("cannot read the list of members", "error", err)
+		p.runner.Log.Debug("cannot read the list of members", "error", err)
 		return nil
 	}
-	known, term := make(map[raft.ServerID]*autopilot.Server, len(members)), p.runner.cluster.lastTerm()
-	links := p.runner.cluster.links()
+	known, term := make(map[raft.ServerID]*autopilot.Server, len(members)), p.runner.cluster.LastTerm()
+	links := p.runner.cluster.Links()
 	for _, m := range members {
 		st := p.memberHealth(m, term, &pilot, links)
 		st.Home = m.Site == cluster.HomeSite
@@ -135,7 +136,7 @@ func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Autopilot) *autopilot.Server {
 	srv := &autopilot.Server{
 		ID: raft.ServerID(m.ID), Name: m.Name, Address: raft.ServerAddress(m.ID), Version: m.Version,
-		NodeStatus: autopilot.NodeAlive, NodeType: promoter.NodeLearner, IsLeader: m.ID == p.runner.id, Ext: st,
+		NodeStatus: autopilot.NodeAlive, NodeType: promoter.NodeLearner, IsLeader: m.ID == p.runner.ID, Ext: st,
 	}
 	switch m.Role {
 	case command.RoleVoter:
@@ -143,7 +144,7 @@ func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Auto
 	case command.RoleSpare:
 		srv.NodeType = promoter.NodeSpare
 	}
-	r, heard := p.runner.reports.get(m.ID)
+	r, heard := p.runner.reports.Get(m.ID)
 	switch {
 	case srv.IsLeader && p.runner.handover.Unfit() != nil, st.IsDead(pilot):
 		srv.NodeStatus = autopilot.NodeFailed
@@ -158,41 +159,41 @@ func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Auto
 // term is the term of the leader's last log entry.
 func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autopilot, links linkmap.Map) promoter.Health {
 	st := promoter.Health{Role: m.Role, CaughtUp: true}
-	if m.ID == p.runner.id {
+	if m.ID == p.runner.ID {
 		if err := p.runner.handover.Unfit(); err != nil {
 			st.Reason = err.Error()
-		} else if problem := p.runner.availability.problem(links, time.Now()); problem.kind == problemNoCommits || problem.kind == problemLink {
-			st.Reason, st.Degraded = problem.text, true
+		} else if problem := p.runner.availability.Problem(links, time.Now()); problem.Kind == core.ProblemNoCommits || problem.Kind == core.ProblemLink {
+			st.Reason, st.Degraded = problem.Text, true
 		}
 		return st
 	}
-	r, heard := p.runner.reports.get(m.ID)
+	r, heard := p.runner.reports.Get(m.ID)
 	if p.runner.transport.Link(m.ID).Paused {
-		st.CaughtUp, st.Reason, st.Degraded = false, "it is paused", r.diverged() // its silence is intended
+		st.CaughtUp, st.Reason, st.Degraded = false, "it is paused", r.Diverged() // its silence is intended
 		return st
 	}
 	if !heard {
-		st.Silent, st.CaughtUp, st.Reason = p.runner.cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
+		st.Silent, st.CaughtUp, st.Reason = p.runner.Cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
 		return st
 	}
-	st.Silent, st.CaughtUp, st.Disk = p.runner.overdue(m.ID, r), p.runner.reports.caughtUp(m.ID), r.Disk
-	switch fault, faulty := links.Fault(p.runner.id, m.ID); {
+	st.Silent, st.CaughtUp, st.Disk = p.runner.overdue(m.ID, r), p.runner.reports.CaughtUp(m.ID), r.Disk
+	switch fault, faulty := links.Fault(p.runner.ID, m.ID); {
 	case faulty && fault.State.LosesLargeMessages():
-		st.Reason, st.Degraded = fault.Describe(p.runner.cluster.nameOf).Problem, true
-	case st.Silent > reportGrace+pilot.LastContactThreshold:
-		st.Reason = fmt.Sprintf("its last report was %v ago", (p.runner.cfg.Clock.Steady() - r.at).Round(100*time.Millisecond))
-	case r.diverged():
-		st.Reason, st.Degraded = divergedReason, true
+		st.Reason, st.Degraded = fault.Describe(p.runner.cluster.NameOf).Problem, true
+	case st.Silent > core.ReportGrace+pilot.LastContactThreshold:
+		st.Reason = fmt.Sprintf("its last report was %v ago", (p.runner.Cfg.Clock.Steady() - r.At).Round(100*time.Millisecond))
+	case r.Diverged():
+		st.Reason, st.Degraded = core.DivergedReason, true
 	case r.Degraded != "":
 		st.Reason, st.Degraded = r.Degraded, true
 	case faulty:
-		st.Reason, st.Degraded = fault.Describe(p.runner.cluster.nameOf).Problem, true
+		st.Reason, st.Degraded = fault.Describe(p.runner.cluster.NameOf).Problem, true
 	case r.LastTerm != term:
 		st.Reason = fmt.Sprintf("its log ends in term %d, but the leader is in term %d", r.LastTerm, term)
 	case r.Disk.Down():
 		st.Reason = fmt.Sprintf("its disk is %s", r.Disk)
-	case r.missing() > pilot.MaxTrailingLogs:
-		st.Reason = fmt.Sprintf("it is %d log entries behind the leader", r.missing())
+	case r.Missing() > pilot.MaxTrailingLogs:
+		st.Reason = fmt.Sprintf("it is %d log entries behind the leader", r.Missing())
 	}
 	return st
 }
@@ -200,8 +201,8 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 // overdue returns the age of a member's report minus the round-trip time to the member. The
 // subtraction allows for distant members, whose reports arrive less often because each takes a
 // round trip.
-func (pr *pilotRunner) overdue(id string, r reported) time.Duration {
-	return max(pr.cfg.Clock.Steady()-r.at-pr.transport.RoundTrip(id), 0)
+func (pr *pilotRunner) overdue(id string, r core.Reported) time.Duration {
+	return max(pr.Cfg.Clock.Steady()-r.At-pr.transport.RoundTrip(id), 0)
 }
 
 // FetchServerStats implements autopilot.ApplicationIntegration. It derives the statistics from the
@@ -210,12 +211,12 @@ func (p *pilot) FetchServerStats(_ context.Context, servers map[raft.ServerID]*a
 	last := p.runner.cluster.LastIndex()
 	stats := make(map[raft.ServerID]*autopilot.ServerStats, len(servers))
 	for id := range servers {
-		if string(id) == p.runner.id {
-			stats[id] = &autopilot.ServerStats{LastTerm: p.runner.cluster.lastTerm(), LastIndex: last}
-		} else if r, ok := p.runner.reports.get(string(id)); ok {
+		if string(id) == p.runner.ID {
+			stats[id] = &autopilot.ServerStats{LastTerm: p.runner.cluster.LastTerm(), LastIndex: last}
+		} else if r, ok := p.runner.reports.Get(string(id)); ok {
 			silent := p.runner.overdue(string(id), r)
 			stats[id] = &autopilot.ServerStats{
-				LastContact: max(silent-reportGrace, 0), LastTerm: r.LastTerm, LastIndex: last - min(r.missing(), last),
+				LastContact: max(silent-core.ReportGrace, 0), LastTerm: r.LastTerm, LastIndex: last - min(r.Missing(), last),
 			}
 		}
 	}
@@ -245,12 +246,12 @@ func (p *pilot) RemoveFailedServer(srv *autopilot.Server) {
 	if !p.removing.CompareAndSwap(false, true) {
 		return
 	}
-	p.runner.spawn(func() {
+	p.runner.Spawn(func() {
 		defer p.removing.Store(false)
-		ctx, cancel := context.WithTimeout(p.ctx, p.runner.cfg.Wait)
+		ctx, cancel := context.WithTimeout(p.ctx, p.runner.Cfg.Wait)
 		defer cancel()
 		if err := p.removeDead(ctx, string(srv.ID)); err != nil {
-			p.runner.log.Warn("cannot remove a dead member", "name", srv.Name, "id", srv.ID, "error", err)
+			p.runner.Log.Warn("cannot remove a dead member", "name", srv.Name, "id", srv.ID, "error", err)
 		}
 	})
 }
@@ -293,7 +294,7 @@ func (r *pilotRaft) RemoveServer(raft.ServerID, uint64, time.Duration) raft.Inde
 var errNotAutopilots = errors.New("autopilot may not add or remove Raft servers directly")
 
 func (r *pilotRaft) do(what string, id raft.ServerID, fn func(context.Context) error) raft.IndexFuture {
-	ctx, cancel := context.WithTimeout(r.p.ctx, r.p.runner.cfg.Wait)
+	ctx, cancel := context.WithTimeout(r.p.ctx, r.p.runner.Cfg.Wait)
 	defer cancel()
 	err := fn(ctx)
 	switch {
@@ -302,7 +303,7 @@ func (r *pilotRaft) do(what string, id raft.ServerID, fn func(context.Context) e
 	case r.p.ctx.Err() != nil, errors.Is(err, errOutdated), errors.Is(err, command.ErrNotLeader):
 	case r.logged != err.Error(): // autopilot retries often, so log each error only once
 		r.logged = err.Error()
-		r.p.runner.log.Warn("autopilot could not "+what+" a member", "name", r.p.runner.cluster.nameOf(string(id)), "id", id, "error", err)
+		r.p.runner.Log.Warn("autopilot could not "+what+" a member", "name", r.p.runner.cluster.NameOf(string(id)), "id", id, "error", err)
 	}
 	return done{err}
 }

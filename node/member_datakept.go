@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A node that has lost its disk may start over with an empty data directory, as a new member, only
@@ -21,14 +22,14 @@ const dataKeptTimeout = 3 * time.Second
 // DataKept asks the members at the addresses in cfg.Join whether a majority of the voters, not
 // counting this node, has the cluster's data and can write. It returns nil if at least one member
 // confirms that.
-func DataKept(ctx context.Context, cfg Config, t Caller) error {
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(t, dataKeptTimeout+diskProbeTimeout))
+func DataKept(ctx context.Context, cfg core.Config, t core.Caller) error {
+	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(t, dataKeptTimeout+core.DiskProbeTimeout))
 	defer cancel()
-	answers := fanOut(cfg.Join, func(addr string) error {
+	answers := core.FanOut(cfg.Join, func(addr string) error {
 		if addr == cfg.Self.RaftAddr {
 			return errors.New("no other member is known")
 		}
-		p, err := ask[pong](ctx, t, addr, methodPing, inquiry{Without: cfg.Self.Name})
+		p, err := core.Ask[core.Pong](ctx, t, addr, core.MethodPing, core.Inquiry{Without: cfg.Self.Name})
 		switch {
 		case err != nil:
 		case p.Kept == nil && p.Leader == "", p.Kept != nil && !*p.Kept: // older versions do not set Kept
@@ -46,14 +47,14 @@ func DataKept(ctx context.Context, cfg Config, t Caller) error {
 }
 
 // answerPing returns this node's identity and leader, and the answers to the questions in q.
-func (pe *peers) answerPing(ctx context.Context, from command.Hello, q inquiry) pong {
-	term, leader := pe.cluster.raftTerm()
-	p := pong{ID: pe.id, Incarnation: pe.cfg.Incarnation, Leader: leader, Term: term, Settled: pe.witnesses.isSettled()}
+func (pe *peers) answerPing(ctx context.Context, from command.Hello, q core.Inquiry) core.Pong {
+	term, leader := pe.cluster.RaftTerm()
+	p := core.Pong{ID: pe.ID, Incarnation: pe.Cfg.Incarnation, Leader: leader, Term: term, Settled: pe.witnesses.isSettled()}
 	if q.Detached != nil {
 		p.LeaderAddr = pe.noteDetached(from, *q.Detached, leader)
 	}
 	if q.Disk {
-		p.Disk = pe.disk.probeDisk()
+		p.Disk = pe.disk.ProbeDisk()
 	}
 	if q.Without != "" {
 		// The caller may go on to fetch this node's state, or to compare its own with it.
@@ -68,16 +69,16 @@ func (pe *peers) answerPing(ctx context.Context, from command.Hello, q inquiry) 
 func (pe *peers) majorityHasData(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, dataKeptTimeout)
 	defer cancel()
-	_, members, err := pe.cluster.clusterTable()
+	_, members, err := pe.cluster.ClusterTable()
 	if err != nil {
 		return false
 	}
-	asked := pe.cluster.allVoters()
+	asked := pe.cluster.AllVoters()
 	voters := len(asked)
 	asked = slices.DeleteFunc(asked, func(id string) bool {
 		return slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == id && m.Name == name })
 	})
-	answers := fanOut(asked, func(id string) bool { return pe.hasData(ctx, id) })
+	answers := core.FanOut(asked, func(id string) bool { return pe.hasData(ctx, id) })
 	kept := 0
 	for range asked {
 		select {
@@ -94,9 +95,9 @@ func (pe *peers) majorityHasData(ctx context.Context, name string) bool {
 
 // hasData reports whether a voter has its data and can write to its disk.
 func (pe *peers) hasData(ctx context.Context, id string) bool {
-	if id == pe.id {
-		return !pe.disk.probeDisk().Down()
+	if id == pe.ID {
+		return !pe.disk.ProbeDisk().Down()
 	}
-	p, err := askMember[pong](ctx, pe.transport, id, methodPing, inquiry{Disk: true})
+	p, err := core.AskMember[core.Pong](ctx, pe.transport, id, core.MethodPing, core.Inquiry{Disk: true})
 	return err == nil && !p.Disk.Down() && (p.Disk != "" || p.Leader != "") // older versions do not set Disk
 }

@@ -34,7 +34,7 @@ type callSpan struct{ first, last time.Time }
 
 // noteIfDropped records a call from a node that is no longer a member.
 func (pe *peers) noteIfDropped(from command.Hello) {
-	if _, isMember := pe.cluster.member(from.ID); isMember || from.ClusterID == "" || !pe.cfg.Self.Role.MayVote() ||
+	if _, isMember := pe.cluster.Member(from.ID); isMember || from.ClusterID == "" || !pe.Cfg.Self.Role.MayVote() ||
 		len(from.ID)+len(from.Site)+len(from.Name)+len(from.RaftAddr) > maxDroppedBytes {
 		return
 	}

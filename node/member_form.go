@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // candidate describes a node in the greetings that nodes exchange while one of them is looking for
@@ -49,9 +50,9 @@ type promise struct {
 // self describes this node as a candidate.
 func (jn *joiner) self() candidate {
 	id, epoch := jn.identity.Cluster()
-	c := candidate{Member: jn.cfg.Self, ClusterID: id}
+	c := candidate{Member: jn.Cfg.Self, ClusterID: id}
 	if (id == "" || epoch == promisedEpoch) && jn.cluster.LastIndex() == 0 {
-		c.Expect = jn.cfg.BootstrapExpect
+		c.Expect = jn.Cfg.BootstrapExpect
 		c.Met = jn.firstVoters.list()
 	}
 	return c
@@ -106,13 +107,13 @@ func (jn *joiner) initCluster(ctx context.Context) error {
 	jn.forming.Unlock()
 	if c == nil {
 		id, epoch := jn.identity.Cluster()
-		c = &command.Init{Cluster: command.Cluster{ID: id, Datacenter: jn.cfg.Datacenter, HomeSite: jn.cfg.Self.Site, Epoch: max(epoch, 1)}}
+		c = &command.Init{Cluster: command.Cluster{ID: id, Datacenter: jn.Cfg.Datacenter, HomeSite: jn.Cfg.Self.Site, Epoch: max(epoch, 1)}}
 	}
 	// Init has no effect if the cluster already has an identity.
 	if _, err := jn.writes.Propose(ctx, c); err != nil {
 		return err
 	}
-	return jn.roster.setMember(ctx, jn.cfg.Self)
+	return jn.roster.setMember(ctx, jn.Cfg.Self)
 }
 
 // greetTimeout is how long one address in Config.Join may delay the greetings to the others. The
@@ -121,21 +122,21 @@ func (jn *joiner) initCluster(ctx context.Context) error {
 const greetTimeout = 2 * time.Second
 
 // greet sends this node's description to the node at addr, and returns that node's description.
-func greet(ctx context.Context, t Caller, addr string, me candidate) (candidate, error) {
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(t, greetTimeout))
+func greet(ctx context.Context, t core.Caller, addr string, me candidate) (candidate, error) {
+	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(t, greetTimeout))
 	defer cancel()
-	return ask[candidate](ctx, t, addr, methodHello, me)
+	return core.Ask[candidate](ctx, t, addr, core.MethodHello, me)
 }
 
 // discover finds a cluster to join, or forms one with the other candidates.
 func (jn *joiner) discover(ctx context.Context) error {
-	candidates := map[string]command.Member{jn.id: jn.cfg.Self}
+	candidates := map[string]command.Member{jn.ID: jn.Cfg.Self}
 	promised, _ := jn.identity.Cluster() // the cluster that this node or a candidate has promised to join
 	var problems []string                // why the nodes at the configured addresses cannot be used
 	me, formed := jn.self(), false
-	for i, addr := range slices.Concat(jn.cfg.Join, me.Met) {
-		given := i < len(jn.cfg.Join)
-		if addr == jn.cfg.Self.RaftAddr || !given && slices.Contains(jn.cfg.Join, addr) {
+	for i, addr := range slices.Concat(jn.Cfg.Join, me.Met) {
+		given := i < len(jn.Cfg.Join)
+		if addr == jn.Cfg.Self.RaftAddr || !given && slices.Contains(jn.Cfg.Join, addr) {
 			continue
 		}
 		peer, err := greet(ctx, jn.transport, addr, me)
@@ -150,7 +151,7 @@ func (jn *joiner) discover(ctx context.Context) error {
 			problems = append(problems, err.Error())
 			continue
 		}
-		if peer.Member.ID == jn.id {
+		if peer.Member.ID == jn.ID {
 			continue
 		}
 		jn.transport.Learn(peer.Member.ID, peer.Member.RaftAddr)
@@ -162,18 +163,18 @@ func (jn *joiner) discover(ctx context.Context) error {
 			} else {
 				problems = append(problems, err.Error())
 			}
-		case peer.Member.Name == jn.cfg.Self.Name:
+		case peer.Member.Name == jn.Cfg.Self.Name:
 			return command.ErrNameInUse.With("%s is already running at %s", peer.Member.Name, addr)
 		case peer.ClusterID != "" && promised != "" && peer.ClusterID != promised:
 			problems = append(problems, fmt.Sprintf("%s has agreed to form cluster %s, but another initial voter has agreed to form %s; empty the data directory of one of them", peer.Member.Name, peer.ClusterID, promised))
-		case jn.cfg.BootstrapExpect == 0:
+		case jn.Cfg.BootstrapExpect == 0:
 			problems = append(problems, fmt.Sprintf("%s is not in a cluster yet", peer.Member.Name))
 		case peer.Expect == 0:
 			problems = append(problems, fmt.Sprintf("%s was started without --bootstrap-expect", peer.Member.Name))
-		case peer.Expect != jn.cfg.BootstrapExpect:
-			problems = append(problems, fmt.Sprintf("%s was started with --bootstrap-expect %d, this node with %d", peer.Member.Name, peer.Expect, jn.cfg.BootstrapExpect))
-		case peer.Member.Site != jn.cfg.Self.Site:
-			problems = append(problems, fmt.Sprintf("%s is at site %s, this node at %s", peer.Member.Name, peer.Member.Site, jn.cfg.Self.Site))
+		case peer.Expect != jn.Cfg.BootstrapExpect:
+			problems = append(problems, fmt.Sprintf("%s was started with --bootstrap-expect %d, this node with %d", peer.Member.Name, peer.Expect, jn.Cfg.BootstrapExpect))
+		case peer.Member.Site != jn.Cfg.Self.Site:
+			problems = append(problems, fmt.Sprintf("%s is at site %s, this node at %s", peer.Member.Name, peer.Member.Site, jn.Cfg.Self.Site))
 		default:
 			jn.firstVoters.add(peer.Met...)
 			if other, ok := sameName(candidates, peer.Member); ok {
@@ -187,19 +188,19 @@ func (jn *joiner) discover(ctx context.Context) error {
 			}
 		}
 	}
-	if jn.self().Expect > 0 && len(candidates) == jn.cfg.BootstrapExpect {
+	if jn.self().Expect > 0 && len(candidates) == jn.Cfg.BootstrapExpect {
 		return jn.formCluster(ctx, promised, candidates)
 	}
-	about := jn.cfg.Self.Name + " has not found a cluster to join"
+	about := jn.Cfg.Self.Name + " has not found a cluster to join"
 	if formed {
-		about = jn.cfg.Self.Name + " cannot join the cluster yet"
-	} else if jn.cfg.BootstrapExpect > 0 {
+		about = jn.Cfg.Self.Name + " cannot join the cluster yet"
+	} else if jn.Cfg.BootstrapExpect > 0 {
 		var names []string
 		for _, m := range candidates {
 			names = append(names, m.Name)
 		}
 		slices.Sort(names)
-		about = fmt.Sprintf("the cluster has not formed yet: found %d of %d initial voters (%s)", len(candidates), jn.cfg.BootstrapExpect, strings.Join(names, ", "))
+		about = fmt.Sprintf("the cluster has not formed yet: found %d of %d initial voters (%s)", len(candidates), jn.Cfg.BootstrapExpect, strings.Join(names, ", "))
 	}
 	return errors.New(strings.Join(append([]string{about}, slices.Compact(problems)...), "; "))
 }
@@ -226,7 +227,7 @@ func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[str
 		return err
 	}
 	members := slices.SortedFunc(maps.Values(candidates), func(a, b command.Member) int { return strings.Compare(a.ID, b.ID) })
-	if members[0].ID != jn.id {
+	if members[0].ID != jn.ID {
 		return fmt.Errorf("%s has not formed the cluster yet", members[0].Name)
 	}
 	jn.forming.Lock()
@@ -242,20 +243,20 @@ func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[str
 	var servers []raft.Server
 	for _, m := range members {
 		servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.ID)})
-		if m.ID == jn.id {
+		if m.ID == jn.ID {
 			continue
 		}
-		if _, err := jn.transport.Call(ctx, m.ID, methodPromise, req); err != nil {
+		if _, err := jn.transport.Call(ctx, m.ID, core.MethodPromise, req); err != nil {
 			return fmt.Errorf("%s did not agree to form the cluster: %v", m.Name, err) // not %w, so that the error never counts as permanent
 		}
 	}
 	jn.forming.at = time.Now()
 	jn.forming.init = &command.Init{
-		Cluster: command.Cluster{ID: p.ClusterID, Datacenter: jn.cfg.Datacenter, HomeSite: jn.cfg.Self.Site, Epoch: 1},
+		Cluster: command.Cluster{ID: p.ClusterID, Datacenter: jn.Cfg.Datacenter, HomeSite: jn.Cfg.Self.Site, Epoch: 1},
 		Members: members,
 	}
-	jn.log.Info("forming a cluster", "cluster", p.ClusterID, "voters", len(servers))
-	if err := jn.raft.wait(jn.raft.BootstrapCluster(raft.Configuration{Servers: servers})); err != nil {
+	jn.Log.Info("forming a cluster", "cluster", p.ClusterID, "voters", len(servers))
+	if err := jn.raft.Wait(jn.raft.BootstrapCluster(raft.Configuration{Servers: servers})); err != nil {
 		return fmt.Errorf("form a cluster: %w", err)
 	}
 	jn.electFirstLeader(ctx)
@@ -269,10 +270,10 @@ func (jn *joiner) accept(p promise) error {
 	defer jn.forming.Unlock()
 	if jn.forming.init != nil || jn.cluster.LastIndex() > 0 || jn.cluster.GetConfiguration().Index() > 0 {
 		id, _ := jn.identity.Cluster()
-		return command.ErrWrongCluster.With("%s belongs to cluster %s", jn.cfg.Self.Name, id)
+		return command.ErrWrongCluster.With("%s belongs to cluster %s", jn.Cfg.Self.Name, id)
 	}
-	if !slices.ContainsFunc(p.Members, func(m command.Member) bool { return m.ID == jn.id }) {
-		return command.ErrWrongIdentity.With("%s is not one of the initial voters", jn.cfg.Self.Name)
+	if !slices.ContainsFunc(p.Members, func(m command.Member) bool { return m.ID == jn.ID }) {
+		return command.ErrWrongIdentity.With("%s is not one of the initial voters", jn.Cfg.Self.Name)
 	}
 	if err := jn.checkNoPredecessor(); err != nil {
 		return err
@@ -294,6 +295,6 @@ func newClusterID() string {
 // the configuration yet, so there is no reason to wait for Raft's election timeout.
 func (jn *joiner) electFirstLeader(ctx context.Context) {
 	if err := jn.transport.InjectTimeoutNow(ctx); err != nil {
-		jn.log.Debug("cannot start the first election early; waiting for the election timeout", "error", err)
+		jn.Log.Debug("cannot start the first election early; waiting for the election timeout", "error", err)
 	}
 }

@@ -11,17 +11,18 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
 // healthMonitor reports the health of the members.
 type healthMonitor struct {
-	*env
-	state     StateReader
-	transport LinkMonitor
-	cluster   *clusterView
-	reports   *reports
-	router    *router
+	*core.Env
+	state     core.StateReader
+	transport core.LinkMonitor
+	cluster   *core.ClusterView
+	reports   *core.Reports
+	router    *core.Router
 	disk      interface{ Disk() command.Disk }
 
 	// assessor is published by the component that runs autopilot. It is nil while this node does not lead.
@@ -30,23 +31,23 @@ type healthMonitor struct {
 
 // Health implements [Node.Health].
 func (hm *healthMonitor) Health(ctx context.Context) (command.Health, error) {
-	return queryLeader(ctx, hm.router, methodHealth, hm.leaderHealth)
+	return core.QueryLeader(ctx, hm.router, core.MethodHealth, hm.leaderHealth)
 }
 
 // LocalHealth implements [Node.LocalHealth].
 func (hm *healthMonitor) LocalHealth() (command.Health, error) {
-	_, members, err := hm.cluster.clusterTable()
+	_, members, err := hm.cluster.ClusterTable()
 	if err != nil {
 		return command.Health{}, err
 	}
-	h := command.Health{Leader: hm.cluster.leaderID()}
+	h := command.Health{Leader: hm.cluster.LeaderID()}
 	_, h.Configuration = hm.state.Configuration() // Raft's configuration future does not report the index
-	for _, s := range hm.cluster.servers() {
+	for _, s := range hm.cluster.Servers() {
 		m := command.MemberHealth{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == h.Leader, LastContact: -1}
 		if i := slices.IndexFunc(members, func(x command.Member) bool { return x.ID == m.ID }); i >= 0 {
 			m.Name, m.Site, m.Address, m.Version, m.Role = members[i].Name, members[i].Site, members[i].RaftAddr, members[i].Version, members[i].Role
 		}
-		if m.ID == hm.id {
+		if m.ID == hm.ID {
 			m.LastIndex = hm.cluster.LastIndex()
 		}
 		h.Members = append(h.Members, m)
@@ -61,7 +62,7 @@ func (hm *healthMonitor) LocalHealth() (command.Health, error) {
 // latest reports. It returns command.ErrNotLeader on any node but the leader.
 func (hm *healthMonitor) leaderHealth() (command.Health, error) {
 	p := hm.assessor.Load()
-	if p == nil || !hm.cluster.isLeader() {
+	if p == nil || !hm.cluster.IsLeader() {
 		return command.Health{}, command.ErrNotLeader
 	}
 	h, err := hm.LocalHealth()
@@ -69,23 +70,23 @@ func (hm *healthMonitor) leaderHealth() (command.Health, error) {
 		return h, err
 	}
 	state := p.GetState()
-	h.Healthy, h.FailureTolerance, h.Leader = state.Healthy, state.FailureTolerance, hm.id
-	if !hm.cluster.links().SurvivesWithout(hm.id) {
+	h.Healthy, h.FailureTolerance, h.Leader = state.Healthy, state.FailureTolerance, hm.ID
+	if !hm.cluster.Links().SurvivesWithout(hm.ID) {
 		h.FailureTolerance = 0
 	}
 	for i := range h.Members {
 		m := &h.Members[i]
-		if m.ID == hm.id {
-			m.Leader, m.LastContact, m.LastTerm, m.LastIndex = true, 0, hm.cluster.lastTerm(), hm.cluster.LastIndex()
+		if m.ID == hm.ID {
+			m.Leader, m.LastContact, m.LastTerm, m.LastIndex = true, 0, hm.cluster.LastTerm(), hm.cluster.LastIndex()
 			m.Disk = hm.disk.Disk().State
-		} else if r, ok := hm.reports.get(m.ID); ok {
-			m.LastContact, m.LastTerm, m.LastIndex = hm.cfg.Clock.Steady()-r.at, r.LastTerm, r.LastIndex
+		} else if r, ok := hm.reports.Get(m.ID); ok {
+			m.LastContact, m.LastTerm, m.LastIndex = hm.Cfg.Clock.Steady()-r.At, r.LastTerm, r.LastIndex
 			m.Disk, m.RoundTrip = r.Disk, hm.transport.RoundTrip(m.ID)
 		}
 		s, ok := state.Servers[raft.ServerID(m.ID)]
 		if !ok {
 			// The member joined after autopilot's last assessment.
-			h.Healthy, m.StableSince, m.UnhealthyBecause = false, hm.cfg.Clock.Wall(), "it has only just joined"
+			h.Healthy, m.StableSince, m.UnhealthyBecause = false, hm.Cfg.Clock.Wall(), "it has only just joined"
 			continue
 		}
 		m.Healthy, m.StableSince = s.Health.Healthy, s.Health.StableSince

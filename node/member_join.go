@@ -13,19 +13,20 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // joiner forms a new cluster or joins an existing one, and keeps this node's entry in the members
 // table up to date.
 type joiner struct {
-	*env
-	state     StateReader
-	identity  Identity
+	*core.Env
+	state     core.StateReader
+	identity  core.Identity
 	transport interface {
-		Caller
-		RaftControl
+		core.Caller
+		core.RaftControl
 	}
-	cluster *clusterView
+	cluster *core.ClusterView
 	pauser  interface{ Paused() bool }
 	writes  commandProposer
 	fence   interface {
@@ -34,7 +35,7 @@ type joiner struct {
 	}
 	raft interface {
 		BootstrapCluster(configuration raft.Configuration) raft.Future
-		wait(f raft.Future) error
+		Wait(f raft.Future) error
 	}
 	roster interface {
 		resumeRemovals()
@@ -83,15 +84,15 @@ func (jn *joiner) run() {
 			if logged.IsNew(err) {
 				jn.logWaiting(text)
 			}
-			jn.facts.outside.Store(&text)
+			jn.Facts.Outside.Store(&text)
 			pause = backoff.Next()
 		case done:
-			jn.facts.outside.Store(nil)
+			jn.Facts.Outside.Store(nil)
 			logged = retry.Repeats{}
 			pause, backoff.Min = 2*time.Second, backoff.Max // once a member, always retry at the longest delay
 			jn.roster.resumeRemovals()
 		}
-		if !retry.Sleep(jn.ctx, pause) {
+		if !retry.Sleep(jn.Ctx, pause) {
 			return
 		}
 	}
@@ -100,12 +101,12 @@ func (jn *joiner) run() {
 // logWaiting logs why the join request has not succeeded. It warns if waiting cannot help, because
 // the node's certificate does not allow its role.
 func (jn *joiner) logWaiting(because string) {
-	if role := jn.cfg.Self.Role; role.MayVote() && jn.cfg.MayVote != nil && jn.cfg.MayVote() != nil {
-		jn.log.Warn("this node cannot become a voter or spare, because it has only a learner's certificate; "+
+	if role := jn.Cfg.Self.Role; role.MayVote() && jn.Cfg.MayVote != nil && jn.Cfg.MayVote() != nil {
+		jn.Log.Warn("this node cannot become a voter or spare, because it has only a learner's certificate; "+
 			"restart it with the cluster secret in --tls-secret-file, or with --role learner", "role", role, "error", because)
 		return
 	}
-	jn.log.Info("waiting to join a cluster", "because", because)
+	jn.Log.Info("waiting to join a cluster", "because", because)
 }
 
 // permanent reports whether err means that this node can never join the cluster.
@@ -125,16 +126,16 @@ func permanent(err error) bool {
 // mustExit is like Config.mustExit, but also spares a learner that its own cluster does not take back.
 func (jn *joiner) mustExit(err error) bool {
 	hasData := jn.state.Revision() > 0
-	if hasData && !jn.cfg.Self.Role.MayVote() && !jn.cfg.DiffersFrom(jn.state.Members()) {
+	if hasData && !jn.Cfg.Self.Role.MayVote() && !jn.Cfg.DiffersFrom(jn.state.Members()) {
 		return permanent(err) && errors.Is(err, command.ErrRemoved)
 	}
-	return mustExit(&jn.cfg, err, hasData)
+	return mustExit(&jn.Cfg, err, hasData)
 }
 
 // report shows a rejection in this node's status, unless the handshake has done so. peer is an address or an ID.
 func (jn *joiner) report(peer string, err error) {
 	if permanent(err) && !fromOtherCluster(err) {
-		jn.facts.noteRefusal("the cluster", peer, err)
+		jn.Facts.NoteRefusal("the cluster", peer, err)
 	}
 }
 
@@ -147,13 +148,13 @@ func fromOtherCluster(err error) bool {
 // joinStep takes the next step toward membership. done is true if the node is a member and its
 // entry in the members table needs no update now.
 func (jn *joiner) joinStep() (done bool, err error) {
-	ctx, cancel := context.WithTimeout(jn.ctx, jn.cluster.remoteTimeout(jn.cfg.Wait, 8))
+	ctx, cancel := context.WithTimeout(jn.Ctx, jn.cluster.RemoteTimeout(jn.Cfg.Wait, 8))
 	defer cancel()
 	if jn.isKnownMember() {
 		return true, jn.recheckMembership(ctx)
 	}
-	if jn.facts.fencedOff() != nil {
-		return false, jn.facts.fencedOff()
+	if jn.Facts.FencedOff() != nil {
+		return false, jn.Facts.FencedOff()
 	}
 	if cluster, _ := jn.identity.Cluster(); cluster != "" && jn.cluster.LastIndex() > 0 {
 		if jn.pauser.Paused() {
@@ -161,7 +162,7 @@ func (jn *joiner) joinStep() (done bool, err error) {
 		}
 		// This node is a member, but its entry is missing or out of date. The leader must correct
 		// it.
-		if jn.cluster.leaderID() == jn.id {
+		if jn.cluster.LeaderID() == jn.ID {
 			return false, jn.initCluster(ctx)
 		}
 		return false, jn.announce(ctx)
@@ -177,13 +178,13 @@ func (jn *joiner) identityLoop() {
 		changed, unwatch := jn.state.Watch(command.Target{Kind: command.TargetMembers})
 		var again <-chan time.Time
 		if err := jn.recordIdentity(); err != nil {
-			jn.log.Warn("cannot record the cluster's epoch; retrying", "error", err)
+			jn.Log.Warn("cannot record the cluster's epoch; retrying", "error", err)
 			again = time.After(time.Second)
 		}
 		select {
 		case <-changed:
 		case <-again:
-		case <-jn.ctx.Done():
+		case <-jn.Ctx.Done():
 			unwatch()
 			return
 		}
@@ -194,7 +195,7 @@ func (jn *joiner) identityLoop() {
 // recordIdentity stores the cluster's epoch in this node's identity, if it is higher than the
 // stored one. For an initial voter, this makes its promise to join final.
 func (jn *joiner) recordIdentity() error {
-	cluster, _, err := jn.cluster.clusterTable()
+	cluster, _, err := jn.cluster.ClusterTable()
 	if err != nil {
 		return err
 	}
@@ -208,28 +209,28 @@ func (jn *joiner) recordIdentity() error {
 // isKnownMember reports whether this node is in the Raft configuration and has an up-to-date entry
 // in the members table. A table from an earlier epoch does not count.
 func (jn *joiner) isKnownMember() bool {
-	cluster, members, err := jn.cluster.clusterTable()
-	if err != nil || !slices.Contains(members, jn.cfg.Self) {
+	cluster, members, err := jn.cluster.ClusterTable()
+	if err != nil || !slices.Contains(members, jn.Cfg.Self) {
 		return false
 	}
 	if _, epoch := jn.identity.Cluster(); cluster.Epoch < epoch {
 		return false
 	}
-	_, ok := jn.cluster.server(jn.id)
+	_, ok := jn.cluster.Server(jn.ID)
 	return ok
 }
 
 // announce sends this node's join request to the leader. If no leader is known, it tries each of
 // knownAddresses.
 func (jn *joiner) announce(ctx context.Context) error {
-	if leader := jn.cluster.leaderID(); leader != "" {
-		_, err := jn.transport.Call(ctx, leader, methodJoin, bytesutil.MustJSON(joinRequest(&jn.cfg, jn.state.Revision() > 0)))
+	if leader := jn.cluster.LeaderID(); leader != "" {
+		_, err := jn.transport.Call(ctx, leader, core.MethodJoin, bytesutil.MustJSON(joinRequest(&jn.Cfg, jn.state.Revision() > 0)))
 		jn.report(leader, err)
 		return err
 	}
 	var err error = command.ErrNoLeader
 	for _, addr := range jn.knownAddresses() {
-		short, cancel := context.WithTimeout(ctx, anySiteTimeout(jn.transport, time.Second)) // the address may be at a home site that is lost
+		short, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(jn.transport, time.Second)) // the address may be at a home site that is lost
 		_, err = jn.askToJoin(short, addr)
 		cancel()
 		if err == nil || jn.mustExit(err) {
@@ -245,11 +246,11 @@ func (jn *joiner) announce(ctx context.Context) error {
 // error returned is command.ErrRemoved.
 func (jn *joiner) recheckMembership(ctx context.Context) error {
 	// After a start, a member hears from the leader almost at once, unless it is paused.
-	if since, heard := jn.cluster.LastContact(); jn.pauser.Paused() || since < time.Second || heard && since < jn.cluster.remoteTimeout(command.SilentAfter, 2) {
+	if since, heard := jn.cluster.LastContact(); jn.pauser.Paused() || since < time.Second || heard && since < jn.cluster.RemoteTimeout(command.SilentAfter, 2) {
 		return nil
 	}
 	for _, addr := range jn.knownAddresses() {
-		short, cancel := context.WithTimeout(ctx, anySiteTimeout(jn.transport, time.Second))
+		short, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(jn.transport, time.Second))
 		_, err := jn.askToJoin(short, addr)
 		cancel()
 		// Ignore other errors: an unrelated node may have taken over the address.
@@ -264,15 +265,15 @@ func (jn *joiner) recheckMembership(ctx context.Context) error {
 // addresses of the known members. The latter are needed because all addresses in Config.Join may be
 // at a home site that is lost.
 func (jn *joiner) knownAddresses() []string {
-	addrs := slices.Clone(jn.cfg.Join)
-	if _, members, err := jn.cluster.clusterTable(); err == nil {
+	addrs := slices.Clone(jn.Cfg.Join)
+	if _, members, err := jn.cluster.ClusterTable(); err == nil {
 		for _, m := range members {
 			if !slices.Contains(addrs, m.RaftAddr) {
 				addrs = append(addrs, m.RaftAddr)
 			}
 		}
 	}
-	return slices.DeleteFunc(addrs, func(addr string) bool { return addr == jn.cfg.Self.RaftAddr })
+	return slices.DeleteFunc(addrs, func(addr string) bool { return addr == jn.Cfg.Self.RaftAddr })
 }
 
 // askToJoin sends this node's join request to the leader through the node at addr.
@@ -280,16 +281,16 @@ func (jn *joiner) knownAddresses() []string {
 // A node learns that its disk was rolled back only from a handshake with a node that has detected
 // it (see Node.Refused). That handshake may never happen on its own: the node at addr may not know,
 // or the connection may be left over from Preflight, whose handshakes are not checked.
-// peers.pingVoters does not help either if this node has a learner's certificate, or if the old
+// peers.PingVoters does not help either if this node has a learner's certificate, or if the old
 // disk does not list the current voters. The leader therefore names itself in joined.RefusedBy, and
 // askToJoin then connects to it.
 func (jn *joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
-	answer, err := ask[joined](ctx, jn.transport, addr, methodJoin, joinRequest(&jn.cfg, jn.state.Revision() > 0))
+	answer, err := core.Ask[joined](ctx, jn.transport, addr, core.MethodJoin, joinRequest(&jn.Cfg, jn.state.Revision() > 0))
 	jn.report(addr, err)
 	if by := answer.RefusedBy; err == nil && by != nil {
 		// Call by address first, because an old disk may not know the leader's address.
-		if _, err = jn.transport.CallAddr(ctx, by.RaftAddr, methodTerm, nil); err == nil {
-			_, err = jn.transport.Call(ctx, by.ID, methodTerm, nil)
+		if _, err = jn.transport.CallAddr(ctx, by.RaftAddr, core.MethodTerm, nil); err == nil {
+			_, err = jn.transport.Call(ctx, by.ID, core.MethodTerm, nil)
 		}
 	}
 	return answer, err
@@ -306,18 +307,18 @@ func (jn *joiner) joinAt(ctx context.Context, addr string) error {
 		return err
 	}
 	if cluster == "" {
-		jn.log.Info("joined the cluster", "cluster", answer.ClusterID)
+		jn.Log.Info("joined the cluster", "cluster", answer.ClusterID)
 	}
 	return nil
 }
 
 // joinRequest returns the join request for this node.
-func joinRequest(c *Config, hasData bool) join {
+func joinRequest(c *core.Config, hasData bool) join {
 	return join{Member: c.Self, Datacenter: c.Datacenter, Incarnation: c.Incarnation, HasData: hasData}
 }
 
 // mustExit reports whether the node has to exit after a request to join has failed with err. Another
 // cluster cannot stop a learner that has data, because its site may depend on that data.
-func mustExit(c *Config, err error, hasData bool) bool {
+func mustExit(c *core.Config, err error, hasData bool) bool {
 	return permanent(err) && (c.Self.Role.MayVote() || !hasData || !fromOtherCluster(err))
 }

@@ -11,9 +11,10 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// admissionChange is the request of methodAdmission. Exactly one field other than Lost is set.
+// admissionChange is the request of MethodAdmission. Exactly one field other than Lost is set.
 type admissionChange struct {
 	LockOut *command.LockoutRequest  `json:"lock_out,omitempty"`
 	Lift    string                   `json:"lift,omitempty"`
@@ -25,10 +26,10 @@ type admissionChange struct {
 
 // lockouts locks hosts and sites out of the cluster, and keeps the records of join tokens.
 type lockouts struct {
-	*env
-	state    StateReader
-	cluster  *clusterView
-	router   *router
+	*core.Env
+	state    core.StateReader
+	cluster  *core.ClusterView
+	router   *core.Router
 	writes   commandProposer
 	handover interface {
 		transferLeadership(ctx context.Context, to string) error
@@ -69,22 +70,22 @@ func (lo *lockouts) RevokeJoinToken(ctx context.Context, id string) error {
 
 // askAdmission sends a change of lockouts or join tokens to the leader.
 func (lo *lockouts) askAdmission(ctx context.Context, c admissionChange) (command.LockoutResult, error) {
-	if m, ok := lo.cluster.member(lo.cluster.leaderID()); ok && m.Level < command.LevelSites { // the leader would report an unknown method
+	if m, ok := lo.cluster.Member(lo.cluster.LeaderID()); ok && m.Level < command.LevelSites { // the leader would report an unknown method
 		return command.LockoutResult{}, errIgnoresLockouts(m)
 	}
-	return askLeader(ctx, lo.router, methodAdmission, c, lo.changeAdmission)
+	return core.AskLeader(ctx, lo.router, core.MethodAdmission, c, lo.changeAdmission)
 }
 
 func errIgnoresLockouts(m command.Member) error {
 	return command.ErrCommandLevel.With("%s runs version %s, which ignores lockouts and join token records", m.Name, m.Version)
 }
 
-// answerAdmission serves methodAdmission, which only voters and spares may send.
+// answerAdmission serves MethodAdmission, which only voters and spares may send.
 func (lo *lockouts) answerAdmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if !lo.mayVote(from) {
 		return nil, command.ErrNoTarget.With("%s is a learner: send requests about lockouts and join tokens to a voter", from.Name)
 	}
-	return answerWith(ctx, req, lo.changeAdmission)
+	return core.AnswerWith(ctx, req, lo.changeAdmission)
 }
 
 // mayVote reports whether a peer is a voter or a spare.
@@ -130,7 +131,7 @@ func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (res
 		return result, command.ErrNoTarget.With("there is no lockout named %q", c.Lift)
 	}
 	if err = lo.changeSettings(ctx, command.SettingChange{Name: command.LockoutSetting(c.Lift), Delete: true}); err == nil {
-		lo.log.Info("lifted a lockout", "name", c.Lift)
+		lo.Log.Info("lifted a lockout", "name", c.Lift)
 	}
 	return result, err
 }
@@ -153,12 +154,12 @@ func (lo *lockouts) requireLevelSites(except []string) error {
 
 func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost *command.Lockout, earlier []command.Lockout, edges []storedEdge, tlsSetting string) (command.LockoutResult, error) {
 	var result command.LockoutResult
-	cluster, members, err := lo.cluster.clusterTable()
+	cluster, members, err := lo.cluster.ClusterTable()
 	if err != nil {
 		return result, err
 	}
 	nodes := withEdges(members, edges)
-	l, targets, err := planLockout(r, cluster.HomeSite, nodes, earlier, lo.cfg.Clock.Wall())
+	l, targets, err := planLockout(r, cluster.HomeSite, nodes, earlier, lo.Cfg.Clock.Wall())
 	if err != nil {
 		return result, err
 	}
@@ -176,12 +177,12 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 	if err := cmp.Or(lo.requireLevelSites(l.Removed), err); err != nil {
 		return result, err
 	}
-	if lo.cfg.OwnCA && slices.ContainsFunc(targets, lo.holdsSecret) {
-		l.ExposedCAs = slices.Compact(slices.Sorted(slices.Values(slices.Concat(l.ExposedCAs, lo.cfg.TrustedCAs()))))
+	if lo.Cfg.OwnCA && slices.ContainsFunc(targets, lo.holdsSecret) {
+		l.ExposedCAs = slices.Compact(slices.Sorted(slices.Values(slices.Concat(l.ExposedCAs, lo.Cfg.TrustedCAs()))))
 	}
 	result.Lockout = l
 	result.Gaps, result.Warnings = lo.lockoutLimits(l, targets, cluster, tlsSetting)
-	if l.Node != name && !lo.cfg.OwnCA && lo.cfg.MayVote != nil {
+	if l.Node != name && !lo.Cfg.OwnCA && lo.Cfg.MayVote != nil {
 		result.Gaps = append(result.Gaps, fmt.Sprintf("The host's certificate names %s and stays valid. Run 'holdfast operator lockout add --site %s --node %[1]s --force', which also locks out any replacement.", name, l.Site))
 	} else if l.Node != name {
 		result.Warnings = append(result.Warnings, fmt.Sprintf("A host that has replaced %s can still connect. If there is none, run 'holdfast operator lockout add --site %s --node %[1]s --force'.", name, l.Site))
@@ -203,7 +204,7 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 		if err := lo.roster.checkQuorumWithout(ctx, m.ID); err != nil {
 			return result, err
 		}
-		if m.ID == lo.id {
+		if m.ID == lo.ID {
 			return result, cmp.Or(lo.handover.transferLeadership(ctx, ""), error(command.ErrNotLeader)) // the request is retried on the next leader
 		}
 	}
@@ -216,14 +217,14 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 	if replaced >= 0 {
 		e := edges[replaced]
 		e.Replaced, e.Barred = slices.DeleteFunc(slices.Clone(e.Replaced), func(id string) bool { return id == l.Node }), append(e.Barred, l.Node)
-		if changes = append(changes, e.replaceWith(e.EdgeRecord)); !lo.cfg.OwnCA && lo.cfg.MayVote != nil {
+		if changes = append(changes, e.replaceWith(e.EdgeRecord)); !lo.Cfg.OwnCA && lo.Cfg.MayVote != nil {
 			result.Gaps = append(result.Gaps, fmt.Sprintf("The host's certificate names %s, like that of its replacement, and stays valid. Lock out %s too, and add it again with a new certificate.", e.Name, e.ID))
 		}
 	}
 	if err := commitIfUnchanged(ctx, lo.writes, changes...); err != nil {
 		return result, err
 	}
-	lo.log.Warn("locked out a node or site", "name", l.Name(), "members", l.Removed)
+	lo.Log.Warn("locked out a node or site", "name", l.Name(), "members", l.Removed)
 	for _, m := range targets {
 		if _, err := lo.writes.Propose(ctx, &command.MemberRemove{ID: m.ID, Barred: true}); err != nil {
 			return result, err
@@ -332,14 +333,14 @@ func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 	tlsRequired := tlsSetting == command.TLSRequired
 	switch {
 	case tlsRequired:
-	case lo.cfg.MayVote != nil && tlsSetting != command.TLSOptional: // MayVote is set if this node has TLS
+	case lo.Cfg.MayVote != nil && tlsSetting != command.TLSOptional: // MayVote is set if this node has TLS
 		gaps = append(gaps, "TLS between nodes is not required yet. It becomes required a few seconds after all members have connected with TLS. "+
 			"Repeat the lockout when 'holdfast operator tls' shows that it is. Until then, block the host's address with --allow-nodes or a firewall.")
 	default:
 		gaps = append(gaps, "The cluster does not require TLS between nodes, so the host can join again under any name. "+
 			"Block its address with --allow-nodes or a firewall, and enable TLS on all nodes.")
 	}
-	if !lo.cfg.OwnCA {
+	if !lo.Cfg.OwnCA {
 		if tlsRequired {
 			warnings = append(warnings, "Certificates that become valid after the lockout are accepted. Revoke the host's access to your CA.")
 		}
@@ -347,7 +348,7 @@ func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 	}
 	const replaceSecret = "Replace the secret on all other nodes, without keeping the old one."
 	unknown, edges := len(targets) == 0 && len(l.ExposedCAs) == 0, false
-	if slices.ContainsFunc(lo.cfg.TrustedCAs(), l.Exposes) && !slices.ContainsFunc(targets, lo.holdsSecret) {
+	if slices.ContainsFunc(lo.Cfg.TrustedCAs(), l.Exposes) && !slices.ContainsFunc(targets, lo.holdsSecret) {
 		gaps = append(gaps, fmt.Sprintf("%s held a cluster secret that is still trusted, so it can issue itself new certificates. %s", l.Name(), replaceSecret))
 	}
 	// A host that is no longer a member may have been a voter. The cluster cannot tell, because it
@@ -375,7 +376,7 @@ func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, c
 	if edges && !unknown {
 		warnings = append(warnings, "An edge that enrolled with a join token does not have the cluster secret. If the host was given the secret, replace it on all other nodes, without keeping the old one.")
 	}
-	if len(l.Kept) > 0 && l.Site != lo.cfg.Self.Site { // the home site cannot be locked out
+	if len(l.Kept) > 0 && l.Site != lo.Cfg.Self.Site { // the home site cannot be locked out
 		warnings = append(warnings, "If the host's join token was reusable and still valid after the theft, it may have been used to impersonate "+
 			"the site's other nodes. In that case, lock out the whole site.")
 	}
@@ -405,7 +406,7 @@ func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 		}
 		if old.ID == t.ID {
 			record = old
-		} else if lo.cfg.Clock.Wall().Sub(old.Expires) > retention {
+		} else if lo.Cfg.Clock.Wall().Sub(old.Expires) > retention {
 			changes = append(changes, command.SettingChange{Name: command.SettingsOfJoinTokens + old.ID, Delete: true})
 		}
 	}
@@ -438,11 +439,11 @@ func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 	}
 	switch {
 	case t.Revoked:
-		lo.log.Info("revoked a join token", "id", t.ID, "site", record.Site)
+		lo.Log.Info("revoked a join token", "id", t.ID, "site", record.Site)
 	case t.UsedBy != "":
-		lo.log.Info("a node has used a join token", "id", t.ID, "site", record.Site, "node", t.UsedBy)
+		lo.Log.Info("a node has used a join token", "id", t.ID, "site", record.Site, "node", t.UsedBy)
 	default:
-		lo.log.Info("recorded a join token", "id", t.ID, "site", record.Site, "expires", record.Expires.Format(time.RFC3339))
+		lo.Log.Info("recorded a join token", "id", t.ID, "site", record.Site, "expires", record.Expires.Format(time.RFC3339))
 	}
 	return nil
 }

@@ -31,20 +31,20 @@ func (jn *joiner) justFormed() bool {
 
 // mistaken implements [Node.Mistaken].
 func (jn *joiner) mistaken(by command.Hello, want string, votes bool) {
-	name := jn.cfg.Self.Name
-	if by.ClusterID == "" || len(want) != len(jn.id) || !strings.HasPrefix(want, name+"-") {
+	name := jn.Cfg.Self.Name
+	if by.ClusterID == "" || len(want) != len(jn.ID) || !strings.HasPrefix(want, name+"-") {
 		return
 	}
 	evidence := fmt.Sprintf("%.64s at %.64s knows %s as a member of cluster %s", by.Name, by.Site, name, command.ShortID(by.ClusterID))
 	jn.predecessor.Store(&evidence)
-	switch alone := len(jn.cluster.servers()) == 1 && jn.cluster.isVoter(); {
-	case votes && alone && jn.cfg.BootstrapExpect == 1 && jn.justFormed():
+	switch alone := len(jn.cluster.Servers()) == 1 && jn.cluster.Votes(); {
+	case votes && alone && jn.Cfg.BootstrapExpect == 1 && jn.justFormed():
 		jn.fence.markOutdated(command.Outdated{Ahead: true, Why: fmt.Sprintf(
 			"%s has formed an empty cluster, although it is a member of the running cluster %s; replace --bootstrap-expect with --join %s",
 			name, by.ClusterID, by.RaftAddr)})
 	case votes && alone && by.Leads && time.Since(jn.started) < mistakeWindow:
 		jn.haltForPredecessor(evidence + ", which it still leads")
-	case jn.cfg.Strict && jn.facts.fencedOff() == nil && jn.isUnproven():
+	case jn.Cfg.Strict && jn.Facts.FencedOff() == nil && jn.isUnproven():
 		jn.haltForPredecessor(evidence)
 	}
 }
@@ -52,7 +52,7 @@ func (jn *joiner) mistaken(by command.Hello, want string, votes bool) {
 // isUnproven reports whether this node's cluster was formed empty, and is new or has never had a key. A cluster into
 // which another has been restored has high revisions, and expects the calls of old nodes.
 func (jn *joiner) isUnproven() bool {
-	isNew, leads := jn.justFormed(), jn.cluster.tenure() != nil // only a leader is certain to have applied all keys
+	isNew, leads := jn.justFormed(), jn.cluster.Tenure() != nil // only a leader is certain to have applied all keys
 	view, err := jn.state.View()
 	if err != nil {
 		return false
@@ -64,13 +64,13 @@ func (jn *joiner) isUnproven() bool {
 // recordPredecessor makes the evidence outlast a restart, which the other cluster's nodes may not notice in time.
 func (jn *joiner) recordPredecessor(p command.Predecessor) {
 	if err := jn.identity.SetPredecessor(p); err != nil {
-		jn.log.Error("cannot record the evidence of another cluster, so a restart forgets it", "error", err)
+		jn.Log.Error("cannot record the evidence of another cluster, so a restart forgets it", "error", err)
 	}
 }
 
 // haltForPredecessor stops this node, and with Config.Strict also its later runs.
 func (jn *joiner) haltForPredecessor(evidence string) {
-	if jn.cfg.Strict && !jn.identity.Predecessor().Replaced {
+	if jn.Cfg.Strict && !jn.identity.Predecessor().Replaced {
 		jn.recordPredecessor(command.Predecessor{Evidence: evidence, Replaced: true})
 	}
 	jn.fence.halt("this node has started a new cluster, but "+evidence+"; any writes and locks since then exist only in the new one", predecessorRemedy)
@@ -80,7 +80,7 @@ func (jn *joiner) haltForPredecessor(evidence string) {
 func (jn *joiner) recallPredecessor() error {
 	switch p := jn.identity.Predecessor(); {
 	case p.Evidence == "":
-	case !jn.cfg.Strict:
+	case !jn.Cfg.Strict:
 		return jn.identity.SetPredecessor(command.Predecessor{})
 	case p.Replaced:
 		jn.haltForPredecessor(p.Evidence)
@@ -93,15 +93,15 @@ func (jn *joiner) recallPredecessor() error {
 // checkNoPredecessor returns the reason why this node must not help to form a cluster, or nil. It may still join one.
 func (jn *joiner) checkNoPredecessor() error {
 	switch evidence := jn.predecessor.Load(); {
-	case !jn.cfg.Strict:
+	case !jn.Cfg.Strict:
 	case evidence != nil:
 		if jn.identity.Predecessor().Evidence == "" {
-			jn.log.Error("this node has no data, and forms no cluster", "because", *evidence, "remedy", predecessorRemedy)
+			jn.Log.Error("this node has no data, and forms no cluster", "because", *evidence, "remedy", predecessorRemedy)
 			jn.recordPredecessor(command.Predecessor{Evidence: *evidence})
 		}
-		return fmt.Errorf("%s has no data and forms no cluster, because %s; %s", jn.cfg.Self.Name, *evidence, predecessorRemedy)
+		return fmt.Errorf("%s has no data and forms no cluster, because %s; %s", jn.Cfg.Self.Name, *evidence, predecessorRemedy)
 	case time.Since(jn.started) < predecessorWait:
-		return fmt.Errorf("%s is listening for nodes of an earlier cluster before it forms one", jn.cfg.Self.Name)
+		return fmt.Errorf("%s is listening for nodes of an earlier cluster before it forms one", jn.Cfg.Self.Name)
 	}
 	return nil
 }

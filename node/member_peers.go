@@ -12,23 +12,24 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // peers decides whether to accept the nodes that connect, and answers their pings.
 type peers struct {
-	*env
-	state     StateReader
-	logs      Logs
-	transport monitoredCaller
-	traffic   *traffic
-	cluster   *clusterView
-	reports   *reports
+	*core.Env
+	state     core.StateReader
+	logs      core.Logs
+	transport core.MonitoredCaller
+	traffic   *core.Traffic
+	cluster   *core.ClusterView
+	reports   *core.Reports
 	verifier  interface {
 		voterStarted()
 		sharesHistory(ctx context.Context) bool
 	}
 	watchdog interface {
-		prune(gone func(id string) bool)
+		Prune(gone func(id string) bool)
 	}
 	witnesses interface {
 		noteGreeting(peer command.Hello)
@@ -37,9 +38,9 @@ type peers struct {
 	fence interface{ markOutdated(o command.Outdated) }
 	disk  interface {
 		Disk() command.Disk
-		probeDisk() command.DiskState
+		ProbeDisk() command.DiskState
 	}
-	pauser *pauser
+	pauser *core.Pauser
 
 	dropped droppedNodes
 	// learnerCertificates has an entry for the ID of each member that has connected with TLS. The
@@ -55,7 +56,7 @@ type peers struct {
 // rememberPeers stores the index that each member has reported as applied, so that Check can later
 // detect a disk that was rolled back.
 func (pe *peers) rememberPeers() {
-	seen := pe.reports.all()
+	seen := pe.reports.All()
 	pe.recordMu.Lock()
 	defer pe.recordMu.Unlock()
 	known := pe.logs.Peers()
@@ -64,7 +65,7 @@ func (pe *peers) rememberPeers() {
 		if r.Applied > p.LastIndex {
 			p.LastIndex = r.Applied
 			if err := pe.logs.SetPeer(id, p); err != nil {
-				pe.log.Warn("cannot record a peer's progress", "id", id, "error", err)
+				pe.Log.Warn("cannot record a peer's progress", "id", id, "error", err)
 			}
 		}
 	}
@@ -81,7 +82,7 @@ func (pe *peers) pruneNonMembers() {
 	for _, m := range pe.state.Members() {
 		members[m.ID] = true
 	}
-	for _, s := range pe.cluster.servers() {
+	for _, s := range pe.cluster.Servers() {
 		members[string(s.ID)] = true
 	}
 	pe.transport.Prune(func(id string) bool { return members[id] })
@@ -92,19 +93,19 @@ func (pe *peers) pruneNonMembers() {
 		}
 		return true
 	})
-	for id := range pe.facts.incarnations.Range {
+	for id := range pe.Facts.Incarnations.Range {
 		if gone(id.(string)) {
-			pe.facts.incarnations.Delete(id)
+			pe.Facts.Incarnations.Delete(id)
 		}
 	}
-	pe.traffic.prune(gone)
-	pe.reports.prune(gone)
-	pe.watchdog.prune(gone)
+	pe.traffic.Prune(gone)
+	pe.reports.Prune(gone)
+	pe.watchdog.Prune(gone)
 }
 
 // Check implements [Node.Check].
 func (pe *peers) Check(peer command.Hello) error {
-	if removed, err := pe.cluster.isRemoved(peer.ID); err == nil && removed {
+	if removed, err := pe.cluster.IsRemoved(peer.ID); err == nil && removed {
 		return command.ErrRemoved.With("%s", peer.Name)
 	}
 	if peer.MayOnlyLearn { // a learner's certificate proves the peer's site
@@ -127,9 +128,9 @@ func (pe *peers) Check(peer command.Hello) error {
 		return nil
 	}
 	// A learner whose disk has failed accepts no data from any peer until it restarts.
-	if pe.cfg.Self.Role == command.RoleLearner && pe.Failure() != nil && pe.disk.Disk().State == command.DiskFailed {
+	if pe.Cfg.Self.Role == command.RoleLearner && pe.Failure() != nil && pe.disk.Disk().State == command.DiskFailed {
 		if !peer.MayOnlyLearn {
-			pe.cluster.possibleVoters.Store(peer.Name, peer.ID)
+			pe.cluster.PossibleVoters.Store(peer.Name, peer.ID)
 		}
 		pe.noteStart(peer)
 		return nil
@@ -137,7 +138,7 @@ func (pe *peers) Check(peer command.Hello) error {
 	// The check writes to the disk. While the disk hangs, each connection attempt would leave a
 	// goroutine and a connection blocked.
 	if d := pe.disk.Disk(); d.State.Down() {
-		return fmt.Errorf("cannot verify %s: the disk of %s is %s", peer.Name, pe.cfg.Self.Name, d.State)
+		return fmt.Errorf("cannot verify %s: the disk of %s is %s", peer.Name, pe.Cfg.Self.Name, d.State)
 	}
 	doubt, err := pe.checkPeer(peer, false)
 	if !doubt {
@@ -145,7 +146,7 @@ func (pe *peers) Check(peer command.Hello) error {
 	}
 	// The last handshake of a process that has exited can be read after the first handshake of its
 	// successor, and would then look like a rollback. Ask the peer which run is current.
-	switch now, err := pe.transport.Identify(pe.ctx, peer.RaftAddr); {
+	switch now, err := pe.transport.Identify(pe.Ctx, peer.RaftAddr); {
 	case err != nil:
 		return fmt.Errorf("cannot verify %s: %w", peer.Name, err)
 	case now.Incarnation != peer.Incarnation:
@@ -176,11 +177,11 @@ func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 		if pe.mayReject(peer.ID) {
 			seen.WentBack = why
 			if err := pe.logs.SetPeer(peer.ID, seen); err != nil {
-				pe.log.Warn("cannot record that a peer's data directory was rolled back", "peer", peer.Name, "error", err)
+				pe.Log.Warn("cannot record that a peer's data directory was rolled back", "peer", peer.Name, "error", err)
 			}
 			return false, command.ErrWentBack.With("%s", why)
 		}
-		pe.log.Warn("a voter's data directory was rolled back; the other voters decide whether to accept it", "because", why)
+		pe.Log.Warn("a voter's data directory was rolled back; the other voters decide whether to accept it", "because", why)
 		now.LastIndex = peer.Applied
 	}
 	if err := pe.logs.SetPeer(peer.ID, now); err != nil {
@@ -193,16 +194,16 @@ func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 // noteStart records that a new run of the peer has passed Check. A peer that is not in this node's
 // configuration may be a voter.
 func (pe *peers) noteStart(peer command.Hello) {
-	if s, known := pe.cluster.server(peer.ID); !known || s.Suffrage == raft.Voter {
+	if s, known := pe.cluster.Server(peer.ID); !known || s.Suffrage == raft.Voter {
 		pe.verifier.voterStarted()
 	}
-	pe.facts.incarnations.Store(peer.ID, peer.Incarnation)
+	pe.Facts.Incarnations.Store(peer.ID, peer.Incarnation)
 }
 
 // checkedBefore reports whether this run of the peer has already passed Check. It does not touch
 // the disk, so a known peer can reconnect while the disk hangs.
 func (pe *peers) checkedBefore(peer command.Hello) bool {
-	return pe.facts.incarnationOf(peer.ID) == peer.Incarnation
+	return pe.Facts.IncarnationOf(peer.ID) == peer.Incarnation
 }
 
 // rollbackReason describes the evidence that a peer's disk was rolled back, or returns "" if there
@@ -228,22 +229,22 @@ func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
 // fence.markAhead). A peer that is not in this node's configuration may be a voter: a new learner
 // has no configuration until its first state transfer is complete.
 func (pe *peers) mayReject(id string) bool {
-	s, known := pe.cluster.server(id)
-	return pe.cluster.isVoter() || known && s.Suffrage != raft.Voter
+	s, known := pe.cluster.Server(id)
+	return pe.cluster.Votes() || known && s.Suffrage != raft.Voter
 }
 
 // Refused implements [Node.Refused].
 func (pe *peers) Refused(by command.Hello, reason error) {
-	pe.facts.noteRefusal(by.Name, by.RaftAddr, reason)
+	pe.Facts.NoteRefusal(by.Name, by.RaftAddr, reason)
 	// A learner that has failed or is paused may send no join request, from which others learn of their removal.
-	if errors.Is(reason, command.ErrRemoved) && pe.cfg.Self.Role == command.RoleLearner && (pe.Failure() != nil || pe.pauser.Paused()) {
+	if errors.Is(reason, command.ErrRemoved) && pe.Cfg.Self.Role == command.RoleLearner && (pe.Failure() != nil || pe.pauser.Paused()) {
 		pe.Fail(reason, true)
 	}
 	if !errors.Is(reason, command.ErrWentBack) {
 		return
 	}
-	if s, known := pe.cluster.server(by.ID); known && s.Suffrage != raft.Voter && pe.cluster.isVoter() {
-		pe.log.Warn("a non-voter rejected this node because it has seen newer data than the voters have", "by", by.Name, "because", reason)
+	if s, known := pe.cluster.Server(by.ID); known && s.Suffrage != raft.Voter && pe.cluster.Votes() {
+		pe.Log.Warn("a non-voter rejected this node because it has seen newer data than the voters have", "by", by.Name, "because", reason)
 		return
 	}
 	pe.fence.markOutdated(outdatedBy(reason))
@@ -257,16 +258,16 @@ func (pe *peers) certificateOf(id string) (onlyLearns any, seen bool) {
 // run records the progress of the peers, until the node stops. While no leader is known it also
 // contacts the voters, because a node learns that it is rejected only by connecting.
 func (pe *peers) run() {
-	retry.Every(pe.ctx, housekeepingPeriod, func() {
+	retry.Every(pe.Ctx, core.HousekeepingPeriod, func() {
 		pe.rememberPeers()
-		if pe.cluster.leaderID() == "" && !pe.pauser.Paused() && pe.Failure() == nil {
-			pe.pauser.pingVoters(pe.ctx)
+		if pe.cluster.LeaderID() == "" && !pe.pauser.Paused() && pe.Failure() == nil {
+			pe.pauser.PingVoters(pe.Ctx)
 		}
 	})
 }
 
 // pruneLoop forgets nodes that are not members, until the node stops.
-func (pe *peers) pruneLoop() { retry.Every(pe.ctx, prunePeriod, pe.pruneNonMembers) }
+func (pe *peers) pruneLoop() { retry.Every(pe.Ctx, prunePeriod, pe.pruneNonMembers) }
 
 // oldSecret is the value in peers.learnerCertificates for a member that has not connected since the
 // cluster secret was replaced.
@@ -275,17 +276,17 @@ type oldSecret struct{}
 // NoteSecretReplaced implements [Node.NoteSecretReplaced].
 func (pe *peers) NoteSecretReplaced() {
 	for _, m := range pe.state.Members() {
-		if onlyLearns, _ := pe.learnerCertificates.Load(m.ID); onlyLearns != true && m.ID != pe.id {
+		if onlyLearns, _ := pe.learnerCertificates.Load(m.ID); onlyLearns != true && m.ID != pe.ID {
 			pe.learnerCertificates.Store(m.ID, oldSecret{})
 		}
 	}
 }
 
 // noteDetached stores the report of a detached learner, and returns the address of the given leader.
-func (pe *peers) noteDetached(from command.Hello, r Report, leader string) string {
-	if _, isMember := pe.cluster.member(from.ID); isMember {
-		pe.reports.detached.Store(from.ID, reported{Report: r, at: pe.cfg.Clock.Steady(), leader: pe.cluster.CommitIndex()})
+func (pe *peers) noteDetached(from command.Hello, r core.Report, leader string) string {
+	if _, isMember := pe.cluster.Member(from.ID); isMember {
+		pe.reports.Detached.Store(from.ID, core.Reported{Report: r, At: pe.Cfg.Clock.Steady(), Leader: pe.cluster.CommitIndex()})
 	}
-	m, _ := pe.cluster.member(leader)
+	m, _ := pe.cluster.Member(leader)
 	return m.RaftAddr
 }

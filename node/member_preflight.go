@@ -8,14 +8,15 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Preflight asks the nodes at the addresses in cfg.Join whether the cluster would admit this node.
 // It is meant to run before the node writes anything to disk, and takes at most two seconds. It
 // returns an error only if cfg is invalid or if the node has to exit (see Config.mustExit). An
 // unreachable cluster is not an error.
-func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) error {
-	if err := cfg.validate(); err != nil {
+func Preflight(ctx context.Context, cfg core.Config, clusterID string, t core.Caller) error {
+	if err := cfg.Validate(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
@@ -27,7 +28,7 @@ func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) erro
 		welcome bool
 		err     error
 	}
-	responses := fanOut(cfg.Join, func(addr string) result {
+	responses := core.FanOut(cfg.Join, func(addr string) result {
 		welcome, err := preflightOne(ctx, t, addr, me, check)
 		return result{welcome, err}
 	})
@@ -43,11 +44,11 @@ func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) erro
 }
 
 // preflightOne asks the node at addr. welcome is true if the leader would admit this node.
-func preflightOne(ctx context.Context, t Caller, addr string, me candidate, check join) (welcome bool, err error) {
+func preflightOne(ctx context.Context, t core.Caller, addr string, me candidate, check join) (welcome bool, err error) {
 	if addr == me.Member.RaftAddr {
 		return false, nil
 	}
-	peer, err := ask[candidate](ctx, t, addr, methodHello, me)
+	peer, err := core.Ask[candidate](ctx, t, addr, core.MethodHello, me)
 	if err != nil {
 		return false, err
 	}
@@ -57,7 +58,7 @@ func preflightOne(ctx context.Context, t Caller, addr string, me candidate, chec
 	if !peer.formed() {
 		return false, nil
 	}
-	_, err = ask[joined](ctx, t, addr, methodJoin, check)
+	_, err = core.Ask[joined](ctx, t, addr, core.MethodJoin, check)
 	return err == nil, err
 }
 
@@ -67,12 +68,12 @@ const findCopyTimeout = 10 * time.Second
 
 // FindCopy searches the addresses in cfg.Join for another member of the cluster, from which a node
 // without local state could get a state transfer. It returns nil if it finds one.
-func FindCopy(ctx context.Context, cfg Config, clusterID string, t Caller) error {
+func FindCopy(ctx context.Context, cfg core.Config, clusterID string, t core.Caller) error {
 	began := time.Now()
 	me := candidate{Member: cfg.Self, ClusterID: clusterID}
 	problem := errors.New("no --join address is given")
 	for {
-		for _, addr := range cfg.otherAddresses() {
+		for _, addr := range cfg.OtherAddresses() {
 			peer, err := greet(ctx, t, addr, me)
 			switch {
 			case err != nil:
@@ -83,7 +84,7 @@ func FindCopy(ctx context.Context, cfg Config, clusterID string, t Caller) error
 				problem = fmt.Errorf("%s is not a member of this cluster", addr)
 			}
 		}
-		if len(cfg.Join) == 0 || time.Since(began) >= anySiteTimeout(t, findCopyTimeout) || !retry.Sleep(ctx, time.Second) {
+		if len(cfg.Join) == 0 || time.Since(began) >= core.AnySiteTimeout(t, findCopyTimeout) || !retry.Sleep(ctx, time.Second) {
 			return problem
 		}
 	}

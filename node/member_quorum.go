@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // checkQuorumWithout returns an error if the member is a voter, and a majority of the remaining
@@ -28,10 +29,10 @@ func (ro *roster) checkQuorumWithout(ctx context.Context, id string) error {
 // command.ErrNotLeader if a voter is in a later term, which means that this node is about to be
 // deposed.
 func (ro *roster) majorityResponds(ctx context.Context, with, without string) error {
-	ctx, cancel := context.WithTimeout(ctx, ro.cfg.RoundTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ro.Cfg.RoundTimeout)
 	defer cancel()
-	others, self := ro.cluster.voters()
-	if without == ro.id {
+	others, self := ro.cluster.Voters()
+	if without == ro.ID {
 		self = 0
 	}
 	others = slices.DeleteFunc(others, func(other string) bool { return other == without })
@@ -40,11 +41,11 @@ func (ro *roster) majorityResponds(ctx context.Context, with, without string) er
 	}
 	voters, answer := len(others)+self, self
 	others = slices.DeleteFunc(others, func(other string) bool {
-		r, ok := ro.reports.get(other)
+		r, ok := ro.reports.Get(other)
 		return ok && r.Disk == command.DiskFailed
 	})
 	term := ro.cluster.CurrentTerm()
-	answers := fanOut(others, func(id string) error { return ro.awaitVoterTerm(ctx, id, term) })
+	answers := core.FanOut(others, func(id string) error { return ro.awaitVoterTerm(ctx, id, term) })
 	later := false
 	for i := 0; i < len(others) && answer < voters/2+1; i++ {
 		if err := <-answers; err == nil {
@@ -74,7 +75,7 @@ func (ro *roster) majorityResponds(ctx context.Context, with, without string) er
 func (ro *roster) awaitVoterTerm(ctx context.Context, id string, term uint64) error {
 	for {
 		err := ro.reads.askTerm(ctx, id, term)
-		if err == nil || errors.Is(err, errNewerTerm) || !retry.Sleep(ctx, ro.beat()) {
+		if err == nil || errors.Is(err, errNewerTerm) || !retry.Sleep(ctx, ro.Beat()) {
 			return err
 		}
 	}

@@ -8,9 +8,10 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// readmissionChange is the request of methodReadmission. Exactly one field is set.
+// readmissionChange is the request of MethodReadmission. Exactly one field is set.
 type readmissionChange struct {
 	Readmit *command.ReadmissionRequest `json:"readmit,omitempty"`
 	Cancel  string                      `json:"cancel,omitempty"`
@@ -19,18 +20,18 @@ type readmissionChange struct {
 }
 
 func (lo *lockouts) askReadmission(ctx context.Context, c readmissionChange) (command.Readmission, error) {
-	if m, ok := lo.cluster.member(lo.cluster.leaderID()); ok && m.Level < command.LevelFleets {
+	if m, ok := lo.cluster.Member(lo.cluster.LeaderID()); ok && m.Level < command.LevelFleets {
 		return command.Readmission{}, command.ErrCommandLevel.With("the leader %s runs version %s, which cannot readmit nodes", m.Name, m.Version)
 	}
-	return askLeader(ctx, lo.router, methodReadmission, c, lo.changeReadmission)
+	return core.AskLeader(ctx, lo.router, core.MethodReadmission, c, lo.changeReadmission)
 }
 
-// answerReadmission serves methodReadmission, which only voters and spares may send.
+// answerReadmission serves MethodReadmission, which only voters and spares may send.
 func (lo *lockouts) answerReadmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if !lo.mayVote(from) {
 		return nil, command.ErrNoTarget.With("%s is a learner: send requests about readmissions to a voter", from.Name)
 	}
-	return answerWith(ctx, req, lo.changeReadmission)
+	return core.AnswerWith(ctx, req, lo.changeReadmission)
 }
 
 // changeReadmission applies a readmissionChange on the leader. It holds the membership lock, so that it
@@ -120,7 +121,7 @@ func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequ
 	})
 	ttl, _ := request.Lifetime() // the API has validated it
 	switch {
-	case !lo.cfg.OwnCA:
+	case !lo.Cfg.OwnCA:
 		return r, command.ErrNoTarget.With("the cluster does not issue certificates, because it does not run with --tls auto: with --tls files, replace the node's certificate files")
 	case i < 0:
 		return r, explainNoReadmission(request, slices.Concat(nodes, members), locked)
@@ -144,7 +145,7 @@ func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequ
 	if err := lo.changeSettings(ctx, changes[:min(len(changes), maxReadmissionChanges)]...); err != nil {
 		return r, err
 	}
-	lo.log.Info("readmitted a node or site", "name", r.Name(), "until", r.Until.Format(time.RFC3339))
+	lo.Log.Info("readmitted a node or site", "name", r.Name(), "until", r.Until.Format(time.RFC3339))
 	return r, nil
 }
 
@@ -185,7 +186,7 @@ func (lo *lockouts) checkReadmitted(ctx context.Context, e command.ExpiredNode, 
 		if r.Covers(e, time.Now()) {
 			// The write also confirms that this node still leads, and so knows of any cancellation.
 			if err = lo.changeSettings(ctx, command.SettingChange{Name: setting, Delete: true}); err == nil {
-				lo.log.Info("a readmitted node is renewing its expired certificate", "node", e.Name, "site", e.Site, "address", e.Address)
+				lo.Log.Info("a readmitted node is renewing its expired certificate", "node", e.Name, "site", e.Site, "address", e.Address)
 			}
 			return r, err
 		}
@@ -194,7 +195,7 @@ func (lo *lockouts) checkReadmitted(ctx context.Context, e command.ExpiredNode, 
 		return r, nil
 	}
 	if err = lo.changeSettings(ctx, command.SettingChange{Name: setting, Value: bytesutil.MustJSON(e)}); err == nil {
-		lo.log.Warn("a node's certificate has expired; readmit it with holdfast operator readmit", "node", e.Name, "site", e.Site, "address", e.Address)
+		lo.Log.Warn("a node's certificate has expired; readmit it with holdfast operator readmit", "node", e.Name, "site", e.Site, "address", e.Address)
 	}
 	return r, err
 }

@@ -9,15 +9,16 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // RemovePeer implements [Node.RemovePeer].
 func (ro *roster) RemovePeer(ctx context.Context, id, address string) error {
 	r := removal{ID: id, Address: address}
-	return ro.router.withLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := ro.router.callOn(ctx, leader, methodRemove, bytesutil.MustJSON(r), ro.answerRemove)
+	return ro.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
+		_, err := ro.router.CallOn(ctx, leader, core.MethodRemove, bytesutil.MustJSON(r), ro.answerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
-		return retryIfLost(err)
+		return core.RetryIfLost(err)
 	})
 }
 
@@ -31,7 +32,7 @@ type removal struct {
 }
 
 func (ro *roster) answerRemove(ctx context.Context, req []byte) ([]byte, error) {
-	return serve(req, func(r removal) ([]byte, error) { return nil, ro.remove(ctx, r) })
+	return core.Serve(req, func(r removal) ([]byte, error) { return nil, ro.remove(ctx, r) })
 }
 
 func (ro *roster) remove(ctx context.Context, r removal) error {
@@ -66,13 +67,13 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 	if err := ro.checkQuorumWithout(ctx, m.ID); err != nil {
 		return err
 	}
-	if m.ID == ro.id {
+	if m.ID == ro.ID {
 		if err := ro.handover.transferLeadership(ctx, ""); err != nil {
 			return err
 		}
 		return command.ErrNotLeader // the request is retried on the new leader
 	}
-	ro.log.Info("removing a member", "name", m.Name, "id", m.ID)
+	ro.Log.Info("removing a member", "name", m.Name, "id", m.ID)
 	// Remove the member from the members table first. It still receives the log then, so it learns
 	// of its removal and does not request votes later.
 	res, err := ro.writes.Propose(ctx, &command.MemberRemove{ID: m.ID, Barred: true})
@@ -81,7 +82,7 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 	}
 	ro.awaitReport(ctx, m.ID, res.Revision)
 	err = ro.removeFormerMembers(ctx)
-	if err != nil && isRetryable(err) { // the next leader may finish the removal before a retry
+	if err != nil && core.IsRetryable(err) { // the next leader may finish the removal before a retry
 		err = command.ErrOutcomeUnknown.With("leadership was lost while %s was being removed", m.Name)
 	}
 	return err
@@ -91,20 +92,20 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 // configuration. An earlier leader may have started their removal. The caller must hold the
 // membership lock (see lockMembers).
 func (ro *roster) removeFormerMembers(ctx context.Context) error {
-	cluster, members, err := ro.cluster.clusterTable()
+	cluster, members, err := ro.cluster.ClusterTable()
 	if err != nil || cluster.ID == "" { // the members table is not initialized yet
 		return err
 	}
-	for _, s := range ro.cluster.servers() {
+	for _, s := range ro.cluster.Servers() {
 		id := string(s.ID)
 		member := slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == id })
-		if member || id == ro.id { // a leader that was removed stops on its own
+		if member || id == ro.ID { // a leader that was removed stops on its own
 			continue
 		}
 		if err := ro.checkQuorumWithout(ctx, id); err != nil {
 			return err
 		}
-		if err := raftError(ro.raft.wait(ro.raft.RemoveServer(s.ID, 0, ro.cfg.Wait))); err != nil {
+		if err := core.RaftError(ro.raft.Wait(ro.raft.RemoveServer(s.ID, 0, ro.Cfg.Wait))); err != nil {
 			return err
 		}
 		ro.transport.Disconnect(id)
@@ -115,10 +116,10 @@ func (ro *roster) removeFormerMembers(ctx context.Context) error {
 // resumeRemovals finishes the removals that an earlier leader started. It does nothing unless this
 // node leads.
 func (ro *roster) resumeRemovals() {
-	if !ro.cluster.isLeader() {
+	if !ro.cluster.IsLeader() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ro.ctx, ro.cfg.Wait)
+	ctx, cancel := context.WithTimeout(ro.Ctx, ro.Cfg.Wait)
 	defer cancel()
 	unlock, err := ro.lockMembers(ctx)
 	if err != nil {
@@ -126,7 +127,7 @@ func (ro *roster) resumeRemovals() {
 	}
 	defer unlock()
 	if err := ro.removeFormerMembers(ctx); err != nil {
-		ro.log.Warn("a removed member is still in the Raft configuration", "error", err)
+		ro.Log.Warn("a removed member is still in the Raft configuration", "error", err)
 	}
 }
 
@@ -136,8 +137,8 @@ func (ro *roster) awaitReport(ctx context.Context, id string, revision uint64) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	for {
-		r, ok := ro.reports.get(id)
-		if !ok || r.Revision >= revision || ro.cfg.Clock.Steady()-r.at > reportGrace || pause(ctx) != nil {
+		r, ok := ro.reports.Get(id)
+		if !ok || r.Revision >= revision || ro.Cfg.Clock.Steady()-r.At > core.ReportGrace || core.Pause(ctx) != nil {
 			return
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
@@ -28,7 +29,7 @@ func (p *pilot) reconfigure(ctx context.Context, change func(index uint64) (raft
 		return err
 	}
 	defer unlock()
-	if !p.runner.cluster.leads(p.term) {
+	if !p.runner.cluster.Leads(p.term) {
 		return command.ErrNotLeader
 	}
 	if !p.upToDate() {
@@ -39,12 +40,12 @@ func (p *pilot) reconfigure(ctx context.Context, change func(index uint64) (raft
 	if err != nil || f == nil {
 		return err
 	}
-	return raftError(p.runner.raft.wait(f))
+	return core.RaftError(p.runner.raft.Wait(f))
 }
 
 // upToDate reports whether autopilot's last assessment saw the current set of voters.
 func (p *pilot) upToDate() bool {
-	voters, self := p.runner.cluster.voters()
+	voters, self := p.runner.cluster.Voters()
 	seen := p.auto.GetState().Voters
 	return len(seen) == len(voters)+self && !slices.ContainsFunc(voters, func(id string) bool { return !slices.Contains(seen, raft.ServerID(id)) })
 }
@@ -54,7 +55,7 @@ func (p *pilot) upToDate() bool {
 // have a role that may vote, and are caught up.
 func (p *pilot) promote(ctx context.Context, id string) error {
 	return p.reconfigure(ctx, func(index uint64) (raft.Future, error) {
-		s, ok := p.runner.cluster.server(id)
+		s, ok := p.runner.cluster.Server(id)
 		if ok && s.Suffrage == raft.Voter {
 			return nil, nil
 		}
@@ -65,15 +66,15 @@ func (p *pilot) promote(ctx context.Context, id string) error {
 		if err := p.runner.roster.majorityResponds(ctx, id, ""); err != nil {
 			return nil, err
 		}
-		p.runner.log.Info("promoting a member to voter", "name", name, "id", id)
-		return p.runner.raft.AddVoter(s.ID, s.Address, index, p.runner.cfg.Wait), nil
+		p.runner.Log.Info("promoting a member to voter", "name", name, "id", id)
+		return p.runner.raft.AddVoter(s.ID, s.Address, index, p.runner.Cfg.Wait), nil
 	})
 }
 
 // eligible returns the member's name if it may be promoted now, and command.ErrNoTarget if it may
 // not.
 func (p *pilot) eligible(id string) (name string, err error) {
-	cluster, members, err := p.runner.cluster.clusterTable()
+	cluster, members, err := p.runner.cluster.ClusterTable()
 	if err != nil {
 		return "", err
 	}
@@ -83,7 +84,7 @@ func (p *pilot) eligible(id string) (name string, err error) {
 		return "", command.ErrNoTarget.With("%s is not a member", id)
 	case !members[i].Role.MayVote(), members[i].Site != cluster.HomeSite:
 		return "", command.ErrNoTarget.With("%s is a %s at site %s and cannot become a voter", members[i].Name, members[i].Role, members[i].Site)
-	case !p.runner.reports.caughtUp(id):
+	case !p.runner.reports.CaughtUp(id):
 		return "", command.ErrNoTarget.With("%s has not caught up", members[i].Name)
 	}
 	return members[i].Name, nil
@@ -95,14 +96,14 @@ func (p *pilot) demote(ctx context.Context, id string) error {
 		if !p.runner.cluster.IsVoter(id) {
 			return nil, nil
 		}
-		if id == p.runner.id {
+		if id == p.runner.ID {
 			return nil, command.ErrNoTarget.With("%s is the leader", id)
 		}
 		if err := p.runner.roster.checkQuorumWithout(ctx, id); err != nil {
 			return nil, err
 		}
-		p.runner.log.Info("demoting a voter", "name", p.runner.cluster.nameOf(id), "id", id)
-		return p.runner.raft.DemoteVoter(raft.ServerID(id), index, p.runner.cfg.Wait), nil
+		p.runner.Log.Info("demoting a voter", "name", p.runner.cluster.NameOf(id), "id", id)
+		return p.runner.raft.DemoteVoter(raft.ServerID(id), index, p.runner.Cfg.Wait), nil
 	})
 }
 
@@ -119,16 +120,16 @@ func (p *pilot) removeDead(ctx context.Context, id string) error {
 		return err
 	}
 	srv, known := p.KnownServers()[raft.ServerID(id)]
-	others, self := p.runner.cluster.voters()
+	others, self := p.runner.cluster.Voters()
 	left := self + len(slices.DeleteFunc(others, func(other string) bool { return other == id }))
-	if !known || !p.runner.cluster.leads(p.term) || !promoter.Removable(&pilot, srv, left) {
+	if !known || !p.runner.cluster.Leads(p.term) || !promoter.Removable(&pilot, srv, left) {
 		return nil // the member is back, or the removal is no longer allowed
 	}
 	if err := p.runner.roster.checkQuorumWithout(ctx, id); err != nil {
 		return err
 	}
 	st, _ := promoter.HealthOf(srv)
-	p.runner.log.Info("removing a dead member", "name", srv.Name, "id", id, "silent", st.Silent.Round(time.Second))
+	p.runner.Log.Info("removing a dead member", "name", srv.Name, "id", id, "silent", st.Silent.Round(time.Second))
 	if _, err := p.runner.writes.Propose(ctx, &command.MemberRemove{ID: id}); err != nil {
 		return err
 	}

@@ -1,6 +1,10 @@
 package node
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/node/internal/core"
+)
 
 // membershipLayer holds the components of this package, and those of all layers below it.
 type membershipLayer struct {
@@ -14,34 +18,34 @@ type membershipLayer struct {
 }
 
 // Assemble builds the components and connects them.
-func (l *membershipLayer) Assemble(e *env, p Parts, up Callbacks) {
+func (l *membershipLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.fleetLayer.Assemble(e, p, up)
 	l.roster = roster{
-		env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &l.cluster, reports: &l.reports,
-		reads: &l.reads, writes: &l.writes, handover: &l.handover, health: &l.health, raft: &l.raft,
-		router: &l.router, turn: make(chan struct{}, 1), edges: &l.edges,
+		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports,
+		reads: &l.reads, writes: &l.writes, handover: &l.handover, health: &l.health, raft: &l.Raft,
+		router: &l.Router, turn: make(chan struct{}, 1), edges: &l.edges,
 	}
 	l.peers = peers{
-		env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.traffic, cluster: &l.cluster,
-		reports: &l.reports, verifier: &l.verifier, pauser: &l.pauser, watchdog: &l.watchdog, fence: &l.fence,
+		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
+		reports: &l.Reports, verifier: &l.verifier, pauser: &l.Pauser, watchdog: &l.watchdog, fence: &l.fence,
 		disk: &l.disk, witnesses: &l.witnesses,
 	}
 	l.joiner = joiner{
-		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.cluster, pauser: &l.pauser,
-		writes: &l.writes, fence: &l.fence, raft: &l.raft, roster: &l.roster, firstVoters: addressBook{at: map[string]bool{}},
+		Env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.Cluster, pauser: &l.Pauser,
+		writes: &l.writes, fence: &l.fence, raft: &l.Raft, roster: &l.roster, firstVoters: addressBook{at: map[string]bool{}},
 		started: time.Now(),
 	}
 	l.pilots = pilotRunner{
-		env: e, state: p.State, transport: p.Transport, cluster: &l.cluster, reports: &l.reports, health: &l.health,
-		writes: &l.writes, availability: &l.availability, raft: &l.raft, handover: &l.handover, roster: &l.roster,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, health: &l.health,
+		writes: &l.writes, availability: &l.Availability, raft: &l.Raft, handover: &l.handover, roster: &l.roster,
 	}
 	l.lockouts = lockouts{
-		env: e, state: p.State, cluster: &l.cluster, router: &l.router, writes: &l.writes, handover: &l.handover,
+		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, writes: &l.writes, handover: &l.handover,
 		health: &l.health, peers: &l.peers, roster: &l.roster,
 	}
 	l.promotion = promotion{
-		env: e, state: p.State, logStore: p.Log, stable: p.Stable, identity: p.Identity, transport: p.Transport,
-		cluster: &l.cluster, guard: &l.guard, pauser: &l.pauser, transfers: &l.transfers, handover: &l.handover,
+		Env: e, state: p.State, logStore: p.Log, stable: p.Stable, identity: p.Identity, transport: p.Transport,
+		cluster: &l.Cluster, guard: &l.guard, pauser: &l.Pauser, transfers: &l.transfers, handover: &l.handover,
 		localLog: &l.localLog, fence: &l.fence,
 	}
 }

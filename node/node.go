@@ -4,22 +4,23 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Node is one running member of a cluster. It builds, starts and stops its components, and routes
 // calls to them (api.go, calls.go). The components own all other state.
 type Node struct {
-	env      *env
-	parts    Parts
+	env      *core.Env
+	parts    core.Parts
 	started  chan struct{} // closed by Start; calls from other nodes wait for it
 	stopOnce sync.Once
 	stack    statusLayer // the top layer, which contains all others
 }
 
 // assemble builds the components of a node and connects them.
-func assemble(cfg Config, p Parts) *Node {
-	n := &Node{env: newEnv(cfg), parts: p, started: make(chan struct{})}
-	n.stack.Assemble(n.env, p, Callbacks{AdmitWrite: n.stack.gate.admitWrite, StateJumped: n.stateJumped, TraceApplied: n.stack.tracer.applied})
+func assemble(cfg core.Config, p core.Parts) *Node {
+	n := &Node{env: core.NewEnv(cfg), parts: p, started: make(chan struct{})}
+	n.stack.Assemble(n.env, p, core.Callbacks{AdmitWrite: n.stack.gate.admitWrite, StateJumped: n.stateJumped, TraceApplied: n.stack.tracer.applied})
 	p.FSM.Observe(n.applied)
 	p.FSM.Awaited(n.awaited)
 	return n
@@ -28,12 +29,12 @@ func assemble(cfg Config, p Parts) *Node {
 // Start starts the node's background goroutines. The node then serves calls from peers, joins its
 // cluster, and leads if it is elected.
 func (n *Node) Start() {
-	n.stack.raft.observeLeader(n.leaderChanged)
-	n.stack.raft.raftLog.SetHooks(n.stack.raft.mayWriteLater, n.stack.shortcuts.withholdEntry)
+	n.stack.Raft.ObserveLeader(n.leaderChanged)
+	n.stack.Raft.RaftLog.SetHooks(n.stack.Raft.MayWriteLater, n.stack.shortcuts.withholdEntry)
 	close(n.started)
-	if n.env.readOnly != nil {
-		n.env.spawn(n.stack.disk.run) // it finds the leader, to which writes are forwarded
-		n.env.spawn(n.stack.fence.runReadOnly)
+	if n.env.ReadOnly != nil {
+		n.env.Spawn(n.stack.disk.run) // it finds the leader, to which writes are forwarded
+		n.env.Spawn(n.stack.fence.runReadOnly)
 		return
 	}
 	for _, run := range []func(){
@@ -56,8 +57,8 @@ func (n *Node) Start() {
 		n.stack.reporter.warnLoop,
 		n.stack.events.run,
 		n.stack.repairer.run,
-		func() { n.stack.transfers.backfillLoop(n.stack.availability.results) },
-		func() { n.stack.transfers.releaseLoop(n.stack.availability.results) },
+		func() { n.stack.transfers.backfillLoop(n.stack.Availability.Results) },
+		func() { n.stack.transfers.releaseLoop(n.stack.Availability.Results) },
 		n.stack.fence.run,
 		n.stack.rollbacks.watchRivals,
 		n.stack.rollbacks.serveLocks,
@@ -65,9 +66,9 @@ func (n *Node) Start() {
 		n.stack.sessions.runQueues,
 		n.stack.expirer.run,
 		n.stack.shares.purgeLoop,
-		func() { n.stack.shares.ledger.Run(n.env.ctx) },
+		func() { n.stack.shares.ledger.Run(n.env.Ctx) },
 	} {
-		n.env.spawn(run)
+		n.env.Spawn(run)
 	}
 }
 
@@ -77,9 +78,9 @@ func (n *Node) Start() {
 func (n *Node) Stop() error {
 	var err error
 	n.stopOnce.Do(func() {
-		n.env.cancel()
-		err = n.stack.raft.stopRaft()
-		n.env.loops.Wait()
+		n.env.Cancel()
+		err = n.stack.Raft.StopRaft()
+		n.env.Loops.Wait()
 	})
 	return err
 }
@@ -87,14 +88,14 @@ func (n *Node) Stop() error {
 // leaderChanged runs when Raft reports a change of leader. It cancels calls to the previous leader,
 // and resolves the writes that were sent to it.
 func (n *Node) leaderChanged() {
-	n.stack.cluster.rememberLeader()
-	if leader := n.stack.cluster.leaderID(); leader != "" {
-		n.stack.router.followLeader(leader)
-		if leader != n.env.id && n.stack.writes.hasPendingWrites() {
-			n.env.spawn(n.stack.reads.catchUpWithLeader)
+	n.stack.Cluster.RememberLeader()
+	if leader := n.stack.Cluster.LeaderID(); leader != "" {
+		n.stack.Router.FollowLeader(leader)
+		if leader != n.env.ID && n.stack.writes.hasPendingWrites() {
+			n.env.Spawn(n.stack.reads.catchUpWithLeader)
 		}
 	}
-	n.stack.cluster.notify()
+	n.stack.Cluster.Notify()
 }
 
 // applied is called for every entry that the state machine applies.
@@ -116,5 +117,5 @@ func (n *Node) stateJumped(index uint64) {
 // awaited reports whether a caller on this node is waiting for the result of a write. The caller is
 // either a local client or, on the leader, the node that forwarded the write.
 func (n *Node) awaited(id command.ID) bool {
-	return n.stack.writes.pendingWrites.Has(id) || n.stack.group.Has(id)
+	return n.stack.writes.pendingWrites.Has(id) || n.stack.Group.Has(id)
 }

@@ -362,7 +362,7 @@ func TestRemovePeer_RetriesAfterBrokenConnection(t *testing.T) {
 	})
 }
 
-// lateVoter is a transport that lets a test alter one voter's first few responses to methodTerm.
+// lateVoter is a transport that lets a test alter one voter's first few responses to MethodTerm.
 // Its late function replaces each of those responses.
 type lateVoter struct {
 	node.Transport

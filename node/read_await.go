@@ -29,7 +29,7 @@ type indexWait struct {
 
 // awaitIndex is Await without the comparison with the leader's state.
 func (rd *reader) awaitIndex(ctx context.Context, p ReadIndex) error {
-	if p.Leader == rd.id {
+	if p.Leader == rd.ID {
 		return rd.state.WaitApplied(ctx, p.Index)
 	}
 	for {
@@ -60,7 +60,7 @@ func (rd *reader) awaitAsFollower(ctx context.Context, p ReadIndex) error {
 	for {
 		poll := backoff.Next()
 		if last := rd.cluster.LastIndex(); last >= p.Index && last != delivered && rd.cluster.CommitIndex() < p.Index &&
-			rd.cluster.CurrentTerm() == p.LeaderTerm && p.Leader != "" && rd.cluster.leaderID() == p.Leader {
+			rd.cluster.CurrentTerm() == p.LeaderTerm && p.Leader != "" && rd.cluster.LeaderID() == p.Leader {
 			rd.transport.InjectCommit(p.Leader, p.LeaderTerm, p.Index, p.LeaderTerm)
 			delivered = last
 		}
@@ -71,7 +71,7 @@ func (rd *reader) awaitAsFollower(ctx context.Context, p ReadIndex) error {
 		if err == nil || ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
-		if rd.ctx.Err() != nil {
+		if rd.Ctx.Err() != nil {
 			return command.ErrStopping
 		}
 	}
@@ -88,7 +88,7 @@ func (rd *reader) waitApplied(ctx context.Context, index uint64, limit time.Dura
 // next entry or commit interval. Applying the first entry of the new term settles the outcome of
 // the writes that were sent to earlier leaders.
 func (rd *reader) catchUpWithLeader() {
-	ctx, cancel := context.WithTimeout(rd.ctx, rd.cluster.remoteTimeout(rd.cfg.RoundTimeout, 3))
+	ctx, cancel := context.WithTimeout(rd.Ctx, rd.cluster.RemoteTimeout(rd.Cfg.RoundTimeout, 3))
 	defer cancel()
 	if p, err := rd.ReadIndex(ctx, false); err == nil {
 		_ = rd.awaitIndex(ctx, p) // on failure, replication brings the commit later

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // In a leadership round, the leader asks the voters of the latest configuration whether they are
@@ -25,31 +26,31 @@ import (
 // leadershipProof is the result of a successful leadership round.
 type leadershipProof struct {
 	term  uint64
-	began Instant
+	began core.Instant
 	// The field by lists the voters that were the first to confirm this node's leadership. The
 	// field allAsked is the time of the last round that asked every voter.
 	by       []string
-	allAsked Instant
+	allAsked core.Instant
 }
 
 // reader obtains the index that a read must wait for, and waits until this node has applied it.
 type reader struct {
-	*env
-	state     StateReader
-	fsm       FSM
-	identity  Identity
+	*core.Env
+	state     core.StateReader
+	fsm       core.FSM
+	identity  core.Identity
 	transport interface {
-		Caller
-		RaftControl
+		core.Caller
+		core.RaftControl
 	}
-	cluster  *clusterView
+	cluster  *core.ClusterView
 	verifier interface {
 		checkWithLeader(ctx context.Context, leader string) error
 	}
 	fence interface {
 		markAhead(why string) error
 	}
-	router *router
+	router *core.Router
 
 	indexRequests atomic.Uint64
 	roundCount    atomic.Uint64
@@ -65,7 +66,7 @@ type reader struct {
 // before the call. proveLeadership returns command.ErrNotLeader if the leadership is not confirmed.
 func (rd *reader) proveLeadership(ctx context.Context, lease bool) (leadershipProof, error) {
 	if lease {
-		if c := rd.lastProof.Load(); c != nil && c.term == rd.cluster.CurrentTerm() && c.began.Age(Now(rd.cfg.Clock)) <= rd.cfg.Lease {
+		if c := rd.lastProof.Load(); c != nil && c.term == rd.cluster.CurrentTerm() && c.began.Age(core.Now(rd.Cfg.Clock)) <= rd.Cfg.Lease {
 			return *c, nil
 		}
 	}
@@ -74,19 +75,19 @@ func (rd *reader) proveLeadership(ctx context.Context, lease bool) (leadershipPr
 
 // confirmRound runs one leadership round.
 func (rd *reader) confirmRound() (leadershipProof, error) {
-	c := leadershipProof{began: Now(rd.cfg.Clock), term: rd.fsm.Term()}
-	if !rd.cluster.leads(c.term) {
+	c := leadershipProof{began: core.Now(rd.Cfg.Clock), term: rd.fsm.Term()}
+	if !rd.cluster.Leads(c.term) {
 		return c, command.ErrNotLeader
 	}
 	rd.roundCount.Add(1)
-	voters, self := rd.cluster.voters()
+	voters, self := rd.cluster.Voters()
 	need := (len(voters)+self)/2 + 1 - self
-	ctx, cancel := context.WithTimeout(rd.ctx, rd.cfg.RoundTimeout)
+	ctx, cancel := context.WithTimeout(rd.Ctx, rd.Cfg.RoundTimeout)
 	defer cancel()
 	if err := rd.gatherTerms(ctx, &c, voters, need); err != nil {
 		return c, err
 	}
-	if !rd.cluster.leads(c.term) {
+	if !rd.cluster.Leads(c.term) {
 		return c, command.ErrNotLeader
 	}
 	rd.lastProof.Store(&c)
@@ -166,7 +167,7 @@ func (rd *reader) gatherTerms(ctx context.Context, c *leadershipProof, voters []
 // askTerm asks a voter for its term. It returns nil if the response comes from the intended voter,
 // in this cluster and epoch, and has the given term.
 func (rd *reader) askTerm(ctx context.Context, id string, term uint64) error {
-	answer, err := rd.transport.Ask(ctx, id, methodTerm, nil)
+	answer, err := rd.transport.Ask(ctx, id, core.MethodTerm, nil)
 	if err != nil {
 		return err
 	}
@@ -188,7 +189,7 @@ func (rd *reader) askTerm(ctx context.Context, id string, term uint64) error {
 func (rd *reader) answerTerm() []byte {
 	cluster, epoch := rd.identity.Cluster()
 	b := binary.BigEndian.AppendUint64(nil, rd.cluster.CurrentTerm())
-	return append(b, termAnswerTail(cluster, epoch, rd.id)...)
+	return append(b, termAnswerTail(cluster, epoch, rd.ID)...)
 }
 
 func termAnswerTail(cluster string, epoch uint64, id string) string {
@@ -210,31 +211,31 @@ type ReadIndex struct {
 	Leader     string // the leader's ID
 	// AsOf is a time on this node's clock. Once Index is applied here, the state has every write
 	// that was acknowledged before that time.
-	AsOf Instant
+	AsOf core.Instant
 }
 
 // ReadIndex implements [Node.ReadIndex].
 func (rd *reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 	var p ReadIndex
-	err := rd.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {
+	err := rd.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
 		switch {
-		case leader == rd.id:
+		case leader == rd.ID:
 			p, err = rd.localIndex(ctx, lease)
 		case lease:
-			p, err = rd.leaseAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(methodLeaseIndex) })
+			p, err = rd.leaseAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(core.MethodLeaseIndex) })
 		default:
-			p, err = rd.readAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(methodReadIndex) })
+			p, err = rd.readAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(core.MethodReadIndex) })
 		}
-		return retryIfLost(err)
+		return core.RetryIfLost(err)
 	})
 	return p, err
 }
 
 // localIndex implements ReadIndex on the leader.
 func (rd *reader) localIndex(ctx context.Context, lease bool) (ReadIndex, error) {
-	p := ReadIndex{Leader: rd.id, AsOf: Now(rd.cfg.Clock)}
+	p := ReadIndex{Leader: rd.ID, AsOf: core.Now(rd.Cfg.Clock)}
 	term := rd.fsm.Term()
-	if !rd.cluster.leads(term) {
+	if !rd.cluster.Leads(term) {
 		return ReadIndex{}, command.ErrNotLeader.With("the new leader has not applied its first entry yet")
 	}
 	// Use the commit index, not the applied index. A follower may already have applied an entry
@@ -264,22 +265,22 @@ func (rd *reader) localIndex(ctx context.Context, lease bool) (ReadIndex, error)
 // uses the node's context instead of any caller's.
 func (rd *reader) remoteReadIndex(method uint8) (ReadIndex, error) {
 	rd.indexRequests.Add(1)
-	p, _, err := rd.remoteIndex(rd.ctx, method, nil)
+	p, _, err := rd.remoteIndex(rd.Ctx, method, nil)
 	return p, err
 }
 
 // remoteIndex sends one read index request to the leader. rest holds any bytes of the response that
 // follow the read index.
 func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error) {
-	ctx, cancel := context.WithTimeout(parent, rd.cluster.remoteTimeout(rd.cfg.RoundTimeout, 2))
+	ctx, cancel := context.WithTimeout(parent, rd.cluster.RemoteTimeout(rd.Cfg.RoundTimeout, 2))
 	defer cancel()
-	leader := rd.cluster.leaderID()
-	if leader == "" || leader == rd.id {
+	leader := rd.cluster.LeaderID()
+	if leader == "" || leader == rd.ID {
 		return ReadIndex{}, nil, command.ErrNotLeader
 	}
 	had, _ := rd.state.Applied()
-	sent := Now(rd.cfg.Clock)
-	answer, err := rd.router.callLeader(ctx, leader, method, req)
+	sent := core.Now(rd.Cfg.Clock)
+	answer, err := rd.router.CallLeader(ctx, leader, method, req)
 	if err != nil {
 		return ReadIndex{}, nil, err
 	}
@@ -288,14 +289,14 @@ func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) 
 		return ReadIndex{}, nil, err
 	}
 	if had > p.Index {
-		if method == methodReadIndex {
+		if method == core.MethodReadIndex {
 			// The leader's commit index covers every entry that was ever committed.
-			why := fmt.Sprintf("%s has applied entry %d, but the cluster has only reached entry %d", rd.cfg.Self.Name, had, p.Index)
+			why := fmt.Sprintf("%s has applied entry %d, but the cluster has only reached entry %d", rd.Cfg.Self.Name, had, p.Index)
 			return ReadIndex{}, nil, rd.fence.markAhead(why)
 		}
 		// This node has applied more than the returned index. With a lease, the response may have
 		// come from a leader that was just replaced, so ask again without a lease.
-		p, _, err = rd.remoteIndex(parent, methodReadIndex, nil)
+		p, _, err = rd.remoteIndex(parent, core.MethodReadIndex, nil)
 		return p, rest, err
 	}
 	p.Leader = leader
@@ -306,18 +307,18 @@ func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) 
 	return p, rest, nil
 }
 
-// answerIndex serves methodReadIndex and methodLeaseIndex on the leader. The caller is about to
+// answerIndex serves MethodReadIndex and MethodLeaseIndex on the leader. The caller is about to
 // wait for the index, so any entries that are being batched for it are sent immediately.
 func (rd *reader) answerIndex(ctx context.Context, from string, lease bool) ([]byte, error) {
 	rd.transport.Hurry(from)
-	arrived := Now(rd.cfg.Clock)
+	arrived := core.Now(rd.Cfg.Clock)
 	p, err := rd.localIndex(ctx, lease)
 	if err != nil {
 		return nil, err
 	}
 	age := max(arrived.Steady-p.AsOf.Steady, 0)
 	if age > 0 {
-		age = p.AsOf.Age(Now(rd.cfg.Clock))
+		age = p.AsOf.Age(core.Now(rd.Cfg.Clock))
 	}
 	b := make([]byte, 0, readIndexSize)
 	for _, v := range []uint64{p.Index, p.LeaderTerm, uint64(age)} {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// askedVoters is a transport that counts methodTerm requests, and never returns a response from the
+// askedVoters is a transport that counts MethodTerm requests, and never returns a response from the
 // voters in silent.
 type askedVoters struct {
 	node.Transport

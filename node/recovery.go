@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // recovery brings the log and the state into agreement before Raft starts.
 type recovery struct {
-	*env
-	state     StateReader
-	logs      Logs
+	*core.Env
+	state     core.StateReader
+	logs      core.Logs
 	transfers interface {
 		repairAtStart(ctx context.Context, cause error, repaired func() bool) error
 	}
@@ -43,7 +44,7 @@ func (rc *recovery) reconcileLog(ctx context.Context) error {
 	case last == 0:
 		return nil
 	case first > holds+1:
-		rc.log.Warn("entries are missing between the state and the Raft log; a state transfer is needed first", "log-first", first, "state", holds)
+		rc.Log.Warn("entries are missing between the state and the Raft log; a state transfer is needed first", "log-first", first, "state", holds)
 		gap := command.ErrDamaged.With("the state ends at entry %d, but the Raft log begins at entry %d", holds, first)
 		return rc.transfers.repairAtStart(ctx, gap, func() bool {
 			holds, err := rc.localLog.lastHeldIndex()
@@ -73,7 +74,7 @@ func (rc *recovery) replay(ctx context.Context) error {
 		err := rc.localLog.applyLog(to)
 		if errors.Is(err, command.ErrDamaged) {
 			// The node does not serve reads yet, so there is time to fetch the record from a peer.
-			rc.log.Error("found a corrupt record while replaying the Raft log", "error", err)
+			rc.Log.Error("found a corrupt record while replaying the Raft log", "error", err)
 			if err = rc.transfers.repairAtStart(ctx, err, func() bool { return len(rc.state.Damaged()) == 0 }); err == nil {
 				continue
 			}
@@ -83,6 +84,6 @@ func (rc *recovery) replay(ctx context.Context) error {
 		}
 		break
 	}
-	rc.log.Info("replayed the Raft log", "from", applied+1, "to", to, "took", time.Since(began))
+	rc.Log.Info("replayed the Raft log", "from", applied+1, "to", to, "took", time.Since(began))
 	return nil
 }

@@ -15,16 +15,17 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // stateGuard controls access to the state. It keeps Raft and readers out while the state is
 // replaced, and rejects reads while the state is known to be wrong.
 type stateGuard struct {
-	*env
-	state   StateReader
+	*core.Env
+	state   core.StateReader
 	raftLog *asynclog.Log
-	cluster *clusterView
-	up      Callbacks
+	cluster *core.ClusterView
+	up      core.Callbacks
 
 	// stateMu is locked exclusively while the state is replaced under a running Raft instance. It
 	// is read-locked to apply entries, to open a view, and to complete a Raft snapshot.
@@ -37,12 +38,12 @@ type stateGuard struct {
 // stateMachine wraps the state machine for Raft. It blocks while the state is being replaced, and
 // while a corrupt record that an entry needs is being repaired.
 type stateMachine struct {
-	FSM
+	core.FSM
 	guard *stateGuard
 }
 
 // wrapFSM returns the state machine that Raft must use.
-func (sg *stateGuard) wrapFSM(fsm FSM) raft.BatchingFSM { return stateMachine{fsm, sg} }
+func (sg *stateGuard) wrapFSM(fsm core.FSM) raft.BatchingFSM { return stateMachine{fsm, sg} }
 
 func (m stateMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
@@ -52,10 +53,10 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 	if !m.guard.raftLog.WaitDurable(l[len(l)-1].Index, nil) {
 		return slices.Repeat([]any{error(command.ErrStopping)}, len(l))
 	}
-	if tracer := m.guard.cfg.Tracer; tracer != nil {
+	if tracer := m.guard.Cfg.Tracer; tracer != nil {
 		defer m.guard.up.TraceApplied(tracer, l[0].Index, l[len(l)-1].Index, time.Now())
 	}
-	defer m.guard.facts.repairAwaited.Store(false)
+	defer m.guard.Facts.RepairAwaited.Store(false)
 	backoff := retry.Backoff{Min: applyRetryDelay, Max: applyMaxRetryDelay}
 	for {
 		m.guard.stateMu.RLock()
@@ -64,10 +65,10 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 		if err, bad := responses[0].(error); !bad || !errors.Is(err, command.ErrDamaged) || m.guard.Failure() != nil {
 			return responses
 		}
-		if !m.guard.facts.repairAwaited.Swap(true) {
-			m.guard.cluster.notify()
+		if !m.guard.Facts.RepairAwaited.Swap(true) {
+			m.guard.cluster.Notify()
 		}
-		if !backoff.Wait(m.guard.ctx) {
+		if !backoff.Wait(m.guard.Ctx) {
 			return responses
 		}
 	}
@@ -126,7 +127,7 @@ func (s snapshotSink) Write(b []byte) (int, error) {
 	if committed := s.guard.cluster.CommitIndex(); s.index <= committed {
 		return 0, fmt.Errorf("%w: the state transfer ends at entry %d, and this node has already committed entry %d", raft.ErrNothingNewToSnapshot, s.index, committed)
 	}
-	term, last := s.guard.cluster.lastEntry()
+	term, last := s.guard.cluster.LastEntry()
 	s.guard.cutsLog.Store(last > s.index || last == s.index && term != s.term)
 	return s.SnapshotSink.Write(b)
 }
@@ -177,10 +178,10 @@ func (sg *stateGuard) Archive(ctx context.Context, begin func(revision uint64) i
 
 // stateError returns the reason why this node's state must not be read, or nil.
 func (sg *stateGuard) stateError() error {
-	if err := sg.facts.fencedOff(); errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrNotReady) {
+	if err := sg.Facts.FencedOff(); errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrNotReady) {
 		return err
 	}
-	if at := sg.facts.Diverged(); at != 0 {
+	if at := sg.Facts.Diverged(); at != 0 {
 		return command.ErrDiverged.With("since revision %d", at)
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // After a rollback of the voters' disks, a learner may have the only copy of acknowledged writes. Raft
@@ -31,13 +32,13 @@ type historyCheck struct {
 
 // historyInDoubt reports whether this node is a learner whose history must be compared with the leader's.
 func (vf *verifier) historyInDoubt(leader string) bool {
-	if vf.cfg.Self.Role != command.RoleLearner {
+	if vf.Cfg.Self.Role != command.RoleLearner {
 		return false
 	}
-	if c := vf.checked.Load(); c != nil && (c.voterStarts == vf.voterStarts.Load() || c.leaderRun != "" && c.leaderRun == vf.facts.incarnationOf(leader)) {
+	if c := vf.checked.Load(); c != nil && (c.voterStarts == vf.voterStarts.Load() || c.leaderRun != "" && c.leaderRun == vf.Facts.IncarnationOf(leader)) {
 		return false
 	}
-	return vf.currentDivergence() == nil && !vf.cluster.isVoter()
+	return vf.currentDivergence() == nil && !vf.cluster.Votes()
 }
 
 // BeforeAppend implements [Node.BeforeAppend].
@@ -45,11 +46,11 @@ func (vf *verifier) BeforeAppend(leader string) error {
 	if !vf.historyInDoubt(leader) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(vf.ctx, appendHold)
+	ctx, cancel := context.WithTimeout(vf.Ctx, appendHold)
 	defer cancel()
-	backoff := retry.Backoff{Min: retryInterval, Max: time.Second}
+	backoff := retry.Backoff{Min: core.RetryInterval, Max: time.Second}
 	for vf.historyInDoubt(leader) {
-		check := historyCheck{vf.voterStarts.Load(), vf.facts.incarnationOf(leader)}
+		check := historyCheck{vf.voterStarts.Load(), vf.Facts.IncarnationOf(leader)}
 		if err := vf.checkHistory(ctx, leader); err == nil {
 			vf.checked.Store(&check)
 		} else if !backoff.Wait(ctx) {
@@ -66,10 +67,10 @@ func (vf *verifier) connectToVoters() {
 	if revision == 0 || !vf.historyInDoubt("") {
 		return
 	}
-	ctx, cancel := context.WithTimeout(vf.ctx, appendHold)
+	ctx, cancel := context.WithTimeout(vf.Ctx, appendHold)
 	defer cancel()
 	var calls sync.WaitGroup
-	voters, _ := vf.cluster.voters()
+	voters, _ := vf.cluster.Voters()
 	for _, id := range voters {
 		calls.Go(func() { _, _ = vf.compareAt(ctx, id, revision) }) // only the leader's response will count
 	}
@@ -78,7 +79,7 @@ func (vf *verifier) connectToVoters() {
 
 // sharesHistory reports whether this node's state may be taken for the cluster's.
 func (vf *verifier) sharesHistory(ctx context.Context) bool {
-	leader := vf.cluster.leaderID()
+	leader := vf.cluster.LeaderID()
 	return !vf.historyInDoubt(leader) || leader != "" && vf.checkHistory(ctx, leader) == nil
 }
 
@@ -92,9 +93,9 @@ func (vf *verifier) checkHistory(ctx context.Context, leader string) error {
 	}
 	switch c, err := vf.compareAt(ctx, leader, revision); {
 	case errors.Is(err, command.ErrDamaged): // the leader cannot read its lineage
-	case err != nil, c == equal:
+	case err != nil, c == core.Equal:
 		return err
-	case c != unknown:
+	case c != core.Unknown:
 		return command.ErrDiverged.With("at revision %d", revision)
 	}
 	lost, err := vf.writtenInOutage(ctx, leader, revision, wall)
@@ -107,14 +108,14 @@ func (vf *verifier) checkHistory(ctx context.Context, leader string) error {
 // writtenInOutage reports whether a revision was made at a time when, according to a member, the cluster
 // committed nothing.
 func (vf *verifier) writtenInOutage(ctx context.Context, member string, revision uint64, wall time.Time) (bool, error) {
-	theirs, err := askMember[origins](ctx, vf.transport, member, methodOrigins, nil)
+	theirs, err := core.AskMember[core.Origins](ctx, vf.transport, member, core.MethodOrigins, nil)
 	return theirs.Outages.LostAfter(revision, wall.UnixNano()) > 0, err
 }
 
 // historyLost marks this node as outdated because the cluster lacks its revision, and returns the
 // resulting error.
 func (vf *verifier) historyLost(revision uint64) error {
-	return vf.fence.markAhead(fmt.Sprintf("revision %d of %s is not in the cluster's history", revision, vf.cfg.Self.Name))
+	return vf.fence.markAhead(fmt.Sprintf("revision %d of %s is not in the cluster's history", revision, vf.Cfg.Self.Name))
 }
 
 // offerPeriod is how often the leader offers its lineage to a learner that sends no probes.
@@ -123,14 +124,14 @@ const offerPeriod = 2 * time.Second
 // offerLineages lets a learner follow a leader that it cannot call, as when a firewall admits connections
 // in only one direction. It returns when the node stops.
 func (vf *verifier) offerLineages() {
-	retry.Every(vf.ctx, offerPeriod, func() {
-		if !vf.cluster.isLeader() {
+	retry.Every(vf.Ctx, offerPeriod, func() {
+		if !vf.cluster.IsLeader() {
 			return
 		}
 		var offers sync.WaitGroup
 		for _, m := range vf.state.Members() {
-			r, reported := vf.reports.get(m.ID)
-			if m.Role != command.RoleLearner || m.Level < command.LevelFleets || reported && vf.cfg.Clock.Steady()-r.at < offerPeriod {
+			r, reported := vf.reports.Get(m.ID)
+			if m.Role != command.RoleLearner || m.Level < command.LevelFleets || reported && vf.Cfg.Clock.Steady()-r.At < offerPeriod {
 				continue
 			}
 			if link := vf.transport.Link(m.ID); !link.Paused && time.Since(link.LastContact) < offerPeriod {
@@ -143,23 +144,23 @@ func (vf *verifier) offerLineages() {
 
 // offerLineage asks a learner at which revision it waits for a comparison, and sends it the lineage there.
 func (vf *verifier) offerLineage(learner string) {
-	ctx, cancel := context.WithTimeout(vf.ctx, appendHold)
+	ctx, cancel := context.WithTimeout(vf.Ctx, appendHold)
 	defer cancel()
-	revision, err := vf.transport.Call(ctx, learner, methodOfferLineage, nil)
+	revision, err := vf.transport.Call(ctx, learner, core.MethodOfferLineage, nil)
 	if err != nil || len(revision) == 0 {
 		return
 	}
 	if lineage, err := vf.answerLineage(revision); err == nil {
-		_, _ = vf.transport.Call(ctx, learner, methodOfferLineage, lineage) // the next offer is the retry
+		_, _ = vf.transport.Call(ctx, learner, core.MethodOfferLineage, lineage) // the next offer is the retry
 	}
 }
 
-// answerOffer serves methodOfferLineage.
+// answerOffer serves MethodOfferLineage.
 func (vf *verifier) answerOffer(leader string, lineage []byte) ([]byte, error) {
-	if leader != vf.cluster.leaderID() || !vf.historyInDoubt(leader) {
+	if leader != vf.cluster.LeaderID() || !vf.historyInDoubt(leader) {
 		return nil, nil
 	}
-	check := historyCheck{vf.voterStarts.Load(), vf.facts.incarnationOf(leader)}
+	check := historyCheck{vf.voterStarts.Load(), vf.Facts.IncarnationOf(leader)}
 	view, err := vf.state.View()
 	if err != nil {
 		return nil, err

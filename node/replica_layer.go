@@ -1,5 +1,7 @@
 package node
 
+import "github.com/holdfast-db/holdfast/node/internal/core"
+
 // replicaLayer holds the components of this package, and those of all layers below it.
 type replicaLayer struct {
 	storageLayer
@@ -11,14 +13,14 @@ type replicaLayer struct {
 }
 
 // Assemble builds the components and connects them.
-func (l *replicaLayer) Assemble(e *env, p Parts, up Callbacks) {
+func (l *replicaLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.storageLayer.Assemble(e, p, up)
 	l.shortcuts = shortcuts{
-		env: e, state: p.State, logs: p.Logs, snapshots: p.Snapshots, transport: p.Transport, cluster: &l.cluster,
-		disk: &l.disk, reports: &l.reports, journals: &l.journals,
+		Env: e, state: p.State, logs: p.Logs, snapshots: p.Snapshots, transport: p.Transport, cluster: &l.Cluster,
+		disk: &l.disk, reports: &l.Reports, journals: &l.journals,
 	}
 	l.verifier = verifier{
-		env: e, state: p.State, transport: p.Transport, cluster: &l.cluster, reports: &l.reports,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports,
 		shortcuts: &l.shortcuts, disk: &l.disk, fence: &l.fence, repairNeeded: make(chan struct{}, 1),
 	}
 	l.verifier.voterStarts.Store(1)
@@ -26,13 +28,13 @@ func (l *replicaLayer) Assemble(e *env, p Parts, up Callbacks) {
 		l.verifier.noteDivergence(revision)
 	}
 	l.transfers = stateTransfer{
-		env: e, state: p.State, logs: p.Logs, identity: p.Identity, transport: p.Transport, traffic: &l.traffic,
-		cluster: &l.cluster, shortcuts: &l.shortcuts, handover: &l.handover, localLog: &l.localLog,
-		logKeeper: &l.logKeeper, guard: &l.guard, pauser: &l.pauser, verifier: &l.verifier, journals: &l.journals,
+		Env: e, state: p.State, logs: p.Logs, identity: p.Identity, transport: p.Transport, traffic: &l.Traffic,
+		cluster: &l.Cluster, shortcuts: &l.shortcuts, handover: &l.handover, localLog: &l.localLog,
+		logKeeper: &l.logKeeper, guard: &l.guard, pauser: &l.Pauser, verifier: &l.verifier, journals: &l.journals,
 	}
 	l.repairer = repairer{
-		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.cluster, handover: &l.handover,
+		Env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.Cluster, handover: &l.handover,
 		verifier: &l.verifier, transfers: &l.transfers, repairNeeded: l.verifier.repairNeeded,
 	}
-	l.recovery = recovery{env: e, state: p.State, logs: p.Logs, transfers: &l.transfers, localLog: &l.localLog}
+	l.recovery = recovery{Env: e, state: p.State, logs: p.Logs, transfers: &l.transfers, localLog: &l.localLog}
 }

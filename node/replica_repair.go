@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 const (
@@ -20,20 +21,20 @@ const (
 
 // repairer replaces corrupt or diverged state with that of another member.
 type repairer struct {
-	*env
-	state     StateReader
-	identity  Identity
-	transport LinkMonitor
-	cluster   *clusterView
+	*core.Env
+	state     core.StateReader
+	identity  core.Identity
+	transport core.LinkMonitor
+	cluster   *core.ClusterView
 	handover  interface {
 		yieldLeadership(ctx context.Context) error
 	}
 	verifier interface {
-		clearDivergence(d *divergence)
-		currentDivergence() *divergence
-		findFirst(ctx context.Context, d *divergence, leader string) error
+		clearDivergence(d *core.Divergence)
+		currentDivergence() *core.Divergence
+		findFirst(ctx context.Context, d *core.Divergence, leader string) error
 		outvoted() bool
-		setAside(ctx context.Context, d *divergence) error
+		setAside(ctx context.Context, d *core.Divergence) error
 	}
 	transfers interface {
 		replaceState(ctx context.Context, from string) error
@@ -52,21 +53,21 @@ func (rp *repairer) run() {
 		backoff := retry.Backoff{Min: repairRetryDelay, Max: repairMaxRetryDelay}
 		for rp.refusals = 0; ; {
 			rp.recordDivergence()
-			err := rp.repair(rp.ctx)
+			err := rp.repair(rp.Ctx)
 			rp.recordDivergence()
 			if err == nil {
 				break
 			}
 			delay := backoff.Next()
-			rp.log.Warn("cannot repair the replica; retrying", "error", err, "again-in", delay)
-			if !retry.Sleep(rp.ctx, delay) {
+			rp.Log.Warn("cannot repair the replica; retrying", "error", err, "again-in", delay)
+			if !retry.Sleep(rp.Ctx, delay) {
 				return
 			}
 		}
 		select {
 		case <-rp.state.CorruptionFound():
 		case <-rp.repairNeeded:
-		case <-rp.ctx.Done():
+		case <-rp.Ctx.Done():
 			return
 		}
 	}
@@ -77,13 +78,13 @@ func (rp *repairer) run() {
 func (rp *repairer) recordDivergence() {
 	var revision uint64
 	if d := rp.verifier.currentDivergence(); d != nil {
-		revision = d.first.Load()
+		revision = d.First.Load()
 	}
 	if revision == rp.identity.Diverged() {
 		return
 	}
 	if err := rp.identity.SetDiverged(revision); err != nil {
-		rp.log.Warn("cannot record whether the replica has diverged", "error", err)
+		rp.Log.Warn("cannot record whether the replica has diverged", "error", err)
 	}
 }
 
@@ -93,7 +94,7 @@ func (rp *repairer) repair(ctx context.Context) error {
 	case d != nil:
 		return rp.repairDivergence(ctx, d)
 	case rp.verifier.outvoted():
-		rp.log.Error("this replica has diverged from a majority of the voters; transferring leadership")
+		rp.Log.Error("this replica has diverged from a majority of the voters; transferring leadership")
 		return rp.handover.yieldLeadership(ctx)
 	case len(rp.state.Damaged()) > 0:
 		return rp.repairCorruption(ctx)
@@ -103,37 +104,37 @@ func (rp *repairer) repair(ctx context.Context) error {
 
 // repairDivergence replaces this node's state with the leader's, once a majority of the voters
 // agrees with the leader. If this node is the leader, it transfers leadership instead.
-func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
-	if rp.cluster.isLeader() {
+func (rp *repairer) repairDivergence(ctx context.Context, d *core.Divergence) error {
+	if rp.cluster.IsLeader() {
 		err := rp.handover.yieldLeadership(ctx)
-		if err == nil && rp.cluster.isLeader() {
+		if err == nil && rp.cluster.IsLeader() {
 			rp.verifier.clearDivergence(d) // it is the only voter, so its state is authoritative
 		}
 		return err
 	}
-	leader := rp.cluster.leaderID()
+	leader := rp.cluster.LeaderID()
 	if leader == "" {
 		return command.ErrNoLeader
 	}
-	if !d.located {
+	if !d.Located {
 		if err := rp.verifier.findFirst(ctx, d, leader); err != nil {
 			if !errors.Is(err, command.ErrDamaged) { // setAside would miss the earlier changes
 				return fmt.Errorf("find the revision at which the replica diverged: %w", err)
 			}
-			rp.log.Warn("cannot find the revision at which the replica diverged", "error", err)
+			rp.Log.Warn("cannot find the revision at which the replica diverged", "error", err)
 		}
-		d.located = true
-		if !d.settled.Load() {
-			rp.log.Warn("this replica differs from the leader's; waiting for the voters to decide which is correct", "from-revision", d.first.Load())
+		d.Located = true
+		if !d.Settled.Load() {
+			rp.Log.Warn("this replica differs from the leader's; waiting for the voters to decide which is correct", "from-revision", d.First.Load())
 		}
 	}
-	if !d.settled.Load() {
+	if !d.Settled.Load() {
 		return nil // the next probe brings a new comparison
 	}
 	if err := rp.verifier.setAside(ctx, d); err != nil {
 		return err
 	}
-	rp.log.Warn("replacing the diverged replica with the leader's", "from-revision", d.first.Load(), "leader", leader)
+	rp.Log.Warn("replacing the diverged replica with the leader's", "from-revision", d.First.Load(), "leader", leader)
 	if err := rp.transfers.replaceState(ctx, leader); err != nil {
 		return err
 	}
@@ -147,7 +148,7 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
 func (rp *repairer) repairCorruption(ctx context.Context) error {
 	var problem error = errors.New("there is no other member")
 	full, refused := false, false
-	for from := range retry.Candidates(rp.cluster.sources) {
+	for from := range retry.Candidates(rp.cluster.Sources) {
 		if full && !rp.transport.Link(from).Connected {
 			continue // do not wait for a site that is cut off
 		}
@@ -169,8 +170,8 @@ func (rp *repairer) repairCorruption(ctx context.Context) error {
 	if err := rp.handover.yieldLeadership(ctx); err != nil {
 		return err
 	}
-	rp.log.Warn("repairing corrupt data from another member")
-	for from := range retry.Candidates(rp.cluster.sources) {
+	rp.Log.Warn("repairing corrupt data from another member")
+	for from := range retry.Candidates(rp.cluster.Sources) {
 		if problem = rp.transfers.replaceState(ctx, from); problem == nil {
 			return nil
 		}

@@ -7,23 +7,24 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // setAside saves the changes since a divergence, once. After a rollback of the voters' disks, the state
 // may be the only copy of acknowledged writes, so the caller must not replace it after an error.
-func (vf *verifier) setAside(ctx context.Context, d *divergence) error {
-	if vf.cfg.SetAside == nil || d.saved.Load() {
+func (vf *verifier) setAside(ctx context.Context, d *core.Divergence) error {
+	if vf.Cfg.SetAside == nil || d.Saved.Load() {
 		return nil
 	}
 	vf.saving.Lock()
 	defer vf.saving.Unlock()
-	switch err := vf.cfg.SetAside(ctx, max(d.first.Load(), 1)-1); {
+	switch err := vf.Cfg.SetAside(ctx, max(d.First.Load(), 1)-1); {
 	case errors.Is(err, command.ErrDamaged): // waiting would not help
-		vf.log.Error("cannot save the changes that only this replica has", "error", err)
+		vf.Log.Error("cannot save the changes that only this replica has", "error", err)
 	case err != nil:
 		return fmt.Errorf("the replica is kept until the changes that only it has are saved: %w", err)
 	}
-	d.saved.Store(true)
+	d.Saved.Store(true)
 	return nil
 }
 
@@ -31,7 +32,7 @@ func (vf *verifier) setAside(ctx context.Context, d *divergence) error {
 // transfer before any probe has compared the two. Voters check each other's disks in [Node.Check].
 // If mayLag is set, being ahead of the member does not in itself count as a difference.
 func (vf *verifier) setAsideIfDiverged(ctx context.Context, member string, mayLag bool) error {
-	if d := vf.currentDivergence(); vf.cfg.SetAside == nil || d != nil && d.saved.Load() || d == nil && vf.cluster.isVoter() {
+	if d := vf.currentDivergence(); vf.Cfg.SetAside == nil || d != nil && d.Saved.Load() || d == nil && vf.cluster.Votes() {
 		return nil
 	}
 	view, err := vf.state.View()
@@ -44,8 +45,8 @@ func (vf *verifier) setAsideIfDiverged(ctx context.Context, member string, mayLa
 	if revision == 0 || vf.savedLineage.Load() == lineage {
 		return nil
 	}
-	d := &divergence{}
-	d.first.Store(revision)
+	d := &core.Divergence{}
+	d.First.Store(revision)
 	diverged, err := vf.differsFrom(ctx, member, mayLag, revision, wall)
 	if diverged {
 		err = vf.findFirst(ctx, d, member)
@@ -65,9 +66,9 @@ func (vf *verifier) setAsideIfDiverged(ctx context.Context, member string, mayLa
 // differsFrom reports whether a state with this revision and time is known not to be in a member's history.
 func (vf *verifier) differsFrom(ctx context.Context, member string, mayLag bool, revision uint64, wall time.Time) (bool, error) {
 	switch c, err := vf.compareAt(ctx, member, revision); {
-	case err != nil, c == equal:
+	case err != nil, c == core.Equal:
 		return false, err
-	case c == differs, c == unreached && !mayLag, vf.currentDivergence() != nil:
+	case c == core.Differs, c == core.Unreached && !mayLag, vf.currentDivergence() != nil:
 		return true, nil
 	}
 	return vf.writtenInOutage(ctx, member, revision, wall)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Two nodes with the same revision but different lineages have different data. That should never
@@ -25,14 +26,16 @@ import (
 
 // verifier compares the state of the members with the leader's.
 type verifier struct {
-	*env
-	state     StateReader
-	transport monitoredCaller
-	cluster   *clusterView
-	reports   *reports
-	shortcuts interface{ seekShortcut(id string, r Report) }
-	disk      interface{ transferRescues(r Report) bool }
-	fence     interface{ markAhead(why string) error }
+	*core.Env
+	state     core.StateReader
+	transport core.MonitoredCaller
+	cluster   *core.ClusterView
+	reports   *core.Reports
+	shortcuts interface {
+		seekShortcut(id string, r core.Report)
+	}
+	disk  interface{ transferRescues(r core.Report) bool }
+	fence interface{ markAhead(why string) error }
 	// repairNeeded has room for one request to the repairer.
 	repairNeeded chan struct{}
 
@@ -67,7 +70,7 @@ var errNotComparable = command.ErrBehind.With("it must catch up before its repli
 
 // VerifyHistory implements [Node.VerifyHistory].
 func (vf *verifier) VerifyHistory(ctx context.Context) error {
-	if leader := vf.cluster.leaderID(); leader != "" {
+	if leader := vf.cluster.LeaderID(); leader != "" {
 		return vf.compareOnce(ctx, leader)
 	}
 	return nil
@@ -77,10 +80,10 @@ func (vf *verifier) VerifyHistory(ctx context.Context) error {
 // last start of a voter.
 func (vf *verifier) compareOnce(ctx context.Context, leader string) error {
 	starts := vf.voterStarts.Load()
-	if vf.verifiedAt.Load() == starts || leader == vf.id {
+	if vf.verifiedAt.Load() == starts || leader == vf.ID {
 		return nil
 	}
-	if vf.cluster.isVoter() {
+	if vf.cluster.Votes() {
 		vf.verifiedAt.Store(starts)
 		return nil
 	}
@@ -91,7 +94,7 @@ func (vf *verifier) compareOnce(ctx context.Context, leader string) error {
 		}
 		revision, lineage := view.Revision(), view.Lineage()
 		view.Close()
-		theirs, err := vf.transport.Call(ctx, leader, methodLineage, binary.BigEndian.AppendUint64(nil, revision))
+		theirs, err := vf.transport.Call(ctx, leader, core.MethodLineage, binary.BigEndian.AppendUint64(nil, revision))
 		switch {
 		case err == nil && len(theirs) == len(lineage) && command.Lineage(theirs) != lineage:
 			return command.ErrDiverged.With("at revision %d", revision) // the next probe determines which node is right
@@ -102,53 +105,53 @@ func (vf *verifier) compareOnce(ctx context.Context, leader string) error {
 			return errNotComparable
 		}
 		// The leader may still be applying committed entries, or the leader may have changed.
-		if err := pause(ctx); err != nil {
+		if err := core.Pause(ctx); err != nil {
 			return err
 		}
-		leader = cmp.Or(vf.cluster.leaderID(), leader)
+		leader = cmp.Or(vf.cluster.LeaderID(), leader)
 	}
 }
 
 // recordReport runs on the leader. It stores a member's report, and returns how the member's state
 // compares with the leader's.
-func (vf *verifier) recordReport(id string, r Report, applied uint64) comparison {
+func (vf *verifier) recordReport(id string, r core.Report, applied uint64) core.Comparison {
 	v := vf.compare(r)
-	vf.cfg.Meter.NoteActive(r.Active)
-	member := vf.reports.record(id, r, v, vf.cfg.Clock.Steady(), applied)
-	if compacted := r.Revision > 0 && r.Revision < vf.state.OldestRevision(); v == equal || compacted || vf.disk.transferRescues(r) {
+	vf.Cfg.Meter.NoteActive(r.Active)
+	member := vf.reports.Record(id, r, v, vf.Cfg.Clock.Steady(), applied)
+	if compacted := r.Revision > 0 && r.Revision < vf.state.OldestRevision(); v == core.Equal || compacted || vf.disk.transferRescues(r) {
 		vf.shortcuts.seekShortcut(id, r)
 	}
-	if v != differs {
+	if v != core.Differs {
 		return v
 	}
-	same, different, all := vf.compareWithVoters(member.differs, min(member.differsApplied, r.Applied))
+	same, different, all := vf.compareWithVoters(member.Differs, min(member.DiffersApplied, r.Applied))
 	if 2*different > all {
 		wake.TrySend(vf.repairNeeded, struct{}{})
 	}
 	if 2*same <= all {
-		return disputed
+		return core.Disputed
 	}
-	return differs
+	return core.Differs
 }
 
 // compare compares a member's reported state with this node's state at the same revision.
-func (vf *verifier) compare(r Report) comparison {
+func (vf *verifier) compare(r core.Report) core.Comparison {
 	view, err := vf.state.View()
 	if err != nil {
-		return unknown
+		return core.Unknown
 	}
 	index, revision, skipped := view.Applied(), view.Revision(), view.Given(r.Revision) != nil
 	view.Close()
 	if skipped || r.Applied <= index && r.Revision > revision || r.Applied >= index && r.Revision < revision {
-		return differs // the same entries must produce the same revisions
+		return core.Differs // the same entries must produce the same revisions
 	}
 	switch own, err := vf.state.LineageAt(r.Revision); {
 	case err != nil:
-		return unknown
+		return core.Unknown
 	case own == r.Lineage:
-		return equal
+		return core.Equal
 	}
-	return differs
+	return core.Differs
 }
 
 // compareWithVoters returns three counts of voters. The first counts the voters whose state is
@@ -156,13 +159,13 @@ func (vf *verifier) compare(r Report) comparison {
 // The second counts the voters whose state is known to differ at any revision. The third counts all
 // voters.
 func (vf *verifier) compareWithVoters(revision, applied uint64) (same, different, all int) {
-	others, self := vf.cluster.voters()
+	others, self := vf.cluster.Voters()
 	same = self
 	for _, id := range others {
-		switch r, _ := vf.reports.get(id); {
-		case r.differs != 0:
+		switch r, _ := vf.reports.Get(id); {
+		case r.Differs != 0:
 			different++
-		case r.confirms(revision, applied):
+		case r.Confirms(revision, applied):
 			same++
 		}
 	}
@@ -172,7 +175,7 @@ func (vf *verifier) compareWithVoters(revision, applied uint64) (same, different
 // outvoted reports whether this node is the leader and its state differs from that of a majority of
 // the voters.
 func (vf *verifier) outvoted() bool {
-	if !vf.cluster.isLeader() {
+	if !vf.cluster.IsLeader() {
 		return false
 	}
 	_, different, all := vf.compareWithVoters(0, 0)
@@ -181,12 +184,12 @@ func (vf *verifier) outvoted() bool {
 
 // applyComparison acts on the leader's comparison v for the report r that this node sent. It returns
 // an error if the state is still served, although it must not count as fresh.
-func (vf *verifier) applyComparison(r Report, v comparison) error {
+func (vf *verifier) applyComparison(r core.Report, v core.Comparison) error {
 	switch v {
-	case equal:
+	case core.Equal:
 		vf.forgetDivergence()
 		return nil
-	case differs, disputed:
+	case core.Differs, core.Disputed:
 	default:
 		return nil
 	}
@@ -194,42 +197,42 @@ func (vf *verifier) applyComparison(r Report, v comparison) error {
 	if err == nil && own != r.Lineage || errors.Is(err, command.ErrRevisionNotReached) {
 		return nil // the state has been replaced since the report
 	}
-	if vf.cluster.isLeader() {
+	if vf.cluster.IsLeader() {
 		return nil // elected since the report; the others are now compared with this node
 	}
-	switch doubt := vf.historyInDoubt(vf.cluster.leaderID()); {
-	case doubt && v == differs:
+	switch doubt := vf.historyInDoubt(vf.cluster.LeaderID()); {
+	case doubt && v == core.Differs:
 		return vf.historyLost(r.Revision)
 	case doubt:
 		return command.ErrDiverged.With("at revision %d", r.Revision)
 	}
-	d := vf.facts.divergence.Load()
+	d := vf.Facts.Divergence.Load()
 	if d == nil {
 		d = vf.noteDivergence(max(r.Revision, 1))
-		vf.log.Error("this replica has diverged from the leader's; reads fail until it is repaired", "revision", r.Revision)
+		vf.Log.Error("this replica has diverged from the leader's; reads fail until it is repaired", "revision", r.Revision)
 	}
-	d.settled.Store(v == differs)
+	d.Settled.Store(v == core.Differs)
 	wake.TrySend(vf.repairNeeded, struct{}{})
 	return nil
 }
 
 // noteDivergence stops reads, because the state differs from the leader's at the given revision.
-func (vf *verifier) noteDivergence(revision uint64) *divergence {
-	d := &divergence{}
-	d.first.Store(revision)
-	vf.facts.divergence.Store(d)
+func (vf *verifier) noteDivergence(revision uint64) *core.Divergence {
+	d := &core.Divergence{}
+	d.First.Store(revision)
+	vf.Facts.Divergence.Store(d)
 	vf.divergences.Add(1)
 	return d
 }
 
 // forgetDivergence allows reads again, and has the repairer remove its record of the difference.
 func (vf *verifier) forgetDivergence() {
-	if vf.facts.divergence.Swap(nil) != nil {
+	if vf.Facts.Divergence.Swap(nil) != nil {
 		wake.TrySend(vf.repairNeeded, struct{}{})
 	}
 }
 
-// answerLineage serves methodLineage.
+// answerLineage serves MethodLineage.
 func (vf *verifier) answerLineage(req []byte) ([]byte, error) {
 	if len(req) != 8 {
 		return nil, errors.New("lineage request is truncated")
@@ -242,22 +245,22 @@ func (vf *verifier) answerLineage(req []byte) ([]byte, error) {
 // stores it in d. Once lineages differ they differ at all later revisions, so a binary search
 // works. If the difference reaches back into history that either node lacks, it is taken to begin at the
 // first outage that only the leader knows, or else where it can first be shown.
-func (vf *verifier) findFirst(ctx context.Context, d *divergence, leader string) error {
-	low, high := vf.state.OldestRevision(), d.first.Load()
+func (vf *verifier) findFirst(ctx context.Context, d *core.Divergence, leader string) error {
+	low, high := vf.state.OldestRevision(), d.First.Load()
 	exact := false // the revision before low is known to be equal
 	for low < high {
 		mid := low + (high-low)/2
 		switch c, err := vf.compareAt(ctx, leader, mid); {
 		case err != nil:
 			return err
-		case c == differs, c == unreached:
+		case c == core.Differs, c == core.Unreached:
 			high = mid
 		default:
-			low, exact = mid+1, c == equal
+			low, exact = mid+1, c == core.Equal
 		}
 	}
 	if !exact {
-		theirs, err := askMember[origins](ctx, vf.transport, leader, methodOrigins, nil)
+		theirs, err := core.AskMember[core.Origins](ctx, vf.transport, leader, core.MethodOrigins, nil)
 		if err != nil {
 			return err
 		}
@@ -267,50 +270,50 @@ func (vf *verifier) findFirst(ctx context.Context, d *divergence, leader string)
 			}
 		}
 	}
-	d.first.Store(high)
+	d.First.Store(high)
 	return nil
 }
 
 // compareAt compares this node's state with the leader's at a revision. It does not ask the other voters.
-func (vf *verifier) compareAt(ctx context.Context, leader string, revision uint64) (comparison, error) {
+func (vf *verifier) compareAt(ctx context.Context, leader string, revision uint64) (core.Comparison, error) {
 	own, err := vf.state.LineageAsOf(revision)
 	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) || errors.Is(err, command.ErrDamaged) {
-		return unknown, nil
+		return core.Unknown, nil
 	} else if err != nil {
-		return unknown, err
+		return core.Unknown, err
 	}
-	theirs, err := vf.transport.Call(ctx, leader, methodLineage, binary.BigEndian.AppendUint64(nil, revision))
+	theirs, err := vf.transport.Call(ctx, leader, core.MethodLineage, binary.BigEndian.AppendUint64(nil, revision))
 	switch {
 	case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway):
-		return unknown, nil
+		return core.Unknown, nil
 	case errors.Is(err, command.ErrRevisionNotReached):
-		return unreached, nil
+		return core.Unreached, nil
 	case err != nil:
-		return unknown, err
+		return core.Unknown, err
 	}
 	if len(theirs) != len(own) {
-		return unknown, fmt.Errorf("invalid lineage of %d bytes", len(theirs))
+		return core.Unknown, fmt.Errorf("invalid lineage of %d bytes", len(theirs))
 	}
 	if command.Lineage(theirs) != own {
-		return differs, nil
+		return core.Differs, nil
 	}
-	return equal, nil
+	return core.Equal, nil
 }
 
 // trustOwnState is called when this node becomes the leader. If this node's state differed from the
 // previous leader's, but no majority had confirmed that it is wrong, trustOwnState forgets the
 // difference. From now on the other members are compared with this node.
 func (vf *verifier) trustOwnState() {
-	if vf.facts.stateTrusted() {
+	if vf.Facts.StateTrusted() {
 		vf.forgetDivergence()
 	}
 }
 
 // currentDivergence returns the known difference from the leader's state, or nil.
-func (vf *verifier) currentDivergence() *divergence { return vf.facts.divergence.Load() }
+func (vf *verifier) currentDivergence() *core.Divergence { return vf.Facts.Divergence.Load() }
 
 // clearDivergence records that d is resolved, unless a newer divergence has replaced it.
-func (vf *verifier) clearDivergence(d *divergence) { vf.facts.divergence.CompareAndSwap(d, nil) }
+func (vf *verifier) clearDivergence(d *core.Divergence) { vf.Facts.Divergence.CompareAndSwap(d, nil) }
 
 // voterStarted makes checkWithLeader compare the state again.
 func (vf *verifier) voterStarted() { vf.voterStarts.Add(1) }

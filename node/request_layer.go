@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/holdfast-db/holdfast/internal/share"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
@@ -19,28 +20,28 @@ type requestLayer struct {
 }
 
 // Assemble builds the components and connects them.
-func (l *requestLayer) Assemble(e *env, p Parts, up Callbacks) {
+func (l *requestLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.replicaLayer.Assemble(e, p, up)
 	l.reads = reader{
-		env: e, state: p.State, fsm: p.FSM, identity: p.Identity, transport: p.Transport, cluster: &l.cluster,
-		verifier: &l.verifier, fence: &l.fence, router: &l.router,
+		Env: e, state: p.State, fsm: p.FSM, identity: p.Identity, transport: p.Transport, cluster: &l.Cluster,
+		verifier: &l.verifier, fence: &l.fence, router: &l.Router,
 	}
-	l.authorizer = authorizer{env: e, state: p.State, transport: p.Transport, cluster: &l.cluster, guard: &l.guard, tasks: &l.tasks, router: &l.router}
-	l.tasks = taskLeases{env: e, state: p.State, cluster: &l.cluster, authorizer: &l.authorizer, router: &l.router}
+	l.authorizer = authorizer{Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, guard: &l.guard, tasks: &l.tasks, router: &l.Router}
+	l.tasks = taskLeases{Env: e, state: p.State, cluster: &l.Cluster, authorizer: &l.authorizer, router: &l.Router}
 	l.witnesses = witnessGate{
-		env: e, state: p.State, identity: p.Identity, cluster: &l.cluster, turn: make(chan struct{}, 1), requests: make(chan witnessRequest),
+		Env: e, state: p.State, identity: p.Identity, cluster: &l.Cluster, turn: make(chan struct{}, 1), requests: make(chan witnessRequest),
 	}
 	l.gate = writeGate{
-		env: e, state: p.State, group: l.group, cluster: &l.cluster, guard: &l.guard,
+		Env: e, state: p.State, group: l.Group, cluster: &l.Cluster, guard: &l.guard,
 		disk: &l.disk, heavy: share.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
 		journals: &l.journals, witnesses: &l.witnesses,
 	}
-	l.shares = shareGate{env: e, state: p.State, cluster: &l.cluster, gate: &l.gate, small: share.NewPacer(), large: share.NewPacer()}
+	l.shares = shareGate{Env: e, state: p.State, cluster: &l.Cluster, gate: &l.gate, small: share.NewPacer(), large: share.NewPacer()}
 	l.shares.ledger = l.shares.newLedger()
-	l.tracer = writeTracer{env: e, state: p.State, gate: &l.shares, router: &l.router, notices: map[string]int{}}
+	l.tracer = writeTracer{Env: e, state: p.State, gate: &l.shares, router: &l.Router, notices: map[string]int{}}
 	l.writes = proposer{
-		env: e, state: p.State, transport: p.Transport, group: l.group, pendingWrites: pending.NewTracker(),
-		cluster: &l.cluster, router: &l.router, pauser: &l.pauser, reads: &l.reads, authorizer: &l.authorizer,
-		tracer: &l.tracer, availability: &l.availability, journals: &l.journals,
+		Env: e, state: p.State, transport: p.Transport, group: l.Group, pendingWrites: pending.NewTracker(),
+		cluster: &l.Cluster, router: &l.Router, pauser: &l.Pauser, reads: &l.reads, authorizer: &l.authorizer,
+		tracer: &l.tracer, availability: &l.Availability, journals: &l.journals,
 	}
 }

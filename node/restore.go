@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 const (
@@ -33,16 +34,16 @@ const (
 	// than buildSilence.
 	buildTimePerChunk = 100 * time.Millisecond
 	buildSilence      = 10 * time.Second
-	// buildPollTimeout is how long one methodBuild request waits for the build to finish.
+	// buildPollTimeout is how long one MethodBuild request waits for the build to finish.
 	buildPollTimeout = time.Second
 )
 
 // restorer restores snapshot files into the cluster.
 type restorer struct {
-	*env
-	state    RestoreState
-	cluster  *clusterView
-	router   *router
+	*core.Env
+	state    core.RestoreState
+	cluster  *core.ClusterView
+	router   *core.Router
 	disk     interface{ Disk() command.Disk }
 	writes   commandProposer
 	handover interface {
@@ -69,7 +70,7 @@ func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 		return err
 	}
 	err = rs.state.SpoolRestore(ctx, archive, ready, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
-		c := command.Restore{ID: restorePrefix(rs.id) + rand.Text() + digestMark + digest}
+		c := command.Restore{ID: restorePrefix(rs.ID) + rand.Text() + digestMark + digest}
 		var staged uint64
 		if c.Pieces, staged, err = rs.stage(ctx, c.ID, archive); err == nil {
 			c.SHA256 = sum()
@@ -85,7 +86,7 @@ func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 			}
 		}
 		if err == nil {
-			rs.log.Warn("restored a snapshot file: all keys, tokens and settings are replaced, and earlier history is discarded", "revision", revision)
+			rs.Log.Warn("restored a snapshot file: all keys, tokens and settings are replaced, and earlier history is discarded", "revision", revision)
 			err = cmp.Or(rs.releaseAgain(ctx, ended, &held), rs.repeatAdmission(ctx, ended, held.Applied, revision))
 		}
 		if err != nil {
@@ -101,7 +102,7 @@ func restorePrefix(member string) string {
 	return fmt.Sprintf("%.6x.", sha256.Sum256([]byte(member)))
 }
 
-// answerRestoring serves methodRestoring.
+// answerRestoring serves MethodRestoring.
 func (rs *restorer) answerRestoring(context.Context, []byte) ([]byte, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -110,11 +111,11 @@ func (rs *restorer) answerRestoring(context.Context, []byte) ([]byte, error) {
 
 // isAbandoned reports whether the member that began a restore confirms that it runs none, as after a restart.
 func (rs *restorer) isAbandoned(id string) bool {
-	ctx, cancel := context.WithTimeout(rs.ctx, buildPollTimeout)
+	ctx, cancel := context.WithTimeout(rs.Ctx, buildPollTimeout)
 	defer cancel()
 	for _, m := range rs.state.Members() {
 		if strings.HasPrefix(id, restorePrefix(m.ID)) {
-			running, err := rs.router.callOn(ctx, m.ID, methodRestoring, nil, rs.answerRestoring)
+			running, err := rs.router.CallOn(ctx, m.ID, core.MethodRestoring, nil, rs.answerRestoring)
 			return err == nil && string(running) == "false"
 		}
 	}
@@ -135,7 +136,7 @@ func (rs *restorer) upToDate(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err == nil && rs.state.Level() == 0:
-			_ = pause(ctx) // the next iteration reports a cancellation
+			_ = core.Pause(ctx) // the next iteration reports a cancellation
 		case !errors.Is(err, command.ErrNoLeader):
 			return err
 		}
@@ -202,14 +203,14 @@ func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 	req := bytesutil.MustJSON(b)
 	due := time.Duration(b.Restore.Pieces) * buildTimePerChunk
 	silence := min(due, buildSilence)
-	inTime, cancel := context.WithTimeout(ctx, rs.cfg.BuildPatience+due)
+	inTime, cancel := context.WithTimeout(ctx, rs.Cfg.BuildPatience+due)
 	defer cancel()
-	defer context.AfterFunc(rs.ctx, cancel)()
+	defer context.AfterFunc(rs.Ctx, cancel)()
 	var voters, others sync.WaitGroup
 	var all int
 	var mu sync.Mutex
 	var built, short []string // voter IDs; guarded by mu
-	for _, s := range rs.cluster.servers() {
+	for _, s := range rs.cluster.Servers() {
 		group := &others
 		votes := s.Suffrage == raft.Voter
 		if votes {
@@ -227,7 +228,7 @@ func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 			}
 			mu.Unlock()
 			if err != nil && !errors.Is(inTime.Err(), context.Canceled) {
-				rs.log.Info("a member could not prepare the restored state in advance", "member", s.ID, "error", err)
+				rs.Log.Info("a member could not prepare the restored state in advance", "member", s.ID, "error", err)
 			}
 		})
 	}
@@ -240,7 +241,7 @@ func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 	if len(short) > 0 && len(built) <= all/2 {
 		return command.ErrDiskFull.With("only %d of %d voters have enough space to restore the snapshot file", len(built), all)
 	}
-	if slices.Contains(short, rs.cluster.leaderID()) {
+	if slices.Contains(short, rs.cluster.LeaderID()) {
 		// Otherwise all writes would wait for space on the leader.
 		return rs.handover.TransferLeader(ctx, built[0])
 	}
@@ -254,7 +255,7 @@ func (rs *restorer) awaitBuilt(ctx context.Context, id string, req []byte, silen
 	heard := time.Now()
 	for {
 		short, cancel := context.WithDeadline(ctx, heard.Add(buildPollTimeout+silence))
-		answer, err := rs.router.callOn(short, id, methodBuild, req, rs.answerBuild)
+		answer, err := rs.router.CallOn(short, id, core.MethodBuild, req, rs.answerBuild)
 		cancel()
 		if err == nil {
 			if len(answer) == 1 && answer[0] == 1 {
@@ -263,16 +264,16 @@ func (rs *restorer) awaitBuilt(ctx context.Context, id string, req []byte, silen
 			heard = time.Now()
 			continue
 		}
-		away := id != rs.id && (errors.Is(err, command.ErrOutcomeUnknown) || isRetryable(err))
-		if !away || time.Since(heard) >= silence || pause(ctx) != nil {
+		away := id != rs.ID && (errors.Is(err, command.ErrOutcomeUnknown) || core.IsRetryable(err))
+		if !away || time.Since(heard) >= silence || core.Pause(ctx) != nil {
 			return err
 		}
 	}
 }
 
-// answerBuild serves methodBuild. A build that has not finished continues after the response.
+// answerBuild serves MethodBuild. A build that has not finished continues after the response.
 func (rs *restorer) answerBuild(ctx context.Context, req []byte) ([]byte, error) {
-	return serve(req, func(b buildRequest) ([]byte, error) {
+	return core.Serve(req, func(b buildRequest) ([]byte, error) {
 		if rs.disk.Disk().State == command.DiskFull {
 			return nil, command.ErrDiskFull // no room for the build, and perhaps none for the chunks
 		}
@@ -297,7 +298,7 @@ func (rs *restorer) answerBuild(ctx context.Context, req []byte) ([]byte, error)
 // dropAbandonedRestore deletes them.
 func (rs *restorer) unstage(ctx context.Context, id string) {
 	if _, err := rs.writes.Propose(context.WithoutCancel(ctx), &command.Stage{ID: id}); err != nil {
-		rs.log.Debug("cannot delete the uploaded chunks of a snapshot file; the next restore deletes them", "error", err)
+		rs.Log.Debug("cannot delete the uploaded chunks of a snapshot file; the next restore deletes them", "error", err)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A restore installs the sessions and locks as they were when the snapshot file was spooled, and no
@@ -35,7 +36,7 @@ func (wg *writeGate) isRestoring() bool { return wg.restoring.Load() }
 func (wg *writeGate) submitRestore(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	wg.restoring.Store(true)
 	defer wg.restoring.Store(false)
-	clock := wg.cluster.tenure()
+	clock := wg.cluster.Tenure()
 	if clock == nil {
 		return command.Result{}, command.ErrNotLeader
 	}
@@ -49,13 +50,13 @@ func (wg *writeGate) submitRestore(ctx context.Context, w groupcommit.Write) (co
 	if err != nil {
 		return command.Result{}, err
 	}
-	ctx, cancel := context.WithTimeout(wg.ctx, restoreTimeout)
+	ctx, cancel := context.WithTimeout(wg.Ctx, restoreTimeout)
 	defer cancel()
 	res, err := wg.group.Submit(ctx, w)
 	if err == nil && res.OK {
 		c := lockCarrier{gate: wg, ctx: ctx, term: res.Term, clock: clock, before: before}
 		if err := c.run(); err != nil {
-			wg.log.Warn("cannot carry all locks over the restore; locks are paused so that their holders can stop", "error", err)
+			wg.Log.Warn("cannot carry all locks over the restore; locks are paused so that their holders can stop", "error", err)
 		}
 	}
 	return res, err
@@ -66,7 +67,7 @@ type lockCarrier struct {
 	gate          *writeGate
 	ctx           context.Context
 	term          uint64
-	clock         *clusterTime
+	clock         *core.ClusterTime
 	before, after command.LockState
 }
 
@@ -82,11 +83,11 @@ func (c *lockCarrier) run() (err error) {
 	)
 	pause := c.before.Pause
 	if p := c.after.Pause; p.Length > 0 && (err != nil || !p.Provisional) {
-		pause = pause.Next(c.clock.now())
+		pause = pause.Next(c.clock.Now())
 		pause.Inherit(p)
 		pause.Uncarried = pause.Uncarried || err != nil
 		pause.Length, pause.ExpireThrough = max(pause.Length, p.Length), max(pause.ExpireThrough, p.ExpireThrough)
-		pause.Until = c.clock.now() + command.Stamp(pause.Length)
+		pause.Until = c.clock.Now() + command.Stamp(pause.Length)
 	}
 	if reflect.DeepEqual(pause, c.after.Pause) {
 		return err
@@ -171,18 +172,18 @@ func (c *lockCarrier) keepHolders(key string, rec command.Record) error {
 
 // delay continues a lock-delay, by destroying a temporary session that holds the key.
 func (c *lockCarrier) delay(key string, d command.LockDelay) error {
-	left := time.Duration(d.Until - c.clock.now())
+	left := time.Duration(d.Until - c.clock.Now())
 	if left <= 0 {
 		return nil
 	}
-	rec, err := readRecord(c.gate.state, key)
+	rec, err := core.ReadRecord(c.gate.state, key)
 	if err != nil {
 		return err
 	}
 	var id command.UUID
 	rand.Read(id[:]) // never fails
 	// The TTL ends the session if this leader fails.
-	s := command.Session{ID: id.String(), Name: "lock-delay", Node: c.gate.cfg.Self.Name, TTL: "10s", LockDelay: left, Behavior: command.BehaviorRelease}
+	s := command.Session{ID: id.String(), Name: "lock-delay", Node: c.gate.Cfg.Self.Name, TTL: "10s", LockDelay: left, Behavior: command.BehaviorRelease}
 	if rec.ModifyRevision == 0 {
 		s.Behavior = command.BehaviorDelete
 	}

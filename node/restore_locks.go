@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A restore preserves the sessions and locks that exist when the snapshot file is spooled (see
@@ -97,7 +98,7 @@ func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.R
 		if !results[k].OK {
 			continue
 		}
-		c = withoutOnce(c)
+		c = core.WithoutOnce(c)
 		if o.restored {
 			o.observeLocks(c)
 			continue
@@ -215,7 +216,7 @@ func (rs *restorer) releaseAgain(ctx context.Context, o *endedLocks, held *comma
 // again since.
 func (rs *restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *command.Held, key string) error {
 	was := held.Keys[key]
-	now, err := readRecord(rs.state, key)
+	now, err := core.ReadRecord(rs.state, key)
 	if err != nil || now.Session != was.Session || !bytes.Equal(now.Value, was.Value) {
 		return err // the key has another holder, or was acquired with another value
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A restore installs the cluster's restrictions as they were when the snapshot file was spooled, so it must
@@ -30,7 +31,7 @@ var errRestrictionsChanged = command.ErrArchive.With("a site policy, a label, a 
 
 // restrictionsDigest summarizes the restrictions that operators set. It leaves out the records that nodes
 // write routinely, which would make restores fail for no reason.
-func restrictionsDigest(state StateReader) (string, error) {
+func restrictionsDigest(state core.StateReader) (string, error) {
 	v, err := state.View()
 	if err != nil {
 		return "", err

@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // formingCluster has a leader from the start, and records its members before the third read.
 type formingCluster struct {
-	RestoreState
+	core.RestoreState
 	reads int
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // If the disks of all voters are rolled back, no voter can tell, and the cluster would issue its fencing
@@ -27,13 +28,13 @@ const (
 
 // rollbackDetector advances the revisions when a witness shows that the cluster has lost some.
 type rollbackDetector struct {
-	*env
-	state     StateReader
-	identity  Identity
-	transport Caller
-	cluster   *clusterView
-	reports   *reports
-	router    *router
+	*core.Env
+	state     core.StateReader
+	identity  core.Identity
+	transport core.Caller
+	cluster   *core.ClusterView
+	reports   *core.Reports
+	router    *core.Router
 	reads     indexReader
 	writes    commandProposer
 	survey    *edgeSurvey
@@ -58,14 +59,14 @@ func (rb *rollbackDetector) ReportWitness(ctx context.Context, w command.Witness
 	if rb.state.Level() < command.LevelFleets {
 		return nil
 	}
-	_, err := askLeader(ctx, rb.router, methodWitness, w, rb.answerWitness)
+	_, err := core.AskLeader(ctx, rb.router, core.MethodWitness, w, rb.answerWitness)
 	return err
 }
 
 // WitnessAt returns a function like [Node.ReportWitness] that calls the member at addr.
-func WitnessAt(t Caller, addr string) func(context.Context, command.Witness) error {
+func WitnessAt(t core.Caller, addr string) func(context.Context, command.Witness) error {
 	return func(ctx context.Context, w command.Witness) error {
-		_, err := t.CallAddr(ctx, addr, methodWitness, bytesutil.MustJSON(w))
+		_, err := t.CallAddr(ctx, addr, core.MethodWitness, bytesutil.MustJSON(w))
 		return err
 	}
 }
@@ -98,8 +99,8 @@ func (rb *rollbackDetector) examineGreeting(ctx context.Context) error {
 
 // examineReport must be called before a member's report is recorded. A member that differs only after its
 // first report of a term has a fault of its own, unless it has entries that the leader lacks.
-func (rb *rollbackDetector) examineReport(ctx context.Context, id string, r Report) error {
-	if _, known := rb.reports.get(id); (!known || r.Applied > rb.cluster.LastIndex()) && !rb.cluster.IsVoter(id) {
+func (rb *rollbackDetector) examineReport(ctx context.Context, id string, r core.Report) error {
+	if _, known := rb.reports.Get(id); (!known || r.Applied > rb.cluster.LastIndex()) && !rb.cluster.IsVoter(id) {
 		if err := rb.examine(ctx, command.Witness{Name: id, Revision: r.Revision, Lineage: hex.EncodeToString(r.Lineage[:])}); err != nil {
 			return err
 		}
@@ -109,7 +110,7 @@ func (rb *rollbackDetector) examineReport(ctx context.Context, id string, r Repo
 
 // examine runs on the leader, and advances the revisions if the cluster has lost that of w.
 func (rb *rollbackDetector) examine(ctx context.Context, w command.Witness) error {
-	if !rb.cluster.isLeader() {
+	if !rb.cluster.IsLeader() {
 		return command.ErrNotLeader
 	}
 	if !rb.lacks(w) {
@@ -141,7 +142,7 @@ func (rb *rollbackDetector) examine(ctx context.Context, w command.Witness) erro
 // lacks reports whether w has a revision that is not in this node's history, and that no jump has passed.
 // A former home site ignores later epochs, because its tokens must stay below theirs.
 func (rb *rollbackDetector) lacks(w command.Witness) bool {
-	cluster, _, err := rb.cluster.clusterTable()
+	cluster, _, err := rb.cluster.ClusterTable()
 	switch {
 	case err != nil, w.Epoch > cluster.Epoch, rb.state.Level() < command.LevelFleets, w.Revision < rb.state.LastJump():
 		return false
@@ -162,7 +163,7 @@ func (rb *rollbackDetector) jumpPast(w command.Witness) error {
 	if after > command.MaxAdvance || w.Site != "" && after > maxEdgeRevision {
 		after = min(after, from+maxWitnessLead, command.MaxAdvance)
 	}
-	log := rb.log.With("witness", w.Name[:min(len(w.Name), 128)], "witness-revision", w.Revision, "revision", from)
+	log := rb.Log.With("witness", w.Name[:min(len(w.Name), 128)], "witness-revision", w.Revision, "revision", from)
 	if rb.jumps == maxJumps || rb.jumps < maxJumps && after < w.Revision {
 		log.Error("a witness of a rollback exceeds the limits for automatic jumps; if the voters' disks were rolled back, run holdfast operator advance-revision --after-rev with its revision")
 	}
@@ -171,13 +172,13 @@ func (rb *rollbackDetector) jumpPast(w command.Witness) error {
 		return nil
 	}
 	// The leader acts on its own behalf, and continues if the witness disconnects.
-	res, err := rb.writes.Propose(rb.ctx, &command.AdvanceRevision{After: after})
+	res, err := rb.writes.Propose(rb.Ctx, &command.AdvanceRevision{After: after})
 	if err = cmp.Or(err, res.Err); err != nil {
 		return err
 	}
 	rb.jumps++
 	log.Warn("the cluster has lost revisions, as after a rollback of all voters' disks; advanced the revision and paused locks", "new-revision", res.Revision)
-	log.Warn("a lost lock can get a second holder when the pause ends, if its session has no TTL or a longer one than the pause, and no learner, edge, backup or journal reports it", "remedy", endlessSessionsRemedy)
+	log.Warn("a lost lock can get a second holder when the pause ends, if its session has no TTL or a longer one than the pause, and no learner, edge, backup or journal reports it", "remedy", core.EndlessSessionsRemedy)
 	return nil
 }
 
@@ -201,7 +202,7 @@ func (rb *rollbackDetector) recordUnrecovered(w command.Witness, has command.Cov
 			if span.Source, span.Name = command.SourceJournal, w.Name; w.Name == command.BackupJournal {
 				span.Source = command.SourceBackup
 			}
-			added = record.AddUnrecovered(command.Loss{Interval: span, Noticed: rb.cfg.Clock.Wall().UTC(), Location: w.Location}) || added
+			added = record.AddUnrecovered(command.Loss{Interval: span, Noticed: rb.Cfg.Clock.Wall().UTC(), Location: w.Location}) || added
 		}
 		if !added {
 			return nil

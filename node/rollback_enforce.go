@@ -16,7 +16,7 @@ const maxKeptPolicies = 256 << 10
 func (rb *rollbackDetector) limitTrust(from command.Hello, w command.Witness) command.Witness {
 	if from.MayOnlyLearn {
 		w.Trusted = false
-		if m, _ := rb.cluster.member(from.ID); w.Records != nil && w.Site == "" && m.Name != w.Name {
+		if m, _ := rb.cluster.Member(from.ID); w.Records != nil && w.Site == "" && m.Name != w.Name {
 			w.Records.Values = nil
 		}
 	}
@@ -89,10 +89,10 @@ func (rb *rollbackDetector) lostDeletions(v command.View, w command.Witness, los
 			hashes = append(hashes, hash)
 		}
 	}
-	if !w.Trusted || hashes == nil || rb.cfg.RepeatDeletions == nil {
+	if !w.Trusted || hashes == nil || rb.Cfg.RepeatDeletions == nil {
 		return nil, nil
 	}
-	return rb.cfg.RepeatDeletions(v, hashes, w.Common)
+	return rb.Cfg.RepeatDeletions(v, hashes, w.Common)
 }
 
 // enforce repeats the lost changes for which w is trusted enough. The caller must hold turn.
@@ -112,15 +112,15 @@ func (rb *rollbackDetector) enforce(w command.Witness, lost []command.LostRecord
 		return err
 	}
 	if changes := slices.Concat(policies, deletions); len(changes) > 0 {
-		if err = commitIfUnchanged(rb.ctx, rb.writes, changes...); err == nil {
-			rb.log.Warn("enforced lost security changes", "witness", w.Name, "kept-policies", policies != nil, "deleted-tokens", deletions != nil)
+		if err = commitIfUnchanged(rb.Ctx, rb.writes, changes...); err == nil {
+			rb.Log.Warn("enforced lost security changes", "witness", w.Name, "kept-policies", policies != nil, "deleted-tokens", deletions != nil)
 		}
 	}
 	if w.Trusted && json.Unmarshal(w.Records.Values[command.SettingRequiredJournals], &w.Required) == nil {
 		err = cmp.Or(err, rb.restoreRequirements(w))
 	}
 	for _, r := range lockouts {
-		_, lockErr := rb.lockouts.askAdmission(rb.ctx, r)
+		_, lockErr := rb.lockouts.askAdmission(rb.Ctx, r)
 		err = cmp.Or(err, lockErr)
 	}
 	return err

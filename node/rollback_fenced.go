@@ -25,7 +25,7 @@ func (rb *rollbackDetector) noteFenced(w command.Witness) error {
 
 // FencedNodes implements [Node.FencedNodes].
 func (rb *rollbackDetector) FencedNodes() (names []string) {
-	clock := rb.cluster.tenure()
+	clock := rb.cluster.Tenure()
 	if clock == nil {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (rb *rollbackDetector) FencedNodes() (names []string) {
 	pause, _, _ := command.ReadLockPause(v) // the pause reports its own errors
 	members := rb.state.Members()
 	for _, name := range pause.Fenced {
-		if time.Duration(clock.now()-pause.Jumped) < fencedMemory && !slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == name }) {
+		if time.Duration(clock.Now()-pause.Jumped) < fencedMemory && !slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == name }) {
 			names = append(names, name)
 		}
 	}

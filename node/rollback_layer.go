@@ -1,5 +1,7 @@
 package node
 
+import "github.com/holdfast-db/holdfast/node/internal/core"
+
 // rollbackLayer holds the components of this package, and those of all layers below it.
 type rollbackLayer struct {
 	membershipLayer
@@ -7,10 +9,10 @@ type rollbackLayer struct {
 }
 
 // Assemble builds the components and connects them.
-func (l *rollbackLayer) Assemble(e *env, p Parts, up Callbacks) {
+func (l *rollbackLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.membershipLayer.Assemble(e, p, up)
 	l.rollbacks = rollbackDetector{
-		env: e, state: p.State, transport: p.Transport, cluster: &l.cluster, reports: &l.reports, router: &l.router,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, router: &l.Router,
 		reads: &l.reads, writes: &l.writes, survey: &l.survey, journals: &l.journals,
 		identity: p.Identity, gate: &l.gate, lockouts: &l.lockouts, witnesses: &l.witnesses, guard: &l.guard,
 	}

@@ -73,7 +73,7 @@ func (rb *rollbackDetector) lostLockouts(v command.View, w command.Witness, lost
 	}
 	for _, e := range edges {
 		for _, id := range e.Replaced {
-			if rb.cfg.OwnCA { // otherwise the lockout has a gap, which an operator must see
+			if rb.Cfg.OwnCA { // otherwise the lockout has a gap, which an operator must see
 				add(e.Site, id)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // journalsDue is how long before the end of a pause the leader stops waiting for LockPause.Awaited.
@@ -24,12 +25,12 @@ func isFenced(v command.View, w command.Witness) bool {
 // coverLocks pauses the locks whose holders only w knows, and logs those that it cannot cover. The leader
 // cannot verify w, so it may extend a pause of all locks, but never starts one.
 func (rb *rollbackDetector) coverLocks(w command.Witness) error {
-	clock := rb.cluster.tenure()
+	clock := rb.cluster.Tenure()
 	if clock == nil {
 		return command.ErrNotLeader
 	}
 	var c lockCover
-	now, id := clock.now(), fmt.Sprintf("%.128s@%d", w.Name, w.Revision)
+	now, id := clock.Now(), fmt.Sprintf("%.128s@%d", w.Name, w.Revision)
 	_, err := rb.gate.updateLockPause(func(view command.View, p *command.LockPause) bool {
 		if maintainLockPause(view, p, now) {
 			return true
@@ -52,15 +53,15 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 	if err != nil {
 		return err
 	}
-	log := rb.log.With("witness", fmt.Sprintf("%.128s", w.Name))
+	log := rb.Log.With("witness", fmt.Sprintf("%.128s", w.Name))
 	warn := func(text, remedy string, keys []string) {
 		if len(keys) > 0 {
-			log.Warn(text, "count", len(keys), "keys", fmt.Sprintf("%.256q", keys[:min(len(keys), maxLoggedSessions)]), "remedy", remedy)
+			log.Warn(text, "count", len(keys), "keys", fmt.Sprintf("%.256q", keys[:min(len(keys), core.MaxLoggedSessions)]), "remedy", remedy)
 		}
 	}
 	warn("locks were acquired in the lost writes, and stay paused because a holder may have no TTL", "stop their holders, and run holdfast operator lock-pause end", c.withheld)
 	warn("locks were acquired in the lost writes, and can get a second holder", "stop their earlier holders", c.uncovered)
-	clock.unprotected.add(c.uncovered, now)
+	clock.Unprotected.Add(c.uncovered, now)
 	if c.unknown {
 		log.Warn(command.UnknownLocks, "remedy", command.UnknownLocksRemedy)
 	}
@@ -69,8 +70,8 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 
 // coverSilentJournals extends a running pause if a journal in LockPause.Awaited has neither reported its
 // locks nor confirmed a revision of this history, or if it has started over without its earlier files.
-func (rb *rollbackDetector) coverSilentJournals(clock *clusterTime) {
-	journals, _ := rb.journals.listJournals(rb.ctx, struct{}{}) // a journal that is not listed counts as silent
+func (rb *rollbackDetector) coverSilentJournals(clock *core.ClusterTime) {
+	journals, _ := rb.journals.listJournals(rb.Ctx, struct{}{}) // a journal that is not listed counts as silent
 	var silent, emptied []string
 	_, err := rb.gate.updateLockPause(func(_ command.View, p *command.LockPause) bool {
 		if len(p.Awaited) == 0 {
@@ -85,15 +86,15 @@ func (rb *rollbackDetector) coverSilentJournals(clock *clusterTime) {
 			}
 		}
 		if p.Awaited = nil; len(silent)+len(emptied) > 0 {
-			(&lockCover{pause: p, now: clock.now()}).extend(command.UnknownLocksPause)
+			(&lockCover{pause: p, now: clock.Now()}).extend(command.UnknownLocksPause)
 		}
 		return true
 	})
 	if err == nil && len(silent) > 0 { // after an error, Awaited remains and the caller tries again
-		rb.log.Warn("required journals have not reported since the rollback or site promotion, and may know of lost locks", "journals", silent, "remedy", "start them, or run holdfast journal recover")
+		rb.Log.Warn("required journals have not reported since the rollback or site promotion, and may know of lost locks", "journals", silent, "remedy", "start them, or run holdfast journal recover")
 	}
 	if err == nil && len(emptied) > 0 {
-		rb.log.Warn(command.UnknownLocks, "journals-without-earlier-files", emptied, "remedy", command.UnknownLocksRemedy)
+		rb.Log.Warn(command.UnknownLocks, "journals-without-earlier-files", emptied, "remedy", command.UnknownLocksRemedy)
 	}
 }
 
@@ -105,7 +106,7 @@ func startsAfter(j *command.Journal, jump uint64) bool {
 // noteUnreached records a lost revision that no automatic jump has passed, and extends a running pause so that
 // an operator has time to act. It ignores a revision that the operator could not advance to.
 func (rb *rollbackDetector) noteUnreached(revision uint64) error {
-	clock := rb.cluster.tenure()
+	clock := rb.cluster.Tenure()
 	if clock == nil {
 		return command.ErrNotLeader
 	}
@@ -114,7 +115,7 @@ func (rb *rollbackDetector) noteUnreached(revision uint64) error {
 			return false
 		}
 		p.Unreached = revision
-		(&lockCover{pause: p, now: clock.now()}).extend(command.UnknownLocksPause)
+		(&lockCover{pause: p, now: clock.Now()}).extend(command.UnknownLocksPause)
 		return true
 	})
 	return err

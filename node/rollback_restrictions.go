@@ -27,14 +27,14 @@ func (rb *rollbackDetector) keepRestrictions(w command.Witness) error {
 		return err
 	}
 	if raised != nil {
-		rb.log.Warn("the cluster had lost a stricter ACL mode, and enforces it again", "witness", w.Name, "mode", w.Restrictions.Mode)
-		return commitIfUnchanged(rb.ctx, rb.writes, raised...)
+		rb.Log.Warn("the cluster had lost a stricter ACL mode, and enforces it again", "witness", w.Name, "mode", w.Restrictions.Mode)
+		return commitIfUnchanged(rb.Ctx, rb.writes, raised...)
 	}
 	if mode != nil {
-		rb.log.Error("the cluster has lost a stricter ACL mode, which only its witnesses keep", "witness", w.Name, "mode", w.Restrictions.Mode, "remedy", command.LostModeRemedy)
+		rb.Log.Error("the cluster has lost a stricter ACL mode, which only its witnesses keep", "witness", w.Name, "mode", w.Restrictions.Mode, "remedy", command.LostModeRemedy)
 	}
 	if keys != nil {
-		rb.log.Error("the cluster has lost a narrower site policy, whose prefixes the site's edges keep", "site", w.Site, "remedy", command.LostSubsetRemedy)
+		rb.Log.Error("the cluster has lost a narrower site policy, whose prefixes the site's edges keep", "site", w.Site, "remedy", command.LostSubsetRemedy)
 	}
 	return rb.gate.submitOwn(&command.SettingsChange{Changes: slices.Concat(mode, keys)})
 }
@@ -121,11 +121,11 @@ func (rb *rollbackDetector) restoreRequirements(w command.Witness) error {
 	if restored == nil {
 		return nil
 	}
-	err = commitIfUnchanged(rb.ctx, rb.writes,
+	err = commitIfUnchanged(rb.Ctx, rb.writes,
 		command.SettingChange{Name: command.SettingRequiredJournals, Value: bytesutil.MustJSON(all), CAS: true, Index: at},
 		command.SettingChange{Name: settingRequirementsSource, Value: binary.AppendUvarint(nil, w.Revision)})
 	if err == nil {
-		rb.log.Warn("the cluster had lost requirements of journals, and enforces them again", "witness", w.Name, "prefixes", restored)
+		rb.Log.Warn("the cluster had lost requirements of journals, and enforces them again", "witness", w.Name, "prefixes", restored)
 	}
 	return err
 }

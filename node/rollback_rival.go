@@ -13,14 +13,14 @@ import (
 // two running home sites would otherwise pass each other forever.
 func (rb *rollbackDetector) watchRivals() {
 	var covered time.Time
-	for rb.cfg.Self.Role.MayVote() && retry.Sleep(rb.ctx, time.Second) {
+	for rb.Cfg.Self.Role.MayVote() && retry.Sleep(rb.Ctx, time.Second) {
 		rb.coverForeignNodes()
 		r, ok := rb.transport.Rival()
 		if !ok || r.Promoted.Equal(covered) || rb.state.Level() < command.LevelFleets {
 			continue
 		}
 		w := command.Witness{Name: r.Node, Revision: r.Revision, Unreadable: true}
-		if rb.examine(rb.ctx, w) == nil && rb.coverLocks(w) == nil {
+		if rb.examine(rb.Ctx, w) == nil && rb.coverLocks(w) == nil {
 			covered = r.Promoted
 		}
 	}
@@ -30,8 +30,8 @@ func (rb *rollbackDetector) watchRivals() {
 // is a survivor whose clients may still hold locks, which it cannot report. A voter may even grant new ones, so the
 // pause does not end while it keeps trying.
 func (rb *rollbackDetector) coverForeignNodes() {
-	clock := rb.cluster.tenure()
-	if clock == nil || clock.knownLockPause() == 0 {
+	clock := rb.cluster.Tenure()
+	if clock == nil || clock.KnownLockPause() == 0 {
 		return
 	}
 	foreign, extended := rb.transport.ForeignNodes(), false
@@ -39,7 +39,7 @@ func (rb *rollbackDetector) coverForeignNodes() {
 		return
 	}
 	_, err := rb.gate.updateLockPause(func(_ command.View, p *command.LockPause) bool {
-		c := lockCover{pause: p, now: clock.now()}
+		c := lockCover{pause: p, now: clock.Now()}
 		c.extend(command.UnknownLocksPause)
 		if p.Until-c.now < command.Stamp(time.Minute) && slices.ContainsFunc(foreign, func(n command.ForeignNode) bool { return n.Votes }) {
 			c.extend(p.Length + command.UnknownLocksPause)
@@ -48,6 +48,6 @@ func (rb *rollbackDetector) coverForeignNodes() {
 		return c.changed
 	})
 	if extended && err == nil { // after an error, the caller tries again
-		rb.log.Warn("extended the pause of locks, because a node of another cluster is still running", "node", foreign[0].Name, "remedy", command.LockPauseRemedy)
+		rb.Log.Warn("extended the pause of locks, because a node of another cluster is still running", "node", foreign[0].Name, "remedy", command.LockPauseRemedy)
 	}
 }

@@ -47,7 +47,7 @@ func (rb *rollbackDetector) listLostRecords(w command.Witness, list command.Lost
 	for _, r := range lost {
 		names = append(names, r.Description)
 	}
-	rb.log.Error("security changes may be among the lost writes", "records", names, "witness", w.Name, "trusted", w.Trusted, "remedy", command.LostSecurityRemedy)
+	rb.Log.Error("security changes may be among the lost writes", "records", names, "witness", w.Name, "trusted", w.Trusted, "remedy", command.LostSecurityRemedy)
 	if list.Records = append(list.Records, lost...); len(list.Records) > command.RecordsPerReport {
 		list.Records, list.Truncated = list.Records[:command.RecordsPerReport], true
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 const (
@@ -20,7 +21,7 @@ func (rb *rollbackDetector) serveLocks() {
 		select {
 		case r := <-rb.witnesses.requests:
 			go func() { r.mayGrant <- rb.hearWitnesses(r.ctx) }()
-		case <-rb.ctx.Done():
+		case <-rb.Ctx.Done():
 			return
 		}
 	}
@@ -28,11 +29,11 @@ func (rb *rollbackDetector) serveLocks() {
 
 // hearWitnesses serves one such request. It gives up early enough for the client to get a definite response.
 func (rb *rollbackDetector) hearWitnesses(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, rb.cfg.Wait/2)
+	ctx, cancel := context.WithTimeout(ctx, rb.Cfg.Wait/2)
 	defer cancel()
 	for !rb.witnesses.isSettled() || len(rb.witnesses.turn) > 0 || rb.examineGreeting(ctx) != nil {
 		rb.polling.Do(func() { go rb.pollWitnesses() })
-		if pause(ctx) != nil {
+		if core.Pause(ctx) != nil {
 			return false
 		}
 	}
@@ -42,9 +43,9 @@ func (rb *rollbackDetector) hearWitnesses(ctx context.Context) bool {
 // pollWitnesses ends the wait early if this is an ordinary failover, or once all witnesses have been heard.
 func (rb *rollbackDetector) pollWitnesses() {
 	for !rb.witnesses.isSettled() {
-		if rb.cluster.tenure() != nil && (rb.state.Level() < command.LevelFleets || rb.maySettle()) {
+		if rb.cluster.Tenure() != nil && (rb.state.Level() < command.LevelFleets || rb.maySettle()) {
 			rb.witnesses.settled.Store(true)
-		} else if !retry.Sleep(rb.ctx, witnessPoll) {
+		} else if !retry.Sleep(rb.Ctx, witnessPoll) {
 			return
 		}
 	}
@@ -59,11 +60,11 @@ func (rb *rollbackDetector) maySettle() bool {
 }
 
 func (rb *rollbackDetector) anotherVoterIsSettled() bool {
-	ctx, cancel := context.WithTimeout(rb.ctx, witnessPoll)
+	ctx, cancel := context.WithTimeout(rb.Ctx, witnessPoll)
 	defer cancel()
-	others, _ := rb.cluster.voters()
-	settled := fanOut(others, func(id string) bool {
-		p, err := askMember[pong](ctx, rb.transport, id, methodPing, inquiry{})
+	others, _ := rb.cluster.Voters()
+	settled := core.FanOut(others, func(id string) bool {
+		p, err := core.AskMember[core.Pong](ctx, rb.transport, id, core.MethodPing, core.Inquiry{})
 		return err == nil && p.Settled
 	})
 	return slices.ContainsFunc(others, func(string) bool { return <-settled })
@@ -71,17 +72,17 @@ func (rb *rollbackDetector) anotherVoterIsSettled() bool {
 
 func (rb *rollbackDetector) heardMembersAndJournals() bool {
 	for _, m := range rb.state.Members() {
-		if _, heard := rb.reports.get(m.ID); !heard && !rb.cluster.IsVoter(m.ID) {
+		if _, heard := rb.reports.Get(m.ID); !heard && !rb.cluster.IsVoter(m.ID) {
 			return false
 		}
 	}
 	// A position is recorded only if it is in this node's history.
-	journals, err := rb.journals.listJournals(rb.ctx, struct{}{})
+	journals, err := rb.journals.listJournals(rb.Ctx, struct{}{})
 	return err == nil && !slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Durable.Revision == 0 })
 }
 
 func (rb *rollbackDetector) heardEdges(edges []storedEdge) bool {
-	reports, err := rb.survey.collect(rb.ctx, "*")
+	reports, err := rb.survey.collect(rb.Ctx, "*")
 	return err == nil && !slices.ContainsFunc(edges, func(e storedEdge) bool { return !reports.of(e.EdgeRecord).Connected() })
 }
 
@@ -92,13 +93,13 @@ type unheardWatch struct {
 	names []string
 }
 
-// unheardJournals returns the journals without which the leader grants locks. A dead backup must not stop locks
+// UnheardJournals returns the journals without which the leader grants locks. A dead backup must not stop locks
 // after a power cut, so only the operator can tell whether that is safe. A later jump settles the question.
-func (rb *rollbackDetector) unheardJournals(clock *clusterTime, w *unheardWatch) []string {
+func (rb *rollbackDetector) unheardJournals(clock *core.ClusterTime, w *unheardWatch) []string {
 	if w.begun && (len(w.names) == 0 || w.jump != rb.state.LastJump()) {
 		return nil
 	}
-	journals, err := rb.journals.listJournals(rb.ctx, struct{}{})
+	journals, err := rb.journals.listJournals(rb.Ctx, struct{}{})
 	if err != nil {
 		return nil
 	}
@@ -109,7 +110,7 @@ func (rb *rollbackDetector) unheardJournals(clock *clusterTime, w *unheardWatch)
 		}
 	}
 	*w = unheardWatch{begun: true, jump: rb.state.LastJump(), names: names}
-	if time.Duration(clock.now()-clock.base) < witnessWait || clock.knownLockPause() > 0 || rb.state.Level() < command.LevelFleets {
+	if time.Duration(clock.Now()-clock.Base) < witnessWait || clock.KnownLockPause() > 0 || rb.state.Level() < command.LevelFleets {
 		return nil
 	}
 	return names

@@ -1,5 +1,7 @@
 package node
 
+import "github.com/holdfast-db/holdfast/node/internal/core"
+
 // serviceLayer holds the components of this package, and those of all layers below it.
 type serviceLayer struct {
 	rollbackLayer
@@ -12,26 +14,26 @@ type serviceLayer struct {
 }
 
 // Assemble builds the components and connects them.
-func (l *serviceLayer) Assemble(e *env, p Parts, up Callbacks) {
+func (l *serviceLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.rollbackLayer.Assemble(e, p, up)
 	l.sessions = sessions{
-		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &l.cluster, guard: &l.guard,
-		reads: &l.reads, gate: &l.gate, authorizer: &l.authorizer, router: &l.router, handovers: make(chan string, 1),
+		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &l.Cluster, guard: &l.guard,
+		reads: &l.reads, gate: &l.gate, authorizer: &l.authorizer, router: &l.Router, handovers: make(chan string, 1),
 	}
 	l.sessions.timers = l.sessions.newSessionTimers()
-	l.expirer = expirer{env: e, state: p.State, cluster: &l.cluster, raftLog: l.raft.raftLog, gate: &l.gate}
+	l.expirer = expirer{Env: e, state: p.State, cluster: &l.Cluster, raftLog: l.Raft.RaftLog, gate: &l.gate}
 	l.restorer = restorer{
-		env: e, state: p.State, cluster: &l.cluster, router: &l.router, disk: &l.disk, writes: &l.writes,
+		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, disk: &l.disk, writes: &l.writes,
 		handover: &l.handover, journals: &l.journals, reads: &l.reads,
 	}
 	l.compactor = compactor{
-		env: e, state: p.State, group: l.group, deletes: &l.gate.deletes, cluster: &l.cluster, reports: &l.reports,
+		Env: e, state: p.State, group: l.Group, deletes: &l.gate.deletes, cluster: &l.Cluster, reports: &l.Reports,
 		guard: &l.guard, gate: &l.gate, journals: &l.journals, disk: &l.disk, restorer: &l.restorer,
 	}
-	l.acks = journalAcks{env: e, router: &l.router, tracker: &l.journals, writes: &l.writes, rollbacks: &l.rollbacks}
+	l.acks = journalAcks{Env: e, router: &l.Router, tracker: &l.journals, writes: &l.writes, rollbacks: &l.rollbacks}
 	l.leadership = leaderLoop{
-		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.group, cluster: &l.cluster,
-		reports: &l.reports, verifier: &l.verifier, reads: &l.reads, raft: &l.raft, handover: &l.handover,
+		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
+		reports: &l.Reports, verifier: &l.verifier, reads: &l.reads, raft: &l.Raft, handover: &l.handover,
 		timers: l.sessions.timers, expirer: &l.expirer, pilots: &l.pilots,
 	}
 }

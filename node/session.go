@@ -7,17 +7,18 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
 // sessions renews and expires sessions, advances the queues of locks, and tracks the clients that
 // wait for locks.
 type sessions struct {
-	*env
-	state     StateReader
-	fsm       FSM
-	transport monitoredCaller
-	cluster   *clusterView
+	*core.Env
+	state     core.StateReader
+	fsm       core.FSM
+	transport core.MonitoredCaller
+	cluster   *core.ClusterView
 	guard     interface{ View() (command.View, error) }
 	reads     interface {
 		proveLeadership(ctx context.Context, lease bool) (leadershipProof, error)
@@ -32,7 +33,7 @@ type sessions struct {
 	authorizer interface {
 		authorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) error
 	}
-	router *router
+	router *core.Router
 
 	timers      *sessiontimer.Timers
 	lockWaiters WaiterList
@@ -43,13 +44,13 @@ type sessions struct {
 func (ss *sessions) newSessionTimers() *sessiontimer.Timers {
 	return sessiontimer.New(sessiontimer.Config{
 		Now: func() time.Duration {
-			now, _ := ss.cluster.stamp()
+			now, _ := ss.cluster.Stamp()
 			return time.Duration(now)
 		},
 		CanStore: func() bool { return ss.state.Level() >= command.LevelFleets },
 		Stored:   ss.state.SessionDeadline,
 		Store: func(term uint64, deadlines []command.SessionDeadline) error {
-			return ss.gate.setSessionDeadlines(ss.ctx, term, deadlines...)
+			return ss.gate.setSessionDeadlines(ss.Ctx, term, deadlines...)
 		},
 		Sessions: func(fn func(command.Session) bool) error {
 			view, err := ss.state.View()
@@ -78,21 +79,21 @@ func (ss *sessions) newSessionTimers() *sessiontimer.Timers {
 // RenewSession implements [Node.RenewSession].
 func (ss *sessions) RenewSession(ctx context.Context, id string) (command.Session, error) {
 	var session command.Session
-	err := ss.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {
-		if leader == ss.id {
+	err := ss.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
+		if leader == ss.ID {
 			if command.EdgeIn(ctx) != nil { // only this node's own clients have passed its guard
-				if err := ss.authorizer.authorizeCall(ctx, ss.self(), methodRenew, []byte(id)); err != nil {
+				if err := ss.authorizer.authorizeCall(ctx, ss.Self(), core.MethodRenew, []byte(id)); err != nil {
 					return err
 				}
 			}
 			session, err = ss.renew(ctx, id)
 			return err
 		}
-		answer, err := ss.router.callMember(ctx, leader, methodRenew, []byte(id))
+		answer, err := ss.router.CallMember(ctx, leader, core.MethodRenew, []byte(id))
 		if err == nil {
 			session, err = decodeSession(answer)
 		}
-		return retryIfLost(err) // a renewal is idempotent
+		return core.RetryIfLost(err) // a renewal is idempotent
 	})
 	return session, err
 }
@@ -101,7 +102,7 @@ func (ss *sessions) RenewSession(ctx context.Context, id string) (command.Sessio
 func (ss *sessions) renew(ctx context.Context, id string) (command.Session, error) {
 	for {
 		term := ss.fsm.Term()
-		if !ss.cluster.leads(term) {
+		if !ss.cluster.Leads(term) {
 			return command.Session{}, command.ErrNotLeader
 		}
 		restoring := ss.gate.isRestoring()
@@ -173,7 +174,7 @@ func (ss *sessions) session(id string) (command.Session, error) {
 	return view.Session(id)
 }
 
-// renewed is the response of methodRenew.
+// renewed is the response of MethodRenew.
 type renewed struct {
 	Session        command.Session `json:"session"`
 	CreateRevision uint64          `json:"create_revision"`
@@ -181,7 +182,7 @@ type renewed struct {
 
 func (ss *sessions) answerRenew(ctx context.Context, id []byte) ([]byte, error) {
 	s, err := ss.renew(ctx, string(id))
-	return encodeResult(renewed{Session: s, CreateRevision: s.CreateRevision}, err)
+	return core.EncodeResult(renewed{Session: s, CreateRevision: s.CreateRevision}, err)
 }
 
 func decodeSession(b []byte) (command.Session, error) {
@@ -194,4 +195,4 @@ func decodeSession(b []byte) (command.Session, error) {
 }
 
 // run expires sessions while this node leads, until the node stops.
-func (ss *sessions) run() { ss.timers.Run(ss.ctx.Done()) }
+func (ss *sessions) run() { ss.timers.Run(ss.Ctx.Done()) }

@@ -13,8 +13,8 @@ const advanceRetry = 100 * time.Millisecond
 // runQueues advances the queues of locks at their deadlines while this node leads, until the node
 // stops. The deadlines are replicated, so a new leader continues where the last one stopped.
 func (ss *sessions) runQueues() {
-	for ss.ctx.Err() == nil {
-		leadership := ss.cluster.changes()
+	for ss.Ctx.Err() == nil {
+		leadership := ss.cluster.Changes()
 		changed, stop := ss.state.Watch(command.Target{Kind: command.TargetLockDeadlines})
 		var due <-chan time.Time
 		if wait, ok := ss.advanceQueues(); ok {
@@ -26,7 +26,7 @@ func (ss *sessions) runQueues() {
 		case <-due:
 		case node := <-ss.handovers:
 			ss.announceHandover(node)
-		case <-ss.ctx.Done():
+		case <-ss.Ctx.Done():
 		}
 		stop()
 	}
@@ -35,13 +35,13 @@ func (ss *sessions) runQueues() {
 // advanceQueues proposes command.AdvanceLocks if a deadline has passed. It returns the time after
 // which it must be called again, or false if this node does not lead or there is no deadline.
 func (ss *sessions) advanceQueues() (wait time.Duration, ok bool) {
-	clock := ss.cluster.tenure()
+	clock := ss.cluster.Tenure()
 	if clock == nil {
 		return 0, false
 	}
 	deadline, ok, err := ss.state.NextLockDeadline()
 	if err == nil && ok {
-		if wait = time.Duration(deadline - clock.now()); wait > 0 {
+		if wait = time.Duration(deadline - clock.Now()); wait > 0 {
 			wait = max(wait, time.Millisecond) // avoid a busy loop while the cluster time is stopped
 		} else if err = ss.gate.submitOwn(&command.AdvanceLocks{}); err == nil {
 			wake.TrySend(ss.handovers, "") // after a failure, this would cut advanceRetry short
@@ -58,7 +58,7 @@ func (ss *sessions) advanceQueues() (wait time.Duration, ok bool) {
 // just forwarded the release.
 func (ss *sessions) observeHandovers(results []command.Result) {
 	for i := range results {
-		if h := results[i].Handover; h != nil && h.To != h.From && h.To != ss.cfg.Self.Name && ss.cluster.tenure() != nil {
+		if h := results[i].Handover; h != nil && h.To != h.From && h.To != ss.Cfg.Self.Name && ss.cluster.Tenure() != nil {
 			wake.TrySend(ss.handovers, h.To)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 const (
@@ -87,14 +88,14 @@ func (ws *WaiterList) List(now time.Duration) command.Waiters {
 
 // NoteWaiter implements [Node.NoteWaiter].
 func (ss *sessions) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
-	w.Node = ss.cfg.Self.Name
-	return ss.lockWaiters.Note(key, w, ss.cfg.Clock.Steady)
+	w.Node = ss.Cfg.Self.Name
+	return ss.lockWaiters.Note(key, w, ss.Cfg.Clock.Steady)
 }
 
 // Waiters implements [Node.Waiters].
 func (ss *sessions) Waiters(ctx context.Context) command.Waiters {
 	var all command.Waiters
-	if !ss.router.askLeaderBriefly(ctx, methodAllWaiters, &all) {
+	if !ss.router.AskLeaderBriefly(ctx, core.MethodAllWaiters, &all) {
 		all = ss.gatherWaiters(ctx)
 	}
 	for _, of := range all.ByKey {
@@ -108,21 +109,21 @@ func (ss *sessions) Waiters(ctx context.Context) command.Waiters {
 // gatherWaiters returns this node's waiters. On the leader, it adds the waiters of all members that
 // are not paused.
 func (ss *sessions) gatherWaiters(ctx context.Context) command.Waiters {
-	all := ss.lockWaiters.List(ss.cfg.Clock.Steady())
-	if ss.cluster.leaderID() != ss.id {
+	all := ss.lockWaiters.List(ss.Cfg.Clock.Steady())
+	if ss.cluster.LeaderID() != ss.ID {
 		all.Partial = true
 		return all
 	}
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+ss.transport.RoundTrip(""))
+	ctx, cancel := context.WithTimeout(ctx, core.SurveyTimeout+ss.transport.RoundTrip(""))
 	defer cancel()
-	servers := ss.cluster.servers()
+	servers := ss.cluster.Servers()
 	answers := make([]command.Waiters, len(servers))
 	var asking sync.WaitGroup
 	for i, s := range servers {
-		if id := string(s.ID); id != ss.id && !ss.transport.Link(id).Paused {
+		if id := string(s.ID); id != ss.ID && !ss.transport.Link(id).Paused {
 			asking.Go(func() {
 				var err error
-				if answers[i], err = askMember[command.Waiters](ctx, ss.transport, id, methodWaiters, nil); err != nil {
+				if answers[i], err = core.AskMember[command.Waiters](ctx, ss.transport, id, core.MethodWaiters, nil); err != nil {
 					answers[i].Partial = true
 				}
 			})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Two sites must not be promoted at the same time, even if each plan was valid when it was made. So
@@ -39,9 +40,9 @@ func (pm *promotion) answerClaim(c claim) error {
 	pm.claimed.mu.Lock()
 	defer pm.claimed.mu.Unlock()
 	if stored := pm.identity.Claim(); pm.claimed.by.Seed == "" && stored.Seed != "" { // this node has restarted
-		pm.claimed.by, pm.claimed.until = stored, pm.cfg.Clock.Steady()+min(stored.Until.Sub(pm.cfg.Clock.Wall()), claimTTL)
+		pm.claimed.by, pm.claimed.until = stored, pm.Cfg.Clock.Steady()+min(stored.Until.Sub(pm.Cfg.Clock.Wall()), claimTTL)
 	}
-	held, now := pm.claimed.by, pm.cfg.Clock.Steady()
+	held, now := pm.claimed.by, pm.Cfg.Clock.Steady()
 	switch mine := held.Seed == c.Seed; {
 	case c.Release && mine:
 		pm.claimed.until = 0
@@ -51,9 +52,9 @@ func (pm *promotion) answerClaim(c claim) error {
 		return command.ErrPlanChanged.With("another promotion, of site %s, is in progress", held.Site)
 	default:
 		pm.claimed.by, pm.claimed.until = c.EpochClaim, now+claimTTL
-		c.Until = pm.cfg.Clock.Wall().Add(claimTTL)
+		c.Until = pm.Cfg.Clock.Wall().Add(claimTTL)
 	}
-	if c.Seed == pm.id { // a restart either abandons this node's own promotion, or completes it
+	if c.Seed == pm.ID { // a restart either abandons this node's own promotion, or completes it
 		return nil
 	}
 	return pm.identity.SetClaim(c.EpochClaim)
@@ -62,7 +63,7 @@ func (pm *promotion) answerClaim(c claim) error {
 // claimEpoch claims the epoch of p for this node. It ignores members that do not respond, or whose
 // version does not support claims.
 func (pm *promotion) claimEpoch(p command.Promotion) error {
-	c := claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.id, Site: pm.cfg.Self.Site}}
+	c := claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.ID, Site: pm.Cfg.Self.Site}}
 	err := pm.answerClaim(c)
 	if err == nil {
 		err = pm.sendClaim(c)
@@ -75,7 +76,7 @@ func (pm *promotion) claimEpoch(p command.Promotion) error {
 
 // releaseEpoch releases the claims that claimEpoch was granted.
 func (pm *promotion) releaseEpoch(p command.Promotion) {
-	c := claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.id}, Release: true}
+	c := claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.ID}, Release: true}
 	_ = pm.answerClaim(c) // a release cannot fail
 	_ = pm.sendClaim(c)   // a claim that is not released expires
 }
@@ -83,15 +84,15 @@ func (pm *promotion) releaseEpoch(p command.Promotion) {
 // sendClaim sends c to all other members concurrently. It returns command.ErrPlanChanged if any of
 // them rejects the claim.
 func (pm *promotion) sendClaim(c claim) error {
-	ctx, cancel := context.WithTimeout(pm.ctx, anySiteTimeout(pm.transport, reachTimeout))
+	ctx, cancel := context.WithTimeout(pm.Ctx, core.AnySiteTimeout(pm.transport, reachTimeout))
 	defer cancel()
-	_, members, err := pm.cluster.clusterTable()
+	_, members, err := pm.cluster.ClusterTable()
 	if err != nil {
 		return err
 	}
-	answers := fanOut(members, func(m command.Member) (err error) {
-		if m.ID != pm.id {
-			_, err = pm.transport.Call(ctx, m.ID, methodClaim, bytesutil.MustJSON(c))
+	answers := core.FanOut(members, func(m command.Member) (err error) {
+		if m.ID != pm.ID {
+			_, err = pm.transport.Call(ctx, m.ID, core.MethodClaim, bytesutil.MustJSON(c))
 		}
 		return err
 	})

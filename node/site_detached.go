@@ -8,50 +8,51 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A read-only learner is detached once it has heard of a promotion: it cannot enter the new epoch until
 // it has a new copy of the data or a working disk. Its indexes mean nothing in that epoch, so the new
 // leader must never prove its freshness or give it a read index. That leader is therefore kept out of
-// clusterView, and gets only the learner's status and the writes that withDetachedWrite selects.
+// ClusterView, and gets only the learner's status and the writes that WithDetachedWrite selects.
 
 // detachedTimeout limits one report of a detached learner.
 const detachedTimeout = 2 * time.Second
 
 func (fc *fence) isDetached() bool {
-	return fc.readOnly != nil && fc.facts.fencedOff() != nil && len(fc.newHomeAddresses()) > 0
+	return fc.ReadOnly != nil && fc.Facts.FencedOff() != nil && len(fc.newHomeAddresses()) > 0
 }
 
 // reportDetached replaces the freshness probe of a detached learner. It finds the new leader, and sends it
 // the parts of r that hold in any epoch. It returns the reason why there is no freshness proof.
-func (fc *fence) reportDetached(ctx context.Context, r Report) error {
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(fc.transport, detachedTimeout))
+func (fc *fence) reportDetached(ctx context.Context, r core.Report) error {
+	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(fc.transport, detachedTimeout))
 	defer cancel()
-	req := bytesutil.MustJSON(inquiry{Detached: &Report{
+	req := bytesutil.MustJSON(core.Inquiry{Detached: &core.Report{
 		StalenessMS: r.StalenessMS, Disk: r.Disk, FreeMiB: r.FreeMiB, Problem: r.Problem, Degraded: "it cannot follow the new home site yet",
 	}})
 	addr := ""
-	if l := fc.facts.newLeader.Load(); l != nil {
-		addr = l.addr
+	if l := fc.Facts.NewLeader.Load(); l != nil {
+		addr = l.Addr
 	} else if all := fc.newHomeAddresses(); len(all) > 0 {
 		addr = all[fc.reportTurn.Add(1)%uint64(len(all))]
 	}
-	var p pong
-	if b, err := fc.transport.CallNewestEpoch(ctx, addr, methodPing, req); err != nil || json.Unmarshal(b, &p) != nil || p.LeaderAddr == "" {
-		fc.facts.newLeader.Store(nil)
+	var p core.Pong
+	if b, err := fc.transport.CallNewestEpoch(ctx, addr, core.MethodPing, req); err != nil || json.Unmarshal(b, &p) != nil || p.LeaderAddr == "" {
+		fc.Facts.NewLeader.Store(nil)
 	} else {
-		fc.facts.newLeader.Store(&newLeader{leaderInTerm{p.Leader, p.Term}, p.LeaderAddr})
+		fc.Facts.NewLeader.Store(&core.NewLeader{LeaderInTerm: core.LeaderInTerm{ID: p.Leader, Term: p.Term}, Addr: p.LeaderAddr})
 	}
-	return fc.facts.fencedOff()
+	return fc.Facts.FencedOff()
 }
 
 // newHomeAddresses returns where a learner may reach a promoted site that it cannot follow, because it
 // is fenced or read-only. It omits the members at other sites, which must not decide about tokens.
 func (fc *fence) newHomeAddresses() []string {
-	if fc.cfg.Self.Role != command.RoleLearner || fc.readOnly == nil && fc.facts.fencedOff() == nil {
+	if fc.Cfg.Self.Role != command.RoleLearner || fc.ReadOnly == nil && fc.Facts.FencedOff() == nil {
 		return nil
 	}
-	cluster, members, err := fc.cluster.clusterTable()
+	cluster, members, err := fc.cluster.ClusterTable()
 	if err != nil {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A new epoch begins when a site is promoted to replace a lost home site. No quorum is left to
@@ -34,13 +35,13 @@ func (pm *promotion) enterEpoch(ctx context.Context) error {
 		return pm.fence.followEpoch(ctx)
 	case !p.Sealed:
 		if err := pm.catchUpWith(ctx, *p); err != nil {
-			pm.log.Error("abandoning the promotion: cannot fetch the latest data from the most up-to-date member", "from", p.Source, "error", err)
+			pm.Log.Error("abandoning the promotion: cannot fetch the latest data from the most up-to-date member", "from", p.Source, "error", err)
 			return pm.identity.SetPromotion(nil)
 		}
 		if err := pm.sealPromotion(*p); err != nil {
 			return err
 		}
-		return &Restart{Reason: "this node has fetched the latest data for the new home site"}
+		return &core.Restart{Reason: "this node has fetched the latest data for the new home site"}
 	default:
 		return pm.becomeHome(ctx, *p)
 	}
@@ -61,15 +62,15 @@ func (pm *promotion) sealPromotion(p command.Promotion) error {
 // any point. If the seed was down for a while, and finds that another site has been promoted in the
 // meantime, it abandons its own promotion.
 func (pm *promotion) becomeHome(ctx context.Context, p command.Promotion) error {
-	if cluster, members, err := pm.cluster.clusterTable(); err != nil {
+	if cluster, members, err := pm.cluster.ClusterTable(); err != nil {
 		return err
 	} else if cluster.Epoch < p.Epoch {
 		if pm.isSuperseded(ctx, members) {
-			pm.log.Error("abandoning the promotion: another site was promoted first", "epoch", p.Epoch)
+			pm.Log.Error("abandoning the promotion: another site was promoted first", "epoch", p.Epoch)
 			if err := pm.identity.SetPromotion(nil); err != nil {
 				return err
 			}
-			return &Restart{Reason: "another site was promoted first"}
+			return &core.Restart{Reason: "another site was promoted first"}
 		}
 		if err := pm.beginEpoch(ctx, p); err != nil {
 			return fmt.Errorf("begin epoch %d: %w", p.Epoch, err)
@@ -92,19 +93,19 @@ func (pm *promotion) becomeHome(ctx context.Context, p command.Promotion) error 
 	if err := pm.identity.EnterEpoch(p.Epoch, true); err != nil {
 		return err
 	}
-	pm.log.Warn("promotion complete: this node is the seed of the new home site", "site", pm.cfg.Self.Site, "epoch", p.Epoch, "revision", pm.state.Revision())
+	pm.Log.Warn("promotion complete: this node is the seed of the new home site", "site", pm.Cfg.Self.Site, "epoch", p.Epoch, "revision", pm.state.Revision())
 	return nil
 }
 
 // isSuperseded reports whether any reachable member is in a later epoch than this node.
 func (pm *promotion) isSuperseded(ctx context.Context, members []command.Member) bool {
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(pm.transport, reachTimeout))
+	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(pm.transport, reachTimeout))
 	defer cancel()
-	later := fanOut(members, func(m command.Member) bool {
-		if m.ID == pm.id {
+	later := core.FanOut(members, func(m command.Member) bool {
+		if m.ID == pm.ID {
 			return false
 		}
-		_, err := pm.transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
+		_, err := pm.transport.CallAddr(ctx, m.RaftAddr, core.MethodPing, nil)
 		var refusal interface{ OfPeer() bool }
 		refused := errors.As(err, &refusal) && !refusal.OfPeer()
 		// A learner's report of a later epoch is unconfirmed, but accept it anyway. Abandoning the
@@ -143,10 +144,10 @@ func (pm *promotion) beginEpoch(ctx context.Context, p command.Promotion) error 
 	defer cancel()
 	return pm.state.BeginEpoch(ctx, command.EpochStart{
 		Fork: command.Fork{
-			Epoch: p.Epoch, Site: pm.cfg.Self.Site, Index: index, Term: term, Committed: p.Committed, At: pm.cfg.Clock.Wall().UTC(),
+			Epoch: p.Epoch, Site: pm.Cfg.Self.Site, Index: index, Term: term, Committed: p.Committed, At: pm.Cfg.Clock.Wall().UTC(),
 			EarlierTerms: pm.localLog.earlierTerms(p.Applied, entry{index, term}),
 		},
-		Term: highest + 1, Voter: pm.id, PauseLocks: p.PauseLocks,
+		Term: highest + 1, Voter: pm.ID, PauseLocks: p.PauseLocks,
 	})
 }
 
@@ -168,7 +169,7 @@ func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error
 		if errors.Is(err, command.ErrStaleEpoch) || errors.Is(err, errSourceConflicts) {
 			return err // a retry cannot help if the source has followed another promotion, or has another log
 		}
-		pm.log.Warn("cannot fetch the latest data from the most up-to-date member; retrying", "from", p.Source, "error", err)
+		pm.Log.Warn("cannot fetch the latest data from the most up-to-date member; retrying", "from", p.Source, "error", err)
 		if !retry.Sleep(ctx, time.Second) {
 			return err
 		}
@@ -187,7 +188,7 @@ func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
 	if err != nil {
 		return err
 	}
-	page, err := ask[tailPage](ctx, pm.transport, p.SourceAddr, methodTail, committedTail{From: holds + 1})
+	page, err := core.Ask[tailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, committedTail{From: holds + 1})
 	if err != nil {
 		return err
 	}
@@ -201,7 +202,7 @@ func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
 		if holds, err = pm.localLog.lastHeldIndex(); err != nil {
 			return err
 		}
-		if page, err = ask[tailPage](ctx, pm.transport, p.SourceAddr, methodTail, committedTail{From: holds + 1}); err != nil {
+		if page, err = core.Ask[tailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, committedTail{From: holds + 1}); err != nil {
 			return err
 		}
 	}
@@ -220,7 +221,7 @@ func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
 			return err
 		}
 		if next = page.Entries[len(page.Entries)-1].Index + 1; next <= p.Index {
-			if page, err = ask[tailPage](ctx, pm.transport, p.SourceAddr, methodTail, committedTail{From: next}); err != nil {
+			if page, err = core.Ask[tailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, committedTail{From: next}); err != nil {
 				return err
 			}
 		}
@@ -237,7 +238,7 @@ func (pm *promotion) checkSource(ctx context.Context, p command.Promotion) error
 	if err != nil {
 		return err
 	}
-	page, err := ask[tailPage](ctx, pm.transport, p.SourceAddr, methodTail, committedTail{From: end.index})
+	page, err := core.Ask[tailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, committedTail{From: end.index})
 	if err == nil && (p.Index < end.index || len(page.Entries) > 0 && page.Entries[0].Term != end.term) {
 		return errSourceConflicts
 	}

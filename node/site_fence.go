@@ -13,18 +13,19 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // fence stops this node's participation in Raft when a later epoch has begun or its data directory
 // is outdated.
 type fence struct {
-	*env
-	state     StateReader
+	*core.Env
+	state     core.StateReader
 	logStore  raft.LogStore
-	identity  Identity
-	transport Caller
-	cluster   *clusterView
-	raft      interface{ shutdownRaft() error }
+	identity  core.Identity
+	transport core.Caller
+	cluster   *core.ClusterView
+	raft      interface{ ShutdownRaft() error }
 	localLog  interface {
 		dropLog(ctx context.Context) error
 		lastHeld() (index, term uint64, err error)
@@ -55,16 +56,16 @@ func (fc *fence) knownForks() []command.Fork {
 // epoch. A learner is marked as outdated, so that its owner replaces the replica as after a rollback. A
 // voter or spare of the old home site is fenced, even if it has been restarted as a learner.
 func (fc *fence) cannotFollow(fork command.Fork) error {
-	if m, listed := fc.cluster.member(fc.id); fc.cfg.Self.Role == command.RoleLearner && (!listed || !m.Role.MayVote()) {
+	if m, listed := fc.cluster.Member(fc.ID); fc.Cfg.Self.Role == command.RoleLearner && (!listed || !m.Role.MayVote()) {
 		why := fmt.Sprintf("%s was promoted to home site (epoch %d) without the latest writes of this learner", fork.Site, fork.Epoch)
-		if fc.readOnly != nil {
+		if fc.ReadOnly != nil {
 			return command.ErrNoLeader.With("%s, which must first fetch a new copy of the data", why)
 		}
 		return fc.recordOutdated(command.Outdated{Ahead: true, Why: why})
 	}
 	_, epoch := fc.identity.Cluster()
 	return command.ErrFenced.With("%s has been the home site since %s (epoch %d); %s is still in epoch %d and has writes that the new home site never received",
-		fork.Site, fork.At.Format(time.RFC3339), fork.Epoch, fc.cfg.Self.Name, epoch)
+		fork.Site, fork.At.Format(time.RFC3339), fork.Epoch, fc.Cfg.Self.Name, epoch)
 }
 
 // mayFollow reports whether each promotion after epoch has kept all acknowledged writes of this node, whose
@@ -75,9 +76,9 @@ func (fc *fence) mayFollow(forks []command.Fork, epoch uint64, last entry) bool 
 	})
 }
 
-// lastEntry returns the last entry on this node's disk.
+// LastEntry returns the last entry on this node's disk.
 func (fc *fence) lastEntry() (entry, error) {
-	if ro := fc.readOnly; ro != nil && len(ro.Unapplied) > 0 {
+	if ro := fc.ReadOnly; ro != nil && len(ro.Unapplied) > 0 {
 		last := ro.Unapplied[len(ro.Unapplied)-1]
 		return entry{last.Index, last.Term}, nil
 	}
@@ -94,11 +95,11 @@ func (fc *fence) Newer(forks []command.Fork) {
 	if !later {
 		return
 	}
-	if fc.cfg.Self.Role == command.RoleLearner {
+	if fc.Cfg.Self.Role == command.RoleLearner {
 		heard := command.AllForks(fc.heardForks(), forks)
 		fc.heard.Store(&heard)
 	}
-	if why := fc.facts.fencedOff(); why != nil {
+	if why := fc.Facts.FencedOff(); why != nil {
 		known := fc.identity.Forks()
 		if all := command.AllForks(known, forks); len(all) > len(known) && errors.Is(why, command.ErrFenced) {
 			_ = fc.identity.SetForks(all) // reportLoss needs the newest epoch, and its next handshake retries this
@@ -106,16 +107,16 @@ func (fc *fence) Newer(forks []command.Fork) {
 		return
 	}
 	// Reject writes before waiting for the disk.
-	fc.facts.fenced.Store(new(error(command.ErrStopping.With("it is switching to epoch %d, in which %s is the home site", fork.Epoch, fork.Site))))
+	fc.Facts.Fenced.Store(new(error(command.ErrStopping.With("it is switching to epoch %d, in which %s is the home site", fork.Epoch, fork.Site))))
 	if err := fc.identity.SetForks(command.AllForks(forks, fc.identity.Forks())); err != nil {
-		fc.log.Error("cannot record that another site was promoted", "error", err)
+		fc.Log.Error("cannot record that another site was promoted", "error", err)
 	}
 	if last, err := fc.lastEntry(); err != nil || !fc.mayFollow(forks, epoch, last) {
-		fc.facts.fenced.Store(new(fc.cannotFollow(fork)))
-	} else if fc.readOnly != nil {
-		fc.facts.fenced.Store(new(error(command.ErrNoLeader.With("%s was promoted to home site (epoch %d), and this learner cannot follow it until its data directory is usable", fork.Site, fork.Epoch))))
+		fc.Facts.Fenced.Store(new(fc.cannotFollow(fork)))
+	} else if fc.ReadOnly != nil {
+		fc.Facts.Fenced.Store(new(error(command.ErrNoLeader.With("%s was promoted to home site (epoch %d), and this learner cannot follow it until its data directory is usable", fork.Site, fork.Epoch))))
 	}
-	fc.log.Warn("another site was promoted to home site", "site", fork.Site, "epoch", fork.Epoch, "own-epoch", epoch)
+	fc.Log.Warn("another site was promoted to home site", "site", fork.Site, "epoch", fork.Epoch, "own-epoch", epoch)
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send
 }
 
@@ -136,9 +137,9 @@ func (fc *fence) followEpoch(ctx context.Context) error {
 	if !fc.mayFollow(forks, epoch, last) {
 		why := fc.cannotFollow(fork)
 		if errors.Is(why, command.ErrAhead) {
-			return &Restart{Reason: "this node must rejoin the cluster as a new member", Err: why}
+			return &core.Restart{Reason: "this node must rejoin the cluster as a new member", Err: why}
 		}
-		fc.facts.fenced.Store(&why)
+		fc.Facts.Fenced.Store(&why)
 		fc.left <- struct{}{}
 		return nil
 	}
@@ -153,7 +154,7 @@ func (fc *fence) followEpoch(ctx context.Context) error {
 	if err := fc.identity.EnterEpoch(epoch, false); err != nil {
 		return err
 	}
-	fc.log.Warn("this node now follows the new home site", "site", fork.Site, "epoch", epoch)
+	fc.Log.Warn("this node now follows the new home site", "site", fork.Site, "epoch", epoch)
 	return nil
 }
 
@@ -165,7 +166,7 @@ func (fc *fence) fenceAfter(why error, decide func() error) error {
 	defer fc.mu.Unlock()
 	err := decide()
 	if err == nil {
-		fc.facts.fenced.Store(&why)
+		fc.Facts.Fenced.Store(&why)
 	}
 	return err
 }
@@ -175,7 +176,7 @@ func (fc *fence) fenceAfter(why error, decide func() error) error {
 // and a restart would not help it.
 func (fc *fence) markAhead(why string) error {
 	o := command.Outdated{Ahead: true, Why: why}
-	if fc.readOnly == nil {
+	if fc.ReadOnly == nil {
 		fc.markOutdated(o)
 	}
 	return o.Err()
@@ -186,10 +187,10 @@ func (fc *fence) markAhead(why string) error {
 func (fc *fence) markOutdated(o command.Outdated) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	if fc.facts.fenced.Load() != nil {
+	if fc.Facts.Fenced.Load() != nil {
 		return
 	}
-	fc.facts.fenced.Store(new(o.Err()))
+	fc.Facts.Fenced.Store(new(o.Err()))
 	_ = fc.recordOutdated(o)
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send
 }
@@ -200,7 +201,7 @@ func (fc *fence) halt(why, remedy string) {
 	defer fc.mu.Unlock()
 	reason := *command.ErrNotReady
 	reason.Detail, reason.Hint = why+"; "+remedy, ""
-	if fc.facts.fenced.CompareAndSwap(nil, new(error(&reason))) {
+	if fc.Facts.Fenced.CompareAndSwap(nil, new(error(&reason))) {
 		fc.left <- struct{}{} // never blocks: the channel has room for the only send
 	}
 }
@@ -208,7 +209,7 @@ func (fc *fence) halt(why, remedy string) {
 // recordOutdated stores o for the next start if the disk allows it, and returns o.Err().
 func (fc *fence) recordOutdated(o command.Outdated) error {
 	if err := fc.identity.SetOutdated(o); err != nil {
-		fc.log.Error("cannot record that the data directory is outdated", "error", err)
+		fc.Log.Error("cannot record that the data directory is outdated", "error", err)
 	}
 	return o.Err()
 }
@@ -228,19 +229,19 @@ func outdatedBy(err error) command.Outdated {
 func (fc *fence) run() {
 	select {
 	case <-fc.left:
-	case <-fc.ctx.Done():
+	case <-fc.Ctx.Done():
 		return
 	}
-	fc.cluster.notify()
+	fc.cluster.Notify()
 	if fc.endOutdated() {
 		return
 	}
-	if errors.Is(fc.facts.fencedOff(), command.ErrNotReady) { // see halt
+	if errors.Is(fc.Facts.FencedOff(), command.ErrNotReady) { // see halt
 		fc.fenceOff()
 		return
 	}
-	if !errors.Is(fc.facts.fencedOff(), command.ErrFenced) {
-		_ = fc.raft.shutdownRaft() // do not vote in the old epoch while stopping
+	if !errors.Is(fc.Facts.FencedOff(), command.ErrFenced) {
+		_ = fc.raft.ShutdownRaft() // do not vote in the old epoch while stopping
 		fc.Restart("another site was promoted, and this node is switching to its epoch")
 		return
 	}
@@ -253,14 +254,14 @@ func (fc *fence) run() {
 func (fc *fence) runReadOnly() {
 	select {
 	case <-fc.left:
-	case <-fc.ctx.Done():
+	case <-fc.Ctx.Done():
 		return
 	}
 	_, epoch := fc.identity.Cluster()
 	switch last, err := fc.lastEntry(); {
 	case err != nil || epoch == 0:
 	case fc.mayFollow(fc.knownForks(), epoch, last):
-		fc.facts.lossSettled.Store(true)
+		fc.Facts.LossSettled.Store(true)
 	default:
 		fc.reportAndAnnounce()
 	}
@@ -277,20 +278,20 @@ func (fc *fence) reportAndAnnounce() {
 // endOutdated shuts down Raft and requests a restart if this node's data directory is outdated. It
 // reports whether it did.
 func (fc *fence) endOutdated() bool {
-	err := fc.facts.fencedOff()
+	err := fc.Facts.FencedOff()
 	if !errors.Is(err, command.ErrWentBack) && !errors.Is(err, command.ErrAhead) {
 		return false
 	}
-	_ = fc.raft.shutdownRaft() // do not vote while stopping
+	_ = fc.raft.ShutdownRaft() // do not vote while stopping
 	fc.Fail(err, false)
-	fc.restart(&Restart{Reason: "this node must rejoin the cluster as a new member", Err: err})
+	fc.RestartFor(&core.Restart{Reason: "this node must rejoin the cluster as a new member", Err: err})
 	return true
 }
 
 // fenceOff marks this node as failed, and shuts down its Raft instance permanently.
 func (fc *fence) fenceOff() {
-	fc.Fail(fc.facts.fencedOff(), false)
-	_ = fc.raft.shutdownRaft() // Fail has already logged the reason
+	fc.Fail(fc.Facts.FencedOff(), false)
+	_ = fc.raft.ShutdownRaft() // Fail has already logged the reason
 }
 
 // announceRetryDelay is the delay between the rounds of announceFork, and the timeout of each of
@@ -300,26 +301,26 @@ const announceRetryDelay = time.Second
 // announceFork repeats the handshake with every known member until each has learned of the new
 // epoch. That way, one contact with the new home site fences all nodes of the old one.
 func (fc *fence) announceFork() {
-	_, members, err := fc.cluster.clusterTable()
+	_, members, err := fc.cluster.ClusterTable()
 	if err != nil {
-		fc.log.Warn("cannot tell the other members about the new home site", "error", err)
+		fc.Log.Warn("cannot tell the other members about the new home site", "error", err)
 		return
 	}
-	notified := map[string]bool{fc.id: true}
+	notified := map[string]bool{fc.ID: true}
 	for {
 		for _, m := range members {
 			if notified[m.ID] {
 				continue
 			}
 			fc.transport.Disconnect(m.ID) // only a new connection has a handshake
-			ctx, cancel := context.WithTimeout(fc.ctx, announceRetryDelay)
-			_, err := fc.transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
+			ctx, cancel := context.WithTimeout(fc.Ctx, announceRetryDelay)
+			_, err := fc.transport.CallAddr(ctx, m.RaftAddr, core.MethodPing, nil)
 			cancel()
 			var refused interface{ OfPeer() bool }
 			notified[m.ID] = err == nil || errors.As(err, &refused)
 		}
 		unreached := slices.ContainsFunc(members, func(m command.Member) bool { return !notified[m.ID] })
-		if !unreached || !retry.Sleep(fc.ctx, announceRetryDelay) {
+		if !unreached || !retry.Sleep(fc.Ctx, announceRetryDelay) {
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // maxReportDelay is the longest delay between the rounds of reportLoss. It is well below command.MinLockPause.
@@ -35,16 +36,16 @@ func (fc *fence) reportLoss() {
 		for _, addr := range fc.reportAddresses(newest.Site) {
 			err := fc.reportTo(addr, common)
 			if err == nil {
-				fc.facts.lossSettled.Store(true)
-				fc.log.Info("told the new home site of the revision and the locks in the lost writes")
+				fc.Facts.LossSettled.Store(true)
+				fc.Log.Info("told the new home site of the revision and the locks in the lost writes")
 				return
 			}
 			failures = errors.Join(failures, err)
 		}
 		if !logged {
-			fc.log.Warn(command.UnreportedLocks+"; retrying", "error", failures)
+			fc.Log.Warn(command.UnreportedLocks+"; retrying", "error", failures)
 		}
-		if !backoff.Wait(fc.ctx) {
+		if !backoff.Wait(fc.Ctx) {
 			return
 		}
 	}
@@ -60,21 +61,21 @@ func (fc *fence) reportAddresses(home string) []string {
 			rest = append(rest, m.RaftAddr)
 		}
 	}
-	return slices.DeleteFunc(slices.Concat(first, fc.cfg.Join, rest), func(addr string) bool { return addr == fc.cfg.Self.RaftAddr })
+	return slices.DeleteFunc(slices.Concat(first, fc.Cfg.Join, rest), func(addr string) bool { return addr == fc.Cfg.Self.RaftAddr })
 }
 
 // reportTo makes one attempt at addr. It only logs the errors of the local state, which a retry would not fix.
 func (fc *fence) reportTo(addr string, common uint64) (failed error) {
-	err := command.ReportLoss(fc.ctx, fc.state.View, fc.cfg.Self.Name, common, func(ctx context.Context, w command.Witness) error {
+	err := command.ReportLoss(fc.Ctx, fc.state.View, fc.Cfg.Self.Name, common, func(ctx context.Context, w command.Witness) error {
 		if w.Restrictions.Mode == "" && w.Records == nil {
 			w.Locks = append(w.Locks, fc.unappliedLocks()...)
 		}
-		_, err := fc.transport.CallNewestEpoch(ctx, addr, methodWitness, bytesutil.MustJSON(w))
+		_, err := fc.transport.CallNewestEpoch(ctx, addr, core.MethodWitness, bytesutil.MustJSON(w))
 		failed = errors.Join(failed, err)
 		return err
 	})
 	if failed == nil && err != nil {
-		fc.log.Warn(command.UnreportedLocks, "error", err)
+		fc.Log.Warn(command.UnreportedLocks, "error", err)
 	}
 	return failed
 }
@@ -95,7 +96,7 @@ func (fc *fence) unappliedLocks() (locks []command.WitnessedLock) {
 			continue
 		}
 		for _, c := range e.Commands {
-			for key, id := range acquiredLocks(c) {
+			for key, id := range core.AcquiredLocks(c) {
 				s, missing := v.Session(id)
 				locks = append(locks, command.WitnessedLock{
 					Key: []byte(key), Session: command.Session{ID: id, TTL: s.TTL, LockDelay: s.LockDelay}, Unknown: missing != nil, Revision: v.Revision() + 1,

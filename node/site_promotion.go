@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A promotion makes another site the home site, when no quorum is left to decide that through the
@@ -47,17 +48,17 @@ const restartGrace = 100 * time.Millisecond
 
 // promotion makes another site the home site.
 type promotion struct {
-	*env
+	*core.Env
 	state interface {
 		BeginEpoch(ctx context.Context, e command.EpochStart) error
 		Scrub() error
-		StateReader
+		core.StateReader
 	}
 	logStore  raft.LogStore
 	stable    raft.StableStore
-	identity  Identity
-	transport Caller
-	cluster   *clusterView
+	identity  core.Identity
+	transport core.Caller
+	cluster   *core.ClusterView
 	guard     interface{ stateError() error }
 	pauser    interface{ Paused() bool }
 	transfers interface {
@@ -90,7 +91,7 @@ func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 		return plan, err
 	}
 	if request.PauseLocks = confirm == plan.Confirm+command.ConfirmPauseLocks; request.PauseLocks {
-		_, members, err := pm.cluster.clusterTable()
+		_, members, err := pm.cluster.ClusterTable()
 		if err == nil {
 			err = checkPausesLocks(plan.Seed, members)
 		}
@@ -100,7 +101,7 @@ func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 	} else if confirm != plan.Confirm {
 		return plan, command.ErrPlanChanged.With("the current plan's confirmation is %s, but %s was given", plan.Confirm, confirm)
 	}
-	pm.log.Warn("promoting a site", "site", site, "seed", plan.Seed, "source", plan.Source, "revision", plan.Revision, "epoch", plan.Epoch)
+	pm.Log.Warn("promoting a site", "site", site, "seed", plan.Seed, "source", plan.Source, "revision", plan.Revision, "epoch", plan.Epoch)
 	if err := pm.sendPromotion(ctx, plan, request); err != nil {
 		if errors.Is(err, command.ErrNotReady) && retry.Sleep(ctx, reachTimeout) {
 			// The seed is still verifying its replica. The plan may have changed in the meantime.
@@ -126,10 +127,10 @@ func checkPausesLocks(seed string, members []command.Member) error {
 // sendPromotion asks the seed, which may be this node, to carry out the promotion.
 func (pm *promotion) sendPromotion(ctx context.Context, plan command.PromotionPlan, request command.Promotion) error {
 	seed := plan.Members[slices.IndexFunc(plan.Members, func(s command.Standing) bool { return s.Name == plan.Seed })]
-	if seed.ID == pm.id {
+	if seed.ID == pm.ID {
 		return pm.acceptPromotion(request)
 	}
-	_, err := pm.transport.Call(ctx, seed.ID, methodPromote, bytesutil.MustJSON(request))
+	_, err := pm.transport.Call(ctx, seed.ID, core.MethodPromote, bytesutil.MustJSON(request))
 	return err
 }
 
@@ -137,10 +138,10 @@ func (pm *promotion) sendPromotion(ctx context.Context, plan command.PromotionPl
 // It returns the plan to show to the operator, and the request to send to the seed.
 func (pm *promotion) planPromotion(ctx context.Context, site string, force bool) (command.PromotionPlan, command.Promotion, error) {
 	var request command.Promotion
-	if err := pm.facts.fencedOff(); err != nil {
+	if err := pm.Facts.FencedOff(); err != nil {
 		return command.PromotionPlan{}, request, err
 	}
-	cluster, members, err := pm.cluster.clusterTable()
+	cluster, members, err := pm.cluster.ClusterTable()
 	if err != nil {
 		return command.PromotionPlan{}, request, err
 	}
@@ -157,7 +158,7 @@ func (pm *promotion) planPromotion(ctx context.Context, site string, force bool)
 		return plan, request, pm.errNoMembers(site, members)
 	}
 	plan.Members = pm.promotionStatuses(ctx, members)
-	if err := pm.facts.fencedOff(); err != nil {
+	if err := pm.Facts.FencedOff(); err != nil {
 		return plan, request, err // a handshake has just revealed a later epoch
 	}
 	if err := checkHomeLost(&plan, force); err != nil {
@@ -165,8 +166,8 @@ func (pm *promotion) planPromotion(ctx context.Context, site string, force bool)
 	}
 	plan.WidenedEdges = pm.restrictedEdges(site)
 	request, err = chooseSeed(&plan)
-	if err == nil && pm.cfg.MayVote != nil && pm.cfg.MayVote() != nil { // the seed would reject a request from this node
-		err = command.ErrWrongCertificate.With("%s has a learner's certificate and cannot start a promotion: send the command to %s", pm.cfg.Self.Name, plan.Seed)
+	if err == nil && pm.Cfg.MayVote != nil && pm.Cfg.MayVote() != nil { // the seed would reject a request from this node
+		err = command.ErrWrongCertificate.With("%s has a learner's certificate and cannot start a promotion: send the command to %s", pm.Cfg.Self.Name, plan.Seed)
 	}
 	return plan, request, err
 }
@@ -214,12 +215,12 @@ func (pm *promotion) promotionStatuses(ctx context.Context, members []command.Me
 // promotionStatusOf queries one member. If the member does not respond, the result has Reachable
 // set to false.
 func (pm *promotion) promotionStatusOf(ctx context.Context, m command.Member) command.Standing {
-	if m.ID == pm.id {
+	if m.ID == pm.ID {
 		return pm.promotionStatus(ctx)
 	}
 	s := command.Standing{ID: m.ID, Name: m.Name, Site: m.Site, Address: m.RaftAddr, Role: m.Role}
 	s.Voter = pm.cluster.IsVoter(m.ID)
-	answer, err := pm.transport.Call(ctx, m.ID, methodPromotionStatus, nil)
+	answer, err := pm.transport.Call(ctx, m.ID, core.MethodPromotionStatus, nil)
 	var response command.Standing
 	if err != nil || json.Unmarshal(answer, &response) != nil || response.ID != m.ID {
 		return s
@@ -230,12 +231,12 @@ func (pm *promotion) promotionStatusOf(ctx context.Context, m command.Member) co
 // promotionStatus returns the position of this node's log, the voters that it can reach, and
 // whether it can take part in a promotion.
 func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
-	self := pm.cfg.Self
+	self := pm.Cfg.Self
 	s := command.Standing{
-		ID: pm.id, Name: self.Name, Site: self.Site, Address: self.RaftAddr, Role: self.Role, Reachable: true,
+		ID: pm.ID, Name: self.Name, Site: self.Site, Address: self.RaftAddr, Role: self.Role, Reachable: true,
 		Revision: pm.state.Revision(), Certified: pm.state.LastCertified(), CutOff: "never", HistoryFrom: pm.state.HistoryFrom(),
 	}
-	s.Voter = pm.cluster.IsVoter(pm.id)
+	s.Voter = pm.cluster.IsVoter(pm.ID)
 	if since, ok := pm.cluster.LastContact(); ok {
 		s.CutOff = since.Round(time.Millisecond).String()
 	}
@@ -244,7 +245,7 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 		s.Unfit = err.Error()
 	}
 	s.Reaches = pm.reaches(ctx)
-	s.MayOnlyLearn = pm.cfg.MayVote != nil && pm.cfg.MayVote() != nil
+	s.MayOnlyLearn = pm.Cfg.MayVote != nil && pm.Cfg.MayVote() != nil
 	switch unfit := pm.handover.Unfit(); {
 	case s.Unfit != "":
 	case unfit != nil:
@@ -253,8 +254,8 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 		s.Unfit = pm.guard.stateError().Error()
 	case len(pm.state.Damaged()) > 0:
 		s.Unfit = unfitCorrupt
-	case pm.cfg.CheckSeed != nil && pm.cfg.CheckSeed() != nil:
-		s.Unfit = pm.cfg.CheckSeed().Error()
+	case pm.Cfg.CheckSeed != nil && pm.Cfg.CheckSeed() != nil:
+		s.Unfit = pm.Cfg.CheckSeed().Error()
 	case pm.pauser.Paused():
 		s.Unfit = "it is paused"
 	case s.Certified.IsZero():
@@ -266,30 +267,30 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 // reaches returns the sorted names of the voters that respond to a ping from this node. It includes
 // the leader that Raft knows. A leader hint may be outdated, so its leader counts only if it responds.
 func (pm *promotion) reaches(ctx context.Context) (reached []string) {
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(pm.transport, reachTimeout))
+	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(pm.transport, reachTimeout))
 	defer cancel()
-	if _, _, err := pm.cluster.clusterTable(); err != nil {
+	if _, _, err := pm.cluster.ClusterTable(); err != nil {
 		return nil
 	}
-	voters, leader := pm.cluster.allVoters(), pm.cluster.leaderID()
-	if leader != "" && pm.cluster.hasLeaderHint() && !slices.Contains(voters, leader) {
+	voters, leader := pm.cluster.AllVoters(), pm.cluster.LeaderID()
+	if leader != "" && pm.cluster.HasLeaderHint() && !slices.Contains(voters, leader) {
 		voters = append(slices.Clip(voters), leader)
 	}
-	answers := fanOut(voters, func(id string) string {
-		if id != pm.id {
-			if _, err := pm.transport.Call(ctx, id, methodPing, nil); err != nil {
+	answers := core.FanOut(voters, func(id string) string {
+		if id != pm.ID {
+			if _, err := pm.transport.Call(ctx, id, core.MethodPing, nil); err != nil {
 				return ""
 			}
 		}
-		return pm.cluster.nameOf(id)
+		return pm.cluster.NameOf(id)
 	})
 	for range voters {
 		if name := <-answers; name != "" {
 			reached = append(reached, name)
 		}
 	}
-	if leader := pm.cluster.leaderID(); leader != "" && !pm.cluster.hasLeaderHint() && !slices.Contains(reached, pm.cluster.nameOf(leader)) {
-		reached = append(reached, pm.cluster.nameOf(leader))
+	if leader := pm.cluster.LeaderID(); leader != "" && !pm.cluster.HasLeaderHint() && !slices.Contains(reached, pm.cluster.NameOf(leader)) {
+		reached = append(reached, pm.cluster.NameOf(leader))
 	}
 	slices.Sort(reached)
 	return reached
@@ -398,15 +399,15 @@ func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error)
 // acceptPromotion makes this node the seed of a new home site. When it returns nil, the promotion
 // is durable. The node then restarts at once, and carries out the promotion during startup.
 func (pm *promotion) acceptPromotion(p command.Promotion) error {
-	if pm.cfg.MayVote != nil {
-		if err := pm.cfg.MayVote(); err != nil {
+	if pm.Cfg.MayVote != nil {
+		if err := pm.Cfg.MayVote(); err != nil {
 			return err
 		}
 	}
 	// All requests to this seed share one claim, so a duplicate that fails must not release it.
 	pm.accepting.Lock()
 	defer pm.accepting.Unlock()
-	if err := pm.facts.fencedOff(); err != nil {
+	if err := pm.Facts.FencedOff(); err != nil {
 		return err
 	}
 	if err := pm.verifySeed(); err != nil {
@@ -425,7 +426,7 @@ func (pm *promotion) acceptPromotion(p command.Promotion) error {
 // beginPromotion stores the promotion, stops this node's participation in the current epoch, and
 // schedules a restart.
 func (pm *promotion) beginPromotion(p command.Promotion) error {
-	why := command.ErrStopping.With("%s is becoming the home site", pm.cfg.Self.Site)
+	why := command.ErrStopping.With("%s is becoming the home site", pm.Cfg.Self.Site)
 	err := pm.fence.fenceAfter(why, func() error { return pm.storePromotion(p) })
 	if err == nil {
 		time.AfterFunc(restartGrace, func() { pm.Restart("this node is becoming the seed of the new home site") })
@@ -440,14 +441,14 @@ func (pm *promotion) storePromotion(p command.Promotion) error {
 	switch {
 	case err != nil:
 		return err
-	case pm.facts.fencedOff() != nil:
-		return pm.facts.fencedOff()
+	case pm.Facts.FencedOff() != nil:
+		return pm.Facts.FencedOff()
 	case p.Epoch != epoch+1:
-		return command.ErrPlanChanged.With("%s is in epoch %d, but the promotion is for epoch %d", pm.cfg.Self.Name, epoch, p.Epoch)
-	case pm.cluster.leaderID() != "":
-		return command.ErrHomeReachable.With("%s is still in contact with a leader", pm.cfg.Self.Name)
+		return command.ErrPlanChanged.With("%s is in epoch %d, but the promotion is for epoch %d", pm.Cfg.Self.Name, epoch, p.Epoch)
+	case pm.cluster.LeaderID() != "":
+		return command.ErrHomeReachable.With("%s is still in contact with a leader", pm.Cfg.Self.Name)
 	case p.Source == "" && (index != p.Index || term != p.Term):
-		return command.ErrPlanChanged.With("the log of %s ends at entry %d of term %d, but the plan expects entry %d of term %d", pm.cfg.Self.Name, index, term, p.Index, p.Term)
+		return command.ErrPlanChanged.With("the log of %s ends at entry %d of term %d, but the plan expects entry %d of term %d", pm.Cfg.Self.Name, index, term, p.Index, p.Term)
 	}
 	if p.Source == "" {
 		return pm.sealPromotion(p)

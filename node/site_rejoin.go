@@ -8,17 +8,18 @@ import (
 	"fmt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-func (pm *promotion) origins() origins {
+func (pm *promotion) origins() core.Origins {
 	id, epoch := pm.identity.Cluster()
-	return origins{ClusterID: id, Epoch: epoch, Forks: command.AllForks(pm.state.Forks(), pm.identity.Forks()), Outages: pm.state.Outages()}
+	return core.Origins{ClusterID: id, Epoch: epoch, Forks: command.AllForks(pm.state.Forks(), pm.identity.Forks()), Outages: pm.state.Outages()}
 }
 
 // FindForks asks the member at addr for its current epoch, and for the point at which each epoch
 // began. The transport must identify itself as a node that is not in any cluster yet. FindForks
 // returns command.ErrWrongCluster if the member is not in the cluster clusterID.
-func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []command.Fork, epoch uint64, err error) {
+func FindForks(ctx context.Context, t core.Caller, addr, clusterID string) (forks []command.Fork, epoch uint64, err error) {
 	o, err := originsAt(ctx, t, addr)
 	if err != nil {
 		return nil, 0, err
@@ -30,13 +31,13 @@ func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []c
 }
 
 // FindOutages asks the member at addr for the outages that it knows.
-func FindOutages(ctx context.Context, t Caller, addr string) (command.Outages, error) {
+func FindOutages(ctx context.Context, t core.Caller, addr string) (command.Outages, error) {
 	o, err := originsAt(ctx, t, addr)
 	return o.Outages, err
 }
 
-func originsAt(ctx context.Context, t Caller, addr string) (o origins, _ error) {
-	b, err := t.CallAddr(ctx, addr, methodOrigins, nil)
+func originsAt(ctx context.Context, t core.Caller, addr string) (o core.Origins, _ error) {
+	b, err := t.CallAddr(ctx, addr, core.MethodOrigins, nil)
 	if err != nil {
 		return o, err
 	}
@@ -47,8 +48,8 @@ func originsAt(ctx context.Context, t Caller, addr string) (o origins, _ error) 
 }
 
 // DiffersAt reports whether the member at addr is known to have another lineage at a revision.
-func DiffersAt(ctx context.Context, t Caller, addr string, revision uint64, own command.Lineage) (bool, error) {
-	theirs, err := t.CallAddr(ctx, addr, methodLineage, binary.BigEndian.AppendUint64(nil, revision))
+func DiffersAt(ctx context.Context, t core.Caller, addr string, revision uint64, own command.Lineage) (bool, error) {
+	theirs, err := t.CallAddr(ctx, addr, core.MethodLineage, binary.BigEndian.AppendUint64(nil, revision))
 	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) {
 		return false, nil
 	}
@@ -61,7 +62,7 @@ func DiffersAt(ctx context.Context, t Caller, addr string, revision uint64, own 
 //
 // The result is too low if the lineages around it are compacted or corrupt. Revisions up to
 // fork.Committed always count as equal.
-func LastCommon(ctx context.Context, t Caller, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
+func LastCommon(ctx context.Context, t core.Caller, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
 	low, high := min(fork.Committed, own), min(fork.Revision, own)
 	common := low
 	for low < high {
@@ -74,7 +75,7 @@ func LastCommon(ctx context.Context, t Caller, addr string, fork command.Fork, o
 		}
 		var theirs []byte
 		if err == nil {
-			theirs, err = t.CallAddr(ctx, addr, methodLineage, binary.BigEndian.AppendUint64(nil, probe))
+			theirs, err = t.CallAddr(ctx, addr, core.MethodLineage, binary.BigEndian.AppendUint64(nil, probe))
 		}
 		switch {
 		case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway), errors.Is(err, command.ErrDamaged):

@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // forkedMember has the zero lineage up to revision 90, and no history before oldest.
 type forkedMember struct {
-	Caller
+	core.Caller
 	oldest uint64
 }
 

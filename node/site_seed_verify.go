@@ -32,7 +32,7 @@ type seedScrub struct {
 // command.ErrNotReady, and the scrub continues for the next call. The caller holds pm.accepting.
 func (pm *promotion) verifySeed() error {
 	if pm.scrub == nil {
-		pm.log.Info("verifying the replica before the promotion")
+		pm.Log.Info("verifying the replica before the promotion")
 		s := &seedScrub{done: make(chan struct{})}
 		pm.scrub = s
 		go func() {
@@ -41,7 +41,7 @@ func (pm *promotion) verifySeed() error {
 			close(s.done)
 		}()
 	}
-	s, name := pm.scrub, pm.cfg.Self.Name
+	s, name := pm.scrub, pm.Cfg.Self.Name
 	select {
 	case <-s.done:
 		pm.scrub = nil

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // New recovers the node's state and starts Raft. It takes these steps, and their order matters:
@@ -33,14 +34,14 @@ import (
 // If New returns a [*Restart] error, the caller should start the node again immediately.
 //
 // The transport must not deliver calls to the node before [Node.Start].
-func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
-	if err := cfg.validate(); err != nil {
+func New(ctx context.Context, cfg core.Config, parts core.Parts) (*Node, error) {
+	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	n := assemble(cfg, parts)
 	if err := n.stack.recovery.reconcileLog(ctx); errors.Is(err, command.ErrWentBack) {
 		n.stack.fence.markOutdated(outdatedBy(err))
-		return nil, &Restart{Reason: "this node must rejoin the cluster as a new member", Err: err}
+		return nil, &core.Restart{Reason: "this node must rejoin the cluster as a new member", Err: err}
 	} else if err != nil {
 		return nil, err
 	}
@@ -62,8 +63,8 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 	if err := n.startRaft(); err != nil {
 		return nil, err
 	}
-	n.stack.witnesses.settled.Store(n.stack.cluster.LastIndex() == 0) // a new data directory has not been rolled back
-	if n.env.facts.fencedOff() != nil {
+	n.stack.witnesses.settled.Store(n.stack.Cluster.LastIndex() == 0) // a new data directory has not been rolled back
+	if n.env.Facts.FencedOff() != nil {
 		n.stack.fence.fenceOff()
 	}
 	return n, nil
@@ -72,31 +73,31 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 // startRaft configures and starts hashicorp/raft (step 6 of New).
 func (n *Node) startRaft() error {
 	rc := raft.DefaultConfig()
-	rc.LocalID = raft.ServerID(n.env.id)
-	rc.HeartbeatTimeout = n.env.cfg.Heartbeat
-	rc.ElectionTimeout = n.env.cfg.Heartbeat
+	rc.LocalID = raft.ServerID(n.env.ID)
+	rc.HeartbeatTimeout = n.env.Cfg.Heartbeat
+	rc.ElectionTimeout = n.env.Cfg.Heartbeat
 	// The voters replace a leader that is cut off sooner than Raft's timers would. Keep the lease
 	// short, because until the old leader notices, it accepts writes whose outcome stays unknown.
-	rc.LeaderLeaseTimeout = n.env.cfg.Heartbeat / 2
-	rc.CommitTimeout = n.env.cfg.CommitInterval
+	rc.LeaderLeaseTimeout = n.env.Cfg.Heartbeat / 2
+	rc.CommitTimeout = n.env.Cfg.CommitInterval
 	rc.MaxAppendEntries = maxAppendEntries
 	rc.SnapshotInterval = 10 * time.Second
 	rc.SnapshotThreshold, rc.TrailingLogs = n.stack.logKeeper.logBudget()
 	rc.NoSnapshotRestoreOnStart = true // the state file is the snapshot
 	rc.ShutdownOnRemove = false
 	rc.NoLegacyTelemetry = true
-	rc.Logger = n.env.cfg.RaftLog
-	n.parts.Transport.HoldResponses(n.stack.raft.raftLog.WaitDurable)
-	n.parts.Transport.ReadEntriesFrom(n.stack.raft.raftLog)
+	rc.Logger = n.env.Cfg.RaftLog
+	n.parts.Transport.HoldResponses(n.stack.Raft.RaftLog.WaitDurable)
+	n.parts.Transport.ReadEntriesFrom(n.stack.Raft.RaftLog)
 	// Wrap the transport to hide its Close method, which hashicorp/raft would call at shutdown. A
 	// node that leaves Raft because its disk has failed still needs to talk to its peers.
-	r, err := raft.NewRaft(rc, n.stack.guard.wrapFSM(n.parts.FSM), n.stack.raft.raftLog, n.parts.Stable,
-		n.stack.guard.wrapSnapshots(n.parts.Snapshots), struct{ Transport }{n.parts.Transport})
+	r, err := raft.NewRaft(rc, n.stack.guard.wrapFSM(n.parts.FSM), n.stack.Raft.RaftLog, n.parts.Stable,
+		n.stack.guard.wrapSnapshots(n.parts.Snapshots), struct{ core.Transport }{n.parts.Transport})
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	n.stack.raft.Raft = r
-	go n.stack.raft.raftLog.Run()
+	n.stack.Raft.Raft = r
+	go n.stack.Raft.RaftLog.Run()
 	return nil
 }
 

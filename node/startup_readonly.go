@@ -4,19 +4,20 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // NewReadOnly returns a node that only serves the state in parts, because its data directory cannot be
 // used. The node behaves like one whose disk has failed: it serves stale reads and
 // forwards writes, but takes no part in Raft. It has no log, so parts needs no Log, Stable or Logs.
-func NewReadOnly(cfg Config, parts Parts, ro ReadOnly) (*Node, error) {
-	if err := cfg.validate(); err != nil {
+func NewReadOnly(cfg core.Config, parts core.Parts, ro core.ReadOnly) (*Node, error) {
+	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	empty := raft.NewInmemStore()
 	parts.Log, parts.Stable, parts.Logs = empty, empty, noLogs{ro.Why}
 	n := assemble(cfg, parts)
-	n.env.readOnly = &ro
+	n.env.ReadOnly = &ro
 	n.stack.fence.logStore = raft.NewInmemStore() // Raft must not see these entries
 	if err := n.stack.fence.logStore.StoreLogs(ro.Unapplied); err != nil {
 		return nil, err

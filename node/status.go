@@ -16,19 +16,20 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/ledger"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
 // reporter describes this node and the cluster to operators.
 type reporter struct {
-	*env
-	state     StateReader
-	logs      Logs
-	transport monitoredCaller
-	traffic   *traffic
-	cluster   *clusterView
-	reports   *reports
+	*core.Env
+	state     core.StateReader
+	logs      core.Logs
+	transport core.MonitoredCaller
+	traffic   *core.Traffic
+	cluster   *core.ClusterView
+	reports   *core.Reports
 	logKeeper interface {
 		logPlace(held, last, first uint64, progress float64) command.LogPlace
 	}
@@ -42,12 +43,12 @@ type reporter struct {
 	peers    interface {
 		droppedNames() []string
 	}
-	router       *router
+	router       *core.Router
 	availability interface {
-		because(faults []peerproto.LinkProbe) string
-		currentProblem() problem
-		problem(links linkmap.Map, now time.Time) problem
-		results(now time.Time) results
+		Because(faults []peerproto.LinkProbe) string
+		CurrentProblem() core.Problem
+		Problem(links linkmap.Map, now time.Time) core.Problem
+		Results(now time.Time) core.Results
 	}
 	ledger *ledger.Ledger
 
@@ -65,11 +66,11 @@ func knownFree(d command.Disk) uint64 {
 // Status implements [Node.Status].
 func (re *reporter) Status() command.NodeStatus {
 	s := command.NodeStatus{
-		ID: re.id, Name: re.cfg.Self.Name, Site: re.cfg.Self.Site, HTTPAddr: re.cfg.Self.HTTPAddr, RaftAddr: re.cfg.Self.RaftAddr,
-		State: re.cluster.State().String(), LeaderID: re.cluster.leaderID(), Term: re.cluster.CurrentTerm(),
-		LastIndex: re.cluster.LastIndex(), CommitIndex: re.cluster.CommitIndex(), Started: re.cluster.startTime(), Version: re.cfg.Self.Version, Disk: re.disk.Disk(),
+		ID: re.ID, Name: re.Cfg.Self.Name, Site: re.Cfg.Self.Site, HTTPAddr: re.Cfg.Self.HTTPAddr, RaftAddr: re.Cfg.Self.RaftAddr,
+		State: re.cluster.State().String(), LeaderID: re.cluster.LeaderID(), Term: re.cluster.CurrentTerm(),
+		LastIndex: re.cluster.LastIndex(), CommitIndex: re.cluster.CommitIndex(), Started: re.cluster.StartTime(), Version: re.Cfg.Self.Version, Disk: re.disk.Disk(),
 	}
-	if s.State == raft.Follower.String() && !re.cluster.isVoter() {
+	if s.State == raft.Follower.String() && !re.cluster.Votes() {
 		s.State = "Learner"
 	}
 	s.LastContact, _ = re.cluster.LastContact()
@@ -85,26 +86,26 @@ func (re *reporter) Status() command.NodeStatus {
 				byID[m.ID] = m
 			}
 			s.Leader, s.LeaderRaftAddr = byID[s.LeaderID].Name, byID[s.LeaderID].RaftAddr
-			for _, v := range re.cluster.servers() {
+			for _, v := range re.cluster.Servers() {
 				if v.Suffrage == raft.Voter {
 					s.VoterRaftAddrs = append(s.VoterRaftAddrs, byID[string(v.ID)].RaftAddr)
 				}
 			}
 		}
 	}
-	links, now := re.cluster.links(), time.Now()
-	if t := re.cluster.tenure(); t != nil {
-		s.LocksPaused, s.LocksUnknown = t.knownLockPause(), t.locksUnknown.Load()
-		s.UnprotectedKeys = t.unprotected.describe(t.now())
-		s.WithheldKeys, _ = t.withheldKeys.Load().(string)
-		s.UnheardJournals, _ = t.unheardJournals.Load().(string)
-		s.UnreachedRevision = t.unreached.Load()
+	links, now := re.cluster.Links(), time.Now()
+	if t := re.cluster.Tenure(); t != nil {
+		s.LocksPaused, s.LocksUnknown = t.KnownLockPause(), t.LocksUnknown.Load()
+		s.UnprotectedKeys = t.Unprotected.Describe(t.Now())
+		s.WithheldKeys, _ = t.WithheldKeys.Load().(string)
+		s.UnheardJournals, _ = t.UnheardJournals.Load().(string)
+		s.UnreachedRevision = t.Unreached.Load()
 	}
-	s.Degraded, s.FaultyLinks = re.availability.problem(links, now).text, re.cluster.describeLinks(links.Faulty(re.id))
+	s.Degraded, s.FaultyLinks = re.availability.Problem(links, now).Text, re.cluster.DescribeLinks(links.Faulty(re.ID))
 	if re.pauser.Paused() {
 		s.Degraded = "replication to this node is paused"
-	} else if re.facts.Diverged() != 0 {
-		s.Degraded = divergedReason
+	} else if re.Facts.Diverged() != 0 {
+		s.Degraded = core.DivergedReason
 	}
 	switch failure := re.Failure(); {
 	case failure != nil && re.servesDespiteDisk(s):
@@ -113,32 +114,32 @@ func (re *reporter) Status() command.NodeStatus {
 		s.NotReadyBecause = failure.Error()
 	case s.Disk.State == command.DiskStalled:
 		s.NotReadyBecause = fmt.Sprintf("the disk is stalled: an attempt to %s has been running for %v", s.Disk.Call, s.Disk.Stalled.Round(time.Millisecond))
-	case re.facts.Diverged() != 0:
+	case re.Facts.Diverged() != 0:
 		s.NotReadyBecause = re.guard.stateError().Error()
-	case re.watchdog.stalled(re.id) != 0:
-		s.NotReadyBecause = fmt.Sprintf("this node is the leader, but has committed nothing for %v although a majority of the voters responds", re.watchdog.stalled(re.id).Round(time.Second))
-	case s.LeaderID == "" && s.Cluster.ID == "" && re.facts.whyOutside() != "":
-		s.NotReadyBecause = re.facts.whyOutside()
+	case re.watchdog.stalled(re.ID) != 0:
+		s.NotReadyBecause = fmt.Sprintf("this node is the leader, but has committed nothing for %v although a majority of the voters responds", re.watchdog.stalled(re.ID).Round(time.Second))
+	case s.LeaderID == "" && s.Cluster.ID == "" && re.Facts.WhyOutside() != "":
+		s.NotReadyBecause = re.Facts.WhyOutside()
 	case re.cluster.Learner() && re.state.LastCertified().IsZero():
 		s.NotReadyBecause = "the replica is not complete yet"
 		if s.Degraded != "" {
 			s.NotReadyBecause += "; " + s.Degraded
 		}
-	case re.cluster.Learner() && !re.cfg.AskLeader: // its default reads need no other node
+	case re.cluster.Learner() && !re.Cfg.AskLeader: // its default reads need no other node
 		s.Ready = true
 	case s.Degraded != "":
 		s.NotReadyBecause = s.Degraded
 	case s.LeaderID == "":
-		s.NotReadyBecause = "no known leader" + cmp.Or(re.facts.refused(), re.availability.because(links.Faulty(re.id)))
+		s.NotReadyBecause = "no known leader" + cmp.Or(re.Facts.Refused(), re.availability.Because(links.Faulty(re.ID)))
 	case s.Cluster.ID == "":
 		s.NotReadyBecause = "the replica is not complete yet"
-	case !re.availability.results(now).caughtUp:
+	case !re.availability.Results(now).CaughtUp:
 		s.NotReadyBecause = "this node has not caught up with the leader since it started"
 	default:
 		s.Ready = true
 	}
 	// The details of the corruption name keys, and /readyz needs no token.
-	if re.cfg.Self.Role == command.RoleLearner && len(re.state.Damaged()) > 0 {
+	if re.Cfg.Self.Role == command.RoleLearner && len(re.state.Damaged()) > 0 {
 		s.Degraded = strings.TrimPrefix(s.Degraded+"; "+corruptReason, "; ")
 	}
 	return s
@@ -152,12 +153,12 @@ const corruptReason = "state.db has a corrupt page or record, so reads of some k
 // or the site is cut off, and while it fetches a new copy, as for any state transfer.
 func (re *reporter) servesDespiteDisk(s command.NodeStatus) bool {
 	// A probe also fails if the leader responds that the cluster has lost this node's history.
-	failure := re.availability.results(time.Now()).failure
+	failure := re.availability.Results(time.Now()).Failure
 	cutOff := (s.LeaderID == "" || failure != nil) && !errors.Is(failure, command.ErrAhead)
-	replacing := re.readOnly != nil && re.readOnly.Replacing
-	self := re.cfg.Self
+	replacing := re.ReadOnly != nil && re.ReadOnly.Replacing
+	self := re.Cfg.Self
 	alone := !slices.ContainsFunc(re.state.Members(), func(m command.Member) bool { return m.Site == self.Site && m.Name != self.Name })
-	return (alone || cutOff || replacing) && s.Disk.State == command.DiskFailed && self.Role == command.RoleLearner && !re.cfg.AskLeader &&
+	return (alone || cutOff || replacing) && s.Disk.State == command.DiskFailed && self.Role == command.RoleLearner && !re.Cfg.AskLeader &&
 		s.Cluster.ID != "" && re.guard.stateError() == nil && !re.state.LastCertified().IsZero()
 }
 
@@ -168,14 +169,14 @@ type sitesAnswer struct {
 
 // Sites implements [Node.Sites].
 func (re *reporter) Sites(ctx context.Context) ([]command.Site, uint64, error) {
-	if re.cluster.isLeader() {
+	if re.cluster.IsLeader() {
 		return re.leaderSites()
 	}
-	if leader := re.cluster.leaderID(); leader != "" && !re.pauser.Paused() {
-		short, cancel := context.WithTimeout(ctx, re.cluster.remoteTimeout(time.Second, 2))
+	if leader := re.cluster.LeaderID(); leader != "" && !re.pauser.Paused() {
+		short, cancel := context.WithTimeout(ctx, re.cluster.RemoteTimeout(time.Second, 2))
 		defer cancel()
 		var a sitesAnswer
-		if b, err := re.transport.Call(short, leader, methodSites, nil); err == nil && json.Unmarshal(b, &a) == nil {
+		if b, err := re.transport.Call(short, leader, core.MethodSites, nil); err == nil && json.Unmarshal(b, &a) == nil {
 			return a.Sites, a.Revision, nil
 		}
 	}
@@ -183,7 +184,7 @@ func (re *reporter) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 }
 
 func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
-	if !re.cluster.isLeader() {
+	if !re.cluster.IsLeader() {
 		return nil, 0, command.ErrNotLeader
 	}
 	sites, revision, err := re.sites(func(m command.Member, s *command.Server) {
@@ -197,7 +198,7 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 			s.State = state
 		}
 		s.Problem = v.report.Problem
-		if problem, ok := re.cluster.pausedProblems.Load(m.ID); ok && v.link.Paused {
+		if problem, ok := re.cluster.PausedProblems.Load(m.ID); ok && v.link.Paused {
 			s.Problem = problem.(string)
 		}
 		if !v.heard {
@@ -219,7 +220,7 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 }
 
 func (re *reporter) ownTLS() command.TLSUse {
-	if re.cfg.MayVote == nil { // it checks the certificate, so only a node with TLS has it
+	if re.Cfg.MayVote == nil { // it checks the certificate, so only a node with TLS has it
 		return command.TLSUnused
 	}
 	return command.TLSUsed
@@ -229,7 +230,7 @@ func (re *reporter) ownTLS() command.TLSUse {
 // state of the link to it.
 type memberView struct {
 	link     command.Link
-	report   reported
+	report   core.Reported
 	heard    bool          // whether the member has reported to this leader
 	since    time.Duration // age of the report
 	silent   bool
@@ -244,21 +245,21 @@ type memberView struct {
 // is known to have applied, from before its first report to this leader.
 func (re *reporter) viewOf(id string, held uint64) memberView {
 	v := memberView{link: re.transport.Link(id), applied: held, lag: command.Lag{Seconds: -1, ETA: -1}}
-	now := re.cfg.Clock.Steady()
-	v.report, v.heard = re.reports.get(id)
-	if r, ok := re.reports.detached.Load(id); ok && (!v.heard || r.(reported).at > v.report.at) {
-		v.report, v.heard, v.detached = r.(reported), true, true
+	now := re.Cfg.Clock.Steady()
+	v.report, v.heard = re.reports.Get(id)
+	if r, ok := re.reports.Detached.Load(id); ok && (!v.heard || r.(core.Reported).At > v.report.At) {
+		v.report, v.heard, v.detached = r.(core.Reported), true, true
 	}
-	v.since = now - v.report.at
+	v.since = now - v.report.At
 	silentAfter := command.SilentAfter + 2*re.transport.RoundTrip(id)
 	v.silent = !v.heard || v.since > silentAfter
-	led := re.cluster.tenure()
-	v.fresh = led == nil || now-led.since <= silentAfter
+	led := re.cluster.Tenure()
+	v.fresh = led == nil || now-led.Since <= silentAfter
 	v.target, _ = re.state.Applied()
 	if v.heard {
 		v.applied = max(v.report.Applied, held)
 		if !v.silent && !v.link.Paused {
-			v.target = max(v.report.leader, v.report.Applied) // the leader's index at the time of the report
+			v.target = max(v.report.Leader, v.report.Applied) // the leader's index at the time of the report
 		}
 		if v.report.StalenessMS >= 0 {
 			v.lag.Seconds = (time.Duration(v.report.StalenessMS)*time.Millisecond + v.since).Seconds()
@@ -268,7 +269,7 @@ func (re *reporter) viewOf(id string, held uint64) memberView {
 	v.lag.Bytes = re.logs.Bytes(v.applied, v.target)
 	v.lag.Stalled = re.watchdog.stalled(id).Seconds()
 	if v.lag.Entries == 0 || !v.silent && !v.link.Paused {
-		v.lag.ETA = re.catchUpSeconds(v.link, v.report.perSecond, v.applied, v.target)
+		v.lag.ETA = re.catchUpSeconds(v.link, v.report.PerSecond, v.applied, v.target)
 	}
 	return v
 }
@@ -284,9 +285,9 @@ func (v *memberView) state() string {
 		return "unreachable"
 	case v.report.Disk.Down():
 		return string(v.report.Disk)
-	case v.report.diverged():
+	case v.report.Diverged():
 		return "diverged"
-	case v.lag.Entries > caughtUpEntries, v.lag.Entries > 0 && v.report.Degraded != "":
+	case v.lag.Entries > core.CaughtUpEntries, v.lag.Entries > 0 && v.report.Degraded != "":
 		return "catching-up"
 	}
 	return "level"
@@ -305,10 +306,10 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 		return nil, 0, err
 	}
 	voters := map[string]bool{}
-	for _, s := range re.cluster.servers() {
+	for _, s := range re.cluster.Servers() {
 		voters[string(s.ID)] = s.Suffrage == raft.Voter
 	}
-	leader, home := re.cluster.leaderID(), view.Cluster().HomeSite
+	leader, home := re.cluster.LeaderID(), view.Cluster().HomeSite
 	byName := map[string]*command.Site{}
 	for _, m := range members {
 		s := command.Server{
@@ -321,11 +322,11 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 		case s.Role == command.RoleSpare:
 			s.State = "spare"
 		}
-		if m.ID == re.id {
-			s.Priority, s.TLS = re.cfg.LeaderPriority, re.ownTLS()
+		if m.ID == re.ID {
+			s.Priority, s.TLS = re.Cfg.LeaderPriority, re.ownTLS()
 			lineage := view.Lineage()
 			disk := re.disk.Disk()
-			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), re.availability.currentProblem().text
+			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), re.availability.CurrentProblem().Text
 			s.Applied, s.Lineage, s.LastContact = view.Revision(), hex.EncodeToString(lineage[:]), "0s"
 			if s.Leader {
 				s.Lag = command.Lag{}
@@ -333,7 +334,7 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 				s.LastContact = since.Round(time.Millisecond).String()
 			}
 			switch {
-			case errors.Is(re.facts.fencedOff(), command.ErrFenced):
+			case errors.Is(re.Facts.FencedOff(), command.ErrFenced):
 				s.State = "fenced"
 			case re.Failure() != nil:
 				s.State = "failed"
@@ -341,8 +342,8 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 				s.State = string(s.Disk)
 			case re.pauser.Paused():
 				s.State = "paused"
-			case re.facts.Diverged() != 0:
-				s.State, s.Degraded = "diverged", divergedReason
+			case re.Facts.Diverged() != 0:
+				s.State, s.Degraded = "diverged", core.DivergedReason
 			}
 		} else {
 			// A new leader has no reports yet, and other nodes never get any.

@@ -9,35 +9,36 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // eventLog logs the changes that an operator needs in order to follow an incident: who leads, when
 // writes begin to fail and when they work again, and which members and sites the leader has lost.
 // It compares successive observations, so each change is logged once.
 type eventLog struct {
-	*env
-	state        StateReader
-	transport    LinkMonitor
-	cluster      *clusterView
+	*core.Env
+	state        core.StateReader
+	transport    core.LinkMonitor
+	cluster      *core.ClusterView
 	pauser       interface{ Paused() bool }
-	availability interface{ currentProblem() problem }
+	availability interface{ CurrentProblem() core.Problem }
 	rollbacks    interface {
-		coverSilentJournals(*clusterTime)
-		unheardJournals(*clusterTime, *unheardWatch) []string
+		coverSilentJournals(*core.ClusterTime)
+		unheardJournals(*core.ClusterTime, *unheardWatch) []string
 	}
 	gate interface {
-		startedLockPause(clock *clusterTime) (command.LockPause, error)
+		startedLockPause(clock *core.ClusterTime) (command.LockPause, error)
 	}
 
 	// Only the goroutine of run uses the fields below.
 	unheard     unheardWatch
 	began, last time.Time // of the first and the latest observation
 	leader      namedLeader
-	problem     problemKind // the last problem that was logged
-	since       time.Time   // when the first of the current problems began
-	observed    problemKind // the problem of the latest observation
-	changed     time.Time   // when observed or leader last changed
-	waiting     bool        // whether the wait for the first leader has been logged
+	problem     core.ProblemKind // the last problem that was logged
+	since       time.Time        // when the first of the current problems began
+	observed    core.ProblemKind // the problem of the latest observation
+	changed     time.Time        // when observed or leader last changed
+	waiting     bool             // whether the wait for the first leader has been logged
 	members     map[string]*memberContact
 	lostSites   map[string]time.Time // the last contact with each lost site
 	locks       lockPauseWatch
@@ -53,7 +54,7 @@ type namedLeader struct {
 type observation struct {
 	at      time.Time
 	leader  namedLeader // zero if the leader or its name is unknown
-	problem problem
+	problem core.Problem
 	// inactive is set if the node is paused or has failed. Such a node has no problem, but has not
 	// recovered either.
 	inactive bool
@@ -77,28 +78,28 @@ type memberContact struct {
 
 // run logs events until the node stops.
 func (ev *eventLog) run() {
-	tick := time.NewTicker(ev.cfg.Heartbeat / 4)
+	tick := time.NewTicker(ev.Cfg.Heartbeat / 4)
 	defer tick.Stop()
 	for {
-		changed := ev.cluster.changes()
+		changed := ev.cluster.Changes()
 		ev.record(ev.observe())
 		ev.recordLockPause()
 		select {
 		case <-changed:
 		case <-tick.C:
-		case <-ev.ctx.Done():
+		case <-ev.Ctx.Done():
 			return
 		}
 	}
 }
 
 func (ev *eventLog) observe() observation {
-	o := observation{at: time.Now(), problem: ev.availability.currentProblem(), inactive: ev.pauser.Paused() || ev.Failure() != nil}
-	term, leader := ev.cluster.raftTerm()
+	o := observation{at: time.Now(), problem: ev.availability.CurrentProblem(), inactive: ev.pauser.Paused() || ev.Failure() != nil}
+	term, leader := ev.cluster.RaftTerm()
 	for _, m := range ev.state.Members() {
 		if m.ID == leader {
 			o.leader = namedLeader{m.Name, term}
-		} else if leader == ev.id {
+		} else if leader == ev.ID {
 			link := ev.transport.Link(m.ID)
 			o.members = append(o.members, memberLink{m, link.LastContact, command.SilentAfter + 2*ev.transport.RoundTrip(m.ID), link.Paused})
 		}
@@ -115,7 +116,7 @@ func (ev *eventLog) record(o observation) {
 		ev.lostSites = map[string]time.Time{}
 	}
 	// If this process was suspended, the silence of the members says nothing about them.
-	suspended := o.at.Sub(ev.last) > command.SilentAfter/2+ev.cfg.Heartbeat/4
+	suspended := o.at.Sub(ev.last) > command.SilentAfter/2+ev.Cfg.Heartbeat/4
 	ev.last = o.at
 	ev.recordLeader(o.leader)
 	ev.recordProblem(o)
@@ -124,7 +125,7 @@ func (ev *eventLog) record(o observation) {
 
 // starting reports whether this node started so recently that others may still be starting.
 func (ev *eventLog) starting(now time.Time) bool {
-	return now.Sub(ev.began) < startupGrace*ev.cfg.Heartbeat
+	return now.Sub(ev.began) < core.StartupGrace*ev.Cfg.Heartbeat
 }
 
 func (ev *eventLog) recordLeader(leader namedLeader) {
@@ -136,10 +137,10 @@ func (ev *eventLog) recordLeader(leader namedLeader) {
 	if ev.leader.name != "" && ev.leader.name != leader.name {
 		fields = append(fields, "previous", ev.leader.name)
 	}
-	if ev.leader = leader; leader.name == ev.cfg.Self.Name {
-		ev.log.Info("this node is now the leader", fields...)
+	if ev.leader = leader; leader.name == ev.Cfg.Self.Name {
+		ev.Log.Info("this node is now the leader", fields...)
 	} else {
-		ev.log.Info("following a new leader", fields...)
+		ev.Log.Info("following a new leader", fields...)
 	}
 }
 
@@ -149,15 +150,15 @@ type problemEvent struct {
 	begins, ends string
 }
 
-func eventOf(k problemKind) problemEvent {
+func eventOf(k core.ProblemKind) problemEvent {
 	switch k {
-	case problemNoQuorum:
+	case core.ProblemNoQuorum:
 		return problemEvent{hclog.Error, "quorum lost; writes fail until a majority of the voters is reachable", "quorum regained; writes succeed again"}
-	case problemNoLeader:
+	case core.ProblemNoLeader:
 		return problemEvent{hclog.Error, "no leader is reachable; writes to this node fail", "a leader is reachable; writes succeed again"}
-	case problemNoCommits:
+	case core.ProblemNoCommits:
 		return problemEvent{hclog.Error, "the leader cannot commit; writes fail", "the leader commits again; writes succeed"}
-	case problemCutOff:
+	case core.ProblemCutOff:
 		return problemEvent{hclog.Warn, "this node is cut off from the home site; writes to it fail, and its reads may be stale", "this node is connected to the home site again"}
 	}
 	return problemEvent{hclog.Warn, "this node is degraded", "this node is no longer degraded"}
@@ -165,39 +166,39 @@ func eventOf(k problemKind) problemEvent {
 
 func (ev *eventLog) recordProblem(o observation) {
 	p := o.problem
-	if p.kind != ev.observed {
-		ev.observed, ev.changed = p.kind, o.at
+	if p.Kind != ev.observed {
+		ev.observed, ev.changed = p.Kind, o.at
 	}
 	switch {
-	case p.kind == ev.problem, p.kind == problemNotJoined: // the joiner logs why the node has not joined
+	case p.Kind == ev.problem, p.Kind == core.ProblemNotJoined: // the joiner logs why the node has not joined
 		return
-	case p.kind == problemNoLeader && (ev.problem == problemNoQuorum || ev.problem == problemCutOff):
+	case p.Kind == core.ProblemNoLeader && (ev.problem == core.ProblemNoQuorum || ev.problem == core.ProblemCutOff):
 		return // a usual step of the recovery: the voters respond before a leader does
-	case p.kind == problemCatchingUp && ev.problem != problemCutOff:
+	case p.Kind == core.ProblemCatchingUp && ev.problem != core.ProblemCutOff:
 		return // within seconds, the node either recovers or counts as behind
-	case p.kind == problemCatchingUp: // the link is back, however long the replica still needs
-		p.kind = noProblem
+	case p.Kind == core.ProblemCatchingUp: // the link is back, however long the replica still needs
+		p.Kind = core.NoProblem
 		fallthrough
-	case p.kind == noProblem:
+	case p.Kind == core.NoProblem:
 		if !o.inactive {
-			ev.log.Info(eventOf(ev.problem).ends, "leader", ev.leader.name, "after", o.at.Sub(ev.since).Round(time.Second))
+			ev.Log.Info(eventOf(ev.problem).ends, "leader", ev.leader.name, "after", o.at.Sub(ev.since).Round(time.Second))
 		}
-	case o.at.Sub(ev.changed) < ev.cfg.Heartbeat:
+	case o.at.Sub(ev.changed) < ev.Cfg.Heartbeat:
 		return // the first probe to a new leader may be about to succeed
 	case ev.leader.name == "" && ev.starting(o.at):
 		if !ev.waiting {
 			ev.waiting = true
-			ev.log.Info("waiting for a leader", "because", p.text)
+			ev.Log.Info("waiting for a leader", "because", p.Text)
 		}
 		return
 	default:
-		if ev.problem == noProblem {
-			ev.since = o.at.Add(-p.lasted)
+		if ev.problem == core.NoProblem {
+			ev.since = o.at.Add(-p.Lasted)
 		}
-		e := eventOf(p.kind)
-		ev.log.Log(e.level, e.begins, "because", p.text)
+		e := eventOf(p.Kind)
+		ev.Log.Log(e.level, e.begins, "because", p.Text)
 	}
-	ev.problem = p.kind
+	ev.problem = p.Kind
 }
 
 func (ev *eventLog) recordMembers(o observation, suspended bool) {
@@ -214,7 +215,7 @@ func (ev *eventLog) recordMembers(o observation, suspended bool) {
 	}
 	maps.DeleteFunc(ev.lostSites, func(site string, _ time.Time) bool { return sites[site] == nil })
 	for _, site := range slices.Sorted(maps.Keys(sites)) {
-		if site == ev.cfg.Self.Site || !ev.recordSite(site, sites[site], o.at) {
+		if site == ev.Cfg.Self.Site || !ev.recordSite(site, sites[site], o.at) {
 			for _, m := range sites[site] {
 				ev.recordMember(m, o.at)
 			}
@@ -236,7 +237,7 @@ func (ev *eventLog) recordSite(site string, members []memberLink, now time.Time)
 		if !slices.ContainsFunc(members, func(m memberLink) bool { return m.heard.After(ev.members[m.ID].heard) }) {
 			return true
 		}
-		ev.log.Info("regained contact with a site", "site", site, "after", now.Sub(since).Round(time.Second))
+		ev.Log.Info("regained contact with a site", "site", site, "after", now.Sub(since).Round(time.Second))
 		delete(ev.lostSites, site)
 		for _, m := range members {
 			c := ev.members[m.ID]
@@ -258,7 +259,7 @@ func (ev *eventLog) recordSite(site string, members []memberLink, now time.Time)
 	}
 	if lost {
 		slices.Sort(names)
-		ev.log.Warn("lost contact with a site", "site", site, "members", strings.Join(names, ","))
+		ev.Log.Warn("lost contact with a site", "site", site, "members", strings.Join(names, ","))
 		ev.lostSites[site] = now.Add(-shortest)
 		for _, m := range members {
 			ev.members[m.ID].heard = now
@@ -272,10 +273,10 @@ func (ev *eventLog) recordMember(m memberLink, now time.Time) {
 	switch lost := ev.silence(m, now) > m.timeout; {
 	case lost && !c.lost:
 		c.lost = true
-		ev.log.Warn("lost contact with a member", "name", m.Name, "site", m.Site, "role", m.Role)
+		ev.Log.Warn("lost contact with a member", "name", m.Name, "site", m.Site, "role", m.Role)
 	case !lost && c.lost:
 		c.lost = false
-		ev.log.Info("regained contact with a member", "name", m.Name, "site", m.Site, "after", now.Sub(c.heard).Round(time.Second))
+		ev.Log.Info("regained contact with a member", "name", m.Name, "site", m.Site, "after", now.Sub(c.heard).Round(time.Second))
 	}
 	if m.heard.After(c.heard) {
 		c.heard = m.heard
@@ -284,8 +285,8 @@ func (ev *eventLog) recordMember(m memberLink, now time.Time) {
 		return
 	}
 	if c.paused = m.paused; m.paused {
-		ev.log.Info("replication to a learner is paused", "name", m.Name, "site", m.Site)
+		ev.Log.Info("replication to a learner is paused", "name", m.Name, "site", m.Site)
 	} else if !c.lost {
-		ev.log.Info("replication to a learner is no longer paused", "name", m.Name, "site", m.Site)
+		ev.Log.Info("replication to a learner is no longer paused", "name", m.Name, "site", m.Site)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 // eventScript feeds observations to the eventLog of the node n1, in virtual time.
@@ -22,8 +24,8 @@ type eventScript struct {
 
 func newEventScript(t *testing.T, members ...string) *eventScript {
 	s := &eventScript{t: t, now: observation{at: time.Now()}, silent: map[string]bool{}}
-	s.ev.env = testEnv(Config{Heartbeat: time.Second, Self: command.Member{Name: "n1", Site: "home"}})
-	s.ev.log = hclog.New(&hclog.LoggerOptions{Output: &s.out, DisableTime: true})
+	s.ev.Env = coretest.Env(core.Config{Heartbeat: time.Second, Self: command.Member{Name: "n1", Site: "home"}})
+	s.ev.Log = hclog.New(&hclog.LoggerOptions{Output: &s.out, DisableTime: true})
 	for _, m := range members {
 		site, name, _ := strings.Cut(m, "/")
 		s.now.members = append(s.now.members, memberLink{
@@ -66,19 +68,19 @@ func TestEventLog_LogsEachLeaderOnce(t *testing.T) {
 }
 
 func TestEventLog_LogsEachOutageOnce(t *testing.T) {
-	for kind, lines := range map[problemKind][2]string{
-		problemNoQuorum: {"[ERROR] quorum lost; writes fail until a majority of the voters is reachable", "[INFO] quorum regained; writes succeed again"},
-		problemCutOff:   {"[WARN] this node is cut off from the home site; writes to it fail, and its reads may be stale", "[INFO] this node is connected to the home site again"},
+	for kind, lines := range map[core.ProblemKind][2]string{
+		core.ProblemNoQuorum: {"[ERROR] quorum lost; writes fail until a majority of the voters is reachable", "[INFO] quorum regained; writes succeed again"},
+		core.ProblemCutOff:   {"[WARN] this node is cut off from the home site; writes to it fail, and its reads may be stale", "[INFO] this node is connected to the home site again"},
 	} {
 		s := newEventScript(t)
 		s.now.leader = namedLeader{"n2", 2}
 		s.expect(time.Second, "[INFO] following a new leader: leader=n2 term=2")
 		for range 2 {
-			s.now.problem = problem{kind: kind, text: "cause", lasted: 3 * time.Second}
+			s.now.problem = core.Problem{Kind: kind, Text: "cause", Lasted: 3 * time.Second}
 			s.expect(time.Minute, lines[0]+": because=cause")
-			s.now.problem = problem{kind: problemNoLeader}
+			s.now.problem = core.Problem{Kind: core.ProblemNoLeader}
 			s.expect(time.Second)
-			s.now.problem = problem{}
+			s.now.problem = core.Problem{}
 			s.expect(time.Minute, lines[1]+": leader=n2 after=1m3s")
 		}
 	}
@@ -86,23 +88,23 @@ func TestEventLog_LogsEachOutageOnce(t *testing.T) {
 
 func TestEventLog_WarnsOnlyLateAfterAStart(t *testing.T) {
 	s := newEventScript(t)
-	s.now.problem = problem{kind: problemNotJoined}
+	s.now.problem = core.Problem{Kind: core.ProblemNotJoined}
 	s.expect(time.Hour)
 
 	s = newEventScript(t)
-	s.now.problem = problem{kind: problemNoQuorum, text: "cause"}
-	s.expect(startupGrace*time.Second, "[INFO] waiting for a leader: because=cause")
+	s.now.problem = core.Problem{Kind: core.ProblemNoQuorum, Text: "cause"}
+	s.expect(core.StartupGrace*time.Second, "[INFO] waiting for a leader: because=cause")
 	s.expect(time.Minute, "[ERROR] quorum lost; writes fail until a majority of the voters is reachable: because=cause")
 }
 
 func TestEventLog_StaggeredStartHasNoWarnings(t *testing.T) {
 	s := newEventScript(t, "home/n3")
 	s.silent["n3"] = true
-	s.now.problem = problem{kind: problemNoLeader, text: "cause"}
+	s.now.problem = core.Problem{Kind: core.ProblemNoLeader, Text: "cause"}
 	s.expect(10*time.Second, "[INFO] waiting for a leader: because=cause")
 	s.now.leader = namedLeader{"n1", 2} // no probe has succeeded yet
 	s.expect(500*time.Millisecond, "[INFO] this node is now the leader: leader=n1 term=2")
-	s.now.problem = problem{}
+	s.now.problem = core.Problem{}
 	s.expect(10 * time.Second)
 	s.expect(time.Minute, "[WARN] lost contact with a member: name=n3 site=home role=learner")
 }
@@ -110,9 +112,9 @@ func TestEventLog_StaggeredStartHasNoWarnings(t *testing.T) {
 func TestEventLog_DoesNotCallAPauseARecovery(t *testing.T) {
 	s := newEventScript(t)
 	s.expect(time.Minute)
-	s.now.problem = problem{kind: problemBehind, text: "cause"}
+	s.now.problem = core.Problem{Kind: core.ProblemBehind, Text: "cause"}
 	s.expect(2*time.Second, "[WARN] this node is degraded: because=cause")
-	s.now.problem, s.now.inactive = problem{}, true
+	s.now.problem, s.now.inactive = core.Problem{}, true
 	s.expect(time.Minute)
 }
 
@@ -162,22 +164,22 @@ func TestEventLog_LogsPausedLearner(t *testing.T) {
 func TestEventLog_ReportsWorkingWritesOnlyAfterCatchingUp(t *testing.T) {
 	s := newEventScript(t)
 	s.now.leader = namedLeader{"n2", 2}
-	s.now.problem = problem{kind: problemNoLeader, text: "cause"}
+	s.now.problem = core.Problem{Kind: core.ProblemNoLeader, Text: "cause"}
 	s.expect(time.Minute, "[INFO] following a new leader: leader=n2 term=2", "[ERROR] no leader is reachable; writes to this node fail: because=cause")
-	s.now.problem = problem{kind: problemCatchingUp}
+	s.now.problem = core.Problem{Kind: core.ProblemCatchingUp}
 	s.expect(4 * time.Second)
-	s.now.problem = problem{}
+	s.now.problem = core.Problem{}
 	s.expect(time.Minute, "[INFO] a leader is reachable; writes succeed again: leader=n2 after=1m3s")
 }
 
 func TestEventLog_ReportsARestoredLinkBeforeCatchingUp(t *testing.T) {
 	s := newEventScript(t)
 	s.now.leader = namedLeader{"n2", 2}
-	s.now.problem = problem{kind: problemCutOff, text: "cause"}
+	s.now.problem = core.Problem{Kind: core.ProblemCutOff, Text: "cause"}
 	s.expect(time.Minute, "[INFO] following a new leader: leader=n2 term=2",
 		"[WARN] this node is cut off from the home site; writes to it fail, and its reads may be stale: because=cause")
-	s.now.problem = problem{kind: problemCatchingUp}
+	s.now.problem = core.Problem{Kind: core.ProblemCatchingUp}
 	s.expect(4*time.Second, "[INFO] this node is connected to the home site again: leader=n2 after=59s")
-	s.now.problem = problem{}
+	s.now.problem = core.Problem{}
 	s.expect(time.Minute)
 }

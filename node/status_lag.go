@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 const (
@@ -51,9 +52,9 @@ func (l *lagLog) history() command.LagHistory {
 // RecordLag implements [Node.RecordLag].
 func (re *reporter) RecordLag(ctx context.Context, own func() int64) {
 	retry.Every(ctx, lagInterval, func() {
-		sample := lagSample{at: time.Now(), staleness: map[string]int64{re.cfg.Self.Name: own()}}
+		sample := lagSample{at: time.Now(), staleness: map[string]int64{re.Cfg.Self.Name: own()}}
 		var sites []command.Site
-		if re.cluster.isVoter() {
+		if re.cluster.Votes() {
 			sites, _, _ = re.Sites(ctx) // an error leaves a gap in the history
 		}
 		for _, site := range sites {
@@ -70,7 +71,7 @@ func (re *reporter) RecordLag(ctx context.Context, own func() int64) {
 // LagHistory implements [Node.LagHistory].
 func (re *reporter) LagHistory(ctx context.Context) command.LagHistory {
 	var h command.LagHistory
-	if re.router.askLeaderBriefly(ctx, methodLag, &h) {
+	if re.router.AskLeaderBriefly(ctx, core.MethodLag, &h) {
 		return h
 	}
 	return re.lagLog.history()

@@ -1,5 +1,7 @@
 package node
 
+import "github.com/holdfast-db/holdfast/node/internal/core"
+
 // statusLayer holds the components of this package, and those of all layers below it.
 type statusLayer struct {
 	serviceLayer
@@ -10,24 +12,24 @@ type statusLayer struct {
 }
 
 // Assemble builds the components and connects them.
-func (l *statusLayer) Assemble(e *env, p Parts, up Callbacks) {
+func (l *statusLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.serviceLayer.Assemble(e, p, up)
 	l.events = eventLog{
-		env: e, state: p.State, transport: p.Transport, cluster: &l.cluster, pauser: &l.pauser,
-		availability: &l.availability, gate: &l.gate, rollbacks: &l.rollbacks,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, pauser: &l.Pauser,
+		availability: &l.Availability, gate: &l.gate, rollbacks: &l.rollbacks,
 	}
 	l.prober = prober{
-		env: e, state: p.State, transport: p.Transport, cluster: &l.cluster, disk: &l.disk, verifier: &l.verifier,
-		reads: &l.reads, availability: &l.availability, rollbacks: &l.rollbacks, fence: &l.fence,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, disk: &l.disk, verifier: &l.verifier,
+		reads: &l.reads, availability: &l.Availability, rollbacks: &l.rollbacks, fence: &l.fence,
 	}
 	l.tokens = tokenChecker{
-		env: e, state: p.State, transport: p.Transport, cluster: &l.cluster, router: &l.router, disk: &l.diskStatus,
-		pauser: &l.pauser, availability: &l.availability, fence: &l.fence, joiner: &l.joiner,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, router: &l.Router, disk: &l.DiskStatus,
+		pauser: &l.Pauser, availability: &l.Availability, fence: &l.fence, joiner: &l.joiner,
 	}
 	l.reporter = reporter{
-		env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.traffic, cluster: &l.cluster,
-		reports: &l.reports, logKeeper: &l.logKeeper, guard: &l.guard, pauser: &l.pauser,
+		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
+		reports: &l.Reports, logKeeper: &l.logKeeper, guard: &l.guard, pauser: &l.Pauser,
 		disk: &l.disk, detector: &l.detector, watchdog: &l.watchdog, peers: &l.peers,
-		router: &l.router, availability: &l.availability, ledger: l.shares.ledger,
+		router: &l.Router, availability: &l.Availability, ledger: l.shares.ledger,
 	}
 }

@@ -5,34 +5,35 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A Consul client only gets false while locks are paused, so the leader's log and status must give the cause.
 
 // lockPauseWatch is what eventLog remembers about the pause of locks during one leadership.
 type lockPauseWatch struct {
-	tenure   *clusterTime
+	tenure   *core.ClusterTime
 	settings *uint64 // the value of SettingsChanged when the pause was last read
 	pause    command.LockPause
 	paused   bool
 	until    command.Stamp // the end of the pause at the last observation
 }
 
-// recordLockPause updates the leader's knownLockPause, and logs when a pause begins, is extended and ends.
+// recordLockPause updates the leader's KnownLockPause, and logs when a pause begins, is extended and ends.
 func (ev *eventLog) recordLockPause() {
-	t, w := ev.cluster.tenure(), &ev.locks
+	t, w := ev.cluster.Tenure(), &ev.locks
 	if t != w.tenure {
 		*w = lockPauseWatch{tenure: t}
 	}
 	if t == nil {
 		return
 	}
-	if settings := ev.state.SettingsChanged(); w.settings == nil || settings != *w.settings || w.pause.NeedsReview(t.now()) {
+	if settings := ev.state.SettingsChanged(); w.settings == nil || settings != *w.settings || w.pause.NeedsReview(t.Now()) {
 		p, err := ev.gate.startedLockPause(t)
 		if err != nil {
 			return // lock requests report this error
 		}
-		if p.ExpireThrough != w.pause.ExpireThrough && p.Until > t.now() {
+		if p.ExpireThrough != w.pause.ExpireThrough && p.Until > t.Now() {
 			if view, err := ev.state.View(); err == nil {
 				ev.recordEndlessSessions(view, p.ExpireThrough)
 				view.Close()
@@ -40,26 +41,26 @@ func (ev *eventLog) recordLockPause() {
 		}
 		w.settings = new(settings)
 		w.pause = p
-		t.withheldKeys.Store(p.DescribeWithheld())
+		t.WithheldKeys.Store(p.DescribeWithheld())
 	}
 	until := w.pause.Until
-	if len(w.pause.Awaited) > 0 && t.now() >= until-journalsDue {
+	if len(w.pause.Awaited) > 0 && t.Now() >= until-journalsDue {
 		ev.rollbacks.coverSilentJournals(t)
 	}
-	if until <= t.now() { // a pause of all locks matters more than a longer one of some
+	if until <= t.Now() { // a pause of all locks matters more than a longer one of some
 		until = w.pause.LastEnd()
 	}
 	if w.pause.Unreached <= ev.state.Revision() {
 		w.pause.Unreached = 0
 	}
-	t.unreached.Store(w.pause.Unreached)
-	t.locksPausedUntil.Store(int64(until))
-	t.locksUnknown.Store(w.pause.Unknown)
-	ev.logLockPause(t.knownLockPause(), until)
+	t.Unreached.Store(w.pause.Unreached)
+	t.LocksPausedUntil.Store(int64(until))
+	t.LocksUnknown.Store(w.pause.Unknown)
+	ev.logLockPause(t.KnownLockPause(), until)
 	unheard := strings.Join(ev.rollbacks.unheardJournals(t, &ev.unheard), ", ")
-	if was, _ := t.unheardJournals.Load().(string); unheard != was {
-		if t.unheardJournals.Store(unheard); unheard != "" {
-			ev.log.Warn(command.UnheardJournals, "journals", unheard, "remedy", command.UnheardJournalsRemedy)
+	if was, _ := t.UnheardJournals.Load().(string); unheard != was {
+		if t.UnheardJournals.Store(unheard); unheard != "" {
+			ev.Log.Warn(command.UnheardJournals, "journals", unheard, "remedy", command.UnheardJournalsRemedy)
 		}
 	}
 }
@@ -67,9 +68,9 @@ func (ev *eventLog) recordLockPause() {
 func (ev *eventLog) logLockPause(left time.Duration, until command.Stamp) {
 	w := &ev.locks
 	if left > 0 && (!w.paused || until > w.until) {
-		ev.log.Warn("locks are paused; attempts to acquire one fail", "detail", command.DescribeLockPause(left), "remedy", command.LockPauseRemedy)
+		ev.Log.Warn("locks are paused; attempts to acquire one fail", "detail", command.DescribeLockPause(left), "remedy", command.LockPauseRemedy)
 	} else if left == 0 && w.paused {
-		ev.log.Info("locks are granted again")
+		ev.Log.Info("locks are granted again")
 	}
 	w.paused, w.until = left > 0, until
 }
@@ -89,6 +90,6 @@ func (ev *eventLog) recordEndlessSessions(view command.View, through uint64) {
 		return true
 	})
 	if len(ids) > 0 {
-		ev.log.Warn(endlessSessions, "count", len(ids), "sessions", strings.Join(ids[:min(len(ids), maxLoggedSessions)], ","), "remedy", endlessSessionsRemedy)
+		ev.Log.Warn(endlessSessions, "count", len(ids), "sessions", strings.Join(ids[:min(len(ids), core.MaxLoggedSessions)], ","), "remedy", core.EndlessSessionsRemedy)
 	}
 }

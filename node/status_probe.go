@@ -11,18 +11,19 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // prober sends freshness probes to the leader, and answers them on the leader.
 type prober struct {
-	*env
-	state     StateReader
-	transport RaftControl
-	cluster   *clusterView
+	*core.Env
+	state     core.StateReader
+	transport core.RaftControl
+	cluster   *core.ClusterView
 	disk      interface{ Disk() command.Disk }
 	verifier  interface {
-		recordReport(id string, r Report, applied uint64) comparison
-		applyComparison(r Report, v comparison) error
+		recordReport(id string, r core.Report, applied uint64) core.Comparison
+		applyComparison(r core.Report, v core.Comparison) error
 	}
 	reads interface {
 		answerIndex(ctx context.Context, from string, lease bool) ([]byte, error)
@@ -31,23 +32,23 @@ type prober struct {
 	}
 	fence interface {
 		isDetached() bool
-		reportDetached(ctx context.Context, r Report) error
+		reportDetached(ctx context.Context, r core.Report) error
 	}
 	rollbacks interface {
-		examineReport(ctx context.Context, id string, r Report) error
+		examineReport(ctx context.Context, id string, r core.Report) error
 	}
 	availability interface {
-		currentProblem() problem
-		recordProbe(began time.Time, index uint64, leaderSays string, err error)
-		stallReason() string
+		CurrentProblem() core.Problem
+		RecordProbe(began time.Time, index uint64, leaderSays string, err error)
+		StallReason() string
 	}
 }
 
 // Probe implements [Node.Probe].
 func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
 	began, leaderSays := time.Now(), ""
-	defer func() { pb.availability.recordProbe(began, p.Index, leaderSays, err) }()
-	if pb.cluster.leaderID() == pb.id {
+	defer func() { pb.availability.RecordProbe(began, p.Index, leaderSays, err) }()
+	if pb.cluster.LeaderID() == pb.ID {
 		return pb.reads.localIndex(ctx, true)
 	}
 	report := pb.report(staleness, known)
@@ -56,30 +57,30 @@ func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool
 	}
 	p, rest, err := pb.send(ctx, report)
 	if err == nil && len(rest) > 0 {
-		err = pb.verifier.applyComparison(report, comparison(rest[0]))
+		err = pb.verifier.applyComparison(report, core.Comparison(rest[0]))
 		leaderSays = string(rest[1:])
 	}
 	if err == nil && leaderSays == "" {
-		pb.cluster.service.confirm(pb.cfg.Clock.Steady(), followerServiceTime)
+		pb.cluster.Service.Confirm(pb.Cfg.Clock.Steady(), core.FollowerServiceTime)
 	}
 	return p, err
 }
 
 // send sends a probe to the leader. rest holds the comparison and the reason why commits are stalled.
-func (pb *prober) send(ctx context.Context, r Report) (p ReadIndex, rest []byte, err error) {
-	if leader, _ := pb.cluster.member(pb.cluster.leaderID()); leader.Level >= command.LevelEdges && leader.Site != pb.cfg.Self.Site {
+func (pb *prober) send(ctx context.Context, r core.Report) (p ReadIndex, rest []byte, err error) {
+	if leader, _ := pb.cluster.Member(pb.cluster.LeaderID()); leader.Level >= command.LevelEdges && leader.Site != pb.Cfg.Self.Site {
 		// If the leader does not know the method, it has been downgraded since this node applied its record.
 		if p, rest, err = pb.sendCompact(ctx, r); !errors.Is(err, command.ErrPeer) {
 			return p, rest, err
 		}
 	}
-	return pb.reads.remoteIndex(ctx, methodProbe, bytesutil.MustJSON(r))
+	return pb.reads.remoteIndex(ctx, core.MethodProbe, bytesutil.MustJSON(r))
 }
 
-// sendCompact is like send, but uses methodCompactProbe. If the response replaces a heartbeat,
+// sendCompact is like send, but uses MethodCompactProbe. If the response replaces a heartbeat,
 // sendCompact passes that on to Raft.
-func (pb *prober) sendCompact(ctx context.Context, r Report) (p ReadIndex, rest []byte, err error) {
-	if p, rest, err = pb.reads.remoteIndex(ctx, methodCompactProbe, r.encodeCompact()); err != nil || len(rest) == 0 {
+func (pb *prober) sendCompact(ctx context.Context, r core.Report) (p ReadIndex, rest []byte, err error) {
+	if p, rest, err = pb.reads.remoteIndex(ctx, core.MethodCompactProbe, r.EncodeCompact()); err != nil || len(rest) == 0 {
 		return p, rest, err
 	}
 	if rest[0] == replacesHeartbeat && pb.cluster.State() == raft.Follower && pb.cluster.CurrentTerm() == p.LeaderTerm {
@@ -88,25 +89,25 @@ func (pb *prober) sendCompact(ctx context.Context, r Report) (p ReadIndex, rest 
 	return p, rest[1:], nil
 }
 
-func (pb *prober) report(staleness time.Duration, known bool) Report {
+func (pb *prober) report(staleness time.Duration, known bool) core.Report {
 	disk := pb.disk.Disk()
-	r := Report{LastIndex: pb.cluster.LastIndex(), LastTerm: pb.cluster.lastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: pb.cfg.LeaderPriority, HistoryFrom: pb.state.HistoryFrom()}
+	r := core.Report{LastIndex: pb.cluster.LastIndex(), LastTerm: pb.cluster.LastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: pb.Cfg.LeaderPriority, HistoryFrom: pb.state.HistoryFrom()}
 	// Report only the problems that the leader cannot see. It knows when it commits nothing, and
 	// the arrival of the report proves that it is reachable.
-	if pb.facts.Diverged() != 0 {
-		r.Degraded = divergedReason
-	} else if p := pb.availability.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
-		r.Degraded = p.text
+	if pb.Facts.Diverged() != 0 {
+		r.Degraded = core.DivergedReason
+	} else if p := pb.availability.CurrentProblem(); p.Kind == core.ProblemLink || p.Kind == core.ProblemBehind {
+		r.Degraded = p.Text
 	}
-	if pb.cfg.Self.Role.MayVote() {
-		r.Active = pb.cfg.Meter.Active()
+	if pb.Cfg.Self.Role.MayVote() {
+		r.Active = pb.Cfg.Meter.Active()
 	}
 	r.FeedsJournal = pb.state.FeedsJournal()
-	r.NoEdges = pb.cfg.Edges == nil || !pb.cfg.Edges.HasEdges()
-	if pb.cfg.Problem != nil {
-		r.Problem = pb.cfg.Problem()
+	r.NoEdges = pb.Cfg.Edges == nil || !pb.Cfg.Edges.HasEdges()
+	if pb.Cfg.Problem != nil {
+		r.Problem = pb.Cfg.Problem()
 	}
-	if failure := pb.Failure(); failure != nil && disk.State == command.DiskFailed && pb.cfg.Self.Role == command.RoleLearner {
+	if failure := pb.Failure(); failure != nil && disk.State == command.DiskFailed && pb.Cfg.Self.Role == command.RoleLearner {
 		r.Problem = strings.TrimSuffix(command.GetsNoUpdates+failure.Error()+"; "+r.Problem, "; ")
 	}
 	if known {
@@ -122,17 +123,17 @@ func (pb *prober) report(staleness time.Duration, known bool) Report {
 // answerProbe serves a member's freshness probe on the leader. The response holds the read index,
 // one byte with the result of comparing the two states, and the reason why commits are stalled, if
 // they are.
-func (pb *prober) answerProbe(ctx context.Context, from string, r Report) ([]byte, error) {
+func (pb *prober) answerProbe(ctx context.Context, from string, r core.Report) ([]byte, error) {
 	if err := pb.rollbacks.examineReport(ctx, from, r); err != nil {
 		return nil, err
 	}
 	applied, _ := pb.state.Applied()
 	result := pb.verifier.recordReport(from, r, applied)
 	point, err := pb.reads.answerIndex(ctx, from, true)
-	return append(append(point, byte(result)), pb.availability.stallReason()...), err
+	return append(append(point, byte(result)), pb.availability.StallReason()...), err
 }
 
-// replacesHeartbeat marks a response to methodCompactProbe that the member must treat as a heartbeat.
+// replacesHeartbeat marks a response to MethodCompactProbe that the member must treat as a heartbeat.
 const replacesHeartbeat = 1
 
 // answerCompactProbe is like answerProbe, for a report in the compact encoding. The read index in
@@ -141,7 +142,7 @@ const replacesHeartbeat = 1
 // Heartbeats to a healthy member that is in sync are withheld until its next probe is overdue. That
 // is always before its Raft instance would give up on the leader.
 func (pb *prober) answerCompactProbe(ctx context.Context, from string, req []byte) ([]byte, error) {
-	r, err := decodeCompactReport(req)
+	r, err := core.DecodeCompactReport(req)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +152,7 @@ func (pb *prober) answerCompactProbe(ctx context.Context, from string, req []byt
 	}
 	var mark byte
 	inSync := r.Applied >= pb.cluster.LastIndex() && r.Degraded == "" && !r.Disk.Down()
-	if inSync && pb.transport.KeepQuiet(from, min(reportGrace, pb.cfg.Heartbeat*7/10)) {
+	if inSync && pb.transport.KeepQuiet(from, min(core.ReportGrace, pb.Cfg.Heartbeat*7/10)) {
 		mark = replacesHeartbeat
 	}
 	return slices.Insert(answer, readIndexSize, mark), nil

@@ -9,20 +9,22 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
-// olderLeader stands in for a leader that does not support methodCompactProbe, and for the parts of
+// olderLeader stands in for a leader that does not support MethodCompactProbe, and for the parts of
 // a member that describe that leader.
 type olderLeader struct {
 	*reader
-	raftState
+	core.RaftState
 	called []uint8
 }
 
 func (l *olderLeader) LeaderWithID() (raft.ServerAddress, raft.ServerID) { return "n1", "n1" }
 
 func (l *olderLeader) remoteIndex(_ context.Context, method uint8, _ []byte) (ReadIndex, []byte, error) {
-	if l.called = append(l.called, method); method != methodProbe {
+	if l.called = append(l.called, method); method != core.MethodProbe {
 		return ReadIndex{}, nil, command.DecodeError(command.EncodeError(errors.New("unsupported method")))
 	}
 	return ReadIndex{Index: 7}, nil, nil
@@ -30,7 +32,7 @@ func (l *olderLeader) remoteIndex(_ context.Context, method uint8, _ []byte) (Re
 
 // oneMember is a state that lists one member.
 type oneMember struct {
-	State
+	core.State
 	record command.Member
 }
 
@@ -41,13 +43,13 @@ func TestProber_SendsJSONToOlderOrNearbyLeader(t *testing.T) {
 		leader command.Member
 		want   []uint8
 	}{
-		"older":      {command.Member{ID: "n1", Site: "home", Level: command.LevelEdges - 1}, []uint8{methodProbe}},
-		"downgraded": {command.Member{ID: "n1", Site: "home", Level: command.LevelEdges}, []uint8{methodCompactProbe, methodProbe}},
-		"same site":  {command.Member{ID: "n1", Site: "east", Level: command.LevelEdges}, []uint8{methodProbe}},
+		"older":      {command.Member{ID: "n1", Site: "home", Level: command.LevelEdges - 1}, []uint8{core.MethodProbe}},
+		"downgraded": {command.Member{ID: "n1", Site: "home", Level: command.LevelEdges}, []uint8{core.MethodCompactProbe, core.MethodProbe}},
+		"same site":  {command.Member{ID: "n1", Site: "east", Level: command.LevelEdges}, []uint8{core.MethodProbe}},
 	} {
 		l := &olderLeader{}
-		pb := prober{env: testEnv(Config{Self: command.Member{Site: "east"}}), cluster: &testCore(testEnv(Config{}), Parts{State: oneMember{record: c.leader}}, l).cluster, reads: l}
-		if p, _, err := pb.send(t.Context(), Report{}); err != nil || p.Index != 7 || !slices.Equal(l.called, c.want) {
+		pb := prober{Env: coretest.Env(core.Config{Self: command.Member{Site: "east"}}), cluster: &coretest.Layer(coretest.Env(core.Config{}), core.Parts{State: oneMember{record: c.leader}}, l).Cluster, reads: l}
+		if p, _, err := pb.send(t.Context(), core.Report{}); err != nil || p.Index != 7 || !slices.Equal(l.called, c.want) {
 			t.Errorf("%s: got index %d and %v from the methods %v, want 7 from %v", name, p.Index, err, l.called, c.want)
 		}
 	}

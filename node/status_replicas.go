@@ -12,20 +12,21 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Replicas implements [Node.Replicas].
 func (re *reporter) Replicas(ctx context.Context) ([]command.Replica, error) {
-	return queryLeader(ctx, re.router, methodReplicas, re.replicas)
+	return core.QueryLeader(ctx, re.router, core.MethodReplicas, re.replicas)
 }
 
 // replicas returns the status of all non-voters. It returns command.ErrNotLeader on any node but
 // the leader.
 func (re *reporter) replicas() ([]command.Replica, error) {
-	if !re.cluster.isLeader() {
+	if !re.cluster.IsLeader() {
 		return nil, command.ErrNotLeader
 	}
-	_, members, err := re.cluster.clusterTable()
+	_, members, err := re.cluster.ClusterTable()
 	if err != nil {
 		return nil, err
 	}
@@ -35,9 +36,9 @@ func (re *reporter) replicas() ([]command.Replica, error) {
 	}
 	seen := re.logs.Peers()
 	all := []command.Replica{}
-	for _, s := range re.cluster.servers() {
+	for _, s := range re.cluster.Servers() {
 		id := string(s.ID)
-		if s.Suffrage == raft.Voter || id == re.id {
+		if s.Suffrage == raft.Voter || id == re.ID {
 			continue
 		}
 		r := command.Replica{ID: id}
@@ -59,7 +60,7 @@ func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 	if !v.link.LastContact.IsZero() {
 		r.LastSeenTimestamp = v.link.LastContact.UTC().Format(time.RFC3339Nano)
 	}
-	re.traffic.of(r.ID, func(m *memberTraffic) { r.LastRequest, r.SnapshotsSent, r.DeltasSent = m.request, m.full, m.delta })
+	re.traffic.Of(r.ID, func(m *core.MemberTraffic) { r.LastRequest, r.SnapshotsSent, r.DeltasSent = m.Request, m.Full, m.Delta })
 	if host, port, err := net.SplitHostPort(v.link.RemoteAddr); err == nil {
 		r.RemoteAddress = host
 		r.RemotePort, _ = strconv.Atoi(port)
@@ -72,7 +73,7 @@ func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 	}
 	progress := 0.0
 	if !v.silent && !v.link.Paused {
-		progress = v.report.perSecond
+		progress = v.report.PerSecond
 	}
 	r.Log = re.logKeeper.logPlace(v.applied, v.target, first, progress)
 }
@@ -82,7 +83,7 @@ func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 //
 // The estimate uses the link's throughput in bytes, because a member applies entries in bursts, and
 // entries vary widely in size. If too little has been sent to measure the throughput, it uses
-// perSecond, the member's rate in entries.
+// PerSecond, the member's rate in entries.
 func (re *reporter) catchUpSeconds(link command.Link, perSecond float64, applied, target uint64) float64 {
 	switch {
 	case applied >= target:
@@ -99,7 +100,7 @@ func (re *reporter) catchUpSeconds(link command.Link, perSecond float64, applied
 // has, until the node stops.
 func (re *reporter) warnLoop() {
 	warned := map[string]bool{} // the learners for which a warning has been logged, by ID
-	retry.Every(re.ctx, housekeepingPeriod, func() { re.warn(warned) })
+	retry.Every(re.Ctx, core.HousekeepingPeriod, func() { re.warn(warned) })
 }
 
 // warn logs a warning for each learner that needs a state transfer or soon will. It does not warn
@@ -113,10 +114,10 @@ func (re *reporter) warn(warned map[string]bool) {
 	for _, r := range all {
 		switch {
 		case r.Log.Distance < 0 && !warned[r.ID]:
-			re.log.Warn("a learner is further behind than the Raft log reaches; it will catch up by state transfer",
+			re.Log.Warn("a learner is further behind than the Raft log reaches; it will catch up by state transfer",
 				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "status", r.Status)
 		case r.Log.Warning && !warned[r.ID]:
-			re.log.Warn("a learner will soon be further behind than the Raft log reaches, and will then need a state transfer",
+			re.Log.Warn("a learner will soon be further behind than the Raft log reaches, and will then need a state transfer",
 				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "used", r.Log.Used, "expected-in", time.Duration(r.Log.ExpiresIn*float64(time.Second)).Round(time.Second))
 		}
 		warned[r.ID] = r.Log.Warning || warned[r.ID] && r.Log.Used > logRearmFraction

@@ -6,17 +6,18 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/share"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Usage implements [Node.Usage].
 func (re *reporter) Usage(ctx context.Context) (command.Usage, error) {
-	return askLeader(ctx, re.router, methodAllUsage, struct{}{}, re.gatherUsage)
+	return core.AskLeader(ctx, re.router, core.MethodAllUsage, struct{}{}, re.gatherUsage)
 }
 
 // LocalUsage implements [Node.LocalUsage].
 func (re *reporter) LocalUsage(ctx context.Context) (command.Usage, error) {
-	u := re.cfg.Meter.Report(re.cfg.Self.Name)
-	if !re.cluster.isLeader() {
+	u := re.Cfg.Meter.Report(re.Cfg.Self.Name)
+	if !re.cluster.IsLeader() {
 		return u, nil
 	}
 	shared, err := re.ledger.Report(ctx)
@@ -30,17 +31,17 @@ func (re *reporter) LocalUsage(ctx context.Context) (command.Usage, error) {
 // gatherUsage implements Usage on the leader.
 func (re *reporter) gatherUsage(ctx context.Context, _ struct{}) (command.Usage, error) {
 	own, err := re.LocalUsage(ctx)
-	if err != nil || !re.cluster.isLeader() {
+	if err != nil || !re.cluster.IsLeader() {
 		return own, cmp.Or[error](err, command.ErrNotLeader)
 	}
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+re.transport.RoundTrip(""))
+	ctx, cancel := context.WithTimeout(ctx, core.SurveyTimeout+re.transport.RoundTrip(""))
 	defer cancel()
 	members := re.state.Members()
-	results := fanOut(members, func(m command.Member) command.Usage {
-		if m.ID == re.id {
+	results := core.FanOut(members, func(m command.Member) command.Usage {
+		if m.ID == re.ID {
 			return own
 		}
-		u, err := askMember[command.Usage](ctx, re.transport, m.ID, methodUsage, nil)
+		u, err := core.AskMember[command.Usage](ctx, re.transport, m.ID, core.MethodUsage, nil)
 		if err != nil {
 			u.Missing = []string{m.Name}
 		}

@@ -1,5 +1,7 @@
 package node
 
+import "github.com/holdfast-db/holdfast/node/internal/core"
+
 // storageLayer holds the components of this package, and those of all layers below it.
 type storageLayer struct {
 	handoverLayer
@@ -12,28 +14,28 @@ type storageLayer struct {
 }
 
 // Assemble builds the components and connects them.
-func (l *storageLayer) Assemble(e *env, p Parts, up Callbacks) {
+func (l *storageLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.handoverLayer.Assemble(e, p, up)
 	l.localLog = localLog{
-		env: e, state: p.State, fsm: p.FSM, logs: p.Logs, logStore: p.Log, snapshots: p.Snapshots,
+		Env: e, state: p.State, fsm: p.FSM, logs: p.Logs, logStore: p.Log, snapshots: p.Snapshots,
 	}
 	l.logKeeper = logKeeper{
-		env: e, logs: p.Logs, snapshots: p.Snapshots, raftLog: l.raft.raftLog, cluster: &l.cluster,
-		raft: &l.raft, retention: retention{outage: e.cfg.LogOutage}, disk: &l.diskStatus,
+		Env: e, logs: p.Logs, snapshots: p.Snapshots, raftLog: l.Raft.RaftLog, cluster: &l.Cluster,
+		raft: &l.Raft, retention: retention{outage: e.Cfg.LogOutage}, disk: &l.DiskStatus,
 	}
 	l.fence = fence{
-		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.cluster, raft: &l.raft,
+		Env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.Cluster, raft: &l.Raft,
 		logStore: p.Log, localLog: &l.localLog, left: make(chan struct{}, 1),
 	}
 	l.guard = stateGuard{
-		env: e, state: p.State, raftLog: l.raft.raftLog, cluster: &l.cluster,
+		Env: e, state: p.State, raftLog: l.Raft.RaftLog, cluster: &l.Cluster,
 		up: up,
 	}
 	l.disk = diskMonitor{
-		state: p.State, transport: p.Transport, failed: p.Failed, group: l.group,
-		cluster: &l.cluster, reports: &l.reports, raft: &l.raft, handover: &l.handover, fence: &l.fence, diskStatus: &l.diskStatus,
+		state: p.State, transport: p.Transport, failed: p.Failed, group: l.Group,
+		cluster: &l.Cluster, reports: &l.Reports, raft: &l.Raft, handover: &l.handover, fence: &l.fence, DiskStatus: &l.DiskStatus,
 	}
 	l.journals = journalTracker{
-		env: e, state: p.State, cluster: &l.cluster, router: &l.router, guard: &l.guard,
+		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, guard: &l.guard,
 	}
 }

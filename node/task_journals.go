@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Each journal reports to the leader which revision it has on disk, and writers wait on the leader
@@ -33,17 +34,17 @@ const (
 
 // journalTracker runs on the leader, and tracks how much each journal has stored.
 type journalTracker struct {
-	*env
-	state   StateReader
-	cluster *clusterView
-	router  *router
+	*core.Env
+	state   core.StateReader
+	cluster *core.ClusterView
+	router  *core.Router
 	guard   interface{ View() (command.View, error) }
 
 	acked, wanted wake.Signal
 	required      atomic.Pointer[cachedRequirements]
 
 	mu   sync.Mutex
-	term *clusterTime           // guarded by mu; the leadership in which the acknowledgements arrived
+	term *core.ClusterTime      // guarded by mu; the leadership in which the acknowledgements arrived
 	of   map[string]*journalAck // guarded by mu
 }
 
@@ -72,7 +73,7 @@ type journalWait struct {
 // withAck calls fn with a journal's record while holding mu. It returns command.ErrNotLeader if
 // this node is not the leader.
 func (jr *journalTracker) withAck(name string, fn func(*journalAck)) error {
-	term := jr.cluster.tenure()
+	term := jr.cluster.Tenure()
 	if term == nil {
 		return command.ErrNotLeader
 	}
@@ -82,7 +83,7 @@ func (jr *journalTracker) withAck(name string, fn func(*journalAck)) error {
 		jr.term, jr.of = term, map[string]*journalAck{}
 	}
 	if jr.of[name] == nil {
-		jr.of[name] = &journalAck{heard: term.since, worked: term.since}
+		jr.of[name] = &journalAck{heard: term.Since, worked: term.Since}
 	}
 	fn(jr.of[name])
 	return nil
@@ -97,7 +98,7 @@ func (jr *journalTracker) recordAck(ctx context.Context, a namedAck) (wanted uin
 		a.Ack.Since, a.Ack.Durable = 0, command.Moment{}
 	}
 	if err := jr.withAck(a.Name, func(j *journalAck) {
-		j.JournalAck, j.heard = a.Ack, jr.cfg.Clock.Steady()
+		j.JournalAck, j.heard = a.Ack, jr.Cfg.Clock.Steady()
 		if claimed > j.claimed || j.Durable.Revision > 0 && j.Problem == "" {
 			j.worked = j.heard
 		}
@@ -106,8 +107,8 @@ func (jr *journalTracker) recordAck(ctx context.Context, a namedAck) (wanted uin
 		return 0, err
 	}
 	jr.acked.Notify()
-	if jr.cfg.JournalAcked != nil {
-		jr.cfg.JournalAcked(ctx, a.Name, &a.Ack)
+	if jr.Cfg.JournalAcked != nil {
+		jr.Cfg.JournalAcked(ctx, a.Name, &a.Ack)
 	}
 	for {
 		more := jr.wanted.Wait()
@@ -164,8 +165,8 @@ func (jr *journalTracker) AwaitJournals(ctx context.Context, names []string, nee
 	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // leave time for the last response to arrive
 	defer cancel()
 	for len(have) < need && time.Now().Before(end) && ctx.Err() == nil {
-		got, err := askLeader(ctx, jr.router, methodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.awaitAcks)
-		if err != nil && pause(ctx) != nil {
+		got, err := core.AskLeader(ctx, jr.router, core.MethodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.awaitAcks)
+		if err != nil && core.Pause(ctx) != nil {
 			break
 		}
 		if len(got) > len(have) {
@@ -219,7 +220,7 @@ func (jr *journalTracker) flushJournals(ctx context.Context, revision uint64) {
 
 // Journals implements [Node.Journals].
 func (jr *journalTracker) Journals(ctx context.Context) ([]command.Journal, error) {
-	return askLeader(ctx, jr.router, methodJournals, struct{}{}, jr.listJournals)
+	return core.AskLeader(ctx, jr.router, core.MethodJournals, struct{}{}, jr.listJournals)
 }
 
 func (jr *journalTracker) listJournals(context.Context, struct{}) ([]command.Journal, error) {
@@ -248,7 +249,7 @@ func (jr *journalTracker) listJournals(context.Context, struct{}) ([]command.Jou
 // describeJournal sets all fields of j except its name.
 func (jr *journalTracker) describeJournal(j *command.Journal) error {
 	var silent time.Duration
-	if err := jr.withAck(j.Name, func(a *journalAck) { j.JournalAck, silent = a.JournalAck, jr.cfg.Clock.Steady()-a.heard }); err != nil {
+	if err := jr.withAck(j.Name, func(a *journalAck) { j.JournalAck, silent = a.JournalAck, jr.Cfg.Clock.Steady()-a.heard }); err != nil {
 		return err
 	}
 	j.SilentSeconds, j.Lag, j.LagSeconds = silent.Seconds(), -1, -1
@@ -259,7 +260,7 @@ func (jr *journalTracker) describeJournal(j *command.Journal) error {
 			if err != nil { // already compacted
 				first = j.Durable
 			}
-			now, _ := jr.cluster.stamp()
+			now, _ := jr.cluster.Stamp()
 			j.LagSeconds = time.Duration(now - first.Stamp).Seconds()
 		}
 	}
@@ -279,10 +280,10 @@ func (jr *journalTracker) describeJournal(j *command.Journal) error {
 // oldestNeeded returns the lowest of limit and the revisions of the journals that have worked within
 // journalGrace. A journal that has yet to report to a new leader may need all of history.
 func (jr *journalTracker) oldestNeeded(limit uint64) (uint64, error) {
-	all, err := jr.listJournals(jr.ctx, struct{}{})
+	all, err := jr.listJournals(jr.Ctx, struct{}{})
 	for i := 0; i < len(all) && err == nil; i++ {
 		err = jr.withAck(all[i].Name, func(j *journalAck) {
-			if jr.cfg.Clock.Steady()-j.worked < journalGrace {
+			if jr.Cfg.Clock.Steady()-j.worked < journalGrace {
 				limit = min(limit, j.claimed)
 			}
 		})
@@ -293,7 +294,7 @@ func (jr *journalTracker) oldestNeeded(limit uint64) (uint64, error) {
 // lateJournals waits for the running journals to have revision on disk, and returns the names of
 // all journals that still lack it. copied is true if at least one journal has it.
 func (jr *journalTracker) lateJournals(revision uint64) (late []string, copied bool) {
-	all, _ := jr.listJournals(jr.ctx, struct{}{}) // on an error the compaction is not committed either
+	all, _ := jr.listJournals(jr.Ctx, struct{}{}) // on an error the compaction is not committed either
 	var running []string
 	for _, j := range all {
 		late = append(late, j.Name)
@@ -301,7 +302,7 @@ func (jr *journalTracker) lateJournals(revision uint64) (late []string, copied b
 			running = append(running, j.Name)
 		}
 	}
-	have := jr.AwaitJournals(jr.ctx, running, len(running), revision, reclaimJournalWait)
+	have := jr.AwaitJournals(jr.Ctx, running, len(running), revision, reclaimJournalWait)
 	return slices.DeleteFunc(late, func(name string) bool { return slices.Contains(have, name) }), len(have) > 0
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // The leader leases each task to one of the members that claim it. It keeps the leases in memory
@@ -31,15 +32,15 @@ const (
 
 // taskLeases grants task leases on the leader, and claims them for this node.
 type taskLeases struct {
-	*env
-	state      StateReader
-	cluster    *clusterView
+	*core.Env
+	state      core.StateReader
+	cluster    *core.ClusterView
 	authorizer interface{ currentSiteRules() (*siteRules, error) }
-	router     *router
+	router     *core.Router
 
 	mu     sync.Mutex
 	held   map[string]time.Duration // guarded by mu; when this node last renewed each of its leases
-	term   *clusterTime             // guarded by mu; the leadership in which leases were granted
+	term   *core.ClusterTime        // guarded by mu; the leadership in which leases were granted
 	leases map[string]*lease        // guarded by mu
 }
 
@@ -60,16 +61,16 @@ type taskClaim struct {
 // Claim implements [Node.Claim].
 func (tk *taskLeases) Claim(ctx context.Context, task string, report []byte) (held bool, err error) {
 	// The backup, mirrors and jobs read history, so they would stall until the end of a backfill.
-	lacksHistory := tk.cfg.Self.Role == command.RoleLearner && tk.state.HistoryFrom() > 0
+	lacksHistory := tk.Cfg.Self.Role == command.RoleLearner && tk.state.HistoryFrom() > 0
 	if lacksHistory || tk.cluster.RoundTrip() > taskMaxRoundTrip {
-		tk.noteHeld(task, false, tk.cfg.Clock.Steady())
+		tk.noteHeld(task, false, tk.Cfg.Clock.Steady())
 		return false, nil
 	}
-	held, err = askLeader(ctx, tk.router, methodClaimTask, taskClaim{task, tk.holds(task), report}, func(_ context.Context, c taskClaim) (bool, error) {
-		return tk.grantLease(tk.id, c)
+	held, err = core.AskLeader(ctx, tk.router, core.MethodClaimTask, taskClaim{task, tk.holds(task), report}, func(_ context.Context, c taskClaim) (bool, error) {
+		return tk.grantLease(tk.ID, c)
 	})
 	if err == nil {
-		tk.noteHeld(task, held, tk.cfg.Clock.Steady())
+		tk.noteHeld(task, held, tk.Cfg.Clock.Steady())
 	}
 	return held, err
 }
@@ -97,13 +98,13 @@ func (tk *taskLeases) noteHeld(task string, held bool, now time.Duration) {
 
 // Duties implements [Node.Duties].
 func (tk *taskLeases) Duties(ctx context.Context) ([]command.Duty, error) {
-	return askLeader(ctx, tk.router, methodTasks, struct{}{}, tk.listTasks)
+	return core.AskLeader(ctx, tk.router, core.MethodTasks, struct{}{}, tk.listTasks)
 }
 
 // withLeases removes long-expired leases and calls fn while holding mu. It returns
 // command.ErrNotLeader if this node is not the leader.
 func (tk *taskLeases) withLeases(fn func(now time.Duration)) error {
-	term, now := tk.cluster.tenure(), tk.cfg.Clock.Steady()
+	term, now := tk.cluster.Tenure(), tk.Cfg.Clock.Steady()
 	if term == nil {
 		return command.ErrNotLeader
 	}
@@ -136,7 +137,7 @@ func (tk *taskLeases) grantLease(id string, c taskClaim) (lent bool, err error) 
 		switch {
 		case l.holder.ID == id, l.holder.ID == "" && c.Holds, len(members) == 1:
 			lent = true
-		case now-tk.term.since < taskGrace:
+		case now-tk.term.Since < taskGrace:
 		case now < l.ends: // a learner takes over from a voter, unless it has lost this lease before
 			lent = learns(members[i]) && !learns(l.holder) && !l.had[id]
 		default:
@@ -177,12 +178,12 @@ func (tk *taskLeases) listTasks(context.Context, struct{}) (all []command.Duty, 
 
 // AskJobs implements [Node.AskJobs].
 func (tk *taskLeases) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
-	return tk.router.callOn(ctx, member, methodJobs, question, tk.answerJobs)
+	return tk.router.CallOn(ctx, member, core.MethodJobs, question, tk.answerJobs)
 }
 
 func (tk *taskLeases) answerJobs(ctx context.Context, question []byte) ([]byte, error) {
-	if tk.cfg.Jobs == nil {
+	if tk.Cfg.Jobs == nil {
 		return nil, errors.New("this node runs no jobs")
 	}
-	return tk.cfg.Jobs(ctx, question)
+	return tk.Cfg.Jobs(ctx, question)
 }

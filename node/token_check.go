@@ -8,18 +8,19 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // tokenChecker lets a node whose replica may be out of date ask the leader about tokens.
 type tokenChecker struct {
-	*env
-	state        StateReader
-	transport    monitoredCaller
-	cluster      *clusterView
-	router       *router
-	disk         *diskStatus
-	pauser       *pauser
-	availability *availability
+	*core.Env
+	state        core.StateReader
+	transport    core.MonitoredCaller
+	cluster      *core.ClusterView
+	router       *core.Router
+	disk         *core.DiskStatus
+	pauser       *core.Pauser
+	availability *core.Availability
 	fence        *fence
 	joiner       *joiner
 
@@ -29,22 +30,22 @@ type tokenChecker struct {
 
 // CannotApply implements [Node.CannotApply].
 func (tc *tokenChecker) CannotApply() bool {
-	return tc.Failure() != nil || tc.disk.diskProblem() != nil || tc.disk.Disk().State == command.DiskFull || tc.facts.repairAwaited.Load() || tc.pauser.Paused()
+	return tc.Failure() != nil || tc.disk.DiskProblem() != nil || tc.disk.Disk().State == command.DiskFull || tc.Facts.RepairAwaited.Load() || tc.pauser.Paused()
 }
 
 // Trails implements [Node.Trails].
 func (tc *tokenChecker) Trails() (trails, responds bool) {
-	r := tc.availability.results(time.Now())
-	return r.trails(), r.failure == nil
+	r := tc.availability.Results(time.Now())
+	return r.Trails(), r.Failure == nil
 }
 
 // CheckTokens implements [Node.CheckTokens].
 func (tc *tokenChecker) CheckTokens(ctx context.Context, req []byte, search bool) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(tc.transport, tokenCheckTimeout))
+	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(tc.transport, tokenCheckTimeout))
 	defer cancel()
 	askNext := func(addresses []string) ([]byte, error) {
 		turn := tc.turn.Load()
-		answer, err := tc.transport.CallNewestEpoch(ctx, addresses[turn%uint64(len(addresses))], methodCheckTokens, req)
+		answer, err := tc.transport.CallNewestEpoch(ctx, addresses[turn%uint64(len(addresses))], core.MethodCheckTokens, req)
 		if err != nil {
 			tc.turn.CompareAndSwap(turn, turn+1)
 		}
@@ -54,11 +55,11 @@ func (tc *tokenChecker) CheckTokens(ctx context.Context, req []byte, search bool
 		return askNext(addresses)
 	}
 	for _, id := range tc.possibleLeaders() {
-		if answer, err := tc.router.callMember(ctx, id, methodCheckTokens, req); !errors.Is(err, command.ErrNotLeader) {
+		if answer, err := tc.router.CallMember(ctx, id, core.MethodCheckTokens, req); !errors.Is(err, command.ErrNotLeader) {
 			return answer, err
 		}
 	}
-	if search && tc.cfg.Self.Role == command.RoleLearner && (tc.CannotApply() || tc.facts.RefusedBecause() != "") {
+	if search && tc.Cfg.Self.Role == command.RoleLearner && (tc.CannotApply() || tc.Facts.RefusedBecause() != "") {
 		if addresses := tc.voterAddresses(); len(addresses) > 0 {
 			return askNext(addresses)
 		}
@@ -80,16 +81,16 @@ func (tc *tokenChecker) voterAddresses() []string {
 // A learner also forgets the leader when large entries delay the heartbeats on a slow link.
 func (tc *tokenChecker) possibleLeaders() (ids []string) {
 	if !tc.pauser.Paused() {
-		if leader := tc.cluster.leaderID(); leader != "" && leader != tc.id {
+		if leader := tc.cluster.LeaderID(); leader != "" && leader != tc.ID {
 			return []string{leader}
 		}
-		if trails, _ := tc.Trails(); !trails || tc.cluster.isVoter() {
+		if trails, _ := tc.Trails(); !trails || tc.cluster.Votes() {
 			return nil
 		}
 	}
 	heard := map[string]time.Time{}
 	for _, m := range tc.state.Members() {
-		if at := tc.transport.Link(m.ID).LastContact; m.Role.MayVote() && time.Since(at) < anySiteTimeout(tc.transport, command.SilentAfter) {
+		if at := tc.transport.Link(m.ID).LastContact; m.Role.MayVote() && time.Since(at) < core.AnySiteTimeout(tc.transport, command.SilentAfter) {
 			ids, heard[m.ID] = append(ids, m.ID), at
 		}
 	}

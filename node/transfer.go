@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // transferWait is how long the sender of a state transfer waits to catch up with the requester.
@@ -28,16 +29,16 @@ const deferralPause = 5 * time.Second
 
 // stateTransfer sends the state to other members and receives it from them.
 type stateTransfer struct {
-	*env
-	state     TransferState
-	logs      Logs
-	identity  Identity
+	*core.Env
+	state     core.TransferState
+	logs      core.Logs
+	identity  core.Identity
 	transport interface {
-		Caller
-		CopyFetcher
+		core.Caller
+		core.CopyFetcher
 	}
-	traffic   *traffic
-	cluster   *clusterView
+	traffic   *core.Traffic
+	cluster   *core.ClusterView
 	shortcuts interface {
 		fail()
 		fetchRequest(id string) []byte
@@ -69,7 +70,7 @@ type stateTransfer struct {
 	}
 	pauser interface {
 		Paused() bool
-		syncing() (context.Context, error)
+		Syncing() (context.Context, error)
 	}
 
 	fetches   flight.Group[struct{}]
@@ -90,21 +91,21 @@ func (tr *stateTransfer) Copy(ctx context.Context, from command.Hello, req []byt
 	if err != nil && ctx.Err() != nil {
 		return err
 	}
-	tr.traffic.of(from.ID, func(m *memberTraffic) { m.request = "copy" })
-	return tr.state.WriteTransfer(ctx, req, transferCounter{w, tr.traffic, from.ID})
+	tr.traffic.Of(from.ID, func(m *core.MemberTraffic) { m.Request = "copy" })
+	return tr.state.WriteTransfer(ctx, req, tr.traffic.CountTransfer(w, from.ID))
 }
 
 // OfferCopy implements [Node.OfferCopy].
 func (tr *stateTransfer) OfferCopy(ctx context.Context, to string) error {
 	defer tr.logKeeper.extendLog()()
-	_, err := tr.transport.Call(ctx, to, methodFetch, tr.shortcuts.fetchRequest(to))
+	_, err := tr.transport.Call(ctx, to, core.MethodFetch, tr.shortcuts.fetchRequest(to))
 	if err != nil && ctx.Err() == nil {
 		tr.shortcuts.fail()
 	}
 	return err
 }
 
-// fetch serves methodFetch: it receives a state transfer from the member whose Raft instance is
+// fetch serves MethodFetch: it receives a state transfer from the member whose Raft instance is
 // about to send a snapshot. A request that arrives during a fetch usually follows a broken
 // connection, so all such requests share the next fetch.
 //
@@ -114,7 +115,7 @@ func (tr *stateTransfer) fetch(ctx context.Context, from string, journalsCanWait
 	_, err := tr.fetches.Do(ctx, func() (struct{}, error) {
 		tr.mu.Lock()
 		defer tr.mu.Unlock()
-		ctx, err := tr.pauser.syncing()
+		ctx, err := tr.pauser.Syncing()
 		if err == nil {
 			err = tr.verifier.BeforeAppend(tr.fetchFrom.Load().(string))
 		}
@@ -154,9 +155,9 @@ func (tr *stateTransfer) installStaged() {
 	switch err := tr.state.InstallTransfer(false); {
 	case err == nil:
 		index := tr.guard.stateReplaced()
-		tr.log.Info("installed a state transfer after its sender had disconnected", "index", index)
+		tr.Log.Info("installed a state transfer after its sender had disconnected", "index", index)
 	case !errors.Is(err, command.ErrNotReady): // ErrNotReady: none is staged, or it is older than the state
-		tr.log.Warn("cannot install a received state transfer", "error", err)
+		tr.Log.Warn("cannot install a received state transfer", "error", err)
 	}
 }
 
@@ -184,7 +185,7 @@ type opener func(ctx context.Context, req []byte) (io.ReadCloser, error)
 // member sends nothing or lacks the ranges that are corrupt here (command.ErrNotRepaired), so that
 // the caller can try another member.
 func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (command.CatchUp, error) {
-	began := tr.cfg.Clock.Steady()
+	began := tr.Cfg.Clock.Steady()
 	var taken uint64
 	var before []byte // the previous attempt's request
 	tries, rejected, corrupt, begun := 0, 0, 0, false
@@ -216,7 +217,7 @@ func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (c
 		if ctx.Err() != nil || !begun || tries == transferAttempts || command.Permanent(err) || errors.Is(err, command.ErrNotRepaired) {
 			return command.CatchUp{}, err
 		}
-		tr.log.Info("resuming an interrupted state transfer", "error", err, "bytes", got)
+		tr.Log.Info("resuming an interrupted state transfer", "error", err, "bytes", got)
 		if !backoff.Wait(ctx) {
 			return command.CatchUp{}, ctx.Err()
 		}
@@ -308,9 +309,9 @@ func (tr *stateTransfer) swapState() error {
 
 // completed records and logs a state transfer that began at the given time on the monotonic clock.
 func (tr *stateTransfer) completed(c command.CatchUp, bytes uint64, began time.Duration) command.CatchUp {
-	c.Bytes, c.Seconds = bytes, (tr.cfg.Clock.Steady() - began).Seconds()
+	c.Bytes, c.Seconds = bytes, (tr.Cfg.Clock.Steady() - began).Seconds()
 	tr.CaughtUp(c)
-	tr.log.Info("received a state transfer", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", fmt.Sprintf("%.3f", c.Seconds))
+	tr.Log.Info("received a state transfer", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", fmt.Sprintf("%.3f", c.Seconds))
 	return c
 }
 

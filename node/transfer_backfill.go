@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // These constants bound the delay between backfill attempts.
@@ -18,29 +19,29 @@ const (
 // backfillLoop fetches missing history in the background, until the node stops. A state transfer
 // may leave out history so that this node can serve the current state sooner. The loop is
 // independent of Raft and blocks nothing else.
-func (tr *stateTransfer) backfillLoop(probes func(time.Time) results) {
+func (tr *stateTransfer) backfillLoop(probes func(time.Time) core.Results) {
 	backoff, logged := retry.Backoff{Min: backfillPause, Max: backfillMaxPause}, retry.Repeats{}
-	for backoff.Wait(tr.ctx) {
+	for backoff.Wait(tr.Ctx) {
 		switch err := tr.backfill(probes); {
 		case err == nil:
 			backoff.Reset()
 			logged = retry.Repeats{}
-		case tr.ctx.Err() == nil && !tr.pauser.Paused() && logged.IsNew(err):
-			tr.log.Info("cannot fetch older history yet; retrying", "error", err)
+		case tr.Ctx.Err() == nil && !tr.pauser.Paused() && logged.IsNew(err):
+			tr.Log.Info("cannot fetch older history yet; retrying", "error", err)
 		}
 	}
 }
 
 // backfill asks the other members in turn until this node has all retained history.
-func (tr *stateTransfer) backfill(probes func(time.Time) results) error {
+func (tr *stateTransfer) backfill(probes func(time.Time) core.Results) error {
 	if tr.state.Backfilled() || tr.guard.stateError() != nil {
 		return nil // a diverged state will be replaced entirely
 	}
 	err := errors.New("there is no other member")
-	for _, from := range tr.cluster.nearest() {
+	for _, from := range tr.cluster.Nearest() {
 		// Pausing the node cancels only the streams, so that the history received so far is kept.
-		err = tr.state.Backfill(tr.ctx, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
-			syncing, err := tr.pauser.syncing()
+		err = tr.state.Backfill(tr.Ctx, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
+			syncing, err := tr.pauser.Syncing()
 			if err != nil {
 				return nil, err
 			}
@@ -52,7 +53,7 @@ func (tr *stateTransfer) backfill(probes func(time.Time) results) error {
 			r.ReadCloser, err = tr.transport.FetchCopy(ctx, from, req)
 			return r, err
 		})
-		if err == nil || tr.ctx.Err() != nil || tr.pauser.Paused() {
+		if err == nil || tr.Ctx.Err() != nil || tr.pauser.Paused() {
 			break
 		}
 	}
@@ -64,7 +65,7 @@ func (tr *stateTransfer) backfill(probes func(time.Time) results) error {
 type yieldingReader struct {
 	io.ReadCloser
 	ctx    context.Context
-	probes func(time.Time) results
+	probes func(time.Time) core.Results
 }
 
 func (r yieldingReader) Read(b []byte) (int, error) {
@@ -74,7 +75,7 @@ func (r yieldingReader) Read(b []byte) (int, error) {
 
 func (r yieldingReader) yield() {
 	for {
-		if p := r.probes(time.Now()); p.behind <= trailingLimit || p.failure != nil || !retry.Sleep(r.ctx, backfillPause) {
+		if p := r.probes(time.Now()); p.Behind <= core.TrailingLimit || p.Failure != nil || !retry.Sleep(r.ctx, backfillPause) {
 			return
 		}
 	}

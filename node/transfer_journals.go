@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // The writer of a backup or journal must get every revision. If its learner defers a backlog, it waits for the
@@ -19,7 +20,7 @@ const (
 	// Journals can wait for a backfill if the retention is journalMargin times their backlog. The backfill
 	// then stays within the retained size as long as new writes leave it that fraction of the link.
 	journalMargin = 8
-	// journalsCanWaitFlag is the request of methodFetch that lets a learner defer its backlog despite its journals.
+	// journalsCanWaitFlag is the request of MethodFetch that lets a learner defer its backlog despite its journals.
 	journalsCanWaitFlag = "w"
 )
 
@@ -29,10 +30,10 @@ func hasOvertaken(j command.Journal, revision uint64) bool {
 }
 
 // releaseLoop calls releaseJournals while this learner is behind a leader that it can reach.
-func (tr *stateTransfer) releaseLoop(probes func(time.Time) results) {
-	for tr.cfg.Self.Role == command.RoleLearner && retry.Sleep(tr.ctx, time.Second) {
-		if p := probes(time.Now()); p.behind > time.Second && p.failure == nil && !tr.pauser.Paused() {
-			tr.releaseJournals(tr.ctx)
+func (tr *stateTransfer) releaseLoop(probes func(time.Time) core.Results) {
+	for tr.Cfg.Self.Role == command.RoleLearner && retry.Sleep(tr.Ctx, time.Second) {
+		if p := probes(time.Now()); p.Behind > time.Second && p.Failure == nil && !tr.pauser.Paused() {
+			tr.releaseJournals(tr.Ctx)
 		}
 	}
 }
@@ -42,7 +43,7 @@ func (tr *stateTransfer) releaseJournals(ctx context.Context) {
 	if !tr.state.FeedsJournal() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(tr.transport, releaseTimeout))
+	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(tr.transport, releaseTimeout))
 	defer cancel()
 	all, _ := tr.journals.Journals(ctx) // after an error, the learner catches up in order
 	for _, j := range all {
@@ -57,23 +58,23 @@ func (tr *stateTransfer) releaseJournals(ctx context.Context) {
 func (sc *shortcuts) journalNeeds(e entryRange, members []command.Member) bool {
 	first, _, _ := sc.logs.Bounds() // after an error, the log counts as complete
 	return slices.ContainsFunc(members, func(m command.Member) bool {
-		r, _ := sc.reports.get(m.ID) // even an old report counts, because the learner may return at any time
+		r, _ := sc.reports.Get(m.ID) // even an old report counts, because the learner may return at any time
 		return r.FeedsJournal && first <= r.LastIndex+1 && r.LastIndex <= e.to && !sc.journalsCanWait(r) && !sc.journalsHaveLeft(r)
 	})
 }
 
 // journalsHaveLeft reports whether all journals continue without an absent learner, which cannot say so itself.
-func (sc *shortcuts) journalsHaveLeft(r reported) bool {
-	if sc.cfg.Clock.Steady()-r.at < 2*journalLate {
+func (sc *shortcuts) journalsHaveLeft(r core.Reported) bool {
+	if sc.Cfg.Clock.Steady()-r.At < 2*journalLate {
 		return false
 	}
-	all, err := sc.journals.listJournals(sc.ctx, struct{}{})
+	all, err := sc.journals.listJournals(sc.Ctx, struct{}{})
 	return err == nil && !slices.ContainsFunc(all, func(j command.Journal) bool { return !hasOvertaken(j, r.Revision) })
 }
 
-// fetchRequest returns the request of methodFetch for a member.
+// fetchRequest returns the request of MethodFetch for a member.
 func (sc *shortcuts) fetchRequest(id string) []byte {
-	if r, _ := sc.reports.get(id); r.FeedsJournal && sc.journalsCanWait(r) {
+	if r, _ := sc.reports.Get(id); r.FeedsJournal && sc.journalsCanWait(r) {
 		return []byte(journalsCanWaitFlag)
 	}
 	return nil
@@ -81,12 +82,12 @@ func (sc *shortcuts) fetchRequest(id string) []byte {
 
 // journalsCanWait reports whether the changes that a learner and the journals lack are far from being compacted.
 // A running backfill must end first, so that a series of them cannot keep a journal waiting.
-func (sc *shortcuts) journalsCanWait(r reported) bool {
-	all, err := sc.journals.listJournals(sc.ctx, struct{}{})
+func (sc *shortcuts) journalsCanWait(r core.Reported) bool {
+	all, err := sc.journals.listJournals(sc.Ctx, struct{}{})
 	if err != nil || r.HistoryFrom > 0 {
 		return false
 	}
-	keep := sc.cfg.History
+	keep := sc.Cfg.History
 	start, err := sc.state.HistoryStart(command.Retention{Age: keep.Age / journalMargin, Changes: keep.Changes / journalMargin, Bytes: keep.Bytes / journalMargin})
 	return err == nil && start <= r.Revision &&
 		!slices.ContainsFunc(all, func(j command.Journal) bool { return j.Durable.Revision > 0 && j.Durable.Revision < start })

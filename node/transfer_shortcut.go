@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A learner that was cut off lacks every entry written in the meantime, including rejected writes
@@ -44,14 +45,14 @@ type entryRange struct {
 // shortcuts runs on the leader, and selects the ranges of the log for which a state transfer is
 // cheaper than the entries.
 type shortcuts struct {
-	*env
-	state     TransferState
-	logs      Logs
+	*core.Env
+	state     core.TransferState
+	logs      core.Logs
 	snapshots raft.SnapshotStore
-	transport LinkMonitor
-	cluster   *clusterView
-	reports   *reports
-	disk      interface{ transferRescues(r Report) bool }
+	transport core.LinkMonitor
+	cluster   *core.ClusterView
+	reports   *core.Reports
+	disk      interface{ transferRescues(r core.Report) bool }
 	journals  interface {
 		listJournals(context.Context, struct{}) ([]command.Journal, error)
 	}
@@ -128,21 +129,21 @@ func (sc *shortcuts) withholdEntry(index uint64) bool {
 	if index == 1 && sc.transferFirst() {
 		return true
 	}
-	return sc.covers(index) && sc.cluster.isLeader() && index <= sc.cluster.AppliedIndex()
+	return sc.covers(index) && sc.cluster.IsLeader() && index <= sc.cluster.AppliedIndex()
 }
 
 // seekShortcut sets or removes the shortcut for a member, based on its report. The member's state
 // must match this leader's at the reported revision, unless that revision is compacted, or the member's
 // disk is so full that only a full state transfer can rescue it.
-func (sc *shortcuts) seekShortcut(id string, r Report) {
+func (sc *shortcuts) seekShortcut(id string, r core.Report) {
 	e, err := sc.shortcut(id, r)
 	if err != nil {
-		sc.log.Debug("cannot estimate how far a member is behind", "member", id, "error", err)
+		sc.Log.Debug("cannot estimate how far a member is behind", "member", id, "error", err)
 	}
 	sc.set(id, e)
 }
 
-func (sc *shortcuts) shortcut(id string, r Report) (entryRange, error) {
+func (sc *shortcuts) shortcut(id string, r core.Report) (entryRange, error) {
 	// A state transfer frees space on the member's disk only if it is a full transfer without
 	// obsolete records. So the member must be too far behind for a delta, and compaction on this
 	// node must have finished.
@@ -163,7 +164,7 @@ func (sc *shortcuts) shortcut(id string, r Report) (entryRange, error) {
 	if !slow && missing < shortcutMinLog {
 		return entryRange{}, nil
 	}
-	_, members, err := sc.cluster.clusterTable()
+	_, members, err := sc.cluster.ClusterTable()
 	if err != nil || !slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == id && m.Role == command.RoleLearner }) {
 		return entryRange{}, err
 	}
@@ -186,8 +187,8 @@ func (sc *shortcuts) shortcut(id string, r Report) (entryRange, error) {
 
 // defersBacklog reports whether a state transfer would give a learner the current values first.
 // missing is the size of the log entries that it lacks.
-func (sc *shortcuts) defersBacklog(id string, r Report, missing uint64) bool {
-	if m, _ := sc.cluster.member(id); m.Level < command.LevelFleets {
+func (sc *shortcuts) defersBacklog(id string, r core.Report, missing uint64) bool {
+	if m, _ := sc.cluster.Member(id); m.Level < command.LevelFleets {
 		return false // the learner would not ask for that
 	}
 	if r.Revision < sc.state.OldestRevision() { // the backlog is compacted, so only its size is known
@@ -200,7 +201,7 @@ func (sc *shortcuts) defersBacklog(id string, r Report, missing uint64) bool {
 	sc.backlogs.Store(id, backlogCheck{until: until}) // for the reports that arrive meanwhile
 	deferred, err := sc.state.DefersBacklog(r.Revision, r.Lineage)
 	if err != nil {
-		sc.log.Debug("cannot examine the changes that a learner lacks", "member", id, "error", err)
+		sc.Log.Debug("cannot examine the changes that a learner lacks", "member", id, "error", err)
 	}
 	sc.backlogs.Store(id, backlogCheck{deferred, until})
 	return deferred
@@ -217,14 +218,14 @@ const (
 // state transfer. From the log, the learner would have to replay all of history before it could
 // serve the current state.
 func (sc *shortcuts) transferFirst() bool {
-	if !sc.cluster.isLeader() || sc.cluster.AppliedIndex() == 0 || !sc.state.Backfilled() {
+	if !sc.cluster.IsLeader() || sc.cluster.AppliedIndex() == 0 || !sc.state.Backfilled() {
 		return false // Raft may need the entry in order to apply it
 	}
 	log := sc.logs.Bytes(0, sc.cluster.LastIndex())
 	if log < transferFirstMinLog || log/transferFirstRatio <= sc.state.DataBytes() {
 		return false
 	}
-	_, members, err := sc.cluster.clusterTable()
+	_, members, err := sc.cluster.ClusterTable()
 	return err == nil && slices.ContainsFunc(members, func(m command.Member) bool {
 		return m.Role == command.RoleLearner && sc.transport.Replication(m.ID).Index == 0
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // repairAtStart fetches state transfers from the addresses in Config.Join, before Raft starts,
@@ -19,13 +20,13 @@ import (
 // A learner must not wait for another member before it serves, because its site may be cut off. It
 // gets an error with the given cause instead, and can then use NewReadOnly.
 func (tr *stateTransfer) repairAtStart(ctx context.Context, cause error, repaired func() bool) error {
-	if tr.cfg.Self.Role == command.RoleLearner && tr.identity.Promotion() == nil {
+	if tr.Cfg.Self.Role == command.RoleLearner && tr.identity.Promotion() == nil {
 		return cause
 	}
 	for full := false; ; {
 		var problem error = errors.New("no --join address is given")
 		repairFailed := false
-		for _, addr := range tr.cfg.otherAddresses() {
+		for _, addr := range tr.Cfg.OtherAddresses() {
 			problem = tr.repairFrom(ctx, addr, full)
 			repairFailed = repairFailed || tr.repairFailed(problem)
 			if problem != nil {
@@ -40,7 +41,7 @@ func (tr *stateTransfer) repairAtStart(ctx context.Context, cause error, repaire
 			full = true
 			continue
 		}
-		tr.log.Warn("cannot get a state transfer; retrying", "error", problem)
+		tr.Log.Warn("cannot get a state transfer; retrying", "error", problem)
 		if !retry.Sleep(ctx, time.Second) {
 			return fmt.Errorf("no member sent the state transfer that this node needs (%w); start another member, or move the data directory away to join as a new member"+command.KeepDataDir, problem)
 		}
@@ -81,11 +82,11 @@ func (tr *stateTransfer) startupDelta(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startupDeltaLimit)
 	defer cancel()
 	giveUp := time.AfterFunc(startupDeltaWait, cancel)
-	for _, addr := range tr.cfg.otherAddresses() {
+	for _, addr := range tr.Cfg.OtherAddresses() {
 		if ctx.Err() != nil {
 			break
 		}
-		began := tr.cfg.Clock.Steady()
+		began := tr.Cfg.Clock.Steady()
 		c, bytes, err := tr.receiveOnce(ctx, req, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
 			r, err := tr.transport.FetchCopyAddr(ctx, addr, req)
 			if err == nil {
@@ -94,7 +95,7 @@ func (tr *stateTransfer) startupDelta(ctx context.Context) error {
 			return r, err
 		})
 		if err != nil {
-			tr.log.Debug("no incremental state transfer is available at startup", "from", addr, "error", err)
+			tr.Log.Debug("no incremental state transfer is available at startup", "from", addr, "error", err)
 			continue
 		}
 		tr.completed(c, bytes, began)
@@ -105,11 +106,11 @@ func (tr *stateTransfer) startupDelta(ctx context.Context) error {
 
 // FetchState updates a state, which belongs to no running node, with a state transfer from the
 // member at addr. If the transfer is interrupted, the next call continues it.
-func FetchState(ctx context.Context, cfg Config, state TransferState, t Transport, addr string) error {
-	if err := cfg.validate(); err != nil {
+func FetchState(ctx context.Context, cfg core.Config, state core.TransferState, t core.Transport, addr string) error {
+	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	tr := &stateTransfer{env: newEnv(cfg), state: state, transport: t}
-	defer tr.cancel()
+	tr := &stateTransfer{Env: core.NewEnv(cfg), state: state, transport: t}
+	defer tr.Cancel()
 	return tr.repairFrom(ctx, addr, false)
 }

@@ -5,10 +5,11 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // stagedState has applied entry 100, and has a staged state transfer that ends at entry 50.
-type stagedState struct{ State }
+type stagedState struct{ core.State }
 
 var errSwapped = errors.New("swapped")
 
@@ -17,7 +18,7 @@ func (stagedState) StagedTransfer() uint64        { return 50 }
 func (stagedState) InstallTransfer(bool) error    { return errSwapped }
 
 type logFrom struct {
-	Logs
+	core.Logs
 	first uint64
 }
 

@@ -9,12 +9,14 @@ import (
 	"testing/synctest"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 // scriptedState is a state whose receive function decides the result of each transfer. Its requests
 // encode its progress, and whether a full transfer is wanted.
 type scriptedState struct {
-	State
+	core.State
 	reached byte
 	noRoom  error
 	asked   []string
@@ -47,7 +49,7 @@ func echo(_ context.Context, req []byte) (io.ReadCloser, error) {
 func takeFrom(t *testing.T, s *scriptedState, open opener, check func(c command.CatchUp, err error)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		tr := stateTransfer{env: testEnv(Config{}), state: s}
+		tr := stateTransfer{Env: coretest.Env(core.Config{}), state: s}
 		c, err := tr.receive(t.Context(), false, open)
 		check(c, err)
 	})

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // The leader authorizes every request that another node forwards. It first applies the policy of
@@ -27,15 +28,15 @@ type siteRules struct {
 // authorizer runs on the leader, and applies site policies and ACLs to requests that other nodes
 // forward.
 type authorizer struct {
-	*env
-	state     StateReader
-	transport Caller
-	cluster   *clusterView
+	*core.Env
+	state     core.StateReader
+	transport core.Caller
+	cluster   *core.ClusterView
 	guard     interface{ View() (command.View, error) }
 	tasks     interface {
 		hasHeldTask(member, prefix string) (held bool)
 	}
-	router *router
+	router *core.Router
 
 	// cached holds the rules until a setting changes.
 	cached atomic.Pointer[siteRules]
@@ -136,22 +137,22 @@ func (r *siteRules) origin(a *command.Author, c command.Command, node, site stri
 // MayRunJobs implements [Node.MayRunJobs].
 func (az *authorizer) MayRunJobs(writes bool) bool {
 	rules, err := az.currentSiteRules()
-	if site := az.cfg.Self.Site; err != nil || rules.forWrites(rules.restriction(site), site, false) != nil {
+	if site := az.Cfg.Self.Site; err != nil || rules.forWrites(rules.restriction(site), site, false) != nil {
 		return false
 	}
-	return !writes || !rules.proofsRequired || az.votesAtHome(command.Hello{ID: az.id}, rules.home)
+	return !writes || !rules.proofsRequired || az.votesAtHome(command.Hello{ID: az.ID}, rules.home)
 }
 
 // votesAtHome reports whether a peer is a voter, or a spare that may become one.
 func (az *authorizer) votesAtHome(peer command.Hello, home string) bool {
-	m, _ := az.cluster.member(peer.ID)
+	m, _ := az.cluster.Member(peer.ID)
 	return !peer.MayOnlyLearn && (m.Role.MayVote() && m.Site == home || az.cluster.IsVoter(peer.ID))
 }
 
 // leaderRules is like currentSiteRules, but returns command.ErrNotLeader unless this node is the
 // leader and has applied its term's first entry. Only then is it certain to have the current rules.
 func (az *authorizer) leaderRules() (*siteRules, error) {
-	if !az.cluster.isLeader() || az.cluster.takingOffice() {
+	if !az.cluster.IsLeader() || az.cluster.TakingOffice() {
 		return nil, command.ErrNotLeader
 	}
 	return az.currentSiteRules()
@@ -159,7 +160,7 @@ func (az *authorizer) leaderRules() (*siteRules, error) {
 
 // nameAndSite identifies a peer by the members table, or by its handshake if it is not a member.
 func (az *authorizer) nameAndSite(peer command.Hello) (name, site string) {
-	if m, ok := az.cluster.member(peer.ID); ok {
+	if m, ok := az.cluster.Member(peer.ID); ok {
 		return m.Name, m.Site
 	}
 	return peer.Name, peer.Site
@@ -199,10 +200,10 @@ func (az *authorizer) applyPolicyAndACL(ctx context.Context, p *command.SitePoli
 			return nil, err
 		}
 	}
-	if az.cfg.Authorize == nil {
+	if az.Cfg.Authorize == nil {
 		return f.Author, nil
 	}
-	return az.cfg.Authorize(ctx, f)
+	return az.Cfg.Authorize(ctx, f)
 }
 
 // isHousekeeping reports whether a member may propose c without a client's credentials. Such a
@@ -233,11 +234,11 @@ func (az *authorizer) withdrawsOwnWaiter(site string, c command.Command) bool {
 func (az *authorizer) authorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) (err error) {
 	var f command.Forwarded
 	switch method {
-	case methodRenew:
+	case core.MethodRenew:
 		f.Action, f.Command = command.ActionRenew, &command.SessionDestroy{ID: string(req)}
-	case methodTransfer, methodRemove, methodRemoveEdge, methodReadmission, methodAdmission:
+	case core.MethodTransfer, core.MethodRemove, core.MethodRemoveEdge, core.MethodReadmission, core.MethodAdmission:
 		f.Action = command.ActionOperate
-	case methodAckJournal:
+	case core.MethodAckJournal:
 		var ack struct{ Name string }
 		if json.Unmarshal(req, &ack) == nil && ack.Name == command.BackupJournal {
 			if !az.tasks.hasHeldTask(from.ID, command.BackupJournal) {

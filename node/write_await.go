@@ -31,9 +31,9 @@ func (pr *proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
 	if applied, _ := pr.state.Applied(); applied < pr.missed.entry.Load() || pr.pauser.Paused() || pr.Failure() != nil {
 		return false
 	}
-	short, cancel := pr.deadlines.WithTimeoutCause(ctx, pr.cluster.remoteTimeout(writeWait, 2), nil)
+	short, cancel := pr.deadlines.WithTimeoutCause(ctx, pr.cluster.RemoteTimeout(writeWait, 2), nil)
 	defer cancel()
-	p, err := ReadIndex{Index: res.Entry, LeaderTerm: res.Term, Leader: pr.cluster.leaderID()}, error(nil)
+	p, err := ReadIndex{Index: res.Entry, LeaderTerm: res.Term, Leader: pr.cluster.LeaderID()}, error(nil)
 	if p.Index == 0 { // the leader did not name the entry, so use its commit index
 		p, err = pr.reads.ReadIndex(short, true)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // The cost of most writes is proportional to their size. But a write of a few bytes that deletes or
@@ -29,10 +30,10 @@ var errNoTurn = command.ErrBusy.With("large deletes and transactions run one at 
 
 // writeGate runs on the leader, and admits writes to the log only if the cluster has room for them.
 type writeGate struct {
-	*env
-	state   SpaceState
+	*core.Env
+	state   core.SpaceState
 	group   *groupcommit.Group
-	cluster *clusterView
+	cluster *core.ClusterView
 	guard   interface{ stateError() error }
 	disk    interface {
 		Disk() command.Disk
@@ -53,7 +54,7 @@ type writeGate struct {
 	restricting chan struct{} // semaphore of size 1; see submitInTurn
 	restoring   atomic.Bool   // see submitRestore
 
-	raisedIn atomic.Pointer[clusterTime] // the last tenure in which raiseLevelFor has committed its command
+	raisedIn atomic.Pointer[core.ClusterTime] // the last tenure in which raiseLevelFor has committed its command
 }
 
 // submit commits a client's write. It waits while a restore is being committed, and enforces a pause of locks.
@@ -71,7 +72,7 @@ func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 				return res, err
 			}
 		}
-		if !w.Expires.IsZero() && time.Now().After(w.Expires) || pause(ctx) != nil {
+		if !w.Expires.IsZero() && time.Now().After(w.Expires) || core.Pause(ctx) != nil {
 			return command.Result{}, errRestoring
 		}
 	}
@@ -91,7 +92,7 @@ func (wg *writeGate) submitByCost(ctx context.Context, w groupcommit.Write) (com
 	switch {
 	case err != nil:
 		return command.Result{}, err
-	case answer > command.MaxAnswer && !hasResultOf(wg.state, w.Once):
+	case answer > command.MaxAnswer && !core.HasResultOf(wg.state, w.Once):
 		return command.Result{}, command.ErrAnswerTooLarge
 	case deletes < largeTree && answer < largeResponse:
 		return wg.submitWithRoom(ctx, w, deletes)
@@ -148,10 +149,10 @@ func (wg *writeGate) cost(c command.Command) (deletes uint64, answer int64, err 
 // the write enters the log, because nodes with different limits must not apply one entry
 // differently. At the limit, a put is rejected even if it would replace a larger value; see submitEvenIfFull.
 func (wg *writeGate) admitWrite(w groupcommit.Write) error {
-	if err := wg.facts.fencedOff(); err != nil {
+	if err := wg.Facts.FencedOff(); err != nil {
 		return err
 	}
-	if wg.facts.Diverged() != 0 {
+	if wg.Facts.Diverged() != 0 {
 		return command.ErrNotLeader.With("%v", wg.guard.stateError())
 	}
 	if wg.restoring.Load() && mayChangeLocks(w) {
@@ -166,18 +167,18 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	if err := wg.disk.checkWrite(w); err != nil {
 		return err
 	}
-	if wg.cfg.MaxData == 0 || !w.Grows {
+	if wg.Cfg.MaxData == 0 || !w.Grows {
 		return nil
 	}
-	if size := wg.state.DataBytes(); size >= wg.cfg.MaxData && !hasResultOf(wg.state, w.Once) {
-		return command.ErrDataFull.With("%d of %d bytes", size, wg.cfg.MaxData)
+	if size := wg.state.DataBytes(); size >= wg.Cfg.MaxData && !core.HasResultOf(wg.state, w.Once) {
+		return command.ErrDataFull.With("%d of %d bytes", size, wg.Cfg.MaxData)
 	}
 	return nil
 }
 
 // checkLevel returns command.ErrCommandLevel unless all members support a write's level, which may be 0.
 // While the members are unknown, it returns command.ErrNotLeader, so that the write is tried again.
-func checkLevel(state StateReader, level uint32) error {
+func checkLevel(state core.StateReader, level uint32) error {
 	if level == 0 {
 		return nil
 	}
@@ -199,7 +200,7 @@ func (wg *writeGate) submitOwn(c command.Command) error {
 
 // commitOwn is like submitOwn, but also returns the result.
 func (wg *writeGate) commitOwn(c command.Command) (command.Result, error) {
-	ctx, cancel := context.WithTimeout(wg.ctx, wg.cfg.Wait)
+	ctx, cancel := context.WithTimeout(wg.Ctx, wg.Cfg.Wait)
 	defer cancel()
 	return wg.group.Submit(ctx, groupcommit.Write{Command: c, Encoded: command.Append(nil, c)})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A delete takes disk space before it frees any, because its record stays until history is
@@ -116,7 +117,7 @@ func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, tr
 		return wg.group.Submit(ctx, w)
 	}
 	d := wg.disk.Disk()
-	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || hasResultOf(wg.state, w.Once) {
+	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || core.HasResultOf(wg.state, w.Once) {
 		return wg.group.Submit(ctx, w) // it takes no space, or is rejected anyway
 	}
 	if w.Once != "" && treeKeys == 0 && !wg.deletes.takeResult(wg.disk.usableFree(), d.Reserve) {
@@ -148,10 +149,10 @@ func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, tr
 		return command.Result{}, err // fail before using up a round that smaller deletes could use
 	}
 	for !wg.deletes.take(need, wg.disk.usableFree(), d.Reserve) {
-		if wg.cluster.tenure() == nil {
+		if wg.cluster.Tenure() == nil {
 			return command.Result{}, command.ErrNotLeader
 		}
-		if !w.Expires.IsZero() && time.Now().After(w.Expires) || pause(ctx) != nil {
+		if !w.Expires.IsZero() && time.Now().After(w.Expires) || core.Pause(ctx) != nil {
 			return command.Result{}, errDeletesAhead
 		}
 	}
@@ -193,9 +194,9 @@ func (wg *writeGate) checkRoomToDelete(need uint64, advice string) error {
 func (wg *writeGate) expireSession(term uint64, id string) error {
 	c := &command.SessionDestroy{ID: id, Expired: wg.state.HasUsedLevel(command.LevelFleets)}
 	w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, c)}
-	_, err := wg.submitWithRoom(wg.ctx, w, 0)
+	_, err := wg.submitWithRoom(wg.Ctx, w, 0)
 	if errors.Is(err, command.ErrDiskFull) && wg.deletes.shouldLogRejection(time.Now()) {
-		wg.log.Error("an expired session keeps its locks until there is enough disk space to delete it", "session", id, "error", err)
+		wg.Log.Error("an expired session keeps its locks until there is enough disk space to delete it", "session", id, "error", err)
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // Once the log has had a command of command.LevelFleets, a lock outlasts the deletion of its key, a restore keeps the
@@ -23,7 +24,7 @@ func (wg *writeGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) err
 	if !needed && !w.Deletes && w.Restore == "" {
 		return nil
 	}
-	tenure := wg.cluster.tenure()
+	tenure := wg.cluster.Tenure()
 	if tenure != nil && wg.raisedIn.Load() == tenure || wg.state.Level() < command.LevelFleets {
 		return nil
 	}
@@ -46,7 +47,7 @@ func (wg *writeGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) err
 	return err
 }
 
-func hasSessions(state StateReader) (found bool, err error) {
+func hasSessions(state core.StateReader) (found bool, err error) {
 	view, err := state.View()
 	if err != nil {
 		return false, err
@@ -62,5 +63,5 @@ func (wg *writeGate) followsPromotion(c command.Command) bool {
 		return false
 	}
 	forks := wg.state.Forks()
-	return len(forks) > 0 && forks[len(forks)-1].IsRecent(wg.cfg.Clock.Wall())
+	return len(forks) > 0 && forks[len(forks)-1].IsRecent(wg.Cfg.Clock.Wall())
 }

@@ -34,7 +34,7 @@ func (wg *writeGate) recordReleased(id string) error {
 	var cursor struct{ At, Reached struct{ Revision uint64 } }
 	stored, _ := view.MirrorCursor(id)
 	_ = json.Unmarshal(stored, &cursor) // without it, no write counts as delivered
-	next := command.ReleasedMirror{Until: view.Revision(), At: wg.cfg.Clock.Wall().UTC(), Delivered: max(cursor.At.Revision, cursor.Reached.Revision)}
+	next := command.ReleasedMirror{Until: view.Revision(), At: wg.Cfg.Clock.Wall().UTC(), Delivered: max(cursor.At.Revision, cursor.Reached.Revision)}
 	view.Close()
 	i := slices.IndexFunc(mirrors, func(m command.Mirror) bool { return m.ID == id })
 	if i < 0 {
@@ -53,7 +53,7 @@ func (wg *writeGate) recordReleased(id string) error {
 // pauseReleasedLocks pauses the locks on a mirror's keys, because the source may have granted them.
 func (wg *writeGate) pauseReleasedLocks(set *command.MirrorSet) error {
 	m := &set.Mirror
-	clock := wg.cluster.tenure()
+	clock := wg.cluster.Tenure()
 	if clock == nil {
 		return command.ErrNotLeader
 	}
@@ -61,7 +61,7 @@ func (wg *writeGate) pauseReleasedLocks(set *command.MirrorSet) error {
 	if err != nil || length <= 0 {
 		return err
 	}
-	now := clock.now()
+	now := clock.Now()
 	keys := command.PausedKeys{Key: []byte(m.Prefix), IsPrefix: true, Except: m.Except, Until: now + command.Stamp(length)}
 	if set.PauseLocks {
 		keys.Until = command.Never

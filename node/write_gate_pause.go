@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // enforceLockPause refuses w if it acquires or relies on a lock that is in doubt, because of a command.LockPause
@@ -21,25 +22,25 @@ func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 	if err != nil || !conditional && !usesLocks(w.Command) {
 		return res, false, err
 	}
-	clock := wg.cluster.tenure()
+	clock := wg.cluster.Tenure()
 	if clock == nil { // the entry with the pause may not be applied yet
 		return res, false, command.ErrNotLeader
 	}
 	heard := wg.witnesses.awaitWitnesses(ctx)
 	var awaited command.Stamp
 	if !heard {
-		awaited = clock.now() + command.Stamp(max(witnessWait-wg.cluster.serviceTime(), time.Second))
+		awaited = clock.Now() + command.Stamp(max(witnessWait-wg.cluster.ServiceTime(), time.Second))
 	}
-	clock.witnessesAwaitedUntil.Store(int64(awaited))
+	clock.WitnessesAwaitedUntil.Store(int64(awaited))
 	var left, giveUp time.Duration
 	var expired []command.TxnError
 	var acquired map[string]string
-	repeated, lost := hasResultOf(wg.state, w.Once), false
+	repeated, lost := core.HasResultOf(wg.state, w.Once), false
 	if repeated {
-		acquired = acquiredLocks(w.Command)
+		acquired = core.AcquiredLocks(w.Command)
 	}
 	p, err := wg.updateLockPause(func(view command.View, p *command.LockPause) bool {
-		now := clock.now()
+		now := clock.Now()
 		if maintainLockPause(view, p, now) {
 			return true
 		}
@@ -61,7 +62,7 @@ func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 	case refused:
 		res, err = wg.refuseLock(w.Command, left, expired)
 	case giveUp > max(p.Recent, command.MinLockPause):
-		err = wg.recordGiveUpTime(ctx, giveUp, clock.now())
+		err = wg.recordGiveUpTime(ctx, giveUp, clock.Now())
 	}
 	return res, refused, err
 }

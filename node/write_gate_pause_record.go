@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // The leader maintains command.SettingLockPause with ordinary commands, which all versions apply alike.
@@ -37,8 +38,8 @@ func (wg *writeGate) updateLockPause(change func(command.View, *command.LockPaus
 }
 
 // startedLockPause returns the current pause, after it has committed any change that maintainLockPause makes.
-func (wg *writeGate) startedLockPause(clock *clusterTime) (command.LockPause, error) {
-	return wg.updateLockPause(func(view command.View, p *command.LockPause) bool { return maintainLockPause(view, p, clock.now()) })
+func (wg *writeGate) startedLockPause(clock *core.ClusterTime) (command.LockPause, error) {
+	return wg.updateLockPause(func(view command.View, p *command.LockPause) bool { return maintainLockPause(view, p, clock.Now()) })
 }
 
 // maintainLockPause starts or extends a pause that an operator has requested, or that a failed leader has left behind
@@ -66,12 +67,12 @@ func maintainLockPause(view command.View, p *command.LockPause, now command.Stam
 
 // checkRenewable returns command.ErrSessionNotFound if a recovery may have lost a lock of s.
 func (wg *writeGate) checkRenewable(s command.Session) error {
-	clock := wg.cluster.tenure()
+	clock := wg.cluster.Tenure()
 	if clock == nil { // the entry with the pause may not be applied yet
 		return command.ErrNotLeader
 	}
 	p, err := wg.updateLockPause(func(view command.View, p *command.LockPause) bool {
-		return p.Uncarried && !wg.isRestoring() && maintainLockPause(view, p, clock.now())
+		return p.Uncarried && !wg.isRestoring() && maintainLockPause(view, p, clock.Now())
 	})
 	if err == nil && p.Expires(s) {
 		return command.ErrSessionNotFound
@@ -89,8 +90,8 @@ func (wg *writeGate) recordGiveUpTime(ctx context.Context, giveUp time.Duration,
 	}); err != nil || !raised {
 		return err
 	}
-	wg.log.Info("a lock has a longer TTL and lock-delay than any recent one; a recovery will pause locks for that long, unless it uses older data", "pause", giveUp)
-	ctx, cancel := context.WithTimeout(ctx, wg.cfg.Wait/4)
+	wg.Log.Info("a lock has a longer TTL and lock-delay than any recent one; a recovery will pause locks for that long, unless it uses older data", "pause", giveUp)
+	ctx, cancel := context.WithTimeout(ctx, wg.Cfg.Wait/4)
 	defer cancel()
 	wg.journals.flushJournals(ctx, 0)
 	return nil

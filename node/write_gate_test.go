@@ -12,11 +12,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 // treeState is a state in which every prefix has the size that its view reports.
 type treeState struct {
-	State
+	core.State
 	view    treeView
 	flushed int
 }
@@ -91,14 +93,14 @@ func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 
 // atLevel is the state of a cluster whose oldest member has the given command level.
 type atLevel struct {
-	State
+	core.State
 	level uint32
 }
 
 func (s atLevel) Level() uint32 { return s.level }
 
 func TestWriteGate_RejectsACommandThatAMemberCannotDecode(t *testing.T) {
-	gate := writeGate{env: testEnv(Config{}), state: atLevel{level: 4}, disk: roomyDisk{}}
+	gate := writeGate{Env: coretest.Env(core.Config{}), state: atLevel{level: 4}, disk: roomyDisk{}}
 	for level, want := range map[uint32]error{0: nil, 4: nil, 5: command.ErrCommandLevel} {
 		if err := gate.admitWrite(groupcommit.Write{Level: level}); !errors.Is(err, want) {
 			t.Errorf("a command of level %d: %v, want %v", level, err, want)

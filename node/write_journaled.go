@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A write under a prefix that requires journals waits for them on the member that has proposed it,
@@ -55,7 +56,7 @@ func (jr *journalTracker) awaitRequired(ctx context.Context, c command.Command, 
 	began, behind := time.Now(), jr.state.Revision() < revision
 	all, err := jr.requirements()
 	if err != nil || behind {
-		all, err = askLeader(ctx, jr.router, methodRequired, revision, jr.requirementsAt)
+		all, err = core.AskLeader(ctx, jr.router, core.MethodRequired, revision, jr.requirementsAt)
 	}
 	if err != nil {
 		return command.ErrNotJournaled.With("revision %d is committed, but the journals that it requires are unknown: %v", revision, err)
@@ -88,7 +89,7 @@ func (jr *journalTracker) describeMissing(names []string) string {
 	return ""
 }
 
-// requirementsAt serves methodRequired. A new leader may not have applied the revision yet.
+// requirementsAt serves MethodRequired. A new leader may not have applied the revision yet.
 func (jr *journalTracker) requirementsAt(ctx context.Context, revision uint64) ([]command.JournalRequirement, error) {
 	if err := jr.state.WaitRevision(ctx, revision); err != nil {
 		return nil, err

@@ -15,19 +15,20 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
 // proposer sends writes to the leader and determines their outcome. On the leader it also accepts
 // the writes that other nodes forward.
 type proposer struct {
-	*env
-	state         StateReader
-	transport     Caller
+	*core.Env
+	state         core.StateReader
+	transport     core.Caller
 	group         *groupcommit.Group
 	pendingWrites *pending.Tracker
-	cluster       *clusterView
-	router        *router
+	cluster       *core.ClusterView
+	router        *core.Router
 	pauser        interface{ Paused() bool }
 	reads         indexReader
 	authorizer    interface {
@@ -40,8 +41,8 @@ type proposer struct {
 		forward(ctx context.Context, leader string, req []byte) ([]byte, error)
 	}
 	availability interface {
-		awaitAvailability(ctx context.Context) error
-		recordWrite(bytes int, lost *lostWrite, err error)
+		AwaitAvailability(ctx context.Context) error
+		RecordWrite(bytes int, lost *core.LostWrite, err error)
 	}
 	journals interface {
 		mayRequire(c command.Command) bool
@@ -60,9 +61,9 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	if _, revision, ok := command.AsJournalBarrier(c); ok {
 		return command.Result{OK: true, Revision: revision, Err: pr.journals.awaitRequired(ctx, c, revision), NeedsJournal: pr.journals.mayRequire(c)}, nil
 	}
-	ctx, detached := pr.router.withDetachedWrite(ctx, c)
+	ctx, detached := pr.router.WithDetachedWrite(ctx, c)
 	if !detached { // the probes of a detached learner always fail
-		if err := pr.availability.awaitAvailability(ctx); err != nil {
+		if err := pr.availability.AwaitAvailability(ctx); err != nil {
 			return command.Result{}, notWritten(err)
 		}
 	}
@@ -86,18 +87,18 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	if pr.cluster.RoundTrip() > 0 {
 		prepare() // the timeout depends on the size
 	}
-	var lost *lostWrite
-	err := pr.router.withLeaderFor(ctx, len(w.Encoded), func(ctx context.Context, leader string) (err error) {
+	var lost *core.LostWrite
+	err := pr.router.WithLeaderFor(ctx, len(w.Encoded), func(ctx context.Context, leader string) (err error) {
 		if tracked == nil {
 			prepare()
 		}
-		w.Term = pr.router.leaderTerm(ctx)
+		w.Term = pr.router.LeaderTerm(ctx)
 		res, err = pr.sendToLeader(ctx, tracked, w, leader)
 		if !errors.Is(err, command.ErrOutcomeUnknown) {
 			return err
 		}
-		if leader != pr.id && ctx.Err() == nil {
-			lost = &lostWrite{leader: leader, term: w.Term, bytes: len(w.Encoded)}
+		if leader != pr.ID && ctx.Err() == nil {
+			lost = &core.LostWrite{Leader: leader, Term: w.Term, Bytes: len(w.Encoded)}
 		}
 		if res, err = pr.resolveOutcome(ctx, tracked, leader, err); errors.Is(err, command.ErrNotLeader) {
 			// The write will never be applied under this ID. The retry needs a new ID, because the
@@ -107,7 +108,7 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		}
 		return err
 	})
-	pr.availability.recordWrite(len(w.Encoded), lost, err)
+	pr.availability.RecordWrite(len(w.Encoded), lost, err)
 	if command.EdgeIn(ctx) != nil {
 		res = resultForEdge(c, res)
 	}
@@ -137,15 +138,15 @@ func (pr *proposer) ownAuthor(ctx context.Context, c command.Command) []byte {
 	if err != nil {
 		rules = &siteRules{}
 	}
-	return rules.origin(command.AuthorIn(ctx), c, pr.cfg.Self.Name, pr.cfg.Self.Site).Encode()
+	return rules.origin(command.AuthorIn(ctx), c, pr.Cfg.Self.Name, pr.Cfg.Self.Site).Encode()
 }
 
 // sendToLeader sends a write to the leader, which may be this node, and waits for the response.
 func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w groupcommit.Write, leader string) (command.Result, error) {
 	applied, _ := pr.state.Applied()
-	if leader == pr.id {
+	if leader == pr.ID {
 		if command.EdgeIn(ctx) != nil { // only this node's own clients have passed its guard
-			if _, err := pr.authorizeProposal(ctx, pr.self(), &w); err != nil {
+			if _, err := pr.authorizeProposal(ctx, pr.Self(), &w); err != nil {
 				return command.Result{}, err
 			}
 		}
@@ -183,7 +184,7 @@ func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 	return res, err
 }
 
-// answerPropose serves methodPropose on the leader. It validates, authorizes and commits a
+// answerPropose serves MethodPropose on the leader. It validates, authorizes and commits a
 // forwarded write.
 func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if len(req) < 8 {
@@ -192,7 +193,7 @@ func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req [
 	w := groupcommit.Write{Term: binary.BigEndian.Uint64(req), Encoded: req[8:]}
 	p, err := pr.authorizeProposal(ctx, from, &w)
 	if errors.Is(err, command.ErrForbidden) && command.ProofOf(ctx) == nil && pr.authorizer.requiresProofs() {
-		return nil, err // see callMember
+		return nil, err // see CallMember
 	} else if errors.Is(err, command.ErrForbidden) {
 		// Earlier releases treat a rejection as final only if it is encoded as a result.
 		return command.AppendResult(nil, command.Result{Err: err}), nil
@@ -263,7 +264,7 @@ func describe(w *groupcommit.Write, c command.Command) {
 	t := command.TraitsOf(c)
 	w.Grows, w.Adds = t.Growth == command.GrowsData, t.Growth != command.GrowsNothing
 	w.Ends, w.Once, w.Level = t.EndsSession, t.OnceKey, t.Level
-	c = withoutOnce(c) // cost needs the transaction itself
+	c = core.WithoutOnce(c) // cost needs the transaction itself
 	w.Command, w.Restricts = c, changesRestrictions(c)
 	if restore, ok := c.(*command.Restore); ok {
 		w.Restore = restore.ID

@@ -13,12 +13,14 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
 // proposeLink delivers proposals to a leader, and loses a response that comes after the deadline.
 type proposeLink struct {
-	Transport
+	core.Transport
 	leader *proposer
 }
 
@@ -59,11 +61,11 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 			go gate.group.Submit(t.Context(), groupcommit.Write{Encoded: command.Append(nil, &command.Put{Key: "first"})})
 			synctest.Wait()
 
-			leader := &proposer{transport: proposeLink{}, tracer: &writeTracer{env: testEnv(Config{}), gate: gate}}
-			e := testEnv(Config{Self: command.Member{ID: "follower"}})
+			leader := &proposer{transport: proposeLink{}, tracer: &writeTracer{Env: coretest.Env(core.Config{}), gate: gate}}
+			e := coretest.Env(core.Config{Self: command.Member{ID: "follower"}})
 			follower := &proposer{
-				env: e, state: state, pendingWrites: pending.NewTracker(),
-				tracer: &writeTracer{env: e, router: &testCore(e, Parts{Transport: proposeLink{leader: leader}}, nil).router},
+				Env: e, state: state, pendingWrites: pending.NewTracker(),
+				tracer: &writeTracer{Env: e, router: &coretest.Layer(e, core.Parts{Transport: proposeLink{leader: leader}}, nil).Router},
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
 			defer cancel()

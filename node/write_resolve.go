@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
@@ -17,7 +18,7 @@ import (
 func (pr *proposer) resolveOutcome(ctx context.Context, w *pending.Write, leader string, why error) (command.Result, error) {
 	// The timer keeps running when an entry is applied. Otherwise a constant stream of other writes
 	// would postpone the request to the leader forever.
-	backoff := retry.Backoff{Min: retryInterval, Max: maxAskPause}
+	backoff := retry.Backoff{Min: core.RetryInterval, Max: maxAskPause}
 	nextAsk := time.NewTimer(backoff.Next())
 	defer nextAsk.Stop()
 	for {
@@ -36,38 +37,38 @@ func (pr *proposer) resolveOutcome(ctx context.Context, w *pending.Write, leader
 		select {
 		case <-moved:
 		case <-nextAsk.C:
-			if leader != pr.id && leader == pr.cluster.leaderID() {
+			if leader != pr.ID && leader == pr.cluster.LeaderID() {
 				pr.ask(ctx, w, leader)
 			}
 			nextAsk.Reset(backoff.Next())
 		case <-ctx.Done():
 			return command.Result{}, why
-		case <-pr.ctx.Done():
+		case <-pr.Ctx.Done():
 			return command.Result{}, why
 		}
 	}
 }
 
-// maxAskPause is the longest interval between two methodDecided requests for one write.
+// maxAskPause is the longest interval between two MethodDecided requests for one write.
 const maxAskPause = 200 * time.Millisecond
 
-// ask sends methodDecided to the leader that a write was sent to, and passes the response to the
+// ask sends MethodDecided to the leader that a write was sent to, and passes the response to the
 // tracker.
 func (pr *proposer) ask(ctx context.Context, w *pending.Write, leader string) {
-	ctx, cancel := context.WithTimeout(ctx, pr.cluster.remoteTimeout(pr.cfg.RoundTimeout, 2))
+	ctx, cancel := context.WithTimeout(ctx, pr.cluster.RemoteTimeout(pr.Cfg.RoundTimeout, 2))
 	defer cancel()
 	pr.pendingWrites.AskingLeader(w, cancel)
 	var req []byte
 	for _, v := range []uint64{w.Term, w.ID.Run, w.ID.Seq} {
 		req = binary.BigEndian.AppendUint64(req, v)
 	}
-	answer, err := pr.transport.Call(ctx, leader, methodDecided, req)
+	answer, err := pr.transport.Call(ctx, leader, core.MethodDecided, req)
 	if err == nil && len(answer) == 8 {
 		pr.pendingWrites.DecidedBy(w, binary.BigEndian.Uint64(answer))
 	}
 }
 
-// answerDecided serves methodDecided. It ensures that a write that was sent to this leader has
+// answerDecided serves MethodDecided. It ensures that a write that was sent to this leader has
 // either been applied or can never enter the log. The response holds a log index. If the write has
 // an entry, that entry is at or below the index.
 func (pr *proposer) answerDecided(ctx context.Context, req []byte) ([]byte, error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/ledger"
 )
 
@@ -32,9 +33,9 @@ const (
 
 // shareGate runs on the leader, and admits a write only if its owner stays within its share of the cluster's resources.
 type shareGate struct {
-	*env
-	state   ChargeState
-	cluster *clusterView
+	*core.Env
+	state   core.ChargeState
+	cluster *core.ClusterView
 	gate    interface {
 		submit(ctx context.Context, w groupcommit.Write) (command.Result, error)
 		submitOwn(c command.Command) error
@@ -55,10 +56,10 @@ type cachedQuotas struct {
 
 func (sg *shareGate) newLedger() *ledger.Ledger {
 	return ledger.New(ledger.Config{
-		State: sg.state, History: sg.cfg.History, Quotas: sg.hourlyQuotas,
-		Now: func() command.Stamp { now, _ := sg.cluster.stamp(); return now },
+		State: sg.state, History: sg.Cfg.History, Quotas: sg.hourlyQuotas,
+		Now: func() command.Stamp { now, _ := sg.cluster.Stamp(); return now },
 		Capacity: ledger.Amounts{
-			command.ResourceResults: sg.cfg.OnceBytes, command.ResourceSessions: sg.cfg.SessionBytes,
+			command.ResourceResults: sg.Cfg.OnceBytes, command.ResourceSessions: sg.Cfg.SessionBytes,
 			command.ResourceLogins: loginBytes, command.ResourceWrites: groupcommit.MaxQueuedBytes,
 		},
 	})
@@ -95,7 +96,7 @@ func (sg *shareGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 	}
 	displaces, refusal := sg.ledger.Reserve(&claim, quotas)
 	if refusal != nil { // it may rest on estimates or old figures, or the write may add nothing
-		if sg.refresh(ctx); hasResultOf(sg.state, w.Once) {
+		if sg.refresh(ctx); core.HasResultOf(sg.state, w.Once) {
 			claim = ledger.Claim{}
 		} else if sg.gate.everyPut(w.Command, keepsOrGivesUp) {
 			claim.Hourly = share.Pool[string]{}
@@ -192,7 +193,7 @@ func (sg *shareGate) resultSize(c command.Command) (size int64) {
 		if view, err := sg.state.View(); err == nil { // the write gate reports these errors
 			_ = view.ScanKeys(op.Key, "", func(key string, _ uint64) bool {
 				size += fields + int64(len(key))
-				return size <= sg.cfg.OnceBytes
+				return size <= sg.Cfg.OnceBytes
 			})
 			view.Close()
 		}
@@ -209,9 +210,9 @@ func (sg *shareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) boo
 	if size > smallWrite {
 		pacer = sg.large
 	}
-	part := float64(size) / (float64(sg.cfg.History.Bytes) * (1 - command.ScarceAt))
-	gap := min(time.Duration(part*float64(min(sg.cfg.History.Age, ledger.ProtectedHistory))), maxHistoryGap)
-	timeout := min(historyWait, sg.cfg.Wait/2)
+	part := float64(size) / (float64(sg.Cfg.History.Bytes) * (1 - command.ScarceAt))
+	gap := min(time.Duration(part*float64(min(sg.Cfg.History.Age, ledger.ProtectedHistory))), maxHistoryGap)
+	timeout := min(historyWait, sg.Cfg.Wait/2)
 	limit, urgent := share.Urgency(w.Command)
 	if urgent {
 		timeout = min(timeout, limit)
@@ -224,7 +225,7 @@ func (sg *shareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) boo
 
 // isDue reports whether c writes a key that has used up a third of its TTL. c must write some key.
 func (sg *shareGate) isDue(c command.Command) bool {
-	now := sg.cfg.Clock.Wall()
+	now := sg.Cfg.Clock.Wall()
 	return !sg.gate.everyPut(c, func(_ *command.TxnOp, rec *command.Record) bool {
 		left := rec.Expires.Sub(now)
 		return rec.TTL == 0 || rec.TTL*2/3 < left && left <= rec.TTL // more is left only if a clock is wrong
@@ -233,19 +234,19 @@ func (sg *shareGate) isDue(c command.Command) bool {
 
 // purgeLoop deletes expired results and lock-delays while this node leads, until the node stops.
 func (sg *shareGate) purgeLoop() {
-	retry.Every(sg.ctx, compactionInterval, func() {
-		for sg.needsPurge() && sg.gate.submitOwn(&command.Purge{}) == nil && retry.Sleep(sg.ctx, expiryPause) {
-			sg.refresh(sg.ctx)
+	retry.Every(sg.Ctx, core.CompactionInterval, func() {
+		for sg.needsPurge() && sg.gate.submitOwn(&command.Purge{}) == nil && retry.Sleep(sg.Ctx, expiryPause) {
+			sg.refresh(sg.Ctx)
 		}
 	})
 }
 
 // needsPurge reports whether a purge is due. Only a lack of room justifies the first command that prevents a downgrade.
 func (sg *shareGate) needsPurge() bool {
-	clock, scarce := sg.cluster.tenure(), sg.ledger.IsHalfFull(command.ResourceResults)
+	clock, scarce := sg.cluster.Tenure(), sg.ledger.IsHalfFull(command.ResourceResults)
 	if clock == nil || sg.state.Level() < command.LevelFleets || !scarce && !sg.state.HasUsedLevel(command.LevelFleets) {
 		return false
 	}
 	first, err := sg.state.FirstExpiry()
-	return err == nil && first <= clock.now() && (scarce || time.Duration(clock.now()-first) >= purgeAfter)
+	return err == nil && first <= clock.Now() && (scarce || time.Duration(clock.Now()-first) >= purgeAfter)
 }

@@ -34,7 +34,7 @@ func (az *authorizer) applySitePolicy(p *command.SitePolicy, f *command.Forwarde
 	if p.Site == "" { // see forWrites
 		return command.ErrForbidden.With("site %s may not %s, because its writes were limited before a recovery lost security changes; %s", f.Site, what, command.LostSecurityRemedy)
 	}
-	az.log.Warn("a site policy has rejected a request", "policy", p.Site, "site", f.Site, "node", f.Node)
+	az.Log.Warn("a site policy has rejected a request", "policy", p.Site, "site", f.Site, "node", f.Node)
 	return command.ErrForbidden.With("site %s may not %s, because of the site policy %q (%s); send the request to the home site", f.Site, what, p.Site, p.Describe(f.Site))
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // A traced write has a "forward" span on the node that received it, a "commit" span on the leader,
@@ -39,12 +40,12 @@ const spanSize = 16 + 8
 // leader's notice that an entry is traced and the time at which the entry was applied. These can
 // arrive in either order.
 type writeTracer struct {
-	*env
-	state StateReader
+	*core.Env
+	state core.StateReader
 	gate  interface {
 		submit(ctx context.Context, w groupcommit.Write) (command.Result, error)
 	}
-	router *router
+	router *core.Router
 
 	mu      sync.Mutex
 	batches []appliedBatch // guarded by mu; oldest first
@@ -64,7 +65,7 @@ func decodeSpan(b []byte) trace.SpanContext {
 }
 
 func (wt *writeTracer) traced(ctx context.Context) bool {
-	return wt.cfg.Tracer != nil && trace.SpanContextFromContext(ctx).IsSampled()
+	return wt.Cfg.Tracer != nil && trace.SpanContextFromContext(ctx).IsSampled()
 }
 
 // endSpan ends a span. It records only the code of err, because the message may contain a key.
@@ -80,10 +81,10 @@ func endSpan(span trace.Span, err error) {
 // forward sends a proposal to the leader, within a "forward" span if the write is traced.
 func (wt *writeTracer) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
 	if !wt.traced(ctx) || wt.state.Level() < command.LevelTraces {
-		return wt.router.callMember(ctx, leader, methodPropose, req)
+		return wt.router.CallMember(ctx, leader, core.MethodPropose, req)
 	}
-	_, span := wt.cfg.Tracer.Start(ctx, "forward", trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(attribute.String("holdfast.leader", leader)))
-	answer, err := wt.router.callMember(ctx, leader, methodProposeTraced, bytesutil.AppendLarge(appendSpan(nil, span.SpanContext()), req))
+	_, span := wt.Cfg.Tracer.Start(ctx, "forward", trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(attribute.String("holdfast.leader", leader)))
+	answer, err := wt.router.CallMember(ctx, leader, core.MethodProposeTraced, bytesutil.AppendLarge(appendSpan(nil, span.SpanContext()), req))
 	endSpan(span, err)
 	return answer, err
 }
@@ -93,7 +94,7 @@ func (wt *writeTracer) commit(ctx context.Context, w groupcommit.Write) (command
 	if !wt.traced(ctx) {
 		return wt.gate.submit(ctx, w)
 	}
-	_, span := wt.cfg.Tracer.Start(ctx, "commit")
+	_, span := wt.Cfg.Tracer.Start(ctx, "commit")
 	res, err := wt.gate.submit(ctx, w)
 	span.SetAttributes(
 		attribute.Int64("holdfast.raft.term", int64(w.Term)), attribute.Int64("holdfast.raft.index", int64(res.Entry)),
@@ -115,10 +116,10 @@ func (wt *writeTracer) announceTrace(parent trace.SpanContext, index uint64) {
 		}
 		go func() {
 			defer wt.endNotice(m.ID)
-			ctx, cancel := context.WithTimeout(context.Background(), wt.cfg.Wait)
+			ctx, cancel := context.WithTimeout(context.Background(), wt.Cfg.Wait)
 			defer cancel()
 			// An unreachable member simply records no span.
-			_, _ = wt.router.callOn(ctx, m.ID, methodTraceEntry, req, wt.answerTraceEntry)
+			_, _ = wt.router.CallOn(ctx, m.ID, core.MethodTraceEntry, req, wt.answerTraceEntry)
 		}()
 	}
 }
@@ -127,8 +128,8 @@ func (wt *writeTracer) answerTraceEntry(_ context.Context, req []byte) ([]byte, 
 	if len(req) != spanSize+8 {
 		return nil, command.ErrInvalidCommand.With("malformed trace notice of %d bytes", len(req))
 	}
-	if wt.cfg.Tracer != nil {
-		wt.follow(wt.cfg.Tracer, tracedEntry{decodeSpan(req), binary.BigEndian.Uint64(req[spanSize:])})
+	if wt.Cfg.Tracer != nil {
+		wt.follow(wt.Cfg.Tracer, tracedEntry{decodeSpan(req), binary.BigEndian.Uint64(req[spanSize:])})
 	}
 	return nil, nil
 }

@@ -6,15 +6,16 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // witnessGate holds back locks while a rollback may still come to light. The rollback detector publishes its progress
 // here, and serves the requests of the locks that must wait.
 type witnessGate struct {
-	*env
-	state    StateReader
-	identity Identity
-	cluster  *clusterView
+	*core.Env
+	state    core.StateReader
+	identity core.Identity
+	cluster  *core.ClusterView
 
 	// greeted is the peer with the highest revision in a handshake, until it has been examined.
 	greeted atomic.Pointer[command.Witness]
@@ -41,7 +42,7 @@ func (wi *witnessGate) awaitWitnesses(ctx context.Context) bool {
 	case wi.requests <- r:
 		return <-r.mayGrant
 	case <-ctx.Done():
-	case <-wi.ctx.Done():
+	case <-wi.Ctx.Done():
 	}
 	return false
 }
@@ -52,7 +53,7 @@ const witnessWait = 8 * time.Second
 
 // isSettled reports whether the cluster has served for long enough to have heard its witnesses.
 func (wi *witnessGate) isSettled() bool {
-	return wi.settled.Load() || wi.cluster.serviceTime() >= witnessWait
+	return wi.settled.Load() || wi.cluster.ServiceTime() >= witnessWait
 }
 
 // noteGreeting remembers the revision of a peer that is ahead, which may replace its state before it

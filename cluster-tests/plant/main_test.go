@@ -22,7 +22,7 @@ func TestWrite_RejectsMissingSourceText(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := write(root, []plant{{"gone", "node/clock.go", "\tnever written", "\tanything"}}); err == nil || !strings.Contains(err.Error(), "gone") {
+	if _, err := write(root, []plant{{"gone", "node/internal/core/clock.go", "\tnever written", "\tanything"}}); err == nil || !strings.Contains(err.Error(), "gone") {
 		t.Errorf("it says %v", err)
 	}
 }

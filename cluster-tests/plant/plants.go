@@ -60,7 +60,7 @@ var plants = []plant{
 			err = do(v)
 		}
 		if err != nil {`},
-	{"age-by-gos-clock", "node/clock.go", `	return max(now.Steady-t.Steady, now.Wall.Round(0).Sub(t.Wall.Round(0)), 0)`, `	if planted.Bug("age-by-gos-clock") {
+	{"age-by-gos-clock", "node/internal/core/clock.go", `	return max(now.Steady-t.Steady, now.Wall.Round(0).Sub(t.Wall.Round(0)), 0)`, `	if planted.Bug("age-by-gos-clock") {
 		return now.Wall.Sub(t.Wall)
 	}
 	return max(now.Steady-t.Steady, now.Wall.Round(0).Sub(t.Wall.Round(0)), 0)`},
@@ -68,7 +68,7 @@ var plants = []plant{
 			return slices.Repeat([]command.Result{{OK: true}}, commands), nil
 		}
 		return nil, command.ErrOutcomeUnknown.With("%v", err)`},
-	{"time-from-the-wall-clock", "node/cluster_time.go", `	if t := cv.tenure(); t != nil && t.term == cv.CurrentTerm() {`, `	if planted.Bug("time-from-the-wall-clock") {
+	{"time-from-the-wall-clock", "node/internal/core/cluster_time.go", `	if t := cv.tenure(); t != nil && t.term == cv.CurrentTerm() {`, `	if planted.Bug("time-from-the-wall-clock") {
 		return command.Stamp(wall.UnixNano()), wall
 	}
 	if t := cv.tenure(); t != nil && t.term == cv.CurrentTerm() {`},

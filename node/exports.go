@@ -1,0 +1,54 @@
+package node
+
+import "github.com/holdfast-db/holdfast/node/internal/core"
+
+type (
+	// Config holds a node's identity and settings.
+	Config = core.Config
+	// Parts holds the storage, state machine and transport that a node runs on.
+	Parts = core.Parts
+	// State is the node's store.
+	State = core.State
+	// FSM is the state machine.
+	FSM = core.FSM
+	// Logs holds the operations on the Raft log that the node needs in addition to raft.LogStore.
+	Logs = core.Logs
+	// Identity stores the node's cluster membership.
+	Identity = core.Identity
+	// Transport connects the node to the other nodes.
+	Transport = core.Transport
+	// Caller sends requests to other nodes, and manages the connections that carry them.
+	Caller = core.Caller
+	// Disk reports the health of the disk that holds the data directory.
+	Disk = core.Disk
+	// EdgeFeed is the part of a member that feeds edges.
+	EdgeFeed = core.EdgeFeed
+	// Clock is the source of time by which a node measures leases and staleness.
+	Clock = core.Clock
+	// SystemClock is the clock of the host.
+	SystemClock = core.SystemClock
+	// Instant is a point in time, as read from both the monotonic clock and the wall clock.
+	Instant = core.Instant
+	// Restart is the error that a node reports when it needs to be stopped and started again in the same process.
+	Restart = core.Restart
+	// ReadOnly says why a node cannot use its data directory.
+	ReadOnly = core.ReadOnly
+)
+
+// These are the defaults for the fields of Config.
+const (
+	DefaultHeartbeat     = core.DefaultHeartbeat
+	DefaultLeaderHoldOff = core.DefaultLeaderHoldOff
+	DefaultLogOutage     = core.DefaultLogOutage
+	DefaultLogRetention  = core.DefaultLogRetention
+	DefaultSessionBytes  = core.DefaultSessionBytes
+	DefaultWait          = core.DefaultWait
+)
+
+// DefaultHistory is the default of Config.History.
+var DefaultHistory = core.DefaultHistory
+
+// Now returns the current time of c.
+func Now(c Clock) Instant {
+	return core.Now(c)
+}

@@ -1,0 +1,70 @@
+package core
+
+import (
+	"io"
+	"sync"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Traffic records, for each member, its last request to this node and the number of state transfers
+// sent to it. It does not cover Raft's own messages.
+type Traffic struct {
+	mu   sync.Mutex
+	byID map[string]*MemberTraffic // guarded by mu
+}
+
+func (t *Traffic) Of(id string, note func(*MemberTraffic)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m := t.byID[id]
+	if m == nil {
+		m = new(MemberTraffic)
+		t.byID[id] = m
+	}
+	note(m)
+}
+
+func (t *Traffic) Asked(id string, method uint8) {
+	if name, ok := requestNames[method]; ok {
+		t.Of(id, func(m *MemberTraffic) { m.Request = name })
+	}
+}
+
+func (t *Traffic) Prune(gone func(id string) bool) { PruneMap(&t.mu, t.byID, gone) }
+
+type MemberTraffic struct {
+	Request     string
+	Full, Delta uint64
+}
+
+// requestNames maps request methods to the names that operators see in command.Replica.LastRequest.
+// Other methods are not recorded.
+var requestNames = map[uint8]string{
+	MethodPropose: "write", MethodProposeTraced: "write", MethodDecided: "write", MethodReadIndex: "read", MethodLeaseIndex: "read", MethodProbe: "probe",
+	MethodCompactProbe: "probe", MethodJoin: "join", MethodRenew: "renew", MethodLineage: "compare",
+}
+
+// transferCounter wraps the writer of an outgoing state transfer, and counts the transfer for its
+// receiver.
+type transferCounter struct {
+	io.Writer
+	traffic *Traffic
+	to      string
+}
+
+// CountTransfer returns a transferCounter for w.
+func (t *Traffic) CountTransfer(w io.Writer, to string) io.Writer { return transferCounter{w, t, to} }
+
+// CopyKind counts a full or incremental state transfer. The store calls it when the transfer
+// begins.
+func (w transferCounter) CopyKind(kind string) {
+	w.traffic.Of(w.to, func(m *MemberTraffic) {
+		switch kind {
+		case command.CopyFull:
+			m.Full++
+		case command.CopyDelta:
+			m.Delta++
+		}
+	})
+}

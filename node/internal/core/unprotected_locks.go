@@ -1,0 +1,48 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const MaxLoggedSessions = 20
+
+const EndlessSessionsRemedy = "run holdfast journal recover, or run holdfast operator lock-pause indefinite and stop their clients"
+
+// unprotectedLocks holds command.ReplicaStatus.UnprotectedKeys.
+type unprotectedLocks struct {
+	mu    sync.Mutex
+	names []string // quoted
+	until command.Stamp
+}
+
+func (u *unprotectedLocks) Add(keys []string, now command.Stamp) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if now >= u.until {
+		u.names = nil
+	}
+	for _, key := range keys {
+		if name := fmt.Sprintf("%.256q", key); len(u.names) < MaxLoggedSessions && !slices.Contains(u.names, name) {
+			u.names = append(u.names, name)
+		}
+		u.until = now + unprotectedShown
+	}
+}
+
+func (u *unprotectedLocks) Describe(now command.Stamp) string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if now >= u.until {
+		return ""
+	}
+	return strings.Join(u.names, ", ")
+}
+
+// unprotectedShown is how long the leader's status names the lost locks that it could not pause.
+const unprotectedShown = command.Stamp(time.Hour)
