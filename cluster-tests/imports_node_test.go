@@ -27,6 +27,10 @@ var nodeImports = []rule{
 		"node/internal/linkmap",
 	},
 		"it receives its storage and transport through interfaces, so that tests can replace them"},
+	{"node/internal/handover", []string{
+		"command", "internal/util/retry", "node/groupcommit", "node/internal/core", "node/internal/promoter",
+	},
+		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/coretest", []string{
 		"node/internal/core",
 	},
@@ -34,8 +38,8 @@ var nodeImports = []rule{
 	{"node", []string{
 		"command", "internal/peerproto", "internal/share", "internal/util/bytesutil", "internal/util/deadline",
 		"internal/util/flight", "internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog",
-		"node/internal/core", "node/internal/ledger", "node/internal/linkmap", "node/internal/pending",
-		"node/internal/promoter", "node/internal/sessiontimer",
+		"node/internal/core", "node/internal/handover", "node/internal/ledger", "node/internal/linkmap",
+		"node/internal/pending", "node/internal/promoter", "node/internal/sessiontimer",
 	},
 		"it only assembles, starts and stops the layers"},
 	{"readreplica", []string{"command", "internal/homeclock", "internal/util/deadline", "internal/util/retry", "internal/util/wake", "node"},

@@ -229,24 +229,24 @@ func (n *Node) MayStand() bool { return n.stack.detector.MayStand() }
 // It returns command.ErrNoTarget if the member may not lead, is not caught up, or did not take
 // over, and command.ErrNoLeader if no leader was found.
 func (n *Node) TransferLeader(ctx context.Context, to string) error {
-	return n.stack.handover.TransferLeader(ctx, to)
+	return n.stack.Handover.TransferLeader(ctx, to)
 }
 
 // StepDown transfers leadership to another voter, and returns when there is a new leader. It does
 // nothing if this node is not the leader or is the only voter. Writes in flight are finished first.
 // Writes that arrive in the meantime wait and are sent to the new leader, so no write fails because
 // of the transfer.
-func (n *Node) StepDown(ctx context.Context) error { return n.stack.handover.StepDown(ctx) }
+func (n *Node) StepDown(ctx context.Context) error { return n.stack.Handover.StepDown(ctx) }
 
 // Unfit returns the reason why this node must not lead even if Raft elects it: it is fenced, it has
 // failed, or its disk is down. It returns nil if there is none. The other voters replace a leader
 // that reports such a reason immediately, even if it can no longer transfer leadership itself.
-func (n *Node) Unfit() error { return n.stack.handover.Unfit() }
+func (n *Node) Unfit() error { return n.stack.Handover.Unfit() }
 
 // MayLead reports whether this node may become the leader. It must be a voter in its latest
 // configuration, [Node.Unfit] must return nil, its state must not be known to be wrong, and
 // [Node.Leave] must not have been called.
-func (n *Node) MayLead() bool { return n.stack.handover.MayLead() }
+func (n *Node) MayLead() bool { return n.stack.Handover.MayLead() }
 
 // RemovePeer permanently removes the member with the given ID or node address from the cluster. If
 // the member is running, it learns of its removal, and it cannot rejoin under its old identity. A
@@ -298,11 +298,11 @@ func (n *Node) InspectEdge(ctx context.Context, q command.EdgeInquiry) (command.
 
 // Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no
 // leader was found.
-func (n *Node) Health(ctx context.Context) (command.Health, error) { return n.stack.health.Health(ctx) }
+func (n *Node) Health(ctx context.Context) (command.Health, error) { return n.stack.Health.Health(ctx) }
 
 // LocalHealth is like [Node.Health], but uses only this node's Raft configuration and omits the
 // fields that only the leader knows. It works without a leader.
-func (n *Node) LocalHealth() (command.Health, error) { return n.stack.health.LocalHealth() }
+func (n *Node) LocalHealth() (command.Health, error) { return n.stack.Health.LocalHealth() }
 
 // LockOut removes a host or all hosts of a site from the cluster, and invalidates their certificates and join tokens.
 // It can be repeated after any error.
@@ -524,7 +524,7 @@ func (n *Node) Journals(ctx context.Context) ([]command.Journal, error) {
 // Leave is like [Node.StepDown], for a node that is about to stop. It also keeps the node from
 // being chosen as the leader again while it finishes its remaining work.
 func (n *Node) Leave(ctx context.Context) error {
-	return n.stack.handover.Leave(ctx)
+	return n.stack.Handover.Leave(ctx)
 }
 
 // Counts holds counters of a node's activity since it started.
@@ -544,7 +544,7 @@ type Counts struct {
 
 // Counts returns the current values of this node's counters.
 func (n *Node) Counts() Counts {
-	return Counts{IndexRequests: n.stack.reads.indexRequests.Load(), Rounds: n.stack.reads.roundCount.Load(), HandOvers: n.stack.handover.transferCount.Load(), Unblocked: n.stack.watchdog.steps.Load()}
+	return Counts{IndexRequests: n.stack.reads.indexRequests.Load(), Rounds: n.stack.reads.roundCount.Load(), HandOvers: n.stack.Handover.TransferCount.Load(), Unblocked: n.stack.watchdog.steps.Load()}
 }
 
 // Watch returns a channel that is closed when the next change of t becomes visible to views, or

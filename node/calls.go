@@ -127,9 +127,9 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodAllWaiters:
 		return json.Marshal(n.stack.sessions.gatherWaiters(ctx))
 	case core.MethodHealth:
-		return core.EncodeResult(n.stack.health.leaderHealth())
+		return core.EncodeResult(n.stack.Health.LeaderHealth())
 	case core.MethodTransfer:
-		return n.stack.handover.answerTransfer(ctx, req)
+		return n.stack.Handover.AnswerTransfer(ctx, req)
 	case core.MethodRemove:
 		return n.stack.roster.answerRemove(ctx, req)
 	case core.MethodAssessLeader:

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 )
 
 // A disk that fails returns errors, but a disk that hangs does not. Raft's main loop then blocks in
@@ -59,9 +60,9 @@ type diskMonitor struct {
 	raft      interface{ ShutdownRaft() error }
 	fence     interface{ isDetached() bool }
 	handover  interface {
-		sendTimeoutNow(id string) error
-		transferCandidates() []string
-		transferWithin(timeout time.Duration, to string) error
+		SendTimeoutNow(id string) error
+		TransferCandidates() []string
+		TransferWithin(timeout time.Duration, to string) error
 	}
 
 	now atomic.Pointer[command.Disk]
@@ -226,11 +227,11 @@ func (dm *diskMonitor) forceTransfer() {
 		return
 	}
 	dm.mute.Store(true)
-	others := dm.handover.transferCandidates()
+	others := dm.handover.TransferCandidates()
 	logged := make(chan struct{})
 	dm.Spawn(func() {
 		for i, id := range others {
-			err := dm.handover.sendTimeoutNow(id)
+			err := dm.handover.SendTimeoutNow(id)
 			if i == 0 {
 				close(logged)
 			}
@@ -239,7 +240,7 @@ func (dm *diskMonitor) forceTransfer() {
 				continue
 			}
 			dm.Log.Warn("transferred leadership because of a disk fault", "to", dm.cluster.NameOf(id))
-			for began := time.Now(); time.Since(began) < electionWait; {
+			for began := time.Now(); time.Since(began) < handover.ElectionWait; {
 				if dm.findLeader(); dm.cluster.HasLeaderHint() || core.Pause(dm.Ctx) != nil {
 					return
 				}
@@ -249,7 +250,7 @@ func (dm *diskMonitor) forceTransfer() {
 	if len(others) > 0 {
 		select {
 		case <-logged:
-		case <-time.After(electionWait):
+		case <-time.After(handover.ElectionWait):
 		}
 	}
 }
@@ -297,7 +298,7 @@ func (dm *diskMonitor) findLeader() {
 // there is none. The voter must have recently reported that it is caught up, and must have a
 // clearly better disk.
 func (dm *diskMonitor) betterDiskVoter(d command.Disk) string {
-	for _, id := range dm.handover.transferCandidates() {
+	for _, id := range dm.handover.TransferCandidates() {
 		r, ok := dm.reports.Get(id)
 		// Writes are blocked while the target catches up, which is acceptable only if this disk is
 		// full.
@@ -350,7 +351,7 @@ func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
 	dm.Log.Warn("transferring leadership to a voter with a healthier disk", "to", dm.cluster.NameOf(to), "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
 	dm.Spawn(func() {
 		defer dm.transferring.Store(false)
-		if err := dm.handover.transferWithin(briefTransferTimeout, to); err != nil {
+		if err := dm.handover.TransferWithin(handover.BriefTransferTimeout, to); err != nil {
 			dm.Log.Warn("cannot transfer leadership", "to", dm.cluster.NameOf(to), "error", err)
 		}
 	})

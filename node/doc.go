@@ -44,7 +44,7 @@
 //	              linkWatcher      reacts to faulty links
 //	member_*      joiner           forms or joins a cluster
 //	              roster           adds and removes members
-//	              healthMonitor    runs autopilot, which promotes and demotes voters
+//	              HealthMonitor    runs autopilot, which promotes and demotes voters
 //	              peers            accepts or rejects connecting nodes
 //	              lockouts         locks out hosts, and records join tokens
 //	edge_*        edgeRegistry     registers and removes edges; part of the roster

@@ -20,14 +20,14 @@ func (l *failoverLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.watchdog = watchdog{
 		Env: e, state: p.State, transport: p.Transport, group: l.Group, raftLog: l.Raft.RaftLog, cluster: &l.Cluster,
 		reports: &l.Reports, transfers: &l.transfers, disk: &l.disk, availability: &l.Availability,
-		handover: &l.handover, stalls: map[string]*stall{}, yielded: map[string]time.Time{},
+		handover: &l.Handover, stalls: map[string]*stall{}, yielded: map[string]time.Time{},
 	}
 	l.detector = failureDetector{
-		Env: e, transport: p.Transport, cluster: &l.Cluster, watchdog: &l.watchdog, handover: &l.handover,
+		Env: e, transport: p.Transport, cluster: &l.Cluster, watchdog: &l.watchdog, handover: &l.Handover,
 		wake: make(chan struct{}, 1),
 	}
 	l.linkWatcher = linkWatcher{
 		Env: e, transport: p.Transport, cluster: &l.Cluster, pauser: &l.Pauser, detector: &l.detector,
-		handover: &l.handover, availability: &l.Availability,
+		handover: &l.Handover, availability: &l.Availability,
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 )
 
 // electionPace applies exponential backoff to forced elections while terms follow each other
@@ -89,7 +90,7 @@ func chooseCandidate(voters map[string]leaderView) string {
 		if !f.Leaderless || !f.Eligible {
 			continue
 		}
-		if b, some := voters[best]; !some || cmp.Or(lastIf(b.Isolated, f.Isolated), compareLogs(f, b), cmp.Compare(f.Priority, b.Priority), strings.Compare(best, id)) > 0 {
+		if b, some := voters[best]; !some || cmp.Or(handover.LastIf(b.Isolated, f.Isolated), compareLogs(f, b), cmp.Compare(f.Priority, b.Priority), strings.Compare(best, id)) > 0 {
 			best = id
 		}
 	}

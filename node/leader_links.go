@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
@@ -41,9 +42,9 @@ type linkWatcher struct {
 	pauser    interface{ Paused() bool }
 	detector  interface{ checkLeaderLinks(links linkmap.Map) }
 	handover  interface {
-		eligibleVoters() []transferCandidate
-		inTransfer() bool
-		transferWithin(timeout time.Duration, to string) error
+		EligibleVoters() []handover.TransferCandidate
+		InTransfer() bool
+		TransferWithin(timeout time.Duration, to string) error
 	}
 	availability interface {
 		InTrouble(now time.Time) bool
@@ -136,13 +137,13 @@ func (lw *linkWatcher) chooseLinks(w *linkWatch, links linkmap.Map, now time.Tim
 
 // transferForLinks transfers leadership to a voter with better links, if there is one.
 func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now time.Time) {
-	if links.Reach(lw.ID) == len(links.Voters) || now.Before(w.nextTransfer) || lw.handover.inTransfer() {
+	if links.Reach(lw.ID) == len(links.Voters) || now.Before(w.nextTransfer) || lw.handover.InTransfer() {
 		return
 	}
 	var candidates []string
-	for _, v := range lw.handover.eligibleVoters() {
-		if v.diskHealthy {
-			candidates = append(candidates, v.id)
+	for _, v := range lw.handover.EligibleVoters() {
+		if v.DiskHealthy {
+			candidates = append(candidates, v.ID)
 		}
 	}
 	maps.DeleteFunc(w.transfers, func(_ string, t linkTransfer) bool { return now.Sub(t.last) > linkTransferMemory })
@@ -161,7 +162,7 @@ func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now tim
 	w.nextTransfer = now.Add(lw.Cfg.Heartbeat)
 	lw.Log.Warn("transferring leadership to a voter with better links", "to", lw.cluster.NameOf(to), "because", fault.Describe(lw.cluster.NameOf).Problem)
 	lw.Spawn(func() {
-		if err := lw.handover.transferWithin(briefTransferTimeout, to); err != nil {
+		if err := lw.handover.TransferWithin(handover.BriefTransferTimeout, to); err != nil {
 			lw.Log.Warn("cannot transfer leadership", "to", lw.cluster.NameOf(to), "error", err)
 		}
 	})

@@ -2,6 +2,8 @@ package node
 
 import (
 	"time"
+
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 )
 
 // preference decides when the leader transfers leadership to a voter with a higher priority. Only
@@ -83,9 +85,9 @@ func (ld *leaderLoop) prefer() {
 		}
 	}
 	better := map[string]int{}
-	for _, v := range ld.handover.eligibleVoters() {
-		if v.priority > ld.Cfg.LeaderPriority && v.diskHealthy {
-			better[v.id] = v.priority
+	for _, v := range ld.handover.EligibleVoters() {
+		if v.Priority > ld.Cfg.LeaderPriority && v.DiskHealthy {
+			better[v.ID] = v.Priority
 		}
 	}
 	id := p.pick(now, better)
@@ -95,5 +97,5 @@ func (ld *leaderLoop) prefer() {
 	ld.Log.Info("transferring leadership to the preferred leader", "name", ld.cluster.NameOf(id), "id", id, "priority", better[id])
 	done := make(chan error, 1)
 	p.handed, p.handedAt, p.done = true, now, done
-	ld.Spawn(func() { done <- ld.handover.transferWithin(transferTimeout, id) })
+	ld.Spawn(func() { done <- ld.handover.TransferWithin(handover.TransferTimeout, id) })
 }

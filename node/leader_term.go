@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
@@ -30,9 +31,9 @@ type leaderLoop struct {
 		Wait(f raft.Future) error
 	}
 	handover interface {
-		eligibleVoters() []transferCandidate
-		transferWithin(timeout time.Duration, to string) error
-		transfers() (running bool, finished uint64)
+		EligibleVoters() []handover.TransferCandidate
+		TransferWithin(timeout time.Duration, to string) error
+		Transfers() (running bool, finished uint64)
 	}
 	pilots interface {
 		beginPilot(term uint64)
@@ -100,7 +101,7 @@ func (ld *leaderLoop) confirmService() {
 // command is applied. It then starts the work that only the leader does. It returns false if
 // leadership was lost in the meantime.
 func (ld *leaderLoop) beginLeading(term uint64) bool {
-	_, ld.transfersBefore = ld.handover.transfers()
+	_, ld.transfersBefore = ld.handover.Transfers()
 	ld.transport.SetLeading(true)
 	ld.reports.Clear() // a late report from an earlier term would make a live member look dead
 	ld.verifier.trustOwnState()
@@ -135,7 +136,7 @@ func (ld *leaderLoop) endLeading() {
 	ld.transport.SetLeading(false)
 	ld.reports.Clear()
 	const event = "this node is no longer the leader"
-	switch running, finished := ld.handover.transfers(); {
+	switch running, finished := ld.handover.Transfers(); {
 	case running || finished != ld.transfersBefore:
 		ld.Log.Info(event, "because", "it is transferring leadership")
 	case ld.Ctx.Err() != nil:

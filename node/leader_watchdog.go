@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 )
 
 // The watchdog checks that the leader's Raft instance actually makes progress. The log of a member
@@ -72,10 +73,10 @@ type watchdog struct {
 	}
 	handover interface {
 		StepDown(ctx context.Context) error
-		eligibleVoters() []transferCandidate
-		sendTimeoutNow(id string) error
-		transferCandidates() []string
-		transferWithin(timeout time.Duration, to string) error
+		EligibleVoters() []handover.TransferCandidate
+		SendTimeoutNow(id string) error
+		TransferCandidates() []string
+		TransferWithin(timeout time.Duration, to string) error
 	}
 
 	steps atomic.Uint64 // number of steps taken
@@ -194,7 +195,7 @@ func (wd *watchdog) lostMajority(term, commit uint64) bool {
 // yieldForLoss tells the voter with the longest log to start an election. It skips voters that are
 // isolated by faulty links.
 func (wd *watchdog) yieldForLoss(string, int) {
-	candidates := wd.handover.transferCandidates()
+	candidates := wd.handover.TransferCandidates()
 	slices.SortStableFunc(candidates, func(a, b string) int {
 		return cmp.Compare(wd.transport.Replication(b).Index, wd.transport.Replication(a).Index)
 	})
@@ -206,7 +207,7 @@ func (wd *watchdog) yieldForLoss(string, int) {
 		wd.Log.Warn("transferring leadership because replication from this node fails", "to", wd.cluster.NameOf(id), "error", wd.transport.Replication(id).Failure)
 		now := time.Now()
 		wd.lostAt.Store(&now)
-		if wd.handover.sendTimeoutNow(id) == nil {
+		if wd.handover.SendTimeoutNow(id) == nil {
 			break
 		}
 	}
@@ -223,9 +224,9 @@ func (wd *watchdog) losesRequests() bool {
 // voterAhead returns a voter that is eligible to lead and has applied more than the given index, or
 // "" if there is none.
 func (wd *watchdog) voterAhead(applied uint64) string {
-	for _, v := range wd.handover.eligibleVoters() {
-		if r, ok := wd.reports.Get(v.id); ok && r.Applied > applied {
-			return v.id
+	for _, v := range wd.handover.EligibleVoters() {
+		if r, ok := wd.reports.Get(v.ID); ok && r.Applied > applied {
+			return v.ID
 		}
 	}
 	return ""
@@ -241,7 +242,7 @@ func (wd *watchdog) transferForApply(string, int) {
 	wd.Log.Warn("transferring leadership because this node does not apply committed entries", "to", wd.cluster.NameOf(to), "applied", applied)
 	wd.Facts.ApplyStalled.Store(true)
 	defer wd.Facts.ApplyStalled.Store(false)
-	if err := wd.handover.transferWithin(briefTransferTimeout, to); err != nil {
+	if err := wd.handover.TransferWithin(handover.BriefTransferTimeout, to); err != nil {
 		wd.Log.Warn("cannot transfer leadership", "to", wd.cluster.NameOf(to), "error", err)
 	}
 }
@@ -360,8 +361,8 @@ func (wd *watchdog) unblockLeader(_ string, step int) {
 		return
 	}
 	wd.Log.Error("commits are stalled although a majority of the voters responds; transferring leadership and restarting")
-	for _, id := range wd.handover.transferCandidates() {
-		if wd.handover.sendTimeoutNow(id) == nil && core.Pause(wd.Ctx) == nil && !wd.cluster.IsLeader() {
+	for _, id := range wd.handover.TransferCandidates() {
+		if wd.handover.SendTimeoutNow(id) == nil && core.Pause(wd.Ctx) == nil && !wd.cluster.IsLeader() {
 			break
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 )
 
 // roster runs on the leader, and adds and removes members, one at a time.
@@ -26,9 +27,9 @@ type roster struct {
 	}
 	writes   commandProposer
 	handover interface {
-		transferLeadership(ctx context.Context, to string) error
+		TransferLeadership(ctx context.Context, to string) error
 	}
-	health healthSource
+	health handover.HealthSource
 	raft   interface {
 		AddNonvoter(id raft.ServerID, address raft.ServerAddress, prevIndex uint64, timeout time.Duration) raft.IndexFuture
 		RemoveServer(id raft.ServerID, prevIndex uint64, timeout time.Duration) raft.IndexFuture

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
@@ -35,7 +36,7 @@ type pilotRunner struct {
 	transport    core.LinkMonitor
 	cluster      *core.ClusterView
 	reports      *core.Reports
-	health       *healthMonitor
+	health       *handover.HealthMonitor
 	writes       commandProposer
 	availability interface {
 		Problem(links linkmap.Map, now time.Time) core.Problem
@@ -46,7 +47,7 @@ type pilotRunner struct {
 	}
 	handover interface {
 		Unfit() error
-		transferLeadership(ctx context.Context, to string) error
+		TransferLeadership(ctx context.Context, to string) error
 	}
 	roster interface {
 		checkQuorumWithout(ctx context.Context, id string) error
@@ -81,7 +82,7 @@ func (pr *pilotRunner) beginPilot(term uint64) {
 		autopilot.WithLogger(hclog.NewNullLogger()), autopilot.WithUpdateInterval(pilotInterval), autopilot.WithReconcileInterval(pilotInterval))
 	p.auto.Start(p.ctx)
 	pr.pilot.Store(p)
-	pr.health.assessor.Store(p.auto)
+	pr.health.Assessor.Store(p.auto)
 	pr.Spawn(func() {
 		<-p.ctx.Done()
 		<-p.auto.Stop()
@@ -91,7 +92,7 @@ func (pr *pilotRunner) beginPilot(term uint64) {
 // endPilot stops autopilot without waiting for it. A membership change that is in progress finishes
 // or fails on its own.
 func (pr *pilotRunner) endPilot() {
-	pr.health.assessor.Store(nil)
+	pr.health.Assessor.Store(nil)
 	if p := pr.pilot.Swap(nil); p != nil {
 		p.end()
 	}
@@ -276,7 +277,7 @@ func (r *pilotRaft) DemoteVoter(id raft.ServerID, _ uint64, _ time.Duration) raf
 
 // LeadershipTransferToServer implements autopilot.Raft.
 func (r *pilotRaft) LeadershipTransferToServer(id raft.ServerID, _ raft.ServerAddress) raft.Future {
-	return r.do("transfer leadership to", id, func(ctx context.Context) error { return r.p.runner.handover.transferLeadership(ctx, string(id)) })
+	return r.do("transfer leadership to", id, func(ctx context.Context) error { return r.p.runner.handover.TransferLeadership(ctx, string(id)) })
 }
 
 // AddNonvoter implements autopilot.Raft. It always fails, because members are added only on their

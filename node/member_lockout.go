@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 )
 
 // admissionChange is the request of MethodAdmission. Exactly one field other than Lost is set.
@@ -32,9 +33,9 @@ type lockouts struct {
 	router   *core.Router
 	writes   commandProposer
 	handover interface {
-		transferLeadership(ctx context.Context, to string) error
+		TransferLeadership(ctx context.Context, to string) error
 	}
-	health healthSource
+	health handover.HealthSource
 	peers  interface {
 		certificateOf(id string) (onlyLearns any, seen bool)
 	}
@@ -102,7 +103,7 @@ func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (res
 		return result, err
 	}
 	defer unlock()
-	if _, err := lo.health.leaderHealth(); err != nil { // fails on any node but the leader
+	if _, err := lo.health.LeaderHealth(); err != nil { // fails on any node but the leader
 		return result, err
 	}
 	view, err := lo.state.View()
@@ -205,7 +206,7 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 			return result, err
 		}
 		if m.ID == lo.ID {
-			return result, cmp.Or(lo.handover.transferLeadership(ctx, ""), error(command.ErrNotLeader)) // the request is retried on the next leader
+			return result, cmp.Or(lo.handover.TransferLeadership(ctx, ""), error(command.ErrNotLeader)) // the request is retried on the next leader
 		}
 	}
 	changes := []command.SettingChange{{Name: command.LockoutSetting(l.Name()), Value: bytesutil.MustJSON(l)}}

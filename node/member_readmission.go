@@ -42,7 +42,7 @@ func (lo *lockouts) changeReadmission(ctx context.Context, c readmissionChange) 
 		return result, err
 	}
 	defer unlock()
-	if _, err := lo.health.leaderHealth(); err != nil { // fails on any node but the leader
+	if _, err := lo.health.LeaderHealth(); err != nil { // fails on any node but the leader
 		return result, err
 	}
 	view, err := lo.state.View()

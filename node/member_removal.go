@@ -41,7 +41,7 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 		return err
 	}
 	defer unlock()
-	h, err := ro.health.leaderHealth()
+	h, err := ro.health.LeaderHealth()
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 		return err
 	}
 	if m.ID == ro.ID {
-		if err := ro.handover.transferLeadership(ctx, ""); err != nil {
+		if err := ro.handover.TransferLeadership(ctx, ""); err != nil {
 			return err
 		}
 		return command.ErrNotLeader // the request is retried on the new leader

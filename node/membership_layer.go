@@ -22,7 +22,7 @@ func (l *membershipLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks)
 	l.fleetLayer.Assemble(e, p, up)
 	l.roster = roster{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports,
-		reads: &l.reads, writes: &l.writes, handover: &l.handover, health: &l.health, raft: &l.Raft,
+		reads: &l.reads, writes: &l.writes, handover: &l.Handover, health: &l.Health, raft: &l.Raft,
 		router: &l.Router, turn: make(chan struct{}, 1), edges: &l.edges,
 	}
 	l.peers = peers{
@@ -36,16 +36,16 @@ func (l *membershipLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks)
 		started: time.Now(),
 	}
 	l.pilots = pilotRunner{
-		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, health: &l.health,
-		writes: &l.writes, availability: &l.Availability, raft: &l.Raft, handover: &l.handover, roster: &l.roster,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, health: &l.Health,
+		writes: &l.writes, availability: &l.Availability, raft: &l.Raft, handover: &l.Handover, roster: &l.roster,
 	}
 	l.lockouts = lockouts{
-		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, writes: &l.writes, handover: &l.handover,
-		health: &l.health, peers: &l.peers, roster: &l.roster,
+		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, writes: &l.writes, handover: &l.Handover,
+		health: &l.Health, peers: &l.peers, roster: &l.roster,
 	}
 	l.promotion = promotion{
 		Env: e, state: p.State, logStore: p.Log, stable: p.Stable, identity: p.Identity, transport: p.Transport,
-		cluster: &l.Cluster, guard: &l.guard, pauser: &l.Pauser, transfers: &l.transfers, handover: &l.handover,
+		cluster: &l.Cluster, guard: &l.guard, pauser: &l.Pauser, transfers: &l.transfers, handover: &l.Handover,
 		localLog: &l.localLog, fence: &l.fence,
 	}
 }

@@ -29,11 +29,11 @@ func (l *replicaLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	}
 	l.transfers = stateTransfer{
 		Env: e, state: p.State, logs: p.Logs, identity: p.Identity, transport: p.Transport, traffic: &l.Traffic,
-		cluster: &l.Cluster, shortcuts: &l.shortcuts, handover: &l.handover, localLog: &l.localLog,
+		cluster: &l.Cluster, shortcuts: &l.shortcuts, handover: &l.Handover, localLog: &l.localLog,
 		logKeeper: &l.logKeeper, guard: &l.guard, pauser: &l.Pauser, verifier: &l.verifier, journals: &l.journals,
 	}
 	l.repairer = repairer{
-		Env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.Cluster, handover: &l.handover,
+		Env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.Cluster, handover: &l.Handover,
 		verifier: &l.verifier, transfers: &l.transfers, repairNeeded: l.verifier.repairNeeded,
 	}
 	l.recovery = recovery{Env: e, state: p.State, logs: p.Logs, transfers: &l.transfers, localLog: &l.localLog}

@@ -27,7 +27,7 @@ type repairer struct {
 	transport core.LinkMonitor
 	cluster   *core.ClusterView
 	handover  interface {
-		yieldLeadership(ctx context.Context) error
+		YieldLeadership(ctx context.Context) error
 	}
 	verifier interface {
 		clearDivergence(d *core.Divergence)
@@ -95,7 +95,7 @@ func (rp *repairer) repair(ctx context.Context) error {
 		return rp.repairDivergence(ctx, d)
 	case rp.verifier.outvoted():
 		rp.Log.Error("this replica has diverged from a majority of the voters; transferring leadership")
-		return rp.handover.yieldLeadership(ctx)
+		return rp.handover.YieldLeadership(ctx)
 	case len(rp.state.Damaged()) > 0:
 		return rp.repairCorruption(ctx)
 	}
@@ -106,7 +106,7 @@ func (rp *repairer) repair(ctx context.Context) error {
 // agrees with the leader. If this node is the leader, it transfers leadership instead.
 func (rp *repairer) repairDivergence(ctx context.Context, d *core.Divergence) error {
 	if rp.cluster.IsLeader() {
-		err := rp.handover.yieldLeadership(ctx)
+		err := rp.handover.YieldLeadership(ctx)
 		if err == nil && rp.cluster.IsLeader() {
 			rp.verifier.clearDivergence(d) // it is the only voter, so its state is authoritative
 		}
@@ -167,7 +167,7 @@ func (rp *repairer) repairCorruption(ctx context.Context) error {
 		return problem
 	}
 	// Replace a leader's state only if no other voter can lead.
-	if err := rp.handover.yieldLeadership(ctx); err != nil {
+	if err := rp.handover.YieldLeadership(ctx); err != nil {
 		return err
 	}
 	rp.Log.Warn("repairing corrupt data from another member")

@@ -24,7 +24,7 @@ func (l *serviceLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.expirer = expirer{Env: e, state: p.State, cluster: &l.Cluster, raftLog: l.Raft.RaftLog, gate: &l.gate}
 	l.restorer = restorer{
 		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, disk: &l.disk, writes: &l.writes,
-		handover: &l.handover, journals: &l.journals, reads: &l.reads,
+		handover: &l.Handover, journals: &l.journals, reads: &l.reads,
 	}
 	l.compactor = compactor{
 		Env: e, state: p.State, group: l.Group, deletes: &l.gate.deletes, cluster: &l.Cluster, reports: &l.Reports,
@@ -33,7 +33,7 @@ func (l *serviceLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.acks = journalAcks{Env: e, router: &l.Router, tracker: &l.journals, writes: &l.writes, rollbacks: &l.rollbacks}
 	l.leadership = leaderLoop{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
-		reports: &l.Reports, verifier: &l.verifier, reads: &l.reads, raft: &l.Raft, handover: &l.handover,
+		reports: &l.Reports, verifier: &l.verifier, reads: &l.reads, raft: &l.Raft, handover: &l.Handover,
 		timers: l.sessions.timers, expirer: &l.expirer, pilots: &l.pilots,
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/ledger"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
@@ -373,7 +374,7 @@ func (re *reporter) sites(others func(command.Member, *command.Server)) ([]comma
 	}
 	// Sort the home site first, and the others by name.
 	slices.SortFunc(out, func(a, b command.Site) int {
-		return cmp.Or(lastIf(!a.Home, !b.Home), strings.Compare(a.Name, b.Name))
+		return cmp.Or(handover.LastIf(!a.Home, !b.Home), strings.Compare(a.Name, b.Name))
 	})
 	return out, view.MembersRevision(), nil
 }

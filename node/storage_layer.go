@@ -1,10 +1,13 @@
 package node
 
-import "github.com/holdfast-db/holdfast/node/internal/core"
+import (
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
+)
 
 // storageLayer holds the components of this package, and those of all layers below it.
 type storageLayer struct {
-	handoverLayer
+	handover.Layer
 	localLog  localLog       // finds where the log and the state end
 	logKeeper logKeeper      // decides how much of the log to keep
 	fence     fence          // stops a node whose epoch or data directory is outdated
@@ -15,7 +18,7 @@ type storageLayer struct {
 
 // Assemble builds the components and connects them.
 func (l *storageLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
-	l.handoverLayer.Assemble(e, p, up)
+	l.Layer.Assemble(e, p, up)
 	l.localLog = localLog{
 		Env: e, state: p.State, fsm: p.FSM, logs: p.Logs, logStore: p.Log, snapshots: p.Snapshots,
 	}
@@ -33,7 +36,7 @@ func (l *storageLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	}
 	l.disk = diskMonitor{
 		state: p.State, transport: p.Transport, failed: p.Failed, group: l.Group,
-		cluster: &l.Cluster, reports: &l.Reports, raft: &l.Raft, handover: &l.handover, fence: &l.fence, DiskStatus: &l.DiskStatus,
+		cluster: &l.Cluster, reports: &l.Reports, raft: &l.Raft, handover: &l.Handover, fence: &l.fence, DiskStatus: &l.DiskStatus,
 	}
 	l.journals = journalTracker{
 		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, guard: &l.guard,

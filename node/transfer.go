@@ -44,7 +44,7 @@ type stateTransfer struct {
 		fetchRequest(id string) []byte
 	}
 	handover interface {
-		yieldLeadership(ctx context.Context) error
+		YieldLeadership(ctx context.Context) error
 	}
 	localLog interface {
 		applyLog(to uint64) error
@@ -340,7 +340,7 @@ func (tr *stateTransfer) fetchMissing(ctx context.Context, from string) error {
 	if err != nil || c.Kind != command.CopyFull {
 		return err
 	}
-	if err := tr.handover.yieldLeadership(ctx); err != nil {
+	if err := tr.handover.YieldLeadership(ctx); err != nil {
 		return err
 	}
 	return tr.swapState()

@@ -141,7 +141,7 @@ var plants = []plant{
 	if !s.changing.TryRLock() {`},
 	{"heartbeat-changes-term", "store/raftlog/stable.go", `		} else if val < now {`, `		} else if val < now && !planted.Bug("heartbeat-changes-term") {`},
 	// Issue 696.
-	{"transfer-never-ends", "node/leader_transfer.go", `func (ho *handover) transferTo(ctx context.Context, target string) error {`, `func (ho *handover) transferTo(ctx context.Context, target string) error {
+	{"transfer-never-ends", "node/internal/handover/handover.go", `func (ho *handover) transferTo(ctx context.Context, target string) error {`, `func (ho *handover) transferTo(ctx context.Context, target string) error {
 	if planted.Bug("transfer-never-ends") {
 		rr := ho.raft.(*raftRunner)
 		return rr.wait(rr.LeadershipTransferToServer(raft.ServerID(target), raft.ServerAddress(target)))

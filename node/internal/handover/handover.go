@@ -1,4 +1,4 @@
-package node
+package handover
 
 import (
 	"cmp"
@@ -18,21 +18,21 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// transferTimeout is how long a leadership transfer is retried, if an operator or the leader
+// TransferTimeout is how long a leadership transfer is retried, if an operator or the leader
 // priority asked for it.
-const transferTimeout = 3 * time.Second
+const TransferTimeout = 3 * time.Second
 
-// electionWait is how long a voter is given to respond to TimeoutNow, and then to win the
+// ElectionWait is how long a voter is given to respond to TimeoutNow, and then to win the
 // election.
-const electionWait = 300 * time.Millisecond
+const ElectionWait = 300 * time.Millisecond
 
-// briefTransferTimeout is the timeout of a leadership transfer that is caused by a disk
+// BriefTransferTimeout is the timeout of a leadership transfer that is caused by a disk
 // problem, a faulty link or a stalled state machine. It limits how long the transfer blocks
 // writes.
-const briefTransferTimeout = 2 * time.Second
+const BriefTransferTimeout = 2 * time.Second
 
-// handover transfers leadership, and decides which voters are eligible to lead.
-type handover struct {
+// Handover transfers leadership, and decides which voters are eligible to lead.
+type Handover struct {
 	*core.Env
 	transport interface {
 		core.LinkMonitor
@@ -43,7 +43,7 @@ type handover struct {
 	reports *core.Reports
 	raft    interface{ Running() bool }
 	router  *core.Router
-	health  healthSource
+	health  HealthSource
 	disk    interface {
 		Disk() command.Disk
 		DiskProblem() error
@@ -53,16 +53,16 @@ type handover struct {
 	// transferring is a semaphore of capacity 1 that is held during a leadership transfer.
 	transferring  chan struct{}
 	leaving       atomic.Bool // set by Leave
-	transferCount atomic.Uint64
+	TransferCount atomic.Uint64
 }
 
-// TransferLeader implements [Node.TransferLeader].
-func (ho *handover) TransferLeader(ctx context.Context, to string) error {
-	_, err := ho.router.AtLeader(ctx, core.MethodTransfer, []byte(to), ho.answerTransfer)
+// TransferLeader implements node.Node.TransferLeader.
+func (ho *Handover) TransferLeader(ctx context.Context, to string) error {
+	_, err := ho.router.AtLeader(ctx, core.MethodTransfer, []byte(to), ho.AnswerTransfer)
 	return err
 }
 
-func (ho *handover) answerTransfer(ctx context.Context, to []byte) ([]byte, error) {
+func (ho *Handover) AnswerTransfer(ctx context.Context, to []byte) ([]byte, error) {
 	if !ho.cluster.IsLeader() {
 		return nil, command.ErrNotLeader
 	}
@@ -76,22 +76,22 @@ func (ho *handover) answerTransfer(ctx context.Context, to []byte) ([]byte, erro
 	if others, _ := ho.cluster.Voters(); len(others) == 0 {
 		return nil, command.ErrNoTarget.With("there is no other voter")
 	}
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := context.WithTimeout(ctx, TransferTimeout)
 	defer cancel()
 	ho.Log.Info("transferring leadership at an operator's request", "to", cmp.Or(ho.cluster.NameOf(target), "any voter"))
-	return nil, ho.transferLeadership(ctx, target)
+	return nil, ho.TransferLeadership(ctx, target)
 }
 
 // transferTarget resolves a member's ID or name to the ID of a voter. An empty string means any
 // voter, and is returned unchanged. It rejects a member that could not take over at once, because
 // Raft would otherwise depose the leader in favor of a learner or of a member that lacks entries.
-func (ho *handover) transferTarget(ctx context.Context, to string) (id string, err error) {
+func (ho *Handover) transferTarget(ctx context.Context, to string) (id string, err error) {
 	if to == "" {
 		return "", nil
 	}
 	// Retry for a while, because a new leader has not received any reports yet.
 	for deadline := time.Now().Add(2 * core.ReportGrace); ; {
-		h, err := ho.health.leaderHealth()
+		h, err := ho.health.LeaderHealth()
 		if err != nil {
 			return "", err
 		}
@@ -116,8 +116,8 @@ func (ho *handover) transferTarget(ctx context.Context, to string) (id string, e
 	}
 }
 
-// StepDown implements [Node.StepDown].
-func (ho *handover) StepDown(ctx context.Context) error {
+// StepDown implements node.Node.StepDown.
+func (ho *Handover) StepDown(ctx context.Context) error {
 	if !ho.cluster.IsLeader() {
 		return nil
 	}
@@ -128,14 +128,14 @@ func (ho *handover) StepDown(ctx context.Context) error {
 		return err
 	}
 	for ho.cluster.IsLeader() {
-		if err := ho.transferLeadership(ctx, ""); !errors.Is(err, command.ErrNotLeader) {
+		if err := ho.TransferLeadership(ctx, ""); !errors.Is(err, command.ErrNotLeader) {
 			return err
 		}
 	}
 	return nil // another node has become the leader
 }
 
-// transferLeadership transfers leadership to the voter with the given ID, or to the best candidate
+// TransferLeadership transfers leadership to the voter with the given ID, or to the best candidate
 // if the ID is empty, and returns once that voter leads. No write fails because of the transfer:
 // writes in flight finish first, and new writes wait and then go to the new leader.
 //
@@ -144,7 +144,7 @@ func (ho *handover) StepDown(ctx context.Context) error {
 //
 // It returns command.ErrNotLeader if this node lost leadership for another reason or a different
 // voter won, and command.ErrNoTarget if no voter took over.
-func (ho *handover) transferLeadership(ctx context.Context, to string) error {
+func (ho *Handover) TransferLeadership(ctx context.Context, to string) error {
 	select {
 	// Only one transfer runs at a time, because a second one would admit writes again.
 	case ho.transferring <- struct{}{}:
@@ -178,15 +178,15 @@ func (ho *handover) transferLeadership(ctx context.Context, to string) error {
 	return command.ErrNotLeader
 }
 
-// transfers reports whether a leadership transfer is in progress, and how many have succeeded.
-func (ho *handover) transfers() (running bool, finished uint64) {
+// Transfers reports whether a leadership transfer is in progress, and how many have succeeded.
+func (ho *Handover) Transfers() (running bool, finished uint64) {
 	running = len(ho.transferring) > 0 // read first, because a transfer is counted before it ends
-	return running, ho.transferCount.Load()
+	return running, ho.TransferCount.Load()
 }
 
 // transferTo makes one attempt to transfer leadership to target. If it returns an error, this node
 // is still the leader and accepts writes again.
-func (ho *handover) transferTo(ctx context.Context, target string) error {
+func (ho *Handover) transferTo(ctx context.Context, target string) error {
 	err := ho.awaitLog(ctx, target) // let the target catch up before blocking writes
 	if err == nil {
 		err = ho.finishWrites(ctx)
@@ -195,7 +195,7 @@ func (ho *handover) transferTo(ctx context.Context, target string) error {
 		err = ho.electInstead(ctx, target)
 	}
 	if err == nil || !ho.cluster.IsLeader() {
-		ho.transferCount.Add(1)
+		ho.TransferCount.Add(1)
 		return nil
 	}
 	ho.group.Unlock()
@@ -205,7 +205,7 @@ func (ho *handover) transferTo(ctx context.Context, target string) error {
 // finishWrites blocks new writes, and waits until no write is in flight. It stops waiting if the
 // state machine is stalled or is waiting for a repair. The writes in flight cannot finish on this
 // node then, but their entries are in the log, and the next leader applies them.
-func (ho *handover) finishWrites(ctx context.Context) error {
+func (ho *Handover) finishWrites(ctx context.Context) error {
 	idle := ho.group.Lock()
 	for {
 		changed := ho.cluster.Changes()
@@ -229,11 +229,11 @@ func (ho *handover) finishWrites(ctx context.Context) error {
 // The leadership transfer of hashicorp/raft cannot be used here. If the target does not respond, a
 // second transfer to it never finishes. Until it does, Raft rejects every write, even in later
 // terms (hashicorp/raft issue 696).
-func (ho *handover) electInstead(ctx context.Context, target string) error {
+func (ho *Handover) electInstead(ctx context.Context, target string) error {
 	if err := ho.awaitLog(ctx, target); err != nil {
 		return err
 	}
-	if err := ho.sendTimeoutNow(target); err != nil {
+	if err := ho.SendTimeoutNow(target); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, ho.Cfg.Heartbeat)
@@ -251,7 +251,7 @@ func (ho *handover) electInstead(ctx context.Context, target string) error {
 
 // awaitLog waits, for at most Config.Heartbeat, until the voter has acknowledged all entries that
 // are in the log now.
-func (ho *handover) awaitLog(ctx context.Context, id string) error {
+func (ho *Handover) awaitLog(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, ho.Cfg.Heartbeat)
 	defer cancel()
 	if err := ho.transport.AwaitReplicated(ctx, id, ho.cluster.CurrentTerm(), ho.cluster.LastIndex()); err != nil {
@@ -263,7 +263,7 @@ func (ho *handover) awaitLog(ctx context.Context, id string) error {
 // awaitLeader waits until the leader after a transfer is known. The want argument is the ID of the
 // expected leader, or "" to accept any other node. awaitLeader returns nil if the expected voter
 // won, command.ErrNotLeader if another voter won, and command.ErrNoLeader if ctx is done first.
-func (ho *handover) awaitLeader(ctx context.Context, want string) error {
+func (ho *Handover) awaitLeader(ctx context.Context, want string) error {
 	for {
 		changed := ho.cluster.Changes()
 		switch id := ho.cluster.LeaderID(); {
@@ -282,25 +282,25 @@ func (ho *handover) awaitLeader(ctx context.Context, want string) error {
 // bestCandidate returns the voter that is best suited to lead next, or "" if there is no other
 // voter. Voters that have declined an earlier attempt come last. Among the eligible voters it
 // prefers a healthy disk, then the highest priority, and then the longest log. If no voter is known
-// to be eligible, it uses the order of transferCandidates.
-func (ho *handover) bestCandidate(declined map[string]bool) string {
-	eligible := ho.eligibleVoters()
+// to be eligible, it uses the order of TransferCandidates.
+func (ho *Handover) bestCandidate(declined map[string]bool) string {
+	eligible := ho.EligibleVoters()
 	if len(eligible) == 0 {
 		// If this node's own state is wrong, every other voter appears to have diverged, and
-		// transferCandidates is empty. Any voter will do then.
+		// TransferCandidates is empty. Any voter will do then.
 		others, _ := ho.cluster.Voters()
-		others = append(ho.transferCandidates(), others...)
-		slices.SortStableFunc(others, func(a, b string) int { return lastIf(declined[a], declined[b]) })
+		others = append(ho.TransferCandidates(), others...)
+		slices.SortStableFunc(others, func(a, b string) int { return LastIf(declined[a], declined[b]) })
 		return append(others, "")[0]
 	}
-	return slices.MinFunc(eligible, func(a, b transferCandidate) int {
-		return cmp.Or(lastIf(declined[a.id], declined[b.id]), lastIf(!a.diskHealthy, !b.diskHealthy),
-			cmp.Compare(b.priority, a.priority), cmp.Compare(b.lastIndex, a.lastIndex), strings.Compare(a.id, b.id))
-	}).id
+	return slices.MinFunc(eligible, func(a, b TransferCandidate) int {
+		return cmp.Or(LastIf(declined[a.ID], declined[b.ID]), LastIf(!a.DiskHealthy, !b.DiskHealthy),
+			cmp.Compare(b.Priority, a.Priority), cmp.Compare(b.lastIndex, a.lastIndex), strings.Compare(a.ID, b.ID))
+	}).ID
 }
 
-// lastIf is a comparison function that sorts false before true.
-func lastIf(a, b bool) int {
+// LastIf is a comparison function that sorts false before true.
+func LastIf(a, b bool) int {
 	switch {
 	case a == b:
 		return 0
@@ -310,40 +310,40 @@ func lastIf(a, b bool) int {
 	return -1
 }
 
-// transferCandidate is a voter that could lead instead of this node.
-type transferCandidate struct {
-	id          string
-	priority    int
+// TransferCandidate is a voter that could lead instead of this node.
+type TransferCandidate struct {
+	ID          string
+	Priority    int
 	lastIndex   uint64
-	diskHealthy bool // whether the voter's disk is healthy
+	DiskHealthy bool // whether the voter's disk is healthy
 }
 
-// eligibleVoters returns the other voters that could take over at once, according to this leader.
+// EligibleVoters returns the other voters that could take over at once, according to this leader.
 // Such a voter has reported recently, has nearly the whole log, and can append to it. Its state is
 // not known to have diverged, and its links reach at least as many voters as this node's do.
-func (ho *handover) eligibleVoters() []transferCandidate {
-	h, err := ho.health.leaderHealth()
+func (ho *Handover) EligibleVoters() []TransferCandidate {
+	h, err := ho.health.LeaderHealth()
 	if err != nil {
 		return nil
 	}
-	var eligible []transferCandidate
+	var eligible []TransferCandidate
 	links := ho.cluster.Links()
 	for _, m := range h.Members {
 		if links.Reach(m.ID) < links.Reach(ho.ID) {
 			continue
 		}
 		if r, reported := ho.reports.Get(m.ID); reported && m.Voter && m.Healthy && r.Differs == 0 && !r.Disk.Down() && m.ID != ho.ID {
-			eligible = append(eligible, transferCandidate{id: m.ID, priority: r.Priority, lastIndex: m.LastIndex, diskHealthy: r.Disk.Well()})
+			eligible = append(eligible, TransferCandidate{ID: m.ID, Priority: r.Priority, lastIndex: m.LastIndex, DiskHealthy: r.Disk.Well()})
 		}
 	}
 	return eligible
 }
 
-// inTransfer reports whether a leadership transfer is in progress.
-func (ho *handover) inTransfer() bool { return len(ho.transferring) > 0 }
+// InTransfer reports whether a leadership transfer is in progress.
+func (ho *Handover) InTransfer() bool { return len(ho.transferring) > 0 }
 
-// Unfit implements [Node.Unfit].
-func (ho *handover) Unfit() error {
+// Unfit implements node.Node.Unfit.
+func (ho *Handover) Unfit() error {
 	if err := ho.Facts.FencedOff(); err != nil {
 		return err
 	}
@@ -353,17 +353,17 @@ func (ho *handover) Unfit() error {
 	return ho.disk.DiskProblem()
 }
 
-// MayLead implements [Node.MayLead].
-func (ho *handover) MayLead() bool {
+// MayLead implements node.Node.MayLead.
+func (ho *Handover) MayLead() bool {
 	if !ho.raft.Running() || ho.leaving.Load() || !ho.Facts.StateTrusted() || ho.Unfit() != nil {
 		return false
 	}
 	return ho.cluster.Votes()
 }
 
-// transferCandidates returns the other voters, sorted by candidateRank with the best first. It
+// TransferCandidates returns the other voters, sorted by candidateRank with the best first. It
 // omits voters whose disk is down or whose state differs from this node's.
-func (ho *handover) transferCandidates() []string {
+func (ho *Handover) TransferCandidates() []string {
 	others, _ := ho.cluster.Voters()
 	others = slices.DeleteFunc(others, func(id string) bool {
 		r, ok := ho.reports.Get(id)
@@ -376,7 +376,7 @@ func (ho *handover) transferCandidates() []string {
 // candidateRank ranks a voter as the next leader. Lower is better, and 0 is the best rank. The
 // penalties are, from largest to smallest: an unhealthy disk, a shorter log than this node's, not
 // being caught up, and not having reported.
-func (ho *handover) candidateRank(id string) int {
+func (ho *Handover) candidateRank(id string) int {
 	r, ok := ho.reports.Get(id)
 	rank := 0
 	for _, bad := range []bool{!r.Disk.Well(), r.LastIndex < ho.cluster.LastIndex(), !ho.reports.CaughtUp(id), !ok} {
@@ -388,8 +388,8 @@ func (ho *handover) candidateRank(id string) int {
 	return rank
 }
 
-// sendTimeoutNow tells a voter to start an election, and waits up to electionWait for its response.
-func (ho *handover) sendTimeoutNow(id string) error {
+// SendTimeoutNow tells a voter to start an election, and waits up to ElectionWait for its response.
+func (ho *Handover) SendTimeoutNow(id string) error {
 	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ho.ID), Addr: []byte(ho.ID),
 	}}
@@ -401,14 +401,14 @@ func (ho *handover) sendTimeoutNow(id string) error {
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(electionWait):
+	case <-time.After(ElectionWait):
 		return command.ErrPeer.With("no response")
 	}
 }
 
-// yieldLeadership steps down if this node leads and there is another voter. It gives up after
+// YieldLeadership steps down if this node leads and there is another voter. It gives up after
 // yieldTimeout.
-func (ho *handover) yieldLeadership(ctx context.Context) error {
+func (ho *Handover) YieldLeadership(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, yieldTimeout)
 	defer cancel()
 	if err := ho.StepDown(bounded); err != nil {
@@ -417,17 +417,17 @@ func (ho *handover) yieldLeadership(ctx context.Context) error {
 	return nil
 }
 
-// Leave implements [Node.Leave].
-func (ho *handover) Leave(ctx context.Context) error {
+// Leave implements node.Node.Leave.
+func (ho *Handover) Leave(ctx context.Context) error {
 	ho.leaving.Store(true)
 	return ho.StepDown(ctx)
 }
 
-// transferWithin calls transferLeadership, and gives up after timeout or when the node stops.
-func (ho *handover) transferWithin(timeout time.Duration, to string) error {
+// TransferWithin calls TransferLeadership, and gives up after timeout or when the node stops.
+func (ho *Handover) TransferWithin(timeout time.Duration, to string) error {
 	ctx, cancel := context.WithTimeout(ho.Ctx, timeout)
 	defer cancel()
-	return ho.transferLeadership(ctx, to)
+	return ho.TransferLeadership(ctx, to)
 }
 
 // yieldTimeout is how long a leader whose state must be replaced tries to transfer leadership.

@@ -1,4 +1,4 @@
-package node
+package handover
 
 import (
 	"cmp"
@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
-// healthMonitor reports the health of the members.
-type healthMonitor struct {
+// HealthMonitor reports the health of the members.
+type HealthMonitor struct {
 	*core.Env
 	state     core.StateReader
 	transport core.LinkMonitor
@@ -25,17 +25,17 @@ type healthMonitor struct {
 	router    *core.Router
 	disk      interface{ Disk() command.Disk }
 
-	// assessor is published by the component that runs autopilot. It is nil while this node does not lead.
-	assessor atomic.Pointer[autopilot.Autopilot]
+	// Assessor is published by the component that runs autopilot. It is nil while this node does not lead.
+	Assessor atomic.Pointer[autopilot.Autopilot]
 }
 
-// Health implements [Node.Health].
-func (hm *healthMonitor) Health(ctx context.Context) (command.Health, error) {
-	return core.QueryLeader(ctx, hm.router, core.MethodHealth, hm.leaderHealth)
+// Health implements node.Node.Health.
+func (hm *HealthMonitor) Health(ctx context.Context) (command.Health, error) {
+	return core.QueryLeader(ctx, hm.router, core.MethodHealth, hm.LeaderHealth)
 }
 
-// LocalHealth implements [Node.LocalHealth].
-func (hm *healthMonitor) LocalHealth() (command.Health, error) {
+// LocalHealth implements node.Node.LocalHealth.
+func (hm *HealthMonitor) LocalHealth() (command.Health, error) {
 	_, members, err := hm.cluster.ClusterTable()
 	if err != nil {
 		return command.Health{}, err
@@ -58,10 +58,10 @@ func (hm *healthMonitor) LocalHealth() (command.Health, error) {
 	return h, nil
 }
 
-// leaderHealth returns the cluster's health according to autopilot, together with the members'
+// LeaderHealth returns the cluster's health according to autopilot, together with the members'
 // latest reports. It returns command.ErrNotLeader on any node but the leader.
-func (hm *healthMonitor) leaderHealth() (command.Health, error) {
-	p := hm.assessor.Load()
+func (hm *HealthMonitor) LeaderHealth() (command.Health, error) {
+	p := hm.Assessor.Load()
 	if p == nil || !hm.cluster.IsLeader() {
 		return command.Health{}, command.ErrNotLeader
 	}
@@ -98,8 +98,8 @@ func (hm *healthMonitor) leaderHealth() (command.Health, error) {
 	return h, nil
 }
 
-// healthSource is the part of healthMonitor that gives other components the leader's view of the
+// HealthSource is the part of HealthMonitor that gives other components the leader's view of the
 // members.
-type healthSource interface {
-	leaderHealth() (command.Health, error)
+type HealthSource interface {
+	LeaderHealth() (command.Health, error)
 }
