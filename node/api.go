@@ -58,24 +58,24 @@ func (n *Node) RoundTrip() time.Duration { return n.stack.Cluster.RoundTrip() }
 // HoldsEntry returns false if the log still has an entry at that index. If the log's entry has a
 // different term, earlier entries may conflict too, so Raft must replace the log from the first
 // conflict.
-func (n *Node) HoldsEntry(index, term uint64) bool { return n.stack.localLog.HoldsEntry(index, term) }
+func (n *Node) HoldsEntry(index, term uint64) bool { return n.stack.LocalLog.HoldsEntry(index, term) }
 
 // View opens a view of this node's current state. It returns command.ErrDiverged while the state is
 // known to differ from the leader's, and command.ErrAhead if the state has entries that the cluster
 // has lost.
-func (n *Node) View() (command.View, error) { return n.stack.guard.View() }
+func (n *Node) View() (command.View, error) { return n.stack.Guard.View() }
 
 // Export calls fn for every record under prefix, as of the given revision. Revision 0 means the
 // latest one. Export fails in the same cases as [Node.View].
 func (n *Node) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	return n.stack.guard.Export(ctx, prefix, revision, fn)
+	return n.stack.Guard.Export(ctx, prefix, revision, fn)
 }
 
 // Archive writes a snapshot file of this node's state. It calls begin with the snapshot's revision,
 // and writes to the writer that begin returns. It fails in the same cases as [Node.View], and with
 // the errors of [StateReader.Archive].
 func (n *Node) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
-	return n.stack.guard.Archive(ctx, begin)
+	return n.stack.Guard.Archive(ctx, begin)
 }
 
 // Diverged returns the first revision at which this node's state is known to differ from the
@@ -141,12 +141,12 @@ func (n *Node) CaughtUp(c command.CatchUp) { n.stack.transfers.CaughtUp(c) }
 func (n *Node) CatchUp() command.CatchUp { return n.stack.transfers.CatchUp() }
 
 // Disk returns the health and the free space of this node's disk. It does not wait for the disk.
-func (n *Node) Disk() command.Disk { return n.stack.disk.Disk() }
+func (n *Node) Disk() command.Disk { return n.stack.Disk.Disk() }
 
 // Muted reports whether the transport must suppress this node's messages as a leader. That is the
 // case when its disk is down, so that Raft still considers itself the leader but can neither make
 // progress nor step down.
-func (n *Node) Muted() bool { return n.stack.disk.Muted() }
+func (n *Node) Muted() bool { return n.stack.Disk.Muted() }
 
 // Await blocks until this node has applied p.Index.
 //
@@ -372,7 +372,7 @@ func (n *Node) NoteSecretReplaced() { n.stack.peers.NoteSecretReplaced() }
 // site is promoted to be the home site. If any of the epochs is later than this node's own, Newer
 // stores that fact durably before it returns, and this node no longer votes, leads or accepts
 // writes.
-func (n *Node) Newer(forks []command.Fork) { n.stack.fence.Newer(forks) }
+func (n *Node) Newer(forks []command.Fork) { n.stack.Fence.Newer(forks) }
 
 // PromoteSite makes site the new home site after the current one is permanently lost. One of its
 // learners, the seed, starts a new epoch from the data of the most advanced learner.
@@ -513,12 +513,12 @@ func (n *Node) AckJournal(ctx context.Context, name string, ack command.JournalA
 // returns the names of the journals that have it. The need argument is the number of journals
 // required, and the wait argument is the timeout.
 func (n *Node) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
-	return n.stack.journals.AwaitJournals(ctx, names, need, revision, wait)
+	return n.stack.Journals.AwaitJournals(ctx, names, need, revision, wait)
 }
 
 // Journals returns the leader's view of each journal.
 func (n *Node) Journals(ctx context.Context) ([]command.Journal, error) {
-	return n.stack.journals.Journals(ctx)
+	return n.stack.Journals.Journals(ctx)
 }
 
 // Leave is like [Node.StepDown], for a node that is about to stop. It also keeps the node from
@@ -573,7 +573,7 @@ func (n *Node) HomeTime(ctx context.Context) (time.Time, error) {
 }
 
 // HeardForks returns the promotions that peers have reported to this learner since it started.
-func (n *Node) HeardForks() []command.Fork { return n.stack.fence.heardForks() }
+func (n *Node) HeardForks() []command.Fork { return n.stack.Fence.HeardForks() }
 
 // DroppedNodes returns the value of command.ReplicaStatus.DroppedNodes.
 func (n *Node) DroppedNodes() []string {

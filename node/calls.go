@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // Call serves a request from another node. It implements the transport's handler, and blocks until
@@ -181,17 +182,19 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodAckJournal:
 		return core.AnswerWith(ctx, req, n.stack.acks.answerAck)
 	case core.MethodAwaitJournals:
-		return core.AnswerWith(ctx, req, n.stack.journals.awaitAcks)
+		return core.AnswerWith(ctx, req, n.stack.Journals.AwaitAcks)
 	case core.MethodRequired:
-		return core.AnswerWith(ctx, req, n.stack.journals.requirementsAt)
+		return core.AnswerWith(ctx, req, n.stack.Journals.RequirementsAt)
 	case core.MethodWitness:
 		return core.AnswerWith(ctx, req, func(ctx context.Context, w command.Witness) (struct{}, error) {
 			return struct{}{}, n.stack.rollbacks.ReportWitness(ctx, n.stack.rollbacks.limitTrust(from, w))
 		})
 	case core.MethodJournals:
-		return core.AnswerWith(ctx, req, n.stack.journals.listJournals)
+		return core.AnswerWith(ctx, req, n.stack.Journals.ListJournals)
 	case core.MethodTail:
-		return core.AnswerWith(ctx, req, func(_ context.Context, t committedTail) (tailPage, error) { return n.stack.localLog.answerTail(t) })
+		return core.AnswerWith(ctx, req, func(_ context.Context, t storage.CommittedTail) (storage.TailPage, error) {
+			return n.stack.LocalLog.AnswerTail(t)
+		})
 	default:
 		return nil, fmt.Errorf("this version of holdfast does not support peer method %d", method)
 	}

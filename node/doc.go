@@ -17,8 +17,8 @@
 //	cluster*      ClusterView      members, voters, the leader and links, as known locally
 //	router*       router           sends requests to the leader
 //	startup       recovery         reconciles the log and the state before Raft starts
-//	log_*         localLog         finds where the log and the state end
-//	              logKeeper        decides how much of the log to keep
+//	log_*         LocalLog         finds where the log and the state end
+//	              LogKeeper        decides how much of the log to keep
 //	read_*        reader           confirms leadership, and waits for the read index
 //	write_*       proposer         sends writes to the leader, and resolves lost responses
 //	              authorizer       applies site policies and ACLs to forwarded requests
@@ -28,15 +28,15 @@
 //	expiry        expirer          deletes the keys whose TTL has run out
 //	restore*      restorer         restores snapshot files
 //	task_*        taskLeases       assigns background tasks to nodes
-//	              journalTracker   tracks how much each journal has stored
-//	replica_*     stateGuard       controls access to the state while it is replaced or wrong
+//	              JournalTracker   tracks how much each journal has stored
+//	replica_*     StateGuard       controls access to the state while it is replaced or wrong
 //	              verifier         compares the members' state with the leader's
 //	              repairer         replaces corrupt or diverged state
 //	              pauser           pauses replication to a learner
 //	transfer*     stateTransfer    sends and receives state transfers
 //	              shortcuts        chooses a state transfer where it is cheaper than the log
 //	history_*     compactor        drops old history
-//	disk*         diskMonitor      reacts to a slow, full, hanging or failed disk
+//	disk*         DiskMonitor      reacts to a slow, full, hanging or failed disk
 //	leader_*      leaderLoop       starts and stops the leader's work
 //	              failureDetector  detects a failed leader, and starts an election
 //	              handover         transfers leadership

@@ -74,5 +74,5 @@ func (n *Node) BetterDiskVoter(d command.Disk, lacking uint64) string {
 	for _, id := range slices.Concat(others, others) {
 		n.stack.Reports.Record(id, core.Report{LastIndex: last - lacking, Disk: command.DiskOK}, core.Equal, n.env.Cfg.Clock.Steady(), last)
 	}
-	return n.stack.disk.betterDiskVoter(d)
+	return n.stack.Disk.BetterDiskVoter(d)
 }

@@ -1,6 +1,11 @@
 package node
 
-import "github.com/holdfast-db/holdfast/node/internal/core"
+import (
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
+)
 
 type (
 	// Config holds a node's identity and settings.
@@ -51,4 +56,9 @@ var DefaultHistory = core.DefaultHistory
 // Now returns the current time of c.
 func Now(c Clock) Instant {
 	return core.Now(c)
+}
+
+// Replay applies to the state machine the log entries whose index satisfies after < index <= to.
+func Replay(log raft.LogStore, machine raft.BatchingFSM, after, to uint64) error {
+	return storage.Replay(log, machine, after, to)
 }

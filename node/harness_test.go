@@ -69,7 +69,7 @@ type member struct {
 	addr string
 	edit func(*node.Config)
 	cfg  node.Config
-	// logStore is the kind of log store that the next start uses.
+	// LogStore is the kind of log store that the next start uses.
 	logStore string
 	id       datadir.Identity
 	disk     *datadir.Dir

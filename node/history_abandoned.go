@@ -41,7 +41,7 @@ func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) err
 		w.id, w.pieces, w.changed = id, pieces, now
 	}
 	life := stagedTimeout + time.Duration(pieces)*buildTimePerChunk
-	if cp.disk.Disk().State == command.DiskFull || cp.disk.quorumIsFull() {
+	if cp.disk.Disk().State == command.DiskFull || cp.disk.QuorumIsFull() {
 		life = stagedTimeoutFull
 	}
 	if id == "" || now-w.changed < life && !cp.restorer.isAbandoned(id) {

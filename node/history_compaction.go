@@ -32,13 +32,13 @@ type compactor struct {
 	gate     interface{ submitOwn(c command.Command) error }
 	restorer interface{ isAbandoned(id string) bool }
 	journals interface {
-		lateJournals(revision uint64) (late []string, copied bool)
-		oldestNeeded(limit uint64) (uint64, error)
+		LateJournals(revision uint64) (late []string, copied bool)
+		OldestNeeded(limit uint64) (uint64, error)
 	}
 	disk interface {
 		Disk() command.Disk
-		transferRescues(r core.Report) bool
-		quorumIsFull() bool
+		TransferRescues(r core.Report) bool
+		QuorumIsFull() bool
 	}
 }
 
@@ -89,7 +89,7 @@ func (cp *compactor) historyStart() (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	needed, err := cp.journals.oldestNeeded(start)
+	needed, err := cp.journals.OldestNeeded(start)
 	if err != nil || needed == start {
 		return start, err
 	}

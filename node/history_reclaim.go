@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // Deleted and overwritten values stay in the state file until their history is compacted, which may
@@ -80,13 +81,13 @@ func (cp *compactor) spaceWanted() (want, least uint64) {
 	for _, id := range others {
 		switch r, ok := cp.reports.RecentReport(id); {
 		case !ok:
-		case cp.disk.transferRescues(r.Report):
+		case cp.disk.TransferRescues(r.Report):
 			want, least = math.MaxUint64, d.Reserve/reclaimMinShare
-		case !isOutOfSpace(r.Report, d.Reserve): // else it could not apply the compaction
+		case !storage.IsOutOfSpace(r.Report, d.Reserve): // else it could not apply the compaction
 			consider(r.Disk, r.FreeMiB<<20)
 		}
 	}
-	if d.State == command.DiskFull || cp.disk.quorumIsFull() {
+	if d.State == command.DiskFull || cp.disk.QuorumIsFull() {
 		// The estimate of what history takes omits the overhead of its pages.
 		least /= 2
 		if cp.deletes.isExhausted() {
@@ -112,7 +113,7 @@ func (cp *compactor) dropHistory(want, least uint64) error {
 	if start = min(start, cp.state.Revision()); start <= cp.state.OldestRevision() {
 		return nil
 	}
-	late, copied := cp.journals.lateJournals(start)
+	late, copied := cp.journals.LateJournals(start)
 	if want, _ := cp.spaceWanted(); want == 0 {
 		return nil // space was freed meanwhile
 	}

@@ -7,13 +7,14 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // journalAcks receives the journals' acknowledgements, and commits whatever follows from them.
 type journalAcks struct {
 	*core.Env
 	router    *core.Router
-	tracker   *journalTracker
+	tracker   *storage.JournalTracker
 	rollbacks interface {
 		coverLocks(command.Witness) error
 		restoreRequirements(command.Witness) error
@@ -24,11 +25,11 @@ type journalAcks struct {
 
 // AckJournal implements [Node.AckJournal].
 func (ja *journalAcks) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return core.AskLeader(ctx, ja.router, core.MethodAckJournal, namedAck{name, ack}, ja.answerAck)
+	return core.AskLeader(ctx, ja.router, core.MethodAckJournal, storage.NamedAck{name, ack}, ja.answerAck)
 }
 
 // answerAck serves MethodAckJournal.
-func (ja *journalAcks) answerAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
+func (ja *journalAcks) answerAck(ctx context.Context, a storage.NamedAck) (wanted uint64, err error) {
 	if w := a.Ack.Abandoned; w != nil {
 		w.Name = a.Name
 		if err := cmp.Or(ja.rollbacks.coverLocks(*w), ja.rollbacks.restoreRequirements(*w)); err != nil {
@@ -39,7 +40,7 @@ func (ja *journalAcks) answerAck(ctx context.Context, a namedAck) (wanted uint64
 	if err := ja.registerJournal(ctx, a.Name); err != nil {
 		return 0, err
 	}
-	return ja.tracker.recordAck(ctx, a)
+	return ja.tracker.RecordAck(ctx, a)
 }
 
 // registerJournal stores a journal's name in the replicated settings, so that later leaders notice
@@ -49,10 +50,10 @@ func (ja *journalAcks) registerJournal(ctx context.Context, name string) error {
 	if err := command.CheckJournalName(name); err != nil || name == command.BackupJournal {
 		return err
 	}
-	if err := ja.tracker.knowsJournals([]string{name}); !errors.Is(err, command.ErrUnknownJournal) {
+	if err := ja.tracker.KnowsJournals([]string{name}); !errors.Is(err, command.ErrUnknownJournal) {
 		return err
 	}
-	ja.tracker.forgetRemoved(ja.tracker.knowsJournals)
+	ja.tracker.ForgetRemoved(ja.tracker.KnowsJournals)
 	_, err := ja.writes.Propose(ctx, &command.SettingPut{Name: command.SettingsOfJournals + name, Value: []byte("{}")})
 	return err
 }

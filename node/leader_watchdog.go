@@ -156,7 +156,7 @@ func (wd *watchdog) checkProgress(term uint64) {
 	}
 	losing = losing && wd.availability.Results(now).Stalled > leaderStallHeartbeats*wd.Cfg.Heartbeat && !wd.raftLog.IsWriting(commit+1)
 	wd.observe(lossStall, term, commit, losing && wd.lostMajority(term, commit), now, 0, wd.yieldForLoss)
-	moving = moving || wd.raftLog.IsWriting(commit+1) // diskMonitor handles a slow append
+	moving = moving || wd.raftLog.IsWriting(commit+1) // DiskMonitor handles a slow append
 	stalled := answering > voters/2 && !moving && (commit < last || wd.group.FailedWithin(wd.Cfg.Heartbeat))
 	wd.observe(wd.ID, term, commit, stalled, now, leaderStallHeartbeats*wd.Cfg.Heartbeat, wd.unblockLeader)
 	applied, _ := wd.state.Applied()

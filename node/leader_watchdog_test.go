@@ -191,7 +191,7 @@ func TestWatchdog_LeaderThatAppliesNothingTransfersLeadership(t *testing.T) {
 }
 
 // The leader's disk may need seconds for large values, and be slower than the other disks. It is
-// diskMonitor, not the watchdog, that decides whether that is too long.
+// DiskMonitor, not the watchdog, that decides whether that is too long.
 func TestWatchdog_IgnoresLeaderWithBusyDisk(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		disks := map[*member]*fakeDisk{}

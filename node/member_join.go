@@ -30,8 +30,8 @@ type joiner struct {
 	pauser  interface{ Paused() bool }
 	writes  commandProposer
 	fence   interface {
-		markOutdated(o command.Outdated)
-		halt(why, remedy string)
+		MarkOutdated(o command.Outdated)
+		Halt(why, remedy string)
 	}
 	raft interface {
 		BootstrapCluster(configuration raft.Configuration) raft.Future

@@ -39,7 +39,7 @@ func (jn *joiner) mistaken(by command.Hello, want string, votes bool) {
 	jn.predecessor.Store(&evidence)
 	switch alone := len(jn.cluster.Servers()) == 1 && jn.cluster.Votes(); {
 	case votes && alone && jn.Cfg.BootstrapExpect == 1 && jn.justFormed():
-		jn.fence.markOutdated(command.Outdated{Ahead: true, Why: fmt.Sprintf(
+		jn.fence.MarkOutdated(command.Outdated{Ahead: true, Why: fmt.Sprintf(
 			"%s has formed an empty cluster, although it is a member of the running cluster %s; replace --bootstrap-expect with --join %s",
 			name, by.ClusterID, by.RaftAddr)})
 	case votes && alone && by.Leads && time.Since(jn.started) < mistakeWindow:
@@ -73,7 +73,7 @@ func (jn *joiner) haltForPredecessor(evidence string) {
 	if jn.Cfg.Strict && !jn.identity.Predecessor().Replaced {
 		jn.recordPredecessor(command.Predecessor{Evidence: evidence, Replaced: true})
 	}
-	jn.fence.halt("this node has started a new cluster, but "+evidence+"; any writes and locks since then exist only in the new one", predecessorRemedy)
+	jn.fence.Halt("this node has started a new cluster, but "+evidence+"; any writes and locks since then exist only in the new one", predecessorRemedy)
 }
 
 // recallPredecessor runs at startup. It acts on the recorded evidence, unless the operator has overruled it.

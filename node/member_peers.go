@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // peers decides whether to accept the nodes that connect, and answers their pings.
@@ -35,7 +36,7 @@ type peers struct {
 		noteGreeting(peer command.Hello)
 		isSettled() bool
 	}
-	fence interface{ markOutdated(o command.Outdated) }
+	fence interface{ MarkOutdated(o command.Outdated) }
 	disk  interface {
 		Disk() command.Disk
 		ProbeDisk() command.DiskState
@@ -226,7 +227,7 @@ func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
 // mayReject reports whether this node may reject the given peer because the peer's disk was rolled
 // back. Only a voter may reject a voter. If all voters were restored from the same backup, they
 // define the cluster's state, and a non-voter that remembers more is the outdated one (see
-// fence.markAhead). A peer that is not in this node's configuration may be a voter: a new learner
+// fence.MarkAhead). A peer that is not in this node's configuration may be a voter: a new learner
 // has no configuration until its first state transfer is complete.
 func (pe *peers) mayReject(id string) bool {
 	s, known := pe.cluster.Server(id)
@@ -247,7 +248,7 @@ func (pe *peers) Refused(by command.Hello, reason error) {
 		pe.Log.Warn("a non-voter rejected this node because it has seen newer data than the voters have", "by", by.Name, "because", reason)
 		return
 	}
-	pe.fence.markOutdated(outdatedBy(reason))
+	pe.fence.MarkOutdated(storage.OutdatedBy(reason))
 }
 
 // certificateOf returns a member's entry in learnerCertificates.

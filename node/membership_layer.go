@@ -27,12 +27,12 @@ func (l *membershipLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks)
 	}
 	l.peers = peers{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
-		reports: &l.Reports, verifier: &l.verifier, pauser: &l.Pauser, watchdog: &l.watchdog, fence: &l.fence,
-		disk: &l.disk, witnesses: &l.witnesses,
+		reports: &l.Reports, verifier: &l.verifier, pauser: &l.Pauser, watchdog: &l.watchdog, fence: &l.Fence,
+		disk: &l.Disk, witnesses: &l.witnesses,
 	}
 	l.joiner = joiner{
 		Env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.Cluster, pauser: &l.Pauser,
-		writes: &l.writes, fence: &l.fence, raft: &l.Raft, roster: &l.roster, firstVoters: addressBook{at: map[string]bool{}},
+		writes: &l.writes, fence: &l.Fence, raft: &l.Raft, roster: &l.roster, firstVoters: addressBook{at: map[string]bool{}},
 		started: time.Now(),
 	}
 	l.pilots = pilotRunner{
@@ -45,7 +45,7 @@ func (l *membershipLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks)
 	}
 	l.promotion = promotion{
 		Env: e, state: p.State, logStore: p.Log, stable: p.Stable, identity: p.Identity, transport: p.Transport,
-		cluster: &l.Cluster, guard: &l.guard, pauser: &l.Pauser, transfers: &l.transfers, handover: &l.Handover,
-		localLog: &l.localLog, fence: &l.fence,
+		cluster: &l.Cluster, guard: &l.Guard, pauser: &l.Pauser, transfers: &l.transfers, handover: &l.Handover,
+		localLog: &l.LocalLog, fence: &l.Fence,
 	}
 }

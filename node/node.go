@@ -33,8 +33,8 @@ func (n *Node) Start() {
 	n.stack.Raft.RaftLog.SetHooks(n.stack.Raft.MayWriteLater, n.stack.shortcuts.withholdEntry)
 	close(n.started)
 	if n.env.ReadOnly != nil {
-		n.env.Spawn(n.stack.disk.run) // it finds the leader, to which writes are forwarded
-		n.env.Spawn(n.stack.fence.runReadOnly)
+		n.env.Spawn(n.stack.Disk.Run) // it finds the leader, to which writes are forwarded
+		n.env.Spawn(n.stack.Fence.RunReadOnly)
 		return
 	}
 	for _, run := range []func(){
@@ -46,20 +46,20 @@ func (n *Node) Start() {
 		n.stack.verifier.connectToVoters,
 		n.stack.verifier.offerLineages,
 		n.stack.peers.pruneLoop,
-		n.stack.disk.run,
-		n.stack.disk.awaitDiskFailure,
+		n.stack.Disk.Run,
+		n.stack.Disk.AwaitDiskFailure,
 		n.stack.watchdog.run,
 		n.stack.linkWatcher.run,
 		n.stack.compactor.run,
 		n.stack.compactor.reclaimLoop,
-		n.stack.logKeeper.budgetLoop,
-		n.stack.logKeeper.trimLoop,
+		n.stack.LogKeeper.BudgetLoop,
+		n.stack.LogKeeper.TrimLoop,
 		n.stack.reporter.warnLoop,
 		n.stack.events.run,
 		n.stack.repairer.run,
 		func() { n.stack.transfers.backfillLoop(n.stack.Availability.Results) },
 		func() { n.stack.transfers.releaseLoop(n.stack.Availability.Results) },
-		n.stack.fence.run,
+		n.stack.Fence.Run,
 		n.stack.rollbacks.watchRivals,
 		n.stack.rollbacks.serveLocks,
 		n.stack.sessions.run,

@@ -48,7 +48,7 @@ type reader struct {
 		checkWithLeader(ctx context.Context, leader string) error
 	}
 	fence interface {
-		markAhead(why string) error
+		MarkAhead(why string) error
 	}
 	router *core.Router
 
@@ -292,7 +292,7 @@ func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) 
 		if method == core.MethodReadIndex {
 			// The leader's commit index covers every entry that was ever committed.
 			why := fmt.Sprintf("%s has applied entry %d, but the cluster has only reached entry %d", rd.Cfg.Self.Name, had, p.Index)
-			return ReadIndex{}, nil, rd.fence.markAhead(why)
+			return ReadIndex{}, nil, rd.fence.MarkAhead(why)
 		}
 		// This node has applied more than the returned index. With a lease, the response may have
 		// come from a leader that was just replaced, so ask again without a lease.

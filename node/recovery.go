@@ -19,9 +19,9 @@ type recovery struct {
 		repairAtStart(ctx context.Context, cause error, repaired func() bool) error
 	}
 	localLog interface {
-		applyLog(to uint64) error
-		dropStaleLog() error
-		lastHeldIndex() (uint64, error)
+		ApplyLog(to uint64) error
+		DropStaleLog() error
+		LastHeldIndex() (uint64, error)
 	}
 }
 
@@ -31,7 +31,7 @@ func (rc *recovery) reconcileLog(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the log's bounds: %w", err)
 	}
-	holds, err := rc.localLog.lastHeldIndex()
+	holds, err := rc.localLog.LastHeldIndex()
 	if err != nil {
 		return err
 	}
@@ -47,17 +47,17 @@ func (rc *recovery) reconcileLog(ctx context.Context) error {
 		rc.Log.Warn("entries are missing between the state and the Raft log; a state transfer is needed first", "log-first", first, "state", holds)
 		gap := command.ErrDamaged.With("the state ends at entry %d, but the Raft log begins at entry %d", holds, first)
 		return rc.transfers.repairAtStart(ctx, gap, func() bool {
-			holds, err := rc.localLog.lastHeldIndex()
+			holds, err := rc.localLog.LastHeldIndex()
 			return err == nil && holds+1 >= first
 		})
 	}
-	return rc.localLog.dropStaleLog()
+	return rc.localLog.DropStaleLog()
 }
 
 // replay applies the node's own log up to the commit marker (step 4 of New).
 func (rc *recovery) replay(ctx context.Context) error {
 	marker, _ := rc.state.Marker()
-	applied, err := rc.localLog.lastHeldIndex()
+	applied, err := rc.localLog.LastHeldIndex()
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (rc *recovery) replay(ctx context.Context) error {
 	}
 	began := time.Now()
 	for {
-		err := rc.localLog.applyLog(to)
+		err := rc.localLog.ApplyLog(to)
 		if errors.Is(err, command.ErrDamaged) {
 			// The node does not serve reads yet, so there is time to fetch the record from a peer.
 			rc.Log.Error("found a corrupt record while replaying the Raft log", "error", err)

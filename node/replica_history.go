@@ -115,7 +115,7 @@ func (vf *verifier) writtenInOutage(ctx context.Context, member string, revision
 // historyLost marks this node as outdated because the cluster lacks its revision, and returns the
 // resulting error.
 func (vf *verifier) historyLost(revision uint64) error {
-	return vf.fence.markAhead(fmt.Sprintf("revision %d of %s is not in the cluster's history", revision, vf.Cfg.Self.Name))
+	return vf.fence.MarkAhead(fmt.Sprintf("revision %d of %s is not in the cluster's history", revision, vf.Cfg.Self.Name))
 }
 
 // offerPeriod is how often the leader offers its lineage to a learner that sends no probes.

@@ -34,8 +34,8 @@ type verifier struct {
 	shortcuts interface {
 		seekShortcut(id string, r core.Report)
 	}
-	disk  interface{ transferRescues(r core.Report) bool }
-	fence interface{ markAhead(why string) error }
+	disk  interface{ TransferRescues(r core.Report) bool }
+	fence interface{ MarkAhead(why string) error }
 	// repairNeeded has room for one request to the repairer.
 	repairNeeded chan struct{}
 
@@ -118,7 +118,7 @@ func (vf *verifier) recordReport(id string, r core.Report, applied uint64) core.
 	v := vf.compare(r)
 	vf.Cfg.Meter.NoteActive(r.Active)
 	member := vf.reports.Record(id, r, v, vf.Cfg.Clock.Steady(), applied)
-	if compacted := r.Revision > 0 && r.Revision < vf.state.OldestRevision(); v == core.Equal || compacted || vf.disk.transferRescues(r) {
+	if compacted := r.Revision > 0 && r.Revision < vf.state.OldestRevision(); v == core.Equal || compacted || vf.disk.TransferRescues(r) {
 		vf.shortcuts.seekShortcut(id, r)
 	}
 	if v != core.Differs {

@@ -24,17 +24,17 @@ func (l *requestLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.replicaLayer.Assemble(e, p, up)
 	l.reads = reader{
 		Env: e, state: p.State, fsm: p.FSM, identity: p.Identity, transport: p.Transport, cluster: &l.Cluster,
-		verifier: &l.verifier, fence: &l.fence, router: &l.Router,
+		verifier: &l.verifier, fence: &l.Fence, router: &l.Router,
 	}
-	l.authorizer = authorizer{Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, guard: &l.guard, tasks: &l.tasks, router: &l.Router}
+	l.authorizer = authorizer{Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, guard: &l.Guard, tasks: &l.tasks, router: &l.Router}
 	l.tasks = taskLeases{Env: e, state: p.State, cluster: &l.Cluster, authorizer: &l.authorizer, router: &l.Router}
 	l.witnesses = witnessGate{
 		Env: e, state: p.State, identity: p.Identity, cluster: &l.Cluster, turn: make(chan struct{}, 1), requests: make(chan witnessRequest),
 	}
 	l.gate = writeGate{
-		Env: e, state: p.State, group: l.Group, cluster: &l.Cluster, guard: &l.guard,
-		disk: &l.disk, heavy: share.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
-		journals: &l.journals, witnesses: &l.witnesses,
+		Env: e, state: p.State, group: l.Group, cluster: &l.Cluster, guard: &l.Guard,
+		disk: &l.Disk, heavy: share.NewSemaphore(1, 0), restricting: make(chan struct{}, 1),
+		journals: &l.Journals, witnesses: &l.witnesses,
 	}
 	l.shares = shareGate{Env: e, state: p.State, cluster: &l.Cluster, gate: &l.gate, small: share.NewPacer(), large: share.NewPacer()}
 	l.shares.ledger = l.shares.newLedger()
@@ -42,6 +42,6 @@ func (l *requestLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.writes = proposer{
 		Env: e, state: p.State, transport: p.Transport, group: l.Group, pendingWrites: pending.NewTracker(),
 		cluster: &l.Cluster, router: &l.Router, pauser: &l.Pauser, reads: &l.reads, authorizer: &l.authorizer,
-		tracer: &l.tracer, availability: &l.Availability, journals: &l.journals,
+		tracer: &l.tracer, availability: &l.Availability, journals: &l.Journals,
 	}
 }

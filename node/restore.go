@@ -50,7 +50,7 @@ type restorer struct {
 		TransferLeader(ctx context.Context, to string) error
 	}
 	journals interface {
-		flushJournals(ctx context.Context, revision uint64)
+		FlushJournals(ctx context.Context, revision uint64)
 	}
 	reads indexReader
 
@@ -77,7 +77,7 @@ func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 			err = rs.buildEverywhere(ctx, &buildRequest{Restore: c, Staged: staged})
 		}
 		if err == nil {
-			rs.journals.flushJournals(ctx, staged)
+			rs.journals.FlushJournals(ctx, staged)
 			revision, err = rs.commitRestore(ctx, &c)
 			if errors.Is(err, command.ErrArchive) {
 				if now, readErr := restrictionsDigest(rs.state); readErr == nil && now != digest {

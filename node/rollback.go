@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // If the disks of all voters are rolled back, no voter can tell, and the cluster would issue its fencing
@@ -43,11 +44,11 @@ type rollbackDetector struct {
 		submitOwn(c command.Command) error
 	}
 	journals interface {
-		listJournals(context.Context, struct{}) ([]command.Journal, error)
+		ListJournals(context.Context, struct{}) ([]command.Journal, error)
 	}
 	witnesses *witnessGate
 	lockouts  *lockouts
-	guard     *stateGuard
+	guard     *storage.StateGuard
 
 	jumps int // guarded by turn
 

@@ -71,7 +71,7 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 // coverSilentJournals extends a running pause if a journal in LockPause.Awaited has neither reported its
 // locks nor confirmed a revision of this history, or if it has started over without its earlier files.
 func (rb *rollbackDetector) coverSilentJournals(clock *core.ClusterTime) {
-	journals, _ := rb.journals.listJournals(rb.Ctx, struct{}{}) // a journal that is not listed counts as silent
+	journals, _ := rb.journals.ListJournals(rb.Ctx, struct{}{}) // a journal that is not listed counts as silent
 	var silent, emptied []string
 	_, err := rb.gate.updateLockPause(func(_ command.View, p *command.LockPause) bool {
 		if len(p.Awaited) == 0 {

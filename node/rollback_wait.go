@@ -77,7 +77,7 @@ func (rb *rollbackDetector) heardMembersAndJournals() bool {
 		}
 	}
 	// A position is recorded only if it is in this node's history.
-	journals, err := rb.journals.listJournals(rb.Ctx, struct{}{})
+	journals, err := rb.journals.ListJournals(rb.Ctx, struct{}{})
 	return err == nil && !slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Durable.Revision == 0 })
 }
 
@@ -99,7 +99,7 @@ func (rb *rollbackDetector) unheardJournals(clock *core.ClusterTime, w *unheardW
 	if w.begun && (len(w.names) == 0 || w.jump != rb.state.LastJump()) {
 		return nil
 	}
-	journals, err := rb.journals.listJournals(rb.Ctx, struct{}{})
+	journals, err := rb.journals.ListJournals(rb.Ctx, struct{}{})
 	if err != nil {
 		return nil
 	}

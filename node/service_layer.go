@@ -17,20 +17,20 @@ type serviceLayer struct {
 func (l *serviceLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.rollbackLayer.Assemble(e, p, up)
 	l.sessions = sessions{
-		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &l.Cluster, guard: &l.guard,
+		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &l.Cluster, guard: &l.Guard,
 		reads: &l.reads, gate: &l.gate, authorizer: &l.authorizer, router: &l.Router, handovers: make(chan string, 1),
 	}
 	l.sessions.timers = l.sessions.newSessionTimers()
 	l.expirer = expirer{Env: e, state: p.State, cluster: &l.Cluster, raftLog: l.Raft.RaftLog, gate: &l.gate}
 	l.restorer = restorer{
-		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, disk: &l.disk, writes: &l.writes,
-		handover: &l.Handover, journals: &l.journals, reads: &l.reads,
+		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, disk: &l.Disk, writes: &l.writes,
+		handover: &l.Handover, journals: &l.Journals, reads: &l.reads,
 	}
 	l.compactor = compactor{
 		Env: e, state: p.State, group: l.Group, deletes: &l.gate.deletes, cluster: &l.Cluster, reports: &l.Reports,
-		guard: &l.guard, gate: &l.gate, journals: &l.journals, disk: &l.disk, restorer: &l.restorer,
+		guard: &l.Guard, gate: &l.gate, journals: &l.Journals, disk: &l.Disk, restorer: &l.restorer,
 	}
-	l.acks = journalAcks{Env: e, router: &l.Router, tracker: &l.journals, writes: &l.writes, rollbacks: &l.rollbacks}
+	l.acks = journalAcks{Env: e, router: &l.Router, tracker: &l.Journals, writes: &l.writes, rollbacks: &l.rollbacks}
 	l.leadership = leaderLoop{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
 		reports: &l.Reports, verifier: &l.verifier, reads: &l.reads, raft: &l.Raft, handover: &l.Handover,

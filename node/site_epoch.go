@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // A new epoch begins when a site is promoted to replace a lost home site. No quorum is left to
@@ -32,7 +33,7 @@ const catchUpTimeout = time.Minute
 func (pm *promotion) enterEpoch(ctx context.Context) error {
 	switch p := pm.identity.Promotion(); {
 	case p == nil:
-		return pm.fence.followEpoch(ctx)
+		return pm.fence.FollowEpoch(ctx)
 	case !p.Sealed:
 		if err := pm.catchUpWith(ctx, *p); err != nil {
 			pm.Log.Error("abandoning the promotion: cannot fetch the latest data from the most up-to-date member", "from", p.Source, "error", err)
@@ -50,11 +51,11 @@ func (pm *promotion) enterEpoch(ctx context.Context) error {
 // sealPromotion durably marks a promotion as ready to be completed, even after a crash. The local
 // log must end at the index and term in p.
 func (pm *promotion) sealPromotion(p command.Promotion) error {
-	end, err := pm.localLog.logEnd()
+	end, err := pm.localLog.LogEnd()
 	if err != nil {
 		return err
 	}
-	p.Sealed, p.Committed, p.Applied = true, pm.state.Revision(), command.LogPosition{Index: end.index, Term: end.term}
+	p.Sealed, p.Committed, p.Applied = true, pm.state.Revision(), command.LogPosition{Index: end.Index, Term: end.Term}
 	return pm.identity.SetPromotion(&p)
 }
 
@@ -76,10 +77,10 @@ func (pm *promotion) becomeHome(ctx context.Context, p command.Promotion) error 
 			return fmt.Errorf("begin epoch %d: %w", p.Epoch, err)
 		}
 	}
-	if err := pm.localLog.dropStaleLog(); err != nil {
+	if err := pm.localLog.DropStaleLog(); err != nil {
 		return err
 	}
-	_, term, err := pm.localLog.lastHeld()
+	_, term, err := pm.localLog.LastHeld()
 	if err != nil {
 		return err
 	}
@@ -129,23 +130,23 @@ var stableTerm = []byte("CurrentTerm")
 // beginEpoch applies the whole log, and begins the epoch after its last entry. It also applies
 // entries that are not known to be committed, because they may have been acknowledged to clients.
 func (pm *promotion) beginEpoch(ctx context.Context, p command.Promotion) error {
-	index, term, err := pm.localLog.lastHeld()
+	index, term, err := pm.localLog.LastHeld()
 	if err != nil {
 		return err
 	}
-	if err := pm.localLog.applyLog(index); err != nil {
+	if err := pm.localLog.ApplyLog(index); err != nil {
 		return err
 	}
 	highest := term
 	if voted, err := pm.stable.GetUint64(stableTerm); err == nil {
 		highest = max(highest, voted)
 	}
-	ctx, cancel := context.WithTimeout(ctx, flushLimit)
+	ctx, cancel := context.WithTimeout(ctx, storage.FlushLimit)
 	defer cancel()
 	return pm.state.BeginEpoch(ctx, command.EpochStart{
 		Fork: command.Fork{
 			Epoch: p.Epoch, Site: pm.Cfg.Self.Site, Index: index, Term: term, Committed: p.Committed, At: pm.Cfg.Clock.Wall().UTC(),
-			EarlierTerms: pm.localLog.earlierTerms(p.Applied, entry{index, term}),
+			EarlierTerms: pm.localLog.EarlierTerms(p.Applied, storage.Entry{index, term}),
 		},
 		Term: highest + 1, Voter: pm.ID, PauseLocks: p.PauseLocks,
 	})
@@ -157,7 +158,7 @@ func (pm *promotion) beginEpoch(ctx context.Context, p command.Promotion) error 
 func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	index, term, err := pm.localLog.lastHeld()
+	index, term, err := pm.localLog.LastHeld()
 	if err != nil || index == p.Index && term == p.Term {
 		return err
 	}
@@ -174,7 +175,7 @@ func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error
 			return err
 		}
 	}
-	index, term, err = pm.localLog.lastHeld()
+	index, term, err = pm.localLog.LastHeld()
 	if err == nil && (index != p.Index || term != p.Term) {
 		err = fmt.Errorf("the log of %s ended at entry %d of term %d, but this node's log ends at entry %d of term %d", p.Source, p.Index, p.Term, index, term)
 	}
@@ -184,11 +185,11 @@ func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error
 // takeTail replaces this node's log with the source's entries that follow the local state. If the
 // source's log does not reach back that far, takeTail first fetches a state transfer.
 func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
-	holds, err := pm.localLog.lastHeldIndex()
+	holds, err := pm.localLog.LastHeldIndex()
 	if err != nil {
 		return err
 	}
-	page, err := core.Ask[tailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, committedTail{From: holds + 1})
+	page, err := core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, storage.CommittedTail{From: holds + 1})
 	if err != nil {
 		return err
 	}
@@ -196,13 +197,13 @@ func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
 		if err := pm.transfers.repairFrom(ctx, p.SourceAddr, false); err != nil {
 			return err
 		}
-		if err := pm.localLog.dropStaleLog(); err != nil {
+		if err := pm.localLog.DropStaleLog(); err != nil {
 			return err
 		}
-		if holds, err = pm.localLog.lastHeldIndex(); err != nil {
+		if holds, err = pm.localLog.LastHeldIndex(); err != nil {
 			return err
 		}
-		if page, err = core.Ask[tailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, committedTail{From: holds + 1}); err != nil {
+		if page, err = core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, storage.CommittedTail{From: holds + 1}); err != nil {
 			return err
 		}
 	}
@@ -210,7 +211,7 @@ func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
 		return err
 	}
 	// Discard the local log. Only the state is known to agree with the source's log.
-	if err := pm.localLog.dropLog(ctx); err != nil {
+	if err := pm.localLog.DropLog(ctx); err != nil {
 		return err
 	}
 	for next := holds + 1; next <= p.Index; {
@@ -221,7 +222,7 @@ func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
 			return err
 		}
 		if next = page.Entries[len(page.Entries)-1].Index + 1; next <= p.Index {
-			if page, err = core.Ask[tailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, committedTail{From: next}); err != nil {
+			if page, err = core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, storage.CommittedTail{From: next}); err != nil {
 				return err
 			}
 		}
@@ -234,12 +235,12 @@ var errSourceConflicts = errors.New("its log lacks entries that this node knows 
 // checkSource returns errSourceConflicts unless the source's log continues this node's state. The log may
 // end with entries of a leader that committed nothing. Entries that it has trimmed were committed.
 func (pm *promotion) checkSource(ctx context.Context, p command.Promotion) error {
-	end, err := pm.localLog.logEnd()
+	end, err := pm.localLog.LogEnd()
 	if err != nil {
 		return err
 	}
-	page, err := core.Ask[tailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, committedTail{From: end.index})
-	if err == nil && (p.Index < end.index || len(page.Entries) > 0 && page.Entries[0].Term != end.term) {
+	page, err := core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, storage.CommittedTail{From: end.Index})
+	if err == nil && (p.Index < end.Index || len(page.Entries) > 0 && page.Entries[0].Term != end.Term) {
 		return errSourceConflicts
 	}
 	return err

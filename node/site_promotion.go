@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // A promotion makes another site the home site, when no quorum is left to decide that through the
@@ -59,24 +60,24 @@ type promotion struct {
 	identity  core.Identity
 	transport core.Caller
 	cluster   *core.ClusterView
-	guard     interface{ stateError() error }
+	guard     interface{ StateError() error }
 	pauser    interface{ Paused() bool }
 	transfers interface {
 		repairFrom(ctx context.Context, addr string, full bool) error
 	}
 	handover interface{ Unfit() error }
 	localLog interface {
-		applyLog(to uint64) error
-		dropLog(ctx context.Context) error
-		dropStaleLog() error
-		lastHeld() (index, term uint64, err error)
-		lastHeldIndex() (uint64, error)
-		logEnd() (entry, error)
-		earlierTerms(from command.LogPosition, last entry) []command.LogPosition
+		ApplyLog(to uint64) error
+		DropLog(ctx context.Context) error
+		DropStaleLog() error
+		LastHeld() (index, term uint64, err error)
+		LastHeldIndex() (uint64, error)
+		LogEnd() (storage.Entry, error)
+		EarlierTerms(from command.LogPosition, last storage.Entry) []command.LogPosition
 	}
 	fence interface {
-		fenceAfter(why error, decide func() error) error
-		followEpoch(ctx context.Context) error
+		FenceAfter(why error, decide func() error) error
+		FollowEpoch(ctx context.Context) error
 	}
 
 	claimed   claimed
@@ -241,7 +242,7 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 		s.CutOff = since.Round(time.Millisecond).String()
 	}
 	var err error
-	if s.LastIndex, s.LastTerm, err = pm.localLog.lastHeld(); err != nil {
+	if s.LastIndex, s.LastTerm, err = pm.localLog.LastHeld(); err != nil {
 		s.Unfit = err.Error()
 	}
 	s.Reaches = pm.reaches(ctx)
@@ -250,8 +251,8 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 	case s.Unfit != "":
 	case unfit != nil:
 		s.Unfit = unfit.Error()
-	case pm.guard.stateError() != nil:
-		s.Unfit = pm.guard.stateError().Error()
+	case pm.guard.StateError() != nil:
+		s.Unfit = pm.guard.StateError().Error()
 	case len(pm.state.Damaged()) > 0:
 		s.Unfit = unfitCorrupt
 	case pm.Cfg.CheckSeed != nil && pm.Cfg.CheckSeed() != nil:
@@ -427,7 +428,7 @@ func (pm *promotion) acceptPromotion(p command.Promotion) error {
 // schedules a restart.
 func (pm *promotion) beginPromotion(p command.Promotion) error {
 	why := command.ErrStopping.With("%s is becoming the home site", pm.Cfg.Self.Site)
-	err := pm.fence.fenceAfter(why, func() error { return pm.storePromotion(p) })
+	err := pm.fence.FenceAfter(why, func() error { return pm.storePromotion(p) })
 	if err == nil {
 		time.AfterFunc(restartGrace, func() { pm.Restart("this node is becoming the seed of the new home site") })
 	}
@@ -437,7 +438,7 @@ func (pm *promotion) beginPromotion(p command.Promotion) error {
 // storePromotion makes the promotion durable if its plan is still valid.
 func (pm *promotion) storePromotion(p command.Promotion) error {
 	_, epoch := pm.identity.Cluster()
-	index, term, err := pm.localLog.lastHeld()
+	index, term, err := pm.localLog.LastHeld()
 	switch {
 	case err != nil:
 		return err

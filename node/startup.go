@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // New recovers the node's state and starts Raft. It takes these steps, and their order matters:
@@ -40,7 +41,7 @@ func New(ctx context.Context, cfg core.Config, parts core.Parts) (*Node, error) 
 	}
 	n := assemble(cfg, parts)
 	if err := n.stack.recovery.reconcileLog(ctx); errors.Is(err, command.ErrWentBack) {
-		n.stack.fence.markOutdated(outdatedBy(err))
+		n.stack.Fence.MarkOutdated(storage.OutdatedBy(err))
 		return nil, &core.Restart{Reason: "this node must rejoin the cluster as a new member", Err: err}
 	} else if err != nil {
 		return nil, err
@@ -54,7 +55,7 @@ func New(ctx context.Context, cfg core.Config, parts core.Parts) (*Node, error) 
 	if err := n.stack.promotion.enterEpoch(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.stack.localLog.verifyTail(); err != nil {
+	if err := n.stack.LocalLog.VerifyTail(); err != nil {
 		return nil, err
 	}
 	if err := n.stack.joiner.recallPredecessor(); err != nil {
@@ -65,7 +66,7 @@ func New(ctx context.Context, cfg core.Config, parts core.Parts) (*Node, error) 
 	}
 	n.stack.witnesses.settled.Store(n.stack.Cluster.LastIndex() == 0) // a new data directory has not been rolled back
 	if n.env.Facts.FencedOff() != nil {
-		n.stack.fence.fenceOff()
+		n.stack.Fence.FenceOff()
 	}
 	return n, nil
 }
@@ -82,7 +83,7 @@ func (n *Node) startRaft() error {
 	rc.CommitTimeout = n.env.Cfg.CommitInterval
 	rc.MaxAppendEntries = maxAppendEntries
 	rc.SnapshotInterval = 10 * time.Second
-	rc.SnapshotThreshold, rc.TrailingLogs = n.stack.logKeeper.logBudget()
+	rc.SnapshotThreshold, rc.TrailingLogs = n.stack.LogKeeper.LogBudget()
 	rc.NoSnapshotRestoreOnStart = true // the state file is the snapshot
 	rc.ShutdownOnRemove = false
 	rc.NoLegacyTelemetry = true
@@ -91,8 +92,8 @@ func (n *Node) startRaft() error {
 	n.parts.Transport.ReadEntriesFrom(n.stack.Raft.RaftLog)
 	// Wrap the transport to hide its Close method, which hashicorp/raft would call at shutdown. A
 	// node that leaves Raft because its disk has failed still needs to talk to its peers.
-	r, err := raft.NewRaft(rc, n.stack.guard.wrapFSM(n.parts.FSM), n.stack.Raft.RaftLog, n.parts.Stable,
-		n.stack.guard.wrapSnapshots(n.parts.Snapshots), struct{ core.Transport }{n.parts.Transport})
+	r, err := raft.NewRaft(rc, n.stack.Guard.WrapFSM(n.parts.FSM), n.stack.Raft.RaftLog, n.parts.Stable,
+		n.stack.Guard.WrapSnapshots(n.parts.Snapshots), struct{ core.Transport }{n.parts.Transport})
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}

@@ -18,15 +18,15 @@ func NewReadOnly(cfg core.Config, parts core.Parts, ro core.ReadOnly) (*Node, er
 	parts.Log, parts.Stable, parts.Logs = empty, empty, noLogs{ro.Why}
 	n := assemble(cfg, parts)
 	n.env.ReadOnly = &ro
-	n.stack.fence.logStore = raft.NewInmemStore() // Raft must not see these entries
-	if err := n.stack.fence.logStore.StoreLogs(ro.Unapplied); err != nil {
+	n.stack.Fence.LogStore = raft.NewInmemStore() // Raft must not see these entries
+	if err := n.stack.Fence.LogStore.StoreLogs(ro.Unapplied); err != nil {
 		return nil, err
 	}
 	// Other components read the configuration from Raft, so it is started and shut down at once.
 	if err := n.startRaft(); err != nil {
 		return nil, err
 	}
-	n.stack.disk.diskFailed(ro.Why)
+	n.stack.Disk.DiskFailed(ro.Why)
 	return n, nil
 }
 

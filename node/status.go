@@ -32,9 +32,9 @@ type reporter struct {
 	cluster   *core.ClusterView
 	reports   *core.Reports
 	logKeeper interface {
-		logPlace(held, last, first uint64, progress float64) command.LogPlace
+		LogPlace(held, last, first uint64, progress float64) command.LogPlace
 	}
-	guard    interface{ stateError() error }
+	guard    interface{ StateError() error }
 	pauser   interface{ Paused() bool }
 	disk     interface{ Disk() command.Disk }
 	detector interface {
@@ -116,7 +116,7 @@ func (re *reporter) Status() command.NodeStatus {
 	case s.Disk.State == command.DiskStalled:
 		s.NotReadyBecause = fmt.Sprintf("the disk is stalled: an attempt to %s has been running for %v", s.Disk.Call, s.Disk.Stalled.Round(time.Millisecond))
 	case re.Facts.Diverged() != 0:
-		s.NotReadyBecause = re.guard.stateError().Error()
+		s.NotReadyBecause = re.guard.StateError().Error()
 	case re.watchdog.stalled(re.ID) != 0:
 		s.NotReadyBecause = fmt.Sprintf("this node is the leader, but has committed nothing for %v although a majority of the voters responds", re.watchdog.stalled(re.ID).Round(time.Second))
 	case s.LeaderID == "" && s.Cluster.ID == "" && re.Facts.WhyOutside() != "":
@@ -160,7 +160,7 @@ func (re *reporter) servesDespiteDisk(s command.NodeStatus) bool {
 	self := re.Cfg.Self
 	alone := !slices.ContainsFunc(re.state.Members(), func(m command.Member) bool { return m.Site == self.Site && m.Name != self.Name })
 	return (alone || cutOff || replacing) && s.Disk.State == command.DiskFailed && self.Role == command.RoleLearner && !re.Cfg.AskLeader &&
-		s.Cluster.ID != "" && re.guard.stateError() == nil && !re.state.LastCertified().IsZero()
+		s.Cluster.ID != "" && re.guard.StateError() == nil && !re.state.LastCertified().IsZero()
 }
 
 type sitesAnswer struct {

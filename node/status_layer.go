@@ -19,17 +19,17 @@ func (l *statusLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 		availability: &l.Availability, gate: &l.gate, rollbacks: &l.rollbacks,
 	}
 	l.prober = prober{
-		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, disk: &l.disk, verifier: &l.verifier,
-		reads: &l.reads, availability: &l.Availability, rollbacks: &l.rollbacks, fence: &l.fence,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, disk: &l.Disk, verifier: &l.verifier,
+		reads: &l.reads, availability: &l.Availability, rollbacks: &l.rollbacks, fence: &l.Fence,
 	}
 	l.tokens = tokenChecker{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, router: &l.Router, disk: &l.DiskStatus,
-		pauser: &l.Pauser, availability: &l.Availability, fence: &l.fence, joiner: &l.joiner,
+		pauser: &l.Pauser, availability: &l.Availability, fence: &l.Fence, joiner: &l.joiner,
 	}
 	l.reporter = reporter{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
-		reports: &l.Reports, logKeeper: &l.logKeeper, guard: &l.guard, pauser: &l.Pauser,
-		disk: &l.disk, detector: &l.detector, watchdog: &l.watchdog, peers: &l.peers,
+		reports: &l.Reports, logKeeper: &l.LogKeeper, guard: &l.Guard, pauser: &l.Pauser,
+		disk: &l.Disk, detector: &l.detector, watchdog: &l.watchdog, peers: &l.peers,
 		router: &l.Router, availability: &l.Availability, ledger: l.shares.ledger,
 	}
 }

@@ -31,8 +31,8 @@ type prober struct {
 		remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error)
 	}
 	fence interface {
-		isDetached() bool
-		reportDetached(ctx context.Context, r core.Report) error
+		IsDetached() bool
+		ReportDetached(ctx context.Context, r core.Report) error
 	}
 	rollbacks interface {
 		examineReport(ctx context.Context, id string, r core.Report) error
@@ -52,8 +52,8 @@ func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool
 		return pb.reads.localIndex(ctx, true)
 	}
 	report := pb.report(staleness, known)
-	if pb.fence.isDetached() {
-		return ReadIndex{}, pb.fence.reportDetached(ctx, report)
+	if pb.fence.IsDetached() {
+		return ReadIndex{}, pb.fence.ReportDetached(ctx, report)
 	}
 	p, rest, err := pb.send(ctx, report)
 	if err == nil && len(rest) > 0 {

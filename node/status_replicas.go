@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // Replicas implements [Node.Replicas].
@@ -75,7 +76,7 @@ func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 	if !v.silent && !v.link.Paused {
 		progress = v.report.PerSecond
 	}
-	r.Log = re.logKeeper.logPlace(v.applied, v.target, first, progress)
+	r.Log = re.logKeeper.LogPlace(v.applied, v.target, first, progress)
 }
 
 // catchUpSeconds estimates how many seconds a member needs to get from its applied index to the
@@ -120,6 +121,6 @@ func (re *reporter) warn(warned map[string]bool) {
 			re.Log.Warn("a learner will soon be further behind than the Raft log reaches, and will then need a state transfer",
 				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "used", r.Log.Used, "expected-in", time.Duration(r.Log.ExpiresIn*float64(time.Second)).Round(time.Second))
 		}
-		warned[r.ID] = r.Log.Warning || warned[r.ID] && r.Log.Used > logRearmFraction
+		warned[r.ID] = r.Log.Warning || warned[r.ID] && r.Log.Used > storage.LogRearmFraction
 	}
 }

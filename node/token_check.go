@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // tokenChecker lets a node whose replica may be out of date ask the leader about tokens.
@@ -21,7 +22,7 @@ type tokenChecker struct {
 	disk         *core.DiskStatus
 	pauser       *core.Pauser
 	availability *core.Availability
-	fence        *fence
+	fence        *storage.Fence
 	joiner       *joiner
 
 	// turn selects one of the addresses to try. It advances when a call fails.
@@ -51,7 +52,7 @@ func (tc *tokenChecker) CheckTokens(ctx context.Context, req []byte, search bool
 		}
 		return answer, err
 	}
-	if addresses := tc.fence.newHomeAddresses(); len(addresses) > 0 {
+	if addresses := tc.fence.NewHomeAddresses(); len(addresses) > 0 {
 		return askNext(addresses)
 	}
 	for _, id := range tc.possibleLeaders() {

@@ -47,19 +47,19 @@ type stateTransfer struct {
 		YieldLeadership(ctx context.Context) error
 	}
 	localLog interface {
-		applyLog(to uint64) error
-		dropStaleLog() error
+		ApplyLog(to uint64) error
+		DropStaleLog() error
 	}
 	logKeeper interface {
-		blockTrimming() (release func())
-		extendLog() (release func())
-		holdLog() (release func())
+		BlockTrimming() (release func())
+		ExtendLog() (release func())
+		HoldLog() (release func())
 	}
 	guard interface {
-		stateError() error
-		lockState() (unlock func())
-		shareState() (unlock func())
-		stateReplaced() (index uint64)
+		StateError() error
+		LockState() (unlock func())
+		ShareState() (unlock func())
+		StateReplaced() (index uint64)
 	}
 	verifier interface {
 		BeforeAppend(leader string) error
@@ -82,7 +82,7 @@ type stateTransfer struct {
 
 // Copy implements [Node.Copy].
 func (tr *stateTransfer) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
-	if err := tr.guard.stateError(); err != nil {
+	if err := tr.guard.StateError(); err != nil {
 		return err
 	}
 	short, cancel := context.WithTimeout(ctx, transferWait)
@@ -97,7 +97,7 @@ func (tr *stateTransfer) Copy(ctx context.Context, from command.Hello, req []byt
 
 // OfferCopy implements [Node.OfferCopy].
 func (tr *stateTransfer) OfferCopy(ctx context.Context, to string) error {
-	defer tr.logKeeper.extendLog()()
+	defer tr.logKeeper.ExtendLog()()
 	_, err := tr.transport.Call(ctx, to, core.MethodFetch, tr.shortcuts.fetchRequest(to))
 	if err != nil && ctx.Err() == nil {
 		tr.shortcuts.fail()
@@ -151,10 +151,10 @@ func (tr *stateTransfer) fetch(ctx context.Context, from string, journalsCanWait
 // next request then asks only for later changes. Otherwise a transfer that takes longer than a
 // connection or a leadership lasts would be repeated forever. The caller must hold mu.
 func (tr *stateTransfer) installStaged() {
-	defer tr.guard.shareState()()
+	defer tr.guard.ShareState()()
 	switch err := tr.state.InstallTransfer(false); {
 	case err == nil:
-		index := tr.guard.stateReplaced()
+		index := tr.guard.StateReplaced()
 		tr.Log.Info("installed a state transfer after its sender had disconnected", "index", index)
 	case !errors.Is(err, command.ErrNotReady): // ErrNotReady: none is staged, or it is older than the state
 		tr.Log.Warn("cannot install a received state transfer", "error", err)
@@ -257,7 +257,7 @@ func (c *countingReader) Read(b []byte) (int, error) {
 // replaceState fetches a full state transfer from a member, and installs it while Raft is running.
 // hashicorp/raft gives a follower no way to request a snapshot.
 func (tr *stateTransfer) replaceState(ctx context.Context, from string) error {
-	defer tr.logKeeper.holdLog()()
+	defer tr.logKeeper.HoldLog()()
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if err := tr.verifier.setAsideIfDiverged(ctx, from, true); err != nil {
@@ -284,8 +284,8 @@ func (tr *stateTransfer) memberOpener(id string) opener {
 // If the log no longer has those entries, swapState leaves the state unchanged and returns
 // command.ErrNotReady. The caller must then fetch a newer transfer.
 func (tr *stateTransfer) swapState() error {
-	defer tr.logKeeper.blockTrimming()()
-	defer tr.guard.lockState()()
+	defer tr.logKeeper.BlockTrimming()()
+	defer tr.guard.LockState()()
 	had, _ := tr.state.Applied()
 	first, _, err := tr.logs.Bounds()
 	if err != nil {
@@ -297,7 +297,7 @@ func (tr *stateTransfer) swapState() error {
 	if err := tr.state.InstallTransfer(true); err != nil {
 		return err
 	}
-	if err := tr.localLog.applyLog(had); err != nil {
+	if err := tr.localLog.ApplyLog(had); err != nil {
 		// The state lacks entries that Raft considers applied, so the node must exit. The next
 		// start detects the gap and fetches another transfer.
 		err = fmt.Errorf("cannot advance the transferred state to entry %d, which this node had already applied: %w", had, err)
@@ -330,7 +330,7 @@ func (tr *stateTransfer) CatchUp() command.CatchUp {
 // running. The member may choose to send a full transfer instead. In that case, a leader first
 // transfers leadership.
 func (tr *stateTransfer) fetchMissing(ctx context.Context, from string) error {
-	defer tr.logKeeper.holdLog()()
+	defer tr.logKeeper.HoldLog()()
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if err := tr.verifier.setAsideIfDiverged(ctx, from, true); err != nil {

@@ -34,7 +34,7 @@ func (tr *stateTransfer) backfillLoop(probes func(time.Time) core.Results) {
 
 // backfill asks the other members in turn until this node has all retained history.
 func (tr *stateTransfer) backfill(probes func(time.Time) core.Results) error {
-	if tr.state.Backfilled() || tr.guard.stateError() != nil {
+	if tr.state.Backfilled() || tr.guard.StateError() != nil {
 		return nil // a diverged state will be replaced entirely
 	}
 	err := errors.New("there is no other member")

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // The writer of a backup or journal must get every revision. If its learner defers a backlog, it waits for the
@@ -26,7 +27,7 @@ const (
 
 // hasOvertaken reports whether a journal is being written, and has stored a revision after the given one.
 func hasOvertaken(j command.Journal, revision uint64) bool {
-	return j.Durable.Revision > revision && j.Problem == "" && j.SilentSeconds < journalLate.Seconds()
+	return j.Durable.Revision > revision && j.Problem == "" && j.SilentSeconds < storage.JournalLate.Seconds()
 }
 
 // releaseLoop calls releaseJournals while this learner is behind a leader that it can reach.
@@ -65,10 +66,10 @@ func (sc *shortcuts) journalNeeds(e entryRange, members []command.Member) bool {
 
 // journalsHaveLeft reports whether all journals continue without an absent learner, which cannot say so itself.
 func (sc *shortcuts) journalsHaveLeft(r core.Reported) bool {
-	if sc.Cfg.Clock.Steady()-r.At < 2*journalLate {
+	if sc.Cfg.Clock.Steady()-r.At < 2*storage.JournalLate {
 		return false
 	}
-	all, err := sc.journals.listJournals(sc.Ctx, struct{}{})
+	all, err := sc.journals.ListJournals(sc.Ctx, struct{}{})
 	return err == nil && !slices.ContainsFunc(all, func(j command.Journal) bool { return !hasOvertaken(j, r.Revision) })
 }
 
@@ -83,7 +84,7 @@ func (sc *shortcuts) fetchRequest(id string) []byte {
 // journalsCanWait reports whether the changes that a learner and the journals lack are far from being compacted.
 // A running backfill must end first, so that a series of them cannot keep a journal waiting.
 func (sc *shortcuts) journalsCanWait(r core.Reported) bool {
-	all, err := sc.journals.listJournals(sc.Ctx, struct{}{})
+	all, err := sc.journals.ListJournals(sc.Ctx, struct{}{})
 	if err != nil || r.HistoryFrom > 0 {
 		return false
 	}

@@ -52,9 +52,9 @@ type shortcuts struct {
 	transport core.LinkMonitor
 	cluster   *core.ClusterView
 	reports   *core.Reports
-	disk      interface{ transferRescues(r core.Report) bool }
+	disk      interface{ TransferRescues(r core.Report) bool }
 	journals  interface {
-		listJournals(context.Context, struct{}) ([]command.Journal, error)
+		ListJournals(context.Context, struct{}) ([]command.Journal, error)
 	}
 
 	all atomic.Pointer[entryRange] // the smallest range that contains all of byID, or nil
@@ -147,7 +147,7 @@ func (sc *shortcuts) shortcut(id string, r core.Report) (entryRange, error) {
 	// A state transfer frees space on the member's disk only if it is a full transfer without
 	// obsolete records. So the member must be too far behind for a delta, and compaction on this
 	// node must have finished.
-	if sc.disk.transferRescues(r) && r.Revision < sc.state.OldestRevision() && !sc.state.Compacting() {
+	if sc.disk.TransferRescues(r) && r.Revision < sc.state.OldestRevision() && !sc.state.Compacting() {
 		list, err := sc.snapshots.List()
 		if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
 			return entryRange{}, err

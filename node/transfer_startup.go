@@ -33,7 +33,7 @@ func (tr *stateTransfer) repairAtStart(ctx context.Context, cause error, repaire
 				continue
 			}
 			if repaired() {
-				return tr.localLog.dropStaleLog()
+				return tr.localLog.DropStaleLog()
 			}
 			problem = fmt.Errorf("the state transfer from %s did not repair the state", addr)
 		}
@@ -99,7 +99,7 @@ func (tr *stateTransfer) startupDelta(ctx context.Context) error {
 			continue
 		}
 		tr.completed(c, bytes, began)
-		return tr.localLog.dropStaleLog()
+		return tr.localLog.DropStaleLog()
 	}
 	return nil
 }

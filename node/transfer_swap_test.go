@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // stagedState has applied entry 100, and has a staged state transfer that ends at entry 50.
@@ -28,7 +29,7 @@ func TestSwapState_RejectsGapBetweenTransferAndLog(t *testing.T) {
 	for first, want := range map[uint64]error{51: errSwapped, 52: command.ErrNotReady} {
 		tr := stateTransfer{
 			state: stagedState{}, logs: logFrom{first: first},
-			guard: &stateGuard{}, logKeeper: &logKeeper{},
+			guard: &storage.StateGuard{}, logKeeper: &storage.LogKeeper{},
 		}
 		if err := tr.swapState(); !errors.Is(err, want) {
 			t.Errorf("with a log from entry %d: %v, want %v", first, err, want)

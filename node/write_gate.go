@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // The cost of most writes is proportional to their size. But a write of a few bytes that deletes or
@@ -34,15 +35,15 @@ type writeGate struct {
 	state   core.SpaceState
 	group   *groupcommit.Group
 	cluster *core.ClusterView
-	guard   interface{ stateError() error }
+	guard   interface{ StateError() error }
 	disk    interface {
 		Disk() command.Disk
-		checkWrite(w groupcommit.Write) error
-		quorumFree(d command.Disk) uint64
-		usableFree() uint64
+		CheckWrite(w groupcommit.Write) error
+		QuorumFree(d command.Disk) uint64
+		UsableFree() uint64
 	}
 	journals interface {
-		flushJournals(ctx context.Context, revision uint64)
+		FlushJournals(ctx context.Context, revision uint64)
 	}
 	witnesses interface {
 		awaitWitnesses(ctx context.Context) bool
@@ -112,7 +113,7 @@ func (wg *writeGate) submitByCost(ctx context.Context, w groupcommit.Write) (com
 		time.AfterFunc(time.Since(began), func() { wg.heavy.Release(user, 1) })
 	}()
 	// On a disk that is low on space, the free space must reflect earlier deletes.
-	if (deletes >= hugeTree || deletes >= largeTree && isLow(wg.disk.Disk())) && wg.state.Flush(turn) != nil {
+	if (deletes >= hugeTree || deletes >= largeTree && storage.IsLow(wg.disk.Disk())) && wg.state.Flush(turn) != nil {
 		return command.Result{}, errNoTurn
 	}
 	return wg.submitWithRoom(ctx, w, deletes)
@@ -153,7 +154,7 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 		return err
 	}
 	if wg.Facts.Diverged() != 0 {
-		return command.ErrNotLeader.With("%v", wg.guard.stateError())
+		return command.ErrNotLeader.With("%v", wg.guard.StateError())
 	}
 	if wg.restoring.Load() && mayChangeLocks(w) {
 		return errRestoring
@@ -164,7 +165,7 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 	if err := checkLevel(wg.state, w.Level); err != nil {
 		return err
 	}
-	if err := wg.disk.checkWrite(w); err != nil {
+	if err := wg.disk.CheckWrite(w); err != nil {
 		return err
 	}
 	if wg.Cfg.MaxData == 0 || !w.Grows {

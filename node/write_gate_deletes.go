@@ -120,7 +120,7 @@ func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, tr
 	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || core.HasResultOf(wg.state, w.Once) {
 		return wg.group.Submit(ctx, w) // it takes no space, or is rejected anyway
 	}
-	if w.Once != "" && treeKeys == 0 && !wg.deletes.takeResult(wg.disk.usableFree(), d.Reserve) {
+	if w.Once != "" && treeKeys == 0 && !wg.deletes.takeResult(wg.disk.UsableFree(), d.Reserve) {
 		return command.Result{}, errNoRoomForResults
 	}
 	// A deleted key is stored three times: in the log, in history and in a tombstone.
@@ -148,7 +148,7 @@ func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, tr
 	if err := wg.checkRoomToDelete(need, tooLarge); err != nil {
 		return command.Result{}, err // fail before using up a round that smaller deletes could use
 	}
-	for !wg.deletes.take(need, wg.disk.usableFree(), d.Reserve) {
+	for !wg.deletes.take(need, wg.disk.UsableFree(), d.Reserve) {
 		if wg.cluster.Tenure() == nil {
 			return command.Result{}, command.ErrNotLeader
 		}
@@ -182,7 +182,7 @@ func (wg *writeGate) checkRoomToDelete(need uint64, advice string) error {
 	}
 	need -= min(need, wg.state.ReusableBytes())
 	d := wg.disk.Disk()
-	free := wg.disk.quorumFree(d)
+	free := wg.disk.QuorumFree(d)
 	if room := free - min(free, d.Reserve/8); need > room {
 		return command.ErrDiskFull.With("recording a change to this many keys takes about %d MiB, and %d MiB are available; %s",
 			need>>20+1, room>>20, advice)

@@ -93,7 +93,7 @@ func (wg *writeGate) recordGiveUpTime(ctx context.Context, giveUp time.Duration,
 	wg.Log.Info("a lock has a longer TTL and lock-delay than any recent one; a recovery will pause locks for that long, unless it uses older data", "pause", giveUp)
 	ctx, cancel := context.WithTimeout(ctx, wg.Cfg.Wait/4)
 	defer cancel()
-	wg.journals.flushJournals(ctx, 0)
+	wg.journals.FlushJournals(ctx, 0)
 	return nil
 }
 

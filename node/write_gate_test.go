@@ -113,8 +113,8 @@ type roomyDisk struct{}
 
 func (roomyDisk) Disk() command.Disk { return command.Disk{State: command.DiskOK} }
 
-func (roomyDisk) checkWrite(groupcommit.Write) error { return nil }
+func (roomyDisk) CheckWrite(groupcommit.Write) error { return nil }
 
-func (roomyDisk) quorumFree(d command.Disk) uint64 { return d.Free }
+func (roomyDisk) QuorumFree(d command.Disk) uint64 { return d.Free }
 
-func (roomyDisk) usableFree() uint64 { return 0 }
+func (roomyDisk) UsableFree() uint64 { return 0 }

@@ -45,8 +45,8 @@ type proposer struct {
 		RecordWrite(bytes int, lost *core.LostWrite, err error)
 	}
 	journals interface {
-		mayRequire(c command.Command) bool
-		awaitRequired(ctx context.Context, c command.Command, revision uint64) error
+		MayRequire(c command.Command) bool
+		AwaitRequired(ctx context.Context, c command.Command, revision uint64) error
 	}
 
 	deadlines deadline.Source
@@ -59,7 +59,7 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		return command.Result{}, err
 	}
 	if _, revision, ok := command.AsJournalBarrier(c); ok {
-		return command.Result{OK: true, Revision: revision, Err: pr.journals.awaitRequired(ctx, c, revision), NeedsJournal: pr.journals.mayRequire(c)}, nil
+		return command.Result{OK: true, Revision: revision, Err: pr.journals.AwaitRequired(ctx, c, revision), NeedsJournal: pr.journals.MayRequire(c)}, nil
 	}
 	ctx, detached := pr.router.WithDetachedWrite(ctx, c)
 	if !detached { // the probes of a detached learner always fail
@@ -113,7 +113,7 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		res = resultForEdge(c, res)
 	}
 	if pr.markIfRequired(c, &res); err == nil && res.OK && res.NeedsJournal {
-		res.Err = cmp.Or(pr.journals.awaitRequired(ctx, c, res.Revision), res.Err)
+		res.Err = cmp.Or(pr.journals.AwaitRequired(ctx, c, res.Revision), res.Err)
 	}
 	return res, notWritten(err)
 }
@@ -294,5 +294,5 @@ type commandProposer interface {
 // markIfRequired sets res.NeedsJournal if c has written a key that may require journals, or will at its
 // turn in the queue of a lock.
 func (pr *proposer) markIfRequired(c command.Command, res *command.Result) {
-	res.NeedsJournal = res.NeedsJournal || (res.OK || res.Queued) && pr.journals.mayRequire(c)
+	res.NeedsJournal = res.NeedsJournal || (res.OK || res.Queued) && pr.journals.MayRequire(c)
 }

@@ -14,7 +14,7 @@ the first entry of a new leader at the first home site. TWO_ELECTIONS has 1 prom
 code: node/site_promotion.go planPromotion chooseSeed acceptPromotion storePromotion
 code: node/site_claim.go claimEpoch answerClaim releaseEpoch
 code: node/site_epoch.go enterEpoch catchUpWith checkSource becomeHome isSuperseded beginEpoch
-code: node/site_fence.go Newer followEpoch mayFollow cannotFollow
+code: node/internal/storage/fence.go Newer followEpoch mayFollow cannotFollow
 code: command/promotion.go Has ForkAfter
 code: transport/handshake.go checkPeer checkForks
 

@@ -43,7 +43,7 @@ var plants = []plant{
 	{"rest-of-an-index-lost", "http/watch_feed.go", `		f.pos.K = uint32(n)`, `		if !planted.Bug("rest-of-an-index-lost") {
 			f.pos.K = uint32(n)
 		}`},
-	{"journaled-one-early", "node/task_journals.go", `w.Revision <= j.Durable.Revision {`, `w.Revision <= j.Durable.Revision || planted.Bug("journaled-one-early") && w.Revision == j.Durable.Revision+1 {`},
+	{"journaled-one-early", "node/internal/storage/journals.go", `w.Revision <= j.Durable.Revision {`, `w.Revision <= j.Durable.Revision || planted.Bug("journaled-one-early") && w.Revision == j.Durable.Revision+1 {`},
 	{"deletes-not-replayed", "store/snapshot_replay.go", `			if err := add(c.Prev); err != nil || c.Deleted {`, `			if c.Deleted && planted.Bug("deletes-not-replayed") {
 				return nil
 			}
@@ -158,5 +158,5 @@ var plants = []plant{
 	}
 	return true
 }`},
-	{"log-survives-snapshot", "node/replica_guard.go", `	if err == nil && m.guard.cutsLog.Load() {`, `	if err == nil && m.guard.cutsLog.Load() && !planted.Bug("log-survives-snapshot") {`},
+	{"log-survives-snapshot", "node/internal/storage/guard.go", `	if err == nil && m.guard.cutsLog.Load() {`, `	if err == nil && m.guard.cutsLog.Load() && !planted.Bug("log-survives-snapshot") {`},
 }

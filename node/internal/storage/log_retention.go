@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"sort"
@@ -24,13 +24,13 @@ const (
 	// fit in minTrailingBytes.
 	minTrailing = 256
 	// A warning is logged when a learner's lag reaches the fraction logWarnFraction of either limit. The
-	// lag must fall to the fraction logRearmFraction before the warning is logged again.
+	// lag must fall to the fraction LogRearmFraction before the warning is logged again.
 	logWarnFraction  = 0.8
-	logRearmFraction = 0.6
+	LogRearmFraction = 0.6
 )
 
-// logKeeper decides how much of the Raft log is kept, and trims the rest.
-type logKeeper struct {
+// LogKeeper decides how much of the Raft log is kept, and trims the rest.
+type LogKeeper struct {
 	*core.Env
 	logs      core.Logs
 	snapshots raft.SnapshotStore
@@ -44,14 +44,14 @@ type logKeeper struct {
 
 	// retention records the growth of the log over time.
 	retention retention
-	logHolds  atomic.Int64 // number of repairs in progress; see holdLog
-	offers    atomic.Int64 // number of calls of OfferCopy in progress; see extendLog
+	logHolds  atomic.Int64 // number of repairs in progress; see HoldLog
+	offers    atomic.Int64 // number of calls of OfferCopy in progress; see ExtendLog
 	budgetMu  sync.Mutex   // held while Raft's configuration is updated
-	trimMu    wake.Mutex   // held by trimLog; see blockTrimming
+	trimMu    wake.Mutex   // held by trimLog; see BlockTrimming
 }
 
 // logLimit converts Config.LogRetention to a number of entries.
-func (lk *logKeeper) logLimit() uint64 {
+func (lk *LogKeeper) logLimit() uint64 {
 	return max(lk.Cfg.LogRetention/max(lk.logs.EntryBytes(), 1), minTrailing)
 }
 
@@ -153,28 +153,28 @@ func (r *retention) place(now time.Duration, held, last, first uint64, progress 
 	return p
 }
 
-// extendLog doubles the log's limit while a member receives a state transfer, until release is
-// called. budgetLoop then restores the limit.
-func (lk *logKeeper) extendLog() (release func()) {
+// ExtendLog doubles the log's limit while a member receives a state transfer, until release is
+// called. BudgetLoop then restores the limit.
+func (lk *LogKeeper) ExtendLog() (release func()) {
 	lk.offers.Add(1)
 	lk.setLogBudget()
 	return func() { lk.offers.Add(-1) }
 }
 
-// blockTrimming keeps trimLog from deleting entries until release is called.
-func (lk *logKeeper) blockTrimming() (release func()) {
+// BlockTrimming keeps trimLog from deleting entries until release is called.
+func (lk *LogKeeper) BlockTrimming() (release func()) {
 	lk.trimMu.Lock()
 	return lk.trimMu.Unlock
 }
 
-// logPlace describes how close a member is to falling behind the log. See retention.place.
-func (lk *logKeeper) logPlace(held, last, first uint64, progress float64) command.LogPlace {
+// LogPlace describes how close a member is to falling behind the log. See retention.place.
+func (lk *LogKeeper) LogPlace(held, last, first uint64, progress float64) command.LogPlace {
 	return lk.retention.place(lk.Cfg.Clock.Steady(), held, last, first, progress, lk.logLimit())
 }
 
-// logBudget returns the values for Raft's SnapshotThreshold and TrailingLogs, which count entries.
+// LogBudget returns the values for Raft's SnapshotThreshold and TrailingLogs, which count entries.
 // trimLog enforces the limit in bytes.
-func (lk *logKeeper) logBudget() (threshold, trailing uint64) {
+func (lk *LogKeeper) LogBudget() (threshold, trailing uint64) {
 	if lk.logHolds.Load() > 0 {
 		// Leave all trimming to trimLog, which swapState can block.
 		return 1 << 20, 1 << 40
@@ -188,11 +188,11 @@ func (lk *logKeeper) logBudget() (threshold, trailing uint64) {
 	return min(max(trailing/4, 64), 8192), trailing
 }
 
-func (lk *logKeeper) setLogBudget() {
+func (lk *LogKeeper) setLogBudget() {
 	lk.budgetMu.Lock()
 	defer lk.budgetMu.Unlock()
 	rc := lk.raft.ReloadableConfig()
-	threshold, trailing := lk.logBudget()
+	threshold, trailing := lk.LogBudget()
 	if rc.SnapshotThreshold == threshold && rc.TrailingLogs == trailing {
 		return
 	}
@@ -202,17 +202,17 @@ func (lk *logKeeper) setLogBudget() {
 	}
 }
 
-// budgetLoop keeps Raft's limits on the log's length up to date, until the node stops.
-func (lk *logKeeper) budgetLoop() {
+// BudgetLoop keeps Raft's limits on the log's length up to date, until the node stops.
+func (lk *LogKeeper) BudgetLoop() {
 	retry.Every(lk.Ctx, core.HousekeepingPeriod, func() {
 		lk.retention.note(lk.Cfg.Clock.Steady(), lk.cluster.LastIndex())
 		lk.setLogBudget()
 	})
 }
 
-// holdLog keeps Raft from trimming the log, and raises logByteLimit, until release is called.
-func (lk *logKeeper) holdLog() (release func()) {
+// HoldLog keeps Raft from trimming the log, and raises logByteLimit, until release is called.
+func (lk *LogKeeper) HoldLog() (release func()) {
 	lk.logHolds.Add(1)
 	lk.setLogBudget()
-	return func() { lk.logHolds.Add(-1) } // budgetLoop then restores the limits
+	return func() { lk.logHolds.Add(-1) } // BudgetLoop then restores the limits
 }

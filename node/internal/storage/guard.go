@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"context"
@@ -18,9 +18,9 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// stateGuard controls access to the state. It keeps Raft and readers out while the state is
+// StateGuard controls access to the state. It keeps Raft and readers out while the state is
 // replaced, and rejects reads while the state is known to be wrong.
-type stateGuard struct {
+type StateGuard struct {
 	*core.Env
 	state   core.StateReader
 	raftLog *asynclog.Log
@@ -39,11 +39,11 @@ type stateGuard struct {
 // while a corrupt record that an entry needs is being repaired.
 type stateMachine struct {
 	core.FSM
-	guard *stateGuard
+	guard *StateGuard
 }
 
-// wrapFSM returns the state machine that Raft must use.
-func (sg *stateGuard) wrapFSM(fsm core.FSM) raft.BatchingFSM { return stateMachine{fsm, sg} }
+// WrapFSM returns the state machine that Raft must use.
+func (sg *StateGuard) WrapFSM(fsm core.FSM) raft.BatchingFSM { return stateMachine{fsm, sg} }
 
 func (m stateMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
@@ -84,7 +84,7 @@ func (m stateMachine) Restore(r io.ReadCloser) error {
 	m.guard.stateMu.RLock()
 	defer m.guard.stateMu.RUnlock()
 	err := m.FSM.Restore(r)
-	m.guard.stateReplaced()
+	m.guard.StateReplaced()
 	if err == nil && m.guard.cutsLog.Load() {
 		// Raft deletes its log, but still treats the deleted last entry as the end of the log, and
 		// rejects all entries that follow the snapshot. Only a restart resets that.
@@ -97,11 +97,11 @@ func (m stateMachine) Restore(r io.ReadCloser) error {
 // so the wrapper keeps it from being completed while the state is being replaced.
 type snapshots struct {
 	raft.SnapshotStore
-	guard *stateGuard
+	guard *StateGuard
 }
 
-// wrapSnapshots returns the snapshot store that Raft must use.
-func (sg *stateGuard) wrapSnapshots(s raft.SnapshotStore) raft.SnapshotStore { return snapshots{s, sg} }
+// WrapSnapshots returns the snapshot store that Raft must use.
+func (sg *StateGuard) WrapSnapshots(s raft.SnapshotStore) raft.SnapshotStore { return snapshots{s, sg} }
 
 func (s snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	sink, err := s.SnapshotStore.Create(v, index, term, c, cIndex, t)
@@ -113,7 +113,7 @@ func (s snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Con
 
 type snapshotSink struct {
 	raft.SnapshotSink
-	guard *stateGuard
+	guard *StateGuard
 	index uint64
 	term  uint64
 }
@@ -138,46 +138,46 @@ func (s snapshotSink) Close() error {
 	return s.SnapshotSink.Close()
 }
 
-// lockState keeps Raft and readers away from the state until unlock is called.
-func (sg *stateGuard) lockState() (unlock func()) {
+// LockState keeps Raft and readers away from the state until unlock is called.
+func (sg *StateGuard) LockState() (unlock func()) {
 	sg.stateMu.Lock()
 	return sg.stateMu.Unlock
 }
 
-// shareState keeps callers of lockState out until unlock is called.
-func (sg *stateGuard) shareState() (unlock func()) {
+// ShareState keeps callers of LockState out until unlock is called.
+func (sg *StateGuard) ShareState() (unlock func()) {
 	sg.stateMu.RLock()
 	return sg.stateMu.RUnlock
 }
 
-// View implements [Node.View].
-func (sg *stateGuard) View() (command.View, error) {
+// View implements node.Node.View.
+func (sg *StateGuard) View() (command.View, error) {
 	sg.stateMu.RLock()
 	defer sg.stateMu.RUnlock()
-	if err := sg.stateError(); err != nil {
+	if err := sg.StateError(); err != nil {
 		return nil, err
 	}
 	return sg.state.View()
 }
 
-// Export implements [Node.Export].
-func (sg *stateGuard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	if err := sg.stateError(); err != nil {
+// Export implements node.Node.Export.
+func (sg *StateGuard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
+	if err := sg.StateError(); err != nil {
 		return err
 	}
 	return sg.state.Export(ctx, prefix, revision, fn)
 }
 
-// Archive implements [Node.Archive].
-func (sg *stateGuard) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
-	if err := sg.stateError(); err != nil {
+// Archive implements node.Node.Archive.
+func (sg *StateGuard) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
+	if err := sg.StateError(); err != nil {
 		return err
 	}
 	return sg.state.Archive(ctx, begin)
 }
 
-// stateError returns the reason why this node's state must not be read, or nil.
-func (sg *stateGuard) stateError() error {
+// StateError returns the reason why this node's state must not be read, or nil.
+func (sg *StateGuard) StateError() error {
 	if err := sg.Facts.FencedOff(); errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrNotReady) {
 		return err
 	}
@@ -187,8 +187,8 @@ func (sg *stateGuard) stateError() error {
 	return nil
 }
 
-// stateReplaced reports that a state transfer has been installed, and returns the state's new index.
-func (sg *stateGuard) stateReplaced() (index uint64) {
+// StateReplaced reports that a state transfer has been installed, and returns the state's new index.
+func (sg *StateGuard) StateReplaced() (index uint64) {
 	index, _ = sg.state.Applied()
 	sg.up.StateJumped(index)
 	return index

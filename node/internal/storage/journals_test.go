@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"errors"
@@ -8,8 +8,8 @@ import (
 )
 
 func TestJournalTracker_ForgetsRemovedJournals(t *testing.T) {
-	j := journalTracker{of: map[string]*journalAck{"removed": {}, "kept": {}, "unreadable": {}}}
-	j.forgetRemoved(func(names []string) error {
+	j := JournalTracker{of: map[string]*journalAck{"removed": {}, "kept": {}, "unreadable": {}}}
+	j.ForgetRemoved(func(names []string) error {
 		return map[string]error{"removed": command.ErrUnknownJournal, "unreadable": errors.New("no view")}[names[0]]
 	})
 	if len(j.of) != 2 || j.of["removed"] != nil {

@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"context"
@@ -24,16 +24,16 @@ const (
 	// journalPoll is the longest time that the leader holds a long poll from a journal or from a
 	// writer.
 	journalPoll = time.Second
-	// journalLate is the lag above which a journal is reported as behind, and the time without
+	// JournalLate is the lag above which a journal is reported as behind, and the time without
 	// contact after which it is reported as silent.
-	journalLate = 10 * time.Second
+	JournalLate = 10 * time.Second
 	// journalGrace is how long compaction waits for a journal that has stopped working, or that a new
 	// leader has not heard from.
 	journalGrace = time.Minute
 )
 
-// journalTracker runs on the leader, and tracks how much each journal has stored.
-type journalTracker struct {
+// JournalTracker runs on the leader, and tracks how much each journal has stored.
+type JournalTracker struct {
 	*core.Env
 	state   core.StateReader
 	cluster *core.ClusterView
@@ -58,7 +58,7 @@ type journalAck struct {
 	worked time.Duration
 }
 
-type namedAck struct {
+type NamedAck struct {
 	Name string             `json:"name"`
 	Ack  command.JournalAck `json:"ack"`
 }
@@ -72,7 +72,7 @@ type journalWait struct {
 
 // withAck calls fn with a journal's record while holding mu. It returns command.ErrNotLeader if
 // this node is not the leader.
-func (jr *journalTracker) withAck(name string, fn func(*journalAck)) error {
+func (jr *JournalTracker) withAck(name string, fn func(*journalAck)) error {
 	term := jr.cluster.Tenure()
 	if term == nil {
 		return command.ErrNotLeader
@@ -89,8 +89,8 @@ func (jr *journalTracker) withAck(name string, fn func(*journalAck)) error {
 	return nil
 }
 
-// recordAck stores an acknowledgement, and waits for up to journalPoll until a writer wants a later revision.
-func (jr *journalTracker) recordAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
+// RecordAck stores an acknowledgement, and waits for up to journalPoll until a writer wants a later revision.
+func (jr *JournalTracker) RecordAck(ctx context.Context, a NamedAck) (wanted uint64, err error) {
 	poll, cancel := context.WithTimeout(ctx, journalPoll)
 	defer cancel()
 	claimed := a.Ack.Durable.Revision
@@ -127,7 +127,7 @@ func (jr *journalTracker) recordAck(ctx context.Context, a namedAck) (wanted uin
 // inOwnHistory reports whether this node's history has m's revision with the same lineage. A
 // journal that has the same revision number from a different history does not have the writer's
 // data.
-func (jr *journalTracker) inOwnHistory(ctx context.Context, m command.Moment) bool {
+func (jr *JournalTracker) inOwnHistory(ctx context.Context, m command.Moment) bool {
 	if m.Revision == 0 || jr.state.WaitRevision(ctx, m.Revision) != nil {
 		return false
 	}
@@ -135,9 +135,9 @@ func (jr *journalTracker) inOwnHistory(ctx context.Context, m command.Moment) bo
 	return err == nil && own.Lineage == m.Lineage
 }
 
-// forgetRemoved drops the acknowledgements of journals that no longer exist. It uses the given
+// ForgetRemoved drops the acknowledgements of journals that no longer exist. It uses the given
 // function to check their names.
-func (jr *journalTracker) forgetRemoved(known func(names []string) error) {
+func (jr *JournalTracker) ForgetRemoved(known func(names []string) error) {
 	jr.mu.Lock()
 	names := slices.Collect(maps.Keys(jr.of))
 	jr.mu.Unlock()
@@ -150,7 +150,7 @@ func (jr *journalTracker) forgetRemoved(known func(names []string) error) {
 	}
 }
 
-func (jr *journalTracker) knowsJournals(names []string) error {
+func (jr *JournalTracker) KnowsJournals(names []string) error {
 	v, err := jr.guard.View()
 	if err != nil {
 		return err
@@ -159,13 +159,13 @@ func (jr *journalTracker) knowsJournals(names []string) error {
 	return command.KnowsJournals(v, names)
 }
 
-// AwaitJournals implements [Node.AwaitJournals].
-func (jr *journalTracker) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
+// AwaitJournals implements node.Node.AwaitJournals.
+func (jr *JournalTracker) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
 	end := time.Now().Add(wait)
 	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // leave time for the last response to arrive
 	defer cancel()
 	for len(have) < need && time.Now().Before(end) && ctx.Err() == nil {
-		got, err := core.AskLeader(ctx, jr.router, core.MethodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.awaitAcks)
+		got, err := core.AskLeader(ctx, jr.router, core.MethodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.AwaitAcks)
 		if err != nil && core.Pause(ctx) != nil {
 			break
 		}
@@ -176,7 +176,7 @@ func (jr *journalTracker) AwaitJournals(ctx context.Context, names []string, nee
 	return have
 }
 
-func (jr *journalTracker) awaitAcks(ctx context.Context, w journalWait) (have []string, err error) {
+func (jr *JournalTracker) AwaitAcks(ctx context.Context, w journalWait) (have []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, min(w.Wait, journalPoll))
 	defer cancel()
 	for {
@@ -205,25 +205,25 @@ func (jr *journalTracker) awaitAcks(ctx context.Context, w journalWait) (have []
 	}
 }
 
-// flushJournals gives the running journals a few seconds to copy the history that a restore is
+// FlushJournals gives the running journals a few seconds to copy the history that a restore is
 // about to discard. They must reach the current revision, or the given one if that is higher.
-func (jr *journalTracker) flushJournals(ctx context.Context, revision uint64) {
+func (jr *JournalTracker) FlushJournals(ctx context.Context, revision uint64) {
 	all, _ := jr.Journals(ctx) // ignore errors: the restore may be what fixes them
 	var names []string
 	for _, j := range all {
-		if j.SilentSeconds < journalLate.Seconds() {
+		if j.SilentSeconds < JournalLate.Seconds() {
 			names = append(names, j.Name)
 		}
 	}
-	jr.AwaitJournals(ctx, names, len(names), max(revision, jr.state.Revision()), journalLate/2)
+	jr.AwaitJournals(ctx, names, len(names), max(revision, jr.state.Revision()), JournalLate/2)
 }
 
-// Journals implements [Node.Journals].
-func (jr *journalTracker) Journals(ctx context.Context) ([]command.Journal, error) {
-	return core.AskLeader(ctx, jr.router, core.MethodJournals, struct{}{}, jr.listJournals)
+// Journals implements node.Node.Journals.
+func (jr *JournalTracker) Journals(ctx context.Context) ([]command.Journal, error) {
+	return core.AskLeader(ctx, jr.router, core.MethodJournals, struct{}{}, jr.ListJournals)
 }
 
-func (jr *journalTracker) listJournals(context.Context, struct{}) ([]command.Journal, error) {
+func (jr *JournalTracker) ListJournals(context.Context, struct{}) ([]command.Journal, error) {
 	v, err := jr.guard.View()
 	if err != nil {
 		return nil, err
@@ -247,7 +247,7 @@ func (jr *journalTracker) listJournals(context.Context, struct{}) ([]command.Jou
 }
 
 // describeJournal sets all fields of j except its name.
-func (jr *journalTracker) describeJournal(j *command.Journal) error {
+func (jr *JournalTracker) describeJournal(j *command.Journal) error {
 	var silent time.Duration
 	if err := jr.withAck(j.Name, func(a *journalAck) { j.JournalAck, silent = a.JournalAck, jr.Cfg.Clock.Steady()-a.heard }); err != nil {
 		return err
@@ -265,11 +265,11 @@ func (jr *journalTracker) describeJournal(j *command.Journal) error {
 		}
 	}
 	switch {
-	case silent > journalLate || j.Location == "":
+	case silent > JournalLate || j.Location == "":
 		j.State = "silent"
 	case j.Problem != "":
 		j.State = "failing"
-	case j.Lag < 0 || j.LagSeconds > journalLate.Seconds():
+	case j.Lag < 0 || j.LagSeconds > JournalLate.Seconds():
 		j.State = "behind"
 	default:
 		j.State = "level"
@@ -277,10 +277,10 @@ func (jr *journalTracker) describeJournal(j *command.Journal) error {
 	return nil
 }
 
-// oldestNeeded returns the lowest of limit and the revisions of the journals that have worked within
+// OldestNeeded returns the lowest of limit and the revisions of the journals that have worked within
 // journalGrace. A journal that has yet to report to a new leader may need all of history.
-func (jr *journalTracker) oldestNeeded(limit uint64) (uint64, error) {
-	all, err := jr.listJournals(jr.Ctx, struct{}{})
+func (jr *JournalTracker) OldestNeeded(limit uint64) (uint64, error) {
+	all, err := jr.ListJournals(jr.Ctx, struct{}{})
 	for i := 0; i < len(all) && err == nil; i++ {
 		err = jr.withAck(all[i].Name, func(j *journalAck) {
 			if jr.Cfg.Clock.Steady()-j.worked < journalGrace {
@@ -291,14 +291,14 @@ func (jr *journalTracker) oldestNeeded(limit uint64) (uint64, error) {
 	return limit, err
 }
 
-// lateJournals waits for the running journals to have revision on disk, and returns the names of
+// LateJournals waits for the running journals to have revision on disk, and returns the names of
 // all journals that still lack it. copied is true if at least one journal has it.
-func (jr *journalTracker) lateJournals(revision uint64) (late []string, copied bool) {
-	all, _ := jr.listJournals(jr.Ctx, struct{}{}) // on an error the compaction is not committed either
+func (jr *JournalTracker) LateJournals(revision uint64) (late []string, copied bool) {
+	all, _ := jr.ListJournals(jr.Ctx, struct{}{}) // on an error the compaction is not committed either
 	var running []string
 	for _, j := range all {
 		late = append(late, j.Name)
-		if j.SilentSeconds < journalLate.Seconds() {
+		if j.SilentSeconds < JournalLate.Seconds() {
 			running = append(running, j.Name)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"math"
@@ -11,9 +11,9 @@ import (
 // A write needs space on a majority of the voters, so the leader considers their reports as well as
 // its own disk. It assumes that all voters have the same disk reserve as it does.
 
-// quorumIsFull reports whether this leader cannot commit without a voter whose disk is full. Accepting more
+// QuorumIsFull reports whether this leader cannot commit without a voter whose disk is full. Accepting more
 // data would use up that voter's reserve, and then not even a delete could be committed.
-func (dm *diskMonitor) quorumIsFull() bool {
+func (dm *DiskMonitor) QuorumIsFull() bool {
 	others, self := dm.cluster.Voters()
 	full, roomy, leads := 0, self, dm.cluster.Tenure()
 	for _, id := range others {
@@ -27,9 +27,9 @@ func (dm *diskMonitor) quorumIsFull() bool {
 	return full > 0 && roomy <= (len(others)+self)/2
 }
 
-// quorumFree returns the number of bytes that are free both on this leader's disk d and on a
+// QuorumFree returns the number of bytes that are free both on this leader's disk d and on a
 // majority of the voters.
-func (dm *diskMonitor) quorumFree(d command.Disk) uint64 {
+func (dm *DiskMonitor) QuorumFree(d command.Disk) uint64 {
 	others, self := dm.cluster.Voters()
 	needed := (len(others)+self)/2 + 1 - self
 	if needed <= 0 || needed > len(others) {
@@ -47,18 +47,18 @@ func (dm *diskMonitor) quorumFree(d command.Disk) uint64 {
 	return min(d.Free, free[len(free)-needed])
 }
 
-// isOutOfSpace reports whether a member has so little space that it appends nothing to its log.
-func isOutOfSpace(r core.Report, reserve uint64) bool {
+// IsOutOfSpace reports whether a member has so little space that it appends nothing to its log.
+func IsOutOfSpace(r core.Report, reserve uint64) bool {
 	return r.Disk == command.DiskFull && r.FreeMiB<<20 < reserve/8
 }
 
-// transferRescues reports whether a member is out of space, but has enough left for a full state
+// TransferRescues reports whether a member is out of space, but has enough left for a full state
 // transfer without history. Such a transfer replaces the member's state file and log, and so frees
 // their space.
-func (dm *diskMonitor) transferRescues(r core.Report) bool {
-	return isOutOfSpace(r, dm.Disk().Reserve) && r.Revision < dm.state.Revision() && 2*dm.state.DataBytes() < r.FreeMiB<<20
+func (dm *DiskMonitor) TransferRescues(r core.Report) bool {
+	return IsOutOfSpace(r, dm.Disk().Reserve) && r.Revision < dm.state.Revision() && 2*dm.state.DataBytes() < r.FreeMiB<<20
 }
 
-// usableFree returns the bytes that are free on this node's disk and, if it leads, on a majority of
+// UsableFree returns the bytes that are free on this node's disk and, if it leads, on a majority of
 // the voters.
-func (dm *diskMonitor) usableFree() uint64 { return min(dm.Disk().Free, dm.lastQuorumFree.Load()) }
+func (dm *DiskMonitor) UsableFree() uint64 { return min(dm.Disk().Free, dm.lastQuorumFree.Load()) }

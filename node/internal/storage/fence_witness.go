@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"context"
@@ -19,7 +19,7 @@ const maxReportDelay = 5 * time.Second
 
 // reportLoss tells the new home site what this node knows of the lost writes, and retries until the
 // leader has heard it.
-func (fc *fence) reportLoss() {
+func (fc *Fence) reportLoss() {
 	backoff := retry.Backoff{Min: announceRetryDelay, Max: maxReportDelay}
 	for logged := false; ; logged = true {
 		_, epoch := fc.identity.Cluster()
@@ -52,7 +52,7 @@ func (fc *fence) reportLoss() {
 }
 
 // reportAddresses returns the addresses of all other known nodes, beginning with those at the site home.
-func (fc *fence) reportAddresses(home string) []string {
+func (fc *Fence) reportAddresses(home string) []string {
 	var first, rest []string
 	for _, m := range fc.state.Members() {
 		if m.Site == home {
@@ -65,7 +65,7 @@ func (fc *fence) reportAddresses(home string) []string {
 }
 
 // reportTo makes one attempt at addr. It only logs the errors of the local state, which a retry would not fix.
-func (fc *fence) reportTo(addr string, common uint64) (failed error) {
+func (fc *Fence) reportTo(addr string, common uint64) (failed error) {
 	err := command.ReportLoss(fc.Ctx, fc.state.View, fc.Cfg.Self.Name, common, func(ctx context.Context, w command.Witness) error {
 		if w.Restrictions.Mode == "" && w.Records == nil {
 			w.Locks = append(w.Locks, fc.unappliedLocks()...)
@@ -82,7 +82,7 @@ func (fc *fence) reportTo(addr string, common uint64) (failed error) {
 
 // unappliedLocks returns the locks that the readable log entries after the state request. The old leader may
 // have granted them just before it failed.
-func (fc *fence) unappliedLocks() (locks []command.WitnessedLock) {
+func (fc *Fence) unappliedLocks() (locks []command.WitnessedLock) {
 	v, err := fc.state.View()
 	if err != nil {
 		return nil
@@ -90,7 +90,7 @@ func (fc *fence) unappliedLocks() (locks []command.WitnessedLock) {
 	defer v.Close()
 	applied, _ := fc.state.Applied()
 	var l raft.Log
-	for index := applied + 1; fc.logStore.GetLog(index, &l) == nil; index++ {
+	for index := applied + 1; fc.LogStore.GetLog(index, &l) == nil; index++ {
 		e, err := command.DecodeEntry(l.Data)
 		if err != nil || l.Type != raft.LogCommand {
 			continue

@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"cmp"
@@ -23,7 +23,7 @@ type cachedRequirements struct {
 }
 
 // requirements returns the requirements in this node's replica.
-func (jr *journalTracker) requirements() ([]command.JournalRequirement, error) {
+func (jr *JournalTracker) requirements() ([]command.JournalRequirement, error) {
 	changed := jr.state.SettingsChanged()
 	if c := jr.required.Load(); c != nil && c.changed == changed {
 		return c.all, nil
@@ -40,9 +40,9 @@ func (jr *journalTracker) requirements() ([]command.JournalRequirement, error) {
 	return all, err
 }
 
-// mayRequire reports whether a requirement in this node's replica applies to c, or might because it
+// MayRequire reports whether a requirement in this node's replica applies to c, or might because it
 // cannot be read.
-func (jr *journalTracker) mayRequire(c command.Command) bool {
+func (jr *JournalTracker) MayRequire(c command.Command) bool {
 	all, err := jr.requirements()
 	if err != nil {
 		return command.IsData(c) && jr.state.Level() >= command.LevelFleets
@@ -50,13 +50,13 @@ func (jr *journalTracker) mayRequire(c command.Command) bool {
 	return slices.ContainsFunc(all, func(r command.JournalRequirement) bool { return r.AppliesTo(c) })
 }
 
-// awaitRequired waits until the required journals have the command c, which was committed at the
+// AwaitRequired waits until the required journals have the command c, which was committed at the
 // given revision. It returns command.ErrNotJournaled if they do not confirm that in time.
-func (jr *journalTracker) awaitRequired(ctx context.Context, c command.Command, revision uint64) error {
+func (jr *JournalTracker) AwaitRequired(ctx context.Context, c command.Command, revision uint64) error {
 	began, behind := time.Now(), jr.state.Revision() < revision
 	all, err := jr.requirements()
 	if err != nil || behind {
-		all, err = core.AskLeader(ctx, jr.router, core.MethodRequired, revision, jr.requirementsAt)
+		all, err = core.AskLeader(ctx, jr.router, core.MethodRequired, revision, jr.RequirementsAt)
 	}
 	if err != nil {
 		return command.ErrNotJournaled.With("revision %d is committed, but the journals that it requires are unknown: %v", revision, err)
@@ -77,7 +77,7 @@ func (jr *journalTracker) awaitRequired(ctx context.Context, c command.Command, 
 }
 
 // describeMissing returns the end of an error message if one of the journals does not exist, and otherwise "".
-func (jr *journalTracker) describeMissing(names []string) string {
+func (jr *JournalTracker) describeMissing(names []string) string {
 	v, err := jr.state.View()
 	if err != nil {
 		return ""
@@ -89,8 +89,8 @@ func (jr *journalTracker) describeMissing(names []string) string {
 	return ""
 }
 
-// requirementsAt serves MethodRequired. A new leader may not have applied the revision yet.
-func (jr *journalTracker) requirementsAt(ctx context.Context, revision uint64) ([]command.JournalRequirement, error) {
+// RequirementsAt serves MethodRequired. A new leader may not have applied the revision yet.
+func (jr *JournalTracker) RequirementsAt(ctx context.Context, revision uint64) ([]command.JournalRequirement, error) {
 	if err := jr.state.WaitRevision(ctx, revision); err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"context"
@@ -16,19 +16,19 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// fence stops this node's participation in Raft when a later epoch has begun or its data directory
+// Fence stops this node's participation in Raft when a later epoch has begun or its data directory
 // is outdated.
-type fence struct {
+type Fence struct {
 	*core.Env
 	state     core.StateReader
-	logStore  raft.LogStore
+	LogStore  raft.LogStore
 	identity  core.Identity
 	transport core.Caller
 	cluster   *core.ClusterView
 	raft      interface{ ShutdownRaft() error }
 	localLog  interface {
-		dropLog(ctx context.Context) error
-		lastHeld() (index, term uint64, err error)
+		DropLog(ctx context.Context) error
+		LastHeld() (index, term uint64, err error)
 	}
 
 	mu   sync.Mutex    // held while deciding whether to fence the node
@@ -36,11 +36,11 @@ type fence struct {
 
 	// heard holds the promotions that peers have reported to a learner, whose disk may not record them.
 	heard atomic.Pointer[[]command.Fork]
-	// reportTurn selects the address that reportDetached tries next.
+	// reportTurn selects the address that ReportDetached tries next.
 	reportTurn atomic.Uint64
 }
 
-func (fc *fence) heardForks() []command.Fork {
+func (fc *Fence) HeardForks() []command.Fork {
 	if forks := fc.heard.Load(); forks != nil {
 		return *forks
 	}
@@ -48,14 +48,14 @@ func (fc *fence) heardForks() []command.Fork {
 }
 
 // knownForks returns the promotions that this node has recorded or heard of.
-func (fc *fence) knownForks() []command.Fork {
-	return command.AllForks(fc.identity.Forks(), fc.heardForks())
+func (fc *Fence) knownForks() []command.Fork {
+	return command.AllForks(fc.identity.Forks(), fc.HeardForks())
 }
 
 // cannotFollow returns the reason why this node, which has writes that the promotion has lost, leaves its
 // epoch. A learner is marked as outdated, so that its owner replaces the replica as after a rollback. A
 // voter or spare of the old home site is fenced, even if it has been restarted as a learner.
-func (fc *fence) cannotFollow(fork command.Fork) error {
+func (fc *Fence) cannotFollow(fork command.Fork) error {
 	if m, listed := fc.cluster.Member(fc.ID); fc.Cfg.Self.Role == command.RoleLearner && (!listed || !m.Role.MayVote()) {
 		why := fmt.Sprintf("%s was promoted to home site (epoch %d) without the latest writes of this learner", fork.Site, fork.Epoch)
 		if fc.ReadOnly != nil {
@@ -70,24 +70,24 @@ func (fc *fence) cannotFollow(fork command.Fork) error {
 
 // mayFollow reports whether each promotion after epoch has kept all acknowledged writes of this node, whose
 // log ends with last. It also compares revisions, because the terms of rival home sites are unrelated.
-func (fc *fence) mayFollow(forks []command.Fork, epoch uint64, last entry) bool {
+func (fc *Fence) mayFollow(forks []command.Fork, epoch uint64, last Entry) bool {
 	return !slices.ContainsFunc(forks, func(f command.Fork) bool {
-		return f.Epoch > epoch && (!f.Has(last.index, last.term) || fc.state.Revision() > f.Revision)
+		return f.Epoch > epoch && (!f.Has(last.Index, last.Term) || fc.state.Revision() > f.Revision)
 	})
 }
 
 // LastEntry returns the last entry on this node's disk.
-func (fc *fence) lastEntry() (entry, error) {
+func (fc *Fence) lastEntry() (Entry, error) {
 	if ro := fc.ReadOnly; ro != nil && len(ro.Unapplied) > 0 {
 		last := ro.Unapplied[len(ro.Unapplied)-1]
-		return entry{last.Index, last.Term}, nil
+		return Entry{last.Index, last.Term}, nil
 	}
-	index, term, err := fc.localLog.lastHeld()
-	return entry{index, term}, err
+	index, term, err := fc.localLog.LastHeld()
+	return Entry{index, term}, err
 }
 
-// Newer implements [Node.Newer].
-func (fc *fence) Newer(forks []command.Fork) {
+// Newer implements node.Node.Newer.
+func (fc *Fence) Newer(forks []command.Fork) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	_, epoch := fc.identity.Cluster()
@@ -96,7 +96,7 @@ func (fc *fence) Newer(forks []command.Fork) {
 		return
 	}
 	if fc.Cfg.Self.Role == command.RoleLearner {
-		heard := command.AllForks(fc.heardForks(), forks)
+		heard := command.AllForks(fc.HeardForks(), forks)
 		fc.heard.Store(&heard)
 	}
 	if why := fc.Facts.FencedOff(); why != nil {
@@ -120,10 +120,10 @@ func (fc *fence) Newer(forks []command.Fork) {
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send
 }
 
-// followEpoch runs during startup. If this node has learned of a later epoch, it enters that epoch,
+// FollowEpoch runs during startup. If this node has learned of a later epoch, it enters that epoch,
 // provided that it has no entries that the new home site lacks. If it has such entries,
 // cannotFollow decides what happens to it.
-func (fc *fence) followEpoch(ctx context.Context) error {
+func (fc *Fence) FollowEpoch(ctx context.Context) error {
 	_, epoch := fc.identity.Cluster()
 	forks := fc.identity.Forks()
 	fork, later := command.ForkAfter(forks, epoch)
@@ -145,7 +145,7 @@ func (fc *fence) followEpoch(ctx context.Context) error {
 	}
 	// The applied entries were committed, so the new home site has them. The rest of the log was
 	// either never acknowledged, or is at the new home site too.
-	if err := fc.localLog.dropLog(ctx); err != nil {
+	if err := fc.localLog.DropLog(ctx); err != nil {
 		return err
 	}
 	for _, f := range forks {
@@ -158,10 +158,10 @@ func (fc *fence) followEpoch(ctx context.Context) error {
 	return nil
 }
 
-// fenceAfter calls the function decide, and keeps anything else from fencing this node during the
+// FenceAfter calls the function decide, and keeps anything else from fencing this node during the
 // call. If the function succeeds, the node is fenced with the given error as the reason, and the
 // caller must restart the node.
-func (fc *fence) fenceAfter(why error, decide func() error) error {
+func (fc *Fence) FenceAfter(why error, decide func() error) error {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	err := decide()
@@ -171,20 +171,20 @@ func (fc *fence) fenceAfter(why error, decide func() error) error {
 	return err
 }
 
-// markAhead marks this node as outdated because its state comes from a history that the cluster has
+// MarkAhead marks this node as outdated because its state comes from a history that the cluster has
 // lost, and returns the resulting error. A read-only node carries on, because it accepts no entries
 // and a restart would not help it.
-func (fc *fence) markAhead(why string) error {
+func (fc *Fence) MarkAhead(why string) error {
 	o := command.Outdated{Ahead: true, Why: why}
 	if fc.ReadOnly == nil {
-		fc.markOutdated(o)
+		fc.MarkOutdated(o)
 	}
 	return o.Err()
 }
 
-// markOutdated durably records that this node's data directory is outdated, and stops its
+// MarkOutdated durably records that this node's data directory is outdated, and stops its
 // participation under its current ID. The node then restarts and joins the cluster as a new member.
-func (fc *fence) markOutdated(o command.Outdated) {
+func (fc *Fence) MarkOutdated(o command.Outdated) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if fc.Facts.Fenced.Load() != nil {
@@ -195,8 +195,8 @@ func (fc *fence) markOutdated(o command.Outdated) {
 	fc.left <- struct{}{} // never blocks: the channel has room for the only send
 }
 
-// halt stops this node from serving until it is restarted, and changes nothing on its disk.
-func (fc *fence) halt(why, remedy string) {
+// Halt stops this node from serving until it is restarted, and changes nothing on its disk.
+func (fc *Fence) Halt(why, remedy string) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	reason := *command.ErrNotReady
@@ -207,26 +207,26 @@ func (fc *fence) halt(why, remedy string) {
 }
 
 // recordOutdated stores o for the next start if the disk allows it, and returns o.Err().
-func (fc *fence) recordOutdated(o command.Outdated) error {
+func (fc *Fence) recordOutdated(o command.Outdated) error {
 	if err := fc.identity.SetOutdated(o); err != nil {
 		fc.Log.Error("cannot record that the data directory is outdated", "error", err)
 	}
 	return o.Err()
 }
 
-// outdatedBy converts a command.ErrWentBack from a peer into the record that marks this node's data
+// OutdatedBy converts a command.ErrWentBack from a peer into the record that marks this node's data
 // directory as outdated.
-func outdatedBy(err error) command.Outdated {
+func OutdatedBy(err error) command.Outdated {
 	if e, ok := errors.AsType[*command.Error](err); ok && e.Detail != "" {
 		return command.Outdated{Why: e.Detail}
 	}
 	return command.Outdated{Why: err.Error()}
 }
 
-// run waits until this node stops participating in its epoch, and then shuts down Raft. It restarts
+// Run waits until this node stops participating in its epoch, and then shuts down Raft. It restarts
 // the node if its data directory is outdated or if it can follow the new home site. Otherwise the
 // node stays fenced, and run tells the other members about the new epoch and the new leader about the lost writes.
-func (fc *fence) run() {
+func (fc *Fence) Run() {
 	select {
 	case <-fc.left:
 	case <-fc.Ctx.Done():
@@ -237,7 +237,7 @@ func (fc *fence) run() {
 		return
 	}
 	if errors.Is(fc.Facts.FencedOff(), command.ErrNotReady) { // see halt
-		fc.fenceOff()
+		fc.FenceOff()
 		return
 	}
 	if !errors.Is(fc.Facts.FencedOff(), command.ErrFenced) {
@@ -245,13 +245,13 @@ func (fc *fence) run() {
 		fc.Restart("another site was promoted, and this node is switching to its epoch")
 		return
 	}
-	fc.fenceOff()
+	fc.FenceOff()
 	fc.reportAndAnnounce()
 }
 
-// runReadOnly replaces run on a read-only node. It reports the writes that a promotion has lost at once,
+// RunReadOnly replaces run on a read-only node. It reports the writes that a promotion has lost at once,
 // because the pause of locks may end long before a new copy of the data has arrived.
-func (fc *fence) runReadOnly() {
+func (fc *Fence) RunReadOnly() {
 	select {
 	case <-fc.left:
 	case <-fc.Ctx.Done():
@@ -268,7 +268,7 @@ func (fc *fence) runReadOnly() {
 }
 
 // reportAndAnnounce runs reportLoss and announceFork concurrently, and waits for both.
-func (fc *fence) reportAndAnnounce() {
+func (fc *Fence) reportAndAnnounce() {
 	var reporting sync.WaitGroup
 	reporting.Go(fc.reportLoss)
 	fc.announceFork()
@@ -277,7 +277,7 @@ func (fc *fence) reportAndAnnounce() {
 
 // endOutdated shuts down Raft and requests a restart if this node's data directory is outdated. It
 // reports whether it did.
-func (fc *fence) endOutdated() bool {
+func (fc *Fence) endOutdated() bool {
 	err := fc.Facts.FencedOff()
 	if !errors.Is(err, command.ErrWentBack) && !errors.Is(err, command.ErrAhead) {
 		return false
@@ -288,8 +288,8 @@ func (fc *fence) endOutdated() bool {
 	return true
 }
 
-// fenceOff marks this node as failed, and shuts down its Raft instance permanently.
-func (fc *fence) fenceOff() {
+// FenceOff marks this node as failed, and shuts down its Raft instance permanently.
+func (fc *Fence) FenceOff() {
 	fc.Fail(fc.Facts.FencedOff(), false)
 	_ = fc.raft.ShutdownRaft() // Fail has already logged the reason
 }
@@ -300,7 +300,7 @@ const announceRetryDelay = time.Second
 
 // announceFork repeats the handshake with every known member until each has learned of the new
 // epoch. That way, one contact with the new home site fences all nodes of the old one.
-func (fc *fence) announceFork() {
+func (fc *Fence) announceFork() {
 	_, members, err := fc.cluster.ClusterTable()
 	if err != nil {
 		fc.Log.Warn("cannot tell the other members about the new home site", "error", err)

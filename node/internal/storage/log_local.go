@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"cmp"
@@ -14,12 +14,12 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// entry identifies a log entry on all nodes.
-type entry struct{ index, term uint64 }
+// Entry identifies a log entry on all nodes.
+type Entry struct{ Index, Term uint64 }
 
-// localLog keeps the Raft log consistent with the state while Raft is not running, and reports
+// LocalLog keeps the Raft log consistent with the state while Raft is not running, and reports
 // where both end.
-type localLog struct {
+type LocalLog struct {
 	*core.Env
 	state     core.SpaceState
 	fsm       core.FSM
@@ -31,48 +31,48 @@ type localLog struct {
 // logEnds returns the log positions at which the state is known to end. These are the last entry
 // that the state applied, and the last entry of the Raft snapshot. The two can differ, because Raft
 // does not pass every kind of entry to the state machine.
-func (ll *localLog) logEnds() ([]entry, error) {
+func (ll *LocalLog) logEnds() ([]Entry, error) {
 	index, term := ll.state.Applied()
-	all := []entry{{index, term}}
+	all := []Entry{{index, term}}
 	snapshots, err := ll.snapshots.List()
 	if err != nil {
 		return nil, fmt.Errorf("read the state's index: %w", err)
 	}
 	for _, s := range snapshots {
-		all = append(all, entry{s.Index, s.Term})
+		all = append(all, Entry{s.Index, s.Term})
 	}
 	return all, nil
 }
 
-// HoldsEntry implements [Node.HoldsEntry].
-func (ll *localLog) HoldsEntry(index, term uint64) bool {
+// HoldsEntry implements node.Node.HoldsEntry.
+func (ll *LocalLog) HoldsEntry(index, term uint64) bool {
 	_, last, err := ll.logs.Bounds()
 	if err != nil || index == 0 || last < index || !errors.Is(ll.logStore.GetLog(index, new(raft.Log)), raft.ErrLogNotFound) {
 		return false
 	}
 	ends, err := ll.logEnds()
-	return err == nil && slices.Contains(ends, entry{index, term})
+	return err == nil && slices.Contains(ends, Entry{index, term})
 }
 
-// logEnd returns the last log entry that the state covers.
-func (ll *localLog) logEnd() (entry, error) {
+// LogEnd returns the last log entry that the state covers.
+func (ll *LocalLog) LogEnd() (Entry, error) {
 	ends, err := ll.logEnds()
 	if err != nil {
-		return entry{}, err
+		return Entry{}, err
 	}
-	return slices.MaxFunc(ends, func(a, b entry) int { return cmp.Compare(a.index, b.index) }), nil
+	return slices.MaxFunc(ends, func(a, b Entry) int { return cmp.Compare(a.Index, b.Index) }), nil
 }
 
-// lastHeldIndex returns the index of the last log entry that the state covers.
-func (ll *localLog) lastHeldIndex() (uint64, error) {
-	end, err := ll.logEnd()
-	return end.index, err
+// LastHeldIndex returns the index of the last log entry that the state covers.
+func (ll *LocalLog) LastHeldIndex() (uint64, error) {
+	end, err := ll.LogEnd()
+	return end.Index, err
 }
 
-// lastHeld returns the index and term of the last entry that this node has, either in its log or
+// LastHeld returns the index and term of the last entry that this node has, either in its log or
 // covered by its state.
-func (ll *localLog) lastHeld() (index, term uint64, err error) {
-	end, err := ll.logEnd()
+func (ll *LocalLog) LastHeld() (index, term uint64, err error) {
+	end, err := ll.LogEnd()
 	if err != nil {
 		return 0, 0, err
 	}
@@ -80,8 +80,8 @@ func (ll *localLog) lastHeld() (index, term uint64, err error) {
 	if err != nil {
 		return 0, 0, fmt.Errorf("read the log's bounds: %w", err)
 	}
-	if last <= end.index {
-		return end.index, end.term, nil
+	if last <= end.Index {
+		return end.Index, end.Term, nil
 	}
 	var l raft.Log
 	if err := ll.logStore.GetLog(last, &l); err != nil {
@@ -94,15 +94,15 @@ func (ll *localLog) lastHeld() (index, term uint64, err error) {
 // an omitted term is fenced.
 const maxEarlierTerms = 32
 
-// earlierTerms returns command.Fork.EarlierTerms for a log that is known to be committed up to from.
-func (ll *localLog) earlierTerms(from command.LogPosition, last entry) (ends []command.LogPosition) {
-	if from.Term == 0 || from.Term == last.term { // an older version does not record from
+// EarlierTerms returns command.Fork.EarlierTerms for a log that is known to be committed up to from.
+func (ll *LocalLog) EarlierTerms(from command.LogPosition, last Entry) (ends []command.LogPosition) {
+	if from.Term == 0 || from.Term == last.Term { // an older version does not record from
 		return nil
 	}
 	ends = append(ends, from)
-	for index := from.Index + 1; index < last.index; index++ {
+	for index := from.Index + 1; index < last.Index; index++ {
 		switch term, ok := ll.logs.EntryTerm(index); {
-		case !ok || term == last.term:
+		case !ok || term == last.Term:
 		case term == ends[len(ends)-1].Term:
 			ends[len(ends)-1].Index = index
 		default:
@@ -112,10 +112,10 @@ func (ll *localLog) earlierTerms(from command.LogPosition, last entry) (ends []c
 	return slices.Delete(ends, 1, 1+max(len(ends)-maxEarlierTerms, 0))
 }
 
-// dropStaleLog deletes the log if it ends before the state does, or if it has an entry of another
+// DropStaleLog deletes the log if it ends before the state does, or if it has an entry of another
 // term at the state's last index.
-func (ll *localLog) dropStaleLog() error {
-	end, err := ll.logEnd()
+func (ll *LocalLog) DropStaleLog() error {
+	end, err := ll.LogEnd()
 	if err != nil {
 		return err
 	}
@@ -123,24 +123,24 @@ func (ll *localLog) dropStaleLog() error {
 	if err != nil || last == 0 {
 		return err
 	}
-	if last >= end.index {
-		if term, there := ll.logs.EntryTerm(end.index); !there || term == end.term {
+	if last >= end.Index {
+		if term, there := ll.logs.EntryTerm(end.Index); !there || term == end.Term {
 			// The log matches the state, starts after it, or is corrupt at an entry that is not
 			// needed.
 			return nil
 		}
 	}
-	ll.Log.Debug("discarding the Raft log because the state is newer", "log-last", last, "state", end.index)
+	ll.Log.Debug("discarding the Raft log because the state is newer", "log-last", last, "state", end.Index)
 	return ll.logs.Reset()
 }
 
-// flushLimit is the timeout for flushing the state to disk.
-const flushLimit = time.Minute
+// FlushLimit is the timeout for flushing the state to disk.
+const FlushLimit = time.Minute
 
-// dropLog flushes the state, so that all applied entries are durable, and then deletes the whole
+// DropLog flushes the state, so that all applied entries are durable, and then deletes the whole
 // log.
-func (ll *localLog) dropLog(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, flushLimit)
+func (ll *LocalLog) DropLog(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, FlushLimit)
 	defer cancel()
 	if err := ll.state.Flush(ctx); err != nil {
 		return fmt.Errorf("flush the state to disk: %w", err)
@@ -157,10 +157,10 @@ const (
 	replayBytes   = 4 << 20
 )
 
-// applyLog applies the local log's entries up to the given index, bypassing Raft. It skips the
+// ApplyLog applies the local log's entries up to the given index, bypassing Raft. It skips the
 // entries that the state already covers.
-func (ll *localLog) applyLog(to uint64) error {
-	from, err := ll.lastHeldIndex()
+func (ll *LocalLog) ApplyLog(to uint64) error {
+	from, err := ll.LastHeldIndex()
 	if err != nil {
 		return err
 	}
@@ -193,22 +193,22 @@ func Replay(log raft.LogStore, machine raft.BatchingFSM, after, to uint64) error
 	return nil
 }
 
-// committedTail is the request of MethodTail. It asks a member for its log, starting at index From.
-type committedTail struct {
+// CommittedTail is the request of MethodTail. It asks a member for its log, starting at index From.
+type CommittedTail struct {
 	From uint64 `json:"from"`
 }
 
-// tailPage is the response to a committedTail. It holds the first page of the requested entries.
-type tailPage struct {
+// TailPage is the response to a CommittedTail. It holds the first page of the requested entries.
+type TailPage struct {
 	// First and Last are the bounds of the member's log.
 	First   uint64      `json:"first"`
 	Last    uint64      `json:"last"`
 	Entries []*raft.Log `json:"entries"`
 }
 
-const tailBytes = 1 << 20 // approximate size of a tailPage
+const tailBytes = 1 << 20 // approximate size of a TailPage
 
-func (ll *localLog) answerTail(t committedTail) (page tailPage, err error) {
+func (ll *LocalLog) AnswerTail(t CommittedTail) (page TailPage, err error) {
 	if page.First, page.Last, err = ll.logs.Bounds(); err != nil || t.From < page.First {
 		return page, err
 	}
@@ -224,10 +224,10 @@ func (ll *localLog) answerTail(t committedTail) (page tailPage, err error) {
 	return page, nil
 }
 
-// verifyTail reads the entries that the state does not cover, and returns an error if one is corrupt.
+// VerifyTail reads the entries that the state does not cover, and returns an error if one is corrupt.
 // hashicorp/raft reads them when it starts, and would panic.
-func (ll *localLog) verifyTail() error {
-	holds, err := ll.lastHeldIndex()
+func (ll *LocalLog) VerifyTail() error {
+	holds, err := ll.LastHeldIndex()
 	if err != nil {
 		return err
 	}

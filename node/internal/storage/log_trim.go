@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"errors"
@@ -33,15 +33,15 @@ const (
 	fullLogAge   = 5 * time.Second
 )
 
-// logTrimmer holds the state that trimLoop keeps between ticks.
+// logTrimmer holds the state that TrimLoop keeps between ticks.
 type logTrimmer struct {
 	recent   []uint64  // the last index at each tick of the last fullLogAge
 	warned   time.Time // when a trim for lack of space was last logged
 	reported string    // the last error that was logged
 }
 
-// trimLoop keeps the log within its limit in bytes until the node stops.
-func (lk *logKeeper) trimLoop() {
+// TrimLoop keeps the log within its limit in bytes until the node stops.
+func (lk *LogKeeper) TrimLoop() {
 	var t logTrimmer
 	retry.Every(lk.Ctx, trimPeriod, func() {
 		d := lk.disk.Disk()
@@ -49,7 +49,7 @@ func (lk *logKeeper) trimLoop() {
 			return
 		}
 		err := lk.trimLog(&t, d)
-		if err == nil && isLow(d) {
+		if err == nil && IsLow(d) {
 			err = lk.logs.ReleaseSpace()
 		}
 		if err != nil && !errors.Is(err, command.ErrStopping) && err.Error() != t.reported {
@@ -59,11 +59,11 @@ func (lk *logKeeper) trimLoop() {
 	})
 }
 
-// isLow reports whether a disk has less than twice its reserve free.
-func isLow(d command.Disk) bool { return d.State == command.DiskFull || d.Free < 2*d.Reserve }
+// IsLow reports whether a disk has less than twice its reserve free.
+func IsLow(d command.Disk) bool { return d.State == command.DiskFull || d.Free < 2*d.Reserve }
 
 // logByteLimit returns how many bytes of the log to keep if the disk has enough space.
-func (lk *logKeeper) logByteLimit(last uint64) uint64 {
+func (lk *LogKeeper) logByteLimit(last uint64) uint64 {
 	least := lk.logs.Bytes(last-min(last, minTrailing), last)
 	limit := max(lk.Cfg.LogRetention, min(least, minTrailingBytes))
 	if lk.logHolds.Load() > 0 || lk.offers.Load() > 0 {
@@ -73,7 +73,7 @@ func (lk *logKeeper) logByteLimit(last uint64) uint64 {
 }
 
 // trimLog deletes the oldest entries if the log exceeds its limit.
-func (lk *logKeeper) trimLog(t *logTrimmer, d command.Disk) error {
+func (lk *LogKeeper) trimLog(t *logTrimmer, d command.Disk) error {
 	lk.trimMu.Lock()
 	defer lk.trimMu.Unlock()
 	first, last, err := lk.logs.Bounds()
@@ -87,7 +87,7 @@ func (lk *logKeeper) trimLog(t *logTrimmer, d command.Disk) error {
 	wanted := limit
 	if full {
 		limit = min(limit, d.Reserve/fullLogShare)
-	} else if isLow(d) {
+	} else if IsLow(d) {
 		limit = min(limit, d.Reserve/lowLogShare)
 	}
 	if !full && lk.logs.Bytes(first-1, last) <= limit+limit/trimSlack {

@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"context"
@@ -47,9 +47,9 @@ const (
 	fullDiskTransferInterval = time.Second
 )
 
-// diskMonitor monitors this node's disk, and moves leadership away when the disk hangs, fails,
+// DiskMonitor monitors this node's disk, and moves leadership away when the disk hangs, fails,
 // slows down or fills up.
-type diskMonitor struct {
+type DiskMonitor struct {
 	*core.DiskStatus
 	state     core.StateReader
 	transport core.Caller
@@ -58,7 +58,7 @@ type diskMonitor struct {
 	cluster   *core.ClusterView
 	reports   *core.Reports
 	raft      interface{ ShutdownRaft() error }
-	fence     interface{ isDetached() bool }
+	fence     interface{ IsDetached() bool }
 	handover  interface {
 		SendTimeoutNow(id string) error
 		TransferCandidates() []string
@@ -68,10 +68,10 @@ type diskMonitor struct {
 	now atomic.Pointer[command.Disk]
 	// mute is set while this node must not send Raft messages as the leader; see Node.Muted.
 	mute atomic.Bool
-	// lastQuorumFull is the latest result of quorumIsFull. It is false while this node does not
+	// lastQuorumFull is the latest result of QuorumIsFull. It is false while this node does not
 	// lead.
 	lastQuorumFull atomic.Bool
-	// lastQuorumFree is the latest result of quorumFree. While this node does not lead, it is the
+	// lastQuorumFree is the latest result of QuorumFree. While this node does not lead, it is the
 	// free space on its own disk.
 	lastQuorumFree atomic.Uint64
 	// transferring is set while leadership is being transferred to a voter with a better disk.
@@ -85,21 +85,21 @@ type leading struct {
 	at   time.Time
 }
 
-// Muted implements [Node.Muted].
-func (dm *diskMonitor) Muted() bool { return dm.mute.Load() }
+// Muted implements node.Node.Muted.
+func (dm *DiskMonitor) Muted() bool { return dm.mute.Load() }
 
-// run checks the disk every diskPeriod, until the node stops.
-func (dm *diskMonitor) run() {
+// Run checks the disk every diskPeriod, until the node stops.
+func (dm *DiskMonitor) Run() {
 	var w diskHistory
 	retry.Every(dm.Ctx, diskPeriod, func() { dm.checkDisk(&w, dm.Disk(), time.Now()) })
 }
 
-// awaitDiskFailure handles the errors of the storage layer until the node stops.
-func (dm *diskMonitor) awaitDiskFailure() {
+// AwaitDiskFailure handles the errors of the storage layer until the node stops.
+func (dm *DiskMonitor) AwaitDiskFailure() {
 	for {
 		select {
 		case err := <-dm.failed:
-			dm.diskFailed(err)
+			dm.DiskFailed(err)
 		case <-dm.Ctx.Done():
 			return
 		}
@@ -119,11 +119,11 @@ type diskHistory struct {
 
 // checkDisk reacts to the current state d of the disk. It updates this node's eligibility to lead,
 // and gives up leadership if necessary.
-func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) {
+func (dm *DiskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) {
 	if dm.cluster.IsLeader() {
 		dm.led.Store(&leading{dm.cluster.CurrentTerm(), now})
-		dm.lastQuorumFull.Store(dm.quorumIsFull())
-		dm.lastQuorumFree.Store(dm.quorumFree(d))
+		dm.lastQuorumFull.Store(dm.QuorumIsFull())
+		dm.lastQuorumFree.Store(dm.QuorumFree(d))
 	} else {
 		dm.lastQuorumFull.Store(false)
 		dm.lastQuorumFree.Store(d.Free)
@@ -167,7 +167,7 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 		rest = fullDiskTransferInterval
 	}
 	if dm.cluster.IsLeader() && now.Sub(w.tried) > rest && !d.State.Well() {
-		if to := dm.betterDiskVoter(d); to != "" {
+		if to := dm.BetterDiskVoter(d); to != "" {
 			w.tried = now
 			dm.transferForDisk(to, d)
 		}
@@ -176,7 +176,7 @@ func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 
 // diskHangs handles the start of a hang. It sets the probation period, and rejects the writes that
 // are waiting to be proposed.
-func (dm *diskMonitor) diskHangs(w *diskHistory, d command.Disk, now time.Time) {
+func (dm *DiskMonitor) diskHangs(w *diskHistory, d command.Disk, now time.Time) {
 	w.setProbation(now)
 	dm.Log.Error("the disk is stalled", "call", d.Call, "since", d.Stalled.Round(time.Millisecond))
 	dm.group.RejectPending()
@@ -193,7 +193,7 @@ func (w *diskHistory) setProbation(now time.Time) {
 }
 
 // diskRecovered starts the probation period after the blocked call has returned.
-func (dm *diskMonitor) diskRecovered(w *diskHistory, now time.Time) {
+func (dm *DiskMonitor) diskRecovered(w *diskHistory, now time.Time) {
 	dm.Unsteady.Store(true)
 	w.until = now.Add(w.probation)
 	dm.Log.Warn("the disk responds again", "after", now.Sub(w.stalledAt).Round(time.Millisecond), "probation", w.probation)
@@ -203,12 +203,12 @@ func (dm *diskMonitor) diskRecovered(w *diskHistory, now time.Time) {
 // muteLeader suppresses this node's Raft messages if the node leads while its disk is down, so that
 // the followers elect another leader. It does not suppress them if the disks of all other voters
 // are down too, because none of those voters would be a better leader.
-func (dm *diskMonitor) muteLeader() {
+func (dm *DiskMonitor) muteLeader() {
 	dm.mute.Store(dm.cluster.IsLeader() && dm.replaceable())
 }
 
 // replaceable reports whether there is another voter whose disk is not known to be down.
-func (dm *diskMonitor) replaceable() bool {
+func (dm *DiskMonitor) replaceable() bool {
 	others, _ := dm.cluster.Voters()
 	return slices.ContainsFunc(others, func(id string) bool {
 		r, ok := dm.reports.Get(id)
@@ -220,7 +220,7 @@ func (dm *diskMonitor) replaceable() bool {
 // moment ago. It bypasses this node's Raft instance, which can no longer transfer leadership. It
 // returns after the attempt to notify the first candidate, and tries further candidates in the
 // background until a new leader is known.
-func (dm *diskMonitor) forceTransfer() {
+func (dm *DiskMonitor) forceTransfer() {
 	led := dm.led.Load()
 	// Raft steps down on its own when an append fails, so recent leadership counts too.
 	if led == nil || time.Since(led.at) > ledMemory || dm.cluster.CurrentTerm() != led.term || !dm.replaceable() {
@@ -261,8 +261,8 @@ const findLeaderPeriod = 250 * time.Millisecond
 
 // findLeader asks the other voters which node leads, and stores the response with the highest term
 // as the leader hint.
-func (dm *diskMonitor) findLeader() {
-	if dm.fence.isDetached() {
+func (dm *DiskMonitor) findLeader() {
+	if dm.fence.IsDetached() {
 		dm.cluster.SetLeaderHint(&core.LeaderInTerm{})
 		return
 	}
@@ -289,15 +289,15 @@ func (dm *diskMonitor) findLeader() {
 	if dm.cluster.CurrentTerm() > found.Term || !dm.Disk().State.Down() {
 		return // this node's Raft instance knows a later term, or works again
 	}
-	if !dm.fence.isDetached() { // one of these handshakes may have reported a promotion
+	if !dm.fence.IsDetached() { // one of these handshakes may have reported a promotion
 		dm.cluster.SetLeaderHint(&found)
 	}
 }
 
-// betterDiskVoter returns a voter that should lead instead of this node, whose disk is d, or "" if
+// BetterDiskVoter returns a voter that should lead instead of this node, whose disk is d, or "" if
 // there is none. The voter must have recently reported that it is caught up, and must have a
 // clearly better disk.
-func (dm *diskMonitor) betterDiskVoter(d command.Disk) string {
+func (dm *DiskMonitor) BetterDiskVoter(d command.Disk) string {
 	for _, id := range dm.handover.TransferCandidates() {
 		r, ok := dm.reports.Get(id)
 		// Writes are blocked while the target catches up, which is acceptable only if this disk is
@@ -327,8 +327,8 @@ func (dm *diskMonitor) betterDiskVoter(d command.Disk) string {
 // anyBetterDisk reports whether another voter may have more disk space than this leader, whose disk
 // status is d. If so, a write should wait for a leadership transfer instead of failing. Shortly
 // after an election, a voter that has not reported yet is assumed to have space.
-func (dm *diskMonitor) anyBetterDisk(d command.Disk) bool {
-	if dm.betterDiskVoter(d) != "" {
+func (dm *DiskMonitor) anyBetterDisk(d command.Disk) bool {
+	if dm.BetterDiskVoter(d) != "" {
 		return true
 	}
 	leads := dm.cluster.Tenure()
@@ -344,7 +344,7 @@ func (dm *diskMonitor) anyBetterDisk(d command.Disk) bool {
 
 // transferForDisk starts a leadership transfer to a voter with a better disk, unless one is already
 // running.
-func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
+func (dm *DiskMonitor) transferForDisk(to string, d command.Disk) {
 	if !dm.transferring.CompareAndSwap(false, true) {
 		return
 	}
@@ -357,9 +357,9 @@ func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
 	})
 }
 
-// checkWrite returns an error if the state of this leader's disk, or a lack of space on a majority
+// CheckWrite returns an error if the state of this leader's disk, or a lack of space on a majority
 // of the voters, keeps it from proposing w.
-func (dm *diskMonitor) checkWrite(w groupcommit.Write) error {
+func (dm *DiskMonitor) CheckWrite(w groupcommit.Write) error {
 	if dm.Device == nil {
 		return nil
 	}
@@ -378,9 +378,9 @@ func (dm *diskMonitor) checkWrite(w groupcommit.Write) error {
 	}
 }
 
-// diskFailed shuts down this node's Raft instance after a disk error, and has another voter take
+// DiskFailed shuts down this node's Raft instance after a disk error, and has another voter take
 // over if this node leads. The node continues to serve stale reads.
-func (dm *diskMonitor) diskFailed(err error) {
+func (dm *DiskMonitor) DiskFailed(err error) {
 	dm.DiskFailure.Store(true)
 	dm.Fail(err, false)
 	dm.group.RejectPending()

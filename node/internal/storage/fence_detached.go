@@ -1,4 +1,4 @@
-package node
+package storage
 
 import (
 	"context"
@@ -19,13 +19,13 @@ import (
 // detachedTimeout limits one report of a detached learner.
 const detachedTimeout = 2 * time.Second
 
-func (fc *fence) isDetached() bool {
-	return fc.ReadOnly != nil && fc.Facts.FencedOff() != nil && len(fc.newHomeAddresses()) > 0
+func (fc *Fence) IsDetached() bool {
+	return fc.ReadOnly != nil && fc.Facts.FencedOff() != nil && len(fc.NewHomeAddresses()) > 0
 }
 
-// reportDetached replaces the freshness probe of a detached learner. It finds the new leader, and sends it
+// ReportDetached replaces the freshness probe of a detached learner. It finds the new leader, and sends it
 // the parts of r that hold in any epoch. It returns the reason why there is no freshness proof.
-func (fc *fence) reportDetached(ctx context.Context, r core.Report) error {
+func (fc *Fence) ReportDetached(ctx context.Context, r core.Report) error {
 	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(fc.transport, detachedTimeout))
 	defer cancel()
 	req := bytesutil.MustJSON(core.Inquiry{Detached: &core.Report{
@@ -34,7 +34,7 @@ func (fc *fence) reportDetached(ctx context.Context, r core.Report) error {
 	addr := ""
 	if l := fc.Facts.NewLeader.Load(); l != nil {
 		addr = l.Addr
-	} else if all := fc.newHomeAddresses(); len(all) > 0 {
+	} else if all := fc.NewHomeAddresses(); len(all) > 0 {
 		addr = all[fc.reportTurn.Add(1)%uint64(len(all))]
 	}
 	var p core.Pong
@@ -46,9 +46,9 @@ func (fc *fence) reportDetached(ctx context.Context, r core.Report) error {
 	return fc.Facts.FencedOff()
 }
 
-// newHomeAddresses returns where a learner may reach a promoted site that it cannot follow, because it
+// NewHomeAddresses returns where a learner may reach a promoted site that it cannot follow, because it
 // is fenced or read-only. It omits the members at other sites, which must not decide about tokens.
-func (fc *fence) newHomeAddresses() []string {
+func (fc *Fence) NewHomeAddresses() []string {
 	if fc.Cfg.Self.Role != command.RoleLearner || fc.ReadOnly == nil && fc.Facts.FencedOff() == nil {
 		return nil
 	}
