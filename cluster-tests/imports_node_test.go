@@ -36,6 +36,11 @@ var nodeImports = []rule{
 		"node/internal/asynclog", "node/internal/core", "node/internal/handover",
 	},
 		"it is a layer of a node, and may use only those below it"},
+	{"node/internal/replica", []string{
+		"command", "internal/util/flight", "internal/util/retry", "internal/util/wake", "node/internal/core",
+		"node/internal/storage",
+	},
+		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/coretest", []string{
 		"node/internal/core",
 	},
@@ -44,7 +49,8 @@ var nodeImports = []rule{
 		"command", "internal/peerproto", "internal/share", "internal/util/bytesutil", "internal/util/deadline",
 		"internal/util/flight", "internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/asynclog",
 		"node/internal/core", "node/internal/handover", "node/internal/ledger", "node/internal/linkmap",
-		"node/internal/pending", "node/internal/promoter", "node/internal/sessiontimer", "node/internal/storage",
+		"node/internal/pending", "node/internal/promoter", "node/internal/replica", "node/internal/sessiontimer",
+		"node/internal/storage",
 	},
 		"it only assembles, starts and stops the layers"},
 	{"readreplica", []string{"command", "internal/homeclock", "internal/util/deadline", "internal/util/retry", "internal/util/wake", "node"},

@@ -85,21 +85,21 @@ func (n *Node) Diverged() uint64 { return n.env.Facts.Diverged() }
 
 // Divergences returns how often this node's state has been found to differ from the leader's since
 // the node started.
-func (n *Node) Divergences() uint64 { return n.stack.verifier.divergences.Load() }
+func (n *Node) Divergences() uint64 { return n.stack.Verifier.Divergences.Load() }
 
 // VerifyHistory checks that the revisions of a non-voter are the cluster's, and not those of a
 // history that the voters have lost. It asks the leader only once after each start of this node or
 // of a voter, and does nothing while no leader is known. It returns command.ErrDiverged if the
 // histories differ, and command.ErrBehind if the leader no longer has this node's revision.
-func (n *Node) VerifyHistory(ctx context.Context) error { return n.stack.verifier.VerifyHistory(ctx) }
+func (n *Node) VerifyHistory(ctx context.Context) error { return n.stack.Verifier.VerifyHistory(ctx) }
 
 // BeforeAppend returns nil once this node may accept entries from the given leader. A learner first
 // makes sure that they do not overwrite writes that the voters have lost.
-func (n *Node) BeforeAppend(leader string) error { return n.stack.verifier.BeforeAppend(leader) }
+func (n *Node) BeforeAppend(leader string) error { return n.stack.Verifier.BeforeAppend(leader) }
 
 // MarkDiverged makes reads fail, and tells open streams to start over. The owner of a read-only node
 // calls it before it replaces the state with one that has a different history.
-func (n *Node) MarkDiverged() { n.stack.verifier.noteDivergence(max(n.parts.State.Revision(), 1)) }
+func (n *Node) MarkDiverged() { n.stack.Verifier.NoteDivergence(max(n.parts.State.Revision(), 1)) }
 
 // Paused reports whether replication to this node is paused. A voter or a spare is never paused,
 // because the cluster may need it at any time.
@@ -116,7 +116,7 @@ func (n *Node) Resume(ctx context.Context) error { return n.stack.Pauser.Resume(
 
 // Copy serves a peer's request for a state transfer, by writing the transfer to w.
 func (n *Node) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
-	return n.stack.transfers.Copy(ctx, from, req, w)
+	return n.stack.Transfers.Copy(ctx, from, req, w)
 }
 
 // OfferCopy tells a member to fetch the state that it lacks from this node, and returns when the
@@ -130,15 +130,15 @@ func (n *Node) Copy(ctx context.Context, from command.Hello, req []byte, w io.Wr
 // hours cannot fill the disk. If those entries are gone by the end, the member is offered a second
 // transfer, which is a small delta.
 func (n *Node) OfferCopy(ctx context.Context, to string) error {
-	return n.stack.transfers.OfferCopy(ctx, to)
+	return n.stack.Transfers.OfferCopy(ctx, to)
 }
 
 // CaughtUp records how this node caught up with the leader, for [Node.CatchUp] to return.
-func (n *Node) CaughtUp(c command.CatchUp) { n.stack.transfers.CaughtUp(c) }
+func (n *Node) CaughtUp(c command.CatchUp) { n.stack.Transfers.CaughtUp(c) }
 
 // CatchUp returns how this node last caught up with the leader: from the log or by a state
 // transfer. It returns the zero value if nothing has been recorded since the node started.
-func (n *Node) CatchUp() command.CatchUp { return n.stack.transfers.CatchUp() }
+func (n *Node) CatchUp() command.CatchUp { return n.stack.Transfers.CatchUp() }
 
 // Disk returns the health and the free space of this node's disk. It does not wait for the disk.
 func (n *Node) Disk() command.Disk { return n.stack.Disk.Disk() }

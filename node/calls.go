@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -102,11 +103,11 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		sites, revision, err := n.stack.reporter.leaderSites()
 		return core.EncodeResult(sitesAnswer{Sites: sites, Revision: revision}, err)
 	case core.MethodFetch:
-		return nil, n.stack.transfers.fetch(ctx, from.ID, string(req) == journalsCanWaitFlag)
+		return nil, n.stack.Transfers.Fetch(ctx, from.ID, string(req) == replica.JournalsCanWaitFlag)
 	case core.MethodOfferLineage:
-		return n.stack.verifier.answerOffer(from.ID, req)
+		return n.stack.Verifier.AnswerOffer(from.ID, req)
 	case core.MethodLineage:
-		return n.stack.verifier.answerLineage(req)
+		return n.stack.Verifier.AnswerLineage(req)
 	case core.MethodDecided:
 		return n.stack.writes.answerDecided(ctx, req)
 	case core.MethodRenew:

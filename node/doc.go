@@ -33,7 +33,7 @@
 //	              verifier         compares the members' state with the leader's
 //	              repairer         replaces corrupt or diverged state
 //	              pauser           pauses replication to a learner
-//	transfer*     stateTransfer    sends and receives state transfers
+//	transfer*     StateTransfer    sends and receives state transfers
 //	              shortcuts        chooses a state transfer where it is cheaper than the log
 //	history_*     compactor        drops old history
 //	disk*         DiskMonitor      reacts to a slow, full, hanging or failed disk

@@ -1,9 +1,12 @@
 package node
 
 import (
+	"context"
+
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -61,4 +64,15 @@ func Now(c Clock) Instant {
 // Replay applies to the state machine the log entries whose index satisfies after < index <= to.
 func Replay(log raft.LogStore, machine raft.BatchingFSM, after, to uint64) error {
 	return storage.Replay(log, machine, after, to)
+}
+
+// LinkFailed reports whether a request to a member has failed because there was no connection, or the connection
+// broke.
+func LinkFailed(err error) bool {
+	return replica.LinkFailed(err)
+}
+
+// FetchState updates a state, which belongs to no running node, with a state transfer from the member at addr.
+func FetchState(ctx context.Context, cfg core.Config, state core.TransferState, t core.Transport, addr string) error {
+	return replica.FetchState(ctx, cfg, state, t, addr)
 }

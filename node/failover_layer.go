@@ -19,7 +19,7 @@ func (l *failoverLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.requestLayer.Assemble(e, p, up)
 	l.watchdog = watchdog{
 		Env: e, state: p.State, transport: p.Transport, group: l.Group, raftLog: l.Raft.RaftLog, cluster: &l.Cluster,
-		reports: &l.Reports, transfers: &l.transfers, disk: &l.Disk, availability: &l.Availability,
+		reports: &l.Reports, transfers: &l.Transfers, disk: &l.Disk, availability: &l.Availability,
 		handover: &l.Handover, stalls: map[string]*stall{}, yielded: map[string]time.Time{},
 	}
 	l.detector = failureDetector{

@@ -55,7 +55,7 @@ type linkWatcher struct {
 // linkWatch is the state of linkWatcher.run. Only that goroutine uses it.
 type linkWatch struct {
 	probeUntil   time.Time               // a non-voter sends probes until this time
-	nextConnect  time.Time               // the earliest time for another connectToVoters
+	nextConnect  time.Time               // the earliest time for another ConnectToVoters
 	nextTransfer time.Time               // the earliest time for another transfer
 	transfers    map[string]linkTransfer // by the ID of the voter that was unreachable
 	// failedLeaders records, for each pair of a leader and a voter, when the leader's large
@@ -222,7 +222,7 @@ func (lw *linkWatcher) updateRoundTrip(w *linkWatch) {
 	}
 }
 
-// connectToVoters connects to all voters in the background. Any of them may be about to become the
+// ConnectToVoters connects to all voters in the background. Any of them may be about to become the
 // leader, and connecting only then would cost several more round trips.
 func (lw *linkWatcher) connectToVoters(voters []string) {
 	for _, id := range voters {

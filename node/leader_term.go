@@ -22,7 +22,7 @@ type leaderLoop struct {
 	timers    *sessiontimer.Timers
 	cluster   *core.ClusterView
 	reports   *core.Reports
-	verifier  interface{ trustOwnState() }
+	verifier  interface{ TrustOwnState() }
 	reads     interface{ dropProof() }
 	expirer   interface{ unrecordedTime() time.Duration }
 	raft      interface {
@@ -104,7 +104,7 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 	_, ld.transfersBefore = ld.handover.Transfers()
 	ld.transport.SetLeading(true)
 	ld.reports.Clear() // a late report from an earlier term would make a live member look dead
-	ld.verifier.trustOwnState()
+	ld.verifier.TrustOwnState()
 	entry := command.Append(command.NewEntry(0), &command.Term{})
 	unrecorded := ld.expirer.unrecordedTime()
 	stamp, wall := ld.cluster.Stamp()

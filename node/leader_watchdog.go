@@ -65,7 +65,7 @@ type watchdog struct {
 	cluster   *core.ClusterView
 	reports   *core.Reports
 	transfers interface {
-		fetchMissing(ctx context.Context, from string) error
+		FetchMissing(ctx context.Context, from string) error
 	}
 	disk         interface{ Disk() command.Disk }
 	availability interface {
@@ -378,7 +378,7 @@ func (wd *watchdog) answerRestart(ctx context.Context, from string) error {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	defer context.AfterFunc(wd.Ctx, end)()
-	if err := wd.transfers.fetchMissing(ctx, from); err != nil {
+	if err := wd.transfers.FetchMissing(ctx, from); err != nil {
 		return fmt.Errorf("state transfer before the restart: %w", err)
 	}
 	wd.Restart("replication from the leader was stalled")

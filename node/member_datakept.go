@@ -58,7 +58,7 @@ func (pe *peers) answerPing(ctx context.Context, from command.Hello, q core.Inqu
 	}
 	if q.Without != "" {
 		// The caller may go on to fetch this node's state, or to compare its own with it.
-		kept := pe.majorityHasData(ctx, q.Without) && pe.verifier.sharesHistory(ctx)
+		kept := pe.majorityHasData(ctx, q.Without) && pe.verifier.SharesHistory(ctx)
 		p.Kept = &kept
 	}
 	return p

@@ -26,8 +26,8 @@ type peers struct {
 	cluster   *core.ClusterView
 	reports   *core.Reports
 	verifier  interface {
-		voterStarted()
-		sharesHistory(ctx context.Context) bool
+		VoterStarted()
+		SharesHistory(ctx context.Context) bool
 	}
 	watchdog interface {
 		Prune(gone func(id string) bool)
@@ -196,7 +196,7 @@ func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 // configuration may be a voter.
 func (pe *peers) noteStart(peer command.Hello) {
 	if s, known := pe.cluster.Server(peer.ID); !known || s.Suffrage == raft.Voter {
-		pe.verifier.voterStarted()
+		pe.verifier.VoterStarted()
 	}
 	pe.Facts.Incarnations.Store(peer.ID, peer.Incarnation)
 }

@@ -27,7 +27,7 @@ func (l *membershipLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks)
 	}
 	l.peers = peers{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
-		reports: &l.Reports, verifier: &l.verifier, pauser: &l.Pauser, watchdog: &l.watchdog, fence: &l.Fence,
+		reports: &l.Reports, verifier: &l.Verifier, pauser: &l.Pauser, watchdog: &l.watchdog, fence: &l.Fence,
 		disk: &l.Disk, witnesses: &l.witnesses,
 	}
 	l.joiner = joiner{
@@ -45,7 +45,7 @@ func (l *membershipLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks)
 	}
 	l.promotion = promotion{
 		Env: e, state: p.State, logStore: p.Log, stable: p.Stable, identity: p.Identity, transport: p.Transport,
-		cluster: &l.Cluster, guard: &l.Guard, pauser: &l.Pauser, transfers: &l.transfers, handover: &l.Handover,
+		cluster: &l.Cluster, guard: &l.Guard, pauser: &l.Pauser, transfers: &l.Transfers, handover: &l.Handover,
 		localLog: &l.LocalLog, fence: &l.Fence,
 	}
 }

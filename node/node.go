@@ -30,7 +30,7 @@ func assemble(cfg core.Config, p core.Parts) *Node {
 // cluster, and leads if it is elected.
 func (n *Node) Start() {
 	n.stack.Raft.ObserveLeader(n.leaderChanged)
-	n.stack.Raft.RaftLog.SetHooks(n.stack.Raft.MayWriteLater, n.stack.shortcuts.withholdEntry)
+	n.stack.Raft.RaftLog.SetHooks(n.stack.Raft.MayWriteLater, n.stack.Shortcuts.WithholdEntry)
 	close(n.started)
 	if n.env.ReadOnly != nil {
 		n.env.Spawn(n.stack.Disk.Run) // it finds the leader, to which writes are forwarded
@@ -43,8 +43,8 @@ func (n *Node) Start() {
 		n.stack.joiner.identityLoop,
 		n.stack.joiner.run,
 		n.stack.peers.run,
-		n.stack.verifier.connectToVoters,
-		n.stack.verifier.offerLineages,
+		n.stack.Verifier.ConnectToVoters,
+		n.stack.Verifier.OfferLineages,
 		n.stack.peers.pruneLoop,
 		n.stack.Disk.Run,
 		n.stack.Disk.AwaitDiskFailure,
@@ -56,9 +56,9 @@ func (n *Node) Start() {
 		n.stack.LogKeeper.TrimLoop,
 		n.stack.reporter.warnLoop,
 		n.stack.events.run,
-		n.stack.repairer.run,
-		func() { n.stack.transfers.backfillLoop(n.stack.Availability.Results) },
-		func() { n.stack.transfers.releaseLoop(n.stack.Availability.Results) },
+		n.stack.Repairer.Run,
+		func() { n.stack.Transfers.BackfillLoop(n.stack.Availability.Results) },
+		func() { n.stack.Transfers.ReleaseLoop(n.stack.Availability.Results) },
 		n.stack.Fence.Run,
 		n.stack.rollbacks.watchRivals,
 		n.stack.rollbacks.serveLocks,

@@ -15,7 +15,7 @@ func (rd *reader) Await(ctx context.Context, p ReadIndex) error {
 	if err := rd.awaitIndex(ctx, p); err != nil {
 		return err
 	}
-	return rd.verifier.checkWithLeader(ctx, p.Leader)
+	return rd.verifier.CheckWithLeader(ctx, p.Leader)
 }
 
 // indexWait represents a request that is waiting for an index on a follower. Many requests wait for

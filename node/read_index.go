@@ -45,7 +45,7 @@ type reader struct {
 	}
 	cluster  *core.ClusterView
 	verifier interface {
-		checkWithLeader(ctx context.Context, leader string) error
+		CheckWithLeader(ctx context.Context, leader string) error
 	}
 	fence interface {
 		MarkAhead(why string) error

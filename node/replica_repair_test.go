@@ -545,8 +545,8 @@ func TestMaxData_RejectsOnlyNewPuts(t *testing.T) {
 	})
 }
 
-// setAside moves the stopped member's state file away, as is done with a corrupt file.
-func (m *member) setAside() {
+// SetAside moves the stopped member's state file away, as is done with a corrupt file.
+func (m *member) SetAside() {
 	m.t.Helper()
 	d, err := datadir.Open(m.dir, m.id, nil)
 	if err == nil {
@@ -580,7 +580,7 @@ func TestNew_RecoversLostStateFromTransferAndLog(t *testing.T) {
 		c.awaitInSync()
 		before := f.n.Load().Status()
 		f.stop()
-		f.setAside()
+		f.SetAside()
 		f.start()
 		if s := f.n.Load().Status(); s.Revision < before.Revision || s.Ready && s.Cluster.ID == "" {
 			t.Errorf("it takes part with %+v, before it had revision %d", s, before.Revision)
@@ -603,7 +603,7 @@ func TestNew_RebuildsLostStateFromCompleteLog(t *testing.T) {
 		}
 		before := m.n.Load().Status()
 		m.stop()
-		m.setAside()
+		m.SetAside()
 		m.start()
 		c.leader()
 		if s := m.n.Load().Status(); s.Revision != before.Revision || s.Lineage != before.Lineage {
@@ -633,7 +633,7 @@ func TestNew_RejectsLogThatEndsBeforeCommitMarker(t *testing.T) {
 				if lost == "the end of the log" {
 					rollBack()
 				} else {
-					f.setAside()
+					f.SetAside()
 				}
 				d, err := datadir.Open(f.dir, f.id, nil)
 				if err != nil {

@@ -4,11 +4,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
+	"github.com/holdfast-db/holdfast/node/internal/replica"
 )
 
 // requestLayer holds the components of this package, and those of all layers below it.
 type requestLayer struct {
-	replicaLayer
+	replica.Layer
 	reads      reader      // confirms leadership, and waits for the read index
 	authorizer authorizer  // applies site policies and ACLs to forwarded requests
 	tasks      taskLeases  // assigns background tasks to nodes
@@ -21,10 +22,10 @@ type requestLayer struct {
 
 // Assemble builds the components and connects them.
 func (l *requestLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
-	l.replicaLayer.Assemble(e, p, up)
+	l.Layer.Assemble(e, p, up)
 	l.reads = reader{
 		Env: e, state: p.State, fsm: p.FSM, identity: p.Identity, transport: p.Transport, cluster: &l.Cluster,
-		verifier: &l.verifier, fence: &l.Fence, router: &l.Router,
+		verifier: &l.Verifier, fence: &l.Fence, router: &l.Router,
 	}
 	l.authorizer = authorizer{Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, guard: &l.Guard, tasks: &l.tasks, router: &l.Router}
 	l.tasks = taskLeases{Env: e, state: p.State, cluster: &l.Cluster, authorizer: &l.authorizer, router: &l.Router}

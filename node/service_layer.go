@@ -33,7 +33,7 @@ func (l *serviceLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.acks = journalAcks{Env: e, router: &l.Router, tracker: &l.Journals, writes: &l.writes, rollbacks: &l.rollbacks}
 	l.leadership = leaderLoop{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
-		reports: &l.Reports, verifier: &l.verifier, reads: &l.reads, raft: &l.Raft, handover: &l.Handover,
+		reports: &l.Reports, verifier: &l.Verifier, reads: &l.reads, raft: &l.Raft, handover: &l.Handover,
 		timers: l.sessions.timers, expirer: &l.expirer, pilots: &l.pilots,
 	}
 }

@@ -194,7 +194,7 @@ func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
 		return err
 	}
 	if page.First > holds+1 || page.Last < holds+1 && p.Index > holds {
-		if err := pm.transfers.repairFrom(ctx, p.SourceAddr, false); err != nil {
+		if err := pm.transfers.RepairFrom(ctx, p.SourceAddr, false); err != nil {
 			return err
 		}
 		if err := pm.localLog.DropStaleLog(); err != nil {

@@ -63,7 +63,7 @@ type promotion struct {
 	guard     interface{ StateError() error }
 	pauser    interface{ Paused() bool }
 	transfers interface {
-		repairFrom(ctx context.Context, addr string, full bool) error
+		RepairFrom(ctx context.Context, addr string, full bool) error
 	}
 	handover interface{ Unfit() error }
 	localLog interface {

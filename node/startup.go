@@ -40,16 +40,16 @@ func New(ctx context.Context, cfg core.Config, parts core.Parts) (*Node, error) 
 		return nil, err
 	}
 	n := assemble(cfg, parts)
-	if err := n.stack.recovery.reconcileLog(ctx); errors.Is(err, command.ErrWentBack) {
+	if err := n.stack.Recovery.ReconcileLog(ctx); errors.Is(err, command.ErrWentBack) {
 		n.stack.Fence.MarkOutdated(storage.OutdatedBy(err))
 		return nil, &core.Restart{Reason: "this node must rejoin the cluster as a new member", Err: err}
 	} else if err != nil {
 		return nil, err
 	}
-	if err := n.stack.transfers.startupDelta(ctx); err != nil {
+	if err := n.stack.Transfers.StartupDelta(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.stack.recovery.replay(ctx); err != nil {
+	if err := n.stack.Recovery.Replay(ctx); err != nil {
 		return nil, err
 	}
 	if err := n.stack.promotion.enterEpoch(ctx); err != nil {

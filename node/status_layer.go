@@ -19,7 +19,7 @@ func (l *statusLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 		availability: &l.Availability, gate: &l.gate, rollbacks: &l.rollbacks,
 	}
 	l.prober = prober{
-		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, disk: &l.Disk, verifier: &l.verifier,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, disk: &l.Disk, verifier: &l.Verifier,
 		reads: &l.reads, availability: &l.Availability, rollbacks: &l.rollbacks, fence: &l.Fence,
 	}
 	l.tokens = tokenChecker{

@@ -22,8 +22,8 @@ type prober struct {
 	cluster   *core.ClusterView
 	disk      interface{ Disk() command.Disk }
 	verifier  interface {
-		recordReport(id string, r core.Report, applied uint64) core.Comparison
-		applyComparison(r core.Report, v core.Comparison) error
+		RecordReport(id string, r core.Report, applied uint64) core.Comparison
+		ApplyComparison(r core.Report, v core.Comparison) error
 	}
 	reads interface {
 		answerIndex(ctx context.Context, from string, lease bool) ([]byte, error)
@@ -57,7 +57,7 @@ func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool
 	}
 	p, rest, err := pb.send(ctx, report)
 	if err == nil && len(rest) > 0 {
-		err = pb.verifier.applyComparison(report, core.Comparison(rest[0]))
+		err = pb.verifier.ApplyComparison(report, core.Comparison(rest[0]))
 		leaderSays = string(rest[1:])
 	}
 	if err == nil && leaderSays == "" {
@@ -128,7 +128,7 @@ func (pb *prober) answerProbe(ctx context.Context, from string, r core.Report) (
 		return nil, err
 	}
 	applied, _ := pb.state.Applied()
-	result := pb.verifier.recordReport(from, r, applied)
+	result := pb.verifier.RecordReport(from, r, applied)
 	point, err := pb.reads.answerIndex(ctx, from, true)
 	return append(append(point, byte(result)), pb.availability.StallReason()...), err
 }

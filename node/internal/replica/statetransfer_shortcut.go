@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"context"
@@ -42,9 +42,9 @@ type entryRange struct {
 	until    time.Time // when the shortcut expires
 }
 
-// shortcuts runs on the leader, and selects the ranges of the log for which a state transfer is
+// Shortcuts runs on the leader, and selects the ranges of the log for which a state transfer is
 // cheaper than the entries.
-type shortcuts struct {
+type Shortcuts struct {
 	*core.Env
 	state     core.TransferState
 	logs      core.Logs
@@ -73,13 +73,13 @@ type backlogCheck struct {
 }
 
 // covers reports whether an entry is within a current shortcut.
-func (sc *shortcuts) covers(index uint64) bool {
+func (sc *Shortcuts) covers(index uint64) bool {
 	e := sc.all.Load()
 	return e != nil && e.from <= index && index <= e.to && time.Now().Before(e.until)
 }
 
 // set records the range that a member may skip. The zero value removes the member's shortcut.
-func (sc *shortcuts) set(id string, e entryRange) {
+func (sc *Shortcuts) set(id string, e entryRange) {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	if e.to > 0 && time.Since(sc.failed) >= shortcutCooldown {
@@ -95,7 +95,7 @@ func (sc *shortcuts) set(id string, e entryRange) {
 
 // fail is called when a state transfer has failed. It removes all shortcuts and starts the
 // cooldown, because a shortcut also forces transfers on other members that need the same entries.
-func (sc *shortcuts) fail() {
+func (sc *Shortcuts) fail() {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	if len(sc.byID) > 0 {
@@ -105,7 +105,7 @@ func (sc *shortcuts) fail() {
 }
 
 // updateRange removes expired shortcuts and recomputes sc.all. The caller must hold mu.
-func (sc *shortcuts) updateRange() {
+func (sc *Shortcuts) updateRange() {
 	var all *entryRange
 	for id, e := range sc.byID {
 		switch {
@@ -123,9 +123,9 @@ func (sc *shortcuts) updateRange() {
 	sc.all.Store(all)
 }
 
-// withholdEntry reports whether the log should tell Raft that an entry has been deleted. Only a
+// WithholdEntry reports whether the log should tell Raft that an entry has been deleted. Only a
 // leader withholds entries, and only applied ones, which Raft reads solely to replicate them.
-func (sc *shortcuts) withholdEntry(index uint64) bool {
+func (sc *Shortcuts) WithholdEntry(index uint64) bool {
 	if index == 1 && sc.transferFirst() {
 		return true
 	}
@@ -135,7 +135,7 @@ func (sc *shortcuts) withholdEntry(index uint64) bool {
 // seekShortcut sets or removes the shortcut for a member, based on its report. The member's state
 // must match this leader's at the reported revision, unless that revision is compacted, or the member's
 // disk is so full that only a full state transfer can rescue it.
-func (sc *shortcuts) seekShortcut(id string, r core.Report) {
+func (sc *Shortcuts) seekShortcut(id string, r core.Report) {
 	e, err := sc.shortcut(id, r)
 	if err != nil {
 		sc.Log.Debug("cannot estimate how far a member is behind", "member", id, "error", err)
@@ -143,7 +143,7 @@ func (sc *shortcuts) seekShortcut(id string, r core.Report) {
 	sc.set(id, e)
 }
 
-func (sc *shortcuts) shortcut(id string, r core.Report) (entryRange, error) {
+func (sc *Shortcuts) shortcut(id string, r core.Report) (entryRange, error) {
 	// A state transfer frees space on the member's disk only if it is a full transfer without
 	// obsolete records. So the member must be too far behind for a delta, and compaction on this
 	// node must have finished.
@@ -187,7 +187,7 @@ func (sc *shortcuts) shortcut(id string, r core.Report) (entryRange, error) {
 
 // defersBacklog reports whether a state transfer would give a learner the current values first.
 // missing is the size of the log entries that it lacks.
-func (sc *shortcuts) defersBacklog(id string, r core.Report, missing uint64) bool {
+func (sc *Shortcuts) defersBacklog(id string, r core.Report, missing uint64) bool {
 	if m, _ := sc.cluster.Member(id); m.Level < command.LevelFleets {
 		return false // the learner would not ask for that
 	}
@@ -217,7 +217,7 @@ const (
 // transferFirst reports whether this node is the leader and should start an empty learner with a
 // state transfer. From the log, the learner would have to replay all of history before it could
 // serve the current state.
-func (sc *shortcuts) transferFirst() bool {
+func (sc *Shortcuts) transferFirst() bool {
 	if !sc.cluster.IsLeader() || sc.cluster.AppliedIndex() == 0 || !sc.state.Backfilled() {
 		return false // Raft may need the entry in order to apply it
 	}

@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 //
 // A learner must not wait for another member before it serves, because its site may be cut off. It
 // gets an error with the given cause instead, and can then use NewReadOnly.
-func (tr *stateTransfer) repairAtStart(ctx context.Context, cause error, repaired func() bool) error {
+func (tr *StateTransfer) repairAtStart(ctx context.Context, cause error, repaired func() bool) error {
 	if tr.Cfg.Self.Role == command.RoleLearner && tr.identity.Promotion() == nil {
 		return cause
 	}
@@ -27,7 +27,7 @@ func (tr *stateTransfer) repairAtStart(ctx context.Context, cause error, repaire
 		var problem error = errors.New("no --join address is given")
 		repairFailed := false
 		for _, addr := range tr.Cfg.OtherAddresses() {
-			problem = tr.repairFrom(ctx, addr, full)
+			problem = tr.RepairFrom(ctx, addr, full)
 			repairFailed = repairFailed || tr.repairFailed(problem)
 			if problem != nil {
 				continue
@@ -48,9 +48,9 @@ func (tr *stateTransfer) repairAtStart(ctx context.Context, cause error, repaire
 	}
 }
 
-// repairFrom fetches the data that this node lacks, or all data if full is set, from the node at
+// RepairFrom fetches the data that this node lacks, or all data if full is set, from the node at
 // addr, and installs it. Raft must not be running.
-func (tr *stateTransfer) repairFrom(ctx context.Context, addr string, full bool) error {
+func (tr *StateTransfer) RepairFrom(ctx context.Context, addr string, full bool) error {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	c, err := tr.receive(ctx, full, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
@@ -62,17 +62,17 @@ func (tr *stateTransfer) repairFrom(ctx context.Context, addr string, full bool)
 	return err
 }
 
-// startupDeltaWait is how long startupDelta waits for a member to start sending, and
+// startupDeltaWait is how long StartupDelta waits for a member to start sending, and
 // startupDeltaLimit is its total timeout.
 const (
 	startupDeltaWait  = 50 * time.Millisecond
 	startupDeltaLimit = time.Second
 )
 
-// startupDelta catches up a node that is far behind by fetching a delta from another member (step 3
+// StartupDelta catches up a node that is far behind by fetching a delta from another member (step 3
 // of New). That is much faster than applying the log, because no command has to be evaluated again.
 // If no delta arrives, the node catches up from the log as usual.
-func (tr *stateTransfer) startupDelta(ctx context.Context) error {
+func (tr *StateTransfer) StartupDelta(ctx context.Context) error {
 	req := tr.state.DeltaRequest()
 	if req == nil || tr.pauser.Paused() || tr.identity.Promotion() != nil {
 		return nil
@@ -110,7 +110,7 @@ func FetchState(ctx context.Context, cfg core.Config, state core.TransferState, 
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	tr := &stateTransfer{Env: core.NewEnv(cfg), state: state, transport: t}
+	tr := &StateTransfer{Env: core.NewEnv(cfg), state: state, transport: t}
 	defer tr.Cancel()
-	return tr.repairFrom(ctx, addr, false)
+	return tr.RepairFrom(ctx, addr, false)
 }

@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"context"
@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// setAside saves the changes since a divergence, once. After a rollback of the voters' disks, the state
+// SetAside saves the changes since a divergence, once. After a rollback of the voters' disks, the state
 // may be the only copy of acknowledged writes, so the caller must not replace it after an error.
-func (vf *verifier) setAside(ctx context.Context, d *core.Divergence) error {
+func (vf *Verifier) SetAside(ctx context.Context, d *core.Divergence) error {
 	if vf.Cfg.SetAside == nil || d.Saved.Load() {
 		return nil
 	}
@@ -28,10 +28,10 @@ func (vf *verifier) setAside(ctx context.Context, d *core.Divergence) error {
 	return nil
 }
 
-// setAsideIfDiverged calls setAside if the state differs from a member's. The leader may offer a state
-// transfer before any probe has compared the two. Voters check each other's disks in [Node.Check].
+// setAsideIfDiverged calls SetAside if the state differs from a member's. The leader may offer a state
+// transfer before any probe has compared the two. Voters check each other's disks in node.Node.Check.
 // If mayLag is set, being ahead of the member does not in itself count as a difference.
-func (vf *verifier) setAsideIfDiverged(ctx context.Context, member string, mayLag bool) error {
+func (vf *Verifier) setAsideIfDiverged(ctx context.Context, member string, mayLag bool) error {
 	if d := vf.currentDivergence(); vf.Cfg.SetAside == nil || d != nil && d.Saved.Load() || d == nil && vf.cluster.Votes() {
 		return nil
 	}
@@ -55,7 +55,7 @@ func (vf *verifier) setAsideIfDiverged(ctx context.Context, member string, mayLa
 		return nil
 	}
 	if err == nil {
-		err = vf.setAside(ctx, d)
+		err = vf.SetAside(ctx, d)
 	}
 	if err == nil {
 		vf.savedLineage.Store(lineage)
@@ -64,7 +64,7 @@ func (vf *verifier) setAsideIfDiverged(ctx context.Context, member string, mayLa
 }
 
 // differsFrom reports whether a state with this revision and time is known not to be in a member's history.
-func (vf *verifier) differsFrom(ctx context.Context, member string, mayLag bool, revision uint64, wall time.Time) (bool, error) {
+func (vf *Verifier) differsFrom(ctx context.Context, member string, mayLag bool, revision uint64, wall time.Time) (bool, error) {
 	switch c, err := vf.compareAt(ctx, member, revision); {
 	case err != nil, c == core.Equal:
 		return false, err

@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"context"
@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// recovery brings the log and the state into agreement before Raft starts.
-type recovery struct {
+// Recovery brings the log and the state into agreement before Raft starts.
+type Recovery struct {
 	*core.Env
 	state     core.StateReader
 	logs      core.Logs
@@ -25,8 +25,8 @@ type recovery struct {
 	}
 }
 
-// reconcileLog makes the log and the state consistent (steps 1 and 2 of New).
-func (rc *recovery) reconcileLog(ctx context.Context) error {
+// ReconcileLog makes the log and the state consistent (steps 1 and 2 of New).
+func (rc *Recovery) ReconcileLog(ctx context.Context) error {
 	first, last, err := rc.logs.Bounds()
 	if err != nil {
 		return fmt.Errorf("read the log's bounds: %w", err)
@@ -54,8 +54,8 @@ func (rc *recovery) reconcileLog(ctx context.Context) error {
 	return rc.localLog.DropStaleLog()
 }
 
-// replay applies the node's own log up to the commit marker (step 4 of New).
-func (rc *recovery) replay(ctx context.Context) error {
+// Replay applies the node's own log up to the commit marker (step 4 of New).
+func (rc *Recovery) Replay(ctx context.Context) error {
 	marker, _ := rc.state.Marker()
 	applied, err := rc.localLog.LastHeldIndex()
 	if err != nil {

@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"testing"
@@ -10,7 +10,7 @@ import (
 // So a shortcut must end when its member stops reporting, and when a transfer to any member fails.
 func TestShortcuts_EndWithoutReportsOrAfterFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s shortcuts
+		var s Shortcuts
 		set := func(id string, from, to uint64) { s.set(id, entryRange{from, to, time.Now().Add(shortcutTTL)}) }
 		covers := func(why string, want bool, all ...uint64) {
 			t.Helper()

@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"errors"
@@ -27,7 +27,7 @@ func (l logFrom) Bounds() (first, last uint64, err error) { return l.first, 100,
 
 func TestSwapState_RejectsGapBetweenTransferAndLog(t *testing.T) {
 	for first, want := range map[uint64]error{51: errSwapped, 52: command.ErrNotReady} {
-		tr := stateTransfer{
+		tr := StateTransfer{
 			state: stagedState{}, logs: logFrom{first: first},
 			guard: &storage.StateGuard{}, logKeeper: &storage.LogKeeper{},
 		}

@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"context"
@@ -19,8 +19,8 @@ const (
 	rangeTries = 3
 )
 
-// repairer replaces corrupt or diverged state with that of another member.
-type repairer struct {
+// Repairer replaces corrupt or diverged state with that of another member.
+type Repairer struct {
 	*core.Env
 	state     core.StateReader
 	identity  core.Identity
@@ -34,11 +34,11 @@ type repairer struct {
 		currentDivergence() *core.Divergence
 		findFirst(ctx context.Context, d *core.Divergence, leader string) error
 		outvoted() bool
-		setAside(ctx context.Context, d *core.Divergence) error
+		SetAside(ctx context.Context, d *core.Divergence) error
 	}
 	transfers interface {
 		replaceState(ctx context.Context, from string) error
-		fetchMissing(ctx context.Context, from string) error
+		FetchMissing(ctx context.Context, from string) error
 		repairFailed(err error) bool
 	}
 
@@ -46,9 +46,9 @@ type repairer struct {
 	refusals     int             // refused attempts of the current repair; used only by run
 }
 
-// run repairs the state whenever it is found to be corrupt or to differ from the leader's. It
+// Run repairs the state whenever it is found to be corrupt or to differ from the leader's. It
 // returns when the node stops.
-func (rp *repairer) run() {
+func (rp *Repairer) Run() {
 	for { // the first pass repairs corruption that was found before Start
 		backoff := retry.Backoff{Min: repairRetryDelay, Max: repairMaxRetryDelay}
 		for rp.refusals = 0; ; {
@@ -75,7 +75,7 @@ func (rp *repairer) run() {
 
 // recordDivergence stores whether the state is known to differ from the leader's, so that a node
 // that restarts without a leader does not serve it.
-func (rp *repairer) recordDivergence() {
+func (rp *Repairer) recordDivergence() {
 	var revision uint64
 	if d := rp.verifier.currentDivergence(); d != nil {
 		revision = d.First.Load()
@@ -89,7 +89,7 @@ func (rp *repairer) recordDivergence() {
 }
 
 // repair makes one attempt at whichever repair is needed.
-func (rp *repairer) repair(ctx context.Context) error {
+func (rp *Repairer) repair(ctx context.Context) error {
 	switch d := rp.verifier.currentDivergence(); {
 	case d != nil:
 		return rp.repairDivergence(ctx, d)
@@ -104,7 +104,7 @@ func (rp *repairer) repair(ctx context.Context) error {
 
 // repairDivergence replaces this node's state with the leader's, once a majority of the voters
 // agrees with the leader. If this node is the leader, it transfers leadership instead.
-func (rp *repairer) repairDivergence(ctx context.Context, d *core.Divergence) error {
+func (rp *Repairer) repairDivergence(ctx context.Context, d *core.Divergence) error {
 	if rp.cluster.IsLeader() {
 		err := rp.handover.YieldLeadership(ctx)
 		if err == nil && rp.cluster.IsLeader() {
@@ -118,7 +118,7 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *core.Divergence) er
 	}
 	if !d.Located {
 		if err := rp.verifier.findFirst(ctx, d, leader); err != nil {
-			if !errors.Is(err, command.ErrDamaged) { // setAside would miss the earlier changes
+			if !errors.Is(err, command.ErrDamaged) { // SetAside would miss the earlier changes
 				return fmt.Errorf("find the revision at which the replica diverged: %w", err)
 			}
 			rp.Log.Warn("cannot find the revision at which the replica diverged", "error", err)
@@ -131,7 +131,7 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *core.Divergence) er
 	if !d.Settled.Load() {
 		return nil // the next probe brings a new comparison
 	}
-	if err := rp.verifier.setAside(ctx, d); err != nil {
+	if err := rp.verifier.SetAside(ctx, d); err != nil {
 		return err
 	}
 	rp.Log.Warn("replacing the diverged replica with the leader's", "from-revision", d.First.Load(), "leader", leader)
@@ -145,14 +145,14 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *core.Divergence) er
 // repairCorruption fetches the corrupt ranges from other members. It replaces the whole state
 // instead if a member responded but none of the reachable members had the ranges, or if the members
 // keep refusing. Every attempt asks for the ranges first, because another member may be reachable now.
-func (rp *repairer) repairCorruption(ctx context.Context) error {
+func (rp *Repairer) repairCorruption(ctx context.Context) error {
 	var problem error = errors.New("there is no other member")
 	full, refused := false, false
 	for from := range retry.Candidates(rp.cluster.Sources) {
 		if full && !rp.transport.Link(from).Connected {
 			continue // do not wait for a site that is cut off
 		}
-		problem = rp.transfers.fetchMissing(ctx, from)
+		problem = rp.transfers.FetchMissing(ctx, from)
 		if problem == nil && len(rp.state.Damaged()) == 0 {
 			return nil
 		}

@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"cmp"
@@ -24,8 +24,8 @@ import (
 // majority of the voters agrees with the leader. A leader that differs from a majority transfers
 // leadership, and is then checked like any other member.
 
-// verifier compares the state of the members with the leader's.
-type verifier struct {
+// Verifier compares the state of the members with the leader's.
+type Verifier struct {
 	*core.Env
 	state     core.StateReader
 	transport core.MonitoredCaller
@@ -39,10 +39,10 @@ type verifier struct {
 	// repairNeeded has room for one request to the repairer.
 	repairNeeded chan struct{}
 
-	divergences atomic.Uint64 // see Node.Divergences
+	Divergences atomic.Uint64 // see Node.Divergences
 	// voterStarts is 1 plus the number of times that this node has seen a voter start. verifiedAt
 	// is the value of voterStarts when this node's state last matched the leader's. If the two
-	// differ, checkWithLeader must compare the states again.
+	// differ, CheckWithLeader must compare the states again.
 	voterStarts, verifiedAt atomic.Uint64
 	// savedLineage is the lineage of the state that setAsideIfDiverged has last saved.
 	savedLineage atomic.Value
@@ -50,12 +50,12 @@ type verifier struct {
 	saving       wake.Mutex // held while Config.SetAside runs
 }
 
-// checkWithLeader verifies that a non-voter's state matches the leader's before the node serves
+// CheckWithLeader verifies that a non-voter's state matches the leader's before the node serves
 // current data. The voters' disks may have been rolled back while they were down, and the voters
 // may since have advanced past this node. Replication could then continue on top of a different
 // state. One comparison is therefore needed after each start of a voter or of this node. Voters
-// skip it, because they check each other's disks in [Node.Check].
-func (vf *verifier) checkWithLeader(ctx context.Context, leader string) error {
+// skip it, because they check each other's disks in node.Node.Check.
+func (vf *Verifier) CheckWithLeader(ctx context.Context, leader string) error {
 	starts := vf.voterStarts.Load()
 	err := vf.compareOnce(ctx, leader)
 	if err == errNotComparable { // this node has caught up, so waiting would not help
@@ -68,8 +68,8 @@ func (vf *verifier) checkWithLeader(ctx context.Context, leader string) error {
 // errNotComparable means that the leader's history does not include this node's revision.
 var errNotComparable = command.ErrBehind.With("it must catch up before its replica can be compared with the leader's")
 
-// VerifyHistory implements [Node.VerifyHistory].
-func (vf *verifier) VerifyHistory(ctx context.Context) error {
+// VerifyHistory implements node.Node.VerifyHistory.
+func (vf *Verifier) VerifyHistory(ctx context.Context) error {
 	if leader := vf.cluster.LeaderID(); leader != "" {
 		return vf.compareOnce(ctx, leader)
 	}
@@ -78,7 +78,7 @@ func (vf *verifier) VerifyHistory(ctx context.Context) error {
 
 // compareOnce compares this node's lineage with the leader's, unless that has been done since the
 // last start of a voter.
-func (vf *verifier) compareOnce(ctx context.Context, leader string) error {
+func (vf *Verifier) compareOnce(ctx context.Context, leader string) error {
 	starts := vf.voterStarts.Load()
 	if vf.verifiedAt.Load() == starts || leader == vf.ID {
 		return nil
@@ -112,9 +112,9 @@ func (vf *verifier) compareOnce(ctx context.Context, leader string) error {
 	}
 }
 
-// recordReport runs on the leader. It stores a member's report, and returns how the member's state
+// RecordReport runs on the leader. It stores a member's report, and returns how the member's state
 // compares with the leader's.
-func (vf *verifier) recordReport(id string, r core.Report, applied uint64) core.Comparison {
+func (vf *Verifier) RecordReport(id string, r core.Report, applied uint64) core.Comparison {
 	v := vf.compare(r)
 	vf.Cfg.Meter.NoteActive(r.Active)
 	member := vf.reports.Record(id, r, v, vf.Cfg.Clock.Steady(), applied)
@@ -135,7 +135,7 @@ func (vf *verifier) recordReport(id string, r core.Report, applied uint64) core.
 }
 
 // compare compares a member's reported state with this node's state at the same revision.
-func (vf *verifier) compare(r core.Report) core.Comparison {
+func (vf *Verifier) compare(r core.Report) core.Comparison {
 	view, err := vf.state.View()
 	if err != nil {
 		return core.Unknown
@@ -158,7 +158,7 @@ func (vf *verifier) compare(r core.Report) core.Comparison {
 // known to match this leader's at the given revision or applied index, including the leader itself.
 // The second counts the voters whose state is known to differ at any revision. The third counts all
 // voters.
-func (vf *verifier) compareWithVoters(revision, applied uint64) (same, different, all int) {
+func (vf *Verifier) compareWithVoters(revision, applied uint64) (same, different, all int) {
 	others, self := vf.cluster.Voters()
 	same = self
 	for _, id := range others {
@@ -174,7 +174,7 @@ func (vf *verifier) compareWithVoters(revision, applied uint64) (same, different
 
 // outvoted reports whether this node is the leader and its state differs from that of a majority of
 // the voters.
-func (vf *verifier) outvoted() bool {
+func (vf *Verifier) outvoted() bool {
 	if !vf.cluster.IsLeader() {
 		return false
 	}
@@ -182,9 +182,9 @@ func (vf *verifier) outvoted() bool {
 	return 2*different > all
 }
 
-// applyComparison acts on the leader's comparison v for the report r that this node sent. It returns
+// ApplyComparison acts on the leader's comparison v for the report r that this node sent. It returns
 // an error if the state is still served, although it must not count as fresh.
-func (vf *verifier) applyComparison(r core.Report, v core.Comparison) error {
+func (vf *Verifier) ApplyComparison(r core.Report, v core.Comparison) error {
 	switch v {
 	case core.Equal:
 		vf.forgetDivergence()
@@ -208,7 +208,7 @@ func (vf *verifier) applyComparison(r core.Report, v core.Comparison) error {
 	}
 	d := vf.Facts.Divergence.Load()
 	if d == nil {
-		d = vf.noteDivergence(max(r.Revision, 1))
+		d = vf.NoteDivergence(max(r.Revision, 1))
 		vf.Log.Error("this replica has diverged from the leader's; reads fail until it is repaired", "revision", r.Revision)
 	}
 	d.Settled.Store(v == core.Differs)
@@ -216,24 +216,24 @@ func (vf *verifier) applyComparison(r core.Report, v core.Comparison) error {
 	return nil
 }
 
-// noteDivergence stops reads, because the state differs from the leader's at the given revision.
-func (vf *verifier) noteDivergence(revision uint64) *core.Divergence {
+// NoteDivergence stops reads, because the state differs from the leader's at the given revision.
+func (vf *Verifier) NoteDivergence(revision uint64) *core.Divergence {
 	d := &core.Divergence{}
 	d.First.Store(revision)
 	vf.Facts.Divergence.Store(d)
-	vf.divergences.Add(1)
+	vf.Divergences.Add(1)
 	return d
 }
 
 // forgetDivergence allows reads again, and has the repairer remove its record of the difference.
-func (vf *verifier) forgetDivergence() {
+func (vf *Verifier) forgetDivergence() {
 	if vf.Facts.Divergence.Swap(nil) != nil {
 		wake.TrySend(vf.repairNeeded, struct{}{})
 	}
 }
 
-// answerLineage serves MethodLineage.
-func (vf *verifier) answerLineage(req []byte) ([]byte, error) {
+// AnswerLineage serves MethodLineage.
+func (vf *Verifier) AnswerLineage(req []byte) ([]byte, error) {
 	if len(req) != 8 {
 		return nil, errors.New("lineage request is truncated")
 	}
@@ -245,7 +245,7 @@ func (vf *verifier) answerLineage(req []byte) ([]byte, error) {
 // stores it in d. Once lineages differ they differ at all later revisions, so a binary search
 // works. If the difference reaches back into history that either node lacks, it is taken to begin at the
 // first outage that only the leader knows, or else where it can first be shown.
-func (vf *verifier) findFirst(ctx context.Context, d *core.Divergence, leader string) error {
+func (vf *Verifier) findFirst(ctx context.Context, d *core.Divergence, leader string) error {
 	low, high := vf.state.OldestRevision(), d.First.Load()
 	exact := false // the revision before low is known to be equal
 	for low < high {
@@ -275,7 +275,7 @@ func (vf *verifier) findFirst(ctx context.Context, d *core.Divergence, leader st
 }
 
 // compareAt compares this node's state with the leader's at a revision. It does not ask the other voters.
-func (vf *verifier) compareAt(ctx context.Context, leader string, revision uint64) (core.Comparison, error) {
+func (vf *Verifier) compareAt(ctx context.Context, leader string, revision uint64) (core.Comparison, error) {
 	own, err := vf.state.LineageAsOf(revision)
 	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) || errors.Is(err, command.ErrDamaged) {
 		return core.Unknown, nil
@@ -300,20 +300,20 @@ func (vf *verifier) compareAt(ctx context.Context, leader string, revision uint6
 	return core.Equal, nil
 }
 
-// trustOwnState is called when this node becomes the leader. If this node's state differed from the
-// previous leader's, but no majority had confirmed that it is wrong, trustOwnState forgets the
+// TrustOwnState is called when this node becomes the leader. If this node's state differed from the
+// previous leader's, but no majority had confirmed that it is wrong, TrustOwnState forgets the
 // difference. From now on the other members are compared with this node.
-func (vf *verifier) trustOwnState() {
+func (vf *Verifier) TrustOwnState() {
 	if vf.Facts.StateTrusted() {
 		vf.forgetDivergence()
 	}
 }
 
 // currentDivergence returns the known difference from the leader's state, or nil.
-func (vf *verifier) currentDivergence() *core.Divergence { return vf.Facts.Divergence.Load() }
+func (vf *Verifier) currentDivergence() *core.Divergence { return vf.Facts.Divergence.Load() }
 
 // clearDivergence records that d is resolved, unless a newer divergence has replaced it.
-func (vf *verifier) clearDivergence(d *core.Divergence) { vf.Facts.Divergence.CompareAndSwap(d, nil) }
+func (vf *Verifier) clearDivergence(d *core.Divergence) { vf.Facts.Divergence.CompareAndSwap(d, nil) }
 
-// voterStarted makes checkWithLeader compare the state again.
-func (vf *verifier) voterStarted() { vf.voterStarts.Add(1) }
+// VoterStarted makes CheckWithLeader compare the state again.
+func (vf *Verifier) VoterStarted() { vf.voterStarts.Add(1) }

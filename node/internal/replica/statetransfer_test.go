@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"bytes"
@@ -49,7 +49,7 @@ func echo(_ context.Context, req []byte) (io.ReadCloser, error) {
 func takeFrom(t *testing.T, s *scriptedState, open opener, check func(c command.CatchUp, err error)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		tr := stateTransfer{Env: coretest.Env(core.Config{}), state: s}
+		tr := StateTransfer{Env: coretest.Env(core.Config{}), state: s}
 		c, err := tr.receive(t.Context(), false, open)
 		check(c, err)
 	})

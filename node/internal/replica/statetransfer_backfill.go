@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"context"
@@ -16,10 +16,10 @@ const (
 	backfillMaxPause = 10 * time.Second
 )
 
-// backfillLoop fetches missing history in the background, until the node stops. A state transfer
+// BackfillLoop fetches missing history in the background, until the node stops. A state transfer
 // may leave out history so that this node can serve the current state sooner. The loop is
 // independent of Raft and blocks nothing else.
-func (tr *stateTransfer) backfillLoop(probes func(time.Time) core.Results) {
+func (tr *StateTransfer) BackfillLoop(probes func(time.Time) core.Results) {
 	backoff, logged := retry.Backoff{Min: backfillPause, Max: backfillMaxPause}, retry.Repeats{}
 	for backoff.Wait(tr.Ctx) {
 		switch err := tr.backfill(probes); {
@@ -33,7 +33,7 @@ func (tr *stateTransfer) backfillLoop(probes func(time.Time) core.Results) {
 }
 
 // backfill asks the other members in turn until this node has all retained history.
-func (tr *stateTransfer) backfill(probes func(time.Time) core.Results) error {
+func (tr *StateTransfer) backfill(probes func(time.Time) core.Results) error {
 	if tr.state.Backfilled() || tr.guard.StateError() != nil {
 		return nil // a diverged state will be replaced entirely
 	}

@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"context"
@@ -21,8 +21,8 @@ const (
 	// Journals can wait for a backfill if the retention is journalMargin times their backlog. The backfill
 	// then stays within the retained size as long as new writes leave it that fraction of the link.
 	journalMargin = 8
-	// journalsCanWaitFlag is the request of MethodFetch that lets a learner defer its backlog despite its journals.
-	journalsCanWaitFlag = "w"
+	// JournalsCanWaitFlag is the request of MethodFetch that lets a learner defer its backlog despite its journals.
+	JournalsCanWaitFlag = "w"
 )
 
 // hasOvertaken reports whether a journal is being written, and has stored a revision after the given one.
@@ -30,8 +30,8 @@ func hasOvertaken(j command.Journal, revision uint64) bool {
 	return j.Durable.Revision > revision && j.Problem == "" && j.SilentSeconds < storage.JournalLate.Seconds()
 }
 
-// releaseLoop calls releaseJournals while this learner is behind a leader that it can reach.
-func (tr *stateTransfer) releaseLoop(probes func(time.Time) core.Results) {
+// ReleaseLoop calls releaseJournals while this learner is behind a leader that it can reach.
+func (tr *StateTransfer) ReleaseLoop(probes func(time.Time) core.Results) {
 	for tr.Cfg.Self.Role == command.RoleLearner && retry.Sleep(tr.Ctx, time.Second) {
 		if p := probes(time.Now()); p.Behind > time.Second && p.Failure == nil && !tr.pauser.Paused() {
 			tr.releaseJournals(tr.Ctx)
@@ -40,7 +40,7 @@ func (tr *stateTransfer) releaseLoop(probes func(time.Time) core.Results) {
 }
 
 // releaseJournals records which journals no longer depend on this learner.
-func (tr *stateTransfer) releaseJournals(ctx context.Context) {
+func (tr *StateTransfer) releaseJournals(ctx context.Context) {
 	if !tr.state.FeedsJournal() {
 		return
 	}
@@ -56,7 +56,7 @@ func (tr *stateTransfer) releaseJournals(ctx context.Context) {
 
 // journalNeeds reports whether a learner that feeds a journal can catch up from the log, and needs
 // entries of the range for that. A shortcut withholds its entries from all members.
-func (sc *shortcuts) journalNeeds(e entryRange, members []command.Member) bool {
+func (sc *Shortcuts) journalNeeds(e entryRange, members []command.Member) bool {
 	first, _, _ := sc.logs.Bounds() // after an error, the log counts as complete
 	return slices.ContainsFunc(members, func(m command.Member) bool {
 		r, _ := sc.reports.Get(m.ID) // even an old report counts, because the learner may return at any time
@@ -65,7 +65,7 @@ func (sc *shortcuts) journalNeeds(e entryRange, members []command.Member) bool {
 }
 
 // journalsHaveLeft reports whether all journals continue without an absent learner, which cannot say so itself.
-func (sc *shortcuts) journalsHaveLeft(r core.Reported) bool {
+func (sc *Shortcuts) journalsHaveLeft(r core.Reported) bool {
 	if sc.Cfg.Clock.Steady()-r.At < 2*storage.JournalLate {
 		return false
 	}
@@ -74,16 +74,16 @@ func (sc *shortcuts) journalsHaveLeft(r core.Reported) bool {
 }
 
 // fetchRequest returns the request of MethodFetch for a member.
-func (sc *shortcuts) fetchRequest(id string) []byte {
+func (sc *Shortcuts) fetchRequest(id string) []byte {
 	if r, _ := sc.reports.Get(id); r.FeedsJournal && sc.journalsCanWait(r) {
-		return []byte(journalsCanWaitFlag)
+		return []byte(JournalsCanWaitFlag)
 	}
 	return nil
 }
 
 // journalsCanWait reports whether the changes that a learner and the journals lack are far from being compacted.
 // A running backfill must end first, so that a series of them cannot keep a journal waiting.
-func (sc *shortcuts) journalsCanWait(r core.Reported) bool {
+func (sc *Shortcuts) journalsCanWait(r core.Reported) bool {
 	all, err := sc.journals.ListJournals(sc.Ctx, struct{}{})
 	if err != nil || r.HistoryFrom > 0 {
 		return false

@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"context"
@@ -31,7 +31,7 @@ type historyCheck struct {
 }
 
 // historyInDoubt reports whether this node is a learner whose history must be compared with the leader's.
-func (vf *verifier) historyInDoubt(leader string) bool {
+func (vf *Verifier) historyInDoubt(leader string) bool {
 	if vf.Cfg.Self.Role != command.RoleLearner {
 		return false
 	}
@@ -41,8 +41,8 @@ func (vf *verifier) historyInDoubt(leader string) bool {
 	return vf.currentDivergence() == nil && !vf.cluster.Votes()
 }
 
-// BeforeAppend implements [Node.BeforeAppend].
-func (vf *verifier) BeforeAppend(leader string) error {
+// BeforeAppend implements node.Node.BeforeAppend.
+func (vf *Verifier) BeforeAppend(leader string) error {
 	if !vf.historyInDoubt(leader) {
 		return nil
 	}
@@ -60,9 +60,9 @@ func (vf *verifier) BeforeAppend(leader string) error {
 	return nil
 }
 
-// connectToVoters opens the connections for the comparison while a restarted learner waits to hear from
+// ConnectToVoters opens the connections for the comparison while a restarted learner waits to hear from
 // the leader. On a slow link, the leader's first request would otherwise time out during the handshakes.
-func (vf *verifier) connectToVoters() {
+func (vf *Verifier) ConnectToVoters() {
 	revision := vf.state.Revision()
 	if revision == 0 || !vf.historyInDoubt("") {
 		return
@@ -77,15 +77,15 @@ func (vf *verifier) connectToVoters() {
 	calls.Wait()
 }
 
-// sharesHistory reports whether this node's state may be taken for the cluster's.
-func (vf *verifier) sharesHistory(ctx context.Context) bool {
+// SharesHistory reports whether this node's state may be taken for the cluster's.
+func (vf *Verifier) SharesHistory(ctx context.Context) bool {
 	leader := vf.cluster.LeaderID()
 	return !vf.historyInDoubt(leader) || leader != "" && vf.checkHistory(ctx, leader) == nil
 }
 
 // checkHistory returns nil if nothing shows that the leader lacks this node's revision. It leaves a
 // difference in lineage to the next probe, which asks the voters which node is right.
-func (vf *verifier) checkHistory(ctx context.Context, leader string) error {
+func (vf *Verifier) checkHistory(ctx context.Context, leader string) error {
 	revision := vf.state.Revision()
 	_, wall := vf.state.Stamp() // no earlier than the revision
 	if revision == 0 {
@@ -107,23 +107,23 @@ func (vf *verifier) checkHistory(ctx context.Context, leader string) error {
 
 // writtenInOutage reports whether a revision was made at a time when, according to a member, the cluster
 // committed nothing.
-func (vf *verifier) writtenInOutage(ctx context.Context, member string, revision uint64, wall time.Time) (bool, error) {
+func (vf *Verifier) writtenInOutage(ctx context.Context, member string, revision uint64, wall time.Time) (bool, error) {
 	theirs, err := core.AskMember[core.Origins](ctx, vf.transport, member, core.MethodOrigins, nil)
 	return theirs.Outages.LostAfter(revision, wall.UnixNano()) > 0, err
 }
 
 // historyLost marks this node as outdated because the cluster lacks its revision, and returns the
 // resulting error.
-func (vf *verifier) historyLost(revision uint64) error {
+func (vf *Verifier) historyLost(revision uint64) error {
 	return vf.fence.MarkAhead(fmt.Sprintf("revision %d of %s is not in the cluster's history", revision, vf.Cfg.Self.Name))
 }
 
 // offerPeriod is how often the leader offers its lineage to a learner that sends no probes.
 const offerPeriod = 2 * time.Second
 
-// offerLineages lets a learner follow a leader that it cannot call, as when a firewall admits connections
+// OfferLineages lets a learner follow a leader that it cannot call, as when a firewall admits connections
 // in only one direction. It returns when the node stops.
-func (vf *verifier) offerLineages() {
+func (vf *Verifier) OfferLineages() {
 	retry.Every(vf.Ctx, offerPeriod, func() {
 		if !vf.cluster.IsLeader() {
 			return
@@ -143,20 +143,20 @@ func (vf *verifier) offerLineages() {
 }
 
 // offerLineage asks a learner at which revision it waits for a comparison, and sends it the lineage there.
-func (vf *verifier) offerLineage(learner string) {
+func (vf *Verifier) offerLineage(learner string) {
 	ctx, cancel := context.WithTimeout(vf.Ctx, appendHold)
 	defer cancel()
 	revision, err := vf.transport.Call(ctx, learner, core.MethodOfferLineage, nil)
 	if err != nil || len(revision) == 0 {
 		return
 	}
-	if lineage, err := vf.answerLineage(revision); err == nil {
+	if lineage, err := vf.AnswerLineage(revision); err == nil {
 		_, _ = vf.transport.Call(ctx, learner, core.MethodOfferLineage, lineage) // the next offer is the retry
 	}
 }
 
-// answerOffer serves MethodOfferLineage.
-func (vf *verifier) answerOffer(leader string, lineage []byte) ([]byte, error) {
+// AnswerOffer serves MethodOfferLineage.
+func (vf *Verifier) AnswerOffer(leader string, lineage []byte) ([]byte, error) {
 	if leader != vf.cluster.LeaderID() || !vf.historyInDoubt(leader) {
 		return nil, nil
 	}

@@ -1,4 +1,4 @@
-package node
+package replica
 
 import (
 	"bytes"
@@ -27,8 +27,8 @@ const transferWait = time.Second
 // next transfer. A burst of writes would otherwise make the learner copy its state without a break.
 const deferralPause = 5 * time.Second
 
-// stateTransfer sends the state to other members and receives it from them.
-type stateTransfer struct {
+// StateTransfer sends the state to other members and receives it from them.
+type StateTransfer struct {
 	*core.Env
 	state     core.TransferState
 	logs      core.Logs
@@ -80,8 +80,8 @@ type stateTransfer struct {
 	nextFetch time.Time  // guarded by mu; see deferralPause
 }
 
-// Copy implements [Node.Copy].
-func (tr *stateTransfer) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
+// Copy implements node.Node.Copy.
+func (tr *StateTransfer) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
 	if err := tr.guard.StateError(); err != nil {
 		return err
 	}
@@ -95,8 +95,8 @@ func (tr *stateTransfer) Copy(ctx context.Context, from command.Hello, req []byt
 	return tr.state.WriteTransfer(ctx, req, tr.traffic.CountTransfer(w, from.ID))
 }
 
-// OfferCopy implements [Node.OfferCopy].
-func (tr *stateTransfer) OfferCopy(ctx context.Context, to string) error {
+// OfferCopy implements node.Node.OfferCopy.
+func (tr *StateTransfer) OfferCopy(ctx context.Context, to string) error {
 	defer tr.logKeeper.ExtendLog()()
 	_, err := tr.transport.Call(ctx, to, core.MethodFetch, tr.shortcuts.fetchRequest(to))
 	if err != nil && ctx.Err() == nil {
@@ -105,12 +105,12 @@ func (tr *stateTransfer) OfferCopy(ctx context.Context, to string) error {
 	return err
 }
 
-// fetch serves MethodFetch: it receives a state transfer from the member whose Raft instance is
+// Fetch serves MethodFetch: it receives a state transfer from the member whose Raft instance is
 // about to send a snapshot. A request that arrives during a fetch usually follows a broken
 // connection, so all such requests share the next fetch.
 //
 // When fetch returns, a delta is installed, and a full transfer is staged for Raft to restore.
-func (tr *stateTransfer) fetch(ctx context.Context, from string, journalsCanWait bool) error {
+func (tr *StateTransfer) Fetch(ctx context.Context, from string, journalsCanWait bool) error {
 	tr.fetchFrom.Store(from)
 	_, err := tr.fetches.Do(ctx, func() (struct{}, error) {
 		tr.mu.Lock()
@@ -150,7 +150,7 @@ func (tr *stateTransfer) fetch(ctx context.Context, from string, journalsCanWait
 // happens if the sender lost leadership or its connection before the transfer was complete. The
 // next request then asks only for later changes. Otherwise a transfer that takes longer than a
 // connection or a leadership lasts would be repeated forever. The caller must hold mu.
-func (tr *stateTransfer) installStaged() {
+func (tr *StateTransfer) installStaged() {
 	defer tr.guard.ShareState()()
 	switch err := tr.state.InstallTransfer(false); {
 	case err == nil:
@@ -184,7 +184,7 @@ type opener func(ctx context.Context, req []byte) (io.ReadCloser, error)
 // It gives up after transferAttempts attempts without progress. It gives up immediately if the
 // member sends nothing or lacks the ranges that are corrupt here (command.ErrNotRepaired), so that
 // the caller can try another member.
-func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (command.CatchUp, error) {
+func (tr *StateTransfer) receive(ctx context.Context, full bool, open opener) (command.CatchUp, error) {
 	began := tr.Cfg.Clock.Steady()
 	var taken uint64
 	var before []byte // the previous attempt's request
@@ -232,7 +232,7 @@ func LinkFailed(err error) bool {
 }
 
 // receiveOnce receives one stream, and also returns the number of bytes that it read.
-func (tr *stateTransfer) receiveOnce(ctx context.Context, req []byte, open opener) (command.CatchUp, uint64, error) {
+func (tr *StateTransfer) receiveOnce(ctx context.Context, req []byte, open opener) (command.CatchUp, uint64, error) {
 	r, err := open(ctx, req)
 	if err != nil {
 		return command.CatchUp{}, 0, fmt.Errorf("request a state transfer: %w", err)
@@ -256,7 +256,7 @@ func (c *countingReader) Read(b []byte) (int, error) {
 
 // replaceState fetches a full state transfer from a member, and installs it while Raft is running.
 // hashicorp/raft gives a follower no way to request a snapshot.
-func (tr *stateTransfer) replaceState(ctx context.Context, from string) error {
+func (tr *StateTransfer) replaceState(ctx context.Context, from string) error {
 	defer tr.logKeeper.HoldLog()()
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -270,7 +270,7 @@ func (tr *stateTransfer) replaceState(ctx context.Context, from string) error {
 }
 
 // memberOpener returns an opener for state transfers from the member with the given ID.
-func (tr *stateTransfer) memberOpener(id string) opener {
+func (tr *StateTransfer) memberOpener(id string) opener {
 	return func(ctx context.Context, req []byte) (io.ReadCloser, error) {
 		return tr.transport.FetchCopy(ctx, id, req)
 	}
@@ -283,7 +283,7 @@ func (tr *stateTransfer) memberOpener(id string) opener {
 //
 // If the log no longer has those entries, swapState leaves the state unchanged and returns
 // command.ErrNotReady. The caller must then fetch a newer transfer.
-func (tr *stateTransfer) swapState() error {
+func (tr *StateTransfer) swapState() error {
 	defer tr.logKeeper.BlockTrimming()()
 	defer tr.guard.LockState()()
 	had, _ := tr.state.Applied()
@@ -308,28 +308,28 @@ func (tr *stateTransfer) swapState() error {
 }
 
 // completed records and logs a state transfer that began at the given time on the monotonic clock.
-func (tr *stateTransfer) completed(c command.CatchUp, bytes uint64, began time.Duration) command.CatchUp {
+func (tr *StateTransfer) completed(c command.CatchUp, bytes uint64, began time.Duration) command.CatchUp {
 	c.Bytes, c.Seconds = bytes, (tr.Cfg.Clock.Steady() - began).Seconds()
 	tr.CaughtUp(c)
 	tr.Log.Info("received a state transfer", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", fmt.Sprintf("%.3f", c.Seconds))
 	return c
 }
 
-// CaughtUp implements [Node.CaughtUp].
-func (tr *stateTransfer) CaughtUp(c command.CatchUp) { tr.catchUp.Store(&c) }
+// CaughtUp implements node.Node.CaughtUp.
+func (tr *StateTransfer) CaughtUp(c command.CatchUp) { tr.catchUp.Store(&c) }
 
-// CatchUp implements [Node.CatchUp].
-func (tr *stateTransfer) CatchUp() command.CatchUp {
+// CatchUp implements node.Node.CatchUp.
+func (tr *StateTransfer) CatchUp() command.CatchUp {
 	if c := tr.catchUp.Load(); c != nil {
 		return *c
 	}
 	return command.CatchUp{}
 }
 
-// fetchMissing fetches the data that this node lacks from a member, and installs it while Raft is
+// FetchMissing fetches the data that this node lacks from a member, and installs it while Raft is
 // running. The member may choose to send a full transfer instead. In that case, a leader first
 // transfers leadership.
-func (tr *stateTransfer) fetchMissing(ctx context.Context, from string) error {
+func (tr *StateTransfer) FetchMissing(ctx context.Context, from string) error {
 	defer tr.logKeeper.HoldLog()()
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -348,6 +348,6 @@ func (tr *stateTransfer) fetchMissing(ctx context.Context, from string) error {
 
 // repairFailed reports whether a member responded to a request for the ranges that are corrupt on
 // this node, but could not supply them. err is the result of that request.
-func (tr *stateTransfer) repairFailed(err error) bool {
+func (tr *StateTransfer) repairFailed(err error) bool {
 	return errors.Is(err, command.ErrNotRepaired) || err == nil && len(tr.state.Damaged()) > 0
 }
