@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // Fail records err as the reason why this node can no longer take part in the cluster. Only the
@@ -160,7 +161,9 @@ func (n *Node) Muted() bool { return n.stack.Disk.Muted() }
 // After this node or any voter has started, a non-voter also compares its state with the leader's,
 // because the voters' disks may have been rolled back. Await returns command.ErrDiverged if the
 // states differ.
-func (n *Node) Await(ctx context.Context, p ReadIndex) error { return n.stack.reads.Await(ctx, p) }
+func (n *Node) Await(ctx context.Context, p request.ReadIndex) error {
+	return n.stack.Reads.Await(ctx, p)
+}
 
 // ReadIndex asks the leader for the index that a read must wait for with [Node.Await]. If lease is
 // false, the leader confirms its leadership after the request has arrived, so the read is
@@ -168,8 +171,8 @@ func (n *Node) Await(ctx context.Context, p ReadIndex) error { return n.stack.re
 // ago. Concurrent callers on one node share one request.
 //
 // ReadIndex waits up to Config.Wait for a leader, and then returns command.ErrNoLeader.
-func (n *Node) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
-	return n.stack.reads.ReadIndex(ctx, lease)
+func (n *Node) ReadIndex(ctx context.Context, lease bool) (request.ReadIndex, error) {
+	return n.stack.Reads.ReadIndex(ctx, lease)
 }
 
 // AwaitWrite waits until this node's state reflects a result that [Node.Propose] returned. It
@@ -177,7 +180,7 @@ func (n *Node) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 // failed, or is still behind an earlier write for which the wait timed out. The result is final in
 // either case.
 func (n *Node) AwaitWrite(ctx context.Context, res command.Result) bool {
-	return n.stack.writes.AwaitWrite(ctx, res)
+	return n.stack.Writes.AwaitWrite(ctx, res)
 }
 
 // Propose executes a write exactly once, on whichever node is the leader, and returns its result.
@@ -203,13 +206,13 @@ func (n *Node) AwaitWrite(ctx context.Context, res command.Result) bool {
 // if this node is the leader. It rejects the write with command.ErrForbidden, command.ErrNotOnEdge
 // or command.ErrOutsideSubset, after which nothing was written.
 func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, error) {
-	return n.stack.writes.Propose(ctx, c)
+	return n.stack.Writes.Propose(ctx, c)
 }
 
 // MayRunJobs reports whether the leader would let this node run a job. The writes argument is true
 // for a job that changes this cluster. A job cannot present the secret of its ACL token to the
 // leader, so when ACLs are enabled, only voters and spares may run such a job.
-func (n *Node) MayRunJobs(writes bool) bool { return n.stack.authorizer.MayRunJobs(writes) }
+func (n *Node) MayRunJobs(writes bool) bool { return n.stack.Authorizer.MayRunJobs(writes) }
 
 // Condition returns the status that this node reports to the peers that ping it: its term, whether
 // it is the leader, and the reason why it must not lead, if there is one.
@@ -400,7 +403,7 @@ func (n *Node) PromoteSite(ctx context.Context, site, confirm string, force bool
 // node's status to the leader, and learns whether this node's state matches the leader's. The
 // staleness argument is the age of this node's state, and is ignored if the known argument is
 // false.
-func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
+func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p request.ReadIndex, err error) {
 	return n.stack.prober.Probe(ctx, staleness, known)
 }
 
@@ -484,16 +487,16 @@ func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64,
 // A lease does not guarantee mutual exclusion. A holder that was cut off or suspended may still be
 // working when the next holder starts.
 func (n *Node) Claim(ctx context.Context, task string, report []byte) (held bool, err error) {
-	return n.stack.tasks.Claim(ctx, task, report)
+	return n.stack.Tasks.Claim(ctx, task, report)
 }
 
 // Duties returns the tasks that the current leader has leased out, sorted by name.
-func (n *Node) Duties(ctx context.Context) ([]command.Duty, error) { return n.stack.tasks.Duties(ctx) }
+func (n *Node) Duties(ctx context.Context) ([]command.Duty, error) { return n.stack.Tasks.Duties(ctx) }
 
 // AskJobs passes a request to the Config.Jobs function of the member with the given ID, which may
 // be this node, and returns the response.
 func (n *Node) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
-	return n.stack.tasks.AskJobs(ctx, member, question)
+	return n.stack.Tasks.AskJobs(ctx, member, question)
 }
 
 // ReportWitness tells the leader of a revision that the cluster may have lost. If it has, the leader
@@ -544,7 +547,7 @@ type Counts struct {
 
 // Counts returns the current values of this node's counters.
 func (n *Node) Counts() Counts {
-	return Counts{IndexRequests: n.stack.reads.indexRequests.Load(), Rounds: n.stack.reads.roundCount.Load(), HandOvers: n.stack.Handover.TransferCount.Load(), Unblocked: n.stack.watchdog.steps.Load()}
+	return Counts{IndexRequests: n.stack.Reads.IndexRequests.Load(), Rounds: n.stack.Reads.RoundCount.Load(), HandOvers: n.stack.Handover.TransferCount.Load(), Unblocked: n.stack.watchdog.steps.Load()}
 }
 
 // Watch returns a channel that is closed when the next change of t becomes visible to views, or
@@ -585,7 +588,7 @@ func (n *Node) DroppedNodes() []string {
 
 // Login passes a login or a logout to Config.Login on the leader, and returns its response.
 func (n *Node) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	return n.stack.authorizer.Login(ctx, l)
+	return n.stack.Authorizer.Login(ctx, l)
 }
 
 // Readmit lets a learner or an edge, or all those of a site, renew an expired certificate for a

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -64,7 +65,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		}
 		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate", from.Name)
 	}
-	if err := n.stack.authorizer.authorizeCall(ctx, from, method, req); err != nil {
+	if err := n.stack.Authorizer.AuthorizeCall(ctx, from, method, req); err != nil {
 		return nil, err
 	}
 	if method == core.MethodPing || method == core.MethodJoin || method == core.MethodCheckTokens {
@@ -72,15 +73,15 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	}
 	switch method {
 	case core.MethodPropose:
-		return n.stack.writes.answerPropose(ctx, from, req)
+		return n.stack.Writes.AnswerPropose(ctx, from, req)
 	case core.MethodProposeTraced:
-		return n.stack.writes.answerProposeTraced(ctx, from, req)
+		return n.stack.Writes.AnswerProposeTraced(ctx, from, req)
 	case core.MethodTraceEntry:
-		return n.stack.tracer.answerTraceEntry(ctx, req)
+		return n.stack.Tracer.AnswerTraceEntry(ctx, req)
 	case core.MethodTerm:
-		return n.stack.reads.answerTerm(), nil
+		return n.stack.Reads.AnswerTerm(), nil
 	case core.MethodReadIndex, core.MethodLeaseIndex:
-		return n.stack.reads.answerIndex(ctx, from.ID, method == core.MethodLeaseIndex)
+		return n.stack.Reads.AnswerIndex(ctx, from.ID, method == core.MethodLeaseIndex)
 	case core.MethodProbe:
 		return core.Serve(req, func(r core.Report) ([]byte, error) { return n.stack.prober.answerProbe(ctx, from.ID, r) })
 	case core.MethodCompactProbe:
@@ -109,7 +110,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodLineage:
 		return n.stack.Verifier.AnswerLineage(req)
 	case core.MethodDecided:
-		return n.stack.writes.answerDecided(ctx, req)
+		return n.stack.Writes.AnswerDecided(ctx, req)
 	case core.MethodRenew:
 		return n.stack.sessions.answerRenew(ctx, req)
 	case core.MethodReplicas:
@@ -153,7 +154,9 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodRestart:
 		return nil, n.stack.watchdog.answerRestart(ctx, from.ID)
 	case core.MethodClaimTask:
-		return core.AnswerWith(ctx, req, func(_ context.Context, c taskClaim) (bool, error) { return n.stack.tasks.grantLease(from.ID, c) })
+		return core.AnswerWith(ctx, req, func(_ context.Context, c request.TaskClaim) (bool, error) {
+			return n.stack.Tasks.GrantLease(from.ID, c)
+		})
 	case core.MethodAdmission:
 		return n.stack.lockouts.answerAdmission(ctx, from, req)
 	case core.MethodReadmission:
@@ -172,14 +175,14 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return core.AnswerWith(ctx, req, n.stack.edges.answerInspect)
 	case core.MethodLogin:
 		return core.AnswerWith(ctx, req, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
-			return n.stack.authorizer.answerLogin(ctx, from, l)
+			return n.stack.Authorizer.AnswerLogin(ctx, from, l)
 		})
 	case core.MethodCheckTokens:
-		return n.stack.authorizer.answerCheckTokens(from, req)
+		return n.stack.Authorizer.AnswerCheckTokens(from, req)
 	case core.MethodJobs:
-		return n.stack.tasks.answerJobs(ctx, req)
+		return n.stack.Tasks.AnswerJobs(ctx, req)
 	case core.MethodTasks:
-		return core.AnswerWith(ctx, req, n.stack.tasks.listTasks)
+		return core.AnswerWith(ctx, req, n.stack.Tasks.ListTasks)
 	case core.MethodAckJournal:
 		return core.AnswerWith(ctx, req, n.stack.acks.answerAck)
 	case core.MethodAwaitJournals:

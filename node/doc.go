@@ -22,12 +22,12 @@
 //	read_*        reader           confirms leadership, and waits for the read index
 //	write_*       proposer         sends writes to the leader, and resolves lost responses
 //	              authorizer       applies site policies and ACLs to forwarded requests
-//	              writeGate        applies the quota, the disk reserve and limits on large writes
-//	              writeTracer      records the spans of traced writes
+//	              WriteGate        applies the quota, the disk reserve and limits on large writes
+//	              WriteTracer      records the spans of traced writes
 //	session*      sessions         renews and expires sessions, advances lock queues, and lists lock waiters
 //	expiry        expirer          deletes the keys whose TTL has run out
 //	restore*      restorer         restores snapshot files
-//	task_*        taskLeases       assigns background tasks to nodes
+//	task_*        TaskLeases       assigns background tasks to nodes
 //	              JournalTracker   tracks how much each journal has stored
 //	replica_*     StateGuard       controls access to the state while it is replaced or wrong
 //	              verifier         compares the members' state with the leader's
@@ -63,7 +63,7 @@
 // # A write
 //
 // The proposer asks the router for the leader, and forwards the command unless this node leads. On
-// the leader, the authorizer checks a forwarded command and the writeGate checks that there is room
+// the leader, the authorizer checks a forwarded command and the WriteGate checks that there is room
 // for it. It then shares a log entry with concurrent writes (package groupcommit). Raft commits the
 // entry, the state machine applies it, and the result returns along the same path. If the response
 // is lost, the proposer learns the outcome from the entries that this node applies.

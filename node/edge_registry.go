@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // edgeRegistry registers and removes edges. The leader decides each request from its own state, and
@@ -22,10 +23,10 @@ type edgeRegistry struct {
 	state      core.StateReader
 	cluster    *core.ClusterView
 	router     *core.Router
-	writes     commandProposer
+	writes     request.CommandProposer
 	authorizer interface {
-		leaderRules() (*siteRules, error)
-		checkFeeder(rules *siteRules, member command.Hello, edgeSite string) error
+		LeaderRules() (*request.SiteRules, error)
+		CheckFeeder(rules *request.SiteRules, member command.Hello, edgeSite string) error
 	}
 	survey *edgeSurvey
 
@@ -87,11 +88,11 @@ func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 		return err
 	}
 	defer unlock()
-	rules, err := er.authorizer.leaderRules()
+	rules, err := er.authorizer.LeaderRules()
 	if err != nil {
 		return err
 	}
-	if err := er.authorizer.checkFeeder(rules, feeder, r.Site); err != nil {
+	if err := er.authorizer.CheckFeeder(rules, feeder, r.Site); err != nil {
 		return err
 	}
 	old, err := er.stored(r.Name)
@@ -99,7 +100,7 @@ func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 		return err
 	}
 	// Policies do not apply at the home site. Its registered edges, as after a promotion, keep working.
-	if p := rules.policies.Select(r.Site, rules.labels[r.Site]); r.Site == rules.home && old.ID == "" && p != nil && p.NoKeys {
+	if p := rules.Policies.Select(r.Site, rules.Labels[r.Site]); r.Site == rules.Home && old.ID == "" && p != nil && p.NoKeys {
 		return command.ErrForbidden.With("the site policy %q gives edges no keys, but %s would hold all keys at the home site; correct its --site, or run holdfast sites set %s --unrestricted",
 			p.Site, r.Name, r.Site)
 	}
@@ -168,20 +169,20 @@ func errNameOfEdge(r command.EdgeRecord) error {
 // admitMember returns an error if a new member may not join, because an edge has its name or its
 // site may hold only a subset of the keys. The caller must hold the lock of the name.
 func (er *edgeRegistry) admitMember(m command.Member, hasData bool) error {
-	rules, err := er.authorizer.leaderRules()
+	rules, err := er.authorizer.LeaderRules()
 	if err != nil {
 		return err
 	}
-	if p := rules.restriction(m.Site); p != nil && len(p.Prefixes) > 0 {
+	if p := rules.Restriction(m.Site); p != nil && len(p.Prefixes) > 0 {
 		return command.ErrForbidden.With("site %s can have only edges, because of the site policy %q (%s), and a %s would hold all keys; start %s with --role edge",
 			m.Site, p.Site, p.Describe(m.Site), m.Role, m.Name)
 	}
-	if p := rules.edgeRestriction(m.Site); p != nil && p.NoKeys {
+	if p := rules.EdgeRestriction(m.Site); p != nil && p.NoKeys {
 		if err := er.admitWithoutKeys(m, p, hasData); err != nil {
 			return err
 		}
 	}
-	if !hasData && !rules.keptSubset(m.Site).Covers("") && !slices.ContainsFunc(er.state.Members(), func(old command.Member) bool { return old.Site == m.Site }) {
+	if !hasData && !rules.KeptSubset(m.Site).Covers("") && !slices.ContainsFunc(er.state.Members(), func(old command.Member) bool { return old.Site == m.Site }) {
 		return command.ErrForbidden.With("a %s would hold all keys, but site %s was limited to some before a recovery lost security changes; %s", m.Role, m.Site, command.LostSecurityRemedy)
 	}
 	edge, err := er.stored(m.Name)
@@ -240,7 +241,7 @@ func (er *edgeRegistry) answerRemove(ctx context.Context, req []byte) ([]byte, e
 
 // remove implements RemoveEdge on the leader.
 func (er *edgeRegistry) remove(ctx context.Context, r edgeRemoval) error {
-	if _, err := er.authorizer.leaderRules(); err != nil { // fails on any node but the leader
+	if _, err := er.authorizer.LeaderRules(); err != nil { // fails on any node but the leader
 		return err
 	}
 	edge, err := er.stored(r.Name)
@@ -320,7 +321,7 @@ func (s storedEdge) removal() command.SettingChange {
 
 // commitIfUnchanged commits changes of settings. If the condition of one does not hold, it returns
 // an error that makes the router repeat the request, which is then decided from the new state.
-func commitIfUnchanged(ctx context.Context, writes commandProposer, changes ...command.SettingChange) error {
+func commitIfUnchanged(ctx context.Context, writes request.CommandProposer, changes ...command.SettingChange) error {
 	res, err := writes.Propose(ctx, &command.SettingsChange{Changes: changes})
 	if err = cmp.Or(err, res.Err); err == nil && !res.OK {
 		return command.ErrNotLeader.With("the record of an edge was changed concurrently")
@@ -329,9 +330,9 @@ func commitIfUnchanged(ctx context.Context, writes commandProposer, changes ...c
 }
 
 // limitNewSite returns the change that withholds the keys of a lost narrowing from a site that has no edge yet.
-func (er *edgeRegistry) limitNewSite(rules *siteRules, site string) ([]command.SettingChange, error) {
-	keys := rules.keptSubset(site)
-	if keys.Includes(rules.edgeRestriction(site).Subset(site)) {
+func (er *edgeRegistry) limitNewSite(rules *request.SiteRules, site string) ([]command.SettingChange, error) {
+	keys := rules.KeptSubset(site)
+	if keys.Includes(rules.EdgeRestriction(site).Subset(site)) {
 		return nil, nil
 	}
 	if edges, err := er.survey.registered(site); err != nil || len(edges) > 0 {

@@ -15,12 +15,12 @@ func (es *edgeSurvey) selected(ctx context.Context, selector string) (command.Ed
 	if err != nil || len(all.Edges) == 0 {
 		return all, err
 	}
-	rules, err := es.authorizer.currentSiteRules()
+	rules, err := es.authorizer.CurrentSiteRules()
 	if err != nil {
 		return command.Edges{}, err
 	}
 	for i := range all.Edges {
-		all.Edges[i].Labels = rules.labels[all.Edges[i].Site]
+		all.Edges[i].Labels = rules.Labels[all.Edges[i].Site]
 	}
 	all.Edges = slices.DeleteFunc(all.Edges, func(e command.Edge) bool { return !command.SelectsSite(selector, e.Site, e.Labels) })
 	return all, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // silentMemberTimeout is how long, in addition to two round trips, a survey waits for a member that
@@ -27,10 +28,10 @@ type edgeSurvey struct {
 	transport  core.MonitoredCaller
 	cluster    *core.ClusterView
 	reports    *core.Reports
-	writes     commandProposer
+	writes     request.CommandProposer
 	pauser     interface{ Paused() bool }
 	authorizer interface {
-		currentSiteRules() (*siteRules, error)
+		CurrentSiteRules() (*request.SiteRules, error)
 	}
 
 	registry atomic.Pointer[registeredEdges]
@@ -176,12 +177,12 @@ func (es *edgeSurvey) gather(ctx context.Context, sites string) (edgeReports, er
 // otherFeeders returns the other members that can feed edges, and forgets the silence of all
 // remaining nodes.
 func (es *edgeSurvey) otherFeeders() ([]command.Member, error) {
-	rules, err := es.authorizer.currentSiteRules()
+	rules, err := es.authorizer.CurrentSiteRules()
 	if err != nil {
 		return nil, err
 	}
 	feeders := slices.DeleteFunc(slices.Clone(es.state.Members()), func(m command.Member) bool {
-		return m.ID == es.ID || m.Level < command.LevelEdges || rules.restriction(m.Site) != nil || es.hasNoEdges(m)
+		return m.ID == es.ID || m.Level < command.LevelEdges || rules.Restriction(m.Site) != nil || es.hasNoEdges(m)
 	})
 	es.silent.Range(func(id, _ any) bool {
 		if !slices.ContainsFunc(feeders, func(m command.Member) bool { return m.ID == id }) {

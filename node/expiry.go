@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 const (
@@ -41,7 +42,7 @@ type expirer struct {
 		GetLog(index uint64, log *raft.Log) error
 	}
 	gate interface {
-		submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error)
+		SubmitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error)
 	}
 
 	mu        sync.Mutex
@@ -141,10 +142,10 @@ func (ex *expirer) expireDue(clock *core.ClusterTime) (wait time.Duration, err e
 	defer cancel()
 	w := groupcommit.Write{
 		Encoded: command.Append(nil, &c), Level: command.LevelExpiry,
-		Deletes: len(c.Deadlines) > 0, Space: uint64(expirySpace*len(c.Deadlines) + 4*bytes),
+		Deletes: len(c.Deadlines) > 0, Space: uint64(request.ExpirySpace*len(c.Deadlines) + 4*bytes),
 	}
-	if _, err = ex.gate.submitWithRoom(ctx, w, 0); full && err == nil {
+	if _, err = ex.gate.SubmitWithRoom(ctx, w, 0); full && err == nil {
 		return time.Duration(clock.Now()-now) + 1, nil // give other writes as much time as this one has taken
 	}
-	return expiryPause, err
+	return request.ExpiryPause, err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // Raft gives tests direct access to the node's Raft instance.
@@ -63,7 +64,7 @@ func (n *Node) Pilots() bool { return n.stack.pilots.pilot.Load() != nil }
 type LeaderView = leaderView
 
 // WriteWait is the timeout of AwaitWrite.
-const WriteWait = writeWait
+const WriteWait = request.WriteWait
 
 // BetterDiskVoter returns the voter to which this leader would transfer leadership if its disk had
 // status d. It first records two reports from every other voter. The reports show a healthy disk,

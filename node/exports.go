@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -76,3 +77,10 @@ func LinkFailed(err error) bool {
 func FetchState(ctx context.Context, cfg core.Config, state core.TransferState, t core.Transport, addr string) error {
 	return replica.FetchState(ctx, cfg, state, t, addr)
 }
+
+type (
+	// ReadIndex is the position in the log that a node must have applied before it serves a read.
+	ReadIndex = request.ReadIndex
+	// PausedReport is embedded in the JSON request of node.Node.CheckTokens, because a paused learner sends no [Report].
+	PausedReport = request.PausedReport
+)

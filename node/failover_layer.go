@@ -4,11 +4,12 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // failoverLayer holds the components of this package, and those of all layers below it.
 type failoverLayer struct {
-	requestLayer
+	request.Layer
 	watchdog    watchdog        // reacts to stalled replication
 	detector    failureDetector // detects a failed leader, and starts an election
 	linkWatcher linkWatcher     // reacts to faulty links
@@ -16,7 +17,7 @@ type failoverLayer struct {
 
 // Assemble builds the components and connects them.
 func (l *failoverLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
-	l.requestLayer.Assemble(e, p, up)
+	l.Layer.Assemble(e, p, up)
 	l.watchdog = watchdog{
 		Env: e, state: p.State, transport: p.Transport, group: l.Group, raftLog: l.Raft.RaftLog, cluster: &l.Cluster,
 		reports: &l.Reports, transfers: &l.Transfers, disk: &l.Disk, availability: &l.Availability,

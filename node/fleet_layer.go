@@ -13,11 +13,11 @@ type fleetLayer struct {
 func (l *fleetLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.failoverLayer.Assemble(e, p, up)
 	l.survey = edgeSurvey{
-		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, pauser: &l.Pauser, authorizer: &l.authorizer,
-		writes: &l.writes,
+		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, pauser: &l.Pauser, authorizer: &l.Authorizer,
+		writes: &l.Writes,
 	}
 	l.edges = edgeRegistry{
-		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, writes: &l.writes, authorizer: &l.authorizer,
+		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, writes: &l.Writes, authorizer: &l.Authorizer,
 		survey: &l.survey,
 	}
 }

@@ -47,7 +47,7 @@ func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) err
 	if id == "" || now-w.changed < life && !cp.restorer.isAbandoned(id) {
 		return nil
 	}
-	if err := cp.gate.submitOwn(&command.Stage{ID: id}); err != nil {
+	if err := cp.gate.SubmitOwn(&command.Stage{ID: id}); err != nil {
 		return err
 	}
 	cp.Log.Warn("deleted the uploaded chunks of an unfinished restore", "pieces", pieces, "idle", (now - w.changed).Round(time.Second))

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // These constants set how often the leader moves the compaction point. Steps must be large enough
@@ -25,11 +26,11 @@ type compactor struct {
 	*core.Env
 	state    core.CompactionState
 	group    *groupcommit.Group
-	deletes  *deleteBudget
+	deletes  *request.DeleteBudget
 	cluster  *core.ClusterView
 	reports  *core.Reports
 	guard    interface{ View() (command.View, error) }
-	gate     interface{ submitOwn(c command.Command) error }
+	gate     interface{ SubmitOwn(c command.Command) error }
 	restorer interface{ isAbandoned(id string) bool }
 	journals interface {
 		LateJournals(revision uint64) (late []string, copied bool)

@@ -40,15 +40,15 @@ func (cp *compactor) reclaimLoop() {
 		switch want, least := cp.spaceWanted(); {
 		case want == 0:
 			since = now
-			cp.deletes.nextRound()
+			cp.deletes.NextRound()
 		case cp.state.Compacting() && cp.state.OldestRevision() == dropped:
 			since = now
-		case err == nil && (now-since >= reclaimSettle || cp.deletes.isExhausted()):
+		case err == nil && (now-since >= reclaimSettle || cp.deletes.IsExhausted()):
 			before := cp.state.OldestRevision()
 			if err = cp.dropHistory(want, least); cp.state.OldestRevision() > before {
 				dropped = cp.state.OldestRevision()
 			} else if err == nil {
-				cp.deletes.nextRound()
+				cp.deletes.NextRound()
 			}
 			since = cp.Cfg.Clock.Steady()
 		}
@@ -90,7 +90,7 @@ func (cp *compactor) spaceWanted() (want, least uint64) {
 	if d.State == command.DiskFull || cp.disk.QuorumIsFull() {
 		// The estimate of what history takes omits the overhead of its pages.
 		least /= 2
-		if cp.deletes.isExhausted() {
+		if cp.deletes.IsExhausted() {
 			least = d.Reserve / reclaimMinShare
 		}
 	}
@@ -119,7 +119,7 @@ func (cp *compactor) dropHistory(want, least uint64) error {
 	}
 	oldest := cp.state.OldestRevision()
 	first, _ := cp.state.Moment(max(oldest, 1)) // only for the alert
-	if err := cp.gate.submitOwn(&command.Compact{Revision: start}); err != nil {
+	if err := cp.gate.SubmitOwn(&command.Compact{Revision: start}); err != nil {
 		return err
 	}
 	cp.Log.Warn("compacted history early to free space, because a voter's disk is full or nearly full",
@@ -151,7 +151,7 @@ func (cp *compactor) recordHistoryLoss(first command.Moment, start uint64) error
 		First: command.Moment{Revision: first.Revision, Time: first.Time}, Last: command.Moment{Revision: start - 1, Time: kept.Time},
 	}
 	record.AddLosses(command.Coverage{lost}, cp.Cfg.Clock.Wall())
-	return cp.gate.submitOwn(record.Put(command.SettingHistoryCoverage, revision))
+	return cp.gate.SubmitOwn(record.Put(command.SettingHistoryCoverage, revision))
 }
 
 // stepRevision creates a revision without changing any key, so that the previous revision can be
@@ -163,8 +163,8 @@ func (cp *compactor) stepRevision() error {
 	if staged, _, err := cp.state.StagedRestore(); err != nil || staged != "" {
 		return err // staging would drop the chunks of the restore in progress
 	}
-	if err := cp.gate.submitOwn(&command.Stage{ID: id, Data: []byte{0}}); err != nil {
+	if err := cp.gate.SubmitOwn(&command.Stage{ID: id, Data: []byte{0}}); err != nil {
 		return err
 	}
-	return cp.gate.submitOwn(&command.Stage{ID: id})
+	return cp.gate.SubmitOwn(&command.Stage{ID: id})
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -20,7 +21,7 @@ type journalAcks struct {
 		restoreRequirements(command.Witness) error
 		recordUnrecovered(command.Witness, command.Coverage) error
 	}
-	writes commandProposer
+	writes request.CommandProposer
 }
 
 // AckJournal implements [Node.AckJournal].

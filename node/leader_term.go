@@ -23,7 +23,7 @@ type leaderLoop struct {
 	cluster   *core.ClusterView
 	reports   *core.Reports
 	verifier  interface{ TrustOwnState() }
-	reads     interface{ dropProof() }
+	reads     interface{ DropProof() }
 	expirer   interface{ unrecordedTime() time.Duration }
 	raft      interface {
 		LeaderCh() <-chan bool
@@ -132,7 +132,7 @@ func (ld *leaderLoop) endLeading() {
 	ld.timers.End()
 	ld.pilots.endPilot()
 	ld.cluster.SetTenure(nil)
-	ld.reads.dropProof()
+	ld.reads.DropProof()
 	ld.transport.SetLeading(false)
 	ld.reports.Clear()
 	const event = "this node is no longer the leader"

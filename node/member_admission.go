@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // roster runs on the leader, and adds and removes members, one at a time.
@@ -23,9 +24,9 @@ type roster struct {
 	cluster   *core.ClusterView
 	reports   *core.Reports
 	reads     interface {
-		askTerm(ctx context.Context, id string, term uint64) error
+		AskTerm(ctx context.Context, id string, term uint64) error
 	}
-	writes   commandProposer
+	writes   request.CommandProposer
 	handover interface {
 		TransferLeadership(ctx context.Context, to string) error
 	}

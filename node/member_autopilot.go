@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // Autopilot manages the members while this node leads. It assesses their health, promotes and
@@ -37,7 +38,7 @@ type pilotRunner struct {
 	cluster      *core.ClusterView
 	reports      *core.Reports
 	health       *handover.HealthMonitor
-	writes       commandProposer
+	writes       request.CommandProposer
 	availability interface {
 		Problem(links linkmap.Map, now time.Time) core.Problem
 	}

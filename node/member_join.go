@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // joiner forms a new cluster or joins an existing one, and keeps this node's entry in the members
@@ -28,7 +29,7 @@ type joiner struct {
 	}
 	cluster *core.ClusterView
 	pauser  interface{ Paused() bool }
-	writes  commandProposer
+	writes  request.CommandProposer
 	fence   interface {
 		MarkOutdated(o command.Outdated)
 		Halt(why, remedy string)

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // admissionChange is the request of MethodAdmission. Exactly one field other than Lost is set.
@@ -31,7 +32,7 @@ type lockouts struct {
 	state    core.StateReader
 	cluster  *core.ClusterView
 	router   *core.Router
-	writes   commandProposer
+	writes   request.CommandProposer
 	handover interface {
 		TransferLeadership(ctx context.Context, to string) error
 	}

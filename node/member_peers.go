@@ -33,8 +33,8 @@ type peers struct {
 		Prune(gone func(id string) bool)
 	}
 	witnesses interface {
-		noteGreeting(peer command.Hello)
-		isSettled() bool
+		NoteGreeting(peer command.Hello)
+		IsSettled() bool
 	}
 	fence interface{ MarkOutdated(o command.Outdated) }
 	disk  interface {
@@ -119,7 +119,7 @@ func (pe *peers) Check(peer command.Hello) error {
 	if peer.Starts == 0 {
 		return nil // the peer has not opened its data directory yet, and only asks questions
 	}
-	pe.witnesses.noteGreeting(peer)
+	pe.witnesses.NoteGreeting(peer)
 	if peer.MayOnlyLearn {
 		pe.learnerCertificates.LoadOrStore(peer.ID, true)
 	} else if peer.TLS {

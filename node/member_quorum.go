@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // checkQuorumWithout returns an error if the member is a voter, and a majority of the remaining
@@ -51,7 +52,7 @@ func (ro *roster) majorityResponds(ctx context.Context, with, without string) er
 		if err := <-answers; err == nil {
 			answer++
 		} else {
-			later = later || errors.Is(err, errNewerTerm)
+			later = later || errors.Is(err, request.ErrNewerTerm)
 		}
 	}
 	switch {
@@ -74,8 +75,8 @@ func (ro *roster) majorityResponds(ctx context.Context, with, without string) er
 // responds a moment later.
 func (ro *roster) awaitVoterTerm(ctx context.Context, id string, term uint64) error {
 	for {
-		err := ro.reads.askTerm(ctx, id, term)
-		if err == nil || errors.Is(err, errNewerTerm) || !retry.Sleep(ctx, ro.Beat()) {
+		err := ro.reads.AskTerm(ctx, id, term)
+		if err == nil || errors.Is(err, request.ErrNewerTerm) || !retry.Sleep(ctx, ro.Beat()) {
 			return err
 		}
 	}

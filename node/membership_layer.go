@@ -22,25 +22,25 @@ func (l *membershipLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks)
 	l.fleetLayer.Assemble(e, p, up)
 	l.roster = roster{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports,
-		reads: &l.reads, writes: &l.writes, handover: &l.Handover, health: &l.Health, raft: &l.Raft,
+		reads: &l.Reads, writes: &l.Writes, handover: &l.Handover, health: &l.Health, raft: &l.Raft,
 		router: &l.Router, turn: make(chan struct{}, 1), edges: &l.edges,
 	}
 	l.peers = peers{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
 		reports: &l.Reports, verifier: &l.Verifier, pauser: &l.Pauser, watchdog: &l.watchdog, fence: &l.Fence,
-		disk: &l.Disk, witnesses: &l.witnesses,
+		disk: &l.Disk, witnesses: &l.Witnesses,
 	}
 	l.joiner = joiner{
 		Env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &l.Cluster, pauser: &l.Pauser,
-		writes: &l.writes, fence: &l.Fence, raft: &l.Raft, roster: &l.roster, firstVoters: addressBook{at: map[string]bool{}},
+		writes: &l.Writes, fence: &l.Fence, raft: &l.Raft, roster: &l.roster, firstVoters: addressBook{at: map[string]bool{}},
 		started: time.Now(),
 	}
 	l.pilots = pilotRunner{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, health: &l.Health,
-		writes: &l.writes, availability: &l.Availability, raft: &l.Raft, handover: &l.Handover, roster: &l.roster,
+		writes: &l.Writes, availability: &l.Availability, raft: &l.Raft, handover: &l.Handover, roster: &l.roster,
 	}
 	l.lockouts = lockouts{
-		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, writes: &l.writes, handover: &l.Handover,
+		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, writes: &l.Writes, handover: &l.Handover,
 		health: &l.Health, peers: &l.peers, roster: &l.roster,
 	}
 	l.promotion = promotion{

@@ -20,7 +20,7 @@ type Node struct {
 // assemble builds the components of a node and connects them.
 func assemble(cfg core.Config, p core.Parts) *Node {
 	n := &Node{env: core.NewEnv(cfg), parts: p, started: make(chan struct{})}
-	n.stack.Assemble(n.env, p, core.Callbacks{AdmitWrite: n.stack.gate.admitWrite, StateJumped: n.stateJumped, TraceApplied: n.stack.tracer.applied})
+	n.stack.Assemble(n.env, p, core.Callbacks{AdmitWrite: n.stack.Gate.AdmitWrite, StateJumped: n.stateJumped, TraceApplied: n.stack.Tracer.Applied})
 	p.FSM.Observe(n.applied)
 	p.FSM.Awaited(n.awaited)
 	return n
@@ -65,8 +65,8 @@ func (n *Node) Start() {
 		n.stack.sessions.run,
 		n.stack.sessions.runQueues,
 		n.stack.expirer.run,
-		n.stack.shares.purgeLoop,
-		func() { n.stack.shares.ledger.Run(n.env.Ctx) },
+		n.stack.Shares.PurgeLoop,
+		func() { n.stack.Shares.Ledger.Run(n.env.Ctx) },
 	} {
 		n.env.Spawn(run)
 	}
@@ -91,8 +91,8 @@ func (n *Node) leaderChanged() {
 	n.stack.Cluster.RememberLeader()
 	if leader := n.stack.Cluster.LeaderID(); leader != "" {
 		n.stack.Router.FollowLeader(leader)
-		if leader != n.env.ID && n.stack.writes.hasPendingWrites() {
-			n.env.Spawn(n.stack.reads.catchUpWithLeader)
+		if leader != n.env.ID && n.stack.Writes.HasPendingWrites() {
+			n.env.Spawn(n.stack.Reads.CatchUpWithLeader)
 		}
 	}
 	n.stack.Cluster.Notify()
@@ -100,7 +100,7 @@ func (n *Node) leaderChanged() {
 
 // applied is called for every entry that the state machine applies.
 func (n *Node) applied(index, term uint64, e *command.Entry, results []command.Result) {
-	n.stack.writes.pendingWrites.Observe(index, term, e, results)
+	n.stack.Writes.PendingWrites.Observe(index, term, e, results)
 	n.stack.sessions.timers.Observe(term, e, results)
 	n.stack.sessions.observeHandovers(results)
 	n.stack.expirer.observe(index)
@@ -110,12 +110,12 @@ func (n *Node) applied(index, term uint64, e *command.Entry, results []command.R
 // stateJumped is called when a state transfer has advanced the state to index without applying each
 // entry.
 func (n *Node) stateJumped(index uint64) {
-	n.stack.writes.pendingWrites.Jumped(index)
+	n.stack.Writes.PendingWrites.Jumped(index)
 	n.stack.restorer.jumped(index)
 }
 
 // awaited reports whether a caller on this node is waiting for the result of a write. The caller is
 // either a local client or, on the leader, the node that forwarded the write.
 func (n *Node) awaited(id command.ID) bool {
-	return n.stack.writes.pendingWrites.Has(id) || n.stack.Group.Has(id)
+	return n.stack.Writes.PendingWrites.Has(id) || n.stack.Group.Has(id)
 }

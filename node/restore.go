@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 const (
@@ -45,14 +46,14 @@ type restorer struct {
 	cluster  *core.ClusterView
 	router   *core.Router
 	disk     interface{ Disk() command.Disk }
-	writes   commandProposer
+	writes   request.CommandProposer
 	handover interface {
 		TransferLeader(ctx context.Context, to string) error
 	}
 	journals interface {
 		FlushJournals(ctx context.Context, revision uint64)
 	}
-	reads indexReader
+	reads request.IndexReader
 
 	mu   sync.Mutex
 	open []*endedLocks // one per restore in progress; mu guards the slice and its elements
@@ -65,12 +66,12 @@ func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 	var digest string
 	ready := func() (err error) {
 		if err = rs.upToDate(ctx); err == nil {
-			digest, err = restrictionsDigest(rs.state)
+			digest, err = request.RestrictionsDigest(rs.state)
 		}
 		return err
 	}
 	err = rs.state.SpoolRestore(ctx, archive, ready, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
-		c := command.Restore{ID: restorePrefix(rs.ID) + rand.Text() + digestMark + digest}
+		c := command.Restore{ID: restorePrefix(rs.ID) + rand.Text() + request.DigestMark + digest}
 		var staged uint64
 		if c.Pieces, staged, err = rs.stage(ctx, c.ID, archive); err == nil {
 			c.SHA256 = sum()
@@ -80,8 +81,8 @@ func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 			rs.journals.FlushJournals(ctx, staged)
 			revision, err = rs.commitRestore(ctx, &c)
 			if errors.Is(err, command.ErrArchive) {
-				if now, readErr := restrictionsDigest(rs.state); readErr == nil && now != digest {
-					err = errRestrictionsChanged
+				if now, readErr := request.RestrictionsDigest(rs.state); readErr == nil && now != digest {
+					err = request.ErrRestrictionsChanged
 				}
 			}
 		}
@@ -125,7 +126,7 @@ func (rs *restorer) isAbandoned(id string) bool {
 // upToDate blocks until this node has applied all acknowledged writes, and knows the members. A new
 // cluster has a leader shortly before it records its members, and a restore depends on their versions.
 func (rs *restorer) upToDate(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, restoreTimeout, command.ErrBehind)
+	ctx, cancel := context.WithTimeoutCause(ctx, request.RestoreTimeout, command.ErrBehind)
 	defer cancel()
 	for {
 		p, err := rs.reads.ReadIndex(ctx, false)
@@ -343,11 +344,11 @@ func (rs *restorer) awaitRestored(ctx context.Context, revision uint64) (here bo
 	}
 }
 
-// proposeUntilDecided proposes a command until its outcome is known or restoreTimeout has passed.
+// proposeUntilDecided proposes a command until its outcome is known or RestoreTimeout has passed.
 // The command must be safe to apply twice. If the state machine rejects it, the rejection is
 // returned as the error.
 func (rs *restorer) proposeUntilDecided(ctx context.Context, c command.Command) (command.Result, error) {
-	end := time.Now().Add(restoreTimeout)
+	end := time.Now().Add(request.RestoreTimeout)
 	var unknown error // from an attempt that may still be applied
 	for {
 		res, err := rs.writes.Propose(ctx, c)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // formingCluster has a leader from the start, and records its members before the third read.
@@ -14,11 +15,11 @@ type formingCluster struct {
 	reads int
 }
 
-func (c *formingCluster) Await(context.Context, ReadIndex) error { return nil }
+func (c *formingCluster) Await(context.Context, request.ReadIndex) error { return nil }
 
-func (c *formingCluster) ReadIndex(context.Context, bool) (ReadIndex, error) {
+func (c *formingCluster) ReadIndex(context.Context, bool) (request.ReadIndex, error) {
 	c.reads++
-	return ReadIndex{}, nil
+	return request.ReadIndex{}, nil
 }
 
 func (c *formingCluster) Level() uint32 {

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -36,17 +37,17 @@ type rollbackDetector struct {
 	cluster   *core.ClusterView
 	reports   *core.Reports
 	router    *core.Router
-	reads     indexReader
-	writes    commandProposer
+	reads     request.IndexReader
+	writes    request.CommandProposer
 	survey    *edgeSurvey
 	gate      interface {
-		updateLockPause(change func(command.View, *command.LockPause) bool) (command.LockPause, error)
-		submitOwn(c command.Command) error
+		UpdateLockPause(change func(command.View, *command.LockPause) bool) (command.LockPause, error)
+		SubmitOwn(c command.Command) error
 	}
 	journals interface {
 		ListJournals(context.Context, struct{}) ([]command.Journal, error)
 	}
-	witnesses *witnessGate
+	witnesses *request.WitnessGate
 	lockouts  *lockouts
 	guard     *storage.StateGuard
 
@@ -87,13 +88,13 @@ func (rb *rollbackDetector) answerWitness(ctx context.Context, w command.Witness
 }
 
 func (rb *rollbackDetector) examineGreeting(ctx context.Context) error {
-	w := rb.witnesses.greeted.Load()
+	w := rb.witnesses.Greeted.Load()
 	if w == nil {
 		return nil
 	}
 	err := rb.examine(ctx, *w)
 	if err == nil {
-		rb.witnesses.greeted.CompareAndSwap(w, nil)
+		rb.witnesses.Greeted.CompareAndSwap(w, nil)
 	}
 	return err
 }
@@ -126,8 +127,8 @@ func (rb *rollbackDetector) examine(ctx context.Context, w command.Witness) erro
 		return err
 	}
 	select {
-	case rb.witnesses.turn <- struct{}{}:
-		defer func() { <-rb.witnesses.turn }()
+	case rb.witnesses.Turn <- struct{}{}:
+		defer func() { <-rb.witnesses.Turn }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -208,7 +209,7 @@ func (rb *rollbackDetector) recordUnrecovered(w command.Witness, has command.Cov
 		if !added {
 			return nil
 		} else if err == nil {
-			err = rb.gate.submitOwn(record.Put(setting, revision))
+			err = rb.gate.SubmitOwn(record.Put(setting, revision))
 		}
 		if err != nil {
 			return err

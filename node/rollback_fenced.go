@@ -12,7 +12,7 @@ const fencedMemory = 7 * 24 * time.Hour
 
 // noteFenced adds w to command.LockPause.Fenced if it is a former member. A learner sets its writes aside by itself.
 func (rb *rollbackDetector) noteFenced(w command.Witness) error {
-	_, err := rb.gate.updateLockPause(func(v command.View, p *command.LockPause) bool {
+	_, err := rb.gate.UpdateLockPause(func(v command.View, p *command.LockPause) bool {
 		isMember := slices.ContainsFunc(rb.state.Members(), func(m command.Member) bool { return m.Name == w.Name })
 		if isMember || !isFenced(v, w) || !command.NamePattern.MatchString(w.Name) || slices.Contains(p.Fenced, w.Name) {
 			return false

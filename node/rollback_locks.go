@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // journalsDue is how long before the end of a pause the leader stops waiting for LockPause.Awaited.
@@ -31,8 +32,8 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 	}
 	var c lockCover
 	now, id := clock.Now(), fmt.Sprintf("%.128s@%d", w.Name, w.Revision)
-	_, err := rb.gate.updateLockPause(func(view command.View, p *command.LockPause) bool {
-		if maintainLockPause(view, p, now) {
+	_, err := rb.gate.UpdateLockPause(func(view command.View, p *command.LockPause) bool {
+		if request.MaintainLockPause(view, p, now) {
 			return true
 		}
 		if slices.Contains(p.Heard, id) {
@@ -73,7 +74,7 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 func (rb *rollbackDetector) coverSilentJournals(clock *core.ClusterTime) {
 	journals, _ := rb.journals.ListJournals(rb.Ctx, struct{}{}) // a journal that is not listed counts as silent
 	var silent, emptied []string
-	_, err := rb.gate.updateLockPause(func(_ command.View, p *command.LockPause) bool {
+	_, err := rb.gate.UpdateLockPause(func(_ command.View, p *command.LockPause) bool {
 		if len(p.Awaited) == 0 {
 			return false
 		}
@@ -110,7 +111,7 @@ func (rb *rollbackDetector) noteUnreached(revision uint64) error {
 	if clock == nil {
 		return command.ErrNotLeader
 	}
-	_, err := rb.gate.updateLockPause(func(view command.View, p *command.LockPause) bool {
+	_, err := rb.gate.UpdateLockPause(func(view command.View, p *command.LockPause) bool {
 		if revision <= max(p.Unreached, view.Revision()) || revision > command.MaxAdvance {
 			return false
 		}

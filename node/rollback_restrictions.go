@@ -36,7 +36,7 @@ func (rb *rollbackDetector) keepRestrictions(w command.Witness) error {
 	if keys != nil {
 		rb.Log.Error("the cluster has lost a narrower site policy, whose prefixes the site's edges keep", "site", w.Site, "remedy", command.LostSubsetRemedy)
 	}
-	return rb.gate.submitOwn(&command.SettingsChange{Changes: slices.Concat(mode, keys)})
+	return rb.gate.SubmitOwn(&command.SettingsChange{Changes: slices.Concat(mode, keys)})
 }
 
 // isFormerVoter reports whether w may be a voter that a promotion has removed, and that will return as a learner.

@@ -38,7 +38,7 @@ func (rb *rollbackDetector) coverForeignNodes() {
 	if len(foreign) == 0 {
 		return
 	}
-	_, err := rb.gate.updateLockPause(func(_ command.View, p *command.LockPause) bool {
+	_, err := rb.gate.UpdateLockPause(func(_ command.View, p *command.LockPause) bool {
 		c := lockCover{pause: p, now: clock.Now()}
 		c.extend(command.UnknownLocksPause)
 		if p.Until-c.now < command.Stamp(time.Minute) && slices.ContainsFunc(foreign, func(n command.ForeignNode) bool { return n.Votes }) {

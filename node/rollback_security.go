@@ -12,8 +12,8 @@ import (
 // examineRecords lists and enforces the security changes that w has and the cluster lacks.
 func (rb *rollbackDetector) examineRecords(ctx context.Context, w command.Witness) error {
 	select {
-	case rb.witnesses.turn <- struct{}{}:
-		defer func() { <-rb.witnesses.turn }()
+	case rb.witnesses.Turn <- struct{}{}:
+		defer func() { <-rb.witnesses.Turn }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -51,5 +51,5 @@ func (rb *rollbackDetector) listLostRecords(w command.Witness, list command.Lost
 	if list.Records = append(list.Records, lost...); len(list.Records) > command.RecordsPerReport {
 		list.Records, list.Truncated = list.Records[:command.RecordsPerReport], true
 	}
-	return rb.gate.submitOwn(&command.SettingsChange{Changes: []command.SettingChange{{Name: command.SettingLostSecurity, Value: bytesutil.MustJSON(list)}}})
+	return rb.gate.SubmitOwn(&command.SettingsChange{Changes: []command.SettingChange{{Name: command.SettingLostSecurity, Value: bytesutil.MustJSON(list)}}})
 }

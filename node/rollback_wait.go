@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 const (
@@ -15,12 +16,12 @@ const (
 	witnessPoll = 250 * time.Millisecond
 )
 
-// serveLocks responds to the requests of the witnessGate until the node stops.
+// serveLocks responds to the requests of the WitnessGate until the node stops.
 func (rb *rollbackDetector) serveLocks() {
 	for {
 		select {
-		case r := <-rb.witnesses.requests:
-			go func() { r.mayGrant <- rb.hearWitnesses(r.ctx) }()
+		case r := <-rb.witnesses.Requests:
+			go func() { r.MayGrant <- rb.hearWitnesses(r.Ctx) }()
 		case <-rb.Ctx.Done():
 			return
 		}
@@ -31,7 +32,7 @@ func (rb *rollbackDetector) serveLocks() {
 func (rb *rollbackDetector) hearWitnesses(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, rb.Cfg.Wait/2)
 	defer cancel()
-	for !rb.witnesses.isSettled() || len(rb.witnesses.turn) > 0 || rb.examineGreeting(ctx) != nil {
+	for !rb.witnesses.IsSettled() || len(rb.witnesses.Turn) > 0 || rb.examineGreeting(ctx) != nil {
 		rb.polling.Do(func() { go rb.pollWitnesses() })
 		if core.Pause(ctx) != nil {
 			return false
@@ -42,9 +43,9 @@ func (rb *rollbackDetector) hearWitnesses(ctx context.Context) bool {
 
 // pollWitnesses ends the wait early if this is an ordinary failover, or once all witnesses have been heard.
 func (rb *rollbackDetector) pollWitnesses() {
-	for !rb.witnesses.isSettled() {
+	for !rb.witnesses.IsSettled() {
 		if rb.cluster.Tenure() != nil && (rb.state.Level() < command.LevelFleets || rb.maySettle()) {
-			rb.witnesses.settled.Store(true)
+			rb.witnesses.Settled.Store(true)
 		} else if !retry.Sleep(rb.Ctx, witnessPoll) {
 			return
 		}
@@ -110,7 +111,7 @@ func (rb *rollbackDetector) unheardJournals(clock *core.ClusterTime, w *unheardW
 		}
 	}
 	*w = unheardWatch{begun: true, jump: rb.state.LastJump(), names: names}
-	if time.Duration(clock.Now()-clock.Base) < witnessWait || clock.KnownLockPause() > 0 || rb.state.Level() < command.LevelFleets {
+	if time.Duration(clock.Now()-clock.Base) < request.WitnessWait || clock.KnownLockPause() > 0 || rb.state.Level() < command.LevelFleets {
 		return nil
 	}
 	return names

@@ -18,22 +18,22 @@ func (l *serviceLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.rollbackLayer.Assemble(e, p, up)
 	l.sessions = sessions{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &l.Cluster, guard: &l.Guard,
-		reads: &l.reads, gate: &l.gate, authorizer: &l.authorizer, router: &l.Router, handovers: make(chan string, 1),
+		reads: &l.Reads, gate: &l.Gate, authorizer: &l.Authorizer, router: &l.Router, handovers: make(chan string, 1),
 	}
 	l.sessions.timers = l.sessions.newSessionTimers()
-	l.expirer = expirer{Env: e, state: p.State, cluster: &l.Cluster, raftLog: l.Raft.RaftLog, gate: &l.gate}
+	l.expirer = expirer{Env: e, state: p.State, cluster: &l.Cluster, raftLog: l.Raft.RaftLog, gate: &l.Gate}
 	l.restorer = restorer{
-		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, disk: &l.Disk, writes: &l.writes,
-		handover: &l.Handover, journals: &l.Journals, reads: &l.reads,
+		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, disk: &l.Disk, writes: &l.Writes,
+		handover: &l.Handover, journals: &l.Journals, reads: &l.Reads,
 	}
 	l.compactor = compactor{
-		Env: e, state: p.State, group: l.Group, deletes: &l.gate.deletes, cluster: &l.Cluster, reports: &l.Reports,
-		guard: &l.Guard, gate: &l.gate, journals: &l.Journals, disk: &l.Disk, restorer: &l.restorer,
+		Env: e, state: p.State, group: l.Group, deletes: &l.Gate.Deletes, cluster: &l.Cluster, reports: &l.Reports,
+		guard: &l.Guard, gate: &l.Gate, journals: &l.Journals, disk: &l.Disk, restorer: &l.restorer,
 	}
-	l.acks = journalAcks{Env: e, router: &l.Router, tracker: &l.Journals, writes: &l.writes, rollbacks: &l.rollbacks}
+	l.acks = journalAcks{Env: e, router: &l.Router, tracker: &l.Journals, writes: &l.Writes, rollbacks: &l.rollbacks}
 	l.leadership = leaderLoop{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
-		reports: &l.Reports, verifier: &l.Verifier, reads: &l.reads, raft: &l.Raft, handover: &l.Handover,
+		reports: &l.Reports, verifier: &l.Verifier, reads: &l.Reads, raft: &l.Raft, handover: &l.Handover,
 		timers: l.sessions.timers, expirer: &l.expirer, pilots: &l.pilots,
 	}
 }

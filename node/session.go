@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
@@ -21,17 +22,17 @@ type sessions struct {
 	cluster   *core.ClusterView
 	guard     interface{ View() (command.View, error) }
 	reads     interface {
-		proveLeadership(ctx context.Context, lease bool) (leadershipProof, error)
+		ProveLeadership(ctx context.Context, lease bool) (request.LeadershipProof, error)
 	}
 	gate interface {
-		expireSession(term uint64, id string) error
-		isRestoring() bool
-		checkRenewable(s command.Session) error
-		setSessionDeadlines(ctx context.Context, term uint64, deadlines ...command.SessionDeadline) error
-		submitOwn(c command.Command) error
+		ExpireSession(term uint64, id string) error
+		IsRestoring() bool
+		CheckRenewable(s command.Session) error
+		SetSessionDeadlines(ctx context.Context, term uint64, deadlines ...command.SessionDeadline) error
+		SubmitOwn(c command.Command) error
 	}
 	authorizer interface {
-		authorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) error
+		AuthorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) error
 	}
 	router *core.Router
 
@@ -50,7 +51,7 @@ func (ss *sessions) newSessionTimers() *sessiontimer.Timers {
 		CanStore: func() bool { return ss.state.Level() >= command.LevelFleets },
 		Stored:   ss.state.SessionDeadline,
 		Store: func(term uint64, deadlines []command.SessionDeadline) error {
-			return ss.gate.setSessionDeadlines(ss.Ctx, term, deadlines...)
+			return ss.gate.SetSessionDeadlines(ss.Ctx, term, deadlines...)
 		},
 		Sessions: func(fn func(command.Session) bool) error {
 			view, err := ss.state.View()
@@ -72,7 +73,7 @@ func (ss *sessions) newSessionTimers() *sessiontimer.Timers {
 			return errors.Is(err, command.ErrSessionNotFound)
 		},
 		// An expiry must never be forwarded to another leader, which has its own timers.
-		Destroy: ss.gate.expireSession,
+		Destroy: ss.gate.ExpireSession,
 	})
 }
 
@@ -82,7 +83,7 @@ func (ss *sessions) RenewSession(ctx context.Context, id string) (command.Sessio
 	err := ss.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
 		if leader == ss.ID {
 			if command.EdgeIn(ctx) != nil { // only this node's own clients have passed its guard
-				if err := ss.authorizer.authorizeCall(ctx, ss.Self(), core.MethodRenew, []byte(id)); err != nil {
+				if err := ss.authorizer.AuthorizeCall(ctx, ss.Self(), core.MethodRenew, []byte(id)); err != nil {
 					return err
 				}
 			}
@@ -105,13 +106,13 @@ func (ss *sessions) renew(ctx context.Context, id string) (command.Session, erro
 		if !ss.cluster.Leads(term) {
 			return command.Session{}, command.ErrNotLeader
 		}
-		restoring := ss.gate.isRestoring()
+		restoring := ss.gate.IsRestoring()
 		session, missing := ss.session(id)
-		if missing != nil && (restoring || ss.gate.isRestoring()) {
+		if missing != nil && (restoring || ss.gate.IsRestoring()) {
 			return command.Session{}, command.ErrNotLeader.With("sessions are being carried over a restore")
 		}
 		if missing == nil {
-			missing = ss.gate.checkRenewable(session)
+			missing = ss.gate.CheckRenewable(session)
 		}
 		if missing != nil && !errors.Is(missing, command.ErrSessionNotFound) {
 			return command.Session{}, missing
@@ -138,8 +139,8 @@ func (ss *sessions) renew(ctx context.Context, id string) (command.Session, erro
 		// proves that the lookup above saw the latest state. In the opposite order, the timer could
 		// expire after the round, and the session would end although the response says that it was
 		// renewed.
-		c, err := ss.reads.proveLeadership(ctx, false)
-		if err == nil && c.term != term {
+		c, err := ss.reads.ProveLeadership(ctx, false)
+		if err == nil && c.Term != term {
 			err = command.ErrNotLeader
 		}
 		if err == nil {
@@ -155,7 +156,7 @@ func (ss *sessions) dropDeadline(ctx context.Context, term uint64, id string) er
 	if stored, err := ss.state.SessionDeadline(id); stored == 0 {
 		return err
 	}
-	if err := ss.gate.setSessionDeadlines(ctx, term, command.SessionDeadline{ID: id}); err != nil {
+	if err := ss.gate.SetSessionDeadlines(ctx, term, command.SessionDeadline{ID: id}); err != nil {
 		return command.ErrNotLeader.With("the renewal was not committed: %v", err) // it is safe to retry
 	}
 	return nil

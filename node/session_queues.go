@@ -43,7 +43,7 @@ func (ss *sessions) advanceQueues() (wait time.Duration, ok bool) {
 	if err == nil && ok {
 		if wait = time.Duration(deadline - clock.Now()); wait > 0 {
 			wait = max(wait, time.Millisecond) // avoid a busy loop while the cluster time is stopped
-		} else if err = ss.gate.submitOwn(&command.AdvanceLocks{}); err == nil {
+		} else if err = ss.gate.SubmitOwn(&command.AdvanceLocks{}); err == nil {
 			wake.TrySend(ss.handovers, "") // after a failure, this would cut advanceRetry short
 		}
 	}
@@ -73,5 +73,5 @@ func (ss *sessions) announceHandover(node string) {
 			ss.transport.Hurry(m.ID)
 		}
 	}
-	_ = ss.gate.submitOwn(&command.AdvanceLocks{}) // on failure, replication brings the commit later
+	_ = ss.gate.SubmitOwn(&command.AdvanceLocks{}) // on failure, replication brings the commit later
 }

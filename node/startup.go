@@ -64,7 +64,7 @@ func New(ctx context.Context, cfg core.Config, parts core.Parts) (*Node, error) 
 	if err := n.startRaft(); err != nil {
 		return nil, err
 	}
-	n.stack.witnesses.settled.Store(n.stack.Cluster.LastIndex() == 0) // a new data directory has not been rolled back
+	n.stack.Witnesses.Settled.Store(n.stack.Cluster.LastIndex() == 0) // a new data directory has not been rolled back
 	if n.env.Facts.FencedOff() != nil {
 		n.stack.Fence.FenceOff()
 	}

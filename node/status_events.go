@@ -27,7 +27,7 @@ type eventLog struct {
 		unheardJournals(*core.ClusterTime, *unheardWatch) []string
 	}
 	gate interface {
-		startedLockPause(clock *core.ClusterTime) (command.LockPause, error)
+		StartedLockPause(clock *core.ClusterTime) (command.LockPause, error)
 	}
 
 	// Only the goroutine of run uses the fields below.

@@ -16,11 +16,11 @@ func (l *statusLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.serviceLayer.Assemble(e, p, up)
 	l.events = eventLog{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, pauser: &l.Pauser,
-		availability: &l.Availability, gate: &l.gate, rollbacks: &l.rollbacks,
+		availability: &l.Availability, gate: &l.Gate, rollbacks: &l.rollbacks,
 	}
 	l.prober = prober{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, disk: &l.Disk, verifier: &l.Verifier,
-		reads: &l.reads, availability: &l.Availability, rollbacks: &l.rollbacks, fence: &l.Fence,
+		reads: &l.Reads, availability: &l.Availability, rollbacks: &l.rollbacks, fence: &l.Fence,
 	}
 	l.tokens = tokenChecker{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, router: &l.Router, disk: &l.DiskStatus,
@@ -30,6 +30,6 @@ func (l *statusLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
 		reports: &l.Reports, logKeeper: &l.LogKeeper, guard: &l.Guard, pauser: &l.Pauser,
 		disk: &l.Disk, detector: &l.detector, watchdog: &l.watchdog, peers: &l.peers,
-		router: &l.Router, availability: &l.Availability, ledger: l.shares.ledger,
+		router: &l.Router, availability: &l.Availability, ledger: l.Shares.Ledger,
 	}
 }

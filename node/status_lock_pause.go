@@ -29,7 +29,7 @@ func (ev *eventLog) recordLockPause() {
 		return
 	}
 	if settings := ev.state.SettingsChanged(); w.settings == nil || settings != *w.settings || w.pause.NeedsReview(t.Now()) {
-		p, err := ev.gate.startedLockPause(t)
+		p, err := ev.gate.StartedLockPause(t)
 		if err != nil {
 			return // lock requests report this error
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // prober sends freshness probes to the leader, and answers them on the leader.
@@ -26,9 +27,9 @@ type prober struct {
 		ApplyComparison(r core.Report, v core.Comparison) error
 	}
 	reads interface {
-		answerIndex(ctx context.Context, from string, lease bool) ([]byte, error)
-		localIndex(ctx context.Context, lease bool) (ReadIndex, error)
-		remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error)
+		AnswerIndex(ctx context.Context, from string, lease bool) ([]byte, error)
+		LocalIndex(ctx context.Context, lease bool) (request.ReadIndex, error)
+		RemoteIndex(parent context.Context, method uint8, req []byte) (p request.ReadIndex, rest []byte, err error)
 	}
 	fence interface {
 		IsDetached() bool
@@ -45,15 +46,15 @@ type prober struct {
 }
 
 // Probe implements [Node.Probe].
-func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
+func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool) (p request.ReadIndex, err error) {
 	began, leaderSays := time.Now(), ""
 	defer func() { pb.availability.RecordProbe(began, p.Index, leaderSays, err) }()
 	if pb.cluster.LeaderID() == pb.ID {
-		return pb.reads.localIndex(ctx, true)
+		return pb.reads.LocalIndex(ctx, true)
 	}
 	report := pb.report(staleness, known)
 	if pb.fence.IsDetached() {
-		return ReadIndex{}, pb.fence.ReportDetached(ctx, report)
+		return request.ReadIndex{}, pb.fence.ReportDetached(ctx, report)
 	}
 	p, rest, err := pb.send(ctx, report)
 	if err == nil && len(rest) > 0 {
@@ -67,20 +68,20 @@ func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool
 }
 
 // send sends a probe to the leader. rest holds the comparison and the reason why commits are stalled.
-func (pb *prober) send(ctx context.Context, r core.Report) (p ReadIndex, rest []byte, err error) {
+func (pb *prober) send(ctx context.Context, r core.Report) (p request.ReadIndex, rest []byte, err error) {
 	if leader, _ := pb.cluster.Member(pb.cluster.LeaderID()); leader.Level >= command.LevelEdges && leader.Site != pb.Cfg.Self.Site {
 		// If the leader does not know the method, it has been downgraded since this node applied its record.
 		if p, rest, err = pb.sendCompact(ctx, r); !errors.Is(err, command.ErrPeer) {
 			return p, rest, err
 		}
 	}
-	return pb.reads.remoteIndex(ctx, core.MethodProbe, bytesutil.MustJSON(r))
+	return pb.reads.RemoteIndex(ctx, core.MethodProbe, bytesutil.MustJSON(r))
 }
 
 // sendCompact is like send, but uses MethodCompactProbe. If the response replaces a heartbeat,
 // sendCompact passes that on to Raft.
-func (pb *prober) sendCompact(ctx context.Context, r core.Report) (p ReadIndex, rest []byte, err error) {
-	if p, rest, err = pb.reads.remoteIndex(ctx, core.MethodCompactProbe, r.EncodeCompact()); err != nil || len(rest) == 0 {
+func (pb *prober) sendCompact(ctx context.Context, r core.Report) (p request.ReadIndex, rest []byte, err error) {
+	if p, rest, err = pb.reads.RemoteIndex(ctx, core.MethodCompactProbe, r.EncodeCompact()); err != nil || len(rest) == 0 {
 		return p, rest, err
 	}
 	if rest[0] == replacesHeartbeat && pb.cluster.State() == raft.Follower && pb.cluster.CurrentTerm() == p.LeaderTerm {
@@ -129,7 +130,7 @@ func (pb *prober) answerProbe(ctx context.Context, from string, r core.Report) (
 	}
 	applied, _ := pb.state.Applied()
 	result := pb.verifier.RecordReport(from, r, applied)
-	point, err := pb.reads.answerIndex(ctx, from, true)
+	point, err := pb.reads.AnswerIndex(ctx, from, true)
 	return append(append(point, byte(result)), pb.availability.StallReason()...), err
 }
 
@@ -155,5 +156,5 @@ func (pb *prober) answerCompactProbe(ctx context.Context, from string, req []byt
 	if inSync && pb.transport.KeepQuiet(from, min(core.ReportGrace, pb.Cfg.Heartbeat*7/10)) {
 		mark = replacesHeartbeat
 	}
-	return slices.Insert(answer, readIndexSize, mark), nil
+	return slices.Insert(answer, request.ReadIndexSize, mark), nil
 }

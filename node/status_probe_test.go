@@ -11,23 +11,24 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // olderLeader stands in for a leader that does not support MethodCompactProbe, and for the parts of
 // a member that describe that leader.
 type olderLeader struct {
-	*reader
+	*request.Reader
 	core.RaftState
 	called []uint8
 }
 
 func (l *olderLeader) LeaderWithID() (raft.ServerAddress, raft.ServerID) { return "n1", "n1" }
 
-func (l *olderLeader) remoteIndex(_ context.Context, method uint8, _ []byte) (ReadIndex, []byte, error) {
+func (l *olderLeader) RemoteIndex(_ context.Context, method uint8, _ []byte) (request.ReadIndex, []byte, error) {
 	if l.called = append(l.called, method); method != core.MethodProbe {
-		return ReadIndex{}, nil, command.DecodeError(command.EncodeError(errors.New("unsupported method")))
+		return request.ReadIndex{}, nil, command.DecodeError(command.EncodeError(errors.New("unsupported method")))
 	}
-	return ReadIndex{Index: 7}, nil, nil
+	return request.ReadIndex{Index: 7}, nil, nil
 }
 
 // oneMember is a state that lists one member.

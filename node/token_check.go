@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -42,7 +43,7 @@ func (tc *tokenChecker) Trails() (trails, responds bool) {
 
 // CheckTokens implements [Node.CheckTokens].
 func (tc *tokenChecker) CheckTokens(ctx context.Context, req []byte, search bool) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(tc.transport, tokenCheckTimeout))
+	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(tc.transport, request.TokenCheckTimeout))
 	defer cancel()
 	askNext := func(addresses []string) ([]byte, error) {
 		turn := tc.turn.Load()

@@ -81,11 +81,11 @@ var plants = []plant{
 		return nil
 	}
 	if d := pe.disk.Disk(); d.State.Down() {`},
-	{"certificate-from-the-answer", "node/read_index.go", `	return p, rest, nil`, `	if planted.Bug("certificate-from-the-answer") {
+	{"certificate-from-the-answer", "node/internal/request/read_index.go", `	return p, rest, nil`, `	if planted.Bug("certificate-from-the-answer") {
 		p.AsOf = Now(rd.cfg.Clock)
 	}
 	return p, rest, nil`},
-	{"read-without-round", "node/read_index.go", `	err := rd.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {`, `	if planted.Bug("read-without-round") {
+	{"read-without-round", "node/internal/request/read_index.go", `	err := rd.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {`, `	if planted.Bug("read-without-round") {
 		return ReadIndex{AsOf: Now(rd.cfg.Clock)}, nil
 	}
 	err := rd.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {`},
@@ -97,7 +97,7 @@ var plants = []plant{
 	{"forgotten-marker", "node/startup.go", `	if to <= applied {`, `	if to <= applied || planted.Bug("forgotten-marker") {`},
 	{"unsynced-log", "node/startup.go", `	case marker > last && marker > holds:`, `	case marker > last && marker > holds && !planted.Bug("unsynced-log"):`},
 	{"answers-before-the-disk", "node/internal/asynclog/asynclog.go", `	for index >= l.first.Load() {`, `	for index >= l.first.Load() && !planted.Bug("answers-before-the-disk") {`},
-	{"cas-before-the-log", "node/write_propose.go", `	var (`, `	if p, ok := c.(*command.Put); ok && p.Mode == command.PutCAS && planted.Bug("cas-before-the-log") {
+	{"cas-before-the-log", "node/internal/request/propose.go", `	var (`, `	if p, ok := c.(*command.Put); ok && p.Mode == command.PutCAS && planted.Bug("cas-before-the-log") {
 		if view, err := pr.state.View(); err == nil {
 			rec, err := view.Get(p.Key)
 			view.Close()

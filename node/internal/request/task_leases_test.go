@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"testing"
@@ -6,7 +6,7 @@ import (
 )
 
 func TestTaskLeases_ForgetsUnclaimedTasks(t *testing.T) {
-	var d taskLeases
+	var d TaskLeases
 	d.noteHeld("ended job", true, time.Second)
 	d.noteHeld("backup", true, taskMemory)
 	d.noteHeld("new job", true, taskMemory+2*time.Second)

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"cmp"
@@ -10,7 +10,7 @@ import (
 )
 
 // applySitePolicy returns command.ErrForbidden if a site's policy forbids a request.
-func (az *authorizer) applySitePolicy(p *command.SitePolicy, f *command.Forwarded) error {
+func (az *Authorizer) applySitePolicy(p *command.SitePolicy, f *command.Forwarded) error {
 	var what string
 	switch {
 	case f.Action == command.ActionJournal, f.Action == command.ActionRenew && !p.ReadOnly:
@@ -39,7 +39,7 @@ func (az *authorizer) applySitePolicy(p *command.SitePolicy, f *command.Forwarde
 }
 
 // givesUpOwnLock reports whether c only releases a queued lock or leaves its queue, for a session of the site.
-func (az *authorizer) givesUpOwnLock(site string, c command.Command) bool {
+func (az *Authorizer) givesUpOwnLock(site string, c command.Command) bool {
 	var key, id string
 	switch c := c.(type) {
 	case *command.Unlock:

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 // submitEvenIfFull commits a write; see submitByCost. If the store or the disks are full, it still admits a write
 // that only renews keys or releases locks. Otherwise the keys of live clients would expire, and locks
 // would stay taken. Like a delete, such a write takes space only until history is compacted.
-func (wg *writeGate) submitEvenIfFull(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (wg *WriteGate) submitEvenIfFull(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	res, err := wg.submitByCost(ctx, w)
 	if w.Adds && (errors.Is(err, command.ErrDataFull) || errors.Is(err, command.ErrDiskFull)) {
 		if space, ok := wg.spaceToRenew(w.Command); ok {
@@ -29,7 +29,7 @@ func (wg *writeGate) submitEvenIfFull(ctx context.Context, w groupcommit.Write) 
 
 // rewritesExpiringKeys reports whether c only replaces the values of keys with a TTL and enlarges none,
 // like a heartbeat that holds a timestamp. Such a write needs disk space, but does not add to the data size.
-func (wg *writeGate) rewritesExpiringKeys(c command.Command) bool {
+func (wg *WriteGate) rewritesExpiringKeys(c command.Command) bool {
 	return wg.everyPut(c, func(op *command.TxnOp, rec *command.Record) bool {
 		return rec.TTL != 0 && op.TTL != 0 && op.Verb != command.VerbIncr && len(op.Value) <= len(rec.Value)
 	})
@@ -37,9 +37,9 @@ func (wg *writeGate) rewritesExpiringKeys(c command.Command) bool {
 
 // spaceToRenew returns the disk space that c takes in history, or false unless c renews keys or releases
 // locks without adding data.
-func (wg *writeGate) spaceToRenew(c command.Command) (space uint64, ok bool) {
+func (wg *WriteGate) spaceToRenew(c command.Command) (space uint64, ok bool) {
 	ok = wg.everyPut(c, func(op *command.TxnOp, rec *command.Record) bool {
-		if space += expirySpace; op.Verb == command.VerbUnlock || op.TTL != 0 && op.TTL != rec.TTL {
+		if space += ExpirySpace; op.Verb == command.VerbUnlock || op.TTL != 0 && op.TTL != rec.TTL {
 			space += uint64(len(rec.Value)) // the record is written again
 		}
 		return renewsOrReleases(op, rec)
@@ -49,7 +49,7 @@ func (wg *writeGate) spaceToRenew(c command.Command) (space uint64, ok bool) {
 
 // everyPut reports whether c stores or renews any key, and accept returns true for each such operation.
 // accept also gets the key's current record, which is empty if the key does not exist.
-func (wg *writeGate) everyPut(c command.Command, accept func(*command.TxnOp, *command.Record) bool) (ok bool) {
+func (wg *WriteGate) everyPut(c command.Command, accept func(*command.TxnOp, *command.Record) bool) (ok bool) {
 	view, err := wg.state.View()
 	if err != nil {
 		return false
@@ -81,10 +81,10 @@ func renewsOrReleases(op *command.TxnOp, rec *command.Record) bool {
 	return false
 }
 
-// expirySpace is the approximate disk space for the three deletes of an expired key, without the
+// ExpirySpace is the approximate disk space for the three deletes of an expired key, without the
 // key itself.
-const expirySpace = 512
+const ExpirySpace = 512
 
-// expiryPause is the minimum time between two commands, unless keys are waiting. Keys that expire
+// ExpiryPause is the minimum time between two commands, unless keys are waiting. Keys that expire
 // within this time share a command.
-const expiryPause = 50 * time.Millisecond
+const ExpiryPause = 50 * time.Millisecond

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"bytes"
@@ -19,21 +19,21 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
-// proposer sends writes to the leader and determines their outcome. On the leader it also accepts
+// Proposer sends writes to the leader and determines their outcome. On the leader it also accepts
 // the writes that other nodes forward.
-type proposer struct {
+type Proposer struct {
 	*core.Env
 	state         core.StateReader
 	transport     core.Caller
 	group         *groupcommit.Group
-	pendingWrites *pending.Tracker
+	PendingWrites *pending.Tracker
 	cluster       *core.ClusterView
 	router        *core.Router
 	pauser        interface{ Paused() bool }
-	reads         indexReader
+	reads         IndexReader
 	authorizer    interface {
 		authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error)
-		currentSiteRules() (*siteRules, error)
+		CurrentSiteRules() (*SiteRules, error)
 		requiresProofs() bool
 	}
 	tracer interface {
@@ -53,8 +53,8 @@ type proposer struct {
 	missed    missedWrite // see AwaitWrite
 }
 
-// Propose implements [Node.Propose].
-func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Result, error) {
+// Propose implements node.Node.Propose.
+func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	if err := command.Validate(c); err != nil {
 		return command.Result{}, err
 	}
@@ -77,11 +77,11 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	author := pr.ownAuthor(ctx, c)
 	defer func() {
 		if tracked != nil {
-			pr.pendingWrites.End(tracked)
+			pr.PendingWrites.End(tracked)
 		}
 	}()
 	prepare := func() {
-		tracked = pr.pendingWrites.Begin()
+		tracked = pr.PendingWrites.Begin()
 		w.ID, w.Encoded = tracked.ID, command.AppendProposal(nil, &command.Proposal{ID: tracked.ID, Author: author, Command: c})
 	}
 	if pr.cluster.RoundTrip() > 0 {
@@ -103,7 +103,7 @@ func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		if res, err = pr.resolveOutcome(ctx, tracked, leader, err); errors.Is(err, command.ErrNotLeader) {
 			// The write will never be applied under this ID. The retry needs a new ID, because the
 			// leader may have fenced off this one.
-			pr.pendingWrites.End(tracked)
+			pr.PendingWrites.End(tracked)
 			tracked = nil
 		}
 		return err
@@ -130,19 +130,19 @@ func notWritten(err error) error {
 // ownAuthor returns the encoded author for a command that this node proposes, or nil. If the
 // command is forwarded, the leader replaces this author with the author that it has verified
 // itself.
-func (pr *proposer) ownAuthor(ctx context.Context, c command.Command) []byte {
+func (pr *Proposer) ownAuthor(ctx context.Context, c command.Command) []byte {
 	if pr.state.Level() < command.LevelTokens {
 		return nil // some member does not support authors
 	}
-	rules, err := pr.authorizer.currentSiteRules()
+	rules, err := pr.authorizer.CurrentSiteRules()
 	if err != nil {
-		rules = &siteRules{}
+		rules = &SiteRules{}
 	}
 	return rules.origin(command.AuthorIn(ctx), c, pr.Cfg.Self.Name, pr.Cfg.Self.Site).Encode()
 }
 
 // sendToLeader sends a write to the leader, which may be this node, and waits for the response.
-func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w groupcommit.Write, leader string) (command.Result, error) {
+func (pr *Proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w groupcommit.Write, leader string) (command.Result, error) {
 	applied, _ := pr.state.Applied()
 	if leader == pr.ID {
 		if command.EdgeIn(ctx) != nil { // only this node's own clients have passed its guard
@@ -150,14 +150,14 @@ func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 				return command.Result{}, err
 			}
 		}
-		if !pr.pendingWrites.Send(tracked, w.Term, applied, nil) {
+		if !pr.PendingWrites.Send(tracked, w.Term, applied, nil) {
 			return command.Result{}, command.ErrNotLeader
 		}
 		return pr.tracer.commit(ctx, w)
 	}
 	short, cancel := deadline.WithCancel(ctx)
 	defer cancel()
-	if !pr.pendingWrites.Send(tracked, w.Term, applied, cancel) {
+	if !pr.PendingWrites.Send(tracked, w.Term, applied, cancel) {
 		return command.Result{}, command.ErrNotLeader
 	}
 	req := binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(w.Encoded)), w.Term)
@@ -167,7 +167,7 @@ func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 		if res, err = command.DecodeResult(answer); err != nil {
 			return res, command.ErrOutcomeUnknown.With("%v", err)
 		}
-		if errors.Is(res.Err, command.ErrBusy) || errors.Is(res.Err, command.ErrForbidden) { // see answerPropose
+		if errors.Is(res.Err, command.ErrBusy) || errors.Is(res.Err, command.ErrForbidden) { // see AnswerPropose
 			return command.Result{}, res.Err
 		}
 		return res, nil
@@ -184,9 +184,9 @@ func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w 
 	return res, err
 }
 
-// answerPropose serves MethodPropose on the leader. It validates, authorizes and commits a
+// AnswerPropose serves MethodPropose on the leader. It validates, authorizes and commits a
 // forwarded write.
-func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+func (pr *Proposer) AnswerPropose(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if len(req) < 8 {
 		return nil, command.ErrInvalidCommand.With("truncated proposal of %d bytes", len(req))
 	}
@@ -205,7 +205,7 @@ func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req [
 
 // authorizeProposal decodes, validates and authorizes the proposal in w on the leader. It replaces
 // the proposal's author with the one that it has verified.
-func (pr *proposer) authorizeProposal(ctx context.Context, from command.Hello, w *groupcommit.Write) (command.Proposal, error) {
+func (pr *Proposer) authorizeProposal(ctx context.Context, from command.Hello, w *groupcommit.Write) (command.Proposal, error) {
 	// Validate the command before it can reach the log. An entry that cannot be applied would stop
 	// every node, and again after each restart.
 	p, rest, err := command.DecodeProposal(w.Encoded)
@@ -236,7 +236,7 @@ func (pr *proposer) authorizeProposal(ctx context.Context, from command.Hello, w
 // commitForwarded commits an authorized write from another node, and returns the encoded result.
 // The sender is about to wait for the write's entry in AwaitWrite, so the entry is sent to it
 // immediately.
-func (pr *proposer) commitForwarded(ctx context.Context, from command.Hello, w groupcommit.Write, p *command.Proposal) ([]byte, error) {
+func (pr *Proposer) commitForwarded(ctx context.Context, from command.Hello, w groupcommit.Write, p *command.Proposal) ([]byte, error) {
 	c := p.Command
 	w.ID = p.ID
 	describe(&w, c)
@@ -277,22 +277,22 @@ func describe(w *groupcommit.Write, c command.Command) {
 	}
 }
 
-func (pr *proposer) hasPendingWrites() bool { return pr.pendingWrites.AnyWaiting() }
+func (pr *Proposer) HasPendingWrites() bool { return pr.PendingWrites.AnyWaiting() }
 
-func (pr *proposer) answerProposeTraced(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+func (pr *Proposer) AnswerProposeTraced(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if len(req) < spanSize {
 		return nil, command.ErrInvalidCommand.With("truncated proposal of %d bytes", len(req))
 	}
-	return pr.answerPropose(trace.ContextWithSpanContext(ctx, decodeSpan(req)), from, req[spanSize:])
+	return pr.AnswerPropose(trace.ContextWithSpanContext(ctx, decodeSpan(req)), from, req[spanSize:])
 }
 
-// commandProposer is the part of proposer that other components use to commit commands.
-type commandProposer interface {
+// CommandProposer is the part of proposer that other components use to commit commands.
+type CommandProposer interface {
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 }
 
 // markIfRequired sets res.NeedsJournal if c has written a key that may require journals, or will at its
 // turn in the queue of a lock.
-func (pr *proposer) markIfRequired(c command.Command, res *command.Result) {
+func (pr *Proposer) markIfRequired(c command.Command, res *command.Result) {
 	res.NeedsJournal = res.NeedsJournal || (res.OK || res.Queued) && pr.journals.MayRequire(c)
 }

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"github.com/holdfast-db/holdfast/command"
@@ -9,7 +9,7 @@ import (
 // revokeIfForeign turns w into a revocation if it destroys the session of another token, whose holder may not
 // notice before its TTL has passed. Consul's tools have only one way to end a session. A session without a
 // lock-delay has opted out.
-func (wg *writeGate) revokeIfForeign(w *groupcommit.Write) {
+func (wg *WriteGate) revokeIfForeign(w *groupcommit.Write) {
 	destroy, ok := w.Command.(*command.SessionDestroy)
 	caller := share.UserOf(w.Author).Owner
 	if !ok || destroy.Revoke || caller == 0 || w.Once != "" || wg.state.Level() < command.LevelFleets {

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"cmp"
@@ -11,7 +11,7 @@ import (
 )
 
 // prepareRelease commits the changes that must precede c, if it releases a mirror.
-func (wg *writeGate) prepareRelease(c command.Command) error {
+func (wg *WriteGate) prepareRelease(c command.Command) error {
 	set := releasedMirror(c)
 	if set == nil {
 		return nil
@@ -23,7 +23,7 @@ func (wg *writeGate) prepareRelease(c command.Command) error {
 }
 
 // recordReleased adds a mirror to command.SettingReleasedMirrors.
-func (wg *writeGate) recordReleased(id string) error {
+func (wg *WriteGate) recordReleased(id string) error {
 	view, err := wg.state.View()
 	if err != nil {
 		return err
@@ -51,7 +51,7 @@ func (wg *writeGate) recordReleased(id string) error {
 }
 
 // pauseReleasedLocks pauses the locks on a mirror's keys, because the source may have granted them.
-func (wg *writeGate) pauseReleasedLocks(set *command.MirrorSet) error {
+func (wg *WriteGate) pauseReleasedLocks(set *command.MirrorSet) error {
 	m := &set.Mirror
 	clock := wg.cluster.Tenure()
 	if clock == nil {
@@ -67,7 +67,7 @@ func (wg *writeGate) pauseReleasedLocks(set *command.MirrorSet) error {
 		keys.Until = command.Never
 	}
 	var full error
-	_, err = wg.updateLockPause(func(_ command.View, p *command.LockPause) bool {
+	_, err = wg.UpdateLockPause(func(_ command.View, p *command.LockPause) bool {
 		if slices.ContainsFunc(p.Keys, func(k command.PausedKeys) bool {
 			return k.Until == keys.Until && k.IsPrefix && string(k.Key) == m.Prefix && slices.Equal(k.Except, m.Except)
 		}) {
@@ -83,7 +83,7 @@ func (wg *writeGate) pauseReleasedLocks(set *command.MirrorSet) error {
 }
 
 // lockPauseOfSource returns the SourceGuarantees.LockPause in a mirror's cursor, or the maximum if the cursor is invalid.
-func (wg *writeGate) lockPauseOfSource(mirror string) (time.Duration, error) {
+func (wg *WriteGate) lockPauseOfSource(mirror string) (time.Duration, error) {
 	view, err := wg.state.View()
 	if err != nil {
 		return 0, err

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"errors"
@@ -17,7 +17,7 @@ func TestAuthorizer_DecidesOnlyOnAnEstablishedLeader(t *testing.T) {
 		"follower":   coretest.Cluster(raft.Follower, 1),
 		"new leader": coretest.Cluster(raft.Leader, 0),
 	} {
-		az := authorizer{cluster: cluster}
+		az := Authorizer{cluster: cluster}
 		if _, err := az.authorize(t.Context(), command.Hello{}, command.Forwarded{}); !errors.Is(err, command.ErrNotLeader) {
 			t.Errorf("%s: %v, want ErrNotLeader", name, err)
 		}

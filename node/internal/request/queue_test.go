@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 // proposeLink delivers proposals to a leader, and loses a response that comes after the deadline.
 type proposeLink struct {
 	core.Transport
-	leader *proposer
+	leader *Proposer
 }
 
 func (proposeLink) Hurry(string) {}
@@ -50,7 +50,7 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			quorum, entries := make(chan struct{}), 0
 			state := neverApplied{&treeState{view: treeView{keys: largeTree}}}
-			gate := &writeGate{state: state, disk: roomyDisk{}, heavy: share.NewSemaphore(1, 0)}
+			gate := &WriteGate{state: state, disk: roomyDisk{}, heavy: share.NewSemaphore(1, 0)}
 			gate.heavy.TryAcquire(share.User{}, 1)
 			gate.group = groupcommit.New(groupcommit.Config{
 				Apply:       func([]byte) raft.ApplyFuture { <-quorum; entries++; return oneResult{} },
@@ -61,15 +61,15 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 			go gate.group.Submit(t.Context(), groupcommit.Write{Encoded: command.Append(nil, &command.Put{Key: "first"})})
 			synctest.Wait()
 
-			leader := &proposer{transport: proposeLink{}, tracer: &writeTracer{Env: coretest.Env(core.Config{}), gate: gate}}
+			leader := &Proposer{transport: proposeLink{}, tracer: &WriteTracer{Env: coretest.Env(core.Config{}), gate: gate}}
 			e := coretest.Env(core.Config{Self: command.Member{ID: "follower"}})
-			follower := &proposer{
-				Env: e, state: state, pendingWrites: pending.NewTracker(),
-				tracer: &writeTracer{Env: e, router: &coretest.Layer(e, core.Parts{Transport: proposeLink{leader: leader}}, nil).Router},
+			follower := &Proposer{
+				Env: e, state: state, PendingWrites: pending.NewTracker(),
+				tracer: &WriteTracer{Env: e, router: &coretest.Layer(e, core.Parts{Transport: proposeLink{leader: leader}}, nil).Router},
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
 			defer cancel()
-			tracked := follower.pendingWrites.Begin()
+			tracked := follower.PendingWrites.Begin()
 			w := groupcommit.Write{Term: 1, ID: tracked.ID, Encoded: command.AppendProposal(nil, &command.Proposal{ID: tracked.ID, Command: c})}
 			if _, err := follower.sendToLeader(ctx, tracked, w, "leader"); !errors.Is(err, command.ErrBusy) {
 				t.Errorf("%s: got %v, want ErrBusy", name, err)

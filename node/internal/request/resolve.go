@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -15,15 +15,15 @@ import (
 // It returns the result if the write was applied, and command.ErrNotLeader if it never will be. If
 // the outcome cannot be determined before ctx is done, it returns the error passed as why, which is
 // the command.ErrOutcomeUnknown of the original attempt.
-func (pr *proposer) resolveOutcome(ctx context.Context, w *pending.Write, leader string, why error) (command.Result, error) {
+func (pr *Proposer) resolveOutcome(ctx context.Context, w *pending.Write, leader string, why error) (command.Result, error) {
 	// The timer keeps running when an entry is applied. Otherwise a constant stream of other writes
 	// would postpone the request to the leader forever.
 	backoff := retry.Backoff{Min: core.RetryInterval, Max: maxAskPause}
 	nextAsk := time.NewTimer(backoff.Next())
 	defer nextAsk.Stop()
 	for {
-		moved := pr.pendingWrites.Changed()
-		switch outcome, result := pr.pendingWrites.Outcome(w); outcome {
+		moved := pr.PendingWrites.Changed()
+		switch outcome, result := pr.PendingWrites.Outcome(w); outcome {
 		case pending.Done:
 			return result, nil
 		case pending.Lost:
@@ -54,24 +54,24 @@ const maxAskPause = 200 * time.Millisecond
 
 // ask sends MethodDecided to the leader that a write was sent to, and passes the response to the
 // tracker.
-func (pr *proposer) ask(ctx context.Context, w *pending.Write, leader string) {
+func (pr *Proposer) ask(ctx context.Context, w *pending.Write, leader string) {
 	ctx, cancel := context.WithTimeout(ctx, pr.cluster.RemoteTimeout(pr.Cfg.RoundTimeout, 2))
 	defer cancel()
-	pr.pendingWrites.AskingLeader(w, cancel)
+	pr.PendingWrites.AskingLeader(w, cancel)
 	var req []byte
 	for _, v := range []uint64{w.Term, w.ID.Run, w.ID.Seq} {
 		req = binary.BigEndian.AppendUint64(req, v)
 	}
 	answer, err := pr.transport.Call(ctx, leader, core.MethodDecided, req)
 	if err == nil && len(answer) == 8 {
-		pr.pendingWrites.DecidedBy(w, binary.BigEndian.Uint64(answer))
+		pr.PendingWrites.DecidedBy(w, binary.BigEndian.Uint64(answer))
 	}
 }
 
-// answerDecided serves MethodDecided. It ensures that a write that was sent to this leader has
+// AnswerDecided serves MethodDecided. It ensures that a write that was sent to this leader has
 // either been applied or can never enter the log. The response holds a log index. If the write has
 // an entry, that entry is at or below the index.
-func (pr *proposer) answerDecided(ctx context.Context, req []byte) ([]byte, error) {
+func (pr *Proposer) AnswerDecided(ctx context.Context, req []byte) ([]byte, error) {
 	if len(req) != 24 {
 		return nil, command.ErrInvalidCommand.With("malformed request of %d bytes", len(req))
 	}
@@ -79,5 +79,5 @@ func (pr *proposer) answerDecided(ctx context.Context, req []byte) ([]byte, erro
 	if err := pr.group.Fence(ctx, u(req), command.ID{Run: u(req[8:]), Seq: u(req[16:])}); err != nil {
 		return nil, err
 	}
-	return binary.BigEndian.AppendUint64(nil, pr.pendingWrites.LastIndex()), nil
+	return binary.BigEndian.AppendUint64(nil, pr.PendingWrites.LastIndex()), nil
 }

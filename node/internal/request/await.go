@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -13,17 +13,17 @@ import (
 // that is true immediately. On other nodes the entry may still be in transit, or be in the log but
 // not yet known to be committed. The leader's response says which entry to wait for.
 
-// writeWait is the timeout of AwaitWrite. It keeps a node that is cut off right after the leader's
+// WriteWait is the timeout of AwaitWrite. It keeps a node that is cut off right after the leader's
 // response from holding up the response to the client.
-const writeWait = time.Second
+const WriteWait = time.Second
 
 // missedWrite holds the index of the last entry for which AwaitWrite timed out. Until the node has
 // applied that entry, AwaitWrite does not wait at all, so a node that takes hours to catch up
 // delays its writers only once.
 type missedWrite struct{ entry atomic.Uint64 }
 
-// AwaitWrite implements [Node.AwaitWrite].
-func (pr *proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
+// AwaitWrite implements node.Node.AwaitWrite.
+func (pr *Proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
 	shows := func() bool { return pr.state.Revision() >= res.Revision }
 	if shows() {
 		return true
@@ -31,7 +31,7 @@ func (pr *proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
 	if applied, _ := pr.state.Applied(); applied < pr.missed.entry.Load() || pr.pauser.Paused() || pr.Failure() != nil {
 		return false
 	}
-	short, cancel := pr.deadlines.WithTimeoutCause(ctx, pr.cluster.RemoteTimeout(writeWait, 2), nil)
+	short, cancel := pr.deadlines.WithTimeoutCause(ctx, pr.cluster.RemoteTimeout(WriteWait, 2), nil)
 	defer cancel()
 	p, err := ReadIndex{Index: res.Entry, LeaderTerm: res.Term, Leader: pr.cluster.LeaderID()}, error(nil)
 	if p.Index == 0 { // the leader did not name the entry, so use its commit index

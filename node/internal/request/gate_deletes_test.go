@@ -1,10 +1,10 @@
-package node
+package request
 
 import "testing"
 
 func TestDeleteBudget_BoundsRememberedResults(t *testing.T) {
 	const reserve = 16 << 20
-	var b deleteBudget
+	var b DeleteBudget
 	admitted := 0
 	for admitted < reserve && b.takeResult(reserve/4, reserve) {
 		admitted++

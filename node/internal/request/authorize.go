@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -13,21 +13,21 @@ import (
 // The leader authorizes every request that another node forwards. It first applies the policy of
 // that node's site, and then calls Config.Authorize to check the client's token.
 
-// siteRules holds the settings that determine what remote sites may do.
-type siteRules struct {
+// SiteRules holds the settings that determine what remote sites may do.
+type SiteRules struct {
 	changed, term uint64 // State.SettingsChanged and the Raft term when they were read
-	home          string // the home site, which changes only with the term
-	policies      command.SitePolicies
-	labels        command.SiteLabels
+	Home          string // the home site, which changes only with the term
+	Policies      command.SitePolicies
+	Labels        command.SiteLabels
 	kept          command.AllKeptPolicies
 	// proofsRequired is true if command.SettingProofsRequired is set, so that forwarded requests
 	// must carry the client's credentials.
 	proofsRequired bool
 }
 
-// authorizer runs on the leader, and applies site policies and ACLs to requests that other nodes
+// Authorizer runs on the leader, and applies site policies and ACLs to requests that other nodes
 // forward.
-type authorizer struct {
+type Authorizer struct {
 	*core.Env
 	state     core.StateReader
 	transport core.Caller
@@ -39,10 +39,10 @@ type authorizer struct {
 	router *core.Router
 
 	// cached holds the rules until a setting changes.
-	cached atomic.Pointer[siteRules]
+	cached atomic.Pointer[SiteRules]
 }
 
-func (az *authorizer) currentSiteRules() (*siteRules, error) {
+func (az *Authorizer) CurrentSiteRules() (*SiteRules, error) {
 	changed, term := az.state.SettingsChanged(), az.cluster.CurrentTerm()
 	if rules := az.cached.Load(); rules != nil && rules.changed == changed && rules.term == term {
 		return rules, nil
@@ -52,11 +52,11 @@ func (az *authorizer) currentSiteRules() (*siteRules, error) {
 		return nil, err
 	}
 	defer v.Close()
-	rules := &siteRules{changed: changed, term: term, home: v.Cluster().HomeSite}
-	if rules.policies, err = command.ReadSitePolicies(v); err != nil {
+	rules := &SiteRules{changed: changed, term: term, Home: v.Cluster().HomeSite}
+	if rules.Policies, err = command.ReadSitePolicies(v); err != nil {
 		return nil, err
 	}
-	if rules.labels, err = command.ReadSiteLabels(v); err != nil {
+	if rules.Labels, err = command.ReadSiteLabels(v); err != nil {
 		return nil, err
 	}
 	if rules.kept, err = command.ReadKeptPolicies(v); err != nil {
@@ -71,22 +71,22 @@ func (az *authorizer) currentSiteRules() (*siteRules, error) {
 	return rules, nil
 }
 
-func (az *authorizer) requiresProofs() bool {
-	rules, err := az.currentSiteRules()
+func (az *Authorizer) requiresProofs() bool {
+	rules, err := az.CurrentSiteRules()
 	return err == nil && rules.proofsRequired
 }
 
-// edgeRestriction returns the policy that restricts the edges of a site, or nil.
-func (r *siteRules) edgeRestriction(site string) *command.SitePolicy {
-	if p := r.policies.Select(site, r.labels[site]); p != nil && !p.Unrestricted && site != r.home {
+// EdgeRestriction returns the policy that restricts the edges of a site, or nil.
+func (r *SiteRules) EdgeRestriction(site string) *command.SitePolicy {
+	if p := r.Policies.Select(site, r.Labels[site]); p != nil && !p.Unrestricted && site != r.Home {
 		return p
 	}
 	return nil
 }
 
-// restriction returns the policy that restricts the members of a site, or nil.
-func (r *siteRules) restriction(site string) *command.SitePolicy {
-	if p := r.edgeRestriction(site); p.RestrictsMembers() {
+// Restriction returns the policy that restricts the members of a site, or nil.
+func (r *SiteRules) Restriction(site string) *command.SitePolicy {
+	if p := r.EdgeRestriction(site); p.RestrictsMembers() {
 		return p
 	}
 	return nil
@@ -94,30 +94,30 @@ func (r *siteRules) restriction(site string) *command.SitePolicy {
 
 // forWrites returns the policy p of a site's edges, or else of its members. If command.KeptPolicies allow
 // fewer writes, it returns a policy without a name that has the limits of both.
-func (r *siteRules) forWrites(p *command.SitePolicy, site string, edges bool) *command.SitePolicy {
-	if site == r.home || len(r.kept) == 0 {
+func (r *SiteRules) forWrites(p *command.SitePolicy, site string, edges bool) *command.SitePolicy {
+	if site == r.Home || len(r.kept) == 0 {
 		return p
 	}
-	keys := r.kept.Writable(r.policies, site, r.labels[site], edges)
+	keys := r.kept.Writable(r.Policies, site, r.Labels[site], edges)
 	if keys.Includes(p.Writable(site)) {
 		return p
 	}
 	return &command.SitePolicy{ReadOnly: len(keys) == 0, WritePrefixes: keys.Intersect(p.Writable(site))}
 }
 
-// keptSubset returns the keys that command.KeptPolicies allow a new site.
-func (r *siteRules) keptSubset(site string) command.Subset {
-	if site == r.home {
+// KeptSubset returns the keys that command.KeptPolicies allow a new site.
+func (r *SiteRules) KeptSubset(site string) command.Subset {
+	if site == r.Home {
 		return command.AllKeys()
 	}
-	return r.kept.Subset(r.policies, site, r.labels[site])
+	return r.kept.Subset(r.Policies, site, r.Labels[site])
 }
 
 // origin returns the author to record in the log for command c, or nil if no author needs to be
 // recorded. The result is a copy of the given author, which may be nil. It also names the node that
 // received the command, and that node's site.
-func (r *siteRules) origin(a *command.Author, c command.Command, node, site string) *command.Author {
-	if a == nil && (len(r.policies) == 0 || !command.IsData(c)) {
+func (r *SiteRules) origin(a *command.Author, c command.Command, node, site string) *command.Author {
+	if a == nil && (len(r.Policies) == 0 || !command.IsData(c)) {
 		return nil // authors take space, and prevent a downgrade to the first release
 	}
 	var with command.Author
@@ -128,38 +128,38 @@ func (r *siteRules) origin(a *command.Author, c command.Command, node, site stri
 	// Earlier releases drop these fields from the author of a Transfer command, so their state
 	// would diverge. Those releases cannot be members if credentials are required or a site policy
 	// exists.
-	if _, transfer := c.(*command.Transfer); transfer && !r.proofsRequired && len(r.policies) == 0 {
+	if _, transfer := c.(*command.Transfer); transfer && !r.proofsRequired && len(r.Policies) == 0 {
 		with.Node, with.Site = "", ""
 	}
 	return &with
 }
 
-// MayRunJobs implements [Node.MayRunJobs].
-func (az *authorizer) MayRunJobs(writes bool) bool {
-	rules, err := az.currentSiteRules()
-	if site := az.Cfg.Self.Site; err != nil || rules.forWrites(rules.restriction(site), site, false) != nil {
+// MayRunJobs implements node.Node.MayRunJobs.
+func (az *Authorizer) MayRunJobs(writes bool) bool {
+	rules, err := az.CurrentSiteRules()
+	if site := az.Cfg.Self.Site; err != nil || rules.forWrites(rules.Restriction(site), site, false) != nil {
 		return false
 	}
-	return !writes || !rules.proofsRequired || az.votesAtHome(command.Hello{ID: az.ID}, rules.home)
+	return !writes || !rules.proofsRequired || az.votesAtHome(command.Hello{ID: az.ID}, rules.Home)
 }
 
 // votesAtHome reports whether a peer is a voter, or a spare that may become one.
-func (az *authorizer) votesAtHome(peer command.Hello, home string) bool {
+func (az *Authorizer) votesAtHome(peer command.Hello, home string) bool {
 	m, _ := az.cluster.Member(peer.ID)
 	return !peer.MayOnlyLearn && (m.Role.MayVote() && m.Site == home || az.cluster.IsVoter(peer.ID))
 }
 
-// leaderRules is like currentSiteRules, but returns command.ErrNotLeader unless this node is the
+// LeaderRules is like CurrentSiteRules, but returns command.ErrNotLeader unless this node is the
 // leader and has applied its term's first entry. Only then is it certain to have the current rules.
-func (az *authorizer) leaderRules() (*siteRules, error) {
+func (az *Authorizer) LeaderRules() (*SiteRules, error) {
 	if !az.cluster.IsLeader() || az.cluster.TakingOffice() {
 		return nil, command.ErrNotLeader
 	}
-	return az.currentSiteRules()
+	return az.CurrentSiteRules()
 }
 
 // nameAndSite identifies a peer by the members table, or by its handshake if it is not a member.
-func (az *authorizer) nameAndSite(peer command.Hello) (name, site string) {
+func (az *Authorizer) nameAndSite(peer command.Hello) (name, site string) {
 	if m, ok := az.cluster.Member(peer.ID); ok {
 		return m.Name, m.Site
 	}
@@ -168,8 +168,8 @@ func (az *authorizer) nameAndSite(peer command.Hello) (name, site string) {
 
 // authorize returns command.ErrForbidden unless the leader allows a request that a peer has forwarded. Otherwise it returns
 // the request's verified author, which may be nil. If ctx names an edge, the request is authorized for that edge.
-func (az *authorizer) authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error) {
-	rules, err := az.leaderRules()
+func (az *Authorizer) authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error) {
+	rules, err := az.LeaderRules()
 	if err != nil {
 		return nil, err
 	}
@@ -177,15 +177,15 @@ func (az *authorizer) authorize(ctx context.Context, from command.Hello, f comma
 		return az.authorizeEdge(ctx, rules, from, *edge, f)
 	}
 	f.Node, f.Site = az.nameAndSite(from)
-	f.Proof, f.Voter, f.Lenient = command.ProofOf(ctx), az.votesAtHome(from, rules.home), !rules.proofsRequired
+	f.Proof, f.Voter, f.Lenient = command.ProofOf(ctx), az.votesAtHome(from, rules.Home), !rules.proofsRequired
 	if f.Action == command.ActionWrite && f.Proof == nil && (az.isHousekeeping(from.ID, f.Command) || az.withdrawsOwnWaiter(f.Site, f.Command)) {
 		return nil, nil
 	}
 	// Labels select policies and tokens, so a site that could label itself could choose its own rights.
-	if f.Site != rules.home && !f.Voter && command.ChangesLabels(f.Command) {
-		return nil, command.ErrForbidden.With("labels can be changed only at the home site %s, and %s is at site %s", rules.home, f.Node, f.Site)
+	if f.Site != rules.Home && !f.Voter && command.ChangesLabels(f.Command) {
+		return nil, command.ErrForbidden.With("labels can be changed only at the home site %s, and %s is at site %s", rules.Home, f.Node, f.Site)
 	}
-	author, err := az.applyPolicyAndACL(ctx, rules.forWrites(rules.restriction(f.Site), f.Site, false), &f)
+	author, err := az.applyPolicyAndACL(ctx, rules.forWrites(rules.Restriction(f.Site), f.Site, false), &f)
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (az *authorizer) authorize(ctx context.Context, from command.Hello, f comma
 
 // applyPolicyAndACL checks a request against a site policy, which may be nil, and against the
 // client's token. It returns the verified author, which may be nil.
-func (az *authorizer) applyPolicyAndACL(ctx context.Context, p *command.SitePolicy, f *command.Forwarded) (*command.Author, error) {
+func (az *Authorizer) applyPolicyAndACL(ctx context.Context, p *command.SitePolicy, f *command.Forwarded) (*command.Author, error) {
 	if p != nil {
 		if err := az.applySitePolicy(p, f); err != nil {
 			return nil, err
@@ -208,7 +208,7 @@ func (az *authorizer) applyPolicyAndACL(ctx context.Context, p *command.SitePoli
 
 // isHousekeeping reports whether a member may propose c without a client's credentials. Such a
 // command only records when tokens were last used, or the outcome of a job that the member runs.
-func (az *authorizer) isHousekeeping(member string, c command.Command) bool {
+func (az *Authorizer) isHousekeeping(member string, c command.Command) bool {
 	settings, ok := c.(*command.SettingsChange)
 	if !ok {
 		return false
@@ -224,14 +224,14 @@ func (az *authorizer) isHousekeeping(member string, c command.Command) bool {
 
 // withdrawsOwnWaiter reports whether c only takes one of a site's sessions out of a queue. A node does that
 // without credentials after the waiter's token was revoked.
-func (az *authorizer) withdrawsOwnWaiter(site string, c command.Command) bool {
+func (az *Authorizer) withdrawsOwnWaiter(site string, c command.Command) bool {
 	w, ok := c.(*command.Withdraw)
 	return ok && w.Mode == command.WithdrawWaiter && az.givesUpOwnLock(site, c)
 }
 
-// authorizeCall authorizes the methods that change something but are not writes, such as renewing a
+// AuthorizeCall authorizes the methods that change something but are not writes, such as renewing a
 // session or removing a member. It returns nil for all other methods.
-func (az *authorizer) authorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) (err error) {
+func (az *Authorizer) AuthorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) (err error) {
 	var f command.Forwarded
 	switch method {
 	case core.MethodRenew:

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"cmp"
@@ -29,11 +29,11 @@ func mayChangeLocks(w groupcommit.Write) bool {
 	return advances || releasedMirror(w.Command) != nil || w.Ends != "" || command.IsData(w.Command)
 }
 
-func (wg *writeGate) isRestoring() bool { return wg.restoring.Load() }
+func (wg *WriteGate) IsRestoring() bool { return wg.restoring.Load() }
 
 // submitRestore commits a restore, and carries the sessions, locks and lock-delays over it. Once it has
 // proposed the restore, it continues even if ctx ends.
-func (wg *writeGate) submitRestore(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (wg *WriteGate) submitRestore(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	wg.restoring.Store(true)
 	defer wg.restoring.Store(false)
 	clock := wg.cluster.Tenure()
@@ -50,7 +50,7 @@ func (wg *writeGate) submitRestore(ctx context.Context, w groupcommit.Write) (co
 	if err != nil {
 		return command.Result{}, err
 	}
-	ctx, cancel := context.WithTimeout(wg.Ctx, restoreTimeout)
+	ctx, cancel := context.WithTimeout(wg.Ctx, RestoreTimeout)
 	defer cancel()
 	res, err := wg.group.Submit(ctx, w)
 	if err == nil && res.OK {
@@ -64,7 +64,7 @@ func (wg *writeGate) submitRestore(ctx context.Context, w groupcommit.Write) (co
 
 // lockCarrier carries the sessions, locks and lock-delays over one restore.
 type lockCarrier struct {
-	gate          *writeGate
+	gate          *WriteGate
 	ctx           context.Context
 	term          uint64
 	clock         *core.ClusterTime
@@ -192,6 +192,6 @@ func (c *lockCarrier) delay(key string, d command.LockDelay) error {
 	return cmp.Or(c.commit(&command.SessionCreate{Session: s}), c.put(command.PutAcquire, rec), c.commit(&command.SessionDestroy{ID: s.ID}))
 }
 
-// restoreTimeout is how long a chunk or the final restore command is retried while the cluster
+// RestoreTimeout is how long a chunk or the final restore command is retried while the cluster
 // does not respond. A large snapshot file keeps the nodes busy for longer than Config.Wait.
-const restoreTimeout = 5 * time.Minute
+const RestoreTimeout = 5 * time.Minute

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 
 // raiseLevelFor commits a command of command.LevelFleets that changes nothing, if w needs one and all
 // members support it. It does so once per term. After an error, w must not be submitted.
-func (wg *writeGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) error {
+func (wg *WriteGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) error {
 	_, needed := w.Command.(*command.Lock)
 	if put, ok := w.Command.(*command.Put); ok { // the lock index records the flags of Consul's lock clients
 		needed = put.Mode == command.PutAcquire && put.Flags != 0
@@ -39,7 +39,7 @@ func (wg *writeGate) raiseLevelFor(ctx context.Context, w groupcommit.Write) err
 	if err != nil || !needed {
 		return err
 	}
-	if err = wg.setSessionDeadlines(ctx, w.Term); err == nil {
+	if err = wg.SetSessionDeadlines(ctx, w.Term); err == nil {
 		wg.raisedIn.Store(tenure)
 	} else if errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, command.ErrCommandLevel) {
 		return command.ErrNotLeader // w itself was not proposed, so it can be tried again
@@ -58,7 +58,7 @@ func hasSessions(state core.StateReader) (found bool, err error) {
 }
 
 // followsPromotion reports whether c may contradict a write that a recent site promotion has lost, unnoticed.
-func (wg *writeGate) followsPromotion(c command.Command) bool {
+func (wg *WriteGate) followsPromotion(c command.Command) bool {
 	if c == nil || wg.state.LastJump() == 0 || wg.state.HasUsedLevel(command.LevelFleets) || command.TraitsOf(c).Right != command.RightKeys {
 		return false
 	}

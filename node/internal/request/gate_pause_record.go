@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -15,9 +15,9 @@ func setLockPause(p command.LockPause) *command.SettingPut {
 	return &command.SettingPut{Name: command.SettingLockPause, Value: bytesutil.MustJSON(p)}
 }
 
-// updateLockPause calls change with the current state and pause and commits the result, until change returns false
+// UpdateLockPause calls change with the current state and pause and commits the result, until change returns false
 // because the pause needs no further change. It returns that pause.
-func (wg *writeGate) updateLockPause(change func(command.View, *command.LockPause) bool) (command.LockPause, error) {
+func (wg *WriteGate) UpdateLockPause(change func(command.View, *command.LockPause) bool) (command.LockPause, error) {
 	for {
 		view, err := wg.state.View()
 		if err != nil {
@@ -31,21 +31,21 @@ func (wg *writeGate) updateLockPause(change func(command.View, *command.LockPaus
 		}
 		put := setLockPause(p)
 		put.CAS, put.Index = true, revision
-		if wg.restoring.Load() || wg.submitOwn(put) != nil {
+		if wg.restoring.Load() || wg.SubmitOwn(put) != nil {
 			return p, command.ErrNotLeader // the caller's write has not been proposed, so it can be retried
 		}
 	}
 }
 
-// startedLockPause returns the current pause, after it has committed any change that maintainLockPause makes.
-func (wg *writeGate) startedLockPause(clock *core.ClusterTime) (command.LockPause, error) {
-	return wg.updateLockPause(func(view command.View, p *command.LockPause) bool { return maintainLockPause(view, p, clock.Now()) })
+// StartedLockPause returns the current pause, after it has committed any change that MaintainLockPause makes.
+func (wg *WriteGate) StartedLockPause(clock *core.ClusterTime) (command.LockPause, error) {
+	return wg.UpdateLockPause(func(view command.View, p *command.LockPause) bool { return MaintainLockPause(view, p, clock.Now()) })
 }
 
-// maintainLockPause starts or extends a pause that an operator has requested, or that a failed leader has left behind
+// MaintainLockPause starts or extends a pause that an operator has requested, or that a failed leader has left behind
 // with a restore, whose sessions must then expire. It also forgets the TTLs that are no longer in use.
 // It reports whether p has changed.
-func maintainLockPause(view command.View, p *command.LockPause, now command.Stamp) bool {
+func MaintainLockPause(view command.View, p *command.LockPause, now command.Stamp) bool {
 	switch {
 	case p.Uncarried:
 		p.Uncarried, p.ExpireThrough = false, view.Revision()
@@ -65,14 +65,14 @@ func maintainLockPause(view command.View, p *command.LockPause, now command.Stam
 	return true
 }
 
-// checkRenewable returns command.ErrSessionNotFound if a recovery may have lost a lock of s.
-func (wg *writeGate) checkRenewable(s command.Session) error {
+// CheckRenewable returns command.ErrSessionNotFound if a recovery may have lost a lock of s.
+func (wg *WriteGate) CheckRenewable(s command.Session) error {
 	clock := wg.cluster.Tenure()
 	if clock == nil { // the entry with the pause may not be applied yet
 		return command.ErrNotLeader
 	}
-	p, err := wg.updateLockPause(func(view command.View, p *command.LockPause) bool {
-		return p.Uncarried && !wg.isRestoring() && maintainLockPause(view, p, clock.Now())
+	p, err := wg.UpdateLockPause(func(view command.View, p *command.LockPause) bool {
+		return p.Uncarried && !wg.IsRestoring() && MaintainLockPause(view, p, clock.Now())
 	})
 	if err == nil && p.Expires(s) {
 		return command.ErrSessionNotFound
@@ -82,9 +82,9 @@ func (wg *writeGate) checkRenewable(s command.Session) error {
 
 // recordGiveUpTime calls LockPause.Remember, and gives the journals a moment to store a new maximum. A rebuild
 // then covers the holder even if it loses the lock itself.
-func (wg *writeGate) recordGiveUpTime(ctx context.Context, giveUp time.Duration, now command.Stamp) error {
+func (wg *WriteGate) recordGiveUpTime(ctx context.Context, giveUp time.Duration, now command.Stamp) error {
 	var raised bool
-	if _, err := wg.updateLockPause(func(_ command.View, p *command.LockPause) bool {
+	if _, err := wg.UpdateLockPause(func(_ command.View, p *command.LockPause) bool {
 		raised = raised || giveUp > p.Longest
 		return p.Remember(giveUp, now)
 	}); err != nil || !raised {

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"cmp"
@@ -14,11 +14,11 @@ import (
 
 // authorizeEdge is like authorize, for a request that the member named by feeder makes on behalf of
 // an edge. It never trusts the request as it would a voter's, even if the feeder is the leader.
-func (az *authorizer) authorizeEdge(ctx context.Context, rules *siteRules, feeder command.Hello, edge command.EdgeOrigin, f command.Forwarded) (*command.Author, error) {
-	if err := az.checkFeeder(rules, feeder, edge.Site); err != nil {
+func (az *Authorizer) authorizeEdge(ctx context.Context, rules *SiteRules, feeder command.Hello, edge command.EdgeOrigin, f command.Forwarded) (*command.Author, error) {
+	if err := az.CheckFeeder(rules, feeder, edge.Site); err != nil {
 		return nil, err
 	}
-	policy := rules.edgeRestriction(edge.Site)
+	policy := rules.EdgeRestriction(edge.Site)
 	if err := az.checkEdgeRequest(edge, policy.Subset(edge.Site), f.Command); err != nil || recordsOnlyUses(f.Command) || az.withdrawsOwnWaiter(edge.Site, f.Command) {
 		return nil, err
 	}
@@ -30,14 +30,14 @@ func (az *authorizer) authorizeEdge(ctx context.Context, rules *siteRules, feede
 	return rules.origin(cmp.Or(author, &command.Author{}), f.Command, edge.Node, edge.Site), nil
 }
 
-// checkFeeder returns command.ErrForbidden if a member may not act for the edges of a site.
-func (az *authorizer) checkFeeder(rules *siteRules, member command.Hello, edgeSite string) error {
+// CheckFeeder returns command.ErrForbidden if a member may not act for the edges of a site.
+func (az *Authorizer) CheckFeeder(rules *SiteRules, member command.Hello, edgeSite string) error {
 	name, site := az.nameAndSite(member)
-	return command.CheckFeeder(command.Member{Name: name, Site: site}, az.votesAtHome(member, rules.home), rules.restriction(site), edgeSite, az.state.Members())
+	return command.CheckFeeder(command.Member{Name: name, Site: site}, az.votesAtHome(member, rules.Home), rules.Restriction(site), edgeSite, az.state.Members())
 }
 
 // checkEdgeRequest applies the rules that hold for every edge, with or without a site policy.
-func (az *authorizer) checkEdgeRequest(edge command.EdgeOrigin, subset command.Subset, c command.Command) error {
+func (az *Authorizer) checkEdgeRequest(edge command.EdgeOrigin, subset command.Subset, c command.Command) error {
 	v, err := az.guard.View()
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Await implements [Node.Await].
-func (rd *reader) Await(ctx context.Context, p ReadIndex) error {
+// Await implements node.Node.Await.
+func (rd *Reader) Await(ctx context.Context, p ReadIndex) error {
 	if err := rd.awaitIndex(ctx, p); err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ type indexWait struct {
 }
 
 // awaitIndex is Await without the comparison with the leader's state.
-func (rd *reader) awaitIndex(ctx context.Context, p ReadIndex) error {
+func (rd *Reader) awaitIndex(ctx context.Context, p ReadIndex) error {
 	if p.Leader == rd.ID {
 		return rd.state.WaitApplied(ctx, p.Index)
 	}
@@ -52,8 +52,8 @@ func (rd *reader) awaitIndex(ctx context.Context, p ReadIndex) error {
 }
 
 // awaitAsFollower waits for an index on a node that is not the leader. Once the log has the entry,
-// it tells Raft that the entry is committed. See [Node.Await].
-func (rd *reader) awaitAsFollower(ctx context.Context, p ReadIndex) error {
+// it tells Raft that the entry is committed. See node.Node.Await.
+func (rd *Reader) awaitAsFollower(ctx context.Context, p ReadIndex) error {
 	delivered := uint64(0) // last index of the log at the last delivery
 	began := time.Now()
 	backoff := retry.Backoff{Min: 200 * time.Microsecond, Max: 5 * time.Millisecond}
@@ -78,16 +78,16 @@ func (rd *reader) awaitAsFollower(ctx context.Context, p ReadIndex) error {
 }
 
 // waitApplied waits at most limit for the state to reach index.
-func (rd *reader) waitApplied(ctx context.Context, index uint64, limit time.Duration) error {
+func (rd *Reader) waitApplied(ctx context.Context, index uint64, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return rd.state.WaitApplied(ctx, index)
 }
 
-// catchUpWithLeader applies the entries that a new leader has committed, without waiting for the
+// CatchUpWithLeader applies the entries that a new leader has committed, without waiting for the
 // next entry or commit interval. Applying the first entry of the new term settles the outcome of
 // the writes that were sent to earlier leaders.
-func (rd *reader) catchUpWithLeader() {
+func (rd *Reader) CatchUpWithLeader() {
 	ctx, cancel := context.WithTimeout(rd.Ctx, rd.cluster.RemoteTimeout(rd.Cfg.RoundTimeout, 3))
 	defer cancel()
 	if p, err := rd.ReadIndex(ctx, false); err == nil {

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -29,8 +29,8 @@ const (
 
 var errNoTurn = command.ErrBusy.With("large deletes and transactions run one at a time; this one timed out waiting, and nothing was written")
 
-// writeGate runs on the leader, and admits writes to the log only if the cluster has room for them.
-type writeGate struct {
+// WriteGate runs on the leader, and admits writes to the log only if the cluster has room for them.
+type WriteGate struct {
 	*core.Env
 	state   core.SpaceState
 	group   *groupcommit.Group
@@ -49,7 +49,7 @@ type writeGate struct {
 		awaitWitnesses(ctx context.Context) bool
 	}
 
-	deletes deleteBudget
+	Deletes DeleteBudget
 	heavy   *share.Semaphore // of size 1, held by the large write whose turn it is
 
 	restricting chan struct{} // semaphore of size 1; see submitInTurn
@@ -59,7 +59,7 @@ type writeGate struct {
 }
 
 // submit commits a client's write. It waits while a restore is being committed, and enforces a pause of locks.
-func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (wg *WriteGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	wg.revokeIfForeign(&w)
 	for {
 		if !wg.restoring.Load() || !mayChangeLocks(w) {
@@ -82,12 +82,12 @@ func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 // submitByCost commits a write through group.Submit, after waiting for its turn if the write is large. In
 // addition to the errors of Submit, it returns command.ErrAnswerTooLarge, command.ErrBusy or
 // command.ErrDiskFull, after which nothing was written.
-func (wg *writeGate) submitByCost(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (wg *WriteGate) submitByCost(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	if w.Restricts || w.Restore != "" {
 		return wg.submitInTurn(ctx, w)
 	}
 	if w.Trees == nil {
-		return wg.submitWithRoom(ctx, w, 0)
+		return wg.SubmitWithRoom(ctx, w, 0)
 	}
 	deletes, answer, err := wg.cost(w.Trees)
 	switch {
@@ -96,7 +96,7 @@ func (wg *writeGate) submitByCost(ctx context.Context, w groupcommit.Write) (com
 	case answer > command.MaxAnswer && !core.HasResultOf(wg.state, w.Once):
 		return command.Result{}, command.ErrAnswerTooLarge
 	case deletes < largeTree && answer < largeResponse:
-		return wg.submitWithRoom(ctx, w, deletes)
+		return wg.SubmitWithRoom(ctx, w, deletes)
 	}
 	turn := ctx
 	if !w.Expires.IsZero() {
@@ -116,12 +116,12 @@ func (wg *writeGate) submitByCost(ctx context.Context, w groupcommit.Write) (com
 	if (deletes >= hugeTree || deletes >= largeTree && storage.IsLow(wg.disk.Disk())) && wg.state.Flush(turn) != nil {
 		return command.Result{}, errNoTurn
 	}
-	return wg.submitWithRoom(ctx, w, deletes)
+	return wg.SubmitWithRoom(ctx, w, deletes)
 }
 
 // cost estimates, from the current state, how many keys a command deletes and how large its
 // response is.
-func (wg *writeGate) cost(c command.Command) (deletes uint64, answer int64, err error) {
+func (wg *WriteGate) cost(c command.Command) (deletes uint64, answer int64, err error) {
 	view, err := wg.state.View()
 	if err != nil {
 		return 0, 0, err
@@ -142,14 +142,14 @@ func (wg *writeGate) cost(c command.Command) (deletes uint64, answer int64, err 
 	return deletes, answer, err
 }
 
-// admitWrite returns an error if this leader must not propose w now: because another site has
+// AdmitWrite returns an error if this leader must not propose w now: because another site has
 // become the home site, its state has diverged, its disk hangs or is full, or the data has reached
 // Config.MaxData.
 //
 // The leader's MaxData applies to all writes, whichever node received them. It is checked before
 // the write enters the log, because nodes with different limits must not apply one entry
 // differently. At the limit, a put is rejected even if it would replace a larger value; see submitEvenIfFull.
-func (wg *writeGate) admitWrite(w groupcommit.Write) error {
+func (wg *WriteGate) AdmitWrite(w groupcommit.Write) error {
 	if err := wg.Facts.FencedOff(); err != nil {
 		return err
 	}
@@ -192,23 +192,23 @@ func checkLevel(state core.StateReader, level uint32) error {
 	return nil
 }
 
-// submitOwn commits a command that the leader itself issues. It is admitted even if the disk is
+// SubmitOwn commits a command that the leader itself issues. It is admitted even if the disk is
 // full.
-func (wg *writeGate) submitOwn(c command.Command) error {
+func (wg *WriteGate) SubmitOwn(c command.Command) error {
 	_, err := wg.commitOwn(c)
 	return err
 }
 
-// commitOwn is like submitOwn, but also returns the result.
-func (wg *writeGate) commitOwn(c command.Command) (command.Result, error) {
+// commitOwn is like SubmitOwn, but also returns the result.
+func (wg *WriteGate) commitOwn(c command.Command) (command.Result, error) {
 	ctx, cancel := context.WithTimeout(wg.Ctx, wg.Cfg.Wait)
 	defer cancel()
 	return wg.group.Submit(ctx, groupcommit.Write{Command: c, Encoded: command.Append(nil, c)})
 }
 
-// setSessionDeadlines commits a command.SetSessionDeadlines, if this node still leads in term. A full
+// SetSessionDeadlines commits a command.SetSessionDeadlines, if this node still leads in term. A full
 // disk blocks new deadlines, but not the deletes that renewals need.
-func (wg *writeGate) setSessionDeadlines(ctx context.Context, term uint64, deadlines ...command.SessionDeadline) error {
+func (wg *WriteGate) SetSessionDeadlines(ctx context.Context, term uint64, deadlines ...command.SessionDeadline) error {
 	_, err := wg.group.Submit(ctx, groupcommit.Write{
 		Term: term, Level: command.LevelFleets, Adds: len(deadlines) > 0 && deadlines[0].At != 0,
 		Encoded: command.Append(nil, &command.SetSessionDeadlines{Deadlines: deadlines}),

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -23,9 +23,9 @@ import (
 // v1.7.3, raft.go). A leader that is cut off from the other voters but not from a learner would
 // pass it.
 
-// leadershipProof is the result of a successful leadership round.
-type leadershipProof struct {
-	term  uint64
+// LeadershipProof is the result of a successful leadership round.
+type LeadershipProof struct {
+	Term  uint64
 	began core.Instant
 	// The field by lists the voters that were the first to confirm this node's leadership. The
 	// field allAsked is the time of the last round that asked every voter.
@@ -33,8 +33,8 @@ type leadershipProof struct {
 	allAsked core.Instant
 }
 
-// reader obtains the index that a read must wait for, and waits until this node has applied it.
-type reader struct {
+// Reader obtains the index that a read must wait for, and waits until this node has applied it.
+type Reader struct {
 	*core.Env
 	state     core.StateReader
 	fsm       core.FSM
@@ -52,21 +52,21 @@ type reader struct {
 	}
 	router *core.Router
 
-	indexRequests atomic.Uint64
-	roundCount    atomic.Uint64
-	rounds        flight.Group[leadershipProof]
-	lastProof     atomic.Pointer[leadershipProof] // nil while not leading
+	IndexRequests atomic.Uint64
+	RoundCount    atomic.Uint64
+	rounds        flight.Group[LeadershipProof]
+	lastProof     atomic.Pointer[LeadershipProof] // nil while not leading
 	readAsks      flight.Group[ReadIndex]
 	leaseAsks     flight.Group[ReadIndex]
 	indexWait     atomic.Pointer[indexWait] // the latest wait in awaitIndex, or nil once it has ended
 }
 
-// proveLeadership returns the result of a round in which a majority of the voters confirmed this
+// ProveLeadership returns the result of a round in which a majority of the voters confirmed this
 // node's leadership. The round started after the call or, if lease is true, at most Config.Lease
-// before the call. proveLeadership returns command.ErrNotLeader if the leadership is not confirmed.
-func (rd *reader) proveLeadership(ctx context.Context, lease bool) (leadershipProof, error) {
+// before the call. ProveLeadership returns command.ErrNotLeader if the leadership is not confirmed.
+func (rd *Reader) ProveLeadership(ctx context.Context, lease bool) (LeadershipProof, error) {
 	if lease {
-		if c := rd.lastProof.Load(); c != nil && c.term == rd.cluster.CurrentTerm() && c.began.Age(core.Now(rd.Cfg.Clock)) <= rd.Cfg.Lease {
+		if c := rd.lastProof.Load(); c != nil && c.Term == rd.cluster.CurrentTerm() && c.began.Age(core.Now(rd.Cfg.Clock)) <= rd.Cfg.Lease {
 			return *c, nil
 		}
 	}
@@ -74,12 +74,12 @@ func (rd *reader) proveLeadership(ctx context.Context, lease bool) (leadershipPr
 }
 
 // confirmRound runs one leadership round.
-func (rd *reader) confirmRound() (leadershipProof, error) {
-	c := leadershipProof{began: core.Now(rd.Cfg.Clock), term: rd.fsm.Term()}
-	if !rd.cluster.Leads(c.term) {
+func (rd *Reader) confirmRound() (LeadershipProof, error) {
+	c := LeadershipProof{began: core.Now(rd.Cfg.Clock), Term: rd.fsm.Term()}
+	if !rd.cluster.Leads(c.Term) {
 		return c, command.ErrNotLeader
 	}
-	rd.roundCount.Add(1)
+	rd.RoundCount.Add(1)
 	voters, self := rd.cluster.Voters()
 	need := (len(voters)+self)/2 + 1 - self
 	ctx, cancel := context.WithTimeout(rd.Ctx, rd.Cfg.RoundTimeout)
@@ -87,7 +87,7 @@ func (rd *reader) confirmRound() (leadershipProof, error) {
 	if err := rd.gatherTerms(ctx, &c, voters, need); err != nil {
 		return c, err
 	}
-	if !rd.cluster.Leads(c.term) {
+	if !rd.cluster.Leads(c.Term) {
 		return c, command.ErrNotLeader
 	}
 	rd.lastProof.Store(&c)
@@ -95,7 +95,7 @@ func (rd *reader) confirmRound() (leadershipProof, error) {
 }
 
 var (
-	errNewerTerm = errors.New("voter is in a later term")
+	ErrNewerTerm = errors.New("voter is in a later term")
 	errOlderTerm = errors.New("voter has not reached this term")
 )
 
@@ -110,15 +110,15 @@ const (
 // gatherTerms blocks until the needed number of voters have confirmed that they are in c.term, and
 // records those voters in c. It returns command.ErrNotLeader if too many requests fail or if a
 // voter is in a later term.
-func (rd *reader) gatherTerms(ctx context.Context, c *leadershipProof, voters []string, need int) error {
+func (rd *Reader) gatherTerms(ctx context.Context, c *LeadershipProof, voters []string, need int) error {
 	type answer struct {
 		from string
 		err  error
 	}
 	answers := make(chan answer, len(voters))
 	ask := func(id string) {
-		term := c.term
-		go func() { answers <- answer{id, rd.askTerm(ctx, id, term)} }()
+		term := c.Term
+		go func() { answers <- answer{id, rd.AskTerm(ctx, id, term)} }()
 	}
 	var unasked []string
 	last := rd.lastProof.Load()
@@ -144,7 +144,7 @@ func (rd *reader) gatherTerms(ctx context.Context, c *leadershipProof, voters []
 	}
 	for possible := len(voters); len(c.by) < need; {
 		if possible < need {
-			return command.ErrNotLeader.With("a majority of the voters has not confirmed term %d", c.term)
+			return command.ErrNotLeader.With("a majority of the voters has not confirmed term %d", c.Term)
 		}
 		select {
 		case <-hedge:
@@ -153,8 +153,8 @@ func (rd *reader) gatherTerms(ctx context.Context, c *leadershipProof, voters []
 			switch {
 			case a.err == nil:
 				c.by = append(c.by, a.from)
-			case errors.Is(a.err, errNewerTerm):
-				return command.ErrNotLeader.With("a voter is in a later term than %d", c.term)
+			case errors.Is(a.err, ErrNewerTerm):
+				return command.ErrNotLeader.With("a voter is in a later term than %d", c.Term)
 			default:
 				possible--
 				askRest()
@@ -164,9 +164,9 @@ func (rd *reader) gatherTerms(ctx context.Context, c *leadershipProof, voters []
 	return nil
 }
 
-// askTerm asks a voter for its term. It returns nil if the response comes from the intended voter,
+// AskTerm asks a voter for its term. It returns nil if the response comes from the intended voter,
 // in this cluster and epoch, and has the given term.
-func (rd *reader) askTerm(ctx context.Context, id string, term uint64) error {
+func (rd *Reader) AskTerm(ctx context.Context, id string, term uint64) error {
 	answer, err := rd.transport.Ask(ctx, id, core.MethodTerm, nil)
 	if err != nil {
 		return err
@@ -179,14 +179,14 @@ func (rd *reader) askTerm(ctx context.Context, id string, term uint64) error {
 	case rest != termAnswerTail(cluster, epoch, id):
 		return errors.New("the response is from another node, cluster or epoch")
 	case theirs > term:
-		return errNewerTerm
+		return ErrNewerTerm
 	case theirs < term:
 		return errOlderTerm
 	}
 	return nil
 }
 
-func (rd *reader) answerTerm() []byte {
+func (rd *Reader) AnswerTerm() []byte {
 	cluster, epoch := rd.identity.Cluster()
 	b := binary.BigEndian.AppendUint64(nil, rd.cluster.CurrentTerm())
 	return append(b, termAnswerTail(cluster, epoch, rd.ID)...)
@@ -214,13 +214,13 @@ type ReadIndex struct {
 	AsOf core.Instant
 }
 
-// ReadIndex implements [Node.ReadIndex].
-func (rd *reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
+// ReadIndex implements node.Node.ReadIndex.
+func (rd *Reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 	var p ReadIndex
 	err := rd.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
 		switch {
 		case leader == rd.ID:
-			p, err = rd.localIndex(ctx, lease)
+			p, err = rd.LocalIndex(ctx, lease)
 		case lease:
 			p, err = rd.leaseAsks.Do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(core.MethodLeaseIndex) })
 		default:
@@ -231,8 +231,8 @@ func (rd *reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) 
 	return p, err
 }
 
-// localIndex implements ReadIndex on the leader.
-func (rd *reader) localIndex(ctx context.Context, lease bool) (ReadIndex, error) {
+// LocalIndex implements ReadIndex on the leader.
+func (rd *Reader) LocalIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 	p := ReadIndex{Leader: rd.ID, AsOf: core.Now(rd.Cfg.Clock)}
 	term := rd.fsm.Term()
 	if !rd.cluster.Leads(term) {
@@ -247,11 +247,11 @@ func (rd *reader) localIndex(ctx context.Context, lease bool) (ReadIndex, error)
 	// cannot hang. The term's first command has been applied, and only commands and configurations
 	// follow it, because Holdfast never calls raft.Barrier.
 	p.Index = rd.cluster.CommitIndex()
-	c, err := rd.proveLeadership(ctx, lease)
+	c, err := rd.ProveLeadership(ctx, lease)
 	if err != nil {
 		return ReadIndex{}, err
 	}
-	if c.term != term {
+	if c.Term != term {
 		return ReadIndex{}, command.ErrNotLeader
 	}
 	p.LeaderTerm = term
@@ -263,15 +263,15 @@ func (rd *reader) localIndex(ctx context.Context, lease bool) (ReadIndex, error)
 
 // remoteReadIndex requests the read index from the leader. Several callers share the request, so it
 // uses the node's context instead of any caller's.
-func (rd *reader) remoteReadIndex(method uint8) (ReadIndex, error) {
-	rd.indexRequests.Add(1)
-	p, _, err := rd.remoteIndex(rd.Ctx, method, nil)
+func (rd *Reader) remoteReadIndex(method uint8) (ReadIndex, error) {
+	rd.IndexRequests.Add(1)
+	p, _, err := rd.RemoteIndex(rd.Ctx, method, nil)
 	return p, err
 }
 
-// remoteIndex sends one read index request to the leader. rest holds any bytes of the response that
+// RemoteIndex sends one read index request to the leader. rest holds any bytes of the response that
 // follow the read index.
-func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error) {
+func (rd *Reader) RemoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error) {
 	ctx, cancel := context.WithTimeout(parent, rd.cluster.RemoteTimeout(rd.Cfg.RoundTimeout, 2))
 	defer cancel()
 	leader := rd.cluster.LeaderID()
@@ -296,7 +296,7 @@ func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) 
 		}
 		// This node has applied more than the returned index. With a lease, the response may have
 		// come from a leader that was just replaced, so ask again without a lease.
-		p, _, err = rd.remoteIndex(parent, core.MethodReadIndex, nil)
+		p, _, err = rd.RemoteIndex(parent, core.MethodReadIndex, nil)
 		return p, rest, err
 	}
 	p.Leader = leader
@@ -307,12 +307,12 @@ func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) 
 	return p, rest, nil
 }
 
-// answerIndex serves MethodReadIndex and MethodLeaseIndex on the leader. The caller is about to
+// AnswerIndex serves MethodReadIndex and MethodLeaseIndex on the leader. The caller is about to
 // wait for the index, so any entries that are being batched for it are sent immediately.
-func (rd *reader) answerIndex(ctx context.Context, from string, lease bool) ([]byte, error) {
+func (rd *Reader) AnswerIndex(ctx context.Context, from string, lease bool) ([]byte, error) {
 	rd.transport.Hurry(from)
 	arrived := core.Now(rd.Cfg.Clock)
-	p, err := rd.localIndex(ctx, lease)
+	p, err := rd.LocalIndex(ctx, lease)
 	if err != nil {
 		return nil, err
 	}
@@ -320,29 +320,29 @@ func (rd *reader) answerIndex(ctx context.Context, from string, lease bool) ([]b
 	if age > 0 {
 		age = p.AsOf.Age(core.Now(rd.Cfg.Clock))
 	}
-	b := make([]byte, 0, readIndexSize)
+	b := make([]byte, 0, ReadIndexSize)
 	for _, v := range []uint64{p.Index, p.LeaderTerm, uint64(age)} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	return b, nil
 }
 
-// readIndexSize is the size of an encoded read index: the index, the term and the age of the proof.
-const readIndexSize = 24
+// ReadIndexSize is the size of an encoded read index: the index, the term and the age of the proof.
+const ReadIndexSize = 24
 
 func decodeReadIndex(b []byte) (p ReadIndex, age time.Duration, rest []byte, err error) {
-	if len(b) < readIndexSize {
+	if len(b) < ReadIndexSize {
 		return ReadIndex{}, 0, nil, errors.New("read index response is truncated")
 	}
 	u := binary.BigEndian.Uint64
-	return ReadIndex{Index: u(b), LeaderTerm: u(b[8:])}, time.Duration(u(b[16:])), b[readIndexSize:], nil
+	return ReadIndex{Index: u(b), LeaderTerm: u(b[8:])}, time.Duration(u(b[16:])), b[ReadIndexSize:], nil
 }
 
-// dropProof ends the read lease when this node stops leading.
-func (rd *reader) dropProof() { rd.lastProof.Store(nil) }
+// DropProof ends the read lease when this node stops leading.
+func (rd *Reader) DropProof() { rd.lastProof.Store(nil) }
 
-// indexReader is the part of reader that other components use to catch up with the leader.
-type indexReader interface {
+// IndexReader is the part of reader that other components use to catch up with the leader.
+type IndexReader interface {
 	Await(ctx context.Context, p ReadIndex) error
 	ReadIndex(ctx context.Context, lease bool) (ReadIndex, error)
 }

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -69,7 +69,7 @@ func TestWriteGate_AdmitsLargeWritesOneAtATime(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &treeState{view: treeView{keys: row.keys, bytes: row.bytes}}
-			gate := writeGate{state: s, disk: roomyDisk{}, heavy: share.NewSemaphore(1, 0)}
+			gate := WriteGate{state: s, disk: roomyDisk{}, heavy: share.NewSemaphore(1, 0)}
 			gate.group = groupcommit.New(groupcommit.Config{Apply: applied, MaxInFlight: 1, Stamp: func() (command.Stamp, time.Time) { return 7, time.Unix(9, 0) }})
 			gate.group.Lead(1)
 			ask := func() error {
@@ -100,9 +100,9 @@ type atLevel struct {
 func (s atLevel) Level() uint32 { return s.level }
 
 func TestWriteGate_RejectsACommandThatAMemberCannotDecode(t *testing.T) {
-	gate := writeGate{Env: coretest.Env(core.Config{}), state: atLevel{level: 4}, disk: roomyDisk{}}
+	gate := WriteGate{Env: coretest.Env(core.Config{}), state: atLevel{level: 4}, disk: roomyDisk{}}
 	for level, want := range map[uint32]error{0: nil, 4: nil, 5: command.ErrCommandLevel} {
-		if err := gate.admitWrite(groupcommit.Write{Level: level}); !errors.Is(err, want) {
+		if err := gate.AdmitWrite(groupcommit.Write{Level: level}); !errors.Is(err, want) {
 			t.Errorf("a command of level %d: %v, want %v", level, err, want)
 		}
 	}

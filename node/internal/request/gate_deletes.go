@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -29,8 +29,8 @@ const resultBytes = 1 << 10
 
 var errNoRoomForResults = command.ErrDiskFull.With("there is no space to store more results; retry the delete without an idempotency key")
 
-// deleteBudget accounts for the disk space that deletes take.
-type deleteBudget struct {
+// DeleteBudget accounts for the disk space that deletes take.
+type DeleteBudget struct {
 	mu        sync.Mutex
 	unapplied uint64    // bytes of deletes that are admitted and not applied yet
 	round     uint64    // bytes of deletes that the current round has admitted
@@ -42,7 +42,7 @@ type deleteBudget struct {
 // take reports whether there is space for a delete that needs the given number of bytes. If so, it
 // reserves the space, and the caller must later call the done method. The first delete of a round
 // is admitted whatever its size; checkRoomToDelete rejects deletes that are too large.
-func (b *deleteBudget) take(need, free, reserve uint64) bool {
+func (b *DeleteBudget) take(need, free, reserve uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -59,7 +59,7 @@ func (b *deleteBudget) take(need, free, reserve uint64) bool {
 
 // takeResult reports whether there is space to store the result of a delete with an idempotency
 // key, and accounts for it if so.
-func (b *deleteBudget) takeResult(free, reserve uint64) bool {
+func (b *DeleteBudget) takeResult(free, reserve uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -75,21 +75,21 @@ func (b *deleteBudget) takeResult(free, reserve uint64) bool {
 }
 
 // done records that an admitted delete was applied or has failed.
-func (b *deleteBudget) done(need uint64) {
+func (b *DeleteBudget) done(need uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.unapplied -= need
 }
 
-// nextRound starts a new round. It is called when no more space can be reclaimed from the previous
+// NextRound starts a new round. It is called when no more space can be reclaimed from the previous
 // one.
-func (b *deleteBudget) nextRound() {
+func (b *DeleteBudget) NextRound() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.round, b.exhausted = 0, false
 }
 
-func (b *deleteBudget) isExhausted() bool {
+func (b *DeleteBudget) IsExhausted() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.exhausted
@@ -97,7 +97,7 @@ func (b *deleteBudget) isExhausted() bool {
 
 // shouldLogRejection limits the log message for a rejected session expiry to one per minute. The
 // expiry is retried until there is space for it.
-func (b *deleteBudget) shouldLogRejection(now time.Time) bool {
+func (b *DeleteBudget) shouldLogRejection(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if now.Sub(b.logged) < time.Minute {
@@ -107,9 +107,9 @@ func (b *deleteBudget) shouldLogRejection(now time.Time) bool {
 	return true
 }
 
-// submitWithRoom submits a write, waiting first until the disks have room to record its deletes.
+// SubmitWithRoom submits a write, waiting first until the disks have room to record its deletes.
 // treeKeys is the number of keys that it deletes by prefix.
-func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error) {
+func (wg *WriteGate) SubmitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error) {
 	if err := wg.raiseLevelFor(ctx, w); err != nil {
 		return command.Result{}, err
 	}
@@ -120,7 +120,7 @@ func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, tr
 	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || core.HasResultOf(wg.state, w.Once) {
 		return wg.group.Submit(ctx, w) // it takes no space, or is rejected anyway
 	}
-	if w.Once != "" && treeKeys == 0 && !wg.deletes.takeResult(wg.disk.UsableFree(), d.Reserve) {
+	if w.Once != "" && treeKeys == 0 && !wg.Deletes.takeResult(wg.disk.UsableFree(), d.Reserve) {
 		return command.Result{}, errNoRoomForResults
 	}
 	// A deleted key is stored three times: in the log, in history and in a tombstone.
@@ -148,7 +148,7 @@ func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, tr
 	if err := wg.checkRoomToDelete(need, tooLarge); err != nil {
 		return command.Result{}, err // fail before using up a round that smaller deletes could use
 	}
-	for !wg.deletes.take(need, wg.disk.UsableFree(), d.Reserve) {
+	for !wg.Deletes.take(need, wg.disk.UsableFree(), d.Reserve) {
 		if wg.cluster.Tenure() == nil {
 			return command.Result{}, command.ErrNotLeader
 		}
@@ -156,7 +156,7 @@ func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, tr
 			return command.Result{}, errDeletesAhead
 		}
 	}
-	defer wg.deletes.done(need)
+	defer wg.Deletes.done(need)
 	if err := wg.checkRoomToDelete(need, tooLarge); err != nil {
 		return command.Result{}, err
 	}
@@ -176,7 +176,7 @@ func deletedPrefixes(c command.Command) (prefixes []string) {
 // checkRoomToDelete returns command.ErrDiskFull if recording a delete that needs the given number
 // of bytes would fill the disks completely. The advice argument tells the user how to make the
 // delete smaller. Empty advice means that the delete is too small to need the check.
-func (wg *writeGate) checkRoomToDelete(need uint64, advice string) error {
+func (wg *WriteGate) checkRoomToDelete(need uint64, advice string) error {
 	if advice == "" {
 		return nil
 	}
@@ -190,12 +190,12 @@ func (wg *writeGate) checkRoomToDelete(need uint64, advice string) error {
 	return nil
 }
 
-// expireSession destroys a session whose TTL has run out, if this node still leads in term.
-func (wg *writeGate) expireSession(term uint64, id string) error {
+// ExpireSession destroys a session whose TTL has run out, if this node still leads in term.
+func (wg *WriteGate) ExpireSession(term uint64, id string) error {
 	c := &command.SessionDestroy{ID: id, Expired: wg.state.HasUsedLevel(command.LevelFleets)}
 	w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, c)}
-	_, err := wg.submitWithRoom(wg.Ctx, w, 0)
-	if errors.Is(err, command.ErrDiskFull) && wg.deletes.shouldLogRejection(time.Now()) {
+	_, err := wg.SubmitWithRoom(wg.Ctx, w, 0)
+	if errors.Is(err, command.ErrDiskFull) && wg.Deletes.shouldLogRejection(time.Now()) {
 		wg.Log.Error("an expired session keeps its locks until there is enough disk space to delete it", "session", id, "error", err)
 	}
 	return err

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"bytes"
@@ -17,7 +17,7 @@ import (
 // enforceLockPause refuses w if it acquires or relies on a lock that is in doubt, because of a command.LockPause
 // or during the wait for the witnesses of a rollback. If w may proceed, it first makes sure that later pauses
 // cover the sessions of w. It also refuses to confirm a lost lock to a retry; see replayUnconfirmed.
-func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) (res command.Result, refused bool, err error) {
+func (wg *WriteGate) enforceLockPause(ctx context.Context, w groupcommit.Write) (res command.Result, refused bool, err error) {
 	conditional, err := wg.examineReleases(w.Command)
 	if err != nil || !conditional && !usesLocks(w.Command) {
 		return res, false, err
@@ -29,7 +29,7 @@ func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 	heard := wg.witnesses.awaitWitnesses(ctx)
 	var awaited command.Stamp
 	if !heard {
-		awaited = clock.Now() + command.Stamp(max(witnessWait-wg.cluster.ServiceTime(), time.Second))
+		awaited = clock.Now() + command.Stamp(max(WitnessWait-wg.cluster.ServiceTime(), time.Second))
 	}
 	clock.WitnessesAwaitedUntil.Store(int64(awaited))
 	var left, giveUp time.Duration
@@ -39,9 +39,9 @@ func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 	if repeated {
 		acquired = core.AcquiredLocks(w.Command)
 	}
-	p, err := wg.updateLockPause(func(view command.View, p *command.LockPause) bool {
+	p, err := wg.UpdateLockPause(func(view command.View, p *command.LockPause) bool {
 		now := clock.Now()
-		if maintainLockPause(view, p, now) {
+		if MaintainLockPause(view, p, now) {
 			return true
 		}
 		p.Until = max(p.Until, awaited)
@@ -69,7 +69,7 @@ func (wg *writeGate) enforceLockPause(ctx context.Context, w groupcommit.Write) 
 
 // replayUnconfirmed returns the stored result of w, whose lock is lost or in doubt, unless that result would
 // confirm the lock. It proposes w without its ID, or else the sender could take the result from its own replica.
-func (wg *writeGate) replayUnconfirmed(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (wg *WriteGate) replayUnconfirmed(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	p, _, err := command.DecodeProposal(w.Encoded)
 	if err != nil {
 		return command.Result{}, err
@@ -92,7 +92,7 @@ func (wg *writeGate) replayUnconfirmed(ctx context.Context, w groupcommit.Write)
 
 // examineReleases ends the pauses of the lost locks that their holders release with c. It reports whether a
 // release is the condition of a write, or c is a withdrawal, which releases no lock but may confirm one.
-func (wg *writeGate) examineReleases(c command.Command) (conditional bool, err error) {
+func (wg *WriteGate) examineReleases(c command.Command) (conditional bool, err error) {
 	if c != nil && c.Kind() == command.KindWithdraw {
 		return true, nil
 	}
@@ -101,7 +101,7 @@ func (wg *writeGate) examineReleases(c command.Command) (conditional bool, err e
 			continue
 		}
 		key, session, value := op.Key, op.Session, op.Value
-		if _, err := wg.updateLockPause(func(view command.View, p *command.LockPause) bool {
+		if _, err := wg.UpdateLockPause(func(view command.View, p *command.LockPause) bool {
 			conditional = conditional || writesWithRelease(view, c, key, value)
 			before := len(p.Keys)
 			p.Keys = slices.DeleteFunc(p.Keys, func(k command.PausedKeys) bool { return k.Holder == session && string(k.Key) == key })
@@ -190,7 +190,7 @@ func addsHolder(view command.View, key string, list []byte) (adds bool) {
 
 // refuseLock returns the outcome of c, given the results of examineLocks. A single attempt gets false, as it does during a
 // lock-delay, because Consul's lock clients give up after an error.
-func (wg *writeGate) refuseLock(c command.Command, left time.Duration, expired []command.TxnError) (command.Result, error) {
+func (wg *WriteGate) refuseLock(c command.Command, left time.Duration, expired []command.TxnError) (command.Result, error) {
 	if lock, ok := c.(*command.Lock); ok && !lock.Wait || c.Kind() == command.KindPut {
 		return command.Result{Revision: wg.state.Revision()}, nil
 	}

@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"cmp"
@@ -17,21 +17,21 @@ import (
 // fail if they have changed since. The restore's ID ends with their digest, which the leader compares just
 // before it appends the restore's entry. The state machine takes no part, so all versions apply the log alike.
 
-// digestMark precedes the digest in a restore's ID. A change of restrictionsDigest needs a new mark.
-const digestMark = "-r1-"
+// DigestMark precedes the digest in a restore's ID. A change of RestrictionsDigest needs a new mark.
+const DigestMark = "-r1-"
 
-// restrictionSettings are the prefixes of the settings that restrictionsDigest reads.
+// restrictionSettings are the prefixes of the settings that RestrictionsDigest reads.
 var restrictionSettings = []string{
 	command.SettingsOfSitePolicies, command.SettingsOfSiteLabels, command.SettingsOfLockouts,
 	command.SettingsOfJoinTokens, command.SettingACLMode, command.SettingTLS,
 }
 
-var errRestrictionsChanged = command.ErrArchive.With("a site policy, a label, a lockout, a revocation, the ACL mode or the TLS setting was changed " +
+var ErrRestrictionsChanged = command.ErrArchive.With("a site policy, a label, a lockout, a revocation, the ACL mode or the TLS setting was changed " +
 	"during the restore, which would have undone that change; nothing was restored, so run the restore again")
 
-// restrictionsDigest summarizes the restrictions that operators set. It leaves out the records that nodes
+// RestrictionsDigest summarizes the restrictions that operators set. It leaves out the records that nodes
 // write routinely, which would make restores fail for no reason.
-func restrictionsDigest(state core.StateReader) (string, error) {
+func RestrictionsDigest(state core.StateReader) (string, error) {
 	v, err := state.View()
 	if err != nil {
 		return "", err
@@ -55,7 +55,7 @@ func restrictionsDigest(state core.StateReader) (string, error) {
 	return fmt.Sprintf("%.8x", sum.Sum(nil)), cmp.Or(tokensErr, aclErr, tlsErr)
 }
 
-// changesRestrictions reports whether c may change the result of restrictionsDigest.
+// changesRestrictions reports whether c may change the result of RestrictionsDigest.
 func changesRestrictions(c command.Command) bool {
 	restricts := func(name string) bool {
 		return slices.ContainsFunc(restrictionSettings, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
@@ -70,7 +70,7 @@ func changesRestrictions(c command.Command) bool {
 }
 
 // submitInTurn commits a restore or a change of restrictions, one at a time.
-func (wg *writeGate) submitInTurn(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (wg *WriteGate) submitInTurn(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	turn := ctx
 	if !w.Expires.IsZero() {
 		var cancel context.CancelFunc
@@ -89,21 +89,21 @@ func (wg *writeGate) submitInTurn(ctx context.Context, w groupcommit.Write) (com
 	if w.Restore != "" {
 		return wg.submitRestore(turn, w)
 	}
-	return wg.submitWithRoom(ctx, w, 0)
+	return wg.SubmitWithRoom(ctx, w, 0)
 }
 
 // dropIfOutdated deletes the chunks of a restore whose digest no longer matches, so that its entry fails.
-func (wg *writeGate) dropIfOutdated(id string) error {
-	random, then, ok := strings.Cut(id, digestMark)
+func (wg *WriteGate) dropIfOutdated(id string) error {
+	random, then, ok := strings.Cut(id, DigestMark)
 	if !ok {
 		return nil
 	}
 	// This changes nothing, but waits for the entries of an earlier leader and of writes that have timed out.
-	if err := wg.submitOwn(&command.Stage{ID: random}); err != nil {
+	if err := wg.SubmitOwn(&command.Stage{ID: random}); err != nil {
 		return err
 	}
-	if now, err := restrictionsDigest(wg.state); err != nil || now == then {
+	if now, err := RestrictionsDigest(wg.state); err != nil || now == then {
 		return err
 	}
-	return wg.submitOwn(&command.Stage{ID: id})
+	return wg.SubmitOwn(&command.Stage{ID: id})
 }

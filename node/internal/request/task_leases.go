@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -30,12 +30,12 @@ const (
 	taskMemory = 10 * time.Minute
 )
 
-// taskLeases grants task leases on the leader, and claims them for this node.
-type taskLeases struct {
+// TaskLeases grants task leases on the leader, and claims them for this node.
+type TaskLeases struct {
 	*core.Env
 	state      core.StateReader
 	cluster    *core.ClusterView
-	authorizer interface{ currentSiteRules() (*siteRules, error) }
+	authorizer interface{ CurrentSiteRules() (*SiteRules, error) }
 	router     *core.Router
 
 	mu     sync.Mutex
@@ -52,22 +52,22 @@ type lease struct {
 	had           map[string]bool // IDs of all members that have held the lease
 }
 
-type taskClaim struct {
+type TaskClaim struct {
 	Task   string `json:"duty"`
 	Holds  bool   `json:"holds"`
 	Report []byte `json:"report"`
 }
 
-// Claim implements [Node.Claim].
-func (tk *taskLeases) Claim(ctx context.Context, task string, report []byte) (held bool, err error) {
+// Claim implements node.Node.Claim.
+func (tk *TaskLeases) Claim(ctx context.Context, task string, report []byte) (held bool, err error) {
 	// The backup, mirrors and jobs read history, so they would stall until the end of a backfill.
 	lacksHistory := tk.Cfg.Self.Role == command.RoleLearner && tk.state.HistoryFrom() > 0
 	if lacksHistory || tk.cluster.RoundTrip() > taskMaxRoundTrip {
 		tk.noteHeld(task, false, tk.Cfg.Clock.Steady())
 		return false, nil
 	}
-	held, err = core.AskLeader(ctx, tk.router, core.MethodClaimTask, taskClaim{task, tk.holds(task), report}, func(_ context.Context, c taskClaim) (bool, error) {
-		return tk.grantLease(tk.ID, c)
+	held, err = core.AskLeader(ctx, tk.router, core.MethodClaimTask, TaskClaim{task, tk.holds(task), report}, func(_ context.Context, c TaskClaim) (bool, error) {
+		return tk.GrantLease(tk.ID, c)
 	})
 	if err == nil {
 		tk.noteHeld(task, held, tk.Cfg.Clock.Steady())
@@ -75,7 +75,7 @@ func (tk *taskLeases) Claim(ctx context.Context, task string, report []byte) (he
 	return held, err
 }
 
-func (tk *taskLeases) holds(task string) bool {
+func (tk *TaskLeases) holds(task string) bool {
 	tk.mu.Lock()
 	defer tk.mu.Unlock()
 	_, held := tk.held[task]
@@ -83,7 +83,7 @@ func (tk *taskLeases) holds(task string) bool {
 }
 
 // noteHeld records the result of a claim, and forgets the tasks that this node no longer claims.
-func (tk *taskLeases) noteHeld(task string, held bool, now time.Duration) {
+func (tk *TaskLeases) noteHeld(task string, held bool, now time.Duration) {
 	tk.mu.Lock()
 	defer tk.mu.Unlock()
 	maps.DeleteFunc(tk.held, func(name string, renewed time.Duration) bool { return name == task || now-renewed > taskMemory })
@@ -96,14 +96,14 @@ func (tk *taskLeases) noteHeld(task string, held bool, now time.Duration) {
 	tk.held[task] = now
 }
 
-// Duties implements [Node.Duties].
-func (tk *taskLeases) Duties(ctx context.Context) ([]command.Duty, error) {
-	return core.AskLeader(ctx, tk.router, core.MethodTasks, struct{}{}, tk.listTasks)
+// Duties implements node.Node.Duties.
+func (tk *TaskLeases) Duties(ctx context.Context) ([]command.Duty, error) {
+	return core.AskLeader(ctx, tk.router, core.MethodTasks, struct{}{}, tk.ListTasks)
 }
 
 // withLeases removes long-expired leases and calls fn while holding mu. It returns
 // command.ErrNotLeader if this node is not the leader.
-func (tk *taskLeases) withLeases(fn func(now time.Duration)) error {
+func (tk *TaskLeases) withLeases(fn func(now time.Duration)) error {
 	term, now := tk.cluster.Tenure(), tk.Cfg.Clock.Steady()
 	if term == nil {
 		return command.ErrNotLeader
@@ -118,13 +118,13 @@ func (tk *taskLeases) withLeases(fn func(now time.Duration)) error {
 	return nil
 }
 
-func (tk *taskLeases) grantLease(id string, c taskClaim) (lent bool, err error) {
+func (tk *TaskLeases) GrantLease(id string, c TaskClaim) (lent bool, err error) {
 	members := tk.state.Members()
 	i := slices.IndexFunc(members, func(m command.Member) bool { return m.ID == id })
 	if i < 0 {
 		return false, nil
 	}
-	if rules, err := tk.authorizer.currentSiteRules(); err != nil || strings.HasPrefix(c.Task, "job/") && rules.restriction(members[i].Site) != nil {
+	if rules, err := tk.authorizer.CurrentSiteRules(); err != nil || strings.HasPrefix(c.Task, "job/") && rules.Restriction(members[i].Site) != nil {
 		return false, err
 	}
 	learns := func(m command.Member) bool { return m.Role != command.RoleVoter }
@@ -156,7 +156,7 @@ func (tk *taskLeases) grantLease(id string, c taskClaim) (lent bool, err error) 
 
 // hasHeldTask reports whether this leader has ever granted the given member a lease on a task whose
 // name starts with prefix.
-func (tk *taskLeases) hasHeldTask(member, prefix string) (held bool) {
+func (tk *TaskLeases) hasHeldTask(member, prefix string) (held bool) {
 	_ = tk.withLeases(func(_ time.Duration) { // a non-leader has granted no leases
 		for name, l := range tk.leases {
 			held = held || strings.HasPrefix(name, prefix) && l.had[member]
@@ -165,7 +165,7 @@ func (tk *taskLeases) hasHeldTask(member, prefix string) (held bool) {
 	return held
 }
 
-func (tk *taskLeases) listTasks(context.Context, struct{}) (all []command.Duty, err error) {
+func (tk *TaskLeases) ListTasks(context.Context, struct{}) (all []command.Duty, err error) {
 	err = tk.withLeases(func(now time.Duration) {
 		for _, name := range slices.Sorted(maps.Keys(tk.leases)) {
 			if l := tk.leases[name]; l.holder.ID != "" {
@@ -176,12 +176,12 @@ func (tk *taskLeases) listTasks(context.Context, struct{}) (all []command.Duty, 
 	return all, err
 }
 
-// AskJobs implements [Node.AskJobs].
-func (tk *taskLeases) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
-	return tk.router.CallOn(ctx, member, core.MethodJobs, question, tk.answerJobs)
+// AskJobs implements node.Node.AskJobs.
+func (tk *TaskLeases) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
+	return tk.router.CallOn(ctx, member, core.MethodJobs, question, tk.AnswerJobs)
 }
 
-func (tk *taskLeases) answerJobs(ctx context.Context, question []byte) ([]byte, error) {
+func (tk *TaskLeases) AnswerJobs(ctx context.Context, question []byte) ([]byte, error) {
 	if tk.Cfg.Jobs == nil {
 		return nil, errors.New("this node runs no jobs")
 	}

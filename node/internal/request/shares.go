@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"bytes"
@@ -31,19 +31,19 @@ const (
 	purgeAfter = 10 * time.Minute
 )
 
-// shareGate runs on the leader, and admits a write only if its owner stays within its share of the cluster's resources.
-type shareGate struct {
+// ShareGate runs on the leader, and admits a write only if its owner stays within its share of the cluster's resources.
+type ShareGate struct {
 	*core.Env
 	state   core.ChargeState
 	cluster *core.ClusterView
 	gate    interface {
 		submit(ctx context.Context, w groupcommit.Write) (command.Result, error)
-		submitOwn(c command.Command) error
+		SubmitOwn(c command.Command) error
 		everyPut(c command.Command, accept func(*command.TxnOp, *command.Record) bool) bool
 		spaceToRenew(c command.Command) (space uint64, ok bool)
 	}
 
-	ledger       *ledger.Ledger
+	Ledger       *ledger.Ledger
 	small, large *share.Pacer // for the writes that displace history
 	quotas       atomic.Pointer[cachedQuotas]
 }
@@ -54,7 +54,7 @@ type cachedQuotas struct {
 	*ledger.Quotas
 }
 
-func (sg *shareGate) newLedger() *ledger.Ledger {
+func (sg *ShareGate) newLedger() *ledger.Ledger {
 	return ledger.New(ledger.Config{
 		State: sg.state, History: sg.Cfg.History, Quotas: sg.hourlyQuotas,
 		Now: func() command.Stamp { now, _ := sg.cluster.Stamp(); return now },
@@ -66,7 +66,7 @@ func (sg *shareGate) newLedger() *ledger.Ledger {
 }
 
 // hourlyQuotas returns those that can be read. The state machine rejects writes while any cannot.
-func (sg *shareGate) hourlyQuotas() *ledger.Quotas {
+func (sg *ShareGate) hourlyQuotas() *ledger.Quotas {
 	changed := sg.state.SettingsChanged()
 	if c := sg.quotas.Load(); c != nil && c.changed == changed {
 		return c.Quotas
@@ -84,28 +84,28 @@ func (sg *shareGate) hourlyQuotas() *ledger.Quotas {
 }
 
 // submit commits a client's write. A refusal is returned as the write's result, which all releases treat as final.
-func (sg *shareGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (sg *ShareGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	quotas := sg.hourlyQuotas()
 	claim := sg.estimate(&w, quotas)
 	if claim.Owner == 0 && !quotas.Any() || sg.state.Level() < command.LevelFleets {
 		return sg.gate.submit(ctx, w)
 	}
 	lasts := claim.Hourly.Total()+claim.Amounts[command.ResourceResults]+claim.Amounts[command.ResourceSessions] > 0
-	if lasts && sg.ledger.Age() > 3*time.Second { // as at a new leader
+	if lasts && sg.Ledger.Age() > 3*time.Second { // as at a new leader
 		sg.refresh(ctx)
 	}
-	displaces, refusal := sg.ledger.Reserve(&claim, quotas)
+	displaces, refusal := sg.Ledger.Reserve(&claim, quotas)
 	if refusal != nil { // it may rest on estimates or old figures, or the write may add nothing
 		if sg.refresh(ctx); core.HasResultOf(sg.state, w.Once) {
 			claim = ledger.Claim{}
 		} else if sg.gate.everyPut(w.Command, keepsOrGivesUp) {
 			claim.Hourly = share.Pool[string]{}
 		}
-		if displaces, refusal = sg.ledger.Reserve(&claim, quotas); refusal != nil {
+		if displaces, refusal = sg.Ledger.Reserve(&claim, quotas); refusal != nil {
 			return command.Result{Err: refusal}, nil
 		}
 	}
-	defer sg.ledger.Settle(&claim)
+	defer sg.Ledger.Settle(&claim)
 	if displaces && w.Adds && !sg.awaitHistory(ctx, &w) {
 		return command.Result{Err: command.ErrHistoryShare}, nil
 	}
@@ -122,14 +122,14 @@ func keepsOrGivesUp(op *command.TxnOp, rec *command.Record) bool {
 }
 
 // refresh updates the ledger, as far as a write can wait for that.
-func (sg *shareGate) refresh(ctx context.Context) {
+func (sg *ShareGate) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_ = sg.ledger.Refresh(ctx)
+	_ = sg.Ledger.Refresh(ctx)
 }
 
 // estimate returns what w will use if it succeeds.
-func (sg *shareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledger.Claim {
+func (sg *ShareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledger.Claim {
 	claim, size := ledger.Claim{User: share.UserOf(w.Author)}, int64(len(w.Encoded))
 	claim.Amounts[command.ResourceWrites] = max(size, groupcommit.MaxQueuedBytes/groupcommit.MaxQueuedWrites)
 	if w.Author != nil {
@@ -168,7 +168,7 @@ func (sg *shareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledge
 }
 
 // rewrittenBytes returns the size of the value that a renewal stores again because it changes the key's TTL.
-func (sg *shareGate) rewrittenBytes(op command.TxnOp) (size int) {
+func (sg *ShareGate) rewrittenBytes(op command.TxnOp) (size int) {
 	if op.Verb == command.VerbRenew && op.TTL != 0 {
 		sg.gate.everyPut(&command.Txn{Ops: []command.TxnOp{op}}, func(op *command.TxnOp, rec *command.Record) bool {
 			if op.TTL != rec.TTL {
@@ -181,7 +181,7 @@ func (sg *shareGate) rewrittenBytes(op command.TxnOp) (size int) {
 }
 
 // resultSize estimates the records in the stored result of c, which has their keys but not their values.
-func (sg *shareGate) resultSize(c command.Command) (size int64) {
+func (sg *ShareGate) resultSize(c command.Command) (size int64) {
 	const fields = 16
 	if c.Kind() != command.KindTxn {
 		return 0
@@ -202,7 +202,7 @@ func (sg *shareGate) resultSize(c command.Command) (size int64) {
 }
 
 // awaitHistory spreads the scarce part of history over the time for which it is protected. It reports whether w may proceed.
-func (sg *shareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) bool {
+func (sg *ShareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) bool {
 	size, pacer := uint64(len(w.Encoded)), sg.small
 	if space, renews := sg.gate.spaceToRenew(w.Command); renews {
 		size = space
@@ -224,7 +224,7 @@ func (sg *shareGate) awaitHistory(ctx context.Context, w *groupcommit.Write) boo
 }
 
 // isDue reports whether c writes a key that has used up a third of its TTL. c must write some key.
-func (sg *shareGate) isDue(c command.Command) bool {
+func (sg *ShareGate) isDue(c command.Command) bool {
 	now := sg.Cfg.Clock.Wall()
 	return !sg.gate.everyPut(c, func(_ *command.TxnOp, rec *command.Record) bool {
 		left := rec.Expires.Sub(now)
@@ -232,18 +232,18 @@ func (sg *shareGate) isDue(c command.Command) bool {
 	})
 }
 
-// purgeLoop deletes expired results and lock-delays while this node leads, until the node stops.
-func (sg *shareGate) purgeLoop() {
+// PurgeLoop deletes expired results and lock-delays while this node leads, until the node stops.
+func (sg *ShareGate) PurgeLoop() {
 	retry.Every(sg.Ctx, core.CompactionInterval, func() {
-		for sg.needsPurge() && sg.gate.submitOwn(&command.Purge{}) == nil && retry.Sleep(sg.Ctx, expiryPause) {
+		for sg.needsPurge() && sg.gate.SubmitOwn(&command.Purge{}) == nil && retry.Sleep(sg.Ctx, ExpiryPause) {
 			sg.refresh(sg.Ctx)
 		}
 	})
 }
 
 // needsPurge reports whether a purge is due. Only a lack of room justifies the first command that prevents a downgrade.
-func (sg *shareGate) needsPurge() bool {
-	clock, scarce := sg.cluster.Tenure(), sg.ledger.IsHalfFull(command.ResourceResults)
+func (sg *ShareGate) needsPurge() bool {
+	clock, scarce := sg.cluster.Tenure(), sg.Ledger.IsHalfFull(command.ResourceResults)
 	if clock == nil || sg.state.Level() < command.LevelFleets || !scarce && !sg.state.HasUsedLevel(command.LevelFleets) {
 		return false
 	}

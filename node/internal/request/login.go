@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -9,16 +9,16 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// answerLogin serves MethodLogin. Site policies do not apply: the request carries its own
+// AnswerLogin serves MethodLogin. Site policies do not apply: the request carries its own
 // credentials, and the clients of a read-only site need tokens too.
-func (az *authorizer) answerLogin(ctx context.Context, from command.Hello, l command.Login) (json.RawMessage, error) {
-	rules, err := az.leaderRules()
+func (az *Authorizer) AnswerLogin(ctx context.Context, from command.Hello, l command.Login) (json.RawMessage, error) {
+	rules, err := az.LeaderRules()
 	if err != nil {
 		return nil, err
 	}
 	if l.Site == "" {
 		_, l.Site = az.nameAndSite(from)
-	} else if err := az.checkFeeder(rules, from, l.Site); err != nil {
+	} else if err := az.CheckFeeder(rules, from, l.Site); err != nil {
 		return nil, err
 	}
 	if az.Cfg.Login == nil {
@@ -27,18 +27,18 @@ func (az *authorizer) answerLogin(ctx context.Context, from command.Hello, l com
 	return az.Cfg.Login(ctx, l)
 }
 
-// tokenCheckTimeout limits a call of CheckTokens at the home site. A client's request may wait for it.
-const tokenCheckTimeout = 2 * time.Second
+// TokenCheckTimeout limits a call of CheckTokens at the home site. A client's request may wait for it.
+const TokenCheckTimeout = 2 * time.Second
 
-// PausedReport is embedded in the JSON request of [Node.CheckTokens], because a paused learner sends no [Report].
+// PausedReport is embedded in the JSON request of node.Node.CheckTokens, because a paused learner sends no [Report].
 type PausedReport struct {
 	// Problem has the same meaning as in command.Server.
 	Problem string `json:"problem,omitempty"`
 }
 
-// answerCheckTokens serves MethodCheckTokens. It also responds to a learner that autopilot has dropped,
+// AnswerCheckTokens serves MethodCheckTokens. It also responds to a learner that autopilot has dropped,
 // because that learner keeps serving. The transport does not let edges and locked-out nodes call it.
-func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte, error) {
+func (az *Authorizer) AnswerCheckTokens(from command.Hello, req []byte) ([]byte, error) {
 	_, isMember := az.cluster.Member(from.ID)
 	if !isMember {
 		removed, err := az.cluster.IsRemoved(from.ID)
@@ -52,11 +52,11 @@ func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte,
 	forwards := isMember && from.Starts == 0 || !isMember && az.cluster.Votes()
 	if leader := az.cluster.RaftLeader(); forwards && leader != "" && leader != az.ID {
 		// The caller takes no part in Raft, so the leader may have joined after its last entry.
-		ctx, cancel := context.WithTimeout(az.Ctx, tokenCheckTimeout)
+		ctx, cancel := context.WithTimeout(az.Ctx, TokenCheckTimeout)
 		defer cancel()
 		return az.transport.Call(ctx, leader, core.MethodCheckTokens, req)
 	}
-	if _, err := az.leaderRules(); err != nil {
+	if _, err := az.LeaderRules(); err != nil {
 		return nil, err
 	}
 	if r := new(PausedReport); isMember && json.Unmarshal(req, r) == nil {
@@ -73,9 +73,9 @@ func (az *authorizer) answerCheckTokens(from command.Hello, req []byte) ([]byte,
 	return az.Cfg.CheckTokens(v, req)
 }
 
-// Login implements [Node.Login].
-func (az *authorizer) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
+// Login implements node.Node.Login.
+func (az *Authorizer) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
 	return core.AskLeader(ctx, az.router, core.MethodLogin, l, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
-		return az.answerLogin(ctx, az.Self(), l)
+		return az.AnswerLogin(ctx, az.Self(), l)
 	})
 }

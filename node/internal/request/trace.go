@@ -1,4 +1,4 @@
-package node
+package request
 
 import (
 	"context"
@@ -36,10 +36,10 @@ const (
 // spanSize is the size of an encoded span context: the trace ID followed by the span ID.
 const spanSize = 16 + 8
 
-// writeTracer records the spans of traced writes. To create an "apply" span, it needs both the
+// WriteTracer records the spans of traced writes. To create an "apply" span, it needs both the
 // leader's notice that an entry is traced and the time at which the entry was applied. These can
 // arrive in either order.
-type writeTracer struct {
+type WriteTracer struct {
 	*core.Env
 	state core.StateReader
 	gate  interface {
@@ -64,7 +64,7 @@ func decodeSpan(b []byte) trace.SpanContext {
 	})
 }
 
-func (wt *writeTracer) traced(ctx context.Context) bool {
+func (wt *WriteTracer) traced(ctx context.Context) bool {
 	return wt.Cfg.Tracer != nil && trace.SpanContextFromContext(ctx).IsSampled()
 }
 
@@ -79,7 +79,7 @@ func endSpan(span trace.Span, err error) {
 }
 
 // forward sends a proposal to the leader, within a "forward" span if the write is traced.
-func (wt *writeTracer) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
+func (wt *WriteTracer) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
 	if !wt.traced(ctx) || wt.state.Level() < command.LevelTraces {
 		return wt.router.CallMember(ctx, leader, core.MethodPropose, req)
 	}
@@ -90,7 +90,7 @@ func (wt *writeTracer) forward(ctx context.Context, leader string, req []byte) (
 }
 
 // commit submits a write on the leader, within a "commit" span if the write is traced.
-func (wt *writeTracer) commit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (wt *WriteTracer) commit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	if !wt.traced(ctx) {
 		return wt.gate.submit(ctx, w)
 	}
@@ -108,7 +108,7 @@ func (wt *writeTracer) commit(ctx context.Context, w groupcommit.Write) (command
 }
 
 // announceTrace notifies all members that an entry is traced. It does not wait for their responses.
-func (wt *writeTracer) announceTrace(parent trace.SpanContext, index uint64) {
+func (wt *WriteTracer) announceTrace(parent trace.SpanContext, index uint64) {
 	req := binary.BigEndian.AppendUint64(appendSpan(nil, parent), index)
 	for _, m := range wt.state.Members() {
 		if m.Level < command.LevelTraces || !wt.beginNotice(m.ID) {
@@ -119,12 +119,12 @@ func (wt *writeTracer) announceTrace(parent trace.SpanContext, index uint64) {
 			ctx, cancel := context.WithTimeout(context.Background(), wt.Cfg.Wait)
 			defer cancel()
 			// An unreachable member simply records no span.
-			_, _ = wt.router.CallOn(ctx, m.ID, core.MethodTraceEntry, req, wt.answerTraceEntry)
+			_, _ = wt.router.CallOn(ctx, m.ID, core.MethodTraceEntry, req, wt.AnswerTraceEntry)
 		}()
 	}
 }
 
-func (wt *writeTracer) answerTraceEntry(_ context.Context, req []byte) ([]byte, error) {
+func (wt *WriteTracer) AnswerTraceEntry(_ context.Context, req []byte) ([]byte, error) {
 	if len(req) != spanSize+8 {
 		return nil, command.ErrInvalidCommand.With("malformed trace notice of %d bytes", len(req))
 	}
@@ -153,7 +153,7 @@ func (b appliedBatch) record(tracer trace.Tracer, e tracedEntry) {
 	}
 }
 
-func (wt *writeTracer) follow(tracer trace.Tracer, e tracedEntry) {
+func (wt *WriteTracer) follow(tracer trace.Tracer, e tracedEntry) {
 	wt.mu.Lock()
 	defer wt.mu.Unlock()
 	if i := slices.IndexFunc(wt.batches, func(b appliedBatch) bool { return e.index <= b.last }); i >= 0 {
@@ -163,8 +163,8 @@ func (wt *writeTracer) follow(tracer trace.Tracer, e tracedEntry) {
 	}
 }
 
-// applied is called when the state machine has applied the entries from first to last.
-func (wt *writeTracer) applied(tracer trace.Tracer, first, last uint64, began time.Time) {
+// Applied is called when the state machine has applied the entries from first to last.
+func (wt *WriteTracer) Applied(tracer trace.Tracer, first, last uint64, began time.Time) {
 	b := appliedBatch{first, last, began, time.Now()}
 	wt.mu.Lock()
 	defer wt.mu.Unlock()
@@ -177,7 +177,7 @@ func (wt *writeTracer) applied(tracer trace.Tracer, first, last uint64, began ti
 	})
 }
 
-func (wt *writeTracer) beginNotice(member string) bool {
+func (wt *WriteTracer) beginNotice(member string) bool {
 	wt.mu.Lock()
 	defer wt.mu.Unlock()
 	if wt.notices[member] == maxNotices {
@@ -187,7 +187,7 @@ func (wt *writeTracer) beginNotice(member string) bool {
 	return true
 }
 
-func (wt *writeTracer) endNotice(member string) {
+func (wt *WriteTracer) endNotice(member string) {
 	wt.mu.Lock()
 	defer wt.mu.Unlock()
 	if wt.notices[member]--; wt.notices[member] == 0 {
