@@ -216,14 +216,14 @@ func (n *Node) MayRunJobs(writes bool) bool { return n.stack.Authorizer.MayRunJo
 
 // Condition returns the status that this node reports to the peers that ping it: its term, whether
 // it is the leader, and the reason why it must not lead, if there is one.
-func (n *Node) Condition() peerproto.Condition { return n.stack.detector.Condition() }
+func (n *Node) Condition() peerproto.Condition { return n.stack.Detector.Condition() }
 
 // MayStand reports whether this node may start an election now. If it may, the node reserves the
 // current term for itself, and rejects other voters' requests to reserve that term. The transport
 // calls MayStand for each TimeoutNow message and drops the message if the result is false. Without
 // this check, hashicorp/raft would make even a learner a candidate, and would make a leader or a
 // candidate start a new election.
-func (n *Node) MayStand() bool { return n.stack.detector.MayStand() }
+func (n *Node) MayStand() bool { return n.stack.Detector.MayStand() }
 
 // TransferLeader transfers leadership to the voter with the given ID or name, or to the best
 // candidate if to is empty. It returns when that voter is the leader. Writes that arrive in the
@@ -547,7 +547,7 @@ type Counts struct {
 
 // Counts returns the current values of this node's counters.
 func (n *Node) Counts() Counts {
-	return Counts{IndexRequests: n.stack.Reads.IndexRequests.Load(), Rounds: n.stack.Reads.RoundCount.Load(), HandOvers: n.stack.Handover.TransferCount.Load(), Unblocked: n.stack.watchdog.steps.Load()}
+	return Counts{IndexRequests: n.stack.Reads.IndexRequests.Load(), Rounds: n.stack.Reads.RoundCount.Load(), HandOvers: n.stack.Handover.TransferCount.Load(), Unblocked: n.stack.Watchdog.Steps.Load()}
 }
 
 // Watch returns a channel that is closed when the next change of t becomes visible to views, or

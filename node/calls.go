@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/failover"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
@@ -136,11 +137,11 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodRemove:
 		return n.stack.roster.answerRemove(ctx, req)
 	case core.MethodAssessLeader:
-		return core.AnswerWith(ctx, req, func(_ context.Context, f leaderView) (leaderView, error) {
-			return n.stack.detector.answerAssessLeader(from.ID, f)
+		return core.AnswerWith(ctx, req, func(_ context.Context, f failover.LeaderView) (failover.LeaderView, error) {
+			return n.stack.Detector.AnswerAssessLeader(from.ID, f)
 		})
 	case core.MethodReserveTerm:
-		return core.Serve(req, func(f leaderView) ([]byte, error) { return n.stack.detector.answerReserveTerm(from.ID, f) })
+		return core.Serve(req, func(f failover.LeaderView) ([]byte, error) { return n.stack.Detector.AnswerReserveTerm(from.ID, f) })
 	case core.MethodPromotionStatus:
 		return json.Marshal(n.stack.promotion.promotionStatus(ctx))
 	case core.MethodPromote:
@@ -152,7 +153,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodBuild:
 		return n.stack.restorer.answerBuild(ctx, req)
 	case core.MethodRestart:
-		return nil, n.stack.watchdog.answerRestart(ctx, from.ID)
+		return nil, n.stack.Watchdog.AnswerRestart(ctx, from.ID)
 	case core.MethodClaimTask:
 		return core.AnswerWith(ctx, req, func(_ context.Context, c request.TaskClaim) (bool, error) {
 			return n.stack.Tasks.GrantLease(from.ID, c)

@@ -38,10 +38,10 @@
 //	history_*     compactor        drops old history
 //	disk*         DiskMonitor      reacts to a slow, full, hanging or failed disk
 //	leader_*      leaderLoop       starts and stops the leader's work
-//	              failureDetector  detects a failed leader, and starts an election
+//	              FailureDetector  detects a failed leader, and starts an election
 //	              handover         transfers leadership
 //	              watchdog         reacts to stalled replication
-//	              linkWatcher      reacts to faulty links
+//	              LinkWatcher      reacts to faulty links
 //	member_*      joiner           forms or joins a cluster
 //	              roster           adds and removes members
 //	              HealthMonitor    runs autopilot, which promotes and demotes voters

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/failover"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
@@ -61,7 +62,7 @@ func (n *Node) Reported(id string) bool {
 func (n *Node) Pilots() bool { return n.stack.pilots.pilot.Load() != nil }
 
 // LeaderView is the message in which voters exchange their view of a term.
-type LeaderView = leaderView
+type LeaderView = failover.LeaderView
 
 // WriteWait is the timeout of AwaitWrite.
 const WriteWait = request.WriteWait

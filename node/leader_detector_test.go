@@ -173,7 +173,7 @@ func TestFailureDetector_ForcesAtMostOneElectionPerVoterAndTerm(t *testing.T) {
 	})
 }
 
-// ask delivers a leaderView to m, as if the given member had sent it.
+// ask delivers a LeaderView to m, as if the given member had sent it.
 func (m *member) ask(t *testing.T, method uint8, from *member, f node.LeaderView) ([]byte, error) {
 	t.Helper()
 	req, err := json.Marshal(f)

@@ -27,7 +27,7 @@ func (l *membershipLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks)
 	}
 	l.peers = peers{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
-		reports: &l.Reports, verifier: &l.Verifier, pauser: &l.Pauser, watchdog: &l.watchdog, fence: &l.Fence,
+		reports: &l.Reports, verifier: &l.Verifier, pauser: &l.Pauser, watchdog: &l.Watchdog, fence: &l.Fence,
 		disk: &l.Disk, witnesses: &l.Witnesses,
 	}
 	l.joiner = joiner{

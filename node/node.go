@@ -39,7 +39,7 @@ func (n *Node) Start() {
 	}
 	for _, run := range []func(){
 		n.stack.leadership.run,
-		n.stack.detector.run,
+		n.stack.Detector.Run,
 		n.stack.joiner.identityLoop,
 		n.stack.joiner.run,
 		n.stack.peers.run,
@@ -48,8 +48,8 @@ func (n *Node) Start() {
 		n.stack.peers.pruneLoop,
 		n.stack.Disk.Run,
 		n.stack.Disk.AwaitDiskFailure,
-		n.stack.watchdog.run,
-		n.stack.linkWatcher.run,
+		n.stack.Watchdog.Run,
+		n.stack.LinkWatcher.Run,
 		n.stack.compactor.run,
 		n.stack.compactor.reclaimLoop,
 		n.stack.LogKeeper.BudgetLoop,

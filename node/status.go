@@ -38,9 +38,9 @@ type reporter struct {
 	pauser   interface{ Paused() bool }
 	disk     interface{ Disk() command.Disk }
 	detector interface {
-		elections() (changes, forced uint64)
+		Elections() (changes, forced uint64)
 	}
-	watchdog interface{ stalled(id string) time.Duration }
+	watchdog interface{ Stalled(id string) time.Duration }
 	peers    interface {
 		droppedNames() []string
 	}
@@ -76,7 +76,7 @@ func (re *reporter) Status() command.NodeStatus {
 	}
 	s.LastContact, _ = re.cluster.LastContact()
 	s.RoundTrip = re.cluster.RoundTrip()
-	s.LeaderChanges, s.ElectionsForced = re.detector.elections()
+	s.LeaderChanges, s.ElectionsForced = re.detector.Elections()
 	if view, err := re.state.View(); err == nil {
 		defer view.Close()
 		s.Cluster, s.AppliedIndex, s.Revision, s.Lineage = view.Cluster(), view.Applied(), view.Revision(), view.Lineage()
@@ -117,8 +117,8 @@ func (re *reporter) Status() command.NodeStatus {
 		s.NotReadyBecause = fmt.Sprintf("the disk is stalled: an attempt to %s has been running for %v", s.Disk.Call, s.Disk.Stalled.Round(time.Millisecond))
 	case re.Facts.Diverged() != 0:
 		s.NotReadyBecause = re.guard.StateError().Error()
-	case re.watchdog.stalled(re.ID) != 0:
-		s.NotReadyBecause = fmt.Sprintf("this node is the leader, but has committed nothing for %v although a majority of the voters responds", re.watchdog.stalled(re.ID).Round(time.Second))
+	case re.watchdog.Stalled(re.ID) != 0:
+		s.NotReadyBecause = fmt.Sprintf("this node is the leader, but has committed nothing for %v although a majority of the voters responds", re.watchdog.Stalled(re.ID).Round(time.Second))
 	case s.LeaderID == "" && s.Cluster.ID == "" && re.Facts.WhyOutside() != "":
 		s.NotReadyBecause = re.Facts.WhyOutside()
 	case re.cluster.Learner() && re.state.LastCertified().IsZero():
@@ -268,7 +268,7 @@ func (re *reporter) viewOf(id string, held uint64) memberView {
 	}
 	v.lag.Entries = v.target - min(v.applied, v.target)
 	v.lag.Bytes = re.logs.Bytes(v.applied, v.target)
-	v.lag.Stalled = re.watchdog.stalled(id).Seconds()
+	v.lag.Stalled = re.watchdog.Stalled(id).Seconds()
 	if v.lag.Entries == 0 || !v.silent && !v.link.Paused {
 		v.lag.ETA = re.catchUpSeconds(v.link, v.report.PerSecond, v.applied, v.target)
 	}

@@ -29,7 +29,7 @@ func (l *statusLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.reporter = reporter{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
 		reports: &l.Reports, logKeeper: &l.LogKeeper, guard: &l.Guard, pauser: &l.Pauser,
-		disk: &l.Disk, detector: &l.detector, watchdog: &l.watchdog, peers: &l.peers,
+		disk: &l.Disk, detector: &l.Detector, watchdog: &l.Watchdog, peers: &l.peers,
 		router: &l.Router, availability: &l.Availability, ledger: l.Shares.Ledger,
 	}
 }

@@ -146,7 +146,7 @@ var plants = []plant{
 		rr := ho.raft.(*raftRunner)
 		return rr.wait(rr.LeadershipTransferToServer(raft.ServerID(target), raft.ServerAddress(target)))
 	}`},
-	{"transfer-never-ends", "node/leader_watchdog.go", `func (wd *watchdog) unblockLeader(_ string, step int) {`, `func (wd *watchdog) unblockLeader(_ string, step int) {
+	{"transfer-never-ends", "node/internal/failover/watchdog.go", `func (wd *watchdog) unblockLeader(_ string, step int) {`, `func (wd *watchdog) unblockLeader(_ string, step int) {
 	if planted.Bug("transfer-never-ends") {
 		return
 	}`},

@@ -1,4 +1,4 @@
-package node
+package failover
 
 import (
 	"cmp"
@@ -57,9 +57,9 @@ type termReservation struct {
 	until time.Time
 }
 
-// leaderView is a voter's view of whether a term has a leader, together with its own qualifications
+// LeaderView is a voter's view of whether a term has a leader, together with its own qualifications
 // as a candidate. Voters exchange it in polls.
-type leaderView struct {
+type LeaderView struct {
 	Term uint64 `json:"term"`
 	// Leaderless is true if the voter believes that Term has no working leader.
 	Leaderless bool `json:"leaderless"`
@@ -76,7 +76,7 @@ type leaderView struct {
 
 // compareLogs returns -1, 0 or +1 if a's log is less, equally or more up to date than b's. It uses
 // the rule by which Raft grants votes.
-func compareLogs(a, b leaderView) int {
+func compareLogs(a, b LeaderView) int {
 	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex))
 }
 
@@ -84,7 +84,7 @@ func compareLogs(a, b leaderView) int {
 // none. It considers the eligible voters that see no leader. It prefers a voter that is not
 // isolated, then the most complete log, then the highest priority, and then the lowest ID. The
 // choice is deterministic, so voters that have the same views agree on it.
-func chooseCandidate(voters map[string]leaderView) string {
+func chooseCandidate(voters map[string]LeaderView) string {
 	best := ""
 	for id, f := range voters {
 		if !f.Leaderless || !f.Eligible {
@@ -98,7 +98,7 @@ func chooseCandidate(voters map[string]leaderView) string {
 }
 
 // countLeaderless returns the number of voters that consider their term leaderless.
-func countLeaderless(voters map[string]leaderView) (count int) {
+func countLeaderless(voters map[string]LeaderView) (count int) {
 	for _, f := range voters {
 		if f.Leaderless {
 			count++
@@ -108,7 +108,7 @@ func countLeaderless(voters map[string]leaderView) (count int) {
 }
 
 // electionAllowed reports whether the backoff after earlier elections has expired.
-func (fd *failureDetector) electionAllowed() bool {
+func (fd *FailureDetector) electionAllowed() bool {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	return fd.pace.allows(time.Now(), fd.Beat())
@@ -117,7 +117,7 @@ func (fd *failureDetector) electionAllowed() bool {
 // forceElection asks the other voters to reserve the term for this node. If a majority agrees, and
 // the term is still leaderless and this node still eligible, it tells Raft to start an election.
 // That happens at most once per term. forceElection reports whether it told Raft.
-func (fd *failureDetector) forceElection(mine leaderView, why string, others []string, need int) bool {
+func (fd *FailureDetector) forceElection(mine LeaderView, why string, others []string, need int) bool {
 	if !fd.reserveTerm(fd.ID, mine) {
 		return false // this node has reserved the term for another voter
 	}
@@ -155,10 +155,10 @@ func (fd *failureDetector) forceElection(mine leaderView, why string, others []s
 	return true
 }
 
-// answerReserveTerm serves MethodReserveTerm. It reserves the term for the sender if this node also
+// AnswerReserveTerm serves MethodReserveTerm. It reserves the term for the sender if this node also
 // considers the term leaderless, and if the sender's log is complete enough to get this node's
 // vote. The response is one byte: 1 if the term was reserved, and 0 if not.
-func (fd *failureDetector) answerReserveTerm(from string, theirs leaderView) ([]byte, error) {
+func (fd *FailureDetector) AnswerReserveTerm(from string, theirs LeaderView) ([]byte, error) {
 	if err := fd.checkVoter(from); err != nil {
 		return nil, err
 	}
@@ -173,7 +173,7 @@ func (fd *failureDetector) answerReserveTerm(from string, theirs leaderView) ([]
 // election. The reservation lasts as long as a candidate waits for responses. reserveTerm returns
 // false if f.Term is not the current term, or is reserved for another voter. Reservations keep two
 // voters from starting an election in the same term, which could split the vote.
-func (fd *failureDetector) reserveTerm(id string, f leaderView) bool {
+func (fd *FailureDetector) reserveTerm(id string, f LeaderView) bool {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	now := time.Now()
@@ -184,19 +184,19 @@ func (fd *failureDetector) reserveTerm(id string, f leaderView) bool {
 	return true
 }
 
-// MayStand implements [Node.MayStand].
-func (fd *failureDetector) MayStand() bool {
+// MayStand implements node.Node.MayStand.
+func (fd *FailureDetector) MayStand() bool {
 	if !fd.handover.MayLead() || fd.cluster.State() != raft.Follower {
 		return false
 	}
 	term, _ := fd.observeTerm()
-	return fd.reserveTerm(fd.ID, leaderView{Term: term})
+	return fd.reserveTerm(fd.ID, LeaderView{Term: term})
 }
 
 // releaseTerm cancels this node's reservation of the term for its own candidacy. Another voter may
 // have become the better candidate because its log has grown, and this node must be free to reserve
 // the term for that voter.
-func (fd *failureDetector) releaseTerm(term uint64) {
+func (fd *FailureDetector) releaseTerm(term uint64) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	if fd.reservation.term == term && fd.reservation.to == fd.ID {
@@ -204,9 +204,9 @@ func (fd *failureDetector) releaseTerm(term uint64) {
 	}
 }
 
-// elections returns the number of leaders that this node has seen, and the number of elections that
+// Elections returns the number of leaders that this node has seen, and the number of elections that
 // it has forced.
-func (fd *failureDetector) elections() (changes, forced uint64) {
+func (fd *FailureDetector) Elections() (changes, forced uint64) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	return fd.changes, fd.forced

@@ -1,4 +1,4 @@
-package node
+package failover
 
 import (
 	"testing"
@@ -8,22 +8,22 @@ import (
 )
 
 func TestChooseCandidate_PrefersMostCompleteLog(t *testing.T) {
-	f := func(term, index uint64, priority int) leaderView {
-		return leaderView{Term: 7, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: index, Priority: priority}
+	f := func(term, index uint64, priority int) LeaderView {
+		return LeaderView{Term: 7, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: index, Priority: priority}
 	}
 	unfit, sees := f(9, 99, 9), f(9, 99, 9)
 	unfit.Eligible, sees.Leaderless = false, false
 	for name, c := range map[string]struct {
-		voters map[string]leaderView
+		voters map[string]LeaderView
 		want   string
 	}{
-		"the later last term":                      {map[string]leaderView{"a": f(2, 50, 5), "b": f(3, 10, 0)}, "b"},
-		"then the longer log":                      {map[string]leaderView{"a": f(3, 10, 5), "b": f(3, 11, 0)}, "b"},
-		"then the higher priority":                 {map[string]leaderView{"a": f(3, 10, 0), "b": f(3, 10, 1), "c": f(3, 10, 0)}, "b"},
-		"then the first":                           {map[string]leaderView{"c": f(3, 10, 0), "b": f(3, 10, 0)}, "b"},
-		"not one that cannot stand":                {map[string]leaderView{"a": f(1, 1, 0), "b": unfit}, "a"},
-		"not one that sees a leader":               {map[string]leaderView{"a": f(1, 1, 0), "b": sees}, "a"},
-		"nobody, when all that find it are no use": {map[string]leaderView{"b": unfit}, ""},
+		"the later last term":                      {map[string]LeaderView{"a": f(2, 50, 5), "b": f(3, 10, 0)}, "b"},
+		"then the longer log":                      {map[string]LeaderView{"a": f(3, 10, 5), "b": f(3, 11, 0)}, "b"},
+		"then the higher priority":                 {map[string]LeaderView{"a": f(3, 10, 0), "b": f(3, 10, 1), "c": f(3, 10, 0)}, "b"},
+		"then the first":                           {map[string]LeaderView{"c": f(3, 10, 0), "b": f(3, 10, 0)}, "b"},
+		"not one that cannot stand":                {map[string]LeaderView{"a": f(1, 1, 0), "b": unfit}, "a"},
+		"not one that sees a leader":               {map[string]LeaderView{"a": f(1, 1, 0), "b": sees}, "a"},
+		"nobody, when all that find it are no use": {map[string]LeaderView{"b": unfit}, ""},
 	} {
 		if got := chooseCandidate(c.voters); got != c.want {
 			t.Errorf("%s: %q was chosen, not %q", name, got, c.want)

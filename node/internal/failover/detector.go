@@ -1,4 +1,4 @@
-package node
+package failover
 
 import (
 	"cmp"
@@ -44,8 +44,8 @@ const (
 	graceBeats = 2
 )
 
-// failureDetector detects a failed leader sooner than Raft's timers would, and starts an election.
-type failureDetector struct {
+// FailureDetector detects a failed leader sooner than Raft's timers would, and starts an election.
+type FailureDetector struct {
 	*core.Env
 	transport interface {
 		core.MonitoredCaller
@@ -69,7 +69,7 @@ type failureDetector struct {
 	linkFault       string                // describes the link fault that disqualifies the leader, if any
 	leaderlessBeats int                   // number of beats for which Raft has known no leader
 	sawLeader       bool                  // whether any leader has been known since the process started
-	views           map[string]leaderView // the views that other voters have sent in this term, by ID
+	views           map[string]LeaderView // the views that other voters have sent in this term, by ID
 	hasNews         bool                  // whether another voter has reported a lost leader since the last poll
 	polledAt        time.Time             // time of the last poll in this term, or zero
 	polls           int                   // number of polls that were not prompted by news
@@ -79,8 +79,8 @@ type failureDetector struct {
 	forced, changes uint64 // numbers of elections forced and of leaders seen
 }
 
-// run monitors the leader until the node stops, and forces an election when there is no leader.
-func (fd *failureDetector) run() {
+// Run monitors the leader until the node stops, and forces an election when there is no leader.
+func (fd *FailureDetector) Run() {
 	type subject struct {
 		term   uint64
 		leader string
@@ -119,7 +119,7 @@ func (fd *failureDetector) run() {
 
 // observeTerm records Raft's current term and leader, and returns both. The returned leader is ""
 // if this node has seen no leader in the term, or is the leader itself.
-func (fd *failureDetector) observeTerm() (term uint64, leader string) {
+func (fd *FailureDetector) observeTerm() (term uint64, leader string) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	term, known := fd.cluster.RaftTerm() // read under mu, so that an older term cannot be recorded later
@@ -142,7 +142,7 @@ func (fd *failureDetector) observeTerm() (term uint64, leader string) {
 }
 
 // countLeaderlessBeat increments leaderlessBeats if Raft knows no leader.
-func (fd *failureDetector) countLeaderlessBeat() {
+func (fd *FailureDetector) countLeaderlessBeat() {
 	_, known := fd.cluster.RaftTerm()
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
@@ -153,7 +153,7 @@ func (fd *failureDetector) countLeaderlessBeat() {
 
 // watchLeader pings the leader of a term and records its liveness reports until stop is called. It
 // does nothing if leader is "".
-func (fd *failureDetector) watchLeader(term uint64, leader string) (stop func()) {
+func (fd *FailureDetector) watchLeader(term uint64, leader string) (stop func()) {
 	if leader == "" {
 		return func() {}
 	}
@@ -175,14 +175,14 @@ func (fd *failureDetector) watchLeader(term uint64, leader string) (stop func())
 }
 
 // wakeDetector makes the run loop check the leader without waiting for its timer.
-func (fd *failureDetector) wakeDetector() {
+func (fd *FailureDetector) wakeDetector() {
 	wake.TrySend(fd.wake, struct{}{})
 }
 
 // assessLeader returns this node's view of its current term and, if it considers the term
 // leaderless, the reason. A node never considers a term leaderless if it is not a voter, if it
 // leads, or if its Raft instance has shut down.
-func (fd *failureDetector) assessLeader() (f leaderView, why string) {
+func (fd *FailureDetector) assessLeader() (f LeaderView, why string) {
 	f.Term, _ = fd.observeTerm()
 	if state := fd.cluster.State(); !fd.cluster.Votes() || state != raft.Follower && state != raft.Candidate {
 		return f, ""
@@ -204,7 +204,7 @@ func (fd *failureDetector) assessLeader() (f leaderView, why string) {
 
 // whyLeaderless returns the reason why the current term has no working leader, or "" if it may have
 // one. The caller must hold fd.mu.
-func (fd *failureDetector) whyLeaderless() string {
+func (fd *FailureDetector) whyLeaderless() string {
 	timeout := graceBeats
 	if !fd.sawLeader {
 		timeout = silentBeats
@@ -232,7 +232,7 @@ func (fd *failureDetector) whyLeaderless() string {
 // checkLeader reports whether the current term appears to have a working leader. If it does not,
 // checkLeader polls the other voters, and forces an election if a majority agrees and this node is
 // the best candidate.
-func (fd *failureDetector) checkLeader() (hasLeader bool) {
+func (fd *FailureDetector) checkLeader() (hasLeader bool) {
 	mine, why := fd.assessLeader()
 	if why == "" {
 		fd.stopPolling()
@@ -256,7 +256,7 @@ func (fd *failureDetector) checkLeader() (hasLeader bool) {
 
 // enterTerm advances this node's Raft instance to a later term that another voter has reported as
 // leaderless. Voters can agree on a candidate only if they are in the same term.
-func (fd *failureDetector) enterTerm(mine leaderView, later pollResponse) {
+func (fd *FailureDetector) enterTerm(mine LeaderView, later pollResponse) {
 	if later.Term <= mine.Term {
 		return
 	}
@@ -271,7 +271,7 @@ func (fd *failureDetector) enterTerm(mine leaderView, later pollResponse) {
 
 // resetPolling resets the backoff between polls. It is called when an election is imminent, so that
 // the voters poll again soon if that election fails.
-func (fd *failureDetector) resetPolling() {
+func (fd *FailureDetector) resetPolling() {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	fd.polls = 0
@@ -279,7 +279,7 @@ func (fd *failureDetector) resetPolling() {
 
 // otherVoters returns the voters to poll, and the size of a majority of all voters, including this
 // node. The failed leader is not polled, but it counts toward the total.
-func (fd *failureDetector) otherVoters() (others []string, need int) {
+func (fd *FailureDetector) otherVoters() (others []string, need int) {
 	others, self := fd.cluster.Voters()
 	need = (len(others)+self)/2 + 1
 	fd.mu.Lock()
@@ -288,7 +288,7 @@ func (fd *failureDetector) otherVoters() (others []string, need int) {
 }
 
 // stopPolling clears the polling state, so that the next suspected failure causes a poll at once.
-func (fd *failureDetector) stopPolling() {
+func (fd *FailureDetector) stopPolling() {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	fd.views, fd.hasNews, fd.polledAt, fd.polls = nil, false, time.Time{}, 0
@@ -297,7 +297,7 @@ func (fd *failureDetector) stopPolling() {
 // mayPoll reports whether it is time to poll the other voters, and if so records the poll. A poll
 // is due at once after news from another voter. Otherwise the interval between polls doubles, up to
 // Config.Heartbeat.
-func (fd *failureDetector) mayPoll() bool {
+func (fd *FailureDetector) mayPoll() bool {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	pause := min(graceBeats*fd.Beat()<<min(fd.polls, 10), fd.Cfg.Heartbeat)
@@ -314,7 +314,7 @@ func (fd *failureDetector) mayPoll() bool {
 // pollResponse is one voter's response to a poll.
 type pollResponse struct {
 	id string
-	leaderView
+	LeaderView
 	err error
 }
 
@@ -323,14 +323,14 @@ type pollResponse struct {
 // report a later term that is leaderless, the second result is the response with the highest such
 // term. pollVoters waits for all responses, except that once a majority considers the term
 // leaderless, it waits at most half a ping interval longer.
-func (fd *failureDetector) pollVoters(mine leaderView, others []string, need int) (found map[string]leaderView, later pollResponse) {
+func (fd *FailureDetector) pollVoters(mine LeaderView, others []string, need int) (found map[string]LeaderView, later pollResponse) {
 	ctx, cancel := context.WithTimeout(fd.Ctx, silentBeats*fd.Beat())
 	defer cancel()
 	answers := core.FanOut(others, func(id string) pollResponse {
-		view, err := core.AskMember[leaderView](ctx, fd.transport, id, core.MethodAssessLeader, mine)
+		view, err := core.AskMember[LeaderView](ctx, fd.transport, id, core.MethodAssessLeader, mine)
 		return pollResponse{id, view, err}
 	})
-	found = map[string]leaderView{fd.ID: mine}
+	found = map[string]LeaderView{fd.ID: mine}
 	var enough <-chan time.Time
 	for range others {
 		select {
@@ -338,7 +338,7 @@ func (fd *failureDetector) pollVoters(mine leaderView, others []string, need int
 			switch {
 			case s.err != nil:
 			case s.Term == mine.Term:
-				found[s.id] = s.leaderView
+				found[s.id] = s.LeaderView
 			case s.Leaderless && s.Term > max(mine.Term, later.Term):
 				later = s
 			}
@@ -354,12 +354,12 @@ func (fd *failureDetector) pollVoters(mine leaderView, others []string, need int
 	return found, later
 }
 
-// answerAssessLeader serves MethodAssessLeader. It records the sender's view and returns this
-// node's view. If the sender has just lost its leader, answerAssessLeader wakes the run loop, which
+// AnswerAssessLeader serves MethodAssessLeader. It records the sender's view and returns this
+// node's view. If the sender has just lost its leader, AnswerAssessLeader wakes the run loop, which
 // polls the voters at once if this node has lost the leader too.
-func (fd *failureDetector) answerAssessLeader(from string, theirs leaderView) (leaderView, error) {
+func (fd *FailureDetector) AnswerAssessLeader(from string, theirs LeaderView) (LeaderView, error) {
 	if err := fd.checkVoter(from); err != nil {
-		return leaderView{}, err
+		return LeaderView{}, err
 	}
 	mine, _ := fd.assessLeader()
 	fd.mu.Lock()
@@ -371,22 +371,22 @@ func (fd *failureDetector) answerAssessLeader(from string, theirs leaderView) (l
 		fd.wakeDetector()
 	}
 	if fd.views == nil {
-		fd.views = map[string]leaderView{}
+		fd.views = map[string]LeaderView{}
 	}
 	fd.views[from] = theirs
 	return mine, nil
 }
 
 // checkVoter returns an error if the node with the given ID is not a voter.
-func (fd *failureDetector) checkVoter(id string) error {
+func (fd *FailureDetector) checkVoter(id string) error {
 	if !fd.cluster.IsVoter(id) {
 		return errors.New("only voters may send this request, and " + id + " is not a voter")
 	}
 	return nil
 }
 
-// Condition implements [Node.Condition].
-func (fd *failureDetector) Condition() peerproto.Condition {
+// Condition implements node.Node.Condition.
+func (fd *FailureDetector) Condition() peerproto.Condition {
 	c := peerproto.Condition{Term: fd.cluster.CurrentTerm()}
 	c.Leads = fd.cluster.IsLeader() // read after the term, so that the leader of that term never denies leading it
 	if err := fd.handover.Unfit(); err != nil {
@@ -397,7 +397,7 @@ func (fd *failureDetector) Condition() peerproto.Condition {
 
 // checkLeaderLinks records whether a link fault disqualifies the current leader, and wakes the run
 // loop when that changes.
-func (fd *failureDetector) checkLeaderLinks(links linkmap.Map) {
+func (fd *FailureDetector) checkLeaderLinks(links linkmap.Map) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	was := fd.linkFault

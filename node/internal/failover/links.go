@@ -1,4 +1,4 @@
-package node
+package failover
 
 import (
 	"cmp"
@@ -34,8 +34,8 @@ const (
 	linkTransferMemory = 5 * time.Minute
 )
 
-// linkWatcher probes the links to other nodes, and moves leadership away from faulty ones.
-type linkWatcher struct {
+// LinkWatcher probes the links to other nodes, and moves leadership away from faulty ones.
+type LinkWatcher struct {
 	*core.Env
 	transport core.MonitoredCaller
 	cluster   *core.ClusterView
@@ -52,7 +52,7 @@ type linkWatcher struct {
 	}
 }
 
-// linkWatch is the state of linkWatcher.run. Only that goroutine uses it.
+// linkWatch is the state of LinkWatcher.run. Only that goroutine uses it.
 type linkWatch struct {
 	probeUntil   time.Time               // a non-voter sends probes until this time
 	nextConnect  time.Time               // the earliest time for another ConnectToVoters
@@ -75,8 +75,8 @@ type linkTransfer struct {
 	last  time.Time
 }
 
-// run evaluates the link probes and updates this node's availability, until the node stops.
-func (lw *linkWatcher) run() {
+// Run evaluates the link probes and updates this node's availability, until the node stops.
+func (lw *LinkWatcher) Run() {
 	tick := time.NewTicker(lw.Cfg.Heartbeat / linkChecks)
 	defer tick.Stop()
 	defer lw.transport.MonitorLinks(nil, nil, lw.Cfg.Heartbeat)
@@ -111,7 +111,7 @@ func (w *linkWatch) noteLeaderFaults(links linkmap.Map, leader string, now time.
 }
 
 // chooseLinks tells the transport which links to probe.
-func (lw *linkWatcher) chooseLinks(w *linkWatch, links linkmap.Map, now time.Time) {
+func (lw *LinkWatcher) chooseLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 	var voters, others []string
 	switch leader := lw.cluster.LeaderID(); {
 	case lw.Failure() != nil || lw.pauser.Paused():
@@ -136,7 +136,7 @@ func (lw *linkWatcher) chooseLinks(w *linkWatch, links linkmap.Map, now time.Tim
 }
 
 // transferForLinks transfers leadership to a voter with better links, if there is one.
-func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now time.Time) {
+func (lw *LinkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 	if links.Reach(lw.ID) == len(links.Voters) || now.Before(w.nextTransfer) || lw.handover.InTransfer() {
 		return
 	}
@@ -169,7 +169,7 @@ func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now tim
 }
 
 // logLinks logs each faulty link of this node once, and again when it works.
-func (lw *linkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) {
+func (lw *LinkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 	current := map[[2]string]bool{}
 	for _, p := range links.Faulty(lw.ID) {
 		ends := [2]string{min(p.From, p.To), max(p.From, p.To)}
@@ -198,7 +198,7 @@ func (lw *linkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) 
 // loggedAsEvent reports whether eventLog covers a link fault, as a lost member, a lost quorum or a
 // cut-off site. That is so if the other end is completely silent, except on a voter that follows a
 // leader.
-func (lw *linkWatcher) loggedAsEvent(p peerproto.LinkProbe, now time.Time) bool {
+func (lw *LinkWatcher) loggedAsEvent(p peerproto.LinkProbe, now time.Time) bool {
 	other := p.To
 	if other == lw.ID {
 		other = p.From
@@ -215,7 +215,7 @@ func (lw *linkWatcher) loggedAsEvent(p peerproto.LinkProbe, now time.Time) bool 
 // site. If the time to the leader is unknown, it uses the longest round-trip time to any node. That
 // is only a fallback, because the other nodes may have been measured only once, while they were
 // starting.
-func (lw *linkWatcher) updateRoundTrip(w *linkWatch) {
+func (lw *LinkWatcher) updateRoundTrip(w *linkWatch) {
 	w.lastLeader = cmp.Or(lw.cluster.LeaderID(), w.lastLeader)
 	if !lw.Cfg.Home {
 		lw.cluster.SetRoundTrip(cmp.Or(lw.transport.RoundTrip(w.lastLeader), lw.transport.RoundTrip("")))
@@ -224,7 +224,7 @@ func (lw *linkWatcher) updateRoundTrip(w *linkWatch) {
 
 // ConnectToVoters connects to all voters in the background. Any of them may be about to become the
 // leader, and connecting only then would cost several more round trips.
-func (lw *linkWatcher) connectToVoters(voters []string) {
+func (lw *LinkWatcher) connectToVoters(voters []string) {
 	for _, id := range voters {
 		lw.Spawn(func() {
 			ctx, cancel := context.WithTimeout(lw.Ctx, lw.cluster.RemoteTimeout(lw.Cfg.RoundTimeout, 4))

@@ -1,4 +1,4 @@
-package node
+package failover
 
 import (
 	"cmp"
@@ -51,9 +51,9 @@ const maxStepDelay = 5 * time.Minute
 // minYieldInterval is the minimum time between two leadership transfers for the same member.
 const minYieldInterval = time.Hour
 
-// watchdog runs on the leader, and acts when replication, commits or the state machine stall
+// Watchdog runs on the leader, and acts when replication, commits or the state machine stall
 // although the members respond.
-type watchdog struct {
+type Watchdog struct {
 	*core.Env
 	state     core.StateReader
 	transport interface {
@@ -79,7 +79,7 @@ type watchdog struct {
 		TransferWithin(timeout time.Duration, to string) error
 	}
 
-	steps atomic.Uint64 // number of steps taken
+	Steps atomic.Uint64 // number of steps taken
 	// lostAt is when this node last gave up leadership because its requests were lost.
 	lostAt atomic.Pointer[time.Time]
 
@@ -100,8 +100,8 @@ type stall struct {
 	busy        bool      // whether a step is running
 }
 
-// run checks the progress of the members and of this node while it leads, until the node stops.
-func (wd *watchdog) run() {
+// Run checks the progress of the members and of this node while it leads, until the node stops.
+func (wd *Watchdog) Run() {
 	retry.Every(wd.Ctx, wd.Cfg.Heartbeat/4, func() {
 		if term := wd.cluster.CurrentTerm(); wd.cluster.IsLeader() && !wd.disk.Disk().State.Down() {
 			wd.checkProgress(term)
@@ -111,7 +111,7 @@ func (wd *watchdog) run() {
 	})
 }
 
-func (wd *watchdog) forget() {
+func (wd *Watchdog) forget() {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
 	clear(wd.stalls)
@@ -120,7 +120,7 @@ func (wd *watchdog) forget() {
 // checkProgress checks this node, which leads in term, and all members once. While the leader
 // itself commits nothing, no step is taken for a member, because such a step would disturb the
 // signals by which the leader's stall is detected.
-func (wd *watchdog) checkProgress(term uint64) {
+func (wd *Watchdog) checkProgress(term uint64) {
 	now, commit, last := time.Now(), wd.cluster.CommitIndex(), wd.cluster.LastIndex()
 	answering, voters, moving, losing := 1, 1, false, false
 	var behind []memberPosition
@@ -180,7 +180,7 @@ const lossMemory = time.Minute
 
 // lostMajority reports whether requests to so many voters are lost that the remaining voters are
 // not a majority.
-func (wd *watchdog) lostMajority(term, commit uint64) bool {
+func (wd *Watchdog) lostMajority(term, commit uint64) bool {
 	links := wd.cluster.Links()
 	lost := 0
 	for _, id := range links.Voters {
@@ -194,7 +194,7 @@ func (wd *watchdog) lostMajority(term, commit uint64) bool {
 
 // yieldForLoss tells the voter with the longest log to start an election. It skips voters that are
 // isolated by faulty links.
-func (wd *watchdog) yieldForLoss(string, int) {
+func (wd *Watchdog) yieldForLoss(string, int) {
 	candidates := wd.handover.TransferCandidates()
 	slices.SortStableFunc(candidates, func(a, b string) int {
 		return cmp.Compare(wd.transport.Replication(b).Index, wd.transport.Replication(a).Index)
@@ -216,14 +216,14 @@ func (wd *watchdog) yieldForLoss(string, int) {
 
 // losesRequests reports whether this node has given up leadership within lossMemory because its
 // requests were lost.
-func (wd *watchdog) losesRequests() bool {
+func (wd *Watchdog) losesRequests() bool {
 	at := wd.lostAt.Load()
 	return at != nil && time.Since(*at) < lossMemory
 }
 
 // voterAhead returns a voter that is eligible to lead and has applied more than the given index, or
 // "" if there is none.
-func (wd *watchdog) voterAhead(applied uint64) string {
+func (wd *Watchdog) voterAhead(applied uint64) string {
 	for _, v := range wd.handover.EligibleVoters() {
 		if r, ok := wd.reports.Get(v.ID); ok && r.Applied > applied {
 			return v.ID
@@ -233,7 +233,7 @@ func (wd *watchdog) voterAhead(applied uint64) string {
 }
 
 // transferForApply transfers leadership because this node's state machine is stalled.
-func (wd *watchdog) transferForApply(string, int) {
+func (wd *Watchdog) transferForApply(string, int) {
 	applied, _ := wd.state.Applied()
 	to := wd.voterAhead(applied)
 	if to == "" {
@@ -255,10 +255,10 @@ type memberPosition struct {
 	stalled bool
 }
 
-func (wd *watchdog) stallTimeout() time.Duration { return memberStallHeartbeats * wd.Cfg.Heartbeat }
+func (wd *Watchdog) stallTimeout() time.Duration { return memberStallHeartbeats * wd.Cfg.Heartbeat }
 
 // isResponsive reports whether a member has been heard from recently and is able to accept entries.
-func (wd *watchdog) isResponsive(id string, now time.Time) bool {
+func (wd *Watchdog) isResponsive(id string, now time.Time) bool {
 	link := wd.transport.Link(id)
 	r, ok := wd.reports.Get(id)
 	return now.Sub(link.LastContact) < wd.Cfg.Heartbeat+wd.transport.RoundTrip(id) && !link.Paused && (!ok || r.Disk != command.DiskFull && !r.Disk.Down())
@@ -268,7 +268,7 @@ func (wd *watchdog) isResponsive(id string, now time.Time) bool {
 // The id argument is its key in wd.stalls. Once a stall has lasted for the timeout at the same term
 // and index, observe calls the function step in a new goroutine. It passes the number of the
 // recovery step, starting at 1.
-func (wd *watchdog) observe(id string, term, index uint64, stalled bool, now time.Time, timeout time.Duration, step func(id string, step int)) {
+func (wd *Watchdog) observe(id string, term, index uint64, stalled bool, now time.Time, timeout time.Duration, step func(id string, step int)) {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
 	s := wd.stalls[id]
@@ -281,7 +281,7 @@ func (wd *watchdog) observe(id string, term, index uint64, stalled bool, now tim
 	case now.After(s.next):
 		s.busy = true
 		s.steps++
-		wd.steps.Add(1)
+		wd.Steps.Add(1)
 		go func() {
 			step(id, s.steps)
 			wd.mu.Lock()
@@ -294,7 +294,7 @@ func (wd *watchdog) observe(id string, term, index uint64, stalled bool, now tim
 
 // withoutProgress returns how long a responsive member has made no progress, or 0 if it is not
 // stalled.
-func (wd *watchdog) withoutProgress(id string) time.Duration {
+func (wd *Watchdog) withoutProgress(id string) time.Duration {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
 	if s := wd.stalls[id]; s != nil {
@@ -303,9 +303,9 @@ func (wd *watchdog) withoutProgress(id string) time.Duration {
 	return 0
 }
 
-// stalled is like withoutProgress, but returns 0 until the stall has lasted longer than the timeout
+// Stalled is like withoutProgress, but returns 0 until the stall has lasted longer than the timeout
 // for members.
-func (wd *watchdog) stalled(id string) time.Duration {
+func (wd *Watchdog) Stalled(id string) time.Duration {
 	if t := wd.withoutProgress(id); t > wd.stallTimeout()+4*wd.transport.RoundTrip(id) {
 		return t
 	}
@@ -313,8 +313,8 @@ func (wd *watchdog) stalled(id string) time.Duration {
 }
 
 // unblockMember takes the given step for a member that responds but makes no progress.
-func (wd *watchdog) unblockMember(id string, step int) {
-	log := wd.Log.With("member", id, "for", wd.stalled(id).Round(time.Millisecond))
+func (wd *Watchdog) unblockMember(id string, step int) {
+	log := wd.Log.With("member", id, "for", wd.Stalled(id).Round(time.Millisecond))
 	var err error
 	switch step {
 	case 1:
@@ -340,7 +340,7 @@ func (wd *watchdog) unblockMember(id string, step int) {
 
 // mayYield reports whether this node may give up leadership because of the given member, and if so
 // records that it does.
-func (wd *watchdog) mayYield(id string) bool {
+func (wd *Watchdog) mayYield(id string) bool {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
 	if at, before := wd.yielded[id]; before && time.Since(at) < minYieldInterval {
@@ -351,7 +351,7 @@ func (wd *watchdog) mayYield(id string) bool {
 }
 
 // unblockLeader takes the given step for this node, which leads but commits nothing.
-func (wd *watchdog) unblockLeader(_ string, step int) {
+func (wd *Watchdog) unblockLeader(_ string, step int) {
 	others, _ := wd.cluster.Voters()
 	if step == 1 {
 		wd.Log.Error("commits are stalled although a majority of the voters responds; reconnecting")
@@ -369,9 +369,9 @@ func (wd *watchdog) unblockLeader(_ string, step int) {
 	wd.Restart("commits were stalled while this node was the leader")
 }
 
-// answerRestart serves MethodRestart, which the leader sends when replication to this member is
+// AnswerRestart serves MethodRestart, which the leader sends when replication to this member is
 // stalled. The member fetches the missing data by state transfer, and then restarts.
-func (wd *watchdog) answerRestart(ctx context.Context, from string) error {
+func (wd *Watchdog) AnswerRestart(ctx context.Context, from string) error {
 	if from != wd.cluster.LeaderID() {
 		return errors.New("only the leader may request a restart")
 	}
@@ -386,7 +386,7 @@ func (wd *watchdog) answerRestart(ctx context.Context, from string) error {
 }
 
 // Prune forgets the nodes for which gone returns true.
-func (wd *watchdog) Prune(gone func(id string) bool) {
+func (wd *Watchdog) Prune(gone func(id string) bool) {
 	core.PruneMap(&wd.mu, wd.stalls, func(id string) bool { return id != applyStall && id != lossStall && gone(id) })
 	core.PruneMap(&wd.mu, wd.yielded, gone)
 }
