@@ -53,13 +53,18 @@ var nodeImports = []rule{
 		"node/internal/request",
 	},
 		"it is a layer of a node, and may use only those below it"},
+	{"node/internal/fleet", []string{
+		"command", "internal/util/bytesutil", "internal/util/flight", "node/internal/core", "node/internal/failover",
+		"node/internal/request",
+	},
+		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/coretest", []string{
 		"node/internal/core",
 	},
 		"it has the fakes for the tests of the layers"},
 	{"node", []string{
-		"command", "internal/peerproto", "internal/share", "internal/util/bytesutil", "internal/util/flight",
-		"internal/util/retry", "internal/util/wake", "node/groupcommit", "node/internal/core", "node/internal/failover",
+		"command", "internal/peerproto", "internal/share", "internal/util/bytesutil", "internal/util/retry",
+		"internal/util/wake", "node/groupcommit", "node/internal/core", "node/internal/failover", "node/internal/fleet",
 		"node/internal/handover", "node/internal/ledger", "node/internal/linkmap", "node/internal/promoter",
 		"node/internal/replica", "node/internal/request", "node/internal/sessiontimer", "node/internal/storage",
 	},

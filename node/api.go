@@ -275,13 +275,13 @@ func (n *Node) RemovePeer(ctx context.Context, id, address string) error {
 //   - command.ErrNameInUse: a member, an edge of another site or a connected edge has the name.
 //   - command.ErrForbidden: a policy restricts this node's site, so it may not feed edges.
 func (n *Node) RegisterEdge(ctx context.Context, r command.EdgeRecord) error {
-	return n.stack.edges.RegisterEdge(ctx, r)
+	return n.stack.Edges.RegisterEdge(ctx, r)
 }
 
 // RemoveEdge permanently removes the edge with the given name, which cannot register again under its
 // old ID. It returns command.ErrNoTarget if there is no such edge.
 func (n *Node) RemoveEdge(ctx context.Context, name string) error {
-	return n.stack.edges.RemoveEdge(ctx, name)
+	return n.stack.Edges.RemoveEdge(ctx, name)
 }
 
 // Edges returns the status of the registered edges whose site matches a name or a pattern, as
@@ -289,14 +289,14 @@ func (n *Node) RemoveEdge(ctx context.Context, name string) error {
 // edges, none of which is older than the call. It works without a leader, and contacts no other
 // node if no edge matches.
 func (n *Node) Edges(ctx context.Context, sites string) (command.Edges, error) {
-	return n.stack.survey.selected(ctx, sites)
+	return n.stack.Survey.Selected(ctx, sites)
 }
 
 // InspectEdge passes an inquiry to the edge that it names, and returns the response. The
 // inquiry travels on the link that the edge has opened. It works without a leader. Its errors are
 // command.ErrUnknownEdge, command.ErrEdgeUnreachable, command.ErrEdgeTooOld and command.ErrCommandLevel.
 func (n *Node) InspectEdge(ctx context.Context, q command.EdgeInquiry) (command.EdgeInspection, error) {
-	return n.stack.edges.InspectEdge(ctx, q)
+	return n.stack.Edges.InspectEdge(ctx, q)
 }
 
 // Health returns the leader's view of the members' health. It returns command.ErrNoLeader if no

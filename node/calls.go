@@ -163,17 +163,17 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodReadmission:
 		return n.stack.lockouts.answerReadmission(ctx, from, req)
 	case core.MethodRegisterEdge:
-		return n.stack.edges.answerRegister(ctx, from, req)
+		return n.stack.Edges.AnswerRegister(ctx, from, req)
 	case core.MethodRemoveEdge:
-		return n.stack.edges.answerRemove(ctx, req)
+		return n.stack.Edges.AnswerRemove(ctx, req)
 	case core.MethodEdgeReports:
-		return core.Serve(req, func(sites string) ([]byte, error) { return json.Marshal(n.stack.survey.local(sites)) })
+		return core.Serve(req, func(sites string) ([]byte, error) { return json.Marshal(n.stack.Survey.Local(sites)) })
 	case core.MethodDeflatedReports:
-		return core.Serve(req, n.stack.survey.answerCompressed)
+		return core.Serve(req, n.stack.Survey.AnswerCompressed)
 	case core.MethodAllEdgeReports:
-		return core.AnswerWith(ctx, req, n.stack.survey.gather)
+		return core.AnswerWith(ctx, req, n.stack.Survey.Gather)
 	case core.MethodInspectEdge:
-		return core.AnswerWith(ctx, req, n.stack.edges.answerInspect)
+		return core.AnswerWith(ctx, req, n.stack.Edges.AnswerInspect)
 	case core.MethodLogin:
 		return core.AnswerWith(ctx, req, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
 			return n.stack.Authorizer.AnswerLogin(ctx, from, l)

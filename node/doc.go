@@ -47,8 +47,8 @@
 //	              HealthMonitor    runs autopilot, which promotes and demotes voters
 //	              peers            accepts or rejects connecting nodes
 //	              lockouts         locks out hosts, and records join tokens
-//	edge_*        edgeRegistry     registers and removes edges; part of the roster
-//	              edgeSurvey       collects the members' reports about edges; part of the registry
+//	edge_*        EdgeRegistry     registers and removes edges; part of the roster
+//	              EdgeSurvey       collects the members' reports about edges; part of the registry
 //	site_*        promotion        makes another site the home site
 //	              fence            stops a node whose epoch or data directory is outdated
 //	status*       availability     decides whether this node is degraded

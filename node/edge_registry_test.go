@@ -32,7 +32,7 @@ func (c *cluster) addEdges(site string, names ...string) {
 	}
 }
 
-// storedEdge returns the leader's record for a name.
+// StoredEdge returns the leader's record for a name.
 func (c *cluster) storedEdge(name string) command.EdgeRecord {
 	c.t.Helper()
 	v, err := c.leader().state.View()

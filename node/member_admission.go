@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
@@ -37,7 +38,7 @@ type roster struct {
 		Wait(f raft.Future) error
 	}
 	router *core.Router
-	edges  *edgeRegistry
+	edges  *fleet.EdgeRegistry
 
 	turn chan struct{} // semaphore of capacity 1; see lockMembers
 }
@@ -73,7 +74,7 @@ func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
 		return joined{}, err
 	}
 	defer unlock()
-	unlockName, err := ro.edges.names.lock(ctx, j.Member.Name)
+	unlockName, err := ro.edges.Names.Lock(ctx, j.Member.Name)
 	if err != nil {
 		return joined{}, err
 	}
@@ -134,7 +135,7 @@ func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 	}
 	// An existing member already holds all keys, and must still be able to update its entry.
 	if !slices.ContainsFunc(members, func(old command.Member) bool { return old.ID == m.ID && old.Name == m.Name && old.Site == m.Site }) {
-		if err := ro.edges.admitMember(m, j.HasData); err != nil {
+		if err := ro.edges.AdmitMember(m, j.HasData); err != nil {
 			return "", err
 		}
 	}

@@ -121,7 +121,7 @@ func permanent(err error) bool {
 	if errors.As(err, &refusal) && refusal.OfPeer() || errors.Is(err, command.ErrStaleEpoch) || errors.Is(err, command.ErrWentBack) {
 		return false
 	}
-	return command.Permanent(err) || errors.Is(err, command.ErrForbidden) // see admitMember
+	return command.Permanent(err) || errors.Is(err, command.ErrForbidden) // see AdmitMember
 }
 
 // mustExit is like Config.mustExit, but also spares a learner that its own cluster does not take back.

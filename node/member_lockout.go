@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
@@ -113,7 +114,7 @@ func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (res
 	}
 	lockouts, lockoutsErr := command.Lockouts(view)
 	tokens, tokensErr := command.JoinTokenRecords(view)
-	edges, edgesErr := readStoredEdges(view)
+	edges, edgesErr := fleet.ReadStoredEdges(view)
 	tls, _, tlsErr := view.Setting(command.SettingTLS)
 	view.Close()
 	if err := cmp.Or(lockoutsErr, tokensErr, edgesErr, tlsErr); err != nil {
@@ -154,7 +155,7 @@ func (lo *lockouts) requireLevelSites(except []string) error {
 	return nil
 }
 
-func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost *command.Lockout, earlier []command.Lockout, edges []storedEdge, tlsSetting string) (command.LockoutResult, error) {
+func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost *command.Lockout, earlier []command.Lockout, edges []fleet.StoredEdge, tlsSetting string) (command.LockoutResult, error) {
 	var result command.LockoutResult
 	cluster, members, err := lo.cluster.ClusterTable()
 	if err != nil {
@@ -165,7 +166,7 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 	if err != nil {
 		return result, err
 	}
-	replaced := slices.IndexFunc(edges, func(e storedEdge) bool { return e.Site == l.Site && slices.Contains(e.Replaced, l.Node) })
+	replaced := slices.IndexFunc(edges, func(e fleet.StoredEdge) bool { return e.Site == l.Site && slices.Contains(e.Replaced, l.Node) })
 	if replaced >= 0 {
 		l.Removed = []string{l.Node}
 	}
@@ -213,17 +214,17 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 	changes := []command.SettingChange{{Name: command.LockoutSetting(l.Name()), Value: bytesutil.MustJSON(l)}}
 	for _, e := range edges {
 		if slices.Contains(l.Removed, e.ID) {
-			changes = append(changes, e.removal())
+			changes = append(changes, e.Removal())
 		}
 	}
 	if replaced >= 0 {
 		e := edges[replaced]
 		e.Replaced, e.Barred = slices.DeleteFunc(slices.Clone(e.Replaced), func(id string) bool { return id == l.Node }), append(e.Barred, l.Node)
-		if changes = append(changes, e.replaceWith(e.EdgeRecord)); !lo.Cfg.OwnCA && lo.Cfg.MayVote != nil {
+		if changes = append(changes, e.ReplaceWith(e.EdgeRecord)); !lo.Cfg.OwnCA && lo.Cfg.MayVote != nil {
 			result.Gaps = append(result.Gaps, fmt.Sprintf("The host's certificate names %s, like that of its replacement, and stays valid. Lock out %s too, and add it again with a new certificate.", e.Name, e.ID))
 		}
 	}
-	if err := commitIfUnchanged(ctx, lo.writes, changes...); err != nil {
+	if err := fleet.CommitIfUnchanged(ctx, lo.writes, changes...); err != nil {
 		return result, err
 	}
 	lo.Log.Warn("locked out a node or site", "name", l.Name(), "members", l.Removed)
@@ -270,7 +271,7 @@ func (lo *lockouts) sessionsWarning(nodes []command.Member) (string, error) {
 
 // withEdges returns the members followed by the edges, which it describes as members with the role
 // command.RoleEdge. Lockouts and revocations treat both alike.
-func withEdges(members []command.Member, edges []storedEdge) []command.Member {
+func withEdges(members []command.Member, edges []fleet.StoredEdge) []command.Member {
 	nodes := slices.Clone(members)
 	for _, e := range edges {
 		nodes = append(nodes, command.Member{ID: e.ID, Name: e.Name, Site: e.Site, Role: command.RoleEdge})
@@ -394,7 +395,7 @@ const expiredTokenRetention = 24 * time.Hour
 const revokedTokenRetention = command.MaxCertificateLifetime + expiredTokenRetention
 
 // storeJoinToken merges t into the token's record, and deletes the records of tokens that have long expired.
-func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord, edges []storedEdge) error {
+func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord, edges []fleet.StoredEdge) error {
 	if err := lo.requireLevelSites(nil); err != nil {
 		return err
 	}

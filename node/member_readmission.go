@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/fleet"
 )
 
 // readmissionChange is the request of MethodReadmission. Exactly one field is set.
@@ -95,7 +96,7 @@ func (lo *lockouts) cancelReadmissions(ctx context.Context, name string, stored 
 // no longer members but may join again.
 func readmissibleNodes(v command.View, expired []command.ExpiredNode) ([]command.Member, error) {
 	members, membersErr := v.Members()
-	edges, edgesErr := readStoredEdges(v)
+	edges, edgesErr := fleet.ReadStoredEdges(v)
 	if err := cmp.Or(membersErr, edgesErr); err != nil {
 		return nil, err
 	}

@@ -4,11 +4,12 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/fleet"
 )
 
 // membershipLayer holds the components of this package, and those of all layers below it.
 type membershipLayer struct {
-	fleetLayer
+	fleet.Layer
 	roster    roster      // adds and removes members
 	peers     peers       // accepts or rejects connecting nodes
 	joiner    joiner      // forms or joins a cluster
@@ -19,11 +20,11 @@ type membershipLayer struct {
 
 // Assemble builds the components and connects them.
 func (l *membershipLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
-	l.fleetLayer.Assemble(e, p, up)
+	l.Layer.Assemble(e, p, up)
 	l.roster = roster{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports,
 		reads: &l.Reads, writes: &l.Writes, handover: &l.Handover, health: &l.Health, raft: &l.Raft,
-		router: &l.Router, turn: make(chan struct{}, 1), edges: &l.edges,
+		router: &l.Router, turn: make(chan struct{}, 1), edges: &l.Edges,
 	}
 	l.peers = peers{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
@@ -39,7 +40,7 @@ type rollbackDetector struct {
 	router    *core.Router
 	reads     request.IndexReader
 	writes    request.CommandProposer
-	survey    *edgeSurvey
+	survey    *fleet.EdgeSurvey
 	gate      interface {
 		UpdateLockPause(change func(command.View, *command.LockPause) bool) (command.LockPause, error)
 		SubmitOwn(c command.Command) error

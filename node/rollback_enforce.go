@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/fleet"
 )
 
 // maxKeptPolicies limits the encoded size of one witness's command.KeptPolicies.
@@ -112,7 +113,7 @@ func (rb *rollbackDetector) enforce(w command.Witness, lost []command.LostRecord
 		return err
 	}
 	if changes := slices.Concat(policies, deletions); len(changes) > 0 {
-		if err = commitIfUnchanged(rb.Ctx, rb.writes, changes...); err == nil {
+		if err = fleet.CommitIfUnchanged(rb.Ctx, rb.writes, changes...); err == nil {
 			rb.Log.Warn("enforced lost security changes", "witness", w.Name, "kept-policies", policies != nil, "deleted-tokens", deletions != nil)
 		}
 	}

@@ -13,7 +13,7 @@ func (l *rollbackLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.membershipLayer.Assemble(e, p, up)
 	l.rollbacks = rollbackDetector{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, router: &l.Router,
-		reads: &l.Reads, writes: &l.Writes, survey: &l.survey, journals: &l.Journals,
+		reads: &l.Reads, writes: &l.Writes, survey: &l.Survey, journals: &l.Journals,
 		identity: p.Identity, gate: &l.Gate, lockouts: &l.lockouts, witnesses: &l.Witnesses, guard: &l.Guard,
 	}
 }

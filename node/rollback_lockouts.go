@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/fleet"
 )
 
 // witnessedLockout returns the version that w has of r, if r is a lockout.
@@ -45,7 +46,7 @@ func noteRemoved(list *command.LostSecurity, w command.Witness, lost []command.L
 
 func isNodeID(id string) bool {
 	i := strings.LastIndexByte(id, '-')
-	return i > 0 && namePattern.MatchString(id[:i]) && randomPattern.MatchString(id[i+1:])
+	return i > 0 && fleet.NamePattern.MatchString(id[:i]) && fleet.RandomPattern.MatchString(id[i+1:])
 }
 
 // lostLockouts returns requests to lock out the remote nodes that the lost lockouts of a trusted witness had
@@ -62,7 +63,7 @@ func (rb *rollbackDetector) lostLockouts(v command.View, w command.Witness, lost
 		return nil, nil
 	}
 	members, err := v.Members()
-	edges, edgesErr := readStoredEdges(v)
+	edges, edgesErr := fleet.ReadStoredEdges(v)
 	add := func(site, id string) {
 		if removed[id] != nil && site != v.Cluster().HomeSite {
 			requests = append(requests, admissionChange{LockOut: &command.LockoutRequest{Site: site, Node: id, Force: true}, Lost: removed[id]})

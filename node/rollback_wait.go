@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/fleet"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
@@ -55,7 +56,7 @@ func (rb *rollbackDetector) pollWitnesses() {
 // maySettle makes the checks of pollWitnesses, beginning with those that need no other node. Each witness
 // is examined before its report is recorded.
 func (rb *rollbackDetector) maySettle() bool {
-	edges, err := rb.survey.registered("*")
+	edges, err := rb.survey.Registered("*")
 	heard := err == nil && rb.heardMembersAndJournals()
 	return heard && len(edges) == 0 || rb.anotherVoterIsSettled() || heard && rb.heardEdges(edges)
 }
@@ -82,9 +83,9 @@ func (rb *rollbackDetector) heardMembersAndJournals() bool {
 	return err == nil && !slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Durable.Revision == 0 })
 }
 
-func (rb *rollbackDetector) heardEdges(edges []storedEdge) bool {
-	reports, err := rb.survey.collect(rb.Ctx, "*")
-	return err == nil && !slices.ContainsFunc(edges, func(e storedEdge) bool { return !reports.of(e.EdgeRecord).Connected() })
+func (rb *rollbackDetector) heardEdges(edges []fleet.StoredEdge) bool {
+	reports, err := rb.survey.Collect(rb.Ctx, "*")
+	return err == nil && !slices.ContainsFunc(edges, func(e fleet.StoredEdge) bool { return !reports.Of(e.EdgeRecord).Connected() })
 }
 
 // unheardWatch tracks the journals that have had no chance to reveal a rollback since this node started.

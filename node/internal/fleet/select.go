@@ -1,4 +1,4 @@
-package node
+package fleet
 
 import (
 	"context"
@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// selected returns the status and the labels of the edges whose site matches a selector. The members
+// Selected returns the status and the labels of the edges whose site matches a selector. The members
 // are asked only by the selector's pattern, so that they need not agree on the labels.
-func (es *edgeSurvey) selected(ctx context.Context, selector string) (command.Edges, error) {
+func (es *EdgeSurvey) Selected(ctx context.Context, selector string) (command.Edges, error) {
 	pattern, _ := command.SplitSiteSelector(selector)
 	all, err := es.Edges(ctx, pattern)
 	if err != nil || len(all.Edges) == 0 {

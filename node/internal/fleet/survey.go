@@ -1,4 +1,4 @@
-package node
+package fleet
 
 import (
 	"cmp"
@@ -20,9 +20,9 @@ import (
 // the member is back.
 const silentMemberTimeout = 100 * time.Millisecond
 
-// edgeSurvey collects what the members know about the edges that they feed. The leader asks the
+// EdgeSurvey collects what the members know about the edges that they feed. The leader asks the
 // members, because remote sites may be unable to reach each other.
-type edgeSurvey struct {
+type EdgeSurvey struct {
 	*core.Env
 	state      core.StateReader
 	transport  core.MonitoredCaller
@@ -44,7 +44,7 @@ type edgeSurvey struct {
 // registeredEdges caches the registry until a setting changes.
 type registeredEdges struct {
 	changed      uint64       // State.SettingsChanged before the records were read
-	records      []storedEdge // ordered by site and name
+	records      []StoredEdge // ordered by site and name
 	readmissions command.Readmissions
 }
 
@@ -57,20 +57,20 @@ type edgeReports struct {
 	Silent []string `json:"silent,omitempty"`
 }
 
-// Edges implements [Node.Edges].
-func (es *edgeSurvey) Edges(ctx context.Context, sites string) (command.Edges, error) {
+// Edges implements node.Node.Edges.
+func (es *EdgeSurvey) Edges(ctx context.Context, sites string) (command.Edges, error) {
 	all := command.Edges{Edges: []command.Edge{}, Revision: es.state.Revision()}
-	records, err := es.registered(sites)
+	records, err := es.Registered(sites)
 	if err != nil || len(records) == 0 {
 		return all, err
 	}
-	reports, err := es.collect(ctx, sites)
+	reports, err := es.Collect(ctx, sites)
 	if err != nil {
 		return all, err
 	}
 	all.Edges, all.Silent = make([]command.Edge, len(records)), slices.Clone(reports.Silent)
 	for i, r := range records {
-		all.Edges[i] = edgeOf(r.EdgeRecord, reports.of(r.EdgeRecord))
+		all.Edges[i] = edgeOf(r.EdgeRecord, reports.Of(r.EdgeRecord))
 		if e := &all.Edges[i]; !e.Connected() && !e.Cloned && es.awaitsReadmission(r.ID) {
 			e.Problem = "its certificate has expired: run 'holdfast operator readmit'"
 		}
@@ -79,7 +79,7 @@ func (es *edgeSurvey) Edges(ctx context.Context, sites string) (command.Edges, e
 }
 
 // awaitsReadmission reports whether an edge was waiting for a readmission at the last call of registered.
-func (es *edgeSurvey) awaitsReadmission(id string) bool {
+func (es *EdgeSurvey) awaitsReadmission(id string) bool {
 	return slices.ContainsFunc(es.registry.Load().readmissions.Waiting, func(n command.ExpiredNode) bool { return n.ID == id })
 }
 
@@ -87,9 +87,9 @@ func edgeOf(r command.EdgeRecord, report command.EdgeReport) command.Edge {
 	return command.Edge{Name: r.Name, Site: r.Site, Address: r.Address, HTTP: r.HTTP, Version: r.Version, EdgeReport: report}
 }
 
-// registered returns the records of the edges whose site matches a name or a pattern, ordered by
+// Registered returns the records of the edges whose site matches a name or a pattern, ordered by
 // site and name.
-func (es *edgeSurvey) registered(sites string) (matching []storedEdge, err error) {
+func (es *EdgeSurvey) Registered(sites string) (matching []StoredEdge, err error) {
 	changed, cached := es.state.SettingsChanged(), es.registry.Load()
 	if cached == nil || cached.changed != changed {
 		view, err := es.state.View()
@@ -98,13 +98,13 @@ func (es *edgeSurvey) registered(sites string) (matching []storedEdge, err error
 		}
 		defer view.Close()
 		cached = &registeredEdges{changed: changed}
-		if cached.records, err = readStoredEdges(view); err != nil {
+		if cached.records, err = ReadStoredEdges(view); err != nil {
 			return nil, err
 		}
 		if cached.readmissions, err = command.StoredReadmissions(view); err != nil {
 			return nil, err
 		}
-		slices.SortStableFunc(cached.records, func(a, b storedEdge) int { return cmp.Compare(a.Site, b.Site) })
+		slices.SortStableFunc(cached.records, func(a, b StoredEdge) int { return cmp.Compare(a.Site, b.Site) })
 		es.registry.Store(cached)
 	}
 	for _, r := range cached.records {
@@ -115,32 +115,32 @@ func (es *edgeSurvey) registered(sites string) (matching []storedEdge, err error
 	return matching, nil
 }
 
-// collect returns the reports of all members, from a survey that began after the call. The caller
+// Collect returns the reports of all members, from a survey that began after the call. The caller
 // must not modify them.
-func (es *edgeSurvey) collect(ctx context.Context, sites string) (edgeReports, error) {
+func (es *EdgeSurvey) Collect(ctx context.Context, sites string) (edgeReports, error) {
 	if es.cluster.LeaderID() == es.ID {
-		return es.gather(ctx, sites)
+		return es.Gather(ctx, sites)
 	}
 	return es.viaLeader.Do(ctx, sites, func() (edgeReports, error) {
 		leader, known := es.cluster.Member(es.cluster.LeaderID())
 		if !known || leader.ID == es.ID || leader.Level < command.LevelEdges || es.pauser.Paused() {
-			return es.gather(es.Ctx, sites)
+			return es.Gather(es.Ctx, sites)
 		}
 		// The leader may have to finish another survey before it starts this one.
 		all, ok := es.ask(leader.ID, core.MethodAllEdgeReports, sites, 3*core.SurveyTimeout)
 		if !ok {
-			return es.gather(es.Ctx, sites)
+			return es.Gather(es.Ctx, sites)
 		}
 		if i := slices.Index(all.Silent, es.Cfg.Self.Name); i >= 0 {
 			all.Silent = slices.Delete(all.Silent, i, i+1)
-			all.merge(es.local(sites))
+			all.merge(es.Local(sites))
 		}
 		return all, nil
 	})
 }
 
-// gather is like collect, but asks each member directly.
-func (es *edgeSurvey) gather(ctx context.Context, sites string) (edgeReports, error) {
+// Gather is like collect, but asks each member directly.
+func (es *EdgeSurvey) Gather(ctx context.Context, sites string) (edgeReports, error) {
 	return es.direct.Do(ctx, sites, func() (edgeReports, error) {
 		feeders, err := es.otherFeeders()
 		if err != nil {
@@ -159,12 +159,12 @@ func (es *edgeSurvey) gather(ctx context.Context, sites string) (edgeReports, er
 			}
 			return edgeReports{Silent: []string{m.Name}}
 		})
-		all := es.local(sites)
+		all := es.Local(sites)
 		for range feeders {
 			all.merge(<-responses)
 		}
 		all.detectClones(time.Since(began))
-		edges, err := es.registered(sites)
+		edges, err := es.Registered(sites)
 		if err != nil {
 			return edgeReports{}, err
 		}
@@ -176,7 +176,7 @@ func (es *edgeSurvey) gather(ctx context.Context, sites string) (edgeReports, er
 
 // otherFeeders returns the other members that can feed edges, and forgets the silence of all
 // remaining nodes.
-func (es *edgeSurvey) otherFeeders() ([]command.Member, error) {
+func (es *EdgeSurvey) otherFeeders() ([]command.Member, error) {
 	rules, err := es.authorizer.CurrentSiteRules()
 	if err != nil {
 		return nil, err
@@ -195,13 +195,13 @@ func (es *edgeSurvey) otherFeeders() ([]command.Member, error) {
 
 // hasNoEdges reports whether a member at another site has just told this leader that it knows of
 // no edges. Asking it would only cost WAN traffic, at every scrape.
-func (es *edgeSurvey) hasNoEdges(m command.Member) bool {
+func (es *EdgeSurvey) hasNoEdges(m command.Member) bool {
 	r, ok := es.reports.Get(m.ID)
 	return ok && r.NoEdges && m.Site != es.Cfg.Self.Site && es.Cfg.Clock.Steady()-r.At < 2*core.ReportGrace
 }
 
 // ask requests reports from a member. ok is false if the member does not respond in time.
-func (es *edgeSurvey) ask(id string, method uint8, sites string, timeout time.Duration) (reports edgeReports, ok bool) {
+func (es *EdgeSurvey) ask(id string, method uint8, sites string, timeout time.Duration) (reports edgeReports, ok bool) {
 	var giveUp <-chan time.Time
 	// Only the leader is always connected to all members that are reachable.
 	if _, silent := es.silent.Load(id); silent || es.cluster.IsLeader() && !es.transport.Link(id).Connected {
@@ -236,13 +236,13 @@ func (es *edgeSurvey) ask(id string, method uint8, sites string, timeout time.Du
 // maxEdgeReports limits the size of a member's reports in bytes, after decompression.
 const maxEdgeReports = 64 << 20
 
-// answerCompressed serves MethodDeflatedReports.
-func (es *edgeSurvey) answerCompressed(sites string) ([]byte, error) {
-	return bytesutil.Deflate(bytesutil.MustJSON(es.local(sites))), nil
+// AnswerCompressed serves MethodDeflatedReports.
+func (es *EdgeSurvey) AnswerCompressed(sites string) ([]byte, error) {
+	return bytesutil.Deflate(bytesutil.MustJSON(es.Local(sites))), nil
 }
 
-// local returns this node's own reports.
-func (es *edgeSurvey) local(sites string) (own edgeReports) {
+// Local returns this node's own reports.
+func (es *EdgeSurvey) Local(sites string) (own edgeReports) {
 	if es.Cfg.Edges != nil {
 		for _, r := range es.Cfg.Edges.Reports(sites) {
 			r.Member = es.ID
@@ -252,8 +252,8 @@ func (es *edgeSurvey) local(sites string) (own edgeReports) {
 	return own
 }
 
-// of returns the report of the edge with the record r, which is unreachable if there is none.
-func (rs edgeReports) of(r command.EdgeRecord) command.EdgeReport {
+// Of returns the report of the edge with the record r, which is unreachable if there is none.
+func (rs edgeReports) Of(r command.EdgeRecord) command.EdgeReport {
 	if report, ok := rs.ByID[r.ID]; ok {
 		return report.EdgeReport
 	}

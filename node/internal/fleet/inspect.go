@@ -1,4 +1,4 @@
-package node
+package fleet
 
 import (
 	"context"
@@ -21,8 +21,8 @@ type memberInquiry struct {
 	Member string
 }
 
-// InspectEdge implements [Node.InspectEdge].
-func (er *edgeRegistry) InspectEdge(ctx context.Context, inquiry command.EdgeInquiry) (result command.EdgeInspection, _ error) {
+// InspectEdge implements node.Node.InspectEdge.
+func (er *EdgeRegistry) InspectEdge(ctx context.Context, inquiry command.EdgeInquiry) (result command.EdgeInspection, _ error) {
 	name := inquiry.Name
 	stored, err := er.stored(name)
 	if err != nil {
@@ -34,11 +34,11 @@ func (er *edgeRegistry) InspectEdge(ctx context.Context, inquiry command.EdgeInq
 	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.Level < command.LevelFleets }); i >= 0 {
 		return result, command.ErrCommandLevel.With("%s runs version %s, which cannot pass requests on to edges", members[i].Name, members[i].Version)
 	}
-	reports, err := er.survey.collect(ctx, stored.Site)
+	reports, err := er.survey.Collect(ctx, stored.Site)
 	if err != nil {
 		return result, err
 	}
-	report := reports.of(stored.EdgeRecord)
+	report := reports.Of(stored.EdgeRecord)
 	if !report.Connected() {
 		return result, errNotConnected(name, report, reports.Silent)
 	}
@@ -68,13 +68,13 @@ func errNotConnected(name string, report command.EdgeReport, silent []string) er
 	return command.ErrEdgeUnreachable.With("%s has not connected since the members started", name)
 }
 
-// answerInspect serves MethodInspectEdge.
-func (er *edgeRegistry) answerInspect(ctx context.Context, q memberInquiry) (command.EdgeInspection, error) {
+// AnswerInspect serves MethodInspectEdge.
+func (er *EdgeRegistry) AnswerInspect(ctx context.Context, q memberInquiry) (command.EdgeInspection, error) {
 	return er.inquireAt(ctx, q.Member, q)
 }
 
 // inquireAt passes an inquiry to the member with the given ID, which may be this node.
-func (er *edgeRegistry) inquireAt(ctx context.Context, id string, q memberInquiry) (command.EdgeInspection, error) {
+func (er *EdgeRegistry) inquireAt(ctx context.Context, id string, q memberInquiry) (command.EdgeInspection, error) {
 	if id == er.ID && er.Cfg.Edges == nil {
 		return command.EdgeInspection{}, command.ErrEdgeUnreachable.With("%s feeds no edges", er.Cfg.Self.Name)
 	} else if id == er.ID {

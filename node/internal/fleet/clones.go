@@ -1,4 +1,4 @@
-package node
+package fleet
 
 import (
 	"context"
@@ -17,7 +17,7 @@ const (
 
 // noteRival stores that the host r was denied the name of the connected edge old. Such a host keeps trying,
 // and serves whatever data it has.
-func (es *edgeSurvey) noteRival(old storedEdge, r command.EdgeRecord) {
+func (es *EdgeSurvey) noteRival(old StoredEdge, r command.EdgeRecord) {
 	now := es.Cfg.Clock.Wall()
 	if now.Sub(old.Clone.Seen).Abs() < cloneRefresh {
 		return
@@ -26,12 +26,12 @@ func (es *edgeSurvey) noteRival(old storedEdge, r command.EdgeRecord) {
 		Problem: "two hosts use this edge's name, " + command.DescribeHosts(old.Address, r.Address) + "; " + r.ID + " is rejected",
 		Seen:    now.UTC(), Proven: old.Clone.Proven && old.Clone.IsRecent(now),
 	}
-	es.storeClones(old.replaceWith(old.EdgeRecord))
+	es.storeClones(old.ReplaceWith(old.EdgeRecord))
 }
 
 // reconcileClones adds the stored evidence of clones to the reports. On the leader, it also stores the
 // evidence that is only in the reports.
-func (es *edgeSurvey) reconcileClones(reports *edgeReports, edges []storedEdge) {
+func (es *EdgeSurvey) reconcileClones(reports *edgeReports, edges []StoredEdge) {
 	now := es.Cfg.Clock.Wall()
 	var changes []command.SettingChange
 	for _, e := range edges {
@@ -46,13 +46,13 @@ func (es *edgeSurvey) reconcileClones(reports *edgeReports, edges []storedEdge) 
 			continue
 		}
 		if !sighting.Cloned {
-			sighting.EdgeReport = reports.of(e.EdgeRecord)
+			sighting.EdgeReport = reports.Of(e.EdgeRecord)
 			sighting.NoteClone(clone.Problem, now.Sub(clone.Seen).Seconds())
 			reports.add(sighting)
 		}
 		if clone != e.Clone && len(changes) < maxCloneChanges {
 			e.Clone = clone
-			changes = append(changes, e.replaceWith(e.EdgeRecord))
+			changes = append(changes, e.ReplaceWith(e.EdgeRecord))
 		}
 	}
 	if len(changes) > 0 && es.cluster.IsLeader() {
@@ -62,10 +62,10 @@ func (es *edgeSurvey) reconcileClones(reports *edgeReports, edges []storedEdge) 
 
 // storeClones commits changes of EdgeRecord.Clone. If that fails, the next survey or the rival's next
 // attempt repeats it.
-func (es *edgeSurvey) storeClones(changes ...command.SettingChange) {
+func (es *EdgeSurvey) storeClones(changes ...command.SettingChange) {
 	ctx, cancel := context.WithTimeout(es.Ctx, core.SurveyTimeout)
 	defer cancel()
-	if err := commitIfUnchanged(ctx, es.writes, changes...); err != nil {
+	if err := CommitIfUnchanged(ctx, es.writes, changes...); err != nil {
 		es.Log.Debug("cannot store that an edge is cloned", "error", err)
 	}
 }

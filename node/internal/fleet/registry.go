@@ -1,4 +1,4 @@
-package node
+package fleet
 
 import (
 	"cmp"
@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
-// edgeRegistry registers and removes edges. The leader decides each request from its own state, and
+// EdgeRegistry registers and removes edges. The leader decides each request from its own state, and
 // stores the record with a check-and-set, so that requests for different names run concurrently.
-type edgeRegistry struct {
+type EdgeRegistry struct {
 	*core.Env
 	state      core.StateReader
 	cluster    *core.ClusterView
@@ -28,13 +28,13 @@ type edgeRegistry struct {
 		LeaderRules() (*request.SiteRules, error)
 		CheckFeeder(rules *request.SiteRules, member command.Hello, edgeSite string) error
 	}
-	survey *edgeSurvey
+	survey *EdgeSurvey
 
-	names nameLocks
+	Names nameLocks
 }
 
-// RegisterEdge implements [Node.RegisterEdge].
-func (er *edgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) error {
+// RegisterEdge implements node.Node.RegisterEdge.
+func (er *EdgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) error {
 	if err := validateEdge(r); err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (er *edgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) 
 	})
 }
 
-func (er *edgeRegistry) answerRegister(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+func (er *EdgeRegistry) AnswerRegister(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	return core.Serve(req, func(r command.EdgeRecord) ([]byte, error) {
 		if err := validateEdge(r); err != nil {
 			return nil, err
@@ -57,10 +57,10 @@ func (er *edgeRegistry) answerRegister(ctx context.Context, from command.Hello, 
 }
 
 var (
-	// namePattern matches the valid names of nodes and sites.
-	namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
-	// randomPattern matches the part of a node's ID that follows its name and a hyphen.
-	randomPattern = regexp.MustCompile(`^[A-Za-z0-9]{1,64}$`)
+	// NamePattern matches the valid names of nodes and sites.
+	NamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+	// RandomPattern matches the part of a node's ID that follows its name and a hyphen.
+	RandomPattern = regexp.MustCompile(`^[A-Za-z0-9]{1,64}$`)
 	// labelPattern matches an edge's addresses and version, which are shown to operators.
 	labelPattern = regexp.MustCompile(`^[ -~]{0,300}$`)
 )
@@ -69,11 +69,11 @@ var (
 func validateEdge(r command.EdgeRecord) error {
 	random, named := strings.CutPrefix(r.ID, r.Name+"-")
 	switch {
-	case !namePattern.MatchString(r.Name):
+	case !NamePattern.MatchString(r.Name):
 		return command.ErrInvalidCommand.With("%.80q is not a valid name for an edge", r.Name)
-	case !namePattern.MatchString(r.Site):
+	case !NamePattern.MatchString(r.Site):
 		return command.ErrInvalidCommand.With("%.80q is not a valid name for a site", r.Site)
-	case !named || !randomPattern.MatchString(random):
+	case !named || !RandomPattern.MatchString(random):
 		return command.ErrInvalidCommand.With("the ID %.80q does not consist of the name %s, a hyphen and a random part", r.ID, r.Name)
 	case !labelPattern.MatchString(r.Address) || !labelPattern.MatchString(r.HTTP) || !labelPattern.MatchString(r.Version):
 		return command.ErrInvalidCommand.With("the addresses and the version of edge %s must each be at most 300 printable ASCII characters", r.Name)
@@ -82,8 +82,8 @@ func validateEdge(r command.EdgeRecord) error {
 }
 
 // register implements RegisterEdge on the leader, for the member that feeds the edge.
-func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r command.EdgeRecord) error {
-	unlock, err := er.names.lock(ctx, r.Name)
+func (er *EdgeRegistry) register(ctx context.Context, feeder command.Hello, r command.EdgeRecord) error {
+	unlock, err := er.Names.Lock(ctx, r.Name)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 	// The leader writes the record on its own behalf, whichever client or edge ctx names.
 	own, cancel := context.WithTimeout(er.Ctx, er.Cfg.Wait)
 	defer cancel()
-	if err := commitIfUnchanged(own, er.writes, append(limits, old.replaceWith(r))...); err != nil {
+	if err := CommitIfUnchanged(own, er.writes, append(limits, old.ReplaceWith(r))...); err != nil {
 		if er.Ctx.Err() != nil {
 			return command.ErrStopping
 		}
@@ -129,7 +129,7 @@ func (er *edgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 }
 
 // admit returns an error if r may not take the place of old, the stored record of the same name.
-func (er *edgeRegistry) admit(ctx context.Context, r command.EdgeRecord, old storedEdge) error {
+func (er *EdgeRegistry) admit(ctx context.Context, r command.EdgeRecord, old StoredEdge) error {
 	removed, err := er.cluster.IsRemoved(r.ID)
 	if err != nil {
 		return err
@@ -150,11 +150,11 @@ func (er *edgeRegistry) admit(ctx context.Context, r command.EdgeRecord, old sto
 	case old.Site != r.Site:
 		return errNameOfEdge(old.EdgeRecord)
 	case old.ID != r.ID:
-		reports, err := er.survey.collect(ctx, old.Site)
+		reports, err := er.survey.Collect(ctx, old.Site)
 		if err != nil {
 			return err
 		}
-		if report := reports.of(old.EdgeRecord); report.Connected() {
+		if report := reports.Of(old.EdgeRecord); report.Connected() {
 			er.survey.noteRival(old, r)
 			return command.ErrNameInUse.With("another edge named %s is connected to %s", old.Name, report.Upstream)
 		}
@@ -166,9 +166,9 @@ func errNameOfEdge(r command.EdgeRecord) error {
 	return command.ErrNameInUse.With("%s is an edge at site %s; its name becomes free when that edge is removed", r.Name, r.Site)
 }
 
-// admitMember returns an error if a new member may not join, because an edge has its name or its
+// AdmitMember returns an error if a new member may not join, because an edge has its name or its
 // site may hold only a subset of the keys. The caller must hold the lock of the name.
-func (er *edgeRegistry) admitMember(m command.Member, hasData bool) error {
+func (er *EdgeRegistry) AdmitMember(m command.Member, hasData bool) error {
 	rules, err := er.authorizer.LeaderRules()
 	if err != nil {
 		return err
@@ -194,7 +194,7 @@ func (er *edgeRegistry) admitMember(m command.Member, hasData bool) error {
 
 // admitWithoutKeys rejects the first member of a site whose policy p has NoKeys. At a site without edges,
 // it admits a former member that still has its data.
-func (er *edgeRegistry) admitWithoutKeys(m command.Member, p *command.SitePolicy, hasData bool) error {
+func (er *EdgeRegistry) admitWithoutKeys(m command.Member, p *command.SitePolicy, hasData bool) error {
 	if slices.ContainsFunc(er.state.Members(), func(old command.Member) bool { return old.Site == m.Site }) {
 		return nil
 	}
@@ -225,22 +225,22 @@ type edgeRemoval struct {
 	Again bool `json:"again,omitempty"`
 }
 
-// RemoveEdge implements [Node.RemoveEdge].
-func (er *edgeRegistry) RemoveEdge(ctx context.Context, name string) error {
+// RemoveEdge implements node.Node.RemoveEdge.
+func (er *EdgeRegistry) RemoveEdge(ctx context.Context, name string) error {
 	r := edgeRemoval{Name: name}
 	return er.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := er.router.CallOn(ctx, leader, core.MethodRemoveEdge, bytesutil.MustJSON(r), er.answerRemove)
+		_, err := er.router.CallOn(ctx, leader, core.MethodRemoveEdge, bytesutil.MustJSON(r), er.AnswerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
 		return core.RetryIfLost(er.router.ExplainEdgeCall(leader, err))
 	})
 }
 
-func (er *edgeRegistry) answerRemove(ctx context.Context, req []byte) ([]byte, error) {
+func (er *EdgeRegistry) AnswerRemove(ctx context.Context, req []byte) ([]byte, error) {
 	return core.Serve(req, func(r edgeRemoval) ([]byte, error) { return nil, er.remove(ctx, r) })
 }
 
 // remove implements RemoveEdge on the leader.
-func (er *edgeRegistry) remove(ctx context.Context, r edgeRemoval) error {
+func (er *EdgeRegistry) remove(ctx context.Context, r edgeRemoval) error {
 	if _, err := er.authorizer.LeaderRules(); err != nil { // fails on any node but the leader
 		return err
 	}
@@ -253,39 +253,39 @@ func (er *edgeRegistry) remove(ctx context.Context, r edgeRemoval) error {
 	case edge.ID == "":
 		return command.ErrNoTarget.With("there is no edge named %.80q", r.Name)
 	}
-	if err := commitIfUnchanged(ctx, er.writes, edge.removal()); err != nil {
+	if err := CommitIfUnchanged(ctx, er.writes, edge.Removal()); err != nil {
 		return err
 	}
 	er.Log.Info("removed an edge", "name", edge.Name, "site", edge.Site, "id", edge.ID)
 	return nil
 }
 
-// storedEdge is the record of an edge, with the revision of its setting. The revision is 0 if no
+// StoredEdge is the record of an edge, with the revision of its setting. The revision is 0 if no
 // edge ever had the name.
-type storedEdge struct {
+type StoredEdge struct {
 	command.EdgeRecord
 	revision uint64
 }
 
 // stored returns the record for a name from this node's state.
-func (er *edgeRegistry) stored(name string) (storedEdge, error) {
+func (er *EdgeRegistry) stored(name string) (StoredEdge, error) {
 	view, err := er.state.View()
 	if err != nil {
-		return storedEdge{}, err
+		return StoredEdge{}, err
 	}
 	defer view.Close()
-	var s storedEdge
+	var s StoredEdge
 	if _, s.revision, err = view.Setting(command.SettingsOfEdges + name); err == nil {
 		s.EdgeRecord, err = command.ReadEdge(view, name)
 	}
 	return s, err
 }
 
-// readStoredEdges returns the edges in v that have not been removed, ordered by name.
-func readStoredEdges(v command.View) (all []storedEdge, err error) {
+// ReadStoredEdges returns the edges in v that have not been removed, ordered by name.
+func ReadStoredEdges(v command.View) (all []StoredEdge, err error) {
 	var invalid error
 	err = v.Settings(command.SettingsOfEdges, "", func(s command.Setting) bool {
-		edge := storedEdge{revision: s.ModifyRevision}
+		edge := StoredEdge{revision: s.ModifyRevision}
 		if err := json.Unmarshal(s.Value, &edge.EdgeRecord); err != nil {
 			invalid = fmt.Errorf("decode setting %s: %w", s.Name, err)
 		} else if edge.ID != "" {
@@ -296,8 +296,8 @@ func readStoredEdges(v command.View) (all []storedEdge, err error) {
 	return all, cmp.Or(err, invalid)
 }
 
-// replaceWith returns the change that stores r, unless the record has changed since s was read.
-func (s storedEdge) replaceWith(r command.EdgeRecord) command.SettingChange {
+// ReplaceWith returns the change that stores r, unless the record has changed since s was read.
+func (s StoredEdge) ReplaceWith(r command.EdgeRecord) command.SettingChange {
 	return command.SettingChange{Name: command.SettingsOfEdges + r.Name, Value: bytesutil.MustJSON(r), CAS: true, Index: s.revision}
 }
 
@@ -305,23 +305,23 @@ func (s storedEdge) replaceWith(r command.EdgeRecord) command.SettingChange {
 const maxReplaced = 32
 
 // replacedBy returns the value of EdgeRecord.Replaced once the edge with the given ID has the name.
-func (s storedEdge) replacedBy(id string) []string {
+func (s StoredEdge) replacedBy(id string) []string {
 	ids := slices.DeleteFunc(append(slices.Clone(s.Replaced), s.ID), func(old string) bool { return old == id || old == "" })
 	return ids[max(len(ids)-maxReplaced, 0):]
 }
 
-// removal returns the change that removes the edge and the hosts that it has replaced. The record stays,
+// Removal returns the change that removes the edge and the hosts that it has replaced. The record stays,
 // so that none of them can register again and a restore cannot bring them back.
-func (s storedEdge) removal() command.SettingChange {
+func (s StoredEdge) Removal() command.SettingChange {
 	r := s.EdgeRecord
 	r.Clone = command.EdgeClone{}
 	r.ID, r.Replaced, r.Barred = "", nil, slices.Concat(r.Barred, r.Replaced, []string{r.ID})
-	return s.replaceWith(r)
+	return s.ReplaceWith(r)
 }
 
-// commitIfUnchanged commits changes of settings. If the condition of one does not hold, it returns
+// CommitIfUnchanged commits changes of settings. If the condition of one does not hold, it returns
 // an error that makes the router repeat the request, which is then decided from the new state.
-func commitIfUnchanged(ctx context.Context, writes request.CommandProposer, changes ...command.SettingChange) error {
+func CommitIfUnchanged(ctx context.Context, writes request.CommandProposer, changes ...command.SettingChange) error {
 	res, err := writes.Propose(ctx, &command.SettingsChange{Changes: changes})
 	if err = cmp.Or(err, res.Err); err == nil && !res.OK {
 		return command.ErrNotLeader.With("the record of an edge was changed concurrently")
@@ -330,12 +330,12 @@ func commitIfUnchanged(ctx context.Context, writes request.CommandProposer, chan
 }
 
 // limitNewSite returns the change that withholds the keys of a lost narrowing from a site that has no edge yet.
-func (er *edgeRegistry) limitNewSite(rules *request.SiteRules, site string) ([]command.SettingChange, error) {
+func (er *EdgeRegistry) limitNewSite(rules *request.SiteRules, site string) ([]command.SettingChange, error) {
 	keys := rules.KeptSubset(site)
 	if keys.Includes(rules.EdgeRestriction(site).Subset(site)) {
 		return nil, nil
 	}
-	if edges, err := er.survey.registered(site); err != nil || len(edges) > 0 {
+	if edges, err := er.survey.Registered(site); err != nil || len(edges) > 0 {
 		return nil, err
 	}
 	v, err := er.state.View()

@@ -1,4 +1,4 @@
-package node
+package fleet
 
 import (
 	"context"
@@ -12,8 +12,8 @@ type nameLocks struct {
 	held map[string]chan struct{} // guarded by mu; each channel is closed when its lock is released
 }
 
-// lock acquires the lock of a name, and returns the function that releases it.
-func (l *nameLocks) lock(ctx context.Context, name string) (unlock func(), err error) {
+// Lock acquires the lock of a name, and returns the function that releases it.
+func (l *nameLocks) Lock(ctx context.Context, name string) (unlock func(), err error) {
 	for {
 		l.mu.Lock()
 		released, taken := l.held[name]
