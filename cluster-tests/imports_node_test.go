@@ -58,6 +58,12 @@ var nodeImports = []rule{
 		"node/internal/request",
 	},
 		"it is a layer of a node, and may use only those below it"},
+	{"node/internal/membership", []string{
+		"command", "internal/peerproto", "internal/util/bytesutil", "internal/util/retry", "internal/util/wake",
+		"node/internal/core", "node/internal/fleet", "node/internal/handover", "node/internal/linkmap",
+		"node/internal/promoter", "node/internal/request", "node/internal/storage",
+	},
+		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/coretest", []string{
 		"node/internal/core",
 	},
@@ -65,7 +71,7 @@ var nodeImports = []rule{
 	{"node", []string{
 		"command", "internal/peerproto", "internal/share", "internal/util/bytesutil", "internal/util/retry",
 		"internal/util/wake", "node/groupcommit", "node/internal/core", "node/internal/failover", "node/internal/fleet",
-		"node/internal/handover", "node/internal/ledger", "node/internal/linkmap", "node/internal/promoter",
+		"node/internal/handover", "node/internal/ledger", "node/internal/linkmap", "node/internal/membership",
 		"node/internal/replica", "node/internal/request", "node/internal/sessiontimer", "node/internal/storage",
 	},
 		"it only assembles, starts and stops the layers"},

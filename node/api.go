@@ -259,7 +259,7 @@ func (n *Node) MayLead() bool { return n.stack.Handover.MayLead() }
 // RemovePeer returns command.ErrNoTarget if there is no such member, or if the remaining voters
 // would have no healthy majority, and command.ErrNoLeader if no leader was found.
 func (n *Node) RemovePeer(ctx context.Context, id, address string) error {
-	return n.stack.roster.RemovePeer(ctx, id, address)
+	return n.stack.Roster.RemovePeer(ctx, id, address)
 }
 
 // RegisterEdge records an edge that has connected to this node, and does nothing if the record is
@@ -313,24 +313,24 @@ func (n *Node) LocalHealth() (command.Health, error) { return n.stack.Health.Loc
 // Errors: command.ErrNoTarget if no member or edge matches, or the cluster needs the voter for its majority;
 // command.ErrCommandLevel if a member would ignore the lockout.
 func (n *Node) LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
-	return n.stack.lockouts.LockOut(ctx, r)
+	return n.stack.Lockouts.LockOut(ctx, r)
 }
 
 // LiftLockout deletes the lockout with the given name. The members that it removed stay removed.
 func (n *Node) LiftLockout(ctx context.Context, name string) error {
-	return n.stack.lockouts.LiftLockout(ctx, name)
+	return n.stack.Lockouts.LiftLockout(ctx, name)
 }
 
 // RecordJoinToken registers a join token, revokes it if t.Revoked is set, or marks it as used if
 // t.UsedBy is set. A revocation or a use is never undone. Using a token that is revoked or already
 // used fails with command.ErrWrongCertificate.
 func (n *Node) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error {
-	return n.stack.lockouts.RecordJoinToken(ctx, t)
+	return n.stack.Lockouts.RecordJoinToken(ctx, t)
 }
 
 // RevokeJoinToken revokes a join token that the cluster has a record of.
 func (n *Node) RevokeJoinToken(ctx context.Context, id string) error {
-	return n.stack.lockouts.RevokeJoinToken(ctx, id)
+	return n.stack.Lockouts.RevokeJoinToken(ctx, id)
 }
 
 // Check validates the handshake of a peer. It returns an error if the peer was removed, if its
@@ -344,19 +344,19 @@ func (n *Node) RevokeJoinToken(ctx context.Context, id string) error {
 // A disk can only be rolled back between processes, so each incarnation is checked once, at its
 // first connection. Its later handshakes may arrive out of order, so a lower index in one of them
 // proves nothing.
-func (n *Node) Check(peer command.Hello) error { return n.stack.peers.Check(peer) }
+func (n *Node) Check(peer command.Hello) error { return n.stack.Peers.Check(peer) }
 
 // Refused records that a peer has rejected this node's handshake, and why. The peer may have seen
 // more starts or log entries from this node than this node's disk records. This node then concludes
 // that its disk was rolled back, and marks itself as outdated. A voter draws that conclusion only
 // if the peer is a voter too.
-func (n *Node) Refused(by command.Hello, reason error) { n.stack.peers.Refused(by, reason) }
+func (n *Node) Refused(by command.Hello, reason error) { n.stack.Peers.Refused(by, reason) }
 
 // Mistaken records that a node of another cluster, which is a voter if votes is set, expects its member want at this
 // node's address. If this node has that member's name, it may have started a second cluster by mistake. It then stops
 // serving, so that clients neither read the wrong store nor write to it.
 func (n *Node) Mistaken(by command.Hello, want string, votes bool) {
-	n.stack.joiner.mistaken(by, want, votes)
+	n.stack.Joiner.Mistaken(by, want, votes)
 }
 
 // RefusedBecause returns the reason why a peer recently rejected this node's handshake, or "" if
@@ -369,7 +369,7 @@ func (n *Node) WrongCluster() bool { return n.env.Facts.WrongCluster() }
 // NoteSecretReplaced records that the cluster secret has been replaced, and that no earlier
 // certificate authority is trusted any more. Until a member connects again, this node does not know
 // whether the member holds the new secret. The caller must then close all encrypted connections.
-func (n *Node) NoteSecretReplaced() { n.stack.peers.NoteSecretReplaced() }
+func (n *Node) NoteSecretReplaced() { n.stack.Peers.NoteSecretReplaced() }
 
 // Newer notifies this node of the epochs that another node knows. A new epoch begins each time a
 // site is promoted to be the home site. If any of the epochs is later than this node's own, Newer
@@ -396,7 +396,7 @@ func (n *Node) Newer(forks []command.Fork) { n.stack.Fence.Newer(forks) }
 //
 // After command.ErrOutcomeUnknown, the seed may have accepted the request.
 func (n *Node) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error) {
-	return n.stack.promotion.PromoteSite(ctx, site, confirm, force)
+	return n.stack.Promotion.PromoteSite(ctx, site, confirm, force)
 }
 
 // Probe is like [Node.ReadIndex] with a lease, but makes a single attempt. It also sends this
@@ -583,7 +583,7 @@ func (n *Node) DroppedNodes() []string {
 	if trails, _ := n.Trails(); trails {
 		return nil // this node's members table may be out of date
 	}
-	return n.stack.peers.droppedNames()
+	return n.stack.Peers.DroppedNames()
 }
 
 // Login passes a login or a logout to Config.Login on the leader, and returns its response.
@@ -594,24 +594,24 @@ func (n *Node) Login(ctx context.Context, l command.Login) (json.RawMessage, err
 // Readmit lets a learner or an edge, or all those of a site, renew an expired certificate for a
 // limited time. It returns command.ErrNoTarget if the request matches no such node.
 func (n *Node) Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
-	return n.stack.lockouts.Readmit(ctx, r)
+	return n.stack.Lockouts.Readmit(ctx, r)
 }
 
 // CancelReadmission deletes the readmission of a node, or all those at a site. Certificates that were
 // renewed meanwhile stay valid.
 func (n *Node) CancelReadmission(ctx context.Context, name string) error {
-	return n.stack.lockouts.CancelReadmission(ctx, name)
+	return n.stack.Lockouts.CancelReadmission(ctx, name)
 }
 
 // CheckReadmitted reports whether a node may renew its expired certificate. If it may not, the leader
 // records that it is waiting. The error is command.ErrWrongCertificate if the node cannot be readmitted.
 func (n *Node) CheckReadmitted(ctx context.Context, e command.ExpiredNode) (bool, error) {
-	return n.stack.lockouts.CheckReadmitted(ctx, e)
+	return n.stack.Lockouts.CheckReadmitted(ctx, e)
 }
 
 // ForgetExpired deletes the record that the node with the given name is waiting for a readmission.
 func (n *Node) ForgetExpired(ctx context.Context, name string) error {
-	return n.stack.lockouts.ForgetExpired(ctx, name)
+	return n.stack.Lockouts.ForgetExpired(ctx, name)
 }
 
 // FencedNodes returns the value of command.ReplicaStatus.FencedNodes, if this node leads.

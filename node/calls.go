@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/failover"
+	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
@@ -70,7 +71,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return nil, err
 	}
 	if method == core.MethodPing || method == core.MethodJoin || method == core.MethodCheckTokens {
-		n.stack.peers.noteIfDropped(from)
+		n.stack.Peers.NoteIfDropped(from)
 	}
 	switch method {
 	case core.MethodPropose:
@@ -88,11 +89,11 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodCompactProbe:
 		return n.stack.prober.answerCompactProbe(ctx, from.ID, req)
 	case core.MethodHello:
-		return core.Serve(req, func(c candidate) ([]byte, error) { return json.Marshal(n.stack.joiner.hello(c)) })
+		return core.Serve(req, func(c membership.Candidate) ([]byte, error) { return json.Marshal(n.stack.Joiner.Hello(c)) })
 	case core.MethodPromise:
-		return core.Serve(req, func(p promise) ([]byte, error) { return nil, n.stack.joiner.accept(p) })
+		return core.Serve(req, func(p membership.Promise) ([]byte, error) { return nil, n.stack.Joiner.Accept(p) })
 	case core.MethodJoin:
-		return n.stack.roster.answerJoin(ctx, from, req)
+		return n.stack.Roster.AnswerJoin(ctx, from, req)
 	case core.MethodPing:
 		var q core.Inquiry
 		if len(req) > 0 {
@@ -100,7 +101,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 				return nil, err
 			}
 		}
-		return json.Marshal(n.stack.peers.answerPing(ctx, from, q))
+		return json.Marshal(n.stack.Peers.AnswerPing(ctx, from, q))
 	case core.MethodSites:
 		sites, revision, err := n.stack.reporter.leaderSites()
 		return core.EncodeResult(sitesAnswer{Sites: sites, Revision: revision}, err)
@@ -135,7 +136,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodTransfer:
 		return n.stack.Handover.AnswerTransfer(ctx, req)
 	case core.MethodRemove:
-		return n.stack.roster.answerRemove(ctx, req)
+		return n.stack.Roster.AnswerRemove(ctx, req)
 	case core.MethodAssessLeader:
 		return core.AnswerWith(ctx, req, func(_ context.Context, f failover.LeaderView) (failover.LeaderView, error) {
 			return n.stack.Detector.AnswerAssessLeader(from.ID, f)
@@ -143,13 +144,13 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodReserveTerm:
 		return core.Serve(req, func(f failover.LeaderView) ([]byte, error) { return n.stack.Detector.AnswerReserveTerm(from.ID, f) })
 	case core.MethodPromotionStatus:
-		return json.Marshal(n.stack.promotion.promotionStatus(ctx))
+		return json.Marshal(n.stack.Promotion.PromotionStatus(ctx))
 	case core.MethodPromote:
-		return core.Serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.stack.promotion.acceptPromotion(p) })
+		return core.Serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.stack.Promotion.AcceptPromotion(p) })
 	case core.MethodClaim:
-		return core.Serve(req, func(c claim) ([]byte, error) { return nil, n.stack.promotion.answerClaim(c) })
+		return core.Serve(req, func(c membership.Claim) ([]byte, error) { return nil, n.stack.Promotion.AnswerClaim(c) })
 	case core.MethodOrigins:
-		return json.Marshal(n.stack.promotion.origins())
+		return json.Marshal(n.stack.Promotion.Origins())
 	case core.MethodBuild:
 		return n.stack.restorer.answerBuild(ctx, req)
 	case core.MethodRestart:
@@ -159,9 +160,9 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 			return n.stack.Tasks.GrantLease(from.ID, c)
 		})
 	case core.MethodAdmission:
-		return n.stack.lockouts.answerAdmission(ctx, from, req)
+		return n.stack.Lockouts.AnswerAdmission(ctx, from, req)
 	case core.MethodReadmission:
-		return n.stack.lockouts.answerReadmission(ctx, from, req)
+		return n.stack.Lockouts.AnswerReadmission(ctx, from, req)
 	case core.MethodRegisterEdge:
 		return n.stack.Edges.AnswerRegister(ctx, from, req)
 	case core.MethodRemoveEdge:

@@ -41,10 +41,10 @@ func MustEncode(v any) []byte { return bytesutil.MustJSON(v) }
 
 // GiveVote and TakeVote promote and demote a member in the way that autopilot does.
 func (n *Node) GiveVote(ctx context.Context, id string) error {
-	return n.stack.pilots.pilot.Load().promote(ctx, id)
+	return n.stack.Pilots.Pilot.Load().Promote(ctx, id)
 }
 func (n *Node) TakeVote(ctx context.Context, id string) error {
-	return n.stack.pilots.pilot.Load().demote(ctx, id)
+	return n.stack.Pilots.Pilot.Load().Demote(ctx, id)
 }
 
 // ReportLate records a member's report as if it had arrived a minute ago, before this node became
@@ -59,7 +59,7 @@ func (n *Node) Reported(id string) bool {
 }
 
 // Pilots reports whether this node is the leader and is running autopilot.
-func (n *Node) Pilots() bool { return n.stack.pilots.pilot.Load() != nil }
+func (n *Node) Pilots() bool { return n.stack.Pilots.Pilot.Load() != nil }
 
 // LeaderView is the message in which voters exchange their view of a term.
 type LeaderView = failover.LeaderView

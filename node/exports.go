@@ -5,7 +5,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
@@ -84,3 +86,40 @@ type (
 	// PausedReport is embedded in the JSON request of node.Node.CheckTokens, because a paused learner sends no [Report].
 	PausedReport = request.PausedReport
 )
+
+// DataKept asks the members at the addresses in cfg.Join whether a majority of the voters, not counting this node,
+// has the cluster's data and can write.
+func DataKept(ctx context.Context, cfg core.Config, t core.Caller) error {
+	return membership.DataKept(ctx, cfg, t)
+}
+
+// Preflight asks the nodes at the addresses in cfg.Join whether the cluster would admit this node.
+func Preflight(ctx context.Context, cfg core.Config, clusterID string, t core.Caller) error {
+	return membership.Preflight(ctx, cfg, clusterID, t)
+}
+
+// FindCopy searches the addresses in cfg.Join for another member of the cluster, from which a node without local
+// state could get a state transfer.
+func FindCopy(ctx context.Context, cfg core.Config, clusterID string, t core.Caller) error {
+	return membership.FindCopy(ctx, cfg, clusterID, t)
+}
+
+// FindForks asks the member at addr for its current epoch, and for the point at which each epoch began.
+func FindForks(ctx context.Context, t core.Caller, addr, clusterID string) (forks []command.Fork, epoch uint64, err error) {
+	return membership.FindForks(ctx, t, addr, clusterID)
+}
+
+// FindOutages asks the member at addr for the outages that it knows.
+func FindOutages(ctx context.Context, t core.Caller, addr string) (command.Outages, error) {
+	return membership.FindOutages(ctx, t, addr)
+}
+
+// DiffersAt reports whether the member at addr is known to have another lineage at a revision.
+func DiffersAt(ctx context.Context, t core.Caller, addr string, revision uint64, own command.Lineage) (bool, error) {
+	return membership.DiffersAt(ctx, t, addr, revision, own)
+}
+
+// LastCommon returns the last revision at which the local state equals the state of the member at addr.
+func LastCommon(ctx context.Context, t core.Caller, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
+	return membership.LastCommon(ctx, t, addr, fork, own, at)
+}

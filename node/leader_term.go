@@ -36,8 +36,8 @@ type leaderLoop struct {
 		Transfers() (running bool, finished uint64)
 	}
 	pilots interface {
-		beginPilot(term uint64)
-		endPilot()
+		BeginPilot(term uint64)
+		EndPilot()
 	}
 
 	preference      preference
@@ -121,7 +121,7 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 	base, _ := ld.state.Stamp()
 	ld.cluster.SetTenure(ld.cluster.NewTenure(term, base))
 	ld.timers.Begin(term)
-	ld.pilots.beginPilot(term)
+	ld.pilots.BeginPilot(term)
 	ld.preference.begin(ld.Cfg.Clock.Steady(), ld.Cfg.LeaderHoldOff)
 	return true
 }
@@ -130,7 +130,7 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 func (ld *leaderLoop) endLeading() {
 	ld.group.End()
 	ld.timers.End()
-	ld.pilots.endPilot()
+	ld.pilots.EndPilot()
 	ld.cluster.SetTenure(nil)
 	ld.reads.DropProof()
 	ld.transport.SetLeading(false)

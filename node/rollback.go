@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/fleet"
+	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
@@ -49,7 +50,7 @@ type rollbackDetector struct {
 		ListJournals(context.Context, struct{}) ([]command.Journal, error)
 	}
 	witnesses *request.WitnessGate
-	lockouts  *lockouts
+	lockouts  *membership.Lockouts
 	guard     *storage.StateGuard
 
 	jumps int // guarded by turn

@@ -121,7 +121,7 @@ func (rb *rollbackDetector) enforce(w command.Witness, lost []command.LostRecord
 		err = cmp.Or(err, rb.restoreRequirements(w))
 	}
 	for _, r := range lockouts {
-		_, lockErr := rb.lockouts.askAdmission(rb.Ctx, r)
+		_, lockErr := rb.lockouts.AskAdmission(rb.Ctx, r)
 		err = cmp.Or(err, lockErr)
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/fleet"
+	"github.com/holdfast-db/holdfast/node/internal/membership"
 )
 
 // witnessedLockout returns the version that w has of r, if r is a lockout.
@@ -51,7 +52,7 @@ func isNodeID(id string) bool {
 
 // lostLockouts returns requests to lock out the remote nodes that the lost lockouts of a trusted witness had
 // removed. A node's ID is never reused, so they remove no replacement, and are made only once.
-func (rb *rollbackDetector) lostLockouts(v command.View, w command.Witness, lost []command.LostRecord) (requests []admissionChange, err error) {
+func (rb *rollbackDetector) lostLockouts(v command.View, w command.Witness, lost []command.LostRecord) (requests []membership.AdmissionChange, err error) {
 	removed := map[string]*command.Lockout{}
 	for _, r := range lost {
 		l := witnessedLockout(w, r)
@@ -66,10 +67,10 @@ func (rb *rollbackDetector) lostLockouts(v command.View, w command.Witness, lost
 	edges, edgesErr := fleet.ReadStoredEdges(v)
 	add := func(site, id string) {
 		if removed[id] != nil && site != v.Cluster().HomeSite {
-			requests = append(requests, admissionChange{LockOut: &command.LockoutRequest{Site: site, Node: id, Force: true}, Lost: removed[id]})
+			requests = append(requests, membership.AdmissionChange{LockOut: &command.LockoutRequest{Site: site, Node: id, Force: true}, Lost: removed[id]})
 		}
 	}
-	for _, m := range withEdges(members, edges) {
+	for _, m := range membership.WithEdges(members, edges) {
 		add(m.Site, m.ID)
 	}
 	for _, e := range edges {

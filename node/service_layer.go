@@ -34,6 +34,6 @@ func (l *serviceLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.leadership = leaderLoop{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
 		reports: &l.Reports, verifier: &l.Verifier, reads: &l.Reads, raft: &l.Raft, handover: &l.Handover,
-		timers: l.sessions.timers, expirer: &l.expirer, pilots: &l.pilots,
+		timers: l.sessions.timers, expirer: &l.expirer, pilots: &l.Pilots,
 	}
 }

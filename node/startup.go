@@ -52,13 +52,13 @@ func New(ctx context.Context, cfg core.Config, parts core.Parts) (*Node, error) 
 	if err := n.stack.Recovery.Replay(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.stack.promotion.enterEpoch(ctx); err != nil {
+	if err := n.stack.Promotion.EnterEpoch(ctx); err != nil {
 		return nil, err
 	}
 	if err := n.stack.LocalLog.VerifyTail(); err != nil {
 		return nil, err
 	}
-	if err := n.stack.joiner.recallPredecessor(); err != nil {
+	if err := n.stack.Joiner.RecallPredecessor(); err != nil {
 		return nil, err
 	}
 	if err := n.startRaft(); err != nil {

@@ -42,7 +42,7 @@ type reporter struct {
 	}
 	watchdog interface{ Stalled(id string) time.Duration }
 	peers    interface {
-		droppedNames() []string
+		DroppedNames() []string
 	}
 	router       *core.Router
 	availability interface {
@@ -214,7 +214,7 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 	})
 	for i := range sites {
 		if sites[i].Leader {
-			sites[i].DroppedNodes = re.peers.droppedNames()
+			sites[i].DroppedNodes = re.peers.DroppedNames()
 		}
 	}
 	return sites, revision, err

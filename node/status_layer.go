@@ -24,12 +24,12 @@ func (l *statusLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	}
 	l.tokens = tokenChecker{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, router: &l.Router, disk: &l.DiskStatus,
-		pauser: &l.Pauser, availability: &l.Availability, fence: &l.Fence, joiner: &l.joiner,
+		pauser: &l.Pauser, availability: &l.Availability, fence: &l.Fence, joiner: &l.Joiner,
 	}
 	l.reporter = reporter{
 		Env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &l.Traffic, cluster: &l.Cluster,
 		reports: &l.Reports, logKeeper: &l.LogKeeper, guard: &l.Guard, pauser: &l.Pauser,
-		disk: &l.Disk, detector: &l.Detector, watchdog: &l.Watchdog, peers: &l.peers,
+		disk: &l.Disk, detector: &l.Detector, watchdog: &l.Watchdog, peers: &l.Peers,
 		router: &l.Router, availability: &l.Availability, ledger: l.Shares.Ledger,
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
@@ -24,7 +25,7 @@ type tokenChecker struct {
 	pauser       *core.Pauser
 	availability *core.Availability
 	fence        *storage.Fence
-	joiner       *joiner
+	joiner       *membership.Joiner
 
 	// turn selects one of the addresses to try. It advances when a call fails.
 	turn atomic.Uint64
@@ -75,7 +76,7 @@ func (tc *tokenChecker) voterAddresses() []string {
 	for _, m := range tc.state.Members() {
 		learners[m.RaftAddr] = !m.Role.MayVote()
 	}
-	return slices.DeleteFunc(tc.joiner.knownAddresses(), func(addr string) bool { return learners[addr] })
+	return slices.DeleteFunc(tc.joiner.KnownAddresses(), func(addr string) bool { return learners[addr] })
 }
 
 // possibleLeaders returns the other members that may be the leader, the most likely first. Raft on a

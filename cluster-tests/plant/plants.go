@@ -76,7 +76,7 @@ var plants = []plant{
 		base += command.Stamp(time.Hour)
 	}
 	ld.cluster.setTenure(ld.cluster.newTenure(term, base))`},
-	{"rolled-back-let-in", "node/member_peers.go", `	if d := pe.disk.Disk(); d.State.Down() {`, `	if planted.Bug("rolled-back-let-in") {
+	{"rolled-back-let-in", "node/internal/membership/peers.go", `	if d := pe.disk.Disk(); d.State.Down() {`, `	if planted.Bug("rolled-back-let-in") {
 		pe.noteStart(peer)
 		return nil
 	}

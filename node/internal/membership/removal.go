@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -12,11 +12,11 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// RemovePeer implements [Node.RemovePeer].
-func (ro *roster) RemovePeer(ctx context.Context, id, address string) error {
+// RemovePeer implements node.Node.RemovePeer.
+func (ro *Roster) RemovePeer(ctx context.Context, id, address string) error {
 	r := removal{ID: id, Address: address}
 	return ro.router.WithLeader(ctx, func(ctx context.Context, leader string) error {
-		_, err := ro.router.CallOn(ctx, leader, core.MethodRemove, bytesutil.MustJSON(r), ro.answerRemove)
+		_, err := ro.router.CallOn(ctx, leader, core.MethodRemove, bytesutil.MustJSON(r), ro.AnswerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
 		return core.RetryIfLost(err)
 	})
@@ -31,11 +31,11 @@ type removal struct {
 	Again bool `json:"again,omitempty"`
 }
 
-func (ro *roster) answerRemove(ctx context.Context, req []byte) ([]byte, error) {
+func (ro *Roster) AnswerRemove(ctx context.Context, req []byte) ([]byte, error) {
 	return core.Serve(req, func(r removal) ([]byte, error) { return nil, ro.remove(ctx, r) })
 }
 
-func (ro *roster) remove(ctx context.Context, r removal) error {
+func (ro *Roster) remove(ctx context.Context, r removal) error {
 	unlock, err := ro.lockMembers(ctx)
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 // removeFormerMembers removes the servers that are no longer in the members table from the Raft
 // configuration. An earlier leader may have started their removal. The caller must hold the
 // membership lock (see lockMembers).
-func (ro *roster) removeFormerMembers(ctx context.Context) error {
+func (ro *Roster) removeFormerMembers(ctx context.Context) error {
 	cluster, members, err := ro.cluster.ClusterTable()
 	if err != nil || cluster.ID == "" { // the members table is not initialized yet
 		return err
@@ -115,7 +115,7 @@ func (ro *roster) removeFormerMembers(ctx context.Context) error {
 
 // resumeRemovals finishes the removals that an earlier leader started. It does nothing unless this
 // node leads.
-func (ro *roster) resumeRemovals() {
+func (ro *Roster) resumeRemovals() {
 	if !ro.cluster.IsLeader() {
 		return
 	}
@@ -133,7 +133,7 @@ func (ro *roster) resumeRemovals() {
 
 // awaitReport waits up to two seconds until a member reports that it has applied the given
 // revision, or stops reporting.
-func (ro *roster) awaitReport(ctx context.Context, id string, revision uint64) {
+func (ro *Roster) awaitReport(ctx context.Context, id string, revision uint64) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	for {

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
-// peers decides whether to accept the nodes that connect, and answers their pings.
-type peers struct {
+// Peers decides whether to accept the nodes that connect, and answers their pings.
+type Peers struct {
 	*core.Env
 	state     core.StateReader
 	logs      core.Logs
@@ -56,7 +56,7 @@ type peers struct {
 
 // rememberPeers stores the index that each member has reported as applied, so that Check can later
 // detect a disk that was rolled back.
-func (pe *peers) rememberPeers() {
+func (pe *Peers) rememberPeers() {
 	seen := pe.reports.All()
 	pe.recordMu.Lock()
 	defer pe.recordMu.Unlock()
@@ -78,7 +78,7 @@ const prunePeriod = 10 * time.Minute
 // pruneNonMembers drops the in-memory data about former members, and about nodes that tried to join
 // and went away. That data could otherwise grow without limit, because a host that keeps restarting
 // with an empty disk has a new ID each time.
-func (pe *peers) pruneNonMembers() {
+func (pe *Peers) pruneNonMembers() {
 	members := map[string]bool{}
 	for _, m := range pe.state.Members() {
 		members[m.ID] = true
@@ -104,8 +104,8 @@ func (pe *peers) pruneNonMembers() {
 	pe.watchdog.Prune(gone)
 }
 
-// Check implements [Node.Check].
-func (pe *peers) Check(peer command.Hello) error {
+// Check implements node.Node.Check.
+func (pe *Peers) Check(peer command.Hello) error {
 	if removed, err := pe.cluster.IsRemoved(peer.ID); err == nil && removed {
 		return command.ErrRemoved.With("%s", peer.Name)
 	}
@@ -161,7 +161,7 @@ func (pe *peers) Check(peer command.Hello) error {
 // index. A late handshake from a process that has since exited can look like a rollback. In that
 // case checkPeer stores nothing and returns true. The caller then confirms that the handshake comes
 // from the running process, and calls checkPeer again with the sure argument set.
-func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error) {
+func (pe *Peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error) {
 	pe.recordMu.Lock()
 	defer pe.recordMu.Unlock()
 	if pe.checkedBefore(peer) {
@@ -194,7 +194,7 @@ func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error
 
 // noteStart records that a new run of the peer has passed Check. A peer that is not in this node's
 // configuration may be a voter.
-func (pe *peers) noteStart(peer command.Hello) {
+func (pe *Peers) noteStart(peer command.Hello) {
 	if s, known := pe.cluster.Server(peer.ID); !known || s.Suffrage == raft.Voter {
 		pe.verifier.VoterStarted()
 	}
@@ -203,7 +203,7 @@ func (pe *peers) noteStart(peer command.Hello) {
 
 // checkedBefore reports whether this run of the peer has already passed Check. It does not touch
 // the disk, so a known peer can reconnect while the disk hangs.
-func (pe *peers) checkedBefore(peer command.Hello) bool {
+func (pe *Peers) checkedBefore(peer command.Hello) bool {
 	return pe.Facts.IncarnationOf(peer.ID) == peer.Incarnation
 }
 
@@ -229,13 +229,13 @@ func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
 // define the cluster's state, and a non-voter that remembers more is the outdated one (see
 // fence.MarkAhead). A peer that is not in this node's configuration may be a voter: a new learner
 // has no configuration until its first state transfer is complete.
-func (pe *peers) mayReject(id string) bool {
+func (pe *Peers) mayReject(id string) bool {
 	s, known := pe.cluster.Server(id)
 	return pe.cluster.Votes() || known && s.Suffrage != raft.Voter
 }
 
-// Refused implements [Node.Refused].
-func (pe *peers) Refused(by command.Hello, reason error) {
+// Refused implements node.Node.Refused.
+func (pe *Peers) Refused(by command.Hello, reason error) {
 	pe.Facts.NoteRefusal(by.Name, by.RaftAddr, reason)
 	// A learner that has failed or is paused may send no join request, from which others learn of their removal.
 	if errors.Is(reason, command.ErrRemoved) && pe.Cfg.Self.Role == command.RoleLearner && (pe.Failure() != nil || pe.pauser.Paused()) {
@@ -252,13 +252,13 @@ func (pe *peers) Refused(by command.Hello, reason error) {
 }
 
 // certificateOf returns a member's entry in learnerCertificates.
-func (pe *peers) certificateOf(id string) (onlyLearns any, seen bool) {
+func (pe *Peers) certificateOf(id string) (onlyLearns any, seen bool) {
 	return pe.learnerCertificates.Load(id)
 }
 
-// run records the progress of the peers, until the node stops. While no leader is known it also
+// Run records the progress of the peers, until the node stops. While no leader is known it also
 // contacts the voters, because a node learns that it is rejected only by connecting.
-func (pe *peers) run() {
+func (pe *Peers) Run() {
 	retry.Every(pe.Ctx, core.HousekeepingPeriod, func() {
 		pe.rememberPeers()
 		if pe.cluster.LeaderID() == "" && !pe.pauser.Paused() && pe.Failure() == nil {
@@ -267,15 +267,15 @@ func (pe *peers) run() {
 	})
 }
 
-// pruneLoop forgets nodes that are not members, until the node stops.
-func (pe *peers) pruneLoop() { retry.Every(pe.Ctx, prunePeriod, pe.pruneNonMembers) }
+// PruneLoop forgets nodes that are not members, until the node stops.
+func (pe *Peers) PruneLoop() { retry.Every(pe.Ctx, prunePeriod, pe.pruneNonMembers) }
 
 // oldSecret is the value in peers.learnerCertificates for a member that has not connected since the
 // cluster secret was replaced.
 type oldSecret struct{}
 
-// NoteSecretReplaced implements [Node.NoteSecretReplaced].
-func (pe *peers) NoteSecretReplaced() {
+// NoteSecretReplaced implements node.Node.NoteSecretReplaced.
+func (pe *Peers) NoteSecretReplaced() {
 	for _, m := range pe.state.Members() {
 		if onlyLearns, _ := pe.learnerCertificates.Load(m.ID); onlyLearns != true && m.ID != pe.ID {
 			pe.learnerCertificates.Store(m.ID, oldSecret{})
@@ -284,7 +284,7 @@ func (pe *peers) NoteSecretReplaced() {
 }
 
 // noteDetached stores the report of a detached learner, and returns the address of the given leader.
-func (pe *peers) noteDetached(from command.Hello, r core.Report, leader string) string {
+func (pe *Peers) noteDetached(from command.Hello, r core.Report, leader string) string {
 	if _, isMember := pe.cluster.Member(from.ID); isMember {
 		pe.reports.Detached.Store(from.ID, core.Reported{Report: r, At: pe.Cfg.Clock.Steady(), Leader: pe.cluster.CommitIndex()})
 	}

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-func (pm *promotion) origins() core.Origins {
+func (pm *Promotion) Origins() core.Origins {
 	id, epoch := pm.identity.Cluster()
 	return core.Origins{ClusterID: id, Epoch: epoch, Forks: command.AllForks(pm.state.Forks(), pm.identity.Forks()), Outages: pm.state.Outages()}
 }

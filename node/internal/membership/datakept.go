@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -46,8 +46,8 @@ func DataKept(ctx context.Context, cfg core.Config, t core.Caller) error {
 	return problem
 }
 
-// answerPing returns this node's identity and leader, and the answers to the questions in q.
-func (pe *peers) answerPing(ctx context.Context, from command.Hello, q core.Inquiry) core.Pong {
+// AnswerPing returns this node's identity and leader, and the answers to the questions in q.
+func (pe *Peers) AnswerPing(ctx context.Context, from command.Hello, q core.Inquiry) core.Pong {
 	term, leader := pe.cluster.RaftTerm()
 	p := core.Pong{ID: pe.ID, Incarnation: pe.Cfg.Incarnation, Leader: leader, Term: term, Settled: pe.witnesses.IsSettled()}
 	if q.Detached != nil {
@@ -66,7 +66,7 @@ func (pe *peers) answerPing(ctx context.Context, from command.Hello, q core.Inqu
 
 // majorityHasData reports whether the voters that have their data and can write form a majority of
 // all voters. The voter with the given name is counted as having lost its data.
-func (pe *peers) majorityHasData(ctx context.Context, name string) bool {
+func (pe *Peers) majorityHasData(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, dataKeptTimeout)
 	defer cancel()
 	_, members, err := pe.cluster.ClusterTable()
@@ -94,7 +94,7 @@ func (pe *peers) majorityHasData(ctx context.Context, name string) bool {
 }
 
 // hasData reports whether a voter has its data and can write to its disk.
-func (pe *peers) hasData(ctx context.Context, id string) bool {
+func (pe *Peers) hasData(ctx context.Context, id string) bool {
 	if id == pe.ID {
 		return !pe.disk.ProbeDisk().Down()
 	}

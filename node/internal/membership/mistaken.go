@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"fmt"
@@ -23,14 +23,14 @@ const predecessorRemedy = "check that the data directory is mounted; if that clu
 	"if it is lost, rebuild it with holdfast restore --data-dir; to replace it, stop its nodes and start once with --strict=false"
 
 // justFormed reports whether this node has helped to form an empty cluster within mistakeWindow.
-func (jn *joiner) justFormed() bool {
+func (jn *Joiner) justFormed() bool {
 	jn.forming.Lock()
 	defer jn.forming.Unlock()
 	return time.Since(jn.forming.at) < mistakeWindow
 }
 
-// mistaken implements [Node.Mistaken].
-func (jn *joiner) mistaken(by command.Hello, want string, votes bool) {
+// Mistaken implements node.Node.Mistaken.
+func (jn *Joiner) Mistaken(by command.Hello, want string, votes bool) {
 	name := jn.Cfg.Self.Name
 	if by.ClusterID == "" || len(want) != len(jn.ID) || !strings.HasPrefix(want, name+"-") {
 		return
@@ -51,7 +51,7 @@ func (jn *joiner) mistaken(by command.Hello, want string, votes bool) {
 
 // isUnproven reports whether this node's cluster was formed empty, and is new or has never had a key. A cluster into
 // which another has been restored has high revisions, and expects the calls of old nodes.
-func (jn *joiner) isUnproven() bool {
+func (jn *Joiner) isUnproven() bool {
 	isNew, leads := jn.justFormed(), jn.cluster.Tenure() != nil // only a leader is certain to have applied all keys
 	view, err := jn.state.View()
 	if err != nil {
@@ -62,22 +62,22 @@ func (jn *joiner) isUnproven() bool {
 }
 
 // recordPredecessor makes the evidence outlast a restart, which the other cluster's nodes may not notice in time.
-func (jn *joiner) recordPredecessor(p command.Predecessor) {
+func (jn *Joiner) recordPredecessor(p command.Predecessor) {
 	if err := jn.identity.SetPredecessor(p); err != nil {
 		jn.Log.Error("cannot record the evidence of another cluster, so a restart forgets it", "error", err)
 	}
 }
 
 // haltForPredecessor stops this node, and with Config.Strict also its later runs.
-func (jn *joiner) haltForPredecessor(evidence string) {
+func (jn *Joiner) haltForPredecessor(evidence string) {
 	if jn.Cfg.Strict && !jn.identity.Predecessor().Replaced {
 		jn.recordPredecessor(command.Predecessor{Evidence: evidence, Replaced: true})
 	}
 	jn.fence.Halt("this node has started a new cluster, but "+evidence+"; any writes and locks since then exist only in the new one", predecessorRemedy)
 }
 
-// recallPredecessor runs at startup. It acts on the recorded evidence, unless the operator has overruled it.
-func (jn *joiner) recallPredecessor() error {
+// RecallPredecessor runs at startup. It acts on the recorded evidence, unless the operator has overruled it.
+func (jn *Joiner) RecallPredecessor() error {
 	switch p := jn.identity.Predecessor(); {
 	case p.Evidence == "":
 	case !jn.Cfg.Strict:
@@ -91,7 +91,7 @@ func (jn *joiner) recallPredecessor() error {
 }
 
 // checkNoPredecessor returns the reason why this node must not help to form a cluster, or nil. It may still join one.
-func (jn *joiner) checkNoPredecessor() error {
+func (jn *Joiner) checkNoPredecessor() error {
 	switch evidence := jn.predecessor.Load(); {
 	case !jn.Cfg.Strict:
 	case evidence != nil:

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"cmp"
@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
-// admissionChange is the request of MethodAdmission. Exactly one field other than Lost is set.
-type admissionChange struct {
+// AdmissionChange is the request of MethodAdmission. Exactly one field other than Lost is set.
+type AdmissionChange struct {
 	LockOut *command.LockoutRequest  `json:"lock_out,omitempty"`
 	Lift    string                   `json:"lift,omitempty"`
 	Token   *command.JoinTokenRecord `json:"token,omitempty"`
@@ -27,8 +27,8 @@ type admissionChange struct {
 	Lost *command.Lockout `json:"lost,omitempty"`
 }
 
-// lockouts locks hosts and sites out of the cluster, and keeps the records of join tokens.
-type lockouts struct {
+// Lockouts locks hosts and sites out of the cluster, and keeps the records of join tokens.
+type Lockouts struct {
 	*core.Env
 	state    core.StateReader
 	cluster  *core.ClusterView
@@ -48,31 +48,31 @@ type lockouts struct {
 	}
 }
 
-// LockOut implements [Node.LockOut].
-func (lo *lockouts) LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
-	return lo.askAdmission(ctx, admissionChange{LockOut: &r})
+// LockOut implements node.Node.LockOut.
+func (lo *Lockouts) LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
+	return lo.AskAdmission(ctx, AdmissionChange{LockOut: &r})
 }
 
-// LiftLockout implements [Node.LiftLockout].
-func (lo *lockouts) LiftLockout(ctx context.Context, name string) error {
-	_, err := lo.askAdmission(ctx, admissionChange{Lift: name})
+// LiftLockout implements node.Node.LiftLockout.
+func (lo *Lockouts) LiftLockout(ctx context.Context, name string) error {
+	_, err := lo.AskAdmission(ctx, AdmissionChange{Lift: name})
 	return err
 }
 
-// RecordJoinToken implements [Node.RecordJoinToken].
-func (lo *lockouts) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error {
-	_, err := lo.askAdmission(ctx, admissionChange{Token: &t})
+// RecordJoinToken implements node.Node.RecordJoinToken.
+func (lo *Lockouts) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error {
+	_, err := lo.AskAdmission(ctx, AdmissionChange{Token: &t})
 	return err
 }
 
-// RevokeJoinToken implements [Node.RevokeJoinToken].
-func (lo *lockouts) RevokeJoinToken(ctx context.Context, id string) error {
-	_, err := lo.askAdmission(ctx, admissionChange{Revoke: id})
+// RevokeJoinToken implements node.Node.RevokeJoinToken.
+func (lo *Lockouts) RevokeJoinToken(ctx context.Context, id string) error {
+	_, err := lo.AskAdmission(ctx, AdmissionChange{Revoke: id})
 	return err
 }
 
-// askAdmission sends a change of lockouts or join tokens to the leader.
-func (lo *lockouts) askAdmission(ctx context.Context, c admissionChange) (command.LockoutResult, error) {
+// AskAdmission sends a change of lockouts or join tokens to the leader.
+func (lo *Lockouts) AskAdmission(ctx context.Context, c AdmissionChange) (command.LockoutResult, error) {
 	if m, ok := lo.cluster.Member(lo.cluster.LeaderID()); ok && m.Level < command.LevelSites { // the leader would report an unknown method
 		return command.LockoutResult{}, errIgnoresLockouts(m)
 	}
@@ -83,8 +83,8 @@ func errIgnoresLockouts(m command.Member) error {
 	return command.ErrCommandLevel.With("%s runs version %s, which ignores lockouts and join token records", m.Name, m.Version)
 }
 
-// answerAdmission serves MethodAdmission, which only voters and spares may send.
-func (lo *lockouts) answerAdmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+// AnswerAdmission serves MethodAdmission, which only voters and spares may send.
+func (lo *Lockouts) AnswerAdmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if !lo.mayVote(from) {
 		return nil, command.ErrNoTarget.With("%s is a learner: send requests about lockouts and join tokens to a voter", from.Name)
 	}
@@ -92,14 +92,14 @@ func (lo *lockouts) answerAdmission(ctx context.Context, from command.Hello, req
 }
 
 // mayVote reports whether a peer is a voter or a spare.
-func (lo *lockouts) mayVote(peer command.Hello) bool {
+func (lo *Lockouts) mayVote(peer command.Hello) bool {
 	return !peer.MayOnlyLearn && slices.ContainsFunc(lo.state.Members(), func(m command.Member) bool { return m.ID == peer.ID && m.Role.MayVote() })
 }
 
 // changeAdmission applies a change of lockouts or join tokens on the leader. It holds the
 // membership lock, so that no node can join between a lockout and the removal of its members, and
 // so that each change sees the previous one.
-func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (result command.LockoutResult, err error) {
+func (lo *Lockouts) changeAdmission(ctx context.Context, c AdmissionChange) (result command.LockoutResult, err error) {
 	unlock, err := lo.roster.lockMembers(ctx)
 	if err != nil {
 		return result, err
@@ -139,14 +139,14 @@ func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (res
 	return result, err
 }
 
-func (lo *lockouts) changeSettings(ctx context.Context, changes ...command.SettingChange) error {
+func (lo *Lockouts) changeSettings(ctx context.Context, changes ...command.SettingChange) error {
 	res, err := lo.writes.Propose(ctx, &command.SettingsChange{Changes: changes})
 	return cmp.Or(err, res.Err)
 }
 
 // requireLevelSites returns an error if a member's version is so old that it would ignore lockouts
 // and revocations. It skips the members whose IDs are in except.
-func (lo *lockouts) requireLevelSites(except []string) error {
+func (lo *Lockouts) requireLevelSites(except []string) error {
 	for _, m := range lo.state.Members() {
 		if m.Level < command.LevelSites && !slices.Contains(except, m.ID) {
 			return errIgnoresLockouts(m)
@@ -155,13 +155,13 @@ func (lo *lockouts) requireLevelSites(except []string) error {
 	return nil
 }
 
-func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost *command.Lockout, earlier []command.Lockout, edges []fleet.StoredEdge, tlsSetting string) (command.LockoutResult, error) {
+func (lo *Lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost *command.Lockout, earlier []command.Lockout, edges []fleet.StoredEdge, tlsSetting string) (command.LockoutResult, error) {
 	var result command.LockoutResult
 	cluster, members, err := lo.cluster.ClusterTable()
 	if err != nil {
 		return result, err
 	}
-	nodes := withEdges(members, edges)
+	nodes := WithEdges(members, edges)
 	l, targets, err := planLockout(r, cluster.HomeSite, nodes, earlier, lo.Cfg.Clock.Wall())
 	if err != nil {
 		return result, err
@@ -242,7 +242,7 @@ const maxNamedSessions = 10
 // sessionsWarning describes the sessions that were created at the given nodes, or returns "" if there are
 // none. A lockout does not destroy them. Their clients may run on other hosts and renew them at another
 // node, and a client that is cut off relies on its locks until its session's TTL has passed.
-func (lo *lockouts) sessionsWarning(nodes []command.Member) (string, error) {
+func (lo *Lockouts) sessionsWarning(nodes []command.Member) (string, error) {
 	view, err := lo.state.View()
 	if err != nil {
 		return "", err
@@ -269,9 +269,9 @@ func (lo *lockouts) sessionsWarning(nodes []command.Member) (string, error) {
 		"Once their clients have stopped, end each with 'holdfast session destroy ID': %s.", len(ids), lasting, named), nil
 }
 
-// withEdges returns the members followed by the edges, which it describes as members with the role
+// WithEdges returns the members followed by the edges, which it describes as members with the role
 // command.RoleEdge. Lockouts and revocations treat both alike.
-func withEdges(members []command.Member, edges []fleet.StoredEdge) []command.Member {
+func WithEdges(members []command.Member, edges []fleet.StoredEdge) []command.Member {
 	nodes := slices.Clone(members)
 	for _, e := range edges {
 		nodes = append(nodes, command.Member{ID: e.ID, Name: e.Name, Site: e.Site, Role: command.RoleEdge})
@@ -324,7 +324,7 @@ func planLockout(r command.LockoutRequest, home string, nodes []command.Member, 
 }
 
 // holdsSecret reports whether a member probably has the current cluster secret.
-func (lo *lockouts) holdsSecret(m command.Member) bool {
+func (lo *Lockouts) holdsSecret(m command.Member) bool {
 	onlyLearns, _ := lo.peers.certificateOf(m.ID)
 	return onlyLearns != (oldSecret{}) && (m.Role.MayVote() || onlyLearns == false)
 }
@@ -332,7 +332,7 @@ func (lo *lockouts) holdsSecret(m command.Member) bool {
 // lockoutLimits returns messages for the operator about how the host could regain access despite
 // the lockout. The gaps result describes the ways that are known or likely to work. The warnings
 // result describes the ways that might work.
-func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, cluster command.Cluster, tlsSetting string) (gaps, warnings []string) {
+func (lo *Lockouts) lockoutLimits(l command.Lockout, targets []command.Member, cluster command.Cluster, tlsSetting string) (gaps, warnings []string) {
 	tlsRequired := tlsSetting == command.TLSRequired
 	switch {
 	case tlsRequired:
@@ -395,7 +395,7 @@ const expiredTokenRetention = 24 * time.Hour
 const revokedTokenRetention = command.MaxCertificateLifetime + expiredTokenRetention
 
 // storeJoinToken merges t into the token's record, and deletes the records of tokens that have long expired.
-func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord, edges []fleet.StoredEdge) error {
+func (lo *Lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord, edges []fleet.StoredEdge) error {
 	if err := lo.requireLevelSites(nil); err != nil {
 		return err
 	}
@@ -424,7 +424,7 @@ func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 	}
 	if t.Revoked && !record.Revoked {
 		record.Revoked = true
-		for _, m := range withEdges(lo.state.Members(), edges) {
+		for _, m := range WithEdges(lo.state.Members(), edges) {
 			if m.Site == record.Site {
 				record.Kept = append(record.Kept, m.ID)
 			}
@@ -454,7 +454,7 @@ func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 // spareReplacements keeps an operator's repeat of a lost lockout from erasing a replacement, which the cluster
 // may not know yet. It rejects a repeat by name, and sets l.Spared in a repeat by ID. The report may be
 // forged, so it does not choose the node, and spares neither join tokens nor unknown names.
-func (lo *lockouts) spareReplacements(r command.LockoutRequest, l *command.Lockout, earlier []command.Lockout) error {
+func (lo *Lockouts) spareReplacements(r command.LockoutRequest, l *command.Lockout, earlier []command.Lockout) error {
 	v, err := lo.state.View()
 	if err != nil {
 		return err

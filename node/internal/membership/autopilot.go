@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -30,8 +30,8 @@ import (
 // assessment sends no requests, because the members report to the leader on their own.
 const pilotInterval = 100 * time.Millisecond
 
-// pilotRunner runs autopilot while this node leads.
-type pilotRunner struct {
+// PilotRunner runs autopilot while this node leads.
+type PilotRunner struct {
 	*core.Env
 	state        core.StateReader
 	transport    core.LinkMonitor
@@ -57,12 +57,12 @@ type pilotRunner struct {
 		removeFormerMembers(ctx context.Context) error
 	}
 
-	pilot atomic.Pointer[pilot] // nil while not leading
+	Pilot atomic.Pointer[pilot] // nil while not leading
 }
 
 // pilot is the autopilot instance of one term. It implements autopilot.ApplicationIntegration.
 type pilot struct {
-	runner *pilotRunner
+	runner *PilotRunner
 	term   uint64
 	began  time.Duration // monotonic time
 	auto   *autopilot.Autopilot
@@ -74,15 +74,15 @@ type pilot struct {
 	wasHealthy map[raft.ServerID]bool
 }
 
-// beginPilot starts autopilot for a term in which this node leads.
-func (pr *pilotRunner) beginPilot(term uint64) {
+// BeginPilot starts autopilot for a term in which this node leads.
+func (pr *PilotRunner) BeginPilot(term uint64) {
 	p := &pilot{runner: pr, term: term, began: pr.Cfg.Clock.Steady()}
 	p.ctx, p.end = context.WithCancel(pr.Ctx)
 	// The library's logger is discarded, because this package logs each change where it makes it.
 	p.auto = autopilot.New(&pilotRaft{Raft: pr.raft, p: p}, p, autopilot.WithPromoter(promoter.Promoter{}),
 		autopilot.WithLogger(hclog.NewNullLogger()), autopilot.WithUpdateInterval(pilotInterval), autopilot.WithReconcileInterval(pilotInterval))
 	p.auto.Start(p.ctx)
-	pr.pilot.Store(p)
+	pr.Pilot.Store(p)
 	pr.health.Assessor.Store(p.auto)
 	pr.Spawn(func() {
 		<-p.ctx.Done()
@@ -90,11 +90,11 @@ func (pr *pilotRunner) beginPilot(term uint64) {
 	})
 }
 
-// endPilot stops autopilot without waiting for it. A membership change that is in progress finishes
+// EndPilot stops autopilot without waiting for it. A membership change that is in progress finishes
 // or fails on its own.
-func (pr *pilotRunner) endPilot() {
+func (pr *PilotRunner) EndPilot() {
 	pr.health.Assessor.Store(nil)
-	if p := pr.pilot.Swap(nil); p != nil {
+	if p := pr.Pilot.Swap(nil); p != nil {
 		p.end()
 	}
 }
@@ -203,7 +203,7 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 // overdue returns the age of a member's report minus the round-trip time to the member. The
 // subtraction allows for distant members, whose reports arrive less often because each takes a
 // round trip.
-func (pr *pilotRunner) overdue(id string, r core.Reported) time.Duration {
+func (pr *PilotRunner) overdue(id string, r core.Reported) time.Duration {
 	return max(pr.Cfg.Clock.Steady()-r.At-pr.transport.RoundTrip(id), 0)
 }
 
@@ -268,12 +268,12 @@ type pilotRaft struct {
 
 // AddVoter implements autopilot.Raft.
 func (r *pilotRaft) AddVoter(id raft.ServerID, _ raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
-	return r.do("promote", id, func(ctx context.Context) error { return r.p.promote(ctx, string(id)) })
+	return r.do("promote", id, func(ctx context.Context) error { return r.p.Promote(ctx, string(id)) })
 }
 
 // DemoteVoter implements autopilot.Raft.
 func (r *pilotRaft) DemoteVoter(id raft.ServerID, _ uint64, _ time.Duration) raft.IndexFuture {
-	return r.do("demote", id, func(ctx context.Context) error { return r.p.demote(ctx, string(id)) })
+	return r.do("demote", id, func(ctx context.Context) error { return r.p.Demote(ctx, string(id)) })
 }
 
 // LeadershipTransferToServer implements autopilot.Raft.
@@ -317,7 +317,7 @@ func (d done) Error() error { return d.err }
 func (done) Index() uint64  { return 0 }
 
 // autopilot returns the cluster's autopilot setting, or the default if none is stored.
-func (pr *pilotRunner) autopilot() (command.Autopilot, error) {
+func (pr *PilotRunner) autopilot() (command.Autopilot, error) {
 	view, err := pr.state.View()
 	if err != nil {
 		return command.Autopilot{}, err

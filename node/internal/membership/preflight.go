@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -21,7 +21,7 @@ func Preflight(ctx context.Context, cfg core.Config, clusterID string, t core.Ca
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	me := candidate{Member: cfg.Self, ClusterID: clusterID}
+	me := Candidate{Member: cfg.Self, ClusterID: clusterID}
 	check := joinRequest(&cfg, clusterID != "")
 	check.Check = true
 	type result struct {
@@ -44,11 +44,11 @@ func Preflight(ctx context.Context, cfg core.Config, clusterID string, t core.Ca
 }
 
 // preflightOne asks the node at addr. welcome is true if the leader would admit this node.
-func preflightOne(ctx context.Context, t core.Caller, addr string, me candidate, check join) (welcome bool, err error) {
+func preflightOne(ctx context.Context, t core.Caller, addr string, me Candidate, check join) (welcome bool, err error) {
 	if addr == me.Member.RaftAddr {
 		return false, nil
 	}
-	peer, err := core.Ask[candidate](ctx, t, addr, core.MethodHello, me)
+	peer, err := core.Ask[Candidate](ctx, t, addr, core.MethodHello, me)
 	if err != nil {
 		return false, err
 	}
@@ -70,7 +70,7 @@ const findCopyTimeout = 10 * time.Second
 // without local state could get a state transfer. It returns nil if it finds one.
 func FindCopy(ctx context.Context, cfg core.Config, clusterID string, t core.Caller) error {
 	began := time.Now()
-	me := candidate{Member: cfg.Self, ClusterID: clusterID}
+	me := Candidate{Member: cfg.Self, ClusterID: clusterID}
 	problem := errors.New("no --join address is given")
 	for {
 		for _, addr := range cfg.OtherAddresses() {

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"cmp"
@@ -20,15 +20,15 @@ type readmissionChange struct {
 	Renewed string                      `json:"renewed,omitempty"`
 }
 
-func (lo *lockouts) askReadmission(ctx context.Context, c readmissionChange) (command.Readmission, error) {
+func (lo *Lockouts) askReadmission(ctx context.Context, c readmissionChange) (command.Readmission, error) {
 	if m, ok := lo.cluster.Member(lo.cluster.LeaderID()); ok && m.Level < command.LevelFleets {
 		return command.Readmission{}, command.ErrCommandLevel.With("the leader %s runs version %s, which cannot readmit nodes", m.Name, m.Version)
 	}
 	return core.AskLeader(ctx, lo.router, core.MethodReadmission, c, lo.changeReadmission)
 }
 
-// answerReadmission serves MethodReadmission, which only voters and spares may send.
-func (lo *lockouts) answerReadmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+// AnswerReadmission serves MethodReadmission, which only voters and spares may send.
+func (lo *Lockouts) AnswerReadmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if !lo.mayVote(from) {
 		return nil, command.ErrNoTarget.With("%s is a learner: send requests about readmissions to a voter", from.Name)
 	}
@@ -37,7 +37,7 @@ func (lo *lockouts) answerReadmission(ctx context.Context, from command.Hello, r
 
 // changeReadmission applies a readmissionChange on the leader. It holds the membership lock, so that it
 // sees every lockout and removal that has been acknowledged.
-func (lo *lockouts) changeReadmission(ctx context.Context, c readmissionChange) (result command.Readmission, err error) {
+func (lo *Lockouts) changeReadmission(ctx context.Context, c readmissionChange) (result command.Readmission, err error) {
 	unlock, err := lo.roster.lockMembers(ctx)
 	if err != nil {
 		return result, err
@@ -74,7 +74,7 @@ func (lo *lockouts) changeReadmission(ctx context.Context, c readmissionChange) 
 }
 
 // cancelReadmissions deletes the readmission of a node, or all those at a site.
-func (lo *lockouts) cancelReadmissions(ctx context.Context, name string, stored []command.Readmission) error {
+func (lo *Lockouts) cancelReadmissions(ctx context.Context, name string, stored []command.Readmission) error {
 	var changes []command.SettingChange
 	for _, r := range stored {
 		if r.Name() == name || r.Site == name {
@@ -100,7 +100,7 @@ func readmissibleNodes(v command.View, expired []command.ExpiredNode) ([]command
 	if err := cmp.Or(membersErr, edgesErr); err != nil {
 		return nil, err
 	}
-	nodes := withEdges(members, edges)
+	nodes := WithEdges(members, edges)
 	for _, e := range expired {
 		if slices.ContainsFunc(nodes, func(m command.Member) bool { return m.ID == e.ID }) {
 			continue
@@ -116,7 +116,7 @@ func readmissibleNodes(v command.View, expired []command.ExpiredNode) ([]command
 
 // readmit records a readmission, and deletes the records that have become obsolete. nodes is the
 // result of readmissibleNodes.
-func (lo *lockouts) readmit(ctx context.Context, request command.ReadmissionRequest, stored command.Readmissions, nodes, members []command.Member, locked []command.Lockout) (r command.Readmission, err error) {
+func (lo *Lockouts) readmit(ctx context.Context, request command.ReadmissionRequest, stored command.Readmissions, nodes, members []command.Member, locked []command.Lockout) (r command.Readmission, err error) {
 	i := slices.IndexFunc(nodes, func(m command.Member) bool {
 		return (request.Site == "" || request.Site == m.Site) && (request.Node == "" || request.Node == m.Name || request.Node == m.ID)
 	})
@@ -176,7 +176,7 @@ const maxReadmissionChanges = 32
 
 // checkReadmitted returns the readmission that covers e. If there is none, it records that e is waiting,
 // and returns the zero value.
-func (lo *lockouts) checkReadmitted(ctx context.Context, e command.ExpiredNode, stored command.Readmissions, nodes []command.Member) (r command.Readmission, err error) {
+func (lo *Lockouts) checkReadmitted(ctx context.Context, e command.ExpiredNode, stored command.Readmissions, nodes []command.Member) (r command.Readmission, err error) {
 	i := slices.IndexFunc(nodes, func(m command.Member) bool { return m.ID == e.ID && m.Site == e.Site })
 	if i < 0 {
 		return r, command.ErrWrongCertificate.With("the certificate of %s has expired, and the cluster has no such learner or edge: start the node with a new --join-token", e.ID)
@@ -201,25 +201,25 @@ func (lo *lockouts) checkReadmitted(ctx context.Context, e command.ExpiredNode, 
 	return r, err
 }
 
-// Readmit implements [Node.Readmit].
-func (lo *lockouts) Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
+// Readmit implements node.Node.Readmit.
+func (lo *Lockouts) Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
 	return lo.askReadmission(ctx, readmissionChange{Readmit: &r})
 }
 
-// CancelReadmission implements [Node.CancelReadmission].
-func (lo *lockouts) CancelReadmission(ctx context.Context, name string) error {
+// CancelReadmission implements node.Node.CancelReadmission.
+func (lo *Lockouts) CancelReadmission(ctx context.Context, name string) error {
 	_, err := lo.askReadmission(ctx, readmissionChange{Cancel: name})
 	return err
 }
 
-// CheckReadmitted implements [Node.CheckReadmitted].
-func (lo *lockouts) CheckReadmitted(ctx context.Context, e command.ExpiredNode) (bool, error) {
+// CheckReadmitted implements node.Node.CheckReadmitted.
+func (lo *Lockouts) CheckReadmitted(ctx context.Context, e command.ExpiredNode) (bool, error) {
 	r, err := lo.askReadmission(ctx, readmissionChange{Expired: &e})
 	return err == nil && r.Site != "", err
 }
 
-// ForgetExpired implements [Node.ForgetExpired].
-func (lo *lockouts) ForgetExpired(ctx context.Context, name string) error {
+// ForgetExpired implements node.Node.ForgetExpired.
+func (lo *Lockouts) ForgetExpired(ctx context.Context, name string) error {
 	_, err := lo.askReadmission(ctx, readmissionChange{Renewed: name})
 	return err
 }

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -21,8 +21,8 @@ import (
 // to become the leader. After that, other nodes learn of the new epoch from the seed's handshake.
 const claimTTL = 2 * time.Minute
 
-// claim is the request with which a seed claims an epoch, or releases its claim.
-type claim struct {
+// Claim is the request with which a seed claims an epoch, or releases its claim.
+type Claim struct {
 	command.EpochClaim
 	Release bool `json:"release,omitempty"`
 }
@@ -34,9 +34,9 @@ type claimed struct {
 	until time.Duration      // monotonic time of expiry; guarded by mu
 }
 
-// answerClaim grants or releases a seed's claim. It returns command.ErrPlanChanged if another seed
+// AnswerClaim grants or releases a seed's claim. It returns command.ErrPlanChanged if another seed
 // holds a claim to the same or a later epoch.
-func (pm *promotion) answerClaim(c claim) error {
+func (pm *Promotion) AnswerClaim(c Claim) error {
 	pm.claimed.mu.Lock()
 	defer pm.claimed.mu.Unlock()
 	if stored := pm.identity.Claim(); pm.claimed.by.Seed == "" && stored.Seed != "" { // this node has restarted
@@ -62,9 +62,9 @@ func (pm *promotion) answerClaim(c claim) error {
 
 // claimEpoch claims the epoch of p for this node. It ignores members that do not respond, or whose
 // version does not support claims.
-func (pm *promotion) claimEpoch(p command.Promotion) error {
-	c := claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.ID, Site: pm.Cfg.Self.Site}}
-	err := pm.answerClaim(c)
+func (pm *Promotion) claimEpoch(p command.Promotion) error {
+	c := Claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.ID, Site: pm.Cfg.Self.Site}}
+	err := pm.AnswerClaim(c)
 	if err == nil {
 		err = pm.sendClaim(c)
 	}
@@ -75,15 +75,15 @@ func (pm *promotion) claimEpoch(p command.Promotion) error {
 }
 
 // releaseEpoch releases the claims that claimEpoch was granted.
-func (pm *promotion) releaseEpoch(p command.Promotion) {
-	c := claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.ID}, Release: true}
-	_ = pm.answerClaim(c) // a release cannot fail
+func (pm *Promotion) releaseEpoch(p command.Promotion) {
+	c := Claim{EpochClaim: command.EpochClaim{Epoch: p.Epoch, Seed: pm.ID}, Release: true}
+	_ = pm.AnswerClaim(c) // a release cannot fail
 	_ = pm.sendClaim(c)   // a claim that is not released expires
 }
 
 // sendClaim sends c to all other members concurrently. It returns command.ErrPlanChanged if any of
 // them rejects the claim.
-func (pm *promotion) sendClaim(c claim) error {
+func (pm *Promotion) sendClaim(c Claim) error {
 	ctx, cancel := context.WithTimeout(pm.Ctx, core.AnySiteTimeout(pm.transport, reachTimeout))
 	defer cancel()
 	_, members, err := pm.cluster.ClusterTable()

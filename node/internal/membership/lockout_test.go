@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"strings"
@@ -10,7 +10,7 @@ import (
 )
 
 func TestLockoutLimits_DoesNotAskAClusterWithTLSToEnableIt(t *testing.T) {
-	lo := lockouts{Env: coretest.Env(core.Config{MayVote: func() error { return nil }})}
+	lo := Lockouts{Env: coretest.Env(core.Config{MayVote: func() error { return nil }})}
 	for setting, want := range map[string]string{"": "not required yet", command.TLSMoving: "not required yet", command.TLSOptional: "enable TLS"} {
 		if gaps, _ := lo.lockoutLimits(command.Lockout{}, nil, command.Cluster{}, setting); len(gaps) != 1 || !strings.Contains(gaps[0], want) {
 			t.Errorf("with the setting %q: %q", setting, gaps)

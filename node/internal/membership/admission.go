@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"cmp"
@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
-// roster runs on the leader, and adds and removes members, one at a time.
-type roster struct {
+// Roster runs on the leader, and adds and removes members, one at a time.
+type Roster struct {
 	*core.Env
 	state     core.StateReader
 	logs      core.Logs
@@ -54,7 +54,7 @@ type joined struct {
 
 // handleJoin adds a member to the cluster, or updates its entry in the members table. A node that
 // is not the leader forwards the request to the leader.
-func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
+func (ro *Roster) handleJoin(ctx context.Context, j join) (joined, error) {
 	if !ro.cluster.IsLeader() {
 		leader := ro.cluster.LeaderID()
 		if leader == "" || j.Hops > 0 {
@@ -103,7 +103,7 @@ func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
 
 // lockMembers acquires the membership lock, and returns the function that releases it. Membership
 // changes run one at a time, because each one is decided from the current members.
-func (ro *roster) lockMembers(ctx context.Context) (unlock func(), err error) {
+func (ro *Roster) lockMembers(ctx context.Context) (unlock func(), err error) {
 	select {
 	case ro.turn <- struct{}{}:
 		return func() { <-ro.turn }, nil
@@ -116,7 +116,7 @@ func (ro *roster) lockMembers(ctx context.Context) (unlock func(), err error) {
 
 // admit returns an error if the node that sent j may not be a member. If the node replaces a dead
 // member of the same name, former is the ID of that member.
-func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, members []command.Member) (former string, err error) {
+func (ro *Roster) admit(ctx context.Context, j join, cluster command.Cluster, members []command.Member) (former string, err error) {
 	m := j.Member
 	switch removed, err := ro.cluster.IsRemoved(m.ID); {
 	case err != nil:
@@ -166,7 +166,7 @@ func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, me
 // checkLevel rejects a node whose command level is lower than the cluster's. As an exception, an
 // existing member may be downgraded as long as the cluster has not written anything that needs the
 // higher level.
-func (ro *roster) checkLevel(m command.Member, members []command.Member) error {
+func (ro *Roster) checkLevel(m command.Member, members []command.Member) error {
 	needed := ro.state.Level()
 	if m.Level < needed && slices.ContainsFunc(members, func(old command.Member) bool { return old.ID == m.ID }) {
 		used, err := ro.state.LevelUsed()
@@ -186,7 +186,7 @@ func (ro *roster) checkLevel(m command.Member, members []command.Member) error {
 //
 // add never changes who votes; autopilot does that later. A new member therefore starts as a
 // non-voter, and a voter that has asked to become a learner keeps its vote for a moment.
-func (ro *roster) add(ctx context.Context, m command.Member, former string) error {
+func (ro *Roster) add(ctx context.Context, m command.Member, former string) error {
 	if former != "" {
 		if err := ro.checkQuorumWithout(ctx, former); err != nil {
 			return err
@@ -215,9 +215,9 @@ func (ro *roster) add(ctx context.Context, m command.Member, former string) erro
 	return core.RaftError(ro.raft.Wait(ro.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, ro.Cfg.Wait)))
 }
 
-// answerJoin serves MethodJoin. A node with a learner's certificate may send the request only for
+// AnswerJoin serves MethodJoin. A node with a learner's certificate may send the request only for
 // itself, and only to join as a learner.
-func (ro *roster) answerJoin(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+func (ro *Roster) AnswerJoin(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	return core.AnswerWith(ctx, req, func(ctx context.Context, j join) (joined, error) {
 		if m := j.Member; from.MayOnlyLearn && (m.ID != from.ID || m.Name != from.Name || m.Site != from.Site || m.Role != command.RoleLearner) {
 			if m.ID == from.ID && m.Role != command.RoleLearner {
@@ -231,7 +231,7 @@ func (ro *roster) answerJoin(ctx context.Context, from command.Hello, req []byte
 
 // setMember adds or updates an entry in the members table. It returns the errors of Propose, or
 // command.ErrRemoved if the member was permanently removed.
-func (ro *roster) setMember(ctx context.Context, m command.Member) error {
+func (ro *Roster) setMember(ctx context.Context, m command.Member) error {
 	res, err := ro.writes.Propose(ctx, &command.MemberSet{Member: m})
 	return cmp.Or(err, res.Err)
 }

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -28,9 +28,9 @@ import (
 // most complete log. After that it abandons the promotion and keeps its previous role.
 const catchUpTimeout = time.Minute
 
-// enterEpoch continues a stored promotion, or else follows a later epoch that this node has learned
+// EnterEpoch continues a stored promotion, or else follows a later epoch that this node has learned
 // of. It runs during New, after the log has been applied up to the commit marker.
-func (pm *promotion) enterEpoch(ctx context.Context) error {
+func (pm *Promotion) EnterEpoch(ctx context.Context) error {
 	switch p := pm.identity.Promotion(); {
 	case p == nil:
 		return pm.fence.FollowEpoch(ctx)
@@ -50,7 +50,7 @@ func (pm *promotion) enterEpoch(ctx context.Context) error {
 
 // sealPromotion durably marks a promotion as ready to be completed, even after a crash. The local
 // log must end at the index and term in p.
-func (pm *promotion) sealPromotion(p command.Promotion) error {
+func (pm *Promotion) sealPromotion(p command.Promotion) error {
 	end, err := pm.localLog.LogEnd()
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (pm *promotion) sealPromotion(p command.Promotion) error {
 // becomeHome begins the new epoch with this node as its seed. It can be repeated after a crash at
 // any point. If the seed was down for a while, and finds that another site has been promoted in the
 // meantime, it abandons its own promotion.
-func (pm *promotion) becomeHome(ctx context.Context, p command.Promotion) error {
+func (pm *Promotion) becomeHome(ctx context.Context, p command.Promotion) error {
 	if cluster, members, err := pm.cluster.ClusterTable(); err != nil {
 		return err
 	} else if cluster.Epoch < p.Epoch {
@@ -99,7 +99,7 @@ func (pm *promotion) becomeHome(ctx context.Context, p command.Promotion) error 
 }
 
 // isSuperseded reports whether any reachable member is in a later epoch than this node.
-func (pm *promotion) isSuperseded(ctx context.Context, members []command.Member) bool {
+func (pm *Promotion) isSuperseded(ctx context.Context, members []command.Member) bool {
 	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(pm.transport, reachTimeout))
 	defer cancel()
 	later := core.FanOut(members, func(m command.Member) bool {
@@ -129,7 +129,7 @@ var stableTerm = []byte("CurrentTerm")
 
 // beginEpoch applies the whole log, and begins the epoch after its last entry. It also applies
 // entries that are not known to be committed, because they may have been acknowledged to clients.
-func (pm *promotion) beginEpoch(ctx context.Context, p command.Promotion) error {
+func (pm *Promotion) beginEpoch(ctx context.Context, p command.Promotion) error {
 	index, term, err := pm.localLog.LastHeld()
 	if err != nil {
 		return err
@@ -155,7 +155,7 @@ func (pm *promotion) beginEpoch(ctx context.Context, p command.Promotion) error 
 // catchUpWith fetches data from the promotion's source until this node's log ends at the same entry
 // as the source's. The old leader would have sent the same data, so this node remains a valid
 // member of the old epoch if the promotion is abandoned.
-func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error {
+func (pm *Promotion) catchUpWith(ctx context.Context, p command.Promotion) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	index, term, err := pm.localLog.LastHeld()
@@ -184,7 +184,7 @@ func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error
 
 // takeTail replaces this node's log with the source's entries that follow the local state. If the
 // source's log does not reach back that far, takeTail first fetches a state transfer.
-func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
+func (pm *Promotion) takeTail(ctx context.Context, p command.Promotion) error {
 	holds, err := pm.localLog.LastHeldIndex()
 	if err != nil {
 		return err
@@ -234,7 +234,7 @@ var errSourceConflicts = errors.New("its log lacks entries that this node knows 
 
 // checkSource returns errSourceConflicts unless the source's log continues this node's state. The log may
 // end with entries of a leader that committed nothing. Entries that it has trimmed were committed.
-func (pm *promotion) checkSource(ctx context.Context, p command.Promotion) error {
+func (pm *Promotion) checkSource(ctx context.Context, p command.Promotion) error {
 	end, err := pm.localLog.LogEnd()
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
-// joiner forms a new cluster or joins an existing one, and keeps this node's entry in the members
+// Joiner forms a new cluster or joins an existing one, and keeps this node's entry in the members
 // table up to date.
-type joiner struct {
+type Joiner struct {
 	*core.Env
 	state     core.StateReader
 	identity  core.Identity
@@ -69,9 +69,9 @@ type join struct {
 	Hops int `json:"hops"`
 }
 
-// run makes this node a member, and keeps its entry in the members table up to date. It retries
+// Run makes this node a member, and keeps its entry in the members table up to date. It retries
 // until the node stops. If the cluster rejects the node permanently, run reports a fatal error.
-func (jn *joiner) run() {
+func (jn *Joiner) Run() {
 	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: time.Second}
 	pause, logged := 50*time.Millisecond, retry.Repeats{}
 	for {
@@ -101,7 +101,7 @@ func (jn *joiner) run() {
 
 // logWaiting logs why the join request has not succeeded. It warns if waiting cannot help, because
 // the node's certificate does not allow its role.
-func (jn *joiner) logWaiting(because string) {
+func (jn *Joiner) logWaiting(because string) {
 	if role := jn.Cfg.Self.Role; role.MayVote() && jn.Cfg.MayVote != nil && jn.Cfg.MayVote() != nil {
 		jn.Log.Warn("this node cannot become a voter or spare, because it has only a learner's certificate; "+
 			"restart it with the cluster secret in --tls-secret-file, or with --role learner", "role", role, "error", because)
@@ -125,7 +125,7 @@ func permanent(err error) bool {
 }
 
 // mustExit is like Config.mustExit, but also spares a learner that its own cluster does not take back.
-func (jn *joiner) mustExit(err error) bool {
+func (jn *Joiner) mustExit(err error) bool {
 	hasData := jn.state.Revision() > 0
 	if hasData && !jn.Cfg.Self.Role.MayVote() && !jn.Cfg.DiffersFrom(jn.state.Members()) {
 		return permanent(err) && errors.Is(err, command.ErrRemoved)
@@ -134,7 +134,7 @@ func (jn *joiner) mustExit(err error) bool {
 }
 
 // report shows a rejection in this node's status, unless the handshake has done so. peer is an address or an ID.
-func (jn *joiner) report(peer string, err error) {
+func (jn *Joiner) report(peer string, err error) {
 	if permanent(err) && !fromOtherCluster(err) {
 		jn.Facts.NoteRefusal("the cluster", peer, err)
 	}
@@ -148,7 +148,7 @@ func fromOtherCluster(err error) bool {
 
 // joinStep takes the next step toward membership. done is true if the node is a member and its
 // entry in the members table needs no update now.
-func (jn *joiner) joinStep() (done bool, err error) {
+func (jn *Joiner) joinStep() (done bool, err error) {
 	ctx, cancel := context.WithTimeout(jn.Ctx, jn.cluster.RemoteTimeout(jn.Cfg.Wait, 8))
 	defer cancel()
 	if jn.isKnownMember() {
@@ -171,10 +171,10 @@ func (jn *joiner) joinStep() (done bool, err error) {
 	return false, jn.discover(ctx)
 }
 
-// identityLoop copies the cluster's epoch into this node's stored identity whenever the members
+// IdentityLoop copies the cluster's epoch into this node's stored identity whenever the members
 // table changes. A voter does not count in the leader's quorum checks until it has stored the
 // epoch. This loop therefore runs separately from joiner.run, which can block for a long time.
-func (jn *joiner) identityLoop() {
+func (jn *Joiner) IdentityLoop() {
 	for {
 		changed, unwatch := jn.state.Watch(command.Target{Kind: command.TargetMembers})
 		var again <-chan time.Time
@@ -195,7 +195,7 @@ func (jn *joiner) identityLoop() {
 
 // recordIdentity stores the cluster's epoch in this node's identity, if it is higher than the
 // stored one. For an initial voter, this makes its promise to join final.
-func (jn *joiner) recordIdentity() error {
+func (jn *Joiner) recordIdentity() error {
 	cluster, _, err := jn.cluster.ClusterTable()
 	if err != nil {
 		return err
@@ -209,7 +209,7 @@ func (jn *joiner) recordIdentity() error {
 
 // isKnownMember reports whether this node is in the Raft configuration and has an up-to-date entry
 // in the members table. A table from an earlier epoch does not count.
-func (jn *joiner) isKnownMember() bool {
+func (jn *Joiner) isKnownMember() bool {
 	cluster, members, err := jn.cluster.ClusterTable()
 	if err != nil || !slices.Contains(members, jn.Cfg.Self) {
 		return false
@@ -222,15 +222,15 @@ func (jn *joiner) isKnownMember() bool {
 }
 
 // announce sends this node's join request to the leader. If no leader is known, it tries each of
-// knownAddresses.
-func (jn *joiner) announce(ctx context.Context) error {
+// KnownAddresses.
+func (jn *Joiner) announce(ctx context.Context) error {
 	if leader := jn.cluster.LeaderID(); leader != "" {
 		_, err := jn.transport.Call(ctx, leader, core.MethodJoin, bytesutil.MustJSON(joinRequest(&jn.Cfg, jn.state.Revision() > 0)))
 		jn.report(leader, err)
 		return err
 	}
 	var err error = command.ErrNoLeader
-	for _, addr := range jn.knownAddresses() {
+	for _, addr := range jn.KnownAddresses() {
 		short, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(jn.transport, time.Second)) // the address may be at a home site that is lost
 		_, err = jn.askToJoin(short, addr)
 		cancel()
@@ -245,12 +245,12 @@ func (jn *joiner) announce(ctx context.Context) error {
 // time. The node may have been removed while it was away, and then no leader would send it the log
 // entry that says so. For a node that is still a member, the request changes nothing. The only
 // error returned is command.ErrRemoved.
-func (jn *joiner) recheckMembership(ctx context.Context) error {
+func (jn *Joiner) recheckMembership(ctx context.Context) error {
 	// After a start, a member hears from the leader almost at once, unless it is paused.
 	if since, heard := jn.cluster.LastContact(); jn.pauser.Paused() || since < time.Second || heard && since < jn.cluster.RemoteTimeout(command.SilentAfter, 2) {
 		return nil
 	}
-	for _, addr := range jn.knownAddresses() {
+	for _, addr := range jn.KnownAddresses() {
 		short, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(jn.transport, time.Second))
 		_, err := jn.askToJoin(short, addr)
 		cancel()
@@ -262,10 +262,10 @@ func (jn *joiner) recheckMembership(ctx context.Context) error {
 	return nil
 }
 
-// knownAddresses returns the addresses at which to look for the cluster: Config.Join, and the
+// KnownAddresses returns the addresses at which to look for the cluster: Config.Join, and the
 // addresses of the known members. The latter are needed because all addresses in Config.Join may be
 // at a home site that is lost.
-func (jn *joiner) knownAddresses() []string {
+func (jn *Joiner) KnownAddresses() []string {
 	addrs := slices.Clone(jn.Cfg.Join)
 	if _, members, err := jn.cluster.ClusterTable(); err == nil {
 		for _, m := range members {
@@ -285,7 +285,7 @@ func (jn *joiner) knownAddresses() []string {
 // peers.PingVoters does not help either if this node has a learner's certificate, or if the old
 // disk does not list the current voters. The leader therefore names itself in joined.RefusedBy, and
 // askToJoin then connects to it.
-func (jn *joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
+func (jn *Joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
 	answer, err := core.Ask[joined](ctx, jn.transport, addr, core.MethodJoin, joinRequest(&jn.Cfg, jn.state.Revision() > 0))
 	jn.report(addr, err)
 	if by := answer.RefusedBy; err == nil && by != nil {
@@ -298,7 +298,7 @@ func (jn *joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
 }
 
 // joinAt joins the cluster that the node at addr belongs to.
-func (jn *joiner) joinAt(ctx context.Context, addr string) error {
+func (jn *Joiner) joinAt(ctx context.Context, addr string) error {
 	answer, err := jn.askToJoin(ctx, addr)
 	if err != nil {
 		return err

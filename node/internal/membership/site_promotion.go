@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"cmp"
@@ -47,8 +47,8 @@ const (
 // request can be sent first.
 const restartGrace = 100 * time.Millisecond
 
-// promotion makes another site the home site.
-type promotion struct {
+// Promotion makes another site the home site.
+type Promotion struct {
 	*core.Env
 	state interface {
 		BeginEpoch(ctx context.Context, e command.EpochStart) error
@@ -81,12 +81,12 @@ type promotion struct {
 	}
 
 	claimed   claimed
-	accepting wake.Mutex // held during acceptPromotion
+	accepting wake.Mutex // held during AcceptPromotion
 	scrub     *seedScrub // guarded by accepting
 }
 
-// PromoteSite implements [Node.PromoteSite].
-func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error) {
+// PromoteSite implements node.Node.PromoteSite.
+func (pm *Promotion) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error) {
 	plan, request, err := pm.planPromotion(ctx, site, force)
 	if err != nil || confirm == "" {
 		return plan, err
@@ -126,10 +126,10 @@ func checkPausesLocks(seed string, members []command.Member) error {
 }
 
 // sendPromotion asks the seed, which may be this node, to carry out the promotion.
-func (pm *promotion) sendPromotion(ctx context.Context, plan command.PromotionPlan, request command.Promotion) error {
+func (pm *Promotion) sendPromotion(ctx context.Context, plan command.PromotionPlan, request command.Promotion) error {
 	seed := plan.Members[slices.IndexFunc(plan.Members, func(s command.Standing) bool { return s.Name == plan.Seed })]
 	if seed.ID == pm.ID {
-		return pm.acceptPromotion(request)
+		return pm.AcceptPromotion(request)
 	}
 	_, err := pm.transport.Call(ctx, seed.ID, core.MethodPromote, bytesutil.MustJSON(request))
 	return err
@@ -137,7 +137,7 @@ func (pm *promotion) sendPromotion(ctx context.Context, plan command.PromotionPl
 
 // planPromotion collects the promotion status of all members, and checks that site can be promoted.
 // It returns the plan to show to the operator, and the request to send to the seed.
-func (pm *promotion) planPromotion(ctx context.Context, site string, force bool) (command.PromotionPlan, command.Promotion, error) {
+func (pm *Promotion) planPromotion(ctx context.Context, site string, force bool) (command.PromotionPlan, command.Promotion, error) {
 	var request command.Promotion
 	if err := pm.Facts.FencedOff(); err != nil {
 		return command.PromotionPlan{}, request, err
@@ -174,7 +174,7 @@ func (pm *promotion) planPromotion(ctx context.Context, site string, force bool)
 }
 
 // errNoMembers returns the error for promoting a site that has no members.
-func (pm *promotion) errNoMembers(site string, members []command.Member) error {
+func (pm *Promotion) errNoMembers(site string, members []command.Member) error {
 	view, err := pm.state.View()
 	if err != nil {
 		return err
@@ -200,7 +200,7 @@ func siteNames(members []command.Member) (names []string) {
 }
 
 // promotionStatuses queries all members concurrently, and returns their statuses sorted by name.
-func (pm *promotion) promotionStatuses(ctx context.Context, members []command.Member) []command.Standing {
+func (pm *Promotion) promotionStatuses(ctx context.Context, members []command.Member) []command.Standing {
 	ctx, cancel := context.WithTimeout(ctx, promotionStatusTimeout+8*pm.transport.RoundTrip(""))
 	defer cancel()
 	all := make([]command.Standing, len(members))
@@ -215,9 +215,9 @@ func (pm *promotion) promotionStatuses(ctx context.Context, members []command.Me
 
 // promotionStatusOf queries one member. If the member does not respond, the result has Reachable
 // set to false.
-func (pm *promotion) promotionStatusOf(ctx context.Context, m command.Member) command.Standing {
+func (pm *Promotion) promotionStatusOf(ctx context.Context, m command.Member) command.Standing {
 	if m.ID == pm.ID {
-		return pm.promotionStatus(ctx)
+		return pm.PromotionStatus(ctx)
 	}
 	s := command.Standing{ID: m.ID, Name: m.Name, Site: m.Site, Address: m.RaftAddr, Role: m.Role}
 	s.Voter = pm.cluster.IsVoter(m.ID)
@@ -229,9 +229,9 @@ func (pm *promotion) promotionStatusOf(ctx context.Context, m command.Member) co
 	return response
 }
 
-// promotionStatus returns the position of this node's log, the voters that it can reach, and
+// PromotionStatus returns the position of this node's log, the voters that it can reach, and
 // whether it can take part in a promotion.
-func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
+func (pm *Promotion) PromotionStatus(ctx context.Context) command.Standing {
 	self := pm.Cfg.Self
 	s := command.Standing{
 		ID: pm.ID, Name: self.Name, Site: self.Site, Address: self.RaftAddr, Role: self.Role, Reachable: true,
@@ -267,7 +267,7 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 
 // reaches returns the sorted names of the voters that respond to a ping from this node. It includes
 // the leader that Raft knows. A leader hint may be outdated, so its leader counts only if it responds.
-func (pm *promotion) reaches(ctx context.Context) (reached []string) {
+func (pm *Promotion) reaches(ctx context.Context) (reached []string) {
 	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(pm.transport, reachTimeout))
 	defer cancel()
 	if _, _, err := pm.cluster.ClusterTable(); err != nil {
@@ -299,7 +299,7 @@ func (pm *promotion) reaches(ctx context.Context) (reached []string) {
 
 // restrictedEdges returns the names of a site's edges, unless its policy is known to give them all keys. An unreadable
 // record must not prevent a promotion.
-func (pm *promotion) restrictedEdges(site string) (names []string) {
+func (pm *Promotion) restrictedEdges(site string) (names []string) {
 	v, err := pm.state.View()
 	if err != nil {
 		return nil
@@ -397,9 +397,9 @@ func chooseSeed(p *command.PromotionPlan) (request command.Promotion, err error)
 	return request, nil
 }
 
-// acceptPromotion makes this node the seed of a new home site. When it returns nil, the promotion
+// AcceptPromotion makes this node the seed of a new home site. When it returns nil, the promotion
 // is durable. The node then restarts at once, and carries out the promotion during startup.
-func (pm *promotion) acceptPromotion(p command.Promotion) error {
+func (pm *Promotion) AcceptPromotion(p command.Promotion) error {
 	if pm.Cfg.MayVote != nil {
 		if err := pm.Cfg.MayVote(); err != nil {
 			return err
@@ -426,7 +426,7 @@ func (pm *promotion) acceptPromotion(p command.Promotion) error {
 
 // beginPromotion stores the promotion, stops this node's participation in the current epoch, and
 // schedules a restart.
-func (pm *promotion) beginPromotion(p command.Promotion) error {
+func (pm *Promotion) beginPromotion(p command.Promotion) error {
 	why := command.ErrStopping.With("%s is becoming the home site", pm.Cfg.Self.Site)
 	err := pm.fence.FenceAfter(why, func() error { return pm.storePromotion(p) })
 	if err == nil {
@@ -436,7 +436,7 @@ func (pm *promotion) beginPromotion(p command.Promotion) error {
 }
 
 // storePromotion makes the promotion durable if its plan is still valid.
-func (pm *promotion) storePromotion(p command.Promotion) error {
+func (pm *Promotion) storePromotion(p command.Promotion) error {
 	_, epoch := pm.identity.Cluster()
 	index, term, err := pm.localLog.LastHeld()
 	switch {

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -19,9 +19,9 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// candidate describes a node in the greetings that nodes exchange while one of them is looking for
+// Candidate describes a node in the greetings that nodes exchange while one of them is looking for
 // a cluster.
-type candidate struct {
+type Candidate struct {
 	Member command.Member `json:"member"`
 	// ClusterID is the cluster that the node belongs to or has promised to join. It is empty if
 	// there is none.
@@ -35,22 +35,22 @@ type candidate struct {
 }
 
 // formed reports whether the node belongs to a cluster that exists.
-func (c candidate) formed() bool { return c.ClusterID != "" && c.Expect == 0 }
+func (c Candidate) formed() bool { return c.ClusterID != "" && c.Expect == 0 }
 
 // promisedEpoch is the epoch stored by a node that has promised to join a cluster, until the node
 // knows that the cluster exists.
 const promisedEpoch = 0
 
-// promise is the request that asks a candidate to become one of the initial voters of a cluster.
-type promise struct {
+// Promise is the request that asks a candidate to become one of the initial voters of a cluster.
+type Promise struct {
 	ClusterID string           `json:"cluster_id"`
 	Members   []command.Member `json:"members"`
 }
 
 // self describes this node as a candidate.
-func (jn *joiner) self() candidate {
+func (jn *Joiner) self() Candidate {
 	id, epoch := jn.identity.Cluster()
-	c := candidate{Member: jn.Cfg.Self, ClusterID: id}
+	c := Candidate{Member: jn.Cfg.Self, ClusterID: id}
 	if (id == "" || epoch == promisedEpoch) && jn.cluster.LastIndex() == 0 {
 		c.Expect = jn.Cfg.BootstrapExpect
 		c.Met = jn.firstVoters.list()
@@ -90,8 +90,8 @@ func (b *addressBook) list() []string {
 	return slices.Sorted(maps.Keys(b.at))
 }
 
-// hello records a candidate's greeting, and returns this node's own description.
-func (jn *joiner) hello(c candidate) candidate {
+// Hello records a candidate's greeting, and returns this node's own description.
+func (jn *Joiner) Hello(c Candidate) Candidate {
 	jn.transport.Learn(c.Member.ID, c.Member.RaftAddr)
 	if c.Expect > 0 {
 		jn.firstVoters.add(c.Member.RaftAddr)
@@ -101,7 +101,7 @@ func (jn *joiner) hello(c candidate) candidate {
 
 // initCluster runs on the leader. It writes the identity of a newly formed cluster to the log, and
 // adds or updates the leader's own entry in the members table.
-func (jn *joiner) initCluster(ctx context.Context) error {
+func (jn *Joiner) initCluster(ctx context.Context) error {
 	jn.forming.Lock()
 	c := jn.forming.init
 	jn.forming.Unlock()
@@ -122,14 +122,14 @@ func (jn *joiner) initCluster(ctx context.Context) error {
 const greetTimeout = 2 * time.Second
 
 // greet sends this node's description to the node at addr, and returns that node's description.
-func greet(ctx context.Context, t core.Caller, addr string, me candidate) (candidate, error) {
+func greet(ctx context.Context, t core.Caller, addr string, me Candidate) (Candidate, error) {
 	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(t, greetTimeout))
 	defer cancel()
-	return core.Ask[candidate](ctx, t, addr, core.MethodHello, me)
+	return core.Ask[Candidate](ctx, t, addr, core.MethodHello, me)
 }
 
 // discover finds a cluster to join, or forms one with the other candidates.
-func (jn *joiner) discover(ctx context.Context) error {
+func (jn *Joiner) discover(ctx context.Context) error {
 	candidates := map[string]command.Member{jn.ID: jn.Cfg.Self}
 	promised, _ := jn.identity.Cluster() // the cluster that this node or a candidate has promised to join
 	var problems []string                // why the nodes at the configured addresses cannot be used
@@ -222,7 +222,7 @@ func sameName(among map[string]command.Member, m command.Member) (command.Member
 //
 // id is the cluster that any of the candidates has already promised to join, or "" if none has.
 // Reusing it completes an earlier attempt that failed halfway.
-func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[string]command.Member) error {
+func (jn *Joiner) formCluster(ctx context.Context, id string, candidates map[string]command.Member) error {
 	if err := jn.checkNoPredecessor(); err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[str
 	if err := jn.identity.SetCluster(id, promisedEpoch); err != nil {
 		return err
 	}
-	p := promise{ClusterID: id, Members: members}
+	p := Promise{ClusterID: id, Members: members}
 	req := bytesutil.MustJSON(p)
 	var servers []raft.Server
 	for _, m := range members {
@@ -263,9 +263,9 @@ func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[str
 	return nil
 }
 
-// accept durably records this node's promise to be an initial voter of the cluster. It accepts the
+// Accept durably records this node's promise to be an initial voter of the cluster. It accepts the
 // same promise again, but never a promise to a different cluster.
-func (jn *joiner) accept(p promise) error {
+func (jn *Joiner) Accept(p Promise) error {
 	jn.forming.Lock()
 	defer jn.forming.Unlock()
 	if jn.forming.init != nil || jn.cluster.LastIndex() > 0 || jn.cluster.GetConfiguration().Index() > 0 {
@@ -293,7 +293,7 @@ func newClusterID() string {
 
 // electFirstLeader starts an election on the node that has just formed a cluster. No other node has
 // the configuration yet, so there is no reason to wait for Raft's election timeout.
-func (jn *joiner) electFirstLeader(ctx context.Context) {
+func (jn *Joiner) electFirstLeader(ctx context.Context) {
 	if err := jn.transport.InjectTimeoutNow(ctx); err != nil {
 		jn.Log.Debug("cannot start the first election early; waiting for the election timeout", "error", err)
 	}

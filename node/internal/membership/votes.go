@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -50,10 +50,10 @@ func (p *pilot) upToDate() bool {
 	return len(seen) == len(voters)+self && !slices.ContainsFunc(voters, func(id string) bool { return !slices.Contains(seen, raft.ServerID(id)) })
 }
 
-// promote makes a member a voter. Once the cluster has been formed, this is the only code that does
+// Promote makes a member a voter. Once the cluster has been formed, this is the only code that does
 // so. Regardless of what autopilot decided, it promotes only members that are at the home site,
 // have a role that may vote, and are caught up.
-func (p *pilot) promote(ctx context.Context, id string) error {
+func (p *pilot) Promote(ctx context.Context, id string) error {
 	return p.reconfigure(ctx, func(index uint64) (raft.Future, error) {
 		s, ok := p.runner.cluster.Server(id)
 		if ok && s.Suffrage == raft.Voter {
@@ -90,8 +90,8 @@ func (p *pilot) eligible(id string) (name string, err error) {
 	return members[i].Name, nil
 }
 
-// demote makes a voter a non-voter. The node remains a member, and can be promoted again.
-func (p *pilot) demote(ctx context.Context, id string) error {
+// Demote makes a voter a non-voter. The node remains a member, and can be promoted again.
+func (p *pilot) Demote(ctx context.Context, id string) error {
 	return p.reconfigure(ctx, func(index uint64) (raft.Future, error) {
 		if !p.runner.cluster.IsVoter(id) {
 			return nil, nil

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 // checkQuorumWithout returns an error if the member is a voter, and a majority of the remaining
 // voters would not respond without it. See majorityResponds for the errors.
-func (ro *roster) checkQuorumWithout(ctx context.Context, id string) error {
+func (ro *Roster) checkQuorumWithout(ctx context.Context, id string) error {
 	if !ro.cluster.IsVoter(id) {
 		return nil
 	}
@@ -29,7 +29,7 @@ func (ro *roster) checkQuorumWithout(ctx context.Context, id string) error {
 // If there is no such majority, the error is normally command.ErrNoTarget. It is
 // command.ErrNotLeader if a voter is in a later term, which means that this node is about to be
 // deposed.
-func (ro *roster) majorityResponds(ctx context.Context, with, without string) error {
+func (ro *Roster) majorityResponds(ctx context.Context, with, without string) error {
 	ctx, cancel := context.WithTimeout(ctx, ro.Cfg.RoundTimeout)
 	defer cancel()
 	others, self := ro.cluster.Voters()
@@ -73,7 +73,7 @@ func (ro *roster) majorityResponds(ctx context.Context, with, without string) er
 // example when an operator removes the previous leader, or right after a partition has healed. A
 // voter whose vote was not needed learns the term a moment later, and a voter that was cut off
 // responds a moment later.
-func (ro *roster) awaitVoterTerm(ctx context.Context, id string, term uint64) error {
+func (ro *Roster) awaitVoterTerm(ctx context.Context, id string, term uint64) error {
 	for {
 		err := ro.reads.AskTerm(ctx, id, term)
 		if err == nil || errors.Is(err, request.ErrNewerTerm) || !retry.Sleep(ctx, ro.Beat()) {

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"maps"
@@ -32,8 +32,8 @@ type droppedNode struct{ id, site, name, addr string }
 
 type callSpan struct{ first, last time.Time }
 
-// noteIfDropped records a call from a node that is no longer a member.
-func (pe *peers) noteIfDropped(from command.Hello) {
+// NoteIfDropped records a call from a node that is no longer a member.
+func (pe *Peers) NoteIfDropped(from command.Hello) {
 	if _, isMember := pe.cluster.Member(from.ID); isMember || from.ClusterID == "" || !pe.Cfg.Self.Role.MayVote() ||
 		len(from.ID)+len(from.Site)+len(from.Name)+len(from.RaftAddr) > maxDroppedBytes {
 		return
@@ -57,8 +57,8 @@ func (pe *peers) noteIfDropped(from command.Hello) {
 
 func (s callSpan) expired() bool { return time.Since(s.last) > droppedMemory }
 
-// droppedNames returns the dropped nodes that keep calling, as site/name.
-func (pe *peers) droppedNames() (names []string) {
+// DroppedNames returns the dropped nodes that keep calling, as site/name.
+func (pe *Peers) DroppedNames() (names []string) {
 	pe.dropped.Lock()
 	calls := maps.Clone(pe.dropped.calls)
 	pe.dropped.Unlock()

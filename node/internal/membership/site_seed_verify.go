@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"time"
@@ -30,7 +30,7 @@ type seedScrub struct {
 // verifySeed returns nil if this node's whole state is intact. A corrupt seed could neither add
 // voters nor save snapshots. If the scrub takes longer than seedScrubWait, verifySeed returns
 // command.ErrNotReady, and the scrub continues for the next call. The caller holds pm.accepting.
-func (pm *promotion) verifySeed() error {
+func (pm *Promotion) verifySeed() error {
 	if pm.scrub == nil {
 		pm.Log.Info("verifying the replica before the promotion")
 		s := &seedScrub{done: make(chan struct{})}
