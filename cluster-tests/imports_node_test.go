@@ -64,15 +64,20 @@ var nodeImports = []rule{
 		"node/internal/promoter", "node/internal/request", "node/internal/storage",
 	},
 		"it is a layer of a node, and may use only those below it"},
+	{"node/internal/rollback", []string{
+		"command", "internal/util/bytesutil", "internal/util/retry", "node/internal/core", "node/internal/fleet",
+		"node/internal/membership", "node/internal/request", "node/internal/storage",
+	},
+		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/coretest", []string{
 		"node/internal/core",
 	},
 		"it has the fakes for the tests of the layers"},
 	{"node", []string{
 		"command", "internal/peerproto", "internal/share", "internal/util/bytesutil", "internal/util/retry",
-		"internal/util/wake", "node/groupcommit", "node/internal/core", "node/internal/failover", "node/internal/fleet",
-		"node/internal/handover", "node/internal/ledger", "node/internal/linkmap", "node/internal/membership",
-		"node/internal/replica", "node/internal/request", "node/internal/sessiontimer", "node/internal/storage",
+		"internal/util/wake", "node/groupcommit", "node/internal/core", "node/internal/failover", "node/internal/handover",
+		"node/internal/ledger", "node/internal/linkmap", "node/internal/membership", "node/internal/replica",
+		"node/internal/request", "node/internal/rollback", "node/internal/sessiontimer", "node/internal/storage",
 	},
 		"it only assembles, starts and stops the layers"},
 	{"readreplica", []string{"command", "internal/homeclock", "internal/util/deadline", "internal/util/retry", "internal/util/wake", "node"},

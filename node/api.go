@@ -502,7 +502,7 @@ func (n *Node) AskJobs(ctx context.Context, member string, question []byte) ([]b
 // ReportWitness tells the leader of a revision that the cluster may have lost. If it has, the leader
 // advances the revisions before ReportWitness returns.
 func (n *Node) ReportWitness(ctx context.Context, w command.Witness) error {
-	return n.stack.rollbacks.ReportWitness(ctx, w)
+	return n.stack.Rollbacks.ReportWitness(ctx, w)
 }
 
 // AckJournal tells the leader how much history the named journal has stored. It returns the highest
@@ -615,7 +615,7 @@ func (n *Node) ForgetExpired(ctx context.Context, name string) error {
 }
 
 // FencedNodes returns the value of command.ReplicaStatus.FencedNodes, if this node leads.
-func (n *Node) FencedNodes() (names []string) { return n.stack.rollbacks.FencedNodes() }
+func (n *Node) FencedNodes() (names []string) { return n.stack.Rollbacks.FencedNodes() }
 
 // Usage reports who uses the shared resources of the cluster and of all members.
 func (n *Node) Usage(ctx context.Context) (command.Usage, error) { return n.stack.reporter.Usage(ctx) }

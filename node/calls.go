@@ -193,7 +193,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return core.AnswerWith(ctx, req, n.stack.Journals.RequirementsAt)
 	case core.MethodWitness:
 		return core.AnswerWith(ctx, req, func(ctx context.Context, w command.Witness) (struct{}, error) {
-			return struct{}{}, n.stack.rollbacks.ReportWitness(ctx, n.stack.rollbacks.limitTrust(from, w))
+			return struct{}{}, n.stack.Rollbacks.ReportWitness(ctx, n.stack.Rollbacks.LimitTrust(from, w))
 		})
 	case core.MethodJournals:
 		return core.AnswerWith(ctx, req, n.stack.Journals.ListJournals)

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/request"
+	"github.com/holdfast-db/holdfast/node/internal/rollback"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -122,4 +123,9 @@ func DiffersAt(ctx context.Context, t core.Caller, addr string, revision uint64,
 // LastCommon returns the last revision at which the local state equals the state of the member at addr.
 func LastCommon(ctx context.Context, t core.Caller, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
 	return membership.LastCommon(ctx, t, addr, fork, own, at)
+}
+
+// WitnessAt returns a function like node.Node.ReportWitness that calls the member at addr.
+func WitnessAt(t core.Caller, addr string) func(context.Context, command.Witness) error {
+	return rollback.WitnessAt(t, addr)
 }

@@ -17,9 +17,9 @@ type journalAcks struct {
 	router    *core.Router
 	tracker   *storage.JournalTracker
 	rollbacks interface {
-		coverLocks(command.Witness) error
-		restoreRequirements(command.Witness) error
-		recordUnrecovered(command.Witness, command.Coverage) error
+		CoverLocks(command.Witness) error
+		RestoreRequirements(command.Witness) error
+		RecordUnrecovered(command.Witness, command.Coverage) error
 	}
 	writes request.CommandProposer
 }
@@ -33,10 +33,10 @@ func (ja *journalAcks) AckJournal(ctx context.Context, name string, ack command.
 func (ja *journalAcks) answerAck(ctx context.Context, a storage.NamedAck) (wanted uint64, err error) {
 	if w := a.Ack.Abandoned; w != nil {
 		w.Name = a.Name
-		if err := cmp.Or(ja.rollbacks.coverLocks(*w), ja.rollbacks.restoreRequirements(*w)); err != nil {
+		if err := cmp.Or(ja.rollbacks.CoverLocks(*w), ja.rollbacks.RestoreRequirements(*w)); err != nil {
 			return 0, err
 		}
-		return 0, ja.rollbacks.recordUnrecovered(*w, a.Ack.Coverage)
+		return 0, ja.rollbacks.RecordUnrecovered(*w, a.Ack.Coverage)
 	}
 	if err := ja.registerJournal(ctx, a.Name); err != nil {
 		return 0, err

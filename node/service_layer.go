@@ -1,10 +1,13 @@
 package node
 
-import "github.com/holdfast-db/holdfast/node/internal/core"
+import (
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/rollback"
+)
 
 // serviceLayer holds the components of this package, and those of all layers below it.
 type serviceLayer struct {
-	rollbackLayer
+	rollback.Layer
 	sessions   sessions    // renews and expires sessions, and advances lock queues
 	expirer    expirer     // deletes the keys whose TTL has run out
 	restorer   restorer    // restores snapshot files
@@ -15,7 +18,7 @@ type serviceLayer struct {
 
 // Assemble builds the components and connects them.
 func (l *serviceLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
-	l.rollbackLayer.Assemble(e, p, up)
+	l.Layer.Assemble(e, p, up)
 	l.sessions = sessions{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &l.Cluster, guard: &l.Guard,
 		reads: &l.Reads, gate: &l.Gate, authorizer: &l.Authorizer, router: &l.Router, handovers: make(chan string, 1),
@@ -30,7 +33,7 @@ func (l *serviceLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 		Env: e, state: p.State, group: l.Group, deletes: &l.Gate.Deletes, cluster: &l.Cluster, reports: &l.Reports,
 		guard: &l.Guard, gate: &l.Gate, journals: &l.Journals, disk: &l.Disk, restorer: &l.restorer,
 	}
-	l.acks = journalAcks{Env: e, router: &l.Router, tracker: &l.Journals, writes: &l.Writes, rollbacks: &l.rollbacks}
+	l.acks = journalAcks{Env: e, router: &l.Router, tracker: &l.Journals, writes: &l.Writes, rollbacks: &l.Rollbacks}
 	l.leadership = leaderLoop{
 		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
 		reports: &l.Reports, verifier: &l.Verifier, reads: &l.Reads, raft: &l.Raft, handover: &l.Handover,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/rollback"
 )
 
 // eventLog logs the changes that an operator needs in order to follow an incident: who leads, when
@@ -23,15 +24,15 @@ type eventLog struct {
 	pauser       interface{ Paused() bool }
 	availability interface{ CurrentProblem() core.Problem }
 	rollbacks    interface {
-		coverSilentJournals(*core.ClusterTime)
-		unheardJournals(*core.ClusterTime, *unheardWatch) []string
+		CoverSilentJournals(*core.ClusterTime)
+		UnheardJournals(*core.ClusterTime, *rollback.UnheardWatch) []string
 	}
 	gate interface {
 		StartedLockPause(clock *core.ClusterTime) (command.LockPause, error)
 	}
 
 	// Only the goroutine of run uses the fields below.
-	unheard     unheardWatch
+	unheard     rollback.UnheardWatch
 	began, last time.Time // of the first and the latest observation
 	leader      namedLeader
 	problem     core.ProblemKind // the last problem that was logged

@@ -16,11 +16,11 @@ func (l *statusLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.serviceLayer.Assemble(e, p, up)
 	l.events = eventLog{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, pauser: &l.Pauser,
-		availability: &l.Availability, gate: &l.Gate, rollbacks: &l.rollbacks,
+		availability: &l.Availability, gate: &l.Gate, rollbacks: &l.Rollbacks,
 	}
 	l.prober = prober{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, disk: &l.Disk, verifier: &l.Verifier,
-		reads: &l.Reads, availability: &l.Availability, rollbacks: &l.rollbacks, fence: &l.Fence,
+		reads: &l.Reads, availability: &l.Availability, rollbacks: &l.Rollbacks, fence: &l.Fence,
 	}
 	l.tokens = tokenChecker{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, router: &l.Router, disk: &l.DiskStatus,

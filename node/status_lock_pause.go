@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/rollback"
 )
 
 // A Consul client only gets false while locks are paused, so the leader's log and status must give the cause.
@@ -44,8 +45,8 @@ func (ev *eventLog) recordLockPause() {
 		t.WithheldKeys.Store(p.DescribeWithheld())
 	}
 	until := w.pause.Until
-	if len(w.pause.Awaited) > 0 && t.Now() >= until-journalsDue {
-		ev.rollbacks.coverSilentJournals(t)
+	if len(w.pause.Awaited) > 0 && t.Now() >= until-rollback.JournalsDue {
+		ev.rollbacks.CoverSilentJournals(t)
 	}
 	if until <= t.Now() { // a pause of all locks matters more than a longer one of some
 		until = w.pause.LastEnd()
@@ -57,7 +58,7 @@ func (ev *eventLog) recordLockPause() {
 	t.LocksPausedUntil.Store(int64(until))
 	t.LocksUnknown.Store(w.pause.Unknown)
 	ev.logLockPause(t.KnownLockPause(), until)
-	unheard := strings.Join(ev.rollbacks.unheardJournals(t, &ev.unheard), ", ")
+	unheard := strings.Join(ev.rollbacks.UnheardJournals(t, &ev.unheard), ", ")
 	if was, _ := t.UnheardJournals.Load().(string); unheard != was {
 		if t.UnheardJournals.Store(unheard); unheard != "" {
 			ev.Log.Warn(command.UnheardJournals, "journals", unheard, "remedy", command.UnheardJournalsRemedy)

@@ -36,7 +36,7 @@ type prober struct {
 		ReportDetached(ctx context.Context, r core.Report) error
 	}
 	rollbacks interface {
-		examineReport(ctx context.Context, id string, r core.Report) error
+		ExamineReport(ctx context.Context, id string, r core.Report) error
 	}
 	availability interface {
 		CurrentProblem() core.Problem
@@ -125,7 +125,7 @@ func (pb *prober) report(staleness time.Duration, known bool) core.Report {
 // one byte with the result of comparing the two states, and the reason why commits are stalled, if
 // they are.
 func (pb *prober) answerProbe(ctx context.Context, from string, r core.Report) ([]byte, error) {
-	if err := pb.rollbacks.examineReport(ctx, from, r); err != nil {
+	if err := pb.rollbacks.ExamineReport(ctx, from, r); err != nil {
 		return nil, err
 	}
 	applied, _ := pb.state.Applied()

@@ -1,4 +1,4 @@
-package node
+package rollback
 
 import (
 	"cmp"
@@ -13,8 +13,8 @@ import (
 // maxKeptPolicies limits the encoded size of one witness's command.KeptPolicies.
 const maxKeptPolicies = 256 << 10
 
-// limitTrust returns w without the claims that the peer's certificate does not support.
-func (rb *rollbackDetector) limitTrust(from command.Hello, w command.Witness) command.Witness {
+// LimitTrust returns w without the claims that the peer's certificate does not support.
+func (rb *Detector) LimitTrust(from command.Hello, w command.Witness) command.Witness {
 	if from.MayOnlyLearn {
 		w.Trusted = false
 		if m, _ := rb.cluster.Member(from.ID); w.Records != nil && w.Site == "" && m.Name != w.Name {
@@ -83,7 +83,7 @@ func keepPolicies(v command.View, w command.Witness, lost []command.LostRecord) 
 }
 
 // lostDeletions returns the changes that delete the tokens which a trusted witness once had and now lacks.
-func (rb *rollbackDetector) lostDeletions(v command.View, w command.Witness, lost []command.LostRecord) ([]command.SettingChange, error) {
+func (rb *Detector) lostDeletions(v command.View, w command.Witness, lost []command.LostRecord) ([]command.SettingChange, error) {
 	var hashes []string
 	for _, r := range lost {
 		if hash, ok := strings.CutPrefix(r.Setting, command.SettingsOfSecrets); ok && w.Records.Versions[r.Setting].Digest == 0 {
@@ -97,7 +97,7 @@ func (rb *rollbackDetector) lostDeletions(v command.View, w command.Witness, los
 }
 
 // enforce repeats the lost changes for which w is trusted enough. The caller must hold turn.
-func (rb *rollbackDetector) enforce(w command.Witness, lost []command.LostRecord) error {
+func (rb *Detector) enforce(w command.Witness, lost []command.LostRecord) error {
 	if len(lost) == 0 || w.Revision >= rb.state.LastJump() {
 		return nil
 	}
@@ -118,7 +118,7 @@ func (rb *rollbackDetector) enforce(w command.Witness, lost []command.LostRecord
 		}
 	}
 	if w.Trusted && json.Unmarshal(w.Records.Values[command.SettingRequiredJournals], &w.Required) == nil {
-		err = cmp.Or(err, rb.restoreRequirements(w))
+		err = cmp.Or(err, rb.RestoreRequirements(w))
 	}
 	for _, r := range lockouts {
 		_, lockErr := rb.lockouts.AskAdmission(rb.Ctx, r)

@@ -1,4 +1,4 @@
-package node
+package rollback
 
 import (
 	"cmp"
@@ -30,8 +30,8 @@ const (
 	maxEdgeRevision = command.MaxAdvance / 2
 )
 
-// rollbackDetector advances the revisions when a witness shows that the cluster has lost some.
-type rollbackDetector struct {
+// Detector advances the revisions when a witness shows that the cluster has lost some.
+type Detector struct {
 	*core.Env
 	state     core.StateReader
 	identity  core.Identity
@@ -58,8 +58,8 @@ type rollbackDetector struct {
 	polling sync.Once
 }
 
-// ReportWitness implements [Node.ReportWitness].
-func (rb *rollbackDetector) ReportWitness(ctx context.Context, w command.Witness) error {
+// ReportWitness implements node.Node.ReportWitness.
+func (rb *Detector) ReportWitness(ctx context.Context, w command.Witness) error {
 	if rb.state.Level() < command.LevelFleets {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (rb *rollbackDetector) ReportWitness(ctx context.Context, w command.Witness
 	return err
 }
 
-// WitnessAt returns a function like [Node.ReportWitness] that calls the member at addr.
+// WitnessAt returns a function like node.Node.ReportWitness that calls the member at addr.
 func WitnessAt(t core.Caller, addr string) func(context.Context, command.Witness) error {
 	return func(ctx context.Context, w command.Witness) error {
 		_, err := t.CallAddr(ctx, addr, core.MethodWitness, bytesutil.MustJSON(w))
@@ -75,7 +75,7 @@ func WitnessAt(t core.Caller, addr string) func(context.Context, command.Witness
 	}
 }
 
-func (rb *rollbackDetector) answerWitness(ctx context.Context, w command.Witness) (struct{}, error) {
+func (rb *Detector) answerWitness(ctx context.Context, w command.Witness) (struct{}, error) {
 	if err := rb.examine(ctx, w); err != nil {
 		return struct{}{}, err
 	}
@@ -86,10 +86,10 @@ func (rb *rollbackDetector) answerWitness(ctx context.Context, w command.Witness
 	if err := cmp.Or(rb.keepRestrictions(w), rb.noteFenced(w)); err != nil || !w.ConcernsLocks() {
 		return struct{}{}, err
 	}
-	return struct{}{}, rb.coverLocks(w)
+	return struct{}{}, rb.CoverLocks(w)
 }
 
-func (rb *rollbackDetector) examineGreeting(ctx context.Context) error {
+func (rb *Detector) examineGreeting(ctx context.Context) error {
 	w := rb.witnesses.Greeted.Load()
 	if w == nil {
 		return nil
@@ -101,9 +101,9 @@ func (rb *rollbackDetector) examineGreeting(ctx context.Context) error {
 	return err
 }
 
-// examineReport must be called before a member's report is recorded. A member that differs only after its
+// ExamineReport must be called before a member's report is recorded. A member that differs only after its
 // first report of a term has a fault of its own, unless it has entries that the leader lacks.
-func (rb *rollbackDetector) examineReport(ctx context.Context, id string, r core.Report) error {
+func (rb *Detector) ExamineReport(ctx context.Context, id string, r core.Report) error {
 	if _, known := rb.reports.Get(id); (!known || r.Applied > rb.cluster.LastIndex()) && !rb.cluster.IsVoter(id) {
 		if err := rb.examine(ctx, command.Witness{Name: id, Revision: r.Revision, Lineage: hex.EncodeToString(r.Lineage[:])}); err != nil {
 			return err
@@ -113,7 +113,7 @@ func (rb *rollbackDetector) examineReport(ctx context.Context, id string, r core
 }
 
 // examine runs on the leader, and advances the revisions if the cluster has lost that of w.
-func (rb *rollbackDetector) examine(ctx context.Context, w command.Witness) error {
+func (rb *Detector) examine(ctx context.Context, w command.Witness) error {
 	if !rb.cluster.IsLeader() {
 		return command.ErrNotLeader
 	}
@@ -145,7 +145,7 @@ func (rb *rollbackDetector) examine(ctx context.Context, w command.Witness) erro
 
 // lacks reports whether w has a revision that is not in this node's history, and that no jump has passed.
 // A former home site ignores later epochs, because its tokens must stay below theirs.
-func (rb *rollbackDetector) lacks(w command.Witness) bool {
+func (rb *Detector) lacks(w command.Witness) bool {
 	cluster, _, err := rb.cluster.ClusterTable()
 	switch {
 	case err != nil, w.Epoch > cluster.Epoch, rb.state.Level() < command.LevelFleets, w.Revision < rb.state.LastJump():
@@ -161,7 +161,7 @@ func (rb *rollbackDetector) lacks(w command.Witness) bool {
 }
 
 // jumpPast commits the jump. The caller must hold turn.
-func (rb *rollbackDetector) jumpPast(w command.Witness) error {
+func (rb *Detector) jumpPast(w command.Witness) error {
 	from := rb.state.Revision()
 	after := w.Revision
 	if after > command.MaxAdvance || w.Site != "" && after > maxEdgeRevision {
@@ -186,8 +186,8 @@ func (rb *rollbackDetector) jumpPast(w command.Witness) error {
 	return nil
 }
 
-// recordUnrecovered notes in the coverage record of the journal w that it has writes which the cluster has lost, if it does.
-func (rb *rollbackDetector) recordUnrecovered(w command.Witness, has command.Coverage) error {
+// RecordUnrecovered notes in the coverage record of the journal w that it has writes which the cluster has lost, if it does.
+func (rb *Detector) RecordUnrecovered(w command.Witness, has command.Coverage) error {
 	if err := command.CheckJournalName(w.Name); err != nil || len(has) == 0 {
 		return err
 	}
@@ -222,7 +222,7 @@ func (rb *rollbackDetector) recordUnrecovered(w command.Witness, has command.Cov
 
 // lostIntervals returns the last interval of the journal w if it is lost, preceded by those that were abandoned
 // within the lost writes. The cluster has lost its record of those too, as in a second rollback to the same disks.
-func (rb *rollbackDetector) lostIntervals(view command.View, w command.Witness, has command.Coverage) (lost command.Coverage) {
+func (rb *Detector) lostIntervals(view command.View, w command.Witness, has command.Coverage) (lost command.Coverage) {
 	common, diverged := rb.divergence(view, w)
 	if !diverged {
 		return nil

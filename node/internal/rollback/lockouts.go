@@ -1,4 +1,4 @@
-package node
+package rollback
 
 import (
 	"cmp"
@@ -52,7 +52,7 @@ func isNodeID(id string) bool {
 
 // lostLockouts returns requests to lock out the remote nodes that the lost lockouts of a trusted witness had
 // removed. A node's ID is never reused, so they remove no replacement, and are made only once.
-func (rb *rollbackDetector) lostLockouts(v command.View, w command.Witness, lost []command.LostRecord) (requests []membership.AdmissionChange, err error) {
+func (rb *Detector) lostLockouts(v command.View, w command.Witness, lost []command.LostRecord) (requests []membership.AdmissionChange, err error) {
 	removed := map[string]*command.Lockout{}
 	for _, r := range lost {
 		l := witnessedLockout(w, r)

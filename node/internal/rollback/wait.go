@@ -1,4 +1,4 @@
-package node
+package rollback
 
 import (
 	"context"
@@ -17,8 +17,8 @@ const (
 	witnessPoll = 250 * time.Millisecond
 )
 
-// serveLocks responds to the requests of the WitnessGate until the node stops.
-func (rb *rollbackDetector) serveLocks() {
+// ServeLocks responds to the requests of the WitnessGate until the node stops.
+func (rb *Detector) ServeLocks() {
 	for {
 		select {
 		case r := <-rb.witnesses.Requests:
@@ -30,7 +30,7 @@ func (rb *rollbackDetector) serveLocks() {
 }
 
 // hearWitnesses serves one such request. It gives up early enough for the client to get a definite response.
-func (rb *rollbackDetector) hearWitnesses(ctx context.Context) bool {
+func (rb *Detector) hearWitnesses(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, rb.Cfg.Wait/2)
 	defer cancel()
 	for !rb.witnesses.IsSettled() || len(rb.witnesses.Turn) > 0 || rb.examineGreeting(ctx) != nil {
@@ -43,7 +43,7 @@ func (rb *rollbackDetector) hearWitnesses(ctx context.Context) bool {
 }
 
 // pollWitnesses ends the wait early if this is an ordinary failover, or once all witnesses have been heard.
-func (rb *rollbackDetector) pollWitnesses() {
+func (rb *Detector) pollWitnesses() {
 	for !rb.witnesses.IsSettled() {
 		if rb.cluster.Tenure() != nil && (rb.state.Level() < command.LevelFleets || rb.maySettle()) {
 			rb.witnesses.Settled.Store(true)
@@ -55,13 +55,13 @@ func (rb *rollbackDetector) pollWitnesses() {
 
 // maySettle makes the checks of pollWitnesses, beginning with those that need no other node. Each witness
 // is examined before its report is recorded.
-func (rb *rollbackDetector) maySettle() bool {
+func (rb *Detector) maySettle() bool {
 	edges, err := rb.survey.Registered("*")
 	heard := err == nil && rb.heardMembersAndJournals()
 	return heard && len(edges) == 0 || rb.anotherVoterIsSettled() || heard && rb.heardEdges(edges)
 }
 
-func (rb *rollbackDetector) anotherVoterIsSettled() bool {
+func (rb *Detector) anotherVoterIsSettled() bool {
 	ctx, cancel := context.WithTimeout(rb.Ctx, witnessPoll)
 	defer cancel()
 	others, _ := rb.cluster.Voters()
@@ -72,7 +72,7 @@ func (rb *rollbackDetector) anotherVoterIsSettled() bool {
 	return slices.ContainsFunc(others, func(string) bool { return <-settled })
 }
 
-func (rb *rollbackDetector) heardMembersAndJournals() bool {
+func (rb *Detector) heardMembersAndJournals() bool {
 	for _, m := range rb.state.Members() {
 		if _, heard := rb.reports.Get(m.ID); !heard && !rb.cluster.IsVoter(m.ID) {
 			return false
@@ -83,13 +83,13 @@ func (rb *rollbackDetector) heardMembersAndJournals() bool {
 	return err == nil && !slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Durable.Revision == 0 })
 }
 
-func (rb *rollbackDetector) heardEdges(edges []fleet.StoredEdge) bool {
+func (rb *Detector) heardEdges(edges []fleet.StoredEdge) bool {
 	reports, err := rb.survey.Collect(rb.Ctx, "*")
 	return err == nil && !slices.ContainsFunc(edges, func(e fleet.StoredEdge) bool { return !reports.Of(e.EdgeRecord).Connected() })
 }
 
-// unheardWatch tracks the journals that have had no chance to reveal a rollback since this node started.
-type unheardWatch struct {
+// UnheardWatch tracks the journals that have had no chance to reveal a rollback since this node started.
+type UnheardWatch struct {
 	begun bool
 	jump  uint64 // the last jump when this node first led
 	names []string
@@ -97,7 +97,7 @@ type unheardWatch struct {
 
 // UnheardJournals returns the journals without which the leader grants locks. A dead backup must not stop locks
 // after a power cut, so only the operator can tell whether that is safe. A later jump settles the question.
-func (rb *rollbackDetector) unheardJournals(clock *core.ClusterTime, w *unheardWatch) []string {
+func (rb *Detector) UnheardJournals(clock *core.ClusterTime, w *UnheardWatch) []string {
 	if w.begun && (len(w.names) == 0 || w.jump != rb.state.LastJump()) {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (rb *rollbackDetector) unheardJournals(clock *core.ClusterTime, w *unheardW
 			names = append(names, j.Name)
 		}
 	}
-	*w = unheardWatch{begun: true, jump: rb.state.LastJump(), names: names}
+	*w = UnheardWatch{begun: true, jump: rb.state.LastJump(), names: names}
 	if time.Duration(clock.Now()-clock.Base) < request.WitnessWait || clock.KnownLockPause() > 0 || rb.state.Level() < command.LevelFleets {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package node
+package rollback
 
 import (
 	"slices"
@@ -11,7 +11,7 @@ import (
 const fencedMemory = 7 * 24 * time.Hour
 
 // noteFenced adds w to command.LockPause.Fenced if it is a former member. A learner sets its writes aside by itself.
-func (rb *rollbackDetector) noteFenced(w command.Witness) error {
+func (rb *Detector) noteFenced(w command.Witness) error {
 	_, err := rb.gate.UpdateLockPause(func(v command.View, p *command.LockPause) bool {
 		isMember := slices.ContainsFunc(rb.state.Members(), func(m command.Member) bool { return m.Name == w.Name })
 		if isMember || !isFenced(v, w) || !command.NamePattern.MatchString(w.Name) || slices.Contains(p.Fenced, w.Name) {
@@ -23,8 +23,8 @@ func (rb *rollbackDetector) noteFenced(w command.Witness) error {
 	return err
 }
 
-// FencedNodes implements [Node.FencedNodes].
-func (rb *rollbackDetector) FencedNodes() (names []string) {
+// FencedNodes implements node.Node.FencedNodes.
+func (rb *Detector) FencedNodes() (names []string) {
 	clock := rb.cluster.Tenure()
 	if clock == nil {
 		return nil

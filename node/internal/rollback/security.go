@@ -1,4 +1,4 @@
-package node
+package rollback
 
 import (
 	"cmp"
@@ -10,7 +10,7 @@ import (
 )
 
 // examineRecords lists and enforces the security changes that w has and the cluster lacks.
-func (rb *rollbackDetector) examineRecords(ctx context.Context, w command.Witness) error {
+func (rb *Detector) examineRecords(ctx context.Context, w command.Witness) error {
 	select {
 	case rb.witnesses.Turn <- struct{}{}:
 		defer func() { <-rb.witnesses.Turn }()
@@ -34,7 +34,7 @@ func (rb *rollbackDetector) examineRecords(ctx context.Context, w command.Witnes
 }
 
 // listLostRecords logs the lost records that are not in the list yet, and adds them.
-func (rb *rollbackDetector) listLostRecords(w command.Witness, list command.LostSecurity, lost []command.LostRecord) error {
+func (rb *Detector) listLostRecords(w command.Witness, list command.LostSecurity, lost []command.LostRecord) error {
 	noted := noteRemoved(&list, w, lost)
 	if lost = slices.Clone(lost); w.Records.Incomplete {
 		lost = append(lost, command.UnknownRecords(w.Name))

@@ -1,4 +1,4 @@
-package node
+package rollback
 
 import (
 	"cmp"
@@ -11,7 +11,7 @@ import (
 )
 
 // keepRestrictions records the restrictions that w enforces and the cluster has lost. See command.SettingsOfKept.
-func (rb *rollbackDetector) keepRestrictions(w command.Witness) error {
+func (rb *Detector) keepRestrictions(w command.Witness) error {
 	if !w.Restrictions.Mode.Enforces() && !w.Restrictions.Limited {
 		return nil
 	}
@@ -88,9 +88,9 @@ func lostSubset(v command.View, w command.Witness, since uint64) ([]command.Sett
 // restored. It is written together with them, which tells that write apart from an operator's.
 const settingRequirementsSource = command.SettingsOfBackups + "restored-from"
 
-// restoreRequirements repeats the requirements of journals that were set in the lost writes of w and are no weaker,
+// RestoreRequirements repeats the requirements of journals that were set in the lost writes of w and are no weaker,
 // unless an operator has changed any since. Clients could not notice that their writes no longer wait.
-func (rb *rollbackDetector) restoreRequirements(w command.Witness) error {
+func (rb *Detector) RestoreRequirements(w command.Witness) error {
 	v, err := rb.state.View()
 	if err != nil {
 		return err

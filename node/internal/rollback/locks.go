@@ -1,4 +1,4 @@
-package node
+package rollback
 
 import (
 	"bytes"
@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
-// journalsDue is how long before the end of a pause the leader stops waiting for LockPause.Awaited.
-const journalsDue = command.Stamp(5 * time.Second)
+// JournalsDue is how long before the end of a pause the leader stops waiting for LockPause.Awaited.
+const JournalsDue = command.Stamp(5 * time.Second)
 
 // maxFenced is the number of fenced nodes whose reports the leader remembers.
 const maxFenced = 64
@@ -23,9 +23,9 @@ func isFenced(v command.View, w command.Witness) bool {
 	return w.Site == "" && w.Time.IsZero() && w.Epoch > 0 && w.Epoch < v.Cluster().Epoch
 }
 
-// coverLocks pauses the locks whose holders only w knows, and logs those that it cannot cover. The leader
+// CoverLocks pauses the locks whose holders only w knows, and logs those that it cannot cover. The leader
 // cannot verify w, so it may extend a pause of all locks, but never starts one.
-func (rb *rollbackDetector) coverLocks(w command.Witness) error {
+func (rb *Detector) CoverLocks(w command.Witness) error {
 	clock := rb.cluster.Tenure()
 	if clock == nil {
 		return command.ErrNotLeader
@@ -69,9 +69,9 @@ func (rb *rollbackDetector) coverLocks(w command.Witness) error {
 	return nil
 }
 
-// coverSilentJournals extends a running pause if a journal in LockPause.Awaited has neither reported its
+// CoverSilentJournals extends a running pause if a journal in LockPause.Awaited has neither reported its
 // locks nor confirmed a revision of this history, or if it has started over without its earlier files.
-func (rb *rollbackDetector) coverSilentJournals(clock *core.ClusterTime) {
+func (rb *Detector) CoverSilentJournals(clock *core.ClusterTime) {
 	journals, _ := rb.journals.ListJournals(rb.Ctx, struct{}{}) // a journal that is not listed counts as silent
 	var silent, emptied []string
 	_, err := rb.gate.UpdateLockPause(func(_ command.View, p *command.LockPause) bool {
@@ -106,7 +106,7 @@ func startsAfter(j *command.Journal, jump uint64) bool {
 
 // noteUnreached records a lost revision that no automatic jump has passed, and extends a running pause so that
 // an operator has time to act. It ignores a revision that the operator could not advance to.
-func (rb *rollbackDetector) noteUnreached(revision uint64) error {
+func (rb *Detector) noteUnreached(revision uint64) error {
 	clock := rb.cluster.Tenure()
 	if clock == nil {
 		return command.ErrNotLeader
@@ -124,7 +124,7 @@ func (rb *rollbackDetector) noteUnreached(revision uint64) error {
 
 // divergence returns a revision up to which w shares the cluster's history, which is 0 if none is known, and
 // whether w has lost writes. A journal also reports after a restore or a compaction, which lose no locks.
-func (rb *rollbackDetector) divergence(view command.View, w command.Witness) (common uint64, lost bool) {
+func (rb *Detector) divergence(view command.View, w command.Witness) (common uint64, lost bool) {
 	history, ok := view.(interface {
 		Forks() []command.Fork
 		Outages() command.Outages

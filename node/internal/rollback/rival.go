@@ -1,4 +1,4 @@
-package node
+package rollback
 
 import (
 	"slices"
@@ -8,10 +8,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// watchRivals makes the leader treat a follower of a rival home site as a witness of lost writes. Handshakes with
+// WatchRivals makes the leader treat a follower of a rival home site as a witness of lost writes. Handshakes with
 // such a node fail, so only its revision is known, and not its locks. Each rival promotion counts once, because
 // two running home sites would otherwise pass each other forever.
-func (rb *rollbackDetector) watchRivals() {
+func (rb *Detector) WatchRivals() {
 	var covered time.Time
 	for rb.Cfg.Self.Role.MayVote() && retry.Sleep(rb.Ctx, time.Second) {
 		rb.coverForeignNodes()
@@ -20,7 +20,7 @@ func (rb *rollbackDetector) watchRivals() {
 			continue
 		}
 		w := command.Witness{Name: r.Node, Revision: r.Revision, Unreadable: true}
-		if rb.examine(rb.Ctx, w) == nil && rb.coverLocks(w) == nil {
+		if rb.examine(rb.Ctx, w) == nil && rb.CoverLocks(w) == nil {
 			covered = r.Promoted
 		}
 	}
@@ -29,7 +29,7 @@ func (rb *rollbackDetector) watchRivals() {
 // coverForeignNodes extends a running pause if a node of another cluster tries to connect. After a rebuild, that
 // is a survivor whose clients may still hold locks, which it cannot report. A voter may even grant new ones, so the
 // pause does not end while it keeps trying.
-func (rb *rollbackDetector) coverForeignNodes() {
+func (rb *Detector) coverForeignNodes() {
 	clock := rb.cluster.Tenure()
 	if clock == nil || clock.KnownLockPause() == 0 {
 		return
