@@ -443,20 +443,20 @@ func (n *Node) Replicas(ctx context.Context) ([]command.Replica, error) {
 // command.ErrNoLeader if no leader was found. If ctx names an edge, the renewal is authorized like
 // a write in [Node.Propose].
 func (n *Node) RenewSession(ctx context.Context, id string) (command.Session, error) {
-	return n.stack.sessions.RenewSession(ctx, id)
+	return n.stack.Sessions.RenewSession(ctx, id)
 }
 
 // NoteWaiter registers a client that is waiting for the lock on key. The caller calls the returned
 // function when the client stops waiting. [Node.Waiters] lists the client until then, and afterward
 // for the duration that is passed to the function.
 func (n *Node) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
-	return n.stack.sessions.NoteWaiter(key, w)
+	return n.stack.Sessions.NoteWaiter(key, w)
 }
 
 // Waiters returns the clients that are waiting for locks at any node. The leader collects them,
 // because remote sites may be unable to reach each other. If no leader responds, the result has
 // only this node's waiters and is marked as partial.
-func (n *Node) Waiters(ctx context.Context) command.Waiters { return n.stack.sessions.Waiters(ctx) }
+func (n *Node) Waiters(ctx context.Context) command.Waiters { return n.stack.Sessions.Waiters(ctx) }
 
 // Restore replaces the cluster's keys and settings on all nodes with the contents of a snapshot
 // file, and returns the revision of the restore. Current sessions and the keys that they hold are
@@ -476,7 +476,7 @@ func (n *Node) Waiters(ctx context.Context) command.Waiters { return n.stack.ses
 //
 // After command.ErrOutcomeUnknown, the restore may have taken effect.
 func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
-	return n.stack.restorer.Restore(ctx, archive)
+	return n.stack.Restorer.Restore(ctx, archive)
 }
 
 // Claim acquires or renews the lease on a task, and reports whether this node holds it. If report
@@ -509,7 +509,7 @@ func (n *Node) ReportWitness(ctx context.Context, w command.Witness) error {
 // revision that any writer has waited for the journals to store. The call is a long poll: it
 // returns as soon as a writer waits for a revision that this journal lacks, or else after a second.
 func (n *Node) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return n.stack.acks.AckJournal(ctx, name, ack)
+	return n.stack.Acks.AckJournal(ctx, name, ack)
 }
 
 // AwaitJournals waits until enough of the named journals have the given revision on disk, and

@@ -114,7 +114,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodDecided:
 		return n.stack.Writes.AnswerDecided(ctx, req)
 	case core.MethodRenew:
-		return n.stack.sessions.answerRenew(ctx, req)
+		return n.stack.Sessions.AnswerRenew(ctx, req)
 	case core.MethodReplicas:
 		return core.EncodeResult(n.stack.reporter.replicas())
 	case core.MethodLag:
@@ -126,11 +126,11 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodAllUsage:
 		return core.AnswerWith(ctx, req, n.stack.reporter.gatherUsage)
 	case core.MethodRestoring:
-		return n.stack.restorer.answerRestoring(ctx, req)
+		return n.stack.Restorer.AnswerRestoring(ctx, req)
 	case core.MethodWaiters:
-		return json.Marshal(n.stack.sessions.lockWaiters.List(n.env.Cfg.Clock.Steady()))
+		return json.Marshal(n.stack.Sessions.LockWaiters.List(n.env.Cfg.Clock.Steady()))
 	case core.MethodAllWaiters:
-		return json.Marshal(n.stack.sessions.gatherWaiters(ctx))
+		return json.Marshal(n.stack.Sessions.GatherWaiters(ctx))
 	case core.MethodHealth:
 		return core.EncodeResult(n.stack.Health.LeaderHealth())
 	case core.MethodTransfer:
@@ -152,7 +152,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodOrigins:
 		return json.Marshal(n.stack.Promotion.Origins())
 	case core.MethodBuild:
-		return n.stack.restorer.answerBuild(ctx, req)
+		return n.stack.Restorer.AnswerBuild(ctx, req)
 	case core.MethodRestart:
 		return nil, n.stack.Watchdog.AnswerRestart(ctx, from.ID)
 	case core.MethodClaimTask:
@@ -186,7 +186,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodTasks:
 		return core.AnswerWith(ctx, req, n.stack.Tasks.ListTasks)
 	case core.MethodAckJournal:
-		return core.AnswerWith(ctx, req, n.stack.acks.answerAck)
+		return core.AnswerWith(ctx, req, n.stack.Acks.AnswerAck)
 	case core.MethodAwaitJournals:
 		return core.AnswerWith(ctx, req, n.stack.Journals.AwaitAcks)
 	case core.MethodRequired:

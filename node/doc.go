@@ -37,7 +37,7 @@
 //	              shortcuts        chooses a state transfer where it is cheaper than the log
 //	history_*     compactor        drops old history
 //	disk*         DiskMonitor      reacts to a slow, full, hanging or failed disk
-//	leader_*      leaderLoop       starts and stops the leader's work
+//	leader_*      LeaderLoop       starts and stops the leader's work
 //	              FailureDetector  detects a failed leader, and starts an election
 //	              handover         transfers leadership
 //	              watchdog         reacts to stalled replication

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/rollback"
+	"github.com/holdfast-db/holdfast/node/internal/service"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -129,3 +130,8 @@ func LastCommon(ctx context.Context, t core.Caller, addr string, fork command.Fo
 func WitnessAt(t core.Caller, addr string) func(context.Context, command.Witness) error {
 	return rollback.WitnessAt(t, addr)
 }
+
+type (
+	// WaiterList tracks the clients of one node that are waiting for locks.
+	WaiterList = service.WaiterList
+)

@@ -38,7 +38,7 @@ func (n *Node) Start() {
 		return
 	}
 	for _, run := range []func(){
-		n.stack.leadership.run,
+		n.stack.Leadership.Run,
 		n.stack.Detector.Run,
 		n.stack.Joiner.IdentityLoop,
 		n.stack.Joiner.Run,
@@ -50,8 +50,8 @@ func (n *Node) Start() {
 		n.stack.Disk.AwaitDiskFailure,
 		n.stack.Watchdog.Run,
 		n.stack.LinkWatcher.Run,
-		n.stack.compactor.run,
-		n.stack.compactor.reclaimLoop,
+		n.stack.Compactor.Run,
+		n.stack.Compactor.ReclaimLoop,
 		n.stack.LogKeeper.BudgetLoop,
 		n.stack.LogKeeper.TrimLoop,
 		n.stack.reporter.warnLoop,
@@ -62,9 +62,9 @@ func (n *Node) Start() {
 		n.stack.Fence.Run,
 		n.stack.Rollbacks.WatchRivals,
 		n.stack.Rollbacks.ServeLocks,
-		n.stack.sessions.run,
-		n.stack.sessions.runQueues,
-		n.stack.expirer.run,
+		n.stack.Sessions.Run,
+		n.stack.Sessions.RunQueues,
+		n.stack.Expirer.Run,
 		n.stack.Shares.PurgeLoop,
 		func() { n.stack.Shares.Ledger.Run(n.env.Ctx) },
 	} {
@@ -101,17 +101,17 @@ func (n *Node) leaderChanged() {
 // applied is called for every entry that the state machine applies.
 func (n *Node) applied(index, term uint64, e *command.Entry, results []command.Result) {
 	n.stack.Writes.PendingWrites.Observe(index, term, e, results)
-	n.stack.sessions.timers.Observe(term, e, results)
-	n.stack.sessions.observeHandovers(results)
-	n.stack.expirer.observe(index)
-	n.stack.restorer.observe(index, e, results)
+	n.stack.Sessions.Timers.Observe(term, e, results)
+	n.stack.Sessions.ObserveHandovers(results)
+	n.stack.Expirer.Observe(index)
+	n.stack.Restorer.Observe(index, e, results)
 }
 
 // stateJumped is called when a state transfer has advanced the state to index without applying each
 // entry.
 func (n *Node) stateJumped(index uint64) {
 	n.stack.Writes.PendingWrites.Jumped(index)
-	n.stack.restorer.jumped(index)
+	n.stack.Restorer.Jumped(index)
 }
 
 // awaited reports whether a caller on this node is waiting for the result of a write. The caller is

@@ -1,10 +1,13 @@
 package node
 
-import "github.com/holdfast-db/holdfast/node/internal/core"
+import (
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/service"
+)
 
 // statusLayer holds the components of this package, and those of all layers below it.
 type statusLayer struct {
-	serviceLayer
+	service.Layer
 	events   eventLog     // logs changes of the leader, the quorum, sites and members
 	prober   prober       // sends and answers freshness probes
 	tokens   tokenChecker // asks the leader about tokens
@@ -13,7 +16,7 @@ type statusLayer struct {
 
 // Assemble builds the components and connects them.
 func (l *statusLayer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
-	l.serviceLayer.Assemble(e, p, up)
+	l.Layer.Assemble(e, p, up)
 	l.events = eventLog{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, pauser: &l.Pauser,
 		availability: &l.Availability, gate: &l.Gate, rollbacks: &l.Rollbacks,

@@ -72,7 +72,7 @@ var plants = []plant{
 		return command.Stamp(wall.UnixNano()), wall
 	}
 	if t := cv.tenure(); t != nil && t.term == cv.CurrentTerm() {`},
-	{"time-of-the-leader", "node/leader_term.go", `	ld.cluster.setTenure(ld.cluster.newTenure(term, base))`, `	if planted.Bug("time-of-the-leader") {
+	{"time-of-the-leader", "node/internal/service/leader_term.go", `	ld.cluster.setTenure(ld.cluster.newTenure(term, base))`, `	if planted.Bug("time-of-the-leader") {
 		base += command.Stamp(time.Hour)
 	}
 	ld.cluster.setTenure(ld.cluster.newTenure(term, base))`},

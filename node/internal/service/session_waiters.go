@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"cmp"
@@ -86,17 +86,17 @@ func (ws *WaiterList) List(now time.Duration) command.Waiters {
 	return found
 }
 
-// NoteWaiter implements [Node.NoteWaiter].
-func (ss *sessions) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
+// NoteWaiter implements node.Node.NoteWaiter.
+func (ss *Sessions) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
 	w.Node = ss.Cfg.Self.Name
-	return ss.lockWaiters.Note(key, w, ss.Cfg.Clock.Steady)
+	return ss.LockWaiters.Note(key, w, ss.Cfg.Clock.Steady)
 }
 
-// Waiters implements [Node.Waiters].
-func (ss *sessions) Waiters(ctx context.Context) command.Waiters {
+// Waiters implements node.Node.Waiters.
+func (ss *Sessions) Waiters(ctx context.Context) command.Waiters {
 	var all command.Waiters
 	if !ss.router.AskLeaderBriefly(ctx, core.MethodAllWaiters, &all) {
-		all = ss.gatherWaiters(ctx)
+		all = ss.GatherWaiters(ctx)
 	}
 	for _, of := range all.ByKey {
 		slices.SortFunc(of, func(a, b command.Waiter) int {
@@ -106,10 +106,10 @@ func (ss *sessions) Waiters(ctx context.Context) command.Waiters {
 	return all
 }
 
-// gatherWaiters returns this node's waiters. On the leader, it adds the waiters of all members that
+// GatherWaiters returns this node's waiters. On the leader, it adds the waiters of all members that
 // are not paused.
-func (ss *sessions) gatherWaiters(ctx context.Context) command.Waiters {
-	all := ss.lockWaiters.List(ss.Cfg.Clock.Steady())
+func (ss *Sessions) GatherWaiters(ctx context.Context) command.Waiters {
+	all := ss.LockWaiters.List(ss.Cfg.Clock.Steady())
 	if ss.cluster.LeaderID() != ss.ID {
 		all.Partial = true
 		return all

@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"bytes"
@@ -43,7 +43,7 @@ type endedLocks struct {
 }
 
 // begin starts recording the sessions and locks that end. The caller must pass the result to end.
-func (rs *restorer) begin() *endedLocks {
+func (rs *Restorer) begin() *endedLocks {
 	e := &endedLocks{
 		sessions: map[string]uint64{}, keys: map[string]uint64{}, trees: map[string]uint64{},
 		marks: map[string][]byte{}, marked: map[string]bool{}, taken: map[string]bool{},
@@ -55,14 +55,14 @@ func (rs *restorer) begin() *endedLocks {
 	return e
 }
 
-func (rs *restorer) end(e *endedLocks) {
+func (rs *Restorer) end(e *endedLocks) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.open = slices.DeleteFunc(rs.open, func(o *endedLocks) bool { return o == e })
 }
 
-// observe is called for every applied entry that holds commands. See FSM.Observe.
-func (rs *restorer) observe(index uint64, e *command.Entry, results []command.Result) {
+// Observe is called for every applied entry that holds commands. See FSM.Observe.
+func (rs *Restorer) Observe(index uint64, e *command.Entry, results []command.Result) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for _, o := range rs.open {
@@ -70,9 +70,9 @@ func (rs *restorer) observe(index uint64, e *command.Entry, results []command.Re
 	}
 }
 
-// jumped is called when a state transfer has advanced the state to index without applying each
+// Jumped is called when a state transfer has advanced the state to index without applying each
 // entry.
-func (rs *restorer) jumped(index uint64) {
+func (rs *Restorer) Jumped(index uint64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for _, o := range rs.open {
@@ -138,7 +138,7 @@ func (o *endedLocks) observeLocks(c command.Command) {
 // mark registers a marker value that this node is about to write to key, so that observeLocks can
 // recognize that write when it is applied. The comment at the top of this file explains why a lock
 // is marked before it is released.
-func (rs *restorer) mark(o *endedLocks, key string, value []byte) {
+func (rs *Restorer) mark(o *endedLocks, key string, value []byte) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	o.marks[key] = value
@@ -147,7 +147,7 @@ func (rs *restorer) mark(o *endedLocks, key string, value []byte) {
 // takenBefore waits until this node has applied the write that marks key, and reports whether the
 // lock was acquired between the restore and that write. It also returns true if a state transfer
 // may have hidden an acquisition.
-func (rs *restorer) takenBefore(ctx context.Context, o *endedLocks, key string, applied uint64) (bool, error) {
+func (rs *Restorer) takenBefore(ctx context.Context, o *endedLocks, key string, applied uint64) (bool, error) {
 	for {
 		seen := o.seen.Wait()
 		rs.mu.Lock()
@@ -166,7 +166,7 @@ func (rs *restorer) takenBefore(ctx context.Context, o *endedLocks, key string, 
 
 // ended returns the locks and sessions that the restore preserved, as listed in the held argument,
 // but that have ended since the list was made.
-func (rs *restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []string) {
+func (rs *Restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if o.skipped > held.Applied { // entries were skipped, so any session may have ended
@@ -193,7 +193,7 @@ func (rs *restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []s
 
 // releaseAgain ends the locks and sessions that ended while the restore was in progress, and that
 // the restore has brought back.
-func (rs *restorer) releaseAgain(ctx context.Context, o *endedLocks, held *command.Held) error {
+func (rs *Restorer) releaseAgain(ctx context.Context, o *endedLocks, held *command.Held) error {
 	keys, sessions := rs.ended(o, held)
 	var all error
 	if len(keys) > 0 {
@@ -214,7 +214,7 @@ func (rs *restorer) releaseAgain(ctx context.Context, o *endedLocks, held *comma
 
 // releaseLockAgain releases a lock that the restore has brought back, unless it has been acquired
 // again since.
-func (rs *restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *command.Held, key string) error {
+func (rs *Restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *command.Held, key string) error {
 	was := held.Keys[key]
 	now, err := core.ReadRecord(rs.state, key)
 	if err != nil || now.Session != was.Session || !bytes.Equal(now.Value, was.Value) {

@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"errors"
@@ -24,9 +24,9 @@ const (
 	reclaimMinShare = 128
 )
 
-// reclaimLoop drops abandoned restores, and history whose space is needed, whenever this node is
+// ReclaimLoop drops abandoned restores, and history whose space is needed, whenever this node is
 // the leader. It returns when the node stops.
-func (cp *compactor) reclaimLoop() {
+func (cp *Compactor) ReclaimLoop() {
 	var staged stagedWatch
 	var dropped uint64 // the compaction point after the last step
 	since, reported := cp.Cfg.Clock.Steady(), ""
@@ -66,7 +66,7 @@ func (cp *compactor) reclaimLoop() {
 // voters. The second is the smallest amount of history that is worth dropping. An amount is worth
 // dropping only if it would make a difference to one of those voters, or if deletes are waiting for
 // its space. History may be the only way to undo a mistake.
-func (cp *compactor) spaceWanted() (want, least uint64) {
+func (cp *Compactor) spaceWanted() (want, least uint64) {
 	d := cp.disk.Disk()
 	least = math.MaxUint64
 	consider := func(state command.DiskState, free uint64) {
@@ -100,7 +100,7 @@ func (cp *compactor) spaceWanted() (want, least uint64) {
 // dropHistory moves the compaction point forward to free disk space. The want argument is the
 // approximate number of bytes to free. dropHistory does nothing if it would free fewer bytes than
 // the least argument.
-func (cp *compactor) dropHistory(want, least uint64) error {
+func (cp *Compactor) dropHistory(want, least uint64) error {
 	start, bytes, err := cp.state.HistoryStartToFree(want)
 	if err != nil || bytes == 0 || bytes < least {
 		return err
@@ -135,7 +135,7 @@ func (cp *compactor) dropHistory(want, least uint64) error {
 
 // recordHistoryLoss raises an alert that history was lost: it was dropped before its retention
 // period ended, and no journal had copied it.
-func (cp *compactor) recordHistoryLoss(first command.Moment, start uint64) error {
+func (cp *Compactor) recordHistoryLoss(first command.Moment, start uint64) error {
 	v, err := cp.guard.View()
 	if err != nil {
 		return err
@@ -158,7 +158,7 @@ func (cp *compactor) recordHistoryLoss(first command.Moment, start uint64) error
 // compacted. The latest revision is always kept whole, and the records of a large delete can take
 // as much space as the keys did. stepRevision stages and drops one byte, because every release
 // understands those commands.
-func (cp *compactor) stepRevision() error {
+func (cp *Compactor) stepRevision() error {
 	const id = "reclaim"
 	if staged, _, err := cp.state.StagedRestore(); err != nil || staged != "" {
 		return err // staging would drop the chunks of the restore in progress

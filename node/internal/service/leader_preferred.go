@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"time"
@@ -7,7 +7,7 @@ import (
 )
 
 // preference decides when the leader transfers leadership to a voter with a higher priority. Only
-// the goroutine of leaderLoop.run uses it.
+// the goroutine of LeaderLoop.run uses it.
 type preference struct {
 	// eligibleSince holds, for each voter with a higher priority, the monotonic time since which
 	// the voter has been eligible to lead at every check. The key is the voter's ID.
@@ -69,7 +69,7 @@ func (p *preference) pick(now time.Duration, better map[string]int) (id string) 
 
 // prefer starts a leadership transfer to a voter with a higher priority, if one has been eligible
 // for long enough. It does not block.
-func (ld *leaderLoop) prefer() {
+func (ld *LeaderLoop) prefer() {
 	p := &ld.preference
 	now := ld.Cfg.Clock.Steady()
 	select {

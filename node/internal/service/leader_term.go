@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"time"
@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
-// leaderLoop starts the leader's work when this node is elected, and stops it when the term ends.
-type leaderLoop struct {
+// LeaderLoop starts the leader's work when this node is elected, and stops it when the term ends.
+type LeaderLoop struct {
 	*core.Env
 	state     core.StateReader
 	fsm       core.FSM
@@ -45,10 +45,10 @@ type leaderLoop struct {
 	transfersBefore uint64 // the number of leadership transfers that had finished when the term began
 }
 
-// run calls beginLeading and endLeading as this node gains and loses leadership, until the node
+// Run calls beginLeading and endLeading as this node gains and loses leadership, until the node
 // stops. Raft's notifications can be dropped or arrive late, so run uses them only as a signal to
 // read Raft's actual state. It also reads that state on a ticker.
-func (ld *leaderLoop) run() {
+func (ld *LeaderLoop) Run() {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	var term uint64 // the term in which this node leads, or 0
@@ -85,7 +85,7 @@ func (ld *leaderLoop) run() {
 
 // confirmService keeps the cluster time running, unless entries are waiting and none is being applied, or
 // the other voters have just become unable to forward renewals.
-func (ld *leaderLoop) confirmService() {
+func (ld *LeaderLoop) confirmService() {
 	now, validFor := ld.Cfg.Clock.Steady(), core.LeaderServiceTime
 	others, _ := ld.cluster.Voters()
 	if last, ok := ld.reports.LatestOf(others); ok && now-last < core.BlockedPortTimeout {
@@ -100,7 +100,7 @@ func (ld *leaderLoop) confirmService() {
 // beginLeading proposes the first command of the term, admits writes after it, and waits until the
 // command is applied. It then starts the work that only the leader does. It returns false if
 // leadership was lost in the meantime.
-func (ld *leaderLoop) beginLeading(term uint64) bool {
+func (ld *LeaderLoop) beginLeading(term uint64) bool {
 	_, ld.transfersBefore = ld.handover.Transfers()
 	ld.transport.SetLeading(true)
 	ld.reports.Clear() // a late report from an earlier term would make a live member look dead
@@ -127,7 +127,7 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 }
 
 // endLeading stops the work that beginLeading started.
-func (ld *leaderLoop) endLeading() {
+func (ld *LeaderLoop) endLeading() {
 	ld.group.End()
 	ld.timers.End()
 	ld.pilots.EndPilot()

@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"bytes"
@@ -36,7 +36,7 @@ func (o *endedLocks) observeAdmission(index uint64, c command.Command) {
 
 // repeatAdmission repeats the changes that were made after the entry with the index spooled, and
 // that the restore at the given revision has undone.
-func (rs *restorer) repeatAdmission(ctx context.Context, o *endedLocks, spooled, revision uint64) error {
+func (rs *Restorer) repeatAdmission(ctx context.Context, o *endedLocks, spooled, revision uint64) error {
 	rs.mu.Lock()
 	undone := slices.DeleteFunc(slices.Collect(maps.Values(o.admission)), func(r admissionRecord) bool { return r.index <= spooled })
 	rs.mu.Unlock()
@@ -55,7 +55,7 @@ func (rs *restorer) repeatAdmission(ctx context.Context, o *endedLocks, spooled,
 
 // repeatChange commits a change of a setting, unless the setting has changed after the given
 // revision.
-func (rs *restorer) repeatChange(ctx context.Context, c command.SettingChange, revision uint64) error {
+func (rs *Restorer) repeatChange(ctx context.Context, c command.SettingChange, revision uint64) error {
 	view, err := rs.state.View()
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"cmp"
@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
-// journalAcks receives the journals' acknowledgements, and commits whatever follows from them.
-type journalAcks struct {
+// JournalAcks receives the journals' acknowledgements, and commits whatever follows from them.
+type JournalAcks struct {
 	*core.Env
 	router    *core.Router
 	tracker   *storage.JournalTracker
@@ -24,13 +24,13 @@ type journalAcks struct {
 	writes request.CommandProposer
 }
 
-// AckJournal implements [Node.AckJournal].
-func (ja *journalAcks) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return core.AskLeader(ctx, ja.router, core.MethodAckJournal, storage.NamedAck{name, ack}, ja.answerAck)
+// AckJournal implements node.Node.AckJournal.
+func (ja *JournalAcks) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
+	return core.AskLeader(ctx, ja.router, core.MethodAckJournal, storage.NamedAck{name, ack}, ja.AnswerAck)
 }
 
-// answerAck serves MethodAckJournal.
-func (ja *journalAcks) answerAck(ctx context.Context, a storage.NamedAck) (wanted uint64, err error) {
+// AnswerAck serves MethodAckJournal.
+func (ja *JournalAcks) AnswerAck(ctx context.Context, a storage.NamedAck) (wanted uint64, err error) {
 	if w := a.Ack.Abandoned; w != nil {
 		w.Name = a.Name
 		if err := cmp.Or(ja.rollbacks.CoverLocks(*w), ja.rollbacks.RestoreRequirements(*w)); err != nil {
@@ -47,7 +47,7 @@ func (ja *journalAcks) answerAck(ctx context.Context, a storage.NamedAck) (wante
 // registerJournal stores a journal's name in the replicated settings, so that later leaders notice
 // if the journal goes silent. The built-in backup journal is already registered by the backup's
 // settings.
-func (ja *journalAcks) registerJournal(ctx context.Context, name string) error {
+func (ja *JournalAcks) registerJournal(ctx context.Context, name string) error {
 	if err := command.CheckJournalName(name); err != nil || name == command.BackupJournal {
 		return err
 	}

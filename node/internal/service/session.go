@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"context"
@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
-// sessions renews and expires sessions, advances the queues of locks, and tracks the clients that
+// Sessions renews and expires sessions, advances the queues of locks, and tracks the clients that
 // wait for locks.
-type sessions struct {
+type Sessions struct {
 	*core.Env
 	state     core.StateReader
 	fsm       core.FSM
@@ -36,13 +36,13 @@ type sessions struct {
 	}
 	router *core.Router
 
-	timers      *sessiontimer.Timers
-	lockWaiters WaiterList
+	Timers      *sessiontimer.Timers
+	LockWaiters WaiterList
 	handovers   chan string // the node of a lock's next holder, or ""; see announceHandover
 }
 
 // newSessionTimers returns session timers that are connected to this node's state.
-func (ss *sessions) newSessionTimers() *sessiontimer.Timers {
+func (ss *Sessions) newSessionTimers() *sessiontimer.Timers {
 	return sessiontimer.New(sessiontimer.Config{
 		Now: func() time.Duration {
 			now, _ := ss.cluster.Stamp()
@@ -77,8 +77,8 @@ func (ss *sessions) newSessionTimers() *sessiontimer.Timers {
 	})
 }
 
-// RenewSession implements [Node.RenewSession].
-func (ss *sessions) RenewSession(ctx context.Context, id string) (command.Session, error) {
+// RenewSession implements node.Node.RenewSession.
+func (ss *Sessions) RenewSession(ctx context.Context, id string) (command.Session, error) {
 	var session command.Session
 	err := ss.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {
 		if leader == ss.ID {
@@ -100,7 +100,7 @@ func (ss *sessions) RenewSession(ctx context.Context, id string) (command.Sessio
 }
 
 // renew implements RenewSession on the leader.
-func (ss *sessions) renew(ctx context.Context, id string) (command.Session, error) {
+func (ss *Sessions) renew(ctx context.Context, id string) (command.Session, error) {
 	for {
 		term := ss.fsm.Term()
 		if !ss.cluster.Leads(term) {
@@ -118,7 +118,7 @@ func (ss *sessions) renew(ctx context.Context, id string) (command.Session, erro
 			return command.Session{}, missing
 		}
 		if missing == nil {
-			busy, err := ss.timers.Restart(id, session.Lifetime())
+			busy, err := ss.Timers.Restart(id, session.Lifetime())
 			if err != nil {
 				return command.Session{}, err
 			}
@@ -152,7 +152,7 @@ func (ss *sessions) renew(ctx context.Context, id string) (command.Session, erro
 
 // dropDeadline deletes the stored deadline of a session, if it has one, so that a later leader does
 // not disregard a renewal.
-func (ss *sessions) dropDeadline(ctx context.Context, term uint64, id string) error {
+func (ss *Sessions) dropDeadline(ctx context.Context, term uint64, id string) error {
 	if stored, err := ss.state.SessionDeadline(id); stored == 0 {
 		return err
 	}
@@ -163,7 +163,7 @@ func (ss *sessions) dropDeadline(ctx context.Context, term uint64, id string) er
 }
 
 // session returns the session with the given ID from this node's state.
-func (ss *sessions) session(id string) (command.Session, error) {
+func (ss *Sessions) session(id string) (command.Session, error) {
 	view, err := ss.guard.View()
 	if errors.Is(err, command.ErrDiverged) {
 		err = command.ErrNotLeader.With("%v", err) // a diverged leader is about to step down
@@ -181,7 +181,7 @@ type renewed struct {
 	CreateRevision uint64          `json:"create_revision"`
 }
 
-func (ss *sessions) answerRenew(ctx context.Context, id []byte) ([]byte, error) {
+func (ss *Sessions) AnswerRenew(ctx context.Context, id []byte) ([]byte, error) {
 	s, err := ss.renew(ctx, string(id))
 	return core.EncodeResult(renewed{Session: s, CreateRevision: s.CreateRevision}, err)
 }
@@ -195,5 +195,5 @@ func decodeSession(b []byte) (command.Session, error) {
 	return r.Session, nil
 }
 
-// run expires sessions while this node leads, until the node stops.
-func (ss *sessions) run() { ss.timers.Run(ss.Ctx.Done()) }
+// Run expires sessions while this node leads, until the node stops.
+func (ss *Sessions) Run() { ss.Timers.Run(ss.Ctx.Done()) }

@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"time"
@@ -10,9 +10,9 @@ import (
 // advanceRetry is the delay before the leader tries again to advance the queues of locks.
 const advanceRetry = 100 * time.Millisecond
 
-// runQueues advances the queues of locks at their deadlines while this node leads, until the node
+// RunQueues advances the queues of locks at their deadlines while this node leads, until the node
 // stops. The deadlines are replicated, so a new leader continues where the last one stopped.
-func (ss *sessions) runQueues() {
+func (ss *Sessions) RunQueues() {
 	for ss.Ctx.Err() == nil {
 		leadership := ss.cluster.Changes()
 		changed, stop := ss.state.Watch(command.Target{Kind: command.TargetLockDeadlines})
@@ -34,7 +34,7 @@ func (ss *sessions) runQueues() {
 
 // advanceQueues proposes command.AdvanceLocks if a deadline has passed. It returns the time after
 // which it must be called again, or false if this node does not lead or there is no deadline.
-func (ss *sessions) advanceQueues() (wait time.Duration, ok bool) {
+func (ss *Sessions) advanceQueues() (wait time.Duration, ok bool) {
 	clock := ss.cluster.Tenure()
 	if clock == nil {
 		return 0, false
@@ -53,10 +53,10 @@ func (ss *sessions) advanceQueues() (wait time.Duration, ok bool) {
 	return wait, ok
 }
 
-// observeHandovers is called with the results of every applied entry. On the leader, it has a handover
+// ObserveHandovers is called with the results of every applied entry. On the leader, it has a handover
 // announced unless the next holder's node already knows of it, because that node is the leader or has
 // just forwarded the release.
-func (ss *sessions) observeHandovers(results []command.Result) {
+func (ss *Sessions) ObserveHandovers(results []command.Result) {
 	for i := range results {
 		if h := results[i].Handover; h != nil && h.To != h.From && h.To != ss.Cfg.Self.Name && ss.cluster.Tenure() != nil {
 			wake.TrySend(ss.handovers, h.To)
@@ -67,7 +67,7 @@ func (ss *sessions) observeHandovers(results []command.Result) {
 // announceHandover commits a command that normally changes nothing. Its entry tells the other members
 // that the handover is committed, which an idle leader would do only after Config.CommitInterval. If the
 // named node is a learner, it gets that entry without waiting for a batch.
-func (ss *sessions) announceHandover(node string) {
+func (ss *Sessions) announceHandover(node string) {
 	for _, m := range ss.state.Members() {
 		if m.Name == node {
 			ss.transport.Hurry(m.ID)

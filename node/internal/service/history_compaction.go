@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"errors"
@@ -21,8 +21,8 @@ const (
 	compactionAgeParts = 16
 )
 
-// compactor runs on the leader, and drops history that is too old or whose space is needed.
-type compactor struct {
+// Compactor runs on the leader, and drops history that is too old or whose space is needed.
+type Compactor struct {
 	*core.Env
 	state    core.CompactionState
 	group    *groupcommit.Group
@@ -43,9 +43,9 @@ type compactor struct {
 	}
 }
 
-// run advances the compaction point according to Config.History whenever this node is the leader.
+// Run advances the compaction point according to Config.History whenever this node is the leader.
 // It returns when the node stops.
-func (cp *compactor) run() {
+func (cp *Compactor) Run() {
 	moved, logged := cp.Cfg.Clock.Steady(), ""
 	retry.Every(cp.Ctx, core.CompactionInterval, func() {
 		if cp.cluster.Tenure() == nil {
@@ -70,7 +70,7 @@ func (cp *compactor) run() {
 
 // compact proposes the compaction point that Config.History calls for, and reports whether it was
 // committed. If the due argument is false, compact skips a step that would drop too few revisions.
-func (cp *compactor) compact(due bool) (did bool, err error) {
+func (cp *Compactor) compact(due bool) (did bool, err error) {
 	start, err := cp.historyStart()
 	if err != nil {
 		return false, err
@@ -85,7 +85,7 @@ func (cp *compactor) compact(due bool) (did bool, err error) {
 
 // historyStart returns the compaction point for Config.History. Up to the size limit, it also keeps the
 // changes that a working journal has yet to store, as when it catches up over a slow link.
-func (cp *compactor) historyStart() (uint64, error) {
+func (cp *Compactor) historyStart() (uint64, error) {
 	start, err := cp.state.HistoryStart(cp.Cfg.History)
 	if err != nil {
 		return 0, err

@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"context"
@@ -31,7 +31,7 @@ func (c *formingCluster) Level() uint32 {
 
 func TestRestore_WaitsUntilANewClusterKnowsItsMembers(t *testing.T) {
 	c := &formingCluster{}
-	rs := restorer{state: c, reads: c}
+	rs := Restorer{state: c, reads: c}
 	if err := rs.upToDate(t.Context()); err != nil || c.Level() == 0 {
 		t.Errorf("upToDate returned %v after %d reads, before the members were known", err, c.reads)
 	}

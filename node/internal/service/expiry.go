@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"context"
@@ -27,13 +27,13 @@ const (
 	clockDrift = 1000
 )
 
-// expirer runs on the leader, and deletes the keys whose TTL has run out. The deadlines are
+// Expirer runs on the leader, and deletes the keys whose TTL has run out. The deadlines are
 // replicated, and are in cluster time, so a new leader continues where the last one stopped.
 //
 // Cluster time is replicated only by log entries. Two things keep a new leader from losing the time
 // since the last entry. It adds the time that it has measured itself (see unrecordedTime). And in
 // case it has just restarted and cannot, the leader writes an entry now and then (see tickInterval).
-type expirer struct {
+type Expirer struct {
 	*core.Env
 	state   core.StateReader
 	cluster *core.ClusterView
@@ -50,8 +50,8 @@ type expirer struct {
 	lastAt    time.Duration // guarded by mu; when it did so, on the serviceClock
 }
 
-// observe is called for every applied entry.
-func (ex *expirer) observe(index uint64) {
+// Observe is called for every applied entry.
+func (ex *Expirer) Observe(index uint64) {
 	now := ex.cluster.ServiceTime()
 	ex.mu.Lock()
 	defer ex.mu.Unlock()
@@ -61,7 +61,7 @@ func (ex *expirer) observe(index uint64) {
 // unrecordedTime returns the time for which the cluster has certainly served since the last entry with
 // commands was proposed. A new leader adds it to the cluster time before it proposes anything. It
 // returns 0 if this node has not applied that entry itself.
-func (ex *expirer) unrecordedTime() time.Duration {
+func (ex *Expirer) unrecordedTime() time.Duration {
 	ex.mu.Lock()
 	index, at := ex.lastIndex, ex.lastAt
 	ex.mu.Unlock()
@@ -84,8 +84,8 @@ func tickInterval(left, led time.Duration) time.Duration {
 	return min(max(min(left/100, led/2), expiryPoll), time.Minute)
 }
 
-// run expires keys while this node leads, until the node stops.
-func (ex *expirer) run() {
+// Run expires keys while this node leads, until the node stops.
+func (ex *Expirer) Run() {
 	for logged := false; ex.Ctx.Err() == nil; {
 		leadership := ex.cluster.Changes()
 		var due <-chan time.Time
@@ -115,7 +115,7 @@ func (ex *expirer) run() {
 
 // expireDue proposes one command if keys are due, or if the cluster time has to be recorded. It
 // returns the time after which it must be called again, or 0 if no key has a TTL.
-func (ex *expirer) expireDue(clock *core.ClusterTime) (wait time.Duration, err error) {
+func (ex *Expirer) expireDue(clock *core.ClusterTime) (wait time.Duration, err error) {
 	var (
 		c     command.Expire
 		bytes int

@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"cmp"
@@ -39,8 +39,8 @@ const (
 	buildPollTimeout = time.Second
 )
 
-// restorer restores snapshot files into the cluster.
-type restorer struct {
+// Restorer restores snapshot files into the cluster.
+type Restorer struct {
 	*core.Env
 	state    core.RestoreState
 	cluster  *core.ClusterView
@@ -59,8 +59,8 @@ type restorer struct {
 	open []*endedLocks // one per restore in progress; mu guards the slice and its elements
 }
 
-// Restore implements [Node.Restore].
-func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
+// Restore implements node.Node.Restore.
+func (rs *Restorer) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
 	ended := rs.begin()
 	defer rs.end(ended)
 	var digest string
@@ -103,20 +103,20 @@ func restorePrefix(member string) string {
 	return fmt.Sprintf("%.6x.", sha256.Sum256([]byte(member)))
 }
 
-// answerRestoring serves MethodRestoring.
-func (rs *restorer) answerRestoring(context.Context, []byte) ([]byte, error) {
+// AnswerRestoring serves MethodRestoring.
+func (rs *Restorer) AnswerRestoring(context.Context, []byte) ([]byte, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	return json.Marshal(len(rs.open) > 0)
 }
 
 // isAbandoned reports whether the member that began a restore confirms that it runs none, as after a restart.
-func (rs *restorer) isAbandoned(id string) bool {
+func (rs *Restorer) isAbandoned(id string) bool {
 	ctx, cancel := context.WithTimeout(rs.Ctx, buildPollTimeout)
 	defer cancel()
 	for _, m := range rs.state.Members() {
 		if strings.HasPrefix(id, restorePrefix(m.ID)) {
-			running, err := rs.router.CallOn(ctx, m.ID, core.MethodRestoring, nil, rs.answerRestoring)
+			running, err := rs.router.CallOn(ctx, m.ID, core.MethodRestoring, nil, rs.AnswerRestoring)
 			return err == nil && string(running) == "false"
 		}
 	}
@@ -125,7 +125,7 @@ func (rs *restorer) isAbandoned(id string) bool {
 
 // upToDate blocks until this node has applied all acknowledged writes, and knows the members. A new
 // cluster has a leader shortly before it records its members, and a restore depends on their versions.
-func (rs *restorer) upToDate(ctx context.Context) error {
+func (rs *Restorer) upToDate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, request.RestoreTimeout, command.ErrBehind)
 	defer cancel()
 	for {
@@ -146,7 +146,7 @@ func (rs *restorer) upToDate(ctx context.Context) error {
 
 // stage replicates a snapshot file to all nodes in chunks. It returns the number of chunks, and the
 // revision at which all of them are staged.
-func (rs *restorer) stage(ctx context.Context, id string, archive io.Reader) (pieces, revision uint64, err error) {
+func (rs *Restorer) stage(ctx context.Context, id string, archive io.Reader) (pieces, revision uint64, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var inFlight sync.WaitGroup
@@ -200,7 +200,7 @@ type buildRequest struct {
 // voter lacks space, a majority must have built the state, or buildEverywhere returns
 // command.ErrDiskFull. If the leader lacks space, leadership is transferred to a voter that has
 // built the state.
-func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error {
+func (rs *Restorer) buildEverywhere(ctx context.Context, b *buildRequest) error {
 	req := bytesutil.MustJSON(b)
 	due := time.Duration(b.Restore.Pieces) * buildTimePerChunk
 	silence := min(due, buildSilence)
@@ -252,11 +252,11 @@ func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 // awaitBuilt polls a member until it has built the restored state. It returns an error if the
 // member fails, or is unreachable for longer than the given duration. A member that restarts in the
 // meantime starts its build over.
-func (rs *restorer) awaitBuilt(ctx context.Context, id string, req []byte, silence time.Duration) error {
+func (rs *Restorer) awaitBuilt(ctx context.Context, id string, req []byte, silence time.Duration) error {
 	heard := time.Now()
 	for {
 		short, cancel := context.WithDeadline(ctx, heard.Add(buildPollTimeout+silence))
-		answer, err := rs.router.CallOn(short, id, core.MethodBuild, req, rs.answerBuild)
+		answer, err := rs.router.CallOn(short, id, core.MethodBuild, req, rs.AnswerBuild)
 		cancel()
 		if err == nil {
 			if len(answer) == 1 && answer[0] == 1 {
@@ -272,8 +272,8 @@ func (rs *restorer) awaitBuilt(ctx context.Context, id string, req []byte, silen
 	}
 }
 
-// answerBuild serves MethodBuild. A build that has not finished continues after the response.
-func (rs *restorer) answerBuild(ctx context.Context, req []byte) ([]byte, error) {
+// AnswerBuild serves MethodBuild. A build that has not finished continues after the response.
+func (rs *Restorer) AnswerBuild(ctx context.Context, req []byte) ([]byte, error) {
 	return core.Serve(req, func(b buildRequest) ([]byte, error) {
 		if rs.disk.Disk().State == command.DiskFull {
 			return nil, command.ErrDiskFull // no room for the build, and perhaps none for the chunks
@@ -297,7 +297,7 @@ func (rs *restorer) answerBuild(ctx context.Context, req []byte) ([]byte, error)
 
 // unstage deletes the chunks of a restore that has failed. If that fails too, the next restore or
 // dropAbandonedRestore deletes them.
-func (rs *restorer) unstage(ctx context.Context, id string) {
+func (rs *Restorer) unstage(ctx context.Context, id string) {
 	if _, err := rs.writes.Propose(context.WithoutCancel(ctx), &command.Stage{ID: id}); err != nil {
 		rs.Log.Debug("cannot delete the uploaded chunks of a snapshot file; the next restore deletes them", "error", err)
 	}
@@ -306,7 +306,7 @@ func (rs *restorer) unstage(ctx context.Context, id string) {
 // commitRestore proposes the command that installs the staged snapshot file, and returns the
 // restore's revision. A retry is rejected if an earlier attempt succeeded, so commitRestore checks
 // the state for the actual outcome.
-func (rs *restorer) commitRestore(ctx context.Context, c *command.Restore) (revision uint64, err error) {
+func (rs *Restorer) commitRestore(ctx context.Context, c *command.Restore) (revision uint64, err error) {
 	res, err := rs.proposeUntilDecided(ctx, c)
 	if err != nil && !errors.Is(err, command.ErrArchive) {
 		return 0, err
@@ -328,7 +328,7 @@ func (rs *restorer) commitRestore(ctx context.Context, c *command.Restore) (revi
 // awaitRestored waits until this node has reached the revision of a restore, and reports whether it
 // has. It gives up if this node's disk is full, because the node may be unable to apply the restore
 // until space is freed.
-func (rs *restorer) awaitRestored(ctx context.Context, revision uint64) (here bool, err error) {
+func (rs *Restorer) awaitRestored(ctx context.Context, revision uint64) (here bool, err error) {
 	for {
 		short, cancel := context.WithTimeout(ctx, buildPollTimeout)
 		err := rs.state.WaitRevision(short, revision)
@@ -347,7 +347,7 @@ func (rs *restorer) awaitRestored(ctx context.Context, revision uint64) (here bo
 // proposeUntilDecided proposes a command until its outcome is known or RestoreTimeout has passed.
 // The command must be safe to apply twice. If the state machine rejects it, the rejection is
 // returned as the error.
-func (rs *restorer) proposeUntilDecided(ctx context.Context, c command.Command) (command.Result, error) {
+func (rs *Restorer) proposeUntilDecided(ctx context.Context, c command.Command) (command.Result, error) {
 	end := time.Now().Add(request.RestoreTimeout)
 	var unknown error // from an attempt that may still be applied
 	for {

@@ -1,4 +1,4 @@
-package node
+package service
 
 import (
 	"time"
@@ -28,7 +28,7 @@ type stagedWatch struct {
 }
 
 // dropAbandonedRestore deletes the chunks of a restore that its node no longer runs, or that has made no progress for too long.
-func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) error {
+func (cp *Compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) error {
 	if now-w.checked < stagedPeriod {
 		return nil
 	}

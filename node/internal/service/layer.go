@@ -1,0 +1,44 @@
+// Package service runs the leader's own work: it starts each term, expires sessions and keys, compacts history
+// and restores snapshot files.
+package service
+
+import (
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/rollback"
+)
+
+// Layer holds the components of this package, and those of all layers below it.
+type Layer struct {
+	rollback.Layer
+	Sessions   Sessions    // renews and expires sessions, and advances lock queues
+	Expirer    Expirer     // deletes the keys whose TTL has run out
+	Restorer   Restorer    // restores snapshot files
+	Compactor  Compactor   // drops old history
+	Acks       JournalAcks // receives the journals' acknowledgements
+	Leadership LeaderLoop  // starts and stops the leader's work
+}
+
+// Assemble builds the components and connects them.
+func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
+	l.Layer.Assemble(e, p, up)
+	l.Sessions = Sessions{
+		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &l.Cluster, guard: &l.Guard,
+		reads: &l.Reads, gate: &l.Gate, authorizer: &l.Authorizer, router: &l.Router, handovers: make(chan string, 1),
+	}
+	l.Sessions.Timers = l.Sessions.newSessionTimers()
+	l.Expirer = Expirer{Env: e, state: p.State, cluster: &l.Cluster, raftLog: l.Raft.RaftLog, gate: &l.Gate}
+	l.Restorer = Restorer{
+		Env: e, state: p.State, cluster: &l.Cluster, router: &l.Router, disk: &l.Disk, writes: &l.Writes,
+		handover: &l.Handover, journals: &l.Journals, reads: &l.Reads,
+	}
+	l.Compactor = Compactor{
+		Env: e, state: p.State, group: l.Group, deletes: &l.Gate.Deletes, cluster: &l.Cluster, reports: &l.Reports,
+		guard: &l.Guard, gate: &l.Gate, journals: &l.Journals, disk: &l.Disk, restorer: &l.Restorer,
+	}
+	l.Acks = JournalAcks{Env: e, router: &l.Router, tracker: &l.Journals, writes: &l.Writes, rollbacks: &l.Rollbacks}
+	l.Leadership = LeaderLoop{
+		Env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: l.Group, cluster: &l.Cluster,
+		reports: &l.Reports, verifier: &l.Verifier, reads: &l.Reads, raft: &l.Raft, handover: &l.Handover,
+		timers: l.Sessions.Timers, expirer: &l.Expirer, pilots: &l.Pilots,
+	}
+}
