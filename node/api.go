@@ -404,35 +404,35 @@ func (n *Node) PromoteSite(ctx context.Context, site, confirm string, force bool
 // staleness argument is the age of this node's state, and is ignored if the known argument is
 // false.
 func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p request.ReadIndex, err error) {
-	return n.stack.prober.Probe(ctx, staleness, known)
+	return n.stack.Prober.Probe(ctx, staleness, known)
 }
 
 // Status returns this node's current view of itself and of the cluster.
-func (n *Node) Status() command.NodeStatus { return n.stack.reporter.Status() }
+func (n *Node) Status() command.NodeStatus { return n.stack.Reporter.Status() }
 
 // Sites returns the sites with their members, and the revision of the members table. It works on
 // any node. The fields that only the leader knows, such as lag and last contact, are fetched from
 // the leader if it responds within a second plus two round trips, and are otherwise reported as
 // unknown. A paused node does not contact the leader.
 func (n *Node) Sites(ctx context.Context) ([]command.Site, uint64, error) {
-	return n.stack.reporter.Sites(ctx)
+	return n.stack.Reporter.Sites(ctx)
 }
 
 // RecordLag periodically samples the staleness of replicas until ctx is done. own returns this
 // node's staleness in milliseconds. Each voter records all members, so that the history survives a
 // change of leader. A learner records only itself, which causes no traffic between sites.
-func (n *Node) RecordLag(ctx context.Context, own func() int64) { n.stack.reporter.RecordLag(ctx, own) }
+func (n *Node) RecordLag(ctx context.Context, own func() int64) { n.stack.Reporter.RecordLag(ctx, own) }
 
 // LagHistory returns the leader's lag samples of the last hour, or this node's own if no leader
 // responds.
 func (n *Node) LagHistory(ctx context.Context) command.LagHistory {
-	return n.stack.reporter.LagHistory(ctx)
+	return n.stack.Reporter.LagHistory(ctx)
 }
 
 // Replicas returns the leader's view of each learner. It returns command.ErrNoLeader if no leader
 // was found, and command.ErrPaused if this node is paused.
 func (n *Node) Replicas(ctx context.Context) ([]command.Replica, error) {
-	return n.stack.reporter.Replicas(ctx)
+	return n.stack.Reporter.Replicas(ctx)
 }
 
 // RenewSession restarts a session's timer on the leader and returns the session, which will then
@@ -618,23 +618,23 @@ func (n *Node) ForgetExpired(ctx context.Context, name string) error {
 func (n *Node) FencedNodes() (names []string) { return n.stack.Rollbacks.FencedNodes() }
 
 // Usage reports who uses the shared resources of the cluster and of all members.
-func (n *Node) Usage(ctx context.Context) (command.Usage, error) { return n.stack.reporter.Usage(ctx) }
+func (n *Node) Usage(ctx context.Context) (command.Usage, error) { return n.stack.Reporter.Usage(ctx) }
 
 // LocalUsage reports who uses this node and, on the leader, the resources of the whole cluster.
 func (n *Node) LocalUsage(ctx context.Context) (command.Usage, error) {
-	return n.stack.reporter.LocalUsage(ctx)
+	return n.stack.Reporter.LocalUsage(ctx)
 }
 
 // CannotApply reports whether a failed, stalled or full disk, corruption or a pause may keep this node from applying entries.
-func (n *Node) CannotApply() bool { return n.stack.tokens.CannotApply() }
+func (n *Node) CannotApply() bool { return n.stack.Tokens.CannotApply() }
 
 // Trails reports whether this node has been behind the leader, or unable to tell, for a few seconds.
 // responds reports whether the leader has responded to the last freshness probe.
-func (n *Node) Trails() (trails, responds bool) { return n.stack.tokens.Trails() }
+func (n *Node) Trails() (trails, responds bool) { return n.stack.Tokens.Trails() }
 
 // CheckTokens passes a request to Config.CheckTokens on the leader, and returns its response. It does
 // not wait for a leader, and does not retry. If search is set, a learner that no leader contacts, as after
 // autopilot has dropped it, tries one of the voters' addresses. That is slow while the learner is cut off.
 func (n *Node) CheckTokens(ctx context.Context, req []byte, search bool) ([]byte, error) {
-	return n.stack.tokens.CheckTokens(ctx, req, search)
+	return n.stack.Tokens.CheckTokens(ctx, req, search)
 }

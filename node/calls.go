@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/membership"
 	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/request"
+	"github.com/holdfast-db/holdfast/node/internal/status"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -85,9 +86,9 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodReadIndex, core.MethodLeaseIndex:
 		return n.stack.Reads.AnswerIndex(ctx, from.ID, method == core.MethodLeaseIndex)
 	case core.MethodProbe:
-		return core.Serve(req, func(r core.Report) ([]byte, error) { return n.stack.prober.answerProbe(ctx, from.ID, r) })
+		return core.Serve(req, func(r core.Report) ([]byte, error) { return n.stack.Prober.AnswerProbe(ctx, from.ID, r) })
 	case core.MethodCompactProbe:
-		return n.stack.prober.answerCompactProbe(ctx, from.ID, req)
+		return n.stack.Prober.AnswerCompactProbe(ctx, from.ID, req)
 	case core.MethodHello:
 		return core.Serve(req, func(c membership.Candidate) ([]byte, error) { return json.Marshal(n.stack.Joiner.Hello(c)) })
 	case core.MethodPromise:
@@ -103,8 +104,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		}
 		return json.Marshal(n.stack.Peers.AnswerPing(ctx, from, q))
 	case core.MethodSites:
-		sites, revision, err := n.stack.reporter.leaderSites()
-		return core.EncodeResult(sitesAnswer{Sites: sites, Revision: revision}, err)
+		sites, revision, err := n.stack.Reporter.LeaderSites()
+		return core.EncodeResult(status.SitesAnswer{Sites: sites, Revision: revision}, err)
 	case core.MethodFetch:
 		return nil, n.stack.Transfers.Fetch(ctx, from.ID, string(req) == replica.JournalsCanWaitFlag)
 	case core.MethodOfferLineage:
@@ -116,15 +117,15 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodRenew:
 		return n.stack.Sessions.AnswerRenew(ctx, req)
 	case core.MethodReplicas:
-		return core.EncodeResult(n.stack.reporter.replicas())
+		return core.EncodeResult(n.stack.Reporter.LeaderReplicas())
 	case core.MethodLag:
-		return json.Marshal(n.stack.reporter.lagLog.history())
+		return json.Marshal(n.stack.Reporter.LagLog.History())
 	case core.MethodTime:
 		return core.EncodeResult(core.HostTime())
 	case core.MethodUsage:
 		return json.Marshal(n.env.Cfg.Meter.Report(n.env.Cfg.Self.Name))
 	case core.MethodAllUsage:
-		return core.AnswerWith(ctx, req, n.stack.reporter.gatherUsage)
+		return core.AnswerWith(ctx, req, n.stack.Reporter.GatherUsage)
 	case core.MethodRestoring:
 		return n.stack.Restorer.AnswerRestoring(ctx, req)
 	case core.MethodWaiters:

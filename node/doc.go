@@ -56,7 +56,7 @@
 //	              reports          holds each member's latest report
 //	              traffic          counts each member's requests and state transfers
 //	              reporter         describes the node and the cluster to operators
-//	              eventLog         logs changes of the leader, the quorum, sites and members
+//	              EventLog         logs changes of the leader, the quorum, sites and members
 //
 // api.go has the exported methods, and calls.go the requests that nodes send each other.
 //

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/status"
 )
 
 // Node is one running member of a cluster. It builds, starts and stops its components, and routes
@@ -14,7 +15,7 @@ type Node struct {
 	parts    core.Parts
 	started  chan struct{} // closed by Start; calls from other nodes wait for it
 	stopOnce sync.Once
-	stack    statusLayer // the top layer, which contains all others
+	stack    status.Layer // the top layer, which contains all others
 }
 
 // assemble builds the components of a node and connects them.
@@ -54,8 +55,8 @@ func (n *Node) Start() {
 		n.stack.Compactor.ReclaimLoop,
 		n.stack.LogKeeper.BudgetLoop,
 		n.stack.LogKeeper.TrimLoop,
-		n.stack.reporter.warnLoop,
-		n.stack.events.run,
+		n.stack.Reporter.WarnLoop,
+		n.stack.Events.Run,
 		n.stack.Repairer.Run,
 		func() { n.stack.Transfers.BackfillLoop(n.stack.Availability.Results) },
 		func() { n.stack.Transfers.ReleaseLoop(n.stack.Availability.Results) },

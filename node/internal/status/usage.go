@@ -1,4 +1,4 @@
-package node
+package status
 
 import (
 	"cmp"
@@ -9,13 +9,13 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// Usage implements [Node.Usage].
-func (re *reporter) Usage(ctx context.Context) (command.Usage, error) {
-	return core.AskLeader(ctx, re.router, core.MethodAllUsage, struct{}{}, re.gatherUsage)
+// Usage implements node.Node.Usage.
+func (re *Reporter) Usage(ctx context.Context) (command.Usage, error) {
+	return core.AskLeader(ctx, re.router, core.MethodAllUsage, struct{}{}, re.GatherUsage)
 }
 
-// LocalUsage implements [Node.LocalUsage].
-func (re *reporter) LocalUsage(ctx context.Context) (command.Usage, error) {
+// LocalUsage implements node.Node.LocalUsage.
+func (re *Reporter) LocalUsage(ctx context.Context) (command.Usage, error) {
 	u := re.Cfg.Meter.Report(re.Cfg.Self.Name)
 	if !re.cluster.IsLeader() {
 		return u, nil
@@ -28,8 +28,8 @@ func (re *reporter) LocalUsage(ctx context.Context) (command.Usage, error) {
 	return u, nil
 }
 
-// gatherUsage implements Usage on the leader.
-func (re *reporter) gatherUsage(ctx context.Context, _ struct{}) (command.Usage, error) {
+// GatherUsage implements Usage on the leader.
+func (re *Reporter) GatherUsage(ctx context.Context, _ struct{}) (command.Usage, error) {
 	own, err := re.LocalUsage(ctx)
 	if err != nil || !re.cluster.IsLeader() {
 		return own, cmp.Or[error](err, command.ErrNotLeader)

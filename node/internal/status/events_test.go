@@ -1,4 +1,4 @@
-package node
+package status
 
 import (
 	"bytes"
@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
-// eventScript feeds observations to the eventLog of the node n1, in virtual time.
+// eventScript feeds observations to the EventLog of the node n1, in virtual time.
 type eventScript struct {
 	t      *testing.T
-	ev     eventLog
+	ev     EventLog
 	out    bytes.Buffer
 	now    observation
 	silent map[string]bool // the members from which nothing arrives

@@ -1,4 +1,4 @@
-package node
+package status
 
 import (
 	"context"
@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
-// prober sends freshness probes to the leader, and answers them on the leader.
-type prober struct {
+// Prober sends freshness probes to the leader, and answers them on the leader.
+type Prober struct {
 	*core.Env
 	state     core.StateReader
 	transport core.RaftControl
@@ -45,8 +45,8 @@ type prober struct {
 	}
 }
 
-// Probe implements [Node.Probe].
-func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool) (p request.ReadIndex, err error) {
+// Probe implements node.Node.Probe.
+func (pb *Prober) Probe(ctx context.Context, staleness time.Duration, known bool) (p request.ReadIndex, err error) {
 	began, leaderSays := time.Now(), ""
 	defer func() { pb.availability.RecordProbe(began, p.Index, leaderSays, err) }()
 	if pb.cluster.LeaderID() == pb.ID {
@@ -68,7 +68,7 @@ func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool
 }
 
 // send sends a probe to the leader. rest holds the comparison and the reason why commits are stalled.
-func (pb *prober) send(ctx context.Context, r core.Report) (p request.ReadIndex, rest []byte, err error) {
+func (pb *Prober) send(ctx context.Context, r core.Report) (p request.ReadIndex, rest []byte, err error) {
 	if leader, _ := pb.cluster.Member(pb.cluster.LeaderID()); leader.Level >= command.LevelEdges && leader.Site != pb.Cfg.Self.Site {
 		// If the leader does not know the method, it has been downgraded since this node applied its record.
 		if p, rest, err = pb.sendCompact(ctx, r); !errors.Is(err, command.ErrPeer) {
@@ -80,7 +80,7 @@ func (pb *prober) send(ctx context.Context, r core.Report) (p request.ReadIndex,
 
 // sendCompact is like send, but uses MethodCompactProbe. If the response replaces a heartbeat,
 // sendCompact passes that on to Raft.
-func (pb *prober) sendCompact(ctx context.Context, r core.Report) (p request.ReadIndex, rest []byte, err error) {
+func (pb *Prober) sendCompact(ctx context.Context, r core.Report) (p request.ReadIndex, rest []byte, err error) {
 	if p, rest, err = pb.reads.RemoteIndex(ctx, core.MethodCompactProbe, r.EncodeCompact()); err != nil || len(rest) == 0 {
 		return p, rest, err
 	}
@@ -90,7 +90,7 @@ func (pb *prober) sendCompact(ctx context.Context, r core.Report) (p request.Rea
 	return p, rest[1:], nil
 }
 
-func (pb *prober) report(staleness time.Duration, known bool) core.Report {
+func (pb *Prober) report(staleness time.Duration, known bool) core.Report {
 	disk := pb.disk.Disk()
 	r := core.Report{LastIndex: pb.cluster.LastIndex(), LastTerm: pb.cluster.LastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: pb.Cfg.LeaderPriority, HistoryFrom: pb.state.HistoryFrom()}
 	// Report only the problems that the leader cannot see. It knows when it commits nothing, and
@@ -121,10 +121,10 @@ func (pb *prober) report(staleness time.Duration, known bool) core.Report {
 	return r
 }
 
-// answerProbe serves a member's freshness probe on the leader. The response holds the read index,
+// AnswerProbe serves a member's freshness probe on the leader. The response holds the read index,
 // one byte with the result of comparing the two states, and the reason why commits are stalled, if
 // they are.
-func (pb *prober) answerProbe(ctx context.Context, from string, r core.Report) ([]byte, error) {
+func (pb *Prober) AnswerProbe(ctx context.Context, from string, r core.Report) ([]byte, error) {
 	if err := pb.rollbacks.ExamineReport(ctx, from, r); err != nil {
 		return nil, err
 	}
@@ -137,17 +137,17 @@ func (pb *prober) answerProbe(ctx context.Context, from string, r core.Report) (
 // replacesHeartbeat marks a response to MethodCompactProbe that the member must treat as a heartbeat.
 const replacesHeartbeat = 1
 
-// answerCompactProbe is like answerProbe, for a report in the compact encoding. The read index in
+// AnswerCompactProbe is like AnswerProbe, for a report in the compact encoding. The read index in
 // the response is followed by one more byte, which is replacesHeartbeat or 0.
 //
 // Heartbeats to a healthy member that is in sync are withheld until its next probe is overdue. That
 // is always before its Raft instance would give up on the leader.
-func (pb *prober) answerCompactProbe(ctx context.Context, from string, req []byte) ([]byte, error) {
+func (pb *Prober) AnswerCompactProbe(ctx context.Context, from string, req []byte) ([]byte, error) {
 	r, err := core.DecodeCompactReport(req)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := pb.answerProbe(ctx, from, r)
+	answer, err := pb.AnswerProbe(ctx, from, r)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package node
+package status
 
 import (
 	"context"
@@ -49,7 +49,7 @@ func TestProber_SendsJSONToOlderOrNearbyLeader(t *testing.T) {
 		"same site":  {command.Member{ID: "n1", Site: "east", Level: command.LevelEdges}, []uint8{core.MethodProbe}},
 	} {
 		l := &olderLeader{}
-		pb := prober{Env: coretest.Env(core.Config{Self: command.Member{Site: "east"}}), cluster: &coretest.Layer(coretest.Env(core.Config{}), core.Parts{State: oneMember{record: c.leader}}, l).Cluster, reads: l}
+		pb := Prober{Env: coretest.Env(core.Config{Self: command.Member{Site: "east"}}), cluster: &coretest.Layer(coretest.Env(core.Config{}), core.Parts{State: oneMember{record: c.leader}}, l).Cluster, reads: l}
 		if p, _, err := pb.send(t.Context(), core.Report{}); err != nil || p.Index != 7 || !slices.Equal(l.called, c.want) {
 			t.Errorf("%s: got index %d and %v from the methods %v, want 7 from %v", name, p.Index, err, l.called, c.want)
 		}

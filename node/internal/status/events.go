@@ -1,4 +1,4 @@
-package node
+package status
 
 import (
 	"maps"
@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/rollback"
 )
 
-// eventLog logs the changes that an operator needs in order to follow an incident: who leads, when
+// EventLog logs the changes that an operator needs in order to follow an incident: who leads, when
 // writes begin to fail and when they work again, and which members and sites the leader has lost.
 // It compares successive observations, so each change is logged once.
-type eventLog struct {
+type EventLog struct {
 	*core.Env
 	state        core.StateReader
 	transport    core.LinkMonitor
@@ -70,15 +70,15 @@ type memberLink struct {
 	paused  bool
 }
 
-// memberContact is what eventLog remembers about a member while this node leads.
+// memberContact is what EventLog remembers about a member while this node leads.
 type memberContact struct {
 	// heard is the last contact, or the time from which a contact could be expected if that is later.
 	heard        time.Time
 	lost, paused bool
 }
 
-// run logs events until the node stops.
-func (ev *eventLog) run() {
+// Run logs events until the node stops.
+func (ev *EventLog) Run() {
 	tick := time.NewTicker(ev.Cfg.Heartbeat / 4)
 	defer tick.Stop()
 	for {
@@ -94,7 +94,7 @@ func (ev *eventLog) run() {
 	}
 }
 
-func (ev *eventLog) observe() observation {
+func (ev *EventLog) observe() observation {
 	o := observation{at: time.Now(), problem: ev.availability.CurrentProblem(), inactive: ev.pauser.Paused() || ev.Failure() != nil}
 	term, leader := ev.cluster.RaftTerm()
 	for _, m := range ev.state.Members() {
@@ -109,7 +109,7 @@ func (ev *eventLog) observe() observation {
 }
 
 // record logs how o differs from the earlier observations.
-func (ev *eventLog) record(o observation) {
+func (ev *EventLog) record(o observation) {
 	if ev.began.IsZero() {
 		ev.began = o.at
 	}
@@ -125,11 +125,11 @@ func (ev *eventLog) record(o observation) {
 }
 
 // starting reports whether this node started so recently that others may still be starting.
-func (ev *eventLog) starting(now time.Time) bool {
+func (ev *EventLog) starting(now time.Time) bool {
 	return now.Sub(ev.began) < core.StartupGrace*ev.Cfg.Heartbeat
 }
 
-func (ev *eventLog) recordLeader(leader namedLeader) {
+func (ev *EventLog) recordLeader(leader namedLeader) {
 	if leader.name == "" || leader == ev.leader {
 		return
 	}
@@ -165,7 +165,7 @@ func eventOf(k core.ProblemKind) problemEvent {
 	return problemEvent{hclog.Warn, "this node is degraded", "this node is no longer degraded"}
 }
 
-func (ev *eventLog) recordProblem(o observation) {
+func (ev *EventLog) recordProblem(o observation) {
 	p := o.problem
 	if p.Kind != ev.observed {
 		ev.observed, ev.changed = p.Kind, o.at
@@ -202,7 +202,7 @@ func (ev *eventLog) recordProblem(o observation) {
 	ev.problem = p.Kind
 }
 
-func (ev *eventLog) recordMembers(o observation, suspended bool) {
+func (ev *EventLog) recordMembers(o observation, suspended bool) {
 	known, sites := ev.members, map[string][]memberLink{}
 	ev.members = make(map[string]*memberContact, len(o.members))
 	for _, m := range o.members {
@@ -225,7 +225,7 @@ func (ev *eventLog) recordMembers(o observation, suspended bool) {
 }
 
 // silence returns how long the leader has been waiting to hear from a member.
-func (ev *eventLog) silence(m memberLink, now time.Time) time.Duration {
+func (ev *EventLog) silence(m memberLink, now time.Time) time.Duration {
 	if m.heard.IsZero() && ev.starting(now) {
 		return 0
 	}
@@ -233,7 +233,7 @@ func (ev *eventLog) silence(m memberLink, now time.Time) time.Duration {
 }
 
 // recordSite logs the loss and the return of a whole remote site, and reports whether it is lost.
-func (ev *eventLog) recordSite(site string, members []memberLink, now time.Time) (lost bool) {
+func (ev *EventLog) recordSite(site string, members []memberLink, now time.Time) (lost bool) {
 	if since, lost := ev.lostSites[site]; lost {
 		if !slices.ContainsFunc(members, func(m memberLink) bool { return m.heard.After(ev.members[m.ID].heard) }) {
 			return true
@@ -269,7 +269,7 @@ func (ev *eventLog) recordSite(site string, members []memberLink, now time.Time)
 	return lost
 }
 
-func (ev *eventLog) recordMember(m memberLink, now time.Time) {
+func (ev *EventLog) recordMember(m memberLink, now time.Time) {
 	c := ev.members[m.ID]
 	switch lost := ev.silence(m, now) > m.timeout; {
 	case lost && !c.lost:

@@ -1,4 +1,4 @@
-package node
+package status
 
 import (
 	"context"
@@ -16,7 +16,7 @@ const (
 	lagSamples  = int(time.Hour / lagInterval)
 )
 
-// lagLog keeps the last hour of staleness samples for the replicas in memory.
+// LagLog keeps the last hour of staleness samples for the replicas in memory.
 type lagLog struct {
 	mu      sync.Mutex
 	samples []lagSample // oldest first; guarded by mu
@@ -33,7 +33,7 @@ func (l *lagLog) add(s lagSample) {
 	l.samples = append(l.samples[max(0, len(l.samples)+1-lagSamples):], s)
 }
 
-func (l *lagLog) history() command.LagHistory {
+func (l *lagLog) History() command.LagHistory {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := command.LagHistory{Times: make([]int64, len(l.samples)), Staleness: map[string][]int64{}}
@@ -49,8 +49,8 @@ func (l *lagLog) history() command.LagHistory {
 	return h
 }
 
-// RecordLag implements [Node.RecordLag].
-func (re *reporter) RecordLag(ctx context.Context, own func() int64) {
+// RecordLag implements node.Node.RecordLag.
+func (re *Reporter) RecordLag(ctx context.Context, own func() int64) {
 	retry.Every(ctx, lagInterval, func() {
 		sample := lagSample{at: time.Now(), staleness: map[string]int64{re.Cfg.Self.Name: own()}}
 		var sites []command.Site
@@ -64,15 +64,15 @@ func (re *reporter) RecordLag(ctx context.Context, own func() int64) {
 				}
 			}
 		}
-		re.lagLog.add(sample)
+		re.LagLog.add(sample)
 	})
 }
 
-// LagHistory implements [Node.LagHistory].
-func (re *reporter) LagHistory(ctx context.Context) command.LagHistory {
+// LagHistory implements node.Node.LagHistory.
+func (re *Reporter) LagHistory(ctx context.Context) command.LagHistory {
 	var h command.LagHistory
 	if re.router.AskLeaderBriefly(ctx, core.MethodLag, &h) {
 		return h
 	}
-	return re.lagLog.history()
+	return re.LagLog.History()
 }

@@ -1,4 +1,4 @@
-package node
+package status
 
 import (
 	"strings"
@@ -11,7 +11,7 @@ import (
 
 // A Consul client only gets false while locks are paused, so the leader's log and status must give the cause.
 
-// lockPauseWatch is what eventLog remembers about the pause of locks during one leadership.
+// lockPauseWatch is what EventLog remembers about the pause of locks during one leadership.
 type lockPauseWatch struct {
 	tenure   *core.ClusterTime
 	settings *uint64 // the value of SettingsChanged when the pause was last read
@@ -21,7 +21,7 @@ type lockPauseWatch struct {
 }
 
 // recordLockPause updates the leader's KnownLockPause, and logs when a pause begins, is extended and ends.
-func (ev *eventLog) recordLockPause() {
+func (ev *EventLog) recordLockPause() {
 	t, w := ev.cluster.Tenure(), &ev.locks
 	if t != w.tenure {
 		*w = lockPauseWatch{tenure: t}
@@ -66,7 +66,7 @@ func (ev *eventLog) recordLockPause() {
 	}
 }
 
-func (ev *eventLog) logLockPause(left time.Duration, until command.Stamp) {
+func (ev *EventLog) logLockPause(left time.Duration, until command.Stamp) {
 	w := &ev.locks
 	if left > 0 && (!w.paused || until > w.until) {
 		ev.Log.Warn("locks are paused; attempts to acquire one fail", "detail", command.DescribeLockPause(left), "remedy", command.LockPauseRemedy)
@@ -82,7 +82,7 @@ const (
 
 // recordEndlessSessions logs the sessions without a TTL that were created up to the given revision. They can
 // still be renewed, so their clients do not notice the recovery.
-func (ev *eventLog) recordEndlessSessions(view command.View, through uint64) {
+func (ev *EventLog) recordEndlessSessions(view command.View, through uint64) {
 	var ids []string
 	_ = view.Sessions(func(s command.Session) bool { // requests for sessions report this error
 		if s.Lifetime() == 0 && s.CreateRevision <= through {

@@ -1,4 +1,4 @@
-package node
+package status
 
 import (
 	"context"
@@ -16,14 +16,14 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
-// Replicas implements [Node.Replicas].
-func (re *reporter) Replicas(ctx context.Context) ([]command.Replica, error) {
-	return core.QueryLeader(ctx, re.router, core.MethodReplicas, re.replicas)
+// Replicas implements node.Node.Replicas.
+func (re *Reporter) Replicas(ctx context.Context) ([]command.Replica, error) {
+	return core.QueryLeader(ctx, re.router, core.MethodReplicas, re.LeaderReplicas)
 }
 
-// replicas returns the status of all non-voters. It returns command.ErrNotLeader on any node but
+// LeaderReplicas returns the status of all non-voters. It returns command.ErrNotLeader on any node but
 // the leader.
-func (re *reporter) replicas() ([]command.Replica, error) {
+func (re *Reporter) LeaderReplicas() ([]command.Replica, error) {
 	if !re.cluster.IsLeader() {
 		return nil, command.ErrNotLeader
 	}
@@ -56,7 +56,7 @@ func (re *reporter) replicas() ([]command.Replica, error) {
 // describe fills in a learner's status. The first index of the leader's log is passed as first. The
 // seen argument is the last index that the learner is known to have applied, from before its first
 // report to this leader.
-func (re *reporter) describe(r *command.Replica, first, seen uint64) {
+func (re *Reporter) describe(r *command.Replica, first, seen uint64) {
 	v := re.viewOf(r.ID, seen)
 	if !v.link.LastContact.IsZero() {
 		r.LastSeenTimestamp = v.link.LastContact.UTC().Format(time.RFC3339Nano)
@@ -85,7 +85,7 @@ func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 // The estimate uses the link's throughput in bytes, because a member applies entries in bursts, and
 // entries vary widely in size. If too little has been sent to measure the throughput, it uses
 // PerSecond, the member's rate in entries.
-func (re *reporter) catchUpSeconds(link command.Link, perSecond float64, applied, target uint64) float64 {
+func (re *Reporter) catchUpSeconds(link command.Link, perSecond float64, applied, target uint64) float64 {
 	switch {
 	case applied >= target:
 		return 0
@@ -97,17 +97,17 @@ func (re *reporter) catchUpSeconds(link command.Link, perSecond float64, applied
 	return -1
 }
 
-// warnLoop logs a warning for each learner that is about to need entries that the log no longer
+// WarnLoop logs a warning for each learner that is about to need entries that the log no longer
 // has, until the node stops.
-func (re *reporter) warnLoop() {
+func (re *Reporter) WarnLoop() {
 	warned := map[string]bool{} // the learners for which a warning has been logged, by ID
 	retry.Every(re.Ctx, core.HousekeepingPeriod, func() { re.warn(warned) })
 }
 
 // warn logs a warning for each learner that needs a state transfer or soon will. It does not warn
 // about the same learner again until the learner has recovered.
-func (re *reporter) warn(warned map[string]bool) {
-	all, err := re.replicas()
+func (re *Reporter) warn(warned map[string]bool) {
+	all, err := re.LeaderReplicas()
 	if err != nil {
 		clear(warned) // usually because another node leads
 		return

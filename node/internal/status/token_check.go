@@ -1,4 +1,4 @@
-package node
+package status
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
-// tokenChecker lets a node whose replica may be out of date ask the leader about tokens.
-type tokenChecker struct {
+// TokenChecker lets a node whose replica may be out of date ask the leader about tokens.
+type TokenChecker struct {
 	*core.Env
 	state        core.StateReader
 	transport    core.MonitoredCaller
@@ -31,19 +31,19 @@ type tokenChecker struct {
 	turn atomic.Uint64
 }
 
-// CannotApply implements [Node.CannotApply].
-func (tc *tokenChecker) CannotApply() bool {
+// CannotApply implements node.Node.CannotApply.
+func (tc *TokenChecker) CannotApply() bool {
 	return tc.Failure() != nil || tc.disk.DiskProblem() != nil || tc.disk.Disk().State == command.DiskFull || tc.Facts.RepairAwaited.Load() || tc.pauser.Paused()
 }
 
-// Trails implements [Node.Trails].
-func (tc *tokenChecker) Trails() (trails, responds bool) {
+// Trails implements node.Node.Trails.
+func (tc *TokenChecker) Trails() (trails, responds bool) {
 	r := tc.availability.Results(time.Now())
 	return r.Trails(), r.Failure == nil
 }
 
-// CheckTokens implements [Node.CheckTokens].
-func (tc *tokenChecker) CheckTokens(ctx context.Context, req []byte, search bool) ([]byte, error) {
+// CheckTokens implements node.Node.CheckTokens.
+func (tc *TokenChecker) CheckTokens(ctx context.Context, req []byte, search bool) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(tc.transport, request.TokenCheckTimeout))
 	defer cancel()
 	askNext := func(addresses []string) ([]byte, error) {
@@ -71,7 +71,7 @@ func (tc *tokenChecker) CheckTokens(ctx context.Context, req []byte, search bool
 }
 
 // voterAddresses returns the known addresses of the cluster, except those of learners, which must not decide about tokens.
-func (tc *tokenChecker) voterAddresses() []string {
+func (tc *TokenChecker) voterAddresses() []string {
 	learners := map[string]bool{}
 	for _, m := range tc.state.Members() {
 		learners[m.RaftAddr] = !m.Role.MayVote()
@@ -82,7 +82,7 @@ func (tc *tokenChecker) voterAddresses() []string {
 // possibleLeaders returns the other members that may be the leader, the most likely first. Raft on a
 // paused learner knows no leader, but the leader keeps asking the learner whether it is still paused.
 // A learner also forgets the leader when large entries delay the heartbeats on a slow link.
-func (tc *tokenChecker) possibleLeaders() (ids []string) {
+func (tc *TokenChecker) possibleLeaders() (ids []string) {
 	if !tc.pauser.Paused() {
 		if leader := tc.cluster.LeaderID(); leader != "" && leader != tc.ID {
 			return []string{leader}

@@ -1,4 +1,4 @@
-package node
+package status
 
 import (
 	"cmp"
@@ -22,8 +22,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
-// reporter describes this node and the cluster to operators.
-type reporter struct {
+// Reporter describes this node and the cluster to operators.
+type Reporter struct {
 	*core.Env
 	state     core.StateReader
 	logs      core.Logs
@@ -53,7 +53,7 @@ type reporter struct {
 	}
 	ledger *ledger.Ledger
 
-	lagLog lagLog
+	LagLog lagLog
 }
 
 // knownFree returns the number of free bytes on a disk, or 0 if it has not been measured yet.
@@ -64,8 +64,8 @@ func knownFree(d command.Disk) uint64 {
 	return d.Free
 }
 
-// Status implements [Node.Status].
-func (re *reporter) Status() command.NodeStatus {
+// Status implements node.Node.Status.
+func (re *Reporter) Status() command.NodeStatus {
 	s := command.NodeStatus{
 		ID: re.ID, Name: re.Cfg.Self.Name, Site: re.Cfg.Self.Site, HTTPAddr: re.Cfg.Self.HTTPAddr, RaftAddr: re.Cfg.Self.RaftAddr,
 		State: re.cluster.State().String(), LeaderID: re.cluster.LeaderID(), Term: re.cluster.CurrentTerm(),
@@ -152,7 +152,7 @@ const corruptReason = "state.db has a corrupt page or record, so reads of some k
 // servesDespiteDisk reports whether this node, whose status is s, is a learner that stays ready although
 // its disk has failed. That is the case if no other member of its site gets newer data, because there is none
 // or the site is cut off, and while it fetches a new copy, as for any state transfer.
-func (re *reporter) servesDespiteDisk(s command.NodeStatus) bool {
+func (re *Reporter) servesDespiteDisk(s command.NodeStatus) bool {
 	// A probe also fails if the leader responds that the cluster has lost this node's history.
 	failure := re.availability.Results(time.Now()).Failure
 	cutOff := (s.LeaderID == "" || failure != nil) && !errors.Is(failure, command.ErrAhead)
@@ -163,20 +163,20 @@ func (re *reporter) servesDespiteDisk(s command.NodeStatus) bool {
 		s.Cluster.ID != "" && re.guard.StateError() == nil && !re.state.LastCertified().IsZero()
 }
 
-type sitesAnswer struct {
+type SitesAnswer struct {
 	Sites    []command.Site `json:"sites"`
 	Revision uint64         `json:"revision"`
 }
 
-// Sites implements [Node.Sites].
-func (re *reporter) Sites(ctx context.Context) ([]command.Site, uint64, error) {
+// Sites implements node.Node.Sites.
+func (re *Reporter) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 	if re.cluster.IsLeader() {
-		return re.leaderSites()
+		return re.LeaderSites()
 	}
 	if leader := re.cluster.LeaderID(); leader != "" && !re.pauser.Paused() {
 		short, cancel := context.WithTimeout(ctx, re.cluster.RemoteTimeout(time.Second, 2))
 		defer cancel()
-		var a sitesAnswer
+		var a SitesAnswer
 		if b, err := re.transport.Call(short, leader, core.MethodSites, nil); err == nil && json.Unmarshal(b, &a) == nil {
 			return a.Sites, a.Revision, nil
 		}
@@ -184,7 +184,7 @@ func (re *reporter) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 	return re.sites(func(_ command.Member, s *command.Server) { s.State = "unknown" })
 }
 
-func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
+func (re *Reporter) LeaderSites() ([]command.Site, uint64, error) {
 	if !re.cluster.IsLeader() {
 		return nil, 0, command.ErrNotLeader
 	}
@@ -220,7 +220,7 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 	return sites, revision, err
 }
 
-func (re *reporter) ownTLS() command.TLSUse {
+func (re *Reporter) ownTLS() command.TLSUse {
 	if re.Cfg.MayVote == nil { // it checks the certificate, so only a node with TLS has it
 		return command.TLSUnused
 	}
@@ -244,7 +244,7 @@ type memberView struct {
 
 // viewOf returns the leader's view of a member. The held argument is the last index that the member
 // is known to have applied, from before its first report to this leader.
-func (re *reporter) viewOf(id string, held uint64) memberView {
+func (re *Reporter) viewOf(id string, held uint64) memberView {
 	v := memberView{link: re.transport.Link(id), applied: held, lag: command.Lag{Seconds: -1, ETA: -1}}
 	now := re.Cfg.Clock.Steady()
 	v.report, v.heard = re.reports.Get(id)
@@ -296,7 +296,7 @@ func (v *memberView) state() string {
 
 // sites builds the list of sites from the members table, and returns it with the table's revision.
 // For each member except this node, it calls the given function to fill in that member's state.
-func (re *reporter) sites(others func(command.Member, *command.Server)) ([]command.Site, uint64, error) {
+func (re *Reporter) sites(others func(command.Member, *command.Server)) ([]command.Site, uint64, error) {
 	view, err := re.state.View()
 	if err != nil {
 		return nil, 0, err
