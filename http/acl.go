@@ -33,55 +33,6 @@ var errACLDisabled = &problem{
 // largest rules after JSON escaping, plus the other fields.
 const maxACLBody = 2*acl.MaxPolicySize + 64<<10
 
-// aclRoutes returns the routes for tokens, policies, roles and logins. The routes with ruleData check
-// permissions in their handlers, because every token may read itself.
-func aclRoutes(everywhere, reads, writes params) []route {
-	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
-	writes |= set(paramCAS)
-	grants := writes | set(paramStrict, paramForce)
-	all := []route{
-		{method: put, path: bootstrapPath, params: writes &^ set(paramCAS), handle: (*Server).bootstrapACL, rule: ruleOpen},
-		{method: get, path: "/v1/acl/replication", params: everywhere, handle: (*Server).getACLReplication, rule: ruleOpen, edge: true},
-		{method: post, path: "/v1/internal/acl/authorize", params: everywhere | set(paramAccessor, paramSite), handle: (*Server).authorizeAll, rule: ruleData, edge: true},
-
-		{method: get, path: "/v1/acl/token/*id", params: reads, handle: (*Server).getToken, rule: ruleData, edge: true},
-		{method: put, path: "/v1/acl/token/*id", params: grants, handle: (*Server).putToken, rule: ruleACLWrite},
-		{method: del, path: "/v1/acl/token/*id", params: grants, handle: (*Server).deleteToken, rule: ruleACLWrite},
-		{method: get, path: "/v1/acl/tokens", params: reads | set(paramPolicy, paramRole, paramServiceName, paramAuthMethod), handle: (*Server).getTokens, rule: ruleACLRead},
-
-		{method: post, path: loginPath, params: everywhere, handle: (*Server).postLogin, rule: ruleOpen, edge: true},
-		{method: post, path: logoutPath, params: everywhere, handle: (*Server).postLogout, rule: ruleOpen, edge: true},
-	}
-	for _, k := range []struct {
-		path, list     string
-		get, put, drop handlerFunc
-		all            handlerFunc
-		filters        params
-	}{
-		{"/v1/acl/policy/*id", "/v1/acl/policies", (*Server).getPolicy, (*Server).putPolicy, (*Server).deletePolicy, (*Server).getPolicies, set(paramPolicy)},
-		{"/v1/acl/role/*id", "/v1/acl/roles", (*Server).getRole, (*Server).putRole, (*Server).deleteRole, (*Server).getRoles, set(paramPolicy)},
-		{"/v1/acl/auth-method/*name", "/v1/acl/auth-methods", (*Server).getAuthMethod, (*Server).putAuthMethod, (*Server).deleteAuthMethod, (*Server).getAuthMethods, set()},
-		{"/v1/acl/binding-rule/*id", "/v1/acl/binding-rules", (*Server).getBindingRule, (*Server).putBindingRule, (*Server).deleteBindingRule, (*Server).getBindingRules, set(paramAuthMethod)},
-	} {
-		all = append(all,
-			route{method: get, path: k.path, params: reads, handle: k.get, rule: ruleACLRead},
-			route{method: put, path: k.path, params: grants, handle: k.put, rule: ruleACLWrite},
-			route{method: del, path: k.path, params: grants, handle: k.drop, rule: ruleACLWrite},
-			route{method: get, path: k.list, params: reads | k.filters, handle: k.all, rule: ruleACLRead},
-		)
-	}
-	for i := range all {
-		handle := all[i].handle
-		all[i].handle = func(s *Server, x *exchange) error {
-			if !s.checksTokens() {
-				return errACLDisabled
-			}
-			return handle(s, x)
-		}
-	}
-	return all
-}
-
 // link refers to a policy or a role by ID or by name.
 type link struct {
 	ID   string `json:",omitempty"`

@@ -73,7 +73,10 @@ func TestACL_RejectsTokensBeforeBootstrap(t *testing.T) {
 
 func TestACLRoutes_ReportThatACLsAreDisabled(t *testing.T) {
 	s := newTestServer(t, newFakeNode())
-	for _, rt := range aclRoutes(0, 0, 0) {
+	for _, rt := range routes() {
+		if !strings.Contains(rt.path, "/acl/") || rt.path == aclModePath {
+			continue
+		}
 		want(t, ask(t, s, rt.method, strings.ReplaceAll(rt.path, "*id", "x"), nil), 401, "ACL support disabled")
 	}
 	want(t, ask(t, s, "PUT", "/v1/kv/a", "1", "X-Consul-Token", "any"), 200, "true")

@@ -59,7 +59,7 @@ func (rt *route) audited(status int) bool {
 	case ruleAgentWrite, ruleOperatorWrite, ruleACLWrite:
 		return !rt.routine
 	}
-	return rt.path == bootstrapPath || rt.path == loginPath || rt.path == logoutPath
+	return rt.audit
 }
 
 // audit writes the audit log entry for a completed request, if it needs one.

@@ -14,18 +14,12 @@ import (
 )
 
 func TestOperatorActions_CoverEveryAuditedRoute(t *testing.T) {
-	audited := map[string]bool{}
 	for _, rt := range routes() {
-		if name := rt.method + " " + rt.path; rt.method != nethttp.MethodGet && rt.audited(nethttp.StatusOK) {
-			audited[name] = true
-			if _, listed := operatorActions[name]; !listed {
-				t.Errorf("%s is missing from operatorActions", name)
-			}
-		}
-	}
-	for name := range operatorActions {
-		if !audited[name] {
-			t.Errorf("%s is not an operator's route", name)
+		switch audited := rt.method != nethttp.MethodGet && rt.audited(nethttp.StatusOK); {
+		case audited && rt.action == "":
+			t.Errorf("%s %s has no action", rt.method, rt.path)
+		case !audited && rt.action != "":
+			t.Errorf("%s %s is not an operator's route", rt.method, rt.path)
 		}
 	}
 }

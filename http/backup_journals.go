@@ -35,44 +35,6 @@ type Backups interface {
 	PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, apply bool, plan *command.UndoPlan) undo.Past
 }
 
-// backupRoutes returns the routes that need Config.Backups. Reading a journal requires acl:write
-// because, like a snapshot file, it contains all data, including the tokens.
-func backupRoutes() []route {
-	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
-	everywhere := paramsEverywhere
-	ofArchive := everywhere | set(paramIndex, paramForce, paramMaxSteps, paramStrict)
-	undoes := ofArchive | set(paramAt, paramRev, paramChange)
-	all := []route{
-		{method: get, path: "/v1/journal/changes", params: everywhere | set(paramAfter), handle: (*Server).getJournalChanges, rule: ruleACLWrite, routine: true},
-		{method: get, path: "/v1/journal/base", params: everywhere | set(paramRev, paramAfter), handle: (*Server).getJournalBase, rule: ruleACLWrite},
-		{method: get, path: "/v1/journals", params: everywhere, handle: (*Server).getJournals, rule: ruleOperatorRead},
-		{method: put, path: "/v1/journal/state/*name", params: everywhere, handle: (*Server).ackJournal, rule: ruleACLWrite, routine: true},
-		{method: del, path: "/v1/journal/state/*name", params: everywhere, handle: (*Server).forgetJournal, rule: ruleOperatorWrite},
-
-		{method: get, path: "/v1/backup", params: everywhere, handle: (*Server).getBackup, rule: ruleOperatorRead},
-		{method: put, path: "/v1/backup", params: everywhere | set(paramStrict, paramCAS), handle: (*Server).putBackup, rule: ruleACLWrite},
-		{method: del, path: "/v1/backup", params: everywhere | set(paramCAS), handle: (*Server).deleteBackup, rule: ruleACLWrite},
-		{method: put, path: "/v1/backup/required/*prefix", params: everywhere | set(paramCAS), handle: (*Server).putJournalRequirement, rule: ruleACLWrite},
-		{method: del, path: "/v1/backup/required/*prefix", params: everywhere, handle: (*Server).deleteJournalRequirement, rule: ruleACLWrite},
-		{method: del, path: "/v1/backup/losses/*name", params: everywhere, handle: (*Server).acknowledgeLosses, rule: ruleOperatorWrite},
-
-		{method: get, path: "/v1/revision", params: everywhere | paramsOfReads&^set(paramIndex) | set(paramAt, paramIn), handle: (*Server).getRevision, rule: ruleToken},
-		{method: get, path: "/v1/undo/*prefix", params: undoes, handle: (*Server).undo, rule: ruleData},
-		{method: put, path: "/v1/undo/*prefix", params: undoes, handle: (*Server).undo, rule: ruleData},
-		{method: post, path: "/v1/restore/*prefix", params: ofArchive, handle: (*Server).restorePrefix, rule: ruleACLWrite},
-		{method: put, path: "/v1/restore/*prefix", params: ofArchive, handle: (*Server).restorePrefix, rule: ruleACLWrite},
-	}
-	for i, rt := range all {
-		all[i].handle = func(s *Server, x *exchange) error {
-			if s.cfg.Backups == nil {
-				return s.noRoute(x)
-			}
-			return rt.handle(s, x)
-		}
-	}
-	return all
-}
-
 // journalPosition parses the after parameter.
 func (x *exchange) journalPosition() (command.Moment, error) {
 	var after command.Moment

@@ -247,7 +247,7 @@ func BenchmarkAccounting(b *testing.B) {
 			ctx := withConn(b.Context(), s.openConns.add(nil, nil))
 			x := &exchange{s: s, guard: &guard{}, r: httptest.NewRequestWithContext(ctx, method, keyPath, nil), start: time.Now()}
 			x.guard.found.Store(who)
-			rt, put, reply := &route{rule: ruleData, fast: true}, &command.Put{Key: "app/config/key", Value: []byte(body)}, make([]byte, 4096)
+			rt, put, reply := &route{rule: ruleData, options: options{fast: true}}, &command.Put{Key: "app/config/key", Value: []byte(body)}, make([]byte, 4096)
 			var whole, accounting time.Duration
 			for b.Loop() {
 				began := time.Now()

@@ -229,7 +229,7 @@ func TestSitePolicy_KeepsPrefixesFromSitesWithMembers(t *testing.T) {
 	s := newTestServer(t, n)
 	step := func(method, name, body string, status int, text string) {
 		t.Helper()
-		wantCode(t, method+" "+name, ask(t, s, method, sitePoliciesPath+"/"+name, body, "Accept", "application/json"), status, text)
+		wantCode(t, method+" "+name, ask(t, s, method, "/v1/site-policies/"+name, body, "Accept", "application/json"), status, text)
 	}
 	const subset = `{"Prefixes": ["config/"]}`
 	step("PUT", "depot-*", subset, 500, "command_level")

@@ -11,8 +11,8 @@ func TestFleetSettings_AreRejectedWhileAMemberIsOlder(t *testing.T) {
 	s := newLoginServer(t)
 	const method = `{"TokenScope": "site", "Type": "jwt", "Config": {"JWKSURL": "https://issuer.test", "AllowAnyAudience": true}}`
 	for _, c := range []struct{ path, body, reason string }{
-		{siteLabelsPath + "/shop-1", `{"Set": {"ring": "canary"}}`, "does not support site labels"},
-		{sitePoliciesPath + "/ring=canary", `{"ReadOnly": true}`, "does not support site labels"},
+		{"/v1/site-labels/shop-1", `{"Set": {"ring": "canary"}}`, "does not support site labels"},
+		{"/v1/site-policies/ring=canary", `{"ReadOnly": true}`, "does not support site labels"},
 		{"/v1/acl/token", `{"Sites": ["ring=canary"]}`, "does not support patterns and labels"},
 		{"/v1/acl/auth-method/k8s", method, "does not support binding the tokens"},
 		{"/v1/acl/binding-rule", `{"AuthMethod": "k8s", "BindType": "root", "BindName": "{site}/"}`, "does not support {site}"},

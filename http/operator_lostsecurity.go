@@ -6,8 +6,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-const lostSecurityPath = "/v1/operator/lost-security"
-
 // getLostSecurity serves GET /v1/operator/lost-security.
 func getLostSecurity(v command.View) (command.LostSecurity, error) {
 	lost, err := command.ReadLostSecurity(v)

@@ -12,8 +12,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-const siteLabelsPath = "/v1/site-labels"
-
 // getSiteLabels serves GET /v1/site-labels.
 func (s *Server) getSiteLabels(x *exchange) error {
 	o, err := x.readOptions()

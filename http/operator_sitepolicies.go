@@ -10,18 +10,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-const sitePoliciesPath = "/v1/site-policies"
-
-func sitePolicyRoutes(everywhere params) []route {
-	return []route{
-		{method: nethttp.MethodGet, path: sitePoliciesPath, params: everywhere | paramsOfConsistency, handle: (*Server).getSitePolicies, rule: ruleToken, edge: true},
-		{method: nethttp.MethodPut, path: sitePoliciesPath + "/*name", params: everywhere | set(paramForce, paramDryRun, paramCAS), handle: (*Server).putSitePolicy, rule: ruleOperatorWrite},
-		{method: nethttp.MethodDelete, path: sitePoliciesPath + "/*name", params: everywhere | set(paramForce, paramDryRun, paramCAS), handle: (*Server).deleteSitePolicy, rule: ruleOperatorWrite},
-		{method: nethttp.MethodGet, path: siteLabelsPath, params: everywhere | paramsOfConsistency, handle: (*Server).getSiteLabels, rule: ruleToken, edge: true},
-		{method: nethttp.MethodPut, path: siteLabelsPath + "/*name", params: everywhere, handle: (*Server).putSiteLabels, rule: ruleOperatorWrite},
-	}
-}
-
 func (x *exchange) readSitePolicies(o command.ReadOptions) (all command.SitePolicies, err error) {
 	all, _, err = readFrom(x, o, command.ReadSitePolicies)
 	return all, err

@@ -19,7 +19,7 @@ func TestSitePolicy_ChangeWithLabelsMustNotWidenASite(t *testing.T) {
 			t.Fatalf("%s %s: %d %s", method, path, w.Code, w.Body)
 		}
 	}
-	want200("PUT", siteLabelsPath+"/shop-1", `{"Set": {"region": "north", "ring": "canary"}}`)
+	want200("PUT", "/v1/site-labels/shop-1", `{"Set": {"region": "north", "ring": "canary"}}`)
 	for _, c := range []struct{ method, name, body, gain string }{
 		{"PUT", "shop-*", config, ""},
 		{"PUT", "shop-*", more, ""}, // no label selects either policy
@@ -35,7 +35,7 @@ func TestSitePolicy_ChangeWithLabelsMustNotWidenASite(t *testing.T) {
 		{"DELETE", "shop-*", "", ""},
 		{"DELETE", "region=north", "", "no policy (all keys)"},
 	} {
-		path := sitePoliciesPath + "/" + c.name
+		path := "/v1/site-policies/" + c.name
 		if c.gain != "" {
 			if w := ask(t, s, c.method, path, c.body, "X-Consul-Token", s.root); w.Code != 400 || !strings.Contains(w.Body.String(), c.gain) {
 				t.Fatalf("%+v: %d %s", c, w.Code, w.Body)
@@ -59,15 +59,15 @@ func TestSitePolicy_IsCheckedAgainAfterAConcurrentChange(t *testing.T) {
 		}
 		return s.n.apply(c), nil
 	}
-	wantCode(t, "the pattern", put(sitePoliciesPath+"/shop-*", `{"Prefixes": ["config/"]}`), 200, "true")
+	wantCode(t, "the pattern", put("/v1/site-policies/shop-*", `{"Prefixes": ["config/"]}`), 200, "true")
 
 	// Each of these changes is harmless without the other.
-	label := func() *httptest.ResponseRecorder { return put(siteLabelsPath+"/shop-1", `{"Set": {"ring": "canary"}}`) }
-	meanwhile = func() { put(sitePoliciesPath+"/ring=canary", `{"Unrestricted": true}`) }
+	label := func() *httptest.ResponseRecorder { return put("/v1/site-labels/shop-1", `{"Set": {"ring": "canary"}}`) }
+	meanwhile = func() { put("/v1/site-policies/ring=canary", `{"Unrestricted": true}`) }
 	wantCode(t, "the label", label(), 400, "hold more keys")
-	meanwhile = func() { put(siteLabelsPath+"/shop-2", `{"Set": {"ring": "beta"}}`) }
-	wantCode(t, "the policy", put(sitePoliciesPath+"/ring=beta", `{"Unrestricted": true}`), 400, "hold more keys")
-	wantCode(t, "an outdated preview", put(sitePoliciesPath+"/ring=beta?force&cas=1", `{"Unrestricted": true}`), 409, "modified")
+	meanwhile = func() { put("/v1/site-labels/shop-2", `{"Set": {"ring": "beta"}}`) }
+	wantCode(t, "the policy", put("/v1/site-policies/ring=beta", `{"Unrestricted": true}`), 400, "hold more keys")
+	wantCode(t, "an outdated preview", put("/v1/site-policies/ring=beta?force&cas=1", `{"Unrestricted": true}`), 409, "modified")
 }
 
 func TestSitePolicy_ReportsKeysOfLongerNamesAndFutureSites(t *testing.T) {
@@ -75,7 +75,7 @@ func TestSitePolicy_ReportsKeysOfLongerNamesAndFutureSites(t *testing.T) {
 	s := newGuarded(t)
 	s.n.propose = func(_ context.Context, c command.Command) (command.Result, error) { return s.n.apply(c), nil }
 	for _, site := range []string{"shop-1", "shop-10"} {
-		wantCode(t, site, ask(t, s, "PUT", siteLabelsPath+"/"+site, `{"Set": {"a": "b"}}`, "X-Consul-Token", s.root), 200, "")
+		wantCode(t, site, ask(t, s, "PUT", "/v1/site-labels/"+site, `{"Set": {"a": "b"}}`, "X-Consul-Token", s.root), 200, "")
 	}
 	for _, c := range []struct {
 		method, name, body string
@@ -94,6 +94,6 @@ func TestSitePolicy_ReportsKeysOfLongerNamesAndFutureSites(t *testing.T) {
 		{"PUT", "bar-*", `{"Prefixes": ["shops/{site}/"]}`, 200, "true"},
 		{"PUT", "bar-1", `{"Prefixes": [], "ReadOnly": true}`, 400, "future site bar-1 would hold more keys"},
 	} {
-		wantCode(t, c.method+" "+c.name, ask(t, s, c.method, sitePoliciesPath+"/"+c.name, c.body, "X-Consul-Token", s.root), c.status, c.want)
+		wantCode(t, c.method+" "+c.name, ask(t, s, c.method, "/v1/site-policies/"+c.name, c.body, "X-Consul-Token", s.root), c.status, c.want)
 	}
 }

@@ -15,14 +15,6 @@ import (
 
 const quotasPath = "/v1/quotas"
 
-func quotaRoutes(everywhere params) []route {
-	return []route{
-		{method: nethttp.MethodGet, path: quotasPath, params: everywhere, handle: (*Server).getQuotas, rule: ruleData},
-		{method: nethttp.MethodPut, path: quotasPath + "/*prefix", params: everywhere | set(paramCAS), handle: (*Server).putQuota, rule: ruleOperatorWrite},
-		{method: nethttp.MethodDelete, path: quotasPath + "/*prefix", params: everywhere | set(paramCAS), handle: (*Server).deleteQuota, rule: ruleOperatorWrite},
-	}
-}
-
 // getQuotas serves GET /v1/quotas.
 func (s *Server) getQuotas(x *exchange) error {
 	all, err := s.cfg.Quotas()

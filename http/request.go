@@ -123,7 +123,7 @@ func (s *Server) responder(rt route) responder {
 			s.metrics.inFlight.Add(-1)
 			p := recover()
 			whole = p == nil || x.recoverPanic(p)
-			if rt.action != "" {
+			if rt.action != "" && rt.action != loggedElsewhere {
 				x.logOperation(rt.action)
 			} else if rt.fast && r.Method == nethttp.MethodDelete {
 				x.logPrefixDelete()
@@ -148,7 +148,7 @@ func (s *Server) responder(rt route) responder {
 		if s.cfg.Tracer != nil {
 			x.startSpan(&rt)
 		}
-		if err := x.serve(rt); err != nil {
+		if err := x.serve(&rt); err != nil {
 			x.fail(err)
 		}
 		return true
@@ -164,7 +164,7 @@ func handler(respond responder) gin.HandlerFunc {
 	}
 }
 
-func (x *exchange) serve(rt route) error {
+func (x *exchange) serve(rt *route) error {
 	x.store = x.s.unguarded
 	// Close the connection if the server is stopping. exchange.begin does the same, but the
 	// handlers of streams and metrics do not call it.
@@ -181,26 +181,32 @@ func (x *exchange) serve(rt route) error {
 	if err := x.q.parse(x.r.Method, x.r.URL.RawQuery, rt.params); err != nil {
 		return err
 	}
-	if rt.scoped() {
+	if !rt.unscoped {
 		if err := x.q.scope(x.s.cfg.Datacenter, x.r.Header); err != nil {
 			return err
 		}
 	}
-	if err := x.guardRequest(&rt); err != nil {
+	if err := x.guardRequest(rt); err != nil {
 		return err
 	}
 	if !rt.edge && x.s.isEdge() {
 		return x.s.notOnEdge(rt.method + " " + x.base)
 	}
-	x.attachProof(&rt)
-	if rt.scoped() {
-		err := x.checkOptions(&rt)
+	x.attachProof(rt)
+	if !rt.unscoped {
+		err := x.checkOptions(rt)
 		if err == nil && rt.readBarrier {
 			err = x.readBarrier()
 		}
 		if err != nil {
 			return err
 		}
+	}
+	switch {
+	case rt.needsACLs && !x.s.checksTokens():
+		return errACLDisabled
+	case rt.needsBackups && x.s.cfg.Backups == nil:
+		return x.s.noRoute(x)
 	}
 	return rt.handle(x.s, x)
 }

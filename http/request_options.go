@@ -11,8 +11,8 @@ import (
 
 // Some request options ask for a guarantee, such as waiting for replication, a condition on a
 // write, or a read at a point in time. The server must never silently ignore such an option. Each
-// route declares the options that it implements, and checkOptions rejects the others before the
-// handler runs.
+// row of routeTable declares the options that it implements, and checkOptions rejects the others
+// before the handler runs.
 //
 // The following three sets list the parameters that are rejected on a route that does not declare
 // them. All other parameters are ignored on such a route. The tests list the ignored parameters in
@@ -49,102 +49,6 @@ const (
 	headerMinIndex       = "X-Holdfast-Min-Index"
 	ifUnmodifiedSince    = "If-Unmodified-Since"
 )
-
-// options says how a route treats options, in addition to route.params.
-type options struct {
-	// implemented is added to route.params.
-	implemented params
-	// tolerated are parameters that the route accepts without reading them.
-	tolerated params
-	// readBarrier is set if the handler ignores the read options. The server then enforces them
-	// before it calls the handler.
-	readBarrier bool
-	// idempotent says that a request can safely be repeated if it has an Idempotency-Key.
-	idempotent bool
-	// conditional says that the route implements If-Match and If-None-Match.
-	conditional bool
-}
-
-// routeOptions returns the options of the routes that have any, by method and path.
-func routeOptions() map[string]options {
-	var (
-		idempotent = options{idempotent: true}
-		// Consul's clients send their query options to these status routes. Consul does not apply them there either.
-		consulStatus = options{tolerated: set(paramConsistent, paramIndex)}
-		clusterState = options{implemented: paramsOfConsistency, readBarrier: true}
-		undo         = options{implemented: paramsOfSelection | paramsOfWaits, tolerated: paramsOfConsistency}
-		plan         = options{implemented: paramsOfSelection | paramsOfWaits | paramsOfConsistency}
-		restore      = options{implemented: set(paramAuthor, paramFirstRev, paramLastRev) | paramsOfWaits}
-	)
-	return map[string]options{
-		"GET /v1/kv/*key":    {conditional: true},
-		"PUT /v1/kv/*key":    {conditional: true, idempotent: true},
-		"DELETE /v1/kv/*key": {conditional: true, idempotent: true, tolerated: set(paramFlags)},
-		"PUT /v1/txn":        idempotent,
-
-		"PUT /v1/session/create":      idempotent,
-		"PUT /v1/session/destroy/*id": idempotent, // naturally idempotent, as are revoke and renew
-		"PUT /v1/session/revoke/*id":  idempotent,
-		"PUT /v1/session/renew/*id":   idempotent,
-
-		"GET /v1/undo/*prefix":     plan,
-		"PUT /v1/undo/*prefix":     undo,
-		"POST /v1/restore/*prefix": restore,
-		"PUT /v1/restore/*prefix":  restore,
-
-		"PUT /v1/operator/autopilot/configuration": idempotent,
-		"PUT /v1/operator/tls":                     idempotent,
-		"PUT /v1/backup":                           idempotent,
-		"DELETE /v1/backup":                        idempotent,
-		"PUT /v1/replica/pause":                    idempotent, // naturally idempotent, as is resume
-		"PUT /v1/replica/resume":                   idempotent,
-
-		"GET /v1/status/leader":               consulStatus,
-		"GET /v1/status/peers":                consulStatus,
-		"GET /v1/agent/self":                  consulStatus,
-		"GET /v1/agent/members":               consulStatus,
-		"GET /v1/catalog/datacenters":         consulStatus,
-		"GET /v1/acl/replication":             consulStatus,
-		"GET /v1/operator/autopilot/health":   consulStatus,
-		"GET /v1/operator/autopilot/state":    consulStatus,
-		"GET /v1/operator/raft/configuration": {readBarrier: true},
-		"GET /v1/operator/tls":                {tolerated: set(paramIndex)}, // an earlier release accepted it
-		"GET /v1/snapshot":                    {tolerated: set(paramIndex)},
-
-		"GET /v1/sites":            clusterState,
-		"GET /v1/edges":            clusterState,
-		"GET /v1/replicas":         clusterState,
-		"GET /v1/journals":         clusterState,
-		"GET /v1/backup":           clusterState,
-		"GET /v1/jobs":             clusterState,
-		"GET /v1/copies/*prefix":   clusterState,
-		"GET /v1/jobs/:id":         clusterState,
-		"GET /v1/jobs/:id/results": clusterState,
-		"GET /v1/quotas":           clusterState,
-		"GET /v1/mirrors":          {implemented: paramsOfConsistency},
-	}
-}
-
-// withOptions sets the options and the rejected parameters of each route.
-func withOptions(all []route) []route {
-	options := routeOptions()
-	for i := range all {
-		rt := &all[i]
-		rt.options = options[rt.method+" "+rt.path]
-		rt.params |= rt.implemented
-		switch {
-		// Browsers and monitors add arbitrary parameters to the URLs of the web UI and the probes.
-		case !rt.scoped():
-			continue
-		case rt.method == nethttp.MethodGet:
-			rt.rejected = paramsAlwaysChecked | paramsCheckedOnReads
-		default:
-			rt.rejected = paramsAlwaysChecked | paramsCheckedOnWrites
-		}
-		rt.rejected &^= rt.params | rt.tolerated
-	}
-	return all
-}
 
 // checkOptions rejects a request that has an option which its route would ignore.
 func (x *exchange) checkOptions(rt *route) error {

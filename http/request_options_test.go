@@ -223,20 +223,15 @@ func TestRoutes_ImplementOrRejectEveryOption(t *testing.T) {
 		switch {
 		case !ok:
 			t.Errorf("%s is not declared in promisesOfRoutes", name)
-		case rt.scoped() == (declared == "not checked"):
-			t.Errorf("%s: its options are checked: %v, but it is declared as %q", name, rt.scoped(), declared)
-		case rt.scoped():
+		case rt.unscoped != (declared == "not checked"):
+			t.Errorf("%s: its options are checked: %v, but it is declared as %q", name, !rt.unscoped, declared)
+		case !rt.unscoped:
 			t.Run(name, func(t *testing.T) { tryOptions(t, rt, strings.Fields(declared)) })
 		}
 	}
 	for name := range promisesOfRoutes {
 		if !served[name] {
 			t.Errorf("%s is declared and not served", name)
-		}
-	}
-	for name := range routeOptions() {
-		if !served[name] {
-			t.Errorf("%s has options and is not served", name)
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	nethttp "net/http"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -28,32 +27,10 @@ type Jobs interface {
 }
 
 const (
-	jobsPath      = "/v1/jobs"
-	endedJobsPath = "/v1/ended-jobs"
+	jobsPath = "/v1/jobs"
 	// maxJob is the maximum size of a job's description in bytes, including its list of keys.
 	maxJob = 1 << 20
 )
-
-// jobRoutes returns the routes for transfers between clusters. Creating a job requires
-// operator:write, because a job makes nodes connect to any address that it names.
-func jobRoutes(everywhere params) []route {
-	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
-	return []route{
-		{method: get, path: jobsPath, params: everywhere | set(paramIn), handle: jobHandler((*jobRequest).list), rule: ruleOperatorRead},
-		{method: post, path: jobsPath, params: everywhere, handle: jobHandler((*jobRequest).create), rule: ruleOperatorWrite},
-		{method: get, path: "/v1/copies/*prefix", params: everywhere, handle: (*Server).getCopies, rule: ruleData},
-		{method: post, path: endedJobsPath, params: everywhere, handle: jobHandler((*jobRequest).remember), rule: ruleOperatorWrite},
-		{method: get, path: jobsPath + "/:id", params: everywhere, handle: jobHandler((*jobRequest).get), rule: ruleOperatorRead},
-		{method: del, path: jobsPath + "/:id", params: everywhere | set(paramForce, paramStrict), handle: jobHandler((*jobRequest).end), rule: ruleOperatorWrite},
-		{method: get, path: jobsPath + "/:id/results", params: everywhere | set(paramAfter), handle: jobHandler((*jobRequest).results), rule: ruleOperatorRead},
-		{method: put, path: jobsPath + "/:id/pause", params: everywhere, handle: jobHandler((*jobRequest).pause), rule: ruleOperatorWrite},
-		{method: put, path: jobsPath + "/:id/resume", params: everywhere, handle: jobHandler((*jobRequest).resume), rule: ruleOperatorWrite},
-		{method: put, path: jobsPath + "/:id/switch", params: everywhere | set(paramForce, paramStrict), handle: jobHandler((*jobRequest).switchOver), rule: ruleOperatorWrite},
-		{method: get, path: "/v1/mirrors", params: everywhere | set(paramStale, paramConsistent), handle: (*Server).getMirrors, rule: ruleOperatorRead},
-		{method: del, path: "/v1/mirrors/*id", params: everywhere | set(paramStrict), handle: (*Server).deleteMirror, rule: ruleOperatorWrite},
-		{method: post, path: transfer.Path, params: everywhere, handle: (*Server).postTransfer, rule: ruleData},
-	}
-}
 
 // jobRequest is the state of one request to /v1/jobs.
 type jobRequest struct {
