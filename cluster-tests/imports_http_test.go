@@ -8,8 +8,10 @@ var httpImports = []rule{
 		"it limits connections, whatever they carry"},
 	{"http/internal/jsonenc", nil,
 		"it encodes JSON, whatever it describes"},
+	{"http/internal/guard", []string{"command", "internal/security/acl"},
+		"it enforces a token's permissions on a store, and knows nothing about requests or responses"},
 	{"http", []string{
-		"command", "http/fastconn", "http/internal/connlimit", "http/internal/jsonenc", "internal/backup/undo",
+		"command", "http/fastconn", "http/internal/connlimit", "http/internal/guard", "http/internal/jsonenc", "internal/backup/undo",
 		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/keycopy", "internal/security/acl", "internal/security/login", "internal/share", "internal/transfer",
 		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "ui",
 	},

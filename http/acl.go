@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -105,12 +106,12 @@ const maxACLAttempts = 5
 // changeACL passes the current state to the function change, proposes the command that it returns,
 // and returns the revision of the write. It starts over if a concurrent write has invalidated the
 // command. If the function returns a nil command, changeACL writes nothing and returns 0.
-func (x *exchange) changeACL(store Store, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
+func (x *exchange) changeACL(store guard.Store, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	return x.changeSettings(store, maxACLAttempts, change)
 }
 
 // changeSettings is like changeACL, but makes up to the given number of attempts.
-func (x *exchange) changeSettings(store Store, attempts int, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
+func (x *exchange) changeSettings(store guard.Store, attempts int, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	for range attempts {
 		var c *command.SettingsChange
 		_, err := store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
@@ -338,13 +339,13 @@ func (s *Server) authorizeAll(x *exchange) error {
 	if err := x.findExposures(asked); err != nil {
 		return err
 	}
-	who, callerRoot := x.guard.identity(), ""
+	who, callerRoot := x.guard.Identity(), ""
 	if accessor := strings.ToLower(x.q.get(paramAccessor)); accessor != "" && accessor != who.Accessor {
 		var err error
 		if accessor == acl.Anonymous { // Any client could ask the same by omitting its token.
 			callerRoot = who.Root
 		} else {
-			err = cmp.Or(x.guard.need(acl.Read, acl.ACL, ""), s.notOnEdge("checking another token"))
+			err = cmp.Or(x.guard.Need(acl.Read, acl.ACL, ""), s.notOnEdge("checking another token"))
 		}
 		if err == nil {
 			_, err = x.store.Read(x.r.Context(), command.ReadOptions{}, func(v command.View) (err error) {
@@ -356,7 +357,7 @@ func (s *Server) authorizeAll(x *exchange) error {
 			return err
 		}
 	}
-	own := who == x.guard.identity()
+	own := who == x.guard.Identity()
 	who, site, valid, err := x.identityAtAskedSite(who)
 	if err != nil {
 		return err
@@ -390,7 +391,7 @@ func (s *Server) authorizeAll(x *exchange) error {
 			case r == acl.Key && own:
 				// The token's keys are relative to its root, as in its other requests.
 				a.Segment = root + a.Segment
-			case r == acl.Key && !strings.HasPrefix(a.Segment, root), !allowedWithRoot(access, r):
+			case r == acl.Key && !strings.HasPrefix(a.Segment, root), !guard.AllowedWithRoot(access, r):
 				a.Why = "the token is restricted to the prefix " + root
 				continue
 			}

@@ -18,7 +18,7 @@ func (x *exchange) findExposures(asked []authorization) error {
 	if err := x.s.notOnEdge("checking other tokens"); err != nil {
 		return err
 	}
-	who, seesRules := x.guard.identity(), x.guard.need(acl.Read, acl.ACL, "") == nil
+	who, seesRules := x.guard.Identity(), x.guard.Need(acl.Read, acl.ACL, "") == nil
 	from, to := who.Root+asked[0].Segment, who.Root+*asked[0].CopyTo
 	under := from
 	if !seesRules && !who.DecideTree(acl.Read, acl.Key, from).Allowed {
@@ -53,7 +53,7 @@ func (x *exchange) findExposures(asked []authorization) error {
 // hiddenMirrors returns the running mirrors that may leave out keys under prefix, if the client may read
 // those keys but cannot compare them with the jobs itself.
 func (x *exchange) hiddenMirrors(prefix string) ([]command.Job, error) {
-	who := x.guard.identity()
+	who := x.guard.Identity()
 	if x.s.cfg.Jobs == nil || !who.May(acl.Read, acl.Key, prefix) || who.Root == "" && x.mayReadTree("") && who.May(acl.Read, acl.Operator, "") {
 		return nil, nil
 	}

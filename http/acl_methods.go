@@ -100,7 +100,7 @@ func (r *methodReply) parse() (*acl.AuthMethod, *login.Config, error) {
 
 // missing is like notFound404, with a hint that names the command which lists such objects.
 func missing(what string, err error) error {
-	if p, ok := errors.AsType[*problem](notFound404(what, err)); ok && errors.Is(err, acl.ErrNotFound) {
+	if p, ok := asProblem(notFound404(what, err)); ok && errors.Is(err, acl.ErrNotFound) {
 		return p.advise("list what exists with holdfast acl " + strings.ReplaceAll(what, " ", "-") + " list")
 	}
 	return err

@@ -76,7 +76,7 @@ func namedOrID[T any](v command.View, path string, byID, byName func(acl.Records
 // whether an object exists.
 func notFound404(what string, err error) error {
 	err = notFound(what, err)
-	if p, ok := errors.AsType[*problem](err); ok {
+	if p, ok := asProblem(err); ok {
 		gone := *p
 		gone.status = nethttp.StatusNotFound
 		return &gone

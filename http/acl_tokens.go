@@ -331,10 +331,10 @@ func (s *Server) unexpiredToken(v command.View, find func(acl.Records, string) (
 // getToken serves GET /v1/acl/token/ID. Every token may read itself.
 func (s *Server) getToken(x *exchange) error {
 	accessor := strings.ToLower(x.pathArg())
-	own := accessor == "self" || accessor == x.guard.identity().Accessor
+	own := accessor == "self" || accessor == x.guard.Identity().Accessor
 	if own {
-		accessor = x.guard.identity().Accessor
-	} else if err := cmp.Or(x.guard.need(acl.Read, acl.ACL, ""), s.notOnEdge("reading another token")); err != nil {
+		accessor = x.guard.Identity().Accessor
+	} else if err := cmp.Or(x.guard.Need(acl.Read, acl.ACL, ""), s.notOnEdge("reading another token")); err != nil {
 		return err
 	}
 	find := acl.TokenByAccessor

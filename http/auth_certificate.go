@@ -64,8 +64,8 @@ const certLookupTimeout = 2 * time.Second
 // lookUpCertificate asks the leader about a client certificate that the local state does not map to
 // a token, because the mapping may be new. It runs before the request is denied or its results are
 // filtered. If the leader does not respond, the client remains anonymous.
-func (g *guard) lookUpCertificate(rt *route) error {
-	if g.identity().Accessor != acl.Anonymous || g.x.secret() != "" {
+func (g *tokenGuard) lookUpCertificate(rt *route) error {
+	if g.Identity().Accessor != acl.Anonymous || g.x.secret() != "" {
 		return nil
 	}
 	names := certifiedNames(g.x.r.Context())
@@ -77,13 +77,13 @@ func (g *guard) lookUpCertificate(rt *route) error {
 	if g.x.s.tokens.SeekCertificate(ctx, names) {
 		g.admitted.Store(nil)
 	}
-	return g.identify()
+	return g.Identify()
 }
 
 // surelyAllowed reports whether the token allows the request regardless of the contents of its
 // body.
-func (g *guard) surelyAllowed(rt *route) bool {
-	x, who, access := g.x, g.identity(), acl.Write
+func (g *tokenGuard) surelyAllowed(rt *route) bool {
+	x, who, access := g.x, g.Identity(), acl.Write
 	if rt.method == nethttp.MethodGet {
 		access = acl.Read
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -51,11 +52,10 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 		s.warnOfRemoteManagement(who, f)
 		err = s.mayForward(ctx, who, f)
 	}
-	var p *problem
-	switch {
+	switch p, ok := asProblem(err); {
 	case errors.Is(err, acl.ErrNotFound):
 		err = command.ErrForbidden.With("%v", err)
-	case errors.As(err, &p):
+	case ok:
 		err = command.ErrForbidden.With("%s; %s", strings.TrimPrefix(p.text, command.ErrForbidden.Message+": "), p.hint)
 	}
 	if errors.Is(err, command.ErrForbidden) {
@@ -167,28 +167,28 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 		return command.ErrForbidden.With("token with AccessorID '%s' has %s in its root prefix, so its idempotency keys belong to one site, which %s does not support; upgrade that node",
 			who.Accessor, command.SitePlaceholder, f.Node)
 	}
-	g := &guard{store: s.unguarded, strict: s.cfg.Strict}
-	g.found.Store(who)
+	g := &guard.Guard{Unguarded: s.unguarded, Strict: s.cfg.Strict}
+	g.SetIdentity(who)
 	if f.Proof != nil && f.Proof.Operator {
-		if err := g.need(acl.Write, acl.Operator, ""); err != nil {
+		if err := g.Need(acl.Write, acl.Operator, ""); err != nil {
 			return err
 		}
 	}
 	isBackup := func(c command.SettingChange) bool { return c.Name == command.SettingBackup }
 	if slices.ContainsFunc(command.TraitsOf(f.Command).Settings, isBackup) { // a backup contains all tokens
-		if err := g.need(acl.Write, acl.ACL, ""); err != nil {
+		if err := g.Need(acl.Write, acl.ACL, ""); err != nil {
 			return err
 		}
 	}
 	switch {
 	case f.Action == command.ActionJournal, f.Proof != nil && f.Proof.Restore:
-		return g.need(acl.Write, acl.ACL, "")
+		return g.Need(acl.Write, acl.ACL, "")
 	case f.Action == command.ActionRenew:
-		return g.mayUseSession(ctx, command.TraitsOf(f.Command).EndsSession)
+		return g.MayUseSession(ctx, command.TraitsOf(f.Command).EndsSession)
 	case f.Action == command.ActionOperate, changesOnlyJobs(f.Command):
-		return g.need(acl.Write, acl.Operator, "")
+		return g.Need(acl.Write, acl.Operator, "")
 	}
-	return g.mayPropose(ctx, f.Command)
+	return g.MayPropose(ctx, f.Command)
 }
 
 func changesOnlyJobs(c command.Command) bool {

@@ -64,7 +64,7 @@ type authorizedBody struct{ x *exchange }
 
 func (b authorizedBody) Read(p []byte) (int, error) {
 	x := b.x
-	if err := x.guard.identify(); err != nil {
+	if err := x.guard.Identify(); err != nil {
 		return 0, err
 	}
 	var revoked error
@@ -76,7 +76,7 @@ func (b authorizedBody) Read(p []byte) (int, error) {
 	if stop(); revoked != nil {
 		return 0, revoked
 	}
-	if err := x.guard.identify(); err != nil {
+	if err := x.guard.Identify(); err != nil {
 		return 0, err
 	}
 	return n, err

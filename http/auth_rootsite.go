@@ -63,9 +63,9 @@ func (x *exchange) checkTokenSite(rt *route) error {
 func (x *exchange) checkUnnamedSite(rt *route) error {
 	expected, hasRoot := headerValue(x.r.Header, headerRootSite), x.identity().PerSite
 	if here := x.s.status.Status().Site; !hasRoot && expected != here && command.NamePattern.MatchString(expected) {
-		x.guard.visit, x.guard.wrongSite = x.identity().VisitFrom(expected, here), x.checkExpectedSite()
-		if x.listsOtherwise(rt, x.guard.visit) {
-			return x.guard.wrongSite
+		x.guard.Visit, x.guard.WrongSite = x.identity().VisitFrom(expected, here), x.checkExpectedSite()
+		if x.listsOtherwise(rt, x.guard.Visit) {
+			return x.guard.WrongSite
 		}
 		return nil // The guard compares the permissions for each key and session that the request names.
 	}

@@ -6,12 +6,13 @@ import (
 	"io"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 )
 
 // untilEnforced is the Store of the requests that begin while ACLs are off. They can neither read nor write
 // once ACLs are on, for example because a new node has received its first state while they were waiting.
 type untilEnforced struct {
-	Store
+	guard.Store
 	s *Server
 }
 
@@ -23,7 +24,7 @@ func (s *Server) errIfEnforcing() error {
 	return nil
 }
 
-// Propose implements Store.
+// Propose implements guard.Store.
 func (u *untilEnforced) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	if err := u.s.errIfEnforcing(); err != nil {
 		return command.Result{}, err
@@ -31,13 +32,13 @@ func (u *untilEnforced) Propose(ctx context.Context, c command.Command) (command
 	return u.Store.Propose(ctx, c)
 }
 
-// Read implements Store.
+// Read implements guard.Store.
 func (u *untilEnforced) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	info, err := u.Store.Read(ctx, o, fn)
 	return info, cmp.Or(u.s.errIfEnforcing(), err)
 }
 
-// Archive implements Store. Export needs no such check, because its revision comes from a Read.
+// Archive implements guard.Store. Export needs no such check, because its revision comes from a Read.
 func (u *untilEnforced) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
 	var refused error
 	err := u.Store.Archive(ctx, func(revision uint64) io.Writer {

@@ -17,7 +17,7 @@ const headerFiltered = "X-Consul-Results-Filtered-By-Acls"
 // markFiltered tells the client that results were left out. As in Consul, the anonymous token is not told, so that a
 // client without credentials cannot probe for names.
 func (x *exchange) markFiltered() {
-	if x.guard.identity().Accessor != acl.Anonymous {
+	if x.guard.Identity().Accessor != acl.Anonymous {
 		x.setHeader(headerFiltered, "true")
 	}
 }
@@ -27,7 +27,7 @@ func (x *exchange) markFiltered() {
 func (x *exchange) markRules(prefix string) {
 	if !x.mayReadTree(prefix) {
 		x.markFiltered()
-		x.setHeader("X-Holdfast-Rules", rulesID(x.guard.identity().Authorizer, x.root()+prefix))
+		x.setHeader("X-Holdfast-Rules", rulesID(x.guard.Identity().Authorizer, x.root()+prefix))
 	}
 }
 
@@ -41,7 +41,7 @@ func rulesID(a *acl.Authorizer, prefix string) string {
 
 // mayReadTree reports whether the client may read every possible key under prefix.
 func (x *exchange) mayReadTree(prefix string) bool {
-	return x.guard == nil || x.guard.identity().DecideTree(acl.Read, acl.Key, x.root()+prefix).Allowed
+	return x.guard == nil || x.guard.Identity().DecideTree(acl.Read, acl.Key, x.root()+prefix).Allowed
 }
 
 // hidesKeys reports whether, at revision, there is a key under prefix that the client may not read. For the anonymous
@@ -50,7 +50,7 @@ func (x *exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err e
 	if x.mayReadTree(prefix) {
 		return false, nil
 	}
-	who := x.guard.identity()
+	who := x.guard.Identity()
 	if who.Accessor == acl.Anonymous {
 		return true, nil
 	}
@@ -91,13 +91,13 @@ func (x *exchange) markHiddenKeys(prefix string, revision uint64) {
 // client may not read.
 func (x *exchange) markHiddenSessions(find func(command.View, func(command.Session) bool) error) {
 	g := x.guard
-	if g == nil || g.identity().DecideTree(acl.Read, acl.Session, "").Allowed {
+	if g == nil || g.Identity().DecideTree(acl.Read, acl.Session, "").Allowed {
 		return
 	}
 	hidden := false
 	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		return find(v, func(s command.Session) bool {
-			hidden = g.knowsSession(&s) && !g.identity().May(acl.Read, acl.Session, s.Node)
+			hidden = g.KnowsSession(&s) && !g.Identity().May(acl.Read, acl.Session, s.Node)
 			return !hidden
 		})
 	})
@@ -121,7 +121,7 @@ func (x *exchange) checkExport(prefix string, revision uint64) error {
 		return nil
 	}
 	who := "the token"
-	if x.guard.identity().Accessor == acl.Anonymous {
+	if x.guard.Identity().Accessor == acl.Anonymous {
 		who = "the request has no token, and the anonymous token"
 	}
 	return &problem{
@@ -135,7 +135,7 @@ func (x *exchange) checkExport(prefix string, revision uint64) error {
 // Two things are hidden from all other clients: diagnostics that can name a key, and lineages. A
 // lineage is a hash of all changes, so a client could use it to confirm a guessed value.
 func (x *exchange) seesEverything() bool {
-	return x.guard == nil || x.root() == "" && (x.mayReadTree("") || x.guard.identity().May(acl.Write, acl.ACL, ""))
+	return x.guard == nil || x.root() == "" && (x.mayReadTree("") || x.guard.Identity().May(acl.Write, acl.ACL, ""))
 }
 
 // redactedProblem replaces a diagnostic message that may name keys.
@@ -265,7 +265,7 @@ func withoutLineages(c command.Coverage) command.Coverage {
 
 // mayReadScope reports whether the client may read all keys of scope.
 func (x *exchange) mayReadScope(scope command.Scope) bool {
-	return x.guard == nil || x.guard.identity().DecideScope(acl.Read, scope).Allowed
+	return x.guard == nil || x.guard.Identity().DecideScope(acl.Read, scope).Allowed
 }
 
 // mayReadJob reports whether the client may read all keys that a job reads or writes in this cluster.

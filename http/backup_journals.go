@@ -53,7 +53,7 @@ func (s *Server) getJournalChanges(x *exchange) error {
 	page, err := s.cfg.Backups.JournalChanges(x.r.Context(), after)
 	// The call may have blocked, so check the token again.
 	if err == nil && x.guard != nil {
-		_, err = guardedWriter{io.Discard, x.guard}.Write(nil)
+		_, err = x.guard.BackupWriter(io.Discard).Write(nil)
 	} else if err == nil {
 		err = s.errIfEnforcing()
 	}
@@ -85,7 +85,7 @@ func (s *Server) getJournalBase(x *exchange) error {
 			h["Content-Type"], h["X-Holdfast-Base"] = kindGzip, []string{string(text)}
 			x.beginStream()
 			if x.guard != nil {
-				return guardedWriter{streamWriter{x}, x.guard}
+				return x.guard.BackupWriter(streamWriter{x})
 			}
 			return streamWriter{x}
 		})

@@ -91,7 +91,7 @@ func (s *Server) postJournaled(x *exchange) error {
 		return err
 	}
 	if g := x.guard; g != nil {
-		if err := g.need(acl.Read, acl.Key, g.identity().Root+x.pathArg()); err != nil {
+		if err := g.Need(acl.Read, acl.Key, g.Identity().Root+x.pathArg()); err != nil {
 			return err
 		}
 	}

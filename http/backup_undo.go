@@ -122,11 +122,11 @@ func (u *undoRun) begin() (err error) {
 		if u.req.Apply {
 			access = acl.Write
 		}
-		if err := g.needTree(access, acl.Key, x.root()+u.req.Prefix); err != nil {
+		if err := g.NeedTree(access, acl.Key, x.root()+u.req.Prefix); err != nil {
 			return err
 		}
-		if g.identity().Accessor != acl.Anonymous {
-			u.req.Who, u.req.Login = g.identity().ID, g.identity().AuthMethod != ""
+		if g.Identity().Accessor != acl.Anonymous {
+			u.req.Who, u.req.Login = g.Identity().ID, g.Identity().AuthMethod != ""
 		}
 	}
 	if u.waits, err = x.parseWaits(); err != nil {

@@ -1,16 +1,9 @@
 package http
 
 import (
-	"errors"
-
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 )
-
-// isNotHeld reports whether err means that this node's replica lacks a session. An edge has only
-// the sessions of its own site.
-func isNotHeld(err error) bool {
-	return errors.Is(err, command.ErrSessionNotFound) || errors.Is(err, command.ErrOutsideSubset)
-}
 
 // checkSessionIsHeld returns an error if this node is an edge, and would report a session as
 // missing that may exist at another site.
@@ -25,11 +18,11 @@ func (x *exchange) checkSessionIsHeld(id string) error {
 		})
 		return err
 	}
-	if !isNotHeld(look()) {
+	if !guard.LacksSession(look()) {
 		return nil // the request's own read reports any other error
 	}
 	// The session may belong to this site, and arrive with the state that the request asks for.
-	if err := x.readBarrier(); err != nil || !isNotHeld(look()) {
+	if err := x.readBarrier(); err != nil || !guard.LacksSession(look()) {
 		return err
 	}
 	return x.s.cfg.Edge.CheckSession(x.r.Context(), id)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 )
 
 // headerHeld marks a listing that an edge has limited to the keys that it holds.
@@ -24,7 +25,7 @@ var errSubsetChanged = command.ErrOutsideSubset.With("its subset changed during 
 // times, and some of those reads touch no key. The store therefore checks the subset in every read.
 // It lies below the guard, which skips the scan of a prefix that the token may not read.
 type listingStore struct {
-	Store
+	guard.Store
 	status StatusSource
 	// prefixes are the prefixes that the request lists, preceded by the token's root.
 	prefixes []string
@@ -43,7 +44,7 @@ func (x *exchange) beginListing(prefixes ...string) error {
 	}
 	below := &x.store
 	if x.guard != nil {
-		below = &x.guard.store
+		below = &x.guard.Unguarded
 	}
 	l := &listingStore{Store: *below, status: x.s.status, held: held}
 	for _, prefix := range prefixes {
@@ -69,7 +70,7 @@ func (l *listingStore) covered() command.Subset {
 	return nil
 }
 
-// Read implements Store.
+// Read implements guard.Store.
 func (l *listingStore) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	if o.Held = l.held; l.held {
 		info, err := l.Store.Read(ctx, o, fn)
@@ -88,7 +89,7 @@ func (l *listingStore) Read(ctx context.Context, o command.ReadOptions, fn func(
 	})
 }
 
-// Export implements Store. It reads one page at a time, so that no view is open while fn waits for
+// Export implements guard.Store. It reads one page at a time, so that no view is open while fn waits for
 // the client.
 func (l *listingStore) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}

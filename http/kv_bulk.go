@@ -229,7 +229,7 @@ func (up *upload) read(prefix string) error {
 				p.Key = up.x.keyOf(prefix + p.Key)
 				if err = checkPair(&p, cfg.MaxValue); err == nil && up.x.guard != nil {
 					// The guard checks this again, but an error here can name the record.
-					err = up.x.guard.need(acl.Write, acl.Key, up.x.root()+p.Key)
+					err = up.x.guard.Need(acl.Write, acl.Key, up.x.root()+p.Key)
 				}
 			}
 		}
@@ -261,7 +261,7 @@ func (up *upload) read(prefix string) error {
 // explain adds the record's number and key to err. If the connection has failed, it returns the
 // error for a broken body instead.
 func (up *upload) explain(err error, number int, key string) error {
-	p, ok := errors.AsType[*problem](err)
+	p, ok := asProblem(err)
 	if !ok {
 		up.broken = true
 		return up.x.brokenBody(err)

@@ -79,7 +79,7 @@ func (s *Server) getPrefixOfBackup(x *exchange) error {
 		return badRequest("Missing to: recurse needs the revision to read")
 	}
 	if x.guard != nil { // No view filters the backup.
-		if err := x.guard.needTree(acl.Read, acl.Key, root+prefix); err != nil {
+		if err := x.guard.NeedTree(acl.Read, acl.Key, root+prefix); err != nil {
 			return err
 		}
 	}

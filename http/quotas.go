@@ -32,7 +32,7 @@ func (s *Server) getQuotas(x *exchange) error {
 // all quotas, and any other client those whose keys it may all read.
 func (x *exchange) seesQuota(prefix string) bool {
 	prefix, inside := strings.CutPrefix(prefix, x.root())
-	return inside && (x.mayReadTree(prefix) || x.guard.need(acl.Read, acl.Operator, "") == nil)
+	return inside && (x.mayReadTree(prefix) || x.guard.Need(acl.Read, acl.Operator, "") == nil)
 }
 
 // visibleQuotaError removes the limit and the usage from the error of a quota that the client may not

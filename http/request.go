@@ -10,6 +10,7 @@ import (
 	"github.com/gin-gonic/gin"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/internal/share"
 )
@@ -28,8 +29,8 @@ const (
 // may keep a reference to one after its handler returns.
 type exchange struct {
 	s     *Server
-	store Store  // checks the token of this client
-	guard *guard // nil without ACLs
+	store guard.Store // checks the token of this client
+	guard *tokenGuard // nil without ACLs
 	w     replier
 	r     *nethttp.Request
 	start time.Time
@@ -66,7 +67,7 @@ type exchange struct {
 
 	// ownGuard is the storage that the guard field points to. Keeping it in the pooled exchange
 	// saves an allocation.
-	ownGuard guard
+	ownGuard tokenGuard
 
 	memory bodyMemory
 
@@ -239,7 +240,7 @@ func (x *exchange) release() {
 	}
 	x.s, x.store, x.guard, x.w, x.setter, x.r = nil, nil, nil, nil, nil, nil
 	x.login, x.failedLogin, x.object, x.id, x.span = false, nil, nil, "", nil
-	x.ownGuard, x.changes = guard{}, nil
+	x.ownGuard, x.changes = tokenGuard{}, nil
 	if x.account != nil {
 		x.endTurn()
 		x.paidForWrite.Store(false)

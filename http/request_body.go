@@ -154,7 +154,7 @@ func valueTooLarge(key, sizes string) error {
 
 // brokenBody converts an error from reading the body to an error for the client.
 func (x *exchange) brokenBody(err error) error {
-	if p, ok := errors.AsType[*problem](err); ok { // the token was revoked
+	if p, ok := asProblem(err); ok { // the token was revoked
 		return p
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
@@ -183,10 +184,21 @@ func (p *problem) advise(hint string) *problem {
 	return &q
 }
 
+// asProblem returns the problem that err wraps, or the one for an error of package guard.
+func asProblem(err error) (*problem, bool) {
+	if d, ok := errors.AsType[*guard.Denial](err); ok {
+		return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: d.Text, hint: d.Hint, hintInText: true, local: d.Local}, true
+	}
+	if e, ok := errors.AsType[*guard.KeyTooLongError](err); ok {
+		return badRequest(e.Error()), true
+	}
+	return errors.AsType[*problem](err)
+}
+
 // explain converts err to a problem. The second result is false for an unexpected error. The client
 // sees such an error only as an internal error, so the caller should log the cause.
 func explain(err error) (p *problem, known bool) {
-	if p, ok := errors.AsType[*problem](err); ok {
+	if p, ok := asProblem(err); ok {
 		return p, true
 	}
 	if e, ok := errors.AsType[*command.Error](err); ok {

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/http/internal/connlimit"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/security/login"
 	"github.com/holdfast-db/holdfast/internal/share"
@@ -189,7 +190,7 @@ func fill[T comparable](field *T, value T) {
 type Server struct {
 	cfg Config
 	// unguarded is the store without ACL checks. Handlers use exchange.store instead.
-	unguarded Store
+	unguarded guard.Store
 	status    StatusSource
 	operator  Operator
 	log       hclog.Logger

@@ -2,53 +2,17 @@ package http
 
 import (
 	"context"
-	"io"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 )
 
 // Node is the cluster member that the API runs in. The server never uses it as a whole: each part of
 // the API gets one of the smaller interfaces.
 type Node interface {
-	Store
+	guard.Store
 	StatusSource
 	Operator
-}
-
-// Store gives access to keys, sessions and settings. Handlers get it through exchange.store, which
-// checks the client's token (guard) and applies its root prefix (rooted). Neither wrapper embeds
-// Store, so a new method does not compile until both handle it.
-type Store interface {
-	// Propose commits a write through the leader, and waits a few seconds for a leader if there is
-	// none. The caller must not modify the command afterwards.
-	Propose(ctx context.Context, c command.Command) (command.Result, error)
-	// AwaitWrite waits until reads on this node reflect a result of Propose. It returns false if that
-	// does not happen soon.
-	AwaitWrite(ctx context.Context, res command.Result) bool
-	// Read calls fn with a view that satisfies o, and returns fn's error unchanged. fn may run more
-	// than once and must start over each time. On an error, ReadInfo holds the fields that are known.
-	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
-	// Watch returns a channel that is closed at the first change of t after the call, or when the
-	// whole state is replaced. A caller that reads after Watch and then waits misses no change. The
-	// caller must call stop once.
-	Watch(t command.Target) (changed <-chan struct{}, stop func())
-	// Export calls fn for each record under prefix as it was at revision, in ascending order.
-	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
-	// Archive calls begin with a revision, and writes a snapshot file of the state at that revision
-	// to the writer that begin returns.
-	Archive(ctx context.Context, begin func(revision uint64) io.Writer) error
-	// Restore receives and verifies a whole snapshot file, and then replaces the state of all nodes
-	// with it. It returns the revision of the restore.
-	Restore(ctx context.Context, archive io.Reader) (revision uint64, err error)
-	// RenewSession restarts the TTL of a session and returns the session, or
-	// command.ErrSessionNotFound.
-	RenewSession(ctx context.Context, id string) (command.Session, error)
-	// NoteWaiter records that a client waits for the lock on key. The caller calls the returned
-	// function when the wait ends, and passes the time for which the client should remain listed.
-	NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration))
-	// Waiters lists the clients that wait for locks, on all nodes that respond.
-	Waiters(ctx context.Context) command.Waiters
 }
 
 // StatusSource reports the state of the node and the cluster. It returns no keys or values. The rule

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
@@ -234,7 +235,7 @@ func (s *Server) getSession(x *exchange) error {
 	}
 	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error {
 		session, err := v.Session(id)
-		if isNotHeld(err) {
+		if guard.LacksSession(err) {
 			return nil
 		}
 		if err == nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -19,22 +20,6 @@ const (
 	// orphanCheckEvery is how often the leader looks for such sessions.
 	orphanCheckEvery = 10 * time.Minute
 )
-
-// sessionDetails is implemented by the views of members, but not by those of edges. Package store describes the methods.
-type sessionDetails interface {
-	SessionCreator(id string) *command.Author
-	ClaimsOf(session string, fn func(key string) bool) error
-}
-
-// creatorOf returns the author of a session, or nil if v does not know its token.
-func creatorOf(v command.View, id string) *command.Author {
-	if details, ok := v.(sessionDetails); ok {
-		if a := details.SessionCreator(id); a != nil && a.Accessor.Owner() != 0 {
-			return a
-		}
-	}
-	return nil
-}
 
 // sweepSessionsLoop ends the sessions that findOrphans has listed for orphanLife, until the server stops.
 // All members keep track of that time, so that an election does not restart it.
@@ -94,7 +79,7 @@ func (s *Server) findOrphans(v command.View) (ids []string, err error) {
 			who, err := s.tokens.ByAccessor(v, accessor)
 			return !errors.Is(err, acl.ErrNotFound) && (err != nil || !who.Expired(s.tokens.Time()) && (who.DependsOnSite() || who.May(acl.Write, acl.Session, session.Node)))
 		}
-		if creator := creatorOf(v, session.ID); creator != nil && isIdle(v, session.ID) && !slices.ContainsFunc(accessors[creator.Accessor.Owner()], mayUse) {
+		if creator := guard.CreatorOf(v, session.ID); creator != nil && isIdle(v, session.ID) && !slices.ContainsFunc(accessors[creator.Accessor.Owner()], mayUse) {
 			ids = append(ids, session.ID)
 		}
 	}
@@ -103,7 +88,7 @@ func (s *Server) findOrphans(v command.View) (ids []string, err error) {
 
 // isIdle reports whether a session is known to neither hold nor await a lock.
 func isIdle(v command.View, id string) bool {
-	details, idle := v.(sessionDetails)
+	details, idle := v.(guard.SessionDetails)
 	if !idle {
 		return false
 	}

@@ -143,7 +143,7 @@ func (w *lockWaiter) abandon(cause error) (held bool, err error) {
 
 // isForbidden reports whether this node or the leader has denied a request.
 func isForbidden(err error) bool {
-	p, ok := errors.AsType[*problem](err)
+	p, ok := asProblem(err)
 	return ok && p.code == codeForbidden || errors.Is(err, command.ErrForbidden)
 }
 

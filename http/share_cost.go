@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/share"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -209,19 +210,19 @@ func (s *Server) admitLogin(ctx context.Context, t *acl.Token) error {
 
 // meteredStore charges the work of a handler that checks permissions without the guard.
 type meteredStore struct {
-	Store
+	guard.Store
 	x *exchange
 }
 
-// Propose implements Store.
+// Propose implements guard.Store.
 func (m meteredStore) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	return m.x.proposePaced(ctx, c, func() (command.Result, error) {
-		if err := m.x.guard.identify(); err != nil {
+		if err := m.x.guard.Identify(); err != nil {
 			return command.Result{}, err
 		}
 		for op := range command.Ops(c) { // the token may have lost a right during the delay
 			if op.Verb.Writes() && op.Verb != command.VerbDeleteTree {
-				if err := m.x.guard.need(acl.Write, acl.Key, op.Key); err != nil {
+				if err := m.x.guard.Need(acl.Write, acl.Key, op.Key); err != nil {
 					return command.Result{}, err
 				}
 			}
@@ -230,7 +231,7 @@ func (m meteredStore) Propose(ctx context.Context, c command.Command) (command.R
 	})
 }
 
-// Read implements Store.
+// Read implements guard.Store.
 func (m meteredStore) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	return m.Store.Read(ctx, o, func(v command.View) error {
 		defer m.x.oweTime(time.Now())

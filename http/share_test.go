@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/share"
 )
@@ -120,7 +121,7 @@ func TestLogin_CountsTowardTheRateOfItsSubject(t *testing.T) {
 // ownedSessions is a store whose sessions are named after the accessor IDs of their creators. The session
 // with the ID "holder" has a lock.
 type ownedSessions struct {
-	Store
+	guard.Store
 	sessions []command.Session
 	ended    []string
 }

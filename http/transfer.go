@@ -42,8 +42,8 @@ func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
 	if g := x.guard; g != nil {
 		t.Node = meteredStore{x.s.unguarded, x}
 		t.Who = func(context.Context) (*acl.Identity, error) {
-			err := g.identify()
-			return g.identity(), err
+			err := g.Identify()
+			return g.Identity(), err
 		}
 	}
 	return t.Serve(x.r.Context(), r)

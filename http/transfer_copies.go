@@ -13,7 +13,7 @@ import (
 func (s *Server) getCopies(x *exchange) error {
 	prefix := x.root() + x.pathArg()
 	if x.guard != nil {
-		if err := x.guard.need(acl.Read, acl.Key, prefix); err != nil {
+		if err := x.guard.Need(acl.Read, acl.Key, prefix); err != nil {
 			return err
 		}
 	}

@@ -167,7 +167,7 @@ func (x *exchange) sleep(changed, leaderless <-chan struct{}, write command.Comm
 			return err
 		}
 		if write != nil && x.guard != nil {
-			if err := x.guard.mayPropose(x.r.Context(), write); isForbidden(err) {
+			if err := x.guard.MayPropose(x.r.Context(), write); isForbidden(err) {
 				token.stop()
 				return err
 			}

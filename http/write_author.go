@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -29,11 +30,11 @@ func (x *exchange) author(who *acl.Identity) (command.Author, error) {
 // storeWithReason is a Store that records the author of each write. It is used when ACLs are off
 // and the request has a reason header. With ACLs, the guard records the author.
 type storeWithReason struct {
-	Store
+	guard.Store
 	x *exchange
 }
 
-// Propose implements Store.
+// Propose implements guard.Store.
 func (n *storeWithReason) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	a, err := n.x.author(nil)
 	if err != nil {

@@ -58,8 +58,8 @@ func (x *exchange) storedIdempotencyKey(key string, c command.Command) string {
 	}
 	if secret := x.secret(); secret != "" {
 		token = acl.Hash(secret)
-	} else if x.guard != nil && x.guard.identity().Accessor != acl.Anonymous { // a client certificate
-		token = x.guard.identity().Accessor
+	} else if x.guard != nil && x.guard.Identity().Accessor != acl.Anonymous { // a client certificate
+		token = x.guard.Identity().Accessor
 	} else {
 		return stored
 	}

@@ -1,4 +1,4 @@
-package http
+package guard
 
 import (
 	"context"
@@ -11,20 +11,30 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// rooted is the Store for a token that sees the keys under a prefix, its root, as the whole store.
+// WithRoot returns the Store for a token that sees the keys under a prefix, its root, as the whole store.
 // It adds the root to the keys in requests and removes it from the keys in results. Some tools
 // create a key that equals the root, as a folder marker. That key would have an empty name, so it
-// is omitted.
+// is omitted. The given store must be guarded.
+func WithRoot(store Store, root string) Store { return rooted{store, root} }
+
 type rooted struct {
 	store Store
 	root  string
+}
+
+// KeyTooLongError reports that a key exceeds the size limit once the root is added.
+type KeyTooLongError struct{ root string }
+
+// Error implements error.
+func (e *KeyTooLongError) Error() string {
+	return "Invalid key: it is too long once the token's root prefix " + e.root + " is added"
 }
 
 // Propose implements Store.
 func (n rooted) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	c = command.WithRoot(c, n.root)
 	if err := command.Validate(c); err != nil {
-		return command.Result{}, badRequest("Invalid key: it is too long once the token's root prefix " + n.root + " is added")
+		return command.Result{}, &KeyTooLongError{n.root}
 	}
 	res, err := n.store.Propose(ctx, c)
 	if res.Txn != nil {

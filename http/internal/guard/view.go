@@ -1,4 +1,4 @@
-package http
+package guard
 
 import (
 	"github.com/holdfast-db/holdfast/command"
@@ -7,7 +7,7 @@ import (
 
 // viewMetadata lists the methods of command.View that guardedView and rootedView pass through
 // unchanged. They reveal no user keys or sessions. Some return cluster settings, which only routes
-// with a stricter rule than ruleData may show to a client.
+// that require a permission of their own may show to a client.
 //
 // The wrappers embed this list instead of command.View, so a new method of View does not compile until
 // it is either wrapped or added here.
@@ -41,25 +41,25 @@ type viewMetadata interface {
 type guardedView struct {
 	viewMetadata
 	view command.View
-	g    *guard
+	g    *Guard
 }
 
 func (v guardedView) Get(key string) (command.Record, error) {
-	if err := v.g.need(acl.Read, acl.Key, key); err != nil {
+	if err := v.g.Need(acl.Read, acl.Key, key); err != nil {
 		return command.Record{}, err
 	}
 	return v.view.Get(key)
 }
 
 func (v guardedView) GetAt(key string, revision uint64) (command.Record, error) {
-	if err := v.g.need(acl.Read, acl.Key, key); err != nil {
+	if err := v.g.Need(acl.Read, acl.Key, key); err != nil {
 		return command.Record{}, err
 	}
 	return v.view.GetAt(key, revision)
 }
 
 func (v guardedView) KeyHistory(key string, fn func(command.Change) bool) error {
-	if err := v.g.need(acl.Read, acl.Key, key); err != nil {
+	if err := v.g.Need(acl.Read, acl.Key, key); err != nil {
 		return err
 	}
 	return v.view.KeyHistory(key, fn)
@@ -68,7 +68,7 @@ func (v guardedView) KeyHistory(key string, fn func(command.Change) bool) error 
 func (v guardedView) ChangeAt(at command.Position) (command.Change, error) {
 	ch, err := v.view.ChangeAt(at)
 	if err == nil {
-		err = v.g.need(acl.Read, acl.Key, ch.Record.Key)
+		err = v.g.Need(acl.Read, acl.Key, ch.Record.Key)
 	}
 	if err != nil {
 		return command.Change{}, err
@@ -79,18 +79,18 @@ func (v guardedView) ChangeAt(at command.Position) (command.Change, error) {
 // scanReadable calls fn for each item under prefix that the token may read, starting after the key
 // passed as after. The function scan performs the unfiltered scan. At an unreadable key,
 // scanReadable skips all keys that the same ACL rule denies, and restarts the scan after them.
-func scanReadable[T any](g *guard, prefix, after string, key func(T) string, scan func(after string, fn func(T) bool) error, fn func(T) bool) error {
-	allowed, uniform := g.identity().Uniform(acl.Read, acl.Key, prefix)
+func scanReadable[T any](g *Guard, prefix, after string, key func(T) string, scan func(after string, fn func(T) bool) error, fn func(T) bool) error {
+	allowed, uniform := g.Identity().Uniform(acl.Read, acl.Key, prefix)
 	if uniform && allowed {
 		return scan(after, fn)
 	}
 	for more := !uniform; more; {
 		more = false
 		err := scan(after, func(item T) bool {
-			if g.mayRead(key(item)) {
+			if g.MayRead(key(item)) {
 				return fn(item)
 			}
-			after, more = g.identity().Skip(acl.Key, key(item))
+			after, more = g.Identity().Skip(acl.Key, key(item))
 			return false
 		})
 		if err != nil {
@@ -113,7 +113,7 @@ func (v guardedView) ScanAt(prefix, after string, revision uint64, fn func(comma
 }
 
 func (v guardedView) ScanChangesAt(prefix, after string, revision uint64, fn func(command.Change) bool) error {
-	return v.view.ScanChangesAt(prefix, after, revision, func(ch command.Change) bool { return !v.g.mayRead(ch.Record.Key) || fn(ch) })
+	return v.view.ScanChangesAt(prefix, after, revision, func(ch command.Change) bool { return !v.g.MayRead(ch.Record.Key) || fn(ch) })
 }
 
 // modifiedKey is one result of a key scan.
@@ -135,7 +135,7 @@ func (v guardedView) ScanKeysAt(prefix, after string, revision uint64, fn func(s
 }
 
 func (v guardedView) TreeSize(prefix string) (keys, bytes uint64, err error) {
-	if allowed, uniform := v.g.identity().Uniform(acl.Read, acl.Key, prefix); uniform && allowed {
+	if allowed, uniform := v.g.Identity().Uniform(acl.Read, acl.Key, prefix); uniform && allowed {
 		return v.view.TreeSize(prefix)
 	}
 	err = v.Scan(prefix, "", func(rec command.Record) bool {
@@ -147,20 +147,20 @@ func (v guardedView) TreeSize(prefix string) (keys, bytes uint64, err error) {
 }
 
 func (v guardedView) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
-	return v.view.ChangesAfter(prefix, after, to, func(ch command.Change) bool { return !v.g.mayRead(ch.Record.Key) || fn(ch) })
+	return v.view.ChangesAfter(prefix, after, to, func(ch command.Change) bool { return !v.g.MayRead(ch.Record.Key) || fn(ch) })
 }
 
 // PrefixRevision returns 0 for a prefix under which the token may read nothing, so that it does not
 // reveal whether any keys exist there.
 func (v guardedView) PrefixRevision(prefix string) (uint64, error) {
-	if allowed, uniform := v.g.identity().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
+	if allowed, uniform := v.g.Identity().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
 		return 0, nil
 	}
 	return v.view.PrefixRevision(prefix)
 }
 
 func (v guardedView) PrefixRevisionAt(prefix string, revision uint64) (uint64, error) {
-	if allowed, uniform := v.g.identity().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
+	if allowed, uniform := v.g.Identity().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
 		return 0, nil
 	}
 	return v.view.PrefixRevisionAt(prefix, revision)
@@ -168,34 +168,34 @@ func (v guardedView) PrefixRevisionAt(prefix string, revision uint64) (uint64, e
 
 func (v guardedView) Session(id string) (command.Session, error) {
 	s, err := v.view.Session(id)
-	if err == nil && !(v.g.knowsSession(&s) && v.g.identity().May(acl.Read, acl.Session, s.Node)) {
+	if err == nil && !(v.g.KnowsSession(&s) && v.g.Identity().May(acl.Read, acl.Session, s.Node)) {
 		return command.Session{}, command.ErrSessionNotFound
 	}
 	return s, err
 }
 
 func (v guardedView) Locks(prefix string, fn func(key, session string) bool) error {
-	return v.view.Locks(prefix, func(key, session string) bool { return !v.g.mayRead(key) || fn(key, session) })
+	return v.view.Locks(prefix, func(key, session string) bool { return !v.g.MayRead(key) || fn(key, session) })
 }
 
 func (v guardedView) Unclaimed(key string) (bool, error) {
-	if err := v.g.need(acl.Read, acl.Key, key); err != nil {
+	if err := v.g.Need(acl.Read, acl.Key, key); err != nil {
 		return false, err
 	}
 	return v.view.Unclaimed(key)
 }
 
 func (v guardedView) RetainedLocks(prefix string, fn func(key, session string) bool) error {
-	return v.view.RetainedLocks(prefix, func(key, session string) bool { return !v.g.mayRead(key) || fn(key, session) })
+	return v.view.RetainedLocks(prefix, func(key, session string) bool { return !v.g.MayRead(key) || fn(key, session) })
 }
 
 func (v guardedView) Sessions(fn func(command.Session) bool) error {
-	who := v.g.identity()
+	who := v.g.Identity()
 	seesOwners := who.Root == "" && who.May(acl.Read, acl.Operator, "")
 	return v.view.Sessions(func(s command.Session) bool {
 		if seesOwners {
-			s.Creator = creatorOf(v.view, s.ID)
+			s.Creator = CreatorOf(v.view, s.ID)
 		}
-		return !v.g.knowsSession(&s) || !v.g.identity().May(acl.Read, acl.Session, s.Node) || fn(s)
+		return !v.g.KnowsSession(&s) || !v.g.Identity().May(acl.Read, acl.Session, s.Node) || fn(s)
 	})
 }
