@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/kvjson"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/security/login"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -67,7 +68,7 @@ func tokenReplyOf(t *acl.Token, policies, roles map[string]string) tokenReply {
 func (r *tokenReply) addLastUse(v command.View) error {
 	use, err := acl.UseOf(v, r.AccessorID)
 	if !use.At.IsZero() {
-		r.LastUsed, r.LastAddress = &use.At, addressText(use.Address)
+		r.LastUsed, r.LastAddress = &use.At, kvjson.AddressText(use.Address)
 	}
 	return err
 }

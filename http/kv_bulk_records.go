@@ -6,6 +6,9 @@ import (
 	"io"
 	"slices"
 	"strconv"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
 // pair is one record of a bulk upload. encoding/json matches its field names case-insensitively,
@@ -254,4 +257,24 @@ func (rr *recordReader) fill() error {
 		return nil
 	}
 	return err
+}
+
+// appendPair appends a record in the format of `consul kv export`.
+func appendPair(b []byte, r *command.Record) []byte {
+	b = append(b, `{"key":`...)
+	b = jsonenc.AppendString(b, r.Key)
+	b = append(b, `,"flags":`...)
+	b = jsonenc.AppendUint(b, r.Flags)
+	b = append(b, `,"value":`...)
+	b = jsonenc.AppendBase64(b, r.Value)
+	if r.TTL != 0 {
+		b = jsonenc.AppendString(append(b, `,"ttl":`...), command.FormatTTL(r.TTL))
+	}
+	switch r.Session {
+	case unknownSession:
+		b = append(b, `,"maybe_ephemeral":true`...)
+	case command.EphemeralSession:
+		b = append(b, `,"ephemeral":true`...)
+	}
+	return append(b, '}')
 }

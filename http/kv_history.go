@@ -366,3 +366,11 @@ func (s *Server) awaitRevision(ctx context.Context, revision uint64, deadline ti
 	_, err := s.unguarded.Read(ctx, o, func(command.View) error { return nil })
 	return err == nil
 }
+
+// The values of the Op field of a change.
+const (
+	opPut    = "put"
+	opDelete = "delete"
+	opLock   = "lock"
+	opUnlock = "unlock"
+)

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/kvjson"
 )
 
 const (
@@ -246,7 +247,7 @@ func (s *search) describe(v command.View, rec *command.Record, inValue [2]int) (
 		if ch.At.Revision == rec.ModifyRevision {
 			m.Time = ch.Wall.UTC()
 			if a := command.DecodeAuthor(ch.Author); a != nil {
-				m.Author = appendAuthor(nil, a)
+				m.Author = kvjson.AppendAuthor(nil, a)
 			}
 		}
 		return false

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/http/internal/kvjson"
 	"github.com/holdfast-db/holdfast/internal/share"
 )
 
@@ -420,7 +421,7 @@ func (t *txn) appendRecord(op int, rec *command.Record) bool {
 	if x.separate(x.read.to.count); x.compact {
 		x.addRecord(rec)
 	} else {
-		x.out = append(appendEntry(append(x.out, `{"KV":`...), rec), '}')
+		x.out = append(kvjson.AppendEntry(append(x.out, `{"KV":`...), rec), '}')
 	}
 	x.read.to = cursor{op: op, after: rec.Key, count: x.read.to.count + 1}
 	return true

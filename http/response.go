@@ -211,3 +211,11 @@ func (s *Server) explainAbandoned(err error) error {
 	}
 	return err
 }
+
+// orNone replaces a nil slice with an empty one, so that it is encoded as [] instead of null.
+func orNone[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}

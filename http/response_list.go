@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/http/internal/kvjson"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
@@ -42,7 +43,7 @@ func (x *exchange) addRecord(r *command.Record) {
 	if x.compact {
 		x.out = compact.AppendRecord(x.out, r)
 	} else {
-		x.out = appendEntry(x.out, r)
+		x.out = kvjson.AppendEntry(x.out, r)
 	}
 }
 
@@ -58,7 +59,7 @@ func (x *exchange) addChange(c *compact.Change) {
 	if x.compact {
 		x.out = compact.AppendChange(x.out, c)
 	} else {
-		x.out = appendChange(x.out, c)
+		x.out = kvjson.AppendChange(x.out, c)
 	}
 }
 

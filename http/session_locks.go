@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/kvjson"
 )
 
 const (
@@ -91,5 +92,5 @@ func contenders(v command.View, holder string, all []command.Waiter) []command.W
 // the wait ends.
 func (x *exchange) noteWaiter(key, session string) (done func(linger time.Duration)) {
 	address, _ := x.s.cfg.Access().clientAddress(x.r)
-	return x.store.NoteWaiter(key, command.Waiter{Session: session[:min(len(session), maxSessionID)], Address: addressText(address)})
+	return x.store.NoteWaiter(key, command.Waiter{Session: session[:min(len(session), maxSessionID)], Address: kvjson.AddressText(address)})
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
+	"github.com/holdfast-db/holdfast/http/internal/kvjson"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
@@ -42,7 +43,7 @@ func appendEventBody(b []byte, c *compact.Change, asItem bool) []byte {
 	b = append(b, "event: "...)
 	b = append(b, c.Op...)
 	b = append(b, "\ndata: "...)
-	return append(appendChange(b, c), "\n\n"...)
+	return append(kvjson.AppendChange(b, c), "\n\n"...)
 }
 
 func appendFeedSync(b []byte, revision uint64) []byte {

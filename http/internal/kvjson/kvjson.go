@@ -1,4 +1,6 @@
-package http
+// Package kvjson writes records and their changes as the JSON of the API. It appends to a buffer
+// without reflection, because reading a key is the hot path.
+package kvjson
 
 import (
 	"net/netip"
@@ -9,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
-// appendEntry appends a record as an entry of a KV response.
-func appendEntry(b []byte, r *command.Record) []byte {
+// AppendEntry appends a record as an entry of a KV response.
+func AppendEntry(b []byte, r *command.Record) []byte {
 	b = append(b, `{"LockIndex":`...)
 	b = jsonenc.AppendUint(b, r.LockIndex)
 	b = append(b, `,"Key":`...)
@@ -40,45 +42,17 @@ func appendEntry(b []byte, r *command.Record) []byte {
 	return append(b, '}')
 }
 
-// appendPair appends a record in the format of `consul kv export`.
-func appendPair(b []byte, r *command.Record) []byte {
-	b = append(b, `{"key":`...)
-	b = jsonenc.AppendString(b, r.Key)
-	b = append(b, `,"flags":`...)
-	b = jsonenc.AppendUint(b, r.Flags)
-	b = append(b, `,"value":`...)
-	b = jsonenc.AppendBase64(b, r.Value)
-	if r.TTL != 0 {
-		b = jsonenc.AppendString(append(b, `,"ttl":`...), command.FormatTTL(r.TTL))
-	}
-	switch r.Session {
-	case unknownSession:
-		b = append(b, `,"maybe_ephemeral":true`...)
-	case command.EphemeralSession:
-		b = append(b, `,"ephemeral":true`...)
-	}
-	return append(b, '}')
-}
-
-// The values of the Op field of a change.
-const (
-	opPut    = "put"
-	opDelete = "delete"
-	opLock   = "lock"
-	opUnlock = "unlock"
-)
-
-// appendChange appends one change of a key.
-func appendChange(b []byte, c *compact.Change) []byte {
+// AppendChange appends one change of a key.
+func AppendChange(b []byte, c *compact.Change) []byte {
 	b = append(b, `{"Index":`...)
 	b = jsonenc.AppendUint(b, c.Revision)
 	b = append(b, `,"Op":"`...)
 	b = append(b, c.Op...)
 	b = append(b, `","KV":`...)
-	b = appendEntry(b, &c.Record)
+	b = AppendEntry(b, &c.Record)
 	if c.Prev != nil {
 		b = append(b, `,"Prev":`...)
-		b = appendEntry(b, c.Prev)
+		b = AppendEntry(b, c.Prev)
 	}
 	if !c.Time.IsZero() {
 		b = append(b, `,"Time":"`...)
@@ -87,16 +61,16 @@ func appendChange(b []byte, c *compact.Change) []byte {
 	}
 	if a := command.DecodeAuthor(c.Author); a != nil {
 		b = append(b, `,"Author":`...)
-		b = appendAuthor(b, a)
+		b = AppendAuthor(b, a)
 	}
 	return append(b, '}')
 }
 
-// appendAuthor appends the non-empty fields of a change's author as a JSON object.
-func appendAuthor(b []byte, a *command.Author) []byte {
+// AppendAuthor appends the non-empty fields of a change's author as a JSON object.
+func AppendAuthor(b []byte, a *command.Author) []byte {
 	start := len(b)
 	for _, field := range [...]struct{ name, value string }{
-		{"AccessorID", a.Accessor.String()}, {"Token", a.Token}, {"Address", addressText(a.Address)}, {"Reason", a.Reason},
+		{"AccessorID", a.Accessor.String()}, {"Token", a.Token}, {"Address", AddressText(a.Address)}, {"Reason", a.Reason},
 		{"Node", a.Node}, {"Site", a.Site},
 	} {
 		if field.value != "" {
@@ -119,17 +93,10 @@ func appendAuthor(b []byte, a *command.Author) []byte {
 	return append(b, '}')
 }
 
-func addressText(a netip.Addr) string {
+// AddressText returns the text of an address, or "" for the zero address.
+func AddressText(a netip.Addr) string {
 	if !a.IsValid() {
 		return ""
 	}
 	return a.String()
-}
-
-// orNone replaces a nil slice with an empty one, so that it is encoded as [] instead of null.
-func orNone[T any](list []T) []T {
-	if list == nil {
-		return []T{}
-	}
-	return list
 }
