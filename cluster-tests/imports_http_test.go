@@ -12,8 +12,10 @@ var httpImports = []rule{
 		"it enforces a token's permissions on a store, and knows nothing about requests or responses"},
 	{"http/internal/kvjson", []string{"command", "http/internal/jsonenc", "internal/httpwire/compact"},
 		"it encodes records and changes, for responses and change streams alike"},
+	{"http/internal/feed", []string{"command", "http/internal/jsonenc", "http/internal/kvjson", "internal/httpwire/compact", "internal/util/retry", "internal/util/wake"},
+		"it reads and encodes changes once for all streams, and leaves connections and tokens to http"},
 	{"http", []string{
-		"command", "http/fastconn", "http/internal/connlimit", "http/internal/guard", "http/internal/jsonenc", "http/internal/kvjson", "internal/backup/undo",
+		"command", "http/fastconn", "http/internal/connlimit", "http/internal/feed", "http/internal/guard", "http/internal/jsonenc", "http/internal/kvjson", "internal/backup/undo",
 		"internal/httpwire/compact", "internal/httpwire/multiplex", "internal/keycopy", "internal/security/acl", "internal/security/login", "internal/share", "internal/transfer",
 		"internal/util/bytesutil", "internal/util/retry", "internal/util/termsafe", "internal/util/units", "internal/util/wake", "ui",
 	},

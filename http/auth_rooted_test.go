@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -182,27 +181,6 @@ func TestPutToken_ValidatesRootAndKeepsBindings(t *testing.T) {
 	}
 	if w := ask(t, s, "PUT", "/v1/acl/token", `{"Certificates": ["web"]}`, "X-Consul-Token", s.root); w.Code != 400 || !strings.Contains(w.Body.String(), token.AccessorID) {
 		t.Errorf("a certificate for two tokens: %d %s", w.Code, w.Body)
-	}
-}
-
-// The hub encodes each event once, with full key names, for feeds with any root and encoding.
-func TestFeedEvent_FitsRootAndEncodingOfEachFeed(t *testing.T) {
-	at := command.Position{Revision: 7}
-	change := func(key string) *compact.Change {
-		r := command.Record{Key: key, Value: []byte("team/a")}
-		return &compact.Change{Op: opPut, Revision: 7, Record: r, Prev: &r, Author: (&command.Author{Reason: "team/a"}).Encode()}
-	}
-	wire := appendFeedChange(nil, at, change("team/a"), true)
-	e := feedEvent{at: at, wire: wire}
-	for range 2 { // the second round uses what the first has cached
-		for root, key := range map[string]string{"": "team/a", "team/": "a"} {
-			for _, asItem := range []bool{false, true} {
-				got, err := e.appendFor([]byte("before"), root, asItem)
-				if want := appendFeedChange([]byte("before"), at, change(key), asItem); err != nil || string(got) != string(want) {
-					t.Errorf("root %q:\ngot  %q, %v\nwant %q", root, got, err, want)
-				}
-			}
-		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
@@ -19,12 +20,6 @@ const (
 	// is the default limit of GET /v1/history.
 	changesLimit = 10_000
 	historyLimit = 100
-	// changesTime is how long a response may collect changes. The rest of viewLimit is left for
-	// finishing the current revision.
-	changesTime = viewLimit / 2
-	// changesStep is the number of revisions that are searched between checks of the clock. It
-	// counts all revisions, not only the matching ones, because changes under a prefix may be rare.
-	changesStep = 64
 )
 
 // changes holds the parameters and the progress of a read of changes. The response is cut short if
@@ -78,7 +73,7 @@ func (c *changes) full(index uint64) bool {
 	if c.count == 0 || index == c.at {
 		return false
 	}
-	return c.count >= c.limit || c.x.gathered+int64(len(c.x.out)) >= changesBytes || time.Since(c.began) > changesTime
+	return c.count >= c.limit || c.x.gathered+int64(len(c.x.out)) >= changesBytes || time.Since(c.began) > feed.ScanTime
 }
 
 // add appends a change to the response, and reports whether the scan may continue.
@@ -149,7 +144,7 @@ func (s *Server) getHistory(x *exchange) error {
 				c.next = r
 				return false
 			default:
-				return c.add(plainChange(&ch))
+				return c.add(feed.PlainChange(&ch))
 			}
 		})
 		x.closeList()
@@ -261,12 +256,12 @@ func (x *exchange) discountReplay(info *command.ReadInfo, o command.ReadOptions,
 // gather appends the changes under prefix until the response is full or no changes remain.
 func (c *changes) gather(v command.View, prefix string) error {
 	full := false
-	reached, err := changesAfter(v, prefix, command.EndOf(c.from-1), c.to, c.began, func(ch *command.Change) (bool, error) {
+	reached, err := feed.Scan(v, prefix, command.EndOf(c.from-1), c.to, c.began, func(ch *command.Change) (bool, error) {
 		if full = c.full(ch.At.Revision); full {
 			c.next = ch.At.Revision
 			return false, nil
 		}
-		described, err := describeChange(v, ch)
+		described, err := feed.DescribeChange(v, ch)
 		if err != nil {
 			return false, err
 		}
@@ -276,80 +271,6 @@ func (c *changes) gather(v command.View, prefix string) error {
 		c.next = reached.Revision + 1
 	}
 	return err
-}
-
-// changesAfter calls fn, in order, for each change under prefix. The scan starts after the given
-// position and ends with the given revision. It stops early if fn returns false, which means that
-// fn has not consumed that change. It also stops between two revisions once the read has run for
-// changesTime, or where an edge is still replaying. It returns the position up to which
-// fn has consumed all changes.
-func changesAfter(v command.View, prefix string, after command.Position, to uint64, began time.Time,
-	fn func(*command.Change) (bool, error),
-) (reached command.Position, err error) {
-	for reached, to = after, min(to, v.Revision()); reached.Before(command.EndOf(to)); {
-		last, more := min(v.Reach(reached.Revision, changesStep), to), true
-		var failed error
-		var ch command.Change // declared here, so that it is allocated once
-		err := v.ChangesAfter(prefix, reached, last, func(next command.Change) bool {
-			ch = next
-			if more, failed = fn(&ch); !more || failed != nil {
-				return false
-			}
-			reached = ch.At
-			return true
-		})
-		if command.IsReplaying(err) && reached != after {
-			return command.EndOf(reached.Revision), nil
-		}
-		if err = cmp.Or(err, failed); err != nil || !more {
-			return reached, err
-		}
-		if reached = command.EndOf(last); time.Since(began) > changesTime {
-			break
-		}
-	}
-	return reached, nil
-}
-
-// plainChange describes a change as a put or a delete, without the key's previous record.
-func plainChange(ch *command.Change) compact.Change {
-	c := compact.Change{Op: opPut, Revision: ch.At.Revision, Time: ch.Wall, Author: ch.Author, Record: ch.Record}
-	if ch.Deleted {
-		c.Op = opDelete
-	}
-	return c
-}
-
-// describeChange is like plainChange, but recognizes locks and adds the key's previous record,
-// unless the key did not exist or the record is no longer retained.
-func describeChange(v command.View, ch *command.Change) (c compact.Change, err error) {
-	c = plainChange(ch)
-	var old command.Change
-	hasPrev := ch.Prev != command.Position{}
-	if !ch.Deleted && ch.Record.CreateRevision > ch.Prev.Revision {
-		// The key is new. Its previous change is a delete, which may no longer be retained.
-		hasPrev = false
-	}
-	// For a change in the oldest retained revision, some nodes may already have removed the key's
-	// previous record while others have not. Ignore that record, so that all nodes respond
-	// identically.
-	known := !hasPrev || ch.At.Revision > v.OldestRevision()
-	if hasPrev && known {
-		if old, err = v.ChangeAt(ch.Prev); err != nil {
-			return c, err
-		}
-		if !old.Deleted {
-			c.Prev = new(old.Record)
-		}
-	}
-	switch was, is := &old.Record, &ch.Record; {
-	case ch.Deleted:
-	case known && is.LockIndex > was.LockIndex:
-		c.Op = opLock
-	case known && is.Session == "" && was.Session != "":
-		c.Op = opUnlock
-	}
-	return c, nil
 }
 
 // awaitRevision waits until this node has applied a revision, and reports
@@ -366,11 +287,3 @@ func (s *Server) awaitRevision(ctx context.Context, revision uint64, deadline ti
 	_, err := s.unguarded.Read(ctx, o, func(command.View) error { return nil })
 	return err == nil
 }
-
-// The values of the Op field of a change.
-const (
-	opPut    = "put"
-	opDelete = "delete"
-	opLock   = "lock"
-	opUnlock = "unlock"
-)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/internal/backup/undo"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
@@ -52,7 +53,7 @@ func (s *Server) getHistoryOfBackup(x *exchange, key string, opts command.ReadOp
 			c.next = ch.At.Revision
 			break
 		}
-		if !c.add(plainChange(&ch)) {
+		if !c.add(feed.PlainChange(&ch)) {
 			return c.err
 		}
 	}
@@ -94,7 +95,7 @@ func (s *Server) getPrefixOfBackup(x *exchange) error {
 		}
 		if last.Record.Key != "" && !last.Deleted {
 			c.began = time.Now() // No view is open, so only the size is limited.
-			c.add(plainChange(&last))
+			c.add(feed.PlainChange(&last))
 		}
 		return c.err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/http/internal/connlimit"
+	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/http/internal/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/security/login"
@@ -205,7 +206,7 @@ type Server struct {
 	multiplexed   sync.WaitGroup
 
 	barriers       barriers
-	feeds          *feedHub
+	feeds          *feed.Hub
 	pageSlots      *share.Semaphore // see newPageSlots
 	responseMemory *share.Semaphore // bytes of large transaction results not yet sent
 	copies         *share.Semaphore // steps of copies and moves in progress
@@ -266,7 +267,7 @@ func New(cfg Config, n Node) *Server {
 	s.connections, s.disconnect = context.WithCancel(context.Background())
 	s.barriers.timeout, s.cancelGrace = barrierTimeout, cancelGrace
 	s.toNetHTTP, s.handoffEnded = newHandoff(), make(chan struct{})
-	s.feeds, s.pageSlots, s.responseMemory = newFeedHub(s), newPageSlots(), share.NewSemaphore(maxResponseMemory, 0)
+	s.feeds, s.pageSlots, s.responseMemory = feed.NewHub(s.stopping, n), newPageSlots(), share.NewSemaphore(maxResponseMemory, 0)
 	s.copies = share.NewSemaphore(maxCopies, maxCopies)
 	s.admission = newAdmission(cfg.MaxValue)
 	s.openConns.capacity = s.connectionCapacity

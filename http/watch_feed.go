@@ -12,65 +12,37 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// A feed serves GET /v1/changes/PREFIX as a stream of server-sent events. It is a position in
-// history that advances at the client's pace, so nothing is buffered for a slow client. A feed near
-// the newest change gets encoded events from the feedHub. A feed that is further behind reads from
-// the store.
-//
-// A client can resume at any node with the ID of its last event. The IDs have these forms:
-//
-//	N.k      change k of revision N
-//	N        all of revision N; sent with heartbeats and the sync event
-//	N@KEY    the entry for KEY in the initial listing at revision N
-
 const (
-	// feedPiece is the number of bytes that a feed buffers before it sends them.
-	feedPiece = 64 << 10
 	// heartbeatInterval is the time without events after which a feed sends a heartbeat.
 	heartbeatInterval = 15 * time.Second
 	// replayPoll is how often a feed looks for changes that an edge has yet to replay.
 	replayPoll = 250 * time.Millisecond
 )
 
-// feed is the state of one event stream.
-type feed struct {
+// feedRequest serves GET /v1/changes/PREFIX as a stream of server-sent events. Package feed describes them.
+type feedRequest struct {
+	feed.Cursor
 	x      *exchange
 	prefix string
-	full   string // prefix, preceded by the token's root
-	// compact is set if changes are sent as items of package compact instead of JSON.
-	compact bool
 	// listing is set while the feed sends the initial listing, which is the state at the position
-	// pos. The field listed holds the last key sent.
+	// Pos. The field listed holds the last key sent.
 	listing bool
 	listed  string
 	resumed bool // the request has a Last-Event-ID
 
-	// pos is the position up to which all changes have been sent. While the waiting flag is set,
-	// the feedHub advances pos, and the hub's lock guards these fields.
-	pos     command.Position
-	waiting bool
-	wake    chan struct{} // capacity 1; signals that there may be something to send
-
 	// subsetChanged is closed when the subset of an edge may have changed, and is nil on a member.
 	subsetChanged <-chan struct{}
 	stopWatching  func()
-	// history is the command.ReadInfo.History to which pos belongs.
-	history uint64
 	// delayedUntil is the node's revision when the feed last had to wait for a replay, or 0 once the feed
 	// has reached it. toldDelay is set while the client knows of the delay.
 	delayedUntil uint64
 	toldDelay    bool
-
-	// The remaining fields belong to the hub and are guarded by its lock.
-
-	joined uint64           // number of feeds that joined before this one
-	since  command.Position // the hub has this feed's events after this position
-	broken error            // set when the hub has failed
 }
 
 // feedBuffers pools the send buffers of feeds, so that an idle feed holds none.
@@ -91,7 +63,7 @@ var (
 // getFeed streams the changes under prefix until the client disconnects, the server stops, the next
 // change has been compacted, or an edge no longer holds the keys.
 func (s *Server) getFeed(x *exchange, prefix string) error {
-	f := &feed{x: x, prefix: prefix, full: x.root() + prefix, wake: make(chan struct{}, 1)}
+	f := &feedRequest{Cursor: feed.Cursor{FullPrefix: x.root() + prefix}, x: x, prefix: prefix}
 	opts, err := x.prefixReadOptions(prefix)
 	var placed bool
 	if err == nil {
@@ -105,39 +77,39 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 	var applied uint64
 	var reused bool // the client may have seen its position in a history that was lost
 	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
-		applied, reused = v.Revision(), f.resumed && f.pos.Revision > 0 && f.pos.Revision < v.Advanced()
+		applied, reused = v.Revision(), f.resumed && f.Pos.Revision > 0 && f.Pos.Revision < v.Advanced()
 		x.clusterHeader(v.Cluster().ID)
 		if !placed {
-			if f.pos = command.EndOf(applied); !f.listing {
+			if f.Pos = command.EndOf(applied); !f.listing {
 				return nil
 			}
 		}
 		return f.checkNextEvent(v)
 	})
 	if err == nil {
-		err = x.discountReplay(&info, opts, prefix, f.pos.WholeRevision())
+		err = x.discountReplay(&info, opts, prefix, f.Pos.WholeRevision())
 	}
 	if err != nil {
 		return x.failRead(&info, err)
 	}
-	f.history = info.History
+	f.History = info.History
 	x.readHeaders(&info, max(applied, 1))
 	x.oldestHeader(&info)
 	h := x.w.Header()
 	h["Content-Type"], h["Cache-Control"] = kindEvents, headNoStore
 	// A proxy may buffer or rewrite a stream whose type it does not know.
-	if f.compact = strings.HasPrefix(headerValue(x.r.Header, "Accept"), compact.StreamType+",") && !proxied(x.r.Header); f.compact {
+	if f.Compact = strings.HasPrefix(headerValue(x.r.Header, "Accept"), compact.StreamType+",") && !proxied(x.r.Header); f.Compact {
 		h["Content-Type"] = kindCompactEvents
 	}
 	h["X-Accel-Buffering"] = headNo // tells proxies not to buffer events
 	x.w.WriteHeader(nethttp.StatusOK)
 	x.out = nil // the pooled buffer may be large
 	if reused {
-		_ = f.send(appendFeedCompacted(nil, &info, true)) // the client may be gone
+		_ = f.send(feed.AppendCompacted(nil, &info, true)) // the client may be gone
 		return nil
 	}
-	s.feeds.join(f, applied)
-	defer s.feeds.leave(f)
+	s.feeds.Join(&f.Cursor, applied)
+	defer s.feeds.Leave(&f.Cursor)
 	if err := f.run(); err != nil {
 		x.log().Debug("change stream was interrupted", "prefix", prefix, "error", err)
 		panic(nethttp.ErrAbortHandler)
@@ -148,23 +120,23 @@ func (s *Server) getFeed(x *exchange, prefix string) error {
 
 // reportReplacement sends a compacted event if the node stops in order to replace the revisions that the
 // feed has sent. The client would otherwise resume at the same revision of another history.
-func (f *feed) reportReplacement() {
+func (f *feedRequest) reportReplacement() {
 	if f.x.s.stopping.Err() == nil {
 		return
 	}
 	info, err := f.x.store.Read(f.x.s.stopping, command.ReadOptions{Mode: command.ReadStale}, func(command.View) error { return nil })
 	if replacesHistory(err) {
-		_ = f.send(appendFeedCompacted(nil, &info, true)) // the client may be gone
+		_ = f.send(feed.AppendCompacted(nil, &info, true)) // the client may be gone
 	}
 }
 
 // checkNextEvent returns an error if the feed's next event is corrupt, or is in history that this node
 // has not yet received. A stream that has begun could not tell the client why it should try another node.
-func (f *feed) checkNextEvent(v command.View) (err error) {
+func (f *feedRequest) checkNextEvent(v command.View) (err error) {
 	if f.listing {
-		err = v.ScanAt(f.prefix, f.listed, f.pos.Revision, func(command.Record) bool { return false })
+		err = v.ScanAt(f.prefix, f.listed, f.Pos.Revision, func(command.Record) bool { return false })
 	} else {
-		err = v.ChangesAfter(f.prefix, f.pos, f.pos.Revision+1, func(command.Change) bool { return false })
+		err = v.ChangesAfter(f.prefix, f.Pos, f.Pos.Revision+1, func(command.Change) bool { return false })
 	}
 	if errors.Is(err, command.ErrHistoryAway) && !command.IsReplaying(err) || errors.Is(err, command.ErrDamaged) {
 		return err
@@ -175,7 +147,7 @@ func (f *feed) checkNextEvent(v command.View) (err error) {
 // parseStart sets the feed's start from the Last-Event-ID header or the "from" parameter, and
 // reports whether the request has either. If it has neither, the feed starts at the current
 // revision.
-func (f *feed) parseStart() (placed bool, err error) {
+func (f *feedRequest) parseStart() (placed bool, err error) {
 	q := &f.x.q
 	if q.has(paramTo) || q.has(paramLimit) {
 		return false, badRequest("Invalid to or limit: they cannot be used with a stream")
@@ -193,14 +165,14 @@ func (f *feed) parseStart() (placed bool, err error) {
 	case from > 0 && f.listing:
 		return false, badRequest("Cannot specify ?from with ?init, which starts from the current state")
 	case from > 0:
-		f.pos = command.EndOf(from - 1)
+		f.Pos = command.EndOf(from - 1)
 		return true, nil
 	}
 	return false, nil
 }
 
 // resume positions the feed after the event with the given ID.
-func (f *feed) resume(id string) (err error) {
+func (f *feedRequest) resume(id string) (err error) {
 	wrong := badRequest("Invalid Last-Event-ID: " + strconv.Quote(id) + " is not an event ID")
 	revision, key, listing := strings.Cut(id, "@")
 	revision, k, inside := strings.Cut(revision, ".")
@@ -208,14 +180,14 @@ func (f *feed) resume(id string) (err error) {
 	if err != nil {
 		return wrong
 	}
-	f.pos = command.EndOf(n)
+	f.Pos = command.EndOf(n)
 	switch {
 	case listing:
 		f.listing = true
 		f.listed, err = url.QueryUnescape(key)
 	case inside:
 		n, err = strconv.ParseUint(k, 10, 32)
-		f.pos.K = uint32(n)
+		f.Pos.K = uint32(n)
 	}
 	if err != nil || listing && inside {
 		return wrong
@@ -225,22 +197,22 @@ func (f *feed) resume(id string) (err error) {
 
 // rightsComments announces a change of the keys that the token may read, or returns "". It uses comments,
 // because older clients would take an event for a change.
-func (f *feed) rightsComments(before, now *acl.Authorizer) (text string) {
-	if now.HidesMoreThan(before, f.full) {
+func (f *feedRequest) rightsComments(before, now *acl.Authorizer) (text string) {
+	if now.HidesMoreThan(before, f.FullPrefix) {
 		text = ": rights lost\n\n"
 	}
-	if before.HidesMoreThan(now, f.full) {
+	if before.HidesMoreThan(now, f.FullPrefix) {
 		text += ": rights gained\n\n"
 	}
 	if text != "" {
-		text += ": rules " + rulesID(now, f.full) + "\n\n"
+		text += ": rules " + rulesID(now, f.FullPrefix) + "\n\n"
 	}
 	return text
 }
 
 // run sends events until the feed ends. If it returns an error, the caller must abort the
 // connection.
-func (f *feed) run() error {
+func (f *feedRequest) run() error {
 	s, ctx := f.x.s, f.x.r.Context()
 	who := f.x.identity()
 	// Send the position first, so that a client that is disconnected before the first event knows
@@ -300,7 +272,7 @@ func (f *feed) run() error {
 		}
 		silence.Reset(heartbeatInterval - time.Since(sent))
 		select {
-		case <-f.wake:
+		case <-f.Ready():
 		case <-f.subsetChanged:
 		case <-silence.C:
 		case <-token.changed:
@@ -313,13 +285,13 @@ func (f *feed) run() error {
 }
 
 // appendDelay appends a comment if the feed has begun to wait for an edge's replay, or has caught up after it.
-func (f *feed) appendDelay(b []byte, caughtUp bool) []byte {
+func (f *feedRequest) appendDelay(b []byte, caughtUp bool) []byte {
 	switch {
 	case f.delayedUntil == 0:
 	case !f.toldDelay:
 		f.toldDelay = true
 		return append(b, ": replaying\n\n"...)
-	case caughtUp && !f.listing, f.x.s.feeds.position(f).WholeRevision() >= f.delayedUntil:
+	case caughtUp && !f.listing, f.x.s.feeds.Position(&f.Cursor).WholeRevision() >= f.delayedUntil:
 		f.delayedUntil, f.toldDelay = 0, false
 		return append(b, ": replayed\n\n"...)
 	}
@@ -327,12 +299,12 @@ func (f *feed) appendDelay(b []byte, caughtUp bool) []byte {
 }
 
 // noteSubsetChange stops relying on the hub's earlier events if the edge's subset may have changed.
-func (f *feed) noteSubsetChange() {
+func (f *feedRequest) noteSubsetChange() {
 	select {
 	case <-f.subsetChanged:
 		f.stopWatching()
 		f.subsetChanged, f.stopWatching = f.x.watchSubset()
-		f.x.s.feeds.rejoin(f)
+		f.x.s.feeds.Rejoin(&f.Cursor)
 	default:
 	}
 }
@@ -342,17 +314,17 @@ func (f *feed) noteSubsetChange() {
 // The feed then ends, and the client gets the error when it reconnects. A feed of only the held keys
 // could reconnect, so it gets a compacted event, which makes the client start again. So does a
 // feed whose earlier events belong to revisions that the edge has replaced.
-func (f *feed) withinSubset(b []byte, err error) ([]byte, error) {
+func (f *feedRequest) withinSubset(b []byte, err error) ([]byte, error) {
 	if err == nil {
 		var now command.ReadInfo
 		if now, err = f.x.checkSubset(); err != nil {
 			b = b[:0]
-		} else if now.History > f.history {
-			return appendFeedCompacted(b[:0], &now, true), command.ErrCompacted
+		} else if now.History > f.History {
+			return feed.AppendCompacted(b[:0], &now, true), command.ErrCompacted
 		}
 	}
 	if err == errSubsetChanged {
-		b = appendFeedSubsetChanged(b[:0], f.x.s.status.Status().Revision)
+		b = feed.AppendSubsetChanged(b[:0], f.x.s.status.Status().Revision)
 	}
 	return b, err
 }
@@ -360,8 +332,8 @@ func (f *feed) withinSubset(b []byte, err error) ([]byte, error) {
 // rejectUnknownPosition checks whether the feed's position is above every revision that this
 // cluster has issued. Such a position comes from another cluster or from before a rebuild. If so,
 // it sends a compacted event and returns true.
-func (f *feed) rejectUnknownPosition() bool {
-	at := f.x.s.feeds.position(f).Revision
+func (f *feedRequest) rejectUnknownPosition() bool {
+	at := f.x.s.feeds.Position(&f.Cursor).Revision
 	var now command.ReadInfo
 	if _, err := f.read(nil, command.ReadOptions{}, func(_ []byte, v command.View) ([]byte, error) {
 		now.Revision, now.Oldest = v.Revision(), v.OldestRevision()
@@ -370,12 +342,12 @@ func (f *feed) rejectUnknownPosition() bool {
 		return false
 	}
 	// If the send fails, the client gets the event when it reconnects.
-	_ = f.send(appendFeedCompacted(nil, &now, true))
+	_ = f.send(feed.AppendCompacted(nil, &now, true))
 	return true
 }
 
 // send writes and flushes b. The client has WriteTimeout to accept it.
-func (f *feed) send(b []byte) error {
+func (f *feedRequest) send(b []byte) error {
 	f.x.extendWriteDeadline()
 	if err := f.x.write(b); err != nil {
 		return err
@@ -388,22 +360,22 @@ func (f *feed) send(b []byte) error {
 
 // heartbeat appends a comment line and, unless the listing is still in progress, the ID at which to
 // resume.
-func (f *feed) heartbeat(b []byte) []byte {
+func (f *feedRequest) heartbeat(b []byte) []byte {
 	b = append(b, ":\n"...)
 	if !f.listing {
-		b = appendFeedID(b, f.x.s.feeds.position(f))
+		b = feed.AppendID(b, f.x.s.feeds.Position(&f.Cursor))
 	}
 	return append(b, '\n')
 }
 
-// gather appends about feedPiece bytes of the next events to b and returns the extended buffer. It
+// gather appends about feed.ChunkSize bytes of the next events to b and returns the extended buffer. It
 // also reports whether the feed has caught up, so that there is nothing more to send for now. If
 // the error is command.ErrCompacted, the buffer holds the feed's final event.
-func (f *feed) gather(b []byte) (out []byte, caughtUp bool, err error) {
+func (f *feedRequest) gather(b []byte) (out []byte, caughtUp bool, err error) {
 	if f.listing {
 		return f.gatherList(b)
 	}
-	out, covered, err := f.x.s.feeds.collect(f, b)
+	out, covered, err := f.x.s.feeds.Collect(&f.Cursor, b, f.x.root(), f.x.mayRead)
 	if covered || err != nil && !replacesHistory(err) {
 		return out, len(out) == 0, err
 	}
@@ -412,22 +384,22 @@ func (f *feed) gather(b []byte) (out []byte, caughtUp bool, err error) {
 }
 
 // catchUp reads from the store the changes that the hub does not have.
-func (f *feed) catchUp(b []byte) ([]byte, error) {
+func (f *feedRequest) catchUp(b []byte) ([]byte, error) {
 	var reached command.Position
 	b, err := f.read(b, command.ReadOptions{}, func(b []byte, v command.View) ([]byte, error) {
 		var err error
-		reached, err = changesAfter(v, f.prefix, f.pos, math.MaxUint64, time.Now(), func(ch *command.Change) (more bool, err error) {
-			if len(b) >= feedPiece {
+		reached, err = feed.Scan(v, f.prefix, f.Pos, math.MaxUint64, time.Now(), func(ch *command.Change) (more bool, err error) {
+			if len(b) >= feed.ChunkSize {
 				return false, nil
 			}
-			c, err := describeChange(v, ch)
-			b = appendFeedChange(b, ch.At, &c, f.compact)
+			c, err := feed.DescribeChange(v, ch)
+			b = feed.AppendChange(b, ch.At, &c, f.Compact)
 			return true, err
 		})
 		return b, err
 	})
 	if err == nil {
-		f.pos = reached
+		f.Pos = reached
 	}
 	return b, err
 }
@@ -435,14 +407,14 @@ func (f *feed) catchUp(b []byte) ([]byte, error) {
 // gatherList appends the next entries of the initial listing, and the sync event after the last
 // entry. If this node has not applied the feed's revision, gatherList waits for up to
 // heartbeatInterval. The result late is true if that wait has timed out.
-func (f *feed) gatherList(b []byte) (out []byte, late bool, err error) {
-	at, listed, whole := f.pos.Revision, f.listed, false
+func (f *feedRequest) gatherList(b []byte) (out []byte, late bool, err error) {
+	at, listed, whole := f.Pos.Revision, f.listed, false
 	o := command.ReadOptions{MinRevision: at, Wait: heartbeatInterval}
 	b, err = f.read(b, o, func(b []byte, v command.View) ([]byte, error) {
 		listed, whole = f.listed, true
 		err := v.ScanAt(f.prefix, listed, at, func(r command.Record) bool {
-			if whole = len(b) < feedPiece; whole {
-				b = appendFeedEntry(b, at, &r, f.compact)
+			if whole = len(b) < feed.ChunkSize; whole {
+				b = feed.AppendEntry(b, at, &r, f.Compact)
 				listed = r.Key
 			}
 			return whole
@@ -458,7 +430,7 @@ func (f *feed) gatherList(b []byte) (out []byte, late bool, err error) {
 	f.listed = listed
 	if whole {
 		f.listing = false
-		b = appendFeedSync(b, at)
+		b = feed.AppendSync(b, at)
 	}
 	return b, false, nil
 }
@@ -472,7 +444,7 @@ func replacesHistory(err error) bool {
 // read calls fn to append events to b from a stale read of the local state. If the data has been
 // compacted, or the feed's earlier events belong to revisions that the node has replaced, read
 // returns a compacted event and command.ErrCompacted instead.
-func (f *feed) read(b []byte, o command.ReadOptions, fn func([]byte, command.View) ([]byte, error)) ([]byte, error) {
+func (f *feedRequest) read(b []byte, o command.ReadOptions, fn func([]byte, command.View) ([]byte, error)) ([]byte, error) {
 	s := f.x.s
 	ctx, cancel := context.WithCancel(f.x.r.Context())
 	defer cancel()
@@ -482,8 +454,8 @@ func (f *feed) read(b []byte, o command.ReadOptions, fn func([]byte, command.Vie
 	var after, applied uint64
 	lost := false
 	info, err := f.x.store.Read(ctx, o, func(v command.View) (err error) {
-		after, applied = f.pos.WholeRevision(), v.Revision()
-		lost = f.pos.Revision < v.Restored() || v.Given(f.pos.Revision) != nil
+		after, applied = f.Pos.WholeRevision(), v.Revision()
+		lost = f.Pos.Revision < v.Restored() || v.Given(f.Pos.Revision) != nil
 		out, err = fn(b[:0], v)
 		return err
 	})
@@ -491,12 +463,12 @@ func (f *feed) read(b []byte, o command.ReadOptions, fn func([]byte, command.Vie
 		f.delayedUntil = applied
 	}
 	switch {
-	case replacesHistory(err), info.History > f.history:
-		return appendFeedCompacted(b[:0], &info, true), command.ErrCompacted
+	case replacesHistory(err), info.History > f.History:
+		return feed.AppendCompacted(b[:0], &info, true), command.ErrCompacted
 	case err == nil:
 		return out, nil
 	case errors.Is(err, command.ErrCompacted):
-		return appendFeedCompacted(b[:0], &info, lost), command.ErrCompacted
+		return feed.AppendCompacted(b[:0], &info, lost), command.ErrCompacted
 	default:
 		return b[:0], err
 	}

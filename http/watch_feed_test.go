@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/feed"
 	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 )
 
@@ -369,7 +370,7 @@ func TestFeed_InitListsOneRevisionThenStreams(t *testing.T) {
 		past := follow(t, s, "l/?from=1")
 		past.take()
 		past.close()
-		if p.piece > feedPiece+1000 || past.piece > feedPiece+1000 {
+		if p.piece > feed.ChunkSize+1000 || past.piece > feed.ChunkSize+1000 {
 			t.Errorf("pieces of %d and %d bytes", p.piece, past.piece)
 		}
 		if len(whole) != keys+1 || lastID(whole) != fmt.Sprint(at) || whole[keys] != (event{id: fmt.Sprint(at), name: "sync", data: fmt.Sprintf(`{"Index":%d}`, at)}) {
@@ -442,7 +443,7 @@ func TestFeed_ReportsCompactedPosition(t *testing.T) {
 			"slow": func(n *fakeNode, s *Server) *tap {
 				p := followHeld(t, s, "a/?from=1")
 				for i := range 2 {
-					put(n, "a/1", strings.Repeat(fmt.Sprint(i), 2*hubBytes))
+					put(n, "a/1", strings.Repeat(fmt.Sprint(i), 2*feed.HubBytes))
 				}
 				put(n, "b", "y")
 				synctest.Wait()
@@ -609,10 +610,8 @@ func TestFeed_SlowClientBlocksNoOthersAndMissesNothing(t *testing.T) {
 			}
 			want.WriteString(brief(t, events))
 		}
-		s.feeds.mu.Lock()
-		held, kept := s.feeds.bytes, len(s.feeds.ring)
-		s.feeds.mu.Unlock()
-		if held > hubBytes || held < hubBytes/2 || kept >= writes {
+		held, kept := s.feeds.Stats().Bytes, s.feeds.Stats().Events
+		if held > feed.HubBytes || held < feed.HubBytes/2 || kept >= writes {
 			t.Errorf("the hub keeps %d events, %d bytes", kept, held)
 		}
 		slow.release()
@@ -629,7 +628,7 @@ func TestFeed_SlowClientBlocksNoOthersAndMissesNothing(t *testing.T) {
 			t.Errorf("%s, want %s", got, want)
 		}
 		rare.close()
-		if s.feeds.stop != nil || s.feeds.ring != nil || len(s.feeds.prefixes) != 0 {
+		if s.feeds.Stats() != (feed.Stats{}) {
 			t.Error("the hub outlives its feeds")
 		}
 	})
@@ -761,9 +760,7 @@ func TestFeed_DisconnectsClientThatDoesNotRead(t *testing.T) {
 		expect := func(when string, wantFeeds int, wantReceived int64) {
 			t.Helper()
 			synctest.Wait()
-			s.feeds.mu.Lock()
-			defer s.feeds.mu.Unlock()
-			if feeds := len(s.feeds.feeds); feeds != wantFeeds || received.Load() != wantReceived {
+			if feeds := s.feeds.Stats().Feeds; feeds != wantFeeds || received.Load() != wantReceived {
 				t.Fatalf("%s: %d feeds and %d changes received, want %d and %d", when, feeds, received.Load(), wantFeeds, wantReceived)
 			}
 		}

@@ -1,27 +1,36 @@
-package http
+// Package feed produces the server-sent events of change streams, which are called feeds here.
+//
+// A feed is a position in history that advances at the client's pace, so nothing is buffered for a
+// slow client. A feed near the newest change gets encoded events from the [Hub]. A feed that is
+// further behind reads from the store with [Scan].
+//
+// A client can resume at any node with the ID of its last event. The IDs have these forms:
+//
+//	N.k      change k of revision N
+//	N        all of revision N; sent with heartbeats and the sync event
+//	N@KEY    the entry for KEY in the initial listing at revision N
+package feed
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"iter"
 	"maps"
 	"math"
-	"slices"
 	"sort"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/httpwire/compact"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (
-	// hubBytes limits the total size of the recent events that the hub keeps.
-	hubBytes = 8 << 20
+	// ChunkSize is the number of bytes that a feed buffers before it sends them.
+	ChunkSize = 64 << 10
+	// HubBytes limits the total size of the recent events that the hub keeps.
+	HubBytes = 8 << 20
 	// hubStep is the approximate number of event bytes that the hub encodes in one read.
 	hubStep = 1 << 20
 	// hubMaxJump is the number of new revisions above which the hub starts over. It is far below the
@@ -40,15 +49,16 @@ const (
 	hubRetry = 200 * time.Millisecond
 )
 
-// feedHub reads new changes once on behalf of all feeds of a server. It encodes each change that
+// Hub reads new changes once on behalf of all feeds of a server. It encodes each change that
 // any feed needs, and keeps the most recent events. Its goroutine starts with the first feed and
 // stops when the last feed leaves.
-type feedHub struct {
-	s *Server
+type Hub struct {
+	store    Reader
+	stopping context.Context
 
 	mu    sync.Mutex
 	stop  context.CancelFunc // stops the goroutine; nil while it is not running
-	feeds map[*feed]struct{}
+	feeds map[*Cursor]struct{}
 	// prefixes counts the feeds for each prefix. wanted caches the set of these prefixes, and is
 	// nil when it must be rebuilt.
 	prefixes map[string]int
@@ -57,92 +67,85 @@ type feedHub struct {
 	history  uint64 // the command.ReadInfo.History to which the positions below belong
 	// ring holds the encoded events that any feed needs, oldest first. It covers the changes after
 	// the position start, up to and including the position end.
-	ring       []feedEvent
+	ring       []event
 	bytes      int
 	start, end command.Position
 }
 
-// feedEvent is a change that is already encoded as an event.
-type feedEvent struct {
-	at  command.Position
-	key string
-	// wire is the event with a compact item.
-	wire []byte
-	// json is the event with JSON data. It is nil until a feed needs it.
-	json []byte
+// Reader reads the state of a node.
+type Reader interface {
+	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
 }
 
-// size returns the memory that the hub reserves for the event, including its JSON form. That
-// form is a third larger because of base64, and has about 200 bytes of field names.
-func (e *feedEvent) size() int { return len(e.wire)*7/3 + 200 }
+// Cursor is the part of a feed's state that it shares with the Hub.
+type Cursor struct {
+	// FullPrefix is the feed's prefix, preceded by the token's root.
+	FullPrefix string
+	// Compact is set if changes are sent as items of package compact instead of JSON.
+	Compact bool
+	// History is the command.ReadInfo.History to which Pos belongs.
+	History uint64
+	// Pos is the position up to which all changes have been sent. While the feed is waiting (see
+	// Hub.Collect), the hub advances Pos, and only Hub.Position may read it.
+	Pos command.Position
 
-// appendFor appends the event for a feed whose token has the given root, with a compact item or with
-// JSON data. The hub's lock must be held.
-func (e *feedEvent) appendFor(b []byte, root string, asItem bool) ([]byte, error) {
-	switch {
-	case root == "" && asItem:
-		return append(b, e.wire...), nil
-	case root == "" && e.json != nil:
-		return append(b, e.json...), nil
-	}
-	var c compact.Change
-	_, item, _ := bytes.Cut(e.wire, []byte(compact.StreamField))
-	if err := compact.DecodeChange(item[compact.SizeLen:len(item)-1], &c); err != nil {
-		return b, err
-	}
-	if c.Record.Key = c.Record.Key[len(root):]; c.Prev != nil {
-		c.Prev.Key = c.Record.Key
-	}
-	start := len(b)
-	if b = appendFeedChange(b, e.at, &c, asItem); root == "" {
-		e.json = bytes.Clone(b[start:])
-	}
-	return b, nil
+	// The remaining fields belong to the hub and are guarded by its lock.
+
+	joined  uint64           // number of feeds that joined before this one
+	since   command.Position // the hub has this feed's events after this position
+	broken  error            // set when the hub has failed
+	waiting bool
+	wake    chan struct{} // capacity 1; set once by Hub.Join
 }
 
-func newFeedHub(s *Server) *feedHub {
-	return &feedHub{s: s, feeds: map[*feed]struct{}{}, prefixes: map[string]int{}}
+// Ready returns a channel that signals that the feed may have something to send. The feed must have joined.
+func (f *Cursor) Ready() <-chan struct{} { return f.wake }
+
+// NewHub returns a Hub that reads from store until stopping is canceled.
+func NewHub(stopping context.Context, store Reader) *Hub {
+	return &Hub{store: store, stopping: stopping, feeds: map[*Cursor]struct{}{}, prefixes: map[string]int{}}
 }
 
-// join registers a feed. If the hub is not running, it starts at the given revision, which this
+// Join registers a feed. If the hub is not running, it starts at the given revision, which this
 // node must have applied.
-func (h *feedHub) join(f *feed, applied uint64) {
+func (h *Hub) Join(f *Cursor, applied uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.stop != nil && f.history > h.history {
+	if h.stop != nil && f.History > h.history {
 		h.stop() // its events were replaced, and the feeds that it still has are ending
 		h.stop = nil
 	}
 	if h.stop == nil {
-		h.history = f.history
+		h.history = f.History
 		h.reset(command.EndOf(applied))
 		var ctx context.Context
-		ctx, h.stop = context.WithCancel(h.s.stopping)
+		ctx, h.stop = context.WithCancel(h.stopping)
 		go h.follow(ctx)
 	}
 	f.joined, f.since = h.joins, h.end
 	h.joins++
-	h.feeds[f] = struct{}{}
-	if h.prefixes[f.full]++; h.prefixes[f.full] == 1 {
+	h.feeds[f], f.wake = struct{}{}, make(chan struct{}, 1)
+	if h.prefixes[f.FullPrefix]++; h.prefixes[f.FullPrefix] == 1 {
 		h.wanted = nil
 	}
 }
 
-// rejoin makes a feed read from the store the changes that the hub has seen so far. On an edge, the
+// Rejoin makes a feed read from the store the changes that the hub has seen so far. On an edge, the
 // hub has skipped those that were outside the subset at the time.
-func (h *feedHub) rejoin(f *feed) {
+func (h *Hub) Rejoin(f *Cursor) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f.joined, f.since = h.joins, h.end
 	h.joins++
 }
 
-func (h *feedHub) leave(f *feed) {
+// Leave removes a feed that has joined.
+func (h *Hub) Leave(f *Cursor) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.feeds, f)
-	if h.prefixes[f.full]--; h.prefixes[f.full] == 0 {
-		delete(h.prefixes, f.full)
+	if h.prefixes[f.FullPrefix]--; h.prefixes[f.FullPrefix] == 0 {
+		delete(h.prefixes, f.FullPrefix)
 		h.wanted = nil
 	}
 	if len(h.feeds) == 0 {
@@ -152,52 +155,69 @@ func (h *feedHub) leave(f *feed) {
 	}
 }
 
+// Stats describes the resources that a Hub holds.
+type Stats struct {
+	Running         bool
+	Feeds, Prefixes int
+	Events, Bytes   int // of the ring
+}
+
+// Stats returns the resources that the hub holds now.
+func (h *Hub) Stats() Stats {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return Stats{Running: h.stop != nil, Feeds: len(h.feeds), Prefixes: len(h.prefixes), Events: len(h.ring), Bytes: h.bytes}
+}
+
 // reset empties the ring, and makes the hub continue after the given position.
-func (h *feedHub) reset(end command.Position) {
+func (h *Hub) reset(end command.Position) {
 	h.ring, h.bytes, h.start, h.end = nil, 0, end, end
 }
 
-// position returns the feed's position: everything up to it was sent.
-func (h *feedHub) position(f *feed) command.Position {
+// Position returns the feed's position: everything up to it was sent.
+func (h *Hub) Position(f *Cursor) command.Position {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return f.pos
+	return f.Pos
 }
 
-// collect appends about feedPiece bytes of the feed's next events to b. If there are none, it marks
+// Collect appends about ChunkSize bytes of the feed's next events to b. If there are none, it marks
 // the feed as waiting. The result covered is false if the hub's ring of recent events does not
 // include the feed's position.
-func (h *feedHub) collect(f *feed, b []byte) (out []byte, covered bool, err error) {
+//
+// The hub reads without a guard. Collect therefore omits the keys that mayRead rejects, and removes
+// the token's root from the others.
+func (h *Hub) Collect(f *Cursor, b []byte, root string, mayRead func(key string) bool) (out []byte, covered bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f.waiting = false
-	if f.broken != nil || f.pos.Before(h.start) || f.pos.Before(f.since) {
+	if f.broken != nil || f.Pos.Before(h.start) || f.Pos.Before(f.since) {
 		return b, false, f.broken
 	}
-	events := h.after(f.pos)
+	events := h.after(f.Pos)
 	for i := range events {
 		e := &events[i]
-		if len(b) >= feedPiece {
+		if len(b) >= ChunkSize {
 			return b, true, nil
 		}
-		if strings.HasPrefix(e.key, f.full) && e.key != f.x.root() && f.x.mayRead(e.key) {
-			if b, err = e.appendFor(b, f.x.root(), f.compact); err != nil {
+		if strings.HasPrefix(e.key, f.FullPrefix) && e.key != root && mayRead(e.key) {
+			if b, err = e.appendFor(b, root, f.Compact); err != nil {
 				return b, true, err
 			}
 		}
-		f.pos = e.at
+		f.Pos = e.at
 	}
 	f.waiting = len(b) == 0
 	return b, true, nil
 }
 
 // after returns the events in the ring that come after p.
-func (h *feedHub) after(p command.Position) []feedEvent {
+func (h *Hub) after(p command.Position) []event {
 	return h.ring[sort.Search(len(h.ring), func(i int) bool { return p.Before(h.ring[i].at) }):]
 }
 
 // follow is the hub's goroutine.
-func (h *feedHub) follow(ctx context.Context) {
+func (h *Hub) follow(ctx context.Context) {
 	for ctx.Err() == nil {
 		woken, err := h.takeChanges(ctx)
 		var pause time.Duration
@@ -218,7 +238,7 @@ func (h *feedHub) follow(ctx context.Context) {
 
 // fail ends all feeds with err. Their clients reconnect, and get an error response if the problem
 // persists.
-func (h *feedHub) fail(ctx context.Context, err error) {
+func (h *Hub) fail(ctx context.Context, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if ctx.Err() != nil {
@@ -231,14 +251,14 @@ func (h *feedHub) fail(ctx context.Context, err error) {
 }
 
 // wakeUp wakes a feed. The hub's lock must be held.
-func (f *feed) wakeUp() {
+func (f *Cursor) wakeUp() {
 	f.waiting = false
 	wake.TrySend(f.wake, struct{}{})
 }
 
 // takeChanges waits for new changes, adds their events to the ring, and returns the number of feeds
 // that it woke.
-func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
+func (h *Hub) takeChanges(ctx context.Context) (woken int, err error) {
 	h.mu.Lock()
 	end, history := h.end, h.history
 	h.mu.Unlock()
@@ -247,13 +267,13 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 		o.MinRevision, o.Wait, o.MayCome = end.Revision+1, hubWait, true
 	}
 	var (
-		events  []feedEvent
+		events  []event
 		reached command.Position
 		wanted  *prefixSet
 		joins   uint64
 		lost    bool // the changes after end are compacted, not yet received, or beyond a jump
 	)
-	info, err := h.s.unguarded.Read(ctx, o, func(v command.View) (err error) {
+	info, err := h.store.Read(ctx, o, func(v command.View) (err error) {
 		wanted, joins = h.wantedPrefixes()
 		if events, lost = nil, v.Revision() > end.Revision+hubMaxJump; lost {
 			reached = command.EndOf(v.Revision())
@@ -261,16 +281,16 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 		}
 		var wire []byte // all encoded events
 		var ends []int
-		reached, err = changesAfter(v, "", end, math.MaxUint64, time.Now(), func(ch *command.Change) (more bool, err error) {
+		reached, err = Scan(v, "", end, math.MaxUint64, time.Now(), func(ch *command.Change) (more bool, err error) {
 			if len(wire) >= hubStep {
 				return false, nil
 			}
 			if !wanted.has(ch.Record.Key) {
 				return true, nil
 			}
-			c, err := describeChange(v, ch)
-			wire = appendFeedChange(wire, ch.At, &c, true)
-			events = append(events, feedEvent{at: ch.At, key: strings.Clone(ch.Record.Key)})
+			c, err := DescribeChange(v, ch)
+			wire = AppendChange(wire, ch.At, &c, true)
+			events = append(events, event{at: ch.At, key: strings.Clone(ch.Record.Key)})
 			ends = append(ends, len(wire))
 			return true, err
 		})
@@ -306,7 +326,7 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 		}
 	}
 	for f := range h.feeds {
-		_, tell := told[f.full]
+		_, tell := told[f.FullPrefix]
 		switch {
 		case f.joined >= joins:
 			// The feed joined after this read began, so its prefix was not included.
@@ -314,8 +334,8 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 		case !f.waiting:
 			continue
 		case !lost && !tell:
-			if f.pos.Before(reached) {
-				f.pos = reached
+			if f.Pos.Before(reached) {
+				f.Pos = reached
 			}
 			continue
 		}
@@ -329,7 +349,7 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 
 // wantedPrefixes returns the key prefixes of the current feeds. It also returns the number of feeds
 // that have joined so far, so that the caller can recognize feeds that join later.
-func (h *feedHub) wantedPrefixes() (wanted *prefixSet, joins uint64) {
+func (h *Hub) wantedPrefixes() (wanted *prefixSet, joins uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.wanted == nil {
@@ -338,57 +358,17 @@ func (h *feedHub) wantedPrefixes() (wanted *prefixSet, joins uint64) {
 	return h.wanted, h.joins
 }
 
-// prefixSet is an immutable set that finds the prefixes with which a key starts. A lookup takes one
-// map access per distinct prefix length. Even ten thousand feeds usually have only a few distinct
-// lengths.
-type prefixSet struct {
-	all     map[string]struct{}
-	lengths []int // distinct prefix lengths, ascending
-}
-
-func newPrefixSet(prefixes iter.Seq[string]) *prefixSet {
-	s := &prefixSet{all: map[string]struct{}{}}
-	lengths := map[int]struct{}{}
-	for p := range prefixes {
-		s.all[p], lengths[len(p)] = struct{}{}, struct{}{}
-	}
-	s.lengths = slices.Sorted(maps.Keys(lengths))
-	return s
-}
-
-// of yields the prefixes that a key begins with, the shortest first.
-func (s *prefixSet) of(key string) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		for _, n := range s.lengths {
-			if n > len(key) {
-				return
-			}
-			if _, ok := s.all[key[:n]]; ok && !yield(key[:n]) {
-				return
-			}
-		}
-	}
-}
-
-// has reports whether key starts with any prefix in the set.
-func (s *prefixSet) has(key string) bool {
-	for range s.of(key) {
-		return true
-	}
-	return false
-}
-
 // appendToRing appends events to the ring, and drops the oldest when it is full.
-func (h *feedHub) appendToRing(events []feedEvent, reached command.Position) {
+func (h *Hub) appendToRing(events []event, reached command.Position) {
 	h.ring, h.end = append(h.ring, events...), reached
 	for _, e := range events {
 		h.bytes += e.size()
 	}
 	drop := 0
-	for ; h.bytes > hubBytes; drop++ {
+	for ; h.bytes > HubBytes; drop++ {
 		h.bytes -= h.ring[drop].size()
 		h.start = h.ring[drop].at
-		h.ring[drop] = feedEvent{}
+		h.ring[drop] = event{}
 	}
 	h.ring = h.ring[drop:]
 }
