@@ -3,7 +3,7 @@
 // about data.
 //
 // A request passes through four places. The route table (server_routes.go) lists every path with its
-// methods, its query parameters and its ACL rule. A handler cannot see a parameter that its route
+// methods, its options and its ACL rule. A handler cannot see a parameter that its route
 // does not list, and a test compares the table with the OpenAPI description. An exchange (request.go)
 // holds one request with its parsed parameters and pooled buffers. A handler does the work, and either
 // sends a response or returns an error. One table (response_errors.go) maps errors to statuses and
@@ -13,7 +13,7 @@
 //
 //   - server: listeners, connections, limits and routes
 //   - request, response: parsing and encoding
-//   - auth: checks of tokens, root prefixes and redaction
+//   - auth: resolving tokens, and redaction; package guard enforces their permissions
 //   - audit: the audit log
 //   - read, write: consistency options, waiting and idempotency keys
 //
@@ -24,4 +24,6 @@
 // requests go through net/http and gin, and may use encoding/json.
 //
 // Until the node has started, [StandIn] responds to requests with the reason.
+//
+// README.md describes the design and its bounds, and how to add a route.
 package http
