@@ -242,17 +242,22 @@ func tryOptions(t *testing.T, rt route, declared []string) {
 	if rt.method != "GET" {
 		checked, headers = paramsAlwaysChecked|paramsCheckedOnWrites, []string{ifMatch, ifUnmodifiedSince, ifNoneMatch, headerIdempotencyKey}
 	}
+	askRejected := optionAsker(t, rt) // rejected requests change nothing, so they can share a server
 	for _, option := range slices.Concat(paramNames[:], headers) {
 		p, isParam := paramsByName[option]
 		reads := slices.Contains(declared, option)
 		accepts := reads || slices.Contains(declared, "~"+option) || isParam && !checked.has(p)
 		if accepts && !reads {
-			if isParam && rt.rejected.has(p) || !isParam && strings.HasPrefix(askWithOption(t, rt, option).Body.String(), "Unsupported") {
+			if isParam && rt.rejected.has(p) || !isParam && strings.HasPrefix(optionAsker(t, rt)(option).Body.String(), "Unsupported") {
 				t.Errorf("%s is rejected", option)
 			}
 			continue
 		}
-		w := askWithOption(t, rt, option)
+		send := askRejected
+		if accepts {
+			send = optionAsker(t, rt)
+		}
+		w := send(option)
 		body := w.Body.String()
 		switch rejected := strings.HasPrefix(body, "Unsupported") && strings.Contains(body, option); {
 		case !accepts && (w.Code != 400 || !rejected):
@@ -270,8 +275,8 @@ var complaints = map[string]string{
 	"incr":         "Unexpected body", "renew": "Unexpected body", "min": "only apply to incr", "max": "only apply to incr",
 }
 
-// askWithOption sends an otherwise valid request to a new server.
-func askWithOption(t *testing.T, rt route, option string) *httptest.ResponseRecorder {
+// optionAsker starts a server, and returns a function that sends it an otherwise valid request with an option.
+func optionAsker(t *testing.T, rt route) func(option string) *httptest.ResponseRecorder {
 	s := newGuarded(t)
 	if rt.path == bootstrapPath {
 		s.n = newFakeNode()
@@ -307,7 +312,15 @@ func askWithOption(t *testing.T, rt route, option string) *httptest.ResponseReco
 			target += "/" + cmp.Or(made.ID, made.AccessorID, made.Name)
 		}
 	}
-	query, headers := option+"=", []string{"X-Consul-Token", s.root}
+	return func(option string) *httptest.ResponseRecorder {
+		query, headers := invalidOption(rt, option)
+		return ask(t, s, rt.method, target+"?"+query, body, append(headers, "X-Consul-Token", s.root)...)
+	}
+}
+
+// invalidOption returns the query and the headers that give an option an invalid value.
+func invalidOption(rt route, option string) (query string, headers []string) {
+	query = option + "="
 	switch _, isParam := paramsByName[option]; {
 	case !isParam:
 		query, headers = "", append(headers, option, "\x7f")
@@ -323,7 +336,7 @@ func askWithOption(t *testing.T, rt route, option string) *httptest.ResponseReco
 	if rt.path == "/v1/revision" && option != "at" {
 		query += "&at=2026-03-01T14:05:00Z"
 	}
-	return ask(t, s, rt.method, target+"?"+query, body, headers...)
+	return query, headers
 }
 
 func TestPutKey_AcceptsTheExtrasOfConsulClients(t *testing.T) {
