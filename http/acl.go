@@ -97,7 +97,8 @@ func notFound(what string, err error) error {
 	if !errors.Is(err, acl.ErrNotFound) {
 		return err
 	}
-	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: "Requested " + what + " does not exist: " + acl.ErrNotFound.Error(), hint: "list what exists with holdfast acl token list, policy list or role list"}
+	return forbidden("Requested "+what+" does not exist: "+acl.ErrNotFound.Error(),
+		"list what exists with holdfast acl token list, policy list or role list")
 }
 
 // maxACLAttempts limits how often an ACL change is tried when it conflicts with concurrent changes.
@@ -241,17 +242,14 @@ func (s *Server) bootstrapACL(x *exchange) error {
 	again, self := false, s.status.Status().Name
 	if s.cfg.ACL.Reset != nil {
 		if again, err = s.cfg.ACL.Reset(); err != nil {
-			return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: "Permission denied: " + err.Error(), hint: "run holdfast acl reset on a voter's host, and send the request to a voter"}
+			return forbidden("Permission denied: "+err.Error(), "run holdfast acl reset on a voter's host, and send the request to a voter")
 		}
 	}
 	at, err := x.changeACL(s.unguarded, func(v command.View) (*command.SettingsChange, error) {
 		before, err := acl.Bootstrapped(v)
 		if err == nil && before > 0 && !again {
-			err = &problem{
-				status: nethttp.StatusForbidden, code: codeForbidden,
-				text: fmt.Sprintf("Permission denied: ACL bootstrap no longer allowed (reset index: %d)", before),
-				hint: "to bootstrap again, run holdfast acl reset on a voter's host",
-			}
+			err = forbidden(fmt.Sprintf("Permission denied: ACL bootstrap no longer allowed (reset index: %d)", before),
+				"to bootstrap again, run holdfast acl reset on a voter's host")
 		}
 		if err == nil && before == 0 && !s.cfg.ACL.flags().Enforces() { // this node only follows the voters' flags
 			err = errACLDisabled

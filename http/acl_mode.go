@@ -149,11 +149,8 @@ func (s *Server) checksTokens() bool { return s.aclMode() != command.ACLOff }
 // unknownModeError returns the error for a request without a valid token while the mode is unknown.
 func (s *Server) unknownModeError() error {
 	if s.enforcement.ofLeader.Load() == leaderChecksTokens {
-		return &problem{
-			status: nethttp.StatusForbidden, code: codeForbidden, local: true,
-			text: "Permission denied: the cluster enforces ACLs, and this node was started without --acl",
-			hint: "send a valid token, or restart the node with the cluster's --acl and --acl-default",
-		}
+		return refusedHere("send a valid token, or restart the node with the cluster's --acl and --acl-default",
+			"the cluster enforces ACLs, and this node was started without --acl")
 	}
 	return command.ErrNotReady.With("the cluster has ACL tokens, and this node, which was started without --acl, cannot tell yet whether they are enforced")
 }

@@ -137,15 +137,13 @@ func (s *Server) putPolicy(x *exchange) error {
 		err = checkIDAndScope("Policy", id, r.ID, r.Namespace, r.Partition)
 	}
 	if err == nil && acl.IsBuiltin(id) {
-		err = &problem{status: nethttp.StatusBadRequest, code: codeBadRequest, text: "Changing the builtin policies is not permitted", hint: "create a new policy instead"}
+		err = badRequest("Changing the builtin policies is not permitted").advise("create a new policy instead")
 	}
 	if err != nil {
 		return err
 	}
 	p := &acl.Policy{ID: id, Name: r.Name, Description: r.Description, Rules: r.Rules, Datacenters: r.Datacenters, PerSite: acl.UsesSite(rules)}
-	if id == "" {
-		p.ID = newUUID()
-	}
+	fill(&p.ID, newUUID())
 	x.object = &auditObject{p.ID, p.Name}
 	var wasLiteral bool
 	var renamed []string
@@ -155,11 +153,9 @@ func (s *Server) putPolicy(x *exchange) error {
 			if old, err = acl.PolicyByID(v, id); err != nil {
 				return nil, notFound("policy", err)
 			}
-			if err := x.checkCAS(old.Modify); err != nil {
-				return nil, err
-			}
 			p.Revisions, wasLiteral = old.Revisions, old.MatchesSiteLiterally()
-		} else if err := x.checkCAS(0); err != nil {
+		}
+		if err := x.checkCAS(p.Modify); err != nil {
 			return nil, err
 		}
 		if other, err := acl.PolicyByName(v, p.Name); err == nil && other.ID != p.ID {
@@ -178,9 +174,8 @@ func (s *Server) putPolicy(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	if p.Modify = at; p.Create == 0 {
-		p.Create = at
-	}
+	p.Modify = at
+	fill(&p.Create, at)
 	if wasLiteral && p.PerSite {
 		notes = append(notes, "{site} was matched literally in this policy, and now stands for the site that receives the request")
 	}
@@ -277,9 +272,7 @@ func (s *Server) putRole(x *exchange) error {
 		ID: id, Name: r.Name, Description: r.Description,
 		Identities: identitiesOf(map[string]json.RawMessage{"ServiceIdentities": r.ServiceIdentities, "NodeIdentities": r.NodeIdentities, "TemplatedPolicies": r.TemplatedPolicies}),
 	}
-	if id == "" {
-		role.ID = newUUID()
-	}
+	fill(&role.ID, newUUID())
 	x.object = &auditObject{role.ID, role.Name}
 	var policies map[string]string
 	at, err := x.changeGrants(func(v command.View) (_ *command.SettingsChange, err error) {
@@ -288,11 +281,9 @@ func (s *Server) putRole(x *exchange) error {
 			if old, err = acl.RoleByID(v, id); err != nil {
 				return nil, notFound("role", err)
 			}
-			if err := x.checkCAS(old.Modify); err != nil {
-				return nil, err
-			}
 			role.Revisions = old.Revisions
-		} else if err := x.checkCAS(0); err != nil {
+		}
+		if err := x.checkCAS(role.Modify); err != nil {
 			return nil, err
 		}
 		if other, err := acl.RoleByName(v, role.Name); err == nil && other.ID != role.ID {
@@ -315,9 +306,8 @@ func (s *Server) putRole(x *exchange) error {
 	if err != nil {
 		return err
 	}
-	if role.Modify = at; role.Create == 0 {
-		role.Create = at
-	}
+	role.Modify = at
+	fill(&role.Create, at)
 	return x.replyValue(roleReplyOf(role, policies))
 }
 

@@ -69,14 +69,11 @@ func (x *exchange) audit(rt *route) {
 		return
 	}
 	client, _ := x.s.cfg.Access().clientAddress(x.r)
-	e := auditEntry{Time: x.start.UTC(), Node: x.s.status.Status().Name, Method: x.r.Method, Path: x.r.URL.Path, Status: status, RequestID: x.id, Login: x.login}
+	e := auditEntry{Time: x.start.UTC(), Node: x.s.status.Status().Name, Method: x.r.Method, Status: status, RequestID: x.id, Login: x.login}
 	if status != nethttp.StatusOK {
 		e.Path, e.FailedLogin = x.loggablePath(), x.failedLogin
 	} else {
-		if strings.Contains(strings.ToLower(e.Path), "/"+bySecretHash) {
-			e.Path = x.loggablePath()
-		}
-		e.Object, e.Changes = x.object, x.changes
+		e.Path, e.Object, e.Changes = x.pathOfSuccess(), x.object, x.changes
 	}
 	if client.IsValid() {
 		e.Client = client.String()
@@ -97,6 +94,14 @@ func (s *Server) writeAudit(entry any) {
 	if err != nil {
 		s.log.Error("cannot write the audit log", "error", err)
 	}
+}
+
+// pathOfSuccess is like loggablePath for a successful request, whose path can reveal only the hash of a secret.
+func (x *exchange) pathOfSuccess() string {
+	if strings.Contains(strings.ToLower(x.r.URL.Path), "/"+bySecretHash) {
+		return x.loggablePath()
+	}
+	return x.r.URL.Path
 }
 
 // loggablePath returns the request path in a form that is safe to log. Secrets look like accessor

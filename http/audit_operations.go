@@ -11,11 +11,7 @@ func (x *exchange) logOperation(message string) {
 	if x.w.Status() != nethttp.StatusOK || strings.TrimSpace(string(x.out)) == "false" {
 		return
 	}
-	path := x.r.URL.Path
-	if strings.Contains(strings.ToLower(path), "/"+bySecretHash) {
-		path = x.loggablePath()
-	}
-	fields := []any{"path", path}
+	fields := []any{"path", x.pathOfSuccess()}
 	if x.object != nil {
 		fields = append(fields, "id", x.object.ID, "name", x.object.Name)
 	}

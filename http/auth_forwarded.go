@@ -111,8 +111,13 @@ func (s *Server) isFirstBootstrap(ctx context.Context, f *command.Forwarded) boo
 	if !ok || f.Proof != nil || slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool { return !strings.HasPrefix(c.Name, command.SettingsOfTokens) }) {
 		return false
 	}
+	return awaitsBootstrap(ctx, s.unguarded)
+}
+
+// awaitsBootstrap reports whether the local state shows that the first token has yet to be created.
+func awaitsBootstrap(ctx context.Context, store guard.Store) bool {
 	var first uint64
-	err := s.readTokens(ctx, false, func(v command.View) (err error) {
+	_, err := store.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 		first, err = acl.Bootstrapped(v)
 		return err
 	})

@@ -181,7 +181,7 @@ func (g *tokenGuard) Identify() error {
 	}
 	who, err := g.x.s.tokens.Resolve(ctx, secret, names)
 	if errors.Is(err, acl.ErrNotFound) {
-		p := &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: err.Error(), hint: "the token does not exist, has expired or was deleted; check that you sent its secret, not its accessor ID"}
+		p := forbidden(err.Error(), "the token does not exist, has expired or was deleted; check that you sent its secret, not its accessor ID")
 		if p.local = g.x.s.isEdge(); p.local { // It holds only the tokens that are valid at its site.
 			p.hint = "the token is not valid at this edge's site, has expired or was deleted; check its sites, and that you sent its secret, not its accessor ID"
 		}
@@ -190,11 +190,7 @@ func (g *tokenGuard) Identify() error {
 			p.hint = fmt.Sprintf("the token expired at %s, and this node's time is %s; get a new token, or set the node's clock if it is wrong",
 				e.Expires.UTC().Format(time.RFC3339), e.Now.UTC().Format(time.RFC3339))
 		}
-		var first uint64
-		if _, err := g.Unguarded.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
-			first, err = acl.Bootstrapped(v)
-			return err
-		}); err == nil && first == 0 {
+		if awaitsBootstrap(ctx, g.Unguarded) {
 			p.text = "ACL system must be bootstrapped before making any requests that require authorization: " + p.text
 			p.hint = "run holdfast acl bootstrap to create the first token"
 		}
@@ -249,10 +245,7 @@ func (g *tokenGuard) timeLeft() time.Duration { return g.Identity().Expires.Sub(
 // contain the client.
 func (g *tokenGuard) checkBindings(t *acl.Token) error {
 	reject := func(what string, where any) error {
-		return &problem{
-			status: nethttp.StatusForbidden, code: codeForbidden, local: true,
-			text: fmt.Sprintf("Permission denied: token with AccessorID '%s' is not valid %s", t.Accessor, what), hint: fmt.Sprintf("the token is bound to %v", where),
-		}
+		return refusedHere(fmt.Sprintf("the token is bound to %v", where), "token with AccessorID '%s' is not valid %s", t.Accessor, what)
 	}
 	if len(t.Sites) > 0 {
 		site := g.x.s.status.Status().Site

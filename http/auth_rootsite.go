@@ -1,7 +1,6 @@
 package http
 
 import (
-	"fmt"
 	nethttp "net/http"
 	"strings"
 
@@ -201,9 +200,4 @@ func (x *exchange) checkExpectedSite() error {
 		return x.checkNamedSite(expected)
 	}
 	return nil
-}
-
-// refusedHere returns a denial after which a client can try its next address.
-func refusedHere(hint, format string, args ...any) error {
-	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, local: true, text: "Permission denied: " + fmt.Sprintf(format, args...), hint: hint}
 }

@@ -64,11 +64,8 @@ func (x *exchange) copyKeys(move bool) error {
 	var failure string
 	for attempt := 1; attempt <= copyAttempts; attempt++ {
 		req.Snapshot = req.InSteps && attempt > copyAttempts/2
-		var step keycopy.Step
-		if _, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
-			step, err = req.Plan(v)
-			return err
-		}); err != nil {
+		step, _, err := readFrom(x, command.ReadOptions{Mode: command.ReadConsistent}, req.Plan)
+		if err != nil {
 			return explainCopy(err)
 		}
 		if key := step.Result.MaybeEphemeral; key != "" && x.r.Header.Get(command.HeaderKeepTTLs) == "true" {

@@ -1,7 +1,6 @@
 package http
 
 import (
-	nethttp "net/http"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -55,8 +54,6 @@ func (s *Server) checkVotersUseTLS(x *exchange) error {
 	if len(plain) == 0 {
 		return err
 	}
-	return &problem{
-		status: nethttp.StatusBadRequest, code: codeBadRequest,
-		text: "TLS cannot be required while a voter runs without it: " + strings.Join(plain, ", "), hint: "restart every voter with --tls first",
-	}
+	return badRequest("TLS cannot be required while a voter runs without it: " + strings.Join(plain, ", ")).
+		advise("restart every voter with --tls first")
 }

@@ -349,11 +349,8 @@ func checkScope(namespace, partition string) error {
 }
 
 func foreignScope(parameter, value string) error {
-	return &problem{
-		status: nethttp.StatusBadRequest, code: codeBadRequest,
-		text: "Invalid " + parameter + ": " + strconv.Quote(value) + " does not exist here",
-		hint: `omit it or use "default"; use key prefixes to separate data`,
-	}
+	return badRequest("Invalid " + parameter + ": " + strconv.Quote(value) + " does not exist here").
+		advise(`omit it or use "default"; use key prefixes to separate data`)
 }
 
 // headerValue is Header.Get for a name that is canonical already.

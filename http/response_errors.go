@@ -3,6 +3,7 @@ package http
 import (
 	"context"
 	"errors"
+	"fmt"
 	nethttp "net/http"
 	"slices"
 	"strings"
@@ -165,6 +166,11 @@ func badRequest(text string) *problem {
 	return &problem{status: nethttp.StatusBadRequest, code: codeBadRequest, text: text, hint: "see /v1/openapi.json for the format of each request"}
 }
 
+// forbidden returns a problem with status 403.
+func forbidden(text, hint string) *problem {
+	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: text, hint: hint}
+}
+
 // tooLarge returns a problem with status 413, for a request or a part of one that exceeds a size
 // limit.
 func tooLarge(text, hint string) *problem {
@@ -257,4 +263,9 @@ func appendProblem(b []byte, p *problem, withStatus bool) []byte {
 		b = jsonenc.AppendUint(b, uint64(p.status))
 	}
 	return append(b, '}')
+}
+
+// refusedHere returns a denial after which a client can try its next address.
+func refusedHere(hint, format string, args ...any) error {
+	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, local: true, text: "Permission denied: " + fmt.Sprintf(format, args...), hint: hint}
 }

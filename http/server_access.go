@@ -321,11 +321,13 @@ func (x *exchange) checkOrigin(access *Access) *problem {
 	}
 	page, err := url.Parse(origin[0])
 	if err != nil || page.Host == "" || !strings.EqualFold(page.Host, x.r.Host) {
-		return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("cross-origin writes from %s are not allowed", origin[0]), hint: "use the node's own web UI, or a client other than a browser"}
+		return forbidden(fmt.Sprintf("cross-origin writes from %s are not allowed", origin[0]),
+			"use the node's own web UI, or a client other than a browser")
 	}
 	host := strings.ToLower(strings.TrimSuffix(page.Hostname(), "."))
 	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" || strings.HasSuffix(host, ".localhost") || slices.Contains(access.Names, host) {
 		return nil
 	}
-	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("%s is not a known host name of this node", host), hint: "open the web UI at the node's IP address, or start the node with --http-names " + host}
+	return forbidden(fmt.Sprintf("%s is not a known host name of this node", host),
+		"open the web UI at the node's IP address, or start the node with --http-names "+host)
 }
