@@ -210,3 +210,9 @@ func TestReportUses_RecordsLastUseOfToken(t *testing.T) {
 		t.Errorf("the cluster is told of each use: %v", err)
 	}
 }
+
+func TestRootedToken_RejectsKeyThatIsTooLongWithRoot(t *testing.T) {
+	s := newGuarded(t)
+	w := ask(t, s, "PUT", "/v1/kv/"+strings.Repeat("k", command.MaxKey), "v", "X-Consul-Token", s.rootedToken("team/"))
+	want(t, w, 400, "Invalid key: it is too long once the token's root prefix team/ is added")
+}
