@@ -8,7 +8,7 @@ so the relays can form a cycle. Time can pass between any two steps, responses c
 Bounds: 1 member, 2 edges, 1 leader change, and the times 0 to END. The model follows 1 write, which stands for any
 write. The number of requests is unlimited. All clocks run at the same speed, and only durations cross a link.
 
-code: node/internal/request/read_index.go localIndex proveLeadership confirmRound answerIndex remoteIndex
+code: node/internal/request/read_index.go LocalIndex ProveLeadership confirmRound AnswerIndex RemoteIndex
 code: readreplica/reader.go Read awaitReadIndex Prove
 code: readreplica/edge/server_begin.go planFor
 code: readreplica/edge/server_fetch.go fetch nextUpdate

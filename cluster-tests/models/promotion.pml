@@ -11,10 +11,10 @@ The new member that replaces it starts from a copy of the new home site's state,
 Bounds: 3 nodes, 2 promotions, and 2 log entries besides those that begin an epoch. An entry is a write, or
 the first entry of a new leader at the first home site. TWO_ELECTIONS has 1 promotion and 3 entries instead.
 
-code: node/internal/membership/site_promotion.go planPromotion chooseSeed acceptPromotion storePromotion
-code: node/internal/membership/site_claim.go claimEpoch answerClaim releaseEpoch
-code: node/internal/membership/site_epoch.go enterEpoch catchUpWith checkSource becomeHome isSuperseded beginEpoch
-code: node/internal/storage/fence.go Newer followEpoch mayFollow cannotFollow
+code: node/internal/membership/site_promotion.go planPromotion chooseSeed AcceptPromotion storePromotion
+code: node/internal/membership/site_claim.go claimEpoch AnswerClaim releaseEpoch
+code: node/internal/membership/site_epoch.go EnterEpoch catchUpWith checkSource becomeHome isSuperseded beginEpoch
+code: node/internal/storage/fence.go Newer FollowEpoch mayFollow cannotFollow
 code: command/promotion.go Has ForkAfter
 code: transport/handshake.go checkPeer checkForks
 

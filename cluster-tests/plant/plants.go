@@ -40,8 +40,8 @@ var plants = []plant{
 			op.TTL = 0
 		}
 		if v == nil {`},
-	{"rest-of-an-index-lost", "http/watch_feed.go", `		f.pos.K = uint32(n)`, `		if !planted.Bug("rest-of-an-index-lost") {
-			f.pos.K = uint32(n)
+	{"rest-of-an-index-lost", "http/watch_feed.go", `		f.Pos.K = uint32(n)`, `		if !planted.Bug("rest-of-an-index-lost") {
+			f.Pos.K = uint32(n)
 		}`},
 	{"journaled-one-early", "node/internal/storage/journals.go", `w.Revision <= j.Durable.Revision {`, `w.Revision <= j.Durable.Revision || planted.Bug("journaled-one-early") && w.Revision == j.Durable.Revision+1 {`},
 	{"deletes-not-replayed", "store/snapshot_replay.go", `			if err := add(c.Prev); err != nil || c.Deleted {`, `			if c.Deleted && planted.Bug("deletes-not-replayed") {
@@ -68,34 +68,34 @@ var plants = []plant{
 			return slices.Repeat([]command.Result{{OK: true}}, commands), nil
 		}
 		return nil, command.ErrOutcomeUnknown.With("%v", err)`},
-	{"time-from-the-wall-clock", "node/internal/core/cluster_time.go", `	if t := cv.tenure(); t != nil && t.term == cv.CurrentTerm() {`, `	if planted.Bug("time-from-the-wall-clock") {
+	{"time-from-the-wall-clock", "node/internal/core/cluster_time.go", `	if t := cv.Tenure(); t != nil && t.term == cv.CurrentTerm() {`, `	if planted.Bug("time-from-the-wall-clock") {
 		return command.Stamp(wall.UnixNano()), wall
 	}
-	if t := cv.tenure(); t != nil && t.term == cv.CurrentTerm() {`},
-	{"time-of-the-leader", "node/internal/service/leader_term.go", `	ld.cluster.setTenure(ld.cluster.newTenure(term, base))`, `	if planted.Bug("time-of-the-leader") {
+	if t := cv.Tenure(); t != nil && t.term == cv.CurrentTerm() {`},
+	{"time-of-the-leader", "node/internal/service/leader_term.go", `	ld.cluster.SetTenure(ld.cluster.NewTenure(term, base))`, `	if planted.Bug("time-of-the-leader") {
 		base += command.Stamp(time.Hour)
 	}
-	ld.cluster.setTenure(ld.cluster.newTenure(term, base))`},
+	ld.cluster.SetTenure(ld.cluster.NewTenure(term, base))`},
 	{"rolled-back-let-in", "node/internal/membership/peers.go", `	if d := pe.disk.Disk(); d.State.Down() {`, `	if planted.Bug("rolled-back-let-in") {
 		pe.noteStart(peer)
 		return nil
 	}
 	if d := pe.disk.Disk(); d.State.Down() {`},
 	{"certificate-from-the-answer", "node/internal/request/read_index.go", `	return p, rest, nil`, `	if planted.Bug("certificate-from-the-answer") {
-		p.AsOf = Now(rd.cfg.Clock)
+		p.AsOf = core.Now(rd.Cfg.Clock)
 	}
 	return p, rest, nil`},
-	{"read-without-round", "node/internal/request/read_index.go", `	err := rd.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {`, `	if planted.Bug("read-without-round") {
-		return ReadIndex{AsOf: Now(rd.cfg.Clock)}, nil
+	{"read-without-round", "node/internal/request/read_index.go", `	err := rd.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {`, `	if planted.Bug("read-without-round") {
+		return ReadIndex{AsOf: core.Now(rd.Cfg.Clock)}, nil
 	}
-	err := rd.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {`},
+	err := rd.router.WithLeader(ctx, func(ctx context.Context, leader string) (err error) {`},
 	{"rest-of-the-time-to-live", "node/internal/sessiontimer/timers.go", `			s.set(session.ID, session.Lifetime())`, `			lifetime := session.Lifetime()
 			if planted.Bug("rest-of-the-time-to-live") {
 				lifetime /= 8
 			}
 			s.set(session.ID, lifetime)`},
-	{"forgotten-marker", "node/startup.go", `	if to <= applied {`, `	if to <= applied || planted.Bug("forgotten-marker") {`},
-	{"unsynced-log", "node/startup.go", `	case marker > last && marker > holds:`, `	case marker > last && marker > holds && !planted.Bug("unsynced-log"):`},
+	{"forgotten-marker", "node/internal/replica/recovery.go", `	if to <= applied {`, `	if to <= applied || planted.Bug("forgotten-marker") {`},
+	{"unsynced-log", "node/internal/replica/recovery.go", `	case marker > last && marker > holds:`, `	case marker > last && marker > holds && !planted.Bug("unsynced-log"):`},
 	{"answers-before-the-disk", "node/internal/asynclog/asynclog.go", `	for index >= l.first.Load() {`, `	for index >= l.first.Load() && !planted.Bug("answers-before-the-disk") {`},
 	{"cas-before-the-log", "node/internal/request/propose.go", `	var (`, `	if p, ok := c.(*command.Put); ok && p.Mode == command.PutCAS && planted.Bug("cas-before-the-log") {
 		if view, err := pr.state.View(); err == nil {
@@ -141,12 +141,12 @@ var plants = []plant{
 	if !s.changing.TryRLock() {`},
 	{"heartbeat-changes-term", "store/raftlog/stable.go", `		} else if val < now {`, `		} else if val < now && !planted.Bug("heartbeat-changes-term") {`},
 	// Issue 696.
-	{"transfer-never-ends", "node/internal/handover/handover.go", `func (ho *handover) transferTo(ctx context.Context, target string) error {`, `func (ho *handover) transferTo(ctx context.Context, target string) error {
+	{"transfer-never-ends", "node/internal/handover/handover.go", `func (ho *Handover) transferTo(ctx context.Context, target string) error {`, `func (ho *Handover) transferTo(ctx context.Context, target string) error {
 	if planted.Bug("transfer-never-ends") {
-		rr := ho.raft.(*raftRunner)
-		return rr.wait(rr.LeadershipTransferToServer(raft.ServerID(target), raft.ServerAddress(target)))
+		rr := ho.raft.(*core.RaftRunner)
+		return rr.Wait(rr.LeadershipTransferToServer(raft.ServerID(target), raft.ServerAddress(target)))
 	}`},
-	{"transfer-never-ends", "node/internal/failover/watchdog.go", `func (wd *watchdog) unblockLeader(_ string, step int) {`, `func (wd *watchdog) unblockLeader(_ string, step int) {
+	{"transfer-never-ends", "node/internal/failover/watchdog.go", `func (wd *Watchdog) unblockLeader(_ string, step int) {`, `func (wd *Watchdog) unblockLeader(_ string, step int) {
 	if planted.Bug("transfer-never-ends") {
 		return
 	}`},
