@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
-	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
 // Fail records err as the reason why this node can no longer take part in the cluster. Only the
@@ -161,7 +160,7 @@ func (n *Node) Muted() bool { return n.stack.Disk.Muted() }
 // After this node or any voter has started, a non-voter also compares its state with the leader's,
 // because the voters' disks may have been rolled back. Await returns command.ErrDiverged if the
 // states differ.
-func (n *Node) Await(ctx context.Context, p request.ReadIndex) error {
+func (n *Node) Await(ctx context.Context, p ReadIndex) error {
 	return n.stack.Reads.Await(ctx, p)
 }
 
@@ -171,7 +170,7 @@ func (n *Node) Await(ctx context.Context, p request.ReadIndex) error {
 // ago. Concurrent callers on one node share one request.
 //
 // ReadIndex waits up to Config.Wait for a leader, and then returns command.ErrNoLeader.
-func (n *Node) ReadIndex(ctx context.Context, lease bool) (request.ReadIndex, error) {
+func (n *Node) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 	return n.stack.Reads.ReadIndex(ctx, lease)
 }
 
@@ -403,7 +402,7 @@ func (n *Node) PromoteSite(ctx context.Context, site, confirm string, force bool
 // node's status to the leader, and learns whether this node's state matches the leader's. The
 // staleness argument is the age of this node's state, and is ignored if the known argument is
 // false.
-func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p request.ReadIndex, err error) {
+func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
 	return n.stack.Prober.Probe(ctx, staleness, known)
 }
 
@@ -562,13 +561,13 @@ func (n *Node) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
 func (n *Node) SettingsChanged() uint64 { return n.parts.State.SettingsChanged() }
 
 // Clock returns the clock by which the node measures leases and staleness.
-func (n *Node) Clock() core.Clock { return n.env.Cfg.Clock }
+func (n *Node) Clock() Clock { return n.env.Cfg.Clock }
 
 // Self returns this node's member record, as given in Config.Self.
 func (n *Node) Self() command.Member { return n.env.Cfg.Self }
 
 // State returns the node's store.
-func (n *Node) State() core.State { return n.parts.State }
+func (n *Node) State() State { return n.parts.State }
 
 // HomeTime returns the time on the leader's clock.
 func (n *Node) HomeTime(ctx context.Context) (time.Time, error) {

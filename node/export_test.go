@@ -17,25 +17,6 @@ import (
 // Raft gives tests direct access to the node's Raft instance.
 func (n *Node) Raft() *raft.Raft { return n.stack.Raft.Raft }
 
-// These are the methods that tests intercept.
-const (
-	MethodJoin         = core.MethodJoin
-	MethodTerm         = core.MethodTerm
-	MethodPropose      = core.MethodPropose
-	MethodRemove       = core.MethodRemove
-	MethodPromise      = core.MethodPromise
-	MethodAssessLeader = core.MethodAssessLeader
-	MethodReserveTerm  = core.MethodReserveTerm
-	MethodHealth       = core.MethodHealth
-	MethodReplicas     = core.MethodReplicas
-	MethodJournals     = core.MethodJournals
-	MethodDuties       = core.MethodTasks
-	MethodAckJournal   = core.MethodAckJournal
-	MethodForEdge      = core.MethodForEdge
-	MethodRegisterEdge = core.MethodRegisterEdge
-	MethodRemoveEdge   = core.MethodRemoveEdge
-)
-
 // MustEncode encodes a request as JSON.
 func MustEncode(v any) []byte { return bytesutil.MustJSON(v) }
 

@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
+// This file exposes the types and functions of the layers that other packages need. The layers document them in full.
+
 type (
 	// Config holds a node's identity and settings.
 	Config = core.Config
@@ -78,7 +80,7 @@ func LinkFailed(err error) bool {
 }
 
 // FetchState updates a state, which belongs to no running node, with a state transfer from the member at addr.
-func FetchState(ctx context.Context, cfg core.Config, state core.TransferState, t core.Transport, addr string) error {
+func FetchState(ctx context.Context, cfg Config, state State, t Transport, addr string) error {
 	return replica.FetchState(ctx, cfg, state, t, addr)
 }
 
@@ -91,43 +93,43 @@ type (
 
 // DataKept asks the members at the addresses in cfg.Join whether a majority of the voters, not counting this node,
 // has the cluster's data and can write.
-func DataKept(ctx context.Context, cfg core.Config, t core.Caller) error {
+func DataKept(ctx context.Context, cfg Config, t Caller) error {
 	return membership.DataKept(ctx, cfg, t)
 }
 
 // Preflight asks the nodes at the addresses in cfg.Join whether the cluster would admit this node.
-func Preflight(ctx context.Context, cfg core.Config, clusterID string, t core.Caller) error {
+func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) error {
 	return membership.Preflight(ctx, cfg, clusterID, t)
 }
 
 // FindCopy searches the addresses in cfg.Join for another member of the cluster, from which a node without local
 // state could get a state transfer.
-func FindCopy(ctx context.Context, cfg core.Config, clusterID string, t core.Caller) error {
+func FindCopy(ctx context.Context, cfg Config, clusterID string, t Caller) error {
 	return membership.FindCopy(ctx, cfg, clusterID, t)
 }
 
 // FindForks asks the member at addr for its current epoch, and for the point at which each epoch began.
-func FindForks(ctx context.Context, t core.Caller, addr, clusterID string) (forks []command.Fork, epoch uint64, err error) {
+func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []command.Fork, epoch uint64, err error) {
 	return membership.FindForks(ctx, t, addr, clusterID)
 }
 
 // FindOutages asks the member at addr for the outages that it knows.
-func FindOutages(ctx context.Context, t core.Caller, addr string) (command.Outages, error) {
+func FindOutages(ctx context.Context, t Caller, addr string) (command.Outages, error) {
 	return membership.FindOutages(ctx, t, addr)
 }
 
 // DiffersAt reports whether the member at addr is known to have another lineage at a revision.
-func DiffersAt(ctx context.Context, t core.Caller, addr string, revision uint64, own command.Lineage) (bool, error) {
+func DiffersAt(ctx context.Context, t Caller, addr string, revision uint64, own command.Lineage) (bool, error) {
 	return membership.DiffersAt(ctx, t, addr, revision, own)
 }
 
 // LastCommon returns the last revision at which the local state equals the state of the member at addr.
-func LastCommon(ctx context.Context, t core.Caller, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
+func LastCommon(ctx context.Context, t Caller, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
 	return membership.LastCommon(ctx, t, addr, fork, own, at)
 }
 
 // WitnessAt returns a function like node.Node.ReportWitness that calls the member at addr.
-func WitnessAt(t core.Caller, addr string) func(context.Context, command.Witness) error {
+func WitnessAt(t Caller, addr string) func(context.Context, command.Witness) error {
 	return rollback.WitnessAt(t, addr)
 }
 

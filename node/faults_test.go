@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
@@ -216,7 +217,7 @@ type garbled struct {
 
 func (g garbled) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
 	answer, err := g.Transport.Call(ctx, to, method, req)
-	if method == node.MethodPropose && err == nil && g.left.Add(-1) >= 0 {
+	if method == core.MethodPropose && err == nil && g.left.Add(-1) >= 0 {
 		return []byte{0xff}, nil
 	}
 	return answer, err
@@ -245,7 +246,7 @@ func TestPropose_ResendsALostWriteWhileOtherWritesAreApplied(t *testing.T) {
 		m := c.prepare("e1", "east", command.RoleLearner, nil)
 		var lose atomic.Bool
 		m.wrapTransport = func(tr node.Transport) node.Transport {
-			return mute{tr, node.MethodPropose, func() (request, answer bool) { return lose.Swap(false), false }}
+			return mute{tr, core.MethodPropose, func() (request, answer bool) { return lose.Swap(false), false }}
 		}
 		m.start()
 		m.waitJoined()
@@ -276,7 +277,7 @@ type lossy struct {
 }
 
 func (l lossy) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
-	if method == node.MethodPromise && to == l.to && l.left.Add(-1) >= 0 {
+	if method == core.MethodPromise && to == l.to && l.left.Add(-1) >= 0 {
 		return nil, errors.New("connection lost")
 	}
 	return l.Transport.Call(ctx, to, method, req)
@@ -399,7 +400,7 @@ func TestCall_KeepsMalformedProposalOutOfLog(t *testing.T) {
 		leader := c.leader()
 		last := leader.n.Load().Raft().LastIndex()
 		for _, req := range [][]byte{{}, {99, 0}, proposal(99, 0), proposal(command.Append(nil, &command.Put{})...), proposal(append(command.Append(nil, &command.Term{}), 1)...)} {
-			if _, err := leader.n.Load().Call(t.Context(), command.Hello{}, node.MethodPropose, req); !errors.Is(err, command.ErrInvalidCommand) {
+			if _, err := leader.n.Load().Call(t.Context(), command.Hello{}, core.MethodPropose, req); !errors.Is(err, command.ErrInvalidCommand) {
 				t.Errorf("%v: %v", req, err)
 			}
 		}

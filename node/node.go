@@ -12,14 +12,14 @@ import (
 // calls to them (api.go, calls.go). The components own all other state.
 type Node struct {
 	env      *core.Env
-	parts    core.Parts
+	parts    Parts
 	started  chan struct{} // closed by Start; calls from other nodes wait for it
 	stopOnce sync.Once
 	stack    status.Layer // the top layer, which contains all others
 }
 
 // assemble builds the components of a node and connects them.
-func assemble(cfg core.Config, p core.Parts) *Node {
+func assemble(cfg Config, p Parts) *Node {
 	n := &Node{env: core.NewEnv(cfg), parts: p, started: make(chan struct{})}
 	n.stack.Assemble(n.env, p, core.Callbacks{AdmitWrite: n.stack.Gate.AdmitWrite, StateJumped: n.stateJumped, TraceApplied: n.stack.Tracer.Applied})
 	p.FSM.Observe(n.applied)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/node"
+	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // askedVoters is a transport that counts MethodTerm requests, and never returns a response from the
@@ -19,7 +20,7 @@ type askedVoters struct {
 }
 
 func (a askedVoters) Ask(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
-	if method == node.MethodTerm {
+	if method == core.MethodTerm {
 		a.asked.Add(1)
 		if _, silent := a.silent.Load(to); silent {
 			<-ctx.Done()

@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -29,20 +28,20 @@ import (
 //  4. It applies the log up to the commit marker, so that reads never return older data after a
 //     restart, even without a leader. Raft does not persist its commit index.
 //  5. If the node was asked to be the seed of a new home site, or has learned of a new home site,
-//     it enters that epoch (see site_epoch.go).
+//     it enters that epoch (see membership/site_epoch.go).
 //  6. It starts Raft, and shuts it down again immediately if the node is fenced.
 //
 // If New returns a [*Restart] error, the caller should start the node again immediately.
 //
 // The transport must not deliver calls to the node before [Node.Start].
-func New(ctx context.Context, cfg core.Config, parts core.Parts) (*Node, error) {
+func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	n := assemble(cfg, parts)
 	if err := n.stack.Recovery.ReconcileLog(ctx); errors.Is(err, command.ErrWentBack) {
 		n.stack.Fence.MarkOutdated(storage.OutdatedBy(err))
-		return nil, &core.Restart{Reason: "this node must rejoin the cluster as a new member", Err: err}
+		return nil, &Restart{Reason: "this node must rejoin the cluster as a new member", Err: err}
 	} else if err != nil {
 		return nil, err
 	}
@@ -93,7 +92,7 @@ func (n *Node) startRaft() error {
 	// Wrap the transport to hide its Close method, which hashicorp/raft would call at shutdown. A
 	// node that leaves Raft because its disk has failed still needs to talk to its peers.
 	r, err := raft.NewRaft(rc, n.stack.Guard.WrapFSM(n.parts.FSM), n.stack.Raft.RaftLog, n.parts.Stable,
-		n.stack.Guard.WrapSnapshots(n.parts.Snapshots), struct{ core.Transport }{n.parts.Transport})
+		n.stack.Guard.WrapSnapshots(n.parts.Snapshots), struct{ Transport }{n.parts.Transport})
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}

@@ -4,13 +4,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
-	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
 // NewReadOnly returns a node that only serves the state in parts, because its data directory cannot be
 // used. The node behaves like one whose disk has failed: it serves stale reads and
 // forwards writes, but takes no part in Raft. It has no log, so parts needs no Log, Stable or Logs.
-func NewReadOnly(cfg core.Config, parts core.Parts, ro core.ReadOnly) (*Node, error) {
+func NewReadOnly(cfg Config, parts Parts, ro ReadOnly) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}

@@ -38,7 +38,7 @@ type Config struct {
 	// derive from it:
 	//
 	//   - The voters declare a silent leader dead after three tenths of it (see
-	//     leader_detector.go).
+	//     failover/detector.go).
 	//   - Failing that, a follower starts an election after one to two times this duration.
 	//   - A leader that cannot reach a majority steps down after half of it.
 	//

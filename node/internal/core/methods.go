@@ -20,7 +20,7 @@ const (
 	MethodProposeTraced   uint8 = 15  // like MethodPropose, preceded by a span context
 	MethodTraceEntry      uint8 = 16  // span context, entry index -> nothing; sent by the leader
 	MethodOnBehalf        uint8 = 17  // a client's credentials and another call; see router_forward.go
-	MethodForEdge         uint8 = 18  // an edge and another call; see edge_forward.go
+	MethodForEdge         uint8 = 18  // an edge and another call; see router_edge.go
 	MethodCompactProbe    uint8 = 19  // like MethodProbe, from another site; see answerCompactProbe
 	MethodReplicas        uint8 = 30  // nothing -> []command.Replica; leader only
 	MethodLag             uint8 = 35  // nothing -> command.LagHistory

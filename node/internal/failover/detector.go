@@ -21,7 +21,7 @@ import (
 // failed. If a majority of all voters (the failed leader counts toward the total) agrees that a
 // term has no leader, the voter with the most complete log becomes the candidate. Priority breaks
 // ties. The candidate asks the others to reserve the term for it, and then tells its own Raft
-// instance to start an election (leader_election.go).
+// instance to start an election (election.go).
 //
 // A voter considers the leader failed in any of these cases:
 //
@@ -29,7 +29,7 @@ import (
 //   - A different process responds at the leader's address.
 //   - The leader misses silentBeats pings.
 //   - The leader reports that it has stepped down, or that it must not lead.
-//   - The leader's links do not carry full-size messages (leader_links.go).
+//   - The leader's links do not carry full-size messages (links.go).
 //
 // The view of one voter proves nothing, because only its own link may be down.
 //

@@ -17,7 +17,7 @@ import (
 // notice when the leader's entries are lost, or when no follower can connect to the leader. To find
 // such faults, the voters probe their links with full-size messages and act on the results:
 //
-//   - If the leader cannot serve a majority, the others elect a new one (leader_detector.go).
+//   - If the leader cannot serve a majority, the others elect a new one (detector.go).
 //   - If it serves a majority, but another voter would serve more voters, it transfers leadership.
 //
 // To save WAN bandwidth, a non-voter sends probes only while its requests fail or it lags. It uses

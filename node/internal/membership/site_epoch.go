@@ -22,7 +22,7 @@ import (
 // that the new home site lacks, it restarts within the same process, discards its log, and enters
 // the new epoch. Its remaining state is a prefix of the seed's. Otherwise a learner sets its extra
 // writes aside and joins as a new member, as after a rollback. A voter or spare is fenced: it
-// serves only stale reads until an operator intervenes (site_fence.go).
+// serves only stale reads until an operator intervenes (storage/fence.go).
 
 // catchUpTimeout is how long a seed tries to fetch the entries of the source, the member with the
 // most complete log. After that it abandons the promotion and keeps its previous role.

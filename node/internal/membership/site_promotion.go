@@ -34,7 +34,7 @@ import (
 //
 // The point at which the epoch began (command.Fork) is part of the state and of every handshake. A
 // member in an earlier epoch therefore learns at first contact whether it has entries beyond that
-// point, and either follows the new home site or is fenced (site_fence.go).
+// point, and either follows the new home site or is fenced (storage/fence.go).
 
 // promotionStatusTimeout is how long this node waits for a member's promotion status. reachTimeout
 // is how long a node waits for a member to respond to a ping or a claim.

@@ -21,7 +21,7 @@ import (
 //
 // The leader also takes the shortcut if the link is slow and most of the missing values have been
 // overwritten. The learner then gets the current state first, and the history afterwards. The exception
-// is a learner from which a journal is written (see transfer_journals.go).
+// is a learner from which a journal is written (see statetransfer_journals.go).
 
 const (
 	shortcutRatio  = 2       // the missing log must be this many times larger than the delta

@@ -20,7 +20,7 @@ import (
 // write before the round started.
 //
 // Raft's VerifyLeader is no substitute, because it counts responses from non-voters (hashicorp/raft
-// v1.7.3, raft.go). A leader that is cut off from the other voters but not from a learner would
+// v1.7.3, core/raft.go). A leader that is cut off from the other voters but not from a learner would
 // pass it.
 
 // LeadershipProof is the result of a successful leadership round.

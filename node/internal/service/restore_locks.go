@@ -17,7 +17,7 @@ import (
 // RestoreState.SpoolRestore). A session or lock that ends between then and the restore's entry
 // would come back, with no client to release it. So the node that runs the restore records which
 // ones end, and ends them again after the restore. This is a fallback: the leader has normally done so
-// already (see restore_carry.go), unless it has failed or runs an older version.
+// already (see request/gate_restore_carry.go), unless it has failed or runs an older version.
 
 // A lock that the restore has brought back may be acquired again by its previous holder before this
 // node has released it. The lock must then be kept. But the state does not show such an
