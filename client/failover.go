@@ -25,47 +25,12 @@ const (
 	uncertain
 )
 
-// failures lists the error codes that are not final.
+// failures lists the error codes that only the HTTP API has, unless they are final.
 var failures = map[string]failure{
-	// The node cannot reach a leader.
-	command.ErrNoLeader.Code:         elsewhere,
-	command.ErrNotLeader.Code:        elsewhere,
-	command.ErrStopping.Code:         elsewhere,
-	command.ErrPaused.Code:           elsewhere,
-	command.ErrFenced.Code:           elsewhere,
-	command.ErrStaleEpoch.Code:       elsewhere,
-	command.ErrRemoved.Code:          elsewhere,
-	command.ErrWentBack.Code:         elsewhere,
-	command.ErrWrongCluster.Code:     elsewhere,
-	command.ErrWrongIdentity.Code:    elsewhere,
-	command.ErrWrongCertificate.Code: elsewhere,
-	command.ErrTLSRequired.Code:      elsewhere,
-	command.ErrCommandLevel.Code:     elsewhere,
-
-	// The node's replica is incomplete, stale or corrupt.
-	command.ErrNotReady.Code:           elsewhere,
-	command.ErrBehind.Code:             elsewhere,
-	command.ErrTooStale.Code:           elsewhere,
-	command.ErrRevisionNotReached.Code: elsewhere,
-	command.ErrHistoryAway.Code:        elsewhere,
-	command.ErrDamaged.Code:            elsewhere,
-	command.ErrDiverged.Code:           elsewhere,
-	command.ErrAhead.Code:              elsewhere,
-
-	// The node is an edge, which serves only some keys and routes.
-	command.ErrOutsideSubset.Code: elsewhere,
-	command.ErrNotOnEdge.Code:     elsewhere,
-
-	// The node or the link to it is overloaded.
-	command.ErrBusy.Code:   elsewhere,
-	codeTooManyRequests:    elsewhere,
 	"too_many_connections": elsewhere,
 	"request_stalled":      elsewhere,
-
-	command.ErrOutcomeUnknown.Code: uncertain,
-	command.ErrPeer.Code:           uncertain,
-	"request_cancelled":            uncertain,
-	"internal":                     uncertain,
+	"request_cancelled":    uncertain,
+	"internal":             uncertain,
 }
 
 // failure classifies e by its code, or by its status if it has no known code.
@@ -74,7 +39,9 @@ func (e *Error) failure() failure {
 		return f
 	}
 	switch {
-	case e.local, e.foreign, e.throttled():
+	case command.ClassUncertain.HasCode(e.Code):
+		return uncertain
+	case command.ClassesElsewhere.HasCode(e.Code), e.local, e.foreign, e.throttled():
 		return elsewhere
 	case e.fromProxy(), e.Code == codeCutOff, e.Status == http.StatusServiceUnavailable:
 		return uncertain

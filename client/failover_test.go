@@ -52,7 +52,7 @@ func TestFailover_ClassifiesEveryErrorCode(t *testing.T) {
 			for _, m := range declaration.FindAllSubmatch(source, -1) {
 				if code := string(m[1]); !strings.HasSuffix(file, "_test.go") {
 					if declared[code] = true; !classified[code] {
-						t.Errorf("%s declares %q: add it to codesByMeaning, and to failures unless it is final", file, code)
+						t.Errorf("%s declares %q: add it to codesByMeaning, and to failures unless it is final or has a command.Class", file, code)
 					}
 				}
 			}

@@ -443,12 +443,7 @@ func canRetryImport(err error) bool {
 	if unreachable := new(UnreachableError); errors.As(err, &unreachable) || !errors.As(err, &apiErr) {
 		return true
 	}
-	for _, e := range []error{command.ErrNoLeader, command.ErrNotLeader, command.ErrOutcomeUnknown, command.ErrStopping} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return apiErr.temporary()
+	return command.ClassLeaderless.Has(err) || errors.Is(err, command.ErrOutcomeUnknown) || apiErr.temporary()
 }
 
 // recordPrefix matches the prefix of a server's error message that gives a record's position in the

@@ -58,7 +58,7 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 
 // needsOperator reports whether a request failed for a reason that usually lasts until an operator acts.
 func needsOperator(err error) bool {
-	return errors.Is(err, command.ErrDataFull) || errors.Is(err, command.ErrDiskFull) || errors.Is(err, command.ErrNotJournaled)
+	return command.ClassNoSpace.Has(err) || errors.Is(err, command.ErrNotJournaled)
 }
 
 // awaitTurn sends one request for the lock, and reports whether the session holds it.

@@ -152,8 +152,8 @@ const witnessTimeout, lockTimeout = 5 * time.Second, 250 * time.Millisecond
 // keep its data and repeat the report. Other errors come from corrupt data or an older version.
 func IsUnheard(err error) bool {
 	_, network := errors.AsType[net.Error](err) // includes timeouts
-	temporary := []error{context.Canceled, ErrNoLeader, ErrNotLeader, ErrOutcomeUnknown, ErrStopping, ErrBusy, ErrNotReady}
-	return errors.Is(err, errReport) && (network || slices.ContainsFunc(temporary, func(e error) bool { return errors.Is(err, e) }))
+	temporary := (ClassLeaderless | ClassDelayed).Has(err) || errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, context.Canceled)
+	return errors.Is(err, errReport) && (network || temporary)
 }
 
 // errReport distinguishes the errors of a report's delivery from those of the witness's disk.

@@ -3,7 +3,6 @@ package transfer
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -253,8 +252,7 @@ type Retry func(ctx context.Context, do func() error) error
 // IsPermanent reports whether a call that failed with err would fail in the same way if it were
 // retried.
 func IsPermanent(err error) bool {
-	permanent := []error{command.ErrCompacted, command.ErrInvalidJob, command.ErrMirrored, ErrNoHistory, errFenced}
-	return slices.ContainsFunc(permanent, func(e error) bool { return errors.Is(err, e) })
+	return command.ClassImpossible.Has(err) || errors.Is(err, ErrNoHistory) || errors.Is(err, errFenced)
 }
 
 // retrying is a Store that runs each call to the underlying store through retry.
