@@ -55,6 +55,8 @@ var sharedImports = []rule{
 		"command", "internal/peerproto", "internal/security/pki", "internal/util/retry",
 	},
 		"it sits between a node and the network"},
+	{"internal/tasklease", []string{"command"},
+		"it holds a task lease, whatever the task is"},
 	{"internal/keycopy", []string{"command"},
 		"it plans ordinary transactions, so that ACLs apply to them"},
 	{"internal/backup/undo", []string{"command"},
@@ -67,8 +69,8 @@ var sharedImports = []rule{
 	{"internal/backup/journal/journaltest", []string{"command", "fsm", "internal/backup/journal", "store"},
 		"it provides an in-memory store and cluster for tests"},
 	{"internal/backup", []string{
-		"command", "internal/backup/journal", "internal/backup/undo", "internal/security/acl", "internal/util/retry",
-		"internal/util/units", "store",
+		"command", "internal/backup/journal", "internal/backup/undo", "internal/security/acl", "internal/tasklease",
+		"internal/util/retry", "internal/util/units", "store",
 	},
 		"it declares the interface that it needs from a node"},
 	{"internal/configfiles/document", []string{"command", "internal/util/problem"},
@@ -84,7 +86,7 @@ var sharedImports = []rule{
 	},
 		"it holds all knowledge of Consul's and etcd's servers and files"},
 	{"internal/transfer/jobs", []string{
-		"command", "internal/peerproto", "internal/transfer", "internal/transfer/foreign",
+		"command", "internal/peerproto", "internal/tasklease", "internal/transfer", "internal/transfer/foreign",
 		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
 	},
 		"it declares the interface that it needs from a node"},

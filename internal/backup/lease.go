@@ -10,15 +10,15 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
 	leaseName = "backup"
-	// A node that has been unable to write for stuckTimeout gives up the task lease for
+	// A node that has been unable to write for tasklease.StuckTimeout gives up the task lease for
 	// yieldPeriod, so that another node can try.
-	stuckTimeout = 30 * time.Second
-	yieldPeriod  = 12 * time.Second
+	yieldPeriod = 12 * time.Second
 	// stopTimeout is how long a node waits for the writer to stop, in case the store hangs.
 	stopTimeout = 3 * time.Second
 )
@@ -32,6 +32,10 @@ type leaseReport struct {
 // Run writes the backup whenever one is configured and the member with the given ID holds the backup's task lease. It
 // returns when ctx is done.
 func (s *Service) Run(ctx context.Context, self string) {
+	// The writer stops without a leader, because there are then no new writes that it could miss.
+	task := tasklease.Task{Name: leaseName, Leader: s.Node, Eligible: func() bool {
+		return s.awaitReadable(ctx, command.ReadOptions{Mode: command.ReadStale, MaxStale: 10 * time.Second}) == nil
+	}}
 	for ctx.Err() == nil {
 		changed, stop := s.state.Watch(command.Target{Kind: command.TargetSettings})
 		settings, err := s.settings()
@@ -42,33 +46,24 @@ func (s *Service) Run(ctx context.Context, self string) {
 			}
 		}
 		stop()
-		if settings != nil && s.awaitTurn(ctx, self) && s.claimLease(ctx, nil) {
-			s.writeBackup(ctx, settings)
+		if settings != nil && s.awaitTurn(ctx, self) {
+			if lease := task.Acquire(ctx); lease != nil {
+				s.writeBackup(ctx, lease, settings)
+			}
 		}
 		if settings != nil || err != nil {
-			retry.Sleep(ctx, time.Second)
+			retry.Sleep(ctx, tasklease.ClaimEvery)
 		}
 	}
-}
-
-// claimLease acquires or renews the backup's task lease, and reports whether this node holds it. A
-// node whose replica is more than 10 seconds stale does not ask for the lease.
-func (s *Service) claimLease(ctx context.Context, report []byte) bool {
-	if s.awaitReadable(ctx, command.ReadOptions{Mode: command.ReadStale, MaxStale: 10 * time.Second}) != nil {
-		return false
-	}
-	// The error is ignored: without a leader, there are no new writes that the backup could miss.
-	held, _ := s.Claim(ctx, leaseName, report)
-	return held
 }
 
 // writeBackup runs the journal writer and the nightly check until this node loses the task lease,
 // the settings change, or the writer is stuck and another node could take over.
-func (s *Service) writeBackup(ctx context.Context, settings *command.BackupSettings) {
+func (s *Service) writeBackup(ctx context.Context, lease *tasklease.Lease, settings *command.BackupSettings) {
 	p, err := parseSettings(settings)
 	if err != nil {
 		s.log.Error("this node cannot write the backup", "error", err)
-		retry.Sleep(ctx, stuckTimeout)
+		retry.Sleep(ctx, tasklease.StuckTimeout)
 		return
 	}
 	p.Source, p.Scratch, p.Now, p.Log = s, s.state.Scratch, s.now, s.log
@@ -88,17 +83,17 @@ func (s *Service) writeBackup(ctx context.Context, settings *command.BackupSetti
 		}
 	}()
 	lastProgress, durable := time.Now(), uint64(0)
-	for retry.Sleep(ctx, time.Second) {
+	for retry.Sleep(ctx, tasklease.ClaimEvery) {
 		var report []byte
 		if c := checked.Load(); c != nil {
 			report, _ = json.Marshal(leaseReport{settings, c})
 		}
-		if now, _ := s.settings(); !reflect.DeepEqual(now, settings) || !s.claimLease(ctx, report) {
+		if now, _ := s.settings(); !reflect.DeepEqual(now, settings) || !lease.Renew(ctx, report) {
 			return
 		}
 		if ack, stuck := w.Status(); !stuck || ack.Durable.Revision != durable {
 			lastProgress, durable = time.Now(), ack.Durable.Revision
-		} else if time.Since(lastProgress) > stuckTimeout && len(s.state.Members()) > 1 {
+		} else if time.Since(lastProgress) > tasklease.StuckTimeout && len(s.state.Members()) > 1 {
 			s.log.Warn("backup is making no progress on this node; letting another node write it", "because", ack.Problem)
 			stop()
 			retry.Sleep(ctx, yieldPeriod)

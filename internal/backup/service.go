@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -23,8 +24,7 @@ import (
 type Node interface {
 	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
-	Claim(ctx context.Context, duty string, report []byte) (held bool, err error)
-	Duties(ctx context.Context) ([]command.Duty, error)
+	tasklease.Leader
 	AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error)
 	AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string)
 	ReportWitness(ctx context.Context, w command.Witness) error

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -51,9 +52,9 @@ func (s *Service) checkSharing(ctx context.Context, self string) {
 }
 
 // awaitTurn keeps a member that lacks the backup's volume from claiming the task lease, unless no other has written for
-// stuckTimeout. The last writer may have been the only one without the volume. It returns false if ctx is done.
+// tasklease.StuckTimeout. The last writer may have been the only one without the volume. It returns false if ctx is done.
 func (s *Service) awaitTurn(ctx context.Context, self string) bool {
-	for written := time.Now(); time.Since(written) < stuckTimeout; {
+	for written := time.Now(); time.Since(written) < tasklease.StuckTimeout; {
 		if record, revision := s.recordOfDirectory(); revision == 0 || !slices.Contains(record.Unshared, self) {
 			break
 		}

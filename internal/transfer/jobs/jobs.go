@@ -20,14 +20,14 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
 // Node is the interface to the cluster member that a Manager runs in.
 type Node interface {
 	transfer.Node
-	Claim(ctx context.Context, duty string, report []byte) (held bool, err error)
-	Duties(ctx context.Context) ([]command.Duty, error)
+	tasklease.Leader
 	// AskJobs sends a request to the Manager of the given member, and returns its response.
 	AskJobs(ctx context.Context, member string, question []byte) ([]byte, error)
 }

@@ -8,21 +8,14 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-const (
-	claimEvery = time.Second
-	// leaseDuration is how long a task lease lasts, counted from when the holder sent its claim.
-	// During that time, the leader does not move a voter's lease to another voter, and does not
-	// move a learner's lease to any node.
-	leaseDuration = 5 * time.Second
-	// A learner that cannot reach the remote store for giveUpAfter leaves the job to other nodes
-	// for yieldPeriod, because its site may have no route to that store.
-	giveUpAfter = 30 * time.Second
-	yieldPeriod = 2 * time.Minute
-)
+// yieldPeriod is how long a learner leaves a job to other nodes once it has failed to reach the remote
+// store for tasklease.StuckTimeout, because its site may have no route to that store.
+const yieldPeriod = 2 * time.Minute
 
 // Run watches the cluster's jobs and runs those whose task lease this node acquires, until ctx is
 // done. It is idle while there are no jobs.
@@ -35,7 +28,7 @@ func (m *Manager) Run(ctx context.Context) {
 		var again <-chan time.Time
 		changed, stop := m.Node.Watch(command.Target{Kind: command.TargetSettings})
 		if records, err := read(ctx, m.Node, command.ReadStale, readRecords); err != nil {
-			again = time.After(claimEvery)
+			again = time.After(tasklease.ClaimEvery)
 		} else {
 			m.failedMirrors.Store(countFailedMirrors(records))
 			stops = m.watchJobs(ctx, &watchers, records, stops)
@@ -75,6 +68,7 @@ func (m *Manager) watchJobs(ctx context.Context, watchers *sync.WaitGroup, recor
 // watchJob repeatedly claims a job's task lease, and runs the job whenever this node holds the
 // lease.
 func (m *Manager) watchJob(ctx context.Context, rec *record) {
+	task := tasklease.Task{Name: rec.leaseName(), Leader: m.Node, Eligible: func() bool { return m.mayRun(rec) }, OutlastsLeader: true}
 	for hasKey := false; !hasKey || rec.runnable(); {
 		// Fetch the encryption key for the job's credentials early, in case the only node that has
 		// the key fails.
@@ -82,11 +76,9 @@ func (m *Manager) watchJob(ctx context.Context, rec *record) {
 			_, err := m.keys.open(ctx, rec)
 			hasKey = err == nil
 		}
-		pause, asked := claimEvery, time.Now()
-		if rec.runnable() && m.mayRun(rec) {
-			if held, _ := m.Node.Claim(ctx, rec.leaseName(), nil); held && m.runWithLease(ctx, rec, asked) {
-				pause = yieldPeriod
-			}
+		pause := tasklease.ClaimEvery
+		if lease := task.Acquire(ctx); lease != nil && m.runWithLease(ctx, rec, lease) {
+			pause = yieldPeriod
 		}
 		if !retry.Sleep(ctx, pause) {
 			return
@@ -94,52 +86,42 @@ func (m *Manager) watchJob(ctx context.Context, rec *record) {
 	}
 }
 
-// mayRun reports whether the leader would accept this node's work on a job.
+// mayRun reports whether a job should run, and the leader would accept this node's work on it.
 func (m *Manager) mayRun(rec *record) bool {
 	s := &rec.Spec
 	writes := s.Kind != command.JobCompare && (s.Mode == command.ModeMove && s.From.Local() || slices.ContainsFunc(s.To, command.Endpoint.Local))
-	return m.MayRun == nil || m.MayRun(writes)
+	return rec.runnable() && (m.MayRun == nil || m.MayRun(writes))
 }
 
 // runWithLease runs a job for as long as this node keeps its task lease. It reports whether the
 // node should wait for yieldPeriod before it claims the lease again.
-func (m *Manager) runWithLease(ctx context.Context, rec *record, claimed time.Time) (yield bool) {
+func (m *Manager) runWithLease(ctx context.Context, rec *record, lease *tasklease.Lease) (yield bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	before, _ := m.withProgress(ctx, rec) // on error, the lag is merely unknown at first
-	r, ended := m.newRun(rec, before[0].Lag, cancel), make(chan struct{})
-	r.renew(claimed)
+	r, ended := m.newRun(rec, lease, before[0].Lag, cancel), make(chan struct{})
 	go func() {
 		defer close(ended)
 		if mode := rec.Spec.Mode; before[0].Run != "" && (mode == command.ModeOverwrite || mode == command.ModeRepair) {
 			// Wait for the previous run's lease to expire. A voter that has lost the lease may
 			// still be overwriting keys with an older state.
-			retry.Sleep(ctx, leaseDuration)
+			retry.Sleep(ctx, tasklease.Duration)
 		}
 		if r.work(ctx); ctx.Err() == nil {
 			m.storeOutcome(ctx, r)
 		}
 	}()
 	defer func() { cancel(); <-ended; r.ended.Store(true) }()
-	for {
-		asked := time.Now()
-		if !m.mayRun(rec) {
-			return false
-		}
-		switch held, err := m.Node.Claim(ctx, rec.leaseName(), bytesutil.MustJSON(r.progress())); {
-		case held:
-			r.renew(asked)
-		case err == nil:
-			return false
-		}
-		if since, err := r.stuck(); m.Self.Role != command.RoleVoter && errors.Is(err, command.ErrRemote) && time.Since(since) > giveUpAfter {
+	for lease.Renew(ctx, bytesutil.MustJSON(r.progress())) {
+		if since, err := r.stuck(); m.Self.Role != command.RoleVoter && errors.Is(err, command.ErrRemote) && time.Since(since) > tasklease.StuckTimeout {
 			return true
 		}
 		select {
-		case <-time.After(claimEvery):
+		case <-time.After(tasklease.ClaimEvery):
 		case <-ended:
 			return ctx.Err() == nil // yield until the local replica shows the job as finished
 		}
 	}
+	return false
 }
 
 // logOutcome logs how a run ended. A job starts a new run, with new counts, whenever it is resumed,
@@ -164,7 +146,7 @@ func (m *Manager) storeOutcome(ctx context.Context, r *run) {
 		if err == nil && now.Order == r.record.Order && now.runnable() {
 			err = m.change(ctx, now.outcomeChange(p))
 		}
-		if err == nil || !retry.Sleep(ctx, claimEvery) {
+		if err == nil || !retry.Sleep(ctx, tasklease.ClaimEvery) {
 			return
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -26,6 +27,7 @@ const (
 type run struct {
 	m       *Manager
 	record  *record
+	lease   *tasklease.Lease
 	name    string
 	began   time.Time
 	stop    context.CancelFunc
@@ -34,17 +36,16 @@ type run struct {
 	mirror  *transfer.Mirror // nil unless the job is a mirror
 	ended   atomic.Bool
 
-	mu          sync.Mutex
-	leaseExpiry time.Time // when the task lease expires
-	failing     int       // number of calls that are being retried
-	since       time.Time // when failing last became nonzero
-	problem     error
-	outcome     command.JobState // empty until the run has finished
-	notes       []string
+	mu      sync.Mutex
+	failing int       // number of calls that are being retried
+	since   time.Time // when failing last became nonzero
+	problem error
+	outcome command.JobState // empty until the run has finished
+	notes   []string
 }
 
-func (m *Manager) newRun(rec *record, last *command.MirrorLag, stop context.CancelFunc) *run {
-	r := &run{m: m, record: rec, name: randomName(), began: time.Now(), stop: stop}
+func (m *Manager) newRun(rec *record, lease *tasklease.Lease, last *command.MirrorLag, stop context.CancelFunc) *run {
+	r := &run{m: m, record: rec, lease: lease, name: randomName(), began: time.Now(), stop: stop}
 	r.tally.Each, r.results.dir = r.results.add, m.Dir
 	if rec.Spec.Kind == command.JobMirror {
 		r.results.skipSuccesses = true
@@ -162,23 +163,13 @@ func (r *run) loadReplaced(ctx context.Context) error {
 	return err
 }
 
-// renew extends the task lease after the leader has granted a claim. The argument is the time at
-// which that claim was sent. A lease that has already expired stays expired.
-func (r *run) renew(claimed time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.leaseExpiry.IsZero() || time.Now().Before(r.leaseExpiry) {
-		r.leaseExpiry = claimed.Add(leaseDuration)
-	}
-}
-
 // retry implements transfer.Retry. It retries indefinitely on errors such as a full disk, a missing
 // leader or an expired token. It stops the run once the lease has expired, because another node may
 // have sent a newer state since then.
 func (r *run) retry(ctx context.Context, do func() error) error {
 	backoff := retry.Backoff{Min: firstRetry, Max: longestRetry}
 	for failed := false; ; {
-		if r.leaseExpired() {
+		if r.lease.Expired() {
 			r.stop()
 			return context.Canceled
 		}
@@ -212,12 +203,6 @@ func (r *run) checkAuthor(ctx context.Context) error {
 	}
 	_, err := who(ctx)
 	return err
-}
-
-func (r *run) leaseExpired() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return time.Now().After(r.leaseExpiry)
 }
 
 // fail records the error of a call. first is true for the call's first failure.

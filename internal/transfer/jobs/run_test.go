@@ -10,8 +10,14 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
+
+// grantingLeader grants every claim.
+type grantingLeader struct{ tasklease.Leader }
+
+func (grantingLeader) Claim(context.Context, string, []byte) (bool, error) { return true, nil }
 
 func TestRun_MakesNoCallsAfterItsTokenIsDeleted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
@@ -21,7 +27,8 @@ func TestRun_MakesNoCallsAfterItsTokenIsDeleted(t *testing.T) {
 		return nil, command.ErrForbidden
 	}
 	m := &Manager{Config: Config{Log: hclog.NewNullLogger(), Server: func(command.Author) *transfer.Server { return &transfer.Server{Who: deleted} }}}
-	r := &run{m: m, record: &record{Author: command.Author{Accessor: command.UUID{1}}}, leaseExpiry: time.Now().Add(time.Hour)}
+	task := tasklease.Task{Leader: grantingLeader{}, Eligible: func() bool { return true }}
+	r := &run{m: m, record: &record{Author: command.Author{Accessor: command.UUID{1}}}, lease: task.Acquire(ctx)}
 	err := r.retry(ctx, func() error {
 		t.Error("the job called another store")
 		return nil
