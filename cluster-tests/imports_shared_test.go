@@ -57,9 +57,11 @@ var sharedImports = []rule{
 		"it sits between a node and the network"},
 	{"internal/tasklease", []string{"command"},
 		"it holds a task lease, whatever the task is"},
-	{"internal/keycopy", []string{"command"},
+	{"internal/keyplan", []string{"command"},
+		"it plans conditional writes, and leaves reading and sending to its callers"},
+	{"internal/keycopy", []string{"command", "internal/keyplan"},
 		"it plans ordinary transactions, so that ACLs apply to them"},
-	{"internal/backup/undo", []string{"command"},
+	{"internal/backup/undo", []string{"command", "internal/keyplan"},
 		"it reads and writes like any client, so that ACLs apply to it"},
 	{"internal/backup/journal", []string{
 		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
@@ -78,7 +80,7 @@ var sharedImports = []rule{
 	{"internal/configfiles/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
 		"it converts between files and records, and knows nothing about the network"},
 	{"internal/transfer", []string{
-		"command", "internal/security/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "store/disk",
+		"command", "internal/keyplan", "internal/security/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "store/disk",
 	},
 		"it compares and copies between stores, in a node or in the CLI"},
 	{"internal/transfer/foreign", []string{
@@ -92,6 +94,6 @@ var sharedImports = []rule{
 		"it declares the interface that it needs from a node"},
 	{"client", []string{"command", "internal/httpwire/compact", "internal/httpwire/multiplex", "internal/util/retry", "internal/util/wake"},
 		"programs that embed it must not pull in the server"},
-	{"internal/configfiles/keysync", []string{"client", "command", "internal/util/problem"},
+	{"internal/configfiles/keysync", []string{"client", "command", "internal/keyplan", "internal/util/problem"},
 		"it reads and writes like any client, so that ACLs apply to it"},
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 var (
@@ -77,10 +78,11 @@ func (r *Request) checksSources() bool {
 
 // readSources returns the source records of the step in key order, and reports whether more follow.
 func (r *Request) readSources(v command.View) (sources []command.Record, more bool, err error) {
-	size := 0
+	var step keyplan.Size
 	add := func(rec command.Record) bool {
-		size += len(rec.Key) + len(rec.Value)
-		if more = len(sources) == command.CopyStepKeys || size > command.CopyStepBytes && len(sources) > 0; !more {
+		size := len(rec.Key) + len(rec.Value)
+		if more = !step.Fits(size, keyplan.Size{Keys: command.CopyStepKeys, Bytes: command.CopyStepBytes}); !more {
+			step.Add(size)
 			rec.Key, rec.Value = strings.Clone(rec.Key), bytes.Clone(rec.Value)
 			sources = append(sources, rec)
 		}
@@ -128,10 +130,10 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 		}
 		if r.checksSources() {
 			// For a move, a conditional delete would not do, because it also succeeds if the key is gone.
-			s.Ops = append(s.Ops, command.TxnOp{Verb: command.VerbCheckIndex, Key: from.Key, Index: from.ModifyRevision})
+			s.Ops = append(s.Ops, keyplan.Check(from))
 		}
 		key := r.target(from.Key)
-		if key == "" && same(from, &command.Record{}) {
+		if key == "" && keyplan.Same(from, &command.Record{}) {
 			continue // the marker of a folder has no counterpart at the top level
 		}
 		if err := r.CheckKey(key); err != nil {
@@ -156,13 +158,13 @@ func (r *Request) addOperations(v command.View, sources []command.Record, s *Ste
 			replaced[key] = true
 		case to.Session != "": // even with the same contents, because the key may end with its session
 			return lockedError(key)
-		case !exists, same(from, &to): // writing the same contents changes nothing, but checks the key and the token
+		case !exists, keyplan.Same(from, &to): // writing the same contents changes nothing, but checks the key and the token
 		case !r.Overwrite:
 			return existsError(key)
 		default:
 			s.Result.Replaced++
 		}
-		writes = append(writes, command.TxnOp{Verb: command.VerbCAS, Key: key, Value: from.Value, Flags: from.Flags, TTL: from.TTL, Index: to.ModifyRevision})
+		writes = append(writes, keyplan.Write(key, &to, from))
 	}
 	for i := 0; r.Move && i < len(sources); i++ {
 		if key := sources[i].Key; !replaced[key] {
@@ -219,8 +221,6 @@ func (r *Request) checkSemaphores(v command.View, from, to string) error {
 	}
 	return command.CheckSemaphoreIdle(v, from)
 }
-
-func same(a, b *command.Record) bool { return a.Copied().Equal(b.Copied()) }
 
 func existsError(key string) error {
 	return command.ErrKeyExists.With("%q has different contents", key)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // previewTime limits the search for conflicts in later steps, because it holds a view. Each step
@@ -150,7 +151,7 @@ func (r *Request) preview(v command.View, last string) (total uint64, err error)
 	}
 	if err == nil && goOn() && !r.Overwrite {
 		err = v.Scan(r.To, r.target(last), func(to command.Record) bool {
-			if from, ok := sourceOf(to.Key); ok && !same(&from, &to) {
+			if from, ok := sourceOf(to.Key); ok && !keyplan.Same(&from, &to) {
 				conflict = existsError(to.Key)
 			}
 			return goOn()

@@ -8,15 +8,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
-// A batch fills one Raft log entry, and only a few batches are in flight at a time, so that they
-// delay the writes of the target's own clients only briefly.
-const (
-	batchBytes      = command.MaxEntry
-	batchItems      = 1000
-	batchesInFlight = 6
-)
+// batchLimit makes a batch fill one Raft log entry.
+var batchLimit = keyplan.Size{Keys: 1000, Bytes: command.MaxEntry}
+
+// batchesInFlight is small, so that batches delay the writes of the target's own clients only briefly.
+const batchesInFlight = 6
 
 // copier writes the differences that a differ finds to a target.
 type copier struct {
@@ -25,8 +24,8 @@ type copier struct {
 	mode command.SendMode
 	// next is the batch that is being filled. For a mirror, it also carries the mirror's ID and
 	// expected cursor, which all batches share.
-	next  Batch
-	bytes uint64
+	next Batch
+	size keyplan.Size
 
 	flight    *errgroup.Group
 	deletions deletionCheck
@@ -120,15 +119,15 @@ func (c *copier) add(ctx context.Context, it Item, seen *Item) {
 	if it.Revision = 0; seen != nil && c.next.Mirror == "" {
 		it.Revision = seen.Revision
 	}
-	c.next.Items, c.bytes = append(c.next.Items, it), c.bytes+it.bytes()
-	if c.bytes >= batchBytes || len(c.next.Items) >= batchItems {
+	c.next.Items = append(c.next.Items, it)
+	if c.size.Add(int(it.bytes())); c.size.Reaches(batchLimit) {
 		c.flush(ctx)
 	}
 }
 
 func (c *copier) flush(ctx context.Context) {
 	if b := c.next; len(b.Items) > 0 {
-		c.next.Items, c.bytes = make([]Item, 0, len(b.Items)), 0
+		c.next.Items, c.size = make([]Item, 0, len(b.Items)), keyplan.Size{}
 		c.flight.Go(func() error {
 			_, err := c.to.write(ctx, b)
 			return err

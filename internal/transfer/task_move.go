@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // deleteMoved completes a move. It reads each key back from all targets, and deletes the key at the
@@ -152,11 +153,11 @@ func (t *Task) touchCopies(ctx context.Context, target int, old uint64, pairs []
 // firstBatch returns as many leading pairs as one batch may touch. Values count toward the limit
 // although they are not sent, because the target rewrites each of them.
 func firstBatch(pairs []pair) []pair {
-	n := 0
-	for bytes := uint64(0); n < min(len(pairs), batchItems) && bytes < batchBytes; n++ {
-		bytes += pairs[n].to.bytes()
+	var size keyplan.Size
+	for size.Keys < len(pairs) && !size.Reaches(batchLimit) {
+		size.Add(int(pairs[size.Keys].to.bytes()))
 	}
-	return pairs[:n]
+	return pairs[:size.Keys]
 }
 
 const lostAtTarget = "kept at the source, because it was deleted at the target during the move"

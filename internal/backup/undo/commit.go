@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // committer writes the batches of an undo in order. It writes one batch in the background while the
@@ -78,13 +79,7 @@ func (c *committer) operations(batch []item, v command.View) ([]command.TxnOp, e
 		if it.step.Conflict != "" {
 			continue
 		}
-		op := command.TxnOp{Verb: command.VerbDeleteCAS, Key: it.step.Key}
-		if it.now != nil {
-			op.Index = it.now.ModifyRevision
-		}
-		if it.then != nil {
-			op.Verb, op.Value, op.Flags, op.TTL = command.VerbCAS, it.then.Value, it.then.Flags, it.then.TTL
-		}
+		op := keyplan.Write(it.step.Key, it.now, it.then)
 		if v == nil {
 			ops = append(ops, op)
 			continue

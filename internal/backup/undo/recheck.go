@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // recheck compares the key's state in v with its state at the revision of the plan. It marks the
@@ -17,7 +18,7 @@ func (it *item) recheck(v command.View, planned uint64) error {
 	} else if err != nil {
 		return err
 	}
-	it.done = it.step.Conflict == "" && same(is, it.then) && rec.Session == "" // a holder may delete the key when it ends
+	it.done = it.step.Conflict == "" && keyplan.Same(is, it.then) && rec.Session == "" // a holder may delete the key when it ends
 	if it.done || is != nil && it.now != nil && is.ModifyRevision == it.now.ModifyRevision && is.ModifyRevision <= planned {
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // Reader reads a node's state.
@@ -107,11 +108,11 @@ type run struct {
 	progress  command.UndoProgress
 	listed    struct{ changes, conflicts uint64 } // the steps that count toward MaxSteps
 	// batch is being filled, while sent is being committed.
-	batch, sent      []item
-	bytes, sentBytes int
-	current          *currentCursor
-	matched          bool      // some change was selected
-	others           authorSet // authors of the unselected changes in the range
+	batch, sent    []item
+	size, sentSize keyplan.Size
+	current        *currentCursor
+	matched        bool      // some change was selected
+	others         authorSet // authors of the unselected changes in the range
 }
 
 // Run computes the steps that undo the requested changes, and calls report for each batch of steps.
@@ -195,13 +196,6 @@ func (it *item) attribute(ch *command.Change) {
 	it.step.Index, it.step.Time, it.step.Author = ch.At.Revision, ch.Wall.UTC(), command.DecodeAuthor(ch.Author)
 }
 
-func same(a, b *command.Record) bool {
-	if a == nil || b == nil {
-		return a == b
-	}
-	return a.Copied().Equal(b.Copied())
-}
-
 func describe(rec *command.Record) *command.UndoValue {
 	if rec == nil {
 		return nil
@@ -221,7 +215,7 @@ func (it *item) hasEnded() bool {
 // isUnchanged reports whether the key needs no step. An equal value is not enough if a session is going to
 // delete a key that was permanent, or if a permanent key has replaced an ephemeral one.
 func (r *run) isUnchanged(ctx context.Context, it *item) (unchanged bool, err error) {
-	if !same(it.then, it.now) {
+	if !keyplan.Same(it.then, it.now) {
 		return false, nil
 	}
 	ephemeral := false
@@ -252,7 +246,7 @@ func (r *run) add(ctx context.Context, it item) error {
 		}
 	}
 	if it.last != nil {
-		it.intact = !it.followed && (it.last.Deleted && it.now == nil || !it.last.Deleted && same(&it.last.Record, it.now))
+		it.intact = !it.followed && (it.last.Deleted && it.now == nil || !it.last.Deleted && keyplan.Same(&it.last.Record, it.now))
 		it.last = &command.Change{At: it.last.At} // drop the value to bound memory
 	}
 	it.step.Then, it.step.Now, it.step.Action = describe(it.then), describe(it.now), actionOf(it.now, it.then)
@@ -263,12 +257,13 @@ func (r *run) add(ctx context.Context, it item) error {
 	if it.now != nil {
 		it.now.Value = nil // the batch limit counts only values to be written
 	}
-	if len(r.batch) == batchKeys || r.bytes+size > batchBytes {
+	if !r.size.Fits(size, keyplan.Size{Keys: batchKeys, Bytes: batchBytes}) {
 		if err := r.flush(ctx); err != nil {
 			return err
 		}
 	}
-	r.batch, r.bytes = append(r.batch, it), r.bytes+size
+	r.batch = append(r.batch, it)
+	r.size.Add(size)
 	return nil
 }
 
@@ -282,7 +277,7 @@ func (r *run) flush(ctx context.Context) error {
 	if err = cmp.Or(r.finish(), err); err != nil {
 		return err
 	}
-	r.sent, r.batch, r.sentBytes, r.bytes = r.batch, r.sent, r.bytes, 0
+	r.sent, r.batch, r.sentSize, r.size = r.batch, r.sent, r.size, keyplan.Size{}
 	if !r.Apply {
 		return r.finish()
 	}
@@ -319,7 +314,7 @@ func (r *run) finish() error {
 			r.sum.Deleted++
 		}
 	}
-	r.progress.Keys, r.progress.Bytes = r.progress.Keys+uint64(len(batch)), r.progress.Bytes+uint64(r.sentBytes)
+	r.progress.Keys, r.progress.Bytes = r.progress.Keys+uint64(len(batch)), r.progress.Bytes+uint64(r.sentSize.Bytes)
 	return r.report(steps, r.progress)
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 )
 
 // The limits of a transaction in the HTTP API.
@@ -38,18 +39,19 @@ func (e *ConflictError) Error() string { return fmt.Sprintf("another client has 
 // step is one atomic write. A step that exceeds MaxTxnBytes has one operation, and is sent as a put.
 type step struct {
 	ops     []client.TxnOp
-	bytes   int
+	size    keyplan.Size
 	changes int
 }
 
 // add appends op if it fits, and reports whether it did.
-func (s *step) add(op client.TxnOp) bool {
+func (s *step) add(op command.TxnOp) bool {
 	key, _ := json.Marshal(op.Key) // a string always marshals
 	size := opOverhead + len(key) + base64.StdEncoding.EncodedLen(len(op.Value))
-	if len(s.ops) == MaxTxnOps || len(s.ops) > 0 && s.bytes+size > MaxTxnBytes {
+	if !s.size.Fits(size, keyplan.Size{Keys: MaxTxnOps, Bytes: MaxTxnBytes}) {
 		return false
 	}
-	s.ops, s.bytes = append(s.ops, op), s.bytes+size
+	s.ops = append(s.ops, client.TxnOp{Verb: op.Verb, Key: op.Key, Value: op.Value, Flags: op.Flags, Index: op.Index})
+	s.size.Add(size)
 	if op.Verb.Writes() {
 		s.changes++
 	}
@@ -60,12 +62,13 @@ func (s *step) add(op client.TxnOp) bool {
 func (p *Plan) Steps() int { return len(p.steps()) }
 
 func (p *Plan) steps() []step {
-	var puts, deletes, markers []client.TxnOp
+	var puts, deletes, markers []command.TxnOp
 	for _, c := range p.Changes {
-		op := client.TxnOp{Verb: command.VerbCAS, Key: c.Key, Value: c.New.Value, Flags: c.New.Flags, Index: c.Old.ModifyRevision}
+		desired := &c.New
 		if c.Action == Delete {
-			op.Verb = command.VerbDeleteCAS
+			desired = nil
 		}
+		op := keyplan.Write(c.Key, &c.Old, desired)
 		switch {
 		case c.Action != Create && strings.HasSuffix(c.Key, "/"):
 			markers = append(markers, op)
@@ -77,7 +80,7 @@ func (p *Plan) steps() []step {
 	}
 	// Only the nodes know their limit on values. The largest value goes first, so that they reject it
 	// before anything has changed. Deletes follow the puts, so that an interrupted rename loses nothing.
-	slices.SortStableFunc(puts, func(a, b client.TxnOp) int { return cmp.Compare(len(b.Value), len(a.Value)) })
+	slices.SortStableFunc(puts, func(a, b command.TxnOp) int { return cmp.Compare(len(b.Value), len(a.Value)) })
 	// A key that ends in a slash describes the keys below it, for example as a list. It changes after
 	// them, so that the plan that follows an interruption still knows what they are.
 	slices.Reverse(markers)
@@ -91,7 +94,7 @@ func (p *Plan) steps() []step {
 	// Two concurrent plans that change different keys would leave a state that neither desired, so the
 	// room that remains is used to check the other keys.
 	for _, r := range p.Unchanged {
-		if len(steps) == 0 || !steps[len(steps)-1].add(client.TxnOp{Verb: command.VerbCheckIndex, Key: r.Key, Index: r.ModifyRevision}) {
+		if len(steps) == 0 || !steps[len(steps)-1].add(keyplan.Check(&r)) {
 			break
 		}
 	}
@@ -120,7 +123,7 @@ func (p *Plan) Apply(ctx context.Context, w Writer, last ...client.WriteOption) 
 }
 
 func (s *step) apply(ctx context.Context, w Writer, opts []client.WriteOption) (client.Meta, error) {
-	if op := s.ops[0]; s.bytes > MaxTxnBytes {
+	if op := s.ops[0]; s.size.Bytes > MaxTxnBytes {
 		ok, meta, err := w.Put(ctx, op.Key, op.Value, append(opts, client.CAS(op.Index), client.Flags(op.Flags))...)
 		if err == nil && !ok {
 			err = &ConflictError{Key: op.Key}

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -71,13 +72,14 @@ func NewPlan(desired, stored []command.Record, o Options) (*Plan, error) {
 		}
 		old, exists := remaining[want.Key]
 		delete(remaining, want.Key)
+		want.TTL = 0 // the desired keys are permanent
 		if o.KeepFlags {
 			want.Flags = old.Flags
 		}
 		switch {
 		case !exists:
 			p.Changes = append(p.Changes, Change{Action: Create, Key: want.Key, New: want})
-		case old.Copied().Equal(command.Content{Value: want.Value, Flags: want.Flags}):
+		case keyplan.Same(&old, &want):
 			p.Unchanged = append(p.Unchanged, old)
 		case users[old.Key] != "":
 			return nil, lockedError(old.Key, users[old.Key])
