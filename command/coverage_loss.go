@@ -136,11 +136,7 @@ const UnrecordedMoveRemedy = "make that location writable for the nodes, which k
 // ReadCoverageRecord returns the record in a setting and the revision of its last change. It
 // returns zero values if the setting does not exist.
 func ReadCoverageRecord(v View, setting string) (r CoverageRecord, revision uint64, err error) {
-	value, revision, err := v.Setting(setting)
-	if err == nil && len(value) > 0 {
-		err = json.Unmarshal(value, &r)
-	}
-	return r, revision, err
+	return readJSON[CoverageRecord](v, setting)
 }
 
 // Put returns a command that stores the record if the setting is still at the given revision.

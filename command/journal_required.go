@@ -1,7 +1,6 @@
 package command
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -124,11 +123,7 @@ func (r JournalRequirement) AppliesTo(c Command) bool {
 
 // ReadJournalRequirements returns the requirements in v, and the revision of their setting.
 func ReadJournalRequirements(v View) (all []JournalRequirement, revision uint64, err error) {
-	value, revision, err := v.Setting(SettingRequiredJournals)
-	if err == nil && len(value) > 0 {
-		err = json.Unmarshal(value, &all)
-	}
-	return all, revision, err
+	return readJSON[[]JournalRequirement](v, SettingRequiredJournals)
 }
 
 // MissingJournalRemedy tells an operator what to do about a requirement whose journals do not exist.

@@ -260,10 +260,7 @@ type LostSecurity struct {
 // ReadLostSecurity returns the list, without the ACL records that have been deleted since, and the
 // lockouts that have been repeated.
 func ReadLostSecurity(v View) (lost LostSecurity, err error) {
-	value, at, err := v.Setting(SettingLostSecurity)
-	if len(value) > 0 {
-		err = json.Unmarshal(value, &lost)
-	}
+	lost, at, err := readJSON[LostSecurity](v, SettingLostSecurity)
 	lost.Index = at
 	lockouts, lockoutsErr := Lockouts(v)
 	lost.Records = slices.DeleteFunc(lost.Records, func(r LostRecord) bool {

@@ -64,10 +64,7 @@ type MirroredScopes []MirroredScope
 
 // ReadMirroredScopes returns the scopes of the mirrors whose target is this cluster.
 func ReadMirroredScopes(v View) (all MirroredScopes, err error) {
-	setting, _, err := v.Setting(SettingMirrors)
-	if len(setting) > 0 {
-		err = json.Unmarshal(setting, &all)
-	}
+	all, _, err = readJSON[MirroredScopes](v, SettingMirrors)
 	return all, err
 }
 
@@ -83,11 +80,7 @@ type ReleasedMirror struct {
 
 // ReadReleasedMirrors returns the value of SettingReleasedMirrors and its revision.
 func ReadReleasedMirrors(v View) (all []ReleasedMirror, revision uint64, err error) {
-	setting, revision, err := v.Setting(SettingReleasedMirrors)
-	if len(setting) > 0 {
-		err = json.Unmarshal(setting, &all)
-	}
-	return all, revision, err
+	return readJSON[[]ReleasedMirror](v, SettingReleasedMirrors)
 }
 
 // ScopesReleasedSince returns the scopes in SettingReleasedMirrors that were still mirrored at a past revision.

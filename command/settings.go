@@ -2,6 +2,7 @@ package command
 
 import (
 	"encoding/binary"
+	"encoding/json"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
@@ -76,3 +77,12 @@ const (
 	SettingsOfTokens = "acl/"
 	SettingsOfUses   = SettingsOfTokens + "use/"
 )
+
+// readJSON returns the decoded value of a setting and its revision. A missing setting has the zero value.
+func readJSON[T any](r SettingsReader, name string) (decoded T, revision uint64, err error) {
+	value, revision, err := r.Setting(name)
+	if err == nil && len(value) > 0 {
+		err = json.Unmarshal(value, &decoded)
+	}
+	return decoded, revision, err
+}
