@@ -10,6 +10,9 @@ import (
 
 // The Go programs in docs/reference/go-client.md must compile as written.
 func TestAPIDocs_GoProgramsCompile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	manual, err := os.ReadFile("../docs/reference/go-client.md")
 	if err != nil {
 		t.Fatal(err)
