@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
@@ -32,16 +33,19 @@ func (g graph) cycleOf(name string) []string {
 
 type (
 	idleFSM     struct{ FSM }
+	newState    struct{ State }
 	newIdentity struct{ Identity }
 )
 
 func (idleFSM) Observe(func(index, term uint64, e *command.Entry, results []command.Result)) {}
 func (idleFSM) Awaited(func(command.ID) bool)                                                {}
+func (newState) Stamp() (command.Stamp, time.Time)                                           { return 0, time.Time{} }
+func (newState) Level() uint32                                                               { return command.Level }
 func (newIdentity) Diverged() uint64                                                         { return 0 }
 
 // assembledGraph inspects a node's components. It also returns their fields that hold functions, which it cannot follow.
 func assembledGraph() (g graph, functions []string) {
-	n := assemble(Config{}, Parts{State: struct{ State }{}, FSM: idleFSM{}, Logs: noLogs{}, Identity: newIdentity{}})
+	n := assemble(Config{Clock: SystemClock{}}, Parts{State: newState{}, FSM: idleFSM{}, Logs: noLogs{}, Identity: newIdentity{}})
 	components := map[reflect.Type]reflect.Value{}
 	for layer := reflect.ValueOf(&n.stack).Elem(); layer.IsValid(); layer = layer.FieldByName("Layer") {
 		for field, value := range layer.Fields() {
