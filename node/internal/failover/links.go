@@ -52,10 +52,10 @@ type LinkWatcher struct {
 	}
 }
 
-// linkWatch is the state of LinkWatcher.run. Only that goroutine uses it.
+// linkWatch is the state of LinkWatcher.Run. Only that goroutine uses it.
 type linkWatch struct {
 	probeUntil   time.Time               // a non-voter sends probes until this time
-	nextConnect  time.Time               // the earliest time for another ConnectToVoters
+	nextConnect  time.Time               // the earliest time for another connectToVoters
 	nextTransfer time.Time               // the earliest time for another transfer
 	transfers    map[string]linkTransfer // by the ID of the voter that was unreachable
 	// failedLeaders records, for each pair of a leader and a voter, when the leader's large
@@ -195,7 +195,7 @@ func (lw *LinkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) 
 	}
 }
 
-// loggedAsEvent reports whether eventLog covers a link fault, as a lost member, a lost quorum or a
+// loggedAsEvent reports whether status.EventLog covers a link fault, as a lost member, a lost quorum or a
 // cut-off site. That is so if the other end is completely silent, except on a voter that follows a
 // leader.
 func (lw *LinkWatcher) loggedAsEvent(p peerproto.LinkProbe, now time.Time) bool {
@@ -222,7 +222,7 @@ func (lw *LinkWatcher) updateRoundTrip(w *linkWatch) {
 	}
 }
 
-// ConnectToVoters connects to all voters in the background. Any of them may be about to become the
+// connectToVoters connects to all voters in the background. Any of them may be about to become the
 // leader, and connecting only then would cost several more round trips.
 func (lw *LinkWatcher) connectToVoters(voters []string) {
 	for _, id := range voters {

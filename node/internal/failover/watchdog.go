@@ -31,7 +31,7 @@ import (
 //     restarts.
 //  3. If a member still makes no progress, it transfers leadership. A voter gives up leadership at
 //     most once an hour for the same member.
-
+//
 // If the leader's requests are lost on links that pass their probes, the watchdog has another voter
 // elected. The entries that did not get through are then discarded, so they do not block later
 // writes.
@@ -156,7 +156,7 @@ func (wd *Watchdog) checkProgress(term uint64) {
 	}
 	losing = losing && wd.availability.Results(now).Stalled > leaderStallHeartbeats*wd.Cfg.Heartbeat && !wd.raftLog.IsWriting(commit+1)
 	wd.observe(lossStall, term, commit, losing && wd.lostMajority(term, commit), now, 0, wd.yieldForLoss)
-	moving = moving || wd.raftLog.IsWriting(commit+1) // DiskMonitor handles a slow append
+	moving = moving || wd.raftLog.IsWriting(commit+1) // the disk monitor handles a slow append
 	stalled := answering > voters/2 && !moving && (commit < last || wd.group.FailedWithin(wd.Cfg.Heartbeat))
 	wd.observe(wd.ID, term, commit, stalled, now, leaderStallHeartbeats*wd.Cfg.Heartbeat, wd.unblockLeader)
 	applied, _ := wd.state.Applied()
@@ -170,7 +170,7 @@ func (wd *Watchdog) checkProgress(term uint64) {
 	}
 }
 
-// applyStall and lossStall are the keys in watchdog.stalls for a leader that applies nothing, and
+// applyStall and lossStall are the keys in Watchdog.stalls for a leader that applies nothing, and
 // for a leader whose requests are lost. Neither can be a member's ID.
 const applyStall, lossStall = "", " "
 

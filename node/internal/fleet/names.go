@@ -12,8 +12,9 @@ type nameLocks struct {
 	held map[string]chan struct{} // guarded by mu; each channel is closed when its lock is released
 }
 
-// Lock acquires the lock of a name, and returns the function that releases it.
-func (l *nameLocks) Lock(ctx context.Context, name string) (unlock func(), err error) {
+// LockName acquires the lock of a name, and returns the function that releases it.
+func (er *EdgeRegistry) LockName(ctx context.Context, name string) (unlock func(), err error) {
+	l := &er.names
 	for {
 		l.mu.Lock()
 		released, taken := l.held[name]

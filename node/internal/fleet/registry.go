@@ -30,7 +30,7 @@ type EdgeRegistry struct {
 	}
 	survey *EdgeSurvey
 
-	Names nameLocks
+	names nameLocks
 }
 
 // RegisterEdge implements node.Node.RegisterEdge.
@@ -47,6 +47,7 @@ func (er *EdgeRegistry) RegisterEdge(ctx context.Context, r command.EdgeRecord) 
 	})
 }
 
+// AnswerRegister serves MethodRegisterEdge.
 func (er *EdgeRegistry) AnswerRegister(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	return core.Serve(req, func(r command.EdgeRecord) ([]byte, error) {
 		if err := validateEdge(r); err != nil {
@@ -57,23 +58,27 @@ func (er *EdgeRegistry) AnswerRegister(ctx context.Context, from command.Hello, 
 }
 
 var (
-	// NamePattern matches the valid names of nodes and sites.
-	NamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
-	// RandomPattern matches the part of a node's ID that follows its name and a hyphen.
-	RandomPattern = regexp.MustCompile(`^[A-Za-z0-9]{1,64}$`)
+	// randomPattern matches the part of a node's ID that follows its name and a hyphen.
+	randomPattern = regexp.MustCompile(`^[A-Za-z0-9]{1,64}$`)
 	// labelPattern matches an edge's addresses and version, which are shown to operators.
 	labelPattern = regexp.MustCompile(`^[ -~]{0,300}$`)
 )
+
+// IsNodeID reports whether id consists of a valid name, a hyphen and a random part.
+func IsNodeID(id string) bool {
+	i := strings.LastIndexByte(id, '-')
+	return i > 0 && command.NamePattern.MatchString(id[:i]) && randomPattern.MatchString(id[i+1:])
+}
 
 // validateEdge returns command.ErrInvalidCommand if a field of r is malformed.
 func validateEdge(r command.EdgeRecord) error {
 	random, named := strings.CutPrefix(r.ID, r.Name+"-")
 	switch {
-	case !NamePattern.MatchString(r.Name):
+	case !command.NamePattern.MatchString(r.Name):
 		return command.ErrInvalidCommand.With("%.80q is not a valid name for an edge", r.Name)
-	case !NamePattern.MatchString(r.Site):
+	case !command.NamePattern.MatchString(r.Site):
 		return command.ErrInvalidCommand.With("%.80q is not a valid name for a site", r.Site)
-	case !named || !RandomPattern.MatchString(random):
+	case !named || !randomPattern.MatchString(random):
 		return command.ErrInvalidCommand.With("the ID %.80q does not consist of the name %s, a hyphen and a random part", r.ID, r.Name)
 	case !labelPattern.MatchString(r.Address) || !labelPattern.MatchString(r.HTTP) || !labelPattern.MatchString(r.Version):
 		return command.ErrInvalidCommand.With("the addresses and the version of edge %s must each be at most 300 printable ASCII characters", r.Name)
@@ -83,7 +88,7 @@ func validateEdge(r command.EdgeRecord) error {
 
 // register implements RegisterEdge on the leader, for the member that feeds the edge.
 func (er *EdgeRegistry) register(ctx context.Context, feeder command.Hello, r command.EdgeRecord) error {
-	unlock, err := er.Names.Lock(ctx, r.Name)
+	unlock, err := er.LockName(ctx, r.Name)
 	if err != nil {
 		return err
 	}
@@ -128,6 +133,26 @@ func (er *EdgeRegistry) register(ctx context.Context, feeder command.Hello, r co
 	return nil
 }
 
+// limitNewSite returns the change that withholds the keys of a lost narrowing from a site that has no edge yet.
+func (er *EdgeRegistry) limitNewSite(rules *request.SiteRules, site string) ([]command.SettingChange, error) {
+	keys := rules.KeptSubset(site)
+	if keys.Includes(rules.EdgeRestriction(site).Subset(site)) {
+		return nil, nil
+	}
+	if edges, err := er.survey.Registered(site); err != nil || len(edges) > 0 {
+		return nil, err
+	}
+	v, err := er.state.View()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	keys, err = command.WithKeptSubset(v, site, keys)
+	value, _ := json.Marshal(keys) // strings cannot fail to encode
+	er.Log.Error("the cluster has lost a narrower site policy, whose prefixes a new site gets", "site", site, "remedy", command.LostSubsetRemedy)
+	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + site, Value: value}}, err
+}
+
 // admit returns an error if r may not take the place of old, the stored record of the same name.
 func (er *EdgeRegistry) admit(ctx context.Context, r command.EdgeRecord, old StoredEdge) error {
 	removed, err := er.cluster.IsRemoved(r.ID)
@@ -167,7 +192,7 @@ func errNameOfEdge(r command.EdgeRecord) error {
 }
 
 // AdmitMember returns an error if a new member may not join, because an edge has its name or its
-// site may hold only a subset of the keys. The caller must hold the lock of the name.
+// site may hold only a subset of the keys. The caller must hold the lock of the name (see LockName).
 func (er *EdgeRegistry) AdmitMember(m command.Member, hasData bool) error {
 	rules, err := er.authorizer.LeaderRules()
 	if err != nil {
@@ -177,12 +202,13 @@ func (er *EdgeRegistry) AdmitMember(m command.Member, hasData bool) error {
 		return command.ErrForbidden.With("site %s can have only edges, because of the site policy %q (%s), and a %s would hold all keys; start %s with --role edge",
 			m.Site, p.Site, p.Describe(m.Site), m.Role, m.Name)
 	}
-	if p := rules.EdgeRestriction(m.Site); p != nil && p.NoKeys {
+	first := !slices.ContainsFunc(er.state.Members(), func(old command.Member) bool { return old.Site == m.Site })
+	if p := rules.EdgeRestriction(m.Site); first && p != nil && p.NoKeys {
 		if err := er.admitWithoutKeys(m, p, hasData); err != nil {
 			return err
 		}
 	}
-	if !hasData && !rules.KeptSubset(m.Site).Covers("") && !slices.ContainsFunc(er.state.Members(), func(old command.Member) bool { return old.Site == m.Site }) {
+	if first && !hasData && !rules.KeptSubset(m.Site).Covers("") {
 		return command.ErrForbidden.With("a %s would hold all keys, but site %s was limited to some before a recovery lost security changes; %s", m.Role, m.Site, command.LostSecurityRemedy)
 	}
 	edge, err := er.stored(m.Name)
@@ -195,9 +221,6 @@ func (er *EdgeRegistry) AdmitMember(m command.Member, hasData bool) error {
 // admitWithoutKeys rejects the first member of a site whose policy p has NoKeys. At a site without edges,
 // it admits a former member that still has its data.
 func (er *EdgeRegistry) admitWithoutKeys(m command.Member, p *command.SitePolicy, hasData bool) error {
-	if slices.ContainsFunc(er.state.Members(), func(old command.Member) bool { return old.Site == m.Site }) {
-		return nil
-	}
 	if hasData {
 		v, err := er.state.View()
 		if err != nil {
@@ -235,6 +258,7 @@ func (er *EdgeRegistry) RemoveEdge(ctx context.Context, name string) error {
 	})
 }
 
+// AnswerRemove serves MethodRemoveEdge.
 func (er *EdgeRegistry) AnswerRemove(ctx context.Context, req []byte) ([]byte, error) {
 	return core.Serve(req, func(r edgeRemoval) ([]byte, error) { return nil, er.remove(ctx, r) })
 }
@@ -327,24 +351,4 @@ func CommitIfUnchanged(ctx context.Context, writes request.CommandProposer, chan
 		return command.ErrNotLeader.With("the record of an edge was changed concurrently")
 	}
 	return err
-}
-
-// limitNewSite returns the change that withholds the keys of a lost narrowing from a site that has no edge yet.
-func (er *EdgeRegistry) limitNewSite(rules *request.SiteRules, site string) ([]command.SettingChange, error) {
-	keys := rules.KeptSubset(site)
-	if keys.Includes(rules.EdgeRestriction(site).Subset(site)) {
-		return nil, nil
-	}
-	if edges, err := er.survey.Registered(site); err != nil || len(edges) > 0 {
-		return nil, err
-	}
-	v, err := er.state.View()
-	if err != nil {
-		return nil, err
-	}
-	defer v.Close()
-	keys, err = command.WithKeptSubset(v, site, keys)
-	value, _ := json.Marshal(keys) // strings cannot fail to encode
-	er.Log.Error("the cluster has lost a narrower site policy, whose prefixes a new site gets", "site", site, "remedy", command.LostSubsetRemedy)
-	return []command.SettingChange{{Name: command.SettingsOfKeptSubsets + site, Value: value}}, err
 }

@@ -78,7 +78,7 @@ func (es *EdgeSurvey) Edges(ctx context.Context, sites string) (command.Edges, e
 	return all, nil
 }
 
-// awaitsReadmission reports whether an edge was waiting for a readmission at the last call of registered.
+// awaitsReadmission reports whether an edge was waiting for a readmission at the last call of Registered.
 func (es *EdgeSurvey) awaitsReadmission(id string) bool {
 	return slices.ContainsFunc(es.registry.Load().readmissions.Waiting, func(n command.ExpiredNode) bool { return n.ID == id })
 }
@@ -139,7 +139,7 @@ func (es *EdgeSurvey) Collect(ctx context.Context, sites string) (edgeReports, e
 	})
 }
 
-// Gather is like collect, but asks each member directly.
+// Gather is like Collect, but asks each member directly.
 func (es *EdgeSurvey) Gather(ctx context.Context, sites string) (edgeReports, error) {
 	return es.direct.Do(ctx, sites, func() (edgeReports, error) {
 		feeders, err := es.otherFeeders()

@@ -74,7 +74,7 @@ func (ro *Roster) handleJoin(ctx context.Context, j join) (joined, error) {
 		return joined{}, err
 	}
 	defer unlock()
-	unlockName, err := ro.edges.Names.Lock(ctx, j.Member.Name)
+	unlockName, err := ro.edges.LockName(ctx, j.Member.Name)
 	if err != nil {
 		return joined{}, err
 	}

@@ -282,12 +282,12 @@ func (r *pilotRaft) LeadershipTransferToServer(id raft.ServerID, _ raft.ServerAd
 }
 
 // AddNonvoter implements autopilot.Raft. It always fails, because members are added only on their
-// own request (see roster.handleJoin).
+// own request (see Roster.handleJoin).
 func (r *pilotRaft) AddNonvoter(raft.ServerID, raft.ServerAddress, uint64, time.Duration) raft.IndexFuture {
 	return done{errNotAutopilots}
 }
 
-// RemoveServer implements autopilot.Raft. It always fails, because only roster.removeFormerMembers
+// RemoveServer implements autopilot.Raft. It always fails, because only Roster.removeFormerMembers
 // removes servers from the configuration.
 func (r *pilotRaft) RemoveServer(raft.ServerID, uint64, time.Duration) raft.IndexFuture {
 	return done{errNotAutopilots}

@@ -64,6 +64,15 @@ func (pe *Peers) AnswerPing(ctx context.Context, from command.Hello, q core.Inqu
 	return p
 }
 
+// noteDetached stores the report of a detached learner, and returns the address of the given leader.
+func (pe *Peers) noteDetached(from command.Hello, r core.Report, leader string) string {
+	if _, isMember := pe.cluster.Member(from.ID); isMember {
+		pe.reports.Detached.Store(from.ID, core.Reported{Report: r, At: pe.Cfg.Clock.Steady(), Leader: pe.cluster.CommitIndex()})
+	}
+	m, _ := pe.cluster.Member(leader)
+	return m.RaftAddr
+}
+
 // majorityHasData reports whether the voters that have their data and can write form a majority of
 // all voters. The voter with the given name is counted as having lost its data.
 func (pe *Peers) majorityHasData(ctx context.Context, name string) bool {

@@ -44,7 +44,7 @@ type Joiner struct {
 	}
 
 	started     time.Time
-	predecessor atomic.Pointer[string] // describes the last call that mistaken has seen
+	predecessor atomic.Pointer[string] // describes the last call that Mistaken has seen
 	forming     struct {               // locked while this node forms a cluster or makes a promise
 		wake.Mutex
 		init *command.Init // set once all candidates have promised to join
@@ -69,8 +69,13 @@ type join struct {
 	Hops int `json:"hops"`
 }
 
+// joinRequest returns the join request for this node.
+func joinRequest(c *core.Config, hasData bool) join {
+	return join{Member: c.Self, Datacenter: c.Datacenter, Incarnation: c.Incarnation, HasData: hasData}
+}
+
 // Run makes this node a member, and keeps its entry in the members table up to date. It retries
-// until the node stops. If the cluster rejects the node permanently, run reports a fatal error.
+// until the node stops. If the cluster rejects the node permanently, Run reports a fatal error.
 func (jn *Joiner) Run() {
 	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: time.Second}
 	pause, logged := 50*time.Millisecond, retry.Repeats{}
@@ -124,13 +129,19 @@ func permanent(err error) bool {
 	return command.Permanent(err) || errors.Is(err, command.ErrForbidden) // see AdmitMember
 }
 
-// mustExit is like Config.mustExit, but also spares a learner that its own cluster does not take back.
+// isFatal reports whether the node has to exit after a request to join has failed with err. Another
+// cluster cannot stop a learner that has data, because its site may depend on that data.
+func isFatal(c *core.Config, err error, hasData bool) bool {
+	return permanent(err) && (c.Self.Role.MayVote() || !hasData || !fromOtherCluster(err))
+}
+
+// mustExit is like isFatal, but also spares a learner that its own cluster does not take back.
 func (jn *Joiner) mustExit(err error) bool {
 	hasData := jn.state.Revision() > 0
 	if hasData && !jn.Cfg.Self.Role.MayVote() && !jn.Cfg.DiffersFrom(jn.state.Members()) {
 		return permanent(err) && errors.Is(err, command.ErrRemoved)
 	}
-	return mustExit(&jn.Cfg, err, hasData)
+	return isFatal(&jn.Cfg, err, hasData)
 }
 
 // report shows a rejection in this node's status, unless the handshake has done so. peer is an address or an ID.
@@ -173,7 +184,7 @@ func (jn *Joiner) joinStep() (done bool, err error) {
 
 // IdentityLoop copies the cluster's epoch into this node's stored identity whenever the members
 // table changes. A voter does not count in the leader's quorum checks until it has stored the
-// epoch. This loop therefore runs separately from joiner.run, which can block for a long time.
+// epoch. This loop therefore runs separately from Run, which can block for a long time.
 func (jn *Joiner) IdentityLoop() {
 	for {
 		changed, unwatch := jn.state.Watch(command.Target{Kind: command.TargetMembers})
@@ -229,12 +240,18 @@ func (jn *Joiner) announce(ctx context.Context) error {
 		jn.report(leader, err)
 		return err
 	}
+	return jn.askKnownAddresses(ctx, jn.mustExit)
+}
+
+// askKnownAddresses sends this node's join request to each of KnownAddresses, until it succeeds or
+// fails with a final error. It returns the result of the last attempt.
+func (jn *Joiner) askKnownAddresses(ctx context.Context, final func(error) bool) error {
 	var err error = command.ErrNoLeader
 	for _, addr := range jn.KnownAddresses() {
 		short, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(jn.transport, time.Second)) // the address may be at a home site that is lost
 		_, err = jn.askToJoin(short, addr)
 		cancel()
-		if err == nil || jn.mustExit(err) {
+		if err == nil || final(err) {
 			return err
 		}
 	}
@@ -250,14 +267,10 @@ func (jn *Joiner) recheckMembership(ctx context.Context) error {
 	if since, heard := jn.cluster.LastContact(); jn.pauser.Paused() || since < time.Second || heard && since < jn.cluster.RemoteTimeout(command.SilentAfter, 2) {
 		return nil
 	}
-	for _, addr := range jn.KnownAddresses() {
-		short, cancel := context.WithTimeout(ctx, core.AnySiteTimeout(jn.transport, time.Second))
-		_, err := jn.askToJoin(short, addr)
-		cancel()
-		// Ignore other errors: an unrelated node may have taken over the address.
-		if err == nil || errors.Is(err, command.ErrRemoved) {
-			return err
-		}
+	// Ignore other errors: an unrelated node may have taken over an address.
+	removed := func(err error) bool { return errors.Is(err, command.ErrRemoved) }
+	if err := jn.askKnownAddresses(ctx, removed); removed(err) {
+		return err
 	}
 	return nil
 }
@@ -282,7 +295,7 @@ func (jn *Joiner) KnownAddresses() []string {
 // A node learns that its disk was rolled back only from a handshake with a node that has detected
 // it (see Node.Refused). That handshake may never happen on its own: the node at addr may not know,
 // or the connection may be left over from Preflight, whose handshakes are not checked.
-// peers.PingVoters does not help either if this node has a learner's certificate, or if the old
+// core.Pauser.PingVoters does not help either if this node has a learner's certificate, or if the old
 // disk does not list the current voters. The leader therefore names itself in joined.RefusedBy, and
 // askToJoin then connects to it.
 func (jn *Joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
@@ -311,15 +324,4 @@ func (jn *Joiner) joinAt(ctx context.Context, addr string) error {
 		jn.Log.Info("joined the cluster", "cluster", answer.ClusterID)
 	}
 	return nil
-}
-
-// joinRequest returns the join request for this node.
-func joinRequest(c *core.Config, hasData bool) join {
-	return join{Member: c.Self, Datacenter: c.Datacenter, Incarnation: c.Incarnation, HasData: hasData}
-}
-
-// mustExit reports whether the node has to exit after a request to join has failed with err. Another
-// cluster cannot stop a learner that has data, because its site may depend on that data.
-func mustExit(c *core.Config, err error, hasData bool) bool {
-	return permanent(err) && (c.Self.Role.MayVote() || !hasData || !fromOtherCluster(err))
 }

@@ -236,6 +236,52 @@ func (lo *Lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 	return result, lo.roster.removeFormerMembers(ctx)
 }
 
+// spareReplacements keeps an operator's repeat of a lost lockout from erasing a replacement, which the cluster
+// may not know yet. It rejects a repeat by name, and sets l.Spared in a repeat by ID. The report may be
+// forged, so it does not choose the node, and spares neither join tokens nor unknown names.
+func (lo *Lockouts) spareReplacements(r command.LockoutRequest, l *command.Lockout, earlier []command.Lockout) error {
+	v, err := lo.state.View()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	lost, err := command.ReadLostSecurity(v)
+	removed := lost.Removed[command.LockoutSetting(l.Name())]
+	lockedOut := func(id string) bool {
+		return slices.ContainsFunc(earlier, func(e command.Lockout) bool { return e.Site == l.Site && slices.Contains(e.Removed, id) })
+	}
+	if slices.Contains(l.Removed, r.Node) {
+		if _, repeats := lost.RemovedAt[r.Node]; repeats {
+			l.Node, l.Spared = r.Node, map[string]time.Time{}
+			for id, at := range lost.RemovedAt {
+				if name := command.NameOfID(id); at.After(l.Spared[name]) && (id == r.Node || slices.Contains(l.Kept, id) || lockedOut(id)) {
+					l.Spared[name] = at
+				}
+			}
+		}
+		return err
+	}
+	if len(removed) == 0 || r.Force {
+		return err
+	}
+	advice := "Those nodes are locked out again already"
+	for _, id := range removed {
+		if !lockedOut(id) {
+			advice = "Lock out each of those as in 'holdfast operator lockout add --site " + l.Site + " --node " + id + " --force'"
+		}
+	}
+	return command.ErrNoTarget.With("nothing was changed, because this would also erase any replacement: the lockout that a recovery has lost is reported to have removed only %s. "+
+		"%s. To lock out replacements too, add --force", strings.Join(removed, ", "), advice)
+}
+
+// backdate gives l the time of the lost lockout that it repeats, so that the credentials of a replacement stay
+// valid. It never weakens an earlier lockout of the same name.
+func backdate(l *command.Lockout, lost command.Lockout, earlier []command.Lockout) {
+	if !slices.ContainsFunc(earlier, func(e command.Lockout) bool { return e.Name() == l.Name() && e.Time.After(lost.Time) }) {
+		l.Time, l.Kept = lost.Time, slices.Compact(slices.Sorted(slices.Values(slices.Concat(l.Kept, lost.Kept))))
+	}
+}
+
 // maxNamedSessions is the number of sessions that a lockout's warning names.
 const maxNamedSessions = 10
 
@@ -449,50 +495,4 @@ func (lo *Lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecor
 		lo.Log.Info("recorded a join token", "id", t.ID, "site", record.Site, "expires", record.Expires.Format(time.RFC3339))
 	}
 	return nil
-}
-
-// spareReplacements keeps an operator's repeat of a lost lockout from erasing a replacement, which the cluster
-// may not know yet. It rejects a repeat by name, and sets l.Spared in a repeat by ID. The report may be
-// forged, so it does not choose the node, and spares neither join tokens nor unknown names.
-func (lo *Lockouts) spareReplacements(r command.LockoutRequest, l *command.Lockout, earlier []command.Lockout) error {
-	v, err := lo.state.View()
-	if err != nil {
-		return err
-	}
-	defer v.Close()
-	lost, err := command.ReadLostSecurity(v)
-	removed := lost.Removed[command.LockoutSetting(l.Name())]
-	lockedOut := func(id string) bool {
-		return slices.ContainsFunc(earlier, func(e command.Lockout) bool { return e.Site == l.Site && slices.Contains(e.Removed, id) })
-	}
-	if slices.Contains(l.Removed, r.Node) {
-		if _, repeats := lost.RemovedAt[r.Node]; repeats {
-			l.Node, l.Spared = r.Node, map[string]time.Time{}
-			for id, at := range lost.RemovedAt {
-				if name := command.NameOfID(id); at.After(l.Spared[name]) && (id == r.Node || slices.Contains(l.Kept, id) || lockedOut(id)) {
-					l.Spared[name] = at
-				}
-			}
-		}
-		return err
-	}
-	if len(removed) == 0 || r.Force {
-		return err
-	}
-	advice := "Those nodes are locked out again already"
-	for _, id := range removed {
-		if !lockedOut(id) {
-			advice = "Lock out each of those as in 'holdfast operator lockout add --site " + l.Site + " --node " + id + " --force'"
-		}
-	}
-	return command.ErrNoTarget.With("nothing was changed, because this would also erase any replacement: the lockout that a recovery has lost is reported to have removed only %s. "+
-		"%s. To lock out replacements too, add --force", strings.Join(removed, ", "), advice)
-}
-
-// backdate gives l the time of the lost lockout that it repeats, so that the credentials of a replacement stay
-// valid. It never weakens an earlier lockout of the same name.
-func backdate(l *command.Lockout, lost command.Lockout, earlier []command.Lockout) {
-	if !slices.ContainsFunc(earlier, func(e command.Lockout) bool { return e.Name() == l.Name() && e.Time.After(lost.Time) }) {
-		l.Time, l.Kept = lost.Time, slices.Compact(slices.Sorted(slices.Values(slices.Concat(l.Kept, lost.Kept))))
-	}
 }

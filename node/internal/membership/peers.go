@@ -54,6 +54,10 @@ type Peers struct {
 	recordMu            sync.Mutex // held while a peer's stored record is read and updated
 }
 
+// oldSecret is the value in Peers.learnerCertificates for a member that has not connected since the
+// cluster secret was replaced.
+type oldSecret struct{}
+
 // rememberPeers stores the index that each member has reported as applied, so that Check can later
 // detect a disk that was rolled back.
 func (pe *Peers) rememberPeers() {
@@ -88,15 +92,11 @@ func (pe *Peers) pruneNonMembers() {
 	}
 	pe.transport.Prune(func(id string) bool { return members[id] })
 	gone := func(id string) bool { return !members[id] && pe.transport.Link(id).LastContact.IsZero() }
-	pe.learnerCertificates.Range(func(id, _ any) bool {
-		if gone(id.(string)) {
-			pe.learnerCertificates.Delete(id)
-		}
-		return true
-	})
-	for id := range pe.Facts.Incarnations.Range {
-		if gone(id.(string)) {
-			pe.Facts.Incarnations.Delete(id)
+	for _, byID := range []*sync.Map{&pe.learnerCertificates, &pe.Facts.Incarnations} {
+		for id := range byID.Range {
+			if gone(id.(string)) {
+				byID.Delete(id)
+			}
 		}
 	}
 	pe.traffic.Prune(gone)
@@ -227,7 +227,7 @@ func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
 // mayReject reports whether this node may reject the given peer because the peer's disk was rolled
 // back. Only a voter may reject a voter. If all voters were restored from the same backup, they
 // define the cluster's state, and a non-voter that remembers more is the outdated one (see
-// fence.MarkAhead). A peer that is not in this node's configuration may be a voter: a new learner
+// storage.Fence.MarkAhead). A peer that is not in this node's configuration may be a voter: a new learner
 // has no configuration until its first state transfer is complete.
 func (pe *Peers) mayReject(id string) bool {
 	s, known := pe.cluster.Server(id)
@@ -270,10 +270,6 @@ func (pe *Peers) Run() {
 // PruneLoop forgets nodes that are not members, until the node stops.
 func (pe *Peers) PruneLoop() { retry.Every(pe.Ctx, prunePeriod, pe.pruneNonMembers) }
 
-// oldSecret is the value in peers.learnerCertificates for a member that has not connected since the
-// cluster secret was replaced.
-type oldSecret struct{}
-
 // NoteSecretReplaced implements node.Node.NoteSecretReplaced.
 func (pe *Peers) NoteSecretReplaced() {
 	for _, m := range pe.state.Members() {
@@ -281,13 +277,4 @@ func (pe *Peers) NoteSecretReplaced() {
 			pe.learnerCertificates.Store(m.ID, oldSecret{})
 		}
 	}
-}
-
-// noteDetached stores the report of a detached learner, and returns the address of the given leader.
-func (pe *Peers) noteDetached(from command.Hello, r core.Report, leader string) string {
-	if _, isMember := pe.cluster.Member(from.ID); isMember {
-		pe.reports.Detached.Store(from.ID, core.Reported{Report: r, At: pe.Cfg.Clock.Steady(), Leader: pe.cluster.CommitIndex()})
-	}
-	m, _ := pe.cluster.Member(leader)
-	return m.RaftAddr
 }

@@ -13,7 +13,7 @@ import (
 
 // Preflight asks the nodes at the addresses in cfg.Join whether the cluster would admit this node.
 // It is meant to run before the node writes anything to disk, and takes at most two seconds. It
-// returns an error only if cfg is invalid or if the node has to exit (see Config.mustExit). An
+// returns an error only if cfg is invalid or if the node has to exit (see isFatal). An
 // unreachable cluster is not an error.
 func Preflight(ctx context.Context, cfg core.Config, clusterID string, t core.Caller) error {
 	if err := cfg.Validate(); err != nil {
@@ -36,7 +36,7 @@ func Preflight(ctx context.Context, cfg core.Config, clusterID string, t core.Ca
 		switch v := <-responses; {
 		case v.welcome:
 			return nil // the leader has agreed, so do not wait for slow or dead nodes
-		case v.err != nil && mustExit(&cfg, v.err, check.HasData):
+		case v.err != nil && isFatal(&cfg, v.err, check.HasData):
 			return v.err
 		}
 	}

@@ -20,6 +20,29 @@ type readmissionChange struct {
 	Renewed string                      `json:"renewed,omitempty"`
 }
 
+// Readmit implements node.Node.Readmit.
+func (lo *Lockouts) Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
+	return lo.askReadmission(ctx, readmissionChange{Readmit: &r})
+}
+
+// CancelReadmission implements node.Node.CancelReadmission.
+func (lo *Lockouts) CancelReadmission(ctx context.Context, name string) error {
+	_, err := lo.askReadmission(ctx, readmissionChange{Cancel: name})
+	return err
+}
+
+// CheckReadmitted implements node.Node.CheckReadmitted.
+func (lo *Lockouts) CheckReadmitted(ctx context.Context, e command.ExpiredNode) (bool, error) {
+	r, err := lo.askReadmission(ctx, readmissionChange{Expired: &e})
+	return err == nil && r.Site != "", err
+}
+
+// ForgetExpired implements node.Node.ForgetExpired.
+func (lo *Lockouts) ForgetExpired(ctx context.Context, name string) error {
+	_, err := lo.askReadmission(ctx, readmissionChange{Renewed: name})
+	return err
+}
+
 func (lo *Lockouts) askReadmission(ctx context.Context, c readmissionChange) (command.Readmission, error) {
 	if m, ok := lo.cluster.Member(lo.cluster.LeaderID()); ok && m.Level < command.LevelFleets {
 		return command.Readmission{}, command.ErrCommandLevel.With("the leader %s runs version %s, which cannot readmit nodes", m.Name, m.Version)
@@ -199,27 +222,4 @@ func (lo *Lockouts) checkReadmitted(ctx context.Context, e command.ExpiredNode, 
 		lo.Log.Warn("a node's certificate has expired; readmit it with holdfast operator readmit", "node", e.Name, "site", e.Site, "address", e.Address)
 	}
 	return r, err
-}
-
-// Readmit implements node.Node.Readmit.
-func (lo *Lockouts) Readmit(ctx context.Context, r command.ReadmissionRequest) (command.Readmission, error) {
-	return lo.askReadmission(ctx, readmissionChange{Readmit: &r})
-}
-
-// CancelReadmission implements node.Node.CancelReadmission.
-func (lo *Lockouts) CancelReadmission(ctx context.Context, name string) error {
-	_, err := lo.askReadmission(ctx, readmissionChange{Cancel: name})
-	return err
-}
-
-// CheckReadmitted implements node.Node.CheckReadmitted.
-func (lo *Lockouts) CheckReadmitted(ctx context.Context, e command.ExpiredNode) (bool, error) {
-	r, err := lo.askReadmission(ctx, readmissionChange{Expired: &e})
-	return err == nil && r.Site != "", err
-}
-
-// ForgetExpired implements node.Node.ForgetExpired.
-func (lo *Lockouts) ForgetExpired(ctx context.Context, name string) error {
-	_, err := lo.askReadmission(ctx, readmissionChange{Renewed: name})
-	return err
 }

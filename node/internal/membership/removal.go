@@ -31,6 +31,7 @@ type removal struct {
 	Again bool `json:"again,omitempty"`
 }
 
+// AnswerRemove serves MethodRemove.
 func (ro *Roster) AnswerRemove(ctx context.Context, req []byte) ([]byte, error) {
 	return core.Serve(req, func(r removal) ([]byte, error) { return nil, ro.remove(ctx, r) })
 }

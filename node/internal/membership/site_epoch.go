@@ -29,7 +29,7 @@ import (
 const catchUpTimeout = time.Minute
 
 // EnterEpoch continues a stored promotion, or else follows a later epoch that this node has learned
-// of. It runs during New, after the log has been applied up to the commit marker.
+// of. It runs during node.New, after the log has been applied up to the commit marker.
 func (pm *Promotion) EnterEpoch(ctx context.Context) error {
 	switch p := pm.identity.Promotion(); {
 	case p == nil:
@@ -189,7 +189,7 @@ func (pm *Promotion) takeTail(ctx context.Context, p command.Promotion) error {
 	if err != nil {
 		return err
 	}
-	page, err := core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, storage.CommittedTail{From: holds + 1})
+	page, err := pm.sourceTail(ctx, p, holds+1)
 	if err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (pm *Promotion) takeTail(ctx context.Context, p command.Promotion) error {
 		if holds, err = pm.localLog.LastHeldIndex(); err != nil {
 			return err
 		}
-		if page, err = core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, storage.CommittedTail{From: holds + 1}); err != nil {
+		if page, err = pm.sourceTail(ctx, p, holds+1); err != nil {
 			return err
 		}
 	}
@@ -222,12 +222,17 @@ func (pm *Promotion) takeTail(ctx context.Context, p command.Promotion) error {
 			return err
 		}
 		if next = page.Entries[len(page.Entries)-1].Index + 1; next <= p.Index {
-			if page, err = core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, storage.CommittedTail{From: next}); err != nil {
+			if page, err = pm.sourceTail(ctx, p, next); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// sourceTail fetches one page of the source's log, starting at the given index.
+func (pm *Promotion) sourceTail(ctx context.Context, p command.Promotion, from uint64) (storage.TailPage, error) {
+	return core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, storage.CommittedTail{From: from})
 }
 
 var errSourceConflicts = errors.New("its log lacks entries that this node knows to be committed; stop that member, and promote the site again")
@@ -239,7 +244,7 @@ func (pm *Promotion) checkSource(ctx context.Context, p command.Promotion) error
 	if err != nil {
 		return err
 	}
-	page, err := core.Ask[storage.TailPage](ctx, pm.transport, p.SourceAddr, core.MethodTail, storage.CommittedTail{From: end.Index})
+	page, err := pm.sourceTail(ctx, p, end.Index)
 	if err == nil && (p.Index < end.Index || len(page.Entries) > 0 && page.Entries[0].Term != end.Term) {
 		return errSourceConflicts
 	}

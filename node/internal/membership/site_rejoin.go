@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
+// Origins serves MethodOrigins. It returns the epochs and outages that this node knows of.
 func (pm *Promotion) Origins() core.Origins {
 	id, epoch := pm.identity.Cluster()
 	return core.Origins{ClusterID: id, Epoch: epoch, Forks: command.AllForks(pm.state.Forks(), pm.identity.Forks()), Outages: pm.state.Outages()}

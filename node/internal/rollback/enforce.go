@@ -96,7 +96,7 @@ func (rb *Detector) lostDeletions(v command.View, w command.Witness, lost []comm
 	return rb.Cfg.RepeatDeletions(v, hashes, w.Common)
 }
 
-// enforce repeats the lost changes for which w is trusted enough. The caller must hold turn.
+// enforce repeats the lost changes for which w is trusted enough. The caller must hold witnesses.Turn.
 func (rb *Detector) enforce(w command.Witness, lost []command.LostRecord) error {
 	if len(lost) == 0 || w.Revision >= rb.state.LastJump() {
 		return nil

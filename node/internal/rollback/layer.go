@@ -19,6 +19,6 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.Rollbacks = Detector{
 		Env: e, state: p.State, transport: p.Transport, cluster: &l.Cluster, reports: &l.Reports, router: &l.Router,
 		reads: &l.Reads, writes: &l.Writes, survey: &l.Survey, journals: &l.Journals,
-		identity: p.Identity, gate: &l.Gate, lockouts: &l.Lockouts, witnesses: &l.Witnesses, guard: &l.Guard,
+		gate: &l.Gate, lockouts: &l.Lockouts, witnesses: &l.Witnesses, guard: &l.Guard,
 	}
 }

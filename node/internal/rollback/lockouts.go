@@ -36,18 +36,13 @@ func noteRemoved(list *command.LostSecurity, w command.Witness, lost []command.L
 	for _, r := range lost {
 		l := witnessedLockout(w, r)
 		for _, id := range l.Removed {
-			if ids := list.Removed[r.Setting]; room > 0 && isNodeID(id) && !slices.Contains(ids, id) {
+			if ids := list.Removed[r.Setting]; room > 0 && fleet.IsNodeID(id) && !slices.Contains(ids, id) {
 				list.Removed[r.Setting], room, noted = append(ids, id), room-1, true
 				list.RemovedAt[id] = l.Time
 			}
 		}
 	}
 	return noted
-}
-
-func isNodeID(id string) bool {
-	i := strings.LastIndexByte(id, '-')
-	return i > 0 && fleet.NamePattern.MatchString(id[:i]) && fleet.RandomPattern.MatchString(id[i+1:])
 }
 
 // lostLockouts returns requests to lock out the remote nodes that the lost lockouts of a trusted witness had

@@ -34,7 +34,6 @@ const (
 type Detector struct {
 	*core.Env
 	state     core.StateReader
-	identity  core.Identity
 	transport core.Caller
 	cluster   *core.ClusterView
 	reports   *core.Reports
@@ -53,7 +52,7 @@ type Detector struct {
 	lockouts  *membership.Lockouts
 	guard     *storage.StateGuard
 
-	jumps int // guarded by turn
+	jumps int // guarded by witnesses.Turn
 
 	polling sync.Once
 }
@@ -160,7 +159,7 @@ func (rb *Detector) lacks(w command.Witness) bool {
 	return w.Lineage != "" && w.Lineage != hex.EncodeToString(own[:])
 }
 
-// jumpPast commits the jump. The caller must hold turn.
+// jumpPast commits the jump. The caller must hold witnesses.Turn.
 func (rb *Detector) jumpPast(w command.Witness) error {
 	from := rb.state.Revision()
 	after := w.Revision

@@ -12,10 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
-const (
-	// witnessPoll is how often the leader checks for the witnesses while a lock waits.
-	witnessPoll = 250 * time.Millisecond
-)
+// witnessPoll is how often the leader checks for the witnesses while a lock waits.
+const witnessPoll = 250 * time.Millisecond
 
 // ServeLocks responds to the requests of the WitnessGate until the node stops.
 func (rb *Detector) ServeLocks() {

@@ -47,7 +47,7 @@ type Expirer struct {
 
 	mu        sync.Mutex
 	lastIndex uint64        // guarded by mu; the last entry with commands that this process has applied
-	lastAt    time.Duration // guarded by mu; when it did so, on the serviceClock
+	lastAt    time.Duration // guarded by mu; when it did so, as a ClusterView.ServiceTime
 }
 
 // Observe is called for every applied entry.

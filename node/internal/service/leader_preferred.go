@@ -7,7 +7,7 @@ import (
 )
 
 // preference decides when the leader transfers leadership to a voter with a higher priority. Only
-// the goroutine of LeaderLoop.run uses it.
+// the goroutine of LeaderLoop.Run uses it.
 type preference struct {
 	// eligibleSince holds, for each voter with a higher priority, the monotonic time since which
 	// the voter has been eligible to lead at every check. The key is the voter's ID.

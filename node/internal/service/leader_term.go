@@ -46,7 +46,7 @@ type LeaderLoop struct {
 }
 
 // Run calls beginLeading and endLeading as this node gains and loses leadership, until the node
-// stops. Raft's notifications can be dropped or arrive late, so run uses them only as a signal to
+// stops. Raft's notifications can be dropped or arrive late, so Run uses them only as a signal to
 // read Raft's actual state. It also reads that state on a ticker.
 func (ld *LeaderLoop) Run() {
 	tick := time.NewTicker(100 * time.Millisecond)

@@ -344,7 +344,7 @@ func (rs *Restorer) awaitRestored(ctx context.Context, revision uint64) (here bo
 	}
 }
 
-// proposeUntilDecided proposes a command until its outcome is known or RestoreTimeout has passed.
+// proposeUntilDecided proposes a command until its outcome is known or request.RestoreTimeout has passed.
 // The command must be safe to apply twice. If the state machine rejects it, the rejection is
 // returned as the error.
 func (rs *Restorer) proposeUntilDecided(ctx context.Context, c command.Command) (command.Result, error) {

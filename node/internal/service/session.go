@@ -36,9 +36,9 @@ type Sessions struct {
 	}
 	router *core.Router
 
-	Timers      *sessiontimer.Timers
-	LockWaiters WaiterList
-	handovers   chan string // the node of a lock's next holder, or ""; see announceHandover
+	Timers      *sessiontimer.Timers // run only while this node leads
+	LockWaiters WaiterList           // this node's own clients
+	handovers   chan string          // the node of a lock's next holder, or ""; see announceHandover
 }
 
 // newSessionTimers returns session timers that are connected to this node's state.
@@ -181,6 +181,7 @@ type renewed struct {
 	CreateRevision uint64          `json:"create_revision"`
 }
 
+// AnswerRenew serves MethodRenew.
 func (ss *Sessions) AnswerRenew(ctx context.Context, id []byte) ([]byte, error) {
 	s, err := ss.renew(ctx, string(id))
 	return core.EncodeResult(renewed{Session: s, CreateRevision: s.CreateRevision}, err)

@@ -13,10 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-const (
-	// maxWaiters is the maximum number of lock waiters that a node tracks.
-	maxWaiters = 4096
-)
+// maxWaiters is the maximum number of lock waiters that a node tracks.
+const maxWaiters = 4096
 
 // WaiterList tracks the clients of one node that are waiting for locks. Its times are on the
 // monotonic clock. The zero value is an empty list.

@@ -31,7 +31,7 @@ type EventLog struct {
 		StartedLockPause(clock *core.ClusterTime) (command.LockPause, error)
 	}
 
-	// Only the goroutine of run uses the fields below.
+	// Only the goroutine of Run uses the fields below.
 	unheard     rollback.UnheardWatch
 	began, last time.Time // of the first and the latest observation
 	leader      namedLeader

@@ -16,7 +16,7 @@ const (
 	lagSamples  = int(time.Hour / lagInterval)
 )
 
-// LagLog keeps the last hour of staleness samples for the replicas in memory.
+// lagLog keeps the last hour of staleness samples for the replicas in memory.
 type lagLog struct {
 	mu      sync.Mutex
 	samples []lagSample // oldest first; guarded by mu
@@ -33,6 +33,7 @@ func (l *lagLog) add(s lagSample) {
 	l.samples = append(l.samples[max(0, len(l.samples)+1-lagSamples):], s)
 }
 
+// History returns the samples as one series per member, with -1 for each missing sample.
 func (l *lagLog) History() command.LagHistory {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -76,9 +76,7 @@ func (ev *EventLog) logLockPause(left time.Duration, until command.Stamp) {
 	w.paused, w.until = left > 0, until
 }
 
-const (
-	endlessSessions = "sessions without a TTL have survived a recovery; any lock that they acquired in the lost writes can get a second holder when the pause ends"
-)
+const endlessSessions = "sessions without a TTL have survived a recovery; any lock that they acquired in the lost writes can get a second holder when the pause ends"
 
 // recordEndlessSessions logs the sessions without a TTL that were created up to the given revision. They can
 // still be renewed, so their clients do not notice the recovery.

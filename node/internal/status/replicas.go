@@ -84,7 +84,7 @@ func (re *Reporter) describe(r *command.Replica, first, seen uint64) {
 //
 // The estimate uses the link's throughput in bytes, because a member applies entries in bursts, and
 // entries vary widely in size. If too little has been sent to measure the throughput, it uses
-// PerSecond, the member's rate in entries.
+// perSecond, the member's rate in entries.
 func (re *Reporter) catchUpSeconds(link command.Link, perSecond float64, applied, target uint64) float64 {
 	switch {
 	case applied >= target:

@@ -53,7 +53,7 @@ type Reporter struct {
 	}
 	ledger *ledger.Ledger
 
-	LagLog lagLog
+	LagLog lagLog // the samples that RecordLag has taken on this node
 }
 
 // knownFree returns the number of free bytes on a disk, or 0 if it has not been measured yet.
@@ -163,6 +163,7 @@ func (re *Reporter) servesDespiteDisk(s command.NodeStatus) bool {
 		s.Cluster.ID != "" && re.guard.StateError() == nil && !re.state.LastCertified().IsZero()
 }
 
+// SitesAnswer is the response of MethodSites.
 type SitesAnswer struct {
 	Sites    []command.Site `json:"sites"`
 	Revision uint64         `json:"revision"`
@@ -184,6 +185,7 @@ func (re *Reporter) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 	return re.sites(func(_ command.Member, s *command.Server) { s.State = "unknown" })
 }
 
+// LeaderSites implements Sites on the leader. It returns command.ErrNotLeader on any other node.
 func (re *Reporter) LeaderSites() ([]command.Site, uint64, error) {
 	if !re.cluster.IsLeader() {
 		return nil, 0, command.ErrNotLeader
@@ -306,16 +308,13 @@ func (re *Reporter) sites(others func(command.Member, *command.Server)) ([]comma
 	if err != nil {
 		return nil, 0, err
 	}
-	voters := map[string]bool{}
-	for _, s := range re.cluster.Servers() {
-		voters[string(s.ID)] = s.Suffrage == raft.Voter
-	}
+	voters := re.cluster.AllVoters()
 	leader, home := re.cluster.LeaderID(), view.Cluster().HomeSite
 	byName := map[string]*command.Site{}
 	for _, m := range members {
 		s := command.Server{
 			ID: m.ID, Name: m.Name, Address: m.RaftAddr, HTTP: m.HTTPAddr, Role: m.Role, Version: m.Version, Level: m.Level, TLS: command.TLSUnknown,
-			Voter: voters[m.ID], Leader: m.ID == leader, LastContact: "never", State: "learner", Lag: command.Lag{Seconds: -1, ETA: -1},
+			Voter: slices.Contains(voters, m.ID), Leader: m.ID == leader, LastContact: "never", State: "learner", Lag: command.Lag{Seconds: -1, ETA: -1},
 		}
 		switch {
 		case s.Voter:
