@@ -82,10 +82,8 @@ var nodeImports = []rule{
 		"node/internal/storage",
 	},
 		"it is a layer of a node, and may use only those below it"},
-	{"node/internal/coretest", []string{
-		"node/internal/core",
-	},
-		"it has the fakes for the tests of the layers"},
+	{"node/internal/coretest", []string{"command", "fsm", "internal/peerproto", "node/groupcommit", "node/internal/core", "store"},
+		"it assembles a layer for a test, on a real store and fakes of the other parts"},
 	{"node", []string{
 		"command", "internal/peerproto", "internal/util/retry", "node/internal/core", "node/internal/failover",
 		"node/internal/membership", "node/internal/replica", "node/internal/request", "node/internal/rollback",

@@ -1,4 +1,4 @@
-// Package coretest builds the core layer from fakes, for the tests of components that need no cluster.
+// Package coretest assembles the layers of a node for tests that need no cluster. Most tests start with [Run].
 package coretest
 
 import (
