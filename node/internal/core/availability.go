@@ -29,7 +29,7 @@ const (
 	behindLimit       = 5
 )
 
-// maxAwaited limits the number of commit indexes that availability tracks while the node is behind.
+// maxAwaited limits the number of commit indexes that Availability tracks while the node is behind.
 const maxAwaited = 64
 
 // Availability decides from the results of probes and writes whether this node is degraded.
@@ -44,7 +44,7 @@ type Availability struct {
 
 	// rejecting is set while writes are rejected early; see AwaitAvailability.
 	rejecting atomic.Bool
-	// LostWrite is the last large write that failed on its way to the leader. It is cleared when a
+	// lostWrite is the last large write that failed on its way to the leader. It is cleared when a
 	// write of at least that size succeeds. Probes alone would miss such a failure, because some
 	// links fail only on messages that are larger than a probe.
 	lostWrite atomic.Pointer[LostWrite]
@@ -144,7 +144,7 @@ func (av *Availability) recordCommit(leads bool, commit, last uint64, now time.T
 	}
 }
 
-// Results is a snapshot of the observations in availability. It includes three durations: how long
+// Results is a snapshot of the observations in Availability. It includes three durations: how long
 // probes have been failing, how long this node has been behind the leader, and how long commits
 // have been stalled.
 type Results struct {
@@ -184,6 +184,7 @@ func (av *Availability) resultsAt(applied uint64, now time.Time) Results {
 	return r
 }
 
+// Results returns the observations as of now.
 func (av *Availability) Results(now time.Time) Results {
 	applied, _ := av.state.Applied()
 	return av.resultsAt(applied, now)
@@ -199,6 +200,7 @@ func (av *Availability) InTrouble(now time.Time) bool {
 // ProblemKind classifies the reasons for which a node can be degraded.
 type ProblemKind uint8
 
+// These are the kinds of problems.
 const (
 	NoProblem ProblemKind = iota
 	ProblemNotJoined
@@ -265,6 +267,9 @@ func (av *Availability) Problem(links linkmap.Map, now time.Time) Problem {
 	}
 	return Problem{}
 }
+
+// CurrentProblem returns the reason why this node is degraded right now.
+func (av *Availability) CurrentProblem() Problem { return av.Problem(av.cluster.Links(), time.Now()) }
 
 // largeMessageFaults returns the link faults that keep large writes sent to the node self from
 // being committed.
@@ -431,6 +436,3 @@ func (av *Availability) StallReason() string {
 	}
 	return av.commitStall(av.cluster.Links(), av.Results(time.Now()))
 }
-
-// CurrentProblem returns the reason why this node is degraded right now.
-func (av *Availability) CurrentProblem() Problem { return av.Problem(av.cluster.Links(), time.Now()) }

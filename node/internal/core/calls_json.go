@@ -47,7 +47,7 @@ func Ask[T any](ctx context.Context, t Caller, addr string, method uint8, req an
 	})
 }
 
-// AskMember is like ask, but addresses a member by its ID.
+// AskMember is like Ask, but addresses a member by its ID.
 func AskMember[T any](ctx context.Context, t Caller, id string, method uint8, req any) (T, error) {
 	return CallJSON[T](id, req, func(b []byte) ([]byte, error) { return t.Call(ctx, id, method, b) })
 }
@@ -77,6 +77,15 @@ func AskLeader[Q, A any](ctx context.Context, rt *Router, method uint8, question
 	})
 }
 
+// QueryLeader is like AskLeader, for a method whose request is empty.
+func QueryLeader[A any](ctx context.Context, rt *Router, method uint8, do func() (A, error)) (answer A, err error) {
+	b, err := rt.AtLeader(ctx, method, nil, func(context.Context, []byte) ([]byte, error) { return EncodeResult(do()) })
+	if err == nil {
+		err = json.Unmarshal(b, &answer)
+	}
+	return answer, err
+}
+
 // FanOut calls fn for all items concurrently. The returned channel delivers one result per item, in
 // the order of completion. It is buffered, so the caller may stop receiving early.
 func FanOut[I, R any](items []I, fn func(I) R) <-chan R {
@@ -85,13 +94,4 @@ func FanOut[I, R any](items []I, fn func(I) R) <-chan R {
 		go func() { results <- fn(item) }()
 	}
 	return results
-}
-
-// QueryLeader is like AskLeader, for a method whose request is empty.
-func QueryLeader[A any](ctx context.Context, rt *Router, method uint8, do func() (A, error)) (answer A, err error) {
-	b, err := rt.AtLeader(ctx, method, nil, func(context.Context, []byte) ([]byte, error) { return EncodeResult(do()) })
-	if err == nil {
-		err = json.Unmarshal(b, &answer)
-	}
-	return answer, err
 }

@@ -46,7 +46,7 @@ type ClusterView struct {
 	// own Raft instance cannot know.
 	leaderHint  atomic.Pointer[LeaderInTerm]
 	leaderClock atomic.Pointer[ClusterTime] // nil while not leading
-	Service     serviceClock
+	Service     serviceClock                // confirmed by the leader loop and by freshness probes
 	// PossibleVoters maps names to IDs for the peers that have connected to this learner since its disk
 	// failed, and whose certificate allows them to vote. The voters that it knows may all have been replaced.
 	PossibleVoters sync.Map
@@ -54,7 +54,7 @@ type ClusterView struct {
 	PausedProblems sync.Map
 }
 
-// IsLeader reports whether Raft is in the leader state. See leads for a stricter check.
+// IsLeader reports whether Raft is in the leader state. See Leads for a stricter check.
 func (cv *ClusterView) IsLeader() bool { return cv.State() == raft.Leader }
 
 // Leads reports whether this node is the leader in the given term and has applied the term's first
@@ -134,6 +134,7 @@ func (cv *ClusterView) ClusterTable() (command.Cluster, []command.Member, error)
 	return view.Cluster(), members, err
 }
 
+// Member finds a member's record in this node's state.
 func (cv *ClusterView) Member(id string) (command.Member, bool) {
 	members := cv.state.Members()
 	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.ID == id }); i >= 0 {
@@ -187,7 +188,7 @@ func (cv *ClusterView) Sources() []string {
 	return ids
 }
 
-// Nearest is like sources, but puts the members of this node's site first, to avoid the slow links
+// Nearest is like Sources, but puts the members of this node's site first, to avoid the slow links
 // between sites.
 func (cv *ClusterView) Nearest() []string {
 	ids := cv.Sources()
@@ -213,6 +214,7 @@ func (cv *ClusterView) LastIndex() uint64 {
 	return cv.RaftState.LastIndex()
 }
 
+// LastTerm returns the term of the last entry; see LastEntry.
 func (cv *ClusterView) LastTerm() uint64 {
 	term, _ := cv.LastEntry()
 	return term
@@ -234,4 +236,5 @@ func (cv *ClusterView) LastEntry() (term, index uint64) {
 	return number("last_log_term"), log
 }
 
+// StartTime returns when this node started.
 func (cv *ClusterView) StartTime() time.Time { return cv.began }

@@ -28,7 +28,7 @@ func (cv *ClusterView) RaftLeader() string {
 	return string(id)
 }
 
-// LeaderTerm returns the term of the leader that LeaderID returns.
+// leaderTerm returns the term of the leader that LeaderID returns.
 func (cv *ClusterView) leaderTerm() uint64 {
 	if s := cv.leaderHint.Load(); s != nil {
 		return s.Term
@@ -90,9 +90,10 @@ func (cv *ClusterView) SetLeaderHint(hint *LeaderInTerm) {
 	}
 }
 
+// HasLeaderHint reports whether SetLeaderHint overrides the leader that Raft reports.
 func (cv *ClusterView) HasLeaderHint() bool { return cv.leaderHint.Load() != nil }
 
-// Changes returns a channel that is closed at the next call of notify. Callers take it before they
+// Changes returns a channel that is closed at the next call of Notify. Callers take it before they
 // look at the leader, so that they miss no change.
 func (cv *ClusterView) Changes() <-chan struct{} { return cv.changed.Wait() }
 

@@ -63,7 +63,7 @@ func (cv *ClusterView) ServiceTime() time.Duration { return cv.Service.read(cv.C
 // and advances with the leader's serviceClock, so changes to a wall clock never affect it.
 type ClusterTime struct {
 	term    uint64
-	Base    command.Stamp // cluster time at since
+	Base    command.Stamp // cluster time at Since
 	Since   time.Duration // start of the leadership, on the monotonic clock
 	Elapsed func() time.Duration
 
@@ -76,7 +76,14 @@ type ClusterTime struct {
 	LocksPausedUntil, WitnessesAwaitedUntil atomic.Int64
 }
 
+// Now returns the current cluster time.
 func (t *ClusterTime) Now() command.Stamp { return t.Base + command.Stamp(t.Elapsed()) }
+
+// KnownLockPause returns for how much longer locks are paused, without reading the state.
+func (t *ClusterTime) KnownLockPause() time.Duration {
+	until := max(t.LocksPausedUntil.Load(), t.WitnessesAwaitedUntil.Load())
+	return max(time.Duration(until-int64(t.Now())), 0)
+}
 
 // NewTenure returns the clock of a leadership that begins now, at the cluster time base.
 func (cv *ClusterView) NewTenure(term uint64, base command.Stamp) *ClusterTime {
@@ -87,6 +94,7 @@ func (cv *ClusterView) NewTenure(term uint64, base command.Stamp) *ClusterTime {
 // Tenure returns the clock of this node's current leadership, or nil if it does not lead.
 func (cv *ClusterView) Tenure() *ClusterTime { return cv.leaderClock.Load() }
 
+// SetTenure publishes the clock of a new leadership, or nil when it ends.
 func (cv *ClusterView) SetTenure(t *ClusterTime) { cv.leaderClock.Store(t) }
 
 // Stamp returns the cluster time and the wall clock time for a new entry. Until the term's first
@@ -100,10 +108,4 @@ func (cv *ClusterView) Stamp() (command.Stamp, time.Time) {
 	}
 	s, _ := cv.state.Stamp()
 	return s, wall
-}
-
-// KnownLockPause returns for how much longer locks are paused, without reading the state.
-func (t *ClusterTime) KnownLockPause() time.Duration {
-	until := max(t.LocksPausedUntil.Load(), t.WitnessesAwaitedUntil.Load())
-	return max(time.Duration(until-int64(t.Now())), 0)
 }

@@ -137,20 +137,25 @@ type Config struct {
 // These are the defaults for the fields of Config.
 const (
 	DefaultHeartbeat      = time.Second
-	DefaultCommitInterval = 20 * time.Millisecond
+	defaultCommitInterval = 20 * time.Millisecond
 	DefaultWait           = 7 * time.Second
-	DefaultLease          = 100 * time.Millisecond
-	DefaultRoundTimeout   = time.Second
-	DefaultBuildPatience  = time.Minute
-	DefaultInFlight       = 3
+	defaultLease          = 100 * time.Millisecond
+	defaultRoundTimeout   = time.Second
+	defaultBuildPatience  = time.Minute
+	defaultInFlight       = 3
 	DefaultLogRetention   = 512 << 20
 	DefaultLeaderHoldOff  = 30 * time.Second
 	DefaultLogOutage      = 24 * time.Hour
 )
 
+// DefaultSessionBytes is the default of Config.SessionBytes. With it, the sessions of a site fit into the
+// one message in which earlier releases send them to an edge.
+const DefaultSessionBytes = 32 << 20
+
 // DefaultHistory is the default of Config.History.
 var DefaultHistory = command.Retention{Age: time.Hour, Changes: 1_000_000, Bytes: 1 << 30}
 
+// Validate rejects contradictory settings, and fills in the defaults.
 func (c *Config) Validate() error {
 	if c.Self.Role.MayVote() && !c.Home {
 		return command.ErrNotHome.With("%s was started as a %s at site %s without --home", c.Self.Name, c.Self.Role, c.Self.Site)
@@ -162,12 +167,12 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("cannot form a cluster of %d voters without their addresses; list them in --join", c.BootstrapExpect)
 	}
 	c.Heartbeat = cmp.Or(c.Heartbeat, DefaultHeartbeat)
-	c.CommitInterval = cmp.Or(c.CommitInterval, DefaultCommitInterval)
+	c.CommitInterval = cmp.Or(c.CommitInterval, defaultCommitInterval)
 	c.Wait = cmp.Or(c.Wait, DefaultWait)
-	c.Lease = cmp.Or(c.Lease, DefaultLease)
-	c.RoundTimeout = cmp.Or(c.RoundTimeout, DefaultRoundTimeout)
-	c.BuildPatience = cmp.Or(c.BuildPatience, DefaultBuildPatience)
-	c.InFlight = cmp.Or(c.InFlight, DefaultInFlight)
+	c.Lease = cmp.Or(c.Lease, defaultLease)
+	c.RoundTimeout = cmp.Or(c.RoundTimeout, defaultRoundTimeout)
+	c.BuildPatience = cmp.Or(c.BuildPatience, defaultBuildPatience)
+	c.InFlight = cmp.Or(c.InFlight, defaultInFlight)
 	c.LogRetention = cmp.Or(c.LogRetention, DefaultLogRetention)
 	c.LeaderHoldOff = cmp.Or(c.LeaderHoldOff, DefaultLeaderHoldOff)
 	c.LogOutage = cmp.Or(c.LogOutage, DefaultLogOutage)
@@ -196,7 +201,3 @@ func (c *Config) OtherAddresses() []string {
 func (c *Config) DiffersFrom(members []command.Member) bool {
 	return slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == c.Self.ID && m != c.Self })
 }
-
-// DefaultSessionBytes is the default of Config.SessionBytes. With it, the sessions of a site fit into the
-// one message in which earlier releases send them to an edge.
-const DefaultSessionBytes = 32 << 20

@@ -19,6 +19,17 @@ const HousekeepingPeriod = 5 * time.Second
 // RetryInterval is how often a waiting request retries if it is not notified of a change of leader.
 const RetryInterval = 25 * time.Millisecond
 
+// CompactionInterval is how often the leader looks for history and expired results to drop.
+const CompactionInterval = 2 * time.Second
+
+// BeatsPerHeartbeat is the number of times that a voter pings the leader per Config.Heartbeat.
+// The interval between two pings is called a beat.
+const BeatsPerHeartbeat = 20
+
+// StartupGrace is the number of heartbeat timeouts for which a node that has just started may wait
+// for a leader and for other members without a warning. The nodes of a cluster rarely start at the same time.
+const StartupGrace = 30
+
 // Env is the environment that all components of a node share: the configuration, the logger, the
 // node's lifetime, the published facts, and the methods that report a failure or request a restart.
 type Env struct {
@@ -29,13 +40,23 @@ type Env struct {
 	Cancel context.CancelFunc
 	Loops  sync.WaitGroup
 	Facts  Facts
-	// ReadOnly is nil unless the node was made by NewReadOnly.
+	// ReadOnly is nil unless the node was made by node.NewReadOnly.
 	ReadOnly *ReadOnly
 	failMu   sync.Mutex
 	failure  error      // guarded by failMu
 	fatal    chan error // see Node.Fatal
 }
 
+// ReadOnly says why a node cannot use its data directory.
+type ReadOnly struct {
+	Why error
+	// Replacing is set if the node's owner fetches a new copy of the data whenever it reaches the cluster.
+	Replacing bool
+	// Unapplied holds the readable log entries after the state. They are never served, but may have granted locks.
+	Unapplied []*raft.Log
+}
+
+// NewEnv returns the environment of a new node, which lasts until Cancel is called.
 func NewEnv(cfg Config) *Env {
 	e := &Env{Cfg: cfg, ID: cfg.Self.ID, Log: cfg.Log, fatal: make(chan error, 1)}
 	e.Ctx, e.Cancel = context.WithCancel(context.Background())
@@ -47,6 +68,7 @@ func (e *Env) Self() command.Hello {
 	return command.Hello{ID: e.ID, Name: e.Cfg.Self.Name, Site: e.Cfg.Self.Site}
 }
 
+// Spawn runs fn in a goroutine that node.Node.Stop waits for. fn must return once Ctx is done.
 func (e *Env) Spawn(fn func()) { e.Loops.Go(fn) }
 
 // Beat returns the interval at which voters ping the leader. The timeouts of failure detection are
@@ -83,6 +105,7 @@ func (r *Restart) Unwrap() error { return r.Err }
 // Restart implements node.Node.Restart.
 func (e *Env) Restart(reason string) { e.RestartFor(&Restart{Reason: reason}) }
 
+// RestartFor is like Restart, for a reason that has a cause.
 func (e *Env) RestartFor(why *Restart) {
 	wake.TrySend(e.fatal, error(why)) // if the channel is full, the node is already stopping
 }
@@ -102,22 +125,3 @@ func Pause(ctx context.Context) error {
 	retry.Sleep(ctx, RetryInterval)
 	return ctx.Err()
 }
-
-// BeatsPerHeartbeat is the number of times that a voter pings the leader per Config.Heartbeat.
-// The interval between two pings is called a beat.
-const BeatsPerHeartbeat = 20
-
-// ReadOnly says why a node cannot use its data directory.
-type ReadOnly struct {
-	Why error
-	// Replacing is set if the node's owner fetches a new copy of the data whenever it reaches the cluster.
-	Replacing bool
-	// Unapplied holds the readable log entries after the state. They are never served, but may have granted locks.
-	Unapplied []*raft.Log
-}
-
-// StartupGrace is the number of heartbeat timeouts for which a node that has just started may wait
-// for a leader and for other members without a warning. The nodes of a cluster rarely start at the same time.
-const StartupGrace = 30
-
-const CompactionInterval = 2 * time.Second

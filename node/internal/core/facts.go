@@ -55,8 +55,8 @@ type Divergence struct {
 	// Settled is true if a majority of the voters agrees with the leader, so this node's state is
 	// wrong.
 	Settled atomic.Bool
-	Located bool        // findFirst has run; used only by the repairer
-	Saved   atomic.Bool // see setAside
+	Located bool        // First has been narrowed down; used only by the repairer
+	Saved   atomic.Bool // the changes since First have been passed to Config.SetAside
 }
 
 // Diverged implements node.Node.Diverged.

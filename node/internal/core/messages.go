@@ -9,13 +9,13 @@ type Pong struct {
 	// Leader is the ID of the leader that the node knows in Term, which may be the node itself.
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"`
-	// Disk and Kept answer inquiry.Disk and inquiry.Without. They are unset if the question was not
+	// Disk and Kept answer Inquiry.Disk and Inquiry.Without. They are unset if the question was not
 	// asked.
 	Disk command.DiskState `json:"disk,omitempty"`
 	Kept *bool             `json:"kept,omitempty"`
-	// LeaderAddr answers inquiry.Detached.
+	// LeaderAddr answers Inquiry.Detached.
 	LeaderAddr string `json:"leader_addr,omitempty"`
-	// Settled is the result of witnessGate.isSettled.
+	// Settled is the result of request.WitnessGate.IsSettled.
 	Settled bool `json:"settled,omitempty"`
 }
 

@@ -24,7 +24,7 @@ type Pauser struct {
 	on atomic.Bool
 
 	mu      sync.Mutex
-	syncCtx context.Context // guarded by mu; see syncing
+	syncCtx context.Context // guarded by mu; see Syncing
 	end     context.CancelFunc
 }
 

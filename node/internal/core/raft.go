@@ -91,6 +91,8 @@ func RaftError(err error) error {
 // abandonAfter is how long ShutdownRaft waits for Raft to shut down while the disk hangs.
 const abandonAfter = 2 * time.Second
 
+// ShutdownRaft stops Raft and the writer of its log, and waits for them unless the disk hangs. It may be called
+// more than once.
 func (rr *RaftRunner) ShutdownRaft() error {
 	f := rr.Shutdown()
 	rr.RaftLog.Stop()

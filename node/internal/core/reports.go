@@ -40,6 +40,22 @@ type Report struct {
 	Active [2]command.Owner `json:"active,omitzero"`
 }
 
+// DivergedReason is the Report.Degraded of a member that serves no reads until it is repaired. The
+// leader recognizes it by its text, which therefore must not change.
+const DivergedReason = "its replica has diverged from the leader's"
+
+// Comparison is the result of the leader's comparison of a member's state with its own.
+type Comparison uint8
+
+// These are the results of a comparison.
+const (
+	Unknown   Comparison = iota // the leader's history does not include the revision
+	Equal                       // same as the leader's
+	Differs                     // differs from the leader's and from a majority of the voters
+	Disputed                    // differs from the leader's, but no majority agrees with the leader yet
+	Unreached                   // the other member has not reached the revision; never sent to another node
+)
+
 // Reports holds the latest report of each member, on the leader.
 type Reports struct {
 	*Env
@@ -55,11 +71,11 @@ type Reported struct {
 	Report
 	At time.Duration // monotonic time of arrival
 	// The equal field is the highest revision at which the member's state matched the leader's. The
-	// differs field is the first revision reported since then at which the states did not match.
+	// Differs field is the first revision reported since then at which the states did not match.
 	// Each is 0 if there is no such revision.
 	equal, Differs uint64
 	// equalApplied and DiffersApplied are the member's applied index in the reports that set equal
-	// and differs.
+	// and Differs.
 	equalApplied, DiffersApplied uint64
 	// Leader is the leader's applied index when the report arrived, so that lag is computed from
 	// two positions at the same point in time.
@@ -71,6 +87,23 @@ type Reported struct {
 	// the leader had already applied when the previous report arrived. This reveals a backlog of a
 	// few large entries, which a count of entries would miss.
 	Trails bool
+}
+
+// Confirms reports whether this voter has matched the leader's state at the point where another
+// member differs: at the member's revision, or after all entries that the member had applied then. The
+// second case is needed if the member has revisions that the cluster may never reach.
+func (r *Reported) Confirms(revision, applied uint64) bool {
+	return r.equal != 0 && (r.equal >= revision || r.equalApplied >= applied)
+}
+
+// Diverged reports whether the member's state is known to differ from the leader's. The member may
+// know that although this leader no longer has the history to compare it.
+func (r *Reported) Diverged() bool { return r.Differs != 0 || r.Degraded == DivergedReason }
+
+// Missing returns the number of entries that the leader had applied and that were not in the
+// member's log when it reported.
+func (r *Reported) Missing() uint64 {
+	return r.Leader - min(r.LastIndex, r.Leader)
 }
 
 // Record stores a member's report, and the result v of comparing its state with the leader's. If
@@ -95,6 +128,7 @@ func (rs *Reports) Record(id string, rep Report, v Comparison, at time.Duration,
 	return now
 }
 
+// Get returns a member's last report, however old it is.
 func (rs *Reports) Get(id string) (Reported, bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -112,6 +146,7 @@ func (rs *Reports) LatestOf(ids []string) (at time.Duration, ok bool) {
 	return at, ok
 }
 
+// Clear forgets all reports.
 func (rs *Reports) Clear() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -126,6 +161,7 @@ func (rs *Reports) All() map[string]Reported {
 	return maps.Clone(rs.byID)
 }
 
+// Prune forgets the reports of the members for which gone returns true.
 func (rs *Reports) Prune(gone func(id string) bool) {
 	PruneMap(&rs.mu, rs.byID, gone)
 	for id := range rs.Detached.Range {
@@ -134,17 +170,6 @@ func (rs *Reports) Prune(gone func(id string) bool) {
 		}
 	}
 }
-
-// Confirms reports whether this voter has matched the leader's state at the point where another
-// member differs: at the member's revision, or after all entries that the member had applied then. The
-// second case is needed if the member has revisions that the cluster may never reach.
-func (r *Reported) Confirms(revision, applied uint64) bool {
-	return r.equal != 0 && (r.equal >= revision || r.equalApplied >= applied)
-}
-
-// Diverged reports whether the member's state is known to differ from the leader's. The member may
-// know that although this leader no longer has the history to compare it.
-func (r *Reported) Diverged() bool { return r.Differs != 0 || r.Degraded == DivergedReason }
 
 // ReportGrace is how long a member may go without reporting before it counts as silent. Members
 // report twice a second.
@@ -171,30 +196,9 @@ func (rs *Reports) CaughtUp(id string) bool {
 	return ok && rs.Cfg.Clock.Steady()-r.At < 2*time.Second && r.Missing() <= CaughtUpEntries && !r.Disk.Down()
 }
 
-// Missing returns the number of entries that the leader had applied and that were not in the
-// member's log when it reported.
-func (r *Reported) Missing() uint64 {
-	return r.Leader - min(r.LastIndex, r.Leader)
-}
-
 // PruneMap locks mu, and deletes the entries of m for which gone returns true.
 func PruneMap[V any](mu sync.Locker, m map[string]V, gone func(id string) bool) {
 	mu.Lock()
 	defer mu.Unlock()
 	maps.DeleteFunc(m, func(id string, _ V) bool { return gone(id) })
 }
-
-// DivergedReason is the Report.Degraded of a member that serves no reads until it is repaired. The
-// leader recognizes it by its text, which therefore must not change.
-const DivergedReason = "its replica has diverged from the leader's"
-
-// Comparison is the result of the leader's comparison of a member's state with its own.
-type Comparison uint8
-
-const (
-	Unknown   Comparison = iota // the leader's history does not include the revision
-	Equal                       // same as the leader's
-	Differs                     // differs from the leader's and from a majority of the voters
-	Disputed                    // differs from the leader's, but no majority agrees with the leader yet
-	Unreached                   // the other member has not reached the revision; never sent to another node
-)

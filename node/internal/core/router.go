@@ -192,6 +192,10 @@ func (rt *Router) CallLeader(ctx context.Context, leader string, method uint8, r
 // a different one.
 func (rt *Router) FollowLeader(leader string) { rt.leaderCtx.of(leader) }
 
+// SurveyTimeout is the timeout for fetching information from another node that is only used for
+// display.
+const SurveyTimeout = time.Second
+
 // AskLeaderBriefly asks the leader once, decodes its response into answer, and reports whether that
 // succeeded. It does not ask if this node is the leader or is paused.
 func (rt *Router) AskLeaderBriefly(ctx context.Context, method uint8, answer any) bool {
@@ -204,7 +208,3 @@ func (rt *Router) AskLeaderBriefly(ctx context.Context, method uint8, answer any
 	b, err := rt.transport.Call(ctx, leader, method, bytesutil.MustJSON(nil))
 	return err == nil && json.Unmarshal(b, answer) == nil
 }
-
-// SurveyTimeout is the timeout for fetching information from another node that is only used for
-// display.
-const SurveyTimeout = time.Second

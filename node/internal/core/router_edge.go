@@ -85,6 +85,7 @@ func isUnknownMethod(err error) bool {
 		(strings.Contains(err.Error(), "does not support peer method") || strings.Contains(err.Error(), "is not known to this build"))
 }
 
+// ErrIgnoresEdges returns the error for a member that is too old to support edges.
 func ErrIgnoresEdges(m command.Member) error {
 	return command.ErrCommandLevel.With("%s runs version %s, which does not support edges", m.Name, m.Version)
 }

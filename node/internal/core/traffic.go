@@ -14,6 +14,13 @@ type Traffic struct {
 	byID map[string]*MemberTraffic // guarded by mu
 }
 
+// MemberTraffic holds the last request of a member, and the numbers of state transfers that it was sent.
+type MemberTraffic struct {
+	Request     string
+	Full, Delta uint64
+}
+
+// Of calls note with a member's record, which note may read or change but must not keep.
 func (t *Traffic) Of(id string, note func(*MemberTraffic)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -25,18 +32,15 @@ func (t *Traffic) Of(id string, note func(*MemberTraffic)) {
 	note(m)
 }
 
+// Asked records a member's request, if operators have a name for its method.
 func (t *Traffic) Asked(id string, method uint8) {
 	if name, ok := requestNames[method]; ok {
 		t.Of(id, func(m *MemberTraffic) { m.Request = name })
 	}
 }
 
+// Prune forgets the members for which gone returns true.
 func (t *Traffic) Prune(gone func(id string) bool) { PruneMap(&t.mu, t.byID, gone) }
-
-type MemberTraffic struct {
-	Request     string
-	Full, Delta uint64
-}
 
 // requestNames maps request methods to the names that operators see in command.Replica.LastRequest.
 // Other methods are not recorded.
@@ -53,7 +57,7 @@ type transferCounter struct {
 	to      string
 }
 
-// CountTransfer returns a transferCounter for w.
+// CountTransfer wraps the writer of a state transfer to a member, so that the transfer is counted.
 func (t *Traffic) CountTransfer(w io.Writer, to string) io.Writer { return transferCounter{w, t, to} }
 
 // CopyKind counts a full or incremental state transfer. The store calls it when the transfer

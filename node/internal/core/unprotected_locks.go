@@ -10,9 +10,14 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
+// MaxLoggedSessions limits the sessions or locks that one message lists.
 const MaxLoggedSessions = 20
 
+// EndlessSessionsRemedy is the advice for lost locks whose holders may outlast a pause of locks.
 const EndlessSessionsRemedy = "run holdfast journal recover, or run holdfast operator lock-pause indefinite and stop their clients"
+
+// unprotectedShown is how long the leader's status names the lost locks that it could not pause.
+const unprotectedShown = command.Stamp(time.Hour)
 
 // unprotectedLocks holds command.ReplicaStatus.UnprotectedKeys.
 type unprotectedLocks struct {
@@ -21,6 +26,7 @@ type unprotectedLocks struct {
 	until command.Stamp
 }
 
+// Add records the keys of lost locks that could not be paused.
 func (u *unprotectedLocks) Add(keys []string, now command.Stamp) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -35,6 +41,7 @@ func (u *unprotectedLocks) Add(keys []string, now command.Stamp) {
 	}
 }
 
+// Describe lists the keys, or returns "" if none was added within unprotectedShown.
 func (u *unprotectedLocks) Describe(now command.Stamp) string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -43,6 +50,3 @@ func (u *unprotectedLocks) Describe(now command.Stamp) string {
 	}
 	return strings.Join(u.names, ", ")
 }
-
-// unprotectedShown is how long the leader's status names the lost locks that it could not pause.
-const unprotectedShown = command.Stamp(time.Hour)

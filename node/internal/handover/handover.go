@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +30,9 @@ const ElectionWait = 300 * time.Millisecond
 // writes.
 const BriefTransferTimeout = 2 * time.Second
 
+// yieldTimeout is how long a leader whose state must be replaced tries to transfer leadership.
+const yieldTimeout = 5 * time.Second
+
 // Handover transfers leadership, and decides which voters are eligible to lead.
 type Handover struct {
 	*core.Env
@@ -52,8 +54,8 @@ type Handover struct {
 
 	// transferring is a semaphore of capacity 1 that is held during a leadership transfer.
 	transferring  chan struct{}
-	leaving       atomic.Bool // set by Leave
-	TransferCount atomic.Uint64
+	leaving       atomic.Bool   // set by Leave
+	TransferCount atomic.Uint64 // the leadership transfers that have succeeded
 }
 
 // TransferLeader implements node.Node.TransferLeader.
@@ -62,6 +64,7 @@ func (ho *Handover) TransferLeader(ctx context.Context, to string) error {
 	return err
 }
 
+// AnswerTransfer serves MethodTransfer on the leader.
 func (ho *Handover) AnswerTransfer(ctx context.Context, to []byte) ([]byte, error) {
 	if !ho.cluster.IsLeader() {
 		return nil, command.ErrNotLeader
@@ -135,6 +138,30 @@ func (ho *Handover) StepDown(ctx context.Context) error {
 	return nil // another node has become the leader
 }
 
+// YieldLeadership steps down if this node leads and there is another voter. It gives up after
+// yieldTimeout.
+func (ho *Handover) YieldLeadership(ctx context.Context) error {
+	bounded, cancel := context.WithTimeout(ctx, yieldTimeout)
+	defer cancel()
+	if err := ho.StepDown(bounded); err != nil {
+		return fmt.Errorf("transfer leadership: %w", err)
+	}
+	return nil
+}
+
+// Leave implements node.Node.Leave.
+func (ho *Handover) Leave(ctx context.Context) error {
+	ho.leaving.Store(true)
+	return ho.StepDown(ctx)
+}
+
+// TransferWithin calls TransferLeadership, and gives up after timeout or when the node stops.
+func (ho *Handover) TransferWithin(timeout time.Duration, to string) error {
+	ctx, cancel := context.WithTimeout(ho.Ctx, timeout)
+	defer cancel()
+	return ho.TransferLeadership(ctx, to)
+}
+
 // TransferLeadership transfers leadership to the voter with the given ID, or to the best candidate
 // if the ID is empty, and returns once that voter leads. No write fails because of the transfer:
 // writes in flight finish first, and new writes wait and then go to the new leader.
@@ -178,9 +205,12 @@ func (ho *Handover) TransferLeadership(ctx context.Context, to string) error {
 	return command.ErrNotLeader
 }
 
+// InTransfer reports whether a leadership transfer is in progress.
+func (ho *Handover) InTransfer() bool { return len(ho.transferring) > 0 }
+
 // Transfers reports whether a leadership transfer is in progress, and how many have succeeded.
 func (ho *Handover) Transfers() (running bool, finished uint64) {
-	running = len(ho.transferring) > 0 // read first, because a transfer is counted before it ends
+	running = ho.InTransfer() // read first, because a transfer is counted before it ends
 	return running, ho.TransferCount.Load()
 }
 
@@ -249,6 +279,24 @@ func (ho *Handover) electInstead(ctx context.Context, target string) error {
 	}
 }
 
+// SendTimeoutNow tells a voter to start an election, and waits up to ElectionWait for its response.
+func (ho *Handover) SendTimeoutNow(id string) error {
+	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ho.ID), Addr: []byte(ho.ID),
+	}}
+	done := make(chan error, 1)
+	go func() { // exits when the transport's own timeout expires, at the latest
+		var resp raft.TimeoutNowResponse
+		done <- ho.transport.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id), req, &resp)
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(ElectionWait):
+		return command.ErrPeer.With("no response")
+	}
+}
+
 // awaitLog waits, for at most Config.Heartbeat, until the voter has acknowledged all entries that
 // are in the log now.
 func (ho *Handover) awaitLog(ctx context.Context, id string) error {
@@ -278,157 +326,3 @@ func (ho *Handover) awaitLeader(ctx context.Context, want string) error {
 		}
 	}
 }
-
-// bestCandidate returns the voter that is best suited to lead next, or "" if there is no other
-// voter. Voters that have declined an earlier attempt come last. Among the eligible voters it
-// prefers a healthy disk, then the highest priority, and then the longest log. If no voter is known
-// to be eligible, it uses the order of TransferCandidates.
-func (ho *Handover) bestCandidate(declined map[string]bool) string {
-	eligible := ho.EligibleVoters()
-	if len(eligible) == 0 {
-		// If this node's own state is wrong, every other voter appears to have diverged, and
-		// TransferCandidates is empty. Any voter will do then.
-		others, _ := ho.cluster.Voters()
-		others = append(ho.TransferCandidates(), others...)
-		slices.SortStableFunc(others, func(a, b string) int { return LastIf(declined[a], declined[b]) })
-		return append(others, "")[0]
-	}
-	return slices.MinFunc(eligible, func(a, b TransferCandidate) int {
-		return cmp.Or(LastIf(declined[a.ID], declined[b.ID]), LastIf(!a.DiskHealthy, !b.DiskHealthy),
-			cmp.Compare(b.Priority, a.Priority), cmp.Compare(b.lastIndex, a.lastIndex), strings.Compare(a.ID, b.ID))
-	}).ID
-}
-
-// LastIf is a comparison function that sorts false before true.
-func LastIf(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
-}
-
-// TransferCandidate is a voter that could lead instead of this node.
-type TransferCandidate struct {
-	ID          string
-	Priority    int
-	lastIndex   uint64
-	DiskHealthy bool // whether the voter's disk is healthy
-}
-
-// EligibleVoters returns the other voters that could take over at once, according to this leader.
-// Such a voter has reported recently, has nearly the whole log, and can append to it. Its state is
-// not known to have diverged, and its links reach at least as many voters as this node's do.
-func (ho *Handover) EligibleVoters() []TransferCandidate {
-	h, err := ho.health.LeaderHealth()
-	if err != nil {
-		return nil
-	}
-	var eligible []TransferCandidate
-	links := ho.cluster.Links()
-	for _, m := range h.Members {
-		if links.Reach(m.ID) < links.Reach(ho.ID) {
-			continue
-		}
-		if r, reported := ho.reports.Get(m.ID); reported && m.Voter && m.Healthy && r.Differs == 0 && !r.Disk.Down() && m.ID != ho.ID {
-			eligible = append(eligible, TransferCandidate{ID: m.ID, Priority: r.Priority, lastIndex: m.LastIndex, DiskHealthy: r.Disk.Well()})
-		}
-	}
-	return eligible
-}
-
-// InTransfer reports whether a leadership transfer is in progress.
-func (ho *Handover) InTransfer() bool { return len(ho.transferring) > 0 }
-
-// Unfit implements node.Node.Unfit.
-func (ho *Handover) Unfit() error {
-	if err := ho.Facts.FencedOff(); err != nil {
-		return err
-	}
-	if err := ho.Failure(); err != nil {
-		return err
-	}
-	return ho.disk.DiskProblem()
-}
-
-// MayLead implements node.Node.MayLead.
-func (ho *Handover) MayLead() bool {
-	if !ho.raft.Running() || ho.leaving.Load() || !ho.Facts.StateTrusted() || ho.Unfit() != nil {
-		return false
-	}
-	return ho.cluster.Votes()
-}
-
-// TransferCandidates returns the other voters, sorted by candidateRank with the best first. It
-// omits voters whose disk is down or whose state differs from this node's.
-func (ho *Handover) TransferCandidates() []string {
-	others, _ := ho.cluster.Voters()
-	others = slices.DeleteFunc(others, func(id string) bool {
-		r, ok := ho.reports.Get(id)
-		return ok && (r.Disk.Down() || r.Differs != 0)
-	})
-	slices.SortStableFunc(others, func(a, b string) int { return ho.candidateRank(a) - ho.candidateRank(b) })
-	return others
-}
-
-// candidateRank ranks a voter as the next leader. Lower is better, and 0 is the best rank. The
-// penalties are, from largest to smallest: an unhealthy disk, a shorter log than this node's, not
-// being caught up, and not having reported.
-func (ho *Handover) candidateRank(id string) int {
-	r, ok := ho.reports.Get(id)
-	rank := 0
-	for _, bad := range []bool{!r.Disk.Well(), r.LastIndex < ho.cluster.LastIndex(), !ho.reports.CaughtUp(id), !ok} {
-		rank *= 2
-		if bad {
-			rank++
-		}
-	}
-	return rank
-}
-
-// SendTimeoutNow tells a voter to start an election, and waits up to ElectionWait for its response.
-func (ho *Handover) SendTimeoutNow(id string) error {
-	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ho.ID), Addr: []byte(ho.ID),
-	}}
-	done := make(chan error, 1)
-	go func() { // exits when the transport's own timeout expires, at the latest
-		var resp raft.TimeoutNowResponse
-		done <- ho.transport.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id), req, &resp)
-	}()
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(ElectionWait):
-		return command.ErrPeer.With("no response")
-	}
-}
-
-// YieldLeadership steps down if this node leads and there is another voter. It gives up after
-// yieldTimeout.
-func (ho *Handover) YieldLeadership(ctx context.Context) error {
-	bounded, cancel := context.WithTimeout(ctx, yieldTimeout)
-	defer cancel()
-	if err := ho.StepDown(bounded); err != nil {
-		return fmt.Errorf("transfer leadership: %w", err)
-	}
-	return nil
-}
-
-// Leave implements node.Node.Leave.
-func (ho *Handover) Leave(ctx context.Context) error {
-	ho.leaving.Store(true)
-	return ho.StepDown(ctx)
-}
-
-// TransferWithin calls TransferLeadership, and gives up after timeout or when the node stops.
-func (ho *Handover) TransferWithin(timeout time.Duration, to string) error {
-	ctx, cancel := context.WithTimeout(ho.Ctx, timeout)
-	defer cancel()
-	return ho.TransferLeadership(ctx, to)
-}
-
-// yieldTimeout is how long a leader whose state must be replaced tries to transfer leadership.
-const yieldTimeout = 5 * time.Second

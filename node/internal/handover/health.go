@@ -29,6 +29,12 @@ type HealthMonitor struct {
 	Assessor atomic.Pointer[autopilot.Autopilot]
 }
 
+// HealthSource is the part of HealthMonitor that gives other components the leader's view of the
+// members.
+type HealthSource interface {
+	LeaderHealth() (command.Health, error)
+}
+
 // Health implements node.Node.Health.
 func (hm *HealthMonitor) Health(ctx context.Context) (command.Health, error) {
 	return core.QueryLeader(ctx, hm.router, core.MethodHealth, hm.LeaderHealth)
@@ -96,10 +102,4 @@ func (hm *HealthMonitor) LeaderHealth() (command.Health, error) {
 		}
 	}
 	return h, nil
-}
-
-// HealthSource is the part of HealthMonitor that gives other components the leader's view of the
-// members.
-type HealthSource interface {
-	LeaderHealth() (command.Health, error)
 }

@@ -25,7 +25,7 @@ type Recovery struct {
 	}
 }
 
-// ReconcileLog makes the log and the state consistent (steps 1 and 2 of New).
+// ReconcileLog makes the log and the state consistent (steps 1 and 2 of node.New).
 func (rc *Recovery) ReconcileLog(ctx context.Context) error {
 	first, last, err := rc.logs.Bounds()
 	if err != nil {
@@ -54,7 +54,7 @@ func (rc *Recovery) ReconcileLog(ctx context.Context) error {
 	return rc.localLog.DropStaleLog()
 }
 
-// Replay applies the node's own log up to the commit marker (step 4 of New).
+// Replay applies the node's own log up to the commit marker (step 4 of node.New).
 func (rc *Recovery) Replay(ctx context.Context) error {
 	marker, _ := rc.state.Marker()
 	applied, err := rc.localLog.LastHeldIndex()

@@ -34,7 +34,7 @@ type Repairer struct {
 		currentDivergence() *core.Divergence
 		findFirst(ctx context.Context, d *core.Divergence, leader string) error
 		outvoted() bool
-		SetAside(ctx context.Context, d *core.Divergence) error
+		setAside(ctx context.Context, d *core.Divergence) error
 	}
 	transfers interface {
 		replaceState(ctx context.Context, from string) error
@@ -43,7 +43,7 @@ type Repairer struct {
 	}
 
 	repairNeeded <-chan struct{} // the verifier posts its requests here
-	refusals     int             // refused attempts of the current repair; used only by run
+	refusals     int             // refused attempts of the current repair; used only by Run
 }
 
 // Run repairs the state whenever it is found to be corrupt or to differ from the leader's. It
@@ -118,7 +118,7 @@ func (rp *Repairer) repairDivergence(ctx context.Context, d *core.Divergence) er
 	}
 	if !d.Located {
 		if err := rp.verifier.findFirst(ctx, d, leader); err != nil {
-			if !errors.Is(err, command.ErrDamaged) { // SetAside would miss the earlier changes
+			if !errors.Is(err, command.ErrDamaged) { // setAside would miss the earlier changes
 				return fmt.Errorf("find the revision at which the replica diverged: %w", err)
 			}
 			rp.Log.Warn("cannot find the revision at which the replica diverged", "error", err)
@@ -131,7 +131,7 @@ func (rp *Repairer) repairDivergence(ctx context.Context, d *core.Divergence) er
 	if !d.Settled.Load() {
 		return nil // the next probe brings a new comparison
 	}
-	if err := rp.verifier.SetAside(ctx, d); err != nil {
+	if err := rp.verifier.setAside(ctx, d); err != nil {
 		return err
 	}
 	rp.Log.Warn("replacing the diverged replica with the leader's", "from-revision", d.First.Load(), "leader", leader)

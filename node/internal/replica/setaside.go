@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// SetAside saves the changes since a divergence, once. After a rollback of the voters' disks, the state
+// setAside saves the changes since a divergence, once. After a rollback of the voters' disks, the state
 // may be the only copy of acknowledged writes, so the caller must not replace it after an error.
-func (vf *Verifier) SetAside(ctx context.Context, d *core.Divergence) error {
+func (vf *Verifier) setAside(ctx context.Context, d *core.Divergence) error {
 	if vf.Cfg.SetAside == nil || d.Saved.Load() {
 		return nil
 	}
@@ -28,7 +28,7 @@ func (vf *Verifier) SetAside(ctx context.Context, d *core.Divergence) error {
 	return nil
 }
 
-// setAsideIfDiverged calls SetAside if the state differs from a member's. The leader may offer a state
+// setAsideIfDiverged calls setAside if the state differs from a member's. The leader may offer a state
 // transfer before any probe has compared the two. Voters check each other's disks in node.Node.Check.
 // If mayLag is set, being ahead of the member does not in itself count as a difference.
 func (vf *Verifier) setAsideIfDiverged(ctx context.Context, member string, mayLag bool) error {
@@ -55,7 +55,7 @@ func (vf *Verifier) setAsideIfDiverged(ctx context.Context, member string, mayLa
 		return nil
 	}
 	if err == nil {
-		err = vf.SetAside(ctx, d)
+		err = vf.setAside(ctx, d)
 	}
 	if err == nil {
 		vf.savedLineage.Store(lineage)

@@ -109,7 +109,7 @@ func (tr *StateTransfer) OfferCopy(ctx context.Context, to string) error {
 // about to send a snapshot. A request that arrives during a fetch usually follows a broken
 // connection, so all such requests share the next fetch.
 //
-// When fetch returns, a delta is installed, and a full transfer is staged for Raft to restore.
+// When Fetch returns, a delta is installed, and a full transfer is staged for Raft to restore.
 func (tr *StateTransfer) Fetch(ctx context.Context, from string, journalsCanWait bool) error {
 	tr.fetchFrom.Store(from)
 	_, err := tr.fetches.Do(ctx, func() (struct{}, error) {

@@ -18,7 +18,7 @@ import (
 // local log has all later entries that this node may have acknowledged.
 //
 // A learner must not wait for another member before it serves, because its site may be cut off. It
-// gets an error with the given cause instead, and can then use NewReadOnly.
+// gets an error with the given cause instead, and can then use node.NewReadOnly.
 func (tr *StateTransfer) repairAtStart(ctx context.Context, cause error, repaired func() bool) error {
 	if tr.Cfg.Self.Role == command.RoleLearner && tr.identity.Promotion() == nil {
 		return cause
@@ -70,7 +70,7 @@ const (
 )
 
 // StartupDelta catches up a node that is far behind by fetching a delta from another member (step 3
-// of New). That is much faster than applying the log, because no command has to be evaluated again.
+// of node.New). That is much faster than applying the log, because no command has to be evaluated again.
 // If no delta arrives, the node catches up from the log as usual.
 func (tr *StateTransfer) StartupDelta(ctx context.Context) error {
 	req := tr.state.DeltaRequest()

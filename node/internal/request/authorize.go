@@ -42,6 +42,7 @@ type Authorizer struct {
 	cached atomic.Pointer[SiteRules]
 }
 
+// CurrentSiteRules returns the rules in this node's replica. The caller must not modify them.
 func (az *Authorizer) CurrentSiteRules() (*SiteRules, error) {
 	changed, term := az.state.SettingsChanged(), az.cluster.CurrentTerm()
 	if rules := az.cached.Load(); rules != nil && rules.changed == changed && rules.term == term {

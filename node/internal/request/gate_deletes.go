@@ -89,6 +89,7 @@ func (b *DeleteBudget) NextRound() {
 	b.round, b.exhausted = 0, false
 }
 
+// IsExhausted reports whether a delete has had to wait for the next round.
 func (b *DeleteBudget) IsExhausted() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -10,6 +10,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
+func releasedMirror(c command.Command) *command.MirrorSet {
+	if set, ok := c.(*command.MirrorSet); ok && set.Release {
+		return set
+	}
+	return nil
+}
+
 // prepareRelease commits the changes that must precede c, if it releases a mirror.
 func (wg *WriteGate) prepareRelease(c command.Command) error {
 	set := releasedMirror(c)

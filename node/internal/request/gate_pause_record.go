@@ -96,10 +96,3 @@ func (wg *WriteGate) recordGiveUpTime(ctx context.Context, giveUp time.Duration,
 	wg.journals.FlushJournals(ctx, 0)
 	return nil
 }
-
-func releasedMirror(c command.Command) *command.MirrorSet {
-	if set, ok := c.(*command.MirrorSet); ok && set.Release {
-		return set
-	}
-	return nil
-}

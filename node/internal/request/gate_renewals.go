@@ -9,6 +9,14 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
+// ExpirySpace is the approximate disk space for the three deletes of an expired key, without the
+// key itself.
+const ExpirySpace = 512
+
+// ExpiryPause is the minimum time between two commands that expire keys, unless keys are waiting. Keys that expire
+// within this time share a command.
+const ExpiryPause = 50 * time.Millisecond
+
 // submitEvenIfFull commits a write; see submitByCost. If the store or the disks are full, it still admits a write
 // that only renews keys or releases locks. Otherwise the keys of live clients would expire, and locks
 // would stay taken. Like a delete, such a write takes space only until history is compacted.
@@ -80,11 +88,3 @@ func renewsOrReleases(op *command.TxnOp, rec *command.Record) bool {
 	}
 	return false
 }
-
-// ExpirySpace is the approximate disk space for the three deletes of an expired key, without the
-// key itself.
-const ExpirySpace = 512
-
-// ExpiryPause is the minimum time between two commands, unless keys are waiting. Keys that expire
-// within this time share a command.
-const ExpiryPause = 50 * time.Millisecond

@@ -18,6 +18,10 @@ import (
 // restore, and then commits the difference. It uses ordinary commands, so all versions apply the log alike.
 // If the leader fails in between, the command.LockPause in the restored state protects the holders.
 
+// RestoreTimeout is how long a chunk or the final restore command is retried while the cluster
+// does not respond. A large snapshot file keeps the nodes busy for longer than Config.Wait.
+const RestoreTimeout = 5 * time.Minute
+
 // carryInFlight is the maximum number of sessions or keys that are being carried over at a time.
 const carryInFlight = 256
 
@@ -29,6 +33,7 @@ func mayChangeLocks(w groupcommit.Write) bool {
 	return advances || releasedMirror(w.Command) != nil || w.Ends != "" || command.IsData(w.Command)
 }
 
+// IsRestoring reports whether this leader is committing a restore, or carrying locks over it.
 func (wg *WriteGate) IsRestoring() bool { return wg.restoring.Load() }
 
 // submitRestore commits a restore, and carries the sessions, locks and lock-delays over it. Once it has
@@ -191,7 +196,3 @@ func (c *lockCarrier) delay(key string, d command.LockDelay) error {
 	rec.Key, rec.Session = key, s.ID
 	return cmp.Or(c.commit(&command.SessionCreate{Session: s}), c.put(command.PutAcquire, rec), c.commit(&command.SessionDestroy{ID: s.ID}))
 }
-
-// RestoreTimeout is how long a chunk or the final restore command is retried while the cluster
-// does not respond. A large snapshot file keeps the nodes busy for longer than Config.Wait.
-const RestoreTimeout = 5 * time.Minute

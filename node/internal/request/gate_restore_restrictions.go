@@ -26,6 +26,7 @@ var restrictionSettings = []string{
 	command.SettingsOfJoinTokens, command.SettingACLMode, command.SettingTLS,
 }
 
+// ErrRestrictionsChanged is the error of a restore whose digest no longer matches.
 var ErrRestrictionsChanged = command.ErrArchive.With("a site policy, a label, a lockout, a revocation, the ACL mode or the TLS setting was changed " +
 	"during the restore, which would have undone that change; nothing was restored, so run the restore again")
 

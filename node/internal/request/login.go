@@ -9,6 +9,13 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
+// Login implements node.Node.Login.
+func (az *Authorizer) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
+	return core.AskLeader(ctx, az.router, core.MethodLogin, l, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
+		return az.AnswerLogin(ctx, az.Self(), l)
+	})
+}
+
 // AnswerLogin serves MethodLogin. Site policies do not apply: the request carries its own
 // credentials, and the clients of a read-only site need tokens too.
 func (az *Authorizer) AnswerLogin(ctx context.Context, from command.Hello, l command.Login) (json.RawMessage, error) {
@@ -30,7 +37,7 @@ func (az *Authorizer) AnswerLogin(ctx context.Context, from command.Hello, l com
 // TokenCheckTimeout limits a call of CheckTokens at the home site. A client's request may wait for it.
 const TokenCheckTimeout = 2 * time.Second
 
-// PausedReport is embedded in the JSON request of node.Node.CheckTokens, because a paused learner sends no [Report].
+// PausedReport is embedded in the JSON request of node.Node.CheckTokens, because a paused learner sends no [core.Report].
 type PausedReport struct {
 	// Problem has the same meaning as in command.Server.
 	Problem string `json:"problem,omitempty"`
@@ -71,11 +78,4 @@ func (az *Authorizer) AnswerCheckTokens(from command.Hello, req []byte) ([]byte,
 	}
 	defer v.Close()
 	return az.Cfg.CheckTokens(v, req)
-}
-
-// Login implements node.Node.Login.
-func (az *Authorizer) Login(ctx context.Context, l command.Login) (json.RawMessage, error) {
-	return core.AskLeader(ctx, az.router, core.MethodLogin, l, func(ctx context.Context, l command.Login) (json.RawMessage, error) {
-		return az.AnswerLogin(ctx, az.Self(), l)
-	})
 }

@@ -53,6 +53,11 @@ type Proposer struct {
 	missed    missedWrite // see AwaitWrite
 }
 
+// CommandProposer is the part of Proposer that other components use to commit commands.
+type CommandProposer interface {
+	Propose(ctx context.Context, c command.Command) (command.Result, error)
+}
+
 // Propose implements node.Node.Propose.
 func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	if err := command.Validate(c); err != nil {
@@ -116,6 +121,15 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 		res.Err = cmp.Or(pr.journals.AwaitRequired(ctx, c, res.Revision), res.Err)
 	}
 	return res, notWritten(err)
+}
+
+// HasPendingWrites reports whether a write of this node is waiting for its outcome.
+func (pr *Proposer) HasPendingWrites() bool { return pr.PendingWrites.AnyWaiting() }
+
+// markIfRequired sets res.NeedsJournal if c has written a key that may require journals, or will at its
+// turn in the queue of a lock.
+func (pr *Proposer) markIfRequired(c command.Command, res *command.Result) {
+	res.NeedsJournal = res.NeedsJournal || (res.OK || res.Queued) && pr.journals.MayRequire(c)
 }
 
 // notWritten adds to a command.ErrNoLeader with a known cause that the write had no effect. It
@@ -203,6 +217,14 @@ func (pr *Proposer) AnswerPropose(ctx context.Context, from command.Hello, req [
 	return pr.commitForwarded(ctx, from, w, &p)
 }
 
+// AnswerProposeTraced serves MethodProposeTraced; see AnswerPropose.
+func (pr *Proposer) AnswerProposeTraced(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+	if len(req) < spanSize {
+		return nil, command.ErrInvalidCommand.With("truncated proposal of %d bytes", len(req))
+	}
+	return pr.AnswerPropose(trace.ContextWithSpanContext(ctx, decodeSpan(req)), from, req[spanSize:])
+}
+
 // authorizeProposal decodes, validates and authorizes the proposal in w on the leader. It replaces
 // the proposal's author with the one that it has verified.
 func (pr *Proposer) authorizeProposal(ctx context.Context, from command.Hello, w *groupcommit.Write) (command.Proposal, error) {
@@ -275,24 +297,4 @@ func describe(w *groupcommit.Write, c command.Command) {
 			w.Trees = c
 		}
 	}
-}
-
-func (pr *Proposer) HasPendingWrites() bool { return pr.PendingWrites.AnyWaiting() }
-
-func (pr *Proposer) AnswerProposeTraced(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
-	if len(req) < spanSize {
-		return nil, command.ErrInvalidCommand.With("truncated proposal of %d bytes", len(req))
-	}
-	return pr.AnswerPropose(trace.ContextWithSpanContext(ctx, decodeSpan(req)), from, req[spanSize:])
-}
-
-// CommandProposer is the part of proposer that other components use to commit commands.
-type CommandProposer interface {
-	Propose(ctx context.Context, c command.Command) (command.Result, error)
-}
-
-// markIfRequired sets res.NeedsJournal if c has written a key that may require journals, or will at its
-// turn in the queue of a lock.
-func (pr *Proposer) markIfRequired(c command.Command, res *command.Result) {
-	res.NeedsJournal = res.NeedsJournal || (res.OK || res.Queued) && pr.journals.MayRequire(c)
 }

@@ -20,7 +20,7 @@ import (
 // write before the round started.
 //
 // Raft's VerifyLeader is no substitute, because it counts responses from non-voters (hashicorp/raft
-// v1.7.3, core/raft.go). A leader that is cut off from the other voters but not from a learner would
+// v1.7.3, raft.go). A leader that is cut off from the other voters but not from a learner would
 // pass it.
 
 // LeadershipProof is the result of a successful leadership round.
@@ -52,13 +52,19 @@ type Reader struct {
 	}
 	router *core.Router
 
-	IndexRequests atomic.Uint64
-	RoundCount    atomic.Uint64
+	IndexRequests atomic.Uint64 // see node.Counts
+	RoundCount    atomic.Uint64 // likewise
 	rounds        flight.Group[LeadershipProof]
 	lastProof     atomic.Pointer[LeadershipProof] // nil while not leading
 	readAsks      flight.Group[ReadIndex]
 	leaseAsks     flight.Group[ReadIndex]
 	indexWait     atomic.Pointer[indexWait] // the latest wait in awaitIndex, or nil once it has ended
+}
+
+// IndexReader is the part of Reader that other components use to catch up with the leader.
+type IndexReader interface {
+	Await(ctx context.Context, p ReadIndex) error
+	ReadIndex(ctx context.Context, lease bool) (ReadIndex, error)
 }
 
 // ProveLeadership returns the result of a round in which a majority of the voters confirmed this
@@ -72,6 +78,9 @@ func (rd *Reader) ProveLeadership(ctx context.Context, lease bool) (LeadershipPr
 	}
 	return rd.rounds.Do(ctx, rd.confirmRound)
 }
+
+// DropProof ends the read lease when this node stops leading.
+func (rd *Reader) DropProof() { rd.lastProof.Store(nil) }
 
 // confirmRound runs one leadership round.
 func (rd *Reader) confirmRound() (LeadershipProof, error) {
@@ -95,6 +104,7 @@ func (rd *Reader) confirmRound() (LeadershipProof, error) {
 }
 
 var (
+	// ErrNewerTerm is the result of AskTerm that shows that this node has been deposed.
 	ErrNewerTerm = errors.New("voter is in a later term")
 	errOlderTerm = errors.New("voter has not reached this term")
 )
@@ -107,7 +117,7 @@ const (
 	askAllEvery = 20 * time.Millisecond
 )
 
-// gatherTerms blocks until the needed number of voters have confirmed that they are in c.term, and
+// gatherTerms blocks until the needed number of voters have confirmed that they are in c.Term, and
 // records those voters in c. It returns command.ErrNotLeader if too many requests fail or if a
 // voter is in a later term.
 func (rd *Reader) gatherTerms(ctx context.Context, c *LeadershipProof, voters []string, need int) error {
@@ -186,6 +196,7 @@ func (rd *Reader) AskTerm(ctx context.Context, id string, term uint64) error {
 	return nil
 }
 
+// AnswerTerm serves MethodTerm; see AskTerm.
 func (rd *Reader) AnswerTerm() []byte {
 	cluster, epoch := rd.identity.Cluster()
 	b := binary.BigEndian.AppendUint64(nil, rd.cluster.CurrentTerm())
@@ -336,13 +347,4 @@ func decodeReadIndex(b []byte) (p ReadIndex, age time.Duration, rest []byte, err
 	}
 	u := binary.BigEndian.Uint64
 	return ReadIndex{Index: u(b), LeaderTerm: u(b[8:])}, time.Duration(u(b[16:])), b[ReadIndexSize:], nil
-}
-
-// DropProof ends the read lease when this node stops leading.
-func (rd *Reader) DropProof() { rd.lastProof.Store(nil) }
-
-// IndexReader is the part of reader that other components use to catch up with the leader.
-type IndexReader interface {
-	Await(ctx context.Context, p ReadIndex) error
-	ReadIndex(ctx context.Context, lease bool) (ReadIndex, error)
 }

@@ -52,6 +52,7 @@ type lease struct {
 	had           map[string]bool // IDs of all members that have held the lease
 }
 
+// TaskClaim is the request of MethodClaimTask.
 type TaskClaim struct {
 	Task   string `json:"duty"`
 	Holds  bool   `json:"holds"`
@@ -118,6 +119,8 @@ func (tk *TaskLeases) withLeases(fn func(now time.Duration)) error {
 	return nil
 }
 
+// GrantLease serves MethodClaimTask on the leader. It reports whether the member with the given ID now holds the
+// lease. Learners are preferred, to keep the work away from the voters.
 func (tk *TaskLeases) GrantLease(id string, c TaskClaim) (lent bool, err error) {
 	members := tk.state.Members()
 	i := slices.IndexFunc(members, func(m command.Member) bool { return m.ID == id })
@@ -165,6 +168,7 @@ func (tk *TaskLeases) hasHeldTask(member, prefix string) (held bool) {
 	return held
 }
 
+// ListTasks serves MethodTasks on the leader.
 func (tk *TaskLeases) ListTasks(context.Context, struct{}) (all []command.Duty, err error) {
 	err = tk.withLeases(func(now time.Duration) {
 		for _, name := range slices.Sorted(maps.Keys(tk.leases)) {
@@ -181,6 +185,7 @@ func (tk *TaskLeases) AskJobs(ctx context.Context, member string, question []byt
 	return tk.router.CallOn(ctx, member, core.MethodJobs, question, tk.AnswerJobs)
 }
 
+// AnswerJobs serves MethodJobs.
 func (tk *TaskLeases) AnswerJobs(ctx context.Context, question []byte) ([]byte, error) {
 	if tk.Cfg.Jobs == nil {
 		return nil, errors.New("this node runs no jobs")

@@ -124,6 +124,7 @@ func (wt *WriteTracer) announceTrace(parent trace.SpanContext, index uint64) {
 	}
 }
 
+// AnswerTraceEntry serves MethodTraceEntry.
 func (wt *WriteTracer) AnswerTraceEntry(_ context.Context, req []byte) ([]byte, error) {
 	if len(req) != spanSize+8 {
 		return nil, command.ErrInvalidCommand.With("malformed trace notice of %d bytes", len(req))

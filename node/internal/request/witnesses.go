@@ -9,6 +9,10 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
+// WitnessWait is the longest time of service for which locks wait after all voters have started. It
+// covers the longest delay between an edge's attempts to connect, and the start of the backup's writer.
+const WitnessWait = 8 * time.Second
+
 // WitnessGate holds back locks while a rollback may still come to light. The rollback detector publishes its progress
 // here, and serves the requests of the locks that must wait.
 type WitnessGate struct {
@@ -21,7 +25,8 @@ type WitnessGate struct {
 	Greeted atomic.Pointer[command.Witness]
 	Turn    chan struct{} // semaphore of size 1, held during a jump
 	// Settled is set once locks need not wait for witnesses any more. See awaitWitnesses.
-	Settled  atomic.Bool
+	Settled atomic.Bool
+	// Requests delivers the locks that must wait. The receiver must respond to each.
 	Requests chan witnessRequest
 }
 
@@ -46,10 +51,6 @@ func (wi *WitnessGate) awaitWitnesses(ctx context.Context) bool {
 	}
 	return false
 }
-
-// WitnessWait is the longest time of service for which locks wait after all voters have started. It
-// covers the longest delay between an edge's attempts to connect, and the start of the backup's writer.
-const WitnessWait = 8 * time.Second
 
 // IsSettled reports whether the cluster has served for long enough to have heard its witnesses.
 func (wi *WitnessGate) IsSettled() bool {

@@ -47,6 +47,9 @@ func (dm *DiskMonitor) QuorumFree(d command.Disk) uint64 {
 	return min(d.Free, free[len(free)-needed])
 }
 
+// IsLow reports whether a disk has less than twice its reserve free.
+func IsLow(d command.Disk) bool { return d.State == command.DiskFull || d.Free < 2*d.Reserve }
+
 // IsOutOfSpace reports whether a member has so little space that it appends nothing to its log.
 func IsOutOfSpace(r core.Report, reserve uint64) bool {
 	return r.Disk == command.DiskFull && r.FreeMiB<<20 < reserve/8

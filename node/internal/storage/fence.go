@@ -32,7 +32,7 @@ type Fence struct {
 	}
 
 	mu   sync.Mutex    // held while deciding whether to fence the node
-	left chan struct{} // capacity 1; tells run that the node is fenced
+	left chan struct{} // capacity 1; tells Run that the node is fenced
 
 	// heard holds the promotions that peers have reported to a learner, whose disk may not record them.
 	heard atomic.Pointer[[]command.Fork]
@@ -40,6 +40,7 @@ type Fence struct {
 	reportTurn atomic.Uint64
 }
 
+// HeardForks returns the promotions that peers have reported to this learner since it started.
 func (fc *Fence) HeardForks() []command.Fork {
 	if forks := fc.heard.Load(); forks != nil {
 		return *forks
@@ -76,7 +77,7 @@ func (fc *Fence) mayFollow(forks []command.Fork, epoch uint64, last Entry) bool 
 	})
 }
 
-// LastEntry returns the last entry on this node's disk.
+// lastEntry returns the last entry on this node's disk.
 func (fc *Fence) lastEntry() (Entry, error) {
 	if ro := fc.ReadOnly; ro != nil && len(ro.Unapplied) > 0 {
 		last := ro.Unapplied[len(ro.Unapplied)-1]
@@ -225,7 +226,7 @@ func OutdatedBy(err error) command.Outdated {
 
 // Run waits until this node stops participating in its epoch, and then shuts down Raft. It restarts
 // the node if its data directory is outdated or if it can follow the new home site. Otherwise the
-// node stays fenced, and run tells the other members about the new epoch and the new leader about the lost writes.
+// node stays fenced, and Run tells the other members about the new epoch and the new leader about the lost writes.
 func (fc *Fence) Run() {
 	select {
 	case <-fc.left:
@@ -236,7 +237,7 @@ func (fc *Fence) Run() {
 	if fc.endOutdated() {
 		return
 	}
-	if errors.Is(fc.Facts.FencedOff(), command.ErrNotReady) { // see halt
+	if errors.Is(fc.Facts.FencedOff(), command.ErrNotReady) { // see Halt
 		fc.FenceOff()
 		return
 	}
@@ -249,7 +250,7 @@ func (fc *Fence) Run() {
 	fc.reportAndAnnounce()
 }
 
-// RunReadOnly replaces run on a read-only node. It reports the writes that a promotion has lost at once,
+// RunReadOnly replaces Run on a read-only node. It reports the writes that a promotion has lost at once,
 // because the pause of locks may end long before a new copy of the data has arrived.
 func (fc *Fence) RunReadOnly() {
 	select {

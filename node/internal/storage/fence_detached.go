@@ -19,6 +19,7 @@ import (
 // detachedTimeout limits one report of a detached learner.
 const detachedTimeout = 2 * time.Second
 
+// IsDetached reports whether this is a read-only learner that knows where to reach a promoted site.
 func (fc *Fence) IsDetached() bool {
 	return fc.ReadOnly != nil && fc.Facts.FencedOff() != nil && len(fc.NewHomeAddresses()) > 0
 }

@@ -58,11 +58,13 @@ type journalAck struct {
 	worked time.Duration
 }
 
+// NamedAck is the request of MethodAckJournal.
 type NamedAck struct {
 	Name string             `json:"name"`
 	Ack  command.JournalAck `json:"ack"`
 }
 
+// journalWait is the request of MethodAwaitJournals.
 type journalWait struct {
 	Names    []string      `json:"names"`
 	Need     int           `json:"need"`
@@ -150,6 +152,7 @@ func (jr *JournalTracker) ForgetRemoved(known func(names []string) error) {
 	}
 }
 
+// KnowsJournals returns command.ErrUnknownJournal unless all the named journals exist.
 func (jr *JournalTracker) KnowsJournals(names []string) error {
 	v, err := jr.guard.View()
 	if err != nil {
@@ -176,6 +179,8 @@ func (jr *JournalTracker) AwaitJournals(ctx context.Context, names []string, nee
 	return have
 }
 
+// AwaitAcks serves MethodAwaitJournals on the leader. It returns the journals that have the revision, as soon as
+// there are enough of them, and after journalPoll at the latest.
 func (jr *JournalTracker) AwaitAcks(ctx context.Context, w journalWait) (have []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, min(w.Wait, journalPoll))
 	defer cancel()
@@ -223,6 +228,7 @@ func (jr *JournalTracker) Journals(ctx context.Context) ([]command.Journal, erro
 	return core.AskLeader(ctx, jr.router, core.MethodJournals, struct{}{}, jr.ListJournals)
 }
 
+// ListJournals serves MethodJournals on the leader.
 func (jr *JournalTracker) ListJournals(context.Context, struct{}) ([]command.Journal, error) {
 	v, err := jr.guard.View()
 	if err != nil {
@@ -291,6 +297,9 @@ func (jr *JournalTracker) OldestNeeded(limit uint64) (uint64, error) {
 	return limit, err
 }
 
+// reclaimJournalWait is how long running journals get to copy history before it is dropped.
+const reclaimJournalWait = 30 * time.Second
+
 // LateJournals waits for the running journals to have revision on disk, and returns the names of
 // all journals that still lack it. copied is true if at least one journal has it.
 func (jr *JournalTracker) LateJournals(revision uint64) (late []string, copied bool) {
@@ -305,6 +314,3 @@ func (jr *JournalTracker) LateJournals(revision uint64) (late []string, copied b
 	have := jr.AwaitJournals(jr.Ctx, running, len(running), revision, reclaimJournalWait)
 	return slices.DeleteFunc(late, func(name string) bool { return slices.Contains(have, name) }), len(have) > 0
 }
-
-// reclaimJournalWait is how long running journals get to copy history before it is dropped.
-const reclaimJournalWait = 30 * time.Second

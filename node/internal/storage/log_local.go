@@ -208,6 +208,7 @@ type TailPage struct {
 
 const tailBytes = 1 << 20 // approximate size of a TailPage
 
+// AnswerTail serves MethodTail. The page has no entries if the log no longer has the first one.
 func (ll *LocalLog) AnswerTail(t CommittedTail) (page TailPage, err error) {
 	if page.First, page.Last, err = ll.logs.Bounds(); err != nil || t.From < page.First {
 		return page, err

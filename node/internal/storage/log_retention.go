@@ -109,7 +109,7 @@ func (r *retention) age(now time.Duration, index uint64) time.Duration {
 	return now - r.marks[i].at
 }
 
-// PerSecond returns the recent growth of the log in entries per second.
+// perSecond returns the recent growth of the log in entries per second.
 func (r *retention) perSecond(now time.Duration, last uint64) float64 {
 	const recent = 10 * time.Second
 	r.mu.Lock()
@@ -161,6 +161,13 @@ func (lk *LogKeeper) ExtendLog() (release func()) {
 	return func() { lk.offers.Add(-1) }
 }
 
+// HoldLog keeps Raft from trimming the log, and raises logByteLimit, until release is called.
+func (lk *LogKeeper) HoldLog() (release func()) {
+	lk.logHolds.Add(1)
+	lk.setLogBudget()
+	return func() { lk.logHolds.Add(-1) } // BudgetLoop then restores the limits
+}
+
 // BlockTrimming keeps trimLog from deleting entries until release is called.
 func (lk *LogKeeper) BlockTrimming() (release func()) {
 	lk.trimMu.Lock()
@@ -176,7 +183,7 @@ func (lk *LogKeeper) LogPlace(held, last, first uint64, progress float64) comman
 // trimLog enforces the limit in bytes.
 func (lk *LogKeeper) LogBudget() (threshold, trailing uint64) {
 	if lk.logHolds.Load() > 0 {
-		// Leave all trimming to trimLog, which swapState can block.
+		// Leave all trimming to trimLog, which BlockTrimming can hold up.
 		return 1 << 20, 1 << 40
 	}
 	trailing = lk.logLimit()
@@ -208,11 +215,4 @@ func (lk *LogKeeper) BudgetLoop() {
 		lk.retention.note(lk.Cfg.Clock.Steady(), lk.cluster.LastIndex())
 		lk.setLogBudget()
 	})
-}
-
-// HoldLog keeps Raft from trimming the log, and raises logByteLimit, until release is called.
-func (lk *LogKeeper) HoldLog() (release func()) {
-	lk.logHolds.Add(1)
-	lk.setLogBudget()
-	return func() { lk.logHolds.Add(-1) } // BudgetLoop then restores the limits
 }

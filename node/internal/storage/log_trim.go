@@ -59,9 +59,6 @@ func (lk *LogKeeper) TrimLoop() {
 	})
 }
 
-// IsLow reports whether a disk has less than twice its reserve free.
-func IsLow(d command.Disk) bool { return d.State == command.DiskFull || d.Free < 2*d.Reserve }
-
 // logByteLimit returns how many bytes of the log to keep if the disk has enough space.
 func (lk *LogKeeper) logByteLimit(last uint64) uint64 {
 	least := lk.logs.Bytes(last-min(last, minTrailing), last)
