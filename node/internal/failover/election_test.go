@@ -4,7 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 func TestChooseCandidate_PrefersMostCompleteLog(t *testing.T) {
@@ -60,4 +62,36 @@ func TestElectionPace_BacksOffUntilATermLasts(t *testing.T) {
 	if !p.allows(now, beat) {
 		t.Error("after a term that lasted, an election is held up")
 	}
+}
+
+// reserves reports whether the node reserves the term for a candidate.
+func reserves(t *testing.T, l *Layer, candidate string, view LeaderView) bool {
+	t.Helper()
+	response, err := l.Detector.AnswerReserveTerm(candidate, view)
+	coretest.Must(t, err)
+	return response[0] == 1
+}
+
+func TestReserveTerm_AdmitsOneCandidateAtATime(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		watchN2(n, l)(peerproto.Liveness{Replaced: true})
+		coretest.Equal(t, "first candidate", reserves(t, l, "n3", leaderless(l)), true)
+		coretest.Equal(t, "second candidate", reserves(t, l, "n2", leaderless(l)), false)
+		coretest.Equal(t, "this node", l.Detector.MayStand(), false)
+		coretest.Advance(silentBeats * n.Beat())
+		coretest.Equal(t, "second candidate after the expiry", reserves(t, l, "n2", leaderless(l)), true)
+	})
+}
+
+func TestReserveTerm_RejectsCandidateThatCouldNotWin(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		tell := watchN2(n, l)
+		coretest.Equal(t, "with a working leader", reserves(t, l, "n3", leaderless(l)), false)
+		tell(peerproto.Liveness{Refused: true})
+		short, late := leaderless(l), leaderless(l)
+		short.LastIndex--
+		late.Term--
+		coretest.Equal(t, "with a shorter log", reserves(t, l, "n3", short), false)
+		coretest.Equal(t, "in an earlier term", reserves(t, l, "n3", late), false)
+	})
 }

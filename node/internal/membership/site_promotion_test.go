@@ -4,8 +4,11 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 func TestChooseSeed_NamesEveryIneligibleLearner(t *testing.T) {
@@ -19,4 +22,40 @@ func TestChooseSeed_NamesEveryIneligibleLearner(t *testing.T) {
 	if !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "w1") {
 		t.Errorf("got %v, want %q", err, want)
 	}
+}
+
+func TestPromoteSite_RejectsAReachableHomeSiteEvenWithForce(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		n.Follow("")
+		n.Transport.Respond(core.MethodPing, core.Pong{})
+		coretest.Is(t, coretest.Err(l.Promotion.PromoteSite(n.Ctx, "east", "", true)), command.ErrHomeReachable)
+	}, coretest.AsLearner)
+}
+
+func TestPromoteSite_StartsOnlyWithTheConfirmationOfItsPlan(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		n.Store.Certify(time.Now())
+		n.Follow("")
+		plan, err := l.Promotion.PromoteSite(n.Ctx, "east", "", false)
+		coretest.Must(t, err)
+		coretest.Is(t, coretest.Err(l.Promotion.PromoteSite(n.Ctx, "east", "yes", false)), command.ErrPlanChanged)
+		coretest.Equal(t, "stored promotion", n.Identity.Promotion(), nil)
+
+		coretest.Must(t, coretest.Err(l.Promotion.PromoteSite(n.Ctx, "east", plan.Confirm, false)))
+		coretest.Equal(t, "stored epoch", n.Identity.Promotion().Epoch, 2)
+		coretest.Is(t, n.Facts.FencedOff(), command.ErrStopping)
+		coretest.Advance(restartGrace)
+		coretest.Equal(t, "restarts", len(n.Fatal()), 1)
+	}, coretest.AsLearner)
+}
+
+func TestAcceptPromotion_ReleasesItsClaimIfTheLogHasGrown(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		n.Follow("")
+		index, term := n.Store.Applied()
+		n.Put("k", "v")
+		coretest.Is(t, l.Promotion.AcceptPromotion(command.Promotion{Epoch: 2, Index: index, Term: term}), command.ErrPlanChanged)
+		coretest.Must(t, n.Facts.FencedOff())
+		coretest.Must(t, l.Promotion.AnswerClaim(claimBy("other")))
+	}, coretest.AsLearner)
 }

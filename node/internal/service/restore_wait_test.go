@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 )
 
@@ -35,4 +36,21 @@ func TestRestore_WaitsUntilANewClusterKnowsItsMembers(t *testing.T) {
 	if err := rs.upToDate(t.Context()); err != nil || c.Level() == 0 {
 		t.Errorf("upToDate returned %v after %d reads, before the members were known", err, c.reads)
 	}
+}
+
+func TestRestore_NeedsSpaceOnAMajorityOfTheVoters(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		n.SetMember(coretest.Learner("l1", "east"))
+		n.Follow("n2")
+		n.Disk.Status.Set(command.Disk{State: command.DiskFull})
+		n.Transport.Respond(core.MethodBuild, []byte{1})
+		coretest.Must(t, l.Restorer.buildEverywhere(n.Ctx, &buildRequest{}))
+		n.Transport.Handle(core.MethodBuild, func(_ context.Context, to string, _ []byte) ([]byte, error) {
+			if to == "n3" {
+				return nil, command.ErrDiskFull
+			}
+			return []byte{1}, nil
+		})
+		coretest.Says(t, l.Restorer.buildEverywhere(n.Ctx, &buildRequest{}), "only 1 of 3 voters")
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -54,4 +55,27 @@ func TestProber_SendsJSONToOlderOrNearbyLeader(t *testing.T) {
 			t.Errorf("%s: got index %d and %v from the methods %v, want 7 from %v", name, p.Index, err, l.called, c.want)
 		}
 	}
+}
+
+// quietTransport agrees to withhold heartbeats.
+type quietTransport struct{ core.RaftControl }
+
+func (quietTransport) KeepQuiet(string, time.Duration) bool { return true }
+
+func TestProber_ReplacesHeartbeatsOnlyForAMemberInSync(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		n.SetMember(coretest.Learner("l1", "east"))
+		n.Raft.RemoveServer("n2", 0, 0) // a single voter confirms its own leadership
+		n.Raft.RemoveServer("n3", 0, 0)
+		l.Prober.transport = quietTransport{}
+		r := l.Prober.report(0, true)
+		replaces := func() bool {
+			response, err := l.Prober.AnswerCompactProbe(n.Ctx, "l1", r.EncodeCompact())
+			coretest.Must(t, err)
+			return response[request.ReadIndexSize] == replacesHeartbeat
+		}
+		coretest.Equal(t, "in sync", replaces(), true)
+		n.Put("k", "v")
+		coretest.Equal(t, "behind", replaces(), false)
+	})
 }

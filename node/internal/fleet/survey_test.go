@@ -1,0 +1,80 @@
+package fleet
+
+import (
+	"context"
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
+)
+
+// feed makes n2 give a report about an edge, while n3 is unreachable.
+func feed(n *coretest.Node, r command.EdgeReport) {
+	n.Transport.Handle(core.MethodEdgeReports, func(_ context.Context, to string, _ []byte) ([]byte, error) {
+		if to != "n2" {
+			return nil, coretest.ErrUnreachable
+		}
+		return json.Marshal(edgeReports{ByID: map[string]command.EdgeSighting{r.ID: {EdgeReport: r, Member: to}}})
+	})
+}
+
+func survey(t *testing.T, l *Layer) command.Edges {
+	t.Helper()
+	all, err := l.Survey.Edges(t.Context(), "*")
+	coretest.Must(t, err)
+	return all
+}
+
+func TestEdgeSurvey_AsksTheMembersIfTheLeaderIsUnreachable(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		coretest.Must(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-a", "shop")))
+		n.Follow("n3")
+		feed(n, command.EdgeReport{ID: "e1-a", State: command.EdgeLevel})
+		all := survey(t, l)
+		coretest.Equal(t, "asked for all reports", n.Transport.Sent(core.MethodAllEdgeReports), []string{"n3"})
+		coretest.Equal(t, "state", all.Edges[0].State, command.EdgeLevel)
+		coretest.Equal(t, "silent members", all.Silent, []string{"n3"})
+	})
+}
+
+func TestEdgeSurvey_SkipsRemoteMemberThatJustReportedNoEdges(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		coretest.Must(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-a", "shop")))
+		n.SetMember(coretest.Learner("l1", "east"))
+		n.Report("l1", func(r *core.Report) { r.NoEdges = true })
+		survey(t, l)
+		coretest.Equal(t, "asked", n.Transport.Sent(core.MethodDeflatedReports), nil)
+		coretest.Advance(2 * core.ReportGrace)
+		survey(t, l)
+		coretest.Equal(t, "asked once the report is old", n.Transport.Sent(core.MethodDeflatedReports), []string{"l1"})
+	})
+}
+
+func TestEdgeSurvey_ReportsACloneOnceTheEdgeOutlivesItsRivalsRequest(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		coretest.Must(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-a", "shop")))
+		feed(n, command.EdgeReport{ID: "e1-a", State: command.EdgeLevel, Applied: n.Store.Revision()})
+		coretest.Is(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-b", "shop")), command.ErrNameInUse)
+		coretest.Equal(t, "cloned while the first host may be dead", survey(t, l).Edges[0].Cloned, false)
+		feed(n, command.EdgeReport{ID: "e1-a", State: command.EdgeLevel, Applied: n.Store.Revision()})
+		coretest.Equal(t, "cloned", survey(t, l).Edges[0].Cloned, true)
+		coretest.Advance(command.CloneMemory + time.Second)
+		coretest.Equal(t, "cloned long after the last request", survey(t, l).Edges[0].Cloned, false)
+	})
+}
+
+func TestInspectEdge_SaysWhyTheEdgeIsOutOfReach(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		inspect := func() error { return coretest.Err(l.Edges.InspectEdge(n.Ctx, command.EdgeInquiry{Name: "e1"})) }
+		coretest.Is(t, inspect(), command.ErrUnknownEdge)
+		coretest.Must(t, l.Edges.RegisterEdge(n.Ctx, edge("e1-a", "shop")))
+		coretest.Says(t, inspect(), "unless to a member that did not respond")
+		n.Transport.Respond(core.MethodEdgeReports, edgeReports{})
+		coretest.Says(t, inspect(), "has not connected")
+		feed(n, command.EdgeReport{ID: "e1-a", State: command.EdgeLevel})
+		coretest.Says(t, inspect(), "on the way to e1, did not respond")
+	})
+}

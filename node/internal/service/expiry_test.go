@@ -1,0 +1,48 @@
+package service
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
+)
+
+func TestExpirer_NoticesAnEarlierDeadline(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		n.Spawn(l.Expirer.Run)
+		n.Apply(&command.Put{Key: "late", TTL: time.Hour})
+		coretest.Advance(time.Second)
+		n.Apply(&command.Put{Key: "soon", TTL: time.Second})
+		coretest.Advance(time.Second - time.Millisecond)
+		coretest.Equal(t, "before the deadline", n.Get("soon").Key, "soon")
+		coretest.Advance(time.Millisecond)
+		coretest.Equal(t, "at the deadline", n.Get("soon").Key, "")
+		coretest.Equal(t, "other key", n.Get("late").Key, "late")
+	})
+}
+
+func TestExpirer_RecordsClusterTimeOnlyWhileAKeyHasATTL(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		n.Spawn(l.Expirer.Run)
+		before := n.Raft.LastIndex()
+		coretest.Advance(time.Minute)
+		coretest.Equal(t, "last index of an idle cluster", n.Raft.LastIndex(), before)
+		n.Apply(&command.Put{Key: "k", TTL: time.Hour})
+		coretest.Advance(2 * time.Minute)
+		recorded, _ := n.Store.Stamp()
+		coretest.Equal(t, "recorded within a minute", time.Duration(l.Cluster.Tenure().Now()-recorded) < time.Minute, true)
+	})
+}
+
+func TestExpirer_CountsIdleTimeOnlyAfterTheLastCommand(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		l.Expirer.raftLog = n.Logs
+		l.Expirer.Observe(n.Raft.LastIndex())
+		coretest.Advance(10 * time.Second)
+		l.Cluster.Service.Confirm(n.Cfg.Clock.Steady(), time.Second)
+		coretest.Equal(t, "idle time less the drift", l.Expirer.unrecordedTime(), 9990*time.Millisecond)
+		n.Put("k", "v")
+		coretest.Equal(t, "idle time with an unobserved command", l.Expirer.unrecordedTime(), 0)
+	})
+}

@@ -1,0 +1,51 @@
+package service
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
+)
+
+const sessionID = "11111111-1111-1111-1111-111111111111"
+
+func createSession(n *coretest.Node) {
+	n.Apply(&command.SessionCreate{Session: command.Session{ID: sessionID, TTL: "10s", Behavior: command.BehaviorRelease}})
+}
+
+func TestRenewSession_RestartsTheTTL(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		createSession(n)
+		n.Raft.RemoveServer("n2", 0, 0) // a single voter confirms its own leadership
+		n.Raft.RemoveServer("n3", 0, 0)
+		l.Sessions.Timers.Begin(1)
+		n.Spawn(l.Sessions.Run)
+		for range 4 {
+			coretest.Advance(19 * time.Second) // a session lasts for twice its TTL
+			coretest.Must(t, coretest.Err(l.Sessions.RenewSession(n.Ctx, sessionID)))
+		}
+		coretest.Advance(21 * time.Second)
+		coretest.Is(t, coretest.Err(l.Sessions.RenewSession(n.Ctx, sessionID)), command.ErrSessionNotFound)
+	})
+}
+
+func TestRenewSession_DecidesNothingWithoutAQuorum(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		createSession(n)
+		l.Sessions.Timers.Begin(1)
+		coretest.Is(t, coretest.Err(l.Sessions.RenewSession(n.Ctx, sessionID)), command.ErrNoLeader)
+		coretest.Is(t, coretest.Err(l.Sessions.RenewSession(n.Ctx, "unknown")), command.ErrNoLeader)
+	})
+}
+
+func TestSessions_AnnouncesAHandoverOnlyToANodeThatCannotKnowOfIt(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		n.Spawn(l.Sessions.RunQueues)
+		for _, h := range []command.Handover{{From: "n2", To: "n1"}, {From: "n2", To: "n2"}, {From: "n2", To: "n3"}} {
+			l.Sessions.ObserveHandovers([]command.Result{{Handover: &h}})
+			coretest.Advance(0)
+		}
+		coretest.Equal(t, "hurried", n.Transport.Did("Hurry"), []string{"n3"})
+	})
+}
