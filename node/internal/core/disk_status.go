@@ -47,12 +47,7 @@ func (ds *DiskStatus) RaftStuck() error {
 }
 
 // DiskProblem returns the reason why the disk keeps this node from leading, or nil.
-func (ds *DiskStatus) DiskProblem() error {
-	if why := ds.Ineligible.Load(); why != nil {
-		return *why
-	}
-	return nil
-}
+func (ds *DiskStatus) DiskProblem() error { return LoadOrZero(&ds.Ineligible) }
 
 // DiskProbeTimeout is how long ProbeDisk waits for its test write.
 const DiskProbeTimeout = time.Second

@@ -33,14 +33,17 @@ type Facts struct {
 	Incarnations sync.Map
 }
 
+// LoadOrZero returns the value that has been published in p, or the zero value if there is none.
+func LoadOrZero[T any](p *atomic.Pointer[T]) (v T) {
+	if published := p.Load(); published != nil {
+		v = *published
+	}
+	return v
+}
+
 // FencedOff returns the reason why this node no longer participates in its epoch, or nil if it
 // still does.
-func (f *Facts) FencedOff() error {
-	if why := f.Fenced.Load(); why != nil {
-		return *why
-	}
-	return nil
-}
+func (f *Facts) FencedOff() error { return LoadOrZero(&f.Fenced) }
 
 // IncarnationOf returns the last accepted run of a peer, or "".
 func (f *Facts) IncarnationOf(id string) string {
@@ -75,12 +78,7 @@ func (f *Facts) StateTrusted() bool {
 }
 
 // WhyOutside returns why this node is not a member yet, or "" if it is one.
-func (f *Facts) WhyOutside() string {
-	if why := f.Outside.Load(); why != nil {
-		return *why
-	}
-	return ""
-}
+func (f *Facts) WhyOutside() string { return LoadOrZero(&f.Outside) }
 
 // NoteRefusal records a rejection for the node's status.
 func (f *Facts) NoteRefusal(by, addr string, reason error) {

@@ -23,7 +23,7 @@ func (r *Report) EncodeCompact() []byte {
 		b = binary.AppendVarint(b, v)
 	}
 	for _, s := range []string{string(r.Disk), r.Degraded} {
-		b = append(binary.AppendUvarint(b, uint64(len(s))), s...)
+		b = bytesutil.AppendText(b, s)
 	}
 	var noEdges byte
 	if r.NoEdges {

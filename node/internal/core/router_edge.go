@@ -24,10 +24,7 @@ var forEdgeMethods = []uint8{MethodPropose, MethodProposeTraced, MethodRenew}
 // callForEdge sends a request to the leader on behalf of an edge, with the client's credentials if
 // ctx has any.
 func (rt *Router) callForEdge(ctx context.Context, leader string, edge *command.EdgeOrigin, method uint8, req []byte) ([]byte, error) {
-	var wrapped []byte
-	for _, name := range []string{edge.Node, edge.Site} {
-		wrapped = append(binary.AppendUvarint(wrapped, uint64(len(name))), name...)
-	}
+	wrapped := bytesutil.AppendText(bytesutil.AppendText(nil, edge.Node), edge.Site)
 	if proof := command.ProofOf(ctx); proof != nil {
 		wrapped = appendProof(append(wrapped, MethodOnBehalf), method, proof)
 	} else {

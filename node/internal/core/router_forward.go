@@ -59,7 +59,7 @@ func appendProof(b []byte, method uint8, proof *command.Proof) []byte {
 	if proof.Operator {
 		flags |= proofOperator
 	}
-	return append(binary.AppendUvarint(append(b, method, flags), uint64(len(proof.Secret))), proof.Secret...)
+	return bytesutil.AppendText(append(b, method, flags), proof.Secret)
 }
 
 // UnwrapCall decodes a MethodOnBehalf request. The returned context has the client's credentials.

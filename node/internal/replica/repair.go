@@ -76,10 +76,7 @@ func (rp *Repairer) Run() {
 // recordDivergence stores whether the state is known to differ from the leader's, so that a node
 // that restarts without a leader does not serve it.
 func (rp *Repairer) recordDivergence() {
-	var revision uint64
-	if d := rp.verifier.currentDivergence(); d != nil {
-		revision = d.First.Load()
-	}
+	revision := rp.Facts.Diverged()
 	if revision == rp.identity.Diverged() {
 		return
 	}

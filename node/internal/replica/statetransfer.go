@@ -319,12 +319,7 @@ func (tr *StateTransfer) completed(c command.CatchUp, bytes uint64, began time.D
 func (tr *StateTransfer) CaughtUp(c command.CatchUp) { tr.catchUp.Store(&c) }
 
 // CatchUp implements node.Node.CatchUp.
-func (tr *StateTransfer) CatchUp() command.CatchUp {
-	if c := tr.catchUp.Load(); c != nil {
-		return *c
-	}
-	return command.CatchUp{}
-}
+func (tr *StateTransfer) CatchUp() command.CatchUp { return core.LoadOrZero(&tr.catchUp) }
 
 // FetchMissing fetches the data that this node lacks from a member, and installs it while Raft is
 // running. The member may choose to send a full transfer instead. In that case, a leader first

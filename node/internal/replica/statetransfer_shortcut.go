@@ -148,11 +148,7 @@ func (sc *Shortcuts) shortcut(id string, r core.Report) (entryRange, error) {
 	// obsolete records. So the member must be too far behind for a delta, and compaction on this
 	// node must have finished.
 	if sc.disk.TransferRescues(r) && r.Revision < sc.state.OldestRevision() && !sc.state.Compacting() {
-		list, err := sc.snapshots.List()
-		if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
-			return entryRange{}, err
-		}
-		return entryRange{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutTTL)}, nil
+		return sc.upToSnapshot(r)
 	}
 	// The log only guesses the sizes of the entries from before this node's start, but history records its own.
 	missing := max(sc.logs.Bytes(r.LastIndex, sc.cluster.AppliedIndex()), sc.state.BacklogBytes(r.Revision))
@@ -168,21 +164,30 @@ func (sc *Shortcuts) shortcut(id string, r core.Report) (entryRange, error) {
 	if err != nil || !slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == id && m.Role == command.RoleLearner }) {
 		return entryRange{}, err
 	}
-	list, err := sc.snapshots.List()
-	if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
-		return entryRange{}, err // the member's log already reaches the snapshot
+	skipped, err := sc.upToSnapshot(r)
+	if skipped.to == 0 {
+		return entryRange{}, err
 	}
-	skipped := entryRange{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutTTL)}
 	slow = slow && !sc.journalNeeds(skipped, members)
 	if slow && sc.defersBacklog(id, r, missing) {
 		return skipped, nil
 	}
-	log := sc.logs.Bytes(r.LastIndex, list[0].Index)
+	log := sc.logs.Bytes(r.LastIndex, skipped.to+1)
 	delta, ok, err := sc.state.DeltaBytes(r.Revision, r.Lineage)
 	if err != nil || !ok || !slow && log < shortcutMinLog || log/shortcutRatio <= delta {
 		return entryRange{}, err
 	}
 	return skipped, nil
+}
+
+// upToSnapshot returns the entries from the end of a member's log to the Raft snapshot, or the zero
+// value if that log already reaches the snapshot.
+func (sc *Shortcuts) upToSnapshot(r core.Report) (entryRange, error) {
+	list, err := sc.snapshots.List()
+	if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
+		return entryRange{}, err
+	}
+	return entryRange{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutTTL)}, nil
 }
 
 // defersBacklog reports whether a state transfer would give a learner the current values first.

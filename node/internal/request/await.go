@@ -2,7 +2,6 @@ package request
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -17,18 +16,13 @@ import (
 // response from holding up the response to the client.
 const WriteWait = time.Second
 
-// missedWrite holds the index of the last entry for which AwaitWrite timed out. Until the node has
-// applied that entry, AwaitWrite does not wait at all, so a node that takes hours to catch up
-// delays its writers only once.
-type missedWrite struct{ entry atomic.Uint64 }
-
 // AwaitWrite implements node.Node.AwaitWrite.
 func (pr *Proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
 	shows := func() bool { return pr.state.Revision() >= res.Revision }
 	if shows() {
 		return true
 	}
-	if applied, _ := pr.state.Applied(); applied < pr.missed.entry.Load() || pr.pauser.Paused() || pr.Failure() != nil {
+	if applied, _ := pr.state.Applied(); applied < pr.missed.Load() || pr.pauser.Paused() || pr.Failure() != nil {
 		return false
 	}
 	short, cancel := pr.deadlines.WithTimeoutCause(ctx, pr.cluster.RemoteTimeout(WriteWait, 2), nil)
@@ -41,7 +35,7 @@ func (pr *Proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
 		err = pr.reads.Await(short, p)
 	}
 	if err != nil && ctx.Err() == nil && p.Index > 0 {
-		pr.missed.entry.Store(p.Index)
+		pr.missed.Store(p.Index)
 	}
 	return err == nil || shows()
 }

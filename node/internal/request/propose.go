@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -50,7 +51,9 @@ type Proposer struct {
 	}
 
 	deadlines deadline.Source
-	missed    missedWrite // see AwaitWrite
+	// missed is the index of the last entry for which AwaitWrite timed out. Until the node has applied that entry,
+	// AwaitWrite does not wait at all, so a node that takes hours to catch up delays its writers only once.
+	missed atomic.Uint64
 }
 
 // CommandProposer is the part of Proposer that other components use to commit commands.

@@ -41,12 +41,7 @@ type Fence struct {
 }
 
 // HeardForks returns the promotions that peers have reported to this learner since it started.
-func (fc *Fence) HeardForks() []command.Fork {
-	if forks := fc.heard.Load(); forks != nil {
-		return *forks
-	}
-	return nil
-}
+func (fc *Fence) HeardForks() []command.Fork { return core.LoadOrZero(&fc.heard) }
 
 // knownForks returns the promotions that this node has recorded or heard of.
 func (fc *Fence) knownForks() []command.Fork {

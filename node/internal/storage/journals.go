@@ -214,13 +214,18 @@ func (jr *JournalTracker) AwaitAcks(ctx context.Context, w journalWait) (have []
 // about to discard. They must reach the current revision, or the given one if that is higher.
 func (jr *JournalTracker) FlushJournals(ctx context.Context, revision uint64) {
 	all, _ := jr.Journals(ctx) // ignore errors: the restore may be what fixes them
+	jr.awaitRunning(ctx, all, max(revision, jr.state.Revision()), JournalLate/2)
+}
+
+// awaitRunning is like AwaitJournals, for all the journals that are not silent.
+func (jr *JournalTracker) awaitRunning(ctx context.Context, all []command.Journal, revision uint64, wait time.Duration) (have []string) {
 	var names []string
 	for _, j := range all {
 		if j.SilentSeconds < JournalLate.Seconds() {
 			names = append(names, j.Name)
 		}
 	}
-	jr.AwaitJournals(ctx, names, len(names), max(revision, jr.state.Revision()), JournalLate/2)
+	return jr.AwaitJournals(ctx, names, len(names), revision, wait)
 }
 
 // Journals implements node.Node.Journals.
@@ -304,13 +309,11 @@ const reclaimJournalWait = 30 * time.Second
 // all journals that still lack it. copied is true if at least one journal has it.
 func (jr *JournalTracker) LateJournals(revision uint64) (late []string, copied bool) {
 	all, _ := jr.ListJournals(jr.Ctx, struct{}{}) // on an error the compaction is not committed either
-	var running []string
+	have := jr.awaitRunning(jr.Ctx, all, revision, reclaimJournalWait)
 	for _, j := range all {
-		late = append(late, j.Name)
-		if j.SilentSeconds < JournalLate.Seconds() {
-			running = append(running, j.Name)
+		if !slices.Contains(have, j.Name) {
+			late = append(late, j.Name)
 		}
 	}
-	have := jr.AwaitJournals(jr.Ctx, running, len(running), revision, reclaimJournalWait)
-	return slices.DeleteFunc(late, func(name string) bool { return slices.Contains(have, name) }), len(have) > 0
+	return late, len(have) > 0
 }
