@@ -140,3 +140,24 @@ func TestReceive_DoesNotRetryOnFullDisk(t *testing.T) {
 		}
 	})
 }
+
+func TestStateTransfer_SendsNoStateThatHadDivergedBeforeARestart(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		coretest.Is(t, l.Transfers.Copy(t.Context(), command.Hello{ID: "n2"}, n.Store.CopyRequest(true), io.Discard), command.ErrDiverged)
+	}, func(n *coretest.Node) { _ = n.Identity.SetDiverged(1) })
+}
+
+func TestStateTransfer_InstallsAnAbandonedTransferBeforeTheNextOne(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		leader, sender := newPeer(t, n)
+		leader.Put("k", "old")
+		leader.Apply(&command.Compact{Revision: leader.Put("k", "v")}) // this rules out a delta
+		coretest.Must(t, l.Transfers.Fetch(t.Context(), "n2", false))
+		coretest.Equal(t, "value while the transfer is staged", string(n.Get("k").Value), "")
+		sender.Traffic.Of("n1", func(m *core.MemberTraffic) { coretest.Equal(t, "full transfers", m.Full, 1) })
+
+		n.Transport.OnFetch.Set(nil)
+		coretest.Is(t, l.Transfers.Fetch(t.Context(), "n3", false), coretest.ErrUnreachable)
+		coretest.Equal(t, "value", string(n.Get("k").Value), "v")
+	}, coretest.AsLearner)
+}
