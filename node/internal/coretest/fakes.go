@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
@@ -14,29 +13,6 @@ import (
 func Env(cfg core.Config) *core.Env {
 	cfg.Clock, cfg.Log = virtualClock{time.Now()}, hclog.NewNullLogger()
 	return core.NewEnv(cfg)
-}
-
-// fixedRaft is a Raft instance that stays in one state, in term 1. It has no configuration.
-type fixedRaft struct {
-	core.RaftState
-	state raft.RaftState
-}
-
-func (r fixedRaft) State() raft.RaftState { return r.state }
-func (fixedRaft) CurrentTerm() uint64     { return 1 }
-
-// appliedTerm is a state machine that has applied the first entry of a term.
-type appliedTerm struct {
-	core.FSM
-	term uint64
-}
-
-func (f appliedTerm) Term() uint64 { return f.term }
-
-// Cluster returns the ClusterView of a node that is in the given Raft state in term 1. The
-// applied argument is the latest term whose first entry the node has applied.
-func Cluster(state raft.RaftState, applied uint64) *core.ClusterView {
-	return &Layer(Env(core.Config{}), core.Parts{FSM: appliedTerm{term: applied}}, fixedRaft{state: state}).Cluster
 }
 
 // virtualClock is a Clock for tests in virtual time. They must not use SystemClock, whose cached

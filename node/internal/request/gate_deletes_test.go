@@ -1,6 +1,12 @@
 package request
 
-import "testing"
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
+)
 
 func TestDeleteBudget_BoundsRememberedResults(t *testing.T) {
 	const reserve = 16 << 20
@@ -15,4 +21,17 @@ func TestDeleteBudget_BoundsRememberedResults(t *testing.T) {
 	if !b.takeResult(reserve, reserve) || !b.takeResult(reserve/4, reserve) {
 		t.Error("results are still refused after the disk has recovered")
 	}
+}
+
+func TestWriteGate_AdmitsDeletesInRoundsOnAFullDisk(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		n.Disk.Status.Set(command.Disk{State: command.DiskFull, Reserve: deleteRoundShare})
+		coretest.Must(t, propose(t.Context(), l, &command.Delete{Key: "a"}))
+		done := coretest.Go(func() error { return propose(t.Context(), l, &command.Delete{Key: "b"}) })
+		coretest.Advance(time.Second)
+		coretest.Equal(t, "deletes beyond the round", len(done), 0)
+		coretest.Equal(t, "exhausted", l.Gate.Deletes.IsExhausted(), true)
+		l.Gate.Deletes.NextRound()
+		coretest.Must(t, <-done)
+	})
 }

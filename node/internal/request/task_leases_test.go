@@ -3,6 +3,8 @@ package request
 import (
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
 func TestTaskLeases_ForgetsUnclaimedTasks(t *testing.T) {
@@ -13,4 +15,36 @@ func TestTaskLeases_ForgetsUnclaimedTasks(t *testing.T) {
 	if d.holds("ended job") || !d.holds("backup") || !d.holds("new job") {
 		t.Errorf("held: %v", d.held)
 	}
+}
+
+// claims reports whether the leader grants a member the backup.
+func claims(t *testing.T, l *Layer, member string, holds bool) bool {
+	granted, err := l.Tasks.GrantLease(member, TaskClaim{Task: "backup", Holds: holds})
+	coretest.Must(t, err)
+	return granted
+}
+
+func TestTaskLeases_StayWithTheirHolderUnderANewLeader(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		coretest.Equal(t, "granted to a newcomer", claims(t, l, "n3", false), false)
+		coretest.Equal(t, "granted to the holder", claims(t, l, "n2", true), true)
+		coretest.Advance(taskLeaseTime - time.Millisecond)
+		coretest.Equal(t, "granted during the lease", claims(t, l, "n3", true), false)
+		coretest.Advance(time.Millisecond)
+		coretest.Equal(t, "granted after the lease", claims(t, l, "n3", false), true)
+	})
+}
+
+func TestTaskLeases_LetALearnerTakeOverFromAVoterOnlyOnce(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
+		n.SetMember(coretest.Learner("l1", "east"))
+		coretest.Advance(taskGrace)
+		coretest.Equal(t, "granted to the voter", claims(t, l, "n2", true), true)
+		coretest.Equal(t, "taken over", claims(t, l, "l1", false), true)
+		coretest.Advance(taskLeaseTime)
+		coretest.Equal(t, "given back at once", claims(t, l, "n2", false), false)
+		coretest.Advance(taskGrace)
+		coretest.Equal(t, "given back", claims(t, l, "n2", false), true)
+		coretest.Equal(t, "taken over again", claims(t, l, "l1", true), false)
+	})
 }
