@@ -287,7 +287,7 @@ func (wd *Watchdog) observe(id string, term, index uint64, stalled bool, now tim
 			wd.mu.Lock()
 			defer wd.mu.Unlock()
 			s.busy = false
-			s.next = time.Now().Add(min(timeout<<max(s.steps-3, 0), maxStepDelay))
+			s.next = time.Now().Add(min(timeout<<min(max(s.steps-3, 0), 16), maxStepDelay))
 		}()
 	}
 }

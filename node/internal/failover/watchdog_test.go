@@ -84,3 +84,15 @@ func TestWatchdog_RestartsOnlyForTheLeaderAndAfterAStateTransfer(t *testing.T) {
 		coretest.Equal(t, "restarts", len(n.Fatal()), 0)
 	})
 }
+
+func TestWatchdog_KeepsItsLongestDelayDuringALongStall(t *testing.T) {
+	coretest.Run(t, func(t *testing.T, _ *coretest.Node, l *Layer) {
+		const stall = 5 * time.Hour
+		for end := time.Now().Add(stall); time.Now().Before(end); coretest.Advance(time.Minute) {
+			l.Watchdog.observe("n3", 1, 1, true, time.Now(), 3*time.Second, func(string, int) {})
+		}
+		if steps := l.Watchdog.Steps.Load(); steps > uint64(stall/maxStepDelay)+10 {
+			t.Errorf("the leader took %d steps in %v", steps, stall)
+		}
+	})
+}
