@@ -170,7 +170,7 @@ func TestOpenStateReadOnly_ServesNothingWrongBelowATornBranchWithASecondFault(t 
 	d := newDeepState(t)
 	size := os.Getpagesize()
 	for _, branch := range d.branches {
-		child, err := boltfile.ElementAt(d.file[branch*size:], false, 1)
+		child, err := (&boltfile.Node{Page: d.file[branch*size:]}).Element(1)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -251,11 +251,12 @@ func (l *pageFixture) leaves(t *testing.T, table []byte) map[uint64][]byte {
 	var walk func(id uint64, first bool) error
 	walk = func(id uint64, first bool) error {
 		page := l.files[len(l.files)-1][int(id)*l.size:]
-		leaf, count, err := boltfile.Elements(page)
+		node, err := boltfile.ParseNode(page)
+		leaf, count := node.Leaf, node.Count
 		overflows := boltfile.ByteOrder.Uint32(page[12:]) > 0
 		for i := 0; i < count && err == nil; i++ {
 			var e boltfile.Element
-			switch e, err = boltfile.ElementAt(page, leaf, i); {
+			switch e, err = node.Element(i); {
 			case err != nil:
 			case !leaf:
 				err = walk(e.Child, first && i == 0)

@@ -3,6 +3,9 @@
 // bbolt trusts the data that it reads, so a truncated file or a corrupt page crashes the process.
 // It also locks every file that it opens. This package checks every offset and never writes. It
 // also exports bbolt's page layout, for code that writes pages in bulk or keeps page checksums.
+//
+// Tree and Path search and iterate over the pages of a bucket. A member's state, an edge's replica and
+// File all read through them, each with its own Source.
 package boltfile
 
 import (
@@ -15,7 +18,9 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"unsafe"
 
+	"go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -223,97 +228,40 @@ func ParseMeta(page []byte) (m Meta, ok bool) {
 // ErrPage reports a malformed page.
 var ErrPage = errors.New("has a corrupt page")
 
+// Corrupt implements Source. It returns ErrPage.
+func (p *File) Corrupt(uint64, string) error { return ErrPage }
+
 // Get returns the value of key in a top-level bucket, or nil if the bucket or key does not exist.
 func (p *File) Get(bucket, key string) ([]byte, error) {
-	root, err := p.Page(p.Root)
-	if err != nil {
+	t := Tree{Source: p, Root: p.Root}
+	e, err := findChecked(t, bucket)
+	if err != nil || e.Key == nil {
 		return nil, err
 	}
-	b, isBucket, err := p.find(root, bucket)
-	if err != nil || b == nil {
+	if t.Root, t.RootPage, err = e.Root(); err != nil {
 		return nil, err
 	}
-	if !isBucket || len(b) < BucketHeader {
+	if e, err = findChecked(t, key); e.Bucket {
 		return nil, ErrPage
 	}
-	top := b[BucketHeader:] // a small bucket is stored inline in its parent's leaf
-	if id := ByteOrder.Uint64(b); id != 0 {
-		if top, err = p.Page(id); err != nil {
-			return nil, err
-		}
-	}
-	v, isBucket, err := p.find(top, key)
-	if err == nil && isBucket {
-		err = ErrPage
-	}
-	return v, err
+	return bytes.Clone(e.Value), err
 }
 
-// find looks up key in the tree whose root is page.
-func (p *File) find(page []byte, key string) (value []byte, isBucket bool, err error) {
-	for range MaxDepth {
-		leaf, count, err := Elements(page)
-		if err != nil {
-			return nil, false, err
-		}
-		next, found := uint64(0), false
-		for i := range count {
-			e, err := ElementAt(page, leaf, i)
-			switch {
-			case err != nil:
-				return nil, false, err
-			case leaf && string(e.Key) == key:
-				return bytes.Clone(e.Value), e.Bucket, nil
-			case !leaf && string(e.Key) <= key:
-				next, found = e.Child, true
+// findChecked is like Tree.Find, but checks every element on the way. It reads the leaf from its start,
+// so that a corrupt key cannot hide another one.
+func findChecked(t Tree, key string) (Element, error) {
+	p := Path{Tree: t}
+	if err := p.Seek([]byte(key)); !p.atLeaf() {
+		return Element{}, err
+	}
+	for _, n := range p.Levels {
+		for i := range n.Count {
+			if e, err := n.Element(i); err != nil || n.Leaf && string(e.Key) == key {
+				return e, err
 			}
 		}
-		if !found {
-			return nil, false, nil
-		}
-		if page, err = p.Page(next); err != nil {
-			return nil, false, err
-		}
 	}
-	return nil, false, ErrPage
-}
-
-// Elements parses the header of a leaf or branch page. It returns whether the page is a leaf, and
-// its number of elements.
-func Elements(page []byte) (leaf bool, count int, err error) {
-	if len(page) < PageHeader {
-		return false, 0, ErrPage
-	}
-	flags, count := ByteOrder.Uint16(page[8:]), int(ByteOrder.Uint16(page[10:]))
-	if flags != LeafPage && flags != BranchPage || PageHeader+count*ElementSize > len(page) {
-		return false, 0, ErrPage
-	}
-	return flags == LeafPage, count, nil
-}
-
-// An Element is one element of a leaf or branch page. Its slices share memory with the page.
-type Element struct {
-	Key    []byte
-	Value  []byte // only in a leaf
-	Bucket bool   // only in a leaf; the value is a bucket
-	Child  uint64 // only in a branch; ID of the child page
-}
-
-// ElementAt parses element i of a page. i must be less than the count that Elements returned.
-func ElementAt(page []byte, leaf bool, i int) (e Element, err error) {
-	head := page[PageHeader+i*ElementSize:]
-	var pos, ksize, vsize int
-	if leaf {
-		e.Bucket = ByteOrder.Uint32(head)&BucketElement != 0
-		pos, ksize, vsize = int(ByteOrder.Uint32(head[4:])), int(ByteOrder.Uint32(head[8:])), int(ByteOrder.Uint32(head[12:]))
-	} else {
-		pos, ksize, e.Child = int(ByteOrder.Uint32(head)), int(ByteOrder.Uint32(head[4:])), ByteOrder.Uint64(head[8:])
-	}
-	if pos+ksize+vsize > len(head) {
-		return e, ErrPage
-	}
-	e.Key, e.Value = head[pos:pos+ksize], head[pos+ksize:pos+ksize+vsize]
-	return e, nil
+	return Element{}, nil
 }
 
 // FreePages returns the page IDs stored in a freelist page, as 8 bytes each.
@@ -364,24 +312,43 @@ func (p *File) PageWithin(id uint64, most int64) ([]byte, error) {
 	if id >= p.Pages {
 		return nil, ErrPage
 	}
-	off := int64(id) * p.PageSize
 	if p.data != nil {
-		page := p.data[off:]
-		n := (int64(ByteOrder.Uint32(page[12:])) + 1) * p.PageSize
-		if ByteOrder.Uint64(page) != id || n > int64(len(page)) {
-			return nil, ErrPage
-		}
-		return page[:n], nil
+		return MappedPage(p.data, uint64(p.PageSize), id)
 	}
+	off := int64(id) * p.PageSize
 	var head [PageHeader]byte
 	if _, err := p.f.ReadAt(head[:], off); err != nil {
 		return nil, err
 	}
-	n := (int64(ByteOrder.Uint32(head[12:])) + 1) * p.PageSize
+	n := int64(Span(head[:])) * p.PageSize
 	if ByteOrder.Uint64(head[:]) != id || n > most || off+n > p.Size {
 		return nil, ErrPage
 	}
 	b := make([]byte, n)
 	_, err := p.f.ReadAt(b, off)
 	return b, err
+}
+
+// Span returns the number of pages that a page occupies, including its overflow pages.
+func Span(page []byte) uint64 { return 1 + uint64(ByteOrder.Uint32(page[12:])) }
+
+// MappedPage returns a page of the mapped file data, together with its overflow pages.
+func MappedPage(data []byte, pageSize, id uint64) ([]byte, error) {
+	if id >= uint64(len(data))/pageSize {
+		return nil, ErrPage
+	}
+	page := data[id*pageSize:]
+	size := Span(page) * pageSize
+	if ByteOrder.Uint64(page) != id || size > uint64(len(page)) {
+		return nil, ErrPage
+	}
+	return page[:size], nil
+}
+
+// Mapping returns bbolt's own mapping of a file, up to the last page that was ever used. It is valid
+// until tx commits or ends.
+func Mapping(tx *bbolt.Tx) (data []byte, pageSize uint64) {
+	info := tx.DB().Info()
+	start := *(**byte)(unsafe.Pointer(&info.Data)) // the mapping is outside Go's heap
+	return unsafe.Slice(start, tx.Size()), uint64(info.PageSize)
 }

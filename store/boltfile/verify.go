@@ -84,7 +84,7 @@ func (p *File) verify(used map[uint64]bool) (err error) {
 		p.data = nil
 	}()
 	return Guard(p.f.Name(), func() error { // a disk read error causes a memory fault
-		if err := p.verifyTree(p.Root, nil, nil, used, 0); err != nil {
+		if err := p.verifyTree(p.Root, used, 0); err != nil {
 			return err
 		}
 		return p.verifyFreelist(used)
@@ -116,70 +116,49 @@ func (p *File) verifyFreelist(used map[uint64]bool) error {
 	return nil
 }
 
-// verifyTree checks the subtree rooted at page id. Each page must be used only once, and its keys
-// must be in ascending order, at least low, and less than high unless high is nil.
-func (p *File) verifyTree(id uint64, low, high []byte, used map[uint64]bool, depth int) error {
-	page, err := p.Page(id)
-	if err != nil || depth > MaxDepth {
-		return ErrPage
-	}
-	for i := range uint64(len(page)) / uint64(p.PageSize) {
-		if used[id+i] {
-			return ErrPage
+// verifyTree checks the bucket whose root page has depth pages above it. Each page must be used only
+// once, and its keys must ascend within the range that its parent gives it.
+func (p *File) verifyTree(root uint64, used map[uint64]bool, depth int) error {
+	path := Path{Tree: Tree{Source: p, Root: root}}
+	return path.Walk(func(n *Node) error {
+		id, above := ByteOrder.Uint64(n.Page), path.Levels[:len(path.Levels)-1]
+		for i := range Span(n.Page) {
+			if used[id+i] || depth+len(above) > MaxDepth {
+				return ErrPage
+			}
+			used[id+i] = true
 		}
-		used[id+i] = true
-	}
-	leaf, count, err := Elements(page)
+		low, high := Bounds(above)
+		if len(above) > 0 { // the key of a first child is a bound too
+			parent := &above[len(above)-1]
+			low = parent.Key(parent.At)
+		}
+		for i := range n.Count {
+			e, err := n.Element(i)
+			if c := bytes.Compare(low, e.Key); err != nil || c > 0 || c == 0 && i > 0 || high != nil && bytes.Compare(e.Key, high) >= 0 {
+				return ErrPage
+			}
+			if low = e.Key; e.Bucket {
+				if err := p.verifyBucket(&e, used, depth+len(path.Levels)); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+func (p *File) verifyBucket(e *Element, used map[uint64]bool, depth int) error {
+	root, inline, err := e.Root()
 	if err != nil {
 		return err
 	}
-	var items []Element // the children, if this is a branch page
-	for i := range count {
-		e, err := ElementAt(page, leaf, i)
-		if err != nil {
-			return err
-		}
-		if c := bytes.Compare(low, e.Key); c > 0 || c == 0 && i > 0 || high != nil && bytes.Compare(e.Key, high) >= 0 {
-			return ErrPage
-		}
-		low = e.Key
-		switch {
-		case !leaf:
-			items = append(items, e)
-		case e.Bucket:
-			if err := p.verifyBucket(e.Value, used, depth+1); err != nil {
-				return err
-			}
-		}
+	if root != 0 {
+		return p.verifyTree(root, used, depth)
 	}
-	for i, e := range items {
-		below := high
-		if i+1 < len(items) {
-			below = items[i+1].Key
-		}
-		if err := p.verifyTree(e.Child, e.Key, below, used, depth+1); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (p *File) verifyBucket(b []byte, used map[uint64]bool, depth int) error {
-	if len(b) < BucketHeader {
+	n, err := ParseNode(inline)
+	if err != nil || !n.Leaf {
 		return ErrPage
 	}
-	if root := ByteOrder.Uint64(b); root != 0 {
-		return p.verifyTree(root, nil, nil, used, depth)
-	}
-	page := b[BucketHeader:] // a small bucket is stored inline in its parent's leaf
-	leaf, count, err := Elements(page)
-	if err != nil || !leaf {
-		return ErrPage
-	}
-	for i := range count {
-		if _, err := ElementAt(page, leaf, i); err != nil {
-			return err
-		}
-	}
-	return nil
+	return n.Check()
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
 var (
@@ -17,7 +18,8 @@ var (
 // cursor iterates over the records of a tree, and verifies them. After an error it is at no record,
 // and all methods do nothing.
 type cursor struct {
-	path path
+	tree *tree
+	path boltfile.Path
 	// ok reports whether the cursor is at a record, and key is a copy of that record's key.
 	ok    bool
 	key   []byte
@@ -30,23 +32,23 @@ type cursor struct {
 	lost, skipping bool
 }
 
-func (t *tree) cursor() cursor { return cursor{path: path{tree: t, levels: make([]level, 0, 4)}} }
+func (t *tree) cursor() cursor { return cursor{tree: t, path: t.path()} }
 
 // do calls fn, which accesses the file, and records its error as corruption.
 func (c *cursor) do(fn func() error) {
 	if c.err == nil {
-		c.err = c.path.tree.file.check(fn)
+		c.err = c.tree.file.check(fn)
 	}
 	c.ok = c.ok && c.err == nil
 }
 
 // read takes the record at the end of the path.
 func (c *cursor) read() error {
-	l := c.path.last()
-	e, err := l.element(l.i)
+	l := c.path.Last()
+	e, err := l.Element(l.At)
 	switch {
 	case err != nil:
-		return err
+		return errPage
 	case !isKeyIntact(e.Key, e.Value):
 		return errChecksum
 	case bytes.Compare(e.Key, c.key) <= 0:
@@ -58,10 +60,10 @@ func (c *cursor) read() error {
 
 // advance moves to the following record.
 func (c *cursor) advance() (err error) {
-	if c.path.tree.remains != nil {
+	if c.tree.remains != nil {
 		return c.moveInRemains(c.key, c.index+1)
 	}
-	if c.ok, err = c.path.step(1); err != nil || !c.ok {
+	if c.ok, err = c.path.Step(1); err != nil || !c.ok {
 		return err
 	}
 	return c.read()
@@ -81,19 +83,19 @@ func (c *cursor) skip() {
 // one, because a corrupt key could have led the search past its target.
 func (c *cursor) seek(key []byte) {
 	c.do(func() error {
-		if r := c.path.tree.remains; r != nil {
+		if r := c.tree.remains; r != nil {
 			i, _ := r.search(key)
 			return c.moveInRemains(key, i)
 		}
 		c.key = c.key[:0]
-		if err := c.path.seek(key); err != nil {
+		if err := c.path.Seek(key); err != nil {
 			return err
 		}
-		moved, err := c.path.step(-1)
+		moved, err := c.path.Step(-1)
 		if err == nil && moved {
 			err = c.read()
 		} else if err == nil {
-			c.path.last().i-- // before the first record
+			c.path.Last().At-- // before the first record
 		}
 		if err != nil {
 			return err
@@ -130,7 +132,7 @@ func (c *cursor) decode(fn func(*bytesutil.Fields)) bool {
 // corruptBody records that the body of the record is corrupt or missing. The error that it returns
 // names the key of a version, whereas the recorded one, which appears in the status, does not.
 func (c *cursor) corruptBody() error {
-	f := c.path.tree.file
+	f := c.tree.file
 	err := f.corrupt(errChecksum)
 	if v := (version{}); v.decode(c.key) {
 		err = command.ErrDamaged.With("key %q at revision %d is corrupt in %s", v.key, v.at.Revision, f.name)

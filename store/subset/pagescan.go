@@ -85,32 +85,32 @@ func (s *pageScan) page(id uint64) ([]byte, error) {
 
 // walk collects the records under a page.
 func (s *pageScan) walk(page []byte, depth int) error {
-	leaf, count, err := boltfile.Elements(page)
-	if err != nil || count == 0 || depth > boltfile.MaxDepth {
+	n, err := boltfile.ParseNode(page)
+	if err != nil || n.Count == 0 || depth > boltfile.MaxDepth {
 		return errPage
 	}
 	// The first key follows the last element, which gives a second opinion on their number.
 	offset := boltfile.PageHeader
-	if leaf {
+	if n.Leaf {
 		offset += 4
 	}
 	counted := int(boltfile.ByteOrder.Uint32(page[offset:])) / boltfile.ElementSize
-	if counted > count && counted <= int(s.tree.pageSize)/boltfile.ElementSize {
-		count = counted
+	if counted > n.Count && counted <= int(s.tree.pageSize)/boltfile.ElementSize {
+		n.Count = counted
 	}
-	for i := range count {
+	for i := range n.Count {
 		s.try(func() error {
-			e, err := boltfile.ElementAt(page, leaf, i)
+			e, err := n.Element(i)
 			switch {
 			case err != nil:
 				return err
-			case leaf:
+			case n.Leaf:
 				return s.add(e)
 			}
 			return s.follow(e, depth+1)
 		})
 	}
-	if leaf {
+	if n.Leaf {
 		s.leafEnds = append(s.leafEnds, len(s.found)-1)
 	}
 	return nil
@@ -122,13 +122,13 @@ func (s *pageScan) follow(link boltfile.Element, depth int) error {
 	if err != nil {
 		return err
 	}
-	leaf, count, err := boltfile.Elements(page)
-	if err != nil || count == 0 {
+	n, err := boltfile.ParseNode(page)
+	if err != nil || n.Count == 0 {
 		return errPage
 	}
 	// A page that begins with another key may be left over from an earlier commit.
-	first, err := boltfile.ElementAt(page, leaf, 0)
-	if err == nil && !bytes.Equal(first.Key, link.Key) && (!leaf || isKeyIntact(first.Key, first.Value)) {
+	first, err := n.Element(0)
+	if err == nil && !bytes.Equal(first.Key, link.Key) && (!n.Leaf || isKeyIntact(first.Key, first.Value)) {
 		s.misplaced[link.Child] = true
 		return errPage
 	}
@@ -175,7 +175,7 @@ func (s *pageScan) adoptOrphans(pages uint64, free map[uint64]bool) {
 // freeList returns the IDs of a commit's free pages, as 8 bytes each, or nil if the list is corrupt.
 func (t *tree) freeList(commit boltfile.Meta) (ids []byte) {
 	_ = boltfile.Guard(replicaName, func() error {
-		page, err := t.page(commit.Freelist)
+		page, err := t.Page(commit.Freelist)
 		if err == nil {
 			page, err = boltfile.FreePages(page)
 		}

@@ -62,7 +62,7 @@ var errGap = command.ErrDamaged.With("%s has lost a page that this read may need
 // moveInRemains moves to the record with index i, or to the end. It fails if a record between from
 // and that one may be missing, and then stays just before the record, so that skip continues there.
 func (c *cursor) moveInRemains(from []byte, i int) error {
-	r := c.path.tree.remains
+	r := c.tree.remains
 	var next record
 	if c.ok = i < len(r.records); c.ok {
 		next = r.records[i]

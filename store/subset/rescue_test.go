@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -262,7 +263,7 @@ func (sp *specimen) eachRecord(t *testing.T, fn func(key []byte, from, to int)) 
 		t.Fatalf("only %d records", len(found))
 	}
 	for _, r := range found {
-		at := cap(data) - cap(r.value)
+		at := int(reflect.ValueOf(r.value).Pointer() - reflect.ValueOf(data).Pointer())
 		fn(r.key, at-len(r.key), at+len(r.value))
 	}
 }

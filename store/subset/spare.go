@@ -67,17 +67,17 @@ func (p *spare) hasLaterCatalog(s *snapshot) bool {
 // one is corrupt.
 func (t *tree) newestIndexed(limit int) (records []record) {
 	_ = boltfile.Guard(replicaName, func() error {
-		p := path{tree: t}
-		if err := p.seek([]byte{tableIndex + 1}); err != nil {
+		p := t.path()
+		if err := p.Seek([]byte{tableIndex + 1}); err != nil {
 			return err
 		}
 		copies := make([]byte, 0, limit+limit/8) // this runs at every commit, so the records share one buffer
 		records = make([]record, 0, limit/32)
 		for limit >= 0 {
-			if moved, err := p.step(-1); err != nil || !moved {
+			if moved, err := p.Step(-1); err != nil || !moved {
 				return err
 			}
-			e, err := p.last().element(p.last().i)
+			e, err := p.Last().Element(p.Last().At)
 			if err != nil || !isKeyIntact(e.Key, e.Value) || !isBodyIntact(e.Value) || e.Key[0] != tableIndex {
 				return err
 			}

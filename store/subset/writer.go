@@ -1,16 +1,19 @@
 package subset
 
 import (
+	"slices"
+
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
 // writer is a write transaction. After an error, its methods do nothing and update fails.
 type writer struct {
 	// committed reads the file as it was when the transaction began.
 	committed *tree
-	path      path
+	path      boltfile.Path
 	bucket    *bbolt.Bucket
 	totals    totals
 	err       error
@@ -23,7 +26,7 @@ func (f *file) update(sum *totals, fn func(*writer) error) error {
 		return err
 	}
 	defer f.end(tx)
-	w := &writer{committed: t, path: path{tree: t}, totals: *sum}
+	w := &writer{committed: t, path: t.path(), totals: *sum}
 	err = f.guard(func() (err error) {
 		if w.bucket, err = tx.CreateBucketIfNotExists(bucketName); err != nil {
 			return err
@@ -46,7 +49,7 @@ func (f *file) update(sum *totals, fn func(*writer) error) error {
 // checks the pages through which bbolt will search, because bbolt trusts them.
 func (w *writer) remove(key []byte) bool {
 	if w.err == nil && w.committed.root != nil {
-		if w.path.seek(key) != nil || w.path.check() != nil {
+		if w.path.Seek(key) != nil || slices.ContainsFunc(w.path.Levels, func(n boltfile.Node) bool { return n.Check() != nil }) {
 			w.err = w.committed.file.corrupt(errPage)
 		}
 	}

@@ -14,8 +14,7 @@ import (
 // adopt verifies page id, which lacks a checksum, together with its overflow pages, and records their
 // checksums.
 func (v *View) adopt(id uint64) error {
-	span := v.span(id)
-	page := v.data[id*v.size : (id+span)*v.size]
+	span, page := v.span(id), v.rawPage(id)
 	if !v.isWellFormed(id, page) || !v.agreesWithChildren(page) {
 		return v.corrupt(id, "is torn or has a corrupt record")
 	}
@@ -50,21 +49,21 @@ func (v *View) isWellFormed(id uint64, page []byte) bool {
 		}
 		return true
 	}
-	leaf, count, err := boltfile.Elements(page)
-	if err != nil || count == 0 {
+	n, err := boltfile.ParseNode(page)
+	if err != nil || n.Count == 0 {
 		return false // each table has its mark, and bbolt removes other pages that become empty
 	}
 	var before []byte
-	rest := page[boltfile.PageHeader+count*boltfile.ElementSize:]
-	for i := range count {
-		e, err := boltfile.ElementAt(page, leaf, i)
+	rest := page[boltfile.PageHeader+n.Count*boltfile.ElementSize:]
+	for i := range n.Count {
+		e, err := n.Element(i)
 		if err != nil || bytes.Compare(before, e.Key) >= 0 || len(rest) == 0 || &rest[0] != &e.Key[0] {
 			return false
 		}
 		before, rest = e.Key, rest[len(e.Key)+len(e.Value):]
 		var ok bool
 		switch {
-		case !leaf:
+		case !n.Leaf:
 			ok = e.Child >= 2 && e.Child < last
 		case e.Bucket:
 			ok = len(e.Value) >= boltfile.BucketHeader && (id == v.root || IsMark(e.Key, nil))
@@ -81,14 +80,13 @@ func (v *View) isWellFormed(id uint64, page []byte) bool {
 // agreesWithChildren reports whether each key of a well-formed branch is the first key below its child,
 // unless that child is corrupt itself. It returns true for other kinds of pages.
 func (v *View) agreesWithChildren(page []byte) bool {
-	leaf, count, err := boltfile.Elements(page)
-	if err != nil || leaf {
+	branch, err := boltfile.ParseNode(page)
+	if err != nil || branch.Leaf {
 		return true
 	}
-	branch := node{page: page, n: count}
-	for i := range count {
+	for i := range branch.Count {
 		refuted := false
-		_ = Guard(func() error { refuted = v.refutes(branch.child(i), branch.key(i)); return nil })
+		_ = Guard(func() error { refuted = v.refutes(branch.Child(i), branch.Key(i)); return nil })
 		if refuted {
 			return false
 		}
@@ -100,14 +98,14 @@ func (v *View) agreesWithChildren(page []byte) bool {
 // pages.
 func (v *View) refutes(id uint64, key []byte) bool {
 	for range boltfile.MaxDepth {
-		p, err := v.parseNode(v.data[id*v.size:], id)
-		if err != nil || bytes.Equal(p.key(0), key) {
+		p, err := boltfile.ParseNode(v.data[id*v.size:])
+		if err != nil || bytes.Equal(p.Key(0), key) {
 			return false
 		}
-		if p.leaf {
+		if p.Leaf {
 			return v.check(id) == nil
 		}
-		id = p.child(0)
+		id = p.Child(0)
 	}
 	return false
 }

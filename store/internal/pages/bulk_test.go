@@ -190,11 +190,12 @@ func TestBulkFile_PagesHaveAtLeastTwoElements(t *testing.T) {
 			if flags := boltfile.ByteOrder.Uint16(page[8:]); flags == boltfile.FreelistPage {
 				continue
 			}
-			leaf, count, err := boltfile.Elements(page)
+			node, err := boltfile.ParseNode(page)
+			leaf, count := node.Leaf, node.Count
 			if err != nil {
 				t.Fatal(err)
 			}
-			e, err := boltfile.ElementAt(page, leaf, 0)
+			e, err := node.Element(0)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -1,6 +1,7 @@
 package pages
 
 import (
+	"errors"
 	"slices"
 	"sync/atomic"
 
@@ -285,30 +286,14 @@ func (s *Checksums) addTree(t *sumTable, v *View, id uint64, tables bool, depth 
 		return v.corrupt(id, "is referenced, but does not exist")
 	}
 	s.addPage(t, v, id)
-	page := v.data[id*v.size : (id+v.span(id))*v.size]
-	leaf, count, err := boltfile.Elements(page)
-	if err != nil {
+	n, err := boltfile.ParseNode(v.rawPage(id))
+	if err == nil && (tables || !n.Leaf) {
+		err = n.EachReference(func(id uint64) error { return s.addTree(t, v, id, tables && !n.Leaf, depth+1) })
+	}
+	if errors.Is(err, boltfile.ErrPage) {
 		return v.corrupt(id, "is malformed")
 	}
-	if leaf && !tables {
-		return nil
-	}
-	for i := range count {
-		e, err := boltfile.ElementAt(page, leaf, i)
-		if err != nil {
-			return v.corrupt(id, "is malformed")
-		}
-		switch {
-		case !leaf:
-			err = s.addTree(t, v, e.Child, tables, depth+1)
-		case e.Bucket && boltfile.ByteOrder.Uint64(e.Value) != 0: // root 0 means an inline bucket
-			err = s.addTree(t, v, boltfile.ByteOrder.Uint64(e.Value), false, depth+1)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return err
 }
 
 // Incomplete reports whether any page in use has no checksum.

@@ -14,164 +14,84 @@ import (
 // transaction ends. A page that has no checksum yet may contain any offsets, so these functions can
 // panic or fault as bbolt would. Callers use Recover or Guard.
 
-// node is a branch or leaf page with n elements, together with the index of the current element.
-type node struct {
-	page  []byte
-	at, n int
-	leaf  bool
-}
+// verified is the boltfile.Source that checks each page against its checksum.
+type verified struct{ view *View }
 
-func (v *View) node(id uint64) (node, error) {
+func (s verified) Page(id uint64) ([]byte, error)          { return s.view.page(id) }
+func (s verified) Corrupt(id uint64, problem string) error { return s.view.corrupt(id, problem) }
+
+// unverified is the boltfile.Source that skips the checksums.
+type unverified struct{ verified }
+
+func (s unverified) Page(id uint64) ([]byte, error) { return s.view.rawPage(id), nil }
+
+// node verifies and parses the branch or leaf page id.
+func (v *View) node(id uint64) (n boltfile.Node, err error) {
 	page, err := v.page(id)
 	if err != nil {
-		return node{}, err
+		return n, err
 	}
-	return v.parseNode(page, id)
+	if n, err = boltfile.ParseNode(page); err != nil {
+		return n, v.corrupt(id, "is not part of a table")
+	}
+	return n, nil
 }
 
-func (v *View) parseNode(page []byte, id uint64) (p node, err error) {
-	p.page = page
-	flags := boltfile.ByteOrder.Uint16(p.page[8:])
-	if flags != boltfile.LeafPage && flags != boltfile.BranchPage {
-		return p, v.corrupt(id, "is not part of a table")
-	}
-	p.leaf, p.n = flags == boltfile.LeafPage, int(boltfile.ByteOrder.Uint16(p.page[10:]))
-	return p, nil
-}
-
-// key returns the key of element i.
-func (p *node) key(i int) []byte {
-	e := p.page[boltfile.PageHeader+i*boltfile.ElementSize:]
-	from := boltfile.ByteOrder.Uint32(e)
-	size := boltfile.ByteOrder.Uint32(e[4:])
-	if p.leaf { // leaf elements start with flags
-		from, size = size, boltfile.ByteOrder.Uint32(e[8:])
-	}
-	return e[from : from+size : from+size]
-}
-
-// item returns the current record of a leaf. The value of a nested bucket is nil.
-func (p *node) item() (k, v []byte) {
-	e := p.page[boltfile.PageHeader+p.at*boltfile.ElementSize:]
-	from, size := boltfile.ByteOrder.Uint32(e[4:]), boltfile.ByteOrder.Uint32(e[8:])
-	value := from + size
-	end := value + boltfile.ByteOrder.Uint32(e[12:])
-	k, v = e[from:value:value], e[value:end:end]
-	if boltfile.ByteOrder.Uint32(e)&boltfile.BucketElement != 0 {
+// current returns the current record of a leaf. The value of a nested bucket is nil.
+func current(leaf *boltfile.Node) (k, v []byte) {
+	k, v, bucket := leaf.Record(leaf.At)
+	if bucket {
 		v = nil
 	}
 	return k, v
 }
 
-// child returns the page ID in element i of a branch.
-func (p *node) child(i int) uint64 {
-	return boltfile.ByteOrder.Uint64(p.page[boltfile.PageHeader+i*boltfile.ElementSize+8:])
-}
-
-// search positions p for key. In a leaf it selects the first element that is at or after key. In a
-// branch it selects the last element that is at or before key, or the first element if there is
-// none.
-func (p *node) search(key []byte) {
-	low, high := 0, p.n
-	for low < high {
-		mid := int(uint(low+high) / 2)
-		c := bytes.Compare(p.key(mid), key)
-		if c < 0 || c == 0 && !p.leaf {
-			low = mid + 1
-		} else {
-			high = mid
-		}
-	}
-	if !p.leaf && low > 0 {
-		low--
-	}
-	p.at = low
-}
-
 // Get returns the value of key in the named table, whose root page is root, or nil if the key is
 // missing.
 func (v *View) Get(table []byte, root uint64, key []byte) ([]byte, error) {
-	b, err := v.lookUp(root, key, v.page)
-	switch {
-	case err == nil:
+	b, failed := lookUp(verified{v}, root, key)
+	if failed == nil {
 		return b, nil
+	}
+	// Only a cursor rebuilds branches, and only its error has the key range of the corrupt page.
+	switch k, b, err := v.Cursor(table, root).c.seek(key); {
 	case v.rebuilder() == nil:
-		return nil, v.locate(table, root, key, err)
-	}
-	c := pageCursor{view: v, table: table, root: root} // only a cursor rebuilds branches
-	k, b, err := c.seek(key)
-	if !bytes.Equal(k, key) {
+		return nil, cmp.Or(err, failed)
+	case !bytes.Equal(k, key):
 		return nil, err
+	default:
+		return b, err
 	}
-	return b, err
-}
-
-// locate repeats a search for key that failed with err. It uses a cursor, whose error has the key
-// range of the corrupt page.
-func (v *View) locate(table []byte, root uint64, key []byte, err error) error {
-	c := pageCursor{view: v, table: table, root: root}
-	_, _, located := c.seek(key)
-	return cmp.Or(located, err)
 }
 
 // GetUnverified is like Get, but skips the page checksums. The caller must verify by other means
 // that the value belongs to key, and must not draw conclusions from an error, a panic or a nil
 // result.
 func (v *View) GetUnverified(root uint64, key []byte) ([]byte, error) {
-	return v.lookUp(root, key, func(id uint64) ([]byte, error) {
-		from := id * v.size
-		to := from + v.size*v.span(id)
-		return v.data[from:to:to], nil
-	})
+	return lookUp(unverified{verified{v}}, root, key)
 }
 
-func (v *View) lookUp(root uint64, key []byte, page func(id uint64) ([]byte, error)) ([]byte, error) {
-	for range boltfile.MaxDepth {
-		b, err := page(root)
-		if err != nil {
-			return nil, err
-		}
-		p, err := v.parseNode(b, root)
-		if err != nil {
-			return nil, err
-		}
-		p.search(key)
-		if !p.leaf {
-			root = p.child(p.at)
-			continue
-		}
-		if p.at < p.n {
-			if k, value := p.item(); bytes.Equal(k, key) {
-				return value, nil
-			}
-		}
+func lookUp(source boltfile.Source, root uint64, key []byte) ([]byte, error) {
+	t := boltfile.Tree{Source: source, Root: root, Trusted: true}
+	e, err := t.Find(key)
+	if e.Bucket {
 		return nil, nil
 	}
-	return nil, v.corrupt(root, "is part of a reference cycle")
+	return e.Value, err
 }
 
 // findTable returns the root page of the named table. ok is false if the table does not exist. The
 // root is 0 if bbolt stores the table inline.
 func (v *View) findTable(name []byte) (root uint64, ok bool, err error) {
-	for id := v.root; ; id = root {
-		p, err := v.node(id)
-		if err != nil {
-			return 0, false, err
-		}
-		p.search(name)
-		if !p.leaf {
-			root = p.child(p.at)
-			continue
-		}
-		if p.at == p.n || string(p.key(p.at)) != string(name) {
-			return 0, false, nil
-		}
-		e, err := boltfile.ElementAt(p.page, true, p.at)
-		if err != nil || !e.Bucket || len(e.Value) < boltfile.BucketHeader {
-			return 0, false, command.ErrDamaged.With("table %s is invalid", name)
-		}
-		return boltfile.ByteOrder.Uint64(e.Value), true, nil
+	t := boltfile.Tree{Source: verified{v}, Root: v.root, Trusted: true}
+	e, err := t.Find(name)
+	if err != nil || e.Key == nil {
+		return 0, false, err
 	}
+	if root, _, err = e.Root(); err != nil {
+		return 0, false, command.ErrDamaged.With("table %s is invalid", name)
+	}
+	return root, true, nil
 }
 
 // Root returns the root page of the named table. It reports a missing table as corruption.
@@ -190,53 +110,31 @@ func (v *View) VerifyTable(name []byte) error {
 	if err != nil || root == 0 {
 		return err
 	}
-	return v.verifyTree(root, 0)
+	path := boltfile.Path{Tree: boltfile.Tree{Source: verified{v}, Root: root}}
+	return path.Walk(func(*boltfile.Node) error { return nil })
 }
 
-// verifyTree verifies the checksums of the page root and of all pages below it.
-func (v *View) verifyTree(root uint64, depth int) error {
-	p, err := v.node(root)
-	if err != nil || p.leaf {
-		return err
-	}
-	if depth > boltfile.MaxDepth {
-		return v.corrupt(root, "is part of a reference cycle")
-	}
-	for i := range p.n {
-		if err := v.verifyTree(p.child(i), depth+1); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// pageCursor iterates over the elements of a table. Cursor wraps it to recover from faults.
+// pageCursor iterates over the elements of a table. It is the boltfile.Source of its own path, because
+// the path tells it how to rebuild or locate a corrupt page. Cursor wraps it to recover from faults.
 type pageCursor struct {
-	view  *View
+	verified
+	boltfile.Path
 	table []byte // name of the table
-	root  uint64
-	path  []node // from the root to a leaf
-	room  [6]node
+	room  [6]boltfile.Node
 	// leaves is the number of times that the cursor has moved forward to another leaf.
 	leaves int
 }
 
-// push descends to page id.
-func (c *pageCursor) push(id uint64) (*node, error) {
-	if len(c.path) > boltfile.MaxDepth {
-		return nil, c.view.corrupt(id, "is part of a reference cycle")
+// Page returns page id, which is the next one on the path.
+func (c *pageCursor) Page(id uint64) ([]byte, error) {
+	n, err := c.view.node(id)
+	if err == nil {
+		return n.Page, nil
 	}
-	p, err := c.view.node(id)
-	if err != nil {
-		if p, err = c.rebuilt(id, err); err != nil {
-			return nil, c.locateCorruption(id, err)
-		}
+	if page := c.rebuilt(id, err); page != nil {
+		return page, nil
 	}
-	if c.path == nil {
-		c.path = c.room[:0]
-	}
-	c.path = append(c.path, p)
-	return &c.path[len(c.path)-1], nil
+	return nil, c.locateCorruption(id, err)
 }
 
 // locateCorruption attaches a key range to the error for the corrupt child page id, if that page is
@@ -252,23 +150,23 @@ func (c *pageCursor) locateCorruption(id uint64, err error) error {
 // the table. ok is false if the page is a branch, may have overflow pages, or is the first leaf,
 // which holds the table's placeholder (see tableMark).
 func (c *pageCursor) leafRange(id uint64) (from, to []byte, ok bool) {
-	if len(c.path) == 0 || !c.view.isSinglePage(id) {
+	if len(c.Levels) == 0 || !c.view.isSinglePage(id) {
 		return nil, nil, false
 	}
-	from, to = c.bounds()
+	from, to = boltfile.Bounds(c.Levels)
 	return from, to, from != nil && c.hasLeafSibling()
 }
 
 // hasLeafSibling reports whether an intact leaf is next to the child that the path selects. That child
 // is then a leaf too, because all leaves have the same depth.
 func (c *pageCursor) hasLeafSibling() bool {
-	if len(c.path) == 0 {
+	if len(c.Levels) == 0 {
 		return false
 	}
-	above := &c.path[len(c.path)-1]
-	for _, i := range [...]int{above.at - 1, above.at + 1} {
-		if i >= 0 && i < above.n {
-			if beside, err := c.view.node(above.child(i)); err == nil && beside.leaf {
+	above := c.Last()
+	for _, i := range [...]int{above.At - 1, above.At + 1} {
+		if i >= 0 && i < above.Count {
+			if beside, err := c.view.node(above.Child(i)); err == nil && beside.Leaf {
 				return true
 			}
 		}
@@ -276,87 +174,36 @@ func (c *pageCursor) hasLeafSibling() bool {
 	return false
 }
 
-// bounds returns the key range of the subtree that the branches on the path select. A nil bound is
-// open.
-func (c *pageCursor) bounds() (from, to []byte) {
-	for i := len(c.path) - 1; i >= 0; i-- {
-		p := &c.path[i]
-		switch {
-		case p.leaf:
-		case from == nil && p.at > 0:
-			from = p.key(p.at)
-		}
-		if !p.leaf && to == nil && p.at+1 < p.n {
-			to = p.key(p.at + 1)
-		}
-	}
-	return from, to
-}
-
 // seek moves to the first record that is at or after key. k is nil if there is none.
 func (c *pageCursor) seek(key []byte) (k, v []byte, err error) {
-	c.path = c.path[:0]
-	for id := c.root; ; {
-		p, err := c.push(id)
-		if err != nil {
-			return nil, nil, err
-		}
-		p.search(key)
-		if p.leaf && p.at < p.n {
-			k, v = p.item()
-			return k, v, nil
-		}
-		if p.leaf {
-			return c.next()
-		}
-		id = p.child(p.at)
+	if err := c.Seek(key); err != nil || c.Last().At < c.Last().Count {
+		return c.record(err == nil, err)
 	}
+	return c.next()
 }
 
-func (c *pageCursor) first() (k, v []byte, err error) { return c.end(1) }
-func (c *pageCursor) last() (k, v []byte, err error)  { return c.end(-1) }
+func (c *pageCursor) first() (k, v []byte, err error) { return c.record(c.Start(1)) }
+func (c *pageCursor) last() (k, v []byte, err error)  { return c.record(c.Start(-1)) }
+func (c *pageCursor) prev() (k, v []byte, err error)  { return c.record(c.Step(-1)) }
 
-func (c *pageCursor) end(step int) (k, v []byte, err error) {
-	c.path = c.path[:0]
-	p, err := c.push(c.root)
-	if err != nil {
+func (c *pageCursor) next() (k, v []byte, err error) {
+	if moved, err := c.Step(1); !moved {
 		return nil, nil, err
 	}
-	if p.at = -1; step < 0 {
-		p.at = p.n
+	leaf := c.Last()
+	if leaf.At == 0 {
+		c.readAhead()
 	}
-	return c.move(step)
+	k, v = current(leaf)
+	return k, v, nil
 }
 
-func (c *pageCursor) next() (k, v []byte, err error) { return c.move(1) }
-func (c *pageCursor) prev() (k, v []byte, err error) { return c.move(-1) }
-
-// move moves one record forward if step is 1, or backward if it is -1. k is nil if there is no such
-// record.
-func (c *pageCursor) move(step int) (k, v []byte, err error) {
-	for i := len(c.path) - 1; i >= 0; {
-		p := &c.path[i]
-		if to := p.at + step; to < 0 || to >= p.n {
-			i-- // continue in the parent
-			continue
-		}
-		p.at += step
-		c.path = c.path[:i+1]
-		if p.leaf {
-			k, v = p.item()
-			return k, v, nil
-		}
-		if p, err = c.push(p.child(p.at)); err != nil {
-			return nil, nil, err
-		}
-		if p.at = -1; step < 0 {
-			p.at = p.n
-		} else if p.leaf {
-			c.readAhead()
-		}
-		i = len(c.path) - 1
+// record returns the record that a move has found, if any.
+func (c *pageCursor) record(found bool, err error) (k, v []byte, _ error) {
+	if found {
+		k, v = current(c.Last())
 	}
-	return nil, nil, nil
+	return k, v, err
 }
 
 // Cursor iterates over the records of a table. Key is nil at the end. Key and Value can be read
@@ -369,7 +216,9 @@ type Cursor struct {
 
 // Cursor returns a cursor over the named table, whose root page is root.
 func (v *View) Cursor(table []byte, root uint64) *Cursor {
-	return &Cursor{c: pageCursor{view: v, table: table, root: root}}
+	c := &Cursor{c: pageCursor{verified: verified{v}, table: table}}
+	c.c.Tree, c.c.Levels = boltfile.Tree{Source: &c.c, Root: root, Trusted: true}, c.c.room[:0]
+	return c
 }
 
 // Seek moves to the first record whose key is at or after the given key. An empty key selects the

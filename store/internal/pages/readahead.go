@@ -5,6 +5,8 @@ import (
 	"runtime/debug"
 	"slices"
 	"unsafe"
+
+	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
 // bbolt advises the kernel that reads are random, so each page that is not in memory needs its own
@@ -42,9 +44,9 @@ func (r *ReadAhead) Note(record []byte) {
 // readAhead is called when the cursor has moved forward to another leaf. In a long scan, it
 // prefetches the remaining leaves of the current branch, once for each branch.
 func (c *pageCursor) readAhead() {
-	branch := &c.path[len(c.path)-2]
-	if c.leaves++; c.leaves == longScanLeaves || c.leaves > longScanLeaves && branch.at == 0 {
-		c.view.prefetch(branch.children(nil, branch.at+1, branch.n))
+	branch := &c.Levels[len(c.Levels)-2]
+	if c.leaves++; c.leaves == longScanLeaves || c.leaves > longScanLeaves && branch.At == 0 {
+		c.view.prefetch(appendChildren(nil, branch, branch.At+1, branch.Count))
 	}
 }
 
@@ -72,35 +74,37 @@ func (v *View) leavesOf(root uint64, keys [][]byte, siblings int) (ids []uint64)
 	var ignored error
 	defer Recover(debug.SetPanicOnFault(true), &ignored)
 	// All leaves have the same depth, so the first one shows where each search must stop.
-	c := pageCursor{view: v, root: root}
-	if _, _, err := c.first(); err != nil || len(c.path) < 2 {
+	c := &v.Cursor(nil, root).c
+	if _, _, err := c.first(); err != nil || len(c.Levels) < 2 {
 		return nil
 	}
-	branches := len(c.path) - 1
+	branches := len(c.Levels) - 1
 	var from, to []byte // the key range of the last leaf found
 	for i, key := range keys {
 		if i > 0 && bytes.Compare(key, from) >= 0 && (to == nil || bytes.Compare(key, to) < 0) {
 			continue
 		}
-		c.path = c.path[:1]
-		p := &c.path[0]
-		for p.search(key); len(c.path) < branches; p.search(key) {
-			var err error
-			if p, err = c.push(p.child(p.at)); err != nil || p.leaf {
+		c.Levels = c.Levels[:1]
+		if !c.Last().Search(key) {
+			return ids
+		}
+		for len(c.Levels) < branches {
+			if c.Descend(key) != nil || c.Last().Leaf {
 				return ids
 			}
 		}
-		ids = p.children(ids, p.at-siblings, p.at+siblings+1)
-		from, to = c.bounds()
+		p := c.Last()
+		ids = appendChildren(ids, p, p.At-siblings, p.At+siblings+1)
+		from, to = boltfile.Bounds(c.Levels)
 	}
 	return ids
 }
 
-// children appends to ids the page IDs of a branch's elements in the range [from, to), as far as
+// appendChildren appends to ids the page IDs of a branch's elements in the range [from, to), as far as
 // these elements exist.
-func (p *node) children(ids []uint64, from, to int) []uint64 {
-	for i := max(from, 0); i < min(to, p.n); i++ {
-		ids = append(ids, p.child(i))
+func appendChildren(ids []uint64, p *boltfile.Node, from, to int) []uint64 {
+	for i := max(from, 0); i < min(to, p.Count); i++ {
+		ids = append(ids, p.Child(i))
 	}
 	return ids
 }

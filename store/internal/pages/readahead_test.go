@@ -22,11 +22,11 @@ func TestLeavesOf_FindsTheLeafOfEachKey(t *testing.T) {
 		root, err := v.Root(name)
 		must(t, err)
 		leafOf := func(i int) uint64 {
-			c := pageCursor{view: &v, root: root}
+			c := &v.Cursor(name, root).c
 			_, _, err := c.seek(number(i))
 			must(t, err)
-			branch := &c.path[len(c.path)-2]
-			return branch.child(branch.at)
+			branch := &c.Levels[len(c.Levels)-2]
+			return branch.Child(branch.At)
 		}
 
 		var keys [][]byte

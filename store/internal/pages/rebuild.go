@@ -45,12 +45,12 @@ func (v *View) rebuilder() *rebuilder {
 }
 
 // rebuilt returns a replacement for the cursor's next page, id, whose verification failed with cause.
-// It returns cause if the page is not a branch that can be rebuilt.
-func (c *pageCursor) rebuilt(id uint64, cause error) (node, error) {
+// It returns nil if the page is not a branch that can be rebuilt.
+func (c *pageCursor) rebuilt(id uint64, cause error) []byte {
 	v, r := c.view, c.view.rebuilder()
 	t := v.sums.table.Load()
 	if r == nil || !t.used.has(id) || c.hasLeafSibling() {
-		return node{}, cause
+		return nil
 	}
 	m, hasHeader := v.header()
 	version := pageVersion{id, t.sum(id)}
@@ -61,11 +61,10 @@ func (c *pageCursor) rebuilt(id uint64, cause error) (node, error) {
 		r.pages[version] = page
 	}
 	r.mu.Unlock()
-	if page == nil {
-		return node{}, cause
+	if page != nil {
+		r.report(cause)
 	}
-	r.report(cause)
-	return v.parseNode(page, id)
+	return page
 }
 
 // rebuildBranch returns the original contents of the corrupt branch page id, or nil if they are not
@@ -145,8 +144,8 @@ func (v *View) takeCensus(m *boltfile.Meta) (*census, error) {
 			if err != nil {
 				return err
 			}
-			ahead.Note(p.page)
-			return p.eachReference(claim)
+			ahead.Note(p.Page)
+			return p.EachReference(func(id uint64) error { claim(id); return nil })
 		})
 		if err != nil {
 			c.corrupt = append(c.corrupt, id)
@@ -162,26 +161,11 @@ func (v *View) takeCensus(m *boltfile.Meta) (*census, error) {
 	return c, nil
 }
 
-// eachReference calls fn with each child of a branch, or with the root page of each bucket in a leaf.
-func (p *node) eachReference(fn func(id uint64)) error {
-	for i := range p.n {
-		switch e, err := boltfile.ElementAt(p.page, p.leaf, i); {
-		case err != nil:
-			return err
-		case !p.leaf:
-			fn(e.Child)
-		case e.Bucket && boltfile.ByteOrder.Uint64(e.Value) != 0: // root 0 means an inline bucket
-			fn(boltfile.ByteOrder.Uint64(e.Value))
-		}
-	}
-	return nil
-}
-
 // branchOver encodes a branch with the given ID and children, as bbolt would. It returns nil if these
 // pages cannot be siblings.
 func (v *View) branchOver(id uint64, children []uint64) []byte {
 	type child struct {
-		node
+		boltfile.Node
 		id uint64
 	}
 	if len(children) < minPageElements {
@@ -190,18 +174,18 @@ func (v *View) branchOver(id uint64, children []uint64) []byte {
 	sorted := make([]child, len(children))
 	for i, id := range children {
 		p, err := v.node(id)
-		if err != nil || p.n == 0 {
+		if err != nil || p.Count == 0 {
 			return nil
 		}
 		sorted[i] = child{p, id}
 	}
-	slices.SortFunc(sorted, func(a, b child) int { return bytes.Compare(a.key(0), b.key(0)) })
+	slices.SortFunc(sorted, func(a, b child) int { return bytes.Compare(a.Key(0), b.Key(0)) })
 	t := BulkTable{file: &BulkFile{pageSize: int(v.size), pages: id}, levels: make([]bulkNode, 2)}
 	for i, c := range sorted {
-		if before := sorted[max(i-1, 0)]; i > 0 && (before.leaf != c.leaf || bytes.Compare(before.key(before.n-1), c.key(0)) >= 0) {
+		if before := sorted[max(i-1, 0)]; i > 0 && (before.Leaf != c.Leaf || bytes.Compare(before.Key(before.Count-1), c.Key(0)) >= 0) {
 			return nil
 		}
-		t.levels[1].append(bulkItem{child: c.id}, c.key(0), nil, 0)
+		t.levels[1].append(bulkItem{child: c.id}, c.Key(0), nil, 0)
 	}
 	if _, err := t.write(1, len(sorted)); err != nil {
 		return nil

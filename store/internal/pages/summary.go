@@ -107,27 +107,27 @@ func (v *View) summarize(id uint64, of func(k, v []byte) (Summary, error), from,
 	if depth > boltfile.MaxDepth {
 		return sum, v.corrupt(id, "is part of a reference cycle")
 	}
-	if from != nil {
-		p.search(from)
+	if from != nil && !p.Search(from) {
+		return sum, v.corrupt(id, "is malformed")
 	}
-	for first := p.at; p.at < p.n; p.at++ {
-		if to != nil && (p.leaf || p.at > first) && bytes.Compare(p.key(p.at), to) >= 0 {
+	for first := p.At; p.At < p.Count; p.At++ {
+		if to != nil && (p.Leaf || p.At > first) && bytes.Compare(p.Key(p.At), to) >= 0 {
 			break
 		}
 		var t Summary
-		if p.leaf {
-			if k, value := p.item(); !IsMark(k, value) {
+		if p.Leaf {
+			if k, value := current(&p); !IsMark(k, value) {
 				t, err = of(k, value)
 			}
 		} else {
 			least, limit := from, to
-			if p.at > first {
+			if p.At > first {
 				least = nil
 			}
-			if limit != nil && p.at+1 < p.n && bytes.Compare(p.key(p.at+1), to) <= 0 {
+			if limit != nil && p.At+1 < p.Count && bytes.Compare(p.Key(p.At+1), to) <= 0 {
 				limit = nil
 			}
-			t, err = v.summarize(p.child(p.at), of, least, limit, depth+1)
+			t, err = v.summarize(p.Child(p.At), of, least, limit, depth+1)
 		}
 		if err != nil {
 			return sum, err
@@ -135,7 +135,7 @@ func (v *View) summarize(id uint64, of func(k, v []byte) (Summary, error), from,
 		sum.add(t)
 	}
 	if whole {
-		v.sums.summaries.put(id, p.leaf, sum)
+		v.sums.summaries.put(id, p.Leaf, sum)
 	}
 	return sum, nil
 }

@@ -3,7 +3,6 @@ package pages
 import (
 	"fmt"
 	"slices"
-	"unsafe"
 
 	"go.etcd.io/bbolt"
 
@@ -27,11 +26,8 @@ type View struct {
 // View returns the pages as tx sees them. For a write transaction, these are the pages as they were
 // before it began, and View must be called exactly once.
 func (s *Checksums) View(tx *bbolt.Tx) View {
-	info := tx.DB().Info()
-	v := View{
-		sums: s, size: uint64(info.PageSize), TxID: uint64(tx.ID()), root: uint64(tx.Cursor().Bucket().Root()),
-		data: unsafe.Slice(*(**byte)(unsafe.Pointer(&info.Data)), tx.Size()),
-	}
+	v := View{sums: s, TxID: uint64(tx.ID()), root: uint64(tx.Cursor().Bucket().Root())}
+	v.data, v.size = boltfile.Mapping(tx)
 	if tx.Writable() {
 		v.TxID--
 		v.writable = true
@@ -45,21 +41,23 @@ func (v *View) Size() int { return len(v.data) }
 
 // page verifies page id and returns it together with its overflow pages.
 func (v *View) page(id uint64) ([]byte, error) {
-	from := id * v.size
-	if id < 2 || from >= uint64(len(v.data)) {
+	if id < 2 || id*v.size >= uint64(len(v.data)) {
 		return nil, v.corrupt(id, "is referenced, but does not exist")
 	}
 	if err := v.check(id); err != nil {
 		return nil, err
 	}
-	to := from + v.size*v.span(id)
-	return v.data[from:to:to], nil
+	return v.rawPage(id), nil
+}
+
+// rawPage is like page, but verifies nothing.
+func (v *View) rawPage(id uint64) []byte {
+	to := (id + v.span(id)) * v.size
+	return v.data[id*v.size : to : to]
 }
 
 // span returns the number of pages that page id occupies, including its overflow pages.
-func (v *View) span(id uint64) uint64 {
-	return 1 + uint64(boltfile.ByteOrder.Uint32(v.data[id*v.size+12:]))
-}
+func (v *View) span(id uint64) uint64 { return boltfile.Span(v.data[id*v.size:]) }
 
 // check verifies page id and its overflow pages against their checksums.
 func (v *View) check(id uint64) error {
@@ -114,7 +112,7 @@ func (v *View) freelist(m *boltfile.Meta) ([]byte, error) {
 	if m.Freelist < 2 || m.Freelist >= last || m.Freelist+v.span(m.Freelist) > last {
 		return nil, v.corrupt(m.Freelist, "is not a valid list of free pages")
 	}
-	return v.data[m.Freelist*v.size : (m.Freelist+v.span(m.Freelist))*v.size], nil
+	return v.rawPage(m.Freelist), nil
 }
 
 // VerifyFreelist verifies the checksum of the freelist. It does nothing if a later transaction has

@@ -2,6 +2,7 @@ package pages
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"os"
 
@@ -21,6 +22,7 @@ type WriteTable struct {
 	Name []byte
 	view *View
 	root uint64
+	path *pageCursor // reused by verifyPath
 	// [from, to) is the key range of the leaf whose path from the root was verified last. A nil
 	// upper bound means the end of the table. The siblings flag is set if the siblings of the pages
 	// on that path were verified too.
@@ -94,7 +96,7 @@ func (t *WriteTable) ClearCorruptLeaves(file *os.File, from, to, least []byte) (
 		return nil, err
 	}
 	for key := from; ; {
-		c := pageCursor{view: t.view, table: t.Name, root: t.root}
+		c := &t.view.Cursor(t.Name, t.root).c
 		_, _, err := c.seek(key)
 		bad := new(CorruptionError)
 		switch {
@@ -108,14 +110,14 @@ func (t *WriteTable) ClearCorruptLeaves(file *os.File, from, to, least []byte) (
 		case bytes.Compare(bad.From, least) < 0:
 			return nil, command.ErrNotRepaired
 		default:
-			above := &c.path[len(c.path)-1]
-			if err := t.view.emptyLeaf(file, above.child(above.at), bad.From); err != nil {
+			above := c.Last()
+			if err := t.view.emptyLeaf(file, above.Child(above.At), bad.From); err != nil {
 				return nil, err
 			}
 			marks = append(marks, bad.From)
 			continue
 		}
-		_, key = c.bounds()
+		_, key = boltfile.Bounds(c.Levels)
 		if key == nil || bytes.Compare(key, from) < 0 || to != nil && bytes.Compare(key, to) >= 0 {
 			return marks, nil
 		}
@@ -150,40 +152,39 @@ func (t *WriteTable) verifyPath(key []byte, beside bool) error {
 	if err := t.find(); err != nil {
 		return err
 	}
-	t.from, t.to, t.verified, t.siblings = nil, nil, false, beside
-	left, right := uint64(0), uint64(0) // sibling pages; 0 if there is none
-	for id, depth := t.root, 0; ; depth++ {
-		if depth > boltfile.MaxDepth {
-			return t.view.corrupt(id, "is part of a reference cycle")
-		}
-		p, err := t.view.node(id)
-		if err != nil {
-			return t.view.locate(t.Name, t.root, key, err)
-		}
-		var sides [2]node
-		for i, id := range [...]uint64{left, right} {
-			if id != 0 && beside {
-				if sides[i], err = t.view.node(id); err != nil {
-					return err
-				}
+	if t.path == nil {
+		t.path = &t.view.Cursor(t.Name, t.root).c
+	}
+	err := t.path.Seek(key)
+	if beside {
+		err = cmp.Or(t.view.verifySiblings(t.path.Levels), err)
+	}
+	if t.verified, t.siblings = err == nil, beside; t.verified {
+		t.from, t.to = boltfile.Bounds(t.path.Levels)
+	}
+	return err
+}
+
+// verifySiblings verifies the pages to the left and right of each page on a path, even if they have
+// another parent.
+func (v *View) verifySiblings(levels []boltfile.Node) (err error) {
+	var sides [2]boltfile.Node // the siblings of parent; empty if there is none
+	for depth := 1; depth < len(levels); depth++ {
+		parent := &levels[depth-1]
+		for i, at := range [...]int{parent.At - 1, parent.At + 1} {
+			switch side := &sides[i]; {
+			case at >= 0 && at < parent.Count:
+				*side, err = v.node(parent.Child(at))
+			case side.Count == 0 || side.Leaf:
+			case at < 0:
+				*side, err = v.node(side.Child(side.Count - 1))
+			default:
+				*side, err = v.node(side.Child(0))
+			}
+			if err != nil {
+				return err
 			}
 		}
-		if p.leaf {
-			t.verified = true
-			return nil
-		}
-		p.search(key)
-		id = p.child(p.at)
-		left, right = 0, 0
-		if p.at > 0 {
-			t.from, left = p.key(p.at), p.child(p.at-1)
-		} else if n := sides[0].n; n > 0 && !sides[0].leaf {
-			left = sides[0].child(n - 1)
-		}
-		if p.at+1 < p.n {
-			t.to, right = p.key(p.at+1), p.child(p.at+1)
-		} else if sides[1].n > 0 && !sides[1].leaf {
-			right = sides[1].child(0)
-		}
 	}
+	return nil
 }

@@ -1,0 +1,86 @@
+package boltfile
+
+import (
+	"errors"
+	"slices"
+	"testing"
+)
+
+// memory is a Source whose errors are the problems that the walk reports.
+type memory map[uint64][]byte
+
+func (m memory) Page(id uint64) ([]byte, error)       { return m[id], nil }
+func (memory) Corrupt(_ uint64, problem string) error { return errors.New(problem) }
+
+// put stores a page with one key for each byte of keys. It is a branch if it has children.
+func (m memory) put(id uint64, keys string, children ...uint64) {
+	page := make([]byte, PageHeader+len(keys)*ElementSize)
+	ByteOrder.PutUint64(page, id)
+	ByteOrder.PutUint16(page[8:], LeafPage)
+	ByteOrder.PutUint16(page[10:], uint16(len(keys)))
+	for i := range keys {
+		e := page[PageHeader+i*ElementSize:]
+		offset := uint32(len(e) + i)
+		if children == nil {
+			e = e[4:]
+		} else {
+			ByteOrder.PutUint16(page[8:], BranchPage)
+			ByteOrder.PutUint64(e[8:], children[i])
+		}
+		ByteOrder.PutUint32(e, offset)
+		ByteOrder.PutUint32(e[4:], 1)
+	}
+	m[id] = slices.Clip(append(page, keys...))
+}
+
+// scan returns the keys of a tree in one direction, with "!" for each error.
+func scan(t Tree, by int) (keys string) {
+	p := Path{Tree: t}
+	for ok, err := p.Start(by); ok || err != nil; ok, err = p.Step(by) {
+		if err != nil {
+			keys += "!"
+		} else {
+			keys += string(p.Last().Key(p.Last().At))
+		}
+	}
+	return keys
+}
+
+func TestPath_ReportsCorruptPagesAndContinues(t *testing.T) {
+	for name, c := range map[string]struct {
+		corrupt                   func(memory)
+		forward, backward, strict string
+	}{
+		"intact":        {func(memory) {}, "abcdef", "fedcba", "abcdef"},
+		"zeroed":        {func(m memory) { clear(m[4]) }, "ab!ef", "fe!ba", "ab!ef"},
+		"empty":         {func(m memory) { m.put(4, "") }, "abef", "feba", "ab!ef"},
+		"cycle":         {func(m memory) { m.put(4, "c", 4) }, "ab!ef", "fe!ba", "ab!ef"},
+		"misplaced":     {func(m memory) { m.put(4, "x") }, "abxef", "fexba", "ab!ef"},
+		"nested bucket": {func(m memory) { ByteOrder.PutUint32(m[4][PageHeader:], BucketElement) }, "abcdef", "fedcba", "ab!def"},
+	} {
+		m := memory{}
+		m.put(2, "ace", 3, 4, 5)
+		m.put(3, "ab")
+		m.put(4, "cd")
+		m.put(5, "ef")
+		c.corrupt(m)
+		tree := Tree{Source: m, Root: 2}
+		got := []string{scan(tree, 1), scan(tree, -1), scan(Tree{Source: m, Root: 2, Strict: true}, 1)}
+		if want := []string{c.forward, c.backward, c.strict}; !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", name, got, want)
+		}
+	}
+}
+
+func TestFind_RejectsCyclesAndElementsBeyondThePage(t *testing.T) {
+	m := memory{}
+	m.put(2, "a", 2)
+	m.put(3, "a")
+	ByteOrder.PutUint32(m[3][PageHeader+8:], 2)
+	for root, want := range map[uint64]string{2: "is part of a reference cycle", 3: "is malformed"} {
+		tree := Tree{Source: m, Root: root}
+		if _, err := tree.Find([]byte("a")); err == nil || err.Error() != want {
+			t.Errorf("page %d: got %v, want %q", root, err, want)
+		}
+	}
+}
