@@ -35,9 +35,14 @@ var storeImports = []rule{
 		"store/internal/schema", "store/internal/watch",
 	},
 		"it stores an edge's replica, which shares no format with a member's state"},
+	{"store/check", []string{
+		"command", "store/boltfile", "store/datadir", "store/internal/marker", "store/internal/pages",
+		"store/internal/schema", "store/raftlog",
+	},
+		"it verifies files independently of the engine that wrote them"},
 	{"store", []string{
 		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
-		"internal/util/wake", "store/boltfile", "store/datadir", "store/disk", "store/internal/marker",
+		"internal/util/wake", "store/boltfile", "store/check", "store/datadir", "store/disk", "store/internal/marker",
 		"store/internal/pages", "store/internal/schema", "store/internal/watch", "store/raftlog", "store/subset",
 	},
 		"it owns the state on disk, and knows nothing about the network"},

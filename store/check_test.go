@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/marker"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
@@ -68,10 +69,10 @@ func stoppedNode(t testing.TB, kind string, seed uint64) string {
 	return path
 }
 
-// checked runs Check and returns its findings.
-func checked(t testing.TB, dir string) (stats CheckStats, problems, notes []Problem) {
+// checked runs check.Dir and returns its findings.
+func checked(t testing.TB, dir string) (stats check.Stats, problems, notes []check.Problem) {
 	t.Helper()
-	stats, err := Check(dir, func(p Problem) {
+	stats, err := check.Dir(dir, VerifySavedDelta, func(p check.Problem) {
 		if p.Note {
 			notes = append(notes, p)
 		} else {
@@ -131,7 +132,7 @@ func TestCheck_RejectsUnusableDirectories(t *testing.T) {
 	refused := func(dir, cause string) {
 		t.Helper()
 		before := storetest.Tree(t, dir)
-		_, err := Check(dir, func(p Problem) { t.Errorf("reported %+v", p) })
+		_, err := check.Dir(dir, VerifySavedDelta, func(p check.Problem) { t.Errorf("reported %+v", p) })
 		storetest.WantOneLine(t, err, cause)
 		if storetest.Tree(t, dir) != before {
 			t.Error("the refused check changed something")
@@ -151,7 +152,7 @@ func TestCheck_KeepsNodesFromStarting(t *testing.T) {
 	dir := stoppedNode(t, raftlog.WAL, 1)
 	storetest.Write(t, filepath.Join(dir, datadir.RewriteFile), nil)
 	id, _, _ := datadir.Inspect(dir)
-	if _, err := Check(dir, func(Problem) {
+	if _, err := check.Dir(dir, VerifySavedDelta, func(check.Problem) {
 		if _, err := datadir.Open(dir, id, nil); err == nil {
 			t.Error("the directory could be opened")
 		}
@@ -557,7 +558,7 @@ func TestCheck_CountsSavedDeltaAsPartOfTheState(t *testing.T) {
 	stream[len(stream)/2] ^= 1
 	storetest.Write(t, filepath.Join(path, datadir.DeltaFile), stream)
 	_, problems, _ := checked(t, path)
-	if !slices.ContainsFunc(problems, func(p Problem) bool { return p.File == datadir.DeltaFile }) {
+	if !slices.ContainsFunc(problems, func(p check.Problem) bool { return p.File == datadir.DeltaFile }) {
 		t.Errorf("problems %+v", problems)
 	}
 	// Setting the state aside also removes the corrupt delta.

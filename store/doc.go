@@ -36,7 +36,6 @@
 //	restore*   replacing the state with a snapshot file
 //	journal    history pages for journals
 //	repair*    finding and repairing corruption while the node runs
-//	check*     the offline check of a data directory
 //
 // Three internal packages hold the on-disk formats. Package schema encodes the records, package
 // pages reads and checksums bbolt's pages, and package marker stores the commit marker. Package

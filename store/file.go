@@ -234,11 +234,6 @@ func (t *fileTx) meta() (m schema.Meta, err error) {
 	return schema.DecodeMeta(b)
 }
 
-// readMeta reads the metadata from the meta bucket b, without verifying page checksums.
-func readMeta(b *bbolt.Bucket) (m schema.Meta, err error) {
-	return schema.DecodeMeta(b.Get(schema.RecordState))
-}
-
 func loadLocal(tx *bbolt.Tx) (l schema.Local, err error) {
 	return l, schema.DecodeJSON("local", tx.Bucket(schema.BucketMeta).Get(schema.RecordLocal), &l)
 }

@@ -482,14 +482,14 @@ func (b *builder) check(m *schema.Meta) error {
 // therefore left out.
 func (b *builder) checkTombs() error {
 	return b.db.View(func(tx *bbolt.Tx) error {
-		records := historyLookup{tx.Bucket(schema.BucketHistory).Cursor()}
+		records := tx.Bucket(schema.BucketHistory).Cursor()
 		tombs := tx.Bucket(schema.BucketTombs).Cursor()
 		for k, v := pages.FirstRecord(tombs); k != nil; k, v = tombs.Next() {
 			p, err := schema.DecodePointer(k, v)
 			if err != nil {
 				return err
 			}
-			if records.get(p.At) == nil {
+			if at := p.At.Bytes(); pages.ValueAt(records, at[:]) == nil {
 				return command.ErrDamaged.With("the delete of key %q at revision %d.%d is missing", k, p.At.Rev, p.At.K)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
@@ -74,7 +75,7 @@ func TestRestoreDir_TakesDataAndLeavesTheOldCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Check(dir, func(p Problem) { t.Errorf("%+v", p) }); err != nil {
+	if _, err := check.Dir(dir, VerifySavedDelta, func(p check.Problem) { t.Errorf("%+v", p) }); err != nil {
 		t.Fatal(err)
 	}
 	s := openTestState(t, StateConfig{Dir: dir})
@@ -155,7 +156,7 @@ func TestRestoreDir_RejectsUsedDirectoriesAndRepeatsAfterACrash(t *testing.T) {
 	}
 	wantError(restore(dir, whole), "holds the data of node n1")
 	wantError(restore(filepath.Dir(dir), whole), "does not belong to Holdfast")
-	if _, err := Check(dir, func(p Problem) { t.Errorf("%+v", p) }); err != nil {
+	if _, err := check.Dir(dir, VerifySavedDelta, func(p check.Problem) { t.Errorf("%+v", p) }); err != nil {
 		t.Error(err)
 	}
 

@@ -319,7 +319,7 @@ func (s *State) clearFloor() error {
 		if err := putLocal(tx.Tx, *l); err != nil {
 			return err
 		}
-		m, err := readMeta(tx.Bucket(schema.BucketMeta))
+		m, err := schema.DecodeMeta(tx.Bucket(schema.BucketMeta).Get(schema.RecordState))
 		if err != nil {
 			return err
 		}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -123,9 +124,8 @@ func wantNoCorruption(t testing.TB, s *State) {
 	}
 	dir := copyOfFiles(t, s)
 	inspect(t, dir)
-	c := &checker{dir: dir, names: []string{datadir.StateFile}, report: func(p Problem) { t.Errorf("the check found %+v", p) }}
-	if c.state(); c.err != nil || !c.stateOK {
-		t.Errorf("checked: %v", c.err)
+	if stats, err := check.StateFile(dir); err != nil || stats.Problems+stats.Notes > 0 {
+		t.Errorf("the check found %+v, %v", stats, err)
 	}
 }
 

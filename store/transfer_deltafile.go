@@ -107,22 +107,22 @@ func (s *State) dropSavedDelta(seq uint64) {
 	}
 }
 
-// verifySavedDelta verifies a saved delta and returns the metadata of the state that it leads to.
-func verifySavedDelta(path string) (m schema.Meta, err error) {
+// VerifySavedDelta verifies a saved delta and returns the Raft index of the state that it leads to.
+func VerifySavedDelta(path string) (index uint64, err error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return m, err
+		return 0, err
 	}
 	defer f.Close()
 	in := newTransferReader(context.Background(), nil, f)
 	h, err := in.header()
 	if err != nil {
-		return m, err
+		return 0, err
 	}
 	sp := spoolTo(io.Discard, revisionMark{h.Revision, h.Lineage})
 	state, err := in.body(sp)
 	if err != nil {
-		return m, err
+		return 0, err
 	}
-	return state.Meta, sp.complete(&state.Meta)
+	return state.Meta.RaftIndex, sp.complete(&state.Meta)
 }

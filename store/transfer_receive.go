@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
+	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
@@ -190,7 +191,7 @@ func (s *State) stage(b *builder, m *schema.Meta) error {
 	}
 	// The sender has confirmed only the anchor, and a recovery may have replaced the history after it.
 	if b.resumed || b.derivesPointers() {
-		if err := verifyStateFile(subdir); err != nil {
+		if _, err := check.StateFile(subdir); err != nil {
 			return err
 		}
 	}

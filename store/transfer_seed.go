@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -51,7 +52,10 @@ func (s *State) Seed(ctx context.Context, dir string) (maxDelta int64, err error
 		b.discard()
 		return 0, err
 	}
-	if err := cmp.Or(b.close(), verifyStateFile(dir)); err != nil {
+	if err := b.close(); err != nil {
+		return 0, err
+	}
+	if _, err := check.StateFile(dir); err != nil {
 		return 0, err
 	}
 	return int64(min(max(m.DataBytes, alwaysDeltaBytes), s.freeSpace()/deltaRoomFactor+1)), nil

@@ -1,5 +1,5 @@
 // Package pages holds all of the store's code that depends on bbolt's page format, apart from the
-// basic parsing in package boltfile. A table is a top-level bbolt bucket.
+// parsing and the tree walk in package boltfile. A table is a top-level bbolt bucket.
 //
 // bbolt has no checksums for its data pages, so this package adds them:
 //
@@ -97,4 +97,12 @@ func FirstRecord(c *bbolt.Cursor) (k, v []byte) {
 		return c.Next()
 	}
 	return k, v
+}
+
+// ValueAt is like bbolt's Bucket.Get, but reuses a cursor.
+func ValueAt(c *bbolt.Cursor, key []byte) []byte {
+	if k, v := c.Seek(key); string(k) == string(key) {
+		return v
+	}
+	return nil
 }

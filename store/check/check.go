@@ -1,4 +1,7 @@
-package store
+// Package check verifies the files of a stopped node without opening its state or changing anything.
+// It implements the offline check of a data directory. Package store also uses it to verify a state
+// file before installing it.
+package check
 
 import (
 	"bytes"
@@ -17,7 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// Problem is one finding of Check.
+// Problem is one finding of Dir.
 type Problem struct {
 	// File is the name of the affected file or subdirectory of the data directory.
 	File string
@@ -32,8 +35,8 @@ type Problem struct {
 	Note bool `json:",omitempty"`
 }
 
-// CheckStats summarizes the data directory that Check has read.
-type CheckStats struct {
+// Stats summarizes the data directory that Dir has read.
+type Stats struct {
 	// ID is the node's ID. It is empty if the identity cannot be read.
 	ID       string
 	LogStore string
@@ -54,20 +57,24 @@ const (
 	hintLastCopy = `, but only while this host can reach a leader on another node; without one, keep the directory, which may be the last copy, and see "If the seed is corrupt" in docs/guides/promote-a-site.md`
 )
 
-// Check reads the whole data directory of a stopped node and calls report for each finding, file by
+// DeltaVerifier verifies a saved incremental state transfer, and returns the Raft index that it leads
+// to. Package store owns that format, and provides VerifySavedDelta.
+type DeltaVerifier func(path string) (index uint64, err error)
+
+// Dir reads the whole data directory of a stopped node and calls report for each finding, file by
 // file. It writes nothing. It needs a few bytes of memory for each page of a file, but none for
 // each key.
 //
 // Corruption is reported, not returned. An error means that the directory cannot be checked,
 // because it is not a data directory, a node is using it, or this user may not read it.
-func Check(dir string, report func(Problem)) (CheckStats, error) {
+func Dir(dir string, delta DeltaVerifier, report func(Problem)) (Stats, error) {
 	names, err := datadir.List(dir)
 	if err != nil {
-		return CheckStats{}, err
+		return Stats{}, err
 	}
 	lock, err := datadir.LockShared(dir)
 	if err != nil {
-		return CheckStats{}, err
+		return Stats{}, err
 	}
 	if lock != nil {
 		defer func() { _ = datadir.Unlock(lock) }()
@@ -79,30 +86,31 @@ func Check(dir string, report func(Problem)) (CheckStats, error) {
 	c.marker()
 	c.stable()
 	c.state()
-	c.savedDelta()
+	c.savedDelta(delta)
 	c.log()
 	c.compareParts()
 	c.leftovers()
 	return c.stats, c.err
 }
 
-// verifyStateFile returns the first problem that Check would report in the state file in dir.
-func verifyStateFile(dir string) (err error) {
+// StateFile is like Dir for the state file in dir alone. It returns the first problem as
+// command.ErrDamaged.
+func StateFile(dir string) (stats Stats, err error) {
 	c := &checker{dir: dir, names: []string{datadir.StateFile}, report: func(p Problem) {
 		if err == nil && !p.Note {
 			err = command.ErrDamaged.With("%v", p)
 		}
 	}}
 	c.state()
-	return errors.Join(err, c.err)
+	return c.stats, errors.Join(err, c.err)
 }
 
-// checker holds the state of one call to Check.
+// checker holds the state of one call to Dir.
 type checker struct {
 	dir    string
 	names  []string
 	report func(Problem)
-	stats  CheckStats
+	stats  Stats
 	err    error // why a file could not be checked
 
 	id     datadir.Identity
@@ -129,7 +137,7 @@ func (c *checker) add(p Problem) {
 }
 
 // failed reports p with err as its cause. A permission error is not corruption, so it becomes the
-// error that Check returns instead.
+// error that Dir returns instead.
 func (c *checker) failed(p Problem, err error) {
 	if errors.Is(err, fs.ErrPermission) {
 		if c.err == nil {
@@ -232,16 +240,16 @@ func (c *checker) logFinding(f raftlog.Finding) {
 }
 
 // savedDelta checks the saved delta, whose changes may not be in the state file yet.
-func (c *checker) savedDelta() {
+func (c *checker) savedDelta(verify DeltaVerifier) {
 	if !c.has(datadir.DeltaFile) {
 		return
 	}
-	m, err := verifySavedDelta(c.path(datadir.DeltaFile))
+	index, err := verify(c.path(datadir.DeltaFile))
 	if err != nil {
 		c.failed(Problem{File: datadir.DeltaFile, Hint: hintState}, err)
 		return
 	}
-	c.deltaIndex = m.RaftIndex
+	c.deltaIndex = index
 }
 
 // compareParts checks that the log, the state and the commit marker agree, if they could be read.

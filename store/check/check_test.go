@@ -1,4 +1,4 @@
-package store
+package check
 
 import (
 	"strings"
@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
-func TestCheck_SaysThatADirectoryBelongsToAnEdge(t *testing.T) {
+func TestDir_SaysThatADirectoryBelongsToAnEdge(t *testing.T) {
 	dir, err := datadir.Open(t.TempDir(), datadir.NewEdgeIdentity("a", "shop-1"), nil)
 	if err == nil {
 		err = dir.Close()
@@ -15,7 +15,7 @@ func TestCheck_SaysThatADirectoryBelongsToAnEdge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = Check(dir.Path(), func(p Problem) { t.Errorf("found %+v", p) })
+	_, err = Dir(dir.Path(), nil, func(p Problem) { t.Errorf("found %+v", p) })
 	if err == nil || !strings.Contains(err.Error(), "belongs to an edge") {
 		t.Errorf("got %v", err)
 	}

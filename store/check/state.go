@@ -1,4 +1,4 @@
-package store
+package check
 
 import (
 	"crypto/sha256"
@@ -67,7 +67,7 @@ type stateCheck struct {
 	balance uint64
 	seed    maphash.Seed
 
-	records         historyLookup
+	records         *bbolt.Cursor // of the history
 	keys, dataBytes uint64
 
 	// These fields follow the chain of revisions. next is the position that is expected next.
@@ -87,15 +87,10 @@ type openRevision struct {
 	bad     bool // some of its changes could not be read
 }
 
-// historyLookup fetches single changes from the history bucket.
-type historyLookup struct{ c *bbolt.Cursor }
-
-func (l historyLookup) get(at schema.Position) []byte {
+// change returns the encoded change at a position, or nil if the history lacks it.
+func (s *stateCheck) change(at schema.Position) []byte {
 	key := at.Bytes()
-	if k, v := l.c.Seek(key[:]); schema.StringOf(k) == schema.StringOf(key[:]) {
-		return v
-	}
-	return nil
+	return pages.ValueAt(s.records, key[:])
 }
 
 func (s *stateCheck) bad(table []byte, at, format string, args ...any) {
@@ -115,7 +110,7 @@ func (s *stateCheck) meta(tx *bbolt.Tx) error {
 		return nil
 	}
 	var err error
-	if s.m, err = readMeta(b); err != nil {
+	if s.m, err = schema.DecodeMeta(b.Get(schema.RecordState)); err != nil {
 		return err
 	}
 	if err := schema.CheckFormat(s.m.Format); err != nil {
@@ -144,7 +139,7 @@ func (s *stateCheck) history(tx *bbolt.Tx) error {
 		return nil
 	}
 	b := tx.Bucket(schema.BucketHistory)
-	s.records = historyLookup{b.Cursor()}
+	s.records = b.Cursor()
 	s.next = schema.Position{Rev: max(s.floor, 1)}
 	s.linked, s.counted = s.floor == 0, s.floor == 0
 	cursor := b.Cursor()
@@ -257,7 +252,7 @@ func (s *stateCheck) follow(c *schema.Change) {
 		s.bad(schema.BucketHistory, revisionText(c.At), "it follows revision %d.%d, which is not before it", c.Prev.Rev, c.Prev.K)
 		return
 	}
-	enc := s.records.get(c.Prev)
+	enc := s.change(c.Prev)
 	if enc == nil {
 		dropped := c.Prev.Rev < s.m.Oldest && (c.Created() || c.At.Rev <= s.m.Oldest)
 		away := c.At.Rev <= s.local.Floor
@@ -296,7 +291,7 @@ func (s *stateCheck) pointers(tx *bbolt.Tx) error {
 	if s.empty {
 		return nil
 	}
-	s.records = historyLookup{tx.Bucket(schema.BucketHistory).Cursor()}
+	s.records = tx.Bucket(schema.BucketHistory).Cursor()
 	for _, table := range [][]byte{schema.BucketKeys, schema.BucketTombs} {
 		cursor := tx.Bucket(table).Cursor()
 		for k, v := pages.FirstRecord(cursor); k != nil; k, v = cursor.Next() {
@@ -319,7 +314,7 @@ func (s *stateCheck) count(c *schema.Change) {
 }
 
 // countRolledBack accounts for the keys that an interrupted flush has changed. The next start
-// undoes that flush (see rollBack and restoreTombstones), so countRolledBack counts the change that
+// undoes that flush (see store/file_rollback.go), so countRolledBack counts the change that
 // each of these keys will point to afterwards.
 func (s *stateCheck) countRolledBack(tx *bbolt.Tx) error {
 	undo := tx.Bucket(schema.BucketUndo)
@@ -332,7 +327,7 @@ func (s *stateCheck) countRolledBack(tx *bbolt.Tx) error {
 			continue
 		}
 		key := schema.BytesOf(c.Rec.Key)
-		if enc := s.records.get(c.Prev); enc == nil || p.Decode(c.Prev, enc, "") != nil {
+		if enc := s.change(c.Prev); enc == nil || p.Decode(c.Prev, enc, "") != nil {
 			continue
 		}
 		if undo != nil {
@@ -376,7 +371,7 @@ func (s *stateCheck) checkPointer(table, key, pointer []byte, deleted bool) (c s
 		return c, false
 	}
 	at := p.At
-	enc := s.records.get(at)
+	enc := s.change(at)
 	if enc == nil {
 		s.bad(table, keyText(key), "it points to revision %d.%d, which is missing", at.Rev, at.K)
 		return c, false
@@ -407,7 +402,7 @@ func (s *stateCheck) compare(tx *bbolt.Tx) error {
 		s.add(Problem{File: datadir.StateFile, Table: string(schema.BucketHistory), At: fmt.Sprintf("revision %d", s.m.Revision+1), Note: true,
 			What: fmt.Sprintf("%d changes are from an interrupted write; the next start rolls them back", s.partialFlush)})
 	}
-	s.records = historyLookup{tx.Bucket(schema.BucketHistory).Cursor()}
+	s.records = tx.Bucket(schema.BucketHistory).Cursor()
 	for _, m := range s.members {
 		s.row("members", schema.Position{Rev: m.Rev, K: m.K}, schema.TableMember, m.ID)
 	}
@@ -432,7 +427,7 @@ func (s *stateCheck) compare(tx *bbolt.Tx) error {
 
 func (s *stateCheck) row(what string, at schema.Position, of schema.Table, id string) {
 	var c schema.Change
-	if enc := s.records.get(at); enc == nil || c.Decode(at, enc, "") == nil && (c.Table != of || c.Rec.Key != id) {
+	if enc := s.change(at); enc == nil || c.Decode(at, enc, "") == nil && (c.Table != of || c.Rec.Key != id) {
 		s.bad(schema.BucketMeta, what+" "+id, "revision %d.%d is not its last change", at.Rev, at.K)
 	}
 }
@@ -449,7 +444,7 @@ func (s *stateCheck) checkPointers(tx *bbolt.Tx) {
 		}
 		now, ok := s.pointer(tx, schema.BytesOf(c.Rec.Key))
 		switch {
-		case !ok && s.records.get(c.Prev) == nil: // report each key only once
+		case !ok && s.change(c.Prev) == nil: // report each key only once
 			s.bad(schema.BucketKeys, keyText(schema.BytesOf(c.Rec.Key)), "it is missing, although history has changes to it from revision %d.%d", at.Rev, at.K)
 		case ok && now == c.Prev:
 			s.bad(schema.BucketKeys, keyText(schema.BytesOf(c.Rec.Key)), "it points to revision %d.%d, but was changed at %d.%d", now.Rev, now.K, at.Rev, at.K)
