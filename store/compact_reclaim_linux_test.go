@@ -9,11 +9,12 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/storetest"
-	"golang.org/x/sys/unix"
 )
 
 func allocatedBytes(t *testing.T, s *State) int64 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // spillChunk is the size of the largest write that a spillWriter makes to its destination.
@@ -23,7 +24,7 @@ type spillWriter struct {
 
 	chunk   []byte
 	sending chan error // result of the write in progress; nil if there is none
-	file    *TempFile
+	file    *disk.TempFile
 }
 
 // Write implements io.Writer.

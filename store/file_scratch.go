@@ -1,61 +1,32 @@
 package store
 
 import (
-	"io"
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// Scratch is a location for temporary files. The zero value uses the system's temporary directory
-// and has no size limit.
-type Scratch struct {
-	Dir string
-	// Room, if positive, limits the size of each file in bytes.
-	Room int64
-}
-
 // Scratch returns the location for temporary files in the data directory. Each file may use half of
 // the space that the node can spare.
-func (s *State) Scratch() (Scratch, error) {
+func (s *State) Scratch() (disk.Scratch, error) {
 	subdir := filepath.Join(s.cfg.Dir, datadir.ScratchDir)
 	if err := makeSubdir(subdir); err != nil {
-		return Scratch{}, err
+		return disk.Scratch{}, err
 	}
 	free, err := disk.Free(subdir)
-	return Scratch{Dir: subdir, Room: max((int64(free)-2*int64(s.cfg.Disk.Reserve()))/2, 1)}, err
+	return disk.Scratch{Dir: subdir, Room: max((int64(free)-2*int64(s.cfg.Disk.Reserve()))/2, 1)}, err
 }
 
-// TempFile is a temporary file that is deleted when it is closed.
-type TempFile struct {
-	file       *os.File
-	size, room int64
-}
-
-// Create makes a temporary file.
-func (s Scratch) Create() (*TempFile, error) {
-	f, err := createUnlinked(s.Dir)
-	if err != nil {
-		return nil, err
+// makeSubdir creates a subdirectory of the data directory unless it exists. It never creates
+// parents. If the data directory's volume has been unmounted, recreating the data directory would
+// get in the way of mounting the volume again.
+func makeSubdir(path string) error {
+	if err := os.Mkdir(path, datadir.DirMode); !errors.Is(err, fs.ErrExist) {
+		return err
 	}
-	return &TempFile{file: f, room: s.Room}, nil
+	return nil
 }
-
-// Write appends to the file.
-func (f *TempFile) Write(b []byte) (int, error) {
-	if f.room > 0 && f.size+int64(len(b)) > f.room {
-		return 0, command.ErrDiskFull.With("a temporary file would take more than the %d MiB that this node can spare", f.room>>20)
-	}
-	n, err := f.file.Write(b)
-	f.size += int64(n)
-	return n, err
-}
-
-// Reader returns a reader for the data written so far.
-func (f *TempFile) Reader() *io.SectionReader { return io.NewSectionReader(f.file, 0, f.size) }
-
-// Close removes the file.
-func (f *TempFile) Close() { _ = f.file.Close() }

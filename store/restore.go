@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/keysort"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -173,8 +174,8 @@ type restorer struct {
 	out      *builder
 	page     []byte
 	enc      []byte
-	keys     keySorter
-	expiring keySorter       // the keys that have a TTL
+	keys     keysort.Sorter
+	expiring keysort.Sorter  // the keys that have a TTL
 	last     schema.Position // of the last record
 	sessions map[string]bool
 	holds    []string
@@ -187,7 +188,7 @@ func (s *State) newRestorer(c *command.Restore, name string, openView func() (*o
 	return &restorer{
 		state: s, dir: subdir, path: filepath.Join(subdir, name), checksum: c.SHA256,
 		staged: stagedReader{openView: openView, id: c.ID, pieces: c.Pieces, sum: sha256.New()},
-		meta:   schema.Meta{Format: schema.Format}, keys: keySorter{dir: subdir}, expiring: keySorter{dir: subdir}, sessions: map[string]bool{},
+		meta:   schema.Meta{Format: schema.Format}, keys: keysort.Sorter{Dir: subdir}, expiring: keysort.Sorter{Dir: subdir}, sessions: map[string]bool{},
 	}
 }
 
@@ -215,9 +216,9 @@ func (r *restorer) buildFrom(read func() error) (err error) {
 		return err
 	}
 	defer func() {
-		r.keys.close()
-		r.expiring.close()
-		r.keys, r.expiring, r.sessions = keySorter{}, keySorter{}, nil // free the memory, as the file may not be used for a while
+		r.keys.Close()
+		r.expiring.Close()
+		r.keys, r.expiring, r.sessions = keysort.Sorter{}, keysort.Sorter{}, nil // free the memory, as the file may not be used for a while
 		if r.out != nil && err != nil {
 			r.out.discard()
 		}
@@ -225,13 +226,13 @@ func (r *restorer) buildFrom(read func() error) (err error) {
 	if err := read(); err != nil {
 		return err
 	}
-	if err := r.expiring.each(r.queueExpiring); err != nil {
+	if err := r.expiring.Each(r.queueExpiring); err != nil {
 		return err
 	}
 	if err := r.emit(r.out.history); err != nil {
 		return err
 	}
-	if err := r.keys.each(r.pointer); err != nil {
+	if err := r.keys.Each(r.pointer); err != nil {
 		return err
 	}
 	if err := r.emit(r.out.pointers); err != nil {
@@ -320,7 +321,7 @@ func (r *restorer) record(at schema.Position, rec *command.Record) error {
 		}
 	}
 	if rec.TTL != 0 {
-		if err := r.expiring.add(rec.Key, schema.Pointer{Deleted: true}); err != nil {
+		if err := r.expiring.Add(rec.Key, schema.Pointer{Deleted: true}); err != nil {
 			return err
 		}
 		r.meta.Level = max(r.meta.Level, command.LevelExpiry)
@@ -332,7 +333,7 @@ func (r *restorer) record(at schema.Position, rec *command.Record) error {
 	c := schema.Change{At: at, Table: schema.TableKV, Rec: *rec}
 	r.enc = c.Encode(r.enc[:0], schema.Header{}, nil)
 	c.Seal(command.Lineage{})
-	if err := r.keys.add(c.Rec.Key, c.Pointer()); err != nil {
+	if err := r.keys.Add(c.Rec.Key, c.Pointer()); err != nil {
 		return err
 	}
 	return r.put(&c)
@@ -342,7 +343,7 @@ func (r *restorer) record(at schema.Position, rec *command.Record) error {
 // r.expiring. There may be too many of these records for the restore's own revision, which is built
 // in memory, so they extend the last revision of the snapshot file.
 func (r *restorer) queueExpiring(entry []byte) error {
-	d := command.Deadline{Key: string((&keyRun{pointer: entry}).key())}
+	d := command.Deadline{Key: string(keysort.Key(entry))}
 	return r.record(schema.Position{Rev: r.last.Rev, K: r.last.K + 1}, &command.Record{Key: queuedName(d), CreateRevision: r.last.Rev})
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
@@ -150,7 +151,7 @@ func (d *dirRestorer) restore(s *State) error {
 
 // copyRecords passes the source's current records to the file.
 func (d *dirRestorer) copyRecords() error {
-	replaced, err := newReplacedSet(Scratch{Dir: d.file.dir}, func(add func(command.Position) error) error {
+	replaced, err := newReplacedSet(disk.Scratch{Dir: d.file.dir}, func(add func(command.Position) error) error {
 		if d.from.Replaced == nil {
 			return nil
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/pipe"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -281,7 +282,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		if !a.totals.changed && len(p.records) == 0 && !p.jumps {
 			return use(a.file, func() [sha256.Size]byte { return a.sum }, p.held)
 		}
-		return stream(func(joined io.Writer) error {
+		return pipe.Run(func(joined io.Writer) error {
 			defer func() { _ = a.file.Truncate(0) }() // the restored state needs the space
 			return p.merge(ctx, a, joined)
 		}, func(joined io.Reader) error {
@@ -454,7 +455,7 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 		if _, err := a.file.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
-		if _, err := readSnapshot(contextReader{ctx, a.file}, snapshotVisitor{
+		if _, err := readSnapshot(pipe.WithContext(ctx, a.file), snapshotVisitor{
 			begin: func(*SnapshotInfo) error { return nil },
 			record: func(at schema.Position, rec *command.Record) error {
 				_, inUse := p.semaphores[rec.Key]

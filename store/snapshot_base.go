@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/pipe"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -109,7 +110,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 	}
 	r, items := s.newRestorer(&command.Restore{}, "trial-"+rand.Text(), nil), snapshotWriter{}
 	if err := r.buildFrom(func() error {
-		_, err := readSnapshot(contextReader{ctx, snapshot}, snapshotVisitor{
+		_, err := readSnapshot(pipe.WithContext(ctx, snapshot), snapshotVisitor{
 			begin: func(info *SnapshotInfo) error {
 				if keys = info.Keys; 2*info.Bytes+256*info.Keys > uint64(scratch.Room) {
 					return command.ErrDiskFull.With("there is not enough disk space for a trial restore")

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math"
 	"os"
 	"slices"
@@ -23,7 +22,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/keysort"
+	"github.com/holdfast-db/holdfast/store/internal/pipe"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -41,28 +42,18 @@ func CheckSnapshot(r io.Reader, tmp string) (SnapshotInfo, raft.SnapshotMeta, er
 
 // checkSnapshot is like CheckSnapshot, but also passes each record to visit.
 func checkSnapshot(r io.Reader, tmp string, visit func(schema.Position, *command.Record) error) (SnapshotInfo, raft.SnapshotMeta, error) {
-	keys := keySorter{dir: tmp}
-	defer keys.close()
+	keys := keysort.Sorter{Dir: tmp}
+	defer keys.Close()
 	a, err := readSnapshot(r, snapshotVisitor{
 		begin: func(*SnapshotInfo) error { return nil },
 		record: func(at schema.Position, rec *command.Record) error {
-			return cmp.Or(keys.add(rec.Key, schema.Pointer{Deleted: true}), visit(at, rec))
+			return cmp.Or(keys.AddKey(rec.Key), visit(at, rec))
 		},
 	})
 	if err == nil {
-		err = keys.each(func([]byte) error { return nil })
+		err = keys.Each(func([]byte) error { return nil })
 	}
 	return a.info, a.meta, err
-}
-
-// makeSubdir creates a subdirectory of the data directory unless it exists. It never creates
-// parents. If the data directory's volume has been unmounted, recreating the data directory would
-// get in the way of mounting the volume again.
-func makeSubdir(path string) error {
-	if err := os.Mkdir(path, datadir.DirMode); !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return nil
 }
 
 // spooledSnapshot is a verified snapshot file that is held in a temporary file.
@@ -85,12 +76,12 @@ func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooledSnapsho
 		return err
 	}
 	subdir, room := scratch.Dir, scratch.Room // leaves room for a merged second file
-	spool, err := createUnlinked(subdir)
+	spool, err := disk.CreateUnlinked(subdir)
 	if err != nil {
 		return err
 	}
 	defer spool.Close()
-	a, sum, limited := &spooledSnapshot{file: spool}, sha256.New(), &io.LimitedReader{R: contextReader{ctx, r}, N: room + 1}
+	a, sum, limited := &spooledSnapshot{file: spool}, sha256.New(), &io.LimitedReader{R: pipe.WithContext(ctx, r), N: room + 1}
 	a.info, a.meta, err = checkSnapshot(io.TeeReader(limited, io.MultiWriter(spool, sum)), subdir, a.totals.add)
 	switch {
 	case limited.N == 0:
@@ -107,33 +98,6 @@ func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooledSnapsho
 	sum.Sum(a.sum[:0])
 	a.totals.locks.inherit(a.info.Locks)
 	return use(a)
-}
-
-// createUnlinked creates a temporary file without a name, so that its space is freed when it is
-// closed.
-func createUnlinked(subdir string) (*os.File, error) {
-	f, err := os.CreateTemp(subdir, "holdfast-*")
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		_ = f.Close()
-		return nil, err
-	}
-	return f, nil
-}
-
-// contextReader is a reader that fails once its context is done.
-type contextReader struct {
-	ctx context.Context
-	io.Reader
-}
-
-func (r contextReader) Read(b []byte) (int, error) {
-	if err := r.ctx.Err(); err != nil {
-		return 0, err
-	}
-	return r.Reader.Read(b)
 }
 
 // snapshotVisitor holds the callbacks that receive the contents of a snapshot file.
@@ -206,7 +170,7 @@ func (a *snapshotReader) read(r *bufio.Reader) error {
 		return err
 	}
 	zip.Multistream(false)
-	if err := stream(copyFrom(zip), a.readFiles); err != nil {
+	if err := pipe.Run(pipe.From(zip), a.readFiles); err != nil {
 		return err
 	}
 	if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {

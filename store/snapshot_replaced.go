@@ -6,24 +6,26 @@ import (
 	"math"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/keysort"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // replacedSet holds the positions of the changes that later changes have replaced, using bounded
 // memory. It sorts them, so that one pass in history order can skip the replaced changes.
-type replacedSet struct{ sorted *TempFile }
+type replacedSet struct{ sorted *disk.TempFile }
 
 // newReplacedSet calls fill to collect the Prev fields of a sequence of changes. The caller must
 // close the set.
-func newReplacedSet(tmp Scratch, fill func(add func(prev command.Position) error) error) (replacedSet, error) {
-	sorter := keySorter{dir: tmp.Dir}
-	defer sorter.close()
+func newReplacedSet(tmp disk.Scratch, fill func(add func(prev command.Position) error) error) (replacedSet, error) {
+	sorter := keysort.Sorter{Dir: tmp.Dir}
+	defer sorter.Close()
 	if err := fill(func(prev command.Position) error {
 		if prev.Revision == 0 {
 			return nil
 		}
 		b := schema.Position{Rev: prev.Revision, K: prev.K}.Bytes()
-		return sorter.add(schema.StringOf(b[:]), schema.Pointer{Deleted: true})
+		return sorter.AddKey(schema.StringOf(b[:]))
 	}); err != nil {
 		return replacedSet{}, err
 	}
@@ -32,7 +34,7 @@ func newReplacedSet(tmp Scratch, fill func(add func(prev command.Position) error
 		return replacedSet{}, err
 	}
 	w := bufio.NewWriter(file)
-	if err = sorter.each(func(pointer []byte) error { _, err := w.Write((&keyRun{pointer: pointer}).key()); return err }); err == nil {
+	if err = sorter.EachKey(func(key []byte) error { _, err := w.Write(key); return err }); err == nil {
 		err = w.Flush()
 	}
 	if err != nil {

@@ -14,6 +14,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/internal/keysort"
+	"github.com/holdfast-db/holdfast/store/internal/pipe"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -109,12 +112,12 @@ func NoteACLMode(rec *command.Record, mode *command.ACLMode) {
 // WriteSnapshot writes a snapshot file of the state that results from the replayed changes, using
 // bounded memory. It reads the Cluster, Datacenter, Revision, Wall, Prefix, ACLMode, Mirrored and Locks fields of info after
 // replay has returned, so replay may fill them in. It sets the other fields itself.
-func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scratch, replay Replay) error {
+func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp disk.Scratch, replay Replay) error {
 	spool, err := newChangeSpool(tmp)
 	if err != nil {
 		return err
 	}
-	defer spool.close()
+	defer spool.file.Close()
 	replaced, err := newReplacedSet(tmp, func(add func(command.Position) error) error {
 		return replay(func(c *command.Change) error {
 			if err := add(c.Prev); err != nil || c.Deleted {
@@ -150,29 +153,34 @@ func WriteSnapshot(ctx context.Context, w io.Writer, info *SnapshotInfo, tmp Scr
 // SortChanges calls fn for the replayed changes of user keys, sorted by key and then from oldest to
 // newest, using bounded memory. The first call happens after replay has succeeded. fn may retain
 // the changes.
-func SortChanges(tmp Scratch, replay Replay, fn func(command.Change) error) error {
+func SortChanges(tmp disk.Scratch, replay Replay, fn func(command.Change) error) error {
 	spool, err := newChangeSpool(tmp)
 	if err != nil {
 		return err
 	}
-	defer spool.close()
+	defer spool.file.Close()
+	sorter := keysort.Sorter{Dir: tmp.Dir}
+	defer sorter.Close()
 	var key []byte
 	if err := replay(func(c *command.Change) error {
 		key = binary.BigEndian.AppendUint64(append(append(key[:0], c.Record.Key...), 0), spool.size)
-		if err := spool.sorter.add(schema.StringOf(key), schema.Pointer{Deleted: true}); err != nil {
+		if err := sorter.AddKey(schema.StringOf(key)); err != nil {
 			return err
 		}
 		return spool.add(c)
 	}); err != nil {
 		return err
 	}
+	if err := spool.out.Flush(); err != nil {
+		return err
+	}
 	// Keys are often written in order, so the next change may be in the buffer already. The buffer
 	// is small in case it is not.
-	r, next := bufio.NewReaderSize(nil, 4<<10), int64(-1)
-	return spool.sorted(func(key []byte) error {
+	file, r, next := spool.file.Reader(), bufio.NewReaderSize(nil, 4<<10), int64(-1)
+	return sorter.EachKey(func(key []byte) error {
 		offset := int64(binary.BigEndian.Uint64(key[len(key)-8:]))
 		if offset != next {
-			r.Reset(io.NewSectionReader(spool.file.file, offset, int64(spool.size)))
+			r.Reset(io.NewSectionReader(file, offset, int64(spool.size)))
 		}
 		var c schema.Change
 		wall, err := readSpooled(r, &c)
@@ -185,28 +193,22 @@ func SortChanges(tmp Scratch, replay Replay, fn func(command.Change) error) erro
 }
 
 // changeSpool stores changes in a temporary file, each as its wall time (8 bytes) followed by an
-// entry of a history page. It also has a sorter for keys of the caller's choice.
+// entry of a history page.
 type changeSpool struct {
-	file   *TempFile
-	out    *bufio.Writer
-	size   uint64
-	enc    []byte
-	sorter keySorter
+	file *disk.TempFile
+	out  *bufio.Writer
+	size uint64
+	enc  []byte
 }
 
 const spooledHead = 8 + schema.ChangeHeadSize
 
-func newChangeSpool(tmp Scratch) (*changeSpool, error) {
+func newChangeSpool(tmp disk.Scratch) (*changeSpool, error) {
 	f, err := tmp.Create()
 	if err != nil {
 		return nil, err
 	}
-	return &changeSpool{file: f, out: bufio.NewWriterSize(f, 256<<10), sorter: keySorter{dir: tmp.Dir}}, nil
-}
-
-func (s *changeSpool) close() {
-	s.file.Close()
-	s.sorter.close()
+	return &changeSpool{file: f, out: bufio.NewWriterSize(f, 256<<10)}, nil
 }
 
 func (s *changeSpool) add(public *command.Change) error {
@@ -224,21 +226,13 @@ func (s *changeSpool) add(public *command.Change) error {
 	return err
 }
 
-// sorted flushes the file, and calls fn for the sorter's keys in order.
-func (s *changeSpool) sorted(fn func(key []byte) error) error {
-	if err := s.out.Flush(); err != nil {
-		return err
-	}
-	return s.sorter.each(func(pointer []byte) error { return fn((&keyRun{pointer: pointer}).key()) })
-}
-
 // each flushes the file, and calls fn for the record of each change in the order of add. The record
 // is valid only during the call.
 func (s *changeSpool) each(ctx context.Context, fn func(schema.Position, *command.Record) error) error {
 	if err := s.out.Flush(); err != nil {
 		return err
 	}
-	changes := bufio.NewReaderSize(contextReader{ctx, s.file.Reader()}, 64<<10)
+	changes := bufio.NewReaderSize(pipe.WithContext(ctx, s.file.Reader()), 64<<10)
 	var c schema.Change
 	for {
 		if _, err := readSpooled(changes, &c); err == io.EOF {

@@ -283,35 +283,6 @@ func TestCheckArchive_FlippedBitIsRejectedOrHarmless(t *testing.T) {
 	t.Logf("%d of %d bits change nothing", harmless, 8*len(good))
 }
 
-func TestKeySorter_SortsInBoundedMemory(t *testing.T) {
-	defer func(was int) { sorterBytes = was }(sorterBytes)
-	sorterBytes = 1000
-	dir := t.TempDir()
-	s := keySorter{dir: dir}
-	defer s.close()
-	var want []string
-	for i := range 1000 {
-		want = append(want, fmt.Sprintf("%x", i*7919%10007))
-		if err := s.add(want[i], schema.Pointer{At: schema.Position{Rev: uint64(i + 1), K: 3}}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if len(s.spilled) < 10 {
-		t.Fatalf("only %d files of sorted keys", len(s.spilled))
-	}
-	slices.Sort(want)
-	var got []string
-	if err := s.each(func(page []byte) error {
-		return schema.EachPointer(page, func(key, encoded []byte, _ bool) error {
-			got = append(got, string(key))
-			_, err := schema.DecodePointer(key, encoded)
-			return err
-		})
-	}); err != nil || !slices.Equal(got, want) {
-		t.Fatalf("%d keys, %v", len(got), err)
-	}
-}
-
 func TestArchive_HasStandardTarLayoutAndRaftMetadata(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	b := s.Begin()

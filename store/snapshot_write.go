@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/pipe"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -225,7 +226,7 @@ func (t *snapshotTotals) add(at schema.Position, rec *command.Record) error {
 // writeCounted writes a snapshot file whose totals, t, are already known. The last argument is an
 // iterator that yields the records in history order.
 func (a *snapshotWriter) writeCounted(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schema.Position, *command.Record) error) error) error {
-	return stream(func(files io.Writer) error { return a.writeFiles(t, meta, files, live) }, func(files io.Reader) error {
+	return pipe.Run(func(files io.Writer) error { return a.writeFiles(t, meta, files, live) }, func(files io.Reader) error {
 		zip, err := gzip.NewWriterLevel(w, gzip.BestSpeed)
 		if err != nil {
 			return err

@@ -135,7 +135,7 @@ func copyWithHeaders(path string) (*os.File, error) {
 		if free, _ := disk.Free(dir); free < 3*uint64(size) {
 			continue
 		}
-		if f, err := createUnlinked(dir); err == nil {
+		if f, err := disk.CreateUnlinked(dir); err == nil {
 			if _, err = io.Copy(f, io.MultiReader(bytes.NewReader(headers), io.NewSectionReader(torn, start, size-start))); err == nil {
 				return f, nil
 			}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"path/filepath"
 
+	"github.com/holdfast-db/holdfast/store/internal/keysort"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
@@ -13,8 +14,8 @@ func (b *builder) derivePointers() error {
 	if err := b.open(); err != nil {
 		return err
 	}
-	sorter := &keySorter{dir: filepath.Dir(b.path), repeats: true}
-	defer sorter.close()
+	sorter := &keysort.Sorter{Dir: filepath.Dir(b.path), Repeats: true}
+	defer sorter.Close()
 	if err := b.read(func(t *fileTx) error { return t.addPointers(sorter) }); err != nil {
 		return err
 	}
@@ -43,14 +44,14 @@ func (b *builder) derivePointers() error {
 		batch = append(batch, keyPointer{string(key), p})
 		return err
 	}
-	if err := sorter.each(func(entry []byte) error { return schema.EachPointer(entry, add) }); err != nil {
+	if err := sorter.Each(func(entry []byte) error { return schema.EachPointer(entry, add) }); err != nil {
 		return err
 	}
 	return put()
 }
 
 // addPointers adds a pointer to each change of a key in the history to the sorter.
-func (t *fileTx) addPointers(to *keySorter) error {
+func (t *fileTx) addPointers(to *keysort.Sorter) error {
 	cursor, err := t.cursor(schema.BucketHistory)
 	if err != nil {
 		return err
@@ -59,7 +60,7 @@ func (t *fileTx) addPointers(to *keySorter) error {
 		var c schema.Change
 		err := c.Decode(schema.PositionFromBound(cursor.Key), cursor.Value, "")
 		if err == nil && c.Table == schema.TableKV {
-			err = to.add(c.Rec.Key, c.Pointer())
+			err = to.Add(c.Rec.Key, c.Pointer())
 		}
 		if err != nil {
 			return err

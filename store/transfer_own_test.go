@@ -8,6 +8,8 @@ import (
 	mathrand "math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/store/internal/keysort"
 )
 
 // openLearner returns a complete replica of from, whose file may be corrupted.
@@ -98,8 +100,8 @@ func TestTransfer_FinishesIfNoOwnRecordIsUsable(t *testing.T) {
 }
 
 func TestTransfer_ReusesOwnRecordsAcrossOutages(t *testing.T) {
-	defer func(n int) { sorterBytes = n }(sorterBytes)
-	sorterBytes = 256 << 10
+	defer func(n int) { keysort.MemoryLimit = n }(keysort.MemoryLimit)
+	keysort.MemoryLimit = 256 << 10
 	random := mathrand.New(mathrand.NewPCG(1, 2))
 	from, to := stateWithRandomValues(t), openTestState(t, StateConfig{PresentFirst: true})
 	syncState(t, from, to)

@@ -1,4 +1,5 @@
-package store
+// Package keysort sorts more keys than fit into memory.
+package keysort
 
 import (
 	"bufio"
@@ -9,31 +10,32 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// keySorter is an external merge sort for keys and their pointers. It spills sorted runs to
+// Sorter is an external merge sort for keys and their pointers. It spills sorted runs to
 // temporary files to bound its memory.
-type keySorter struct {
-	dir     string
-	repeats bool // a key may be added more than once
+type Sorter struct {
+	Dir     string // for the temporary files
+	Repeats bool   // a key may be added more than once
 
 	page    []byte // the keys in memory, encoded as a pointer page
 	held    []heldKey
 	spilled []*os.File
 }
 
-// heldKey locates one entry of keySorter.page. Its fields are the offsets of the entry's start, of
+// heldKey locates one entry of Sorter.page. Its fields are the offsets of the entry's start, of
 // its key, and of its end.
 type heldKey struct{ from, name, end uint32 }
 
-// sorterBytes limits the memory in which a keySorter holds keys. It is a variable so that tests can
+// MemoryLimit limits the memory in which a Sorter holds keys. It is a variable so that tests can
 // lower it.
-var sorterBytes = 64 << 20
+var MemoryLimit = 64 << 20
 
 const (
 	heldKeySize = 12 // in bytes
-	// sorterGrowth is the factor by which a keySorter's buffers grow. With the small steps of append,
+	// sorterGrowth is the factor by which a Sorter's buffers grow. With the small steps of append,
 	// copying would take longer than sorting.
 	sorterGrowth = 8
 )
@@ -42,29 +44,32 @@ const (
 // the unused part, which therefore takes no physical memory yet.
 func withCapacity[T any](s []T, n int) []T { return append(make([]T, 0, n), s...) }
 
-func (s *keySorter) key(k heldKey) []byte { return s.page[k.name:k.end] }
+func (s *Sorter) key(k heldKey) []byte { return s.page[k.name:k.end] }
 
-// add adds a key and its pointer.
-func (s *keySorter) add(key string, p schema.Pointer) error {
+// Add adds a key and its pointer.
+func (s *Sorter) Add(key string, p schema.Pointer) error {
 	from := len(s.page)
 	if room := schema.PointerHeadSize + schema.MaxPointerSize + len(key); cap(s.page)-from < room {
-		s.page = withCapacity(s.page, min(sorterGrowth*from, sorterBytes)+room)
+		s.page = withCapacity(s.page, min(sorterGrowth*from, MemoryLimit)+room)
 	}
 	if n := len(s.held); n == cap(s.held) {
-		s.held = withCapacity(s.held, min(sorterGrowth*n, sorterBytes/(heldKeySize+schema.PointerHeadSize))+1)
+		s.held = withCapacity(s.held, min(sorterGrowth*n, MemoryLimit/(heldKeySize+schema.PointerHeadSize))+1)
 	}
 	s.page = schema.AppendPointer(s.page, key, p)
 	s.held = append(s.held, heldKey{uint32(from), uint32(len(s.page) - len(key)), uint32(len(s.page))})
-	if len(s.page)+heldKeySize*len(s.held) < sorterBytes {
+	if len(s.page)+heldKeySize*len(s.held) < MemoryLimit {
 		return nil
 	}
 	return s.spill()
 }
 
+// AddKey adds a key that needs no pointer.
+func (s *Sorter) AddKey(key string) error { return s.Add(key, schema.Pointer{Deleted: true}) }
+
 // spill sorts the keys in memory and moves them to a new temporary file.
-func (s *keySorter) spill() error {
+func (s *Sorter) spill() error {
 	s.sort()
-	f, err := createUnlinked(s.dir)
+	f, err := disk.CreateUnlinked(s.Dir)
 	if err != nil {
 		return err
 	}
@@ -83,13 +88,13 @@ func (s *keySorter) spill() error {
 	return err
 }
 
-func (s *keySorter) sort() {
+func (s *Sorter) sort() {
 	slices.SortFunc(s.held, func(a, b heldKey) int { return bytes.Compare(s.key(a), s.key(b)) })
 }
 
-// each calls fn in key order with each entry, encoded as in a pointer page. It returns
-// command.ErrArchive if a key was added twice without repeats. The sorter cannot be used afterwards.
-func (s *keySorter) each(fn func(pointer []byte) error) error {
+// Each calls fn in key order with each entry, encoded as in a pointer page. It returns
+// command.ErrArchive if a key was added twice without Repeats. The sorter cannot be used afterwards.
+func (s *Sorter) Each(fn func(pointer []byte) error) error {
 	s.sort()
 	runs := []*keyRun{{held: s}}
 	for _, f := range s.spilled {
@@ -107,7 +112,7 @@ func (s *keySorter) each(fn func(pointer []byte) error) error {
 	var last []byte
 	for len(runs) > 0 {
 		first, others := runs[0], runs[1:]
-		if !s.repeats && last != nil && bytes.Equal(last, first.key()) {
+		if !s.Repeats && last != nil && bytes.Equal(last, first.key()) {
 			return command.ErrArchive.With("key %q is in it twice", last)
 		}
 		last = append(last[:0], first.key()...)
@@ -128,7 +133,16 @@ func (s *keySorter) each(fn func(pointer []byte) error) error {
 	return nil
 }
 
-func (s *keySorter) close() {
+// EachKey is like Each, but passes only the keys.
+func (s *Sorter) EachKey(fn func(key []byte) error) error {
+	return s.Each(func(entry []byte) error { return fn(Key(entry)) })
+}
+
+// Key returns the key of an entry that Each has passed.
+func Key(entry []byte) []byte { return entry[schema.PointerHeadSize+int(entry[2]):] }
+
+// Close removes the temporary files.
+func (s *Sorter) Close() {
 	for _, f := range s.spilled {
 		_ = f.Close()
 	}
@@ -137,13 +151,13 @@ func (s *keySorter) close() {
 // keyRun iterates over one sorted run, which is either a temporary file or the keys in memory.
 type keyRun struct {
 	file    *bufio.Reader
-	held    *keySorter
+	held    *Sorter
 	n       int    // number of in-memory keys consumed
 	pointer []byte // the current entry; nil at the end
 	buf     []byte
 }
 
-func (r *keyRun) key() []byte { return r.pointer[schema.PointerHeadSize+int(r.pointer[2]):] }
+func (r *keyRun) key() []byte { return Key(r.pointer) }
 
 func (r *keyRun) next() error {
 	r.pointer = nil

@@ -1,4 +1,4 @@
-package store
+package pipe
 
 import (
 	"bytes"
@@ -9,14 +9,14 @@ import (
 	"testing/iotest"
 )
 
-func TestStream_DeliversAllBytesBeforeError(t *testing.T) {
+func TestRun_DeliversAllBytesBeforeError(t *testing.T) {
 	for _, size := range []int{0, 1, streamChunk, streamChunk + 1, 3*streamChunk*streamChunks - 1} {
 		for _, end := range []error{nil, errors.New("broken")} {
 			want := make([]byte, size)
 			_, _ = rand.NewChaCha8([32]byte{}).Read(want)
 			var got []byte
-			err := stream(func(w io.Writer) error {
-				return errors.Join(copyFrom(iotest.HalfReader(bytes.NewReader(want)))(w), end)
+			err := Run(func(w io.Writer) error {
+				return errors.Join(From(iotest.HalfReader(bytes.NewReader(want)))(w), end)
 			}, func(r io.Reader) (err error) {
 				got, err = io.ReadAll(r)
 				return err
@@ -28,11 +28,11 @@ func TestStream_DeliversAllBytesBeforeError(t *testing.T) {
 	}
 }
 
-func TestStream_StopsProducerWhenConsumerReturns(t *testing.T) {
+func TestRun_StopsProducerWhenConsumerReturns(t *testing.T) {
 	enough := errors.New("enough")
 	var logged error
-	err := stream(func(w io.Writer) error {
-		logged = copyFrom(rand.NewChaCha8([32]byte{}))(w)
+	err := Run(func(w io.Writer) error {
+		logged = From(rand.NewChaCha8([32]byte{}))(w)
 		return logged
 	}, func(io.Reader) error { return enough })
 	if err != enough || logged != io.ErrClosedPipe {
@@ -40,9 +40,9 @@ func TestStream_StopsProducerWhenConsumerReturns(t *testing.T) {
 	}
 }
 
-func TestStream_PropagatesProducerEOFAndPanic(t *testing.T) {
+func TestRun_PropagatesProducerEOFAndPanic(t *testing.T) {
 	readAll := func(r io.Reader) error { _, err := io.ReadAll(r); return err }
-	if stream(func(io.Writer) error { return io.EOF }, readAll) == nil {
+	if Run(func(io.Writer) error { return io.EOF }, readAll) == nil {
 		t.Error("an error was taken for the end")
 	}
 	defer func() {
@@ -50,5 +50,5 @@ func TestStream_PropagatesProducerEOFAndPanic(t *testing.T) {
 			t.Error("the panic has not reached the caller")
 		}
 	}()
-	_ = stream(func(io.Writer) error { panic("a bug") }, readAll)
+	_ = Run(func(io.Writer) error { panic("a bug") }, readAll)
 }

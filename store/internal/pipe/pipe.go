@@ -1,24 +1,26 @@
-package store
+// Package pipe connects the steps that process a stream of bytes.
+package pipe
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"runtime/debug"
 )
 
 // A snapshot file is compressed, hashed and parsed, and each of these steps can use a whole CPU.
-// The function stream runs two steps concurrently, connected by streamChunks buffers of streamChunk
+// Run runs two steps concurrently, connected by streamChunks buffers of streamChunk
 // bytes.
 const (
 	streamChunk  = 128 << 10
 	streamChunks = 8
 )
 
-// stream runs produce in a new goroutine and consume in the caller's. consume reads the data that
+// Run runs produce in a new goroutine and consume in the caller's. consume reads the data that
 // produce writes, followed by produce's error or io.EOF. Writes fail once consume has returned.
-// stream waits for both functions and returns the error of consume. A panic in produce is raised
+// Run waits for both functions and returns the error of consume. A panic in produce is raised
 // again in the caller.
-func stream(produce func(io.Writer) error, consume func(io.Reader) error) error {
+func Run(produce func(io.Writer) error, consume func(io.Reader) error) error {
 	p := &pipe{full: make(chan []byte, streamChunks), spare: make(chan []byte, streamChunks), closed: make(chan struct{})}
 	for range streamChunks {
 		p.spare <- nil
@@ -51,8 +53,8 @@ func stream(produce func(io.Writer) error, consume func(io.Reader) error) error 
 	return consume(p)
 }
 
-// copyFrom returns a producer for stream that copies the contents of r.
-func copyFrom(r io.Reader) func(io.Writer) error {
+// From returns a producer for Run that copies the contents of r.
+func From(r io.Reader) func(io.Writer) error {
 	return func(w io.Writer) error { _, err := io.Copy(w, r); return err }
 }
 
@@ -104,4 +106,19 @@ func (p *pipe) Read(b []byte) (int, error) {
 	n := copy(b, p.unread)
 	p.unread = p.unread[n:]
 	return n, nil
+}
+
+// WithContext returns a reader of r that fails once ctx is done.
+func WithContext(ctx context.Context, r io.Reader) io.Reader { return contextReader{ctx, r} }
+
+type contextReader struct {
+	ctx context.Context
+	io.Reader
+}
+
+func (r contextReader) Read(b []byte) (int, error) {
+	if err := r.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return r.Reader.Read(b)
 }
