@@ -39,6 +39,11 @@ var storeImports = []rule{
 		"store/internal/schema", "store/internal/watch",
 	},
 		"it stores an edge's replica, which shares no format with a member's state"},
+	{"store/snapfile", []string{
+		"command", "internal/util/bytesutil", "store/disk", "store/internal/keysort", "store/internal/pipe",
+		"store/internal/schema",
+	},
+		"it reads and writes snapshot files, which tools do without a state"},
 	{"store/check", []string{
 		"command", "store/boltfile", "store/datadir", "store/internal/marker", "store/internal/pages",
 		"store/internal/schema", "store/raftlog",
@@ -48,7 +53,7 @@ var storeImports = []rule{
 		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
 		"internal/util/wake", "store/boltfile", "store/check", "store/datadir", "store/disk", "store/internal/marker",
 		"store/internal/pages", "store/internal/schema", "store/internal/watch", "store/raftlog", "store/subset",
-		"store/internal/keysort", "store/internal/pipe",
+		"store/internal/keysort", "store/internal/pipe", "store/snapfile",
 	},
 		"it owns the state on disk, and knows nothing about the network"},
 	{"fsm", []string{"command", "internal/util/bytesutil", "store"},

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // onFakeDisk returns a configuration whose disk has plenty of space until setFree says otherwise.
@@ -106,9 +107,8 @@ func TestHoldForStream_StalledReceiverHoldsBoundedHistoryAndStillFinishes(t *tes
 				}
 				if name != "state transfer" {
 					records := 0
-					if _, err := readSnapshot(bytes.NewReader(stream), snapshotVisitor{
-						begin:  func(*SnapshotInfo) error { return nil },
-						record: func(schema.Position, *command.Record) error { records++; return nil },
+					if _, _, err := snapfile.Decode(bytes.NewReader(stream), snapfile.Visitor{
+						Record: func(schema.Position, *command.Record) error { records++; return nil },
 					}); err != nil || records != churnKeys {
 						t.Errorf("the snapshot has %d records: %v", records, err)
 					}

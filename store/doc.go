@@ -1,6 +1,8 @@
 // Package store keeps a node's replicated state and its history on disk. It also transfers that
 // state between nodes, writes and restores snapshot files, and repairs corruption. Package datadir
 // manages the directory that holds the files, and package raftlog stores Raft's log and votes.
+// Package snapfile encodes snapshot files, and package check verifies a stopped node's directory.
+// README.md has the rules and bounds of all these packages.
 //
 // # The state
 //
@@ -32,7 +34,7 @@
 //	file*      the bbolt file: transactions, rollback, building, rewriting and swapping
 //	compact*   dropping old history and freeing space
 //	transfer*  state transfers between nodes
-//	snapshot_* reading and writing snapshot files
+//	snapshot_* selecting the records for a snapshot file
 //	restore*   replacing the state with a snapshot file
 //	journal    history pages for journals
 //	repair*    finding and repairing corruption while the node runs

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // Journals store history pages in the format of state transfers, and each page holds whole
@@ -90,7 +91,7 @@ func ReadPageUnverified(page []byte, after, through uint64, fn func(*command.Cha
 			return nil
 		}
 		var c schema.Change
-		if err := c.DecodeUnverified(at, enc); err != nil || c.Table != schema.TableKV || !inSnapshot(c.Rec.Key) {
+		if err := c.DecodeUnverified(at, enc); err != nil || c.Table != schema.TableKV || !snapfile.Includes(c.Rec.Key) {
 			return err
 		}
 		public = c.Public(0)
@@ -102,7 +103,7 @@ func ReadPageUnverified(page []byte, after, through uint64, fn func(*command.Cha
 // command.LevelFleets. It does not verify the page.
 func PageHasFleetSetting(page []byte) (found bool, err error) {
 	err = ReadPageUnverified(page, 0, math.MaxUint64, func(c *command.Change) error {
-		found = found || !c.Deleted && isFleetSetting(&c.Record)
+		found = found || !c.Deleted && schema.IsFleetSetting(&c.Record)
 		return nil
 	})
 	return found, err
@@ -142,7 +143,7 @@ func (r *pageReader) take(at schema.Position, enc []byte) error {
 	}
 	r.changes++
 	bytesutil.WriteLarge(r.sum, c.Body())
-	if r.change == nil || c.Table != schema.TableKV || !inSnapshot(c.Rec.Key) {
+	if r.change == nil || c.Table != schema.TableKV || !snapfile.Includes(c.Rec.Key) {
 		return nil
 	}
 	c.Rec.Key = strings.Clone(c.Rec.Key)

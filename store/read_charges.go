@@ -56,7 +56,7 @@ func (s *State) StoredCharges(fn func(command.Charge)) (revision uint64, err err
 		if err := v.ScanChangesAt(space.prefix, "", v.Revision(), func(c command.Change) bool {
 			chargeRecord(space.resource, &c.Record, c.Author, 1, func(charge command.Charge) {
 				if space.prefix == SpaceSessions {
-					session, _ := sessionOf(&c.Record) // an unreadable one is charged to its token alone
+					session, _ := schema.SessionOf(&c.Record) // an unreadable one is charged to its token alone
 					charge.Root = session.Root
 				}
 				fn(charge)
@@ -94,9 +94,9 @@ func (s *State) Charges(after, stored uint64, fn func(command.Charge)) (reached 
 		c := command.Charge{Resource: command.ResourceHistory, Author: o.Author, Bytes: int64(len(enc)), Revision: at.Rev, Stamp: stamp}
 		switch {
 		case o.Table != schema.TableKV:
-		case !isSystem(o.Key) && o.Deleted:
+		case !schema.IsSystem(o.Key) && o.Deleted:
 			c.Key = o.Key
-		case !isSystem(o.Key):
+		case !schema.IsSystem(o.Key):
 			c.Key, c.Written = o.Key, int64(len(o.Key)+len(o.Value))
 		case at.Rev > stored:
 			err = v.chargeChange(&o, fn)

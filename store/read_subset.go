@@ -53,7 +53,7 @@ func (v *View) ScanTouched(after uint64, fn func(subset.Touched) bool) error {
 		switch {
 		case o.Table != schema.TableKV:
 			t.Kind = subset.TouchedMember
-		case !isSystem(o.Key):
+		case !schema.IsSystem(o.Key):
 			t.Kind = subset.TouchedKey
 		case strings.HasPrefix(o.Key, SpaceSessions):
 			t.Kind, t.Name = subset.TouchedSession, o.Key[len(SpaceSessions):]
@@ -80,7 +80,7 @@ func (v *View) ScanVersions(sel command.Versions, fn func(command.Change) bool) 
 		return v.errNotBackfilled(sel.Oldest)
 	}
 	s := versionScan{v: v, sel: sel, back: v.lookback(sel.Revision), fn: fn}
-	if isSystem(sel.Prefix) || s.isPastEnd(sel.From) {
+	if schema.IsSystem(sel.Prefix) || s.isPastEnd(sel.From) {
 		return nil
 	}
 	if more, err := s.firstKey(); err != nil || !more {
@@ -107,7 +107,7 @@ func (s *versionScan) isPastEnd(key string) bool { return s.sel.To != "" && key 
 // firstKey yields the versions of the key sel.From.
 func (s *versionScan) firstKey() (more bool, err error) {
 	key, below := s.sel.From, schema.Position{Rev: s.sel.Below.Revision, K: s.sel.Below.K}
-	if key == "" || isSystem(key) || !strings.HasPrefix(key, s.sel.Prefix) {
+	if key == "" || schema.IsSystem(key) || !strings.HasPrefix(key, s.sel.Prefix) {
 		return true, nil
 	}
 	if below.IsZero() {

@@ -61,7 +61,7 @@ func (s *State) wakeWatches(changes []*schema.Change) {
 				}
 			case strings.HasPrefix(key, SpaceStage):
 				w.Target(command.Target{Kind: command.TargetKey, Key: key})
-			case !isSystem(key):
+			case !schema.IsSystem(key):
 				w.Record(&c.Rec)
 			}
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/keysort"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // A restore builds a new state file from a snapshot file, beside the file in use, and swaps it in
@@ -196,7 +197,7 @@ func (s *State) newRestorer(c *command.Restore, name string, openView func() (*o
 // on error.
 func (r *restorer) build() error {
 	return r.buildFrom(func() error {
-		if _, err := readSnapshot(bufio.NewReaderSize(&r.staged, transferPage), snapshotVisitor{begin: r.begin, record: r.record}); err != nil {
+		if _, _, err := snapfile.Decode(bufio.NewReaderSize(&r.staged, transferPage), snapfile.Visitor{Begin: r.begin, Record: r.record}); err != nil {
 			return err
 		}
 		if [sha256.Size]byte(r.staged.sum.Sum(nil)) != r.checksum {
@@ -277,7 +278,7 @@ func (r *restorer) complete(b *Batch) (err error) {
 }
 
 // begin creates the state file.
-func (r *restorer) begin(info *SnapshotInfo) (err error) {
+func (r *restorer) begin(info *snapfile.Info) (err error) {
 	r.snapshotRevision = info.Revision
 	if r.out, err = newBuilder(r.path, &transferHeader{Revision: info.Revision}, r.state.cfg.MaxData); err != nil {
 		return err
@@ -326,7 +327,7 @@ func (r *restorer) record(at schema.Position, rec *command.Record) error {
 		}
 		r.meta.Level = max(r.meta.Level, command.LevelExpiry)
 	}
-	if isFleetSetting(rec) {
+	if schema.IsFleetSetting(rec) {
 		r.meta.Level = command.LevelFleets
 	}
 	r.last = at

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // A direct restore writes the data directory of the only voter of a new cluster. It applies the two
@@ -34,7 +35,7 @@ type RestoreSource struct {
 	// Replay calls fn for the records of a snapshot file, and then for any changes that follow it.
 	// The Revision, Wall and Locks of its result must describe the state after the last change. A
 	// change, including its key, need only be valid during the call.
-	Replay func(fn func(*command.Change) error) (SnapshotInfo, error)
+	Replay func(fn func(*command.Change) error) (snapfile.Info, error)
 	// Replaced calls fn with the Prev field of each of those changes. It is called first, so that the
 	// values need no temporary file. It is nil for a snapshot file alone.
 	Replaced func(fn func(prev command.Position) error) error
@@ -48,7 +49,7 @@ type RestoreTarget struct {
 	// PauseLocks keeps all locks paused until an operator ends the pause.
 	PauseLocks bool
 	// Check, if set, is called once the source has been read. Its error cancels the restore.
-	Check func(SnapshotInfo) error
+	Check func(snapfile.Info) error
 	// Progress, if set, is called regularly with the totals so far.
 	Progress func(keys, bytes uint64)
 }
@@ -119,7 +120,7 @@ type dirRestorer struct {
 	file   *restorer
 	result RestoredDir
 
-	sessions pastSessions
+	sessions snapfile.Sessions
 	locks    pastLocks
 	hasMode  bool // the source has recorded an ACL mode
 }
@@ -151,7 +152,7 @@ func (d *dirRestorer) restore(s *State) error {
 
 // copyRecords passes the source's current records to the file.
 func (d *dirRestorer) copyRecords() error {
-	replaced, err := newReplacedSet(disk.Scratch{Dir: d.file.dir}, func(add func(command.Position) error) error {
+	replaced, err := snapfile.NewReplacedSet(disk.Scratch{Dir: d.file.dir}, func(add func(command.Position) error) error {
 		if d.from.Replaced == nil {
 			return nil
 		}
@@ -160,12 +161,12 @@ func (d *dirRestorer) copyRecords() error {
 	if err != nil {
 		return err
 	}
-	defer replaced.close()
+	defer replaced.Close()
 	// The source's revision is not known yet. All its records belong to the builder's first stage.
-	if err := d.file.begin(&SnapshotInfo{Revision: math.MaxUint64}); err != nil {
+	if err := d.file.begin(&snapfile.Info{Revision: math.MaxUint64}); err != nil {
 		return err
 	}
-	take := replaced.skip(d.record)
+	take := replaced.Skip(d.record)
 	info, err := d.from.Replay(func(c *command.Change) error {
 		if c.Deleted {
 			return nil
@@ -213,14 +214,14 @@ func (d *dirRestorer) appendRecord(rec command.Record) error {
 
 // record adds a record to the file, unless it describes the old cluster and not its data.
 func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
-	if err := checkSnapshotRecord(at, rec); err != nil {
+	if err := snapfile.CheckRecord(at, rec); err != nil {
 		return err
 	}
 	r := &d.result
 	d.hasMode = d.hasMode || rec.Key == aclModeKey
 	d.locks.observe(rec)
-	NoteMirrored(rec, &r.Mirrored)
-	if d.sessions.observe(rec); d.sessions.isEphemeral(rec) {
+	snapfile.NoteMirrored(rec, &r.Mirrored)
+	if d.sessions.Observe(rec); d.sessions.IsEphemeral(rec) {
 		r.Ephemeral++
 		return nil
 	}
@@ -233,14 +234,14 @@ func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
 		}
 	} else if rec.Key == tlsSettingKey && string(rec.Value) == command.TLSRequired {
 		r.RequiresTLS = true
-	} else if isSystem(rec.Key) && rec.Key != SpaceSettings+command.SettingProofsRequired {
+	} else if schema.IsSystem(rec.Key) && rec.Key != SpaceSettings+command.SettingProofsRequired {
 		name := strings.TrimPrefix(rec.Key, SpaceSettings)
 		if !Restorable(rec.Key) || hasMembersName([]command.Member{d.voter}, name, string(rec.Value)) {
 			return nil
 		}
 		r.HasTokens = r.HasTokens || strings.HasPrefix(rec.Key, spaceTokens) && !strings.HasPrefix(rec.Key, spaceUses)
 	}
-	if r.count(rec); r.records()%progressRecords == 0 {
+	if r.Count(rec); r.Records()%progressRecords == 0 {
 		if d.to.Progress != nil {
 			d.to.Progress(r.Keys, r.Bytes)
 		}

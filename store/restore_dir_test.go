@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // sourceOf returns a source that consists of the snapshot file and the changes that s has made
@@ -30,8 +31,8 @@ func sourceOf(t *testing.T, s *State, snapshot []byte, revision uint64) RestoreS
 		t.Fatal(err)
 	}
 	return RestoreSource{
-		Replay: func(fn func(*command.Change) error) (SnapshotInfo, error) {
-			info, err := ReplaySnapshot(bytes.NewReader(snapshot), fn)
+		Replay: func(fn func(*command.Change) error) (snapfile.Info, error) {
+			info, err := snapfile.Replay(bytes.NewReader(snapshot), fn)
 			if info.Revision = s.Revision(); err == nil {
 				_, err = ReadPage(page, at, s.Revision(), fn, nil)
 			}
@@ -66,7 +67,7 @@ func TestRestoreDir_TakesDataAndLeavesTheOldCluster(t *testing.T) {
 
 	source, dir := sourceOf(t, from, snapshot, base), filepath.Join(t.TempDir(), "new")
 	reached, replay := from.Revision()+1000, source.Replay
-	source.Replay = func(fn func(*command.Change) error) (SnapshotInfo, error) {
+	source.Replay = func(fn func(*command.Change) error) (snapfile.Info, error) {
 		info, err := replay(fn)
 		info.Locks.Reached = reached
 		return info, err
@@ -108,9 +109,9 @@ func TestRestoreDir_LeavesNothingAfterAFailure(t *testing.T) {
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	whole, full := sourceOf(t, from, snapshot, from.Revision()), sourceOf(t, from, snapshot, from.Revision())
-	full.Replay = func(fn func(*command.Change) error) (SnapshotInfo, error) {
+	full.Replay = func(fn func(*command.Change) error) (snapfile.Info, error) {
 		_, _ = whole.Replay(fn)
-		return SnapshotInfo{}, syscall.ENOSPC
+		return snapfile.Info{}, syscall.ENOSPC
 	}
 	for want, c := range map[error]struct {
 		ctx    context.Context
@@ -144,7 +145,7 @@ func TestRestoreDir_RejectsUsedDirectoriesAndRepeatsAfterACrash(t *testing.T) {
 		}
 	}
 	dir, crashed, watched := t.TempDir(), t.TempDir(), whole
-	watched.Replay = func(fn func(*command.Change) error) (SnapshotInfo, error) {
+	watched.Replay = func(fn func(*command.Change) error) (snapfile.Info, error) {
 		wantError(restore(dir, whole), "is in use")
 		if err := os.CopyFS(crashed, os.DirFS(dir)); err != nil {
 			t.Error(err)
@@ -206,7 +207,7 @@ func TestRestoreDir_KeepsTheGuaranteesOfLocksAndJournals(t *testing.T) {
 
 func TestRestoreDir_PausesLocksAlthoughTheDataHasNoSessions(t *testing.T) {
 	for strict, want := range map[bool]time.Duration{false: command.MinLockPause, true: command.IndefinitePause} {
-		source := RestoreSource{Replay: func(func(*command.Change) error) (SnapshotInfo, error) { return SnapshotInfo{Revision: 1}, nil }}
+		source := RestoreSource{Replay: func(func(*command.Change) error) (snapfile.Info, error) { return snapfile.Info{Revision: 1}, nil }}
 		dir := filepath.Join(t.TempDir(), "new")
 		got, err := RestoreDir(t.Context(), RestoreTarget{Dir: dir, Node: "n1", Site: "home", PauseLocks: strict}, source)
 		if err != nil {

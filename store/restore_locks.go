@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // pastLocks derives from the records of a snapshot file the pause that another cluster needs when it
@@ -19,7 +21,7 @@ func (p *pastLocks) observe(rec *command.Record) {
 	var s command.Session
 	switch id, isSession := strings.CutPrefix(rec.Key, SpaceSessions); {
 	case isSession:
-		s, _ = sessionOf(rec) // checkSnapshotRecord has rejected an invalid session
+		s, _ = schema.SessionOf(rec) // snapfile.CheckRecord has rejected an invalid session
 		if s.Lifetime() == 0 {
 			if p.endless == nil {
 				p.endless = map[string]bool{}
@@ -37,15 +39,15 @@ func (p *pastLocks) observe(rec *command.Record) {
 }
 
 // inherit adds the holders that the records do not show.
-func (p *pastLocks) inherit(source SourceLocks) {
+func (p *pastLocks) inherit(source snapfile.SourceLocks) {
 	p.pause.Inherit(source.Pause)
 	p.pause.Length = max(p.pause.Length, source.Pause.Length)
-	coverHolders(&p.pause, source.Holders)
+	snapfile.CoverHolders(&p.pause, source.Holders)
 }
 
 // HasLost reports whether a snapshot file is from a timeline that this cluster has lost in a rollback or a
 // site promotion. A revision that was assigned twice is only recognized while it is in history.
-func (s *State) HasLost(file *SnapshotInfo) bool {
+func (s *State) HasLost(file *snapfile.Info) bool {
 	v, err := s.view()
 	if err != nil {
 		return true

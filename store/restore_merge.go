@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/internal/pipe"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // Some records describe the running cluster and not its data, so a restore must not take them from
@@ -66,7 +67,7 @@ func InformsRestore(key string) bool {
 
 // replacedByRestore reports whether the snapshot file alone determines a record.
 func replacedByRestore(key string) bool {
-	return !isSystem(key) || key != tlsSettingKey && key != aclModeKey && key != lockPauseKey && !strings.HasPrefix(key, SpaceSessions) && !isPreserved(key)
+	return !schema.IsSystem(key) || key != tlsSettingKey && key != aclModeKey && key != lockPauseKey && !strings.HasPrefix(key, SpaceSessions) && !isPreserved(key)
 }
 
 // mergedByRestore reports whether a restore takes a record from the snapshot file only if the
@@ -184,11 +185,11 @@ func (p *preservedState) addSiteSettings(records []command.Record, members []com
 // restoredTotals counts the records that a restore takes from a snapshot file, assuming that no key
 // is currently locked.
 type restoredTotals struct {
-	snapshotTotals
+	snapfile.Totals
 	changed   bool // a record is dropped or unlocked
 	hasTokens bool
 	encrypted bool // the file's cluster had an encrypted backup
-	sessions  pastSessions
+	sessions  snapfile.Sessions
 	locks     pastLocks
 	required  []byte // the value of the file's command.SettingRequiredJournals, or nil
 	uses      map[string]bool
@@ -199,7 +200,7 @@ type restoredTotals struct {
 }
 
 func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
-	k.sessions.observe(rec)
+	k.sessions.Observe(rec)
 	k.locks.observe(rec)
 	switch {
 	case rec.Key == requiredJournalsKey:
@@ -214,7 +215,7 @@ func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 	case rec.Key == aclModeKey:
 		k.changed, k.aclMode = true, slices.Clone(rec.Value)
 		return nil
-	case !replacedByRestore(rec.Key), k.sessions.isEphemeral(rec):
+	case !replacedByRestore(rec.Key), k.sessions.IsEphemeral(rec):
 		k.changed = true
 		return nil
 	case strings.HasPrefix(rec.Key, spaceUses): // anonymous use is recorded before any token exists
@@ -226,7 +227,7 @@ func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 		k.hasTokens = true
 	}
 	k.changed, rec.Session = k.changed || rec.Session != "", ""
-	return k.snapshotTotals.add(at, rec)
+	return k.Totals.Add(at, rec)
 }
 
 // SpoolRestore receives a snapshot file for a restore into a temporary file, verifies it, and
@@ -242,11 +243,11 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		if err := s.checkFullRestore(&a.info); err != nil {
 			return err
 		}
-		if level := s.Level(); a.info.Format == snapshotExpiryFormat && level < command.LevelExpiry {
+		if level := s.Level(); a.info.Format == snapfile.ExpiryFormat && level < command.LevelExpiry {
 			return command.ErrCommandLevel.With("the snapshot file has keys with a TTL, which require protocol version %d, but a member supports only version %d", command.LevelExpiry, level)
 		}
 		// The totals reveal such settings also in a file that an older build has made from a journal.
-		if level := s.Level(); max(a.info.Format, a.totals.info.Format) == snapshotFleetsFormat && level < command.LevelFleets {
+		if level := s.Level(); max(a.info.Format, a.totals.Info.Format) == snapfile.FleetsFormat && level < command.LevelFleets {
 			return command.ErrCommandLevel.With("the snapshot file has settings for many sites, such as site labels or {site}, which require protocol version %d, but a member supports only version %d", command.LevelFleets, level)
 		}
 		p, err := s.preservedState()
@@ -434,7 +435,7 @@ func (p *preservedState) add(rec command.Record) command.Record {
 // merge writes a new snapshot file with the records of the uploaded file. The preserved records
 // take the place of the uploaded file's own sessions and locks.
 func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.Writer) error {
-	info := SnapshotInfo{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
+	info := snapfile.Info{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
 	if p.jumps && a.info.Cluster != p.cluster { // this may repeat a rebuild into a data directory
 		info.Revision = rebuiltRevision(a.info.Reached(), a.info.Wall, time.Now())
 	} else if p.jumps {
@@ -455,11 +456,10 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 		if _, err := a.file.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
-		if _, err := readSnapshot(pipe.WithContext(ctx, a.file), snapshotVisitor{
-			begin: func(*SnapshotInfo) error { return nil },
-			record: func(at schema.Position, rec *command.Record) error {
+		if _, _, err := snapfile.Decode(pipe.WithContext(ctx, a.file), snapfile.Visitor{
+			Record: func(at schema.Position, rec *command.Record) error {
 				_, inUse := p.semaphores[rec.Key]
-				if _, held := p.held.Keys[rec.Key]; held || inUse || !replacedByRestore(rec.Key) || a.totals.sessions.isEphemeral(rec) {
+				if _, held := p.held.Keys[rec.Key]; held || inUse || !replacedByRestore(rec.Key) || a.totals.sessions.IsEphemeral(rec) {
 					return nil
 				}
 				rec.Session = ""
@@ -470,14 +470,14 @@ func (p *preservedState) merge(ctx context.Context, a *spooledSnapshot, out io.W
 		}
 		return present(fn)
 	}
-	t, uncounted := snapshotTotals{info: info}, all
+	t, uncounted := snapfile.Totals{Info: info}, all
 	if kept := &a.totals; len(p.held.Keys) == 0 {
-		t.size, t.info.Keys, t.info.Bytes, t.info.Settings = kept.size, kept.info.Keys, kept.info.Bytes, kept.info.Settings
-		t.info.Format = max(t.info.Format, kept.info.Format)
+		t.Size, t.Info.Keys, t.Info.Bytes, t.Info.Settings = kept.Size, kept.Info.Keys, kept.Info.Bytes, kept.Info.Settings
+		t.Info.Format = max(t.Info.Format, kept.Info.Format)
 		uncounted = present
 	}
-	if err := uncounted(t.add); err != nil {
+	if err := uncounted(t.Add); err != nil {
 		return err
 	}
-	return (&snapshotWriter{}).writeCounted(t, a.meta, out, all)
+	return snapfile.Encode(t, a.meta, out, all)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 func TestRestoreDir_EnforcesTokensWithoutAMode(t *testing.T) {
@@ -32,7 +33,7 @@ func TestNoteACLMode_CountsTokensWithoutAModeAsDeny(t *testing.T) {
 		for i, records := range files {
 			var got command.ACLMode
 			for _, rec := range records {
-				NoteACLMode(&rec, &got)
+				snapfile.NoteACLMode(&rec, &got)
 			}
 			if got != want {
 				t.Errorf("file %d: got %q, want %q", i, got, want)

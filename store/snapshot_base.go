@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/internal/pipe"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // Base is like Archive, but writes the snapshot file from which a journal starts. The snapshot can
@@ -84,6 +85,7 @@ func (v *View) timelineStart(after command.Moment) (rev uint64) {
 // returns the number of user keys.
 func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func() (io.Reader, error)) (keys uint64, err error) {
 	want, got := sha256.New(), sha256.New()
+	var item []byte
 	// Hash the local state first, because the revision may be compacted by the time the snapshot
 	// file has been read.
 	if err := s.withSnapshotWriter(ctx, command.BaseRequest{Revision: at.Revision}, func(a *snapshotWriter, _ schema.Meta, own command.Base) error {
@@ -94,7 +96,8 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 			return err
 		}
 		return a.live(func(at schema.Position, rec *command.Record) error {
-			bytesutil.WriteLarge(want, a.record(at, rec))
+			item = snapfile.AppendRecord(item[:0], at, rec)
+			bytesutil.WriteLarge(want, item)
 			return nil
 		})
 	}); err != nil {
@@ -108,17 +111,18 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 	if err != nil {
 		return 0, err
 	}
-	r, items := s.newRestorer(&command.Restore{}, "trial-"+rand.Text(), nil), snapshotWriter{}
+	r := s.newRestorer(&command.Restore{}, "trial-"+rand.Text(), nil)
 	if err := r.buildFrom(func() error {
-		_, err := readSnapshot(pipe.WithContext(ctx, snapshot), snapshotVisitor{
-			begin: func(info *SnapshotInfo) error {
+		_, _, err := snapfile.Decode(pipe.WithContext(ctx, snapshot), snapfile.Visitor{
+			Begin: func(info *snapfile.Info) error {
 				if keys = info.Keys; 2*info.Bytes+256*info.Keys > uint64(scratch.Room) {
 					return command.ErrDiskFull.With("there is not enough disk space for a trial restore")
 				}
 				return r.begin(info)
 			},
-			record: func(at schema.Position, rec *command.Record) error {
-				bytesutil.WriteLarge(got, items.record(at, rec))
+			Record: func(at schema.Position, rec *command.Record) error {
+				item = snapfile.AppendRecord(item[:0], at, rec)
+				bytesutil.WriteLarge(got, item)
 				return r.record(at, rec)
 			},
 		})

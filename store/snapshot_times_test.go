@@ -3,12 +3,11 @@ package store
 import (
 	"bytes"
 	"maps"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 func TestArchive_KeepsOriginalWriteTimes(t *testing.T) {
@@ -32,7 +31,7 @@ func TestArchive_KeepsOriginalWriteTimes(t *testing.T) {
 	write(3000, nil, "replaced")
 
 	got := map[string]int64{}
-	if _, err := ReadSnapshotWithTimes(bytes.NewReader(snapshotOf(t, s)), func(r command.Record, written time.Time) error {
+	if _, err := snapfile.ReadWithTimes(bytes.NewReader(snapshotOf(t, s)), func(r command.Record, written time.Time) error {
 		got[r.Key] = written.Unix()
 		return nil
 	}); err != nil {
@@ -40,27 +39,5 @@ func TestArchive_KeepsOriginalWriteTimes(t *testing.T) {
 	}
 	if want := map[string]int64{"old": 1000, "also old": 1000, "mirrored": 500, "replaced": 3000}; !maps.Equal(got, want) {
 		t.Errorf("write times are %v, want %v", got, want)
-	}
-}
-
-func TestWriteTimesDecoder_ReportsMissingTimesAsUnknown(t *testing.T) {
-	var e writeTimesEncoder
-	for _, unix := range []int64{0, 7, 7, 0, 3000} {
-		e.add(unix)
-	}
-	encoded := e.flush()
-	for length, want := range map[int][]int64{
-		len(encoded):     {0, 7, 7, 0, 3000, 0},
-		len(encoded) - 1: {0, 7, 7, 0, 0, 0},
-		0:                {0, 0, 0, 0, 0, 0},
-	} {
-		d := writeTimesDecoder{runs: bytesutil.Fields{Left: encoded[:length]}}
-		got := make([]int64, len(want))
-		for i := range got {
-			got[i] = d.next()
-		}
-		if !slices.Equal(got, want) {
-			t.Errorf("%d bytes decode to %v, want %v", length, got, want)
-		}
 	}
 }

@@ -1,121 +1,18 @@
 package store
 
 import (
-	"archive/tar"
-	"bufio"
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"fmt"
-	"hash"
 	"io"
-	"math/bits"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/klauspost/compress/gzip"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
-	"github.com/holdfast-db/holdfast/store/internal/pipe"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
-
-// A snapshot file is the backup format for operators. It holds all keys, sessions and settings at
-// one revision, without history. It is a gzipped tar file with exactly these entries:
-//
-//	meta.json   raft.SnapshotMeta, with the size of state.bin
-//	state.bin   described below
-//	SHA256SUMS  a line "<hex>  <name>" for each of the other two
-//
-// The layout of state.bin is
-//
-//	magic (8) | items
-//
-// and the layout of each item is
-//
-//	type (1) | length of the body (uvarint) | body
-//
-// The first item is a snapshotHeader in JSON. It is followed by one record for each key:
-//
-//	revision | k | created | flags | lock index | session | key | value | [ TTL ]
-//
-// Numbers are uvarints, and strings are a uvarint length followed by the bytes. The last item holds
-// the number of records. Records are ordered by the change that last wrote them, so a restore can
-// append them to its history and only has to sort the keys.
-const (
-	snapshotMagic  = "HFSTATE\n"
-	snapshotFormat = 1
-	// snapshotExpiryFormat is the format of a file in which any record has a TTL.
-	snapshotExpiryFormat = 2
-	// snapshotFleetsFormat is the format of a file with a setting that requires command.LevelFleets.
-	// Its records may also have a TTL.
-	snapshotFleetsFormat = 3
-
-	snapshotMetaFile  = "meta.json"
-	snapshotStateFile = "state.bin"
-	snapshotSumsFile  = "SHA256SUMS"
-
-	itemHeader = 'H'
-	itemRecord = 'R'
-	itemEnd    = 'E'
-
-	// maxItemSize limits an item so that its record also fits into a frame of a state transfer.
-	maxItemSize = maxFrameSize - 64<<10
-)
-
-// SnapshotInfo describes the contents of a snapshot file.
-type SnapshotInfo struct {
-	Format     int
-	Cluster    string
-	Datacenter string
-	Revision   uint64
-	Wall       time.Time // time of the entry that created Revision
-	Keys       uint64    // number of user keys
-	Bytes      uint64    // size of the user keys and their values
-	Sessions   uint64
-	Settings   uint64
-	// Prefix, if not empty, means that the file holds only the keys that start with it. Older
-	// releases did not record it.
-	Prefix string `json:",omitempty"`
-	// ACLMode is the cluster's ACL mode. Only the header of a file of one prefix has it, because any other file has the setting.
-	ACLMode command.ACLMode `json:",omitempty"`
-	// Mirrored lists the scopes that mirrors copied into the cluster. WriteSnapshot puts it in the header,
-	// because its file may lack the setting.
-	Mirrored command.MirroredScopes `json:",omitempty"`
-	// Locks is stored in the header, but is left out of reports because it has the IDs of sessions.
-	Locks SourceLocks `json:"-"`
-	// EphemeralKeys is the number of Keys that end with their session. It is counted, and not stored.
-	EphemeralKeys uint64 `json:"-"`
-}
-
-// count adds rec to the totals, and raises the format to the one that rec requires.
-func (i *SnapshotInfo) count(rec *command.Record) {
-	if isFleetSetting(rec) {
-		i.Format = snapshotFleetsFormat
-	} else if rec.TTL != 0 {
-		i.Format = max(i.Format, snapshotExpiryFormat)
-	}
-	switch {
-	case strings.HasPrefix(rec.Key, SpaceSessions):
-		i.Sessions++
-	case strings.HasPrefix(rec.Key, SpaceSettings):
-		i.Settings++
-	default:
-		i.Keys++
-		i.Bytes += uint64(len(rec.Key) + len(rec.Value))
-	}
-}
-
-func (i *SnapshotInfo) records() uint64 { return i.Keys + i.Sessions + i.Settings }
-
-// inSnapshot reports whether the record with the given key belongs in a snapshot file. User keys,
-// sessions and settings do. The other system records are only meaningful in the running cluster.
-func inSnapshot(key string) bool {
-	return !isSystem(key) || strings.HasPrefix(key, SpaceSessions) || strings.HasPrefix(key, SpaceSettings)
-}
 
 // Archive writes a snapshot file of the revision that is newest when the call starts. Reads and
 // writes continue meanwhile. Archive passes that revision to begin, which returns the destination.
@@ -149,7 +46,6 @@ type snapshotWriter struct {
 	// compacted is the revision at which compaction continues. It may examine the revision just
 	// below again, but has dropped everything that the earlier ones superseded.
 	compacted uint64
-	item      []byte
 	retained  retainedLocks
 
 	// withTimes adds the records' write times to the header.
@@ -174,23 +70,23 @@ func (a *snapshotWriter) write(m *schema.Meta, begin func(revision uint64) io.Wr
 		return err
 	}
 	wall := time.Unix(0, m.Wall).UTC()
-	t := snapshotTotals{info: SnapshotInfo{
-		Format: snapshotFormat, Cluster: m.Cluster.ID, Datacenter: m.Cluster.Datacenter, Revision: m.Revision, Wall: wall,
+	t := snapfile.Totals{Info: snapfile.Info{
+		Format: snapfile.Format, Cluster: m.Cluster.ID, Datacenter: m.Cluster.Datacenter, Revision: m.Revision, Wall: wall,
 	}}
 	if err := a.liveChanges(func(c *schema.Change) error {
 		if a.withTimes {
-			t.times.add(a.firstWritten(c))
+			t.AddTime(a.firstWritten(c))
 		}
 		a.retained.noteSession(&c.Rec)
 		if c.Rec.Key == lockPauseKey {
-			t.info.Locks.AddPause(command.DecodeLockPause(c.Rec.Value, m.Cluster.ID), m.Stamp)
+			t.Info.Locks.AddPause(command.DecodeLockPause(c.Rec.Value, m.Cluster.ID), m.Stamp)
 		}
-		return t.add(c.At, &c.Rec)
+		return t.Add(c.At, &c.Rec)
 	}); err != nil {
 		return err
 	}
-	t.info.Locks.Add(a.retained.holders()...)
-	return a.writeCounted(t, raft.SnapshotMeta{
+	t.Info.Locks.Add(a.retained.holders()...)
+	return snapfile.Encode(t, raft.SnapshotMeta{
 		Version: 1, ID: fmt.Sprintf("%d-%d-%d", m.RaftTerm, m.RaftIndex, wall.UnixMilli()), Index: m.RaftIndex, Term: m.RaftTerm,
 		Configuration: m.Configuration(), ConfigurationIndex: m.ConfIndex,
 	}, begin(m.Revision), a.live)
@@ -207,66 +103,6 @@ func (a *snapshotWriter) firstWritten(c *schema.Change) int64 {
 		return 0
 	}
 	return time.Unix(0, a.wall).Unix()
-}
-
-// snapshotTotals holds the counts and sizes that a snapshot file declares ahead of its records.
-type snapshotTotals struct {
-	info  SnapshotInfo
-	size  int // total size of the record items in bytes
-	times writeTimesEncoder
-}
-
-func (t *snapshotTotals) add(at schema.Position, rec *command.Record) error {
-	t.info.count(rec)
-	body := itemSize(at, rec)
-	t.size += 1 + uvarintSize(uint64(body)) + body
-	return nil
-}
-
-// writeCounted writes a snapshot file whose totals, t, are already known. The last argument is an
-// iterator that yields the records in history order.
-func (a *snapshotWriter) writeCounted(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schema.Position, *command.Record) error) error) error {
-	return pipe.Run(func(files io.Writer) error { return a.writeFiles(t, meta, files, live) }, func(files io.Reader) error {
-		zip, err := gzip.NewWriterLevel(w, gzip.BestSpeed)
-		if err != nil {
-			return err
-		}
-		if _, err := io.Copy(zip, files); err != nil {
-			return err
-		}
-		return zip.Close()
-	})
-}
-
-// writeFiles writes the uncompressed tar stream of a snapshot file.
-func (a *snapshotWriter) writeFiles(t snapshotTotals, meta raft.SnapshotMeta, w io.Writer, live func(fn func(schema.Position, *command.Record) error) error) error {
-	info := t.info
-	header := appendItem(nil, itemHeader, bytesutil.MustJSON(&snapshotHeader{info, t.times.flush(), info.Locks}))
-	end := appendItem(nil, itemEnd, binary.AppendUvarint(nil, info.records()))
-	size := len(snapshotMagic) + len(header) + t.size + len(end)
-	meta.Size = int64(size)
-
-	out := tarWriter{tar: tar.NewWriter(w), modTime: info.Wall}
-	out.file(snapshotMetaFile, bytesutil.MustJSON(meta))
-	state := bufio.NewWriterSize(out.begin(snapshotStateFile, size), 64<<10)
-	_, _ = state.WriteString(snapshotMagic) // the bufio.Writer keeps its first error for Flush
-	_, _ = state.Write(header)
-	if err := live(func(at schema.Position, rec *command.Record) error {
-		_, err := state.Write(a.record(at, rec))
-		return err
-	}); err != nil {
-		return err
-	}
-	_, _ = state.Write(end)
-	if err := state.Flush(); err != nil {
-		return err
-	}
-	out.end()
-	out.file(snapshotSumsFile, []byte(out.sums.String()))
-	if out.err == nil {
-		out.err = out.tar.Close()
-	}
-	return out.err
 }
 
 // walk calls fn for each change, up to the revision, of a key that belongs in a snapshot file. The
@@ -287,7 +123,7 @@ func (a *snapshotWriter) walk(fn func(c *schema.Change) error) error {
 			if c.Table != schema.TableKV {
 				return nil
 			}
-			if !inSnapshot(c.Rec.Key) {
+			if !snapfile.Includes(c.Rec.Key) {
 				a.retained.observe(&c)
 				return nil
 			}
@@ -331,80 +167,8 @@ func (a *snapshotWriter) liveChanges(fn func(*schema.Change) error) error {
 	})
 }
 
-// record encodes rec as an item. The result is valid until the next call.
-func (a *snapshotWriter) record(at schema.Position, rec *command.Record) []byte {
-	a.item = binary.AppendUvarint(append(a.item[:0], itemRecord), uint64(itemSize(at, rec)))
-	for _, n := range itemNumbers(at, rec) {
-		a.item = binary.AppendUvarint(a.item, n)
-	}
-	a.item = bytesutil.AppendText(a.item, rec.Session)
-	a.item = bytesutil.AppendText(a.item, rec.Key)
-	a.item = bytesutil.AppendText(a.item, rec.Value)
-	if rec.TTL != 0 {
-		a.item = binary.AppendUvarint(a.item, uint64(rec.TTL))
-	}
-	return a.item
-}
-
-func itemNumbers(at schema.Position, rec *command.Record) [5]uint64 {
-	return [...]uint64{at.Rev, uint64(at.K), rec.CreateRevision, rec.Flags, rec.LockIndex}
-}
-
-// itemSize returns the size of the body of rec's item.
-func itemSize(at schema.Position, rec *command.Record) (size int) {
-	for _, n := range itemNumbers(at, rec) {
-		size += uvarintSize(n)
-	}
-	for _, n := range [...]int{len(rec.Session), len(rec.Key), len(rec.Value)} {
-		size += uvarintSize(uint64(n)) + n
-	}
-	if rec.TTL != 0 {
-		size += uvarintSize(uint64(rec.TTL))
-	}
-	return size
-}
-
-func uvarintSize(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
-
-func appendItem(b []byte, kind byte, body []byte) []byte {
-	b = append(b, kind)
-	b = binary.AppendUvarint(b, uint64(len(body)))
-	return append(b, body...)
-}
-
 // historyFunc is a pageWriter that passes history pages to a function and ignores pointer pages.
 type historyFunc func(page []byte) error
 
 func (p historyFunc) writeHistory(page []byte, _ uint64) error { return p(page) }
 func (p historyFunc) writePointers([]byte, uint64) error       { return nil }
-
-// tarWriter writes the entries of a snapshot file and collects their checksums. It keeps its first
-// error in err and writes no further headers after it.
-type tarWriter struct {
-	tar     *tar.Writer
-	modTime time.Time
-	name    string
-	sum     hash.Hash // checksum of the current entry
-	sums    strings.Builder
-	err     error
-}
-
-// begin starts an entry of the given size and returns the writer for its contents.
-func (w *tarWriter) begin(name string, size int) io.Writer {
-	if w.err == nil {
-		w.err = w.tar.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(size), ModTime: w.modTime})
-	}
-	w.name, w.sum = name, sha256.New()
-	return io.MultiWriter(w.tar, w.sum)
-}
-
-// end records the checksum of the current entry.
-func (w *tarWriter) end() { fmt.Fprintf(&w.sums, "%x  %s\n", w.sum.Sum(nil), w.name) }
-
-func (w *tarWriter) file(name string, content []byte) {
-	to := w.begin(name, len(content))
-	if w.err == nil {
-		_, w.err = to.Write(content)
-	}
-	w.end()
-}

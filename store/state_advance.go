@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 const (
@@ -36,7 +37,7 @@ func (b *Batch) AdvanceRevision(after uint64) (ok bool, err error) {
 	pause := earlier.Next(b.meta.Stamp)
 	pause.Length = max(pause.Length, command.MinLockPause) // the cluster's first sessions may have been lost
 	if err := b.Scan(SpaceSessions, "", func(rec command.Record) bool {
-		s, invalid := sessionOf(&rec)
+		s, invalid := schema.SessionOf(&rec)
 		if pause.Cover(s); invalid != nil {
 			pause.Length = max(pause.Length, command.MaxLockPause)
 		}

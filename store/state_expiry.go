@@ -20,8 +20,8 @@ import (
 // means nothing to another cluster, so snapshot files do not have them. A restore queues each key
 // with the deadline 0 and without the first record, and the leader then starts its TTL.
 const (
-	spaceExpiry      = systemSpace + "e/"
-	spaceExpiryQueue = systemSpace + "x/"
+	spaceExpiry      = schema.SystemSpace + "e/"
+	spaceExpiryQueue = schema.SystemSpace + "x/"
 )
 
 // queuedName returns the name of a record under spaceExpiryQueue. The names sort by time.

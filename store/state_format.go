@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -12,12 +11,6 @@ import (
 // Builds below command.LevelFleets can decode the settings of that level, but would misread them
 // and expose keys. The leader's check of a member's level does not help if the leader itself is
 // downgraded. Each file that has such a setting therefore gets a format that those builds reject.
-
-// isFleetSetting reports whether rec is a setting that requires command.LevelFleets.
-func isFleetSetting(rec *command.Record) bool {
-	name, ok := strings.CutPrefix(rec.Key, SpaceSettings)
-	return ok && command.IsFleetSetting(name, rec.Value)
-}
 
 // raisesToFleets reports whether a change of the metadata gives the state file schema.FleetsFormat.
 func raisesToFleets(was, now *schema.Meta) bool {

@@ -16,6 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 const (
@@ -77,18 +79,18 @@ func TestFormat_OfSnapshotFilesAndRestoredStates(t *testing.T) {
 	check := func(when string, snapshotWant, stateWant int) {
 		t.Helper()
 		snapshot, to := snapshotOf(t, from), someState(t)
-		if info, _, err := CheckSnapshot(bytes.NewReader(snapshot), t.TempDir()); err != nil || info.Format != snapshotWant {
+		if info, _, err := snapfile.Check(bytes.NewReader(snapshot), t.TempDir()); err != nil || info.Format != snapshotWant {
 			t.Errorf("%s: the snapshot file has format %d, want %d (error: %v)", when, info.Format, snapshotWant, err)
 		}
 		restoreInto(t, to, snapshot)
 		wantStoredFormat(t, when, to, stateWant)
 	}
-	check("with neither", snapshotFormat, schema.Format)
+	check("with neither", snapfile.Format, schema.Format)
 	putKey(t, from, policyKey, perSitePolicy)
 	putWithTTL(t, from, "later") // a later record must not lower the formats
-	check("with a fleet setting and a TTL", snapshotFleetsFormat, schema.FleetsFormat)
+	check("with a fleet setting and a TTL", snapfile.FleetsFormat, schema.FleetsFormat)
 	deleteKey(t, from, policyKey)
-	check("with only a TTL left", snapshotExpiryFormat, schema.ExpiryFormat)
+	check("with only a TTL left", snapfile.ExpiryFormat, schema.ExpiryFormat)
 }
 
 func TestSpoolRestore_RejectsFleetSettingsWhileAMemberIsOlder(t *testing.T) {
@@ -96,7 +98,7 @@ func TestSpoolRestore_RejectsFleetSettingsWhileAMemberIsOlder(t *testing.T) {
 	putKey(t, from, policyKey, perSitePolicy)
 	current := snapshotOf(t, from)
 	// An older build writes format 1 when it makes a snapshot file from a journal.
-	older := withState(t, current, strings.Replace(unpack(t, current)[1][1], `"Format":3`, `"Format":1`, 1))
+	older := storetest.WithState(t, current, strings.Replace(storetest.Unpack(t, current)[1][1], `"Format":3`, `"Format":1`, 1))
 	for level, want := range map[uint32]error{command.LevelFleets - 1: command.ErrCommandLevel, command.LevelFleets: nil} {
 		s := openTestState(t, StateConfig{})
 		inOneEntry(t, s, func(b *Batch) { b.SetMember(command.Member{ID: "n1", Name: "n1", Level: level}) })

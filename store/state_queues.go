@@ -5,24 +5,25 @@ import (
 	"errors"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // The system records of lock queues. Package fsm maintains them. Snapshot files do not have them.
 const (
 	// SpaceQueues holds the state of each lock's queue under the lock's key.
-	SpaceQueues = systemSpace + "q/"
+	SpaceQueues = schema.SystemSpace + "q/"
 	// SpaceWaiters holds the waiters of each lock, in order of arrival.
-	SpaceWaiters = systemSpace + "w/"
+	SpaceWaiters = schema.SystemSpace + "w/"
 	// SpaceTickets holds each waiter's place in its queue under the name SESSION/KEY.
-	SpaceTickets = systemSpace + "t/"
+	SpaceTickets = schema.SystemSpace + "t/"
 	// SpaceDeadlines has an empty record for each queue that must advance at a certain cluster
 	// time. DeadlineName returns its name.
-	SpaceDeadlines = systemSpace + "a/"
+	SpaceDeadlines = schema.SystemSpace + "a/"
 	// SpaceRetained holds the locks that sessions keep although their keys were deleted.
-	SpaceRetained = systemSpace + "o/"
+	SpaceRetained = schema.SystemSpace + "o/"
 	// QueuesUsed names an empty record that exists once the log has had a command that needs
 	// command.LevelQueues.
-	QueuesUsed = systemSpace + "u/queues"
+	QueuesUsed = schema.SystemSpace + "u/queues"
 )
 
 // QueueUnclaimed is the first byte of a record under SpaceQueues whose lock has yet to be claimed.

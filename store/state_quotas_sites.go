@@ -8,6 +8,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A per-site quota, such as that of shops/{site}/, gives each site an allowance: a quota of its own for
@@ -84,7 +85,7 @@ func (o *overlay) countAllowances(a, known *allowances) error {
 		common, _, _ := strings.Cut(q.Prefix, command.SitePlaceholder)
 		err := o.scan(common, "", false, func(key string, l located) (bool, error) {
 			for prefix, owner := range a.containing(key) {
-				if owner == i && !isSystem(key) {
+				if owner == i && !schema.IsSystem(key) {
 					a.add(prefix, i, 1, len(key)+int(l.valueSize()))
 				}
 			}

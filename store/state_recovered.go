@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // A write that changes nothing normally leaves no trace. After a site promotion or a rollback, such a write may
@@ -20,7 +21,7 @@ import (
 
 // spaceDeletes holds the marks in a hash table, which bounds their number. If the slot of a mark is taken, a wider mark
 // takes its place. A client that deletes very many missing keys thus ends up with one mark for their common prefix.
-const spaceDeletes = systemSpace + "g/"
+const spaceDeletes = schema.SystemSpace + "g/"
 
 // deleteMark describes a set of deleted keys. Each kind has its own slots.
 type deleteMark struct{ kind, name string }
@@ -72,7 +73,7 @@ func (b *Batch) recentRecovery() uint64 {
 // mustRewrite reports whether a put of the same value counts as a change of rec. The revision of a locked key is its
 // fencing token and must stay, and the renewal of a TTL is recorded anyway.
 func (b *Batch) mustRewrite(rec *command.Record) bool {
-	return rec.ModifyRevision < b.recentRecovery() && rec.Session == "" && rec.TTL == 0 && !isSystem(rec.Key)
+	return rec.ModifyRevision < b.recentRecovery() && rec.Session == "" && rec.TTL == 0 && !schema.IsSystem(rec.Key)
 }
 
 // MarkDeletes records the deletes of c that history does not show. c must have succeeded in the pending revision.

@@ -6,12 +6,13 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
 // spaceSessionDeadlines holds the deadlines of command.SetSessionDeadlines, under the IDs of their
 // sessions. A record's flags are the epoch in which it was written. It is void in any other epoch,
 // because a promoted site may have missed the renewal that deleted it.
-const spaceSessionDeadlines = systemSpace + "n/"
+const spaceSessionDeadlines = schema.SystemSpace + "n/"
 
 // SetSessionDeadline stores the deadline of a session, or deletes it if d.At is 0.
 func (b *Batch) SetSessionDeadline(d command.SessionDeadline) error {

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/json"
 	"errors"
 	"strings"
 
@@ -16,24 +15,23 @@ import (
 // are hidden from users in scans and change feeds with an empty prefix, in the key count and data
 // size, and in KVRevision.
 const (
-	systemSpace = "\x00"
 	// SpaceSessions holds each command.Session, as JSON, under its ID.
-	SpaceSessions = systemSpace + "s/"
+	SpaceSessions = schema.SpaceSessions
 	// SpaceHolds has an empty record named SESSION/KEY for each lock that is held.
-	SpaceHolds = systemSpace + "h/"
+	SpaceHolds = schema.SystemSpace + "h/"
 	// SpaceDelays holds the keys that cannot be locked until a certain cluster time.
-	SpaceDelays = systemSpace + "d/"
+	SpaceDelays = schema.SystemSpace + "d/"
 	// SpaceOnce holds the results of writes with idempotency keys.
-	SpaceOnce = systemSpace + "i/"
+	SpaceOnce = schema.SystemSpace + "i/"
 	// SpaceStage holds the pieces of snapshot files that are about to be restored.
-	SpaceStage = systemSpace + "r/"
+	SpaceStage = schema.SystemSpace + "r/"
 	// SpaceRemoved has an empty record for each member that was permanently removed.
-	SpaceRemoved = systemSpace + "b/"
+	SpaceRemoved = schema.SystemSpace + "b/"
 	// SpaceSettings holds the cluster's settings under their names.
-	SpaceSettings = systemSpace + "c/"
+	SpaceSettings = schema.SpaceSettings
 
 	// lastSystemKey sorts after all system keys.
-	lastSystemKey = systemSpace + "\xff"
+	lastSystemKey = schema.SystemSpace + "\xff"
 )
 
 // skipSystem returns the key after which a scan must start, so that a scan with an empty prefix
@@ -49,10 +47,10 @@ func skipSystem(prefix, after string) string {
 // records are kept only until a certain cluster time.
 func KeptName(space, name string) string { return space + "k/" + name }
 
-func isSystem(key string) bool { return strings.HasPrefix(key, systemSpace) }
-
 // isUserChange reports whether c changes a user key.
-func isUserChange(c *schema.Change) bool { return c.Table == schema.TableKV && !isSystem(c.Rec.Key) }
+func isUserChange(c *schema.Change) bool {
+	return c.Table == schema.TableKV && !schema.IsSystem(c.Rec.Key)
+}
 
 // Session returns the session with the given ID, or command.ErrSessionNotFound.
 func (v *View) Session(id string) (command.Session, error) {
@@ -63,7 +61,7 @@ func (v *View) Session(id string) (command.Session, error) {
 	if err != nil {
 		return command.Session{}, err
 	}
-	return sessionOf(&rec)
+	return schema.SessionOf(&rec)
 }
 
 // Sessions calls fn for each session, in the order of their IDs, until fn returns
@@ -72,7 +70,7 @@ func (v *View) Sessions(fn func(command.Session) bool) error {
 	var bad error
 	err := v.Scan(SpaceSessions, "", func(rec command.Record) bool {
 		var s command.Session
-		s, bad = sessionOf(&rec)
+		s, bad = schema.SessionOf(&rec)
 		return bad == nil && fn(s)
 	})
 	return errors.Join(err, bad)
@@ -108,7 +106,7 @@ func (v *View) Locks(prefix string, fn func(key, session string) bool) error {
 func (b *Batch) Session(id string) (s command.Session, ok bool, err error) {
 	rec, ok, err := b.Get(SpaceSessions + id)
 	if err == nil && ok {
-		s, err = sessionOf(&rec)
+		s, err = schema.SessionOf(&rec)
 	}
 	return s, ok, b.fail(err)
 }
@@ -172,14 +170,6 @@ func (v *View) exists(key string) (bool, error) {
 		return false, nil
 	}
 	return err == nil, err
-}
-
-func sessionOf(rec *command.Record) (s command.Session, err error) {
-	if err = json.Unmarshal(rec.Value, &s); err != nil {
-		return s, command.ErrDamaged.With("session %q: %v", rec.Key[len(SpaceSessions):], err)
-	}
-	s.CreateRevision = rec.CreateRevision
-	return s, nil
 }
 
 // Level returns the lowest command level that any member supports, or 0 if there are no members.
@@ -259,7 +249,7 @@ func levelOfSetting(s command.Setting) uint32 {
 // SpaceCursors holds each mirror's cursor under the mirror's ID. Cursors are not settings, because
 // they change with every write of their mirror, and because a restore replaces the keys and must
 // drop them.
-const SpaceCursors = systemSpace + "m/"
+const SpaceCursors = schema.SystemSpace + "m/"
 
 const mirrorsKey = SpaceSettings + command.SettingMirrors
 

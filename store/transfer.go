@@ -49,8 +49,6 @@ const (
 
 	frameHeadSize = 1 + 4 + 4
 	endFrameSize  = 8 + 8 + 8
-	// maxFrameSize is far above the size of a page that holds the largest possible change.
-	maxFrameSize = 64 << 20
 )
 
 // transferRequest describes the receiver's state, so that the sender can determine what it lacks.
@@ -359,7 +357,7 @@ func (c *transferReader) frame(buf []byte) (kind byte, payload []byte, err error
 		return 0, nil, err
 	}
 	n := binary.BigEndian.Uint32(head[1:])
-	if n > maxFrameSize {
+	if n > schema.MaxFrameSize {
 		return 0, nil, command.ErrDamaged.With("state transfer: a frame of %d bytes is too large", n)
 	}
 	if payload, err = c.read(buf[:0], int(n)); err != nil {

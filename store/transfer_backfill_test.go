@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/check"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // alwaysOmitPast makes s send only its current state, without the older history, even if that
@@ -757,7 +758,7 @@ func TestBackfill_RandomOperationsKeepReplicaEqual(t *testing.T) {
 // which a replica only learns from the backfill.
 func snapshotRecords(t *testing.T, s *State) string {
 	var text []byte
-	info, err := ReplaySnapshot(bytes.NewReader(snapshotOf(t, s)), func(c *command.Change) error {
+	info, err := snapfile.Replay(bytes.NewReader(snapshotOf(t, s)), func(c *command.Change) error {
 		text = fmt.Appendln(text, c.At, c.Record)
 		return nil
 	})

@@ -187,7 +187,7 @@ func (m *pageMismatch) add(at schema.Position, unreadable bool) {
 // restore returns the history page that an abridged page stands for.
 func (c *transferReader) restore(abridged []byte) (page []byte, err error) {
 	compressed := abridged[min(sha256.Size, len(abridged)):]
-	entries, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(compressed)), maxFrameSize))
+	entries, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(compressed)), schema.MaxFrameSize))
 	if err != nil {
 		return nil, command.ErrDamaged.With("state transfer: invalid abridged page: %v", err)
 	}
@@ -199,7 +199,7 @@ func (c *transferReader) restore(abridged []byte) (page []byte, err error) {
 	}
 	var at schema.Position
 	mismatch := &pageMismatch{}
-	for f := (bytesutil.Fields{Left: entries}); len(f.Left) > 0 && !f.Failed() && len(page) <= maxFrameSize; {
+	for f := (bytesutil.Fields{Left: entries}); len(f.Left) > 0 && !f.Failed() && len(page) <= schema.MaxFrameSize; {
 		at.Rev += f.Uvarint()
 		at.K += uint32(f.Uvarint())
 		enc := f.Bytes()

@@ -273,7 +273,7 @@ func (b *Batch) Put(rec command.Record) {
 	} else {
 		b.count(rec.Key, 0, len(rec.Value)-int(l.valueSize()))
 	}
-	if isFleetSetting(&rec) {
+	if schema.IsFleetSetting(&rec) {
 		b.UseLevel(command.LevelFleets)
 	}
 	rec.ModifyRevision, rec.Expires = b.NextRevision(), time.Time{}
@@ -356,7 +356,7 @@ func (b *Batch) holderAt(key string, l located) (session string, err error) {
 // deleteAt deletes an existing key. The returned change has its own copy of the key.
 func (b *Batch) deleteAt(key string, l located) *schema.Change {
 	b.count(key, -1, -len(key)-int(l.valueSize()))
-	if !isSystem(key) {
+	if !schema.IsSystem(key) {
 		b.meta.LastDelete = b.NextRevision()
 	}
 	c := b.change(schema.Change{Prev: l.at, Table: schema.TableKV, Deleted: true, Rec: command.Record{Key: key, ModifyRevision: b.NextRevision()}})
@@ -375,7 +375,7 @@ func (b *Batch) count(key string, keys, bytes int) {
 func countData(m *schema.Meta, key string, keys, bytes int) {
 	m.Keys += uint64(keys)
 	m.DataBytes += uint64(bytes)
-	if isSystem(key) {
+	if schema.IsSystem(key) {
 		m.SystemKeys += uint64(keys)
 		m.SystemBytes += uint64(bytes)
 	}
@@ -487,7 +487,7 @@ func (b *Batch) change(c schema.Change) *schema.Change {
 		b.quotas.replaced = append(b.quotas.replaced, replaced)
 	}
 	if c.Table == schema.TableKV {
-		b.kv = b.kv || !isSystem(c.Rec.Key)
+		b.kv = b.kv || !schema.IsSystem(c.Rec.Key)
 		b.sessions = b.sessions || strings.HasPrefix(c.Rec.Key, SpaceSessions)
 		b.settings = b.settings || outdatesSettings(p)
 		b.access = b.access || changesAccess(c.Rec.Key)

@@ -34,6 +34,10 @@ const ExpiryFormat = 5
 // encoding is the same, but older builds would misread its settings and expose keys.
 const FleetsFormat = 6
 
+// MaxFrameSize limits a frame of a state transfer. It is far above the size of a page that holds the
+// largest possible change.
+const MaxFrameSize = 64 << 20
+
 // CheckFormat returns an error unless this build can read the given format.
 func CheckFormat(format int) error {
 	switch {

@@ -1,4 +1,4 @@
-package store
+package snapfile
 
 import (
 	"bufio"
@@ -11,13 +11,13 @@ import (
 	"github.com/holdfast-db/holdfast/store/internal/schema"
 )
 
-// replacedSet holds the positions of the changes that later changes have replaced, using bounded
+// ReplacedSet holds the positions of the changes that later changes have replaced, using bounded
 // memory. It sorts them, so that one pass in history order can skip the replaced changes.
-type replacedSet struct{ sorted *disk.TempFile }
+type ReplacedSet struct{ sorted *disk.TempFile }
 
-// newReplacedSet calls fill to collect the Prev fields of a sequence of changes. The caller must
+// NewReplacedSet calls fill to collect the Prev fields of a sequence of changes. The caller must
 // close the set.
-func newReplacedSet(tmp disk.Scratch, fill func(add func(prev command.Position) error) error) (replacedSet, error) {
+func NewReplacedSet(tmp disk.Scratch, fill func(add func(prev command.Position) error) error) (ReplacedSet, error) {
 	sorter := keysort.Sorter{Dir: tmp.Dir}
 	defer sorter.Close()
 	if err := fill(func(prev command.Position) error {
@@ -27,11 +27,11 @@ func newReplacedSet(tmp disk.Scratch, fill func(add func(prev command.Position) 
 		b := schema.Position{Rev: prev.Revision, K: prev.K}.Bytes()
 		return sorter.AddKey(schema.StringOf(b[:]))
 	}); err != nil {
-		return replacedSet{}, err
+		return ReplacedSet{}, err
 	}
 	file, err := tmp.Create()
 	if err != nil {
-		return replacedSet{}, err
+		return ReplacedSet{}, err
 	}
 	w := bufio.NewWriter(file)
 	if err = sorter.EachKey(func(key []byte) error { _, err := w.Write(key); return err }); err == nil {
@@ -40,14 +40,15 @@ func newReplacedSet(tmp disk.Scratch, fill func(add func(prev command.Position) 
 	if err != nil {
 		file.Close()
 	}
-	return replacedSet{file}, err
+	return ReplacedSet{file}, err
 }
 
-func (s replacedSet) close() { s.sorted.Close() }
+// Close removes the set's temporary file.
+func (s ReplacedSet) Close() { s.sorted.Close() }
 
-// skip returns a filter that passes a record to fn unless its position is in the set. The records
+// Skip returns a filter that passes a record to fn unless its position is in the set. The records
 // must arrive in history order.
-func (s replacedSet) skip(fn func(schema.Position, *command.Record) error) func(schema.Position, *command.Record) error {
+func (s ReplacedSet) Skip(fn func(schema.Position, *command.Record) error) func(schema.Position, *command.Record) error {
 	var next schema.Position
 	positions, b := bufio.NewReader(s.sorted.Reader()), make([]byte, schema.PositionSize)
 	return func(at schema.Position, rec *command.Record) error {

@@ -1,4 +1,4 @@
-package store
+package snapfile
 
 import (
 	"encoding/binary"
@@ -10,20 +10,7 @@ import (
 // distinct seconds. Records beyond the limit have no time.
 const maxWriteTimes = 8 << 20
 
-// snapshotHeader is the first item of state.bin.
-type snapshotHeader struct {
-	SnapshotInfo
-	// WriteTimes holds the second at which each record was first written. It is optional, and it is in the header
-	// because older releases ignore unknown header fields but reject unknown items.
-	//
-	// It is a list of runs, in record order. A run is a number of records (uvarint) and the difference between
-	// their Unix time and that of the previous run (varint). The Unix time 0 means unknown.
-	WriteTimes []byte `json:",omitempty"`
-	// SourceLocks holds SnapshotInfo.Locks.
-	SourceLocks SourceLocks `json:",omitzero"`
-}
-
-// writeTimesEncoder builds snapshotHeader.WriteTimes.
+// writeTimesEncoder builds stateHeader.WriteTimes.
 type writeTimesEncoder struct {
 	encoded  []byte
 	previous int64  // the time of the last encoded run
@@ -49,7 +36,7 @@ func (e *writeTimesEncoder) flush() []byte {
 	return e.encoded
 }
 
-// writeTimesDecoder reads snapshotHeader.WriteTimes.
+// writeTimesDecoder reads stateHeader.WriteTimes.
 type writeTimesDecoder struct {
 	runs    bytesutil.Fields
 	current int64
