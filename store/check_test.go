@@ -90,7 +90,7 @@ func checked(t testing.TB, dir string) (stats check.Stats, problems, notes []che
 
 func TestCheck_AcceptsIntactDirectoryAndChangesNothing(t *testing.T) {
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
-		for seed := range uint64(8) {
+		for seed := range storetest.Rounds(uint64(8)) {
 			t.Run(fmt.Sprint(kind, seed), func(t *testing.T) {
 				dir := stoppedNode(t, kind, seed)
 				before := storetest.Tree(t, dir)
@@ -283,10 +283,8 @@ func dataFiles(t testing.TB, dir string) (files []string) {
 }
 
 func TestCheck_FlippedBitIsReportedOrHarmless(t *testing.T) {
-	samples := 80
-	if testing.Short() {
-		samples = 15
-	}
+	storetest.Long(t)
+	const samples = 80
 	for _, kind := range []string{raftlog.WAL, raftlog.Bolt} {
 		dir := stoppedNode(t, kind, 3)
 		want, err := contentsOf(t, dir)
@@ -343,7 +341,7 @@ func TestCheck_ReportsTruncatedFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, file := range dataFiles(t, dir) {
+		for _, file := range storetest.Sample(dataFiles(t, dir)) {
 			whole, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
@@ -483,7 +481,7 @@ func TestCheck_ReportsInconsistentRecords(t *testing.T) {
 
 // The leftovers of a crash are notes, not problems.
 func TestCheck_ReportsCrashLeftoversAsNotes(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range storetest.Rounds(uint64(20)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			dir := stoppedNode(t, raftlog.WAL, seed)
 			r := rand.New(rand.NewPCG(seed, 3))

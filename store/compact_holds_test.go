@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
@@ -89,6 +90,7 @@ func streamsOf(t *testing.T, s *State) map[string]func(io.Writer) error {
 }
 
 func TestHoldForStream_StalledReceiverHoldsBoundedHistoryAndStillFinishes(t *testing.T) {
+	storetest.Long(t)
 	for name := range streamsOf(t, nil) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

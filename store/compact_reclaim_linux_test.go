@@ -89,7 +89,7 @@ func TestReleaseFreePages_IsInvisibleToConcurrentReaders(t *testing.T) {
 		}
 		failed <- err
 	}()
-	for i := range 150 {
+	for i := range storetest.Rounds(150) {
 		putKey(t, s, fmt.Sprint(i%20), strings.Repeat("v", 100*i))
 		inOneEntry(t, s, func(b *Batch) { b.Compact(b.Revision()) })
 		compactAll(t, s)

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 // stateWithFreePages returns a state whose file consists mostly of free pages.
@@ -162,7 +163,7 @@ func TestRewrite_YieldsToSwapAndDelta(t *testing.T) {
 	from := stateWithFreePages(t, StateConfig{}, 2000)
 	to := openTestState(t, StateConfig{})
 	syncState(t, from, to)
-	for i := range 20 {
+	for i := range storetest.Rounds(20) {
 		putKey(t, from, fmt.Sprint("round", i), "x")
 		var copying sync.WaitGroup
 		copying.Go(func() {

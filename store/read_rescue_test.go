@@ -16,6 +16,7 @@ import (
 )
 
 func TestSettings_SurviveAnyTornPageAndNeverComeFromAnOutdatedSpare(t *testing.T) {
+	storetest.Long(t)
 	s, model := openTestState(t, StateConfig{Rescue: true}), map[string]string{}
 	read := func(name string) []byte {
 		b, err := os.ReadFile(filepath.Join(s.cfg.Dir, name))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
 	"github.com/holdfast-db/holdfast/store/subset"
 )
 
@@ -338,6 +339,7 @@ func (p *edgePair) compare() {
 }
 
 func TestEdgeReplica_ReadsLikeAMember(t *testing.T) {
+	storetest.Long(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p := newEdgePair(t, seed)

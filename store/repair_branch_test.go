@@ -169,7 +169,7 @@ func TestOpenStateReadOnly_RebuildsABranchWhoseHeaderIsIntact(t *testing.T) {
 func TestOpenStateReadOnly_ServesNothingWrongBelowATornBranchWithASecondFault(t *testing.T) {
 	d := newDeepState(t)
 	size := os.Getpagesize()
-	for _, branch := range d.branches {
+	for _, branch := range storetest.Sample(d.branches) {
 		child, err := (&boltfile.Node{Page: d.file[branch*size:]}).Element(1)
 		if err != nil {
 			t.Fatal(err)
@@ -196,7 +196,7 @@ func TestOpenStateReadOnly_AdoptsNoFreePageIfTheFreelistIsWrong(t *testing.T) {
 	for at := 8; at < len(free); at += 8 {
 		copy(free, whole)
 		copy(free[at:at+8], whole)
-		for _, branch := range d.branches {
+		for _, branch := range storetest.Sample(d.branches) {
 			d.write(t, nil, branch)
 			d.compareReadOnly(t, fmt.Sprintf("page %d, entry %d of the freelist", branch, at/8))
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/internal/pages"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 // pageFixture is a closed state, together with the contents of its file after each flush.
@@ -173,7 +174,7 @@ func TestPageChecksums_AcceptIntactFile(t *testing.T) {
 func TestPageChecksums_DetectFlippedBit(t *testing.T) {
 	l := newPageFixture(t)
 	r := rand.New(rand.NewPCG(1, 2))
-	for _, id := range l.used {
+	for _, id := range storetest.Sample(l.used) {
 		for range 2 {
 			page := bytes.Clone(l.page(len(l.files)-1, id))
 			at, bit := r.IntN(len(page)), r.IntN(8)
@@ -188,7 +189,7 @@ func TestPageChecksums_DetectFlippedBit(t *testing.T) {
 func TestPageChecksums_DetectLostWrite(t *testing.T) {
 	l := newPageFixture(t)
 	last, n := len(l.files)-1, 0
-	for _, id := range l.used {
+	for _, id := range storetest.Sample(l.used) {
 		for back := 1; back <= 3; back++ {
 			if page := l.page(last-back, id); page != nil && !bytes.Equal(page, l.page(last, id)) {
 				n++
@@ -206,7 +207,7 @@ func TestPageChecksums_DetectMisplacedPage(t *testing.T) {
 	l := newPageFixture(t)
 	r := rand.New(rand.NewPCG(3, 4))
 	last := len(l.files) - 1
-	for range 60 {
+	for range storetest.Rounds(60) {
 		a, b := l.used[r.IntN(len(l.used))], l.used[r.IntN(len(l.used))]
 		if !bytes.Equal(l.page(last, a), l.page(last, b)) {
 			s, err := l.with(t, map[uint64][]byte{a: l.page(last, b), b: l.page(last, a)})

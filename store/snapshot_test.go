@@ -99,7 +99,7 @@ func TestArchive_HasOneRevisionDuringWrites(t *testing.T) {
 			inOneEntry(t, s, func(b *Batch) { b.Compact(b.Revision()) }) // compact the deletes at once
 		}
 	}()
-	for range 10 {
+	for range storetest.Rounds(10) {
 		info, got := snapshotKeys(t, snapshotOf(t, s))
 		mu.Lock()
 		round := rounds[info.Revision]

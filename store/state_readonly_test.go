@@ -28,6 +28,7 @@ func openReadOnly(t testing.TB, dir string) *State {
 }
 
 func TestOpenStateReadOnly_ServesIntactKeysWhicheverPageIsTorn(t *testing.T) {
+	storetest.Long(t)
 	const keys = 60
 	value := func(i int) string { return fmt.Sprint(i, strings.Repeat(".", 300)) }
 	from := openTestState(t, StateConfig{})
@@ -144,6 +145,7 @@ func TestOpenState_ReportsTornPageAsCorruptionWhileChecksumsAreBehind(t *testing
 }
 
 func TestOpenStateReadOnly_ServesAFileThatHasLostBothHeaders(t *testing.T) {
+	storetest.Long(t)
 	s := openTestState(t, StateConfig{})
 	for i := range 30 {
 		value := strings.Repeat("v", 1000*i)

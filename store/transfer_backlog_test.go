@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 const testBacklog = 100 * (16 << 10)
@@ -24,6 +25,7 @@ func writeBacklog(t *testing.T, s *State, keys int) {
 }
 
 func TestTransfer_SendsCurrentValuesBeforeOverwrittenBacklog(t *testing.T) {
+	storetest.Long(t)
 	for _, event := range []string{"none", "interrupted", "sender compacts", "both compacted", "restart", "behind history"} {
 		t.Run(event, func(t *testing.T) {
 			from := stateWithRandomValues(t)

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"io/fs"
 	"math/rand/v2"
@@ -26,6 +27,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/datadir"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/internal/schema"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 // twins returns two states with the same contents.
@@ -64,12 +66,17 @@ func wantSame(t testing.TB, from, to *State) {
 	}
 }
 
+var valueSeed = maphash.MakeSeed()
+
 func everythingAt(t testing.TB, s *State, rev uint64) string {
 	t.Helper()
 	v := mustView(t, s)
 	defer v.Close()
 	var all strings.Builder
 	if err := v.ScanAt("", "", rev, func(r command.Record) bool {
+		if len(r.Value) > 64 { // printing large values would take most of a test's time
+			r.Value = binary.BigEndian.AppendUint64(nil, maphash.Bytes(valueSeed, r.Value))
+		}
 		fmt.Fprintf(&all, "%s=%d/%d/%x ", r.Key, r.CreateRevision, r.ModifyRevision, r.Value)
 		return true
 	}); err != nil {
@@ -194,6 +201,7 @@ func beforeChanges(t testing.TB, s *State, rev uint64) uint64 {
 
 // The test flushes, compacts, restarts and transfers in random order.
 func TestTransfer_RandomOperationsKeepReplicaEqual(t *testing.T) {
+	storetest.Long(t)
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 21))
@@ -298,6 +306,7 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 }
 
 func TestLeapRequest_GetsLargeDeltaOrNothing(t *testing.T) {
+	storetest.Long(t)
 	from, to := twins(t)
 	for i := range 100 {
 		putKey(t, from, fmt.Sprint("more", i), strings.Repeat("x", 100<<10))
@@ -662,6 +671,7 @@ func TestOpenState_AppliesSavedDelta(t *testing.T) {
 // A crash before the last transaction of a delta leaves the old state, and a crash after it leaves
 // the new state.
 func TestDelta_CrashLeavesOldOrNewState(t *testing.T) {
+	storetest.Long(t)
 	from, to := twins(t)
 	old := openTestState(t, StateConfig{Dir: copyOfFiles(t, to)})
 	putKey(t, from, "k1", "new")

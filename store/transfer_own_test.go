@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/store/internal/keysort"
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 // openLearner returns a complete replica of from, whose file may be corrupted.
@@ -45,6 +46,7 @@ func replaceFrom(t *testing.T, from, to *State) (sent int) {
 }
 
 func TestTransfer_ReusesOwnRecords(t *testing.T) {
+	storetest.Long(t)
 	for _, fault := range []string{"behind history", "large leaf", "first leaf", "compacted", "lost history", "replaced directory"} {
 		t.Run(fault, func(t *testing.T) {
 			from := stateWithRandomValues(t)
@@ -89,6 +91,7 @@ func TestTransfer_ReusesOwnRecords(t *testing.T) {
 }
 
 func TestTransfer_FinishesIfNoOwnRecordIsUsable(t *testing.T) {
+	storetest.Long(t)
 	from := someState(t)
 	for i := range maxOfferGaps + 3 {
 		putKey(t, from, fmt.Sprint(i), "large value"+strings.Repeat("x", transferPage))
@@ -100,6 +103,7 @@ func TestTransfer_FinishesIfNoOwnRecordIsUsable(t *testing.T) {
 }
 
 func TestTransfer_ReusesOwnRecordsAcrossOutages(t *testing.T) {
+	storetest.Long(t)
 	defer func(n int) { keysort.MemoryLimit = n }(keysort.MemoryLimit)
 	keysort.MemoryLimit = 256 << 10
 	random := mathrand.New(mathrand.NewPCG(1, 2))

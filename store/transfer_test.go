@@ -31,14 +31,18 @@ func copyOfFiles(t testing.TB, s *State) string {
 	defer s.flushing.Unlock()
 	to := t.TempDir()
 	for _, name := range []string{datadir.StateFile, datadir.MarkerFile, datadir.DeltaFile} {
-		b, err := os.ReadFile(filepath.Join(s.cfg.Dir, name))
+		in, err := os.Open(filepath.Join(s.cfg.Dir, name))
 		if name == datadir.DeltaFile && errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(to, name), b, 0o600); err != nil {
+		out, err := os.OpenFile(filepath.Join(to, name), os.O_WRONLY|os.O_CREATE, 0o600)
+		if err == nil {
+			_, err = io.Copy(out, in)
+		}
+		if err := errors.Join(err, in.Close(), out.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}

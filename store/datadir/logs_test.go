@@ -102,6 +102,7 @@ func TestOpenLogs_ConvertsEmptyLog(t *testing.T) {
 // The test stops the conversion after each step in turn, and then opens the directory with each
 // kind of log.
 func TestOpenLogs_ConversionSurvivesCrashAtAnyStep(t *testing.T) {
+	storetest.Long(t)
 	crash := errors.New("crash")
 	for _, c := range conversions {
 		for _, then := range []string{c.from, c.to} {

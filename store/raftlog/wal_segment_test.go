@@ -11,6 +11,8 @@ import (
 	walfs "github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/holdfast-db/holdfast/store/internal/storetest"
 )
 
 // unsynced is raft-wal's file system with Sync disabled.
@@ -133,7 +135,7 @@ func testWrite(r *rand.Rand, first uint64, n, longest int) (entries []types.LogE
 // The files are byte for byte identical, so raft-wal can read what segmentWriter writes, also in
 // other releases.
 func TestSegmentWriter_MatchesRaftWALFormat(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range storetest.Rounds(uint64(20)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 7))
 			base := 1 + r.Uint64N(1000)

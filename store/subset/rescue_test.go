@@ -298,6 +298,7 @@ func TestOpen_LosesOnlyAKeyWhoseNameIsCorruptEverywhere(t *testing.T) {
 }
 
 func TestOpen_SurvivesAFlippedBitInThePageStructure(t *testing.T) {
+	storetest.Long(t)
 	sp, random := newSpecimen(t, 0), rand.New(rand.NewPCG(7, 8))
 	sp.eachPage(func(offset, size int) {
 		for _, at := range []int{0, 8, 10, 12, 16, 20, 24, 28} { // each field of the header and of the first element
@@ -326,7 +327,7 @@ func TestOpen_ServesWhatATruncatedFileStillHas(t *testing.T) {
 // A disk that ignores syncs can lose or tear any of the writes of the last commit.
 func TestOpen_SurvivesLostWrites(t *testing.T) {
 	sp, random := newSpecimen(t, 0), rand.New(rand.NewPCG(9, 10))
-	for round := range 200 {
+	for round := range storetest.Rounds(200) {
 		what := fmt.Sprint("round ", round)
 		o := sp.open(t, what, func(files map[string][]byte) {
 			sp.eachPage(func(offset, size int) {
@@ -355,7 +356,7 @@ func TestOpen_DetectsAPageWithTheContentOfAnother(t *testing.T) {
 	sp, random := newSpecimen(t, 0), rand.New(rand.NewPCG(11, 12))
 	data := sp.files[replicaName]
 	sp.eachPage(func(to, size int) {
-		for range 4 {
+		for range storetest.Rounds(4) {
 			from := random.IntN(len(data)/size) * size
 			what := fmt.Sprintf("page %d replaced by page %d", to/size, from/size)
 			// The page keeps its ID, as if the other content had been its earlier one.

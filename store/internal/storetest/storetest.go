@@ -1,4 +1,4 @@
-// Package storetest has file helpers for the tests of the store and datadir packages.
+// Package storetest has helpers for the tests of package store and the packages below it.
 package storetest
 
 import (

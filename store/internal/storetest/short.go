@@ -1,0 +1,29 @@
+package storetest
+
+import "testing"
+
+// Long skips the test under -short.
+func Long(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
+}
+
+// Rounds returns the number of rounds of a randomized test, which is n, or a quarter of it under -short.
+func Rounds[N int | uint64](n N) N {
+	if testing.Short() {
+		return (n + 3) / 4
+	}
+	return n
+}
+
+// Sample returns all cases, or every fourth one under -short.
+func Sample[T any](cases []T) (some []T) {
+	for i, c := range cases {
+		if i%4 == 0 || !testing.Short() {
+			some = append(some, c)
+		}
+	}
+	return some
+}
