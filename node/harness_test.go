@@ -314,6 +314,7 @@ func (m *member) tryStart(ctx context.Context) (err error) {
 	if m.state, err = store.OpenState(store.StateConfig{Dir: m.dir, MaxData: 1 << 30, PresentFirst: m.cfg.Self.Role == command.RoleLearner, Log: log}); err != nil {
 		return err
 	}
+	m.disk.SegmentBytes = 4 << 20 // each segment is allocated in full
 	if m.logs, err = m.disk.OpenLogs(m.logStore); err != nil {
 		return err
 	}
