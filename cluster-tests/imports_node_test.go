@@ -38,7 +38,7 @@ var nodeImports = []rule{
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/replica", []string{
 		"command", "internal/util/flight", "internal/util/retry", "internal/util/wake", "node/internal/core",
-		"node/internal/storage",
+		"node/internal/handover", "node/internal/storage",
 	},
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/request", []string{
@@ -50,7 +50,7 @@ var nodeImports = []rule{
 	{"node/internal/failover", []string{
 		"command", "internal/peerproto", "internal/util/bytesutil", "internal/util/retry", "internal/util/wake",
 		"node/groupcommit", "node/internal/asynclog", "node/internal/core", "node/internal/handover", "node/internal/linkmap",
-		"node/internal/request",
+		"node/internal/replica", "node/internal/request", "node/internal/storage",
 	},
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/fleet", []string{
@@ -60,8 +60,9 @@ var nodeImports = []rule{
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/membership", []string{
 		"command", "internal/peerproto", "internal/util/bytesutil", "internal/util/retry", "internal/util/wake",
-		"node/internal/core", "node/internal/fleet", "node/internal/handover", "node/internal/linkmap",
-		"node/internal/promoter", "node/internal/request", "node/internal/storage",
+		"node/internal/core", "node/internal/failover", "node/internal/fleet", "node/internal/handover",
+		"node/internal/linkmap", "node/internal/promoter", "node/internal/replica", "node/internal/request",
+		"node/internal/storage",
 	},
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/rollback", []string{
@@ -71,19 +72,21 @@ var nodeImports = []rule{
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/service", []string{
 		"command", "internal/util/bytesutil", "internal/util/retry", "internal/util/wake", "node/groupcommit",
-		"node/internal/core", "node/internal/handover", "node/internal/request", "node/internal/rollback",
-		"node/internal/sessiontimer", "node/internal/storage",
+		"node/internal/core", "node/internal/handover", "node/internal/replica", "node/internal/request",
+		"node/internal/rollback", "node/internal/sessiontimer", "node/internal/storage",
 	},
 		"it is a layer of a node, and may use only those below it"},
 	{"node/internal/status", []string{
-		"command", "internal/peerproto", "internal/share", "internal/util/bytesutil", "internal/util/retry",
-		"node/internal/core", "node/internal/handover", "node/internal/ledger", "node/internal/linkmap",
-		"node/internal/membership", "node/internal/request", "node/internal/rollback", "node/internal/service",
+		"command", "internal/share", "internal/util/bytesutil", "internal/util/retry", "node/internal/core",
+		"node/internal/failover", "node/internal/handover", "node/internal/ledger", "node/internal/membership",
+		"node/internal/replica", "node/internal/request", "node/internal/rollback", "node/internal/service",
 		"node/internal/storage",
 	},
 		"it is a layer of a node, and may use only those below it"},
-	{"node/internal/coretest", []string{"command", "fsm", "internal/peerproto", "node/groupcommit", "node/internal/core", "store"},
-		"it assembles a layer for a test, on a real store and fakes of the other parts"},
+	{"node/internal/coretest", []string{
+		"command", "fsm", "internal/peerproto", "node/groupcommit", "node/internal/core", "store",
+	},
+		"it has the fakes for the tests of the layers"},
 	{"node", []string{
 		"command", "internal/peerproto", "internal/util/retry", "node/internal/core", "node/internal/failover",
 		"node/internal/membership", "node/internal/replica", "node/internal/request", "node/internal/rollback",

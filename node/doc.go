@@ -21,8 +21,8 @@
 //	core        configuration, Raft, the view of the cluster and the route to the leader
 //
 // The file layer.go of each package lists its components and connects them. A component owns its state
-// and its background loops. The fields at the top of its struct are its dependencies, mostly interfaces that
-// list the methods it calls, so a test can build it without a node (package coretest has the usual fakes).
+// and its background loops. The fields at the top of its struct are its dependencies. Package coretest
+// assembles any layer without a cluster.
 //
 // A component that needs something from a higher layer reads a fact that has been published in core.Facts, or
 // posts a request on a channel. The exceptions are in core.Callbacks, with their reasons. Events of Raft and of

@@ -44,7 +44,7 @@ var plants = []plant{
 			f.Pos.K = uint32(n)
 		}`},
 	{"journaled-one-early", "node/internal/storage/journals.go", `w.Revision <= j.Durable.Revision {`, `w.Revision <= j.Durable.Revision || planted.Bug("journaled-one-early") && w.Revision == j.Durable.Revision+1 {`},
-	{"deletes-not-replayed", "store/snapshot_replay.go", `			if err := add(c.Prev); err != nil || c.Deleted {`, `			if c.Deleted && planted.Bug("deletes-not-replayed") {
+	{"deletes-not-replayed", "store/snapfile/replay.go", `			if err := add(c.Prev); err != nil || c.Deleted {`, `			if c.Deleted && planted.Bug("deletes-not-replayed") {
 				return nil
 			}
 			if err := add(c.Prev); err != nil || c.Deleted {`},
@@ -143,7 +143,7 @@ var plants = []plant{
 	// Issue 696.
 	{"transfer-never-ends", "node/internal/handover/handover.go", `func (ho *Handover) transferTo(ctx context.Context, target string) error {`, `func (ho *Handover) transferTo(ctx context.Context, target string) error {
 	if planted.Bug("transfer-never-ends") {
-		rr := ho.raft.(*core.RaftRunner)
+		rr := ho.raft
 		return rr.Wait(rr.LeadershipTransferToServer(raft.ServerID(target), raft.ServerAddress(target)))
 	}`},
 	{"transfer-never-ends", "node/internal/failover/watchdog.go", `func (wd *Watchdog) unblockLeader(_ string, step int) {`, `func (wd *Watchdog) unblockLeader(_ string, step int) {

@@ -39,8 +39,8 @@ type Availability struct {
 	transport LinkMonitor
 	cluster   *ClusterView
 	reports   *Reports
-	pauser    interface{ Paused() bool }
-	disk      interface{ Disk() command.Disk }
+	pauser    *Pauser
+	disk      *DiskStatus
 
 	// rejecting is set while writes are rejected early; see AwaitAvailability.
 	rejecting atomic.Bool

@@ -20,7 +20,7 @@ type RaftRunner struct {
 	transport  RaftControl
 	RaftLog    *asynclog.Log
 	cluster    *ClusterView
-	disk       interface{ RaftStuck() error }
+	disk       *DiskStatus
 
 	ended chan struct{} // closed when Raft has shut down
 }

@@ -20,8 +20,8 @@ type Router struct {
 	*Env
 	transport    Caller
 	cluster      *ClusterView
-	pauser       interface{ Paused() bool }
-	availability interface{ CurrentProblem() Problem }
+	pauser       *Pauser
+	availability *Availability
 
 	leaderCtx leaderContext
 	deadlines deadline.Source

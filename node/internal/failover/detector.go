@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
@@ -52,11 +53,8 @@ type FailureDetector struct {
 		core.RaftControl
 	}
 	cluster  *core.ClusterView
-	watchdog interface{ losesRequests() bool }
-	handover interface {
-		MayLead() bool
-		Unfit() error
-	}
+	watchdog *Watchdog
+	handover *handover.Handover
 
 	wake chan struct{} // capacity 1; wakes the run loop
 

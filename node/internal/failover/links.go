@@ -37,19 +37,12 @@ const (
 // LinkWatcher probes the links to other nodes, and moves leadership away from faulty ones.
 type LinkWatcher struct {
 	*core.Env
-	transport core.MonitoredCaller
-	cluster   *core.ClusterView
-	pauser    interface{ Paused() bool }
-	detector  interface{ checkLeaderLinks(links linkmap.Map) }
-	handover  interface {
-		EligibleVoters() []handover.TransferCandidate
-		InTransfer() bool
-		TransferWithin(timeout time.Duration, to string) error
-	}
-	availability interface {
-		InTrouble(now time.Time) bool
-		UpdateAvailability(links linkmap.Map, now time.Time)
-	}
+	transport    core.MonitoredCaller
+	cluster      *core.ClusterView
+	pauser       *core.Pauser
+	detector     *FailureDetector
+	handover     *handover.Handover
+	availability *core.Availability
 }
 
 // linkWatch is the state of LinkWatcher.Run. Only that goroutine uses it.

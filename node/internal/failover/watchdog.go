@@ -18,6 +18,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
+	"github.com/holdfast-db/holdfast/node/internal/replica"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // The watchdog checks that the leader's Raft instance actually makes progress. The log of a member
@@ -60,24 +62,14 @@ type Watchdog struct {
 		core.MonitoredCaller
 		core.RaftControl
 	}
-	group     *groupcommit.Group
-	raftLog   *asynclog.Log
-	cluster   *core.ClusterView
-	reports   *core.Reports
-	transfers interface {
-		FetchMissing(ctx context.Context, from string) error
-	}
-	disk         interface{ Disk() command.Disk }
-	availability interface {
-		Results(now time.Time) core.Results
-	}
-	handover interface {
-		StepDown(ctx context.Context) error
-		EligibleVoters() []handover.TransferCandidate
-		SendTimeoutNow(id string) error
-		TransferCandidates() []string
-		TransferWithin(timeout time.Duration, to string) error
-	}
+	group        *groupcommit.Group
+	raftLog      *asynclog.Log
+	cluster      *core.ClusterView
+	reports      *core.Reports
+	transfers    *replica.StateTransfer
+	disk         *storage.DiskMonitor
+	availability *core.Availability
+	handover     *handover.Handover
 
 	Steps atomic.Uint64 // number of steps taken
 	// lostAt is when this node last gave up leadership because its requests were lost.

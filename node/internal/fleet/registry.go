@@ -23,12 +23,9 @@ type EdgeRegistry struct {
 	state      core.StateReader
 	cluster    *core.ClusterView
 	router     *core.Router
-	writes     request.CommandProposer
-	authorizer interface {
-		LeaderRules() (*request.SiteRules, error)
-		CheckFeeder(rules *request.SiteRules, member command.Hello, edgeSite string) error
-	}
-	survey *EdgeSurvey
+	writes     *request.Proposer
+	authorizer *request.Authorizer
+	survey     *EdgeSurvey
 
 	names nameLocks
 }

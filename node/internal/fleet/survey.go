@@ -28,11 +28,9 @@ type EdgeSurvey struct {
 	transport  core.MonitoredCaller
 	cluster    *core.ClusterView
 	reports    *core.Reports
-	writes     request.CommandProposer
-	pauser     interface{ Paused() bool }
-	authorizer interface {
-		CurrentSiteRules() (*request.SiteRules, error)
-	}
+	writes     *request.Proposer
+	pauser     *core.Pauser
+	authorizer *request.Authorizer
 
 	registry atomic.Pointer[registeredEdges]
 	// viaLeader and direct share concurrent surveys of the same sites. They are separate so that two

@@ -43,14 +43,10 @@ type Handover struct {
 	group   *groupcommit.Group
 	cluster *core.ClusterView
 	reports *core.Reports
-	raft    interface{ Running() bool }
+	raft    *core.RaftRunner
 	router  *core.Router
-	health  HealthSource
-	disk    interface {
-		Disk() command.Disk
-		DiskProblem() error
-		RaftStuck() error
-	}
+	health  *HealthMonitor
+	disk    *core.DiskStatus
 
 	// transferring is a semaphore of capacity 1 that is held during a leadership transfer.
 	transferring  chan struct{}

@@ -23,7 +23,7 @@ type HealthMonitor struct {
 	cluster   *core.ClusterView
 	reports   *core.Reports
 	router    *core.Router
-	disk      interface{ Disk() command.Disk }
+	disk      *core.DiskStatus
 
 	// Assessor is published by the component that runs autopilot. It is nil while this node does not lead.
 	Assessor atomic.Pointer[autopilot.Autopilot]

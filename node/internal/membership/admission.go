@@ -24,15 +24,11 @@ type Roster struct {
 	transport core.Caller
 	cluster   *core.ClusterView
 	reports   *core.Reports
-	reads     interface {
-		AskTerm(ctx context.Context, id string, term uint64) error
-	}
-	writes   request.CommandProposer
-	handover interface {
-		TransferLeadership(ctx context.Context, to string) error
-	}
-	health handover.HealthSource
-	raft   interface {
+	reads     *request.Reader
+	writes    *request.Proposer
+	handover  *handover.Handover
+	health    handover.HealthSource
+	raft      interface {
 		AddNonvoter(id raft.ServerID, address raft.ServerAddress, prevIndex uint64, timeout time.Duration) raft.IndexFuture
 		RemoveServer(id raft.ServerID, prevIndex uint64, timeout time.Duration) raft.IndexFuture
 		Wait(f raft.Future) error

@@ -38,24 +38,14 @@ type PilotRunner struct {
 	cluster      *core.ClusterView
 	reports      *core.Reports
 	health       *handover.HealthMonitor
-	writes       request.CommandProposer
-	availability interface {
-		Problem(links linkmap.Map, now time.Time) core.Problem
-	}
-	raft interface {
+	writes       *request.Proposer
+	availability *core.Availability
+	raft         interface {
 		autopilot.Raft
 		Wait(f raft.Future) error
 	}
-	handover interface {
-		Unfit() error
-		TransferLeadership(ctx context.Context, to string) error
-	}
-	roster interface {
-		checkQuorumWithout(ctx context.Context, id string) error
-		lockMembers(ctx context.Context) (unlock func(), err error)
-		majorityResponds(ctx context.Context, with, without string) error
-		removeFormerMembers(ctx context.Context) error
-	}
+	handover *handover.Handover
+	roster   *Roster
 
 	Pilot atomic.Pointer[pilot] // nil while not leading
 }

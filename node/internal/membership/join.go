@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // Joiner forms a new cluster or joins an existing one, and keeps this node's entry in the members
@@ -28,20 +29,14 @@ type Joiner struct {
 		core.RaftControl
 	}
 	cluster *core.ClusterView
-	pauser  interface{ Paused() bool }
-	writes  request.CommandProposer
-	fence   interface {
-		MarkOutdated(o command.Outdated)
-		Halt(why, remedy string)
-	}
-	raft interface {
+	pauser  *core.Pauser
+	writes  *request.Proposer
+	fence   *storage.Fence
+	raft    interface {
 		BootstrapCluster(configuration raft.Configuration) raft.Future
 		Wait(f raft.Future) error
 	}
-	roster interface {
-		resumeRemovals()
-		setMember(ctx context.Context, m command.Member) error
-	}
+	roster *Roster
 
 	started     time.Time
 	predecessor atomic.Pointer[string] // describes the last call that Mistaken has seen

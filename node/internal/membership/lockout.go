@@ -33,19 +33,11 @@ type Lockouts struct {
 	state    core.StateReader
 	cluster  *core.ClusterView
 	router   *core.Router
-	writes   request.CommandProposer
-	handover interface {
-		TransferLeadership(ctx context.Context, to string) error
-	}
-	health handover.HealthSource
-	peers  interface {
-		certificateOf(id string) (onlyLearns any, seen bool)
-	}
-	roster interface {
-		checkQuorumWithout(ctx context.Context, id string) error
-		lockMembers(ctx context.Context) (unlock func(), err error)
-		removeFormerMembers(ctx context.Context) error
-	}
+	writes   *request.Proposer
+	handover *handover.Handover
+	health   handover.HealthSource
+	peers    *Peers
+	roster   *Roster
 }
 
 // LockOut implements node.Node.LockOut.

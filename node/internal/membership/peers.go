@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -13,6 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/failover"
+	"github.com/holdfast-db/holdfast/node/internal/replica"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -25,23 +27,12 @@ type Peers struct {
 	traffic   *core.Traffic
 	cluster   *core.ClusterView
 	reports   *core.Reports
-	verifier  interface {
-		VoterStarted()
-		SharesHistory(ctx context.Context) bool
-	}
-	watchdog interface {
-		Prune(gone func(id string) bool)
-	}
-	witnesses interface {
-		NoteGreeting(peer command.Hello)
-		IsSettled() bool
-	}
-	fence interface{ MarkOutdated(o command.Outdated) }
-	disk  interface {
-		Disk() command.Disk
-		ProbeDisk() command.DiskState
-	}
-	pauser *core.Pauser
+	verifier  *replica.Verifier
+	watchdog  *failover.Watchdog
+	witnesses *request.WitnessGate
+	fence     *storage.Fence
+	disk      *storage.DiskMonitor
+	pauser    *core.Pauser
 
 	dropped droppedNodes
 	// learnerCertificates has an entry for the ID of each member that has connected with TLS. The

@@ -18,6 +18,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
+	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -60,25 +62,12 @@ type Promotion struct {
 	identity  core.Identity
 	transport core.Caller
 	cluster   *core.ClusterView
-	guard     interface{ StateError() error }
-	pauser    interface{ Paused() bool }
-	transfers interface {
-		RepairFrom(ctx context.Context, addr string, full bool) error
-	}
-	handover interface{ Unfit() error }
-	localLog interface {
-		ApplyLog(to uint64) error
-		DropLog(ctx context.Context) error
-		DropStaleLog() error
-		LastHeld() (index, term uint64, err error)
-		LastHeldIndex() (uint64, error)
-		LogEnd() (storage.Entry, error)
-		EarlierTerms(from command.LogPosition, last storage.Entry) []command.LogPosition
-	}
-	fence interface {
-		FenceAfter(why error, decide func() error) error
-		FollowEpoch(ctx context.Context) error
-	}
+	guard     *storage.StateGuard
+	pauser    *core.Pauser
+	transfers *replica.StateTransfer
+	handover  *handover.Handover
+	localLog  *storage.LocalLog
+	fence     *storage.Fence
 
 	claimed   claimed
 	accepting wake.Mutex // held during AcceptPromotion

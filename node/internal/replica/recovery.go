@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // Recovery brings the log and the state into agreement before Raft starts.
@@ -15,14 +16,8 @@ type Recovery struct {
 	*core.Env
 	state     core.StateReader
 	logs      core.Logs
-	transfers interface {
-		repairAtStart(ctx context.Context, cause error, repaired func() bool) error
-	}
-	localLog interface {
-		ApplyLog(to uint64) error
-		DropStaleLog() error
-		LastHeldIndex() (uint64, error)
-	}
+	transfers *StateTransfer
+	localLog  *storage.LocalLog
 }
 
 // ReconcileLog makes the log and the state consistent (steps 1 and 2 of node.New).

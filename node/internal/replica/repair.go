@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 )
 
 const (
@@ -26,21 +27,9 @@ type Repairer struct {
 	identity  core.Identity
 	transport core.LinkMonitor
 	cluster   *core.ClusterView
-	handover  interface {
-		YieldLeadership(ctx context.Context) error
-	}
-	verifier interface {
-		clearDivergence(d *core.Divergence)
-		currentDivergence() *core.Divergence
-		findFirst(ctx context.Context, d *core.Divergence, leader string) error
-		outvoted() bool
-		setAside(ctx context.Context, d *core.Divergence) error
-	}
-	transfers interface {
-		replaceState(ctx context.Context, from string) error
-		FetchMissing(ctx context.Context, from string) error
-		repairFailed(err error) bool
-	}
+	handover  *handover.Handover
+	verifier  *Verifier
+	transfers *StateTransfer
 
 	repairNeeded <-chan struct{} // the verifier posts its requests here
 	refusals     int             // refused attempts of the current repair; used only by Run

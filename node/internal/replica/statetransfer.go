@@ -16,6 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // transferWait is how long the sender of a state transfer waits to catch up with the requester.
@@ -39,39 +41,14 @@ type StateTransfer struct {
 	}
 	traffic   *core.Traffic
 	cluster   *core.ClusterView
-	shortcuts interface {
-		fail()
-		fetchRequest(id string) []byte
-	}
-	handover interface {
-		YieldLeadership(ctx context.Context) error
-	}
-	localLog interface {
-		ApplyLog(to uint64) error
-		DropStaleLog() error
-	}
-	logKeeper interface {
-		BlockTrimming() (release func())
-		ExtendLog() (release func())
-		HoldLog() (release func())
-	}
-	guard interface {
-		StateError() error
-		LockState() (unlock func())
-		ShareState() (unlock func())
-		StateReplaced() (index uint64)
-	}
-	verifier interface {
-		BeforeAppend(leader string) error
-		setAsideIfDiverged(ctx context.Context, member string, mayLag bool) error
-	}
-	journals interface {
-		Journals(ctx context.Context) ([]command.Journal, error)
-	}
-	pauser interface {
-		Paused() bool
-		Syncing() (context.Context, error)
-	}
+	shortcuts *Shortcuts
+	handover  *handover.Handover
+	localLog  *storage.LocalLog
+	logKeeper *storage.LogKeeper
+	guard     *storage.StateGuard
+	verifier  *Verifier
+	journals  *storage.JournalTracker
+	pauser    *core.Pauser
 
 	fetches   flight.Group[struct{}]
 	fetchFrom atomic.Value // string; ID of the member that the next fetch asks

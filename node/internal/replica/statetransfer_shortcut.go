@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // A learner that was cut off lacks every entry written in the meantime, including rejected writes
@@ -52,10 +52,8 @@ type Shortcuts struct {
 	transport core.LinkMonitor
 	cluster   *core.ClusterView
 	reports   *core.Reports
-	disk      interface{ TransferRescues(r core.Report) bool }
-	journals  interface {
-		ListJournals(context.Context, struct{}) ([]command.Journal, error)
-	}
+	disk      *storage.DiskMonitor
+	journals  *storage.JournalTracker
 
 	all atomic.Pointer[entryRange] // the smallest range that contains all of byID, or nil
 

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // Two nodes with the same revision but different lineages have different data. That should never
@@ -31,11 +32,9 @@ type Verifier struct {
 	transport core.MonitoredCaller
 	cluster   *core.ClusterView
 	reports   *core.Reports
-	shortcuts interface {
-		seekShortcut(id string, r core.Report)
-	}
-	disk  interface{ TransferRescues(r core.Report) bool }
-	fence interface{ MarkAhead(why string) error }
+	shortcuts *Shortcuts
+	disk      *storage.DiskMonitor
+	fence     *storage.Fence
 	// repairNeeded has room for one request to the repairer.
 	repairNeeded chan struct{}
 

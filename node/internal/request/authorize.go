@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // The leader authorizes every request that another node forwards. It first applies the policy of
@@ -32,11 +33,9 @@ type Authorizer struct {
 	state     core.StateReader
 	transport core.Caller
 	cluster   *core.ClusterView
-	guard     interface{ View() (command.View, error) }
-	tasks     interface {
-		hasHeldTask(member, prefix string) (held bool)
-	}
-	router *core.Router
+	guard     *storage.StateGuard
+	tasks     *TaskLeases
+	router    *core.Router
 
 	// cached holds the rules until a setting changes.
 	cached atomic.Pointer[SiteRules]

@@ -35,19 +35,15 @@ type WriteGate struct {
 	state   core.SpaceState
 	group   *groupcommit.Group
 	cluster *core.ClusterView
-	guard   interface{ StateError() error }
+	guard   *storage.StateGuard
 	disk    interface {
 		Disk() command.Disk
 		CheckWrite(w groupcommit.Write) error
 		QuorumFree(d command.Disk) uint64
 		UsableFree() uint64
 	}
-	journals interface {
-		FlushJournals(ctx context.Context, revision uint64)
-	}
-	witnesses interface {
-		awaitWitnesses(ctx context.Context) bool
-	}
+	journals  *storage.JournalTracker
+	witnesses *WitnessGate
 
 	Deletes DeleteBudget
 	heavy   *share.Semaphore // of size 1, held by the large write whose turn it is

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // Proposer sends writes to the leader and determines their outcome. On the leader it also accepts
@@ -30,25 +31,12 @@ type Proposer struct {
 	PendingWrites *pending.Tracker
 	cluster       *core.ClusterView
 	router        *core.Router
-	pauser        interface{ Paused() bool }
-	reads         IndexReader
-	authorizer    interface {
-		authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error)
-		CurrentSiteRules() (*SiteRules, error)
-		requiresProofs() bool
-	}
-	tracer interface {
-		commit(ctx context.Context, w groupcommit.Write) (command.Result, error)
-		forward(ctx context.Context, leader string, req []byte) ([]byte, error)
-	}
-	availability interface {
-		AwaitAvailability(ctx context.Context) error
-		RecordWrite(bytes int, lost *core.LostWrite, err error)
-	}
-	journals interface {
-		MayRequire(c command.Command) bool
-		AwaitRequired(ctx context.Context, c command.Command, revision uint64) error
-	}
+	pauser        *core.Pauser
+	reads         *Reader
+	authorizer    *Authorizer
+	tracer        *WriteTracer
+	availability  *core.Availability
+	journals      *storage.JournalTracker
 
 	deadlines deadline.Source
 	// missed is the index of the last entry for which AwaitWrite timed out. Until the node has applied that entry,

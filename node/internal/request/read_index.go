@@ -12,6 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/flight"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/replica"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // In a leadership round, the leader asks the voters of the latest configuration whether they are
@@ -44,13 +46,9 @@ type Reader struct {
 		core.RaftControl
 	}
 	cluster  *core.ClusterView
-	verifier interface {
-		CheckWithLeader(ctx context.Context, leader string) error
-	}
-	fence interface {
-		MarkAhead(why string) error
-	}
-	router *core.Router
+	verifier *replica.Verifier
+	fence    *storage.Fence
+	router   *core.Router
 
 	IndexRequests atomic.Uint64 // see node.Counts
 	RoundCount    atomic.Uint64 // likewise

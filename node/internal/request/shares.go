@@ -36,12 +36,7 @@ type ShareGate struct {
 	*core.Env
 	state   core.ChargeState
 	cluster *core.ClusterView
-	gate    interface {
-		submit(ctx context.Context, w groupcommit.Write) (command.Result, error)
-		SubmitOwn(c command.Command) error
-		everyPut(c command.Command, accept func(*command.TxnOp, *command.Record) bool) bool
-		spaceToRenew(c command.Command) (space uint64, ok bool)
-	}
+	gate    *WriteGate
 
 	Ledger       *ledger.Ledger
 	small, large *share.Pacer // for the writes that displace history

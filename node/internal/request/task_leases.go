@@ -35,7 +35,7 @@ type TaskLeases struct {
 	*core.Env
 	state      core.StateReader
 	cluster    *core.ClusterView
-	authorizer interface{ CurrentSiteRules() (*SiteRules, error) }
+	authorizer *Authorizer
 	router     *core.Router
 
 	mu     sync.Mutex

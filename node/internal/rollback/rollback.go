@@ -38,16 +38,11 @@ type Detector struct {
 	cluster   *core.ClusterView
 	reports   *core.Reports
 	router    *core.Router
-	reads     request.IndexReader
-	writes    request.CommandProposer
+	reads     *request.Reader
+	writes    *request.Proposer
 	survey    *fleet.EdgeSurvey
-	gate      interface {
-		UpdateLockPause(change func(command.View, *command.LockPause) bool) (command.LockPause, error)
-		SubmitOwn(c command.Command) error
-	}
-	journals interface {
-		ListJournals(context.Context, struct{}) ([]command.Journal, error)
-	}
+	gate      *request.WriteGate
+	journals  *storage.JournalTracker
 	witnesses *request.WitnessGate
 	lockouts  *membership.Lockouts
 	guard     *storage.StateGuard

@@ -41,9 +41,7 @@ type Expirer struct {
 		LastIndex() (uint64, error)
 		GetLog(index uint64, log *raft.Log) error
 	}
-	gate interface {
-		SubmitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error)
-	}
+	gate *request.WriteGate
 
 	mu        sync.Mutex
 	lastIndex uint64        // guarded by mu; the last entry with commands that this process has applied

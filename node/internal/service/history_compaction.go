@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // These constants set how often the leader moves the compaction point. Steps must be large enough
@@ -29,18 +30,11 @@ type Compactor struct {
 	deletes  *request.DeleteBudget
 	cluster  *core.ClusterView
 	reports  *core.Reports
-	guard    interface{ View() (command.View, error) }
-	gate     interface{ SubmitOwn(c command.Command) error }
-	restorer interface{ isAbandoned(id string) bool }
-	journals interface {
-		LateJournals(revision uint64) (late []string, copied bool)
-		OldestNeeded(limit uint64) (uint64, error)
-	}
-	disk interface {
-		Disk() command.Disk
-		TransferRescues(r core.Report) bool
-		QuorumIsFull() bool
-	}
+	guard    *storage.StateGuard
+	gate     *request.WriteGate
+	restorer *Restorer
+	journals *storage.JournalTracker
+	disk     *storage.DiskMonitor
 }
 
 // Run advances the compaction point according to Config.History whenever this node is the leader.

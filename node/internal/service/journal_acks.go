@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
+	"github.com/holdfast-db/holdfast/node/internal/rollback"
 	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
@@ -16,12 +17,8 @@ type JournalAcks struct {
 	*core.Env
 	router    *core.Router
 	tracker   *storage.JournalTracker
-	rollbacks interface {
-		CoverLocks(command.Witness) error
-		RestoreRequirements(command.Witness) error
-		RecordUnrecovered(command.Witness, command.Coverage) error
-	}
-	writes request.CommandProposer
+	rollbacks *rollback.Detector
+	writes    *request.Proposer
 }
 
 // AckJournal implements node.Node.AckJournal.

@@ -9,6 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
+	"github.com/holdfast-db/holdfast/node/internal/replica"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
@@ -22,20 +24,16 @@ type LeaderLoop struct {
 	timers    *sessiontimer.Timers
 	cluster   *core.ClusterView
 	reports   *core.Reports
-	verifier  interface{ TrustOwnState() }
-	reads     interface{ DropProof() }
-	expirer   interface{ unrecordedTime() time.Duration }
+	verifier  *replica.Verifier
+	reads     *request.Reader
+	expirer   *Expirer
 	raft      interface {
 		LeaderCh() <-chan bool
 		Apply(entry []byte) raft.ApplyFuture
 		Wait(f raft.Future) error
 	}
-	handover interface {
-		EligibleVoters() []handover.TransferCandidate
-		TransferWithin(timeout time.Duration, to string) error
-		Transfers() (running bool, finished uint64)
-	}
-	pilots interface {
+	handover *handover.Handover
+	pilots   interface {
 		BeginPilot(term uint64)
 		EndPilot()
 	}

@@ -19,7 +19,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/request"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 const (
@@ -45,15 +47,11 @@ type Restorer struct {
 	state    core.RestoreState
 	cluster  *core.ClusterView
 	router   *core.Router
-	disk     interface{ Disk() command.Disk }
-	writes   request.CommandProposer
-	handover interface {
-		TransferLeader(ctx context.Context, to string) error
-	}
-	journals interface {
-		FlushJournals(ctx context.Context, revision uint64)
-	}
-	reads request.IndexReader
+	disk     *storage.DiskMonitor
+	writes   *request.Proposer
+	handover *handover.Handover
+	journals *storage.JournalTracker
+	reads    request.IndexReader
 
 	mu   sync.Mutex
 	open []*endedLocks // one per restore in progress; mu guards the slice and its elements

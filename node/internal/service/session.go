@@ -10,31 +10,22 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // Sessions renews and expires sessions, advances the queues of locks, and tracks the clients that
 // wait for locks.
 type Sessions struct {
 	*core.Env
-	state     core.StateReader
-	fsm       core.FSM
-	transport core.MonitoredCaller
-	cluster   *core.ClusterView
-	guard     interface{ View() (command.View, error) }
-	reads     interface {
-		ProveLeadership(ctx context.Context, lease bool) (request.LeadershipProof, error)
-	}
-	gate interface {
-		ExpireSession(term uint64, id string) error
-		IsRestoring() bool
-		CheckRenewable(s command.Session) error
-		SetSessionDeadlines(ctx context.Context, term uint64, deadlines ...command.SessionDeadline) error
-		SubmitOwn(c command.Command) error
-	}
-	authorizer interface {
-		AuthorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) error
-	}
-	router *core.Router
+	state      core.StateReader
+	fsm        core.FSM
+	transport  core.MonitoredCaller
+	cluster    *core.ClusterView
+	guard      *storage.StateGuard
+	reads      *request.Reader
+	gate       *request.WriteGate
+	authorizer *request.Authorizer
+	router     *core.Router
 
 	Timers      *sessiontimer.Timers // run only while this node leads
 	LockWaiters WaiterList           // this node's own clients

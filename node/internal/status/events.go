@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/request"
 	"github.com/holdfast-db/holdfast/node/internal/rollback"
 )
 
@@ -21,15 +22,10 @@ type EventLog struct {
 	state        core.StateReader
 	transport    core.LinkMonitor
 	cluster      *core.ClusterView
-	pauser       interface{ Paused() bool }
-	availability interface{ CurrentProblem() core.Problem }
-	rollbacks    interface {
-		CoverSilentJournals(*core.ClusterTime)
-		UnheardJournals(*core.ClusterTime, *rollback.UnheardWatch) []string
-	}
-	gate interface {
-		StartedLockPause(clock *core.ClusterTime) (command.LockPause, error)
-	}
+	pauser       *core.Pauser
+	availability *core.Availability
+	rollbacks    *rollback.Detector
+	gate         *request.WriteGate
 
 	// Only the goroutine of Run uses the fields below.
 	unheard     rollback.UnheardWatch

@@ -12,7 +12,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/replica"
 	"github.com/holdfast-db/holdfast/node/internal/request"
+	"github.com/holdfast-db/holdfast/node/internal/rollback"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // Prober sends freshness probes to the leader, and answers them on the leader.
@@ -21,28 +24,16 @@ type Prober struct {
 	state     core.StateReader
 	transport core.RaftControl
 	cluster   *core.ClusterView
-	disk      interface{ Disk() command.Disk }
-	verifier  interface {
-		RecordReport(id string, r core.Report, applied uint64) core.Comparison
-		ApplyComparison(r core.Report, v core.Comparison) error
-	}
-	reads interface {
+	disk      *storage.DiskMonitor
+	verifier  *replica.Verifier
+	reads     interface {
 		AnswerIndex(ctx context.Context, from string, lease bool) ([]byte, error)
 		LocalIndex(ctx context.Context, lease bool) (request.ReadIndex, error)
 		RemoteIndex(parent context.Context, method uint8, req []byte) (p request.ReadIndex, rest []byte, err error)
 	}
-	fence interface {
-		IsDetached() bool
-		ReportDetached(ctx context.Context, r core.Report) error
-	}
-	rollbacks interface {
-		ExamineReport(ctx context.Context, id string, r core.Report) error
-	}
-	availability interface {
-		CurrentProblem() core.Problem
-		RecordProbe(began time.Time, index uint64, leaderSays string, err error)
-		StallReason() string
-	}
+	fence        *storage.Fence
+	rollbacks    *rollback.Detector
+	availability *core.Availability
 }
 
 // Probe implements node.Node.Probe.

@@ -15,43 +15,33 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/core"
+	"github.com/holdfast-db/holdfast/node/internal/failover"
 	"github.com/holdfast-db/holdfast/node/internal/handover"
 	"github.com/holdfast-db/holdfast/node/internal/ledger"
-	"github.com/holdfast-db/holdfast/node/internal/linkmap"
+	"github.com/holdfast-db/holdfast/node/internal/membership"
+	"github.com/holdfast-db/holdfast/node/internal/storage"
 )
 
 // Reporter describes this node and the cluster to operators.
 type Reporter struct {
 	*core.Env
-	state     core.StateReader
-	logs      core.Logs
-	transport core.MonitoredCaller
-	traffic   *core.Traffic
-	cluster   *core.ClusterView
-	reports   *core.Reports
-	logKeeper interface {
-		LogPlace(held, last, first uint64, progress float64) command.LogPlace
-	}
-	guard    interface{ StateError() error }
-	pauser   interface{ Paused() bool }
-	disk     interface{ Disk() command.Disk }
-	detector interface {
-		Elections() (changes, forced uint64)
-	}
-	watchdog interface{ Stalled(id string) time.Duration }
-	peers    interface {
-		DroppedNames() []string
-	}
+	state        core.StateReader
+	logs         core.Logs
+	transport    core.MonitoredCaller
+	traffic      *core.Traffic
+	cluster      *core.ClusterView
+	reports      *core.Reports
+	logKeeper    *storage.LogKeeper
+	guard        *storage.StateGuard
+	pauser       *core.Pauser
+	disk         *storage.DiskMonitor
+	detector     *failover.FailureDetector
+	watchdog     *failover.Watchdog
+	peers        *membership.Peers
 	router       *core.Router
-	availability interface {
-		Because(faults []peerproto.LinkProbe) string
-		CurrentProblem() core.Problem
-		Problem(links linkmap.Map, now time.Time) core.Problem
-		Results(now time.Time) core.Results
-	}
-	ledger *ledger.Ledger
+	availability *core.Availability
+	ledger       *ledger.Ledger
 
 	LagLog lagLog // the samples that RecordLag has taken on this node
 }

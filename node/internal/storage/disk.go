@@ -57,13 +57,9 @@ type DiskMonitor struct {
 	group     *groupcommit.Group
 	cluster   *core.ClusterView
 	reports   *core.Reports
-	raft      interface{ ShutdownRaft() error }
-	fence     interface{ IsDetached() bool }
-	handover  interface {
-		SendTimeoutNow(id string) error
-		TransferCandidates() []string
-		TransferWithin(timeout time.Duration, to string) error
-	}
+	raft      *core.RaftRunner
+	fence     *Fence
+	handover  *handover.Handover
 
 	now atomic.Pointer[command.Disk]
 	// mute is set while this node must not send Raft messages as the leader; see Node.Muted.

@@ -25,11 +25,8 @@ type Fence struct {
 	identity  core.Identity
 	transport core.Caller
 	cluster   *core.ClusterView
-	raft      interface{ ShutdownRaft() error }
-	localLog  interface {
-		DropLog(ctx context.Context) error
-		LastHeld() (index, term uint64, err error)
-	}
+	raft      *core.RaftRunner
+	localLog  *LocalLog
 
 	mu   sync.Mutex    // held while deciding whether to fence the node
 	left chan struct{} // capacity 1; tells Run that the node is fenced

@@ -38,7 +38,7 @@ type JournalTracker struct {
 	state   core.StateReader
 	cluster *core.ClusterView
 	router  *core.Router
-	guard   interface{ View() (command.View, error) }
+	guard   *StateGuard
 
 	acked, wanted wake.Signal
 	required      atomic.Pointer[cachedRequirements]

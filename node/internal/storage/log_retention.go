@@ -36,11 +36,8 @@ type LogKeeper struct {
 	snapshots raft.SnapshotStore
 	raftLog   *asynclog.Log
 	cluster   *core.ClusterView
-	disk      interface{ Disk() command.Disk }
-	raft      interface {
-		ReloadConfig(rc raft.ReloadableConfig) error
-		ReloadableConfig() raft.ReloadableConfig
-	}
+	disk      *core.DiskStatus
+	raft      *core.RaftRunner
 
 	// retention records the growth of the log over time.
 	retention retention
