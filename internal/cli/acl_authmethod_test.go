@@ -72,7 +72,7 @@ func TestLogin_RenewWaitsForTheLeaderAtItsStart(t *testing.T) {
 	dir := dirWith(t, map[string]string{"jwt": "jwt", "token": "earlier"})
 	sink := filepath.Join(dir, "token")
 	p := startProcess(t, "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file", filepath.Join(dir, "jwt"), "--token-sink-file", sink, "--renew")
-	if p.await("will try again"); !fileHolds(sink, []byte("earlier")) {
+	if p.await("will try again"); !fileEquals(sink, []byte("earlier")) {
 		t.Error("the earlier token is gone")
 	}
 }

@@ -62,7 +62,7 @@ func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {
 		token := "--token=" + tokenFrom(t, "acl", "token", "create", "--read-prefix=app/web/").SecretID
 		cli(t, "", "kv", "render", "app/", "-o", file).wantResult(t, 0)
 		cli(t, "", "kv", "render", "app/", "-o", file, token).wantError(t, "--partial")
-		if text, _ := cutOriginComments(regularContents(file)); string(text) != "db_host=v\nweb_port=v\n" {
+		if text, _ := cutOriginComments(contentsOf(file)); string(text) != "db_host=v\nweb_port=v\n" {
 			t.Error("the complete document was replaced")
 		}
 		cli(t, "", "kv", "render", "app/", "-o", file, token, "--partial").wantResult(t, 0)

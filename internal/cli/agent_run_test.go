@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -25,17 +26,57 @@ type singleNode struct {
 	stop func() error
 }
 
-// freeAddresses returns count free loopback addresses. They are distinct, because each is held
-// until all are found.
+// Each test process takes its ports from a block of its own, so that packages can run side by side.
+// The blocks lie above the ports of the other test suites and below the ephemeral range, so that no
+// outgoing connection takes a node's port while the node is down.
+const (
+	firstPort  = 31000
+	portBlock  = 64
+	portBlocks = 27
+)
+
+var ports struct {
+	sync.Mutex
+	claim       net.Listener // holds the first port of the block until the process exits
+	first, next int
+}
+
+func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
+
+// freePorts returns the first of count consecutive free ports.
+func freePorts(t *testing.T, count int) int {
+	t.Helper()
+	ports.Lock()
+	defer ports.Unlock()
+	for block := 0; ports.claim == nil; block++ {
+		if block == portBlocks {
+			t.Fatalf("no ports are left, because %d test processes are running", portBlocks)
+		}
+		ports.first = firstPort + block*portBlock
+		ports.claim, _ = net.Listen("tcp", loopback(ports.first))
+	}
+	found := 0
+	for range portBlock + count {
+		ports.next = (ports.next + 1) % portBlock // the claimed port is never free, so a range cannot wrap around
+		l, err := net.Listen("tcp", loopback(ports.first+ports.next))
+		if err != nil {
+			found = 0
+			continue
+		}
+		_ = l.Close()
+		if found++; found == count {
+			return ports.first + ports.next - count + 1
+		}
+	}
+	t.Fatalf("the block at port %d has no %d consecutive free ports", ports.first, count)
+	return 0
+}
+
+// freeAddresses returns count distinct free loopback addresses.
 func freeAddresses(t *testing.T, count int) (free []string) {
 	t.Helper()
 	for range count {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		free = append(free, l.Addr().String())
+		free = append(free, loopback(freePorts(t, 1)))
 	}
 	return free
 }

@@ -28,8 +28,6 @@ const (
 	checkShown = 1000
 	// checkQuiet is how long a check runs before it shows its progress.
 	checkQuiet = 2 * time.Second
-	// exitUncheckable is the exit status when a check could not be performed.
-	exitUncheckable = 2
 )
 
 func newCheck() *cobra.Command {
@@ -159,3 +157,6 @@ func (r checkReport) print(w io.Writer) error {
 	}
 	return out.Flush()
 }
+
+// exitUncheckable is the exit status when a check could not be performed.
+const exitUncheckable = 2

@@ -43,7 +43,7 @@ func Main() int {
 	// The first signal requests a clean shutdown. After that the handler is removed, so a second
 	// signal terminates the process.
 	context.AfterFunc(ctx, func() { time.AfterFunc(duplicateSignalWindow, stop) })
-	return execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, agentcmd.WithTimerSlack(agentcmd.Run))
+	return Execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, agentcmd.WithTimerSlack(agentcmd.Run))
 }
 
 // duplicateSignalWindow is the time within which a second signal counts as a duplicate of the
@@ -59,9 +59,9 @@ func stopSignals(more ...os.Signal) []os.Signal {
 	return signals
 }
 
-// execute runs one command line and returns its exit status. It prints a failure to errs as one
+// Execute runs one command line and returns its exit status. It prints a failure to errs as one
 // line with the cause and the remedy, or as a JSON object with --json.
-func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writer, run agentcmd.Runner) int {
+func Execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writer, run agentcmd.Runner) int {
 	// All output is escaped, because any message may quote a user's text. See cliutil.DataOutput
 	// for the exception.
 	safeOut, safeErrs := termsafe.NewWriter(out), termsafe.NewWriter(errs)

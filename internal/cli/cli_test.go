@@ -34,33 +34,7 @@ const fakeAgents = "TEST_FAKE_AGENTS"
 // binary calls the function with its value instead of running tests.
 var subprocesses = map[string]func(value string) error{}
 
-func TestMain(m *testing.M) {
-	if os.Args[0] == watchdogName {
-		os.Exit(Main())
-	}
-	cliutil.Version = "0.0.0-test"
-	if os.Getenv(fakeAgents) != "" {
-		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-		defer stop()
-		os.Exit(execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, fakeAgent))
-	}
-	for name, act := range subprocesses {
-		if value := os.Getenv(name); value != "" {
-			if err := act(value); err != nil {
-				fmt.Fprintln(os.Stderr, err)
-				os.Exit(1)
-			}
-			os.Exit(0)
-		}
-	}
-	// Keep the developer's own settings out of the tests.
-	for _, e := range os.Environ() {
-		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, cliutil.EnvPrefix+"_") {
-			_ = os.Unsetenv(name)
-		}
-	}
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { testMain(m, Execute) }
 
 // fakeAgent serves the endpoints that the dev command polls. A file named "leader" next to the data
 // directories names the leader, which defaults to n1. A file named "<node>.fails" makes that node
@@ -257,4 +231,40 @@ func TestExplain_ReturnsOneLine(t *testing.T) {
 			t.Errorf("got  %q\nwant %q", got, c.want)
 		}
 	}
+}
+
+// Program is the type of cli.Execute.
+type Program func(ctx context.Context, args []string, in io.Reader, out, errs io.Writer, run agentcmd.Runner) int
+
+// execute runs one command line. It is set by testMain.
+var execute Program
+
+// testMain runs the tests of a package against program, or acts as one of their subprocesses.
+func testMain(m *testing.M, program Program) {
+	execute = program
+	if os.Args[0] == watchdogName {
+		os.Exit(runWatchdog())
+	}
+	cliutil.Version = "0.0.0-test"
+	if os.Getenv(fakeAgents) != "" {
+		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		os.Exit(execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, fakeAgent))
+	}
+	for name, act := range subprocesses {
+		if value := os.Getenv(name); value != "" {
+			if err := act(value); err != nil {
+				fmt.Fprintln(os.Stderr, err)
+				os.Exit(1)
+			}
+			os.Exit(0)
+		}
+	}
+	// Keep the developer's own settings out of the tests.
+	for _, e := range os.Environ() {
+		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, cliutil.EnvPrefix+"_") {
+			_ = os.Unsetenv(name)
+		}
+	}
+	os.Exit(m.Run())
 }

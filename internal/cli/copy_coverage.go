@@ -127,7 +127,7 @@ func (d *directTask) fileGaps(to []transfer.Info) (gaps sourceGaps) {
 			advice:   "use holdfast kv export", flag: "force",
 		})
 	}
-	for i, covered := range slices.Compact([]string{e.recorded(d.flags.file.origin), e.shared}) {
+	for i, covered := range slices.Compact([]string{e.recorded(d.flags.file.origin.Prefix), e.shared}) {
 		if covered != "" {
 			gaps = append(gaps, &sourceGap{
 				contains: func(key string) bool { return !strings.HasPrefix(key, covered) },
@@ -143,7 +143,7 @@ func (d *directTask) fileGaps(to []transfer.Info) (gaps sourceGaps) {
 	covers := func(key string) bool {
 		return slices.ContainsFunc(parts, func(part string) bool { return strings.HasPrefix(e.prefix+key, part) })
 	}
-	if !covers("") && (len(parts) > 1 || e.unterminated && e.recorded(d.flags.file.origin) == "") {
+	if !covers("") && (len(parts) > 1 || e.unterminated && e.recorded(d.flags.file.origin.Prefix) == "") {
 		gaps = append(gaps, &sourceGap{
 			contains: func(key string) bool { return !covers(key) },
 			hazard:   fmt.Sprintf("%s is only known to cover %s, but the repair deletes other keys", e.path, cliutil.Some(parts, 5)),
@@ -186,8 +186,8 @@ func (e *exportExtent) add(key string) {
 }
 
 // recorded returns the text by which the origin's prefix is longer than e.prefix, if that fits the keys.
-func (e *exportExtent) recorded(o origin) string {
-	if covered, ok := strings.CutPrefix(o.Prefix, e.prefix); ok && strings.HasPrefix(e.first, covered) && strings.HasPrefix(e.last, covered) {
+func (e *exportExtent) recorded(exported string) string {
+	if covered, ok := strings.CutPrefix(exported, e.prefix); ok && strings.HasPrefix(e.first, covered) && strings.HasPrefix(e.last, covered) {
 		return covered
 	}
 	return ""

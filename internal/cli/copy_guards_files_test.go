@@ -51,7 +51,7 @@ func TestOutput_KeepsPublicFilesAndFilesOfABackup(t *testing.T) {
 		if err := os.Chmod("public", 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if wantLine(t, line+"public", 1, "all users"); !fileHolds("public", []byte("old")) {
+		if wantLine(t, line+"public", 1, "all users"); !fileEquals("public", []byte("old")) {
 			t.Error(line, "has replaced the public file")
 		}
 	}
@@ -116,7 +116,7 @@ func TestOutput_ReplacesAScratchFileUnlessStrict(t *testing.T) {
 	for _, text := range []string{"\x1f\x8b", succeed(t, "snapshot", "save", "-").out} {
 		t.Setenv(cliutil.StrictVariable, "1")
 		editFile(t, "f", text)
-		if wantLine(t, line, 1, "--force"); !fileHolds("f", []byte(text)) {
+		if wantLine(t, line, 1, "--force"); !fileEquals("f", []byte(text)) {
 			t.Error("the file is lost")
 		}
 		wantNoWarning(t, line+" --force")
@@ -136,12 +136,12 @@ func TestKVRender_RemembersHowManyKeysItWrote(t *testing.T) {
 	succeedLines(t, "kv load --prune --yes --force f.yaml k/", line)
 
 	succeedLines(t, "kv put k/b 1", "kv put k/c 1", line, "kv delete k/b", "kv delete k/c")
-	before := regularContents("f.yaml")
-	if startProcess(t, "kv", "render", "k/", "-o", "f.yaml", "--watch").await("from 3 to 1"); !fileHolds("f.yaml", before) {
+	before := contentsOf("f.yaml")
+	if startProcess(t, "kv", "render", "k/", "-o", "f.yaml", "--watch").await("from 3 to 1"); !fileEquals("f.yaml", before) {
 		t.Error("the watch has dropped most values")
 	}
 	succeedLines(t, "kv put k/b back")
-	eventually(t, "the watch writes", func() bool { return !fileHolds("f.yaml", before) })
+	eventually(t, "the watch writes", func() bool { return !fileEquals("f.yaml", before) })
 }
 
 func TestUpload_ChecksEveryKindOfOrigin(t *testing.T) {

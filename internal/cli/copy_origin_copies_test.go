@@ -10,8 +10,8 @@ func TestOrigin_CopiedDocumentKeepsLaterWrites(t *testing.T) {
 	startStrictWithACLs(t, "app/A", "app/B", "app/C")
 	for _, file := range []string{"f.yaml", "f.env"} {
 		succeedLines(t, "kv put app/A first", "kv render app/ -o "+file)
-		text := regularContents(file)
-		if succeedLines(t, "kv put app/A first", "kv render app/ -o "+file); !fileHolds(file, text) {
+		text := contentsOf(file)
+		if succeedLines(t, "kv put app/A first", "kv render app/ -o "+file); !fileEquals(file, text) {
 			t.Errorf("%s was rewritten although no value has changed", file)
 		}
 		for _, edit := range []string{"second", "third"} {

@@ -90,7 +90,7 @@ func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 			t.Run(row.state+"/"+command+" --watch", func(t *testing.T) {
 				prefix += "w"
 				prepareFiles(t, row.steps, command, prefix, other)
-				exists := func() bool { return fileHolds("d/only", []byte("1")) || fileHolds("d/x/a", []byte("1")) }
+				exists := func() bool { return fileEquals("d/only", []byte("1")) || fileEquals("d/x/a", []byte("1")) }
 				existed := exists()
 				startProcess(t, strings.Fields(strings.ReplaceAll(command, "@", prefix)+" --watch")...).await("warning")
 				succeedLines(t, "kv put "+prefix+"/c followed")

@@ -72,7 +72,7 @@ func TestOrigin_IncludesTheRootOfTheToken(t *testing.T) {
 		wantLine(t, line+b, 1, `root prefix "a/"`)
 		wantLine(t, line, 1, `root prefix "a/"`)
 	}
-	if startProcess(t, strings.Fields("kv pull --watch app/ d"+b)...).await("warning: d/k comes from"); !fileHolds("d/k", []byte("a/app/k")) {
+	if startProcess(t, strings.Fields("kv pull --watch app/ d"+b)...).await("warning: d/k comes from"); !fileEquals("d/k", []byte("a/app/k")) {
 		t.Error("the watch has replaced the file of another root")
 	}
 	for _, line := range []string{"kv import f.json --prefix a/", "send app/ --file f.json --to here/a/app/ --mode repair --yes", "kv sync d a/app/"} {

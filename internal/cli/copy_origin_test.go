@@ -129,7 +129,7 @@ func TestSecrets_AreNotLoadedOrPrintedToPublicFiles(t *testing.T) {
 	wantLine(t, "kv load t.json app/", 1, "a saved token")
 	backup := t.TempDir()
 	succeedLines(t, "backup set --to "+backup, "kv put app/a 2 --journaled backup --wait 1m", "backup off --yes")
-	if redirectLine(t, "journal print --json "+backup, "f"); !hasMode("f", 0o600) {
+	if redirectLine(t, "journal print --json "+backup, "f"); !fileHasMode("f", 0o600) {
 		t.Error("other users can read the journal's values")
 	}
 }

@@ -69,7 +69,7 @@ func TestOrigin_UpdatesOutputWithoutAttributes(t *testing.T) {
 	wantLine(t, lines[0]+" --watch", 1, "--force")
 	t.Setenv(cliutil.StrictVariable, "")
 	startProcess(t, "kv", "pull", "app/", "d", "--watch").await("warning")
-	eventually(t, "the watch writes", func() bool { return !fileHolds("d/a", []byte("unsaved")) })
+	eventually(t, "the watch writes", func() bool { return !fileEquals("d/a", []byte("unsaved")) })
 }
 
 func TestWatch_RefusesAPathThatItNeverWrote(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -47,31 +46,6 @@ type devRun struct {
 	errs output
 	done chan struct{}
 	args []string
-}
-
-// fivePorts returns the first of five consecutive ports that are currently free.
-func fivePorts(t *testing.T) int {
-	t.Helper()
-	for range 100 {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		first := l.Addr().(*net.TCPAddr).Port
-		_ = l.Close()
-		free := first+4 <= 65535
-		for p := first; free && p < first+5; p++ {
-			l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", p))
-			if free = err == nil; free {
-				_ = l.Close()
-			}
-		}
-		if free {
-			return first
-		}
-	}
-	t.Fatal("no five free ports in a row")
-	return 0
 }
 
 func shortDir(t *testing.T) string {
@@ -132,7 +106,7 @@ func alive(pid int) bool { return syscall.Kill(pid, 0) == nil }
 
 func TestDev_RunsACluster(t *testing.T) {
 	dir := filepath.Join(shortDir(t), "cluster")
-	httpPort, raftPort := fivePorts(t), fivePorts(t)
+	httpPort, raftPort := freePorts(t, 5), freePorts(t, 5)
 	ports := []string{"--http-port", strconv.Itoa(httpPort), "--raft-port", strconv.Itoa(raftPort)}
 	d := startDev(t, dir, ports...)
 	d.awaitOutput("Press Ctrl-C to stop")
@@ -228,7 +202,7 @@ func TestDev_RunsACluster(t *testing.T) {
 func TestDevCluster_RunsThroughItsAPI(t *testing.T) {
 	news := &output{}
 	cluster, err := devcluster.Open(devcluster.Config{
-		Dir: shortDir(t) + "/c", HTTPPort: fivePorts(t), RaftPort: fivePorts(t), LogStore: "wal", LogLevel: "info",
+		Dir: shortDir(t) + "/c", HTTPPort: freePorts(t, 5), RaftPort: freePorts(t, 5), LogStore: "wal", LogLevel: "info",
 		Binary: os.Args[0], Env: append(os.Environ(), fakeAgents+"=1"),
 		OnEvent: func(sentence string) { _, _ = fmt.Fprintln(news, sentence) },
 	})
@@ -267,7 +241,7 @@ func TestDevCluster_RunsThroughItsAPI(t *testing.T) {
 }
 
 func TestDev_NodesExitWhenItIsKilled(t *testing.T) {
-	d := startDev(t, shortDir(t), "--http-port", strconv.Itoa(fivePorts(t)), "--raft-port", strconv.Itoa(fivePorts(t)))
+	d := startDev(t, shortDir(t), "--http-port", strconv.Itoa(freePorts(t, 5)), "--raft-port", strconv.Itoa(freePorts(t, 5)))
 	d.awaitOutput("Press Ctrl-C to stop")
 	nodes := d.nodes()
 	if err := d.cmd.Process.Kill(); err != nil {
@@ -298,7 +272,7 @@ func TestDev_ExitsIfANodeFailsToStart(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "w1.fails"), []byte("data directory is of a newer format; upgrade"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d := startDev(t, dir, "--http-port", strconv.Itoa(fivePorts(t)), "--raft-port", strconv.Itoa(fivePorts(t)))
+	d := startDev(t, dir, "--http-port", strconv.Itoa(freePorts(t, 5)), "--raft-port", strconv.Itoa(freePorts(t, 5)))
 	<-d.done
 	if d.cmd.ProcessState.ExitCode() != 1 || d.errs.String() != "holdfast: w1 ended: data directory is of a newer format; upgrade\n" {
 		t.Errorf("status %d, %q", d.cmd.ProcessState.ExitCode(), d.errs.String())

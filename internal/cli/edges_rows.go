@@ -11,12 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-const (
-	// maxListedSites is the number of edge sites above which tables summarize them.
-	maxListedSites = 20
-	// staleEdgeSeconds is the staleness above which an edge has a problem, as in the alerting rules.
-	staleEdgeSeconds = 30
-)
+// staleEdgeSeconds is the staleness above which an edge has a problem, as in the alerting rules.
+const staleEdgeSeconds = 30
 
 // stateCloned is shown in place of the state of a cloned edge, which describes only one of its hosts.
 const stateCloned = "cloned"
@@ -222,3 +218,6 @@ func edgeStatusRows(e *command.EdgeState) [][]string {
 		[]string{"Feeds", cmp.Or(strings.Join(e.Feeds, ", "), "no other edges")},
 		[]string{"Last verified", verified})
 }
+
+// maxListedSites is the number of edge sites above which tables summarize them.
+const maxListedSites = 20

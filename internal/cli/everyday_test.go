@@ -4,8 +4,11 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/client"
 )
 
 // The subtests share one node, because starting it takes most of the time.
@@ -129,7 +132,7 @@ func testTokenForPrefix(t *testing.T) {
 		}
 	}
 	again := tokenFrom(t, "acl", "token", "create", "--read-prefix", "shared/")
-	if len(again.Policies) != 1 || !strings.Contains(linkNames(token.Policies), again.Policies[0].Name) {
+	if len(again.Policies) != 1 || !slices.ContainsFunc(token.Policies, func(l client.Link) bool { return l.Name == again.Policies[0].Name }) {
 		t.Fatalf("the policies %v are not among %v", again.Policies, token.Policies)
 	}
 	cli(t, `key_prefix "" { policy = "write" }`, "acl", "policy", "put", again.Policies[0].Name, "-")

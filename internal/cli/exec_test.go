@@ -250,3 +250,13 @@ func TestExec_KeepsRunningWhileMostKeysAreMissing(t *testing.T) {
 		t.Error("the command was restarted with one key")
 	}
 }
+
+func TestCannotRun_ReportsAMissingInterpreter(t *testing.T) {
+	script := filepath.Join(t.TempDir(), "script")
+	if err := os.WriteFile(script, []byte("#!/missing\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := cannotRun(script, syscall.ENOENT); !strings.Contains(err.Error(), "interpreter") {
+		t.Error(err)
+	}
+}

@@ -68,7 +68,7 @@ func wrongFile(err error, path string, head []byte, expected ...fileKind) error 
 	if path == "-" {
 		path = "standard input"
 	}
-	return problem.New(kind.remedy, "%w", &rewordedError{fmt.Sprintf("%s is %s, which this command does not read", path, kind.is), err})
+	return problem.New(kind.remedy, "%w", reword(fmt.Sprintf("%s is %s, which this command does not read", path, kind.is), err))
 }
 
 // notASnapshot is wrongFile for commands that read a snapshot file. A corrupt snapshot file can
@@ -111,5 +111,8 @@ func plainJSONError(err error) error {
 			text = field + " cannot be a JSON " + e.Value
 		}
 	}
-	return &rewordedError{text, err}
+	return reword(text, err)
 }
+
+// reword returns an error that wraps err, but has text as its message.
+func reword(text string, err error) error { return &rewordedError{text, err} }

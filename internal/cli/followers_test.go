@@ -343,7 +343,7 @@ func TestKVPull_DoesNotPruneFilesThatMayBeNewerThanTheKeys(t *testing.T) {
 	c, dir := newFollowedCluster(t), dirWith(t, map[string]string{"version": "1", "added": "later"})
 	c.set(c.a, cutOff)
 	r := cli(t, "", "kv", "pull", "--http-addr", c.a.address, "--prune", "--yes", "app/", dir)
-	if r.status != cliutil.ExitUnavailable || !fileHolds(filepath.Join(dir, "added"), []byte("later")) {
+	if r.status != cliutil.ExitUnavailable || !fileEquals(filepath.Join(dir, "added"), []byte("later")) {
 		t.Errorf("%+v", r)
 	}
 }
@@ -394,7 +394,7 @@ func TestKVFiles_KeepAnEmptyFileThatMayBeANewerValue(t *testing.T) {
 	} {
 		dir := dirWith(t, map[string]string{"version": "", "added": "later"})
 		r := cli(t, "", strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --http-addr "+c.a.address)...)
-		if r.status != want.status || versionInFile(filepath.Join(dir, "version"))() != want.version || !fileHolds(filepath.Join(dir, "added"), []byte("later")) {
+		if r.status != want.status || versionInFile(filepath.Join(dir, "version"))() != want.version || !fileEquals(filepath.Join(dir, "added"), []byte("later")) {
 			t.Errorf("%s: %+v", command, r)
 		}
 	}

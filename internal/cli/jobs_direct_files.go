@@ -71,7 +71,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 // checkPartialFile reports a file that is known to lack keys. fileGaps checks the deletes that follow from that.
 func (d *directTask) checkPartialFile(cmd *cobra.Command, e *exportExtent, partial *partialFileError) error {
 	warn, repairs := cliutil.Warner(cmd), d.Spec.DeletesAbsent()
-	if covered := e.recorded(d.flags.file.origin); covered != "" && e.prefix != "" && !repairs {
+	if covered := e.recorded(d.flags.file.origin.Prefix); covered != "" && e.prefix != "" && !repairs {
 		partial = &partialFileError{e.prefix + covered}
 	}
 	switch {

@@ -44,7 +44,7 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	if _, err := c.JournalChanges(ctx, newest.Moment); err != nil && !errors.Is(err, command.ErrCompacted) {
 		// The command fails either way, so this read only improves the message.
 		if hazard, _, _ := foreignSource(ctx, c, newest.Cluster, f.prefix); hazard != "" {
-			return nil, problem.New(foreignAdvice, "%w", &rewordedError{hazard, err})
+			return nil, problem.New(foreignAdvice, "%w", reword(hazard, err))
 		}
 		return nil, err
 	}

@@ -106,7 +106,7 @@ too short.`,
 				if old, failed := getFromBackup(cmd.Context(), c, args[0], reads.rev); failed == nil || errors.Is(failed, command.ErrKeyNotFound) {
 					rec, err = old, failed
 				} else {
-					err = &rewordedError{err.Error() + ". " + whyNoBackup(cmd.Context(), c, failed), err}
+					err = reword(err.Error()+". "+whyNoBackup(cmd.Context(), c, failed), err)
 				}
 			}
 			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
@@ -115,9 +115,9 @@ too short.`,
 			reads.report(cmd.ErrOrStderr(), meta)
 			switch w := cliutil.DataOutput(cmd); {
 			case err != nil && reads.rev > 0:
-				return problem.New("list its changes with holdfast kv history KEY", "%w", &rewordedError{fmt.Sprintf("key %q did not exist at revision %d", args[0], reads.rev), err})
+				return problem.New("list its changes with holdfast kv history KEY", "%w", reword(fmt.Sprintf("key %q did not exist at revision %d", args[0], reads.rev), err))
 			case err != nil:
-				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", &rewordedError{fmt.Sprintf("key %q does not exist", args[0]), err})
+				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", reword(fmt.Sprintf("key %q does not exist", args[0]), err))
 			case conn.JSON:
 				return writeListing(cmd, conn, c, args[0], meta, entryOf(rec))
 			case raw:

@@ -46,13 +46,13 @@ func TestKVFiles_Guards(t *testing.T) {
 			t.Cleanup(func() { <-done })
 		}
 		hold := func(a string) bool {
-			return fileHolds(filepath.Join(dir, "a"), []byte(a)) && fileHolds(filepath.Join(dir, "b"), []byte("1")) && fileHolds(file, []byte("a="+a+"\nb=1\n"))
+			return fileEquals(filepath.Join(dir, "a"), []byte(a)) && fileEquals(filepath.Join(dir, "b"), []byte("1")) && fileEquals(file, []byte("a="+a+"\nb=1\n"))
 		}
 		eventually(t, "the files exist", func() bool { return hold("1") })
 		cli(t, all+`key "w/b" { policy = "deny" }`, "acl", "policy", "put", "w", "-")
 		run("kv put w/a 2")
 		eventually(t, "both have reacted", func() bool {
-			return warnings[0].seen.Load() && warnings[1].seen.Load() || fileHolds(file, []byte("a=2\n"))
+			return warnings[0].seen.Load() && warnings[1].seen.Load() || fileEquals(file, []byte("a=2\n"))
 		})
 		if !hold("1") {
 			t.Fatal("the files were changed")
@@ -60,7 +60,7 @@ func TestKVFiles_Guards(t *testing.T) {
 		cli(t, all, "acl", "policy", "put", "w", "-")
 		eventually(t, "the files are current", func() bool { return hold("2") })
 		run("kv delete w/b")
-		eventually(t, "a real delete is followed", func() bool { return fileHolds(file, []byte("a=2\n")) })
+		eventually(t, "a real delete is followed", func() bool { return fileEquals(file, []byte("a=2\n")) })
 	})
 
 	t.Run("env names and values suit a shell", func(t *testing.T) {
@@ -113,15 +113,6 @@ func TestKVFiles_Guards(t *testing.T) {
 		}
 	})
 
-	t.Run("exec names a missing interpreter", func(t *testing.T) {
-		script := filepath.Join(t.TempDir(), "script")
-		if err := os.WriteFile(script, []byte("#!/missing\n"), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := cannotRun(script, syscall.ENOENT); !strings.Contains(err.Error(), "interpreter") {
-			t.Error(err)
-		}
-	})
 }
 
 func TestKVFiles_HoldEmptyInput(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 func needExtendedAttributes(t *testing.T) {
 	t.Helper()
-	if err := unix.Setxattr(t.TempDir(), originAttribute, []byte("1"), 0); err != nil {
+	if err := unix.Setxattr(t.TempDir(), "user.holdfast.test", []byte("1"), 0); err != nil {
 		t.Skip("the file system has no extended attributes:", err)
 	}
 }
@@ -52,7 +52,7 @@ func TestProtectedFiles_AreNotUploadedReplacedOrPruned(t *testing.T) {
 			if kind != "snapshot" && kind != "encrypted" { // Scripts reuse the names of such files.
 				wantLine(t, "kv export --force app/ -o token", 1, "name another file")
 			}
-			if !fileHolds("token", []byte(text)) {
+			if !fileEquals("token", []byte(text)) {
 				t.Error("the file is lost")
 			}
 		})

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -196,14 +197,32 @@ func TestKVFiles(t *testing.T) {
 		runUntilCleanup(t, "kv", "render", "--watch", "-o", file, "live")
 		put("live/a", "1")
 		eventually(t, "the files exist", func() bool {
-			return fileHolds(filepath.Join(dir, "a"), []byte("1")) && fileHolds(file, []byte("a=1\n"))
+			return fileEquals(filepath.Join(dir, "a"), []byte("1")) && fileEquals(file, []byte("a=1\n"))
 		})
 		kv("sync", "--prune", "--force", dirWith(t, map[string]string{"b": "2"}), "live")
 		eventually(t, "the files are current", func() bool {
-			return fileHolds(filepath.Join(dir, "b"), []byte("2")) && fileHolds(file, []byte("b=2\n"))
+			return fileEquals(filepath.Join(dir, "b"), []byte("2")) && fileEquals(file, []byte("b=2\n"))
 		})
 		if _, err := os.Stat(filepath.Join(dir, "a")); err == nil {
 			t.Error("the file of a deleted key remains")
 		}
 	})
+}
+
+// contentsOf returns the contents of a file, or nil if it cannot be read.
+func contentsOf(path string) []byte {
+	contents, _ := os.ReadFile(path)
+	return contents
+}
+
+// fileEquals reports whether a file exists and has exactly these contents.
+func fileEquals(path string, contents []byte) bool {
+	current, err := os.ReadFile(path)
+	return err == nil && bytes.Equal(current, contents)
+}
+
+// fileHasMode reports whether a file has exactly these permissions.
+func fileHasMode(path string, mode os.FileMode) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().Perm() == mode
 }

@@ -164,7 +164,7 @@ func getFromBackup(ctx context.Context, c *client.Client, key string, revision u
 func listFromBackup(ctx context.Context, c *client.Client, prefix string, revision uint64, compacted error) ([]command.Record, client.Meta, error) {
 	records, meta, err := c.ListInBackup(ctx, prefix, revision)
 	if err != nil {
-		err = &rewordedError{compacted.Error() + ". " + whyNoBackup(ctx, c, err), compacted}
+		err = reword(compacted.Error()+". "+whyNoBackup(ctx, c, err), compacted)
 	}
 	return records, meta, err
 }

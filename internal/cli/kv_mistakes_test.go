@@ -102,7 +102,7 @@ func TestOutput_KeepsFilesThatCannotBeRecreated(t *testing.T) {
 	keeps := func(line, file, text string) {
 		t.Helper()
 		before, _ := os.ReadFile(file)
-		if wantLine(t, line+file, 1, text); !fileHolds(file, before) {
+		if wantLine(t, line+file, 1, text); !fileEquals(file, before) {
 			t.Errorf("%s%s has replaced the file", line, file)
 		}
 	}

@@ -358,7 +358,7 @@ func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, p
 		progress = "nothing was changed"
 	}
 	if conflict {
-		return 0, problem.New("inspect that change with holdfast kv history, and then run the command again", "%s: %w", progress, &rewordedError{err.Error(), cliutil.ErrCondition})
+		return 0, problem.New("inspect that change with holdfast kv history, and then run the command again", "%s: %w", progress, reword(err.Error(), cliutil.ErrCondition))
 	}
 	return 0, problem.New(cmp.Or(cliutil.Remedy(err), "correct the cause, and run the command again"), "%s: %w", progress, err)
 }

@@ -176,7 +176,7 @@ func suggestStale(cmd *cobra.Command, err error) error {
 	if consistent, _ := cmd.Flags().GetBool("consistent"); consistent {
 		how = "use --stale instead of --consistent"
 	}
-	return problem.New("to read this node's replica, which may be out of date, "+how, "%w", &rewordedError{cliutil.Explain(err), err})
+	return problem.New("to read this node's replica, which may be out of date, "+how, "%w", reword(cliutil.Explain(err), err))
 }
 
 // adviceTimeout limits a request that only improves a message.

@@ -151,9 +151,9 @@ its current TTL, watchers see it as a change.`,
 			rec, meta, err := c.Renew(cmd.Context(), args[0], append(opts, client.TTL(time.Duration(ttl)))...)
 			switch {
 			case errors.Is(err, command.ErrKeyNotFound):
-				return problem.New("write it again with holdfast kv put --ttl", "%w", &rewordedError{fmt.Sprintf("key %q has expired or does not exist", args[0]), err})
+				return problem.New("write it again with holdfast kv put --ttl", "%w", reword(fmt.Sprintf("key %q has expired or does not exist", args[0]), err))
 			case errors.Is(err, command.ErrNoTTL):
-				return problem.New("add --ttl and --force to make it expire", "%w", &rewordedError{fmt.Sprintf("key %q has no TTL", args[0]), err})
+				return problem.New("add --ttl and --force to make it expire", "%w", reword(fmt.Sprintf("key %q has no TTL", args[0]), err))
 			case err == nil:
 				err = waits.checkWrite(meta)
 			}

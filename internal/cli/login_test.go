@@ -38,7 +38,7 @@ func TestLogin_RenewKeepsAValidTokenUntilTheNodeHasStoredTheNext(t *testing.T) {
 			const token = `{"SecretID":"` + next + `","AuthMethod":"m","CreateIndex":%d,"CreateTime":"2030-01-01T00:00:00Z","ExpirationTime":"2030-01-01T%02d:00:00Z"}`
 			w.Header().Set("Content-Type", "application/json")
 			w.Header().Set("X-Holdfast-Applied", "8")
-			if !fileHolds(sink, []byte(old)) {
+			if !fileEquals(sink, []byte(old)) {
 				t.Errorf("%s: the file was replaced too early", end)
 			}
 			switch {
@@ -63,7 +63,7 @@ func TestLogin_RenewKeepsAValidTokenUntilTheNodeHasStoredTheNext(t *testing.T) {
 		if err := cmd.ExecuteContext(ctx); err != nil {
 			t.Fatal(err)
 		}
-		if checks.Load() < 3 || !fileHolds(sink, []byte(next)) {
+		if checks.Load() < 3 || !fileEquals(sink, []byte(next)) {
 			t.Errorf("%s: want the new token after 3 checks, got %d checks", end, checks.Load())
 		}
 	}

@@ -29,12 +29,16 @@ func findMirrorGaps(ctx context.Context, conn cliutil.Conn, c *client.Client, pr
 	if address != "" {
 		conn.Addresses = []string{address}
 	}
-	d := directTask{flags: &jobFlags{conn: conn}, stale: true}
-	defer d.close()
-	store, err := d.openScope(command.Endpoint{Credentials: command.Credentials{Token: token}}, command.Scope{Prefix: strings.TrimLeft(prefix, "/")}, "", true)
+	endpoint, network := command.Endpoint{Credentials: command.Credentials{Token: token}}, transfer.Network{}
+	if completeEndpoint(conn, &endpoint, &network) != nil {
+		return nil
+	}
+	link, err := transfer.NewLink(endpoint, network)
 	if err != nil {
 		return nil
 	}
+	defer link.Close()
+	store := &transfer.Cluster{Scope: command.Scope{Prefix: strings.TrimLeft(prefix, "/")}, Call: link.Call, Stale: true}
 	return transfer.FindMirrorGaps(ctx, store, func() bool {
 		_, meta, _ := c.Count(ctx, strings.TrimLeft(prefix, "/"), client.Stale())
 		return meta.UnfinishedMirror

@@ -79,10 +79,10 @@ func selectReadmissible(ctx context.Context, c *client.Client, list string, reco
 		return nil, err
 	}
 	for _, n := range records.Waiting {
-		sites = append(sites, listedSite{Site: command.Site{Name: n.Site}})
+		sites = append(sites, command.Site{Name: n.Site})
 	}
 	for _, r := range records.Readmitted {
-		sites = append(sites, listedSite{Site: command.Site{Name: r.Site}})
+		sites = append(sites, command.Site{Name: r.Site})
 	}
 	for selector := range strings.SplitSeq(list, ",") {
 		found := len(names)

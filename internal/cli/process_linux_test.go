@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"slices"
 	"syscall"
 	"testing"
 )
@@ -26,7 +25,7 @@ func TestWatchdog_KillsTheProcessesOfTheCommand(t *testing.T) {
 				t.Fatal(err)
 			}
 			eventually(t, "the work has ended", func() bool {
-				return !slices.ContainsFunc(processes(), func(p process) bool { return p.pid == child })
+				return !IsRunning(child)
 			})
 		})
 	}
@@ -48,7 +47,7 @@ func TestLock_StopsOrReportsTheProcessesThatOutliveTheCommand(t *testing.T) {
 		if _, err := fmt.Sscan(p.printed(), &child); err != nil {
 			t.Fatal(err)
 		}
-		survives := slices.ContainsFunc(processes(), func(p process) bool { return p.pid == child })
+		survives := IsRunning(child)
 		if survives {
 			_ = syscall.Kill(child, syscall.SIGKILL)
 		}

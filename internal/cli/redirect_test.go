@@ -25,7 +25,7 @@ func TestRedirect_KeepsChosenPermissions(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer f.Close()
-			if status := execute(t.Context(), strings.Fields(line), nil, f, io.Discard, nil); status != 0 || !hasMode(f.Name(), want) {
+			if status := execute(t.Context(), strings.Fields(line), nil, f, io.Discard, nil); status != 0 || !fileHasMode(f.Name(), want) {
 				t.Errorf("%s: status %d, want mode %v", line, status, want)
 			}
 		}

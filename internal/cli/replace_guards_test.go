@@ -24,7 +24,7 @@ func TestLogin_KeepsATokenThatNoLoginCreated(t *testing.T) {
 			t.Setenv("HOLDFAST_STRICT", fmt.Sprint(strict))
 			t.Chdir(dirWith(t, map[string]string{"jwt": "jwt", "f": text}))
 			wantParts(t, cli(t, "", "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file=jwt", "--token-sink-file=f"), strict, "not from a login")
-			if kept := fileHolds("f", []byte(text)); kept != (strict == 1) {
+			if kept := fileEquals("f", []byte(text)); kept != (strict == 1) {
 				t.Errorf("strict=%d: kept=%v", strict, kept)
 			}
 		}

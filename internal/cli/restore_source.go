@@ -230,7 +230,7 @@ func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journ
 		empty := len(r.Spans) == 0
 		r.Close()
 		if empty && errors.Is(err, command.ErrNoMoment) {
-			return nil, p, problem.New("check --from", "%w", &rewordedError{f.files.location + " contains no backup or journal", err})
+			return nil, p, problem.New("check --from", "%w", reword(f.files.location+" contains no backup or journal", err))
 		}
 		if !behind || time.Since(began) > catchUpLimit || time.Since(f.when.time) > 2*catchUpLimit {
 			return nil, p, err

@@ -103,7 +103,7 @@ func parseLabels(args []string) (command.Labels, error) {
 }
 
 // selectSites returns the sorted names of the sites that a comma-separated list of selectors stands for.
-func selectSites(cmd *cobra.Command, sites []listedSite, list string) (names []string, err error) {
+func selectSites(cmd *cobra.Command, sites []command.Site, list string) (names []string, err error) {
 	for selector := range strings.SplitSeq(list, ",") {
 		if err := command.ValidateSiteSelector(selector); err != nil {
 			return nil, err
@@ -130,7 +130,7 @@ func selectSites(cmd *cobra.Command, sites []listedSite, list string) (names []s
 
 // confirmRemovedKeys reports each key to remove that none of the selected sites has. That is a typing
 // mistake, unless the command is being repeated.
-func confirmRemovedKeys(cmd *cobra.Command, known []listedSite, selected, remove []string) error {
+func confirmRemovedKeys(cmd *cobra.Command, known []command.Site, selected, remove []string) error {
 	var keys []string
 	for _, site := range known {
 		if slices.Contains(selected, site.Name) {
@@ -150,9 +150,9 @@ func confirmRemovedKeys(cmd *cobra.Command, known []listedSite, selected, remove
 }
 
 // confirmLabelCase reports a new label that differs only in case from that of a site which is not selected.
-func confirmLabelCase(cmd *cobra.Command, known []listedSite, selected []string, set command.Labels) error {
+func confirmLabelCase(cmd *cobra.Command, known []command.Site, selected []string, set command.Labels) error {
 	for key, value := range set {
-		if slices.ContainsFunc(known, func(s listedSite) bool { return s.Labels[key] == value }) {
+		if slices.ContainsFunc(known, func(s command.Site) bool { return s.Labels[key] == value }) {
 			continue
 		}
 		for _, site := range known {
@@ -166,7 +166,7 @@ func confirmLabelCase(cmd *cobra.Command, known []listedSite, selected []string,
 
 // confirmOutrankedPolicies returns an error if a new label selects a policy over which another takes
 // precedence, unless the user accepts that. For a label that the site already has, it only warns.
-func confirmOutrankedPolicies(cmd *cobra.Command, c *client.Client, known []listedSite, selected []string, change command.LabelChange) error {
+func confirmOutrankedPolicies(cmd *cobra.Command, c *client.Client, known []command.Site, selected []string, change command.LabelChange) error {
 	policies, _, err := c.SitePolicies(cmd.Context())
 	if err != nil {
 		return err
@@ -203,9 +203,9 @@ func confirmOutrankedPolicies(cmd *cobra.Command, c *client.Client, known []list
 	return nil
 }
 
-// labeledSites returns the names and labels of all sites. Unlike allSites it fails if it cannot list
+// labeledSites returns the names and labels of all sites. It fails if it cannot list
 // them all, because a pattern would otherwise select only some of its sites.
-func labeledSites(ctx context.Context, c *client.Client) (sites []listedSite, err error) {
+func labeledSites(ctx context.Context, c *client.Client) (sites []command.Site, err error) {
 	labels, _, err := c.SiteLabels(ctx)
 	if err != nil {
 		return nil, err
@@ -226,7 +226,7 @@ func labeledSites(ctx context.Context, c *client.Client) (sites []listedSite, er
 		names = append(names, e.Site)
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
-		sites = append(sites, listedSite{Site: command.Site{Name: name, Labels: labels[name]}})
+		sites = append(sites, command.Site{Name: name, Labels: labels[name]})
 	}
 	return sites, nil
 }

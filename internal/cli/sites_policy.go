@@ -382,15 +382,18 @@ func checkPolicyName(cmd *cobra.Command, c *client.Client, name string) error {
 	if err != nil || slices.ContainsFunc(sites, func(s listedSite) bool { return s.Name == name }) {
 		return err
 	}
-	if all.Named(name) != nil {
-		sites = nil // the spelling has been accepted before
+	var known []command.Site
+	if all.Named(name) == nil { // otherwise the spelling has been accepted before
+		for _, site := range sites {
+			known = append(known, site.Site)
+		}
 	}
-	return checkSiteName(cmd, name, sites, "the policy will apply when such a site joins")
+	return checkSiteName(cmd, name, known, "the policy will apply when such a site joins")
 }
 
 // checkSiteName warns that none of the sites has a name, and of the outcome. If a site has a similar name,
 // the change probably misses that site, so it needs a confirmation.
-func checkSiteName(cmd *cobra.Command, name string, sites []listedSite, outcome string) error {
+func checkSiteName(cmd *cobra.Command, name string, sites []command.Site, outcome string) error {
 	if suggestion := suggestSite(name, sites); suggestion != "" {
 		return cliutil.Guard(cmd, "yes", "no site is named "+name, suggestion)
 	}
@@ -399,7 +402,7 @@ func checkSiteName(cmd *cobra.Command, name string, sites []listedSite, outcome 
 }
 
 // suggestSite returns a question that suggests a site with a similar name, or "".
-func suggestSite(name string, sites []listedSite) string {
+func suggestSite(name string, sites []command.Site) string {
 	stem := func(site string) string { return strings.TrimRight(site, "0123456789") }
 	var known []string
 	for _, site := range sites {

@@ -61,7 +61,7 @@ func warnOfUnmatchedSites(cmd *cobra.Command, c *client.Client, selectors []stri
 	}
 	for _, selector := range selectors {
 		switch {
-		case slices.ContainsFunc(sites, func(s listedSite) bool { return command.SelectsSite(selector, s.Name, s.Labels) }):
+		case slices.ContainsFunc(sites, func(s command.Site) bool { return command.SelectsSite(selector, s.Name, s.Labels) }):
 		case command.IsSiteName(selector):
 			fmt.Fprintf(w, "warning: no site is named %s; %s\n", selector, cmp.Or(suggestSite(selector, sites), outcome))
 		default:

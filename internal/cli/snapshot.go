@@ -375,7 +375,7 @@ func explainBadSnapshot(err error, path string, head []byte) error {
 	case invalid.Hint != command.ErrArchive.Hint:
 		remedy = invalid.Hint
 	}
-	return problem.New(remedy, "%w", &rewordedError{path + " " + is, err})
+	return problem.New(remedy, "%w", reword(path+" "+is, err))
 }
 
 // adviseOnFlag sets the advice for a flag that cmd does not have, but that users expect of it.

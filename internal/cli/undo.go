@@ -165,7 +165,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	if o.Change > 0 && errors.Is(err, command.ErrNoMoment) {
 		cause := strings.TrimPrefix(err.Error(), command.ErrNoMoment.Message+": ")
 		return problem.New("holdfast kv history KEY lists the changes of a key, and holdfast backup status shows which revisions are kept",
-			"cannot undo change %d: %w", o.Change, &rewordedError{cause, err})
+			"cannot undo change %d: %w", o.Change, reword(cause, err))
 	}
 	if err != nil {
 		return err
