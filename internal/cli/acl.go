@@ -25,7 +25,7 @@ func newACL() *cobra.Command {
 		Use:   "acl",
 		Short: "Manage ACL tokens, policies, roles and auth methods",
 	}
-	return group(cmd, newACLBootstrap(), newACLMode(), newACLReset(), newACLCan(), newACLToken(), newACLPolicy(), newACLRole(), newACLAuthMethod(), newACLBindingRule())
+	return cliutil.Group(cmd, newACLBootstrap(), newACLMode(), newACLReset(), newACLCan(), newACLToken(), newACLPolicy(), newACLRole(), newACLAuthMethod(), newACLBindingRule())
 }
 
 func newACLBootstrap() *cobra.Command {
@@ -38,7 +38,7 @@ its secret is shown only once. A cluster can be bootstrapped only once; if you
 lose the token, see "holdfast acl reset".`,
 		Example: `  holdfast acl bootstrap`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		t, _, err := c.BootstrapACL(cmd.Context(), "")
 		if err != nil {
 			return err
@@ -113,7 +113,7 @@ responds, or for the site in --site.`,
 	}
 	cmd.Flags().StringVar(&resource, "resource", resource, "resource type of NAME: key, key_prefix, session, agent, operator or acl")
 	cmd.Flags().StringVar(&site, "site", "", "`name` of the site at which to check the token (default: the site of the node)")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
 			return err
@@ -152,7 +152,7 @@ func newACLToken() *cobra.Command {
 		Use:   "token",
 		Short: "Manage ACL tokens",
 	}
-	return group(cmd, newTokenList(), newTokenRead(), newTokenCreate(), newTokenUpdate(), newTokenDelete())
+	return cliutil.Group(cmd, newTokenList(), newTokenRead(), newTokenCreate(), newTokenUpdate(), newTokenDelete())
 }
 
 func newTokenList() *cobra.Command {
@@ -161,7 +161,7 @@ func newTokenList() *cobra.Command {
 		Short:   "List ACL tokens",
 		Example: `  holdfast acl token list`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Tokens(cmd.Context())
 		if err != nil {
 			return err
@@ -224,7 +224,7 @@ you are using.`,
 		Example: `  holdfast acl token read self`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
 			return err
@@ -323,7 +323,7 @@ The command creates that policy, unless an earlier token already has it.`,
 	flags.add(cmd)
 	flags.grants.add(cmd)
 	cmd.Flags().StringVar(&flags.root, "root", "", "key prefix, such as team-a/, that the token sees as the root of the store")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		return putToken(cmd, conn, c, &flags, "")
 	})
 }
@@ -340,8 +340,8 @@ func newTokenUpdate() *cobra.Command {
 	flags.add(cmd)
 	cmd.Flags().Bool("allow-token-loss", false, "accept that the sites which --site no longer selects then reject the token")
 	addAllowWiderGrants(cmd)
-	addAllowClearing(cmd)
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	cliutil.AddAllowClearing(cmd)
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
 			return err
@@ -385,18 +385,11 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 			return err
 		}
 		warnOfUnmatchedSites(cmd, c, flags.sites)
-		printWarnings(cmd, t.Warnings)
+		cliutil.PrintWarnings(cmd, t.Warnings)
 		if accessor == "" {
 			return printNewToken(cmd, conn, t)
 		}
 		return conn.Table(cmd, t, tokenRows(&t))
-	}
-}
-
-// printWarnings prints the warnings of a node about a record that it has stored.
-func printWarnings(cmd *cobra.Command, warnings []string) {
-	for _, w := range warnings {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cliutil.Plain(w))
 	}
 }
 
@@ -409,7 +402,7 @@ func newTokenDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
 		if err != nil {
 			return err

@@ -47,9 +47,9 @@ configuration. Existing tokens are not changed.`,
 		Example: `  holdfast acl auth-method update ci --token-rate-limit 100`,
 		Args:    cliutil.Args(1, 2),
 	})
-	addAllowClearing(update)
+	cliutil.AddAllowClearing(update)
 	addAllowWiderGrants(update)
-	return group(cmd, create, newMethodList(), newMethodRead(), update, newMethodDelete())
+	return cliutil.Group(cmd, create, newMethodList(), newMethodRead(), update, newMethodDelete())
 }
 
 // newMethodWrite completes the command that creates or updates an auth method.
@@ -62,7 +62,7 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 	scope := fs.String("token-scope", "", "`scope` in which tokens are valid: cluster, or site for only the site of the login (default cluster)")
 	rate := fs.Float64("token-rate-limit", 0, "`requests` per second that each node serves for one JWT subject; 0 means no limit")
 	jwksFile := fs.String("jwks-file", "", "`file` with a JSON Web Key Set, whose keys become the configuration's JWTValidationPubKeys")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		m, write, done := client.AuthMethod{Name: args[0], Type: "jwt"}, c.CreateAuthMethod, "created"
 		if update {
 			if m, _, err = c.AuthMethod(cmd.Context(), args[0], client.Consistent()); err != nil {
@@ -89,10 +89,10 @@ func newMethodWrite(update bool, cmd *cobra.Command) *cobra.Command {
 				return err
 			}
 		}
-		setIfGiven(cmd, "description", &m.Description, *description)
-		setIfGiven(cmd, "token-name-format", &m.TokenNameFormat, *nameFormat)
-		setIfGiven(cmd, "max-token-ttl", &m.MaxTokenTTL, client.Duration(*ttl))
-		setIfGiven(cmd, "token-rate-limit", &m.TokenRateLimit, rate)
+		cliutil.SetIfGiven(cmd, "description", &m.Description, *description)
+		cliutil.SetIfGiven(cmd, "token-name-format", &m.TokenNameFormat, *nameFormat)
+		cliutil.SetIfGiven(cmd, "max-token-ttl", &m.MaxTokenTTL, client.Duration(*ttl))
+		cliutil.SetIfGiven(cmd, "token-rate-limit", &m.TokenRateLimit, rate)
 		if cmd.Flags().Changed("token-scope") {
 			if *scope != command.TokenScopeCluster && *scope != command.TokenScopeSite {
 				return problem.New("use cluster or site", "--token-scope cannot be %q", *scope)
@@ -162,13 +162,6 @@ func checkIssuer(cmd *cobra.Command, config map[string]any) error {
 	return nil
 }
 
-// setIfGiven sets a field to a flag's value if the flag is on the command line.
-func setIfGiven[T any](cmd *cobra.Command, flag string, field *T, value T) {
-	if cmd.Flags().Changed(flag) {
-		*field = value
-	}
-}
-
 func readMethodConfig(cmd *cobra.Command, path string) (config map[string]any, err error) {
 	text, err := cliutil.ReadInput(cmd, path)
 	if err == nil {
@@ -200,7 +193,7 @@ func newMethodList() *cobra.Command {
 		Short:   "List auth methods",
 		Example: `  holdfast acl auth-method list`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.AuthMethods(cmd.Context())
 		if err != nil {
 			return err
@@ -222,7 +215,7 @@ func newMethodRead() *cobra.Command {
 		Example: `  holdfast acl auth-method read ci > ci.json`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		m, _, err := c.AuthMethod(cmd.Context(), args[0])
 		if err != nil {
 			return err
@@ -243,7 +236,7 @@ func newMethodDelete() *cobra.Command {
 		Args:    cliutil.Args(1, 1),
 	}
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, *yes), "delete the auth method "+cliutil.Printable(args[0])+" and all of its tokens"); err != nil {
 			return err
 		}

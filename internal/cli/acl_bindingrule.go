@@ -34,7 +34,7 @@ method has a rule of type root, it denies the logins that get no root prefix.`,
 		Example: `  holdfast acl binding-rule update "$ID" --selector '"ops" in list.groups'`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return group(cmd, newBindingWrite(create, method), newBindingList(), newBindingRead(), newBindingWrite(update, new(string)), newBindingDelete())
+	return cliutil.Group(cmd, newBindingWrite(create, method), newBindingList(), newBindingRead(), newBindingWrite(update, new(string)), newBindingDelete())
 }
 
 // newBindingWrite completes a command that updates the rule in its argument or, if it has no
@@ -47,7 +47,7 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 	selector := fs.String("selector", "", "`expression` that the claims must match (default: every login matches)")
 	bindType := fs.String("bind-type", "", "`type` of the rule: role, policy or root")
 	bindName := fs.String("bind-name", "", "`name` of the role or the policy, or the root prefix")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		b, done := client.BindingRule{AuthMethod: *method}, "created"
 		if len(args) > 0 {
 			if b, _, err = c.BindingRule(cmd.Context(), args[0], client.Consistent()); err != nil {
@@ -57,10 +57,10 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		} else if *method == "" || *bindType == "" || *bindName == "" {
 			return problem.New("specify all three", "--method, --bind-type or --bind-name is missing")
 		}
-		setIfGiven(cmd, "description", &b.Description, *description)
-		setIfGiven(cmd, "selector", &b.Selector, *selector)
-		setIfGiven(cmd, "bind-type", &b.BindType, *bindType)
-		setIfGiven(cmd, "bind-name", &b.BindName, *bindName)
+		cliutil.SetIfGiven(cmd, "description", &b.Description, *description)
+		cliutil.SetIfGiven(cmd, "selector", &b.Selector, *selector)
+		cliutil.SetIfGiven(cmd, "bind-type", &b.BindType, *bindType)
+		cliutil.SetIfGiven(cmd, "bind-name", &b.BindName, *bindName)
 		if err := checkPlaceholderSupport(cmd.Context(), c, *selector, *bindName); err != nil {
 			return err
 		}
@@ -85,7 +85,7 @@ func newBindingList() *cobra.Command {
 		Example: `  holdfast acl binding-rule list --method k8s`,
 	}
 	method := cmd.Flags().String("method", "", "list only the rules of the auth method with this `name`")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.BindingRules(cmd.Context(), *method)
 		if err != nil {
 			return err
@@ -105,7 +105,7 @@ func newBindingRead() *cobra.Command {
 		Example: `  holdfast acl binding-rule read "$ID"`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		b, _, err := c.BindingRule(cmd.Context(), args[0])
 		if err != nil {
 			return err
@@ -127,7 +127,7 @@ func newBindingDelete() *cobra.Command {
 	}
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	addAllowWiderGrants(cmd)
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, *yes), "delete the binding rule "+cliutil.Printable(args[0])); err != nil {
 			return err
 		}

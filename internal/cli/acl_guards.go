@@ -66,7 +66,7 @@ func checkTokenKeepsSites(cmd *cobra.Command, c *client.Client, old, next []stri
 	if len(lost) == 0 {
 		return nil
 	}
-	return cliutil.Guard(cmd, "allow-token-loss", "--site replaces the token's sites, so it stops working at "+cliutil.Some(lost, namesShown), "list every site that needs the token")
+	return cliutil.Guard(cmd, "allow-token-loss", "--site replaces the token's sites, so it stops working at "+cliutil.Some(lost, cliutil.NamesShown), "list every site that needs the token")
 }
 
 // checkRanges objects to one host's address with a length that has probably lost a digit, as in 10.1.2.3/2.

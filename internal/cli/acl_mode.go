@@ -42,7 +42,7 @@ without --acl before you relax the mode.`,
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().BoolVar(&force, "force", false, "set the mode even if older edges cannot enforce it; they then get no more updates")
 	cmd.Flags().Bool("allow-wider", false, "confirm relaxing the mode although mirrors copy keys to this cluster")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		var result struct{ Mode command.ACLMode }
 		if len(args) == 0 {
 			if result.Mode, _, err = c.ACLMode(cmd.Context()); err != nil {
@@ -110,21 +110,18 @@ func checkEdgesEnforce(edges []command.Edge, mode command.ACLMode, force bool, w
 		}
 	}
 	if len(older) > 0 {
-		warn(fmt.Sprintf("older edges follow only their own flags: %s; upgrade them, or check that they run with --acl --acl-default %s", cliutil.Some(older, shownNodes), mode))
+		warn(fmt.Sprintf("older edges follow only their own flags: %s; upgrade them, or check that they run with --acl --acl-default %s", cliutil.Some(older, cliutil.NodesShown), mode))
 	}
 	if len(open) == 0 {
 		return nil
 	}
-	hazard := "older edges without --acl keep serving their keys to anyone, and get no more updates once the mode is set: " + cliutil.Some(open, shownNodes)
+	hazard := "older edges without --acl keep serving their keys to anyone, and get no more updates once the mode is set: " + cliutil.Some(open, cliutil.NodesShown)
 	if !force {
 		return problem.New("upgrade them or restart them with --acl, or confirm with --force", "the mode was not set, because %s", hazard)
 	}
 	warn(hazard)
 	return nil
 }
-
-// shownNodes is the number of nodes that a warning about the ACL mode names.
-const shownNodes = 20
 
 // warnOfOldACLMode names the members and edges that cannot receive or store a change of the mode.
 func warnOfOldACLMode(cmd *cobra.Command, c *client.Client) {
@@ -159,11 +156,11 @@ func oldACLModeWarnings(sites []command.Site, edges []command.Edge) (warnings []
 	}
 	if len(unreachable) > 0 {
 		warnings = append(warnings, fmt.Sprintf("%s may still serve clients with the previous ACL mode: %s; check holdfast sites and holdfast edges",
-			units.Plural(len(unreachable), "unreachable node"), cliutil.Some(unreachable, shownNodes)))
+			units.Plural(len(unreachable), "unreachable node"), cliutil.Some(unreachable, cliutil.NodesShown)))
 	}
 	if len(unwritable) > 0 {
 		warnings = append(warnings, fmt.Sprintf("%s cannot write to disk, and may return to the previous ACL mode after a restart without a link: %s; repair the disk, or stop the node",
-			units.Plural(len(unwritable), "node"), cliutil.Some(unwritable, shownNodes)))
+			units.Plural(len(unwritable), "node"), cliutil.Some(unwritable, cliutil.NodesShown)))
 	}
 	return warnings
 }

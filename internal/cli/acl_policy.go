@@ -16,7 +16,7 @@ func newACLPolicy() *cobra.Command {
 		Use:   "policy",
 		Short: "Manage ACL policies",
 	}
-	return group(cmd, newPolicyList(), newPolicyRead(), newPolicyPut(), newPolicyDelete())
+	return cliutil.Group(cmd, newPolicyList(), newPolicyRead(), newPolicyPut(), newPolicyDelete())
 }
 
 func newPolicyList() *cobra.Command {
@@ -25,7 +25,7 @@ func newPolicyList() *cobra.Command {
 		Short:   "List ACL policies",
 		Example: `  holdfast acl policy list`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Policies(cmd.Context())
 		if err != nil {
 			return err
@@ -45,7 +45,7 @@ func newPolicyRead() *cobra.Command {
 		Example: `  holdfast acl policy read app-write`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		p, _, err := c.Policy(cmd.Context(), args[0])
 		if err != nil {
 			return err
@@ -144,7 +144,7 @@ func newPolicyDelete() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	addAllowWiderGrants(cmd)
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		p, _, err := c.Policy(cmd.Context(), args[0], client.Consistent())
 		if err != nil {
 			return err
@@ -165,7 +165,7 @@ func newACLRole() *cobra.Command {
 		Use:   "role",
 		Short: "Manage ACL roles, which are named sets of policies",
 	}
-	return group(cmd, newRoleList(), newRolePut(), newRoleDelete())
+	return cliutil.Group(cmd, newRoleList(), newRolePut(), newRoleDelete())
 }
 
 func newRoleList() *cobra.Command {
@@ -174,7 +174,7 @@ func newRoleList() *cobra.Command {
 		Short:   "List ACL roles",
 		Example: `  holdfast acl role list`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Roles(cmd.Context())
 		if err != nil {
 			return err
@@ -199,8 +199,8 @@ func newRolePut() *cobra.Command {
 	cmd.Flags().StringVar(&description, "description", "", "description of the role")
 	cmd.Flags().StringSliceVar(&policies, "policy", nil, "policies of the role, by name (comma-separated or repeated)")
 	addAllowWiderGrants(cmd)
-	addAllowClearing(cmd)
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	cliutil.AddAllowClearing(cmd)
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		all, _, err := c.Roles(cmd.Context(), client.Consistent())
 		if err != nil {
 			return err
@@ -235,7 +235,7 @@ func newRoleDelete() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	addAllowWiderGrants(cmd)
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		r, _, err := c.Role(cmd.Context(), args[0], client.Consistent())
 		if err != nil {
 			return err

@@ -138,7 +138,7 @@ func ensurePolicy(cmd *cobra.Command, c *client.Client, p client.Policy) error {
 	if err != nil {
 		created, _, createErr := c.PutPolicy(cmd.Context(), p)
 		if createErr == nil {
-			printWarnings(cmd, created.Warnings)
+			cliutil.PrintWarnings(cmd, created.Warnings)
 			return nil
 		}
 		// Another client may have created the same policy just now.

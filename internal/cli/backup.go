@@ -29,7 +29,7 @@ snapshot file instead, use "holdfast snapshot save".`,
 		Example: `  holdfast backup set --to s3://backups/holdfast
   holdfast backup status`,
 	}
-	return group(cmd, newBackupSet(), newBackupStatus(), newBackupRequire(), newBackupOff(), newBackupAcknowledge())
+	return cliutil.Group(cmd, newBackupSet(), newBackupStatus(), newBackupRequire(), newBackupOff(), newBackupAcknowledge())
 }
 
 // reportLimit is the longest time that a backup writer needs to report to a new leader or to pick
@@ -65,7 +65,7 @@ status is 1 with --strict, and otherwise 0 with a warning.`,
 		Example: `  holdfast backup status --strict`,
 	}
 	cmd.Flags().BoolVar(&strict, "strict", false, "fail if no backup is configured")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		b, err := awaitBackup(cmd.Context(), c, reportLimit, func(b *command.Backup, _ time.Duration) bool { return b.Journal != nil || b.Settings == nil })
 		if err != nil {
 			return err
@@ -102,7 +102,7 @@ the backup has a problem, 2 if no node responds. With --wait 0, status 0 only
 means that the settings are stored.`,
 		Example: `  holdfast backup set --to 's3://backups/holdfast?region=eu-west-1' --keep 30d`,
 	}
-	withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		ctx := cmd.Context()
 		b, err := c.Backup(ctx)
 		if err != nil {
@@ -167,7 +167,7 @@ means that the settings are stored.`,
 	flags.StringSliceVar(&given.Recipients, "recipient", nil, "public age keys to encrypt the backup for")
 	flags.StringVar(&given.IdentityFile, "identity-file", "", "path on the nodes of the secret age key, used for trial restores and undo")
 	flags.BoolVar(&given.Override, "override", false, "allow taking over a journal's location, shortening retention or turning off encryption")
-	addAllowClearing(cmd)
+	cliutil.AddAllowClearing(cmd)
 	flags.BoolVar(&yes, "yes", false, "skip the confirmation prompt for --override")
 	flags.DurationVar(&wait, "wait", 20*time.Second, "how long to wait for the first trial restore")
 	return cmd
@@ -176,7 +176,7 @@ means that the settings are stored.`,
 // storeBackup applies the given settings to those of b.
 func storeBackup(cmd *cobra.Command, c *client.Client, b command.Backup, given *command.BackupSettings, yes bool) error {
 	// The first attempt has no override, so that the operator sees what would be overridden.
-	err := ifUnchanged(cmd.Context(), b.ModifyIndex, func(ctx context.Context) error {
+	err := cliutil.IfUnchanged(cmd.Context(), b.ModifyIndex, func(ctx context.Context) error {
 		return setBackupChecked(ctx, cmd, c, mergeBackupSettings(cmd, b.Settings, given))
 	})
 	switch {
@@ -193,7 +193,7 @@ func storeBackup(cmd *cobra.Command, c *client.Client, b command.Backup, given *
 	}
 	s := mergeBackupSettings(cmd, b.Settings, given)
 	s.Override = true
-	return ifUnchanged(cmd.Context(), b.ModifyIndex, func(ctx context.Context) error { return c.SetBackup(ctx, s) })
+	return cliutil.IfUnchanged(cmd.Context(), b.ModifyIndex, func(ctx context.Context) error { return c.SetBackup(ctx, s) })
 }
 
 // setBackupChecked stores the settings. A likely mistake that the node finds needs a confirmation.
@@ -242,7 +242,7 @@ func newBackupOff() *cobra.Command {
 		Short:   "Stop the backup and keep its files",
 		Example: `  holdfast backup off`,
 	}
-	withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		ctx := cmd.Context()
 		before, err := c.Backup(ctx) // without a prompt, a failed read does not stop the command
 		if cliutil.MustConfirm(cmd, yes) {
@@ -254,7 +254,7 @@ func newBackupOff() *cobra.Command {
 			}
 		}
 		if stop := func(ctx context.Context) error { return c.SetBackup(ctx, nil) }; err == nil {
-			err = ifUnchanged(ctx, before.ModifyIndex, stop)
+			err = cliutil.IfUnchanged(ctx, before.ModifyIndex, stop)
 		} else {
 			err = stop(ctx)
 		}
@@ -291,7 +291,7 @@ attempts to record a move of the backup at a location that is gone.`,
   holdfast backup acknowledge history`,
 		Args: cliutil.Args(0, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) > 0 && args[0] == "" {
 			return problem.New("omit it to acknowledge all losses", "NAME is empty")
 		}

@@ -34,7 +34,7 @@ status" lists the prefixes.`,
 	wait := fs.Duration("wait", command.DefaultJournalWait, "maximum time that a write waits for the journals, up to 10s")
 	remove := fs.Bool("remove", false, "let writes under the prefix respond without waiting")
 	all := fs.Bool("all", false, "allow an empty prefix, which covers all keys")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		ctx, prefix := cmd.Context(), args[0]
 		switch {
 		case (prefix == "") != *all:
@@ -60,15 +60,15 @@ status" lists the prefixes.`,
 				r = current
 			}
 		}
-		setIfGiven(cmd, "journaled", &r.Journaled, *journaled)
-		setIfGiven(cmd, "wait", &r.Wait, wait.String())
+		cliutil.SetIfGiven(cmd, "journaled", &r.Journaled, *journaled)
+		cliutil.SetIfGiven(cmd, "wait", &r.Wait, wait.String())
 		if len(b.Unshared) > 0 {
 			cliutil.Warner(cmd)(command.DescribeUnshared(b.Unshared) + "; " + command.UnsharedRemedy)
 		}
 		if err := checkWriterVersions(cmd, c, r); err != nil {
 			return err
 		}
-		if err := ifUnchanged(ctx, b.RequiredIndex, func(ctx context.Context) error { return c.SetJournalRequirement(ctx, r) }); err != nil {
+		if err := cliutil.IfUnchanged(ctx, b.RequiredIndex, func(ctx context.Context) error { return c.SetJournalRequirement(ctx, r) }); err != nil {
 			return err
 		}
 		if keys, _, err := c.Count(ctx, prefix); err == nil && keys == 0 {

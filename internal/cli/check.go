@@ -43,12 +43,12 @@ Exit status: 0 if there are no problems, 1 if data is corrupt, 2 if the
 directory could not be checked.`,
 		Example: `  holdfast check /var/lib/holdfast`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			return cliutil.WithStatus(exitUncheckable, cliutil.Args(1, 1)(cmd, args))
+			return cliutil.WithStatus(cliutil.ExitUncheckable, cliutil.Args(1, 1)(cmd, args))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, err := check(cmd.Context(), args[0], cmd.ErrOrStderr())
 			if err != nil {
-				return cliutil.WithStatus(exitUncheckable, err)
+				return cliutil.WithStatus(cliutil.ExitUncheckable, err)
 			}
 			if asJSON {
 				err = cliutil.WriteJSON(cmd.OutOrStdout(), r)
@@ -56,7 +56,7 @@ directory could not be checked.`,
 				err = r.print(cmd.OutOrStdout())
 			}
 			if err != nil {
-				return cliutil.WithStatus(exitUncheckable, err)
+				return cliutil.WithStatus(cliutil.ExitUncheckable, err)
 			}
 			if !r.OK {
 				return problem.New("follow the steps listed above", "data directory %s has %s", args[0], units.Plural(r.Problems, "problem"))
@@ -66,7 +66,7 @@ directory could not be checked.`,
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return cliutil.WithStatus(exitUncheckable, cliutil.ExplainFlag(cmd, err))
+		return cliutil.WithStatus(cliutil.ExitUncheckable, cliutil.ExplainFlag(cmd, err))
 	})
 	return cmd
 }
@@ -157,6 +157,3 @@ func (r checkReport) print(w io.Writer) error {
 	}
 	return out.Flush()
 }
-
-// exitUncheckable is the exit status when a check could not be performed.
-const exitUncheckable = 2

@@ -19,7 +19,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -39,24 +38,11 @@ func Main() int {
 	if zone, err := units.LocalZone(); err == nil { // otherwise warnAboutZone reports the error
 		time.Local = zone
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)
+	ctx, stop := signal.NotifyContext(context.Background(), cliutil.StopSignals()...)
 	// The first signal requests a clean shutdown. After that the handler is removed, so a second
 	// signal terminates the process.
-	context.AfterFunc(ctx, func() { time.AfterFunc(duplicateSignalWindow, stop) })
+	context.AfterFunc(ctx, func() { time.AfterFunc(cliutil.DuplicateSignalWindow, stop) })
 	return Execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, agentcmd.WithTimerSlack(agentcmd.Run))
-}
-
-// duplicateSignalWindow is the time within which a second signal counts as a duplicate of the
-// first. timeout(1) sends its signal both to the process and to the process group.
-const duplicateSignalWindow = 100 * time.Millisecond
-
-// stopSignals returns the signals that ask a process to stop, plus those in more.
-func stopSignals(more ...os.Signal) []os.Signal {
-	signals := append(more, os.Interrupt, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
-		signals = append(signals, syscall.SIGHUP)
-	}
-	return signals
 }
 
 // Execute runs one command line and returns its exit status. It prints a failure to errs as one

@@ -106,7 +106,7 @@ outside strict mode.
 			}
 			err := d.run(cmd.Context())
 			if len(outlived) > 0 {
-				cliutil.Warner(cmd)("these keys count as equal, but end with their session on one side only: " + cliutil.Some(outlived, namesShown))
+				cliutil.Warner(cmd)("these keys count as equal, but end with their session on one side only: " + cliutil.Some(outlived, cliutil.NamesShown))
 			}
 			return err
 		},

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -78,18 +77,13 @@ func (list lister) complete(cmd *cobra.Command, _ []string, typed string) ([]str
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	words, _ := list(ctx, c, typed)
-	words = slices.DeleteFunc(words, func(w string) bool { return !strings.HasPrefix(w, typed) || strings.ContainsFunc(w, specialToShells) })
+	words = slices.DeleteFunc(words, func(w string) bool {
+		return !strings.HasPrefix(w, typed) || strings.ContainsFunc(w, cliutil.SpecialToShells)
+	})
 	if slices.ContainsFunc(words, func(w string) bool { return strings.HasSuffix(w, "/") }) {
 		directive |= cobra.ShellCompDirectiveNoSpace
 	}
 	return words, directive
-}
-
-// specialToShells reports whether a shell may interpret r. Words with such characters are not
-// offered, because other users choose the key names and completion scripts expand the words that
-// they get.
-func specialToShells(r rune) bool {
-	return !unicode.In(r, unicode.Letter, unicode.Mark, unicode.Digit) && !strings.ContainsRune("/._-:@+=,%", r)
 }
 
 // completionClient opens a client as the command would. During completion, cobra parses the flags

@@ -39,17 +39,17 @@ func (gaps sourceGaps) addDelete(prefix, key string) {
 
 // needPreview reports whether guard could object.
 func (gaps sourceGaps) needPreview(cmd *cobra.Command) bool {
-	return slices.ContainsFunc(gaps, func(g *sourceGap) bool { return !allSet(cmd, g.flag) })
+	return slices.ContainsFunc(gaps, func(g *sourceGap) bool { return !cliutil.AllSet(cmd, g.flag) })
 }
 
 // guard requires the flag of each gap in which a key would be deleted.
 func (gaps sourceGaps) guard(cmd *cobra.Command) error {
 	for _, g := range gaps {
-		if g.deleted == "" || allSet(cmd, g.flag) {
+		if g.deleted == "" || cliutil.AllSet(cmd, g.flag) {
 			continue
 		}
 		hazard := fmt.Sprintf("%s, such as %q", g.hazard, g.deleted)
-		if g.certain && !allSet(cmd, "dry-run") {
+		if g.certain && !cliutil.AllSet(cmd, "dry-run") {
 			return problem.New(g.advice+", or confirm with --"+g.flag, "%s", hazard)
 		}
 		if err := cliutil.Guard(cmd, g.flag, hazard, g.advice); err != nil {

@@ -28,7 +28,7 @@ const allKeysHelp = "confirm an empty prefix, which selects all keys, or one suc
 // If implied is true, a prefix that was left out counts as empty too.
 func checkEmptyPrefix(cmd *cobra.Command, implied bool) error {
 	flags := cmd.Flags()
-	emptyFlag := func(name string) bool { return flags.Changed(name) && isEmpty(flags.Lookup(name)) }
+	emptyFlag := func(name string) bool { return flags.Changed(name) && cliutil.IsEmptyFlag(flags.Lookup(name)) }
 	if implied || slices.Contains(flags.Args(), "") || emptyFlag("prefix") || emptyFlag("from-prefix") {
 		return cliutil.Guard(cmd, "all", "the prefix is empty, which means the whole store", "check for an unset shell variable")
 	}

@@ -121,7 +121,7 @@ func (o origin) rerootedAt(name, root, from, to string) string {
 // guardRerooted requires --allow-wider for a result of rerootedAt, because the clients of the other root can read even keys
 // that replace nothing. The flag named by accepted, which allows replacing keys in that root, confirms this too.
 func guardRerooted(cmd *cobra.Command, hazard, accepted string) error {
-	if hazard == "" || allSet(cmd, accepted) {
+	if hazard == "" || cliutil.AllSet(cmd, accepted) {
 		return nil
 	}
 	return cliutil.Guard(cmd, "allow-wider", hazard+", where other clients may read the keys", "check the token")
@@ -239,10 +239,10 @@ func jobExposure(spec *command.JobSpec, modes []command.ACLMode) string {
 // Unless it returns true, the caller warns once the job has started. clusters is command.Job.Clusters, or nil.
 func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpec) (settled bool, clusters []string, err error) {
 	remote := func(e command.Endpoint) bool { return !e.Local() }
-	if allSet(cmd, "allow-wider") && spec.Mode != command.ModeMove && !replaysDeletes(spec) || !remote(spec.From) && !slices.ContainsFunc(spec.To, remote) {
+	if cliutil.AllSet(cmd, "allow-wider") && spec.Mode != command.ModeMove && !replaysDeletes(spec) || !remote(spec.From) && !slices.ContainsFunc(spec.To, remote) {
 		return true, nil, nil
 	}
-	if !cliutil.MustConfirm(cmd, false) && !allSet(cmd, "dry-run") && !replaysDeletes(spec) {
+	if !cliutil.MustConfirm(cmd, false) && !cliutil.AllSet(cmd, "dry-run") && !replaysDeletes(spec) {
 		return false, nil, nil
 	}
 	preview := previewOf(spec)
@@ -268,7 +268,7 @@ func modesOfJob(cmd *cobra.Command, c *client.Client, spec *command.JobSpec, rep
 	if len(reported) > 0 {
 		return reported
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
 	defer cancel()
 	local := command.ACLDeny
 	if _, _, err := c.Token(ctx, "self", client.Stale()); hasNoACLs(err) {
@@ -313,7 +313,7 @@ func (d *directTask) checkOrigin(from transfer.Info, to []transfer.Info) error {
 
 // needsPreview reports whether guard could object even though --force is set.
 func (s *fileSource) needsPreview(cmd *cobra.Command) bool {
-	return strings.Join(s.foreign, "") != "" && !allSet(cmd, "allow-foreign")
+	return strings.Join(s.foreign, "") != "" && !cliutil.AllSet(cmd, "allow-foreign")
 }
 
 // guard checks the keys that a preview has found to be replaced or deleted.

@@ -42,7 +42,7 @@ func (o origin) writeOriginFile(cmd *cobra.Command, dir string, idle bool) uint6
 	}
 	next.Directory, next.Filter, next.Partial = true, o.Filter, o.Partial
 	path, text := filepath.Join(dir, keydir.OriginFile), append(next.encode(), '\n')
-	if fileHolds(path, text) {
+	if cliutil.FileHolds(path, text) {
 		return next.Newest
 	}
 	// The file has no values, and every user who can copy the others must be able to copy it.

@@ -129,7 +129,7 @@ func (e wrongPathError) Unwrap() error { return e.error }
 // origin. A watch may start unattended, so it only warns, unless the files have another owner or the path has no origin. In strict
 // mode it then stops pruning, if that would delete files of another origin.
 func (f *followFlags) checkReplaced(cmd *cobra.Command, target followTarget, records []command.Record) error {
-	if allSet(cmd, "force") {
+	if cliutil.AllSet(cmd, "force") {
 		return nil
 	}
 	const store = "store them or move the file away"
@@ -166,7 +166,7 @@ func (f *followFlags) checkReplaced(cmd *cobra.Command, target followTarget, rec
 	}
 	// A doubt must not stop a script that updates its own earlier output.
 	if first == "" && doubt != "" {
-		if !cliutil.Interactive(cmd) || !cliutil.IsTerminal(cmd.ErrOrStderr()) || allSet(cmd, "yes") {
+		if !cliutil.Interactive(cmd) || !cliutil.IsTerminal(cmd.ErrOrStderr()) || cliutil.AllSet(cmd, "yes") {
 			cliutil.Warner(cmd)(doubt)
 			return nil
 		}

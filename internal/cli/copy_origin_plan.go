@@ -116,21 +116,21 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
 			return err
 		}
 	}
-	if err := o.checkForeign(cmd); err != nil || allSet(cmd, "force") {
+	if err := o.checkForeign(cmd); err != nil || cliutil.AllSet(cmd, "force") {
 		return err
 	}
 	listings := map[uint64]map[string]command.Record{}
 	past := func(revision uint64, key string) (command.Record, bool) {
 		if _, asked := listings[revision]; !asked {
 			listings[revision] = nil
-			if records, _, err := c.List(cmd.Context(), o.target, client.AtRevision(revision, lookupTimeout)); err == nil {
+			if records, _, err := c.List(cmd.Context(), o.target, client.AtRevision(revision, cliutil.LookupTimeout)); err == nil {
 				listings[revision] = recordsByKey(records)
 			}
 		}
 		return listings[revision][key], listings[revision] != nil
 	}
 	for _, change := range o.changes {
-		if reason, advice := o.objection(change, allSet(cmd, "prune"), past); reason != "" {
+		if reason, advice := o.objection(change, cliutil.AllSet(cmd, "prune"), past); reason != "" {
 			return cliutil.Guard(cmd, "force", fmt.Sprintf("this command %ss %q, but %s %s", change.Action, change.Key, o.subject(o.path), reason), advice)
 		}
 	}
@@ -143,7 +143,7 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
 // checkForeign requires --allow-foreign to destroy keys in another cluster. The deletions of --prune need --force instead.
 func (o *planOrigin) checkForeign(cmd *cobra.Command) error {
 	for _, change := range o.changes {
-		if change.Action == keysync.Update || change.Action == keysync.Delete && !allSet(cmd, "prune") {
+		if change.Action == keysync.Update || change.Action == keysync.Delete && !cliutil.AllSet(cmd, "prune") {
 			return guardForeign(cmd, o.foreignTo("the target", o.cluster), change.Key)
 		}
 	}
@@ -244,7 +244,7 @@ func warnOfNewerKey(cmd *cobra.Command, c *client.Client, source planSource, pre
 	if err != nil || newest.Key == "" {
 		return
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 	defer cancel()
 	if last, _, _ := c.History(ctx, newest.Key, client.Span{Limit: 1}); len(last) > 0 && last[0].Time.Sub(info.ModTime()) > fileTimeResolution {
 		cliutil.Warner(cmd)(fmt.Sprintf("this command %ss %q, which was written after %s was last modified", action, newest.Key, source.name))
@@ -263,7 +263,7 @@ func checkOutdated(cmd *cobra.Command, c *client.Client, source planSource, stor
 
 // askOrWarn is like cliutil.Guard, but never stops a script.
 func askOrWarn(cmd *cobra.Command, flag, hazard, advice string) error {
-	if cliutil.Interactive(cmd) && cliutil.IsTerminal(cmd.ErrOrStderr()) && !allSet(cmd, "yes") {
+	if cliutil.Interactive(cmd) && cliutil.IsTerminal(cmd.ErrOrStderr()) && !cliutil.AllSet(cmd, "yes") {
 		return cliutil.Guard(cmd, flag, hazard, advice)
 	}
 	cliutil.Warner(cmd)(hazard)
@@ -286,7 +286,7 @@ func outdatedSign(ctx context.Context, c *client.Client, source planSource, stor
 		}
 	}
 	slices.SortStableFunc(updates, func(a, b keysync.Change) int { return cmp.Compare(b.Old.ModifyRevision, a.Old.ModifyRevision) })
-	ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cliutil.AdviceTimeout)
 	defer cancel()
 	const versions = 20
 	for _, change := range updates[:min(len(updates), maxKeysProbed)] {

@@ -210,7 +210,7 @@ func originReader(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, path 
 
 // tokenRoot returns origin.Root for c's token. A node that is cut off can report it too.
 func tokenRoot(ctx context.Context, c *client.Client) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
 	defer cancel()
 	token, _, err := c.Token(ctx, "self", client.Stale())
 	if e, ok := errors.AsType[*client.Error](err); err != nil && (!ok || e.Status != http.StatusUnauthorized) { // That status means that ACLs are off.
@@ -222,7 +222,7 @@ func tokenRoot(ctx context.Context, c *client.Client) (string, error) {
 // sourceMode returns the ACL mode of c's cluster. If that cannot be read, it falls back to known, and assumes
 // the strictest mode if the command has a token. It never fails, because a site that is cut off must be able to export.
 func sourceMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, known command.ACLMode) command.ACLMode {
-	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 	defer cancel()
 	switch mode, _, err := c.ACLMode(ctx); {
 	case err == nil && mode.Valid():
@@ -278,7 +278,7 @@ func writeListing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefi
 	if conn.Authenticates() {
 		defer recordOrigin(cmd, "-", func() origin {
 			if meta.ClusterID() == "" { // The response for a single key does not name its cluster.
-				ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
+				ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
 				defer cancel()
 				_, meta, _ = c.Keys(ctx, prefix, "", client.Stale(), client.Held(), client.Limit(1))
 			}

@@ -93,7 +93,7 @@ func (o *planOrigin) checkUsualTarget(cmd *cobra.Command, c *client.Client, sour
 // stops a script only if the target has a source of its own nearby, which has never been stored at the usual place.
 func (o *planOrigin) checkOtherSource(cmd *cobra.Command, source planSource, usual string) error {
 	i := slices.IndexFunc(o.changes, func(c keysync.Change) bool { return c.Action != keysync.Create })
-	if i < 0 || allSet(cmd, "allow-foreign") || allSet(cmd, "force") {
+	if i < 0 || cliutil.AllSet(cmd, "allow-foreign") || cliutil.AllSet(cmd, "force") {
 		return nil
 	}
 	const advice = "check the path, the prefix and the address"

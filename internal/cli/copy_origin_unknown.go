@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 )
 
@@ -61,7 +62,7 @@ func (s *storedValues) load(ctx context.Context) {
 	err := readChanges()
 	if e, ok := errors.AsType[*client.Error](err); ok && errors.Is(err, command.ErrCompacted) {
 		s.oldest = e.Oldest
-		first, _, listErr := s.client.List(ctx, s.prefix, client.AtRevision(s.oldest, lookupTimeout))
+		first, _, listErr := s.client.List(ctx, s.prefix, client.AtRevision(s.oldest, cliutil.LookupTimeout))
 		s.add(first...)
 		err = errors.Join(listErr, readChanges())
 	}
@@ -71,7 +72,7 @@ func (s *storedValues) load(ctx context.Context) {
 // lack reports whether the file at path, which holds records, has a value that is not in history. The
 // result certain is set if history reaches back to the file's last modification.
 func (s *storedValues) lack(ctx context.Context, path string, records ...command.Record) (unstored, certain bool) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
 	defer cancel()
 	if s.seen == nil {
 		s.load(ctx)

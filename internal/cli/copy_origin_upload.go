@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 )
@@ -102,7 +103,7 @@ func (o fileOrigin) checkUpload(cmd *cobra.Command, c *client.Client, cluster, p
 
 // checkValueOrigins calls checkUpload for a value that kv put stores.
 func checkValueOrigins(cmd *cobra.Command, c *client.Client, key string, origins []fileOrigin) error {
-	if len(origins) == 0 || allSet(cmd, "allow-wider") {
+	if len(origins) == 0 || cliutil.AllSet(cmd, "allow-wider") {
 		return nil
 	}
 	var meta client.Meta
@@ -118,7 +119,7 @@ func checkValueOrigins(cmd *cobra.Command, c *client.Client, key string, origins
 
 // checkFiles calls checkUpload for the origins of single files, unless check covers them.
 func (o *planOrigin) checkFiles(cmd *cobra.Command, c *client.Client, source planSource) error {
-	if allSet(cmd, "allow-wider") {
+	if cliutil.AllSet(cmd, "allow-wider") {
 		return nil
 	}
 	var written []string

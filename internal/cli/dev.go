@@ -71,7 +71,7 @@ The next run reuses the data in --dir, and overwrites the logs there.`,
 	fs.StringVar(&cfg.LogLevel, "log-level", "info", "log level of the nodes: trace, debug, info, warn or error")
 	fs.BoolVar(&cfg.ACL, "acl", false, "enable ACLs and create a management token")
 	fs.BoolVar(&cfg.TLS, "tls", false, "enable TLS; each node's HTTPS port is its client port plus 100")
-	return group(cmd,
+	return cliutil.Group(cmd,
 		devAction(&dir, "cut", "SITE", "Cut a site off from the other sites", "Silently drop all traffic between the site's nodes and the other nodes."),
 		devAction(&dir, "heal", "SITE", "Reconnect a site that was cut off", "Restore the link that holdfast dev cut has cut."),
 		devAction(&dir, "kill", "NODE", "Kill a node with SIGKILL", "Kill the node's process immediately, as in a crash."),

@@ -47,7 +47,7 @@ exit status is 1 if there are any.`,
 	cmd.Flags().Uint64Var(&filter.Behind, "behind", 0, "list only the edges that lack this `revision`, and fail if there are any")
 	cmd.Flags().BoolVar(&all, "all", false, "list every edge, however many sites there are")
 	cmd.AddCommand(newEdgesStatus(), newEdgesLog(), newEdgesCollect(), newEdgesRemove())
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if filter.Behind == 0 && cmd.Flags().Changed("behind") {
 			return problem.New("use 1 or more", "--behind 0 is not a revision")
 		}
@@ -104,7 +104,7 @@ Its join token stays valid; see holdfast operator lockout.`,
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, cliutil.YesHelp)
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if cliutil.MustConfirm(cmd, yes) {
 			if err := cliutil.Confirm(cmd, false, "permanently remove the edge "+args[0]); err != nil {
 				return err
@@ -148,7 +148,7 @@ func printEdgesBehind(cmd *cobra.Command, conn *cliutil.Conn, list command.Edges
 
 // printEdges prints the tree of each site. For many sites it prints a summary instead, unless all is set.
 func printEdges(w io.Writer, sites []edgeSite, all bool) error {
-	if all || len(sites) <= maxListedSites {
+	if all || len(sites) <= cliutil.SitesShown {
 		return fitTable(w, edgeTreeRows(sites), 1, terminalWidth(w))
 	}
 	if err := cliutil.Table(w, upstreamRows(sites)); err != nil {
@@ -190,7 +190,7 @@ func membersAndEdges(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, v
 	switch sites := fetchEdgeSites(cmd, c); {
 	case len(sites) == 0:
 		return nil
-	case len(sites) > maxListedSites:
+	case len(sites) > cliutil.SitesShown:
 		edges := slices.Concat(sites...)
 		_, err := fmt.Fprintf(w, "\n%s with %s: %s; holdfast edges shows more\n", units.Plural(len(sites), "edge site"), units.Plural(len(edges), "edge"), describeStates(edges))
 		return err

@@ -2,10 +2,8 @@ package cli
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -35,7 +33,7 @@ With ACLs, the token needs acl write permission, as for a snapshot.`,
 		Args:    cliutil.Args(2, 2),
 	}
 	cmd.Flags().BoolVar(&remove, "delete", false, "delete each file at the edge once its copy is on disk")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		ctx, edge, dir := cmd.Context(), args[0], args[1]
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			return problem.New("give an existing directory", "%q is not a directory", dir)
@@ -94,8 +92,8 @@ func fetchSetAside(ctx context.Context, c *client.Client, edge string, file comm
 			return err
 		}
 	}
-	if existing, err := sumOfFile(path); !errors.Is(err, fs.ErrNotExist) {
-		fetched, fetchedErr := sumOfFile(out.Name())
+	if existing, err := cliutil.SumOfFile(path); !errors.Is(err, fs.ErrNotExist) {
+		fetched, fetchedErr := cliutil.SumOfFile(out.Name())
 		if err := errors.Join(err, fetchedErr); err != nil {
 			return err
 		}
@@ -104,16 +102,4 @@ func fetchSetAside(ctx context.Context, c *client.Client, edge string, file comm
 		}
 	}
 	return atomicfile.Commit(out, path)
-}
-
-// sumOfFile returns the SHA-256 hash of a file.
-func sumOfFile(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = f.Close() }()
-	h := sha256.New()
-	_, err = io.Copy(h, f)
-	return string(h.Sum(nil)), err
 }

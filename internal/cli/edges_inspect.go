@@ -26,7 +26,7 @@ With ACLs, the token needs agent read permission for the edge's name.`,
 		Example: `  holdfast edges status shop-17-a`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		s, _, err := c.EdgeStatus(cmd.Context(), args[0])
 		if err != nil {
 			return err
@@ -75,7 +75,7 @@ also be allowed to read all keys, because a log can name any key.`,
 		Args: cliutil.Args(1, 1),
 	}
 	cmd.Flags().IntVarP(&lines, "lines", "n", 100, fmt.Sprintf("maximum `number` of lines to print, up to %d", command.MaxEdgeLogLines))
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if lines < 1 || lines > command.MaxEdgeLogLines {
 			return problem.New(fmt.Sprintf("use a number from 1 to %d", command.MaxEdgeLogLines), "--lines %d is out of range", lines)
 		}

@@ -218,6 +218,3 @@ func edgeStatusRows(e *command.EdgeState) [][]string {
 		[]string{"Feeds", cmp.Or(strings.Join(e.Feeds, ", "), "no other edges")},
 		[]string{"Last verified", verified})
 }
-
-// maxListedSites is the number of edge sites above which tables summarize them.
-const maxListedSites = 20

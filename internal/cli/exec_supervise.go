@@ -44,7 +44,7 @@ type supervisor struct {
 // the command has started.
 func (s *supervisor) run(ctx context.Context, updates <-chan []string) error {
 	signals, exits := make(chan os.Signal, 16), make(chan os.Signal, 1)
-	signal.Notify(signals, stopSignals(syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH)...)
+	signal.Notify(signals, cliutil.StopSignals(syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH)...)
 	defer signal.Stop(signals)
 	signal.Notify(exits, syscall.SIGCHLD)
 	defer signal.Stop(exits)

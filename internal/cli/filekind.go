@@ -3,13 +3,10 @@ package cli
 import (
 	"bytes"
 	"compress/gzip"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
@@ -68,7 +65,7 @@ func wrongFile(err error, path string, head []byte, expected ...fileKind) error 
 	if path == "-" {
 		path = "standard input"
 	}
-	return problem.New(kind.remedy, "%w", reword(fmt.Sprintf("%s is %s, which this command does not read", path, kind.is), err))
+	return problem.New(kind.remedy, "%w", cliutil.Reword(fmt.Sprintf("%s is %s, which this command does not read", path, kind.is), err))
 }
 
 // notASnapshot is wrongFile for commands that read a snapshot file. A corrupt snapshot file can
@@ -76,15 +73,6 @@ func wrongFile(err error, path string, head []byte, expected ...fileKind) error 
 func notASnapshot(err error, path string, head []byte) error {
 	return wrongFile(err, path, head, snapshotKind, gzipKind, encryptedKind)
 }
-
-// rewordedError replaces the text of an error.
-type rewordedError struct {
-	text string
-	err  error
-}
-
-func (e *rewordedError) Error() string { return e.text }
-func (e *rewordedError) Unwrap() error { return e.err }
 
 // headRecorder keeps the first headSize bytes that are read through it. Unlike peeking, it never
 // waits for a slow pipe.
@@ -98,21 +86,3 @@ func (h *headRecorder) Read(b []byte) (int, error) {
 	h.head = append(h.head, b[:min(n, headSize-len(h.head))]...)
 	return n, err
 }
-
-// plainJSONError rewords an error of encoding/json so that it names no Go type or package.
-func plainJSONError(err error) error {
-	if err == nil {
-		return nil
-	}
-	text := strings.TrimPrefix(err.Error(), "json: ")
-	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		text = "unexpected JSON " + e.Value
-		if field := strings.TrimPrefix(e.Field, "."); field != "" {
-			text = field + " cannot be a JSON " + e.Value
-		}
-	}
-	return reword(text, err)
-}
-
-// reword returns an error that wraps err, but has text as its message.
-func reword(text string, err error) error { return &rewordedError{text, err} }

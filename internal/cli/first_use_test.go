@@ -112,7 +112,7 @@ func TestCLI_ExplainsCommonMistakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = held.Unlock(t.Context()) }()
-	if r := cli(t, "", "lock", "--try", "locks/a", "--", "true"); r.status != lockHeld || !strings.Contains(r.err, `another session ("nightly")`) {
+	if r := cli(t, "", "lock", "--try", "locks/a", "--", "true"); r.status != cliutil.ExitLockHeld || !strings.Contains(r.err, `another session ("nightly")`) {
 		t.Errorf("lock --try: %+v", r)
 	}
 	cli(t, "", "lock", "locks/b", "--", "./nope.sh").wantError(t, "./nope.sh was not found")

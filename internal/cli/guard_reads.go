@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,16 +16,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// lookupTimeout limits the delay that a read for a warning adds to a command. It outlasts an ordinary election.
-const lookupTimeout = 5 * time.Second
-
 // readForGuard runs a read on which a guard depends, and passes its error to guardFailedRead. It
 // gives up early only if the guard could not stop the command.
 func readForGuard(cmd *cobra.Command, subject string, read func(context.Context) error, flags ...string) error {
 	ctx := cmd.Context()
-	if !cliutil.MustConfirm(cmd, allSet(cmd, flags...)) {
+	if !cliutil.MustConfirm(cmd, cliutil.AllSet(cmd, flags...)) {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, lookupTimeout)
+		ctx, cancel = context.WithTimeout(ctx, cliutil.LookupTimeout)
 		defer cancel()
 	}
 	return guardFailedRead(cmd, subject, read(ctx), flags...)
@@ -35,13 +31,13 @@ func readForGuard(cmd *cobra.Command, subject string, read func(context.Context)
 // guardFailedRead keeps a failed read from passing for a successful check of subject. It fails on a terminal and
 // in strict mode, and otherwise warns. The named flags together confirm all that the check could have found.
 func guardFailedRead(cmd *cobra.Command, subject string, err error, flags ...string) error {
-	if err == nil || isUnreadable(err) || allSet(cmd, flags...) {
+	if err == nil || isUnreadable(err) || cliutil.AllSet(cmd, flags...) {
 		return nil
 	}
 	if cmd.Context().Err() != nil || cannotConnect(err) {
 		return err
 	}
-	if !cliutil.MustConfirm(cmd, allSet(cmd, "dry-run")) {
+	if !cliutil.MustConfirm(cmd, cliutil.AllSet(cmd, "dry-run")) {
 		cliutil.Warner(cmd)(fmt.Sprintf("cannot check %s: %v", subject, err))
 		return nil
 	}
@@ -74,15 +70,7 @@ func isUnreadable(err error) bool {
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Status/100 == 4 {
 		return e.Status != http.StatusRequestTimeout && e.Status != http.StatusTooManyRequests
 	}
-	return !isUnavailable(err) && cliutil.ErrorCode(err) != cliutil.CodeFailed
-}
-
-// allSet reports whether at least one boolean flag is named, and all of them are set.
-func allSet(cmd *cobra.Command, flags ...string) bool {
-	return len(flags) > 0 && !slices.ContainsFunc(flags, func(name string) bool {
-		set, _ := cmd.Flags().GetBool(name)
-		return !set
-	})
+	return !cliutil.IsUnavailable(err) && cliutil.ErrorCode(err) != cliutil.CodeFailed
 }
 
 // hasNoACLs reports whether err is the response to an ACL request from a node that has ACLs off, or is too old for the request.

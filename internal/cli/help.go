@@ -39,13 +39,13 @@ func addBuiltins(root *cobra.Command) {
 	help.Use, help.Short, help.Long, help.Example = "help [COMMAND]", "Show the help for a command", "", "  holdfast help kv put"
 	help.Args = func(_ *cobra.Command, args []string) error {
 		if cmd, rest, err := root.Find(args); err == nil && len(rest) > 0 && cmd.HasSubCommands() {
-			return wrongSubcommand(cmd, rest[0])
+			return cliutil.WrongSubcommand(cmd, rest[0])
 		}
 		return nil
 	}
 
 	root.InitDefaultCompletionCmd()
-	completion := group(subcommand(root, "completion"))
+	completion := cliutil.Group(subcommand(root, "completion"))
 	completion.Short = "Generate a shell completion script"
 	completion.Long = "Generate a script that completes commands, flags, keys, sites and nodes in your shell."
 	examples := map[string]string{
@@ -134,7 +134,7 @@ func description(cmd *cobra.Command) string {
 }
 
 func usageLines(cmd *cobra.Command) (lines []string) {
-	if !onlyGroups(cmd) {
+	if !cliutil.OnlyGroups(cmd) {
 		lines = append(lines, cmd.UseLine())
 	}
 	if cmd.HasAvailableSubCommands() {

@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // fullRoot returns the command tree as the user sees it.
@@ -98,7 +100,7 @@ func exampleCommands(example string) (commands [][]string) {
 
 func TestExamples_ExistAndParse(t *testing.T) {
 	eachCommand(fullRoot(), func(cmd *cobra.Command) {
-		shown := onlyGroups(cmd)
+		shown := cliutil.OnlyGroups(cmd)
 		for _, args := range exampleCommands(cmd.Example) {
 			root := fullRoot()
 			root.SetOut(io.Discard)

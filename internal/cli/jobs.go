@@ -16,7 +16,7 @@ func newJobs() *cobra.Command {
 	cmd := newJobsList()
 	cmd.Use, cmd.Short = "jobs", "Manage send, mirror and migration jobs"
 	cmd.Example = "  holdfast jobs"
-	return group(cmd,
+	return cliutil.Group(cmd,
 		newJobsList(), newJobsResume(), newJobsEnd(),
 		jobCommand("show", "Show a job and the keys that need attention", showJob),
 		jobCommand("follow", "Print a job's progress until it finishes", func(j *namedJob) error {
@@ -35,7 +35,7 @@ func newJobsList() *cobra.Command {
 		Short:   "List all jobs",
 		Example: `  holdfast jobs list`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		jobs, err := c.Jobs(cmd.Context())
 		if err != nil {
 			return err

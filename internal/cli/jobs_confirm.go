@@ -109,7 +109,7 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 	if err != nil || len(late) == 0 {
 		return err == nil, err
 	}
-	cliutil.Warner(cmd)("the plan has changed since the preview, for " + cliutil.Some(late, namesShown))
+	cliutil.Warner(cmd)("the plan has changed since the preview, for " + cliutil.Some(late, cliutil.NamesShown))
 	return f.confirm(cmd, spec, preview)
 }
 

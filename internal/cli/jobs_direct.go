@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -81,7 +79,7 @@ func (d *directTask) open(e command.Endpoint, under string, own bool) (transfer.
 func (d *directTask) openScope(e command.Endpoint, scope command.Scope, under string, own bool) (transfer.Store, error) {
 	network := d.network
 	if e.System == "" && (own || e.Local()) {
-		if err := completeEndpoint(d.flags.conn, &e, &network); err != nil {
+		if err := cliutil.CompleteEndpoint(d.flags.conn, &e, &network); err != nil {
 			return nil, err
 		}
 	}
@@ -97,33 +95,6 @@ func (d *directTask) openScope(e command.Endpoint, scope command.Scope, under st
 		d.closers = append(d.closers, store.Close)
 	}
 	return store, err
-}
-
-// completeEndpoint uses the connection flags to fill in any addresses, token and TLS settings that
-// e lacks.
-func completeEndpoint(f cliutil.Conn, e *command.Endpoint, n *transfer.Network) (err error) {
-	if !e.Local() {
-		f.Addresses = e.Addresses
-	}
-	if n.TLS, e.Addresses, err = f.Secure(); err != nil {
-		return err
-	}
-	for i, a := range e.Addresses {
-		if scheme, path, isSocket := strings.Cut(a, cliutil.UnixScheme); isSocket {
-			e.Addresses = []string{cmp.Or(strings.TrimSuffix(scheme, "+"), "http") + "://localhost"}
-			n.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
-				return new(net.Dialer).DialContext(ctx, "unix", path)
-			}
-			break
-		}
-		if e.Addresses[i] = strings.TrimSuffix(strings.TrimSpace(a), "/"); !strings.Contains(a, "://") {
-			e.Addresses[i] = "http://" + e.Addresses[i]
-		}
-	}
-	if e.Credentials.Token == "" {
-		e.Credentials.Token, err = f.SecretOrLogin()
-	}
-	return err
 }
 
 // run performs the task, after asking for confirmation if it needs any.

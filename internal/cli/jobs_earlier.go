@@ -233,14 +233,14 @@ func (d *directTask) asJob() (spec command.JobSpec, ok bool) {
 // remember tells the cluster of a task's exclusions, or that they were dropped on purpose or by a recovery, if the token may do that.
 func (d *directTask) remember(ctx context.Context) {
 	spec, ok := d.asJob()
-	if !ok || spec.Kind != command.JobSend || len(spec.Keys) > 0 || len(spec.Except) == 0 && !d.flags.unconfirmed.any() && !d.flags.unconfirmed.destroys && !allSet(d.report.cmd, "allow-wider") {
+	if !ok || spec.Kind != command.JobSend || len(spec.Keys) > 0 || len(spec.Except) == 0 && !d.flags.unconfirmed.any() && !d.flags.unconfirmed.destroys && !cliutil.AllSet(d.report.cmd, "allow-wider") {
 		return
 	}
 	spec.From.Credentials, spec.To = command.Credentials{}, slices.Clone(spec.To)
 	for i := range spec.To {
 		spec.To[i].Credentials = command.Credentials{}
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
 	defer cancel()
 	if c, err := d.flags.conn.Open(); err == nil {
 		_ = c.RememberSend(ctx, spec) // the task itself needs neither this cluster nor operator rights
@@ -298,7 +298,7 @@ func (r renaming) checkMirrors(cmd *cobra.Command, c *client.Client) error {
 
 // warnOfMirroredSecrets follows a change of a policy. It warns if a mirror within the cluster copies keys out of a deny rule.
 func warnOfMirroredSecrets(cmd *cobra.Command, c *client.Client) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 	defer cancel()
 	jobs, _ := c.Jobs(ctx) // the token may only manage ACLs
 	for _, j := range jobs {

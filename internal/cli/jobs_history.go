@@ -61,7 +61,7 @@ func (s jobStore) remoteHistory(ctx context.Context) (none command.CopyHistory, 
 		return none, err
 	}
 	defer anonymous.Close()
-	probe, cancel := context.WithTimeout(ctx, adviceTimeout)
+	probe, cancel := context.WithTimeout(ctx, cliutil.AdviceTimeout)
 	defer cancel()
 	_, meta, _ := anonymous.Keys(probe, s.Prefix, "", client.Stale(), client.Limit(1))
 	if command.ShortID(meta.ClusterID()) != command.ShortID(s.cluster) {

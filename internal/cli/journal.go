@@ -162,7 +162,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 			return problem.New("specify "+locationHelp, "--to is missing")
 		case repair:
 			// The writer's other flags are accepted, so that --repair can be added to its command line.
-			if unused := givenFlags(cmd, "override", "json"); len(unused) > 0 {
+			if unused := cliutil.GivenFlags(cmd, "override", "json"); len(unused) > 0 {
 				return problem.New("remove it", "%s has no effect with --repair", unused[0])
 			}
 			return repairJournal(cmd, &files, yes)
@@ -212,7 +212,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 	flags.BoolVar(&repair, "repair", false, "quarantine corrupt and unusable files, then exit")
 	flags.BoolVar(&override, "override", false, "allow taking over another journal's location, shortening retention or turning off encryption")
 	flags.BoolVar(&yes, "yes", false, "skip the confirmation prompt for --repair or --override")
-	return group(cmd, newJournalVerify(), newJournalPrint(), newJournalRecover(), newJournalWrite(), newJournalKeygen(), newJournalForget())
+	return cliutil.Group(cmd, newJournalVerify(), newJournalPrint(), newJournalRecover(), newJournalWrite(), newJournalKeygen(), newJournalForget())
 
 }
 
@@ -228,7 +228,7 @@ func checkRetention(cmd *cobra.Command, keep, baseEvery time.Duration) error {
 
 // warnOfMovedJournal warns if the journal had another location, which cannot show that it is incomplete.
 func warnOfMovedJournal(cmd *cobra.Command, c *client.Client, cfg *journal.Config) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 	defer cancel()
 	all, _ := c.Journals(ctx) // the token may not be allowed to list journals
 	for _, j := range all {
@@ -311,7 +311,7 @@ as --recipient to encrypt, and FILE as --identity-file to decrypt.`,
 			if err != nil {
 				return err
 			}
-			if err := createSecretFile(args[0], fmt.Sprintf("# public key: %s\n%s\n", public, secret)); err != nil {
+			if err := cliutil.CreateSecretFile(args[0], fmt.Sprintf("# public key: %s\n%s\n", public, secret)); err != nil {
 				return err
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), public)
@@ -327,7 +327,7 @@ func newJournalForget() *cobra.Command {
 		Example: `  holdfast journal forget offsite`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if err := c.ForgetJournal(cmd.Context(), args[0]); err != nil {
 			return err
 		}
@@ -341,7 +341,7 @@ func newJournals() *cobra.Command {
 		Short:   "List journals and their lag",
 		Example: `  holdfast journals`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, err := c.Journals(cmd.Context())
 		if err != nil {
 			return err

@@ -239,7 +239,7 @@ func readChanges(in io.Reader, covered *joinedCoverage) iter.Seq2[command.Change
 		for n, at := 1, time.Unix(0, 0); ; n++ {
 			line, err := nextChange(lines)
 			op := client.Op(strings.ToLower(string(line.Op)))
-			var ttl ttlFlag
+			var ttl cliutil.TTLFlag
 			switch at = cmp.Or(line.Time, at); {
 			case err == io.EOF:
 				return
@@ -289,7 +289,7 @@ func nextChange(lines *json.Decoder) (line journalChange, err error) {
 	strict := json.NewDecoder(bytes.NewReader(text))
 	strict.DisallowUnknownFields()
 	err = strict.Decode(&line)
-	return line, plainJSONError(err)
+	return line, cliutil.PlainJSONError(err)
 }
 
 // reachableKey reports whether key can be addressed through the HTTP API.

@@ -311,7 +311,7 @@ func (f *recovery) readForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	}
 	if slices.Sort(f.skipped); len(f.skipped) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: --after-rev leaves out lost writes to %s, and any lost deletes and locks up to that revision; holdfast journal print shows the values\n",
-			cliutil.Some(slices.Compact(f.skipped), shownSteps))
+			cliutil.Some(slices.Compact(f.skipped), cliutil.StepsShown))
 	}
 	return incomplete, nil
 }

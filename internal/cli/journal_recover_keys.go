@@ -34,7 +34,7 @@ type lostKey struct {
 	last command.Record
 	// fork is the revision at which the timelines diverged.
 	fork uint64
-	// The field shared is the key's revision when the timelines diverged, and the field current is
+	// The field shared is the key's revision when the timelines diverged, and the field Current is
 	// its revision now. Each is 0 if the key did not exist at that time.
 	shared, current uint64
 	// settled is true once shared is known.

@@ -57,7 +57,7 @@ func (l *lostLocks) describe(cmd *cobra.Command) {
 	w := cmd.ErrOrStderr()
 	if len(l.names) > 0 {
 		fmt.Fprintf(w, "warning: these locks were acquired in the lost writes, and their holders may still be running: %s; stop those holders, because the cluster may already have granted the locks again\n",
-			cliutil.Some(slices.Compact(l.names), shownSteps))
+			cliutil.Some(slices.Compact(l.names), cliutil.StepsShown))
 	}
 	if l.pause > 0 {
 		fmt.Fprintf(w, "note: unless it is repeated, the recovery pauses all locks for at least %v, so that the holders of lost locks can stop; %s\n", l.pause, command.LockPauseRemedy)

@@ -28,7 +28,7 @@ func (l *lostRequirements) add(kept, latest []command.JournalRequirement, prefix
 	}
 	for _, r := range kept {
 		if !hasRequirement(latest, r.Prefix) {
-			commands = append(commands, fmt.Sprintf("holdfast backup require %s --remove", quotePrefix(r.Prefix)))
+			commands = append(commands, fmt.Sprintf("holdfast backup require %s --remove", cliutil.QuotePrefix(r.Prefix)))
 		}
 	}
 	return commands
@@ -70,5 +70,5 @@ func hasRequirement(all []command.JournalRequirement, prefix string) bool {
 }
 
 func requireCommand(r command.JournalRequirement) string {
-	return fmt.Sprintf("holdfast backup require %s --journaled %s --wait %s", quotePrefix(r.Prefix), shellQuote(r.Journaled), r.Wait)
+	return fmt.Sprintf("holdfast backup require %s --journaled %s --wait %s", cliutil.QuotePrefix(r.Prefix), cliutil.ShellQuote(r.Journaled), r.Wait)
 }

@@ -84,11 +84,11 @@ func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader,
 	}
 	switch v, err = r.Verify(ctx); {
 	case err != nil:
-		err = cliutil.WithStatus(exitUncheckable, err)
+		err = cliutil.WithStatus(cliutil.ExitUncheckable, err)
 	case r.Files == 0 && len(v.Faults) == 0:
 		err = problem.New("check the location", "%s contains no journal", files.location)
 	case v.Sealed && files.identityFile != "":
-		err = cliutil.WithStatus(exitUncheckable, problem.New("add every key that the journal was encrypted for to the file", "the keys in %s cannot decrypt the whole journal", files.identityFile))
+		err = cliutil.WithStatus(cliutil.ExitUncheckable, problem.New("add every key that the journal was encrypted for to the file", "the keys in %s cannot decrypt the whole journal", files.identityFile))
 	default:
 		return r, v, nil
 	}

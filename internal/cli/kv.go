@@ -22,7 +22,7 @@ import (
 
 func newKV() *cobra.Command {
 	cmd := &cobra.Command{Use: "kv", Short: "Read and write keys"}
-	return group(cmd, newKVGet(), newKVPut(), newKVEdit(), newKVDelete(), newKVIncr(), newKVRenew(), newKVCopy(), newKVMove(),
+	return cliutil.Group(cmd, newKVGet(), newKVPut(), newKVEdit(), newKVDelete(), newKVIncr(), newKVRenew(), newKVCopy(), newKVMove(),
 		newKVList(), newKVTree(), newKVHistory(), newKVWatch(), newKVExport(), newKVImport(),
 		newKVSync(), newKVPull(), newKVLoad(), newKVRender())
 }
@@ -106,7 +106,7 @@ too short.`,
 				if old, failed := getFromBackup(cmd.Context(), c, args[0], reads.rev); failed == nil || errors.Is(failed, command.ErrKeyNotFound) {
 					rec, err = old, failed
 				} else {
-					err = reword(err.Error()+". "+whyNoBackup(cmd.Context(), c, failed), err)
+					err = cliutil.Reword(err.Error()+". "+whyNoBackup(cmd.Context(), c, failed), err)
 				}
 			}
 			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
@@ -115,9 +115,9 @@ too short.`,
 			reads.report(cmd.ErrOrStderr(), meta)
 			switch w := cliutil.DataOutput(cmd); {
 			case err != nil && reads.rev > 0:
-				return problem.New("list its changes with holdfast kv history KEY", "%w", reword(fmt.Sprintf("key %q did not exist at revision %d", args[0], reads.rev), err))
+				return problem.New("list its changes with holdfast kv history KEY", "%w", cliutil.Reword(fmt.Sprintf("key %q did not exist at revision %d", args[0], reads.rev), err))
 			case err != nil:
-				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", reword(fmt.Sprintf("key %q does not exist", args[0]), err))
+				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", cliutil.Reword(fmt.Sprintf("key %q does not exist", args[0]), err))
 			case conn.JSON:
 				return writeListing(cmd, conn, c, args[0], meta, entryOf(rec))
 			case raw:
@@ -290,7 +290,7 @@ func newKVPut() *cobra.Command {
 		conn       cliutil.Conn
 		waits      waitFlags
 		cas, flags uint64
-		ttl        ttlFlag
+		ttl        cliutil.TTLFlag
 	)
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
@@ -480,7 +480,7 @@ func reportAbsent(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key s
 	report := writeReport{OK: true, Index: meta.Index, Absent: true}
 	folder := strings.TrimSuffix(key, "/") + "/"
 	if keys, _, err := c.Count(cmd.Context(), folder); err == nil && keys > 0 {
-		return conn.Line(cmd, report, "there was no key %s; to delete the keys under it, run holdfast kv delete --recurse %s", key, shellQuote(folder))
+		return conn.Line(cmd, report, "there was no key %s; to delete the keys under it, run holdfast kv delete --recurse %s", key, cliutil.ShellQuote(folder))
 	}
 	return conn.Line(cmd, report, "there was no key %s", key)
 }
@@ -498,7 +498,7 @@ func reportMismatch(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 	defer cancel()
 	why, remedy := "", "read the key again with holdfast kv get --json, and pass its ModifyIndex to --cas"
 	switch rec, _, err := c.Get(ctx, key, client.Consistent()); {

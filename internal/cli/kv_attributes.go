@@ -79,19 +79,19 @@ func isClientFlags(flags uint64) bool {
 func (l *lostAttributes) guard(cmd *cobra.Command, flag, advice string) error {
 	var losses []string
 	if len(l.ttls) > 0 {
-		losses = append(losses, "these keys lose their TTL, and will no longer expire: "+cliutil.Some(l.ttls, namesShown))
+		losses = append(losses, "these keys lose their TTL, and will no longer expire: "+cliutil.Some(l.ttls, cliutil.NamesShown))
 	}
 	if len(l.permanent) > 0 {
-		losses = append(losses, "these keys are permanent, and will be deleted when the new TTL expires: "+cliutil.Some(l.permanent, namesShown))
+		losses = append(losses, "these keys are permanent, and will be deleted when the new TTL expires: "+cliutil.Some(l.permanent, cliutil.NamesShown))
 	}
 	if len(l.otherTTLs) > 0 {
-		losses = append(losses, "these keys get the source's TTL, which changes when they expire: "+cliutil.Some(l.otherTTLs, namesShown))
+		losses = append(losses, "these keys get the source's TTL, which changes when they expire: "+cliutil.Some(l.otherTTLs, cliutil.NamesShown))
 	}
 	if len(l.held) > 0 {
-		losses = append(losses, "these keys are overwritten although a session or a lease holds them: "+cliutil.Some(l.held, namesShown))
+		losses = append(losses, "these keys are overwritten although a session or a lease holds them: "+cliutil.Some(l.held, cliutil.NamesShown))
 	}
 	if len(l.flags) > 0 {
-		losses = append(losses, "these keys lose the flags that another client has set: "+cliutil.Some(l.flags, namesShown))
+		losses = append(losses, "these keys lose the flags that another client has set: "+cliutil.Some(l.flags, cliutil.NamesShown))
 	}
 	if len(losses) == 0 {
 		return nil
@@ -142,8 +142,8 @@ func checkErasure(cmd *cobra.Command, old command.Record, next []byte) error {
 }
 
 // checkAddedTTL requires --force if kv renew or kv incr makes a permanent key expire.
-func checkAddedTTL(cmd *cobra.Command, c *client.Client, key string, ttl ttlFlag) error {
-	if ttl == 0 || allSet(cmd, "force") {
+func checkAddedTTL(cmd *cobra.Command, c *client.Client, key string, ttl cliutil.TTLFlag) error {
+	if ttl == 0 || cliutil.AllSet(cmd, "force") {
 		return nil
 	}
 	var lost lostAttributes
@@ -158,7 +158,7 @@ func checkAddedTTL(cmd *cobra.Command, c *client.Client, key string, ttl ttlFlag
 
 // checkCopiedTTLs requires --force if kv cp or kv mv overwrites a key with one that has another TTL.
 func checkCopiedTTLs(cmd *cobra.Command, c *client.Client, from, to string, recurse bool) error {
-	if allSet(cmd, "force") { // The check downloads both prefixes.
+	if cliutil.AllSet(cmd, "force") { // The check downloads both prefixes.
 		return nil
 	}
 	eachTTL := func(ctx context.Context, name string, add func(suffix, ttl string)) error {

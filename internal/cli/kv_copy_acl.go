@@ -37,7 +37,7 @@ func copiedKeys(c *client.Client, from string, recurse bool) keyLister {
 // It also calls checkPublished if protected is set, which
 // means that the keys are stored in this cluster, or come from one with ACLs.
 func checkDenyRules(cmd *cobra.Command, c *client.Client, from, to string, list keyLister, protected bool) error {
-	if allSet(cmd, "allow-wider") {
+	if cliutil.AllSet(cmd, "allow-wider") {
 		return nil
 	}
 	if protected {
@@ -168,7 +168,7 @@ func checkJobDenyRules(cmd *cobra.Command, c *client.Client, spec *command.JobSp
 // futureKeys returns keys that stand for those that a mirror may copy later, one for each ACL rule and each prefix
 // of a site. It requires --allow-wider if a deny rule matters that the token cannot read.
 func (r renaming) futureKeys(cmd *cobra.Command, c *client.Client) (keys []string, err error) {
-	if allSet(cmd, "allow-wider") {
+	if cliutil.AllSet(cmd, "allow-wider") {
 		return nil, nil
 	}
 	r.from, r.to = strings.TrimLeft(r.from, "/"), strings.TrimLeft(r.to, "/")

@@ -34,7 +34,7 @@ func (r renaming) checkReplication(cmd *cobra.Command, c *client.Client) error {
 	if r.moves {
 		flags = append(flags, "allow-narrower")
 	}
-	if r.from, r.to = strings.TrimLeft(r.from, "/"), strings.TrimLeft(r.to, "/"); r.from == r.to || allSet(cmd, flags...) {
+	if r.from, r.to = strings.TrimLeft(r.from, "/"), strings.TrimLeft(r.to, "/"); r.from == r.to || cliutil.AllSet(cmd, flags...) {
 		return nil
 	}
 	var gain, loss string
@@ -117,7 +117,7 @@ func (held siteSubsets) only(key, other string) string {
 		}
 	}
 	slices.Sort(sites)
-	return cliutil.Some(sites, maxListedSites)
+	return cliutil.Some(sites, cliutil.SitesShown)
 }
 
 // sitesAtStake returns the token's root prefix, and the sites that may gain or lose keys. It lists the edges,

@@ -193,7 +193,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 		}
 		text, err := document.Render(format, records, prefix)
 		current, _ := cutOriginComments(regularContents(output))
-		return err == nil && !fileHolds(output, text) && !bytes.Equal(bytes.TrimPrefix(current, []byte(partialComment+"\n")), text)
+		return err == nil && !cliutil.FileHolds(output, text) && !bytes.Equal(bytes.TrimPrefix(current, []byte(partialComment+"\n")), text)
 	}
 	return followTarget{
 		path:  path,
@@ -205,7 +205,7 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 				text, o.Newest = f.source(origin{Partial: meta.Filtered, Newest: newestRevision(records), Omitted: o.Omitted}).commented(path, format, text)
 			}
 			wasProtected := originAt(path).Mode.Enforces()
-			if err == nil && (output == "-" || !fileHolds(output, text) || mode != 0 && !hasMode(output, mode)) {
+			if err == nil && (output == "-" || !cliutil.FileHolds(output, text) || mode != 0 && !hasMode(output, mode)) {
 				err = cliutil.WriteSharedOutput(cmd, output, mode, func(w io.Writer) error {
 					_, err := w.Write(text)
 					return err
@@ -258,14 +258,4 @@ func renderedOrigin(format document.Format, records []command.Record, prefix str
 func hasMode(path string, mode os.FileMode) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.Mode().Perm() == mode
-}
-
-// fileHolds reports whether path is a regular file with the given contents. Such a file is not
-// replaced, so that a program that watches it does not reload.
-func fileHolds(path string, contents []byte) bool {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || info.Size() != int64(len(contents)) {
-		return false
-	}
-	current, err := os.ReadFile(path)
-	return err == nil && bytes.Equal(current, contents)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 )
@@ -17,7 +18,7 @@ import (
 // checkVariableNames guards loading a .env file. That copies a key such as secret/pw to secret_pw, which other
 // ACL rules and site policies may cover. The keys of the target stand in for those of an unknown origin.
 func (o *planOrigin) checkVariableNames(cmd *cobra.Command, c *client.Client) error {
-	if len(o.changes) == 0 || allSet(cmd, "allow-wider") {
+	if len(o.changes) == 0 || cliutil.AllSet(cmd, "allow-wider") {
 		return nil
 	}
 	prefix := o.target

@@ -124,7 +124,7 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 		return true, problem.New("look for your text in "+filepath.Dir(e.file), "%s was not changed, because the edited file cannot be read: %w", e.base.Key, err)
 	}
 	// Ctrl-C in the editor has cancelled the command's context, but was not meant for this process.
-	ctx, stop := signal.NotifyContext(context.WithoutCancel(e.cmd.Context()), stopSignals()...)
+	ctx, stop := signal.NotifyContext(context.WithoutCancel(e.cmd.Context()), cliutil.StopSignals()...)
 	defer stop()
 	value := e.valueOf(saved)
 	unchanged := bytes.Equal(value, e.base.Value)
@@ -190,7 +190,7 @@ func (e *keyEdit) write(ctx context.Context, value []byte, opts []client.WriteOp
 
 // failure returns the error for a request that failed while the key's record was r.
 func (e *keyEdit) failure(r command.Record, err error) error {
-	return problem.New(fmt.Sprintf("your text is in %s, and you can write it with %s", e.file, e.putCommand(r)), "%w", reword(cliutil.Explain(err), err))
+	return problem.New(fmt.Sprintf("your text is in %s, and you can write it with %s", e.file, e.putCommand(r)), "%w", cliutil.Reword(cliutil.Explain(err), err))
 }
 
 // conflict returns the error for a key that another client has changed, and saves the other versions
@@ -206,7 +206,7 @@ func (e *keyEdit) conflict(now command.Record) error {
 		now.Flags, now.TTL = e.base.Flags, e.base.TTL
 	}
 	return problem.New(fmt.Sprintf("%s, and write it with %s", where, e.putCommand(now)), "%w",
-		reword(fmt.Sprintf("your edit was not written, because %s was %s in the meantime", now.Key, what), cliutil.ErrCondition))
+		cliutil.Reword(fmt.Sprintf("your edit was not written, because %s was %s in the meantime", now.Key, what), cliutil.ErrCondition))
 }
 
 // putCommand returns the command line that replaces the record r with the edited file.

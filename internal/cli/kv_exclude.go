@@ -98,7 +98,7 @@ func checkEarlierExcludes(cmd *cobra.Command, dir, prefix string, plan *keysync.
 				}
 				if excludes(file) && !excludes(root) { // naming an excluded directory is no mistake
 					hazard := fmt.Sprintf("this command %ss %q, which the last sync or pull of %s excluded", change.Action, change.Key, parent)
-					return cliutil.Guard(cmd, "force", hazard, "add --exclude "+shellQuote(pattern))
+					return cliutil.Guard(cmd, "force", hazard, "add --exclude "+cliutil.ShellQuote(pattern))
 				}
 			}
 		}
@@ -114,7 +114,7 @@ func checkPulledExcludes(cmd *cobra.Command, w *keydir.Writer, records []command
 		for _, r := range records {
 			name := strings.TrimPrefix(r.Key, w.Prefix)
 			if last.Prefix == w.Prefix && filter.Skips(name) && !w.Filter.Skips(name) {
-				return cliutil.Guard(cmd, "force", fmt.Sprintf("this command writes %q, which the last pull to %s excluded", r.Key, w.Dir), "add --exclude "+shellQuote(pattern))
+				return cliutil.Guard(cmd, "force", fmt.Sprintf("this command writes %q, which the last pull to %s excluded", r.Key, w.Dir), "add --exclude "+cliutil.ShellQuote(pattern))
 			}
 		}
 	}

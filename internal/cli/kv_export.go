@@ -242,7 +242,7 @@ func markOf(cmd *cobra.Command, c *client.Client, prefix string, mode command.AC
 	if !cliutil.Strict() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), lookupTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
 	defer cancel()
 	_, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Held(), client.Limit(1))
 	mark := originMark{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/")}
@@ -269,7 +269,7 @@ func exportedMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) comma
 
 // omitsKeys reports whether an export of prefix succeeds only because of --partial or --held.
 func omitsKeys(cmd *cobra.Command, c *client.Client, reads readFlags, prefix string) (bool, error) {
-	if !reads.held && !allSet(cmd, "partial") {
+	if !reads.held && !cliutil.AllSet(cmd, "partial") {
 		return false, nil
 	}
 	reads.held = false

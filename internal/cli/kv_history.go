@@ -85,7 +85,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 				if note != "" {
 					text, err = text+", but older changes may be missing", errors.Join(err, cliutil.ErrPartial)
 				}
-				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", reword(text, err))
+				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", cliutil.Reword(text, err))
 			}
 			changes = slices.DeleteFunc(changes, func(ch client.Change) bool { return !ch.Time.IsZero() && ch.Time.Before(since) })
 			list := make([]kvChange, len(changes))

@@ -30,7 +30,7 @@ func revisionAt(ctx context.Context, c *client.Client, t time.Time, opts []clien
 // that is not covered, so that the caller can filter by it.
 func applyTimes(cmd *cobra.Command, c *client.Client, span *client.Span, opts []client.ReadOption) (uncovered time.Time, err error) {
 	for _, pair := range [][]string{{"from", "since"}, {"to", "until"}} {
-		if given := givenFlags(cmd, pair...); len(given) > 1 {
+		if given := cliutil.GivenFlags(cmd, pair...); len(given) > 1 {
 			return uncovered, problem.New("remove one of them", "%s and %s cannot be used together", given[0], given[1])
 		}
 	}
@@ -164,7 +164,7 @@ func getFromBackup(ctx context.Context, c *client.Client, key string, revision u
 func listFromBackup(ctx context.Context, c *client.Client, prefix string, revision uint64, compacted error) ([]command.Record, client.Meta, error) {
 	records, meta, err := c.ListInBackup(ctx, prefix, revision)
 	if err != nil {
-		err = reword(compacted.Error()+". "+whyNoBackup(ctx, c, err), compacted)
+		err = cliutil.Reword(compacted.Error()+". "+whyNoBackup(ctx, c, err), compacted)
 	}
 	return records, meta, err
 }

@@ -17,10 +17,10 @@ import (
 // An export without edits is a backup, whose purpose is to revert them.
 func (k *importCheck) checkEdited(f *os.File) error {
 	recorded := originOf(f)
-	if k.prefix != "" || recorded.Digest == "" || recorded.Cluster != k.cluster || allSet(k.cmd, "force") {
+	if k.prefix != "" || recorded.Digest == "" || recorded.Cluster != k.cluster || cliutil.AllSet(k.cmd, "force") {
 		return nil
 	}
-	if sum, _ := sumOfFile(pathOf(f)); digestOfSum([]byte(sum)) == recorded.Digest {
+	if sum, _ := cliutil.SumOfFile(pathOf(f)); digestOfSum([]byte(sum)) == recorded.Digest {
 		return nil
 	}
 	var hazard string

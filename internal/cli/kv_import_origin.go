@@ -35,7 +35,7 @@ type importCheck struct {
 
 // start runs the checks that precede the import. It first copies a pipe to a file if they could stop the command.
 func (k *importCheck) start(in *cliutil.Source) error {
-	if cliutil.MustConfirm(k.cmd, allSet(k.cmd, "allow-wider", "allow-foreign")) {
+	if cliutil.MustConfirm(k.cmd, cliutil.AllSet(k.cmd, "allow-wider", "allow-foreign")) {
 		if err := in.Spool(k.cmd); err != nil {
 			return err
 		}
@@ -78,12 +78,12 @@ func (k *importCheck) start(in *cliutil.Source) error {
 // it also returns the first key that the import changes there.
 func (k *importCheck) findReplaced(f *os.File) (hazard, replaced string, err error) {
 	k.root, err = k.currentRoot(k.cmd, k.c, "allow-foreign")
-	if err != nil || allSet(k.cmd, "allow-foreign") && !k.Mode.Enforces() {
+	if err != nil || cliutil.AllSet(k.cmd, "allow-foreign") && !k.Mode.Enforces() {
 		return "", "", err
 	}
 	err = readForGuard(k.cmd, "whether the file replaces keys of another cluster", func(ctx context.Context) error {
 		keys, meta, err := k.c.Keys(ctx, k.prefix, "", client.Stale(), client.Limit(1))
-		if k.cluster = meta.ClusterID(); err != nil || len(keys) == 0 && !meta.Filtered || allSet(k.cmd, "allow-foreign") {
+		if k.cluster = meta.ClusterID(); err != nil || len(keys) == 0 && !meta.Filtered || cliutil.AllSet(k.cmd, "allow-foreign") {
 			return err
 		}
 		if hazard = cmp.Or(k.foreignTo(meta.Address, k.cluster), k.rerootedAt("the file", k.root, "", k.prefix)); k.Cluster == "" {
@@ -99,7 +99,7 @@ func (k *importCheck) findReplaced(f *os.File) (hazard, replaced string, err err
 
 // watch passes pairs on. If they come from a stream, it warns of those that more clients can then read.
 func (k *importCheck) watch(pairs iter.Seq2[client.Pair, error]) iter.Seq2[client.Pair, error] {
-	if !k.streams || allSet(k.cmd, "allow-wider") || k.prefix == "" && !k.Mode.Enforces() {
+	if !k.streams || cliutil.AllSet(k.cmd, "allow-wider") || k.prefix == "" && !k.Mode.Enforces() {
 		return pairs
 	}
 	const batch = 100_000

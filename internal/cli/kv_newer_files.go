@@ -86,25 +86,25 @@ func (f *followFlags) protectNewerFiles(cmd *cobra.Command, prefix string, l *cl
 	if len(newer) == 0 {
 		return nil
 	}
-	names := cliutil.Printable(cliutil.Some(newer, namesShown))
+	names := cliutil.Printable(cliutil.Some(newer, cliutil.NamesShown))
 	if f.reads.stale {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the keys at node %s may be older than %s, which --stale replaces\n", l.Meta.Node, names)
 		return nil
 	}
-	if err := l.Confirm(cmd.Context()); err == nil || !isUnavailable(err) || cmd.Context().Err() != nil {
+	if err := l.Confirm(cmd.Context()); err == nil || !cliutil.IsUnavailable(err) || cmd.Context().Err() != nil {
 		return err
 	}
 	return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("wait until the node can reach the leader, or add --stale to replace the files anyway",
 		"%w", command.ErrTooStale.With("nothing was written, because the keys at node %s may be older than %s", l.Meta.Node, names)))
 }
 
-// checkNewerExport requires --force if an export, which has the given sumOfFile, replaces a different one that may be newer.
+// checkNewerExport requires --force if an export, which has the given cliutil.SumOfFile, replaces a different one that may be newer.
 func checkNewerExport(cmd *cobra.Command, path, sum string, meta client.Meta) error {
 	info, err := os.Stat(path)
 	if err != nil || !fileHasKeys(path) || cmd.Flags().Changed("rev") {
 		return nil
 	}
-	if old, _ := sumOfFile(path); old == sum {
+	if old, _ := cliutil.SumOfFile(path); old == sum {
 		return nil
 	}
 	if previous := originAt(path); previous.Revision != 0 && previous.Cluster == meta.ClusterID() {

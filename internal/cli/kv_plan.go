@@ -358,7 +358,7 @@ func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, p
 		progress = "nothing was changed"
 	}
 	if conflict {
-		return 0, problem.New("inspect that change with holdfast kv history, and then run the command again", "%s: %w", progress, reword(err.Error(), cliutil.ErrCondition))
+		return 0, problem.New("inspect that change with holdfast kv history, and then run the command again", "%s: %w", progress, cliutil.Reword(err.Error(), cliutil.ErrCondition))
 	}
 	return 0, problem.New(cmp.Or(cliutil.Remedy(err), "correct the cause, and run the command again"), "%s: %w", progress, err)
 }
@@ -400,11 +400,11 @@ func (f *planFlags) show(cmd *cobra.Command, r planReport) error {
 			fmt.Fprintln(notes, describeSkipped(r.Skipped, "skipped "))
 		}
 		if len(r.Extra) > 0 {
-			fmt.Fprintf(notes, "kept %s that --prune would delete: %s\n", units.Plural(len(r.Extra), "key"), cliutil.Some(r.Extra, namesShown))
+			fmt.Fprintf(notes, "kept %s that --prune would delete: %s\n", units.Plural(len(r.Extra), "key"), cliutil.Some(r.Extra, cliutil.NamesShown))
 		}
 	}
 	if len(r.Locked) > 0 {
-		fmt.Fprintf(notes, "warning: locked keys are not deleted: %s\n", cliutil.Some(r.Locked, namesShown))
+		fmt.Fprintf(notes, "warning: locked keys are not deleted: %s\n", cliutil.Some(r.Locked, cliutil.NamesShown))
 	}
 	if r.Transactions > 1 && !f.atomic {
 		fmt.Fprintf(notes, "warning: %s, so readers can see some changes before others\n", describeSteps(r))
@@ -412,14 +412,11 @@ func (f *planFlags) show(cmd *cobra.Command, r planReport) error {
 	return nil
 }
 
-// namesShown is the number of names in a note. The JSON output has them all.
-const namesShown = 5
-
 func describeSkipped(names []string, before string) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return before + cliutil.Printable(cliutil.Some(names, namesShown))
+	return before + cliutil.Printable(cliutil.Some(names, cliutil.NamesShown))
 }
 
 func describeSteps(r planReport) string {

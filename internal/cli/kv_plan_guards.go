@@ -96,7 +96,7 @@ func (f *planFlags) checkEmpty(cmd *cobra.Command, prefix string, source planSou
 			pruned = append(pruned, c.Key)
 		}
 	}
-	some := func(keys []string) string { return cliutil.Printable(cliutil.Some(keys, namesShown)) }
+	some := func(keys []string) string { return cliutil.Printable(cliutil.Some(keys, cliutil.NamesShown)) }
 	// A script may well empty its only value, such as a block list. A document that also lacks other keys looks truncated.
 	onlyValue := len(source.records) == 1 && len(pruned) == 0 && (!source.replaces || len(stored) == 1)
 	if erased := slices.Concat(blanked, pruned); len(erased) > 0 && !onlyValue && !slices.ContainsFunc(source.records, document.HasValue) {

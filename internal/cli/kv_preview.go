@@ -48,7 +48,7 @@ func (f *planFlags) checkPreview(cmd *cobra.Command, source planSource, cluster,
 		}
 	}
 	if len(newer) > 0 && time.Since(p.Time) < previewLifetime {
-		hazard := fmt.Sprintf("this command replaces or deletes keys that were written after the dry run: %s", cliutil.Printable(cliutil.Some(newer, namesShown)))
+		hazard := fmt.Sprintf("this command replaces or deletes keys that were written after the dry run: %s", cliutil.Printable(cliutil.Some(newer, cliutil.NamesShown)))
 		if err := cliutil.Guard(cmd, "force", hazard, "repeat the dry run"); err != nil {
 			return err
 		}

@@ -227,7 +227,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	waiting := retryWarner{w: cmd.ErrOrStderr(), prefix: "waiting for the cluster: "}
 	for deadline := time.Now().Add(startTimeout); ; {
 		err = c.Follow(cmd.Context(), prefix, onListing, opts...)
-		if !f.watch || listed || !isUnavailable(err) || time.Now().After(deadline) || cmd.Context().Err() != nil {
+		if !f.watch || listed || !cliutil.IsUnavailable(err) || time.Now().After(deadline) || cmd.Context().Err() != nil {
 			break
 		}
 		waiting.warn(err)
@@ -252,7 +252,7 @@ func warnOfDroppedAttributes(cmd *cobra.Command, o origin, records []command.Rec
 		}
 		if len(keys) > 0 {
 			reported[message] = true
-			fmt.Fprintf(cmd.ErrOrStderr(), message, cliutil.Printable(cliutil.Some(keys, namesShown)))
+			fmt.Fprintf(cmd.ErrOrStderr(), message, cliutil.Printable(cliutil.Some(keys, cliutil.NamesShown)))
 		}
 	}
 	report("warning: the output lacks the TTLs or flags of %s; holdfast kv export keeps them\n", func(r command.Record) bool { return r.TTL != 0 || isClientFlags(r.Flags) })
@@ -262,7 +262,7 @@ func warnOfDroppedAttributes(cmd *cobra.Command, o origin, records []command.Rec
 
 // checkShrinkage objects if an update would drop most of its keys at once, as when an emptied prefix starts to fill again.
 func checkShrinkage(cmd *cobra.Command, prefix string, before, now int) error {
-	if before <= 2*now || allSet(cmd, "force") {
+	if before <= 2*now || cliutil.AllSet(cmd, "force") {
 		return nil
 	}
 	return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("the number of keys under %q has fallen from %d to %d, so an update drops most values", cmp.Or(prefix, "/"), before, now), "restore the keys")
@@ -449,10 +449,12 @@ const versionsSearched = 100
 // wasPulled reports whether the named file holds an earlier value of its key. That identifies the files of
 // releases that did not set pulledAttribute. The result known is false if history is too short to tell.
 func (p *puller) wasPulled(ctx context.Context, name string) (pulled, known bool) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
 	defer cancel()
 	changes, meta, err := p.client.History(ctx, p.writer.Prefix+name, client.Span{Limit: versionsSearched}, client.Stale())
-	pulled = slices.ContainsFunc(changes, func(c client.Change) bool { return c.Op != client.OpDelete && fileHolds(p.path(name), c.Record.Value) })
+	pulled = slices.ContainsFunc(changes, func(c client.Change) bool {
+		return c.Op != client.OpDelete && cliutil.FileHolds(p.path(name), c.Record.Value)
+	})
 	complete := (err == nil || errors.Is(err, command.ErrKeyNotFound)) && meta.Oldest <= 1 && len(changes) < versionsSearched
 	// If the directory has an origin, noteFiles has marked the files that came from keys.
 	return pulled, pulled || complete || originAt(p.writer.Dir).Revision != 0
@@ -587,7 +589,7 @@ func (p *puller) confirmPrune(cmd *cobra.Command, records []command.Record) erro
 			return err
 		}
 	}
-	question := fmt.Sprintf("delete %s from %s (%s)", units.Plural(len(r.Deleted), "file"), p.writer.Dir, cliutil.Printable(cliutil.Some(r.Deleted, namesShown)))
+	question := fmt.Sprintf("delete %s from %s (%s)", units.Plural(len(r.Deleted), "file"), p.writer.Dir, cliutil.Printable(cliutil.Some(r.Deleted, cliutil.NamesShown)))
 	return cliutil.Confirm(cmd, p.writer.DryRun || !cliutil.MustConfirm(cmd, p.yes), question)
 }
 

@@ -176,11 +176,8 @@ func suggestStale(cmd *cobra.Command, err error) error {
 	if consistent, _ := cmd.Flags().GetBool("consistent"); consistent {
 		how = "use --stale instead of --consistent"
 	}
-	return problem.New("to read this node's replica, which may be out of date, "+how, "%w", reword(cliutil.Explain(err), err))
+	return problem.New("to read this node's replica, which may be out of date, "+how, "%w", cliutil.Reword(cliutil.Explain(err), err))
 }
-
-// adviceTimeout limits a request that only improves a message.
-const adviceTimeout = 2 * time.Second
 
 // warnIfTokenMissing warns if no token was given and ACLs hide keys under prefix from such clients.
 // A node never tells them that it has filtered a response, so the store would seem to be empty.
@@ -189,7 +186,7 @@ func warnIfTokenMissing(cmd *cobra.Command, conn cliutil.Conn, c *client.Client,
 	if conn.Authenticates() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 	defer cancel()
 	decisions, _, err := c.Authorize(ctx, "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
 	if err == nil && len(decisions) == 1 && decisions[0].Resource == "key_prefix" && !decisions[0].Allow {

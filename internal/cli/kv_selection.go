@@ -54,20 +54,12 @@ func checkMissingSlash(cmd *cobra.Command, c *client.Client, prefix, flag string
 		return guardSibling(cmd, prefix, sibling, flag)
 	}
 	advice := "check the prefix"
-	if allSet(cmd, "recurse") {
+	if cliutil.AllSet(cmd, "recurse") {
 		advice = "leave out --recurse for a single key"
 	} else if len(known) > 0 {
 		advice = "restore a single key with holdfast restore --from LOCATION --rev REVISION --key KEY"
 	}
 	return cliutil.Guard(cmd, flag, fmt.Sprintf("besides the key of that name, the prefix %q also matches %q", prefix, sibling), advice)
-}
-
-// quotePrefix quotes a prefix for a printed command. It uses double quotes unless a shell would change their contents.
-func quotePrefix(prefix string) string {
-	if quoted := fmt.Sprintf("%q", prefix); !strings.ContainsAny(quoted, "$`!\\") {
-		return quoted
-	}
-	return shellQuote(prefix)
 }
 
 // guardSibling requires the named flag unless sibling, a result of siblingOf, is empty.
@@ -123,7 +115,7 @@ func guardHeldKeys(cmd *cobra.Command, session string, held ...string) error {
 	if len(held) == 0 {
 		return nil
 	}
-	return cliutil.Guard(cmd, "force", "a session holds "+cliutil.Some(held, namesShown)+", and deleting a key can interrupt its holder, or free the lock while the holder is still running",
+	return cliutil.Guard(cmd, "force", "a session holds "+cliutil.Some(held, cliutil.NamesShown)+", and deleting a key can interrupt its holder, or free the lock while the holder is still running",
 		"stop the holder or run holdfast session destroy "+cmp.Or(session, "ID"))
 }
 
@@ -138,10 +130,10 @@ func heldKeys(cmd *cobra.Command, c *client.Client, prefix string) (held []strin
 
 // warnOfLocks warns of the given consequence if a session holds key or, with recurse, a key that starts with it.
 func warnOfLocks(cmd *cobra.Command, c *client.Client, key string, recurse bool, consequence string) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 	defer cancel()
 	held, _, _ := c.LockedKeys(ctx, key, client.Stale())
 	if held = slices.DeleteFunc(held, func(k string) bool { return !recurse && k != key }); len(held) > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("a session holds %s; %s", cliutil.Some(held, namesShown), consequence))
+		cliutil.Warner(cmd)(fmt.Sprintf("a session holds %s; %s", cliutil.Some(held, cliutil.NamesShown), consequence))
 	}
 }

@@ -11,23 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/internal/util/units"
 )
-
-// ttlFlag is a flag that holds the TTL of a key. It is zero unless it was given.
-type ttlFlag time.Duration
-
-func (f *ttlFlag) Set(text string) error {
-	ttl, err := units.ParseDuration(text)
-	if err != nil || command.CheckTTL(ttl) != nil {
-		return errors.New("a duration from 1s to 10 years, such as 90s, 12h or 30d")
-	}
-	*f = ttlFlag(ttl)
-	return nil
-}
-
-func (f *ttlFlag) String() string { return command.FormatTTL(time.Duration(*f)) }
-func (*ttlFlag) Type() string     { return "span" }
 
 // formatExpiry formats the time at which a key expires, which may be unknown.
 func formatExpiry(t time.Time) string {
@@ -47,7 +31,7 @@ func newKVIncr() *cobra.Command {
 	var (
 		conn            cliutil.Conn
 		waits           waitFlags
-		ttl             ttlFlag
+		ttl             cliutil.TTLFlag
 		by, least, most int64
 		once            string
 	)
@@ -124,7 +108,7 @@ func newKVRenew() *cobra.Command {
 	var (
 		conn  cliutil.Conn
 		waits waitFlags
-		ttl   ttlFlag
+		ttl   cliutil.TTLFlag
 	)
 	cmd := &cobra.Command{
 		Use:   "renew KEY",
@@ -151,9 +135,9 @@ its current TTL, watchers see it as a change.`,
 			rec, meta, err := c.Renew(cmd.Context(), args[0], append(opts, client.TTL(time.Duration(ttl)))...)
 			switch {
 			case errors.Is(err, command.ErrKeyNotFound):
-				return problem.New("write it again with holdfast kv put --ttl", "%w", reword(fmt.Sprintf("key %q has expired or does not exist", args[0]), err))
+				return problem.New("write it again with holdfast kv put --ttl", "%w", cliutil.Reword(fmt.Sprintf("key %q has expired or does not exist", args[0]), err))
 			case errors.Is(err, command.ErrNoTTL):
-				return problem.New("add --ttl and --force to make it expire", "%w", reword(fmt.Sprintf("key %q has no TTL", args[0]), err))
+				return problem.New("add --ttl and --force to make it expire", "%w", cliutil.Reword(fmt.Sprintf("key %q has no TTL", args[0]), err))
 			case err == nil:
 				err = waits.checkWrite(meta)
 			}

@@ -103,7 +103,7 @@ more of them. It prints no delete for a key that the token may not read.`,
 			m := watchMonitor{client: c, prefix: prefix, held: reads.held, out: stderr}
 			if conn.Authenticates() {
 				// A node that hangs must not delay the start.
-				ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+				ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 				m.check(ctx)
 				cancel()
 			}
@@ -133,7 +133,7 @@ func awaitFirstNode(ctx context.Context, c *client.Client, prefix string, opts [
 	waiting := retryWarner{w: stderr, prefix: "waiting for the cluster: "}
 	for deadline := time.Now().Add(startTimeout); ; retry.Sleep(ctx, watchRestartDelay) {
 		err := c.Follow(ctx, prefix, func(*client.Listing) error { return served }, append(slices.Clip(opts), client.Limit(1))...)
-		if ctx.Err() != nil || !isUnavailable(err) {
+		if ctx.Err() != nil || !cliutil.IsUnavailable(err) {
 			return nil
 		}
 		if time.Now().After(deadline) {
@@ -153,7 +153,7 @@ func checkWatchedPrefix(cmd *cobra.Command, c *client.Client, prefix string, std
 		return nil
 	}
 	// A node that hangs must not delay the start.
-	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 	defer cancel()
 	names, _, _ := c.Keys(ctx, prefix, "/", client.Stale(), client.Limit(1000))
 	sibling := slices.IndexFunc(names, func(name string) bool { return name != prefix && name != prefix+"/" })
@@ -254,7 +254,7 @@ func (w *keyWatch) resync(ctx context.Context) error {
 			})
 		}
 		// For example, the node is replacing its replica.
-		waits := isUnavailable(err) || w.complete && errors.Is(err, command.ErrOutsideSubset)
+		waits := cliutil.IsUnavailable(err) || w.complete && errors.Is(err, command.ErrOutsideSubset)
 		if !retry.Sleep(ctx, watchRestartDelay) || began || !waits {
 			return err
 		}
@@ -322,11 +322,6 @@ func (w *keyWatch) print(e client.Event) error {
 
 // watchRestartDelay is the time between the attempts to list the keys again.
 const watchRestartDelay = 250 * time.Millisecond
-
-// isUnavailable reports whether err means that no node is available to serve the request.
-func isUnavailable(err error) bool {
-	return cliutil.ExitStatus(err) == cliutil.ExitUnavailable
-}
 
 // printEvent prints an event as text.
 func printEvent(w io.Writer, e client.Event) error {

@@ -28,13 +28,6 @@ const lockKillAfter = 5 * time.Second
 // leftoverGrace is how long processes such as a logger have to exit by themselves after the child command.
 const leftoverGrace = time.Second
 
-// lockLost is the exit status when the lock was lost while the child command ran. lockHeld is the
-// exit status when --try was given and another session holds the lock.
-const (
-	lockLost = 3
-	lockHeld = 4
-)
-
 func newLock() *cobra.Command {
 	var (
 		conn  cliutil.Conn
@@ -108,7 +101,7 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 			opts.Name = fmt.Sprintf("holdfast lock by pid %d at %s", os.Getpid(), host)
 			l, err := c.Lock(cmd.Context(), args[0], opts)
 			if errors.Is(err, client.ErrLockHeld) {
-				return cliutil.WithStatus(lockHeld, problem.New("try again later, or omit --try to wait", "the lock on %s %s", args[0], whyUnavailable(cmd.Context(), c, args[0])))
+				return cliutil.WithStatus(cliutil.ExitLockHeld, problem.New("try again later, or omit --try to wait", "the lock on %s %s", args[0], whyUnavailable(cmd.Context(), c, args[0])))
 			}
 			if err != nil {
 				return cliutil.WithStatus(1, err) // other statuses are reserved for the child command
@@ -132,7 +125,7 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 // whyUnavailable completes the sentence "the lock on KEY ..." for a lock that was not granted.
 func whyUnavailable(ctx context.Context, c *client.Client, key string) string {
 	const held = "is held by another session"
-	ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cliutil.AdviceTimeout)
 	defer cancel()
 	rec, _, err := c.Get(ctx, key, client.Consistent())
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
@@ -183,7 +176,7 @@ func trapSignals(cmd *cobra.Command) (stop func()) {
 	ctx, end := context.WithCancel(cmd.Context())
 	cmd.SetContext(ctx)
 	signals, done := make(chan os.Signal, 1), make(chan struct{})
-	signal.Notify(signals, stopSignals(syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGUSR1, syscall.SIGUSR2)...)
+	signal.Notify(signals, cliutil.StopSignals(syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGUSR1, syscall.SIGUSR2)...)
 	go func() {
 		if awaitSecondSignal(signals, done, end) {
 			signalDescendants(syscall.SIGKILL)
@@ -198,7 +191,7 @@ func trapSignals(cmd *cobra.Command) (stop func()) {
 }
 
 // awaitSecondSignal calls first when the first signal arrives, and returns true when a second one
-// does. It returns false when done is closed. Signals within duplicateSignalWindow of the first do
+// does. It returns false when done is closed. Signals within cliutil.DuplicateSignalWindow of the first do
 // not count.
 func awaitSecondSignal(signals <-chan os.Signal, done <-chan struct{}, first func()) bool {
 	var at time.Time
@@ -212,7 +205,7 @@ func awaitSecondSignal(signals <-chan os.Signal, done <-chan struct{}, first fun
 		case at.IsZero():
 			at = time.Now()
 			first()
-		case time.Since(at) > duplicateSignalWindow:
+		case time.Since(at) > cliutil.DuplicateSignalWindow:
 			return true
 		}
 	}
@@ -284,11 +277,11 @@ func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time
 	var ended *exec.ExitError
 	switch {
 	case killed:
-		return cliutil.WithStatus(lockLost, problem.New("check the command's results, and run it again",
+		return cliutil.WithStatus(cliutil.ExitLockLost, problem.New("check the command's results, and run it again",
 			"%s was killed, because it was suspended for %v and the lock on %s could not be kept", line[0], suspension.Round(time.Second/10), l.Key))
 	case errors.Is(uerr, client.ErrLockLost):
 		why := strings.TrimPrefix(uerr.Error(), client.ErrLockLost.Error())
-		return cliutil.WithStatus(lockLost, problem.New("another holder may have run at the same time, so check the command's results", "the lock on %s was lost while the command was running%s", l.Key, why))
+		return cliutil.WithStatus(cliutil.ExitLockLost, problem.New("another holder may have run at the same time, so check the command's results", "the lock on %s was lost while the command was running%s", l.Key, why))
 	case errors.As(err, &ended):
 		status := ended.ExitCode()
 		if s, ok := ended.Sys().(syscall.WaitStatus); ok {

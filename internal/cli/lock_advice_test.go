@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestLock_WarnsOfAKeyThatExpires(t *testing.T) {
@@ -33,7 +35,7 @@ func TestLock_DoesNotBlameAHolderForALockDelay(t *testing.T) {
 	id := strings.TrimSpace(succeed(t, "session", "create", "--lock-delay", "60s").out)
 	l.request("PUT", "/v1/kv/k?acquire="+id, "1")
 	succeed(t, "session", "destroy", id)
-	if r := cli(t, "", "lock", "--try", "k", "--", "true"); r.status != lockHeld || !strings.Contains(r.err, "has no holder") {
+	if r := cli(t, "", "lock", "--try", "k", "--", "true"); r.status != cliutil.ExitLockHeld || !strings.Contains(r.err, "has no holder") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -61,7 +63,7 @@ func TestLocks_ListsALockWhoseKeyWasDeleted(t *testing.T) {
 func TestLock_NamesAPauseOfLocks(t *testing.T) {
 	startNodeWithKeys(t, newSingleNode(t), "a")
 	succeed(t, "operator", "lock-pause", "indefinite", "--yes")
-	if r := cli(t, "", "lock", "--try", "k", "--", "true"); r.status != lockHeld || !strings.Contains(r.err, "until an operator ends the pause") {
+	if r := cli(t, "", "lock", "--try", "k", "--", "true"); r.status != cliutil.ExitLockHeld || !strings.Contains(r.err, "until an operator ends the pause") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -86,14 +88,14 @@ func TestSessionDestroy_WaitsForTheHolderUnlessForced(t *testing.T) {
 	t.Setenv("HOLDFAST_STRICT", "1")
 	id := hold("--ttl", "1h")
 	succeed(t, "session", "destroy", id)
-	wantTry(lockHeld)
+	wantTry(cliutil.ExitLockHeld)
 	l.request("PUT", "/v1/kv/k?release="+id, "")
 	wantTry(0)
 
 	succeed(t, "session", "destroy", "--force", hold("--ttl", "1h"))
 	wantTry(0)
 	cli(t, "", "session", "destroy", hold()).wantError(t)
-	wantTry(lockHeld)
+	wantTry(cliutil.ExitLockHeld)
 }
 
 func TestSessionDestroy_ForceEndsOnlyThatSessionsWaits(t *testing.T) {
@@ -118,7 +120,7 @@ func TestSessionDestroy_ForceEndsOnlyThatSessionsWaits(t *testing.T) {
 		if r := succeed(t, "operator", "lock-pause", "end", "--yes"); strings.Contains(r.out, "granted again") || !strings.Contains(r.err, ids[key]) {
 			t.Errorf("%s: %+v", key, r)
 		}
-		if r := cli(t, "", "lock", "--try", key, "--", "true"); r.status != lockHeld || !strings.Contains(r.err, ids[key]) {
+		if r := cli(t, "", "lock", "--try", key, "--", "true"); r.status != cliutil.ExitLockHeld || !strings.Contains(r.err, ids[key]) {
 			t.Errorf("%s: %+v", key, r)
 		}
 		succeed(t, "session", "destroy", "--force", ids[key])

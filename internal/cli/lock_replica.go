@@ -56,7 +56,7 @@ const fenceVariable = "HOLDFAST_LOCK_FENCE"
 // readsUnderLock reports whether cmd reads the current keys once, on behalf of a lock's holder. Such a read is
 // consistent by default, because it may reach a node that awaitReplica has not checked.
 func readsUnderLock(cmd *cobra.Command) bool {
-	return os.Getenv(fenceVariable) != "" && cmd.Name() != "watch" && len(givenFlags(cmd, "watch", "rev", "at", "consistent")) == 0
+	return os.Getenv(fenceVariable) != "" && cmd.Name() != "watch" && len(cliutil.GivenFlags(cmd, "watch", "rev", "at", "consistent")) == 0
 }
 
 // catchUpUnderLock precedes a follower of prefix. In the command of a lock, it makes one consistent read,

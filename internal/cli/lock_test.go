@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // quitsWithWork names the variable that makes this test binary start a child as holdfast lock does,
@@ -35,7 +37,7 @@ func quitWithWork(string) error {
 	case <-time.After(20 * time.Second):
 		return errors.New("the first signal has not ended the context")
 	}
-	<-time.After(2 * duplicateSignalWindow) // or it would count as a duplicate
+	<-time.After(2 * cliutil.DuplicateSignalWindow) // or it would count as a duplicate
 	_ = syscall.Kill(os.Getpid(), syscall.SIGQUIT)
 	select {
 	case <-ended:
@@ -60,11 +62,11 @@ func TestAwaitSecondSignal_IgnoresDuplicates(t *testing.T) {
 		began := time.Now()
 		go func() {
 			for range 3 {
-				time.Sleep(duplicateSignalWindow * 3 / 4)
+				time.Sleep(cliutil.DuplicateSignalWindow * 3 / 4)
 				signals <- syscall.SIGTERM
 			}
 		}()
-		if again := awaitSecondSignal(signals, nil, func() { asked++ }); !again || asked != 1 || time.Since(began) != 3*(duplicateSignalWindow*3/4) {
+		if again := awaitSecondSignal(signals, nil, func() { asked++ }); !again || asked != 1 || time.Since(began) != 3*(cliutil.DuplicateSignalWindow*3/4) {
 			t.Errorf("%v after %v, asked %d times", again, time.Since(began), asked)
 		}
 	})

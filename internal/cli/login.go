@@ -90,7 +90,7 @@ To let them start while their site is cut off, give them that file as
 				return t.ExpirationTime.Sub(t.CreateTime) - time.Since(began), conn.Line(cmd, t, "wrote token %s to %s; it expires at %s", t.AccessorID, sink, t.ExpirationTime.Local().Format(time.DateTime))
 			}
 			life, err := login()
-			if !renew || err != nil && !isUnavailable(err) {
+			if !renew || err != nil && !cliutil.IsUnavailable(err) {
 				return err
 			}
 			if keepLoggedIn(cmd, life, login); root == nil {
@@ -197,7 +197,7 @@ func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path stri
 	began, warned, left := time.Now(), false, next.ExpirationTime.Sub(next.CreateTime)
 	for backoff := (retry.Backoff{Min: 50 * time.Millisecond, Max: time.Second}); ; {
 		switch old, meta, err := node.Token(cmd.Context(), "self", client.Stale()); {
-		case err != nil && isUnavailable(err) && !errors.Is(err, command.ErrNoLeader): // The node may be restarting.
+		case err != nil && cliutil.IsUnavailable(err) && !errors.Is(err, command.ErrNoLeader): // The node may be restarting.
 		case err == nil && old.AuthMethod == "":
 			return cliutil.Guard(cmd, "", path+" holds the valid token "+old.AccessorID+", which is not from a login and may have no other copy", "name another file, or delete this one first")
 		case err != nil, old.AuthMethod != next.AuthMethod, old.ExpirationTime == nil, meta.Applied < old.CreateIndex, meta.Applied >= next.CreateIndex:
@@ -246,7 +246,7 @@ func newLogout() *cobra.Command {
 		Long:    `Delete the token in --token or HOLDFAST_TOKEN, which a login must have created.`,
 		Example: `  CONSUL_HTTP_TOKEN_FILE=/run/holdfast/token holdfast logout`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if token, _ := conn.Secret(); token == "" {
 			return problem.New("set --token or HOLDFAST_TOKEN", "there is no token to log out")
 		}

@@ -96,7 +96,7 @@ func newMirrors() *cobra.Command {
 		Short:   "List the prefixes mirrored into this cluster",
 		Example: `  holdfast mirrors`,
 	}
-	withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		mirrors, err := c.Mirrors(cmd.Context())
 		if err != nil {
 			return err
@@ -107,7 +107,7 @@ func newMirrors() *cobra.Command {
 		}
 		return wideTable(cmd, conn, mirrors, rows, 0)
 	})
-	return group(cmd, newMirrorsRelease())
+	return cliutil.Group(cmd, newMirrorsRelease())
 }
 
 func mirrorRow(m *command.MirrorStatus) []string {
@@ -139,7 +139,7 @@ fails and writes nothing more.`,
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().Bool(allowPermanent, false, allowPermanentHelp)
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		m, err := confirmRelease(cmd, c, args[0], cliutil.MustConfirm(cmd, yes))
 		if err != nil {
 			return err

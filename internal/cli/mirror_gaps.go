@@ -20,7 +20,7 @@ const mirrorAdviceTimeout = 500 * time.Millisecond
 // findMirrorGaps returns the keys under prefix that mirrors may have left out, or nil if none is known.
 // It reads the local replica of the node at address, or of any node if that is "", so it needs no leader.
 func findMirrorGaps(ctx context.Context, conn cliutil.Conn, c *client.Client, prefix, address string) *transfer.MirrorGaps {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
 	defer cancel()
 	token, err := c.Secret(ctx) // avoids a second login
 	if err != nil {
@@ -30,7 +30,7 @@ func findMirrorGaps(ctx context.Context, conn cliutil.Conn, c *client.Client, pr
 		conn.Addresses = []string{address}
 	}
 	endpoint, network := command.Endpoint{Credentials: command.Credentials{Token: token}}, transfer.Network{}
-	if completeEndpoint(conn, &endpoint, &network) != nil {
+	if cliutil.CompleteEndpoint(conn, &endpoint, &network) != nil {
 		return nil
 	}
 	link, err := transfer.NewLink(endpoint, network)
@@ -85,7 +85,7 @@ func (f *followFlags) guardMirrorGaps(cmd *cobra.Command, gaps *transfer.MirrorG
 		// If this cluster has supplied the file, then its key was really deleted.
 		case file.deleted && gaps.Contains(file.becomes) && keyNoteAt(file.path).Cluster != source.Cluster:
 			return cliutil.Guard(cmd, "force", cliutil.Printable(file.path)+" "+transfer.WouldDeleteUncovered, "skip such files with --exclude, "+advice)
-		case file.becomes == "" && !gaps.Unfinished && !file.Partial && file.Cluster != source.Cluster && len(regularContents(file.path)) > 0 && !allSet(cmd, "force"):
+		case file.becomes == "" && !gaps.Unfinished && !file.Partial && file.Cluster != source.Cluster && len(regularContents(file.path)) > 0 && !cliutil.AllSet(cmd, "force"):
 			return cliutil.Guard(cmd, "partial", file.path+" would be replaced, although it may have values that the mirror leaves out", advice)
 		}
 	}

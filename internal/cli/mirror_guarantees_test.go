@@ -72,7 +72,7 @@ func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
 	from := "consul://" + startMigration(t) + "/m/"
 	succeed(t, "import", "--id", "timed", "--from", from, "--prefix", "timed/")
 	wantDiagnostic(t, 0, "paused for 1h0m", "jobs", "end", "timed")
-	wantDiagnostic(t, lockHeld, "", "lock", "--try", "timed/job", "--", "true")
+	wantDiagnostic(t, cliutil.ExitLockHeld, "", "lock", "--try", "timed/job", "--", "true")
 
 	t.Setenv(cliutil.StrictVariable, "1")
 	for _, args := range [][]string{{"jobs", "end"}, {"mirrors", "release"}} {
@@ -85,7 +85,7 @@ func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
 		}
 		wantDiagnostic(t, 1, "permanent", append(args, id, "--yes")...)
 		wantDiagnostic(t, 0, "lock-pause end", append(args, id, "--yes", "--allow-permanent")...)
-		wantDiagnostic(t, lockHeld, "", "lock", "--try", prefix+"job", "--", "true")
+		wantDiagnostic(t, cliutil.ExitLockHeld, "", "lock", "--try", prefix+"job", "--", "true")
 		succeed(t, "lock", "--try", "elsewhere", "--", "true")
 		// A rebuild keeps only those pauses of keys that have no end.
 		file := filepath.Join(t.TempDir(), "own.snap")
@@ -140,12 +140,12 @@ func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
 	for _, id := range []string{"free", "timed", "held", "revoked", "deleted"} {
 		succeed(t, "mirror", id+"/", "--id", id, "--from", "http://"+source.cfg.HTTP)
 	}
-	wantSwitch("timed", "paused for 1h1m", lockHeld)
+	wantSwitch("timed", "paused for 1h1m", cliutil.ExitLockHeld)
 	t.Setenv(cliutil.StrictVariable, "1")
 	wantSwitch("free", "done", 0)
 	for _, id := range []string{"held", "revoked", "deleted"} {
 		wantDiagnostic(t, 1, "second holder", "jobs", "switch", id)
-		wantSwitch(id, "lock-pause end", lockHeld)
+		wantSwitch(id, "lock-pause end", cliutil.ExitLockHeld)
 	}
 	// A rebuild keeps only those pauses of keys that have no end.
 	file := filepath.Join(t.TempDir(), "own.snap")

@@ -23,7 +23,7 @@ func newOperator() *cobra.Command {
 		Long: `Manage the cluster's members, leadership, autopilot, TLS and join tokens, and
 promote a site after a disaster.`,
 	}
-	return group(cmd, newTransferLeader(), newPromoteSite(), newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(), newLockout(), newReadmit(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
+	return cliutil.Group(cmd, newTransferLeader(), newPromoteSite(), newAdvanceRevision(), newLockPause(), newLostSecurity(), newRemovePeer(), newLockout(), newReadmit(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
 }
 
 func newTransferLeader() *cobra.Command {
@@ -37,7 +37,7 @@ Requests wait during the transfer instead of failing.`,
   holdfast operator transfer-leader --id n2`,
 	}
 	cmd.Flags().StringVar(&to, "id", "", "ID or name of the voter to transfer leadership to")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		var before []client.RaftServer
 		if to != "" {
 			before, _, _ = c.RaftConfiguration(cmd.Context(), client.Stale()) // only used to word the result
@@ -135,7 +135,7 @@ func newListPeers() *cobra.Command {
 		Example: `  holdfast operator list-peers`,
 	}
 	cmd.Flags().BoolVar(&stale, "stale", false, "show the node's local view, which works without a leader")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		var opts []client.ReadOption
 		if stale {
 			opts = append(opts, client.Stale())
@@ -165,7 +165,7 @@ func newAutopilot() *cobra.Command {
 		Use:   "autopilot",
 		Short: "Show member health and configure autopilot",
 	}
-	return group(cmd, newAutopilotHealth(), newAutopilotState(), newAutopilotGet(), newAutopilotSet())
+	return cliutil.Group(cmd, newAutopilotHealth(), newAutopilotState(), newAutopilotGet(), newAutopilotSet())
 }
 
 // errUnhealthy makes the command exit with status 1 after it has printed the table.
@@ -179,7 +179,7 @@ func newAutopilotHealth() *cobra.Command {
 any member is unhealthy.`,
 		Example: `  holdfast operator autopilot health`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		h, _, err := c.Health(cmd.Context())
 		if err != nil {
 			return err
@@ -208,7 +208,7 @@ func newAutopilotState() *cobra.Command {
 		Short:   "Show each member's voting status and health",
 		Example: `  holdfast operator autopilot state`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		st, _, err := c.AutopilotState(cmd.Context())
 		if err != nil {
 			return err
@@ -237,7 +237,7 @@ func newAutopilotGet() *cobra.Command {
 		Short:   "Show the autopilot configuration",
 		Example: `  holdfast operator autopilot get-config`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		a, _, err := c.Autopilot(cmd.Context())
 		if err != nil {
 			return err
@@ -290,7 +290,7 @@ changed.`,
 	fs.Uint64Var(&requested.MinQuorum, "min-quorum", 0, "minimum number of voters to keep when removing dead ones (0 means 3)")
 	duration(&requested.ServerStabilizationTime, "server-stabilization-time", "time that a member must be healthy before it becomes a voter")
 	duration(&requested.VoterCleanupTime, "voter-cleanup-time", "time after which a dead voter or spare is removed")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		a, _, err := c.Autopilot(cmd.Context())
 		if err != nil {
 			return err

@@ -26,7 +26,7 @@ that the holders of lost locks can stop. The jump cannot be undone.`,
 	}
 	after := cmd.Flags().Uint64("after-rev", 0, "highest revision or fencing token known to have been issued")
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		action := "advance the revision and pause all locks"
 		if !cliutil.Strict() {
 			action += " for a limited time, which may not stop a holder without a TTL or with a new, longer one"

@@ -24,7 +24,7 @@ func newLockout() *cobra.Command {
 		Long: `Lock a lost or stolen host, or a whole site, out of the cluster, and list and
 lift lockouts.`,
 	}
-	return group(cmd, newLockoutAdd(), newLockoutList(), newLockoutLift())
+	return cliutil.Group(cmd, newLockoutAdd(), newLockoutList(), newLockoutLift())
 }
 
 func newLockoutAdd() *cobra.Command {
@@ -48,7 +48,7 @@ lockout takes effect even then.`,
 	cmd.Flags().StringVar(&r.Site, "site", "", "site to lock out; with --node, the site of that node")
 	cmd.Flags().BoolVar(&r.Force, "force", false, "record the lockout even if no member matches, which requires --site, or if it removes a replacement")
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if r.Node == "" && r.Site == "" {
 			return problem.New("specify --node NAME or --site NAME", "the host or site to lock out is missing")
 		}
@@ -127,7 +127,7 @@ func newLockoutList() *cobra.Command {
 		Short:   "List active lockouts",
 		Example: `  holdfast operator lockout list`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Lockouts(cmd.Context())
 		if err != nil {
 			return err
@@ -150,7 +150,7 @@ directory. A replacement host does not need the lockout to be lifted.`,
 		Example: `  holdfast operator lockout lift east/e1`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if _, err := c.LiftLockout(cmd.Context(), args[0]); cliutil.ErrorCode(err) == command.ErrNoTarget.Code {
 			return problem.New("holdfast operator lockout list shows the names", "%w", err)
 		} else if err != nil {
@@ -169,7 +169,7 @@ single-use tokens that were used. Other tokens are created without a server, so
 the cluster does not know them.`,
 		Example: `  holdfast operator join-token list`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.JoinTokens(cmd.Context())
 		if err != nil {
 			return err
@@ -210,7 +210,7 @@ operator lockout".`,
 		Example: `  holdfast operator join-token revoke "$HOLDFAST_JOIN_TOKEN"`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		id := args[0]
 		token, err := pki.ParseToken(id)
 		if err == nil {

@@ -63,7 +63,7 @@ at least that long from now. With "indefinite", they are paused until you use
 	}
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	shorten := cmd.Flags().Bool("shorten", false, "let DURATION replace a longer pause, even if an earlier holder still runs")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		action, result := "grant locks again, even if an earlier holder still runs", "locks are granted again"
 		length, _ := time.ParseDuration(args[0]) // 0 if it is not a duration
 		extends := length > 0 && !*shorten

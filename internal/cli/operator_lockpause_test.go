@@ -24,7 +24,7 @@ func TestRecovery_KeepsLocksPausedInStrictMode(t *testing.T) {
 		if r := succeed(t, append(args, "--yes")...); strings.Contains(r.out, "at least 30s") {
 			t.Errorf("%q reports a timed pause: %+v", args, r)
 		}
-		if r := cli(t, "", "lock", "--try", "job", "--", "true"); r.status != lockHeld {
+		if r := cli(t, "", "lock", "--try", "job", "--", "true"); r.status != cliutil.ExitLockHeld {
 			t.Errorf("%q: %+v", args, r)
 		}
 		// A rebuild shows the length of the pause, and must not shorten it.

@@ -27,7 +27,7 @@ A site that was read-only stays so until you set that again or acknowledge.`,
 		Args: cliutil.Args(0, 0),
 	}
 	cmd.Flags().BoolVar(&acknowledge, "acknowledge", false, "accept the listed records as they are now, and empty the list")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		lost, _, err := c.LostSecurity(cmd.Context())
 		if err == nil && acknowledge {
 			_, err = c.AcknowledgeLostSecurity(cmd.Context(), lost.Index)

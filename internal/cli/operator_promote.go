@@ -45,7 +45,7 @@ writes to a file and prepares the old nodes to join again.`,
 	fs.StringVar(&confirm, "confirm", "", "confirmation text shown by the plan")
 	fs.BoolVar(&force, "force", false, "promote even if a minority of the home site's voters is reachable")
 	fs.DurationVar(&wait, "wait", time.Minute, "maximum time to wait for the promotion to complete; 0 does not wait")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		var plan command.PromotionPlan
 		if confirm == "" {
 			if plan, _, err = c.PromoteSite(cmd.Context(), args[0], "", force); err != nil {

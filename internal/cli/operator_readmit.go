@@ -37,7 +37,7 @@ Send the command to a voter. You can do so before the site's link returns.`,
 	cmd.Flags().StringVar(&r.Site, "site", "", "sites to readmit, as a list of names, patterns and labels; with --node, the site of that node")
 	cmd.Flags().DurationVar(&ttl, "ttl", command.DefaultReadmissionTTL, "time for which expired certificates can be renewed")
 	cmd.AddCommand(newReadmitList(), newReadmitCancel())
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if r.Node == "" && r.Site == "" {
 			return problem.New("specify --node NAME or --site NAME; holdfast operator readmit list shows the nodes that are waiting", "the node or site to readmit is missing")
 		}
@@ -64,7 +64,7 @@ Send the command to a voter. You can do so before the site's link returns.`,
 // warnOfRetiredCA names the nodes that have missed a CA rotation, as far as the voter knows them.
 func warnOfRetiredCA(cmd *cobra.Command, c *client.Client) {
 	if s, _, err := c.ReplicaStatus(cmd.Context()); err == nil && s.TLS != nil && len(s.TLS.WithRetiredCA) > 0 {
-		cliutil.Warner(cmd)(fmt.Sprintf("a readmission is not enough for %s, because %s: %s", cliutil.Some(s.TLS.WithRetiredCA, maxListedSites), command.RetiredCA, command.RetiredCARemedy))
+		cliutil.Warner(cmd)(fmt.Sprintf("a readmission is not enough for %s, because %s: %s", cliutil.Some(s.TLS.WithRetiredCA, cliutil.SitesShown), command.RetiredCA, command.RetiredCARemedy))
 	}
 }
 
@@ -121,7 +121,7 @@ func readmitSites(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, r co
 		return err
 	}
 	if len(skipped) > 0 {
-		cliutil.Warner(cmd)("there is no learner or edge to readmit at " + cliutil.Some(skipped, maxListedSites))
+		cliutil.Warner(cmd)("there is no learner or edge to readmit at " + cliutil.Some(skipped, cliutil.SitesShown))
 	}
 	return conn.Line(cmd, done, "%s", describeReadmitted(done, before.Waiting, nil))
 }
@@ -134,7 +134,7 @@ func describeReadmitted(done []command.Readmission, waiting []command.ExpiredNod
 	}
 	return fmt.Sprintf("%s may renew expired certificates until %s.\n%s\n"+
 		"A node that has lost its certificate cannot ask, and needs a new join token on its host.",
-		cliutil.Some(names, maxListedSites), formatTime(done[0].Until), describeWaiting(done, waiting, listErr))
+		cliutil.Some(names, cliutil.SitesShown), formatTime(done[0].Until), describeWaiting(done, waiting, listErr))
 }
 
 // describeWaiting says which of the waiting nodes are covered. listErr is the error from listing them.
@@ -163,7 +163,7 @@ readmissions that are in force. A node is listed only once it has reached a
 voter.`,
 		Example: `  holdfast operator readmit list`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Readmissions(cmd.Context())
 		if err != nil {
 			return err
@@ -194,7 +194,7 @@ patterns and labels. Cancelling a site also ends the readmissions of its nodes.`
 		Example: `  holdfast operator readmit cancel shop-17`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if selectsSeveral(args[0]) {
 			return cancelReadmissions(cmd, conn, c, args[0])
 		}
@@ -237,5 +237,5 @@ func cancelReadmissions(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client
 	if len(names) == 0 {
 		return problem.New("holdfast operator readmit list shows the names", "no site that matches %q is readmitted", list)
 	}
-	return conn.Line(cmd, struct{ Cancelled string }{strings.Join(names, ",")}, "Cancelled the readmission of %s.", cliutil.Some(names, maxListedSites))
+	return conn.Line(cmd, struct{ Cancelled string }{strings.Join(names, ",")}, "Cancelled the readmission of %s.", cliutil.Some(names, cliutil.SitesShown))
 }

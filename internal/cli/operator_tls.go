@@ -35,7 +35,7 @@ it may cut off.`,
 	}
 	yes := cmd.Flags().Bool("yes", false, cliutil.YesHelp)
 	cmd.Flags().Bool("force", false, "require TLS even if that cuts off learners, edges or unreachable nodes")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) == 1 {
 			if args[0] != command.TLSRequired && args[0] != command.TLSOptional {
 				return problem.New("use required or optional", "invalid TLS setting %q", args[0])
@@ -105,10 +105,10 @@ func nodesWithoutTLS(cmd *cobra.Command, c *client.Client) (text string, voter b
 		}
 	}
 	if len(plain) > 0 {
-		parts = append(parts, "without TLS: "+cliutil.Some(plain, shownNodes))
+		parts = append(parts, "without TLS: "+cliutil.Some(plain, cliutil.NodesShown))
 	}
 	if len(unknown) > 0 {
-		parts = append(parts, "not seen with TLS: "+cliutil.Some(unknown, shownNodes))
+		parts = append(parts, "not seen with TLS: "+cliutil.Some(unknown, cliutil.NodesShown))
 	}
 	return strings.Join(parts, "; "), voter, cmp.Or(sitesErr, edgesErr)
 }
@@ -133,7 +133,7 @@ operator ca".`,
 		Args:    cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 && args[0] != "-" {
-				return createSecretFile(args[0], pki.NewSecret()+"\n")
+				return cliutil.CreateSecretFile(args[0], pki.NewSecret()+"\n")
 			}
 			// The shell has already truncated the file, so a refusal would save nothing.
 			if out, ok := termsafe.Unwrap(cmd.OutOrStdout()).(*os.File); ok && len(args) == 0 {
@@ -144,20 +144,6 @@ operator ca".`,
 			return printSecret(cmd, pki.NewSecret())
 		},
 	}
-}
-
-// createSecretFile writes a private file. It fails if the file exists, because it may hold the only copy of another secret.
-func createSecretFile(path, text string) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return problem.File(path, err)
-	}
-	_, err = f.WriteString(text)
-	if err = cmp.Or(err, f.Sync(), f.Close()); err != nil {
-		_ = os.Remove(path)
-		return problem.File(path, err)
-	}
-	return nil
 }
 
 func printSecret(cmd *cobra.Command, secret string) error {

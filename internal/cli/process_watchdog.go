@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 const (
@@ -87,7 +89,7 @@ func (w *watchdog) stop() {
 // runWatchdog is the main function of a watchdog. Its input ends when its parent dies. By then the parent's
 // children have been adopted, so it notes them beforehand, and recognizes the newest ones by the marker.
 func runWatchdog() int {
-	signal.Ignore(stopSignals(syscall.SIGQUIT)...) // systemd signals every process of a service
+	signal.Ignore(cliutil.StopSignals(syscall.SIGQUIT)...) // systemd signals every process of a service
 	parent, marker := os.Getppid(), os.Getenv("MARKER")
 	spared := processTrees(func(p process) bool { return p.parent == parent }, nil)
 	var known []process

@@ -22,7 +22,7 @@ func newQuota() *cobra.Command {
 		Use:   "quota",
 		Short: "Limit the number and size of the keys under a prefix",
 	}
-	return group(cmd, newQuotaSet(), newQuotaList(), newQuotaDelete())
+	return cliutil.Group(cmd, newQuotaSet(), newQuotaList(), newQuotaDelete())
 }
 
 // wholeStore is how the quota commands write the empty prefix.
@@ -64,7 +64,7 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 	cmd.Flags().Uint64Var(&keys, "keys", 0, "maximum number of keys")
 	cmd.Flags().Var(&bytes, "bytes", "maximum total size of the keys and their values, without history")
 	cmd.Flags().Var(&hourly, "bytes-per-hour", "maximum total size of the keys and values written within an hour")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		prefix, err := quotaPrefix(args[0])
 		if err != nil {
 			return err
@@ -92,7 +92,7 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 		if !given("keys") && !given("bytes") && !given("bytes-per-hour") || q.QuotaLimits == (command.QuotaLimits{}) {
 			return problem.New("give --keys, --bytes or --bytes-per-hour above 0, or remove the quota with holdfast quota delete", "no limit was given")
 		}
-		if err := ifUnchanged(cmd.Context(), q.ModifyIndex, func(ctx context.Context) error {
+		if err := cliutil.IfUnchanged(cmd.Context(), q.ModifyIndex, func(ctx context.Context) error {
 			_, err := c.SetQuota(ctx, prefix, q.QuotaLimits)
 			return err
 		}); err != nil {
@@ -143,7 +143,7 @@ allowance of each site that has keys.`,
 		Example: `  holdfast quota list`,
 		Args:    cliutil.Args(0, 0),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Quotas(cmd.Context())
 		if err != nil {
 			return err
@@ -207,7 +207,7 @@ func newQuotaDelete() *cobra.Command {
 		Example: `  holdfast quota delete team-a/`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		prefix, err := quotaPrefix(args[0])
 		if err != nil {
 			return err

@@ -22,7 +22,7 @@ func newReplica() *cobra.Command {
 		Use:   "replica",
 		Short: "Inspect, pause and resume a learner's replication",
 	}
-	return group(cmd,
+	return cliutil.Group(cmd,
 		newReplicaAction("pause", "Pause replication to a learner",
 			`Pause replication to the learner at --http-addr until you run "holdfast replica
 resume", even across restarts. The learner keeps serving increasingly stale
@@ -45,7 +45,7 @@ func newReplicaAction(use, short, long string, order func(*client.Client, contex
 		Long:    long,
 		Example: "  holdfast replica " + use + " --http-addr e1:8500",
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if len(conn.Addresses) > 1 {
 			return problem.New("specify only the learner's address with --http-addr", "this command applies to one node, but %d addresses were given", len(conn.Addresses))
 		}
@@ -63,7 +63,7 @@ func newReplicaStatus() *cobra.Command {
 		Short:   "Show a node's replication status",
 		Example: `  holdfast replica status --http-addr e1:8500`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		s, _, err := c.ReplicaStatus(cmd.Context())
 		if err != nil {
 			return err
@@ -88,7 +88,7 @@ sent to it. FULL and DELTAS count its full and incremental state transfers.
 Sites with edges follow in a second table, which the JSON output omits.`,
 		Example: `  holdfast replicas`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Replicas(cmd.Context())
 		if err != nil {
 			return err

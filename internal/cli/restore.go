@@ -65,7 +65,7 @@ with empty data directories.`,
 				return problem.New("omit it to restore everything", "--prefix is empty")
 			}
 			if key != "" {
-				if others := givenFlags(cmd, "prefix", "output"); len(others) > 0 {
+				if others := cliutil.GivenFlags(cmd, "prefix", "output"); len(others) > 0 {
 					return problem.New("remove one of them", "--key cannot be combined with %s", others[0])
 				}
 				prefix, folder = key, &key
@@ -97,7 +97,7 @@ with empty data directories.`,
 					if err := f.save(cmd, a, f.output); err != nil {
 						return err
 					}
-					fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %s\n", quotePrefix(a.Prefix))
+					fmt.Fprintf(cmd.ErrOrStderr(), "note: the file holds only one prefix, so restore it with holdfast restore --from FILE --prefix %s\n", cliutil.QuotePrefix(a.Prefix))
 					return nil
 				case f.output != "":
 					return f.save(cmd, a, f.output)

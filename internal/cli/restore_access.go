@@ -232,7 +232,7 @@ func (f *undoFlags) guardRestrictions(cmd *cobra.Command, restrictions []string)
 
 // guardAccess requires --allow-wider. It only warns if the command writes a snapshot file, which grants nothing yet.
 func (f *undoFlags) guardAccess(cmd *cobra.Command, hazard, advice string) error {
-	if f.output != "" || allSet(cmd, "allow-wider") {
+	if f.output != "" || cliutil.AllSet(cmd, "allow-wider") {
 		cliutil.Warner(cmd)(hazard)
 		return nil
 	}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -38,7 +37,7 @@ var flagsOfDirRestore = []string{"from", "at", "rev", "timeline", "identity-file
 // before prepareFlags, which makes environment variables look like flags.
 func checkApplicable(cmd *cobra.Command) (err error) {
 	if !cmd.Flags().Changed("data-dir") {
-		if unused := givenFlags(cmd, "node", "site", "datacenter"); len(unused) > 0 {
+		if unused := cliutil.GivenFlags(cmd, "node", "site", "datacenter"); len(unused) > 0 {
 			return problem.New("add --data-dir, or remove the flag", "%s only applies to --data-dir", unused[0])
 		}
 		return nil
@@ -162,7 +161,7 @@ func (f *undoFlags) printNextSteps(w io.Writer, r store.RestoredDir) error {
 	}
 	var encryption string
 	for _, recipient := range r.Recipients {
-		encryption += " --recipient " + cliutil.Printable(shellQuote(recipient))
+		encryption += " --recipient " + cliutil.Printable(cliutil.ShellQuote(recipient))
 	}
 	_, err := fmt.Fprintf(w, `restored %s from index %d to %s; the new cluster %s is at index %d
 
@@ -175,7 +174,7 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 3. Start the learners and edges with empty data directories.
 4. Start a backup in a new location, and create journals and mirrors again:
      holdfast backup set --to LOCATION%[10]s
-`, units.Plural(r.Keys, "key"), r.Revision, t.Dir, command.ShortID(r.NewCluster.ID), r.Index, t.Node, t.Site, shellQuote(t.Dir), shared, encryption)
+`, units.Plural(r.Keys, "key"), r.Revision, t.Dir, command.ShortID(r.NewCluster.ID), r.Index, t.Node, t.Site, cliutil.ShellQuote(t.Dir), shared, encryption)
 	note := func(applies bool, text string) {
 		if err == nil && applies {
 			_, err = fmt.Fprintf(w, "\nnote: %s\n", text)
@@ -197,12 +196,4 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 		note(true, describeUnmet(required))
 	}
 	return err
-}
-
-// shellQuote returns word in a form that a POSIX shell reads as one word.
-func shellQuote(word string) string {
-	if !strings.ContainsFunc(word, specialToShells) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }

@@ -19,7 +19,7 @@ import (
 
 // keptKeys describes the locked keys that a full restore leaves different from its source.
 type keptKeys struct {
-	names []string // the first shownSteps keys, quoted
+	names []string // the first cliutil.StepsShown keys, quoted
 	count uint64
 	lost  bool // as in command.UndoPlan
 }
@@ -34,15 +34,15 @@ func findKeptKeys(cmd *cobra.Command, c *client.Client, archive *io.SectionReade
 		}
 	}
 	plan, sum, err := c.Undo(ctx, "", client.UndoOptions{
-		Archive: io.NewSectionReader(archive, 0, archive.Size()), Force: true, DryRun: true, MaxSteps: shownSteps,
+		Archive: io.NewSectionReader(archive, 0, archive.Size()), Force: true, DryRun: true, MaxSteps: cliutil.StepsShown,
 		Step: func(s command.UndoStep) error {
-			if s.Conflict == command.ConflictLocked && len(kept.names) < shownSteps {
+			if s.Conflict == command.ConflictLocked && len(kept.names) < cliutil.StepsShown {
 				kept.names = append(kept.names, strconv.Quote(s.Key))
 			}
 			return nil
 		},
 	})
-	if kept.count, kept.lost = uint64(len(kept.names)), plan.Lost; kept.count == shownSteps {
+	if kept.count, kept.lost = uint64(len(kept.names)), plan.Lost; kept.count == cliutil.StepsShown {
 		kept.count = max(kept.count, sum.Conflicts)
 	}
 	return kept, guardFailedRead(cmd, "which locked keys the restore keeps", err, "all")
@@ -54,10 +54,10 @@ func (k *keptKeys) report(cmd *cobra.Command, index uint64, restore string) erro
 		return nil
 	}
 	names := strings.Join(k.names, ", ")
-	if k.count > shownSteps {
-		names += fmt.Sprintf(" and %d more", k.count-shownSteps)
+	if k.count > cliutil.StepsShown {
+		names += fmt.Sprintf(" and %d more", k.count-cliutil.StepsShown)
 	}
 	first, _ := strconv.Unquote(k.names[0])
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("once their sessions have expired or been destroyed, restore each key, starting with "+restore+" --key "+shellQuote(first),
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("once their sessions have expired or been destroyed, restore each key, starting with "+restore+" --key "+cliutil.ShellQuote(first),
 		"the restore is committed at index %d, but kept %s in a state that differs from the source: %s", index, units.Plural(k.count, "locked key"), names))
 }

@@ -62,11 +62,11 @@ func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, pre
 	if err != nil || len(held) == 0 && !inDoubt {
 		return err
 	}
-	hazard := "these locks were held in the source cluster: " + cliutil.Some(held, namesShown)
+	hazard := "these locks were held in the source cluster: " + cliutil.Some(held, cliutil.NamesShown)
 	if inDoubt {
 		hazard = fmt.Sprintf("the locks under %q may have unknown holders, because the source may lack its last revisions or had paused locks", prefix)
 		if len(held) > 0 {
-			hazard += "; the known ones hold " + cliutil.Some(held, namesShown)
+			hazard += "; the known ones hold " + cliutil.Some(held, cliutil.NamesShown)
 		}
 	}
 	if !cliutil.Strict() {
@@ -106,7 +106,7 @@ func guardDoubleHolders(cmd *cobra.Command, c *client.Client, a snapshotFile) er
 	if len(both) == 0 {
 		return nil
 	}
-	return cliutil.Guard(cmd, "", "these locks are held both in the source and in this cluster, so they may have two holders: "+cliutil.Some(both, namesShown),
+	return cliutil.Guard(cmd, "", "these locks are held both in the source and in this cluster, so they may have two holders: "+cliutil.Some(both, cliutil.NamesShown),
 		"run holdfast operator lock-pause indefinite, stop the holders, and end their sessions here with holdfast session destroy")
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestRestorePrefix_GuardsTheLocksOfAnotherCluster(t *testing.T) {
@@ -24,7 +25,7 @@ func TestRestorePrefix_GuardsTheLocksOfAnotherCluster(t *testing.T) {
 	succeed(t, "operator", "lock-pause", "end", "--yes")
 	t.Setenv("HOLDFAST_STRICT", "1")
 	wantDiagnostic(t, 0, "a/held", "restore", "--from", file, "--prefix", "a/", "--yes")
-	wantDiagnostic(t, lockHeld, "paused", "lock", "--try", "a/held", "--", "true")
+	wantDiagnostic(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "a/held", "--", "true")
 	succeed(t, "lock", "--try", "a/other", "--", "true")
 }
 

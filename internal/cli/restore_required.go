@@ -125,7 +125,7 @@ func (f *undoFlags) guardLaterRequirements(cmd *cobra.Command, restored, latest 
 			continue
 		}
 		hazard := fmt.Sprintf("a requirement was set after the restored point in time, so a rebuilt cluster lacks it until you run holdfast backup require %s --journaled %s",
-			quotePrefix(r.Prefix), r.Journaled)
+			cliutil.QuotePrefix(r.Prefix), r.Journaled)
 		if err := f.guardAccess(cmd, hazard, "restore a later time"); err != nil {
 			return err
 		}

@@ -77,13 +77,13 @@ func TestRestorePrefix_PausesOnlyTheLocksThatAnotherClusterHeld(t *testing.T) {
 			succeed(t, "restore", "--from", from, "--prefix", "l/", "--yes")
 		}
 		wantHoldersCovered(t, l, from)
-		wantDiagnostic(t, lockHeld, "paused", "lock", "--try", "l/timed", "--", "true")
+		wantDiagnostic(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "l/timed", "--", "true")
 		succeed(t, "lock", "--try", "l/free", "--", "true")
 		succeed(t, "lock", "--try", "outside", "--", "true")
 	}
 	startNodeWithKeys(t, newSingleNode(t), "k")
 	succeed(t, "restore", "--from", file, "--prefix", "outside", "--yes") // changes no key
-	wantDiagnostic(t, lockHeld, "paused", "lock", "--try", "outside", "--", "true")
+	wantDiagnostic(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "outside", "--", "true")
 
 	undo := []string{"undo", "l/", "--from", dir, "--author", "reason:mistake", "--force", "--yes", "--allow-foreign"}
 	wantOnStderr(t, 0, "second holder", undo...)
@@ -92,5 +92,5 @@ func TestRestorePrefix_PausesOnlyTheLocksThatAnotherClusterHeld(t *testing.T) {
 	succeed(t, "operator", "lock-pause", "end", "--yes")
 	t.Setenv(cliutil.StrictVariable, "1")
 	succeed(t, undo...)
-	wantDiagnostic(t, lockHeld, "paused", "lock", "--try", "l/timed", "--", "true")
+	wantDiagnostic(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "l/timed", "--", "true")
 }

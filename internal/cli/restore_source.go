@@ -107,16 +107,16 @@ func (f *undoFlags) clusterHas(ctx context.Context, m command.Moment) bool {
 // restoreCommand returns a command that restores the same point in time into the same cluster, even after the
 // source has grown. It has no credentials.
 func (f *undoFlags) restoreCommand(cmd *cobra.Command, revision uint64) string {
-	text := fmt.Sprintf("holdfast restore --from %s --rev %d", shellQuote(f.files.location), revision)
+	text := fmt.Sprintf("holdfast restore --from %s --rev %d", cliutil.ShellQuote(f.files.location), revision)
 	if f.isJournal {
 		text += fmt.Sprint(" --timeline ", f.timeline)
 	}
 	if cmd.Flags().Changed("http-addr") {
-		text += " --http-addr " + shellQuote(strings.Join(f.conn.Addresses, ","))
+		text += " --http-addr " + cliutil.ShellQuote(strings.Join(f.conn.Addresses, ","))
 	}
 	for _, name := range []string{"identity-file", "ca-file", "allow-foreign"} {
 		if flag := cmd.Flag(name); flag != nil && flag.Changed {
-			text += " --" + name + "=" + shellQuote(flag.Value.String())
+			text += " --" + name + "=" + cliutil.ShellQuote(flag.Value.String())
 		}
 	}
 	return text
@@ -147,7 +147,7 @@ func describeElsewhere(elsewhere map[string][]string, revision uint64) string {
 	}
 	slices.Sort(names)
 	return fmt.Sprintf("writes under %s did not have to wait for this source, so acknowledged writes after revision %d may be only in %s",
-		cliutil.Some(prefixes, namesShown), revision, cliutil.Some(slices.Compact(names), namesShown))
+		cliutil.Some(prefixes, cliutil.NamesShown), revision, cliutil.Some(slices.Compact(names), cliutil.NamesShown))
 }
 
 // withJournal calls use with the journal and its selected point in time, and tells the user which
@@ -230,7 +230,7 @@ func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journ
 		empty := len(r.Spans) == 0
 		r.Close()
 		if empty && errors.Is(err, command.ErrNoMoment) {
-			return nil, p, problem.New("check --from", "%w", reword(f.files.location+" contains no backup or journal", err))
+			return nil, p, problem.New("check --from", "%w", cliutil.Reword(f.files.location+" contains no backup or journal", err))
 		}
 		if !behind || time.Since(began) > catchUpLimit || time.Since(f.when.time) > 2*catchUpLimit {
 			return nil, p, err

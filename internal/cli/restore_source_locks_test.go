@@ -46,7 +46,7 @@ func wantPauseOnEveryRoute(t *testing.T, source string, length time.Duration, wi
 	succeed(t, "operator", "lock-pause", "end", "--yes")
 	t.Setenv(cliutil.StrictVariable, "1")
 	succeed(t, "restore", "--from", file, "--prefix", "l/", "--yes", "--allow-foreign")
-	wantDiagnostic(t, lockHeld, "paused", "lock", "--try", "l/free", "--", "true")
+	wantDiagnostic(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "l/free", "--", "true")
 	succeed(t, "lock", "--try", "other", "--", "true")
 }
 

@@ -39,6 +39,6 @@ func (f *undoFlags) guardUnrecovered(cmd *cobra.Command, info store.SnapshotInfo
 	for _, l := range lost {
 		names = append(names, fmt.Sprintf("%s up to revision %d", l.Label(), l.Last.Revision))
 	}
-	hazard := "the restored data lacks writes that were lost in a rollback or a site promotion and not recovered; they are in " + cliutil.Some(names, namesShown)
+	hazard := "the restored data lacks writes that were lost in a rollback or a site promotion and not recovered; they are in " + cliutil.Some(names, cliutil.NamesShown)
 	return f.guardRebuild(cmd, info, hazard, fmt.Sprintf("accept that with --rev %d, then list them with holdfast journal print LOCATION --timeline %d, and add each with holdfast restore --from LOCATION --timeline %[2]d --allow-foreign --key KEY", info.Revision, lost[0].Timeline))
 }

@@ -3,12 +3,10 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/doctor"
@@ -39,7 +37,7 @@ HOLDFAST_TOKEN.`,
 	root.Version = cliutil.Version // enables --version
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	root.SetHelpFunc(printHelp)
-	return group(root,
+	return cliutil.Group(root,
 		newACL(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), newEdges(), newExec(), newExport(),
 		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), newLogin(), newLogout(), newMan(), newMirror(), newMirrors(),
 		newOperator(), newQuota(), newRejoin(), newReplica(), newReplicas(), newRestore(), newSend(), newSession(), newSites(),
@@ -85,7 +83,7 @@ func warnAboutZone(cmd *cobra.Command) {
 // get K", to the subcommand. The subcommand's own flags take precedence.
 func inherit(cmd *cobra.Command) error {
 	root := cmd.Root()
-	if cmd == root || onlyGroups(cmd) || cmd.Name() == "help" {
+	if cmd == root || cliutil.OnlyGroups(cmd) || cmd.Name() == "help" {
 		return nil
 	}
 	var first error
@@ -105,93 +103,4 @@ func inherit(cmd *cobra.Command) error {
 		}
 	})
 	return first
-}
-
-// group adds subcommands to cmd, and returns cmd. Given an unknown subcommand, cmd suggests the
-// closest one. Given no arguments, it prints its help, unless it has its own RunE.
-func group(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
-	cmd.AddCommand(subcommands...)
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 0 {
-			return nil
-		}
-		return wrongSubcommand(cmd, args[0])
-	}
-	if cmd.RunE == nil {
-		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
-		cmd.Annotations = map[string]string{onlyGroupsKey: "true"}
-	}
-	return cmd
-}
-
-// onlyGroupsKey is the annotation of the commands for which onlyGroups is true.
-const onlyGroupsKey = "holdfast_only_groups"
-
-// onlyGroups reports whether cmd does nothing but list its subcommands.
-func onlyGroups(cmd *cobra.Command) bool { return cmd.Annotations[onlyGroupsKey] != "" }
-
-// synonyms maps command names from other tools to the equivalent names in Holdfast.
-var synonyms = map[string][]string{
-	"set": {"put"}, "write": {"put"}, "add": {"put"}, "create": {"put"},
-	"read": {"get"}, "cat": {"get"}, "show": {"get"},
-	"rm": {"delete", "destroy"}, "remove": {"delete", "destroy"}, "del": {"delete", "destroy"}, "unset": {"delete"}, "revoke": {"delete"},
-	"ls": {"list"}, "keys": {"list"}, "members": {"sites"}, "nodes": {"sites"}, "info": {"status"},
-	"backup": {"save"}, "dump": {"export"}, "server": {"agent"}, "start": {"agent"},
-}
-
-// commandNamed searches the commands below cmd breadth-first for name. It returns nil if there is
-// no such command.
-func commandNamed(cmd *cobra.Command, name string) *cobra.Command {
-	for level := cmd.Commands(); len(level) > 0; {
-		var below []*cobra.Command
-		for _, c := range level {
-			if c.Name() == name && c.IsAvailableCommand() {
-				return c
-			}
-			below = append(below, c.Commands()...)
-		}
-		level = below
-	}
-	return nil
-}
-
-func wrongSubcommand(cmd *cobra.Command, got string) error {
-	if got == "raft" && cmd.Name() == "operator" { // Consul's "operator raft list-peers"
-		return problem.New("use holdfast sites to list the members", "%s has no command %q", cmd.CommandPath(), got)
-	}
-	words, other := synonyms[got]
-	for _, name := range append([]string{got}, words...) {
-		if c := commandNamed(cmd, name); c != nil {
-			return problem.New("use "+strings.TrimSuffix(c.UseLine(), " [flags]"), "%s has no command %q", cmd.CommandPath(), got)
-		}
-	}
-	var known []string
-	for _, c := range cmd.Commands() {
-		// Suggest no similar spelling if the user typed a known synonym, because the most similar
-		// name would belong to an unrelated command.
-		if c.IsAvailableCommand() && !other {
-			known = append(known, c.Name())
-		}
-	}
-	return problem.New(cliutil.DidYouMean(got, known, "", fmt.Sprintf("%s --help lists the commands", cmd.CommandPath())),
-		"%s has no command %q", cmd.CommandPath(), got)
-}
-
-// withClient adds the connection flags to cmd, and makes it call run with an open client. It
-// returns cmd.
-func withClient(cmd *cobra.Command, run func(conn *cliutil.Conn, c *client.Client, args []string) error) *cobra.Command {
-	if cmd.Args == nil {
-		cmd.Args = cliutil.Args(0, 0)
-	}
-	var conn cliutil.Conn
-	conn.Add(cmd)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		c, err := conn.Open()
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		return run(&conn, c, args)
-	}
-	return cmd
 }

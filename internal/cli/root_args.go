@@ -66,8 +66,8 @@ func normalizeArgs(root *cobra.Command, args []string) (*cobra.Command, []string
 	unknown := func(arg string) bool {
 		return isFlag(arg) && lookupFlag(cmd, arg) == nil && lookupFlag(root, arg) == nil
 	}
-	if cmd != root && onlyGroups(cmd) && len(rest) > 0 && !isFlag(rest[0]) && slices.ContainsFunc(rest, unknown) {
-		return cmd, nil, wrongSubcommand(cmd, rest[0])
+	if cmd != root && cliutil.OnlyGroups(cmd) && len(rest) > 0 && !isFlag(rest[0]) && slices.ContainsFunc(rest, unknown) {
+		return cmd, nil, cliutil.WrongSubcommand(cmd, rest[0])
 	}
 	return cmd, slices.Concat(global, path, help, pending, rest), checkSingleDashes(cmd, rest)
 }

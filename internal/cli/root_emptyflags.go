@@ -15,7 +15,7 @@ import (
 // shell variable. Unless a table below lists the flag, that is a warning, or an error in strict mode.
 func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if err != nil || !f.Changed || !isEmpty(f) {
+		if err != nil || !f.Changed || !cliutil.IsEmptyFlag(f) {
 			return
 		}
 		switch mistake := problem.New("set a value, or remove the flag", "--%s is empty", f.Name); {
@@ -29,13 +29,6 @@ func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 		}
 	})
 	return err
-}
-
-func isEmpty(f *pflag.Flag) bool {
-	if list, ok := f.Value.(pflag.SliceValue); ok {
-		return len(list.GetSlice()) == 0 || slices.Contains(list.GetSlice(), "")
-	}
-	return f.Value.String() == ""
 }
 
 // flagsByCommand maps a command, such as "kv put", or allCommands to the names of flags.
@@ -59,17 +52,12 @@ var flagsThatMayBeEmpty = flagsByCommand{
 }
 
 // flagsThatClearSettings lists the flags for which an empty value is the way to clear a stored setting.
-// Their commands call addAllowClearing.
+// Their commands call cliutil.AddAllowClearing.
 var flagsThatClearSettings = flagsByCommand{
 	"acl auth-method update": {"token-name-format"},
 	"acl role put":           {"policy"},
 	"acl token update":       {"policy", "role", "site", "from", "certificate"},
 	"backup set":             {"identity-file"},
-}
-
-// addAllowClearing adds the flag that confirms an empty value for one of flagsThatClearSettings.
-func addAllowClearing(cmd *cobra.Command) {
-	cmd.Flags().Bool("allow-empty", false, "confirm that a flag with an empty value is meant to clear its setting")
 }
 
 // flagsWithOwnEmptyCheck lists the flags whose command rejects an empty value, or requires a confirmation, by itself.

@@ -17,7 +17,7 @@ var longRunning = []string{"exec", "lock", "journal", "kv watch", "jobs follow",
 // refuses, because the host may have no other users.
 func warnOfVisibleSecrets(cmd *cobra.Command) {
 	_, name, _ := strings.Cut(cmd.CommandPath(), " ")
-	if slices.Contains(longRunning, name) || allSet(cmd, "watch") || allSet(cmd, "renew") {
-		printWarnings(cmd, cliutil.VisibleSecrets(cmd))
+	if slices.Contains(longRunning, name) || cliutil.AllSet(cmd, "watch") || cliutil.AllSet(cmd, "renew") {
+		cliutil.PrintWarnings(cmd, cliutil.VisibleSecrets(cmd))
 	}
 }

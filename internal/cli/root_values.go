@@ -19,7 +19,7 @@ var valuePrinters = flagsByCommand{
 // protectPrintedValues calls cliutil.ProtectValues if cmd can print values.
 func protectPrintedValues(cmd *cobra.Command) {
 	flags, prints := valuePrinters[strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")]
-	if prints && (flags == nil || allSet(cmd, flags...)) && !allSet(cmd, "keys") {
+	if prints && (flags == nil || cliutil.AllSet(cmd, flags...)) && !cliutil.AllSet(cmd, "keys") {
 		cliutil.ProtectValues(cmd)
 	}
 }

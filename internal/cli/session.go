@@ -20,7 +20,7 @@ func newSession() *cobra.Command {
 		Use:   "session",
 		Short: "Create, list, renew and destroy sessions",
 	}
-	return group(cmd, newSessionCreate(), newSessionList(), newSessionRenew(), newSessionDestroy())
+	return cliutil.Group(cmd, newSessionCreate(), newSessionList(), newSessionRenew(), newSessionDestroy())
 }
 
 func newSessionList() *cobra.Command {

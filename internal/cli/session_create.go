@@ -86,7 +86,7 @@ func newSessionRenew() *cobra.Command {
 		Example: `  holdfast session renew adf4238a-882b-9ddc-4a9d-5b6758e4159e`,
 		Args:    cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if args[0] == "" {
 			return problem.New("find the ID with holdfast session list", "the session ID is empty")
 		}

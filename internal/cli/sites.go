@@ -33,7 +33,7 @@ no nodes yet. See "holdfast edges" for details.`,
 		Example: `  holdfast sites`,
 	}
 	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies(), newSitesLabel())
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		sites, meta, err := allSites(cmd, c)
 		if err != nil {
 			return err
@@ -49,7 +49,7 @@ no nodes yet. See "holdfast edges" for details.`,
 
 // warnOfUnlistedNodes names the dropped nodes and those of other clusters that contact the node, because the list may lack their sites.
 func warnOfUnlistedNodes(cmd *cobra.Command, c *client.Client) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 	defer cancel()
 	status, _, _ := c.ReplicaStatus(ctx) // the token may be allowed to list only the sites
 	var names []string
@@ -67,7 +67,7 @@ func warnOfUnlistedNodes(cmd *cobra.Command, c *client.Client) {
 // explainNoLeader warns that the node knows no leader, or no members at all. For the table, it also
 // fills in the states that only a leader reports.
 func explainNoLeader(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, sites []listedSite) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), adviceTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
 	defer cancel()
 	if len(sites) == 0 {
 		why := ""

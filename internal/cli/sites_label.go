@@ -194,7 +194,7 @@ func confirmOutrankedPolicies(cmd *cobra.Command, c *client.Client, known []comm
 			}
 		}
 		if len(sites) > 0 {
-			cliutil.Warner(cmd)(fmt.Sprintf("the policy %s would not apply to %s, because only one policy applies to a site", p.Site, cliutil.Some(sites, maxListedSites)))
+			cliutil.Warner(cmd)(fmt.Sprintf("the policy %s would not apply to %s, because only one policy applies to a site", p.Site, cliutil.Some(sites, cliutil.SitesShown)))
 		}
 	}
 	if yes, _ := cmd.Flags().GetBool("yes"); isNew && cliutil.Confirm(cmd, yes, "set the labels anyway") != nil {

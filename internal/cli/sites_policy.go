@@ -260,7 +260,7 @@ func confirmOverridden(cmd *cobra.Command, plan command.SitePolicyPlan) error {
 		sites = append(sites, fmt.Sprintf("%s (policy %s)", site, policy))
 	}
 	slices.Sort(sites)
-	return cliutil.Guard(cmd, "yes", "the change does not apply to "+cliutil.Some(sites, maxListedSites), "repeat it for each policy that takes precedence")
+	return cliutil.Guard(cmd, "yes", "the change does not apply to "+cliutil.Some(sites, cliutil.SitesShown), "repeat it for each policy that takes precedence")
 }
 
 // confirmWidening shows the sites that a plan widens, and returns an error unless the user accepts that.
@@ -305,7 +305,7 @@ func checkRoomToWidenAgain(cmd *cobra.Command, c *client.Client, sites ...comman
 	if len(cramped) == 0 {
 		return nil
 	}
-	hazard := cliutil.Some(cramped, maxListedSites) + " may be unable to fetch the withdrawn keys again, because that needs disk space for three copies of the site's data"
+	hazard := cliutil.Some(cramped, cliutil.SitesShown) + " may be unable to fetch the withdrawn keys again, because that needs disk space for three copies of the site's data"
 	return cliutil.Guard(cmd, "yes", hazard, "withdraw only keys that the site can do without")
 }
 
@@ -452,7 +452,7 @@ func newSitesPolicies() *cobra.Command {
 		Short:   "List site policies and the sites that they apply to",
 		Example: `  holdfast sites policies`,
 	}
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		return printSitePolicies(cmd, conn, c)
 	})
 }
@@ -488,7 +488,7 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client)
 	lost, _, _ := c.LostSecurity(cmd.Context(), client.Stale()) // edges and older nodes have no such list
 	every := "every site"
 	if limited := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lost.KeyLimited, lost.WriteLimited)))); len(limited) > 0 {
-		cliutil.Warner(cmd)("stricter limits from before a promotion or a rollback still apply to " + cliutil.Some(limited, maxListedSites) + "; see holdfast doctor")
+		cliutil.Warner(cmd)("stricter limits from before a promotion or a rollback still apply to " + cliutil.Some(limited, cliutil.SitesShown) + "; see holdfast doctor")
 		every = "every other site"
 	}
 	if len(all) == 0 {
@@ -507,7 +507,7 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client)
 				names = append(names, site.Name)
 			}
 		}
-		rows = append(rows, []string{all[i].Site, allows, cmp.Or(cliutil.Some(names, maxListedSites), "no current site")})
+		rows = append(rows, []string{all[i].Site, allows, cmp.Or(cliutil.Some(names, cliutil.SitesShown), "no current site")})
 	}
 	return wideTable(cmd, conn, all, rows, 0)
 }

@@ -32,7 +32,7 @@ func newSnapshot() *cobra.Command {
 		Long: `A snapshot file contains all keys, sessions and settings of a cluster at one
 revision. It does not contain history, members or lock-delays.`,
 	}
-	return group(cmd, newSnapshotSave(), newSnapshotRestore(), newSnapshotInspect())
+	return cliutil.Group(cmd, newSnapshotSave(), newSnapshotRestore(), newSnapshotInspect())
 }
 
 // snapshotReport describes a snapshot file in JSON output.
@@ -60,7 +60,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 	cmd.Flags().BoolVar(&stale, "stale", false, "save the node's local replica, however stale it is; works without a leader")
 	cmd.Flags().BoolVar(&force, "force", false, "confirm replacing a snapshot file of another cluster, a newer one, or one with over twice as many keys")
 	cmd.Flags().Bool("yes", false, "do not ask before replacing a file that has keys with one that has none")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		var opts []client.ReadOption
 		if stale {
 			opts = append(opts, client.Stale())
@@ -113,7 +113,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 // warnOfNewerSurvivor names the member with the most writes after revision. The plan of a promotion finds that without a
 // leader, and changes nothing.
 func warnOfNewerSurvivor(cmd *cobra.Command, c *client.Client, site string, revision uint64) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), 2*lookupTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), 2*cliutil.LookupTimeout)
 	defer cancel()
 	if plan, _, err := c.PromoteSite(ctx, site, "", true); err != nil {
 		cliutil.Warner(cmd)("this node has no leader, and other members may have later writes; compare their revisions with holdfast status before you rebuild from this file")
@@ -273,7 +273,7 @@ Exit status: 0 if the file can be restored, 1 if it is invalid, 2 if it could
 not be read.`,
 		Example: `  holdfast snapshot inspect backup.snap`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			return cliutil.WithStatus(exitUncheckable, cliutil.Args(1, 1)(cmd, args))
+			return cliutil.WithStatus(cliutil.ExitUncheckable, cliutil.Args(1, 1)(cmd, args))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, f, err := openSnapshotFile(cmd, args[0])
@@ -281,15 +281,15 @@ not be read.`,
 				return err
 			}
 			if err != nil {
-				return cliutil.WithStatus(exitUncheckable, err)
+				return cliutil.WithStatus(cliutil.ExitUncheckable, err)
 			}
 			defer func() { _ = f.Close() }()
 			counts, err := countSettings(io.NewSectionReader(f, 0, int64(r.Size)))
 			if err != nil {
-				return cliutil.WithStatus(exitUncheckable, err)
+				return cliutil.WithStatus(cliutil.ExitUncheckable, err)
 			}
 			if asJSON {
-				return cliutil.WithStatus(exitUncheckable, cliutil.WriteJSON(cmd.OutOrStdout(), struct {
+				return cliutil.WithStatus(cliutil.ExitUncheckable, cliutil.WriteJSON(cmd.OutOrStdout(), struct {
 					snapshotReport
 					settingCounts
 				}{r, counts}))
@@ -302,7 +302,7 @@ not be read.`,
 			if !r.Covers("") {
 				keys += fmt.Sprintf(", only those with the prefix %q", r.Prefix)
 			}
-			return cliutil.WithStatus(exitUncheckable, cliutil.Table(cmd.OutOrStdout(), [][]string{
+			return cliutil.WithStatus(cliutil.ExitUncheckable, cliutil.Table(cmd.OutOrStdout(), [][]string{
 				{"File", fmt.Sprintf("%s (%s)", r.File, units.Bytes(r.Size))},
 				{"Cluster", r.Cluster},
 				{"Datacenter", r.Datacenter},
@@ -319,7 +319,7 @@ not be read.`,
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return cliutil.WithStatus(exitUncheckable, cliutil.ExplainFlag(cmd, err))
+		return cliutil.WithStatus(cliutil.ExitUncheckable, cliutil.ExplainFlag(cmd, err))
 	})
 	return cmd
 }
@@ -375,7 +375,7 @@ func explainBadSnapshot(err error, path string, head []byte) error {
 	case invalid.Hint != command.ErrArchive.Hint:
 		remedy = invalid.Hint
 	}
-	return problem.New(remedy, "%w", reword(path+" "+is, err))
+	return problem.New(remedy, "%w", cliutil.Reword(path+" "+is, err))
 }
 
 // adviseOnFlag sets the advice for a flag that cmd does not have, but that users expect of it.

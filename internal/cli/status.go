@@ -64,7 +64,7 @@ current state. A learner is ready if it has a complete replica.`,
   holdfast status --ready --http-addr e1:8500`,
 	}
 	cmd.Flags().BoolVar(&ready, "ready", false, "only check readiness; fail with the reason if the node is not ready")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if ready {
 			err := c.Ready(cmd.Context())
 			if cliutil.ErrorCode(err) == command.ErrNotReady.Code {

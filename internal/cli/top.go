@@ -33,7 +33,7 @@ of one subject have in common. The command needs operator:read.`,
 		Args:    cliutil.Args(0, 0),
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "list up to 100 clients, every node, and the 10 largest users of each resource")
-	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		u, meta, err := c.Usage(cmd.Context())
 		if err != nil {
 			return err

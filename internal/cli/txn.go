@@ -103,7 +103,7 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
-	if err := plainJSONError(cliutil.DecodeOnly(d, &wire)); err != nil {
+	if err := cliutil.PlainJSONError(cliutil.DecodeOnly(d, &wire)); err != nil {
 		return nil, problem.New("see holdfast txn --help for the format", "cannot read the operations: %w", err)
 	}
 	ops := make([]client.TxnOp, len(wire))
@@ -127,7 +127,7 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 			ops[i].Delta = 1
 		}
 		if w.KV.TTL != "" {
-			if err := (*ttlFlag)(&ops[i].TTL).Set(w.KV.TTL); err != nil {
+			if err := (*cliutil.TTLFlag)(&ops[i].TTL).Set(w.KV.TTL); err != nil {
 				return nil, problem.New("use a duration such as 60s", "operation %d has an invalid TTL: %w", i, err)
 			}
 		}

@@ -131,10 +131,6 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	return cmd
 }
 
-// shownSteps is the maximum number of changes, and of conflicts, that are listed before the
-// confirmation prompt.
-const shownSteps = 100
-
 // previewKeys is the number of keys after which an undo with --yes stops working out its plan in
 // advance. No user waits to read the totals, and counting the rest would take a fifth of the time.
 // It is a variable so that tests can lower it.
@@ -148,7 +144,7 @@ type undoPreview struct {
 	// sum is empty if partial is set, which means that the preview ended after previewKeys.
 	sum     command.UndoSummary
 	partial bool
-	// firstKeys holds the keys of the first shownSteps steps.
+	// firstKeys holds the keys of the first cliutil.StepsShown steps.
 	firstKeys []string
 	// replaced describes the listed steps that delete or overwrite a key.
 	replaced replacedWrites
@@ -165,7 +161,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	if o.Change > 0 && errors.Is(err, command.ErrNoMoment) {
 		cause := strings.TrimPrefix(err.Error(), command.ErrNoMoment.Message+": ")
 		return problem.New("holdfast kv history KEY lists the changes of a key, and holdfast backup status shows which revisions are kept",
-			"cannot undo change %d: %w", o.Change, reword(cause, err))
+			"cannot undo change %d: %w", o.Change, cliutil.Reword(cause, err))
 	}
 	if err != nil {
 		return err
@@ -315,7 +311,7 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 	preview.meanwhile, preview.replaced = map[string]bool{}, replacedWrites{}
 	err = cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 		if !f.dryRun && !f.conn.JSON {
-			o.MaxSteps, o.Progress = shownSteps, func(p command.UndoProgress) {
+			o.MaxSteps, o.Progress = cliutil.StepsShown, func(p command.UndoProgress) {
 				if f.yes && p.Keys >= previewKeys {
 					cancel(errPreviewEnded)
 				}
@@ -326,7 +322,7 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 			if o.MaxSteps > 0 && shown[s.Conflict != ""] == o.MaxSteps {
 				return nil
 			}
-			if len(preview.firstKeys) < shownSteps {
+			if len(preview.firstKeys) < cliutil.StepsShown {
 				preview.firstKeys = append(preview.firstKeys, s.Key)
 			}
 			preview.replaced.add(s)
@@ -386,7 +382,7 @@ func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix strin
 		p.Clear()
 		return f.printStep(cmd.OutOrStdout(), s)
 	}
-	o.MaxSteps, o.Progress = shownSteps, func(now command.UndoProgress) {
+	o.MaxSteps, o.Progress = cliutil.StepsShown, func(now command.UndoProgress) {
 		far.Records, far.Done, far.Bytes = now.Keys, int64(now.Keys), now.Bytes
 		p.Show(far)
 	}
@@ -456,7 +452,7 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 	case errors.Is(err, command.ErrCompacted):
 		return fmt.Sprintf("revision %d is no longer in history, so the rest needs a backup, or --from with a journal or snapshot file", revision)
 	case errors.Is(cause, command.ErrDiskFull):
-		return fmt.Sprintf("a full disk makes the cluster compact its history, so save the old values now with holdfast kv export %s --rev %d -o FILE, then free some space and undo again", quotePrefix(prefix), revision)
+		return fmt.Sprintf("a full disk makes the cluster compact its history, so save the old values now with holdfast kv export %s --rev %d -o FILE, then free some space and undo again", cliutil.QuotePrefix(prefix), revision)
 	}
 	return fmt.Sprintf("%s, while revision %d is still in history", again, revision)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // maxHintKeys limits the changes that an undoHint reads back.
@@ -26,7 +27,7 @@ type undoHint struct {
 }
 
 func (u *undoHint) start(ctx context.Context, c *client.Client, prefix string) {
-	ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cliutil.AdviceTimeout)
 	defer cancel()
 	// A stale revision would make the undo revert earlier writes too.
 	if keys, meta, err := c.Keys(ctx, prefix, "", client.Consistent(), client.Limit(1)); err == nil && len(keys) > 0 {
@@ -62,9 +63,9 @@ func (u *undoHint) print(cmd *cobra.Command, c *client.Client, prefix string, la
 	if u.before == 0 || last <= u.before {
 		return
 	}
-	undo := "holdfast undo " + quotePrefix(prefix)
+	undo := "holdfast undo " + cliutil.QuotePrefix(prefix)
 	if addresses, _ := cmd.Flags().GetStringSlice("http-addr"); cmd.Flags().Changed("http-addr") {
-		undo += " --http-addr " + shellQuote(strings.Join(addresses, ","))
+		undo += " --http-addr " + cliutil.ShellQuote(strings.Join(addresses, ","))
 	}
 	inRange := fmt.Sprintf("%s --first-rev %d --last-rev %d", undo, u.before+1, last)
 	switch own, mixed, err := u.ownRevisions(cmd.Context(), c, prefix, last); {
@@ -82,7 +83,7 @@ func (u *undoHint) ownRevisions(ctx context.Context, c *client.Client, prefix st
 	if len(u.keys) == maxHintKeys {
 		return nil, false, errors.New("there are too many keys")
 	}
-	ctx, cancel := context.WithTimeout(ctx, adviceTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cliutil.AdviceTimeout)
 	defer cancel()
 	foreign := map[uint64]bool{}
 	_, _, err = c.Changes(ctx, prefix, client.Span{From: u.before + 1, To: last}, func(ch client.Change) error {

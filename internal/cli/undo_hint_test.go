@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestUndoHint_LeavesOutTheWritesOfOtherClients(t *testing.T) {
@@ -27,5 +28,5 @@ func TestUndoHint_LeavesOutTheWritesOfOtherClients(t *testing.T) {
 		t.Errorf("got %q (mixed: %v, error: %v), want %s", own, mixed, err, want)
 	}
 	succeedLines(t, "kv export app/ -o f.json", "kv delete app/a")
-	wantLine(t, "kv import f.json --http-addr "+address, 0, "--http-addr "+shellQuote(address)+" --first-rev")
+	wantLine(t, "kv import f.json --http-addr "+address, 0, "--http-addr "+cliutil.ShellQuote(address)+" --first-rev")
 }

@@ -44,13 +44,13 @@ func (r replacedWrites) spans() (spans []client.Span) {
 // checkUndoneMoves requires --partial if an undo deletes or overwrites keys that were moved to prefix from elsewhere, because
 // they would then exist under neither name. It reads the rest of a very large plan only if it could stop the command.
 func checkUndoneMoves(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, preview undoPreview) error {
-	if allSet(cmd, "partial") || !preview.partial && preview.sum.Deleted+preview.sum.Reverted == 0 {
+	if cliutil.AllSet(cmd, "partial") || !preview.partial && preview.sum.Deleted+preview.sum.Reverted == 0 {
 		return nil
 	}
 	var hazard string
 	replaced := preview.replaced
 	err := readForGuard(cmd, "whether the keys were moved here", func(ctx context.Context) (err error) {
-		if preview.sum.Changes() > shownSteps || preview.partial && cliutil.Strict() {
+		if preview.sum.Changes() > cliutil.StepsShown || preview.partial && cliutil.Strict() {
 			o.DryRun, o.Step = true, func(s command.UndoStep) error { replaced.add(s); return nil }
 			_, _, err = c.Undo(ctx, prefix, pinned(o, preview.plan))
 		}

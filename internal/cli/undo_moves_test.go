@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestUndo_KeepsTheOnlyCopyOfMovedKeys(t *testing.T) {
@@ -23,7 +25,7 @@ func TestUndo_FindsAMoveAmongManyOtherChanges(t *testing.T) {
 	startStrictWithKeys(t, "old/k app/a")
 	var moved writeReport
 	_ = json.Unmarshal([]byte(succeedLines(t, "kv mv old/k app/z --json")), &moved)
-	for i := range shownSteps + 20 {
+	for i := range cliutil.StepsShown + 20 {
 		succeedLines(t, fmt.Sprintf("kv put app/k%d v", i))
 	}
 	wantLine(t, fmt.Sprintf("undo --yes --first-rev %d app/", moved.Index), 1, "only copy")

@@ -18,19 +18,9 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// givenFlags returns those of the named flags that are on the command line, with their dashes.
-func givenFlags(cmd *cobra.Command, names ...string) (given []string) {
-	for _, name := range names {
-		if cmd.Flags().Changed(name) {
-			given = append(given, "--"+name)
-		}
-	}
-	return given
-}
-
 // selectsChanges reports whether an undo selects changes, as opposed to going back to a point in time.
 func selectsChanges(cmd *cobra.Command) bool {
-	return len(givenFlags(cmd, "change", "first-rev", "last-rev", "since", "until", "author")) > 0
+	return len(cliutil.GivenFlags(cmd, "change", "first-rev", "last-rev", "since", "until", "author")) > 0
 }
 
 // parseTarget validates the flags that select what to undo, and completes o with them.
@@ -40,7 +30,7 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 			return problem.New("use 1 or more", "--%s 0 is not a revision", name)
 		}
 	}
-	starts, ends := givenFlags(cmd, "to", "rev", "change", "first-rev", "since"), givenFlags(cmd, "change", "last-rev", "until")
+	starts, ends := cliutil.GivenFlags(cmd, "to", "rev", "change", "first-rev", "since"), cliutil.GivenFlags(cmd, "change", "last-rev", "until")
 	switch {
 	case len(starts) > 1:
 		return problem.New("remove one of them", "%s and %s both set the start of the undo", starts[0], starts[1])
@@ -98,7 +88,7 @@ func printSelection(cmd *cobra.Command, p command.UndoPlan) {
 		by = fmt.Sprintf(" by %q", p.Selection.Author)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "undoing the changes%s in revisions %d to %d, from %s\n", by, p.Selection.First, p.Selection.Last, p.Source)
-	unbounded := len(givenFlags(cmd, "to", "rev", "change", "first-rev", "since")) == 0
+	unbounded := len(cliutil.GivenFlags(cmd, "to", "rev", "change", "first-rev", "since")) == 0
 	if unbounded {
 		cliutil.Warner(cmd)("the range has no start, so this selects all of the author's changes, not only the latest; --since or --first-rev sets a start")
 	}

@@ -25,7 +25,7 @@ type retryWarner struct {
 func (r *retryWarner) warn(err error) {
 	text := cliutil.Explain(err)
 	cause := text
-	if isUnavailable(err) {
+	if cliutil.IsUnavailable(err) {
 		cause = cliutil.ErrorCode(err)
 	}
 	r.mu.Lock()

@@ -4,8 +4,12 @@
 package cliutil
 
 import (
+	"os"
+	"os/signal"
 	"runtime"
 	"runtime/debug"
+	"syscall"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -31,4 +35,17 @@ func NewVersionReport() VersionReport {
 		}
 	}
 	return v
+}
+
+// DuplicateSignalWindow is the time within which a second signal counts as a duplicate of the
+// first. timeout(1) sends its signal both to the process and to the process group.
+const DuplicateSignalWindow = 100 * time.Millisecond
+
+// StopSignals returns the signals that ask a process to stop, plus those in more.
+func StopSignals(more ...os.Signal) []os.Signal {
+	signals := append(more, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
+		signals = append(signals, syscall.SIGHUP)
+	}
+	return signals
 }

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -263,3 +266,50 @@ func (f *Conn) LineTo(w io.Writer, v any, format string, args ...any) error {
 
 // UnixScheme is the prefix of a Unix socket address.
 const UnixScheme = "unix://"
+
+// LookupTimeout limits the delay that a read for a warning adds to a command. It outlasts an ordinary election.
+const LookupTimeout = 5 * time.Second
+
+// CompleteEndpoint uses the connection flags to fill in any addresses, token and TLS settings that
+// e lacks.
+func CompleteEndpoint(f Conn, e *command.Endpoint, n *transfer.Network) (err error) {
+	if !e.Local() {
+		f.Addresses = e.Addresses
+	}
+	if n.TLS, e.Addresses, err = f.Secure(); err != nil {
+		return err
+	}
+	for i, a := range e.Addresses {
+		if scheme, path, isSocket := strings.Cut(a, UnixScheme); isSocket {
+			e.Addresses = []string{cmp.Or(strings.TrimSuffix(scheme, "+"), "http") + "://localhost"}
+			n.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, "unix", path)
+			}
+			break
+		}
+		if e.Addresses[i] = strings.TrimSuffix(strings.TrimSpace(a), "/"); !strings.Contains(a, "://") {
+			e.Addresses[i] = "http://" + e.Addresses[i]
+		}
+	}
+	if e.Credentials.Token == "" {
+		e.Credentials.Token, err = f.SecretOrLogin()
+	}
+	return err
+}
+
+// AdviceTimeout limits a request that only improves a message.
+const AdviceTimeout = 2 * time.Second
+
+// IfUnchanged writes a setting only if it still has the index at which it was read. While a member is
+// too old for that condition, it writes the setting unconditionally.
+func IfUnchanged(ctx context.Context, index uint64, write func(context.Context) error) error {
+	err := write(client.WithModifyIndex(ctx, index))
+	switch e, ok := errors.AsType[*client.Error](err); {
+	case !ok:
+	case e.Code == "changed":
+		return problem.New("review it, and run the command again", "the setting has changed since this command read it: %w", err)
+	case e.Code == "command_level", strings.Contains(e.Message, `Unsupported parameter "cas"`):
+		return write(ctx)
+	}
+	return err
+}

@@ -205,3 +205,31 @@ var ErrCondition = errors.New("--cas does not match")
 
 // ErrTxn reports that a transaction was rolled back.
 var ErrTxn = errors.New("the transaction was rolled back")
+
+// rewordedError replaces the text of an error.
+type rewordedError struct {
+	text string
+	err  error
+}
+
+func (e *rewordedError) Error() string { return e.text }
+
+func (e *rewordedError) Unwrap() error { return e.err }
+
+// Reword returns an error that wraps err, but has text as its message.
+func Reword(text string, err error) error { return &rewordedError{text, err} }
+
+// ExitUncheckable is the exit status when a check could not be performed.
+const ExitUncheckable = 2
+
+// IsUnavailable reports whether err means that no node is available to serve the request.
+func IsUnavailable(err error) bool {
+	return ExitStatus(err) == ExitUnavailable
+}
+
+// ExitLockLost is the exit status when the lock was lost while the child command ran. ExitLockHeld is the
+// exit status when --try was given and another session holds the lock.
+const (
+	ExitLockLost = 3
+	ExitLockHeld = 4
+)

@@ -3,7 +3,9 @@ package cliutil
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -408,4 +410,40 @@ func ReadInput(cmd *cobra.Command, path string) ([]byte, error) {
 		err = problem.File(path, err)
 	}
 	return b, err
+}
+
+// SumOfFile returns the SHA-256 hash of a file.
+func SumOfFile(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = f.Close() }()
+	h := sha256.New()
+	_, err = io.Copy(h, f)
+	return string(h.Sum(nil)), err
+}
+
+// FileHolds reports whether path is a regular file with the given contents. Such a file is not
+// replaced, so that a program that watches it does not reload.
+func FileHolds(path string, contents []byte) bool {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || info.Size() != int64(len(contents)) {
+		return false
+	}
+	current, err := os.ReadFile(path)
+	return err == nil && bytes.Equal(current, contents)
+}
+
+// CreateSecretFile writes a private file. It fails if the file exists, because it may hold the only copy of another secret.
+func CreateSecretFile(path, text string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return problem.File(path, err)
+	}
+	_, err = f.WriteString(text)
+	if err = cmp.Or(err, f.Sync(), f.Close()); err != nil {
+		_ = os.Remove(path)
+		return problem.File(path, err)
+	}
+	return nil
 }

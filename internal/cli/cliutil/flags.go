@@ -8,11 +8,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // Args returns a validator that requires the number of positional arguments to be in the range
@@ -183,3 +186,57 @@ func (b *ByteSize) Set(text string) error {
 
 // Type returns the name of the flag's type for help texts.
 func (*ByteSize) Type() string { return "size" }
+
+// TTLFlag is a flag that holds the TTL of a key. It is zero unless it was given.
+type TTLFlag time.Duration
+
+func (f *TTLFlag) Set(text string) error {
+	ttl, err := units.ParseDuration(text)
+	if err != nil || command.CheckTTL(ttl) != nil {
+		return errors.New("a duration from 1s to 10 years, such as 90s, 12h or 30d")
+	}
+	*f = TTLFlag(ttl)
+	return nil
+}
+
+func (f *TTLFlag) String() string { return command.FormatTTL(time.Duration(*f)) }
+
+func (*TTLFlag) Type() string { return "span" }
+
+// IsEmptyFlag reports whether a flag's value is empty, or is a list with an empty element.
+func IsEmptyFlag(f *pflag.Flag) bool {
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		return len(list.GetSlice()) == 0 || slices.Contains(list.GetSlice(), "")
+	}
+	return f.Value.String() == ""
+}
+
+// AddAllowClearing adds the flag that confirms an empty value for one of flagsThatClearSettings.
+func AddAllowClearing(cmd *cobra.Command) {
+	cmd.Flags().Bool("allow-empty", false, "confirm that a flag with an empty value is meant to clear its setting")
+}
+
+// SetIfGiven sets a field to a flag's value if the flag is on the command line.
+func SetIfGiven[T any](cmd *cobra.Command, flag string, field *T, value T) {
+	if cmd.Flags().Changed(flag) {
+		*field = value
+	}
+}
+
+// AllSet reports whether at least one boolean flag is named, and all of them are set.
+func AllSet(cmd *cobra.Command, flags ...string) bool {
+	return len(flags) > 0 && !slices.ContainsFunc(flags, func(name string) bool {
+		set, _ := cmd.Flags().GetBool(name)
+		return !set
+	})
+}
+
+// GivenFlags returns those of the named flags that are on the command line, with their dashes.
+func GivenFlags(cmd *cobra.Command, names ...string) (given []string) {
+	for _, name := range names {
+		if cmd.Flags().Changed(name) {
+			given = append(given, "--"+name)
+		}
+	}
+	return given
+}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"text/tabwriter"
+	"unicode"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -97,3 +98,46 @@ func Some(names []string, limit int) string {
 	}
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 }
+
+// PrintWarnings prints the warnings of a node about a record that it has stored.
+func PrintWarnings(cmd *cobra.Command, warnings []string) {
+	for _, w := range warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", Plain(w))
+	}
+}
+
+// NodesShown is the number of nodes that a warning about the ACL mode names.
+const NodesShown = 20
+
+// SpecialToShells reports whether a shell may interpret r. Words with such characters are not
+// offered, because other users choose the key names and completion scripts expand the words that
+// they get.
+func SpecialToShells(r rune) bool {
+	return !unicode.In(r, unicode.Letter, unicode.Mark, unicode.Digit) && !strings.ContainsRune("/._-:@+=,%", r)
+}
+
+// SitesShown is the number of edge sites above which tables summarize them.
+const SitesShown = 20
+
+// NamesShown is the number of names in a note. The JSON output has them all.
+const NamesShown = 5
+
+// QuotePrefix quotes a prefix for a printed command. It uses double quotes unless a shell would change their contents.
+func QuotePrefix(prefix string) string {
+	if quoted := fmt.Sprintf("%q", prefix); !strings.ContainsAny(quoted, "$`!\\") {
+		return quoted
+	}
+	return ShellQuote(prefix)
+}
+
+// ShellQuote returns word in a form that a POSIX shell reads as one word.
+func ShellQuote(word string) string {
+	if !strings.ContainsFunc(word, SpecialToShells) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// StepsShown is the maximum number of changes, and of conflicts, that are listed before the
+// confirmation prompt.
+const StepsShown = 100

@@ -1,0 +1,101 @@
+package cliutil
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// Group adds subcommands to cmd, and returns cmd. Given an unknown subcommand, cmd suggests the
+// closest one. Given no arguments, it prints its help, unless it has its own RunE.
+func Group(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
+	cmd.AddCommand(subcommands...)
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return nil
+		}
+		return WrongSubcommand(cmd, args[0])
+	}
+	if cmd.RunE == nil {
+		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+		cmd.Annotations = map[string]string{onlyGroupsKey: "true"}
+	}
+	return cmd
+}
+
+// onlyGroupsKey is the annotation of the commands for which OnlyGroups is true.
+const onlyGroupsKey = "holdfast_only_groups"
+
+// OnlyGroups reports whether cmd does nothing but list its subcommands.
+func OnlyGroups(cmd *cobra.Command) bool { return cmd.Annotations[onlyGroupsKey] != "" }
+
+// synonyms maps command names from other tools to the equivalent names in Holdfast.
+var synonyms = map[string][]string{
+	"set": {"put"}, "write": {"put"}, "add": {"put"}, "create": {"put"},
+	"read": {"get"}, "cat": {"get"}, "show": {"get"},
+	"rm": {"delete", "destroy"}, "remove": {"delete", "destroy"}, "del": {"delete", "destroy"}, "unset": {"delete"}, "revoke": {"delete"},
+	"ls": {"list"}, "keys": {"list"}, "members": {"sites"}, "nodes": {"sites"}, "info": {"status"},
+	"backup": {"save"}, "dump": {"export"}, "server": {"agent"}, "start": {"agent"},
+}
+
+// commandNamed searches the commands below cmd breadth-first for name. It returns nil if there is
+// no such command.
+func commandNamed(cmd *cobra.Command, name string) *cobra.Command {
+	for level := cmd.Commands(); len(level) > 0; {
+		var below []*cobra.Command
+		for _, c := range level {
+			if c.Name() == name && c.IsAvailableCommand() {
+				return c
+			}
+			below = append(below, c.Commands()...)
+		}
+		level = below
+	}
+	return nil
+}
+
+// WrongSubcommand returns the error for an unknown subcommand of cmd, with a suggestion.
+func WrongSubcommand(cmd *cobra.Command, got string) error {
+	if got == "raft" && cmd.Name() == "operator" { // Consul's "operator raft list-peers"
+		return problem.New("use holdfast sites to list the members", "%s has no command %q", cmd.CommandPath(), got)
+	}
+	words, other := synonyms[got]
+	for _, name := range append([]string{got}, words...) {
+		if c := commandNamed(cmd, name); c != nil {
+			return problem.New("use "+strings.TrimSuffix(c.UseLine(), " [flags]"), "%s has no command %q", cmd.CommandPath(), got)
+		}
+	}
+	var known []string
+	for _, c := range cmd.Commands() {
+		// Suggest no similar spelling if the user typed a known synonym, because the most similar
+		// name would belong to an unrelated command.
+		if c.IsAvailableCommand() && !other {
+			known = append(known, c.Name())
+		}
+	}
+	return problem.New(DidYouMean(got, known, "", fmt.Sprintf("%s --help lists the commands", cmd.CommandPath())),
+		"%s has no command %q", cmd.CommandPath(), got)
+}
+
+// WithClient adds the connection flags to cmd, and makes it call run with an open client. It
+// returns cmd.
+func WithClient(cmd *cobra.Command, run func(conn *Conn, c *client.Client, args []string) error) *cobra.Command {
+	if cmd.Args == nil {
+		cmd.Args = Args(0, 0)
+	}
+	var conn Conn
+	conn.Add(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		c, err := conn.Open()
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		return run(&conn, c, args)
+	}
+	return cmd
+}
