@@ -20,9 +20,14 @@ var cliImports = []rule{
 		"internal/util/problem", "internal/util/units", "store/disk",
 	},
 		"it sees nodes from outside, as an operator does"},
+	{"internal/cli/display", []string{
+		"client", "command", "internal/cli/cliutil", "internal/util/problem", "internal/util/termsafe",
+		"internal/util/units",
+	},
+		"it only formats values"},
 	{"internal/cli", []string{
 		"client", "command", "internal/agent", "internal/backup/journal", "internal/cli/agentcmd", "internal/cli/cliutil",
-		"internal/cli/doctor", "internal/configfiles/document", "internal/configfiles/keydir",
+		"internal/cli/display", "internal/cli/doctor", "internal/configfiles/document", "internal/configfiles/keydir",
 		"internal/configfiles/keysync", "internal/devtools/bench", "internal/devtools/devcluster", "internal/security/acl",
 		"internal/security/login", "internal/security/pki", "internal/transfer", "internal/transfer/foreign",
 		"internal/transfer/jobs", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem",

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -170,7 +171,7 @@ func newTokenList() *cobra.Command {
 		for _, t := range all {
 			rows = append(rows, []string{t.AccessorID, t.Description, linkNames(t.Policies), linkNames(t.Roles), t.Root, tokenExpiry(&t)})
 		}
-		return wideTable(cmd, conn, all, rows, 0)
+		return display.WideTable(cmd, conn, all, rows, 0)
 	})
 }
 
@@ -414,7 +415,7 @@ func newTokenDelete() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted token %s", accessor)
+		return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted token %s", accessor)
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/security/login"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -202,7 +203,7 @@ func newMethodList() *cobra.Command {
 		for _, m := range all {
 			rows = append(rows, []string{m.Name, m.Type, methodTTL(&m), methodRate(&m), cmp.Or(m.TokenScope, command.TokenScopeCluster), m.Description})
 		}
-		return wideTable(cmd, conn, all, rows, 0)
+		return display.WideTable(cmd, conn, all, rows, 0)
 	})
 }
 
@@ -244,6 +245,6 @@ func newMethodDelete() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted auth method %s", args[0])
+		return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted auth method %s", args[0])
 	})
 }

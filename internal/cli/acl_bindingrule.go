@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -94,7 +95,7 @@ func newBindingList() *cobra.Command {
 		for _, b := range all {
 			rows = append(rows, []string{b.ID, b.AuthMethod, b.BindType, b.BindName, b.Selector})
 		}
-		return wideTable(cmd, conn, all, rows, 0)
+		return display.WideTable(cmd, conn, all, rows, 0)
 	})
 }
 
@@ -135,6 +136,6 @@ func newBindingDelete() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted binding rule %s", args[0])
+		return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted binding rule %s", args[0])
 	})
 }

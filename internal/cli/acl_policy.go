@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -34,7 +35,7 @@ func newPolicyList() *cobra.Command {
 		for _, p := range all {
 			rows = append(rows, []string{p.Name, p.ID, p.Description})
 		}
-		return wideTable(cmd, conn, all, rows, 0)
+		return display.WideTable(cmd, conn, all, rows, 0)
 	})
 }
 
@@ -156,7 +157,7 @@ func newPolicyDelete() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted policy %s", args[0])
+		return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted policy %s", args[0])
 	})
 }
 
@@ -183,7 +184,7 @@ func newRoleList() *cobra.Command {
 		for _, r := range all {
 			rows = append(rows, []string{r.Name, r.ID, linkNames(r.Policies), r.Description})
 		}
-		return wideTable(cmd, conn, all, rows, 0)
+		return display.WideTable(cmd, conn, all, rows, 0)
 	})
 }
 
@@ -247,6 +248,6 @@ func newRoleDelete() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted role %s", args[0])
+		return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "deleted role %s", args[0])
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -94,7 +95,7 @@ func printBackup(cmd *cobra.Command, conn *cliutil.Conn, b *command.Backup) erro
 			rows = append(rows, intervalRow(&b.Coverage[i]))
 		}
 		fmt.Fprintln(w)
-		_ = fitTable(w, rows, 0, terminalWidth(w))
+		_ = display.FitTable(w, rows, 0, display.TerminalWidth(w))
 	}
 	if len(b.Losses) > 0 {
 		fmt.Fprintln(w)
@@ -104,13 +105,13 @@ func printBackup(cmd *cobra.Command, conn *cliutil.Conn, b *command.Backup) erro
 }
 
 func intervalRow(i *command.Interval) []string {
-	return []string{i.Label(), formatZoned(i.First.Time), formatZoned(i.Until), fmt.Sprintf("%d to %d", i.First.Revision, i.Last.Revision)}
+	return []string{i.Label(), display.ZonedTime(i.First.Time), display.ZonedTime(i.Until), fmt.Sprintf("%d to %d", i.First.Revision, i.Last.Revision)}
 }
 
 func lossRows(heading string, losses []command.Loss) [][]string {
 	rows := [][]string{{heading, "SINCE", "UNTIL", "REVISIONS", "NOTICED"}}
 	for i := range losses {
-		rows = append(rows, append(intervalRow(&losses[i].Interval), formatZoned(losses[i].Noticed)))
+		rows = append(rows, append(intervalRow(&losses[i].Interval), display.ZonedTime(losses[i].Noticed)))
 	}
 	return rows
 }
@@ -123,12 +124,12 @@ func backupRows(b *command.Backup) [][]string {
 		writer = b.Node + " at " + b.Site
 	}
 	if j := b.Journal; j != nil && j.Lag >= 0 {
-		state, size = fmt.Sprintf("%s at revision %d", displayState(j.State), j.Durable.Revision), units.Bytes(j.Bytes)
+		state, size = fmt.Sprintf("%s at revision %d", display.State(j.State), j.Durable.Revision), units.Bytes(j.Bytes)
 		if j.Lag > 0 {
-			state += fmt.Sprintf(", with %s (%s) still to write", units.Plural(uint64(j.Lag), "revision"), formatSeconds(j.LagSeconds))
+			state += fmt.Sprintf(", with %s (%s) still to write", units.Plural(uint64(j.Lag), "revision"), display.Seconds(j.LagSeconds))
 		}
 	} else if j != nil {
-		state = displayState(j.State)
+		state = display.State(j.State)
 	}
 	if len(s.Recipients) > 0 {
 		encrypted = "for " + units.Plural(len(s.Recipients), "key")
@@ -139,11 +140,11 @@ func backupRows(b *command.Backup) [][]string {
 	switch c := b.Check; {
 	case c == nil:
 	case c.Problem != "":
-		check = formatTime(c.Time) + ": failed"
+		check = display.Time(c.Time) + ": failed"
 	case c.Restored:
-		check = fmt.Sprintf("%s: restored %s at revision %d, which match the cluster", formatTime(c.Time), units.Plural(c.Keys, "key"), c.Revision)
+		check = fmt.Sprintf("%s: restored %s at revision %d, which match the cluster", display.Time(c.Time), units.Plural(c.Keys, "key"), c.Revision)
 	default:
-		check = formatTime(c.Time) + ": checksums are valid; no trial restore, because --identity-file is not set"
+		check = display.Time(c.Time) + ": checksums are valid; no trial restore, because --identity-file is not set"
 	}
 	return [][]string{
 		{"Location", s.To}, {"Retention", fmt.Sprintf("%s, with a base snapshot every %s", s.Keep, s.BaseEvery)}, {"Encrypted", encrypted},

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -249,7 +250,7 @@ func printBench(out io.Writer, res *bench.Result) error {
 			units.Count(uint64(failed)), units.Count(uint64(o.OutcomeUnknown)),
 		})
 	}
-	_ = fitTable(w, rows, 0, terminalWidth(w))
+	_ = display.FitTable(w, rows, 0, display.TerminalWidth(w))
 	if len(troubles) > 1 {
 		fmt.Fprintln(w)
 		_ = cliutil.Table(w, troubles)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -128,7 +129,7 @@ func devRows(nodes []devcluster.NodeState) [][]string {
 		if n.PID > 0 {
 			pid = strconv.Itoa(n.PID)
 		}
-		rows = append(rows, []string{n.Name, n.Site, string(n.Role), displayState(n.State), n.URL, n.Raft, pid})
+		rows = append(rows, []string{n.Name, n.Site, string(n.Role), display.State(n.State), n.URL, n.Raft, pid})
 	}
 	if slices.ContainsFunc(nodes, func(n devcluster.NodeState) bool { return n.Role == command.RoleEdge }) {
 		rows[0] = append(rows[0], "UPSTREAM")

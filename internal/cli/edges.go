@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -140,7 +141,7 @@ func printEdgesBehind(cmd *cobra.Command, conn *cliutil.Conn, list command.Edges
 	if len(list.Edges) == 0 {
 		return conn.Line(cmd, list, "no edge is behind revision %d (checked %s)", revision, units.Plural(total, "edge"))
 	}
-	if err := wideTable(cmd, conn, list, flatEdgeRows(list.Edges), 1); err != nil {
+	if err := display.WideTable(cmd, conn, list, flatEdgeRows(list.Edges), 1); err != nil {
 		return err
 	}
 	return cliutil.ErrNo
@@ -149,7 +150,7 @@ func printEdgesBehind(cmd *cobra.Command, conn *cliutil.Conn, list command.Edges
 // printEdges prints the tree of each site. For many sites it prints a summary instead, unless all is set.
 func printEdges(w io.Writer, sites []edgeSite, all bool) error {
 	if all || len(sites) <= cliutil.SitesShown {
-		return fitTable(w, edgeTreeRows(sites), 1, terminalWidth(w))
+		return display.FitTable(w, edgeTreeRows(sites), 1, display.TerminalWidth(w))
 	}
 	if err := cliutil.Table(w, upstreamRows(sites)); err != nil {
 		return err
@@ -163,7 +164,7 @@ func printEdges(w io.Writer, sites []edgeSite, all bool) error {
 		return err
 	}
 	fmt.Fprintln(w, "\nedges with problems (use --all to list the others too):")
-	return fitTable(w, flatEdgeRows(troubled), 1, terminalWidth(w))
+	return display.FitTable(w, flatEdgeRows(troubled), 1, display.TerminalWidth(w))
 }
 
 // fetchEdgeSites returns the sites that have edges, for a command that can do without them. It
@@ -180,10 +181,10 @@ func fetchEdgeSites(cmd *cobra.Command, c *client.Client) []edgeSite {
 	return edgeSitesOf(list.Edges)
 }
 
-// membersAndEdges is like wideTable for a table of members. Unless the output is JSON, it adds the
+// membersAndEdges is like display.WideTable for a table of members. Unless the output is JSON, it adds the
 // sites that have edges.
 func membersAndEdges(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, v any, rows [][]string, key int) error {
-	if err := wideTable(cmd, conn, v, rows, key); err != nil || conn.JSON {
+	if err := display.WideTable(cmd, conn, v, rows, key); err != nil || conn.JSON {
 		return err
 	}
 	w := cmd.OutOrStdout()
@@ -196,6 +197,6 @@ func membersAndEdges(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, v
 		return err
 	default:
 		fmt.Fprintln(w)
-		return fitTable(w, edgeSiteRows(sites), 0, terminalWidth(w))
+		return display.FitTable(w, edgeSiteRows(sites), 0, display.TerminalWidth(w))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -104,7 +105,7 @@ var edgeHeadings = []string{"SITE", "EDGE", "UPSTREAM", "STATE", "REVISION", "ST
 
 func edgeRow(e command.Edge, indent string) []string {
 	return []string{
-		e.Site, indent + e.Name, e.Upstream, displayState(stateOf(e)), describeRevision(e.Applied, e),
+		e.Site, indent + e.Name, e.Upstream, display.State(stateOf(e)), describeRevision(e.Applied, e),
 		secondsOrUnknown(e.Staleness), secondsOrUnknown(e.LastContact), e.Version, e.Labels.String(), e.Problem,
 	}
 }
@@ -194,7 +195,7 @@ func describeStates(edges []command.Edge) string {
 	var parts []string
 	for _, state := range edgeStates {
 		if counts[state] > 0 {
-			parts = append(parts, units.Count(counts[state])+" "+displayState(state))
+			parts = append(parts, units.Count(counts[state])+" "+display.State(state))
 		}
 	}
 	return strings.Join(parts, ", ")
@@ -211,7 +212,7 @@ func edgeStatusRows(e *command.EdgeState) [][]string {
 	}
 	verified := "not since the edge started"
 	if !e.Verified.IsZero() {
-		verified = formatTime(e.Verified)
+		verified = display.Time(e.Verified)
 	}
 	return append(rows,
 		[]string{"Path", cmp.Or(strings.Join(e.Path, " -> "), "no connection to a member")},

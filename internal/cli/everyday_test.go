@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 // The subtests share one node, because starting it takes most of the time.
@@ -61,7 +62,7 @@ func testKVEdit(t *testing.T) {
 			mustSucceed(t, "kv", "put", key, c.old, "--flags", "7", "--ttl", "1h")
 		}
 		r := cli(t, "", append([]string{"kv", "edit", key}, strings.Fields(c.flag)...)...)
-		var got kvEntry
+		var got display.Entry
 		_ = json.Unmarshal([]byte(mustSucceed(t, "kv", "get", key, "--json")), &got)
 		if string(got.Value) != c.want || got.Flags != c.flags || (got.TTL != "") != (c.flags == 7) || !strings.Contains(r.out+r.err, c.message) {
 			t.Errorf("%s: the value is %q with flags %d and TTL %q after %+v", name, got.Value, got.Flags, got.TTL, r)

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 // followHelp is the part of the help that all commands that follow keys share.
@@ -38,7 +39,7 @@ func reportHealth(w io.Writer, failing, recovered string) func(client.FollowerHe
 		case h.Err != nil:
 			fmt.Fprintf(w, "warning: waiting for the cluster, because %s: %s\n", failing, cliutil.Explain(h.Err))
 		case h.Stale:
-			fmt.Fprintf(w, "warning: the keys may be out of date (%s), because node %s at %s is cut off from the leader, behind it, or paused\n", age(h.Meta), h.Meta.Node, h.Meta.Address)
+			fmt.Fprintf(w, "warning: the keys may be out of date (%s), because node %s at %s is cut off from the leader, behind it, or paused\n", display.Age(h.Meta), h.Meta.Node, h.Meta.Address)
 			if h.OtherCluster != "" {
 				fmt.Fprintf(w, "warning: skipping %s, where another cluster responds; check --http-addr\n", h.OtherCluster)
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 // commandGroups arranges the top-level commands in the help and in the reference.
@@ -72,7 +73,7 @@ const (
 // helpWidth returns the width of the terminal that w writes to, or else that in $COLUMNS.
 func helpWidth(w io.Writer) int {
 	fromEnvironment, _ := strconv.Atoi(os.Getenv("COLUMNS"))
-	width := cmp.Or(terminalWidth(w), fromEnvironment)
+	width := cmp.Or(display.TerminalWidth(w), fromEnvironment)
 	if width <= 0 {
 		return defaultHelpWidth
 	}
@@ -90,7 +91,7 @@ func helpText(cmd *cobra.Command, width int) string {
 	b.WriteString(reflow(description(cmd), width))
 	b.WriteString("\nUsage:\n")
 	for _, line := range usageLines(cmd) {
-		b.WriteString(wrap(strings.Fields(line), "  ", "      ", "", width))
+		b.WriteString(display.Wrap(strings.Fields(line), "  ", "      ", "", width))
 	}
 	if len(cmd.Aliases) > 0 {
 		fmt.Fprintf(&b, "\nAliases:\n  %s\n", strings.Join(cmd.Aliases, ", "))
@@ -211,7 +212,7 @@ func columns(rows [][2]string, nameWidth, width int) string {
 			b.WriteString("  " + row[0] + "\n")
 			first = indent
 		}
-		for line := range strings.Lines(wrap(strings.Fields(row[1]), first, indent, "", width)) {
+		for line := range strings.Lines(display.Wrap(strings.Fields(row[1]), first, indent, "", width)) {
 			// A word that does not fit in the column, such as a URL, extends to the left.
 			if excess := utf8.RuneCountInString(line) - 1 - width; excess > 0 && strings.HasPrefix(line, indent) {
 				line = line[min(excess, len(indent)):]
@@ -230,7 +231,7 @@ func reflow(text string, width int) string {
 	var prose []string
 	flush := func() {
 		if len(prose) > 0 {
-			b.WriteString(wrap(prose, "", "", "", width))
+			b.WriteString(display.Wrap(prose, "", "", "", width))
 		}
 		prose = nil
 	}
@@ -247,7 +248,7 @@ func reflow(text string, width int) string {
 		if utf8.RuneCountInString(line) <= width {
 			b.WriteString(line + "\n")
 		} else {
-			b.WriteString(wrap(strings.Fields(line), indent, indent+"    ", "", width))
+			b.WriteString(display.Wrap(strings.Fields(line), indent, indent+"    ", "", width))
 		}
 	}
 	flush()
@@ -264,9 +265,9 @@ func wrapExamples(text string, width int) string {
 		case utf8.RuneCountInString(line) <= width:
 			b.WriteString(line + "\n")
 		case isComment:
-			b.WriteString(wrap(strings.Fields(comment), indent+"# ", indent+"# ", "", width))
+			b.WriteString(display.Wrap(strings.Fields(comment), indent+"# ", indent+"# ", "", width))
 		default:
-			b.WriteString(wrap(shellWords(line), indent, "      ", ` \`, width))
+			b.WriteString(display.Wrap(shellWords(line), indent, "      ", ` \`, width))
 		}
 	}
 	return b.String()

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 func newJobs() *cobra.Command {
@@ -40,7 +41,7 @@ func newJobsList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return wideTable(cmd, conn, jobs, jobRows(jobs...), 0)
+		return display.WideTable(cmd, conn, jobs, jobRows(jobs...), 0)
 	})
 }
 
@@ -101,7 +102,7 @@ func (j *namedJob) printState(now command.Job, err error) error {
 
 func showJob(j *namedJob) error {
 	if !j.conn.JSON {
-		if err := wideTable(j.cmd, &j.conn, nil, jobRows(j.Job), 0); err != nil {
+		if err := display.WideTable(j.cmd, &j.conn, nil, jobRows(j.Job), 0); err != nil {
 			return err
 		}
 		for _, except := range j.Except {

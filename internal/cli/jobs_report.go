@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -140,9 +141,9 @@ func lagText(l *command.MirrorLag) string {
 	case l.Changes == 0:
 		return "none"
 	case l.Changes < 0:
-		return "up to " + formatSeconds(l.Seconds)
+		return "up to " + display.Seconds(l.Seconds)
 	}
-	return units.Plural(uint64(l.Changes), "change") + ", " + formatSeconds(l.Seconds)
+	return units.Plural(uint64(l.Changes), "change") + ", " + display.Seconds(l.Seconds)
 }
 
 // summary prints the state and totals of a job. It returns cliutil.ErrNo if any keys are left
@@ -155,7 +156,7 @@ func (r *jobReport) summary(job command.Job) error {
 			_, _ = fmt.Fprintln(r.out, cliutil.Printable(note))
 		}
 		_, _ = fmt.Fprintf(r.out, "%s: %s; %s, %s transferred\n",
-			cmp.Or(r.heading, string(job.State)), countsText(job.Counts), formatSeconds(job.Seconds), units.Bytes(job.Counts.WireBytes))
+			cmp.Or(r.heading, string(job.State)), countsText(job.Counts), display.Seconds(job.Seconds), units.Bytes(job.Counts.WireBytes))
 	}
 	err := r.out.Flush()
 	if r.spec.Kind != command.JobCompare && !r.spec.AllowPermanent {

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -351,21 +352,21 @@ func newJournals() *cobra.Command {
 		}
 		rows := [][]string{{"NAME", "STATE", "REVISION", "LAG", "OLDEST", "SIZE", "LOCATION", "PROBLEM"}}
 		for _, j := range all {
-			row := []string{j.Name, displayState(j.State), "", "", "", "", j.Location, j.Problem}
+			row := []string{j.Name, display.State(j.State), "", "", "", "", j.Location, j.Problem}
 			if j.Outdated {
 				cliutil.Warner(cmd)("the writer of journal " + j.Name + " runs an older release than the cluster; upgrade it")
 			}
 			if j.Lag >= 0 {
-				copy(row[2:], []string{fmt.Sprint(j.Durable.Revision), journalLag(&j), formatTime(j.Oldest), units.Bytes(j.Bytes)})
+				copy(row[2:], []string{fmt.Sprint(j.Durable.Revision), journalLag(&j), display.Time(j.Oldest), units.Bytes(j.Bytes)})
 			}
 			rows = append(rows, row)
 		}
-		return wideTable(cmd, conn, all, rows, 0)
+		return display.WideTable(cmd, conn, all, rows, 0)
 	})
 }
 
 func journalLag(j *command.Journal) string {
-	return fmt.Sprintf("%d (%s)", j.Lag, formatSeconds(j.LagSeconds))
+	return fmt.Sprintf("%d (%s)", j.Lag, display.Seconds(j.LagSeconds))
 }
 
 const addRecipient = "add --recipient with the public key"

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 func TestJournalPrint_ListsTheChangesAfterAGap(t *testing.T) {
@@ -63,11 +65,11 @@ func TestJournalWrite_KeepsTheACLModeAndMirrorsOfItsSource(t *testing.T) {
 	backup := filepath.Join(t.TempDir(), "backup")
 	succeed(t, "kv", "put", "a/x/1", "v")
 	succeed(t, "backup", "set", "--to", backup)
-	// Protocol version 7 rejects a line with any other field than those of kvChange.
+	// Protocol version 7 rejects a line with any other field than those of display.Change.
 	plain := succeed(t, "journal", "print", "--json", backup)
 	released := json.NewDecoder(strings.NewReader(plain.out))
 	released.DisallowUnknownFields()
-	if err := released.Decode(new(kvChange)); err != nil || !strings.Contains(plain.err, "ACL mode") {
+	if err := released.Decode(new(display.Change)); err != nil || !strings.Contains(plain.err, "ACL mode") {
 		t.Errorf("%v: %+v", err, plain)
 	}
 	t.Setenv("HOLDFAST_STRICT", "1")

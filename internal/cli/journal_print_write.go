@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -44,8 +45,8 @@ before the following changes, and the command then fails.`,
 		Example: `  holdfast journal print /srv/journal --prefix app/ --since '1h ago'`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			from, wrong := parseTimeFlag("--since", since)
-			to, err := parseTimeFlag("--until", until)
+			from, wrong := display.ParseTimeFlag("--since", since)
+			to, err := display.ParseTimeFlag("--until", until)
 			if err = cmp.Or(wrong, err); err != nil {
 				return err
 			}
@@ -147,7 +148,7 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 
 // journalChange is a line of JSON that "journal print" writes and "journal write" reads.
 type journalChange struct {
-	kvChange
+	display.Change
 	journalMarks
 }
 
@@ -160,14 +161,14 @@ type journalMarks struct {
 
 func printChange(w io.Writer, ch client.Change, marks journalMarks, asJSON bool) error {
 	if asJSON {
-		return json.NewEncoder(w).Encode(journalChange{changeOf(ch), marks})
+		return json.NewEncoder(w).Encode(journalChange{display.ChangeOf(ch), marks})
 	}
-	line := fmt.Sprintf("%-8d %-19s %-6s %s", ch.Index, cmp.Or(historyRow(ch)[1], "(base)"), ch.Op, ch.Record.Key)
+	line := fmt.Sprintf("%-8d %-19s %-6s %s", ch.Index, cmp.Or(display.HistoryRow(ch)[1], "(base)"), ch.Op, ch.Record.Key)
 	if ch.Op == client.OpPut {
-		line += " = " + excerpt(ch.Record.Value) + ttlSuffix(ch.Record.TTL)
+		line += " = " + display.Excerpt(ch.Record.Value) + ttlSuffix(ch.Record.TTL)
 	}
 	if ch.Author != nil {
-		line += "  by " + authorLine(ch.Author)
+		line += "  by " + display.AuthorLine(ch.Author)
 	}
 	_, err := fmt.Fprintln(w, cliutil.Printable(line))
 	return err
@@ -249,7 +250,7 @@ func readChanges(in io.Reader, covered *joinedCoverage) iter.Seq2[command.Change
 			case at.Year() < 1969 || at.Year() > 2200:
 				err = fmt.Errorf("the year %d is out of range", at.Year())
 			case op == opReset:
-				line.KV = kvEntry{}
+				line.KV = display.Entry{}
 			case op != client.OpPut && op != client.OpDelete:
 				err = fmt.Errorf("the field Op is %q, but must be put, delete or reset", line.Op)
 			case !reachableKey(line.KV.Key):

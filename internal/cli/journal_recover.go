@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -296,7 +297,7 @@ func (f *recovery) readForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 		}
 		span := fork.Span
 		fmt.Fprintf(cmd.ErrOrStderr(), "timeline %d has %s after revision %d, up to %s\n", span.Timeline.Number,
-			units.Plural(span.Last.Revision-fork.Revision, "revision"), fork.Revision, formatZoned(span.Last.Time))
+			units.Plural(span.Last.Revision-fork.Revision, "revision"), fork.Revision, display.ZonedTime(span.Last.Time))
 		if len(settings) > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: these also changed, and are not recovered: %s\n", cliutil.Printable(strings.Join(settings, "; ")))
 		}
@@ -414,7 +415,7 @@ func printLost(cmd *cobra.Command, keys []*lostKey) error {
 		for _, k := range keys {
 			line := fmt.Sprintf("%-8s %s", k.Action, k.Key)
 			if k.Action == "put" {
-				line += " = " + strconv.Quote(excerpt(k.last.Value)) + ttlSuffix(k.last.TTL)
+				line += " = " + strconv.Quote(display.Excerpt(k.last.Value)) + ttlSuffix(k.last.TTL)
 			}
 			switch {
 			case k.Conflict != "":

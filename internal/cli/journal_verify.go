@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -115,12 +116,12 @@ func printVerifyResult(w io.Writer, v *journal.VerifyResult) error {
 	for i, c := range coverage {
 		s := &v.Left.Spans[i]
 		rows = append(rows, []string{
-			fmt.Sprint(c.Timeline), fmt.Sprint(c.First.Epoch), formatZoned(c.First.Time), formatZoned(c.Until),
+			fmt.Sprint(c.Timeline), fmt.Sprint(c.First.Epoch), display.ZonedTime(c.First.Time), display.ZonedTime(c.Until),
 			fmt.Sprintf("%d to %d", c.First.Revision, c.Last.Revision), fmt.Sprint(len(s.Bases)), fmt.Sprint(len(s.Segments)),
 		})
 	}
 	return cliutil.Buffered(w, func(w io.Writer) error {
-		err := fitTable(w, rows, 0, terminalWidth(w))
+		err := display.FitTable(w, rows, 0, display.TerminalWidth(w))
 		for _, note := range timelineNotes(coverage) {
 			fmt.Fprintln(w, "note:", note)
 		}
@@ -149,7 +150,7 @@ func timelineNotes(c command.Coverage) (notes []string) {
 	for i := 1; i < len(c); i++ {
 		switch was, next := &c[i-1], &c[i]; {
 		case next.Follows > was.Last.Revision:
-			notes = append(notes, fmt.Sprintf("the changes between %s and %s cannot be restored", formatZoned(was.Last.Time), formatZoned(next.First.Time)))
+			notes = append(notes, fmt.Sprintf("the changes between %s and %s cannot be restored", display.ZonedTime(was.Last.Time), display.ZonedTime(next.First.Time)))
 		case next.Follows < was.Last.Revision && next.First.Epoch > was.First.Epoch:
 			notes = append(notes, fmt.Sprintf("revisions %d to %d of timeline %d did not reach the new home site; holdfast journal recover adds them to the promoted cluster, but not to a rebuilt one, "+
 				"where holdfast restore --timeline %[3]d --prefix PREFIX --from LOCATION can reset a prefix to the end of that timeline", next.Follows+1, was.Last.Revision, was.Timeline))

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -25,34 +26,6 @@ func newKV() *cobra.Command {
 	return cliutil.Group(cmd, newKVGet(), newKVPut(), newKVEdit(), newKVDelete(), newKVIncr(), newKVRenew(), newKVCopy(), newKVMove(),
 		newKVList(), newKVTree(), newKVHistory(), newKVWatch(), newKVExport(), newKVImport(),
 		newKVSync(), newKVPull(), newKVLoad(), newKVRender())
-}
-
-// kvEntry is a record in the JSON form of the HTTP API, with its value in base64.
-type kvEntry struct {
-	Key         string
-	Value       []byte
-	Flags       uint64
-	LockIndex   uint64
-	Session     string `json:",omitempty"`
-	CreateIndex uint64
-	ModifyIndex uint64
-	TTL         string    `json:",omitempty"`
-	Expires     time.Time `json:",omitzero"`
-}
-
-func entryOf(r command.Record) kvEntry {
-	return kvEntry{
-		Key: r.Key, Value: r.Value, Flags: r.Flags, LockIndex: r.LockIndex, Session: r.Session,
-		CreateIndex: r.CreateRevision, ModifyIndex: r.ModifyRevision, TTL: command.FormatTTL(r.TTL), Expires: r.Expires,
-	}
-}
-
-func entriesOf(records []command.Record) []kvEntry {
-	entries := make([]kvEntry, len(records))
-	for i, r := range records {
-		entries[i] = entryOf(r)
-	}
-	return entries
 }
 
 func newKVGet() *cobra.Command {
@@ -119,7 +92,7 @@ too short.`,
 			case err != nil:
 				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", cliutil.Reword(fmt.Sprintf("key %q does not exist", args[0]), err))
 			case conn.JSON:
-				return writeListing(cmd, conn, c, args[0], meta, entryOf(rec))
+				return writeListing(cmd, conn, c, args[0], meta, display.EntryOf(rec))
 			case raw:
 				_, err = w.Write(rec.Value)
 				return err
@@ -172,7 +145,7 @@ order.`,
 				return printKeys(cmd, conn, c, reads, prefix, separator, count, opts)
 			}
 			return printRecords(cmd, conn, c, reads, prefix, opts, func(w io.Writer, records []command.Record) error {
-				return printRecordTable(w, records, terminalWidth(cmd.OutOrStdout()))
+				return printRecordTable(w, records, display.TerminalWidth(cmd.OutOrStdout()))
 			})
 		},
 	}
@@ -187,7 +160,7 @@ order.`,
 	return cmd
 }
 
-// printRecordTable prints the table of kv list --long within width columns. See fitTable.
+// printRecordTable prints the table of kv list --long within width columns. See display.FitTable.
 func printRecordTable(w io.Writer, records []command.Record, width int) error {
 	rows := [][]string{{"KEY", "FLAGS", "SIZE", "CREATED", "MODIFIED", "SESSION"}}
 	expiring := slices.ContainsFunc(records, func(r command.Record) bool { return r.TTL != 0 })
@@ -204,7 +177,7 @@ func printRecordTable(w io.Writer, records []command.Record, width int) error {
 		}
 		rows = append(rows, row)
 	}
-	return fitTable(w, rows, 0, width)
+	return display.FitTable(w, rows, 0, width)
 }
 
 func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads readFlags, prefix, separator string, count bool, opts []client.ReadOption) error {
@@ -272,17 +245,9 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 		warnIfTokenMissing(cmd, conn, c, prefix)
 	}
 	if conn.JSON {
-		return writeListing(cmd, conn, c, prefix, meta, entriesOf(records))
+		return writeListing(cmd, conn, c, prefix, meta, display.EntriesOf(records))
 	}
 	return cliutil.Buffered(cliutil.DataOutput(cmd), func(w io.Writer) error { return print(w, records) })
-}
-
-// writeReport is the JSON output of a write.
-type writeReport struct {
-	OK    bool
-	Index uint64
-	// Absent reports that a delete found nothing to delete.
-	Absent bool `json:",omitempty"`
 }
 
 func newKVPut() *cobra.Command {
@@ -431,7 +396,7 @@ KEY ("") matches every key, and also requires --all.`,
 					return err
 				}
 				if uncounted == nil && keys == 0 {
-					return conn.Line(cmd, writeReport{OK: true, Index: meta.Index, Absent: true}, "there were no keys under %q", args[0])
+					return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index, Absent: true}, "there were no keys under %q", args[0])
 				}
 				return reportWrite(cmd, conn, fmt.Sprintf("deleted all keys under %q", args[0]), meta)
 			}
@@ -477,7 +442,7 @@ KEY ("") matches every key, and also requires --all.`,
 // reportAbsent reports that there was no key to delete. If keys exist under key + "/", it suggests
 // --recurse.
 func reportAbsent(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key string, meta client.Meta) error {
-	report := writeReport{OK: true, Index: meta.Index, Absent: true}
+	report := display.WriteReport{OK: true, Index: meta.Index, Absent: true}
 	folder := strings.TrimSuffix(key, "/") + "/"
 	if keys, _, err := c.Count(cmd.Context(), folder); err == nil && keys > 0 {
 		return conn.Line(cmd, report, "there was no key %s; to delete the keys under it, run holdfast kv delete --recurse %s", key, cliutil.ShellQuote(folder))
@@ -487,14 +452,14 @@ func reportAbsent(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key s
 
 // reportWrite prints the result of a successful write.
 func reportWrite(cmd *cobra.Command, conn cliutil.Conn, what string, meta client.Meta) error {
-	return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "%s at index %d", what, meta.Index)
+	return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "%s at index %d", what, meta.Index)
 }
 
 // reportMismatch returns the error for a write whose --cas did not match. The response does not say
 // why, so it reads the key.
 func reportMismatch(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key string, cas uint64, meta client.Meta) error {
 	if conn.JSON {
-		if err := cliutil.WriteJSON(cmd.OutOrStdout(), writeReport{Index: meta.Index}); err != nil {
+		if err := cliutil.WriteJSON(cmd.OutOrStdout(), display.WriteReport{Index: meta.Index}); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -75,7 +76,7 @@ type copier struct {
 
 // copyReport is the JSON output of kv cp and kv mv.
 type copyReport struct {
-	writeReport
+	display.WriteReport
 	client.CopyResult
 }
 
@@ -165,7 +166,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		cliutil.Warner(cmd)(fmt.Sprintf("keys such as %q may end with a session that this node does not know, but their copies are permanent", res.MaybeEphemeral))
 	}
 	if res.Ephemeral > 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note:", describeEphemeral(res.Ephemeral))
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(res.Ephemeral))
 	}
 	if !f.empties {
 		warnOfLocks(cmd, c, from, o.Recurse, "locks are not copied")
@@ -184,7 +185,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	if res.Replaced > 0 {
 		what += fmt.Sprintf(", replacing %s,", units.Plural(res.Replaced, "key"))
 	}
-	return f.conn.Line(cmd, copyReport{writeReport{OK: true, Index: meta.Index}, res}, "%s at index %d", what, meta.Index)
+	return f.conn.Line(cmd, copyReport{display.WriteReport{OK: true, Index: meta.Index}, res}, "%s at index %d", what, meta.Index)
 }
 
 // checkNested warns if the target is inside the source and already has keys, which is usually because

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
@@ -30,7 +31,7 @@ const maxEditAttempts = 5
 
 // editReport is the JSON output of kv edit.
 type editReport struct {
-	writeReport
+	display.WriteReport
 	Changed bool
 }
 
@@ -139,7 +140,7 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 		if err := awaitRequired(ctx, e.cmd, e.c, e.base.Key); err != nil {
 			return false, err
 		}
-		return false, e.conn.Line(e.cmd, editReport{writeReport: writeReport{OK: true, Index: e.base.ModifyRevision}}, "%s was not changed, because the file was not modified", e.base.Key)
+		return false, e.conn.Line(e.cmd, editReport{WriteReport: display.WriteReport{OK: true, Index: e.base.ModifyRevision}}, "%s was not changed, because the file was not modified", e.base.Key)
 	case len(bytes.TrimSpace(value)) == 0 && !e.raw:
 		return false, problem.New("add --raw to store an empty value, or use holdfast kv delete", "%s was not changed, because the file is empty", e.base.Key)
 	}
@@ -152,7 +153,7 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 	if err := e.waits.checkWrite(meta); err != nil {
 		return false, err
 	}
-	return false, e.conn.Line(e.cmd, editReport{writeReport{OK: true, Index: meta.Index}, true}, "set %s at index %d", e.base.Key, meta.Index)
+	return false, e.conn.Line(e.cmd, editReport{display.WriteReport{OK: true, Index: meta.Index}, true}, "set %s at index %d", e.base.Key, meta.Index)
 }
 
 // valueOf returns the value for the saved file, without a final newline that the editor has added.

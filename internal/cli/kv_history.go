@@ -1,40 +1,19 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/internal/util/units"
 )
-
-// kvChange is one change of a key in the JSON form of the HTTP API.
-type kvChange struct {
-	Index uint64
-	Op    client.Op
-	KV    kvEntry
-	Time  time.Time `json:",omitzero"`
-
-	Author *command.Author `json:",omitempty"`
-}
-
-func changeOf(ch client.Change) kvChange {
-	return kvChange{Index: ch.Index, Op: ch.Op, KV: entryOf(ch.Record), Time: ch.Time, Author: ch.Author}
-}
-
-// shownValue is how many characters of a value a table shows.
-const shownValue = 40
 
 func newKVHistory() *cobra.Command {
 	var (
@@ -88,22 +67,22 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", cliutil.Reword(text, err))
 			}
 			changes = slices.DeleteFunc(changes, func(ch client.Change) bool { return !ch.Time.IsZero() && ch.Time.Before(since) })
-			list := make([]kvChange, len(changes))
+			list := make([]display.Change, len(changes))
 			for i, ch := range changes {
-				list[i] = changeOf(ch)
+				list[i] = display.ChangeOf(ch)
 			}
 			if conn.JSON {
 				return cliutil.WriteJSON(cmd.OutOrStdout(), list)
 			}
 			linkChanges(cmd.Context(), c, args[0], changes, opts)
-			return wideTable(cmd, &conn, list, historyRows(changes), 0)
+			return display.WideTable(cmd, &conn, list, historyRows(changes), 0)
 		},
 	}
 	conn.Add(cmd)
 	reads.add(cmd)
 	cmd.Flags().Uint64Var(&span.From, "from", 0, "first revision to list")
 	cmd.Flags().Uint64Var(&span.To, "to", 0, "last revision to list")
-	cmd.Flags().String("since", "", "list the changes made after this time, "+timeHelp)
+	cmd.Flags().String("since", "", "list the changes made after this time, "+display.TimeHelp)
 	cmd.Flags().String("until", "", "list the changes made up to this time (default: now)")
 	cmd.Flags().IntVar(&span.Limit, "limit", 100, "maximum number of changes to list")
 	return cmd
@@ -173,62 +152,7 @@ func historyRows(changes []client.Change) [][]string {
 		if ch.Record.TTL != 0 {
 			ttl = ch.Record.TTL.String()
 		}
-		add(historyRow(ch), ttl, note, authorLine(ch.Author))
+		add(display.HistoryRow(ch), ttl, note, display.AuthorLine(ch.Author))
 	}
 	return rows
-}
-
-func historyRow(ch client.Change) []string {
-	row := []string{fmt.Sprint(ch.Index), "", string(ch.Op), "", "", ""}
-	if !ch.Time.IsZero() {
-		row[1] = ch.Time.Local().Format(time.DateTime)
-	}
-	if ch.Op != client.OpDelete {
-		row[3] = fmt.Sprint(ch.Record.Flags)
-		row[4] = units.Bytes(uint64(len(ch.Record.Value)))
-		row[5] = excerpt(ch.Record.Value)
-	}
-	return row
-}
-
-// authorLine briefly describes who made a change, and why.
-func authorLine(a *command.Author) string {
-	if a == nil {
-		return "-"
-	}
-	var known []string
-	if token := cmp.Or(a.Token, a.Accessor.String()); token != "" {
-		known = append(known, token)
-	}
-	if a.Address.IsValid() {
-		known = append(known, a.Address.String())
-	}
-	if a.Node != "" {
-		known = append(known, "via "+a.Node+" at "+a.Site)
-	}
-	who := strings.Join(known, "")
-	if len(known) > 1 {
-		who = known[0] + " (" + strings.Join(known[1:], ", ") + ")"
-	}
-	if a.Expired {
-		return a.Reason
-	}
-	if a.Reason != "" {
-		who += ": " + a.Reason
-	}
-	if !a.Written.IsZero() {
-		who += " (first written " + a.Written.Local().Format(time.DateTime) + ")"
-	}
-	return who
-}
-
-// excerpt returns the beginning of a value, for display in a table.
-func excerpt(value []byte) string {
-	if !utf8.Valid(value) {
-		return "(binary)"
-	}
-	if runes := []rune(string(value[:min(len(value), shownValue*utf8.UTFMax)])); len(runes) > shownValue {
-		return string(runes[:shownValue-1]) + "…"
-	}
-	return string(value)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -34,8 +35,8 @@ func applyTimes(cmd *cobra.Command, c *client.Client, span *client.Span, opts []
 			return uncovered, problem.New("remove one of them", "%s and %s cannot be used together", given[0], given[1])
 		}
 	}
-	since, badSince := pastTime(cmd, "since")
-	until, badUntil := pastTime(cmd, "until")
+	since, badSince := display.PastTime(cmd, "since")
+	until, badUntil := display.PastTime(cmd, "until")
 	if err := cmp.Or(badSince, badUntil); err != nil {
 		return uncovered, err
 	}

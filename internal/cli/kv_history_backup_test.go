@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 func TestKVHistory_ListsTheChangesThatARestoreHasDiscarded(t *testing.T) {
@@ -24,7 +26,7 @@ func TestKVHistory_ListsTheChangesThatARestoreHasDiscarded(t *testing.T) {
 	put("other", "2")
 	for key, want := range map[string]string{"k": "put1 put2 put1 ", "late": "delete put1 ", "same": "put1 "} {
 		r, got := cli(t, "", "kv", "history", "--json", key), ""
-		var list []kvChange
+		var list []display.Change
 		_ = json.Unmarshal([]byte(r.out), &list)
 		for _, ch := range list {
 			got += string(ch.Op) + string(ch.KV.Value) + " "
@@ -49,7 +51,7 @@ func TestKVHistory_ContinuesInTheBackup(t *testing.T) {
 	full := putNow(l, "dir/sub/b", "2")
 	succeed(t, "kv", "delete", "--recurse", "dir/")
 	refilled := putNow(l, "dir/sub/b", "3")
-	var last writeReport
+	var last display.WriteReport
 	_ = json.Unmarshal([]byte(succeed(t, "kv", "put", "dir/late", "4", "--json", "--journaled", "backup", "--wait", "1m").out), &last)
 	eventually(t, "history is compacted", func() bool {
 		putNow(l, "other", time.Now().String())
@@ -58,7 +60,7 @@ func TestKVHistory_ContinuesInTheBackup(t *testing.T) {
 	wantValues := func(want, note string, args ...string) {
 		t.Helper()
 		r := succeed(t, append([]string{"kv", "history", "--json"}, args...)...)
-		var list []kvChange
+		var list []display.Change
 		if err := json.Unmarshal([]byte(r.out), &list); err != nil {
 			t.Fatal(err)
 		}
@@ -110,7 +112,7 @@ func TestKVHistory_ContinuesPastAGapInTheBackup(t *testing.T) {
 	}
 	succeed(t, "backup", "off")
 	compact := func() {
-		var written writeReport
+		var written display.WriteReport
 		_ = json.Unmarshal([]byte(succeed(t, "kv", "put", "other", time.Now().String(), "--json").out), &written)
 		eventually(t, "history is compacted", func() bool {
 			succeed(t, "kv", "put", "other", time.Now().String())
@@ -125,7 +127,7 @@ func TestKVHistory_ContinuesPastAGapInTheBackup(t *testing.T) {
 	put("k", "4")
 	for key, want := range map[string]string{"k": "put4 put3 put2 put1 ", "same": "put2 put1 ", "gone": "delete put2 put1 "} {
 		r, got := cli(t, "", "kv", "history", "--json", key), ""
-		var list []kvChange
+		var list []display.Change
 		_ = json.Unmarshal([]byte(r.out), &list)
 		for _, ch := range list {
 			got += string(ch.Op) + string(ch.KV.Value) + " "
@@ -139,7 +141,7 @@ func TestKVHistory_ContinuesPastAGapInTheBackup(t *testing.T) {
 func TestKVGet_AuthorizesAPrefixInTheBackup(t *testing.T) {
 	startStrictWithACLs(t, "app/a", "app/secret", "other")
 	succeed(t, "backup", "set", "--to", filepath.Join(t.TempDir(), "backup"))
-	var last writeReport
+	var last display.WriteReport
 	_ = json.Unmarshal([]byte(succeedLines(t, "kv put other 2 --json --journaled backup --wait 1m")), &last)
 	cli(t, `key_prefix "app/" {policy="read"} key "app/secret" {policy="deny"}`, "acl", "policy", "put", "team", "-")
 	team := tokenFrom(t, "acl", "token", "create", "--policy=team").SecretID

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 // serveFixed starts a server that sends the same response to every request. It stores the URI of
@@ -76,7 +77,7 @@ func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
 	if *asked != "/v1/history/a?limit=100" {
 		t.Errorf("asked for %s", *asked)
 	}
-	var list []kvChange
+	var list []display.Change
 	r := cli(t, "", "kv", "history", "a", "--json", "--from", "2", "--to", "9", "--limit", "5", "--stale")
 	if err := json.Unmarshal([]byte(r.out), &list); err != nil || len(list) != 5 || !list[0].Time.Equal(at) || string(list[2].KV.Value) != long || strings.Count(r.out, "Time") != 1 {
 		t.Errorf("%v: %+v", err, r)
@@ -97,7 +98,7 @@ func TestAuthorLine_SeparatesTheFields(t *testing.T) {
 		"10.0.0.1 (via n1 at home): T-1":     {Address: address, Node: "n1", Site: "home", Reason: "T-1"},
 		"deploys":                            {Token: "deploys"},
 	} {
-		if got := authorLine(&author); got != want {
+		if got := display.AuthorLine(&author); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -196,7 +197,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 // printImportNotes reports the keys that were left out and, unless they were confirmed, the changes of TTLs and locked keys.
 func printImportNotes(cmd *cobra.Command, notes command.ImportNotes, confirmed bool) {
 	if notes.Ephemeral > 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note:", describeEphemeral(notes.Ephemeral))
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(notes.Ephemeral))
 	}
 	if notes.LostTTLs > 0 && !confirmed {
 		cliutil.Warner(cmd)(fmt.Sprintf("the import has removed TTLs, so %s will no longer expire, such as %q", units.Plural(notes.LostTTLs, "key"), notes.FirstLostTTL))

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -118,7 +119,7 @@ func checkNewerExport(cmd *cobra.Command, path, sum string, meta client.Meta) er
 	if meta.Node == "" || meta.StalenessKnown && meta.Staleness <= client.StalenessLimit || info.ModTime().Before(fresh) {
 		return nil
 	}
-	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s may be newer than the keys at node %s (%s)", path, meta.Node, age(meta)), olderDataAdvice)
+	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s may be newer than the keys at node %s (%s)", path, meta.Node, display.Age(meta)), olderDataAdvice)
 }
 
 const olderDataAdvice = "use a current source or another file name"

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -49,7 +50,7 @@ func (f *readFlags) addRev(cmd *cobra.Command) {
 
 // addAt adds --at, for commands that have --rev.
 func (f *readFlags) addAt(cmd *cobra.Command) {
-	cmd.Flags().String("at", "", "past point in time to read, "+timeHelp)
+	cmd.Flags().String("at", "", "past point in time to read, "+display.TimeHelp)
 }
 
 // resolveAt sets the revision to the one that was current at the time in --at, if there is one, and
@@ -58,7 +59,7 @@ func (f *readFlags) resolveAt(cmd *cobra.Command, c *client.Client, opts []clien
 	if !cmd.Flags().Changed("at") {
 		return opts, nil
 	}
-	at, err := pastTime(cmd, "at")
+	at, err := display.PastTime(cmd, "at")
 	switch {
 	case err != nil:
 		return nil, err
@@ -148,19 +149,7 @@ func (f *readFlags) report(w io.Writer, m client.Meta) {
 		reportKeys(w)(client.FollowerHealth{Stale: true, Meta: m})
 	}
 	if f.verbose {
-		_, _ = fmt.Fprintf(w, "result last changed at index %d; served by %s at %s (%s), which has applied revision %d; %s\n", m.Index, m.Node, m.Site, m.Address, m.Applied, age(m))
-	}
-}
-
-// age describes how stale a response may be.
-func age(m client.Meta) string {
-	switch {
-	case m.StalenessKnown:
-		return fmt.Sprintf("at most %v old", m.Staleness)
-	case m.FreshAsOf.IsZero():
-		return "staleness unknown"
-	default:
-		return "last known to be current at " + m.FreshAsOf.Local().Format(time.DateTime)
+		_, _ = fmt.Fprintf(w, "result last changed at index %d; served by %s at %s (%s), which has applied revision %d; %s\n", m.Index, m.Node, m.Site, m.Address, m.Applied, display.Age(m))
 	}
 }
 

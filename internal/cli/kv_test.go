@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 // fakeNode is an HTTP server with an in-memory key-value table. HOLDFAST_HTTP_ADDR points at it
@@ -27,7 +28,7 @@ import (
 type fakeNode struct {
 	mu       sync.Mutex
 	index    uint64
-	entries  map[string]kvEntry
+	entries  map[string]display.Entry
 	queries  []string
 	requests int
 	bulk     func(request int, record int) string // returns the failure to inject, or ""
@@ -35,7 +36,7 @@ type fakeNode struct {
 
 func newFakeNode(t *testing.T) *fakeNode {
 	t.Helper()
-	n := &fakeNode{entries: map[string]kvEntry{}}
+	n := &fakeNode{entries: map[string]display.Entry{}}
 	s := httptest.NewServer(n)
 	t.Cleanup(s.Close)
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.Listener.Addr().String())
@@ -52,14 +53,14 @@ func (n *fakeNode) set(key, value string, flags uint64) {
 	n.entries[key] = e
 }
 
-func (n *fakeNode) under(prefix string) []kvEntry {
-	es := []kvEntry{}
+func (n *fakeNode) under(prefix string) []display.Entry {
+	es := []display.Entry{}
 	for k, e := range n.entries {
 		if strings.HasPrefix(k, prefix) {
 			es = append(es, e)
 		}
 	}
-	slices.SortFunc(es, func(a, b kvEntry) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(es, func(a, b display.Entry) int { return strings.Compare(a.Key, b.Key) })
 	return es
 }
 
@@ -119,7 +120,7 @@ func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Consul-Index", fmt.Sprint(max(n.index, 1)))
 		es := n.under(key)
 		if !q.Has("recurse") && !q.Has("keys") {
-			es = slices.DeleteFunc(es, func(e kvEntry) bool { return e.Key != key })
+			es = slices.DeleteFunc(es, func(e display.Entry) bool { return e.Key != key })
 		}
 		if len(es) == 0 {
 			w.WriteHeader(http.StatusNotFound)
@@ -192,7 +193,7 @@ func TestKV_PutGetDelete(t *testing.T) {
 		"a/x  0      3 B   1        1         -\n"+
 		"a/y  42     10 B  2        2         -\n")
 
-	var e kvEntry
+	var e display.Entry
 	if r := cli(t, "", "kv", "get", "a/y", "--json"); json.Unmarshal([]byte(r.out), &e) != nil ||
 		string(e.Value) != "from\x00stdin" || e.Flags != 42 || e.ModifyIndex != 2 {
 		t.Errorf("%+v", r)

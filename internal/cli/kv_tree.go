@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -125,7 +126,7 @@ func (t *keyTree) add(key string, value []byte, depth uint) {
 func (t *keyTree) print(w io.Writer, branch, indent string, values bool) {
 	line := cmp.Or(t.Name, ".")
 	if values && t.IsKey {
-		line += " = " + excerpt(t.Value)
+		line += " = " + display.Excerpt(t.Value)
 	}
 	if cutOff := len(t.Children) == 0 && (t.Keys > 1 || t.Keys == 1 && !t.IsKey); cutOff {
 		line += " (" + units.Plural(t.Keys, "key") + ")"

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -23,7 +24,7 @@ func formatExpiry(t time.Time) string {
 
 // incrReport is the JSON output of kv incr.
 type incrReport struct {
-	writeReport
+	display.WriteReport
 	Value int64
 }
 
@@ -82,7 +83,7 @@ unknown.`,
 				return err
 			}
 			// The result is printed even if the wait has timed out, because the number has been taken.
-			return errors.Join(conn.Line(cmd, incrReport{writeReport{OK: true, Index: meta.Index}, sum}, "%d", sum), waits.checkWrite(meta))
+			return errors.Join(conn.Line(cmd, incrReport{display.WriteReport{OK: true, Index: meta.Index}, sum}, "%d", sum), waits.checkWrite(meta))
 		},
 	}
 	conn.Add(cmd)
@@ -99,7 +100,7 @@ unknown.`,
 
 // renewReport is the JSON output of kv renew.
 type renewReport struct {
-	writeReport
+	display.WriteReport
 	TTL     string
 	Expires time.Time
 }
@@ -144,7 +145,7 @@ its current TTL, watchers see it as a change.`,
 			if err != nil {
 				return err
 			}
-			report := renewReport{writeReport{OK: true, Index: meta.Index}, command.FormatTTL(rec.TTL), rec.Expires}
+			report := renewReport{display.WriteReport{OK: true, Index: meta.Index}, command.FormatTTL(rec.TTL), rec.Expires}
 			return conn.Line(cmd, report, "renewed %s for %v, until %s", args[0], rec.TTL, formatExpiry(rec.Expires))
 		},
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -24,8 +25,8 @@ import (
 // kvEvent is one line of kv watch --json.
 type kvEvent struct {
 	ID string
-	kvChange
-	Prev *kvEntry `json:",omitempty"`
+	display.Change
+	Prev *display.Entry `json:",omitempty"`
 }
 
 func newKVWatch() *cobra.Command {
@@ -337,7 +338,7 @@ func printEvent(w io.Writer, e client.Event) error {
 			line += " (expired)"
 		}
 	default:
-		line += "  " + e.Record.Key + " = " + excerpt(e.Record.Value)
+		line += "  " + e.Record.Key + " = " + display.Excerpt(e.Record.Value)
 	}
 	_, err := fmt.Fprintln(w, strings.TrimRight(cliutil.Printable(line), " "))
 	return err
@@ -350,9 +351,9 @@ func printEventJSON(w io.Writer, e client.Event) error {
 	if e.Op == client.OpSync {
 		return enc.Encode(map[string]any{"ID": e.ID, "Index": e.Index, "Op": e.Op})
 	}
-	line := kvEvent{ID: e.ID, kvChange: changeOf(e.Change)}
+	line := kvEvent{ID: e.ID, Change: display.ChangeOf(e.Change)}
 	if e.Prev != nil {
-		line.Prev = new(entryOf(*e.Prev))
+		line.Prev = new(display.EntryOf(*e.Prev))
 	}
 	return enc.Encode(line)
 }

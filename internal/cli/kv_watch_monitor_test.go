@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 // checkResult is what a cluster responds to one check of a watchMonitor.
@@ -76,7 +77,7 @@ func TestKVWatch_ReportsABriefLossOfRights(t *testing.T) {
 	for _, denied := range []string{"other", "w/hidden"} {
 		setRules(`key "` + denied + `" {policy="deny"}`)
 		succeedLines(t, "kv put "+denied+" 1", "kv put w/during "+denied)
-		p.await("= " + excerpt([]byte(denied)))
+		p.await("= " + display.Excerpt([]byte(denied)))
 		setRules("")
 		if strings.Contains(p.printed(), "lost the right") != (denied != "other") {
 			t.Errorf("wrong warnings after %s was denied", denied)

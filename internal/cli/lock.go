@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
@@ -138,7 +139,7 @@ func whyUnavailable(ctx context.Context, c *client.Client, key string) string {
 			return "is paused: " + command.LocksPaused + extent
 		}
 		if retained, _, _ := c.RetainedLocks(ctx, key, client.Consistent()); retained[key] != "" {
-			return describeRetention(retained[key])
+			return display.Retention(retained[key])
 		}
 		return "has no holder now, but is in its lock delay, is kept for the session that held it when the key was deleted, is passing to another session, or is paused after a restore or a site promotion"
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -253,6 +254,6 @@ func newLogout() *cobra.Command {
 		if _, err := c.Logout(cmd.Context()); err != nil {
 			return err
 		}
-		return conn.Line(cmd, writeReport{OK: true}, "logged out")
+		return conn.Line(cmd, display.WriteReport{OK: true}, "logged out")
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -105,7 +106,7 @@ func newMirrors() *cobra.Command {
 		for _, m := range mirrors {
 			rows = append(rows, mirrorRow(&m))
 		}
-		return wideTable(cmd, conn, mirrors, rows, 0)
+		return display.WideTable(cmd, conn, mirrors, rows, 0)
 	})
 	return cliutil.Group(cmd, newMirrorsRelease())
 }

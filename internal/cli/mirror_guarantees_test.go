@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 // wantDiagnostic runs a command, and checks its exit status and a part of its standard error.
@@ -168,7 +169,7 @@ func TestKVImport_GuardsTheLockedKeysOfAListing(t *testing.T) {
 func TestUndo_GuardsTheSessionKeysOfAFormerMirror(t *testing.T) {
 	succeed(t, "mirror", "m/", "--id", "m", "--from", startMigration(t))
 	revision := func() uint64 {
-		var written writeReport
+		var written display.WriteReport
 		_ = json.Unmarshal([]byte(succeedLines(t, "kv incr counter --json")), &written)
 		return written.Index
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -144,7 +145,7 @@ func newListPeers() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return wideTable(cmd, conn, peers, peerRows(peers), 0)
+		return display.WideTable(cmd, conn, peers, peerRows(peers), 0)
 	})
 }
 
@@ -184,7 +185,7 @@ any member is unhealthy.`,
 		if err != nil {
 			return err
 		}
-		if err := wideTable(cmd, conn, h, healthRows(h), 0); err != nil || h.Healthy {
+		if err := display.WideTable(cmd, conn, h, healthRows(h), 0); err != nil || h.Healthy {
 			return err
 		}
 		return errUnhealthy
@@ -213,7 +214,7 @@ func newAutopilotState() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return wideTable(cmd, conn, st, stateRows(st), 0)
+		return display.WideTable(cmd, conn, st, stateRows(st), 0)
 	})
 }
 

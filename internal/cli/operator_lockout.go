@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -82,7 +83,7 @@ func checkRepeatedLockout(cmd *cobra.Command, c *client.Client, r command.Lockou
 		l := earlier[i]
 		check := func(site, name, id string) {
 			if site == l.Site && name == cmp.Or(l.Node, name) && !slices.Contains(l.Removed, id) {
-				hazard = fmt.Sprintf("%s was locked out at %s, and this also removes %s, which has joined since", l.Name(), formatTime(l.Time), id)
+				hazard = fmt.Sprintf("%s was locked out at %s, and this also removes %s, which has joined since", l.Name(), display.Time(l.Time), id)
 			}
 		}
 		sites, _, err := c.Sites(ctx)
@@ -134,9 +135,9 @@ func newLockoutList() *cobra.Command {
 		}
 		rows := [][]string{{"NAME", "SINCE", "REMOVED NODES"}}
 		for _, l := range all {
-			rows = append(rows, []string{l.Name(), formatTime(l.Time), strings.Join(l.Removed, ", ")})
+			rows = append(rows, []string{l.Name(), display.Time(l.Time), strings.Join(l.Removed, ", ")})
 		}
-		return wideTable(cmd, conn, all, rows, 0)
+		return display.WideTable(cmd, conn, all, rows, 0)
 	})
 }
 
@@ -176,9 +177,9 @@ the cluster does not know them.`,
 		}
 		rows := [][]string{{"ID", "SITE", "ROLE", "EXPIRES", "STATE"}}
 		for _, t := range all {
-			rows = append(rows, []string{t.ID, t.Site, string(t.Role), formatTime(t.Expires), joinTokenState(t)})
+			rows = append(rows, []string{t.ID, t.Site, string(t.Role), display.Time(t.Expires), joinTokenState(t)})
 		}
-		if err := wideTable(cmd, conn, all, rows, 0); err != nil || conn.JSON {
+		if err := display.WideTable(cmd, conn, all, rows, 0); err != nil || conn.JSON {
 			return err
 		}
 		_, err = fmt.Fprintln(cmd.ErrOrStderr(), "Valid tokens that were created without --register are not listed.")

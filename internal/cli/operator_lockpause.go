@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -102,7 +103,7 @@ at least that long from now. With "indefinite", they are paused until you use
 func noteRetainedLocks(cmd *cobra.Command, c *client.Client) bool {
 	retained, _, err := c.RetainedLocks(cmd.Context(), "", client.Consistent())
 	for _, key := range slices.Sorted(maps.Keys(retained)) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: the lock on %q %s\n", key, describeRetention(retained[key]))
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: the lock on %q %s\n", key, display.Retention(retained[key]))
 	}
 	if err != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: cannot check all locks:", err)

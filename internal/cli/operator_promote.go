@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -110,7 +111,7 @@ func printPlan(w io.Writer, p *command.PromotionPlan) error {
 	for _, s := range p.Members {
 		row := []string{s.Site, s.Name, "no", "", "", "", "", ""}
 		if s.Reachable {
-			row = []string{s.Site, s.Name, "yes", fmt.Sprintf("%d of term %d", s.LastIndex, s.LastTerm), fmt.Sprint(s.Revision), formatTime(s.Certified), s.CutOff, s.Unfit}
+			row = []string{s.Site, s.Name, "yes", fmt.Sprintf("%d of term %d", s.LastIndex, s.LastTerm), fmt.Sprint(s.Revision), display.Time(s.Certified), s.CutOff, s.Unfit}
 		}
 		if row[6] == "never" { // the member has not heard from a leader since it started
 			row[6] = "since its start"
@@ -123,7 +124,7 @@ func printPlan(w io.Writer, p *command.PromotionPlan) error {
 		}
 		rows = append(rows, row)
 	}
-	if err := fitTable(w, rows, 1, terminalWidth(w)); err != nil {
+	if err := display.FitTable(w, rows, 1, display.TerminalWidth(w)); err != nil {
 		return err
 	}
 	text := fmt.Sprintf(`
@@ -133,7 +134,7 @@ revision %d and any later writes that it has received. Revision numbers then
 jump ahead by at least 4 billion, so that none is used twice.
 
 May be lost: every write that was acknowledged at %s after %s.
-`, p.Site, p.HomeSite, p.Epoch, p.Seed, p.Source, p.Revision, p.HomeSite, formatTime(p.Certified))
+`, p.Site, p.HomeSite, p.Epoch, p.Seed, p.Source, p.Revision, p.HomeSite, display.Time(p.Certified))
 	text += `That includes the ACL mode, deleted ACL tokens and restricted ACL policies, and
 lockouts, join token revocations, site policies and backup require. Repeat any
 that were made after that time as soon as the promotion is complete: until then,

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -134,7 +135,7 @@ func describeReadmitted(done []command.Readmission, waiting []command.ExpiredNod
 	}
 	return fmt.Sprintf("%s may renew expired certificates until %s.\n%s\n"+
 		"A node that has lost its certificate cannot ask, and needs a new join token on its host.",
-		cliutil.Some(names, cliutil.SitesShown), formatTime(done[0].Until), describeWaiting(done, waiting, listErr))
+		cliutil.Some(names, cliutil.SitesShown), display.Time(done[0].Until), describeWaiting(done, waiting, listErr))
 }
 
 // describeWaiting says which of the waiting nodes are covered. listErr is the error from listing them.
@@ -171,16 +172,16 @@ voter.`,
 		warnOfRetiredCA(cmd, c)
 		rows := [][]string{{"NAME", "STATE", "CERTIFICATE EXPIRED", "ADDRESS"}}
 		for _, n := range all.Waiting {
-			state := "waiting since " + formatTime(n.Since)
+			state := "waiting since " + display.Time(n.Since)
 			if slices.ContainsFunc(all.Readmitted, func(r command.Readmission) bool { return r.Covers(n, time.Now()) }) {
 				state = "readmitted, but not renewed yet"
 			}
-			rows = append(rows, []string{n.Site + "/" + n.Name, state, formatTime(n.Expired), n.Address})
+			rows = append(rows, []string{n.Site + "/" + n.Name, state, display.Time(n.Expired), n.Address})
 		}
 		for _, r := range all.Readmitted {
-			rows = append(rows, []string{r.Name(), "readmitted until " + formatTime(r.Until), "", ""})
+			rows = append(rows, []string{r.Name(), "readmitted until " + display.Time(r.Until), "", ""})
 		}
-		return wideTable(cmd, conn, all, rows, 0)
+		return display.WideTable(cmd, conn, all, rows, 0)
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -216,6 +217,6 @@ func newQuotaDelete() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "removed the quota of %s at index %d", args[0], meta.Index)
+		return conn.Line(cmd, display.WriteReport{OK: true, Index: meta.Index}, "removed the quota of %s at index %d", args[0], meta.Index)
 	})
 }

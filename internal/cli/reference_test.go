@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 // checkReference fails if a page in docs/reference differs from text. With UPDATE_DOCS=1, it
@@ -52,7 +53,9 @@ func markdown(text string) string {
 	return b.String() + markdownEscapes.Replace(text[last:])
 }
 
-func paragraph(text string) string { return wrap(strings.Fields(text), "", "", "", pageWidth) + "\n" }
+func paragraph(text string) string {
+	return display.Wrap(strings.Fields(text), "", "", "", pageWidth) + "\n"
+}
 
 // markdownDescription converts a command's description. Indented lines become code blocks.
 func markdownDescription(cmd *cobra.Command) string {
@@ -290,7 +293,7 @@ the node logs that it needs a restart. If the new file is invalid, the node logs
 			}
 			b.WriteString(tableRow(code(syntax), code(variable), cmp.Or(value, zeroValue(f)), reloads, markdown(usage)))
 			if text := agentcmd.Details[f.Name]; text != "" {
-				details += wrap(strings.Fields(markdown("--"+f.Name+": "+text)), "- ", "  ", "", pageWidth)
+				details += display.Wrap(strings.Fields(markdown("--"+f.Name+": "+text)), "- ", "  ", "", pageWidth)
 			}
 		}
 		b.WriteString("\n" + details + "\n")

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -53,7 +54,7 @@ func newReplicaAction(use, short, long string, order func(*client.Client, contex
 		if err != nil {
 			return err
 		}
-		return conn.Line(cmd, s, "the replica at %s is %s, at revision %d", meta.Address, displayState(s.Status), s.Applied)
+		return conn.Line(cmd, s, "the replica at %s is %s, at revision %d", meta.Address, display.State(s.Status), s.Applied)
 	})
 }
 
@@ -104,7 +105,7 @@ func replicasRows(all []command.Replica) [][]string {
 		if r.RemoteAddress != "" {
 			address = net.JoinHostPort(r.RemoteAddress, strconv.Itoa(r.RemotePort))
 		}
-		status := displayState(r.Status)
+		status := display.State(r.Status)
 		if r.HistoryFrom > 0 {
 			status += ", fetching history"
 		}
@@ -132,14 +133,14 @@ func secondsOrUnknown(s float64) string {
 	if s < 0 {
 		return "unknown"
 	}
-	return formatSeconds(s)
+	return display.Seconds(s)
 }
 
 // formatTimestamp formats an RFC 3339 timestamp in local time. It returns "never" if the timestamp
 // is empty or invalid.
 func formatTimestamp(timestamp string) string {
 	at, _ := time.Parse(time.RFC3339Nano, timestamp) // zero on error
-	return formatTime(at)
+	return display.Time(at)
 }
 
 func logUsed(p command.LogPlace) string {
@@ -148,7 +149,7 @@ func logUsed(p command.LogPlace) string {
 	}
 	text := fmt.Sprintf("%.0f%%", p.Used*100)
 	if p.Warning && p.ExpiresIn >= 0 {
-		text += ", needs a state transfer in " + formatSeconds(p.ExpiresIn)
+		text += ", needs a state transfer in " + display.Seconds(p.ExpiresIn)
 	}
 	return text
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -219,7 +220,7 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 		cliutil.Warner(cmd)(fmt.Sprintf("fencing tokens up to %d may be repeated, because a member is too old to advance the revision", info.Reached()))
 	}
 	if info.EphemeralKeys > 0 {
-		note(describeEphemeral(info.EphemeralKeys))
+		note(display.Ephemeral(info.EphemeralKeys))
 	}
 	note("tokens and settings were restored along with the keys, and history was discarded")
 	if unknown == nil && backup.Settings == nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -182,7 +183,7 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 	}
 	note(r.HasTokens && f.files.isSnapshotFile(), unknownRevocations)
 	note(r.RequiresTLS, "the new cluster requires TLS between nodes, as the old one did; use --tls files instead if the nodes have their own certificates")
-	note(r.Ephemeral > 0, describeEphemeral(r.Ephemeral))
+	note(r.Ephemeral > 0, display.Ephemeral(r.Ephemeral))
 	if command.IsIndefinite(r.LockPause) {
 		note(true, locksStayPaused)
 	} else {

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -46,7 +47,7 @@ func newSessionList() *cobra.Command {
 			if meta.Edge {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: this node is an edge, which lists only the sessions of site %s\n", meta.Site)
 			}
-			return wideTable(cmd, &conn, sessions, sessionRows(sessions), 0)
+			return display.WideTable(cmd, &conn, sessions, sessionRows(sessions), 0)
 		},
 	}
 	conn.Add(cmd)
@@ -61,7 +62,7 @@ func sessionRows(sessions []client.Session) [][]string {
 		if s.LockDelay != nil {
 			delay = s.LockDelay.String()
 		}
-		rows = append(rows, []string{s.ID, excerpt([]byte(s.Name)), s.Node, ttl, string(s.Behavior), delay, fmt.Sprint(s.CreateIndex)})
+		rows = append(rows, []string{s.ID, display.Excerpt([]byte(s.Name)), s.Node, ttl, string(s.Behavior), delay, fmt.Sprint(s.CreateIndex)})
 	}
 	if slices.ContainsFunc(sessions, func(s client.Session) bool { return s.Owner != "" }) {
 		rows[0] = append(rows[0], "OWNER")
@@ -74,7 +75,7 @@ func sessionRows(sessions []client.Session) [][]string {
 
 // destroyReport is the JSON output of session destroy.
 type destroyReport struct {
-	writeReport
+	display.WriteReport
 	Existed bool
 }
 
@@ -131,7 +132,7 @@ also ends the waits that an earlier destroy or the deletion of a key has started
 			if err != nil {
 				return err
 			}
-			report := destroyReport{writeReport{OK: true, Index: meta.Index}, existed}
+			report := destroyReport{display.WriteReport{OK: true, Index: meta.Index}, existed}
 			if force {
 				if freed, err := freeRetainedLocks(cmd, c, args[0], existed); err != nil {
 					return err
@@ -176,11 +177,6 @@ func freeRetainedLocks(cmd *cobra.Command, c *client.Client, id string, destroye
 	}
 	slices.Sort(freed)
 	return freed, nil
-}
-
-// describeRetention completes the sentence "the lock on KEY ..." for a lock that is kept for a session.
-func describeRetention(id string) string {
-	return "has no holder, but waits for a session that was revoked or whose key was deleted (if its client has stopped, run holdfast session destroy --force " + id + ")"
 }
 
 // revokeSession destroys a session, and gives its client time to stop if the cluster supports that.

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -17,7 +18,7 @@ const maxLockDelay = time.Minute
 
 // createReport is the JSON output of session create.
 type createReport struct {
-	writeReport
+	display.WriteReport
 	ID string
 }
 
@@ -64,7 +65,7 @@ To run a command under a lock, use "holdfast lock", which manages its own sessio
 				return err
 			}
 			// The session exists even if the wait has failed, so the caller needs its ID.
-			return cmp.Or(conn.Line(cmd, createReport{writeReport{OK: true, Index: meta.Index}, id}, "%s", id), waits.checkWrite(meta))
+			return cmp.Or(conn.Line(cmd, createReport{display.WriteReport{OK: true, Index: meta.Index}, id}, "%s", id), waits.checkWrite(meta))
 		},
 	}
 	conn.Add(cmd)

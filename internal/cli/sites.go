@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -123,9 +124,9 @@ func siteRows(sites []listedSite) [][]string {
 // commit writes or read the current state.
 func serverState(s command.Server) string {
 	if s.Degraded != "" {
-		return displayState(s.State) + " (degraded)"
+		return display.State(s.State) + " (degraded)"
 	}
-	return displayState(s.State)
+	return display.State(s.State)
 }
 
 // protocolVersion formats a server's command level, which older nodes do not report.
@@ -159,7 +160,7 @@ func serverLag(s command.Server) string {
 	case !known:
 		return describeLag(l)
 	}
-	return describeLag(l, formatSeconds(l.Seconds))
+	return describeLag(l, display.Seconds(l.Seconds))
 }
 
 // describeLag formats a lag as a comma-separated list: the entries, the bytes, any extra strings
@@ -168,10 +169,10 @@ func serverLag(s command.Server) string {
 func describeLag(l command.Lag, more ...string) string {
 	parts := append([]string{units.Plural(l.Entries, "entry"), units.Bytes(l.Bytes)}, more...)
 	if l.Stalled > 0 {
-		parts = append(parts, "stalled for "+formatSeconds(l.Stalled))
+		parts = append(parts, "stalled for "+display.Seconds(l.Stalled))
 	}
 	if l.ETA > 0 {
-		parts = append(parts, "in sync in "+formatSeconds(l.ETA))
+		parts = append(parts, "in sync in "+display.Seconds(l.ETA))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -278,5 +279,5 @@ func labelSites(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, sites 
 	if failure != nil {
 		failure = fmt.Errorf("changed only the %d listed sites of %d, and stopped at %s: %w", len(done), len(sites), sites[len(done)], failure)
 	}
-	return cmp.Or(failure, wideTable(cmd, conn, done, rows, 0))
+	return cmp.Or(failure, display.WideTable(cmd, conn, done, rows, 0))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 // listedSite is a site with its members and its edges.
@@ -79,7 +80,7 @@ func addPolicies(cmd *cobra.Command, c *client.Client, sites []listedSite, meta 
 
 // printSites prints a table of the members, and a second one of the sites that have edges or no nodes.
 func printSites(cmd *cobra.Command, conn *cliutil.Conn, sites []listedSite) error {
-	if err := wideTable(cmd, conn, sites, siteRows(sites), 1); err != nil || conn.JSON {
+	if err := display.WideTable(cmd, conn, sites, siteRows(sites), 1); err != nil || conn.JSON {
 		return err
 	}
 	rows := [][]string{slices.Concat(edgeSiteHeadings, []string{"POLICY", "LABELS"})}
@@ -100,7 +101,7 @@ func printSites(cmd *cobra.Command, conn *cliutil.Conn, sites []listedSite) erro
 	}
 	w := cmd.OutOrStdout()
 	fmt.Fprintln(w)
-	return fitTable(w, withoutEmptyColumn(withoutEmptyColumn(rows, "LABELS"), "POLICY"), 0, terminalWidth(w))
+	return display.FitTable(w, withoutEmptyColumn(withoutEmptyColumn(rows, "LABELS"), "POLICY"), 0, display.TerminalWidth(w))
 }
 
 // withoutEmptyColumn removes the column with the given heading, unless any row has a value in it.

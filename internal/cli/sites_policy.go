@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -509,5 +510,5 @@ func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client)
 		}
 		rows = append(rows, []string{all[i].Site, allows, cmp.Or(cliutil.Some(names, cliutil.SitesShown), "no current site")})
 	}
-	return wideTable(cmd, conn, all, rows, 0)
+	return display.WideTable(cmd, conn, all, rows, 0)
 }

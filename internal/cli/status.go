@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -211,7 +212,7 @@ func (r nodeReport) print(w io.Writer) error {
 // roleRows, replicaRows and problemRows return the table rows for a replica's role, its progress
 // and its problems.
 func roleRows(s command.ReplicaStatus) [][]string {
-	return [][]string{{"Role", s.Mode}, {"Status", displayState(s.Status)}}
+	return [][]string{{"Role", s.Mode}, {"Status", display.State(s.Status)}}
 }
 
 func replicaRows(s command.ReplicaStatus) [][]string {
@@ -233,9 +234,9 @@ func replicaRows(s command.ReplicaStatus) [][]string {
 	switch cu := s.LastCatchUp; cu.Kind {
 	case "":
 	case command.CatchUpLog:
-		catchUp = fmt.Sprintf("by log: %s log entries, %s", units.Count(cu.Records), formatSeconds(cu.Seconds))
+		catchUp = fmt.Sprintf("by log: %s log entries, %s", units.Count(cu.Records), display.Seconds(cu.Seconds))
 	default:
-		catchUp = fmt.Sprintf("by %s: %s, %s, %s", cu.Kind, units.Plural(cu.Records, "record"), units.Bytes(cu.Bytes), formatSeconds(cu.Seconds))
+		catchUp = fmt.Sprintf("by %s: %s, %s, %s", cu.Kind, units.Plural(cu.Records, "record"), units.Bytes(cu.Bytes), display.Seconds(cu.Seconds))
 	}
 	revision := fmt.Sprint(s.Applied)
 	if s.Edge == nil {

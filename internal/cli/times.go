@@ -9,25 +9,10 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
-
-const timeHelp = "such as 14:05, '2026-03-01 14:05', 'yesterday 9:30 UTC' or '10m ago'"
-
-// parseTimeFlag parses the value of a time flag. It returns the zero time if text is empty.
-func parseTimeFlag(flag, text string) (t time.Time, err error) {
-	if text == "" {
-		return t, nil
-	}
-	if t, err = units.ParseTime(text, time.Now()); err != nil {
-		return t, problem.New("correct "+flag, "%w", err)
-	}
-	return t, nil
-}
-
-// formatZoned formats t in local time, with the name of the zone.
-func formatZoned(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
 
 // pointInTimeFlags select a point in time, either by time or by revision.
 type pointInTimeFlags struct {
@@ -38,7 +23,7 @@ type pointInTimeFlags struct {
 
 func (f *pointInTimeFlags) add(cmd *cobra.Command, flag string) {
 	f.flag = flag
-	cmd.Flags().StringVar(&f.text, flag, "", "point in time to return to, "+timeHelp)
+	cmd.Flags().StringVar(&f.text, flag, "", "point in time to return to, "+display.TimeHelp)
 	cmd.Flags().Uint64Var(&f.revision, "rev", 0, "revision to return to")
 }
 
@@ -46,16 +31,16 @@ func (f *pointInTimeFlags) add(cmd *cobra.Command, flag string) {
 // value, which would otherwise select the newest state.
 func (f *pointInTimeFlags) parse(cmd *cobra.Command) (err error) {
 	byTime, byRevision := cmd.Flags().Changed(f.flag), cmd.Flags().Changed("rev")
-	switch f.time, err = parseTimeFlag("--"+f.flag, f.text); {
+	switch f.time, err = display.ParseTimeFlag("--"+f.flag, f.text); {
 	case err != nil:
 	case byTime && byRevision:
 		err = problem.New("remove one of them", "--%s and --rev cannot be used together", f.flag)
 	case (byTime || byRevision) && !f.given():
 		err = problem.New("specify a time, or a revision of 1 or more", "the point in time is empty")
 	case f.time.After(time.Now()):
-		err = problem.New("check the date, or add a time zone", "%s is in the future", formatZoned(f.time))
+		err = problem.New("check the date, or add a time zone", "%s is in the future", display.ZonedTime(f.time))
 	case byTime:
-		err = cmp.Or(printParsedTime(cmd, f.text, f.time), checkImpliedDate(cmd, f.flag, f.time))
+		err = cmp.Or(display.PrintParsedTime(cmd, f.text, f.time), checkImpliedDate(cmd, f.flag, f.time))
 	}
 	return err
 }
@@ -77,25 +62,8 @@ func (f *pointInTimeFlags) given() bool { return f.text != "" || f.revision > 0 
 
 // printPointInTime prints the revision and time that were selected, and their source.
 func printPointInTime(cmd *cobra.Command, found command.Found, source string) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "using revision %d of %s, from %s\n", found.Revision, formatZoned(found.Time), source)
+	fmt.Fprintf(cmd.ErrOrStderr(), "using revision %d of %s, from %s\n", found.Revision, display.ZonedTime(found.Time), source)
 	if len(found.Also) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed that time after revisions %v; use --rev to choose one\n", found.Also)
 	}
 }
-
-// printParsedTime tells the user that text was interpreted as t.
-func printParsedTime(cmd *cobra.Command, text string, t time.Time) error {
-	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "%q is interpreted as %s\n", text, t.Format("Mon 2006-01-02 15:04:05 MST (UTC-07:00)"))
-	return err
-}
-
-// formatTime formats t in local time. The zero time is "never".
-func formatTime(t time.Time) string {
-	if t.IsZero() {
-		return "never"
-	}
-	return t.Local().Format(time.DateTime)
-}
-
-// formatSeconds formats a duration that is given in seconds.
-func formatSeconds(s float64) string { return units.Span(time.Duration(s * float64(time.Second))) }

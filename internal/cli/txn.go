@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -18,7 +19,7 @@ import (
 // txnReport is the JSON output of txn.
 type txnReport struct {
 	OK      bool
-	Results []kvEntry
+	Results []display.Entry
 	Errors  []client.TxnError
 }
 
@@ -140,12 +141,12 @@ func reportTxn(cmd *cobra.Command, conn cliutil.Conn, ops []client.TxnOp, res cl
 	var err error
 	switch {
 	case conn.JSON:
-		err = cliutil.WriteJSON(w, txnReport{OK: res.OK, Results: entriesOf(res.Records), Errors: res.Errors})
+		err = cliutil.WriteJSON(w, txnReport{OK: res.OK, Results: display.EntriesOf(res.Records), Errors: res.Errors})
 	case res.OK:
 		if _, err = fmt.Fprintf(w, "%s committed at index %d\n", units.Plural(len(ops), "operation"), meta.Index); err == nil && len(res.Records) > 0 {
 			rows := [][]string{{"KEY", "INDEX", "FLAGS", "VALUE"}}
 			for _, r := range res.Records {
-				rows = append(rows, []string{r.Key, fmt.Sprint(r.ModifyRevision), fmt.Sprint(r.Flags), excerpt(r.Value)})
+				rows = append(rows, []string{r.Key, fmt.Sprint(r.ModifyRevision), fmt.Sprint(r.Flags), display.Excerpt(r.Value)})
 			}
 			err = cliutil.Table(w, rows)
 		}

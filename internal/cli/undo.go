@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -120,7 +121,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	fs.Uint64Var(&o.Change, "change", 0, "single revision to undo, as holdfast kv history shows it")
 	fs.Uint64Var(&o.FirstRevision, "first-rev", 0, "first revision to undo")
 	fs.Uint64Var(&o.LastRevision, "last-rev", 0, "last revision to undo (default: the current one)")
-	fs.String("since", "", "undo the changes made after this time, "+timeHelp)
+	fs.String("since", "", "undo the changes made after this time, "+display.TimeHelp)
 	fs.String("until", "", "undo the changes made up to this time (default: now)")
 	fs.StringVar(&o.Author, "author", "", "undo only this author's changes: a token's description or accessor ID, an IP address, or reason:TEXT")
 	fs.Bool("all", false, allKeysHelp)
@@ -247,11 +248,6 @@ func guardCompactedPlan(cmd *cobra.Command, c *client.Client, prefix string, ind
 		"check the keys with --dry-run, and run the command without --resume")
 }
 
-// describeEphemeral explains why a recovery leaves out n keys.
-func describeEphemeral(n uint64) string {
-	return "left out " + units.Plural(n, "key") + " that a session with the behavior delete held, because nothing would delete such a key again"
-}
-
 // describeOutcome returns the last line of an undo that has finished.
 func describeOutcome(sum command.UndoSummary) string {
 	text := "done: changed " + units.Plural(sum.Changes(), "key")
@@ -348,7 +344,7 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 			return err
 		}
 		if sum.Ephemeral > 0 {
-			fmt.Fprintln(cmd.ErrOrStderr(), "note:", describeEphemeral(sum.Ephemeral))
+			fmt.Fprintln(cmd.ErrOrStderr(), "note:", display.Ephemeral(sum.Ephemeral))
 		}
 		if preview.plan, preview.sum = plan, sum; err != nil || f.conn.JSON {
 			return err
@@ -469,7 +465,7 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 		for len(text) < v.Size && len(v.Value)-len(text) < utf8.UTFMax && !utf8.Valid(text) { // the value was truncated inside a character
 			text = text[:len(text)-1]
 		}
-		shown := strconv.Quote(excerpt(text))
+		shown := strconv.Quote(display.Excerpt(text))
 		if v.Flags != 0 {
 			shown += fmt.Sprint(" flags ", v.Flags)
 		}
@@ -489,10 +485,10 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 		notes = append(notes, fmt.Sprint("change ", s.Index))
 	}
 	if !s.Time.IsZero() {
-		notes = append(notes, "at "+formatTime(s.Time))
+		notes = append(notes, "at "+display.Time(s.Time))
 	}
 	if s.Author != nil {
-		notes = append(notes, "by "+authorLine(s.Author))
+		notes = append(notes, "by "+display.AuthorLine(s.Author))
 	}
 	_, err := fmt.Fprintln(w, cliutil.Printable(strings.TrimSpace(fmt.Sprintf("%-8s %s  %s -> %s  %s", what, s.Key, value(s.Now), value(s.Then), strings.Join(notes, " ")))))
 	return err

@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 func TestUndo_KeepsTheOnlyCopyOfMovedKeys(t *testing.T) {
 	startStrictWithKeys(t, "app/a/k app/b/x app/b/y app/c/k")
 	succeedLines(t, "snapshot save s.snap")
-	var moved writeReport
+	var moved display.WriteReport
 	_ = json.Unmarshal([]byte(succeedLines(t, "kv mv --recurse app/a/ app/b/ --json")), &moved)
 	succeedLines(t, "send app/c/ --to here/app/d/ --mode move --yes")
 	undo := fmt.Sprintf("undo --yes --first-rev %d ", moved.Index)
@@ -23,7 +24,7 @@ func TestUndo_KeepsTheOnlyCopyOfMovedKeys(t *testing.T) {
 
 func TestUndo_FindsAMoveAmongManyOtherChanges(t *testing.T) {
 	startStrictWithKeys(t, "old/k app/a")
-	var moved writeReport
+	var moved display.WriteReport
 	_ = json.Unmarshal([]byte(succeedLines(t, "kv mv old/k app/z --json")), &moved)
 	for i := range cliutil.StepsShown + 20 {
 		succeedLines(t, fmt.Sprintf("kv put app/k%d v", i))
@@ -33,7 +34,7 @@ func TestUndo_FindsAMoveAmongManyOtherChanges(t *testing.T) {
 
 func TestUndo_KeepsKeysThatAnotherClusterHasMovedHere(t *testing.T) {
 	b := "http://" + startMirrorPair(t, "m/a c/a")
-	var before writeReport
+	var before display.WriteReport
 	_ = json.Unmarshal([]byte(succeedLines(t, "kv put other 1 --json --http-addr "+b)), &before)
 	succeedLines(t, "send m/ --mode move --yes --to "+b, "send c/ --to "+b)
 	undo := fmt.Sprintf("undo --yes --http-addr %s --first-rev %d ", b, before.Index)

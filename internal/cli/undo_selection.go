@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -39,7 +39,7 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 	case len(starts) == 0 && len(ends) > 0 && o.Author == "":
 		return problem.New("add --first-rev or --since", "%s needs the start of the range", ends[0])
 	case len(starts) == 0 && o.Author == "" && f.files.location == "":
-		return problem.New("specify --to with a time "+timeHelp+", or --rev, --change, --first-rev, --since or --author", "nothing is selected to undo")
+		return problem.New("specify --to with a time "+display.TimeHelp+", or --rev, --change, --first-rev, --since or --author", "nothing is selected to undo")
 	case o.LastRevision > 0 && o.LastRevision < o.FirstRevision:
 		return problem.New("swap them", "--last-rev is below --first-rev")
 	case f.files.timeline > 0 && f.files.location == "":
@@ -57,28 +57,13 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 			return problem.New("give the index from the error message of the interrupted undo, or remove --resume", "--resume %d is below --%s %d", o.Index, name, n)
 		}
 	}
-	if o.Since, err = pastTime(cmd, "since"); err != nil {
+	if o.Since, err = display.PastTime(cmd, "since"); err != nil {
 		return err
 	}
-	if o.Until, err = pastTime(cmd, "until"); err != nil {
+	if o.Until, err = display.PastTime(cmd, "until"); err != nil {
 		return err
 	}
 	return cmp.Or(checkImpliedDate(cmd, "since", o.Since), checkImpliedDate(cmd, "until", o.Until))
-}
-
-// pastTime parses a flag whose value is a time in the past, and prints how it was interpreted. It
-// returns the zero time if the flag is absent.
-func pastTime(cmd *cobra.Command, flag string) (time.Time, error) {
-	text, _ := cmd.Flags().GetString(flag)
-	t, err := parseTimeFlag("--"+flag, text)
-	switch {
-	case err != nil || t.IsZero():
-	case t.After(time.Now()):
-		err = problem.New("check the date, or add a time zone", "--%s %s is in the future", flag, formatZoned(t))
-	default:
-		err = printParsedTime(cmd, text, t)
-	}
-	return t, err
 }
 
 // printSelection prints which changes a plan has selected.
@@ -118,7 +103,7 @@ func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix
 	upload := client.UndoOptions{Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor, FirstRevision: start.Revision + 1, LastRevision: last}
 	return withScratchFile(func(w io.Writer) error {
 		if cmp.Or(o.Change, o.LastRevision) == 0 && last == start.Span.Last.Revision {
-			fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), last, formatZoned(start.Span.Last.Time))
+			fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), last, display.ZonedTime(start.Span.Last.Time))
 			warnIfEndUnknown(cmd, r)
 		}
 		return writeSelectable(cmd, c, r, prefix, start, last, w)

@@ -1,4 +1,4 @@
-package cli
+package display
 
 import (
 	"io"
@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
-// terminalWidth returns the number of columns of the terminal w, or 0 if w is not a terminal.
-func terminalWidth(w io.Writer) int {
+// TerminalWidth returns the number of columns of the terminal w, or 0 if w is not a terminal.
+func TerminalWidth(w io.Writer) int {
 	if f, ok := termsafe.Unwrap(w).(*os.File); ok {
 		if width, _, err := term.GetSize(int(f.Fd())); err == nil {
 			return width
@@ -21,10 +21,10 @@ func terminalWidth(w io.Writer) int {
 	return 0
 }
 
-// wrap fills lines with words. The first line begins with first and the others with indent. Each
+// Wrap fills lines with words. The first line begins with first and the others with indent. Each
 // line but the last ends with continued. A word that is too long for a line is not broken. An empty
 // word stands for an additional space, which is dropped at the end of a line.
-func wrap(words []string, first, indent, continued string, width int) string {
+func Wrap(words []string, first, indent, continued string, width int) string {
 	var b strings.Builder
 	line := first
 	for i, word := range words {

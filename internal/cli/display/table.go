@@ -1,4 +1,6 @@
-package cli
+// Package display formats tables, times and keys for people, and defines the JSON forms that several
+// commands print.
+package display
 
 import (
 	"bytes"
@@ -15,27 +17,27 @@ import (
 // columnGap is the number of spaces that cliutil.Table puts between columns.
 const columnGap = 2
 
-// displayState returns the text that people read for the state of a replica or journal.
-func displayState(state string) string {
+// State returns the text that people read for the state of a replica or journal.
+func State(state string) string {
 	if state == "level" {
 		return "in sync"
 	}
 	return state
 }
 
-// wideTable is like conn.Table for a table that may be wider than the terminal. The first row holds
+// WideTable is like conn.Table for a table that may be wider than the terminal. The first row holds
 // the headings, and the column with index key identifies a row.
-func wideTable(cmd *cobra.Command, conn *cliutil.Conn, v any, rows [][]string, key int) error {
+func WideTable(cmd *cobra.Command, conn *cliutil.Conn, v any, rows [][]string, key int) error {
 	if conn.JSON {
 		return conn.Table(cmd, v, rows)
 	}
-	return fitTable(cmd.OutOrStdout(), rows, key, terminalWidth(cmd.OutOrStdout()))
+	return FitTable(cmd.OutOrStdout(), rows, key, TerminalWidth(cmd.OutOrStdout()))
 }
 
-// fitTable prints a table within width columns, or without a limit if width is 0. A table that is
+// FitTable prints a table within width columns, or without a limit if width is 0. A table that is
 // too wide loses its empty columns, and is split into several tables that each repeat the key
 // column. A cell that is still too wide continues on the next line.
-func fitTable(w io.Writer, rows [][]string, key, width int) error {
+func FitTable(w io.Writer, rows [][]string, key, width int) error {
 	widths, total := make([]int, len(rows[0])), -columnGap
 	for c := range widths {
 		for _, row := range rows {
@@ -84,7 +86,7 @@ func fitTable(w io.Writer, rows [][]string, key, width int) error {
 // writeRow writes a row of a table in lines of at most width characters. It keeps the spacing
 // between the columns, and breaks a word that is too long for a line.
 func writeRow(out *bytes.Buffer, row, indent string, width int) {
-	for line := range strings.Lines(wrap(strings.Split(row, " "), "", indent, "", width)) {
+	for line := range strings.Lines(Wrap(strings.Split(row, " "), "", indent, "", width)) {
 		rest := []rune(strings.TrimRight(line, " \n"))
 		for len(rest) > width {
 			out.WriteString(string(rest[:width]) + "\n")
