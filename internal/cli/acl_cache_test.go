@@ -7,17 +7,18 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestCache_FollowsChangesOfItsRules(t *testing.T) {
-	l, _ := startBootstrapped(t)
+	l, _ := clitest.StartBootstrapped(t)
 	grant := func(key string) {
-		wantParts(t, cli(t, fmt.Sprintf(`key %q { policy = "read" }`, key), "acl", "policy", "put", "team", "-", "--allow-wider"), 0)
+		clitest.WantParts(t, clitest.Run(t, fmt.Sprintf(`key %q { policy = "read" }`, key), "acl", "policy", "put", "team", "-", "--allow-wider"), 0)
 	}
-	succeed(t, "kv", "put", "a", "v")
-	succeed(t, "kv", "put", "b", "v")
+	clitest.Succeed(t, "kv", "put", "a", "v")
+	clitest.Succeed(t, "kv", "put", "b", "v")
 	grant("a")
-	c, err := client.New(client.Config{Addresses: []string{l.cfg.HTTP}, Token: tokenFrom(t, "acl", "token", "create", "--policy=team").SecretID})
+	c, err := client.New(client.Config{Addresses: []string{l.Config.HTTP}, Token: clitest.TokenFrom(t, "acl", "token", "create", "--policy=team").SecretID})
 	if err != nil {
 		t.Fatal(err)
 	}

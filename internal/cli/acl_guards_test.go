@@ -15,38 +15,39 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/security/login/logintest"
 )
 
 func TestAdministration_StopsLikelyMistakes(t *testing.T) {
-	l := startWithACL(t, "--bootstrap-expect=1")
-	l.request("GET", "/readyz", "")
-	l.waitMember()
-	root := tokenFrom(t, "acl", "bootstrap").SecretID
+	l := clitest.StartWithACL(t, "--bootstrap-expect=1")
+	l.Request("GET", "/readyz", "")
+	l.WaitMember()
+	root := clitest.TokenFrom(t, "acl", "bootstrap").SecretID
 	t.Setenv("CONSUL_HTTP_TOKEN", root)
 	t.Setenv(cliutil.StrictVariable, "1")
 	doctorSays := func(t *testing.T, text string, want bool) {
 		t.Helper()
-		if out := cli(t, "", "doctor", "--json").out; strings.Contains(out, text) != want {
+		if out := clitest.Run(t, "", "doctor", "--json").Out; strings.Contains(out, text) != want {
 			t.Errorf("doctor should report %q: %v\n%s", text, want, out)
 		}
 	}
 
 	t.Run("a lost deny rule", func(t *testing.T) {
-		cli(t, `key_prefix "app/" { policy = "write" }`, "acl", "policy", "put", "app", "-").wantResult(t, 0)
-		cli(t, `key_prefix "app/" { policy = "read" }`, "acl", "policy", "put", "reader", "-").wantResult(t, 0)
-		cli(t, `key "app/secret/" { policy = "deny" }`, "acl", "policy", "put", "limit", "-").wantResult(t, 1, "does not protect")
-		cli(t, `key_prefix "app/secret/" { policy = "deny" }`, "acl", "policy", "put", "limit", "-").wantResult(t, 0)
-		cli(t, "", "acl", "role", "put", "team", "--policy=limit").wantResult(t, 0)
-		id := tokenFrom(t, "acl", "token", "create", "--policy=reader", "--role=team").AccessorID
-		cli(t, "", "acl", "token", "update", id, "--policy=app").wantResult(t, 0)
+		clitest.Run(t, `key_prefix "app/" { policy = "write" }`, "acl", "policy", "put", "app", "-").WantResult(t, 0)
+		clitest.Run(t, `key_prefix "app/" { policy = "read" }`, "acl", "policy", "put", "reader", "-").WantResult(t, 0)
+		clitest.Run(t, `key "app/secret/" { policy = "deny" }`, "acl", "policy", "put", "limit", "-").WantResult(t, 1, "does not protect")
+		clitest.Run(t, `key_prefix "app/secret/" { policy = "deny" }`, "acl", "policy", "put", "limit", "-").WantResult(t, 0)
+		clitest.Run(t, "", "acl", "role", "put", "team", "--policy=limit").WantResult(t, 0)
+		id := clitest.TokenFrom(t, "acl", "token", "create", "--policy=reader", "--role=team").AccessorID
+		clitest.Run(t, "", "acl", "token", "update", id, "--policy=app").WantResult(t, 0)
 		for _, args := range []string{"token update " + id + " --role= --allow-empty", "role put team --policy=app", "role delete team --yes", "policy delete limit --yes", "policy put limit -"} {
-			cli(t, "{}", strings.Fields("acl "+args)...).wantResult(t, 1, "app/secret/", "--allow-wider")
+			clitest.Run(t, "{}", strings.Fields("acl "+args)...).WantResult(t, 1, "app/secret/", "--allow-wider")
 		}
-		cli(t, "", "acl", "policy", "delete", "reader", "--yes").wantResult(t, 0)
+		clitest.Run(t, "", "acl", "policy", "delete", "reader", "--yes").WantResult(t, 0)
 		t.Setenv(cliutil.StrictVariable, "")
-		cli(t, "", "acl", "policy", "delete", "limit").wantResult(t, 0, "app/secret/")
+		clitest.Run(t, "", "acl", "policy", "delete", "limit").WantResult(t, 0, "app/secret/")
 	})
 	t.Run("logins that are valid at every site", func(t *testing.T) {
 		const plain, perSite, remedy = `key "x" { policy = "read" } `, `key_prefix "{site}/" { policy = "read" }`, "--token-scope site"
@@ -57,7 +58,7 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		}
 		run := func(in, line string, status int, parts ...string) {
 			t.Helper()
-			cli(t, in, strings.Fields(line)...).wantResult(t, status, parts...)
+			clitest.Run(t, in, strings.Fields(line)...).WantResult(t, status, parts...)
 		}
 		run(fmt.Sprintf(`{"JWTValidationPubKeys": [%q], "JWTSupportedAlgs": ["ES256"], "BoundAudiences": [%q], "ClaimMappings": {"sub": "sub"}}`,
 			issuer.PublicKey(), logintest.Audience), "acl auth-method create tills -", 0)
@@ -84,23 +85,23 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		}
 	})
 	t.Run("a token that loses a site", func(t *testing.T) {
-		wantLine(t, "sites label shop-1,shop-2 ring=canary --yes", 0, "")
-		wantLine(t, "sites label shop-2 ring=Canary", 1, "ring=canary")
-		wantLine(t, "kv put k v --await site:", 1, "names no site")
-		update := "acl token update " + tokenFrom(t, "acl", "token", "create", "--policy=global-management", "--site=shop-*").AccessorID
-		wantLine(t, update+" --site=shops-*", 1, "shop-1")
-		wantLine(t, update+" --site=shop-2", 1, "shop-1")
-		wantLine(t, update+" --site=ring=canary", 0, "")
-		wantLine(t, update+" --site=shop-2 --allow-token-loss", 0, "")
+		clitest.WantLine(t, "sites label shop-1,shop-2 ring=canary --yes", 0, "")
+		clitest.WantLine(t, "sites label shop-2 ring=Canary", 1, "ring=canary")
+		clitest.WantLine(t, "kv put k v --await site:", 1, "names no site")
+		update := "acl token update " + clitest.TokenFrom(t, "acl", "token", "create", "--policy=global-management", "--site=shop-*").AccessorID
+		clitest.WantLine(t, update+" --site=shops-*", 1, "shop-1")
+		clitest.WantLine(t, update+" --site=shop-2", 1, "shop-1")
+		clitest.WantLine(t, update+" --site=ring=canary", 0, "")
+		clitest.WantLine(t, update+" --site=shop-2 --allow-token-loss", 0, "")
 	})
 	t.Run("an edited policy", func(t *testing.T) {
 		const grant, limit, other = `key_prefix "a/" { policy = "read" } `, `key_prefix "a/secret/" { policy = "deny" } `, `key_prefix "b/" { policy = "read" } `
-		put := func(rules string, flags ...string) cliResult {
-			return cli(t, rules, append([]string{"acl", "policy", "put", "edited", "-"}, flags...)...)
+		put := func(rules string, flags ...string) clitest.Result {
+			return clitest.Run(t, rules, append([]string{"acl", "policy", "put", "edited", "-"}, flags...)...)
 		}
-		put(other).wantResult(t, 0)
-		put(grant).wantResult(t, 0) // no token has the policy yet
-		tokenFrom(t, "acl", "token", "create", "--policy=edited")
+		put(other).WantResult(t, 0)
+		put(grant).WantResult(t, 0) // no token has the policy yet
+		clitest.TokenFrom(t, "acl", "token", "create", "--policy=edited")
 		for _, test := range []struct {
 			from, to string
 			status   int
@@ -116,77 +117,77 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 			{grant + limit + other, other, 0},
 			{grant, `key_prefix "a/public/" { policy = "read" }`, 0},
 		} {
-			put(test.from, "--allow-wider").wantResult(t, 0)
-			if r := put(test.to); r.status != test.status || strings.Contains(r.err, "--allow-wider") != (test.status == 1) {
+			put(test.from, "--allow-wider").WantResult(t, 0)
+			if r := put(test.to); r.Status != test.status || strings.Contains(r.Err, "--allow-wider") != (test.status == 1) {
 				t.Errorf("%+v: %+v", test, r)
 			}
 		}
-		cli(t, "", "acl", "token", "update", "anonymous", "--policy=edited").wantResult(t, 0)
-		put(`key_prefix "a/public/" { policy = "read" } `+other).wantResult(t, 1, "without a token")
+		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=edited").WantResult(t, 0)
+		put(`key_prefix "a/public/" { policy = "read" } `+other).WantResult(t, 1, "without a token")
 	})
 	t.Run("another auth method's file", func(t *testing.T) {
 		public, _, _ := ed25519.GenerateKey(nil)
 		der, _ := x509.MarshalPKIXPublicKey(public)
-		write := func(args, fields string) cliResult {
+		write := func(args, fields string) clitest.Result {
 			config := fmt.Sprintf(`{"JWTValidationPubKeys": [%q], "JWTSupportedAlgs": ["EdDSA"], %s}`, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), fields)
-			return cli(t, config, strings.Fields("acl auth-method "+args+" ci -")...)
+			return clitest.Run(t, config, strings.Fields("acl auth-method "+args+" ci -")...)
 		}
-		write("create", `"BoundIssuer": "ci", "BoundAudiences": ["prod"]`).wantResult(t, 0)
-		write("update", `"BoundAudiences": ["prod"]`).wantResult(t, 1, "BoundIssuer")
-		write("update", `"BoundIssuer": "ci", "BoundAudiences": ["test"]`).wantResult(t, 1, "BoundAudiences")
-		write("update", `"BoundIssuer": "ci", "BoundAudiences": ["prod", "new"]`).wantResult(t, 0)
-		write("update --allow-wider", `"BoundAudiences": ["test"]`).wantResult(t, 0)
+		write("create", `"BoundIssuer": "ci", "BoundAudiences": ["prod"]`).WantResult(t, 0)
+		write("update", `"BoundAudiences": ["prod"]`).WantResult(t, 1, "BoundIssuer")
+		write("update", `"BoundIssuer": "ci", "BoundAudiences": ["test"]`).WantResult(t, 1, "BoundAudiences")
+		write("update", `"BoundIssuer": "ci", "BoundAudiences": ["prod", "new"]`).WantResult(t, 0)
+		write("update --allow-wider", `"BoundAudiences": ["test"]`).WantResult(t, 0)
 	})
 	t.Run("an unchanged mode", func(t *testing.T) {
-		cli(t, "", "acl", "mode", "deny", "--yes").wantResult(t, 0)
-		cli(t, "", "acl", "mode", "deny").wantResult(t, 0)
-		cli(t, "", "acl", "mode", "off").wantResult(t, 1, "--yes")
+		clitest.Run(t, "", "acl", "mode", "deny", "--yes").WantResult(t, 0)
+		clitest.Run(t, "", "acl", "mode", "deny").WantResult(t, 0)
+		clitest.Run(t, "", "acl", "mode", "off").WantResult(t, 1, "--yes")
 	})
 	t.Run("a backup that was encrypted", func(t *testing.T) {
-		set := func(name string, flags ...string) cliResult {
-			return cli(t, "", append([]string{"backup", "set", "--wait=0", "--to", filepath.Join(filepath.Dir(l.cfg.DataDir), name)}, flags...)...)
+		set := func(name string, flags ...string) clitest.Result {
+			return clitest.Run(t, "", append([]string{"backup", "set", "--wait=0", "--to", filepath.Join(filepath.Dir(l.Config.DataDir), name)}, flags...)...)
 		}
-		off := func() { cli(t, "", "backup", "off", "--yes").wantResult(t, 0) }
-		set("first", "--recipient", strings.TrimSpace(cli(t, "", "journal", "keygen", filepath.Join(t.TempDir(), "key")).out)).wantResult(t, 0)
+		off := func() { clitest.Run(t, "", "backup", "off", "--yes").WantResult(t, 0) }
+		set("first", "--recipient", strings.TrimSpace(clitest.Run(t, "", "journal", "keygen", filepath.Join(t.TempDir(), "key")).Out)).WantResult(t, 0)
 		off()
 		off()
-		set("second").wantResult(t, 1, "was encrypted", "--override")
-		set("second", "--override").wantResult(t, 0)
-		set("third").wantResult(t, 0)
+		set("second").WantResult(t, 1, "was encrypted", "--override")
+		set("second", "--override").WantResult(t, 0)
+		set("third").WantResult(t, 0)
 		off()
-		set("fourth").wantResult(t, 0)
+		set("fourth").WantResult(t, 0)
 		off()
 	})
 	t.Run("a list as one prefix", func(t *testing.T) {
 		for _, args := range []string{"sites set depot --prefix", "sites set depot --write-prefix", "quota set --keys=1", "acl token create --read-prefix", "backup require"} {
-			cli(t, "", append(strings.Fields(args), "a/,b/")...).wantResult(t, 1, "contains a comma")
+			clitest.Run(t, "", append(strings.Fields(args), "a/,b/")...).WantResult(t, 1, "contains a comma")
 		}
 	})
 	t.Run("management without a token", func(t *testing.T) {
 		t.Setenv(cliutil.StrictVariable, "")
 		doctorSays(t, "anonymous token", false)
-		cli(t, "", "acl", "token", "update", "anonymous", "--policy=global-management").wantResult(t, 0, "warning:", "--allow-wider")
+		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=global-management").WantResult(t, 0, "warning:", "--allow-wider")
 		doctorSays(t, "anonymous token", true)
-		cli(t, "", "acl", "token", "update", "anonymous", "--policy=").wantResult(t, 0)
+		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--policy=").WantResult(t, 0)
 	})
 	t.Run("a backup in a data directory", func(t *testing.T) {
 		link := filepath.Join(t.TempDir(), "link")
-		if err := os.Symlink(l.cfg.DataDir, link); err != nil {
+		if err := os.Symlink(l.Config.DataDir, link); err != nil {
 			t.Fatal(err)
 		}
 		for _, args := range []string{"snapshot save", "backup set --to", "journal keygen", "journal --name=j --to"} {
-			cli(t, "", append(strings.Fields(args), filepath.Join(link, "copy"))...).wantResult(t, 1, "inside the data directory")
+			clitest.Run(t, "", append(strings.Fields(args), filepath.Join(link, "copy"))...).WantResult(t, 1, "inside the data directory")
 		}
 		t.Setenv(cliutil.StrictVariable, "")
-		cli(t, "", "backup", "set", "--to", filepath.Join(link, "copy")).wantResult(t, 0, "warning:", "inside the data directory")
+		clitest.Run(t, "", "backup", "set", "--to", filepath.Join(link, "copy")).WantResult(t, 0, "warning:", "inside the data directory")
 		doctorSays(t, "the backup is failing", true)
-		cli(t, "", "backup", "off", "--yes").wantResult(t, 0)
+		clitest.Run(t, "", "backup", "off", "--yes").WantResult(t, 0)
 	})
 	t.Run("minutes for months", func(t *testing.T) {
-		cli(t, "", "backup", "set", "--to", t.TempDir(), "--keep=6m").wantResult(t, 1, "not months")
+		clitest.Run(t, "", "backup", "set", "--to", t.TempDir(), "--keep=6m").WantResult(t, 1, "not months")
 	})
 	t.Run("an old journal writer", func(t *testing.T) {
-		c, err := client.New(client.Config{Addresses: []string{l.cfg.HTTP}, Token: root})
+		c, err := client.New(client.Config{Addresses: []string{l.Config.HTTP}, Token: root})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -197,62 +198,62 @@ func TestAdministration_StopsLikelyMistakes(t *testing.T) {
 		doctorSays(t, "older release", true)
 	})
 	t.Run("a removal without confirmation", func(t *testing.T) {
-		cli(t, "", "operator", "remove-peer", "--id", l.cfg.Node).wantResult(t, 1, "--yes")
-		cli(t, "", "operator", "tls", "optional").wantResult(t, 1, "--yes")
-		cli(t, "", "operator", "lockout", "add", "--site=east").wantResult(t, 1, "--yes")
+		clitest.Run(t, "", "operator", "remove-peer", "--id", l.Config.Node).WantResult(t, 1, "--yes")
+		clitest.Run(t, "", "operator", "tls", "optional").WantResult(t, 1, "--yes")
+		clitest.Run(t, "", "operator", "lockout", "add", "--site=east").WantResult(t, 1, "--yes")
 	})
 }
 
 func TestTokenCreate_WarnsThatModeAllowIgnoresPrefixes(t *testing.T) {
-	l := startWithACL(t, "--bootstrap-expect=1", "--acl-default=allow")
-	l.request("GET", "/readyz", "")
-	l.waitMember()
-	admin := tokenFrom(t, "acl", "bootstrap")
-	wantOnStderr(t, 0, "outside its prefixes", "acl", "token", "create", "--read-prefix", "shop/", "--token", admin.SecretID)
+	l := clitest.StartWithACL(t, "--bootstrap-expect=1", "--acl-default=allow")
+	l.Request("GET", "/readyz", "")
+	l.WaitMember()
+	admin := clitest.TokenFrom(t, "acl", "bootstrap")
+	clitest.WantOnStderr(t, 0, "outside its prefixes", "acl", "token", "create", "--read-prefix", "shop/", "--token", admin.SecretID)
 }
 
 func TestLogin_InTheEnvironmentIsNotSilentlyOverridden(t *testing.T) {
-	startStrictWithACLs(t, "a")
+	clitest.StartStrictWithACLs(t, "a")
 	t.Setenv("HOLDFAST_AUTH_METHOD", "k8s")
-	wantLine(t, "kv delete a", 1, "HOLDFAST_AUTH_METHOD is ignored")
-	wantNoWarning(t, "kv get a --token "+os.Getenv("CONSUL_HTTP_TOKEN"))
+	clitest.WantLine(t, "kv delete a", 1, "HOLDFAST_AUTH_METHOD is ignored")
+	clitest.WantNoWarning(t, "kv get a --token "+os.Getenv("CONSUL_HTTP_TOKEN"))
 }
 
 func TestBindingRule_NeedsASelectorIfAllOthersHaveOne(t *testing.T) {
-	startStrictWithACLs(t)
+	clitest.StartStrictWithACLs(t)
 	config := fmt.Sprintf(`{"JWTValidationPubKeys": [%q], "JWTSupportedAlgs": ["ES256"], "BoundAudiences": ["a"], "ClaimMappings": {"sub": "sub"}}`,
 		logintest.New("https://issuer.test").PublicKey())
-	cli(t, config, "acl", "auth-method", "create", "m", "-")
-	cli(t, `key_prefix "a/" {policy="write"}`, "acl", "policy", "put", "team", "-")
+	clitest.Run(t, config, "acl", "auth-method", "create", "m", "-")
+	clitest.Run(t, `key_prefix "a/" {policy="write"}`, "acl", "policy", "put", "team", "-")
 	const create = "acl binding-rule create --method=m --bind-type=policy --bind-name=team"
-	succeedLines(t, create+" --selector=value.sub==a")
-	wantLine(t, create, 1, "has no selector")
+	clitest.SucceedLines(t, create+" --selector=value.sub==a")
+	clitest.WantLine(t, create, 1, "has no selector")
 }
 
 func TestACLToken_GuardsARangeThatHasLostADigit(t *testing.T) {
-	startStrictWithACLs(t)
-	wantLine(t, "acl token create --from 10.1.2.3/2", 1, "0.0.0.0/2")
-	succeedLines(t, "acl token create --from 10.1.2.3/24,0.0.0.0/0")
+	clitest.StartStrictWithACLs(t)
+	clitest.WantLine(t, "acl token create --from 10.1.2.3/2", 1, "0.0.0.0/2")
+	clitest.SucceedLines(t, "acl token create --from 10.1.2.3/24,0.0.0.0/0")
 }
 
 func TestJoinTokenRevoke_ObjectsToAnotherClustersToken(t *testing.T) {
-	startStrictWithKeys(t, "a")
+	clitest.StartStrictWithKeys(t, "a")
 	token := "hfjoin_" + base64.RawURLEncoding.EncodeToString([]byte(`{"ca":"other","id":"x"}`)) + ".signature"
-	wantLine(t, "operator join-token revoke "+token, 1, "does not use the join token's CA")
+	clitest.WantLine(t, "operator join-token revoke "+token, 1, "does not use the join token's CA")
 }
 
 // The web UI shows this part of the plan.
 func TestRestorePlan_NamesRevokedTokensOnlyToAdministrators(t *testing.T) {
-	startStrictWithACLs(t, "a")
-	cli(t, `key_prefix "" {policy="read"}`, "acl", "policy", "put", "all", "-", "--allow-wider")
-	reader, revoked := tokenFrom(t, "acl", "token", "create", "--policy=all"), tokenFrom(t, "acl", "token", "create", "--policy=all")
-	succeedLines(t, "snapshot save s.snap", "acl token delete --yes "+revoked.AccessorID)
+	clitest.StartStrictWithACLs(t, "a")
+	clitest.Run(t, `key_prefix "" {policy="read"}`, "acl", "policy", "put", "all", "-", "--allow-wider")
+	reader, revoked := clitest.TokenFrom(t, "acl", "token", "create", "--policy=all"), clitest.TokenFrom(t, "acl", "token", "create", "--policy=all")
+	clitest.SucceedLines(t, "snapshot save s.snap", "acl token delete --yes "+revoked.AccessorID)
 	for token, want := range map[string]int{os.Getenv("CONSUL_HTTP_TOKEN"): 1, reader.SecretID: 0} {
 		c, err := client.New(client.Config{Addresses: []string{os.Getenv("HOLDFAST_HTTP_ADDR")}, Token: token})
 		if err != nil {
 			t.Fatal(err)
 		}
-		file := contentsOf("s.snap")
+		file := clitest.ContentsOf("s.snap")
 		plan, _, err := c.Undo(t.Context(), "", client.UndoOptions{Archive: io.NewSectionReader(bytes.NewReader(file), 0, int64(len(file))), DryRun: true})
 		if c.Close(); len(plan.Regained) != want {
 			t.Errorf("got %q with error %v, want %d entries", plan.Regained, err, want)

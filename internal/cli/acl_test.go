@@ -18,35 +18,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
-
-// startWithACL starts a node with --acl and points later commands at it.
-func startWithACL(t *testing.T, flags ...string) *singleNode {
-	t.Helper()
-	free := freeAddresses(t, 2)
-	flags = append(flags, "--node=n1", "--site=home", "--home", "--acl", "--log-level=error",
-		"--data-dir", filepath.Join(t.TempDir(), "n1"), "--http", free[0], "--raft", free[1])
-	cfg, r := parseAgent(t, flags...)
-	if r.status != 0 {
-		t.Fatal(r.err)
-	}
-	l := &singleNode{t: t, cfg: cfg}
-	l.start()
-	t.Cleanup(func() { _ = l.stop() })
-	t.Setenv("HOLDFAST_HTTP_ADDR", cfg.HTTP)
-	t.Setenv("CONSUL_HTTP_TOKEN", "")
-	t.Setenv("CONSUL_HTTP_TOKEN_FILE", "")
-	return l
-}
-
-func tokenFrom(t *testing.T, args ...string) (token client.Token) {
-	t.Helper()
-	if r := cli(t, "", append(args, "--json")...); json.Unmarshal([]byte(r.out), &token) != nil {
-		t.Fatalf("%q: %+v", args, r)
-	}
-	return token
-}
 
 func TestStatus_NamesMissingVotersBeforeTokensExist(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -59,7 +33,7 @@ func TestStatus_NamesMissingVotersBeforeTokensExist(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(map[string]string{"error": "not_ready", "message": why, "hint": "wait"})
 	}))
 	defer node.Close()
-	cli(t, "", "status", "--http-addr", node.URL).wantError(t, "1 of 3 first voters")
+	clitest.Run(t, "", "status", "--http-addr", node.URL).WantError(t, "1 of 3 first voters")
 }
 
 func TestRemedy_SuggestsClientCertificateWhenRequired(t *testing.T) {
@@ -72,32 +46,32 @@ func TestRemedy_SuggestsClientCertificateWhenRequired(t *testing.T) {
 
 func TestACL_TokenCommands(t *testing.T) {
 	audit := filepath.Join(t.TempDir(), "audit")
-	l := startWithACL(t, "--bootstrap-expect=1", "--audit-log", audit)
-	l.request("GET", "/readyz", "")
-	l.waitMember()
-	root := tokenFrom(t, "acl", "bootstrap").SecretID
+	l := clitest.StartWithACL(t, "--bootstrap-expect=1", "--audit-log", audit)
+	l.Request("GET", "/readyz", "")
+	l.WaitMember()
+	root := clitest.TokenFrom(t, "acl", "bootstrap").SecretID
 	t.Setenv("CONSUL_HTTP_TOKEN", root)
 	const rule = `key_prefix "a/" { policy = "write" }`
-	cli(t, rule, "acl", "policy", "put", "a", "-").wantOutput(t, "created policy a\n")
-	team := tokenFrom(t, "acl", "token", "create", "--policy=a")
+	clitest.Run(t, rule, "acl", "policy", "put", "a", "-").WantOutput(t, "created policy a\n")
+	team := clitest.TokenFrom(t, "acl", "token", "create", "--policy=a")
 
 	t.Run("an unset variable names no token", func(t *testing.T) {
-		cli(t, "", "acl", "token", "update", "", "--policy=a").wantError(t, "is empty")
-		cli(t, "", "acl", "can", "", "write", "b").wantError(t, "is empty")
+		clitest.Run(t, "", "acl", "token", "update", "", "--policy=a").WantError(t, "is empty")
+		clitest.Run(t, "", "acl", "can", "", "write", "b").WantError(t, "is empty")
 	})
 	t.Run("a secret names its token and stays out of the audit log", func(t *testing.T) {
-		leaked := tokenFrom(t, "acl", "token", "create", "--policy=a")
-		cli(t, "", "acl", "can", leaked.SecretID, "write", "a/x").wantOutput(t, "yes: "+rule+"\n")
-		cli(t, "", "acl", "token", "delete", leaked.SecretID).wantOutput(t, "deleted token "+leaked.AccessorID+"\n")
+		leaked := clitest.TokenFrom(t, "acl", "token", "create", "--policy=a")
+		clitest.Run(t, "", "acl", "can", leaked.SecretID, "write", "a/x").WantOutput(t, "yes: "+rule+"\n")
+		clitest.Run(t, "", "acl", "token", "delete", leaked.SecretID).WantOutput(t, "deleted token "+leaked.AccessorID+"\n")
 		if b, err := os.ReadFile(audit); err != nil || strings.Contains(string(b), leaked.SecretID) {
 			t.Errorf("%v\n%s", err, b)
 		}
 	})
 	t.Run("can judges the key that a request would mean", func(t *testing.T) {
-		cli(t, "", "acl", "can", team.AccessorID, "write", "/a/x").wantOutput(t, "yes: "+rule+"\n")
+		clitest.Run(t, "", "acl", "can", team.AccessorID, "write", "/a/x").WantOutput(t, "yes: "+rule+"\n")
 	})
 	t.Run("the anonymous token does not end", func(t *testing.T) {
-		cli(t, "", "acl", "token", "update", "anonymous", "--ttl=1h").wantError(t, "cannot expire")
+		clitest.Run(t, "", "acl", "token", "update", "anonymous", "--ttl=1h").WantError(t, "cannot expire")
 	})
 	t.Run("the file counts before the variable", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "token")
@@ -105,34 +79,34 @@ func TestACL_TokenCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Setenv("CONSUL_HTTP_TOKEN_FILE", file)
-		cli(t, "", "kv", "put", "b", "1").wantError(t, team.AccessorID)
+		clitest.Run(t, "", "kv", "put", "b", "1").WantError(t, team.AccessorID)
 	})
 	t.Run("a token from a file of Windows", func(t *testing.T) {
-		cli(t, "", "kv", "put", "b", "1", "--token", "\ufeff"+team.SecretID+"\r").wantError(t, team.AccessorID)
-		cli(t, "", "kv", "get", "b", "--token", "two\nlines").wantError(t, "the token contains line breaks")
+		clitest.Run(t, "", "kv", "put", "b", "1", "--token", "\ufeff"+team.SecretID+"\r").WantError(t, team.AccessorID)
+		clitest.Run(t, "", "kv", "get", "b", "--token", "two\nlines").WantError(t, "the token contains line breaks")
 	})
 	t.Run("a policy of another datacenter gives nothing", func(t *testing.T) {
 		for dc, status := range map[string]int{"dc1": 0, "dc2": 1} {
-			l.request("PUT", "/v1/acl/policy?token="+root, `{"Name": "`+dc+`", "Datacenters": ["`+dc+`"]}`)
-			if r := cli(t, rule, "acl", "policy", "put", dc, "-"); strings.Count(r.err, "has no effect") != status {
+			l.Request("PUT", "/v1/acl/policy?token="+root, `{"Name": "`+dc+`", "Datacenters": ["`+dc+`"]}`)
+			if r := clitest.Run(t, rule, "acl", "policy", "put", dc, "-"); strings.Count(r.Err, "has no effect") != status {
 				t.Errorf("%s: %+v", dc, r)
 			}
-			if r := cli(t, "", "kv", "put", "a/x", "1", "--token", tokenFrom(t, "acl", "token", "create", "--policy", dc).SecretID); r.status != status {
+			if r := clitest.Run(t, "", "kv", "put", "a/x", "1", "--token", clitest.TokenFrom(t, "acl", "token", "create", "--policy", dc).SecretID); r.Status != status {
 				t.Errorf("%s: %+v", dc, r)
 			}
 		}
 	})
 	t.Run("what no flag names stays", func(t *testing.T) {
 		const id, kept = "11111111-1111-1111-1111-111111111111", `"ServiceIdentities":[{"ServiceName":"web"}],"Local":true`
-		l.request("PUT", "/v1/acl/token?token="+root, `{"AccessorID":"`+id+`",`+kept+`}`)
-		tokenFrom(t, "acl", "token", "update", id, "--description=new")
-		if got := l.request("GET", "/v1/acl/token/"+id+"?token="+root, ""); !strings.Contains(got, kept) {
+		l.Request("PUT", "/v1/acl/token?token="+root, `{"AccessorID":"`+id+`",`+kept+`}`)
+		clitest.TokenFrom(t, "acl", "token", "update", id, "--description=new")
+		if got := l.Request("GET", "/v1/acl/token/"+id+"?token="+root, ""); !strings.Contains(got, kept) {
 			t.Error(got)
 		}
 	})
 	t.Run("no secret is in an error, a metric, an archive or a file", func(t *testing.T) {
-		l.request("PUT", "/v1/kv/a/y?token="+team.SecretID, "1")
-		archive, err := gzip.NewReader(strings.NewReader(l.request("GET", "/v1/snapshot?token="+root, "")))
+		l.Request("PUT", "/v1/kv/a/y?token="+team.SecretID, "1")
+		archive, err := gzip.NewReader(strings.NewReader(l.Request("GET", "/v1/snapshot?token="+root, "")))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -145,15 +119,15 @@ func TestACL_TokenCommands(t *testing.T) {
 				t.Errorf("a secret is in %s", place)
 			}
 		}
-		tokenFrom(t, "acl", "token", "update", "anonymous", "--policy=global-management", "--allow-wider") // for /metrics
-		defer tokenFrom(t, "acl", "token", "update", "anonymous", "--policy=")
+		clitest.TokenFrom(t, "acl", "token", "update", "anonymous", "--policy=global-management", "--allow-wider") // for /metrics
+		defer clitest.TokenFrom(t, "acl", "token", "update", "anonymous", "--policy=")
 		look("the archive", string(saved))
-		look("a refusal", cli(t, "", "kv", "get", "b", "--token", team.SecretID).err)
-		look("an error", cli(t, "", "kv", "get", "b", "--token", team.SecretID+"x").err)
+		look("a refusal", clitest.Run(t, "", "kv", "get", "b", "--token", team.SecretID).Err)
+		look("an error", clitest.Run(t, "", "kv", "get", "b", "--token", team.SecretID+"x").Err)
 		for _, path := range []string{"/metrics", "/v1/history/a/y", "/v1/agent/self", "/v1/acl/tokens"} {
-			look(path, l.request("GET", path+"?token="+root, ""))
+			look(path, l.Request("GET", path+"?token="+root, ""))
 		}
-		for _, dir := range []string{l.cfg.DataDir, audit} {
+		for _, dir := range []string{l.Config.DataDir, audit} {
 			_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
 				if f, err := os.Open(path); err == nil {
 					defer f.Close()
@@ -165,16 +139,16 @@ func TestACL_TokenCommands(t *testing.T) {
 		}
 	})
 	t.Run("a pipe that failed empties no policy", func(t *testing.T) {
-		cli(t, "\r\n", "acl", "policy", "put", "a", "-").wantError(t, "no rules")
+		clitest.Run(t, "\r\n", "acl", "policy", "put", "a", "-").WantError(t, "no rules")
 	})
 }
 
 func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
-	startStrictWithACLs(t)
-	editFile(t, "rules", `session_prefix "" { policy = "write" }`)
-	succeedLines(t, "acl policy put janitor rules")
+	clitest.StartStrictWithACLs(t)
+	clitest.EditFile(t, "rules", `session_prefix "" { policy = "write" }`)
+	clitest.SucceedLines(t, "acl policy put janitor rules")
 	with := func(flags string) *client.Client {
-		token := tokenFrom(t, strings.Fields("acl token create "+flags)...)
+		token := clitest.TokenFrom(t, strings.Fields("acl token create "+flags)...)
 		c, err := client.New(client.Config{Addresses: []string{os.Getenv("HOLDFAST_HTTP_ADDR")}, Token: token.SecretID})
 		if err != nil {
 			t.Fatal(err)
@@ -189,7 +163,7 @@ func TestSessionDestroy_SparesTheSessionsOfOtherTeams(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	succeedLines(t, "kv delete a/deleted --force")
+	clitest.SucceedLines(t, "kv delete a/deleted --force")
 	if _, err := other.DestroySession(t.Context(), lock.Session); !errors.Is(err, command.ErrForbidden) {
 		t.Errorf("another team got %v for a retained lock", err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 // Address ranges in the configuration file take effect without a restart. An invalid file changes
@@ -33,7 +34,7 @@ func TestAgent_ReloadsAccessRulesFromConfigFile(t *testing.T) {
 		said.Store(&text)
 		return len(b), nil
 	})})
-	r := cliWith(t, func(ctx context.Context, cfg agentcmd.Config) error {
+	r := clitest.RunWith(t, func(ctx context.Context, cfg agentcmd.Config) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		var live atomic.Pointer[agent.Access]
@@ -50,19 +51,19 @@ func TestAgent_ReloadsAccessRulesFromConfigFile(t *testing.T) {
 			t.Errorf("at first %s", got)
 		}
 		write("allow-clients: [10.0.0.0/8, 192.0.2.0/24]\n")
-		eventually(t, "both ranges count", func() bool { return allowed() == "10.0.0.0/8 192.0.2.0/24" })
+		clitest.Eventually(t, "both ranges count", func() bool { return allowed() == "10.0.0.0/8 192.0.2.0/24" })
 		write("allow-clients: everybody and his dog\n")
-		eventually(t, "it says that the file is wrong", func() bool { s := said.Load(); return s != nil && strings.Contains(*s, "everybody and his dog") })
+		clitest.Eventually(t, "it says that the file is wrong", func() bool { s := said.Load(); return s != nil && strings.Contains(*s, "everybody and his dog") })
 		if got := allowed(); got != "10.0.0.0/8 192.0.2.0/24" {
 			t.Errorf("with a wrong file %s", got)
 		}
 		write("log-format: json\n")
-		eventually(t, "all may", func() bool { return allowed() == "" })
-		eventually(t, "it says what waits for a start", func() bool { return strings.Contains(*said.Load(), "take effect only after a restart") })
+		clitest.Eventually(t, "all may", func() bool { return allowed() == "" })
+		clitest.Eventually(t, "it says what waits for a start", func() bool { return strings.Contains(*said.Load(), "take effect only after a restart") })
 		return nil
 	}, "", "agent", "--config", file)
-	if r.status != 0 {
-		t.Error(r.err)
+	if r.Status != 0 {
+		t.Error(r.Err)
 	}
 }
 

@@ -17,20 +17,14 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// parseAgent runs an agent command line and returns the configuration that the node would get.
-func parseAgent(t *testing.T, args ...string) (cfg agentcmd.Config, r cliResult) {
-	t.Helper()
-	r = cliWith(t, func(_ context.Context, c agentcmd.Config) error { cfg = c; return nil }, "", append([]string{"agent"}, args...)...)
-	return cfg, r
-}
-
 func TestAgent_BuildsConfigFromFlags(t *testing.T) {
 	dir := t.TempDir()
-	got, r := parseAgent(t, "--node", "n1", "--site", "berlin", "--home", "--data-dir", dir,
+	got, r := clitest.ParseAgent(t, "--node", "n1", "--site", "berlin", "--home", "--data-dir", dir,
 		"--http", "0.0.0.0:8500", "--raft", "[::]:8300", "--advertise-raft", "n1.example:8300",
 		"--bootstrap-expect", "3", "--join", "n2:8300,n3:8300", "--join", "n4:8300",
 		"--log-store", "boltdb", "--log-level", "debug", "--log-format", "json",
@@ -70,7 +64,7 @@ func TestAgent_BuildsConfigFromFlags(t *testing.T) {
 }
 
 func TestAgent_Defaults(t *testing.T) {
-	got, r := parseAgent(t, "--node", "e1", "--site", "east", "--data-dir", "data", "--join", "n1:8300")
+	got, r := clitest.ParseAgent(t, "--node", "e1", "--site", "east", "--data-dir", "data", "--join", "n1:8300")
 	abs, err := filepath.Abs("data")
 	if err != nil {
 		t.Fatal(err)
@@ -150,23 +144,23 @@ func TestAgent_RejectsInvalidFlags(t *testing.T) {
 		base + "--config=/nowhere/x.yaml":                 {"/nowhere/x.yaml", "no such file"},
 	} {
 		t.Run(args, func(t *testing.T) {
-			_, r := parseAgent(t, strings.Fields(args)...)
-			r.wantError(t, parts...)
+			_, r := clitest.ParseAgent(t, strings.Fields(args)...)
+			r.WantError(t, parts...)
 		})
 	}
 }
 
 func TestAgent_EdgeNeedsJoinAndRejectsTheFlagsOfMembers(t *testing.T) {
 	base := []string{"--node=till", "--site=shop", "--role=edge", "--data-dir=d"}
-	_, r := parseAgent(t, base...)
-	r.wantError(t, "no node to follow", "--join")
+	_, r := clitest.ParseAgent(t, base...)
+	r.WantError(t, "no node to follow", "--join")
 	base = append(base, "--join=n1:8300")
 	for _, flag := range []string{"--home=true", "--bootstrap-expect=1", "--history-age=2m", "--log-store=boltdb", "--wan-rate=1MiB", "--standby-data-dir=e"} {
 		name, _, _ := strings.Cut(flag, "=")
-		_, r := parseAgent(t, append(base, flag)...)
-		r.wantError(t, name, "edge")
+		_, r := clitest.ParseAgent(t, append(base, flag)...)
+		r.WantError(t, name, "edge")
 	}
-	if cfg, _ := parseAgent(t, base...); cfg.Role != command.RoleEdge || cfg.ScrubPeriod != time.Hour {
+	if cfg, _ := clitest.ParseAgent(t, base...); cfg.Role != command.RoleEdge || cfg.ScrubPeriod != time.Hour {
 		t.Errorf("an edge has the role %q, and verifies its data every %v", cfg.Role, cfg.ScrubPeriod)
 	}
 }
@@ -185,9 +179,9 @@ func TestSettings_PreferFlagsThenEnvironmentThenFile(t *testing.T) {
 			t.Setenv("HOLDFAST_CONFIG", path)
 			t.Setenv("HOLDFAST_SITE", "env")
 			t.Setenv("HOLDFAST_NODE", "env")
-			got, r := parseAgent(t, "--node", "flag")
-			if r.status != 0 {
-				t.Fatal(r.err)
+			got, r := clitest.ParseAgent(t, "--node", "flag")
+			if r.Status != 0 {
+				t.Fatal(r.Err)
 			}
 			if got.Node != "flag" || got.Site != "env" || !got.Home || got.BootstrapExpect != 3 || got.LogLevel != hclog.Warn ||
 				strings.Join(got.Join, " ") != "n2:8300 n3:8300" {
@@ -226,27 +220,27 @@ func TestSettings_ErrorsNameTheirSource(t *testing.T) {
 				}
 				args = []string{"--config", path}
 			}
-			_, r := parseAgent(t, args...)
-			r.wantError(t, c.parts...)
+			_, r := clitest.ParseAgent(t, args...)
+			r.WantError(t, c.parts...)
 		})
 	}
 }
 
 func TestAgent_PrintsFatalErrorOnOneLine(t *testing.T) {
-	r := cliWith(t, func(context.Context, agentcmd.Config) error {
+	r := clitest.RunWith(t, func(context.Context, agentcmd.Config) error {
 		return command.ErrWrongCluster.With("n9 belongs to\nanother one")
 	}, "", "agent", "--node=n1", "--site=s", "--data-dir=d")
-	r.wantError(t, "node belongs to another cluster: n9 belongs to another one", "--data-dir")
+	r.WantError(t, "node belongs to another cluster: n9 belongs to another one", "--data-dir")
 }
 
 func TestAgent_StopsWhenParentExits(t *testing.T) {
 	var cause error
-	r := cliWith(t, func(ctx context.Context, _ agentcmd.Config) error {
+	r := clitest.RunWith(t, func(ctx context.Context, _ agentcmd.Config) error {
 		<-ctx.Done()
 		cause = context.Cause(ctx)
 		return nil
 	}, "the parent says something and ends", "agent", "--node=n1", "--site=s", "--data-dir=d", "--with-parent")
-	if r.status != 0 || !errors.Is(cause, agentcmd.ErrParentExited) {
+	if r.Status != 0 || !errors.Is(cause, agentcmd.ErrParentExited) {
 		t.Errorf("%+v, cause %v", r, cause)
 	}
 }

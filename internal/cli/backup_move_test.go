@@ -1,12 +1,16 @@
 package cli
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+)
 
 func TestRestoreDir_StopsInStrictModeIfTheBackupHasMoved(t *testing.T) {
 	old, next := t.TempDir(), t.TempDir()
-	startNodeWithKeys(t, newSingleNode(t), "a")
-	succeed(t, "backup", "set", "--to", old)
-	succeed(t, "backup", "set", "--to", next)
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
+	clitest.Succeed(t, "backup", "set", "--to", old)
+	clitest.Succeed(t, "backup", "set", "--to", next)
 	t.Setenv("HOLDFAST_STRICT", "1")
-	wantOnStderr(t, 1, next, "restore", "--from", old, "--data-dir", t.TempDir(), "--node", "r", "--site", "home")
+	clitest.WantOnStderr(t, 1, next, "restore", "--from", old, "--data-dir", t.TempDir(), "--node", "r", "--site", "home")
 }

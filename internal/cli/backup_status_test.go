@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestBackupStatus_FailsIfARequiredJournalHasStalled(t *testing.T) {
@@ -19,7 +21,7 @@ func TestBackupStatus_FailsIfARequiredJournalHasStalled(t *testing.T) {
 			}
 		}))
 		defer node.Close()
-		if r := cli(t, "", "backup", "status", "--http-addr", node.URL); r.status != want || strings.Contains(r.err, "may fail") != (want == 1) {
+		if r := clitest.Run(t, "", "backup", "status", "--http-addr", node.URL); r.Status != want || strings.Contains(r.Err, "may fail") != (want == 1) {
 			t.Errorf("%s: %+v", journaled, r)
 		}
 	}

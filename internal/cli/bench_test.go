@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
@@ -32,7 +33,7 @@ func TestBench_RejectsInvalidFlags(t *testing.T) {
 		"leader":                         {"takes no argument"},
 	} {
 		t.Run(args, func(t *testing.T) {
-			cli(t, "", append([]string{"bench"}, strings.Fields(args)...)...).wantError(t, parts...)
+			clitest.Run(t, "", append([]string{"bench"}, strings.Fields(args)...)...).WantError(t, parts...)
 		})
 	}
 }
@@ -97,9 +98,9 @@ func TestBench_ProgressLine(t *testing.T) {
 }
 
 func TestBench_DoesNotOverwriteOtherData(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "orders/0000000001")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "orders/0000000001")
 	args := []string{"bench", "--keys", "2", "--connections", "1", "--count", "1", "--warm-up", "0s"}
-	cli(t, "", append(args, "--prefix", "orders/")...).wantError(t, "would overwrite", "another --prefix")
-	succeed(t, args...)
-	succeed(t, append(args, "--seed", "777")...)
+	clitest.Run(t, "", append(args, "--prefix", "orders/")...).WantError(t, "would overwrite", "another --prefix")
+	clitest.Succeed(t, args...)
+	clitest.Succeed(t, append(args, "--seed", "777")...)
 }

@@ -2,57 +2,21 @@ package cli
 
 import (
 	"encoding/json"
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store"
-	"github.com/holdfast-db/holdfast/store/datadir"
-	"github.com/holdfast-db/holdfast/store/raftlog"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
-// dataDir creates the data directory of a node that holds one key. stop closes it.
-func dataDir(t *testing.T) (path string, stop func()) {
-	t.Helper()
-	path = filepath.Join(t.TempDir(), "n1")
-	d, err := datadir.Open(path, datadir.NewIdentity("n1", "home"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	logs, err := d.OpenLogs(raftlog.WAL)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := store.OpenState(store.StateConfig{Dir: path})
-	if err != nil {
-		t.Fatal(err)
-	}
-	b := s.Begin()
-	b.Entry(1, 1, 1, time.Unix(1, 0))
-	b.Put(command.Record{Key: "a", Value: []byte("needle"), CreateRevision: 1})
-	b.Step()
-	if err := b.Publish(); err != nil {
-		t.Fatal(err)
-	}
-	return path, func() {
-		t.Helper()
-		if err := errors.Join(s.Close(), logs.Close(), d.Close()); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 func TestCheck_ExitStatus(t *testing.T) {
-	dir, stop := dataDir(t)
-	want := func(status int, out, errs string, args ...string) cliResult {
+	dir, stop := clitest.DataDir(t)
+	want := func(status int, out, errs string, args ...string) clitest.Result {
 		t.Helper()
-		r := cli(t, "", append([]string{"check"}, args...)...)
-		if r.status != status || !strings.Contains(r.out, out) || !strings.Contains(r.err, errs) {
-			t.Errorf("check %q: status %d, output\n%s%s", args, r.status, r.out, r.err)
+		r := clitest.Run(t, "", append([]string{"check"}, args...)...)
+		if r.Status != status || !strings.Contains(r.Out, out) || !strings.Contains(r.Err, errs) {
+			t.Errorf("check %q: status %d, output\n%s%s", args, r.Status, r.Out, r.Err)
 		}
 		return r
 	}
@@ -73,7 +37,7 @@ func TestCheck_ExitStatus(t *testing.T) {
 	}
 	want(1, "checksum mismatch in revision 1.0", "has 1 problem; ", dir)
 	var report checkReport
-	if err := json.Unmarshal([]byte(want(1, "", "", dir, "--json").out), &report); err != nil {
+	if err := json.Unmarshal([]byte(want(1, "", "", dir, "--json").Out), &report); err != nil {
 		t.Fatal(err)
 	}
 	if report.OK || report.Problems != 1 || report.Revision != 1 || len(report.Found) != 1 ||

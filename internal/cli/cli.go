@@ -26,14 +26,15 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/proctree"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // Main runs the command in os.Args and returns its exit status.
 func Main() int {
-	if os.Args[0] == watchdogName {
-		return runWatchdog()
+	if os.Args[0] == proctree.WatchdogName {
+		return proctree.RunWatchdog()
 	}
 	if zone, err := units.LocalZone(); err == nil { // otherwise warnAboutZone reports the error
 		time.Local = zone

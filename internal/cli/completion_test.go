@@ -6,30 +6,32 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestCompletion_QueriesTheCluster(t *testing.T) {
 	defer func(usual time.Duration) { completionTimeout = usual }(completionTimeout)
 	completionTimeout = time.Minute
-	l := newSingleNode(t)
-	l.start()
-	defer l.stop()
+	l := clitest.NewNode(t)
+	l.Start()
+	defer l.Stop()
 	for _, key := range []string{"app/colour", "app/db/host", "app/größe", "app/$(date)", "app/two%20words", "other"} {
-		l.request("PUT", "/v1/kv/"+key, "x")
+		l.Request("PUT", "/v1/kv/"+key, "x")
 	}
-	l.waitMember()
+	l.WaitMember()
 	offers := func(line, want string) {
 		t.Helper()
-		r := cli(t, "", strings.Split("__complete "+line, " ")...)
-		if got := strings.Join(strings.Fields(r.out), " "); got != want {
-			t.Errorf("%q is completed with %q, want %q; %s", line, got, want, r.err)
+		r := clitest.Run(t, "", strings.Split("__complete "+line, " ")...)
+		if got := strings.Join(strings.Fields(r.Out), " "); got != want {
+			t.Errorf("%q is completed with %q, want %q; %s", line, got, want, r.Err)
 		}
 	}
 	t.Setenv("HOLDFAST_HTTP_ADDR", "unix://"+filepath.Join(t.TempDir(), "nobody"))
 	offers("kv get a", ":4")
-	offers("--http-addr "+l.cfg.HTTP+" kv get a", "app/ :6")
-	offers("kv list --http-addr "+l.cfg.HTTP+" o", "other :4")
-	t.Setenv("HOLDFAST_HTTP_ADDR", l.cfg.HTTP)
+	offers("--http-addr "+l.Config.HTTP+" kv get a", "app/ :6")
+	offers("kv list --http-addr "+l.Config.HTTP+" o", "other :4")
+	t.Setenv("HOLDFAST_HTTP_ADDR", l.Config.HTTP)
 	offers("kv put app/", "app/colour app/db/ app/größe :6")
 	offers("kv put app/colour ", ":0")
 	offers("operator promote-site ", "home :4")
@@ -40,7 +42,7 @@ func TestCompletion_QueriesTheCluster(t *testing.T) {
 
 func TestMan_PagesContainTheHelp(t *testing.T) {
 	dir := t.TempDir()
-	cli(t, "", "man", dir).wantOutput(t, "")
+	clitest.Run(t, "", "man", dir).WantOutput(t, "")
 	for file, want := range map[string]string{"holdfast.1": "HOLDFAST_HTTP_ADDR", "holdfast-kv-get.1": "max-stale"} {
 		if page, err := os.ReadFile(filepath.Join(dir, file)); !strings.Contains(string(page), want) {
 			t.Errorf("%s lacks %s: %v\n%s", file, want, err, page)

@@ -9,21 +9,22 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 // TestCoverage_GuardsEveryCommandThatDeletes crosses each kind of source that lacks keys with each command that
 // deletes the keys which its source lacks. Add new sources, commands and ways to select keys here.
 func TestCoverage_GuardsEveryCommandThatDeletes(t *testing.T) {
 	const keys = "m/in/a m/in/b m/in/c m/z/x"
-	t.Chdir(dirWith(t, map[string]string{"keys": strings.ReplaceAll(keys, " ", "\n"), "covered": "m/in/a", "empty.json": "[]"}))
-	empty, except, narrow, owner := newSingleNode(t), newSingleNode(t), newSingleNode(t), newSingleNode(t)
-	for _, l := range []*singleNode{empty, except, narrow} {
-		startNodeWithKeys(t, l)
+	t.Chdir(clitest.DirWith(t, map[string]string{"keys": strings.ReplaceAll(keys, " ", "\n"), "covered": "m/in/a", "empty.json": "[]"}))
+	empty, except, narrow, owner := clitest.NewNode(t), clitest.NewNode(t), clitest.NewNode(t), clitest.NewNode(t)
+	for _, l := range []*clitest.Node{empty, except, narrow} {
+		clitest.StartNodeWithKeys(t, l)
 	}
-	startNodeWithKeys(t, owner, strings.Fields(keys)...)
+	clitest.StartNodeWithKeys(t, owner, strings.Fields(keys)...)
 	t.Setenv("HOLDFAST_STRICT", "1")
-	expand := strings.NewReplacer("EMPTY", empty.cfg.HTTP, "EXCEPT", except.cfg.HTTP, "NARROW", narrow.cfg.HTTP, "OWNER", owner.cfg.HTTP,
-		"BACKUP", filepath.Join(filepath.Dir(except.cfg.DataDir), "backup")).Replace
+	expand := strings.NewReplacer("EMPTY", empty.Config.HTTP, "EXCEPT", except.Config.HTTP, "NARROW", narrow.Config.HTTP, "OWNER", owner.Config.HTTP,
+		"BACKUP", filepath.Join(filepath.Dir(except.Config.DataDir), "backup")).Replace
 	for _, line := range []string{
 		"mirror m/ --except m/z/ --to http://EXCEPT", "mirror m/in/ --to http://NARROW",
 		"snapshot save empty.snap --http-addr EMPTY", "snapshot save except.snap --http-addr EXCEPT", "snapshot save narrow.snap --http-addr NARROW",
@@ -31,9 +32,9 @@ func TestCoverage_GuardsEveryCommandThatDeletes(t *testing.T) {
 		"kv export m/in/ -o prefix.json", "kv export m/ -o except.json --http-addr EXCEPT", "send m/ --to here/copy/",
 		"backup set --to BACKUP --http-addr EXCEPT", // after the files, which would otherwise meet the guard for later writes first
 	} {
-		succeed(t, strings.Fields(expand(line))...)
+		clitest.Succeed(t, strings.Fields(expand(line))...)
 	}
-	records := strings.SplitAfter(succeed(t, "kv", "export", "m/", "--format", "ndjson").out, "\n")
+	records := strings.SplitAfter(clitest.Succeed(t, "kv", "export", "m/", "--format", "ndjson").Out, "\n")
 	if err := os.WriteFile("cut.json", []byte(strings.Join(records[:3], "")), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -67,53 +68,53 @@ func TestCoverage_GuardsEveryCommandThatDeletes(t *testing.T) {
 			if source.name == "except.json" { // Its keys also share a longer prefix.
 				line += " --allow-empty"
 			}
-			r := cli(t, "", strings.Fields(expand(line))...)
-			if left := strings.Fields(succeed(t, "kv", "list").out); r.status != 1 || !strings.Contains(r.err, source.cause) || len(left) != 8 {
+			r := clitest.Run(t, "", strings.Fields(expand(line))...)
+			if left := strings.Fields(clitest.Succeed(t, "kv", "list").Out); r.Status != 1 || !strings.Contains(r.Err, source.cause) || len(left) != 8 {
 				t.Errorf("%s leaves %d keys: %+v", line, len(left), r)
-				succeed(t, "restore", "--from", "full.snap", "--prefix", "m/", "--yes")
+				clitest.Succeed(t, "restore", "--from", "full.snap", "--prefix", "m/", "--yes")
 			}
 		}
 	}
-	wantLine(t, "send m/ --file cut.json --to here/a/", 1, "truncated")
-	wantLine(t, "send m/ --file cut.json --to here/a/ --force", 0, "3 sent")
-	wantLine(t, "send m/ --file prefix.json --to here/b/", 0, "says nothing about")
-	wantLine(t, "mirror typo/ --to here/c/", 0, "found no key")
-	wantNoWarning(t, "send m/ --file prefix.json --to here --mode repair --keys covered --yes", "restore --from except.snap --prefix m/in/ --allow-foreign --yes",
+	clitest.WantLine(t, "send m/ --file cut.json --to here/a/", 1, "truncated")
+	clitest.WantLine(t, "send m/ --file cut.json --to here/a/ --force", 0, "3 sent")
+	clitest.WantLine(t, "send m/ --file prefix.json --to here/b/", 0, "says nothing about")
+	clitest.WantLine(t, "mirror typo/ --to here/c/", 0, "found no key")
+	clitest.WantNoWarning(t, "send m/ --file prefix.json --to here --mode repair --keys covered --yes", "restore --from except.snap --prefix m/in/ --allow-foreign --yes",
 		expand("kv put m/z/own 1 --http-addr EXCEPT"), expand("compare except.snap here --prefix m/z/ --repair a-to-b --allow-empty --yes --http-addr EXCEPT"))
-	wantLine(t, "restore --from except.snap --prefix m/ --allow-foreign --allow-empty --yes", 0, "changed 1 key")
-	wantLine(t, "send m/ --file empty.json --to here --mode repair --keys covered --allow-empty --yes", 0, "1 deleted")
+	clitest.WantLine(t, "restore --from except.snap --prefix m/ --allow-foreign --allow-empty --yes", 0, "changed 1 key")
+	clitest.WantLine(t, "send m/ --file empty.json --to here --mode repair --keys covered --allow-empty --yes", 0, "1 deleted")
 }
 
 func TestSend_CountsTheDeletesOfASelection(t *testing.T) {
-	startStrictWithKeys(t, "m/a m/b m/c m/d")
+	clitest.StartStrictWithKeys(t, "m/a m/b m/c m/d")
 	const replay = "send m/ --to here/n/ --mode overwrite --yes --first-rev 2"
-	wantNoWarning(t, "send m/ --to here/n/", "kv delete m/d")
-	wantLine(t, replay, 0, "deletes 1 key at")
-	wantNoWarning(t, "kv delete m/c")
-	cli(t, "m/c", strings.Fields("send m/ --to here/n/ --mode repair --yes --keys -")...).wantResult(t, 0, "1 deleted")
-	wantNoWarning(t, "send m/ --to here/n/ --mode move --yes")
-	wantLine(t, replay, 1, "may have moved")
-	wantLine(t, replay+" --dry-run", 0, "deletes 2 of the 2 keys")
-	wantNoWarning(t, "kv put m/other 1")
-	cli(t, "m/a\nm/b", strings.Fields("send m/ --to here/n/ --mode repair --yes --keys -")...).wantResult(t, 1, "deletes 2 of the 2 keys")
-	wantLine(t, replay+" --force", 0, "2 deleted")
+	clitest.WantNoWarning(t, "send m/ --to here/n/", "kv delete m/d")
+	clitest.WantLine(t, replay, 0, "deletes 1 key at")
+	clitest.WantNoWarning(t, "kv delete m/c")
+	clitest.Run(t, "m/c", strings.Fields("send m/ --to here/n/ --mode repair --yes --keys -")...).WantResult(t, 0, "1 deleted")
+	clitest.WantNoWarning(t, "send m/ --to here/n/ --mode move --yes")
+	clitest.WantLine(t, replay, 1, "may have moved")
+	clitest.WantLine(t, replay+" --dry-run", 0, "deletes 2 of the 2 keys")
+	clitest.WantNoWarning(t, "kv put m/other 1")
+	clitest.Run(t, "m/a\nm/b", strings.Fields("send m/ --to here/n/ --mode repair --yes --keys -")...).WantResult(t, 1, "deletes 2 of the 2 keys")
+	clitest.WantLine(t, replay+" --force", 0, "2 deleted")
 }
 
 func TestCopy_SaysThatAnEdgeCannotCheckDenyRules(t *testing.T) {
-	newStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusMisdirectedRequest)
 		_, _ = w.Write([]byte(`{"Error":"` + command.ErrNotOnEdge.Code + `","Message":"no"}`))
 		return true
 	})
 	t.Setenv("HOLDFAST_STRICT", "1")
-	wantLine(t, "kv cp a b", 1, "an edge cannot check")
+	clitest.WantLine(t, "kv cp a b", 1, "an edge cannot check")
 }
 
 func TestKVHistory_MarksAPartialNotFoundInJSON(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "a")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	t.Chdir(t.TempDir())
-	succeed(t, "snapshot", "save", "s")
-	succeed(t, "snapshot", "restore", "s")
-	wantLine(t, "kv history gone --json", 1, `"Partial":true`)
+	clitest.Succeed(t, "snapshot", "save", "s")
+	clitest.Succeed(t, "snapshot", "restore", "s")
+	clitest.WantLine(t, "kv history gone --json", 1, `"Partial":true`)
 }

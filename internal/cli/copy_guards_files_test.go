@@ -7,163 +7,164 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestKVPull_GuardsASavedTokenInACopiedDirectory(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "deleted/a", "changed/app.token")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "deleted/a", "changed/app.token")
 	for _, line := range []string{"kv pull --prune --yes deleted/ ", "kv pull changed/ "} {
 		files := map[string]string{"a": "1", "app.token": "d209870b-c380-404b-b4e7-f38723b65051\n"}
 		t.Setenv(cliutil.StrictVariable, "")
-		wantLine(t, line+dirWith(t, files), 0, "a saved token")
+		clitest.WantLine(t, line+clitest.DirWith(t, files), 0, "a saved token")
 		t.Setenv(cliutil.StrictVariable, "1")
-		wantLine(t, line+dirWith(t, files), 1, "--force")
-		wantLine(t, line+dirWith(t, files)+" --force", 0, "te app.token")
+		clitest.WantLine(t, line+clitest.DirWith(t, files), 1, "--force")
+		clitest.WantLine(t, line+clitest.DirWith(t, files)+" --force", 0, "te app.token")
 	}
 }
 
 func TestOutput_GuardsAFileWithManyMoreKeys(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "a/1")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a/1")
 	t.Chdir(t.TempDir())
 	for _, line := range []string{"kv export a/ -o e", "snapshot save s"} {
 		t.Setenv(cliutil.StrictVariable, "1")
-		succeedLines(t, "kv put a/2 1", line+"2", "kv put a/3 1", line, line+"3", "kv delete a/2", "kv delete a/3")
-		wantLine(t, line+" --yes", 1, "has 3 keys")
-		wantNoWarning(t, line+"2", line+"3 --force")
+		clitest.SucceedLines(t, "kv put a/2 1", line+"2", "kv put a/3 1", line, line+"3", "kv delete a/2", "kv delete a/3")
+		clitest.WantLine(t, line+" --yes", 1, "has 3 keys")
+		clitest.WantNoWarning(t, line+"2", line+"3 --force")
 		t.Setenv(cliutil.StrictVariable, "")
-		wantLine(t, line, 0, "has 3 keys")
+		clitest.WantLine(t, line, 0, "has 3 keys")
 	}
 }
 
 func TestOutput_KeepsPublicFilesAndFilesOfABackup(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "a/1")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a/1")
 	manifest, _ := json.MarshalIndent(journal.Manifest{}, "", "  ")
 	const stem = "70ec2848-e1-t1.3-000000000002-000000000003-20261229T104215.582321634Z-1s-057c73c89f9a287487b1b79c5f66b958-cd9b2a1f79c15326"
 	files := map[string]string{"manifest.json": string(manifest), stem + ".base": "\x1f\x8b", stem + ".segment": "x"}
-	t.Chdir(dirWith(t, files))
+	t.Chdir(clitest.DirWith(t, files))
 	for _, line := range []string{"kv export a/ -o ", "snapshot save "} {
 		t.Setenv(cliutil.StrictVariable, "")
 		for name := range files {
-			wantLine(t, line+name, 1, "a backup or journal")
+			clitest.WantLine(t, line+name, 1, "a backup or journal")
 		}
 		t.Setenv(cliutil.StrictVariable, "1")
-		editFile(t, "public", "old")
+		clitest.EditFile(t, "public", "old")
 		if err := os.Chmod("public", 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if wantLine(t, line+"public", 1, "all users"); !fileEquals("public", []byte("old")) {
+		if clitest.WantLine(t, line+"public", 1, "all users"); !clitest.FileEquals("public", []byte("old")) {
 			t.Error(line, "has replaced the public file")
 		}
 	}
 }
 
 func TestKVExport_StrictRecordsCarryTheACLMode(t *testing.T) {
-	startBootstrapped(t)
-	eventually(t, "the mode is recorded", func() bool { return strings.Contains(cli(t, "", "acl", "mode").out, "deny") })
-	if strings.Contains(succeedLines(t, "kv put a/1 "+strings.Repeat("x", 2*headSize), "kv put a/2 1", "kv export a/"), "acl_mode") {
+	clitest.StartBootstrapped(t)
+	clitest.Eventually(t, "the mode is recorded", func() bool { return strings.Contains(clitest.Run(t, "", "acl", "mode").Out, "deny") })
+	if strings.Contains(clitest.SucceedLines(t, "kv put a/1 "+strings.Repeat("x", 2*headSize), "kv put a/2 1", "kv export a/"), "acl_mode") {
 		t.Error("the format has changed outside strict mode")
 	}
 	t.Setenv(cliutil.StrictVariable, "1")
-	exports := []string{succeedLines(t, "kv export a/"), succeedLines(t, "kv export a/ --format ndjson")}
-	cli(t, exports[0], "kv", "import").wantResult(t, 0, "2 records")
-	startNodeWithKeys(t, newSingleNode(t))
+	exports := []string{clitest.SucceedLines(t, "kv export a/"), clitest.SucceedLines(t, "kv export a/ --format ndjson")}
+	clitest.Run(t, exports[0], "kv", "import").WantResult(t, 0, "2 records")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	for _, export := range exports {
-		t.Chdir(dirWith(t, map[string]string{"copy": export}))
-		wantLine(t, "kv import copy", 1, "--allow-wider")
-		wantLine(t, "send a/ --file copy --to here", 1, "--allow-wider")
-		cli(t, export, "kv", "import").wantResult(t, 1, "--allow-wider")
-		cli(t, export, "kv", "import", "--allow-wider").wantResult(t, 0, "2 records")
+		t.Chdir(clitest.DirWith(t, map[string]string{"copy": export}))
+		clitest.WantLine(t, "kv import copy", 1, "--allow-wider")
+		clitest.WantLine(t, "send a/ --file copy --to here", 1, "--allow-wider")
+		clitest.Run(t, export, "kv", "import").WantResult(t, 1, "--allow-wider")
+		clitest.Run(t, export, "kv", "import", "--allow-wider").WantResult(t, 0, "2 records")
 	}
 }
 
 func TestKVCopy_GuardsKeysThatLeaveADenyRule(t *testing.T) {
-	startBootstrapped(t)
-	cli(t, `key_prefix "app/" {policy="read"} key_prefix "app/secret/" {policy="deny"} key_prefix "new/" {policy="read"}`, "acl", "policy", "put", "team", "-")
-	writer := tokenFrom(t, "acl", "token", "create", "--write-prefix=app/").SecretID
-	succeedLines(t, "kv put app/a 1", "kv put app/secret/x 1")
-	wantLine(t, "kv cp app/secret/x app/lax", 0, `policy "team"`)
+	clitest.StartBootstrapped(t)
+	clitest.Run(t, `key_prefix "app/" {policy="read"} key_prefix "app/secret/" {policy="deny"} key_prefix "new/" {policy="read"}`, "acl", "policy", "put", "team", "-")
+	writer := clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=app/").SecretID
+	clitest.SucceedLines(t, "kv put app/a 1", "kv put app/secret/x 1")
+	clitest.WantLine(t, "kv cp app/secret/x app/lax", 0, `policy "team"`)
 	t.Setenv(cliutil.StrictVariable, "1")
 	for _, line := range []string{"kv cp app/secret/x app/", "kv cp --recurse app/ new/", "kv mv --recurse app/secret/ app/secrets/"} {
-		wantLine(t, line+" --yes", 1, "--allow-wider")
+		clitest.WantLine(t, line+" --yes", 1, "--allow-wider")
 	}
-	wantNoWarning(t, "kv cp app/a new/", "kv cp app/secret/x app/secret/y", "kv cp --recurse app/ closed/",
+	clitest.WantNoWarning(t, "kv cp app/a new/", "kv cp app/secret/x app/secret/y", "kv cp --recurse app/ closed/",
 		"kv cp app/a app/b --token "+writer, "kv mv --recurse app/secret/ app/secrets/ --allow-wider")
 }
 
 func TestCopies_GuardTheCombinedPoliciesOfAToken(t *testing.T) {
-	startBootstrapped(t)
-	cli(t, `key_prefix "app/secret/" {policy="deny"}`, "acl", "policy", "put", "hide", "-")
-	cli(t, `key_prefix "new/" {policy="read"}`, "acl", "policy", "put", "show", "-")
-	succeedLines(t, "kv put app/a 1", "kv put app/secret/x 1", "acl role put reader --policy show")
+	clitest.StartBootstrapped(t)
+	clitest.Run(t, `key_prefix "app/secret/" {policy="deny"}`, "acl", "policy", "put", "hide", "-")
+	clitest.Run(t, `key_prefix "new/" {policy="read"}`, "acl", "policy", "put", "show", "-")
+	clitest.SucceedLines(t, "kv put app/a 1", "kv put app/secret/x 1", "acl role put reader --policy show")
 	t.Setenv(cliutil.StrictVariable, "1")
-	wantNoWarning(t, "kv cp app/secret/x new/x")
-	accessor := tokenFrom(t, "acl", "token", "create", "--policy=hide", "--role=reader").AccessorID
+	clitest.WantNoWarning(t, "kv cp app/secret/x new/x")
+	accessor := clitest.TokenFrom(t, "acl", "token", "create", "--policy=hide", "--role=reader").AccessorID
 	t.Chdir(t.TempDir())
-	succeedLines(t, "kv export app/ -o f.json")
+	clitest.SucceedLines(t, "kv export app/ -o f.json")
 	for _, line := range []string{
 		"kv cp app/secret/x new/x", "send app/ --to here/new/", "mirror app/ --to here/new/m/",
 		"send app/ --file f.json --to here/new/", "compare here/new/r/ here/app/ --repair b-to-a --yes", "kv import f.json --prefix new/",
 	} {
-		wantLine(t, line, 1, accessor)
+		clitest.WantLine(t, line, 1, accessor)
 	}
-	wantNoWarning(t, "send app/ --to here/new/ --except app/secret/", "send app/ --to here/closed/", "send app/ --to here/new/ --allow-wider")
+	clitest.WantNoWarning(t, "send app/ --to here/new/ --except app/secret/", "send app/ --to here/closed/", "send app/ --to here/new/ --allow-wider")
 }
 
 func TestOutput_ReplacesAScratchFileUnlessStrict(t *testing.T) {
-	startStrictWithKeys(t, "a/1")
+	clitest.StartStrictWithKeys(t, "a/1")
 	const line = "kv export a/ -o f"
-	succeedLines(t, line)
-	for _, text := range []string{"\x1f\x8b", succeed(t, "snapshot", "save", "-").out} {
+	clitest.SucceedLines(t, line)
+	for _, text := range []string{"\x1f\x8b", clitest.Succeed(t, "snapshot", "save", "-").Out} {
 		t.Setenv(cliutil.StrictVariable, "1")
-		editFile(t, "f", text)
-		if wantLine(t, line, 1, "--force"); !fileEquals("f", []byte(text)) {
+		clitest.EditFile(t, "f", text)
+		if clitest.WantLine(t, line, 1, "--force"); !clitest.FileEquals("f", []byte(text)) {
 			t.Error("the file is lost")
 		}
-		wantNoWarning(t, line+" --force")
+		clitest.WantNoWarning(t, line+" --force")
 		t.Setenv(cliutil.StrictVariable, "")
-		editFile(t, "f", text)
-		wantLine(t, line, 0, "looks like")
+		clitest.EditFile(t, "f", text)
+		clitest.WantLine(t, line, 0, "looks like")
 	}
 }
 
 func TestKVRender_RemembersHowManyKeysItWrote(t *testing.T) {
-	startStrictWithKeys(t, "k/a k/b k/c")
+	clitest.StartStrictWithKeys(t, "k/a k/b k/c")
 	const line = "kv render k/ -o f.yaml"
-	succeedLines(t, line, "kv delete k/b", "kv delete k/c")
-	wantLine(t, line, 1, "from 3 to 1")
-	wantNoWarning(t, line+" --allow-empty", line, "kv put k/b 1", "kv put k/c 1", line)
-	editFile(t, "f.yaml", "a: edited\n")
-	succeedLines(t, "kv load --prune --yes --force f.yaml k/", line)
+	clitest.SucceedLines(t, line, "kv delete k/b", "kv delete k/c")
+	clitest.WantLine(t, line, 1, "from 3 to 1")
+	clitest.WantNoWarning(t, line+" --allow-empty", line, "kv put k/b 1", "kv put k/c 1", line)
+	clitest.EditFile(t, "f.yaml", "a: edited\n")
+	clitest.SucceedLines(t, "kv load --prune --yes --force f.yaml k/", line)
 
-	succeedLines(t, "kv put k/b 1", "kv put k/c 1", line, "kv delete k/b", "kv delete k/c")
-	before := contentsOf("f.yaml")
-	if startProcess(t, "kv", "render", "k/", "-o", "f.yaml", "--watch").await("from 3 to 1"); !fileEquals("f.yaml", before) {
+	clitest.SucceedLines(t, "kv put k/b 1", "kv put k/c 1", line, "kv delete k/b", "kv delete k/c")
+	before := clitest.ContentsOf("f.yaml")
+	if clitest.StartProcess(t, "kv", "render", "k/", "-o", "f.yaml", "--watch").Await("from 3 to 1"); !clitest.FileEquals("f.yaml", before) {
 		t.Error("the watch has dropped most values")
 	}
-	succeedLines(t, "kv put k/b back")
-	eventually(t, "the watch writes", func() bool { return !fileEquals("f.yaml", before) })
+	clitest.SucceedLines(t, "kv put k/b back")
+	clitest.Eventually(t, "the watch writes", func() bool { return !clitest.FileEquals("f.yaml", before) })
 }
 
 func TestUpload_ChecksEveryKindOfOrigin(t *testing.T) {
-	startStrictWithKeys(t, "k")
+	clitest.StartStrictWithKeys(t, "k")
 	open := " --http-addr=" + os.Getenv("HOLDFAST_HTTP_ADDR")
-	startStrictWithACLs(t, "app/a")
-	t.Chdir(dirWith(t, map[string]string{"p.hcl": `key_prefix "pub/" { policy = "read" }`, "r/own": "1"}))
-	succeedLines(t, "acl policy put p p.hcl", "acl token update anonymous --policy p --allow-wider", "kv render app/ -o r/a.json", "kv export app/ -o e.json",
+	clitest.StartStrictWithACLs(t, "app/a")
+	t.Chdir(clitest.DirWith(t, map[string]string{"p.hcl": `key_prefix "pub/" { policy = "read" }`, "r/own": "1"}))
+	clitest.SucceedLines(t, "acl policy put p p.hcl", "acl token update anonymous --policy p --allow-wider", "kv render app/ -o r/a.json", "kv export app/ -o e.json",
 		"kv put web/c.env A=1", "kv put web/edited 1", "kv put web/moved 1", "kv pull web/ w")
-	editFile(t, "copy.yaml", succeedLines(t, "kv render app/"))
-	editFile(t, "copy.json", succeedLines(t, "kv export app/"))
-	saveByRename(t, "w/edited", "2")
+	clitest.EditFile(t, "copy.yaml", clitest.SucceedLines(t, "kv render app/"))
+	clitest.EditFile(t, "copy.json", clitest.SucceedLines(t, "kv export app/"))
+	clitest.SaveByRename(t, "w/edited", "2")
 	if err := os.Rename("w/moved", "moved"); err != nil {
 		t.Fatal(err)
 	}
 	for _, line := range []string{"kv sync r TO/r/", "kv load w/c.env TO/l/", "kv put TO/k @e.json", "kv put TO/k @copy.json", "kv put TO/k @copy.yaml", "kv put TO/k @w/edited", "kv put TO/k @moved"} {
 		t.Run(line, func(t *testing.T) {
 			public := strings.Replace(line, "TO", "pub", 1)
-			wantLine(t, public, 1, "--allow-wider")
-			wantLine(t, public+open, 1, "--allow-wider")
-			wantNoWarning(t, public+" --allow-wider", strings.Replace(line, "TO", "private", 1))
+			clitest.WantLine(t, public, 1, "--allow-wider")
+			clitest.WantLine(t, public+open, 1, "--allow-wider")
+			clitest.WantNoWarning(t, public+" --allow-wider", strings.Replace(line, "TO", "private", 1))
 		})
 	}
-	wantNoWarning(t, "kv put web/edited @w/edited", "kv put pub/own @r/own")
+	clitest.WantNoWarning(t, "kv put web/edited @w/edited", "kv put pub/own @r/own")
 }

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -65,16 +66,8 @@ func copyMatrix() map[string]copyRow {
 // copyFixture has a target cluster without ACLs, a protected cluster, and the source files for each hazard.
 type copyFixture struct{ target, protected, admin, team string }
 
-func succeedLines(t *testing.T, lines ...string) (out string) {
-	t.Helper()
-	for _, line := range lines {
-		out = succeed(t, strings.Fields(line)...).out
-	}
-	return strings.TrimSpace(out)
-}
-
 func newCopyFixture(t *testing.T) (f copyFixture) {
-	t.Chdir(dirWith(t, map[string]string{
+	t.Chdir(clitest.DirWith(t, map[string]string{
 		"dropttl.yaml": "k: new\n", "held.yaml": "k: new\n", "empty.yaml": "{}\n", "dropttl/k": "new", "held/k": "new", "empty.jsonl": "",
 		"held.jsonl":    `{"revision":2,"op":"put","key":"held/k","value":"bmV3"}`,
 		"foreign.jsonl": `{"revision":2,"op":"put","key":"foreign/k","value":"bmV3","cluster":"another"}`,
@@ -86,45 +79,45 @@ func newCopyFixture(t *testing.T) (f copyFixture) {
 	if err := unix.Setxattr("team.hcl", "user.test", []byte("1"), 0); err != nil {
 		t.Skip("the file system has no extended attributes:", err)
 	}
-	startNodeWithKeys(t, newSingleNode(t), "foreign/k")
-	succeedLines(t, "kv export foreign/ -o foreign.json", "snapshot save foreign.snap", "kv pull foreign/ foreign", "kv render foreign/ -o foreign.yaml")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "foreign/k")
+	clitest.SucceedLines(t, "kv export foreign/ -o foreign.json", "snapshot save foreign.snap", "kv pull foreign/ foreign", "kv render foreign/ -o foreign.yaml")
 
-	l := newSingleNode(t)
-	l.cfg, _ = parseAgent(t, "--node=n1", "--site=home", "--home", "--bootstrap-expect=1", "--log-level=error", "--acl",
-		"--data-dir", filepath.Join(t.TempDir(), "n1"), "--http", l.cfg.HTTP, "--raft", l.cfg.Raft)
-	l.start()
-	t.Cleanup(func() { _ = l.stop() })
-	l.request("GET", "/readyz", "")
-	f.protected = l.cfg.HTTP
+	l := clitest.NewNode(t)
+	l.Config, _ = clitest.ParseAgent(t, "--node=n1", "--site=home", "--home", "--bootstrap-expect=1", "--log-level=error", "--acl",
+		"--data-dir", filepath.Join(t.TempDir(), "n1"), "--http", l.Config.HTTP, "--raft", l.Config.Raft)
+	l.Start()
+	t.Cleanup(func() { _ = l.Stop() })
+	l.Request("GET", "/readyz", "")
+	f.protected = l.Config.HTTP
 	t.Setenv("HOLDFAST_HTTP_ADDR", f.protected)
 	secret := func(lines ...string) string {
-		_, rest, _ := strings.Cut(succeedLines(t, lines...), `"SecretID"`)
+		_, rest, _ := strings.Cut(clitest.SucceedLines(t, lines...), `"SecretID"`)
 		return strings.Split(rest, `"`)[1]
 	}
 	f.admin = secret("acl bootstrap --json")
 	t.Setenv("HOLDFAST_TOKEN", f.admin)
 	f.team = secret("acl policy put team team.hcl", "acl token create --policy team --json")
-	eventually(t, "the mode is recorded", func() bool { return strings.Contains(cli(t, "", "acl", "mode").out, "deny") })
+	clitest.Eventually(t, "the mode is recorded", func() bool { return strings.Contains(clitest.Run(t, "", "acl", "mode").Out, "deny") })
 	for _, key := range []string{"wider/k", "partial/a", "partial/k"} {
-		succeedLines(t, "kv put "+key+" 1", "kv put src/"+key+" 1")
+		clitest.SucceedLines(t, "kv put "+key+" 1", "kv put src/"+key+" 1")
 	}
-	redirectLine(t, "kv export wider/", "wider.json")
-	redirectLine(t, "kv render wider/", "wider.yaml")
-	succeedLines(t, "kv pull wider/ wider", "snapshot save protected.snap", "restore --from protected.snap --prefix wider/ -o wider.snap")
-	succeedLines(t, "kv pull partial/ partial --partial --token "+f.team, "kv render partial/ -o partial.yaml --partial --token "+f.team)
+	clitest.RedirectLine(t, "kv export wider/", "wider.json")
+	clitest.RedirectLine(t, "kv render wider/", "wider.yaml")
+	clitest.SucceedLines(t, "kv pull wider/ wider", "snapshot save protected.snap", "restore --from protected.snap --prefix wider/ -o wider.snap")
+	clitest.SucceedLines(t, "kv pull partial/ partial --partial --token "+f.team, "kv render partial/ -o partial.yaml --partial --token "+f.team)
 	// This copy has no extended attributes.
-	if err := os.WriteFile("partial.json", []byte(succeedLines(t, "kv export partial/ --partial --token "+f.team)), 0o600); err != nil {
+	if err := os.WriteFile("partial.json", []byte(clitest.SucceedLines(t, "kv export partial/ --partial --token "+f.team)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("HOLDFAST_TOKEN", "")
 
-	startNodeWithKeys(t, newSingleNode(t), "partial/a", "dropttl/k", "held/k")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "partial/a", "dropttl/k", "held/k")
 	f.target = os.Getenv("HOLDFAST_HTTP_ADDR")
-	succeedLines(t, "kv put addttl/k 1 --ttl 1h", "snapshot save held.snap", "snapshot save empty.snap", "restore --from held.snap --prefix partial/a -o partial.snap")
+	clitest.SucceedLines(t, "kv put addttl/k 1 --ttl 1h", "snapshot save held.snap", "snapshot save empty.snap", "restore --from held.snap --prefix partial/a -o partial.snap")
 	for _, hazard := range []string{"addttl", "dropttl", "held", "empty"} {
-		succeedLines(t, "kv export "+hazard+"/ -o "+hazard+".json")
+		clitest.SucceedLines(t, "kv export "+hazard+"/ -o "+hazard+".json")
 	}
-	acquireKeyAt(t, f.target, succeedLines(t, "session create"), "held/k", "old")
+	clitest.AcquireKeyAt(t, f.target, clitest.SucceedLines(t, "session create"), "held/k", "old")
 	t.Setenv(cliutil.StrictVariable, "1")
 	return f
 }
@@ -137,8 +130,8 @@ func (f copyFixture) prepare(t *testing.T, line, hazard string) string {
 		"dropttl": {"kv put src/dropttl/k 1", "kv put --force dropttl/k old --ttl 1h"},
 		"held":    {"kv put src/held/k 1"},
 	}
-	succeedLines(t, "kv put --force "+hazard+"/k old")
-	succeedLines(t, reset[hazard]...)
+	clitest.SucceedLines(t, "kv put --force "+hazard+"/k old")
+	clitest.SucceedLines(t, reset[hazard]...)
 	source := f.target
 	switch token := map[string]string{"partial": f.team, "wider": f.admin}[hazard]; {
 	case token == "":
@@ -165,20 +158,20 @@ func TestBulkCopies_GuardOrDeclareEachHazard(t *testing.T) {
 				continue
 			}
 			line := f.prepare(t, pattern, copyHazards[i])
-			run := func(line string) (r cliResult, changed bool) {
+			run := func(line string) (r clitest.Result, changed bool) {
 				export := "kv export --consistent " + copyHazards[i] + "/"
-				before := succeedLines(t, export)
-				r = cli(t, "", strings.Fields(line)...)
+				before := clitest.SucceedLines(t, export)
+				r = clitest.Run(t, "", strings.Fields(line)...)
 				if strings.HasPrefix(line, "mirror") {
-					cli(t, "", "jobs", "end", "m", "--yes")
-					cli(t, "", "jobs", "end", "m", "--yes", "--http-addr", f.protected, "--token", f.admin)
+					clitest.Run(t, "", "jobs", "end", "m", "--yes")
+					clitest.Run(t, "", "jobs", "end", "m", "--yes", "--http-addr", f.protected, "--token", f.admin)
 				}
-				return r, succeedLines(t, export) != before
+				return r, clitest.SucceedLines(t, export) != before
 			}
-			if r, changed := run(line); changed || r.status == 0 || !strings.Contains(r.out+r.err, cell.says) {
+			if r, changed := run(line); changed || r.Status == 0 || !strings.Contains(r.Out+r.Err, cell.says) {
 				t.Errorf("%s: want a failure with %q, got changed=%v, %+v", line, cell.says, changed, r)
 			} else if strings.HasPrefix(cell.says, "--") {
-				if r, _ := run(line + " " + cell.says); r.status != 0 {
+				if r, _ := run(line + " " + cell.says); r.Status != 0 {
 					t.Errorf("%s: %s does not confirm it: %+v", line, cell.says, r)
 				}
 			}
@@ -188,29 +181,29 @@ func TestBulkCopies_GuardOrDeclareEachHazard(t *testing.T) {
 
 func TestBulkCopies_CheckTheOriginOnlyWhereItMatters(t *testing.T) {
 	f := newCopyFixture(t)
-	succeedLines(t, "kv put foreign/other 1")
-	wantNoWarning(t, "kv import foreign.json", "kv import foreign.json", "kv import foreign.json --prefix new/", "kv import partial.json",
+	clitest.SucceedLines(t, "kv put foreign/other 1")
+	clitest.WantNoWarning(t, "kv import foreign.json", "kv import foreign.json", "kv import foreign.json --prefix new/", "kv import partial.json",
 		"send foreign/ --file foreign.snap --to here/newer/ --mode repair --yes")
-	wantLine(t, "compare foreign.snap here --prefix foreign/ --repair a-to-b --yes --force", 1, "--allow-foreign")
-	wantLine(t, "send wider/ --file protected.snap --to here", 1, "--allow-wider")
-	wantLine(t, "restore --from wider.snap --data-dir rebuilt --node n1 --site home", 1, "holds only")
-	wantLine(t, "compare here consul://"+f.target+" --prefix addttl/", 0, "TTLs")
+	clitest.WantLine(t, "compare foreign.snap here --prefix foreign/ --repair a-to-b --yes --force", 1, "--allow-foreign")
+	clitest.WantLine(t, "send wider/ --file protected.snap --to here", 1, "--allow-wider")
+	clitest.WantLine(t, "restore --from wider.snap --data-dir rebuilt --node n1 --site home", 1, "holds only")
+	clitest.WantLine(t, "compare here consul://"+f.target+" --prefix addttl/", 0, "TTLs")
 
-	startNodeWithKeys(t, newSingleNode(t))
-	wantLine(t, "snapshot restore wider.snap --yes", 1, "--allow-wider")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
+	clitest.WantLine(t, "snapshot restore wider.snap --yes", 1, "--allow-wider")
 
 	t.Setenv("HOLDFAST_HTTP_ADDR", f.protected)
 	t.Setenv("HOLDFAST_TOKEN", f.admin)
-	wantLine(t, "export wider/ --once --to consul://"+f.target, 1, "--allow-wider")
-	wantNoWarning(t, "kv import wider.json", "kv export partial/ -o full.json", "kv export partial/ --partial -o full.json")
+	clitest.WantLine(t, "export wider/ --once --to consul://"+f.target, 1, "--allow-wider")
+	clitest.WantNoWarning(t, "kv import wider.json", "kv export partial/ -o full.json", "kv export partial/ --partial -o full.json")
 	backup := filepath.Join(t.TempDir(), "backup")
-	succeedLines(t, "backup set --to "+backup, "kv put wider/k 2 --journaled backup --wait 1m", "kv put wider/k 3 --reason slip --journaled backup --wait 1m")
+	clitest.SucceedLines(t, "backup set --to "+backup, "kv put wider/k 2 --journaled backup --wait 1m", "kv put wider/k 3 --reason slip --journaled backup --wait 1m")
 	for _, line := range []string{"undo wider/ --author reason:slip --force", "restore --prefix wider/"} {
-		wantLine(t, line+" --yes --allow-foreign --from "+backup+" --http-addr "+f.target, 1, "--allow-wider")
+		clitest.WantLine(t, line+" --yes --allow-foreign --from "+backup+" --http-addr "+f.target, 1, "--allow-wider")
 	}
 	partial := "kv export partial/ --partial -o full.json --token " + f.team
-	wantLine(t, partial, 1, "--force")
-	succeedLines(t, partial+" --force", partial)
+	clitest.WantLine(t, partial, 1, "--force")
+	clitest.SucceedLines(t, partial+" --force", partial)
 	t.Setenv(cliutil.StrictVariable, "")
-	wantLine(t, "send wider/ --to "+f.target, 0, "warning: the source")
+	clitest.WantLine(t, "send wider/ --to "+f.target, 0, "warning: the source")
 }

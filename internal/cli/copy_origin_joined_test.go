@@ -4,14 +4,16 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestOrigin_CoversEachPartOfConcatenatedExports(t *testing.T) {
-	startStrictWithKeys(t, "x/1 y/c/1")
+	clitest.StartStrictWithKeys(t, "x/1 y/c/1")
 	open := " --http-addr=" + os.Getenv("HOLDFAST_HTTP_ADDR")
-	startStrictWithACLs(t, "y/a/1", "y/a/2", "y/b/1", "y/c/1")
-	export := func(args string) string { return succeedLines(t, "kv export --format ndjson "+args) }
-	succeedLines(t, "kv put y/c/1 other"+open)
+	clitest.StartStrictWithACLs(t, "y/a/1", "y/a/2", "y/b/1", "y/c/1")
+	export := func(args string) string { return clitest.SucceedLines(t, "kv export --format ndjson "+args) }
+	clitest.SucceedLines(t, "kv put y/c/1 other"+open)
 	a, b, c := export("y/a/"), export("y/b/"), export("y/c/")
 	const repair = "compare f here --prefix y/ --repair a-to-b --yes"
 	for name, tc := range map[string]struct{ file, line, want string }{
@@ -24,26 +26,26 @@ func TestOrigin_CoversEachPartOfConcatenatedExports(t *testing.T) {
 		"put":       {export("x/"+open) + a, "kv put k @f" + open, "--allow-wider"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			editFile(t, "f", tc.file)
-			wantLine(t, tc.line, 1, tc.want)
+			clitest.EditFile(t, "f", tc.file)
+			clitest.WantLine(t, tc.line, 1, tc.want)
 		})
 	}
-	editFile(t, "f", a+b+c)
-	wantNoWarning(t, "kv put y/b/2 1")
-	wantLine(t, repair, 0, "1 deleted")
+	clitest.EditFile(t, "f", a+b+c)
+	clitest.WantNoWarning(t, "kv put y/b/2 1")
+	clitest.WantLine(t, repair, 0, "1 deleted")
 }
 
 func TestOrigin_IsRecordedForJSONListings(t *testing.T) {
-	startStrictWithKeys(t, "k")
+	clitest.StartStrictWithKeys(t, "k")
 	open := " --http-addr=" + os.Getenv("HOLDFAST_HTTP_ADDR")
-	startStrictWithACLs(t, "app/a", "app/c")
+	clitest.StartStrictWithACLs(t, "app/a", "app/c")
 	for _, line := range []string{"kv get app/a", "kv get --recurse app/", "kv list --long app/"} {
 		t.Chdir(t.TempDir())
-		redirectLine(t, line+" --json", "f")
-		wantLine(t, "kv import f"+open, 1, "--allow-wider")
-		wantLine(t, "kv put k @f"+open, 1, "--allow-wider")
-		wantNoWarning(t, "kv import f")
+		clitest.RedirectLine(t, line+" --json", "f")
+		clitest.WantLine(t, "kv import f"+open, 1, "--allow-wider")
+		clitest.WantLine(t, "kv put k @f"+open, 1, "--allow-wider")
+		clitest.WantNoWarning(t, "kv import f")
 	}
-	wantNoWarning(t, "kv put app/b 1")
-	wantLine(t, "compare f here --prefix app/ --repair a-to-b --yes", 1, "app/b")
+	clitest.WantNoWarning(t, "kv put app/b 1")
+	clitest.WantLine(t, "compare f here --prefix app/ --repair a-to-b --yes", 1, "app/b")
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -42,19 +43,19 @@ var originMatrix = []struct{ state, steps, cells string }{
 func prepareFiles(t *testing.T, steps, command, prefix, other string) {
 	t.Chdir(t.TempDir())
 	const document = "a: %q\nb: \"1\"\nc: \"1\"\nsub: {a: \"1\"}\n"
-	editFile(t, "seed.yaml", fmt.Sprintf(document, "1"))
+	clitest.EditFile(t, "seed.yaml", fmt.Sprintf(document, "1"))
 	steps = strings.NewReplacer("@", prefix, "OTHER", "--http-addr "+other).Replace("kv load seed.yaml @; kv load seed.yaml @ OTHER; " + steps)
 	for step := range strings.SplitSeq(steps, "; ") {
 		switch verb, rest, _ := strings.Cut(step, " "); {
 		case verb == "fetch":
-			succeedLines(t, "kv pull "+rest+" d", "kv render -o f.yaml "+rest)
+			clitest.SucceedLines(t, "kv pull "+rest+" d", "kv render -o f.yaml "+rest)
 		case verb == "edit":
-			saveByRename(t, "d/a", rest)
-			saveByRename(t, "f.yaml", fmt.Sprintf(document, rest))
+			clitest.SaveByRename(t, "d/a", rest)
+			clitest.SaveByRename(t, "f.yaml", fmt.Sprintf(document, rest))
 		case verb == "store" && strings.Contains(command, "f.yaml"):
-			succeedLines(t, "kv load f.yaml "+prefix)
+			clitest.SucceedLines(t, "kv load f.yaml "+prefix)
 		case verb == "store":
-			succeedLines(t, "kv sync d "+prefix)
+			clitest.SucceedLines(t, "kv sync d "+prefix)
 		case verb == "copy":
 			dir := t.TempDir()
 			if err := os.CopyFS(dir, os.DirFS(".")); err != nil {
@@ -62,15 +63,15 @@ func prepareFiles(t *testing.T, steps, command, prefix, other string) {
 			}
 			t.Chdir(dir)
 		default:
-			succeedLines(t, step)
+			clitest.SucceedLines(t, step)
 		}
 	}
 }
 
 func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
-	startStrictWithKeys(t, "k")
+	clitest.StartStrictWithKeys(t, "k")
 	other := os.Getenv("HOLDFAST_HTTP_ADDR")
-	startStrictWithKeys(t, "k")
+	clitest.StartStrictWithKeys(t, "k")
 	for i, row := range originMatrix {
 		for j, command := range fileCommands {
 			flag, prefix := strings.Fields(row.cells)[j], fmt.Sprintf("p%d-%d", i, j)
@@ -78,11 +79,11 @@ func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 				prepareFiles(t, row.steps, command, prefix, other)
 				line := strings.ReplaceAll(command, "@", prefix)
 				if flag != "-" {
-					succeedLines(t, strings.Replace(line+" --dry-run", "-o f.yaml --dry-run", "", 1))
-					wantLine(t, line, 1, "--"+flag)
+					clitest.SucceedLines(t, strings.Replace(line+" --dry-run", "-o f.yaml --dry-run", "", 1))
+					clitest.WantLine(t, line, 1, "--"+flag)
 					line += " --" + flag
 				}
-				succeedLines(t, line)
+				clitest.SucceedLines(t, line)
 			})
 			if flag == "-" || j > 2 {
 				continue
@@ -90,11 +91,13 @@ func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 			t.Run(row.state+"/"+command+" --watch", func(t *testing.T) {
 				prefix += "w"
 				prepareFiles(t, row.steps, command, prefix, other)
-				exists := func() bool { return fileEquals("d/only", []byte("1")) || fileEquals("d/x/a", []byte("1")) }
+				exists := func() bool {
+					return clitest.FileEquals("d/only", []byte("1")) || clitest.FileEquals("d/x/a", []byte("1"))
+				}
 				existed := exists()
-				startProcess(t, strings.Fields(strings.ReplaceAll(command, "@", prefix)+" --watch")...).await("warning")
-				succeedLines(t, "kv put "+prefix+"/c followed")
-				eventually(t, "the watch writes", func() bool {
+				clitest.StartProcess(t, strings.Fields(strings.ReplaceAll(command, "@", prefix)+" --watch")...).Await("warning")
+				clitest.SucceedLines(t, "kv put "+prefix+"/c followed")
+				clitest.Eventually(t, "the watch writes", func() bool {
 					return strings.Contains(string(cliutil.FileHead("d/c"))+string(cliutil.FileHead("f.yaml")), "followed")
 				})
 				if existed != exists() {
@@ -106,27 +109,27 @@ func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
 }
 
 func TestOrigin_ProtectsSecretsInPipesAndPublicFiles(t *testing.T) {
-	startStrictWithKeys(t, "k")
+	clitest.StartStrictWithKeys(t, "k")
 	open := "--http-addr=" + os.Getenv("HOLDFAST_HTTP_ADDR")
-	startStrictWithACLs(t, "app/A")
+	clitest.StartStrictWithACLs(t, "app/A")
 	for _, format := range []string{"--format=yaml", "--format=env"} {
-		text := succeedLines(t, "kv render app/ "+format)
-		cli(t, text, "kv", "load", format, "-", "app/", open).wantResult(t, 1, "--allow-wider")
-		cli(t, text, "kv", "load", format, "-", "app/").wantResult(t, 0, "no changes")
+		text := clitest.SucceedLines(t, "kv render app/ "+format)
+		clitest.Run(t, text, "kv", "load", format, "-", "app/", open).WantResult(t, 1, "--allow-wider")
+		clitest.Run(t, text, "kv", "load", format, "-", "app/").WantResult(t, 0, "no changes")
 	}
-	redirectLine(t, "kv list app/", "A")
-	succeedLines(t, "kv put app/A secret")
-	wantLine(t, "kv pull app/ . --force", 0, "all users")
-	wantNoWarning(t, "kv put app/A rotated", "kv pull app/ .")
+	clitest.RedirectLine(t, "kv list app/", "A")
+	clitest.SucceedLines(t, "kv put app/A secret")
+	clitest.WantLine(t, "kv pull app/ . --force", 0, "all users")
+	clitest.WantNoWarning(t, "kv put app/A rotated", "kv pull app/ .")
 }
 
 func TestKVFiles_ReportSessionsTypesAndLeftovers(t *testing.T) {
-	startStrictWithKeys(t, "app/a")
-	acquireKeyAt(t, os.Getenv("HOLDFAST_HTTP_ADDR"), succeedLines(t, "session create --behavior delete"), "app/held", "1")
-	wantLine(t, "kv render app/", 0, "session")
-	wantLine(t, "kv pull app/ d", 0, "session")
-	succeedLines(t, "kv delete app/a", "kv put --flags 72700001 app/n 1")
-	wantLine(t, "kv pull app/ d", 0, "--prune would delete: a")
-	wantLine(t, "kv pull app/ e", 0, "types of app/n")
-	wantLine(t, "kv render app/ -o f.env", 0, "types of app/n")
+	clitest.StartStrictWithKeys(t, "app/a")
+	clitest.AcquireKeyAt(t, os.Getenv("HOLDFAST_HTTP_ADDR"), clitest.SucceedLines(t, "session create --behavior delete"), "app/held", "1")
+	clitest.WantLine(t, "kv render app/", 0, "session")
+	clitest.WantLine(t, "kv pull app/ d", 0, "session")
+	clitest.SucceedLines(t, "kv delete app/a", "kv put --flags 72700001 app/n 1")
+	clitest.WantLine(t, "kv pull app/ d", 0, "--prune would delete: a")
+	clitest.WantLine(t, "kv pull app/ e", 0, "types of app/n")
+	clitest.WantLine(t, "kv render app/ -o f.env", 0, "types of app/n")
 }

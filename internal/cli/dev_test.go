@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
 )
 
@@ -63,7 +64,7 @@ func startDev(t *testing.T, dir string, more ...string) *devRun {
 	d := &devRun{t: t, dir: dir, done: make(chan struct{})}
 	d.args = append([]string{"dev", "--dir", dir}, more...)
 	d.cmd = exec.Command(os.Args[0], d.args...)
-	d.cmd.Env = append(os.Environ(), fakeAgents+"=1", "HOLDFAST_BOOTSTRAP_EXPECT=nonsense that the nodes must not see")
+	d.cmd.Env = append(os.Environ(), clitest.FakeAgents+"=1", "HOLDFAST_BOOTSTRAP_EXPECT=nonsense that the nodes must not see")
 	d.cmd.Stdout, d.cmd.Stderr = &d.out, &d.errs
 	if err := d.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -81,18 +82,18 @@ func startDev(t *testing.T, dir string, more ...string) *devRun {
 
 func (d *devRun) awaitOutput(text string) {
 	d.t.Helper()
-	eventually(d.t, fmt.Sprintf("dev writes %q", text), func() bool { return strings.Contains(d.out.String(), text) })
+	clitest.Eventually(d.t, fmt.Sprintf("dev writes %q", text), func() bool { return strings.Contains(d.out.String(), text) })
 }
 
-func (d *devRun) run(args ...string) cliResult {
+func (d *devRun) run(args ...string) clitest.Result {
 	d.t.Helper()
-	return cli(d.t, "", append(append([]string{"dev"}, args...), "--dir", d.dir)...)
+	return clitest.Run(d.t, "", append(append([]string{"dev"}, args...), "--dir", d.dir)...)
 }
 
 func (d *devRun) nodes() map[string]devcluster.NodeState {
 	d.t.Helper()
 	var all []devcluster.NodeState
-	if r := d.run("status", "--json"); json.Unmarshal([]byte(r.out), &all) != nil {
+	if r := d.run("status", "--json"); json.Unmarshal([]byte(r.Out), &all) != nil {
 		d.t.Fatalf("%+v", r)
 	}
 	named := map[string]devcluster.NodeState{}
@@ -106,7 +107,7 @@ func alive(pid int) bool { return syscall.Kill(pid, 0) == nil }
 
 func TestDev_RunsACluster(t *testing.T) {
 	dir := filepath.Join(shortDir(t), "cluster")
-	httpPort, raftPort := freePorts(t, 5), freePorts(t, 5)
+	httpPort, raftPort := clitest.FreePorts(t, 5), clitest.FreePorts(t, 5)
 	ports := []string{"--http-port", strconv.Itoa(httpPort), "--raft-port", strconv.Itoa(raftPort)}
 	d := startDev(t, dir, ports...)
 	d.awaitOutput("Press Ctrl-C to stop")
@@ -127,34 +128,34 @@ func TestDev_RunsACluster(t *testing.T) {
 	}
 
 	// A second dev command on the same directory is rejected, whatever its ports.
-	cli(t, "", "dev", "--dir", dir).wantError(t, "another holdfast dev is running the cluster in "+dir, "--dir")
+	clitest.Run(t, "", "dev", "--dir", dir).WantError(t, "another holdfast dev is running the cluster in "+dir, "--dir")
 	// In another directory it is rejected because the ports are in use, and leaves no files behind.
 	other := filepath.Join(filepath.Dir(dir), "other")
-	cli(t, "", append([]string{"dev", "--dir", other}, ports...)...).wantError(t, fmt.Sprintf("port %d, where n1 would listen for clients, is in use", httpPort), "--http-port")
+	clitest.Run(t, "", append([]string{"dev", "--dir", other}, ports...)...).WantError(t, fmt.Sprintf("port %d, where n1 would listen for clients, is in use", httpPort), "--http-port")
 	if _, err := os.Stat(other); !os.IsNotExist(err) {
 		t.Errorf("%s was made: %v", other, err)
 	}
 
 	// A cut applies to all nodes, including nodes that start later.
-	d.run("cut", "east").wantOutput(t, "east is cut off from the other sites\n")
+	d.run("cut", "east").WantOutput(t, "east is cut off from the other sites\n")
 	d.awaitOutput("e1 (east) is cut off, and keeps serving reads from its replica")
-	d.run("cut", "east").wantOutput(t, "east is already cut off\n")
-	d.run("cut", "mars").wantError(t, `no site "mars"`, "home, east, west")
-	d.run("kill", "e1").wantOutput(t, fmt.Sprintf("e1 (pid %d) was killed\n", nodes["e1"].PID))
+	d.run("cut", "east").WantOutput(t, "east is already cut off\n")
+	d.run("cut", "mars").WantError(t, `no site "mars"`, "home, east, west")
+	d.run("kill", "e1").WantOutput(t, fmt.Sprintf("e1 (pid %d) was killed\n", nodes["e1"].PID))
 	d.awaitOutput(fmt.Sprintf("e1 (pid %d) was killed; restart it with holdfast dev start e1", nodes["e1"].PID))
 	if alive(nodes["e1"].PID) || d.nodes()["e1"].PID != 0 {
 		t.Error("e1 still runs")
 	}
-	d.run("kill", "e1").wantError(t, "e1 is not running", "dev start e1")
-	if r := d.run("start", "e1"); r.status != 0 || !strings.HasPrefix(r.out, "e1 is running again (pid ") {
+	d.run("kill", "e1").WantError(t, "e1 is not running", "dev start e1")
+	if r := d.run("start", "e1"); r.Status != 0 || !strings.HasPrefix(r.Out, "e1 is running again (pid ") {
 		t.Errorf("%+v", r)
 	}
 	d.awaitOutput("e1 (east) started without contact to a leader, and serves reads from its replica")
-	d.run("start", "e1").wantError(t, "e1 is already running")
-	d.run("start", "x9").wantError(t, `no node "x9"`)
-	d.run("heal", "east").wantOutput(t, "east is reconnected\n")
+	d.run("start", "e1").WantError(t, "e1 is already running")
+	d.run("start", "x9").WantError(t, `no node "x9"`)
+	d.run("heal", "east").WantOutput(t, "east is reconnected\n")
 	d.awaitOutput("e1 (east) is in sync again")
-	d.run("heal", "east").wantOutput(t, "east was not cut off\n")
+	d.run("heal", "east").WantOutput(t, "east was not cut off\n")
 
 	// A leader change is reported. A node that exits by itself stays down.
 	if err := os.WriteFile(filepath.Join(dir, "leader"), []byte("n2"), 0o600); err != nil {
@@ -165,7 +166,7 @@ func TestDev_RunsACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.run("kill", "n3")
-	d.run("start", "n3").wantError(t, "n3 ended: disk is gone; replace it")
+	d.run("start", "n3").WantError(t, "n3 ended: disk is gone; replace it")
 
 	// Press Ctrl-C to stop all nodes.
 	nodes = d.nodes()
@@ -187,10 +188,10 @@ func TestDev_RunsACluster(t *testing.T) {
 			t.Errorf("%s was not stopped by a signal it could catch: %q, %v", name, log, err)
 		}
 	}
-	d.run("status").wantError(t, "no dev cluster is running in "+dir)
+	d.run("status").WantError(t, "no dev cluster is running in "+dir)
 
 	// The next run reuses the ports of this one, and rejects different node ports.
-	cli(t, "", "dev", "--dir", dir, "--raft-port", strconv.Itoa(raftPort+100)).wantError(t, fmt.Sprintf("--raft-port %d", raftPort))
+	clitest.Run(t, "", "dev", "--dir", dir, "--raft-port", strconv.Itoa(raftPort+100)).WantError(t, fmt.Sprintf("--raft-port %d", raftPort))
 	if err := os.Remove(filepath.Join(dir, "n3.fails")); err != nil {
 		t.Fatal(err)
 	}
@@ -202,8 +203,8 @@ func TestDev_RunsACluster(t *testing.T) {
 func TestDevCluster_RunsThroughItsAPI(t *testing.T) {
 	news := &output{}
 	cluster, err := devcluster.Open(devcluster.Config{
-		Dir: shortDir(t) + "/c", HTTPPort: freePorts(t, 5), RaftPort: freePorts(t, 5), LogStore: "wal", LogLevel: "info",
-		Binary: os.Args[0], Env: append(os.Environ(), fakeAgents+"=1"),
+		Dir: shortDir(t) + "/c", HTTPPort: clitest.FreePorts(t, 5), RaftPort: clitest.FreePorts(t, 5), LogStore: "wal", LogLevel: "info",
+		Binary: os.Args[0], Env: append(os.Environ(), clitest.FakeAgents+"=1"),
 		OnEvent: func(sentence string) { _, _ = fmt.Fprintln(news, sentence) },
 	})
 	if err != nil {
@@ -241,7 +242,7 @@ func TestDevCluster_RunsThroughItsAPI(t *testing.T) {
 }
 
 func TestDev_NodesExitWhenItIsKilled(t *testing.T) {
-	d := startDev(t, shortDir(t), "--http-port", strconv.Itoa(freePorts(t, 5)), "--raft-port", strconv.Itoa(freePorts(t, 5)))
+	d := startDev(t, shortDir(t), "--http-port", strconv.Itoa(clitest.FreePorts(t, 5)), "--raft-port", strconv.Itoa(clitest.FreePorts(t, 5)))
 	d.awaitOutput("Press Ctrl-C to stop")
 	nodes := d.nodes()
 	if err := d.cmd.Process.Kill(); err != nil {
@@ -249,7 +250,7 @@ func TestDev_NodesExitWhenItIsKilled(t *testing.T) {
 	}
 	<-d.done
 	for name, n := range nodes {
-		eventually(t, name+" has ended", func() bool { return exited(n.PID) })
+		clitest.Eventually(t, name+" has ended", func() bool { return exited(n.PID) })
 	}
 }
 
@@ -272,7 +273,7 @@ func TestDev_ExitsIfANodeFailsToStart(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "w1.fails"), []byte("data directory is of a newer format; upgrade"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d := startDev(t, dir, "--http-port", strconv.Itoa(freePorts(t, 5)), "--raft-port", strconv.Itoa(freePorts(t, 5)))
+	d := startDev(t, dir, "--http-port", strconv.Itoa(clitest.FreePorts(t, 5)), "--raft-port", strconv.Itoa(clitest.FreePorts(t, 5)))
 	<-d.done
 	if d.cmd.ProcessState.ExitCode() != 1 || d.errs.String() != "holdfast: w1 ended: data directory is of a newer format; upgrade\n" {
 		t.Errorf("status %d, %q", d.cmd.ProcessState.ExitCode(), d.errs.String())
@@ -297,7 +298,7 @@ func TestDev_RejectsInvalidFlags(t *testing.T) {
 		if !strings.Contains(args, "--dir") {
 			args += " --dir " + filepath.Join(full, "new")
 		}
-		cli(t, "", append([]string{"dev"}, strings.Fields(args)...)...).wantError(t, parts...)
+		clitest.Run(t, "", append([]string{"dev"}, strings.Fields(args)...)...).WantError(t, parts...)
 	}
 	if entries, err := os.ReadDir(full); err != nil || len(entries) != 1 {
 		t.Errorf("%v %v", entries, err)
@@ -311,9 +312,9 @@ func TestDev_AgentArgumentsAreValid(t *testing.T) {
 	for _, n := range cfg.Nodes() {
 		var got agentcmd.Config
 		args := cfg.AgentArgs(n)
-		r := cliWith(t, func(_ context.Context, c agentcmd.Config) error { got = c; return nil }, "", args...)
-		if r.status != 0 {
-			t.Fatalf("%s: %s", n.Name, r.err)
+		r := clitest.RunWith(t, func(_ context.Context, c agentcmd.Config) error { got = c; return nil }, "", args...)
+		if r.Status != 0 {
+			t.Fatalf("%s: %s", n.Name, r.Err)
 		}
 		if got.Role == command.RoleVoter {
 			voters++

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func settingsFile(t *testing.T, format string, args ...any) string {
@@ -26,26 +28,26 @@ func TestDoctor_ExplainsWhyANodeWouldNotStart(t *testing.T) {
 	}
 	defer taken.Close()
 	file := settingsFile(t, "{node: n1, site: home, data-dir: '%[1]s/not/yet', http: 'unix://%[1]s/s', raft: '%s', tls: auto, tls-secret-file: '%[1]s/secret'}", t.TempDir(), taken.Addr())
-	r := cli(t, "", "doctor", "--agent-config", file)
-	lines := strings.Split(r.out, "\n")
-	if r.status != 1 || len(lines) < 3 || !strings.Contains(lines[0], "secret: no such file") || !strings.Contains(lines[2], taken.Addr().String()+" is in use") || strings.Contains(r.out, "not/yet") {
+	r := clitest.Run(t, "", "doctor", "--agent-config", file)
+	lines := strings.Split(r.Out, "\n")
+	if r.Status != 1 || len(lines) < 3 || !strings.Contains(lines[0], "secret: no such file") || !strings.Contains(lines[2], taken.Addr().String()+" is in use") || strings.Contains(r.Out, "not/yet") {
 		t.Errorf("%+v", r)
 	}
-	cli(t, "", "doctor", "--agent-config", file+".absent").wantError(t, ".absent")
+	clitest.Run(t, "", "doctor", "--agent-config", file+".absent").WantError(t, ".absent")
 }
 
 func TestSupportBundle_ContainsNoSecretsOrValues(t *testing.T) {
-	l := newSingleNode(t)
-	l.start()
-	defer l.stop()
-	l.request("PUT", "/v1/kv/private-key", "private-value")
+	l := clitest.NewNode(t)
+	l.Start()
+	defer l.Stop()
+	l.Request("PUT", "/v1/kv/private-key", "private-value")
 	for settings, want := range map[string]string{
 		"tls: auto, join-token: private-token, otlp-endpoint: 'http://u:private@localhost'": `"join-token": "(hidden)"`,
 		"max-value: private-by-mistake": "would not start",
 	} {
-		file := settingsFile(t, "{node: n1, site: home, data-dir: ., http: '%s', raft: '%s', %s}", l.cfg.HTTP, l.cfg.Raft, settings)
+		file := settingsFile(t, "{node: n1, site: home, data-dir: ., http: '%s', raft: '%s', %s}", l.Config.HTTP, l.Config.Raft, settings)
 		bundle := filepath.Join(t.TempDir(), "bundle.zip")
-		cli(t, "", "support-bundle", bundle, "--agent-config", file, "--http-addr", l.cfg.HTTP, "--token", "private-secret", "--timeout", "1m").wantOutput(t, "saved "+bundle+"\n")
+		clitest.Run(t, "", "support-bundle", bundle, "--agent-config", file, "--http-addr", l.Config.HTTP, "--token", "private-secret", "--timeout", "1m").WantOutput(t, "saved "+bundle+"\n")
 		archive, err := zip.OpenReader(bundle)
 		if err != nil {
 			t.Fatal(err)

@@ -3,26 +3,28 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestDoctor_AdaptsItsRemedyForLostWritesToARestore(t *testing.T) {
-	l, dir := newSingleNode(t), t.TempDir()
-	startNodeWithKeys(t, l, "k")
-	followWithJournal(t, "vault", dir)()
-	rollBack := saveDisk(newKeyStager(t, l.cfg.HTTP), l)
-	followWithJournal(t, "vault", dir)()
+	l, dir := clitest.NewNode(t), t.TempDir()
+	clitest.StartNodeWithKeys(t, l, "k")
+	clitest.FollowWithJournal(t, "vault", dir)()
+	rollBack := clitest.SaveDisk(clitest.NewKeyStager(t, l.Config.HTTP), l)
+	clitest.FollowWithJournal(t, "vault", dir)()
 	rollBack()
-	succeed(t, "operator", "advance-revision", "--yes")
-	followWithJournal(t, "vault", dir)()
+	clitest.Succeed(t, "operator", "advance-revision", "--yes")
+	clitest.FollowWithJournal(t, "vault", dir)()
 	check := func(status int, remedy string) {
 		t.Helper()
-		wantOnStderr(t, status, "timeline 1", "journal", "recover", dir, "--timeline=1", "--dry-run")
-		if out := cli(t, "", "doctor").out; !strings.Contains(strings.Join(strings.Fields(out), " "), remedy) {
+		clitest.WantOnStderr(t, status, "timeline 1", "journal", "recover", dir, "--timeline=1", "--dry-run")
+		if out := clitest.Run(t, "", "doctor").Out; !strings.Contains(strings.Join(strings.Fields(out), " "), remedy) {
 			t.Errorf("no %q in %s", remedy, out)
 		}
 	}
 	check(0, "recover LOCATION --timeline 1, and")
-	succeed(t, "restore", "--from", dir, "--timeline=1", "--yes")
+	clitest.Succeed(t, "restore", "--from", dir, "--timeline=1", "--yes")
 	check(1, "if you have restored that timeline")
-	succeed(t, "journal", "recover", dir, "--timeline=1", "--after-rev=8", "--dry-run")
+	clitest.Succeed(t, "journal", "recover", dir, "--timeline=1", "--after-rev=8", "--dry-run")
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestEdgesCollect_DeletesOnlyAFileThatItHasSaved(t *testing.T) {
@@ -27,9 +28,9 @@ func TestEdgesCollect_DeletesOnlyAFileThatItHasSaved(t *testing.T) {
 		t.Cleanup(server.Close)
 		for _, remove := range []bool{false, true} {
 			dir := t.TempDir()
-			r := cli(t, "", "edges", "collect", "till", dir, "--delete="+strconv.FormatBool(remove), "--http-addr", server.URL)
+			r := clitest.Run(t, "", "edges", "collect", "till", dir, "--delete="+strconv.FormatBool(remove), "--http-addr", server.URL)
 			got, _ := os.ReadFile(filepath.Join(dir, "till.a"))
-			if (r.status == 0) != valid || (string(got) == data) != valid || deleted.Load() != (valid && remove) {
+			if (r.Status == 0) != valid || (string(got) == data) != valid || deleted.Load() != (valid && remove) {
 				t.Errorf("%+v: saved %q, deleted %v: %+v", file, got, deleted.Load(), r)
 			}
 		}
@@ -49,9 +50,9 @@ func TestEdgesCollect_KeepsADifferentFileAndReportsCorruption(t *testing.T) {
 		if err := os.WriteFile(path, []byte(local), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r := cli(t, "", "edges", "collect", "till", filepath.Dir(path), "--delete", "--http-addr", server.URL)
+		r := clitest.Run(t, "", "edges", "collect", "till", filepath.Dir(path), "--delete", "--http-addr", server.URL)
 		got, _ := os.ReadFile(path)
-		if string(got) != local || (r.status == 0) != same || deleted.Load() != same || strings.Contains(r.err, "incomplete") != same {
+		if string(got) != local || (r.Status == 0) != same || deleted.Load() != same || strings.Contains(r.Err, "incomplete") != same {
 			t.Errorf("%q became %q, deleted %v: %+v", local, got, deleted.Load(), r)
 		}
 	}

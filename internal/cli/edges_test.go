@@ -10,15 +10,12 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
-func edgeAt(site, name, upstream string) command.Edge {
-	return command.Edge{Site: site, Name: name, Version: "1", EdgeReport: command.EdgeReport{State: command.EdgeLevel, Upstream: upstream, Applied: 9, Staleness: 2, LastContact: 1}}
-}
-
 func TestEdgeRow_DoesNotCallAStaleEdgeInSync(t *testing.T) {
-	e := edgeAt("shop", "e1", "l1")
+	e := clitest.EdgeAt("shop", "e1", "l1")
 	for staleness, want := range map[float64]string{2: "in sync", 37: "stale", -1: "stale"} {
 		if e.Staleness = staleness; edgeRow(e, "")[3] != want {
 			t.Errorf("got %q, want %s", edgeRow(e, ""), want)
@@ -28,8 +25,8 @@ func TestEdgeRow_DoesNotCallAStaleEdgeInSync(t *testing.T) {
 
 // serveEdges starts a node with the given edges and policies. If edges is nil, the node is too old
 // to know them.
-func serveEdges(t *testing.T, edges []command.Edge, policies ...command.SitePolicy) *stubNode {
-	return newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+func serveEdges(t *testing.T, edges []command.Edge, policies ...command.SitePolicy) *clitest.StubNode {
+	return clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		var body any
 		switch r.URL.Path {
 		case "/v1/edges":
@@ -57,89 +54,76 @@ func serveEdges(t *testing.T, edges []command.Edge, policies ...command.SitePoli
 	})
 }
 
-func wantParts(t *testing.T, r cliResult, status int, parts ...string) {
-	t.Helper()
-	if len(parts) == 0 && r.status != status {
-		t.Errorf("want status %d, got %+v", status, r)
-	}
-	text := strings.Join(strings.Fields(r.out+r.err), " ")
-	for _, part := range parts {
-		if unwanted, ok := strings.CutPrefix(part, "!"); r.status != status || strings.Contains(text, unwanted) == ok {
-			t.Errorf("want status %d and %q, got %d:\n%s%s", status, part, r.status, r.out, r.err)
-		}
-	}
-}
-
 // forgedText is a text with which an edge would clear the operator's screen, and add a line of its own.
 const forgedText = "a\x1b[2J\nb"
 
 func TestEdges_ShowsClonesAndRemoteTextAsText(t *testing.T) {
-	e := edgeAt("shop", "till", "n1")
+	e := clitest.EdgeAt("shop", "till", "n1")
 	e.MarkCloned("two hosts")
 	serveEdges(t, []command.Edge{e})
-	wantParts(t, cli(t, "", "edges"), 0, "till n1 cloned unknown", "two hosts")
-	wantParts(t, cli(t, "", "edges", "status", "till"), 0, `Ready no: a\u001b[2J\nb`, "Uptime 1m1s", "Problem two hosts")
-	wantParts(t, cli(t, "", "edges", "log", "till", "-n", "5"), 0, `limit 5 a\u001b[2J\nb`)
-	wantParts(t, cli(t, "", "edges", "log", "till", "-n", "0"), 1, "out of range")
+	clitest.WantParts(t, clitest.Run(t, "", "edges"), 0, "till n1 cloned unknown", "two hosts")
+	clitest.WantParts(t, clitest.Run(t, "", "edges", "status", "till"), 0, `Ready no: a\u001b[2J\nb`, "Uptime 1m1s", "Problem two hosts")
+	clitest.WantParts(t, clitest.Run(t, "", "edges", "log", "till", "-n", "5"), 0, `limit 5 a\u001b[2J\nb`)
+	clitest.WantParts(t, clitest.Run(t, "", "edges", "log", "till", "-n", "0"), 1, "out of range")
 }
 
 func TestEdges_PrintsTreesAndEdgesBehind(t *testing.T) {
-	edges := []command.Edge{edgeAt("a", "a1", "a3"), edgeAt("a", "a2", "e1"), edgeAt("a", "a3", "a2"), edgeAt("b", "b1", "b2"), edgeAt("b", "b2", "b1")}
+	edges := []command.Edge{clitest.EdgeAt("a", "a1", "a3"), clitest.EdgeAt("a", "a2", "e1"), clitest.EdgeAt("a", "a3", "a2"), clitest.EdgeAt("b", "b1", "b2"), clitest.EdgeAt("b", "b2", "b1")}
 	edges[4].State, edges[4].Applied, edges[4].Staleness = command.EdgeUnreachable, 5, -1
 	serveEdges(t, edges)
-	cli(t, "", "edges").wantOutput(t, `SITE  EDGE    UPSTREAM  STATE        REVISION  STALENESS  LAST CONTACT  VERSION  PROBLEM
+	clitest.Run(t, "", "edges").WantOutput(t, `SITE  EDGE    UPSTREAM  STATE        REVISION  STALENESS  LAST CONTACT  VERSION  PROBLEM
 a     a2      e1        in sync      9         2.0s       1.0s          1        -
 a     └ a3    a2        in sync      9         2.0s       1.0s          1        -
 a       └ a1  a3        in sync      9         2.0s       1.0s          1        -
 b     b1      b2        in sync      9         2.0s       1.0s          1        -
 b     └ b2    b1        unreachable  5         unknown    1.0s          1        -
 `)
-	wantParts(t, cli(t, "", "edges", "--behind", "9"), 1, "b2 b1 unreachable", "!a1")
-	wantParts(t, cli(t, "", "edges", "--behind", "9", "--json"), 1, `"Name": "b2"`, "!a1")
-	wantParts(t, cli(t, "", "edges", "--behind", "9", "--site", "a"), 0, "no edge is behind revision 9 (checked 3 edges)")
-	wantParts(t, cli(t, "", "edges", "--behind", "9", "--site", "typo"), 1, `no edge is at a site that matches "typo"`)
-	wantParts(t, cli(t, "", "edges", "--site", "a,b*"), 0, "a1", "b1")
-	wantParts(t, cli(t, "", "edges", "--site", "a,a*"), 0, "a1", "!b1")
-	wantParts(t, cli(t, "", "edges", "--site", "a,typo"), 1, `no edge is at a site that matches "typo"`)
+	clitest.WantParts(t, clitest.Run(t, "", "edges", "--behind", "9"), 1, "b2 b1 unreachable", "!a1")
+	clitest.WantParts(t, clitest.Run(t, "", "edges", "--behind", "9", "--json"), 1, `"Name": "b2"`, "!a1")
+	clitest.WantParts(t, clitest.Run(t, "", "edges", "--behind", "9", "--site", "a"), 0, "no edge is behind revision 9 (checked 3 edges)")
+	clitest.WantParts(t, clitest.Run(t, "", "edges", "--behind", "9", "--site", "typo"), 1, `no edge is at a site that matches "typo"`)
+	clitest.WantParts(t, clitest.Run(t, "", "edges", "--site", "a,b*"), 0, "a1", "b1")
+	clitest.WantParts(t, clitest.Run(t, "", "edges", "--site", "a,a*"), 0, "a1", "!b1")
+	clitest.WantParts(t, clitest.Run(t, "", "edges", "--site", "a,typo"), 1, `no edge is at a site that matches "typo"`)
 	for _, name := range []string{"sites", "replicas"} {
-		wantParts(t, cli(t, "", name), 0, "a 3 in sync e1 9 2.0s", "b 1 in sync, 1 unreachable - 5 unknown")
+		clitest.WantParts(t, clitest.Run(t, "", name), 0, "a 3 in sync e1 9 2.0s", "b 1 in sync, 1 unreachable - 5 unknown")
 	}
-	wantParts(t, cli(t, "", "replicas", "--json"), 0, "!a1", "!EDGE")
-	wantParts(t, cli(t, "", "sites", "--json"), 0, `"Name": "b"`, "a1", "!EDGE")
+	clitest.WantParts(t, clitest.Run(t, "", "replicas", "--json"), 0, "!a1", "!EDGE")
+	clitest.WantParts(t, clitest.Run(t, "", "sites", "--json"), 0, `"Name": "b"`, "a1", "!EDGE")
 }
 
 func TestEdges_SummarizesManySites(t *testing.T) {
 	var edges []command.Edge
 	for i := range 1000 {
 		site := fmt.Sprintf("shop-%03d", i)
-		edges = append(edges, edgeAt(site, site+"a", fmt.Sprint("e", i%2)), edgeAt(site, site+"b", site+"a"))
+		edges = append(edges, clitest.EdgeAt(site, site+"a", fmt.Sprint("e", i%2)), clitest.EdgeAt(site, site+"b", site+"a"))
 	}
 	edges[3].Problem = "the disk is full"
 	serveEdges(t, edges, command.SitePolicy{Site: "shop-*", Prefixes: []string{"config/"}})
-	wantParts(t, cli(t, "", "edges"), 0, "e0 500 1000 1,000 in sync", "shop-001b", "the disk is full", "!shop-000")
-	wantParts(t, cli(t, "", "edges", "--all"), 0, "shop-999b")
-	wantParts(t, cli(t, "", "replicas"), 0, "1,000 edge sites with 2,000 edges: 2,000 in sync", "!shop-")
-	wantParts(t, cli(t, "", "sites"), 0, "shop-000", "shop-999")
-	wantParts(t, cli(t, "", "sites", "--json"), 0, `"shop-000"`, `"shop-999"`)
-	wantParts(t, cli(t, "", "sites", "policies"), 0, "holds only config/", "shop-019 and 980 more")
+	clitest.WantParts(t, clitest.Run(t, "", "edges"), 0, "e0 500 1000 1,000 in sync", "shop-001b", "the disk is full", "!shop-000")
+	clitest.WantParts(t, clitest.Run(t, "", "edges", "--all"), 0, "shop-999b")
+	clitest.WantParts(t, clitest.Run(t, "", "replicas"), 0, "1,000 edge sites with 2,000 edges: 2,000 in sync", "!shop-")
+	clitest.WantParts(t, clitest.Run(t, "", "sites"), 0, "shop-000", "shop-999")
+	clitest.WantParts(t, clitest.Run(t, "", "sites", "--json"), 0, `"shop-000"`, `"shop-999"`)
+	clitest.WantParts(t, clitest.Run(t, "", "sites", "policies"), 0, "holds only config/", "shop-019 and 980 more")
 }
 
 func TestEdges_WorksWithOlderNodes(t *testing.T) {
 	serveEdges(t, nil)
-	wantParts(t, cli(t, "", "edges"), 0, "the cluster has no edges")
-	wantParts(t, cli(t, "", "sites"), 0, "n1", "!warning", "!EDGE")
+	clitest.WantParts(t, clitest.Run(t, "", "edges"), 0, "the cluster has no edges")
+	clitest.WantParts(t, clitest.Run(t, "", "sites"), 0, "n1", "!warning", "!EDGE")
 }
 
 func TestEdgesRemove_SendsTheName(t *testing.T) {
 	n := serveEdges(t, nil)
-	cli(t, "", "edges", "remove", "till-1").wantOutput(t, "removed the edge till-1\n")
-	if got := n.take(); len(got) != 2 || !strings.HasPrefix(got[0], "DELETE /v1/edges/till-1 ") || !strings.HasPrefix(got[1], "GET /v1/operator/join-tokens ") {
+	clitest.Run(t, "", "edges", "remove", "till-1").WantOutput(t, "removed the edge till-1\n")
+	if got := n.Take(); len(got) != 2 || !strings.HasPrefix(got[0], "DELETE /v1/edges/till-1 ") || !strings.HasPrefix(got[1], "GET /v1/operator/join-tokens ") {
 		t.Errorf("sent %q", got)
 	}
 }
 
 func TestAwait_NamesTheSitesThatLackTheWrite(t *testing.T) {
-	n := newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	n := clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Query().Get("await") == "site:shop-*,east" {
 			w.Header().Set("X-Holdfast-Await", "timeout")
 			w.Header().Set("X-Holdfast-Missing-Sites", "east,shop-1")
@@ -148,15 +132,15 @@ func TestAwait_NamesTheSitesThatLackTheWrite(t *testing.T) {
 		}
 		return false
 	})
-	wantParts(t, cli(t, "", "kv", "put", "a", "v", "--await", "all", "--wait", "3s"), 0, "!not satisfied")
-	if got := n.take(); len(got) != 2 || !strings.Contains(got[1], "await=all&flags=0&wait=3s") {
+	clitest.WantParts(t, clitest.Run(t, "", "kv", "put", "a", "v", "--await", "all", "--wait", "3s"), 0, "!not satisfied")
+	if got := n.Take(); len(got) != 2 || !strings.Contains(got[1], "await=all&flags=0&wait=3s") {
 		t.Errorf("sent %q", got)
 	}
-	wantParts(t, cli(t, "", "kv", "put", "a", "v", "--await", "shop-*,east"), cliutil.ExitUnavailable, "committed at index 9", "not confirmed by east, shop-1 and 28 more", "cloned edge cannot confirm writes: till-1, till-2", "--behind 9")
+	clitest.WantParts(t, clitest.Run(t, "", "kv", "put", "a", "v", "--await", "shop-*,east"), cliutil.ExitUnavailable, "committed at index 9", "not confirmed by east, shop-1 and 28 more", "cloned edge cannot confirm writes: till-1, till-2", "--behind 9")
 }
 
 func TestReplicaStatus_ShowsTheEdge(t *testing.T) {
-	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Path != "/v1/replica/status" {
 			w.WriteHeader(http.StatusMisdirectedRequest)
 			io.WriteString(w, `{"error":"outside_subset","message":"not held"}`)
@@ -165,6 +149,6 @@ func TestReplicaStatus_ShowsTheEdge(t *testing.T) {
 		edge := &command.EdgeState{Subset: command.Subset{"a/", "b/"}, Fetching: []string{"c/"}, Path: []string{"till-1", "e1"}, Feeds: []string{"till-3"}}
 		return json.NewEncoder(w).Encode(command.ReplicaStatus{Mode: "edge", Edge: edge}) == nil
 	})
-	wantParts(t, cli(t, "", "replica", "status"), 0, "Subset a/, b/ Fetching c/ Path till-1 -> e1 Feeds till-3", "!Raft")
-	wantParts(t, cli(t, "", "kv", "list"), 1, "holdfast kv list --held")
+	clitest.WantParts(t, clitest.Run(t, "", "replica", "status"), 0, "Subset a/, b/ Fetching c/ Path till-1 -> e1 Feeds till-3", "!Raft")
+	clitest.WantParts(t, clitest.Run(t, "", "kv", "list"), 1, "holdfast kv list --held")
 }

@@ -9,12 +9,13 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
 // The subtests share one node, because starting it takes most of the time.
 func TestEverydayCommands_WorkAgainstANode(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	t.Run("kv edit", testKVEdit)
 	t.Run("kv incr", testKVIncr)
 	t.Run("kv tree", testKVTree)
@@ -24,16 +25,16 @@ func TestEverydayCommands_WorkAgainstANode(t *testing.T) {
 
 func mustSucceed(t *testing.T, args ...string) string {
 	t.Helper()
-	r := cli(t, "", args...)
-	if r.status != 0 {
+	r := clitest.Run(t, "", args...)
+	if r.Status != 0 {
 		t.Fatalf("%q: %+v", args, r)
 	}
-	return r.out
+	return r.Out
 }
 
 func testKVEdit(t *testing.T) {
-	reader := tokenFrom(t, "acl", "token", "create", "--read-prefix", "edit/").SecretID
-	const holdfast = fakeAgents + `=1 "$HOLDFAST" `
+	reader := clitest.TokenFrom(t, "acl", "token", "create", "--read-prefix", "edit/").SecretID
+	const holdfast = clitest.FakeAgents + `=1 "$HOLDFAST" `
 	t.Setenv("HOLDFAST", os.Args[0])
 	t.Setenv("EDITOR", "false")
 	for name, c := range map[string]struct {
@@ -61,15 +62,15 @@ func testKVEdit(t *testing.T) {
 		if c.old != "" {
 			mustSucceed(t, "kv", "put", key, c.old, "--flags", "7", "--ttl", "1h")
 		}
-		r := cli(t, "", append([]string{"kv", "edit", key}, strings.Fields(c.flag)...)...)
+		r := clitest.Run(t, "", append([]string{"kv", "edit", key}, strings.Fields(c.flag)...)...)
 		var got display.Entry
 		_ = json.Unmarshal([]byte(mustSucceed(t, "kv", "get", key, "--json")), &got)
-		if string(got.Value) != c.want || got.Flags != c.flags || (got.TTL != "") != (c.flags == 7) || !strings.Contains(r.out+r.err, c.message) {
+		if string(got.Value) != c.want || got.Flags != c.flags || (got.TTL != "") != (c.flags == 7) || !strings.Contains(r.Out+r.Err, c.message) {
 			t.Errorf("%s: the value is %q with flags %d and TTL %q after %+v", name, got.Value, got.Flags, got.TTL, r)
 		}
 		var kept []byte
 		if files, _ := filepath.Glob(dir + "/*/*"); len(files) > 0 {
-			if kept, _ = os.ReadFile(files[0]); r.status != 1 || !strings.Contains(r.err, files[0]) {
+			if kept, _ = os.ReadFile(files[0]); r.Status != 1 || !strings.Contains(r.Err, files[0]) {
 				t.Errorf("%s: the error does not name %s: %+v", name, files[0], r)
 			}
 		}
@@ -85,7 +86,7 @@ func testKVIncr(t *testing.T) {
 			t.Errorf("--by=%s gives %q, want %s", by, got, want)
 		}
 	}
-	if r := cli(t, "", "kv", "incr", "incr/010", "--max", "010"); r.status == 0 || !strings.Contains(r.err, "above the maximum of 10") {
+	if r := clitest.Run(t, "", "kv", "incr", "incr/010", "--max", "010"); r.Status == 0 || !strings.Contains(r.Err, "above the maximum of 10") {
 		t.Errorf("an increment beyond --max: %+v", r)
 	}
 }
@@ -94,7 +95,7 @@ func testKVTree(t *testing.T) {
 	for _, key := range []string{"t/a", "t/a-b", "t/a/", "t/a//x", "t/a/y", "t/z"} {
 		mustSucceed(t, "kv", "put", key, "v")
 	}
-	cli(t, "", "kv", "tree", "t/").wantOutput(t, `t/
+	clitest.Run(t, "", "kv", "tree", "t/").WantOutput(t, `t/
 ├── a
 ├── a-b
 ├── a/
@@ -105,8 +106,8 @@ func testKVTree(t *testing.T) {
 
 6 keys
 `)
-	cli(t, "", "kv", "tree", "t/a", "--depth", "1", "--values").wantOutput(t, "t/\n├── a = v\n├── a-b = v\n└── a/ = v (3 keys)\n\n5 keys\n")
-	cli(t, "", "kv", "tree", "none").wantOutput(t, ".\n\n0 keys\n")
+	clitest.Run(t, "", "kv", "tree", "t/a", "--depth", "1", "--values").WantOutput(t, "t/\n├── a = v\n├── a-b = v\n└── a/ = v (3 keys)\n\n5 keys\n")
+	clitest.Run(t, "", "kv", "tree", "none").WantOutput(t, ".\n\n0 keys\n")
 }
 
 func testSessionCreate(t *testing.T) {
@@ -114,29 +115,29 @@ func testSessionCreate(t *testing.T) {
 	if got := strings.Join(strings.Fields(mustSucceed(t, "session", "list")), " "); !strings.Contains(got, id+" deploy web 1m30s delete 0s") {
 		t.Errorf("the sessions are %s", got)
 	}
-	cli(t, "", "session", "renew", id).wantOutput(t, "renewed session "+id+", whose TTL is 1m30s\n")
+	clitest.Run(t, "", "session", "renew", id).WantOutput(t, "renewed session "+id+", whose TTL is 1m30s\n")
 	mustSucceed(t, "session", "destroy", id)
-	cli(t, "", "session", "renew", id).wantError(t)
+	clitest.Run(t, "", "session", "renew", id).WantError(t)
 	for _, flag := range []string{"--ttl=0", "--lock-delay=2m", "--behavior=keep"} {
-		cli(t, "", "session", "create", flag).wantError(t, strings.Split(flag, "=")[0])
+		clitest.Run(t, "", "session", "create", flag).WantError(t, strings.Split(flag, "=")[0])
 	}
 }
 
 func testTokenForPrefix(t *testing.T) {
 	const odd = `a,"${b\c}"/`
-	token := tokenFrom(t, "acl", "token", "create", "--read-prefix", "shared/", "--write-prefix", odd, "--sessions")
+	token := clitest.TokenFrom(t, "acl", "token", "create", "--read-prefix", "shared/", "--write-prefix", odd, "--sessions")
 	for asked, want := range map[string]int{
 		"read shared/x": 0, "write shared/x": 1, "write " + odd + "x": 0, "read a": 1, "write n1 --resource session": 0,
 	} {
-		if r := cli(t, "", append([]string{"acl", "can", token.AccessorID}, strings.Fields(asked)...)...); r.status != want {
+		if r := clitest.Run(t, "", append([]string{"acl", "can", token.AccessorID}, strings.Fields(asked)...)...); r.Status != want {
 			t.Errorf("%s: %+v", asked, r)
 		}
 	}
-	again := tokenFrom(t, "acl", "token", "create", "--read-prefix", "shared/")
+	again := clitest.TokenFrom(t, "acl", "token", "create", "--read-prefix", "shared/")
 	if len(again.Policies) != 1 || !slices.ContainsFunc(token.Policies, func(l client.Link) bool { return l.Name == again.Policies[0].Name }) {
 		t.Fatalf("the policies %v are not among %v", again.Policies, token.Policies)
 	}
-	cli(t, `key_prefix "" { policy = "write" }`, "acl", "policy", "put", again.Policies[0].Name, "-")
-	cli(t, "", "acl", "token", "create", "--read-prefix", "shared/").wantError(t, "has been edited")
-	cli(t, "", "acl", "token", "create", "--read-prefix", "a/", "--root", "team/").wantError(t, "outside --root")
+	clitest.Run(t, `key_prefix "" { policy = "write" }`, "acl", "policy", "put", again.Policies[0].Name, "-")
+	clitest.Run(t, "", "acl", "token", "create", "--read-prefix", "shared/").WantError(t, "has been edited")
+	clitest.Run(t, "", "acl", "token", "create", "--read-prefix", "a/", "--root", "team/").WantError(t, "outside --root")
 }

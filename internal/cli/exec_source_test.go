@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 // laggingSite sends all requests to one node, but fails reads at a revision like a paused edge that
@@ -32,7 +33,7 @@ func (s laggingSite) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestEnvSource_StartsAtTheRevisionOfALaggingPrefix(t *testing.T) {
-	_, token := startBootstrapped(t)
+	_, token := clitest.StartBootstrapped(t)
 	site := laggingSite{strings.TrimPrefix(os.Getenv("HOLDFAST_HTTP_ADDR"), "http://")}
 	c, err := client.New(client.Config{Addresses: []string{"home:1", "edge:1"}, Token: token, RootSite: "shop", HTTP: &http.Client{Transport: site}})
 	if err != nil {
@@ -41,7 +42,7 @@ func TestEnvSource_StartsAtTheRevisionOfALaggingPrefix(t *testing.T) {
 	s := envSource{c: c, flags: &execFlags{}, inherited: map[string]string{}, line: []string{"true"}, log: io.Discard, warnings: retryWarner{w: io.Discard}}
 	s.flags.prefixes = []string{"own/", "config/"}
 	for i, value := range []string{"old", "new"} {
-		cli(t, "", "kv", "put", "config/V", value)
+		clitest.Run(t, "", "kv", "put", "config/V", value)
 		cache, err := c.Cache(t.Context(), s.flags.prefixes[i], client.CacheOptions{})
 		if err != nil {
 			t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/proctree"
 )
 
 // supervisor runs the command of exec, and restarts or signals it when its environment changes. The
@@ -53,8 +54,8 @@ func (s *supervisor) run(ctx context.Context, updates <-chan []string) error {
 	}
 	s.witness = startWitness()
 	defer s.witness.stop()
-	trackDescendants()
-	hideMemory()
+	proctree.Track()
+	proctree.HideMemory()
 	if err := s.start(); err != nil {
 		return err
 	}
@@ -66,7 +67,7 @@ func (s *supervisor) run(ctx context.Context, updates <-chan []string) error {
 			s.update(env)
 		case <-s.kill:
 			fmt.Fprintf(s.log, "warning: killing %s, which has not exited within %v\n", s.line[0], s.killAfter)
-			signalDescendants(syscall.SIGKILL)
+			proctree.Signal(syscall.SIGKILL)
 		case <-exits:
 			status, exited := s.collect()
 			if !exited {
@@ -85,7 +86,7 @@ func (s *supervisor) run(ctx context.Context, updates <-chan []string) error {
 
 // commandResult passes on the command's exit status. The command has already explained its failure.
 func commandResult(status syscall.WaitStatus) error {
-	if code := shellStatus(status); code != 0 {
+	if code := proctree.ShellStatus(status); code != 0 {
 		return cliutil.WithStatus(code, cliutil.ErrNo)
 	}
 	return nil
@@ -128,7 +129,7 @@ func (s *supervisor) cleanUp(signals <-chan os.Signal) {
 	}
 	forwardPending()
 	s.terminate(false)
-	awaitDescendants(time.Until(s.killAt))
+	proctree.Await(time.Until(s.killAt))
 	forwardPending()
 }
 
@@ -147,7 +148,7 @@ func (s *supervisor) terminate(groupAsked bool) {
 	}
 	s.beginExit()
 	s.terminated = true
-	for _, pid := range descendants() {
+	for _, pid := range proctree.Descendants() {
 		if !groupAsked || !inOwnGroup(pid) {
 			_ = syscall.Kill(pid, syscall.SIGTERM)
 		}

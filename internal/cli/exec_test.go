@@ -3,7 +3,6 @@ package cli
 import (
 	"iter"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -96,157 +96,101 @@ func TestExec_RejectsInvalidCommandLines(t *testing.T) {
 		"--prefix a/ --signal HOP -- true":           "not the name of a signal",
 		"--prefix a/ --debounce 1s -- true":          "only apply to --restart and --signal",
 	} {
-		cli(t, "", strings.Fields("exec "+args)...).wantError(t, part)
-	}
-}
-
-// execProcess is holdfast in a process of its own, which it may replace or send signals to.
-type execProcess struct {
-	t      *testing.T
-	cmd    *exec.Cmd
-	output string // the file that has standard output and standard error
-}
-
-func startExec(t *testing.T, flags string, line ...string) *execProcess {
-	t.Helper()
-	return startProcess(t, append(strings.Fields("exec "+flags+" --"), line...)...)
-}
-
-func startProcess(t *testing.T, args ...string) *execProcess {
-	t.Helper()
-	p := &execProcess{t: t, output: filepath.Join(t.TempDir(), "output")}
-	out, err := os.Create(p.output)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer out.Close()
-	p.cmd = exec.Command(os.Args[0], args...)
-	p.cmd.Env, p.cmd.Stdout, p.cmd.Stderr = append(os.Environ(), fakeAgents+"=1"), out, out
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if p.cmd.ProcessState == nil {
-			_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
-			_ = p.cmd.Wait()
-		}
-		if t.Failed() {
-			t.Logf("%q printed:\n%s", args, p.printed())
-		}
-	})
-	return p
-}
-
-func (p *execProcess) printed() string {
-	b, _ := os.ReadFile(p.output)
-	return string(b)
-}
-
-func (p *execProcess) await(text string) {
-	p.t.Helper()
-	eventually(p.t, "the process prints "+text, func() bool { return strings.Contains(p.printed(), text) })
-}
-
-func (p *execProcess) wantExit(status int, text string) {
-	p.t.Helper()
-	_ = p.cmd.Wait()
-	if got := p.cmd.ProcessState.ExitCode(); got != status || !strings.Contains(p.printed(), text) {
-		p.t.Errorf("the status is %d, want %d and the output %q", got, status, text)
+		clitest.Run(t, "", strings.Fields("exec "+args)...).WantError(t, part)
 	}
 }
 
 func TestExec_RunsCommandsAgainstANode(t *testing.T) {
-	node, root := startBootstrapped(t)
+	node, root := clitest.StartBootstrapped(t)
 	t.Setenv("CONSUL_HTTP_TOKEN", "")
 	put := func(key, value string) {
 		t.Helper()
-		if r := cli(t, value, "kv", "put", key, "-", "--token", root); r.status != 0 {
-			t.Fatal(r.err)
+		if r := clitest.Run(t, value, "kv", "put", key, "-", "--token", root); r.Status != 0 {
+			t.Fatal(r.Err)
 		}
 	}
 	put("shared/colour", "red")
 	put("shared/size", "1")
 	put("app/colour", "green")
 	const both = "--prefix shared/ --prefix app/ "
-	startExec(t, both+"--allow-empty", "true").wantExit(execFailed, "a client without a token may not read")
+	clitest.StartExec(t, both+"--allow-empty", "true").WantExit(execFailed, "a client without a token may not read")
 	t.Setenv(cliutil.EnvName("token"), root)
-	startExec(t, both, "sh", "-c", `echo "$COLOUR $SIZE [$HOLDFAST_TOKEN]"; exit 7`).wantExit(7, "green 1 []\n")
-	startExec(t, both+"--restart", "sh", "-c", "kill $$").wantExit(128+int(syscall.SIGTERM), "")
-	startExec(t, both+"--max-stale 1ns", "true").wantExit(execFailed, "--max-stale is 1ns")
-	startExec(t, both, "no-such-program").wantExit(execNotFound, "was not found")
-	startExec(t, both, os.DevNull).wantExit(execCannotRun, "cannot run")
+	clitest.StartExec(t, both, "sh", "-c", `echo "$COLOUR $SIZE [$HOLDFAST_TOKEN]"; exit 7`).WantExit(7, "green 1 []\n")
+	clitest.StartExec(t, both+"--restart", "sh", "-c", "kill $$").WantExit(128+int(syscall.SIGTERM), "")
+	clitest.StartExec(t, both+"--max-stale 1ns", "true").WantExit(execFailed, "--max-stale is 1ns")
+	clitest.StartExec(t, both, "no-such-program").WantExit(execNotFound, "was not found")
+	clitest.StartExec(t, both, os.DevNull).WantExit(execCannotRun, "cannot run")
 
 	const follow = both + "--debounce 1ms --kill-after 50ms "
-	restarted := startExec(t, follow+"--restart", "sh", "-c", `trap "" TERM; echo "started $COLOUR"; sleep 60`)
-	signalled := startExec(t, follow+"--signal USR1", "sh", "-c",
+	restarted := clitest.StartExec(t, follow+"--restart", "sh", "-c", `trap "" TERM; echo "started $COLOUR"; sleep 60`)
+	signalled := clitest.StartExec(t, follow+"--signal USR1", "sh", "-c",
 		`trap 'echo "USR1 $COLOUR"' USR1; trap "echo HUP" HUP; trap "exit 9" INT; sleep 60 & echo started; while :; do wait; done`)
-	restarted.await("started green")
-	signalled.await("started")
-	_ = signalled.cmd.Process.Signal(syscall.SIGHUP)
-	signalled.await("HUP")
+	restarted.Await("started green")
+	signalled.Await("started")
+	_ = signalled.Cmd.Process.Signal(syscall.SIGHUP)
+	signalled.Await("HUP")
 	put("shared/colour", "overridden")
 	put("app/colour", "\x00")
-	restarted.await("NUL byte")
+	restarted.Await("NUL byte")
 	put("app/colour", "blue")
-	restarted.await("started blue")
-	signalled.await("USR1 green")
-	_ = signalled.cmd.Process.Signal(syscall.SIGINT)
-	signalled.wantExit(9, "because COLOUR changed")
+	restarted.Await("started blue")
+	signalled.Await("USR1 green")
+	_ = signalled.Cmd.Process.Signal(syscall.SIGINT)
+	signalled.WantExit(9, "because COLOUR changed")
 
-	_ = node.stop()
-	node.stop = func() error { return nil } // for the cleanup
-	startExec(t, both+"--timeout 50ms", "true").wantExit(execFailed, "within --timeout 50ms")
-	restarted.await("changes of the keys cannot be followed")
-	_ = restarted.cmd.Process.Signal(syscall.SIGTERM)
-	restarted.wantExit(128+int(syscall.SIGKILL), "killing sh")
-	if n := strings.Count(restarted.printed(), "started"); n != 2 {
+	_ = node.Stop()
+	node.Stop = func() error { return nil } // for the cleanup
+	clitest.StartExec(t, both+"--timeout 50ms", "true").WantExit(execFailed, "within --timeout 50ms")
+	restarted.Await("changes of the keys cannot be followed")
+	_ = restarted.Cmd.Process.Signal(syscall.SIGTERM)
+	restarted.WantExit(128+int(syscall.SIGKILL), "killing sh")
+	if n := strings.Count(restarted.Printed(), "started"); n != 2 {
 		t.Errorf("the command was started %d times, want 2", n)
 	}
 }
 
 func TestChildCommands_StayAtTheParentsSite(t *testing.T) {
-	_, root := startBootstrapped(t)
-	cli(t, "", "kv", "put", "shops/home/app/colour", "red")
-	secret := tokenFrom(t, "acl", "token", "create", "--root=shops/{site}/", "--write-prefix=shops/{site}/", "--sessions", "--site=*", "--token", root).SecretID
+	_, root := clitest.StartBootstrapped(t)
+	clitest.Run(t, "", "kv", "put", "shops/home/app/colour", "red")
+	secret := clitest.TokenFrom(t, "acl", "token", "create", "--root=shops/{site}/", "--write-prefix=shops/{site}/", "--sessions", "--site=*", "--token", root).SecretID
 	t.Setenv(cliutil.EnvName("token"), secret)
 	for _, parent := range []string{
 		"lock l", "lock --root-site home l", "exec --prefix app/", "exec --prefix app/ --clean-env --pass-token --root-site home",
 	} {
-		startProcess(t, append(strings.Fields(parent), "--", "/bin/sh", "-c", `echo "[$HOLDFAST_ROOT_SITE]"`)...).wantExit(0, "[home]")
+		clitest.StartProcess(t, append(strings.Fields(parent), "--", "/bin/sh", "-c", `echo "[$HOLDFAST_ROOT_SITE]"`)...).WantExit(0, "[home]")
 	}
 }
 
 func TestExec_DeliversEachSignalOnce(t *testing.T) {
-	_, root := startBootstrapped(t)
+	_, root := clitest.StartBootstrapped(t)
 	t.Setenv(cliutil.EnvName("token"), root)
 	for _, toGroup := range []bool{false, true} {
-		p := startExec(t, "--prefix app/ --allow-empty --restart", "sh", "-c",
+		p := clitest.StartExec(t, "--prefix app/ --allow-empty --restart", "sh", "-c",
 			`trap "echo TERM" TERM; trap "echo HUP" HUP; echo started; while :; do sleep 60 & wait; done`)
-		p.await("started")
-		target := p.cmd.Process.Pid
+		p.Await("started")
+		target := p.Cmd.Process.Pid
 		if toGroup {
 			target = -target
 		}
 		_ = syscall.Kill(target, syscall.SIGTERM)
-		p.await("TERM")
-		_ = p.cmd.Process.Signal(syscall.SIGTERM)
-		_ = p.cmd.Process.Signal(syscall.SIGHUP)
-		p.await("HUP")
-		if n := strings.Count(p.printed(), "TERM"); n != 1 {
+		p.Await("TERM")
+		_ = p.Cmd.Process.Signal(syscall.SIGTERM)
+		_ = p.Cmd.Process.Signal(syscall.SIGHUP)
+		p.Await("HUP")
+		if n := strings.Count(p.Printed(), "TERM"); n != 1 {
 			t.Errorf("to the group %v: the command got %d SIGTERMs", toGroup, n)
 		}
 	}
 }
 
 func TestExec_KeepsRunningWhileMostKeysAreMissing(t *testing.T) {
-	startStrictWithACLs(t, "app/a", "app/b", "app/c")
-	p := startExec(t, "--prefix app/ --restart --debounce 1ms", "sh", "-c", `echo "started $A,$B."; sleep 60`)
-	p.await("started app/a,app/b.")
-	succeedLines(t, "kv delete --recurse --yes app/", "kv put app/a 2")
-	p.await("a change is not applied: the number of keys")
-	succeedLines(t, "kv put app/b 2")
-	if p.await("started 2,2."); strings.Contains(p.printed(), "started 2,.") {
+	clitest.StartStrictWithACLs(t, "app/a", "app/b", "app/c")
+	p := clitest.StartExec(t, "--prefix app/ --restart --debounce 1ms", "sh", "-c", `echo "started $A,$B."; sleep 60`)
+	p.Await("started app/a,app/b.")
+	clitest.SucceedLines(t, "kv delete --recurse --yes app/", "kv put app/a 2")
+	p.Await("a change is not applied: the number of keys")
+	clitest.SucceedLines(t, "kv put app/b 2")
+	if p.Await("started 2,2."); strings.Contains(p.Printed(), "started 2,.") {
 		t.Error("the command was restarted with one key")
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func gzipped(t *testing.T, content []byte) string {
@@ -22,8 +24,8 @@ func gzipped(t *testing.T, content []byte) string {
 }
 
 func TestFileCommands_NameTheCommandForAnotherKindOfFile(t *testing.T) {
-	node := newFakeNode(t)
-	_, snapshot := newSnapshotFile(t)
+	node := clitest.NewFakeNode(t)
+	_, snapshot := clitest.NewSnapshotFile(t)
 	var consul bytes.Buffer
 	files := tar.NewWriter(&consul)
 	_ = files.WriteHeader(&tar.Header{Name: "state.bin", Size: 1})
@@ -53,14 +55,14 @@ func TestFileCommands_NameTheCommandForAnotherKindOfFile(t *testing.T) {
 		if err := os.WriteFile(path, []byte(c.content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r := cli(t, "", append(c.args, path)...)
-		if r.wantError(t, path+" "+c.is, c.about); r.status != 1 {
-			t.Errorf("%q: status %d", c.args, r.status)
+		r := clitest.Run(t, "", append(c.args, path)...)
+		if r.WantError(t, path+" "+c.is, c.about); r.Status != 1 {
+			t.Errorf("%q: status %d", c.args, r.Status)
 		}
 	}
-	cli(t, string(snapshot), "kv", "import").wantError(t, "standard input is a snapshot file")
-	if len(node.entries) > 0 {
-		t.Errorf("wrote %v", node.entries)
+	clitest.Run(t, string(snapshot), "kv", "import").WantError(t, "standard input is a snapshot file")
+	if len(node.Entries) > 0 {
+		t.Errorf("wrote %v", node.Entries)
 	}
 }
 
@@ -70,6 +72,6 @@ func TestTxn_TypeErrorsNameNoGoType(t *testing.T) {
 		`[{"KV":{"Index":"1"}}]`:    "KV.Index cannot be a JSON string;",
 		`[{"KV":{"Colour":"red"}}]`: `operations: unknown field "Colour";`,
 	} {
-		cli(t, input, "txn", "-").wantError(t, want)
+		clitest.Run(t, input, "txn", "-").WantError(t, want)
 	}
 }

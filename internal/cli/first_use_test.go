@@ -8,41 +8,42 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestKVList_WarnsWithoutToken(t *testing.T) {
-	startBootstrapped(t)
-	cli(t, "", "kv", "put", "app/a", "1")
-	cli(t, "", "kv", "list", "none/").wantOutput(t, "")
+	clitest.StartBootstrapped(t)
+	clitest.Run(t, "", "kv", "put", "app/a", "1")
+	clitest.Run(t, "", "kv", "list", "none/").WantOutput(t, "")
 	t.Setenv("CONSUL_HTTP_TOKEN", "")
 	for line, out := range map[string]string{"kv list app/": "", "kv list --count app/": "0\n", "kv get --recurse app/": "", "kv export --partial app/": "[]\n"} {
-		if r := cli(t, "", strings.Fields(line)...); r.status != 0 || r.out != out || !strings.Contains(r.err, "warning: no token was given") {
+		if r := clitest.Run(t, "", strings.Fields(line)...); r.Status != 0 || r.Out != out || !strings.Contains(r.Err, "warning: no token was given") {
 			t.Errorf("%s: %+v", line, r)
 		}
 	}
 }
 
 func TestRestore_WarnsBeforeDeletingMostKeys(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	file := filepath.Join(t.TempDir(), "app.snap")
-	cli(t, "", "kv", "put", "app/a", "1")
-	cli(t, "", "snapshot", "save", file)
-	cli(t, "", "kv", "put", "other/a", "1")
-	if r := cli(t, "", "snapshot", "restore", file, "--dry-run"); r.status != 0 || r.err != "" {
+	clitest.Run(t, "", "kv", "put", "app/a", "1")
+	clitest.Run(t, "", "snapshot", "save", file)
+	clitest.Run(t, "", "kv", "put", "other/a", "1")
+	if r := clitest.Run(t, "", "snapshot", "restore", file, "--dry-run"); r.Status != 0 || r.Err != "" {
 		t.Errorf("half of the keys: %+v", r)
 	}
-	cli(t, "", "kv", "put", "other/b", "1")
+	clitest.Run(t, "", "kv", "put", "other/b", "1")
 	for _, args := range [][]string{{"snapshot", "restore", file, "--dry-run"}, {"restore", "--from", file, "--dry-run"}} {
-		if r := cli(t, "", args...); r.status != 0 || !strings.Contains(r.err, "would delete most of the cluster's keys (2 keys)") {
+		if r := clitest.Run(t, "", args...); r.Status != 0 || !strings.Contains(r.Err, "would delete most of the cluster's keys (2 keys)") {
 			t.Errorf("%v: %+v", args, r)
 		}
 	}
 }
 
 func TestACLTokenCreate_PointsToPolicyList(t *testing.T) {
-	startBootstrapped(t)
-	cli(t, "", "acl", "token", "create", "--policy", "taem").wantError(t, "holdfast acl policy list")
+	clitest.StartBootstrapped(t)
+	clitest.Run(t, "", "acl", "token", "create", "--policy", "taem").WantError(t, "holdfast acl policy list")
 }
 
 func TestMarkReachability(t *testing.T) {
@@ -61,32 +62,32 @@ func TestMarkReachability(t *testing.T) {
 }
 
 func TestCLI_DescribesVoterThatWaitsForPeers(t *testing.T) {
-	free := freeAddresses(t, 3)
-	cfg, r := parseAgent(t, "--node=n1", "--site=home", "--home", "--log-level=error", "--bootstrap-expect=3",
+	free := clitest.FreeAddresses(t, 3)
+	cfg, r := clitest.ParseAgent(t, "--node=n1", "--site=home", "--home", "--log-level=error", "--bootstrap-expect=3",
 		"--join", free[2], "--data-dir", t.TempDir(), "--http", free[0], "--raft", free[1])
-	if r.status != 0 {
-		t.Fatal(r.err)
+	if r.Status != 0 {
+		t.Fatal(r.Err)
 	}
-	l := &singleNode{t: t, cfg: cfg}
-	l.start()
-	t.Cleanup(func() { _ = l.stop() })
+	l := &clitest.Node{T: t, Config: cfg}
+	l.Start()
+	t.Cleanup(func() { _ = l.Stop() })
 	t.Setenv("HOLDFAST_HTTP_ADDR", cfg.HTTP)
-	eventually(t, "sites gives the reason", func() bool {
-		r := cli(t, "", "sites")
-		return r.status == 0 && strings.Contains(r.err, "the cluster has not formed yet")
+	clitest.Eventually(t, "sites gives the reason", func() bool {
+		r := clitest.Run(t, "", "sites")
+		return r.Status == 0 && strings.Contains(r.Err, "the cluster has not formed yet")
 	})
-	if r := cli(t, "", "status"); !strings.Contains(r.out, "joining") || strings.Contains(r.out, "learner") {
+	if r := clitest.Run(t, "", "status"); !strings.Contains(r.Out, "joining") || strings.Contains(r.Out, "learner") {
 		t.Errorf("status: %+v", r)
 	}
-	if r := cli(t, "", "doctor"); r.status != 1 || !strings.Contains(r.out, " 1. critical  n1: the node is not a member of a cluster yet") {
+	if r := clitest.Run(t, "", "doctor"); r.Status != 1 || !strings.Contains(r.Out, " 1. critical  n1: the node is not a member of a cluster yet") {
 		t.Errorf("doctor: %+v", r)
 	}
 }
 
 func TestCLI_HintsForConsulUsers(t *testing.T) {
-	cli(t, "", "kv", "get", "a", "--detailed").wantError(t, "use --json")
-	cli(t, "", "operator", "raft", "list-peers").wantError(t, "use holdfast sites")
-	cli(t, "", "acl", "policy", "create", "-name", "x").wantError(t, `no command "create"`, "holdfast acl policy put")
+	clitest.Run(t, "", "kv", "get", "a", "--detailed").WantError(t, "use --json")
+	clitest.Run(t, "", "operator", "raft", "list-peers").WantError(t, "use holdfast sites")
+	clitest.Run(t, "", "acl", "policy", "create", "-name", "x").WantError(t, `no command "create"`, "holdfast acl policy put")
 	t.Setenv("CONSUL_HTTP_ADDR", "127.0.0.1:1")
 	err := &client.UnreachableError{Tries: []client.Try{{Address: client.DefaultAddress, Err: syscall.ECONNREFUSED}}}
 	if got := cliutil.Explain(err); !strings.Contains(got, "CONSUL_HTTP_ADDR is not used") {
@@ -95,14 +96,14 @@ func TestCLI_HintsForConsulUsers(t *testing.T) {
 }
 
 func TestCLI_ExplainsCommonMistakes(t *testing.T) {
-	l, management := startBootstrapped(t)
-	if r := cli(t, "", "acl", "token", "create"); r.status != 0 || r.err != "" {
+	l, management := clitest.StartBootstrapped(t)
+	if r := clitest.Run(t, "", "acl", "token", "create"); r.Status != 0 || r.Err != "" {
 		t.Errorf("acl token create must print no reminder to a script: %+v", r)
 	}
-	if r := cli(t, "", "sites", "set", "hme", "--read-only"); r.status != 0 || r.err != "warning: no site is named hme; did you mean home? If not, confirm with --yes\n" {
+	if r := clitest.Run(t, "", "sites", "set", "hme", "--read-only"); r.Status != 0 || r.Err != "warning: no site is named hme; did you mean home? If not, confirm with --yes\n" {
 		t.Errorf("sites set: %+v", r)
 	}
-	c, err := client.New(client.Config{Addresses: []string{l.cfg.HTTP}, Token: management})
+	c, err := client.New(client.Config{Addresses: []string{l.Config.HTTP}, Token: management})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,10 +113,10 @@ func TestCLI_ExplainsCommonMistakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = held.Unlock(t.Context()) }()
-	if r := cli(t, "", "lock", "--try", "locks/a", "--", "true"); r.status != cliutil.ExitLockHeld || !strings.Contains(r.err, `another session ("nightly")`) {
+	if r := clitest.Run(t, "", "lock", "--try", "locks/a", "--", "true"); r.Status != cliutil.ExitLockHeld || !strings.Contains(r.Err, `another session ("nightly")`) {
 		t.Errorf("lock --try: %+v", r)
 	}
-	cli(t, "", "lock", "locks/b", "--", "./nope.sh").wantError(t, "./nope.sh was not found")
+	clitest.Run(t, "", "lock", "locks/b", "--", "./nope.sh").WantError(t, "./nope.sh was not found")
 }
 
 func TestReplicasRows_LagOfUnreachableLearnerIsUnknown(t *testing.T) {
@@ -126,10 +127,10 @@ func TestReplicasRows_LagOfUnreachableLearnerIsUnknown(t *testing.T) {
 
 func TestTxn_NamesTheOperationWhoseValueIsNotBase64(t *testing.T) {
 	const ops = `[{"KV":{"Verb":"set","Key":"a","Value":null}},{"KV":{"Verb":"set","Key":"b","Value":"hello"}}]`
-	cli(t, ops, "txn", "-").wantError(t, "operation 1 has a Value that is not a base64 string")
+	clitest.Run(t, ops, "txn", "-").WantError(t, "operation 1 has a Value that is not a base64 string")
 }
 
 func TestTransferLeader_SaysThatTheTargetAlreadyLeads(t *testing.T) {
-	serveFixed(t, 200, nil, `{"Success":true,"Servers":[{"ID":"n3-00","Node":"n3","Leader":true}]}`)
-	cli(t, "", "operator", "transfer-leader", "--id", "n3").wantOutput(t, "n3 is already the leader\n")
+	clitest.ServeFixed(t, 200, nil, `{"Success":true,"Servers":[{"ID":"n3-00","Node":"n3","Leader":true}]}`)
+	clitest.Run(t, "", "operator", "transfer-leader", "--id", "n3").WantOutput(t, "n3 is already the leader\n")
 }

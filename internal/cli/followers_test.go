@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -42,29 +43,29 @@ func versionInFile(path string) func() int {
 var allFollowers = map[string]func(t *testing.T, c *followedCluster, addresses string) runningFollower{
 	"kv pull": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {
 		dir := t.TempDir()
-		p := startProcess(t, "kv", "pull", "--http-addr", addresses, "--watch", "--prune", "app/", dir)
-		return runningFollower{versionInFile(filepath.Join(dir, "version")), p.printed}
+		p := clitest.StartProcess(t, "kv", "pull", "--http-addr", addresses, "--watch", "--prune", "app/", dir)
+		return runningFollower{versionInFile(filepath.Join(dir, "version")), p.Printed}
 	},
 	"kv render": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {
 		file := filepath.Join(t.TempDir(), "app.env")
-		p := startProcess(t, "kv", "render", "--http-addr", addresses, "--watch", "--mode", "0600", "--output", file, "app/")
-		return runningFollower{versionInFile(file), p.printed}
+		p := clitest.StartProcess(t, "kv", "render", "--http-addr", addresses, "--watch", "--mode", "0600", "--output", file, "app/")
+		return runningFollower{versionInFile(file), p.Printed}
 	},
 	"kv watch": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {
-		p := startProcess(t, "kv", "watch", "--http-addr", addresses, "--init", "app/")
-		return runningFollower{func() int { return lastNumber(`version = (\d+)`, p.printed()) }, p.printed}
+		p := clitest.StartProcess(t, "kv", "watch", "--http-addr", addresses, "--init", "app/")
+		return runningFollower{func() int { return lastNumber(`version = (\d+)`, p.Printed()) }, p.Printed}
 	},
 	"exec": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {
-		p := startExec(t, "--prefix app/ --restart --debounce 1ms --http-addr "+addresses, "sh", "-c", "echo version=$VERSION; exec sleep 60")
-		return runningFollower{func() int { return lastNumber(`version=(\d+)`, p.printed()) }, p.printed}
+		p := clitest.StartExec(t, "--prefix app/ --restart --debounce 1ms --http-addr "+addresses, "sh", "-c", "echo version=$VERSION; exec sleep 60")
+		return runningFollower{func() int { return lastNumber(`version=(\d+)`, p.Printed()) }, p.Printed}
 	},
 	"lock": func(t *testing.T, c *followedCluster, addresses string) runningFollower {
-		p := startProcess(t, "lock", "--http-addr", addresses, "--ttl", "1m", "app/version", "--", "sleep", "60")
+		p := clitest.StartProcess(t, "lock", "--http-addr", addresses, "--ttl", "1m", "app/version", "--", "sleep", "60")
 		return runningFollower{func() int {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			return c.lockSaw
-		}, p.printed}
+		}, p.Printed}
 	},
 	"Cache": func(t *testing.T, _ *followedCluster, addresses string) runningFollower {
 		var messages atomic.Value
@@ -102,7 +103,7 @@ type situation struct {
 // await waits until ok returns true, and checks meanwhile that the follower does not go back in time.
 func (s *situation) await(what string, ok func() bool) {
 	s.Helper()
-	eventually(s.T, what, func() bool {
+	clitest.Eventually(s.T, what, func() bool {
 		done := ok()
 		if v := s.version(); 0 < v && v < s.least {
 			s.Fatalf("the follower uses version %d, and must not be before %d", v, s.least)
@@ -283,8 +284,8 @@ func TestKVFiles_KeepsFilesThatMayBeNewerThanTheKeys(t *testing.T) {
 			}
 			want := func(flags string, status, version int, message string) {
 				t.Helper()
-				r := cli(t, "", args(flags)...)
-				if got := versionInFile(file)(); r.status != status || got != version || !strings.Contains(r.err, message) {
+				r := clitest.Run(t, "", args(flags)...)
+				if got := versionInFile(file)(); r.Status != status || got != version || !strings.Contains(r.Err, message) {
 					t.Errorf("%q in state %d: the file has version %d, want %d: %+v", args(flags), state, got, version, r)
 				}
 			}
@@ -299,9 +300,9 @@ func TestKVFiles_KeepsFilesThatMayBeNewerThanTheKeys(t *testing.T) {
 
 			want(c.b.address, 0, 2, "")
 			if state == cutOff {
-				p := startProcess(t, args(c.a.address+" --watch")...)
-				p.await("nothing was written")
-				_ = p.cmd.Process.Kill()
+				p := clitest.StartProcess(t, args(c.a.address+" --watch")...)
+				p.Await("nothing was written")
+				_ = p.Cmd.Process.Kill()
 			}
 			if err := os.Chtimes(file, time.Time{}, time.Now().Add(-time.Hour)); err != nil {
 				t.Fatal(err)
@@ -320,10 +321,10 @@ func TestKVFiles_WatchWaitsForANodeAtItsStart(t *testing.T) {
 	for _, command := range []string{"pull app/ DIR", "render --format env --output DIR/version app/"} {
 		c, dir := newFollowedCluster(t), t.TempDir()
 		c.set(c.a, down)
-		p := startProcess(t, strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --watch --http-addr "+c.a.address)...)
-		p.await("warning: waiting for the cluster")
+		p := clitest.StartProcess(t, strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --watch --http-addr "+c.a.address)...)
+		p.Await("warning: waiting for the cluster")
 		c.set(c.a, healthy)
-		eventually(t, "the file is written", func() bool { return versionInFile(filepath.Join(dir, "version"))() == 1 })
+		clitest.Eventually(t, "the file is written", func() bool { return versionInFile(filepath.Join(dir, "version"))() == 1 })
 	}
 }
 
@@ -331,19 +332,19 @@ func TestKVWatch_WaitsForANodeAtItsStartInStrictMode(t *testing.T) {
 	c := newFollowedCluster(t)
 	c.set(c.a, down)
 	args := []string{"kv", "watch", "--init", "app/", "--http-addr", c.a.address}
-	wantParts(t, cli(t, "", args...), cliutil.ExitUnavailable)
+	clitest.WantParts(t, clitest.Run(t, "", args...), cliutil.ExitUnavailable)
 	t.Setenv("HOLDFAST_STRICT", "1")
-	p := startProcess(t, args...)
-	p.await("warning: waiting for the cluster")
+	p := clitest.StartProcess(t, args...)
+	p.Await("warning: waiting for the cluster")
 	c.set(c.a, healthy)
-	p.await("version = 1")
+	p.Await("version = 1")
 }
 
 func TestKVPull_DoesNotPruneFilesThatMayBeNewerThanTheKeys(t *testing.T) {
-	c, dir := newFollowedCluster(t), dirWith(t, map[string]string{"version": "1", "added": "later"})
+	c, dir := newFollowedCluster(t), clitest.DirWith(t, map[string]string{"version": "1", "added": "later"})
 	c.set(c.a, cutOff)
-	r := cli(t, "", "kv", "pull", "--http-addr", c.a.address, "--prune", "--yes", "app/", dir)
-	if r.status != cliutil.ExitUnavailable || !fileEquals(filepath.Join(dir, "added"), []byte("later")) {
+	r := clitest.Run(t, "", "kv", "pull", "--http-addr", c.a.address, "--prune", "--yes", "app/", dir)
+	if r.Status != cliutil.ExitUnavailable || !clitest.FileEquals(filepath.Join(dir, "added"), []byte("later")) {
 		t.Errorf("%+v", r)
 	}
 }
@@ -353,18 +354,18 @@ func TestKVPull_DoesNotRecreateFilesThatMayHaveBeenDeleted(t *testing.T) {
 	c.set(c.a, cutOff)
 	pull := func(dir string, status, version int, flags ...string) {
 		t.Helper()
-		r := cli(t, "", append([]string{"kv", "pull", "--http-addr", c.a.address, "app/", dir}, flags...)...)
-		if got := versionInFile(filepath.Join(dir, "version"))(); r.status != status || got != version {
+		r := clitest.Run(t, "", append([]string{"kv", "pull", "--http-addr", c.a.address, "app/", dir}, flags...)...)
+		if got := versionInFile(filepath.Join(dir, "version"))(); r.Status != status || got != version {
 			t.Errorf("the file has version %d, want %d: %+v", got, version, r)
 		}
 	}
 	pull(filepath.Join(t.TempDir(), "missing"), 0, 1)
-	pull(dirWith(t, map[string]string{".git/HEAD": "skipped", "empty": ""}), 0, 1)
+	pull(clitest.DirWith(t, map[string]string{".git/HEAD": "skipped", "empty": ""}), 0, 1)
 
-	dir := dirWith(t, map[string]string{"sub/other": "kept", "app.pid": "1"})
+	dir := clitest.DirWith(t, map[string]string{"sub/other": "kept", "app.pid": "1"})
 	pull(dir, 0, 1)
 
-	needExtendedAttributes(t)
+	clitest.NeedExtendedAttributes(t)
 	remove := func() {
 		if err := os.Remove(filepath.Join(dir, "version")); err != nil {
 			t.Fatal(err)
@@ -374,7 +375,7 @@ func TestKVPull_DoesNotRecreateFilesThatMayHaveBeenDeleted(t *testing.T) {
 	pull(dir, 0, 1) // No later revision has been pulled.
 
 	c.write()
-	succeed(t, "kv", "pull", "--http-addr", c.b.address, "app/", dir)
+	clitest.Succeed(t, "kv", "pull", "--http-addr", c.b.address, "app/", dir)
 	remove()
 	_ = unix.Removexattr(dir, originAttribute) // as a pull of another prefix would replace it
 	pull(dir, cliutil.ExitUnavailable, 0)
@@ -392,9 +393,9 @@ func TestKVFiles_KeepAnEmptyFileThatMayBeANewerValue(t *testing.T) {
 		"pull --prune --yes app/ DIR":                                 {cliutil.ExitUnavailable, 0},
 		"pull --prune --dry-run app/ DIR":                             {cliutil.ExitUnavailable, 0},
 	} {
-		dir := dirWith(t, map[string]string{"version": "", "added": "later"})
-		r := cli(t, "", strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --http-addr "+c.a.address)...)
-		if r.status != want.status || versionInFile(filepath.Join(dir, "version"))() != want.version || !fileEquals(filepath.Join(dir, "added"), []byte("later")) {
+		dir := clitest.DirWith(t, map[string]string{"version": "", "added": "later"})
+		r := clitest.Run(t, "", strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --http-addr "+c.a.address)...)
+		if r.Status != want.status || versionInFile(filepath.Join(dir, "version"))() != want.version || !clitest.FileEquals(filepath.Join(dir, "added"), []byte("later")) {
 			t.Errorf("%s: %+v", command, r)
 		}
 	}
@@ -408,7 +409,7 @@ func TestKVFiles_ReplacesItsOwnFilesWithALaterRevisionWhileCutOff(t *testing.T) 
 		for edited, want := range map[bool]int{false: 2, true: 1} {
 			c, dir := newFollowedCluster(t), t.TempDir()
 			file, args := filepath.Join(dir, "version"), strings.Fields("kv "+strings.ReplaceAll(command, "DIR", dir)+" --http-addr "+c.a.address)
-			cli(t, "", args...)
+			clitest.Run(t, "", args...)
 			c.write()
 			c.set(c.a, cutOff)
 			if edited {
@@ -416,7 +417,7 @@ func TestKVFiles_ReplacesItsOwnFilesWithALaterRevisionWhileCutOff(t *testing.T) 
 					t.Fatal(err)
 				}
 			}
-			if r := cli(t, "", args...); versionInFile(file)() != want {
+			if r := clitest.Run(t, "", args...); versionInFile(file)() != want {
 				t.Errorf("%s, edited %t: %+v", command, edited, r)
 			}
 		}

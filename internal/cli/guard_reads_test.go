@@ -6,12 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // failReads starts a node that accepts writes, and responds to reads with an error.
 func failReads(t *testing.T, status int, code string) {
-	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodGet && r.URL.Path != "/v1/txn" {
 			return false
 		}
@@ -24,17 +25,17 @@ func failReads(t *testing.T, status int, code string) {
 }
 
 func TestGuards_ReportAFailedRead(t *testing.T) {
-	t.Chdir(dirWith(t, map[string]string{"set": `[{"KV":{"Verb":"set","Key":"k"}}]`}))
+	t.Chdir(clitest.DirWith(t, map[string]string{"set": `[{"KV":{"Verb":"set","Key":"k"}}]`}))
 	failReads(t, http.StatusInternalServerError, "damaged")
 	for line, flags := range map[string]string{"kv put k 1": " --force", "kv delete k": " --force", "kv delete --recurse --yes k/": " --force", "kv delete --recurse --yes --force k": " --all"} {
 		t.Setenv(cliutil.StrictVariable, "")
-		wantOnStderr(t, 0, "cannot check", strings.Fields(line)...)
+		clitest.WantOnStderr(t, 0, "cannot check", strings.Fields(line)...)
 		t.Setenv(cliutil.StrictVariable, "1")
-		wantOnStderr(t, cliutil.ExitUnavailable, "cannot check", strings.Fields(line)...)
-		wantNoWarning(t, line+flags)
+		clitest.WantOnStderr(t, cliutil.ExitUnavailable, "cannot check", strings.Fields(line)...)
+		clitest.WantNoWarning(t, line+flags)
 	}
 	for _, line := range []string{"txn set", "kv renew k --ttl 1h", "acl token create --read-prefix app"} {
-		wantOnStderr(t, cliutil.ExitUnavailable, "cannot check", strings.Fields(line)...)
+		clitest.WantOnStderr(t, cliutil.ExitUnavailable, "cannot check", strings.Fields(line)...)
 	}
 }
 
@@ -42,68 +43,68 @@ func TestGuards_AllowWritesWithoutReadAccess(t *testing.T) {
 	t.Setenv(cliutil.StrictVariable, "1")
 	for status, code := range map[int]string{http.StatusForbidden: "forbidden", http.StatusMisdirectedRequest: "outside_subset"} {
 		failReads(t, status, code)
-		wantNoWarning(t, "kv put k 1", "kv delete k", "kv delete --recurse --yes k")
+		clitest.WantNoWarning(t, "kv put k 1", "kv delete k", "kv delete --recurse --yes k")
 	}
 }
 
 func TestKVPut_ChecksTheLatestValue(t *testing.T) {
-	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Query().Has("consistent") {
 			fmt.Fprint(w, `[{"Key":"k","Flags":7}]`)
 		}
 		return r.URL.Query().Has("consistent")
 	})
 	t.Setenv(cliutil.StrictVariable, "1")
-	wantOnStderr(t, 1, "lose the flags", "kv", "put", "k", "1")
+	clitest.WantOnStderr(t, 1, "lose the flags", "kv", "put", "k", "1")
 }
 
 func TestRestore_ReportsAFailedRead(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
 	t.Chdir(t.TempDir())
-	succeed(t, "snapshot", "save", "s")
+	clitest.Succeed(t, "snapshot", "save", "s")
 	failReads(t, http.StatusInternalServerError, "damaged")
 	t.Setenv(cliutil.StrictVariable, "1")
 	for _, flags := range []string{"--all --allow-wider", "--all --allow-foreign", "--allow-wider --allow-foreign"} {
-		wantLine(t, "snapshot restore s --yes "+flags, cliutil.ExitUnavailable, "cannot check")
+		clitest.WantLine(t, "snapshot restore s --yes "+flags, cliutil.ExitUnavailable, "cannot check")
 	}
-	wantLine(t, "snapshot restore s --yes --all --allow-wider --allow-foreign", 0, "restored")
+	clitest.WantLine(t, "snapshot restore s --yes --all --allow-wider --allow-foreign", 0, "restored")
 }
 
 func TestCheckExpiringLock_ReadsTheLatestRecord(t *testing.T) {
 	t.Setenv(cliutil.StrictVariable, "1")
-	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Query().Has("consistent") {
 			fmt.Fprint(w, `[{"Key":"k","Session":"s"}]`)
 		}
 		return r.URL.Query().Has("consistent")
 	})
-	wantLine(t, "kv renew k --ttl 1h", 1, "both a lock and a TTL")
+	clitest.WantLine(t, "kv renew k --ttl 1h", 1, "both a lock and a TTL")
 }
 
 func TestUndo_ReportsAFailedCheckOfTheJournalsCluster(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
 	backup := t.TempDir()
-	succeed(t, "backup", "set", "--to", backup)
-	succeed(t, "kv", "put", "app/a", "2", "--reason", "deploy", "--journaled", "backup", "--wait", "1m")
-	succeed(t, "backup", "off", "--yes")
+	clitest.Succeed(t, "backup", "set", "--to", backup)
+	clitest.Succeed(t, "kv", "put", "app/a", "2", "--reason", "deploy", "--journaled", "backup", "--wait", "1m")
+	clitest.Succeed(t, "backup", "off", "--yes")
 	failReads(t, http.StatusInternalServerError, "damaged")
 	t.Setenv(cliutil.StrictVariable, "1")
-	wantLine(t, "undo app/ --author reason:deploy --yes --from "+backup, cliutil.ExitUnavailable, "cannot check whether the data is from this cluster")
+	clitest.WantLine(t, "undo app/ --author reason:deploy --yes --from "+backup, cliutil.ExitUnavailable, "cannot check whether the data is from this cluster")
 }
 
 func TestMirror_ChecksATakeover(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b", "other/c")
-	succeed(t, "mirror", "app/", "--to", "here/copy/", "--id", "m")
-	succeed(t, "jobs", "end", "m", "--force", "--yes")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b", "other/c")
+	clitest.Succeed(t, "mirror", "app/", "--to", "here/copy/", "--id", "m")
+	clitest.Succeed(t, "jobs", "end", "m", "--force", "--yes")
 	t.Setenv(cliutil.StrictVariable, "1")
 	const takeover = " --to here/copy/ --id m --replace --yes"
-	wantLine(t, "mirror other/"+takeover, 1, "deletes 2 of the 2 keys")
-	wantLine(t, "mirror app/ --except app/secrte"+takeover, 1, "--allow-unmatched")
-	wantNoWarning(t, "mirror app/"+takeover)
+	clitest.WantLine(t, "mirror other/"+takeover, 1, "deletes 2 of the 2 keys")
+	clitest.WantLine(t, "mirror app/ --except app/secrte"+takeover, 1, "--allow-unmatched")
+	clitest.WantNoWarning(t, "mirror app/"+takeover)
 }
 
 func TestKVExport_AssumesACLsIfTheModeIsUnreadable(t *testing.T) {
-	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if !strings.HasPrefix(r.URL.Path, "/v1/bulk/") {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
@@ -111,20 +112,20 @@ func TestKVExport_AssumesACLsIfTheModeIsUnreadable(t *testing.T) {
 		return true
 	})
 	t.Setenv(cliutil.StrictVariable, "1")
-	wantLine(t, "kv export a/ --token t", 0, `"acl_mode":"deny"`)
+	clitest.WantLine(t, "kv export a/ --token t", 0, `"acl_mode":"deny"`)
 }
 
 func TestKVImport_ReportsAnExportThatIsCutAtALineEnd(t *testing.T) {
-	startStrictWithKeys(t, "a/1 a/2")
-	whole := succeed(t, "kv", "export", "a/", "--format=ndjson").out
-	editFile(t, "whole", whole)
-	editFile(t, "cut", strings.SplitAfter(whole, "\n")[0])
+	clitest.StartStrictWithKeys(t, "a/1 a/2")
+	whole := clitest.Succeed(t, "kv", "export", "a/", "--format=ndjson").Out
+	clitest.EditFile(t, "whole", whole)
+	clitest.EditFile(t, "cut", strings.SplitAfter(whole, "\n")[0])
 	for _, line := range []string{"kv import ", "send a/ --to here/b/ --file "} {
 		t.Setenv(cliutil.StrictVariable, "")
-		wantLine(t, line+"cut", 0, "truncated")
+		clitest.WantLine(t, line+"cut", 0, "truncated")
 		t.Setenv(cliutil.StrictVariable, "1")
-		wantLine(t, line+"cut", 1, "truncated")
-		wantNoWarning(t, line+"whole")
+		clitest.WantLine(t, line+"cut", 1, "truncated")
+		clitest.WantNoWarning(t, line+"whole")
 	}
-	wantNoWarning(t, "kv import cut --force")
+	clitest.WantNoWarning(t, "kv import cut --force")
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -42,7 +43,7 @@ func TestHelp_PutsEveryCommandInAGroup(t *testing.T) {
 }
 
 func TestHelp_ListsConnectionFlagsSeparately(t *testing.T) {
-	own, connection, _ := strings.Cut(cli(t, "", "kv", "put", "--help").out, "\nConnection flags:\n")
+	own, connection, _ := strings.Cut(clitest.Run(t, "", "kv", "put", "--help").Out, "\nConnection flags:\n")
 	if !strings.Contains(own, "\n  --cas") || strings.Contains(own, "\n  --http-addr") || !strings.Contains(connection, "  --http-addr") {
 		t.Errorf("own flags:\n%s\nconnection flags:\n%s", own, connection)
 	}

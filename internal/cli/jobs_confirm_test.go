@@ -8,13 +8,14 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 // newJobStub returns a fake node at which every job finishes immediately. The third job that is
 // started reports the given differences.
-func newJobStub(t *testing.T, differences []command.KeyResult) *stubNode {
+func newJobStub(t *testing.T, differences []command.KeyResult) *clitest.StubNode {
 	started, listed := 0, false
-	return newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	return clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if strings.Contains(r.URL.Path, "/acl/") {
 			http.Error(w, "ACL support disabled", http.StatusUnauthorized)
 			return true
@@ -56,8 +57,8 @@ func TestImportOnce_FailsIfTheFinalComparisonBreaksTheModesPromise(t *testing.T)
 	} {
 		newJobStub(t, []command.KeyResult{c.difference})
 		force := "--force=" + strconv.FormatBool(c.mode == "repair" || c.mode == "overwrite") // The stub expects no preview.
-		r := cli(t, "", "import", "--from", "here/a/", "--prefix", "b/", "--once", "--mode", c.mode, force)
-		if r.status != c.status || strings.Contains(r.out, "different a/k") != (c.status == 1) {
+		r := clitest.Run(t, "", "import", "--from", "here/a/", "--prefix", "b/", "--once", "--mode", c.mode, force)
+		if r.Status != c.status || strings.Contains(r.Out, "different a/k") != (c.status == 1) {
 			t.Errorf("%s with %+v: %+v", c.mode, c.difference, r)
 		}
 	}
@@ -65,12 +66,12 @@ func TestImportOnce_FailsIfTheFinalComparisonBreaksTheModesPromise(t *testing.T)
 
 func TestDryRun_SaysThatTheNodeIsTooOld(t *testing.T) {
 	for _, message := range []string{"only a send has a mode, a list of keys, or revisions", "a job has one target, a send up to 16"} {
-		newStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
+		clitest.NewStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusBadRequest)
 			return json.NewEncoder(w).Encode(map[string]string{"Error": command.ErrInvalidJob.Code, "Message": message}) == nil
 		})
-		cli(t, "", "send", "a/", "--to", "here/b/", "--to", "here/c/", "--dry-run").wantError(t, "--dry-run needs a newer node")
+		clitest.Run(t, "", "send", "a/", "--to", "here/b/", "--to", "here/c/", "--dry-run").WantError(t, "--dry-run needs a newer node")
 	}
 }
 

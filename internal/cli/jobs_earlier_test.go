@@ -5,192 +5,193 @@ import (
 	"os"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestJobs_RememberWhatAnEarlierJobLeftOut(t *testing.T) {
-	startStrictWithACLs(t, "app/a", "app/b", "app/secret/pw")
+	clitest.StartStrictWithACLs(t, "app/a", "app/b", "app/secret/pw")
 	const mirror = "mirror app/ --to here/copy/ --except app/secret/ --replace --yes"
-	succeedLines(t, mirror+" --id m", "kv cp app/a app/c")
-	wantLine(t, "kv cp app/secret/pw app/old", 1, "mirror m leaves out")
-	wantLine(t, "kv mv --recurse app/ other/", 1, "would delete its copy")
-	editFile(t, "rules", `key_prefix "" {policy="read"} key "app/b" {policy="deny"}`)
-	wantLine(t, "acl policy put team rules", 0, "mirror m copies it")
-	succeedLines(t, "acl policy delete team --yes", "jobs switch m --yes", "kv put app/db/x 1", "send app/db/ --to here/copy/db/", "kv export app/ -o file")
-	wantLine(t, "send app/ --file file --to here/copy/", 1, "job m left out")
-	wantLine(t, mirror, 1, "was switched over")
-	wantLine(t, "send app/ --to here/copy/", 1, "job m left out")
-	wantLine(t, "mirror copy/ --to here/app/ --replace --yes", 1, "never copied")
-	wantLine(t, "compare here/app/ here/copy/ --repair b-to-a --yes", 1, "never copied")
-	succeedLines(t, "send copy/ --to here/app/ --except copy/secret/ --mode repair --yes")
+	clitest.SucceedLines(t, mirror+" --id m", "kv cp app/a app/c")
+	clitest.WantLine(t, "kv cp app/secret/pw app/old", 1, "mirror m leaves out")
+	clitest.WantLine(t, "kv mv --recurse app/ other/", 1, "would delete its copy")
+	clitest.EditFile(t, "rules", `key_prefix "" {policy="read"} key "app/b" {policy="deny"}`)
+	clitest.WantLine(t, "acl policy put team rules", 0, "mirror m copies it")
+	clitest.SucceedLines(t, "acl policy delete team --yes", "jobs switch m --yes", "kv put app/db/x 1", "send app/db/ --to here/copy/db/", "kv export app/ -o file")
+	clitest.WantLine(t, "send app/ --file file --to here/copy/", 1, "job m left out")
+	clitest.WantLine(t, mirror, 1, "was switched over")
+	clitest.WantLine(t, "send app/ --to here/copy/", 1, "job m left out")
+	clitest.WantLine(t, "mirror copy/ --to here/app/ --replace --yes", 1, "never copied")
+	clitest.WantLine(t, "compare here/app/ here/copy/ --repair b-to-a --yes", 1, "never copied")
+	clitest.SucceedLines(t, "send copy/ --to here/app/ --except copy/secret/ --mode repair --yes")
 }
 
 func TestKVMove_GuardsLeavingARequiredPrefix(t *testing.T) {
-	startStrictWithACLs(t, "tf/a")
-	succeedLines(t, "backup set --to "+t.TempDir(), "backup require tf/", "kv mv tf/a tf/b")
-	wantLine(t, "kv mv --recurse tf/ terraform/", 1, "--allow-narrower")
+	clitest.StartStrictWithACLs(t, "tf/a")
+	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "backup require tf/", "kv mv tf/a tf/b")
+	clitest.WantLine(t, "kv mv --recurse tf/ terraform/", 1, "--allow-narrower")
 }
 
 func TestKVMove_GuardsRequirementsAndMirrorsThatItsTokenCannotList(t *testing.T) {
-	startStrictWithACLs(t, "team/x/a", "team/x/tf/a", "team/x/z", "team/m/a", "team/m/secret/k")
-	succeedLines(t, "backup set --to "+t.TempDir(), "backup require team/x/tf/", "mirror team/m/ --to here/copy/ --except team/m/secret/")
-	t.Setenv("CONSUL_HTTP_TOKEN", tokenFrom(t, "acl", "token", "create", "--root", "team/", "--write-prefix", "team/").SecretID)
-	succeedLines(t, "kv mv x/tf/a x/tf/b", "kv mv x/a x/b", "kv cp m/a m/b")
-	wantLine(t, "kv mv --recurse x/ y/", 1, `"x/tf/b" wait for a backup`)
-	wantLine(t, "kv cp m/secret/k m/k", 1, "a mirror")
+	clitest.StartStrictWithACLs(t, "team/x/a", "team/x/tf/a", "team/x/z", "team/m/a", "team/m/secret/k")
+	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "backup require team/x/tf/", "mirror team/m/ --to here/copy/ --except team/m/secret/")
+	t.Setenv("CONSUL_HTTP_TOKEN", clitest.TokenFrom(t, "acl", "token", "create", "--root", "team/", "--write-prefix", "team/").SecretID)
+	clitest.SucceedLines(t, "kv mv x/tf/a x/tf/b", "kv mv x/a x/b", "kv cp m/a m/b")
+	clitest.WantLine(t, "kv mv --recurse x/ y/", 1, `"x/tf/b" wait for a backup`)
+	clitest.WantLine(t, "kv cp m/secret/k m/k", 1, "a mirror")
 }
 
 func TestMirror_DoesNotOverwriteAReleasedTarget(t *testing.T) {
-	startStrictWithACLs(t, "app/a")
+	clitest.StartStrictWithACLs(t, "app/a")
 	const mirror = "mirror app/ --to here/copy/ --replace --yes"
-	succeedLines(t, mirror+" --id m")
-	wantLine(t, "acl mode off --yes", 1, "a mirror keeps copying")
+	clitest.SucceedLines(t, mirror+" --id m")
+	clitest.WantLine(t, "acl mode off --yes", 1, "a mirror keeps copying")
 	var mirrors []struct{ ID string }
-	if err := json.Unmarshal([]byte(succeedLines(t, "mirrors --json")), &mirrors); err != nil {
+	if err := json.Unmarshal([]byte(clitest.SucceedLines(t, "mirrors --json")), &mirrors); err != nil {
 		t.Fatal(err)
 	}
-	succeedLines(t, "mirrors release --yes "+mirrors[0].ID, "kv put app/a 2")
-	wantLine(t, "jobs follow m", 1, "released")
-	wantLine(t, mirror, 1, "was switched over or released")
+	clitest.SucceedLines(t, "mirrors release --yes "+mirrors[0].ID, "kv put app/a 2")
+	clitest.WantLine(t, "jobs follow m", 1, "released")
+	clitest.WantLine(t, mirror, 1, "was switched over or released")
 }
 
 func TestJobs_GuardAnExclusionThatIsReplacedByAnother(t *testing.T) {
-	startStrictWithACLs(t, "app/a", "app/tmp/x", "app/secret/pw")
-	succeedLines(t, "send app/ --to here/copy/ --except app/secret/")
-	wantLine(t, "send app/ --to here/copy/ --except app/tmp/", 1, "left out")
+	clitest.StartStrictWithACLs(t, "app/a", "app/tmp/x", "app/secret/pw")
+	clitest.SucceedLines(t, "send app/ --to here/copy/ --except app/secret/")
+	clitest.WantLine(t, "send app/ --to here/copy/ --except app/tmp/", 1, "left out")
 }
 
 func TestSend_GuardsMovingMirroredKeysToAnotherCluster(t *testing.T) {
-	other := newSingleNode(t)
-	startNodeWithKeys(t, other, "a")
-	startLocalMirror(t)
+	other := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, other, "a")
+	clitest.StartLocalMirror(t)
 	t.Setenv(cliutil.StrictVariable, "1")
-	move := "send app/ --mode move --yes --to " + other.cfg.HTTP
-	wantLine(t, move, 1, "mirror m")
-	succeedLines(t, move+" --allow-narrower")
+	move := "send app/ --mode move --yes --to " + other.Config.HTTP
+	clitest.WantLine(t, move, 1, "mirror m")
+	clitest.SucceedLines(t, move+" --allow-narrower")
 }
 
 func TestJobs_AreComparedWithEndedOnesAtBothClusters(t *testing.T) {
-	b := "http://" + startMirrorPair(t, "g/a g/b g/secret/k m/a m/b m/old/k")
+	b := "http://" + clitest.StartMirrorPair(t, "g/a g/b g/secret/k m/a m/b m/old/k")
 	a := os.Getenv("HOLDFAST_HTTP_ADDR")
-	succeedLines(t, "mirror g/ --except g/secret/ --id g --to "+b, "jobs end g --yes")
-	wantLine(t, "mirror g/ --replace --yes --to "+b, 1, "left out")
-	wantLine(t, "mirror g/ --replace --yes --http-addr "+b+" --to "+a, 1, "never copied")
-	succeedLines(t, "kv put g/a newer --http-addr "+b)
-	wantLine(t, "mirror g/ --except g/secret/ --replace --yes --to "+b, 1, "after an earlier mirror")
-	succeedLines(t, "send m/ --to "+b, "send m/old/ --mode move --yes --id m --to "+b, "jobs end m")
-	wantLine(t, "compare here "+b+" --prefix m/ --repair a-to-b --yes", 1, "may have moved")
+	clitest.SucceedLines(t, "mirror g/ --except g/secret/ --id g --to "+b, "jobs end g --yes")
+	clitest.WantLine(t, "mirror g/ --replace --yes --to "+b, 1, "left out")
+	clitest.WantLine(t, "mirror g/ --replace --yes --http-addr "+b+" --to "+a, 1, "never copied")
+	clitest.SucceedLines(t, "kv put g/a newer --http-addr "+b)
+	clitest.WantLine(t, "mirror g/ --except g/secret/ --replace --yes --to "+b, 1, "after an earlier mirror")
+	clitest.SucceedLines(t, "send m/ --to "+b, "send m/old/ --mode move --yes --id m --to "+b, "jobs end m")
+	clitest.WantLine(t, "compare here "+b+" --prefix m/ --repair a-to-b --yes", 1, "may have moved")
 }
 
 func TestMirror_FailbackKeepsWritesThatWereNeverDelivered(t *testing.T) {
-	b := "http://" + startMirrorPair(t, "g/a g/b")
-	succeedLines(t, "mirror g/ --id g --to "+b, "jobs switch g", "kv put g/late 1", "kv put g/a newer --http-addr "+b)
+	b := "http://" + clitest.StartMirrorPair(t, "g/a g/b")
+	clitest.SucceedLines(t, "mirror g/ --id g --to "+b, "jobs switch g", "kv put g/late 1", "kv put g/a newer --http-addr "+b)
 	failback := "mirror g/ --replace --yes --from " + b
-	wantLine(t, failback, 1, `"g/late" would be overwritten or deleted`)
-	wantNoWarning(t, "kv put g/late 1 --http-addr "+b, failback)
+	clitest.WantLine(t, failback, 1, `"g/late" would be overwritten or deleted`)
+	clitest.WantNoWarning(t, "kv put g/late 1 --http-addr "+b, failback)
 }
 
 func TestJobs_GuardADroppedExclusionAtANewPrefixOfTheTarget(t *testing.T) {
-	b := "http://" + startMirrorPair(t, "g/a g/secret/k")
-	succeedLines(t, "send g/ --except g/secret/ --to "+b+"/v1/")
-	wantLine(t, "send g/ --to "+b+"/v2/", 1, "left out")
+	b := "http://" + clitest.StartMirrorPair(t, "g/a g/secret/k")
+	clitest.SucceedLines(t, "send g/ --except g/secret/ --to "+b+"/v1/")
+	clitest.WantLine(t, "send g/ --to "+b+"/v2/", 1, "left out")
 }
 
 func TestJobs_KeepMovedKeysOnEveryRoute(t *testing.T) {
-	b := "http://" + startMirrorPair(t, "m/a m/b m/c m/old/k")
+	b := "http://" + clitest.StartMirrorPair(t, "m/a m/b m/c m/old/k")
 	a := os.Getenv("HOLDFAST_HTTP_ADDR")
-	succeedLines(t, "send m/ --to "+b, "send m/old/ --mode move --yes --to "+b)
-	wantLine(t, "send m/ --first-rev 3 --mode overwrite --yes --to "+b, 1, "may have moved")
-	wantLine(t, "mirror m/ --replace --yes --from "+a+" --http-addr "+b, 1, "may have moved")
-	wantLine(t, "compare "+a+" here --prefix m/ --repair a-to-b --yes --http-addr "+b, 1, "may have moved")
-	wantLine(t, "mirror m/ --replace --yes --allow-wider --from "+a+" --http-addr "+b, 1, "may have moved")
+	clitest.SucceedLines(t, "send m/ --to "+b, "send m/old/ --mode move --yes --to "+b)
+	clitest.WantLine(t, "send m/ --first-rev 3 --mode overwrite --yes --to "+b, 1, "may have moved")
+	clitest.WantLine(t, "mirror m/ --replace --yes --from "+a+" --http-addr "+b, 1, "may have moved")
+	clitest.WantLine(t, "compare "+a+" here --prefix m/ --repair a-to-b --yes --http-addr "+b, 1, "may have moved")
+	clitest.WantLine(t, "mirror m/ --replace --yes --allow-wider --from "+a+" --http-addr "+b, 1, "may have moved")
 	t.Setenv(cliutil.StrictVariable, "0")
-	wantLine(t, "mirror m/ --replace --yes --from "+a+" --http-addr "+b, 0, "may have moved")
+	clitest.WantLine(t, "mirror m/ --replace --yes --from "+a+" --http-addr "+b, 0, "may have moved")
 }
 
 func TestJobs_RememberTheExclusionsOfCopiesWithoutAJob(t *testing.T) {
-	b := "http://" + startMirrorPair(t, "f/a f/secret/k r/a r/secret/k")
+	b := "http://" + clitest.StartMirrorPair(t, "f/a f/secret/k r/a r/secret/k")
 	t.Chdir(t.TempDir())
-	succeedLines(t, "kv export f/ -o file")
+	clitest.SucceedLines(t, "kv export f/ -o file")
 	for prefix, line := range map[string]string{"f/": "send f/ --file file --to " + b, "r/": "compare here " + b + " --prefix r/ --repair a-to-b --yes"} {
-		succeedLines(t, line+" --except "+prefix+"secret/")
-		wantLine(t, line, 1, "left out")
-		succeedLines(t, line+" --allow-wider", line)
+		clitest.SucceedLines(t, line+" --except "+prefix+"secret/")
+		clitest.WantLine(t, line, 1, "left out")
+		clitest.SucceedLines(t, line+" --allow-wider", line)
 	}
 }
 
 func TestSend_GuardsMovingRequiredKeysToAnotherCluster(t *testing.T) {
-	b := "http://" + startMirrorPair(t, "tf/a other/a")
-	succeedLines(t, "backup set --to "+t.TempDir(), "backup require tf/", "send other/ --mode move --yes --to "+b)
+	b := "http://" + clitest.StartMirrorPair(t, "tf/a other/a")
+	clitest.SucceedLines(t, "backup set --to "+t.TempDir(), "backup require tf/", "send other/ --mode move --yes --to "+b)
 	move := "send tf/ --mode move --yes --allow-wider --to " + b
-	wantLine(t, move, 1, "wait for a backup")
-	succeedLines(t, move+" --allow-narrower")
+	clitest.WantLine(t, move, 1, "wait for a backup")
+	clitest.SucceedLines(t, move+" --allow-narrower")
 }
 
 func TestJobs_GuardATargetWhoseSourceWasRebuilt(t *testing.T) {
-	b := "http://" + startMirrorPair(t, "m/a m/b m/old/k p/a p/b p/late p/secret/k")
-	succeedLines(t, "send m/old/ --mode move --yes --to "+b, "send m/ --to "+b, "mirror p/ --except p/secret/ --id p --to "+b, "jobs switch p")
-	startNodeWithKeys(t, newSingleNode(t), "m/a", "m/b", "p/a", "p/b", "p/secret/k")
-	wantLine(t, "send m/ --mode repair --yes --to "+b, 1, "has moved it")
-	wantLine(t, "send p/ --to "+b, 1, "left out")
+	b := "http://" + clitest.StartMirrorPair(t, "m/a m/b m/old/k p/a p/b p/late p/secret/k")
+	clitest.SucceedLines(t, "send m/old/ --mode move --yes --to "+b, "send m/ --to "+b, "mirror p/ --except p/secret/ --id p --to "+b, "jobs switch p")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "m/a", "m/b", "p/a", "p/b", "p/secret/k")
+	clitest.WantLine(t, "send m/ --mode repair --yes --to "+b, 1, "has moved it")
+	clitest.WantLine(t, "send p/ --to "+b, 1, "left out")
 	const mirror = "mirror p/ --except p/secret/ --replace --yes --to "
-	wantLine(t, mirror+b, 1, "a rebuild has lost")
-	succeedLines(t, mirror+b+" --force")
+	clitest.WantLine(t, mirror+b, 1, "a rebuild has lost")
+	clitest.SucceedLines(t, mirror+b+" --force")
 }
 
 func TestJobs_AreComparedWithThoseThatTheTokenCannotList(t *testing.T) {
-	other := newSingleNode(t)
-	startNodeWithKeys(t, other)
-	startStrictWithACLs(t, "x/y/a", "x/y/b", "x/y/c", "x/y/secret/k")
-	editFile(t, "token", tokenFrom(t, "acl", "token", "create", "--write-prefix", "x/y/").SecretID)
-	succeedLines(t, "send x/ --except x/y/secret/ --allow-wider --to http://"+other.cfg.HTTP, "kv put x/y/new 1")
-	back := "send x/y/ --mode repair --yes --to-token-file token --to " + os.Getenv("HOLDFAST_HTTP_ADDR") + " --http-addr " + other.cfg.HTTP
-	wantLine(t, back, 1, "never copied")
-	wantLine(t, back+" --except x/y/secret/", 0, "1 deleted")
+	other := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, other)
+	clitest.StartStrictWithACLs(t, "x/y/a", "x/y/b", "x/y/c", "x/y/secret/k")
+	clitest.EditFile(t, "token", clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix", "x/y/").SecretID)
+	clitest.SucceedLines(t, "send x/ --except x/y/secret/ --allow-wider --to http://"+other.Config.HTTP, "kv put x/y/new 1")
+	back := "send x/y/ --mode repair --yes --to-token-file token --to " + os.Getenv("HOLDFAST_HTTP_ADDR") + " --http-addr " + other.Config.HTTP
+	clitest.WantLine(t, back, 1, "never copied")
+	clitest.WantLine(t, back+" --except x/y/secret/", 0, "1 deleted")
 }
 
 func TestJobs_GuardTheFirstCopyAfterARebuild(t *testing.T) {
-	b := " --to http://" + startMirrorPair(t, "a/1 a/secret/k n/1 n/2")
-	succeedLines(t, "send a/ --except a/secret/"+b, "snapshot save s.snap", "kv put n/late 1", "send n/"+b)
-	startNodeWithKeys(t, newSingleNode(t))
-	succeedLines(t, "restore --from s.snap --yes --allow-foreign", "kv put new/1 1", "send new/"+b)
-	wantLine(t, "send a/secret/"+b, 1, "on purpose")
-	wantLine(t, "send a/"+b, 1, "on purpose")
-	wantLine(t, "send a/ --file s.snap"+b, 1, "on purpose")
-	succeedLines(t, "send n/"+b)
+	b := " --to http://" + clitest.StartMirrorPair(t, "a/1 a/secret/k n/1 n/2")
+	clitest.SucceedLines(t, "send a/ --except a/secret/"+b, "snapshot save s.snap", "kv put n/late 1", "send n/"+b)
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
+	clitest.SucceedLines(t, "restore --from s.snap --yes --allow-foreign", "kv put new/1 1", "send new/"+b)
+	clitest.WantLine(t, "send a/secret/"+b, 1, "on purpose")
+	clitest.WantLine(t, "send a/"+b, 1, "on purpose")
+	clitest.WantLine(t, "send a/ --file s.snap"+b, 1, "on purpose")
+	clitest.SucceedLines(t, "send n/"+b)
 	repair := "send n/ --mode repair --yes" + b
-	wantLine(t, repair, 1, "only copy")
-	succeedLines(t, repair+" --force", "kv put n/1 changed", repair)
+	clitest.WantLine(t, repair, 1, "only copy")
+	clitest.SucceedLines(t, repair+" --force", "kv put n/1 changed", repair)
 }
 
 func TestJobs_TakeNoConfirmationFromBeforeARecovery(t *testing.T) {
-	b := "http://" + startMirrorPair(t, "n/1 n/2 n/3 n/secret/k")
+	b := "http://" + clitest.StartMirrorPair(t, "n/1 n/2 n/3 n/secret/k")
 	repair := "send n/ --except n/secret/ --mode repair --yes --to " + b
-	succeedLines(t, repair)
+	clitest.SucceedLines(t, repair)
 	for range 2 {
-		succeedLines(t, "kv put n/lost 1 --http-addr "+b, "operator advance-revision --yes")
-		wantLine(t, repair, 1, "only copy")
-		succeedLines(t, repair+" --force", "kv incr n/count", repair)
+		clitest.SucceedLines(t, "kv put n/lost 1 --http-addr "+b, "operator advance-revision --yes")
+		clitest.WantLine(t, repair, 1, "only copy")
+		clitest.SucceedLines(t, repair+" --force", "kv incr n/count", repair)
 	}
 }
 
 func TestJobs_GuardCopiesThatTheSourceHasLost(t *testing.T) {
 	for name, lose := range map[string]func(t *testing.T, rollBack func()){
-		"restore":     func(t *testing.T, _ func()) { succeedLines(t, "snapshot restore s.snap --yes") },
-		"new cluster": func(t *testing.T, _ func()) { startNodeWithKeys(t, newSingleNode(t), "n/1", "n/2") },
+		"restore":     func(t *testing.T, _ func()) { clitest.SucceedLines(t, "snapshot restore s.snap --yes") },
+		"new cluster": func(t *testing.T, _ func()) { clitest.StartNodeWithKeys(t, clitest.NewNode(t), "n/1", "n/2") },
 		"rollback":    func(_ *testing.T, rollBack func()) { rollBack() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			repair := "send n/ --mode repair --yes --to http://" + startMirrorPair(t, "other")
-			source := newSingleNode(t)
-			startNodeWithKeys(t, source, "k", "n/1", "n/2")
-			rollBack := saveDisk(keyStager{T: t}, source)
-			succeedLines(t, "snapshot save s.snap", "kv put n/1 newer", repair)
+			repair := "send n/ --mode repair --yes --to http://" + clitest.StartMirrorPair(t, "other")
+			source := clitest.NewNode(t)
+			clitest.StartNodeWithKeys(t, source, "k", "n/1", "n/2")
+			rollBack := clitest.SaveDisk(clitest.KeyStager{T: t}, source)
+			clitest.SucceedLines(t, "snapshot save s.snap", "kv put n/1 newer", repair)
 			lose(t, rollBack)
-			editFile(t, "keys", "n/1\n")
-			wantLine(t, repair, 1, "--force")
-			wantLine(t, repair+" --keys keys", 1, "--force")
-			succeedLines(t, repair+" --force", "kv put n/2 changed", repair)
+			clitest.EditFile(t, "keys", "n/1\n")
+			clitest.WantLine(t, repair, 1, "--force")
+			clitest.WantLine(t, repair+" --keys keys", 1, "--force")
+			clitest.SucceedLines(t, repair+" --force", "kv put n/2 changed", repair)
 		})
 	}
 }

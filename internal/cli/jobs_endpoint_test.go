@@ -3,6 +3,8 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestParseEndpoint_Prefixes(t *testing.T) {
@@ -38,7 +40,7 @@ func TestTransferCommands_RejectInvalidJobs(t *testing.T) {
 		"export app/":                                   "holdfast kv export",
 	} {
 		t.Run(args, func(t *testing.T) {
-			cli(t, "", append(strings.Fields(args), "--http-addr", "unix://"+t.TempDir()+"/none")...).wantError(t, want)
+			clitest.Run(t, "", append(strings.Fields(args), "--http-addr", "unix://"+t.TempDir()+"/none")...).WantError(t, want)
 		})
 	}
 }

@@ -3,12 +3,9 @@ package cli
 import (
 	"strings"
 	"testing"
-)
 
-// withoutNode runs a command line against an address at which nothing listens.
-func withoutNode(t *testing.T, args ...string) cliResult {
-	return cli(t, "", append(args, "--http-addr", "unix://"+t.TempDir()+"/none")...)
-}
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+)
 
 func TestTransferCommands_RejectFlagsThatDoNotApply(t *testing.T) {
 	for args, want := range map[string]string{
@@ -32,7 +29,7 @@ func TestTransferCommands_RejectFlagsThatDoNotApply(t *testing.T) {
 		"compare a.snap b.snap --stale":                                "--stale",
 		"compare here etcd://a.invalid:1 --b-tls-server-name a.server": "--b-tls-server-name",
 	} {
-		t.Run(args, func(t *testing.T) { withoutNode(t, strings.Fields(args)...).wantError(t, want) })
+		t.Run(args, func(t *testing.T) { clitest.WithoutNode(t, strings.Fields(args)...).WantError(t, want) })
 	}
 }
 
@@ -46,7 +43,7 @@ func TestTransferCommands_AcceptEmptyFlagsThatMeanTheDefault(t *testing.T) {
 	} {
 		t.Run(line, func(t *testing.T) {
 			node := newJobStub(t, nil)
-			if r := cli(t, "", strings.Fields(line)...); r.status != 0 || len(node.take()) == 0 {
+			if r := clitest.Run(t, "", strings.Fields(line)...); r.Status != 0 || len(node.Take()) == 0 {
 				t.Errorf("%+v", r)
 			}
 		})

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
@@ -16,80 +17,80 @@ func TestJournalPrint_ListsTheChangesAfterAGap(t *testing.T) {
 	if err := os.CopyFS(dir, os.DirFS("../backup/journal/testdata/format-1")); err != nil {
 		t.Fatal(err)
 	}
-	whole := succeed(t, "journal", "print", dir, "--json").out
+	whole := clitest.Succeed(t, "journal", "print", dir, "--json").Out
 	segments, _ := filepath.Glob(filepath.Join(dir, "*.segment"))
 	if err := os.Remove(segments[0]); err != nil {
 		t.Fatal(err)
 	}
-	r := cli(t, "", "journal", "print", dir, "--json")
-	parts := regexp.MustCompile(`.*"Op":"gap".*\n`).Split(r.out, -1)
-	if r.status == 0 || len(parts) != 2 || parts[1] == "" || !strings.HasSuffix(whole, parts[1]) {
+	r := clitest.Run(t, "", "journal", "print", dir, "--json")
+	parts := regexp.MustCompile(`.*"Op":"gap".*\n`).Split(r.Out, -1)
+	if r.Status == 0 || len(parts) != 2 || parts[1] == "" || !strings.HasSuffix(whole, parts[1]) {
 		t.Fatalf("%+v", r)
 	}
-	cli(t, r.out, "journal", "write", t.TempDir()).wantError(t, "are missing")
-	if r := cli(t, parts[0]+parts[1], "journal", "write", t.TempDir()); r.status != 0 {
+	clitest.Run(t, r.Out, "journal", "write", t.TempDir()).WantError(t, "are missing")
+	if r := clitest.Run(t, parts[0]+parts[1], "journal", "write", t.TempDir()); r.Status != 0 {
 		t.Errorf("%+v", r)
 	}
 }
 
 func TestJournalWrite_KeepsTheCoverageOfAFilteredListing(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	t.Chdir(t.TempDir())
-	succeed(t, "kv", "put", "a/z/1", "v")
-	write := func(text string, args ...string) cliResult {
-		return cli(t, text, append([]string{"journal", "write"}, args...)...)
+	clitest.Succeed(t, "kv", "put", "a/z/1", "v")
+	write := func(text string, args ...string) clitest.Result {
+		return clitest.Run(t, text, append([]string{"journal", "write"}, args...)...)
 	}
 	list := func(args ...string) string {
-		return succeed(t, append([]string{"journal", "print", "--json"}, args...)...).out
+		return clitest.Succeed(t, append([]string{"journal", "print", "--json"}, args...)...).Out
 	}
-	wantParts(t, write(`{"Op":"put","KV":{"Key":"a/z/1"},"Time":"2020-01-01T00:00:00Z"}
+	clitest.WantParts(t, write(`{"Op":"put","KV":{"Key":"a/z/1"},"Time":"2020-01-01T00:00:00Z"}
 		{"Op":"put","KV":{"Key":"a/x/1"},"Time":"2022-01-01T00:00:00Z"}`, "whole"), 0)
-	wantParts(t, write(list("whole", "--prefix=a/x/"), "part"), 0)
-	wantParts(t, write(list("part"), "copy"), 0)
+	clitest.WantParts(t, write(list("whole", "--prefix=a/x/"), "part"), 0)
+	clitest.WantParts(t, write(list("part"), "copy"), 0)
 	for _, from := range []string{"--from=part", "--from=copy"} {
-		wantParts(t, cli(t, "", "restore", from, "--prefix=a/", "--yes", "--allow-foreign"), 1, "holds only")
-		wantParts(t, cli(t, "", "restore", from, "--data-dir=data", "--node=n", "--site=home"), 1, "holds only")
-		succeed(t, "restore", from, "--prefix=a/x/", "--yes", "--allow-foreign")
+		clitest.WantParts(t, clitest.Run(t, "", "restore", from, "--prefix=a/", "--yes", "--allow-foreign"), 1, "holds only")
+		clitest.WantParts(t, clitest.Run(t, "", "restore", from, "--data-dir=data", "--node=n", "--site=home"), 1, "holds only")
+		clitest.Succeed(t, "restore", from, "--prefix=a/x/", "--yes", "--allow-foreign")
 	}
 	t.Setenv("HOLDFAST_STRICT", "1")
 	for _, text := range []string{list("whole", "--since=2021-01-01T00:00:00Z"), list("whole", "--prefix=a/z/") + list("part")} {
-		wantParts(t, write(text, t.TempDir()), 1, "--partial")
-		wantParts(t, write(text, t.TempDir(), "--partial"), 0)
+		clitest.WantParts(t, write(text, t.TempDir()), 1, "--partial")
+		clitest.WantParts(t, write(text, t.TempDir(), "--partial"), 0)
 	}
-	wantParts(t, write(list("whole", "--since=2019-01-01T00:00:00Z", "--until=2021-01-01T00:00:00Z"), "early"), 0)
+	clitest.WantParts(t, write(list("whole", "--since=2019-01-01T00:00:00Z", "--until=2021-01-01T00:00:00Z"), "early"), 0)
 }
 
 func TestJournalWrite_KeepsTheACLModeAndMirrorsOfItsSource(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	t.Chdir(t.TempDir())
 	backup := filepath.Join(t.TempDir(), "backup")
-	succeed(t, "kv", "put", "a/x/1", "v")
-	succeed(t, "backup", "set", "--to", backup)
+	clitest.Succeed(t, "kv", "put", "a/x/1", "v")
+	clitest.Succeed(t, "backup", "set", "--to", backup)
 	// Protocol version 7 rejects a line with any other field than those of display.Change.
-	plain := succeed(t, "journal", "print", "--json", backup)
-	released := json.NewDecoder(strings.NewReader(plain.out))
+	plain := clitest.Succeed(t, "journal", "print", "--json", backup)
+	released := json.NewDecoder(strings.NewReader(plain.Out))
 	released.DisallowUnknownFields()
-	if err := released.Decode(new(display.Change)); err != nil || !strings.Contains(plain.err, "ACL mode") {
+	if err := released.Decode(new(display.Change)); err != nil || !strings.Contains(plain.Err, "ACL mode") {
 		t.Errorf("%v: %+v", err, plain)
 	}
 	t.Setenv("HOLDFAST_STRICT", "1")
-	listing := succeed(t, "journal", "print", "--json", backup).out
+	listing := clitest.Succeed(t, "journal", "print", "--json", backup).Out
 	if !strings.Contains(listing, `"ACLMode":"deny"`) {
 		t.Fatal(listing)
 	}
 	listing += `{"Op":"put","KV":{"Key":"a/x/2"},"Mirrored":[{"Prefix":"a/x/"}]}`
-	wantParts(t, cli(t, listing, "journal", "write", "first"), 0)
-	wantParts(t, cli(t, succeed(t, "journal", "print", "--json", "first").out, "journal", "write", "copy"), 0)
-	succeed(t, "restore", "--from=copy", "-o", "file")
+	clitest.WantParts(t, clitest.Run(t, listing, "journal", "write", "first"), 0)
+	clitest.WantParts(t, clitest.Run(t, clitest.Succeed(t, "journal", "print", "--json", "first").Out, "journal", "write", "copy"), 0)
+	clitest.Succeed(t, "restore", "--from=copy", "-o", "file")
 
-	startNodeWithKeys(t, newSingleNode(t), "a/z")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a/z")
 	for _, from := range []string{"--from=copy", "--from=file"} {
-		wantOnStderr(t, 1, "stricter ACLs", "restore", from, "--yes", "--allow-foreign", "--prefix=a/x/")
-		wantOnStderr(t, 1, "stricter ACLs", "restore", from, "--yes", "--allow-foreign")
-		wantOnStderr(t, 1, "partial mirror", "restore", from, "--yes", "--allow-foreign", "--allow-wider", "--prefix=a/")
+		clitest.WantOnStderr(t, 1, "stricter ACLs", "restore", from, "--yes", "--allow-foreign", "--prefix=a/x/")
+		clitest.WantOnStderr(t, 1, "stricter ACLs", "restore", from, "--yes", "--allow-foreign")
+		clitest.WantOnStderr(t, 1, "partial mirror", "restore", from, "--yes", "--allow-foreign", "--allow-wider", "--prefix=a/")
 		offline := []string{"restore", from, "--node=n", "--site=home", "--data-dir", t.TempDir()}
-		wantOnStderr(t, 1, "no tokens", offline...)
-		succeed(t, append(offline, "--allow-wider")...)
+		clitest.WantOnStderr(t, 1, "no tokens", offline...)
+		clitest.Succeed(t, append(offline, "--allow-wider")...)
 	}
-	succeed(t, "restore", "--from=copy", "--yes", "--allow-foreign", "--allow-wider", "--all")
+	clitest.Succeed(t, "restore", "--from=copy", "--yes", "--allow-foreign", "--allow-wider", "--all")
 }

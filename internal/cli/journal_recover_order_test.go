@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestJournalRecover_PrefersTheLaterSourceInEitherOrder(t *testing.T) {
@@ -23,10 +25,10 @@ func TestJournalRecover_PrefersTheLaterSourceInEitherOrder(t *testing.T) {
 	early, late := file("put a/job", "put b/own"), file("put a/job", "put a/new", "delete a/job")
 	for status, order := range [][]string{{early, late}, {late, early}} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
-			startNodeWithKeys(t, newSingleNode(t), "k")
-			succeed(t, "journal", "recover", order[0], "--yes")
-			wantOnStderr(t, status, "", "journal", "recover", order[1], "--yes")
-			succeed(t, "kv", "list").wantOutput(t, "a/new\nb/own\nk\n")
+			clitest.StartNodeWithKeys(t, clitest.NewNode(t), "k")
+			clitest.Succeed(t, "journal", "recover", order[0], "--yes")
+			clitest.WantOnStderr(t, status, "", "journal", "recover", order[1], "--yes")
+			clitest.Succeed(t, "kv", "list").WantOutput(t, "a/new\nb/own\nk\n")
 		})
 	}
 }

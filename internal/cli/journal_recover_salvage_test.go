@@ -6,31 +6,33 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestJournalRecover_NeedsOnlyTheFilesWithLostWrites(t *testing.T) {
-	l, backup, saved, abandoned := newSingleNode(t), t.TempDir(), t.TempDir(), t.TempDir()
-	startNodeWithKeys(t, l, "k")
+	l, backup, saved, abandoned := clitest.NewNode(t), t.TempDir(), t.TempDir(), t.TempDir()
+	clitest.StartNodeWithKeys(t, l, "k")
 	check := func(errs ...error) {
 		t.Helper()
 		if err := errors.Join(errs...); err != nil {
 			t.Fatal(err)
 		}
 	}
-	put := func(key string) { succeed(t, "kv", "put", key, "new", "--journaled", "backup", "--wait", "1m") }
-	start := func() { l.start(); l.request("GET", "/v1/kv/k?consistent", "") }
-	succeed(t, "backup", "set", "--to", backup)
+	put := func(key string) { clitest.Succeed(t, "kv", "put", key, "new", "--journaled", "backup", "--wait", "1m") }
+	start := func() { l.Start(); l.Request("GET", "/v1/kv/k?consistent", "") }
+	clitest.Succeed(t, "backup", "set", "--to", backup)
 	put("first")
-	id := strings.TrimSpace(succeed(t, "session", "create", "--ttl", "1h", "--behavior", "delete").out)
+	id := strings.TrimSpace(clitest.Succeed(t, "session", "create", "--ttl", "1h", "--behavior", "delete").Out)
 	put("shared")
-	check(l.stop(), os.CopyFS(saved, os.DirFS(l.cfg.DataDir)))
+	check(l.Stop(), os.CopyFS(saved, os.DirFS(l.Config.DataDir)))
 	start()
-	l.request("PUT", "/v1/kv/ephemeral?acquire="+id, "")
+	l.Request("PUT", "/v1/kv/ephemeral?acquire="+id, "")
 	put("k")
 	put("lost")
-	check(l.stop(), os.CopyFS(abandoned, os.DirFS(backup)), os.RemoveAll(l.cfg.DataDir), os.CopyFS(l.cfg.DataDir, os.DirFS(saved)))
+	check(l.Stop(), os.CopyFS(abandoned, os.DirFS(backup)), os.RemoveAll(l.Config.DataDir), os.CopyFS(l.Config.DataDir, os.DirFS(saved)))
 	start()
-	succeed(t, "journal", "recover", abandoned, "--timeline", "1", "--dry-run") // reveals the rollback
+	clitest.Succeed(t, "journal", "recover", abandoned, "--timeline", "1", "--dry-run") // reveals the rollback
 
 	for _, fault := range []string{"missing segment", "corrupt segment", "missing base", "corrupt base", "last segment"} {
 		dir := t.TempDir()
@@ -46,11 +48,11 @@ func TestJournalRecover_NeedsOnlyTheFilesWithLostWrites(t *testing.T) {
 		}
 		for _, repaired := range []bool{false, true} {
 			if repaired {
-				succeed(t, "journal", "--repair", "--to", dir, "--yes")
+				clitest.Succeed(t, "journal", "--repair", "--to", dir, "--yes")
 			}
-			r := cli(t, "", "journal", "recover", dir, "--timeline", "1", "--dry-run")
-			complete := strings.Contains(r.out, "2 keys; 0 conflicts") && strings.Contains(r.out, "ephemeral  ends with its session")
-			if want := how != "last"; (r.status == 0) != want || want && !complete {
+			r := clitest.Run(t, "", "journal", "recover", dir, "--timeline", "1", "--dry-run")
+			complete := strings.Contains(r.Out, "2 keys; 0 conflicts") && strings.Contains(r.Out, "ephemeral  ends with its session")
+			if want := how != "last"; (r.Status == 0) != want || want && !complete {
 				t.Errorf("%s, repaired %v: %+v", fault, repaired, r)
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestBackupCommands_RejectAmbiguousInput(t *testing.T) {
@@ -13,12 +15,12 @@ func TestBackupCommands_RejectAmbiguousInput(t *testing.T) {
 	defer node.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
 	dir := t.TempDir()
-	cli(t, "", "restore", "--from", dir, "-o", "", "--yes").wantError(t, "--output is empty")
-	cli(t, "", "undo", "a/", "--rev=1", "--from=").wantError(t, "--from is empty")
-	cli(t, "", "journal", "--name=v", "--to", dir, "--recipient=").wantError(t, "--recipient is empty")
-	cli(t, "", "journal", "write", dir, "--recipient=").wantError(t, "--recipient is empty")
-	cli(t, "", "journal", "verify", "s3://bucket/a?region=&endpoint="+node.URL).wantError(t, "the region parameter is empty")
-	cli(t, `{"Op":"put","KV":{"Key":"caf`+"\xe9"+`"}}`, "journal", "write", dir).wantError(t, "change 1", "UTF-8")
+	clitest.Run(t, "", "restore", "--from", dir, "-o", "", "--yes").WantError(t, "--output is empty")
+	clitest.Run(t, "", "undo", "a/", "--rev=1", "--from=").WantError(t, "--from is empty")
+	clitest.Run(t, "", "journal", "--name=v", "--to", dir, "--recipient=").WantError(t, "--recipient is empty")
+	clitest.Run(t, "", "journal", "write", dir, "--recipient=").WantError(t, "--recipient is empty")
+	clitest.Run(t, "", "journal", "verify", "s3://bucket/a?region=&endpoint="+node.URL).WantError(t, "the region parameter is empty")
+	clitest.Run(t, `{"Op":"put","KV":{"Key":"caf`+"\xe9"+`"}}`, "journal", "write", dir).WantError(t, "change 1", "UTF-8")
 	// A journal's token needs the right to read changes, but not the right to list journals.
-	cli(t, "", "journal", "--name=v", "--to", dir).wantError(t, "/v1/journal/changes")
+	clitest.Run(t, "", "journal", "--name=v", "--to", dir).WantError(t, "/v1/journal/changes")
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -27,22 +28,22 @@ func pretendEdges(t *testing.T, edges ...command.Edge) {
 }
 
 func TestCopies_GuardTheKeysThatSitesHold(t *testing.T) {
-	startStrictWithACLs(t, "hq/k", "config/a", "shops/s1/k", "shops/draft")
-	succeedLines(t, "sites set s* --prefix config/ --prefix shops/{site}/ --allow-wider --allow-narrower", "kv export hq/ -o f", "kv render hq/ -o f.yaml")
-	rooted := " --token " + tokenFrom(t, "acl", "token", "create", "--write-prefix=shops/", "--root=shops/").SecretID
-	pretendEdges(t, edgeAt("s1", "e1", ""), edgeAt("s2", "e2", ""), edgeAt("lab", "e3", ""))
+	clitest.StartStrictWithACLs(t, "hq/k", "config/a", "shops/s1/k", "shops/draft")
+	clitest.SucceedLines(t, "sites set s* --prefix config/ --prefix shops/{site}/ --allow-wider --allow-narrower", "kv export hq/ -o f", "kv render hq/ -o f.yaml")
+	rooted := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=shops/", "--root=shops/").SecretID
+	pretendEdges(t, clitest.EdgeAt("s1", "e1", ""), clitest.EdgeAt("s2", "e2", ""), clitest.EdgeAt("lab", "e3", ""))
 	for _, line := range []string{
 		"kv cp hq/k config/", "kv mv --recurse hq/ config/", "kv cp shops/s1/k shops/s2/", "kv cp draft s1/" + rooted,
 		"kv import f --prefix config/", "kv load f.yaml config/new/", "send hq/ --to here/config/", "send hq/ --file f --to here/config/",
 	} {
-		wantLine(t, line, 1, "would receive")
+		clitest.WantLine(t, line, 1, "would receive")
 	}
 	for _, line := range []string{"kv mv config/a hq/ --allow-wider", "send config/ --to here/old/ --mode move --yes"} {
-		wantLine(t, line, 1, "--allow-narrower")
+		clitest.WantLine(t, line, 1, "--allow-narrower")
 	}
-	editFile(t, "new.json", `[{"key":"new","value":"MQ=="}]`)
-	wantNoWarning(t, "kv cp config/a hq/", "kv cp config/a shops/s1/", "kv mv config/a config/b", "kv cp hq/k shops/unused/",
+	clitest.EditFile(t, "new.json", `[{"key":"new","value":"MQ=="}]`)
+	clitest.WantNoWarning(t, "kv cp config/a hq/", "kv cp config/a shops/s1/", "kv mv config/a config/b", "kv cp hq/k shops/unused/",
 		"kv cp hq/k config/ --allow-wider", "kv mv config/b hq/ --allow-narrower", "kv import new.json --prefix config/")
 	t.Setenv(cliutil.StrictVariable, "")
-	cli(t, succeedLines(t, "kv export hq/"), "kv", "import", "--prefix=config/piped/").wantResult(t, 0, "would receive")
+	clitest.Run(t, clitest.SucceedLines(t, "kv export hq/"), "kv", "import", "--prefix=config/piped/").WantResult(t, 0, "would receive")
 }

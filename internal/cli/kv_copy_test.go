@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 // serveInTurn responds to each request with the next of the bodies, and then drops the connection.
@@ -33,31 +35,31 @@ func serveInTurn(t *testing.T, bodies ...string) {
 func TestKVCopy_FailsIfTheSourceChangedBetweenSteps(t *testing.T) {
 	const first, changed = `{"Keys":2,"Total":4,"After":"a/2"}`, `{"Keys":2,"SourceChanged":true}`
 	serveInTurn(t, first, changed)
-	cli(t, "", "kv", "cp", "--recurse", "a/", "b/").wantError(t, "the target may differ")
+	clitest.Run(t, "", "kv", "cp", "--recurse", "a/", "b/").WantError(t, "the target may differ")
 	serveInTurn(t, first, changed, `["a/counter"]`)
-	cli(t, "", "kv", "mv", "--recurse", "a/", "b/").wantError(t, `such as ["a/counter"]; stop the writers, and compare these keys`)
+	clitest.Run(t, "", "kv", "mv", "--recurse", "a/", "b/").WantError(t, `such as ["a/counter"]; stop the writers, and compare these keys`)
 	serveInTurn(t, first, `{"Keys":1,"SourceChanged":true}`, `[]`)
-	cli(t, "", "kv", "mv", "--recurse", "a/", "b/").wantError(t, "moved 3 keys of 4")
+	clitest.Run(t, "", "kv", "mv", "--recurse", "a/", "b/").WantError(t, "moved 3 keys of 4")
 }
 
 func TestKVMove_SaysHowFarItGotIfItsNodeDies(t *testing.T) {
 	for want, steps := range map[string][]string{"either no keys or those of the first step": nil, "moved 2 of 4 keys": {`{"Keys":2,"Total":4,"After":"a/2"}`}} {
 		serveInTurn(t, steps...)
-		if r := cli(t, "", "kv", "mv", "--recurse", "a/", "b/"); r.status != 2 || !strings.Contains(r.err, want) {
-			t.Errorf("got the status %d and %q, want %q", r.status, r.err, want)
+		if r := clitest.Run(t, "", "kv", "mv", "--recurse", "a/", "b/"); r.Status != 2 || !strings.Contains(r.Err, want) {
+			t.Errorf("got the status %d and %q, want %q", r.Status, r.Err, want)
 		}
 	}
 }
 
 func TestKVCopy_RejectsAnEmptyTarget(t *testing.T) {
-	withoutNode(t, "kv", "mv", "--recurse", "--overwrite", "a/", "").wantError(t, "TO is empty")
+	clitest.WithoutNode(t, "kv", "mv", "--recurse", "--overwrite", "a/", "").WantError(t, "TO is empty")
 }
 
 func TestKVMove_WarnsIfItWouldMoveItsOwnTarget(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "a/1")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a/1")
 	for _, repeated := range []bool{false, true} {
-		r := succeed(t, "kv", "mv", "--recurse", "a/", "a/old/")
-		if strings.Contains(r.err, `"a/old/old/"`) != repeated {
+		r := clitest.Succeed(t, "kv", "mv", "--recurse", "a/", "a/old/")
+		if strings.Contains(r.Err, `"a/old/old/"`) != repeated {
 			t.Errorf("repeated = %v: %+v", repeated, r)
 		}
 	}

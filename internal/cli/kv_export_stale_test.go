@@ -6,13 +6,15 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestKVExport_WarnsAtANodeThatIsCutOff(t *testing.T) {
-	l, _ := startBootstrapped(t)
-	cli(t, "", "kv", "put", "a", "1")
-	wantParts(t, cli(t, "", "kv", "export"), 0, "!out of date")
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: l.cfg.HTTP})
+	l, _ := clitest.StartBootstrapped(t)
+	clitest.Run(t, "", "kv", "put", "a", "1")
+	clitest.WantParts(t, clitest.Run(t, "", "kv", "export"), 0, "!out of date")
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: l.Config.HTTP})
 	proxy.ModifyResponse = func(r *http.Response) error {
 		r.Header.Set("X-Holdfast-Staleness", "unknown")
 		return nil
@@ -20,6 +22,6 @@ func TestKVExport_WarnsAtANodeThatIsCutOff(t *testing.T) {
 	node := httptest.NewServer(proxy)
 	defer node.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
-	wantParts(t, cli(t, "", "kv", "export"), 0, "may be out of date")
-	wantParts(t, cli(t, "", "kv", "export", "--stale"), 0, "!out of date")
+	clitest.WantParts(t, clitest.Run(t, "", "kv", "export"), 0, "may be out of date")
+	clitest.WantParts(t, clitest.Run(t, "", "kv", "export", "--stale"), 0, "!out of date")
 }

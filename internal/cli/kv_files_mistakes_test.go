@@ -7,136 +7,128 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
-func needExtendedAttributes(t *testing.T) {
-	t.Helper()
-	if err := unix.Setxattr(t.TempDir(), "user.holdfast.test", []byte("1"), 0); err != nil {
-		t.Skip("the file system has no extended attributes:", err)
-	}
-}
-
 func TestProtectedFiles_AreNotUploadedReplacedOrPruned(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	t.Setenv(cliutil.StrictVariable, "1")
 	const id = "d209870b-c380-404b-b4e7-f38723b65051"
 	for _, key := range []string{"app/a", "app/b", "clash/token"} {
-		succeed(t, "kv", "put", key, "1")
+		clitest.Succeed(t, "kv", "put", key, "1")
 	}
 	for kind, text := range map[string]string{
-		"table":      succeed(t, "acl", "token", "create", "--policy=global-management").out,
-		"JSON":       succeed(t, "acl", "token", "create", "--policy=global-management", "--json").out,
+		"table":      clitest.Succeed(t, "acl", "token", "create", "--policy=global-management").Out,
+		"JSON":       clitest.Succeed(t, "acl", "token", "create", "--policy=global-management", "--json").Out,
 		"bare":       id + "\n",
 		"variable":   "export HOLDFAST_TOKEN=" + id + "\n",
 		"join token": "hfjoin_abc\n",
-		"snapshot":   succeed(t, "snapshot", "save", "-").out,
-		"secret":     succeed(t, "operator", "tls-secret").out,
+		"snapshot":   clitest.Succeed(t, "snapshot", "save", "-").Out,
+		"secret":     clitest.Succeed(t, "operator", "tls-secret").Out,
 		"backup key": "AGE-SECRET-KEY-1\n",
 		"encrypted":  "age-encryption.org/v1\n",
 		"set-aside":  `{"revision":1,"at":0}`,
 	} {
 		t.Run(kind, func(t *testing.T) {
-			t.Chdir(dirWith(t, map[string]string{"a": "1", "b": "1", "token": text}))
+			t.Chdir(clitest.DirWith(t, map[string]string{"a": "1", "b": "1", "token": text}))
 			if kind != "encrypted" {
-				wantLine(t, "kv put put/k @token", 1, "looks like")
+				clitest.WantLine(t, "kv put put/k @token", 1, "looks like")
 			}
-			wantLine(t, "kv put put/k @token --allow-wider", 0, "")
-			wantLine(t, "kv sync . new/", 1, "looks like")
-			wantLine(t, "kv sync . clash/", 1, "looks like")
-			wantLine(t, "kv pull --prune --yes app/ .", 1, "looks like")
-			wantLine(t, "kv pull clash/ .", 1, "looks like")
-			wantLine(t, "kv export app/ -o token", 1, "name another file")
+			clitest.WantLine(t, "kv put put/k @token --allow-wider", 0, "")
+			clitest.WantLine(t, "kv sync . new/", 1, "looks like")
+			clitest.WantLine(t, "kv sync . clash/", 1, "looks like")
+			clitest.WantLine(t, "kv pull --prune --yes app/ .", 1, "looks like")
+			clitest.WantLine(t, "kv pull clash/ .", 1, "looks like")
+			clitest.WantLine(t, "kv export app/ -o token", 1, "name another file")
 			if kind != "snapshot" && kind != "encrypted" { // Scripts reuse the names of such files.
-				wantLine(t, "kv export --force app/ -o token", 1, "name another file")
+				clitest.WantLine(t, "kv export --force app/ -o token", 1, "name another file")
 			}
-			if !fileEquals("token", []byte(text)) {
+			if !clitest.FileEquals("token", []byte(text)) {
 				t.Error("the file is lost")
 			}
 		})
 	}
-	wantLine(t, "kv sync "+dirWith(t, map[string]string{"tenant": id, "page.gz": "\x1f\x8b"})+" ordinary/", 0, "2 created")
+	clitest.WantLine(t, "kv sync "+clitest.DirWith(t, map[string]string{"tenant": id, "page.gz": "\x1f\x8b"})+" ordinary/", 0, "2 created")
 }
 
 func TestKVPull_RotatesAndPrunesTheSecretsThatItWrote(t *testing.T) {
-	needExtendedAttributes(t)
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b")
+	clitest.NeedExtendedAttributes(t)
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b")
 	t.Chdir(t.TempDir())
 	t.Setenv(cliutil.StrictVariable, "1")
 	for _, change := range []string{"put app/k AGE-SECRET-KEY-1", "put app/k AGE-SECRET-KEY-2", "delete app/k"} {
-		wantLine(t, "kv "+change, 0, "")
-		wantLine(t, "kv pull --prune --yes app/ .", 0, "te k\n")
+		clitest.WantLine(t, "kv "+change, 0, "")
+		clitest.WantLine(t, "kv pull --prune --yes app/ .", 0, "te k\n")
 	}
 }
 
 func TestKVPull_PartialDirectoryDoesNotPruneHiddenKeys(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	for _, key := range []string{"app/open/a", "app/open/b", "app/secret"} {
-		succeed(t, "kv", "put", key, "1")
+		clitest.Succeed(t, "kv", "put", key, "1")
 	}
-	token := " --token " + tokenFrom(t, "acl", "token", "create", "--write-prefix=app/open/").SecretID
+	token := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--write-prefix=app/open/").SecretID
 	t.Chdir(t.TempDir())
 	t.Setenv(cliutil.StrictVariable, "1")
-	wantLine(t, "kv pull app/ d"+token, 1, "--partial")
-	wantLine(t, "kv pull --partial app/ d"+token, 0, "2 created")
-	wantLine(t, "kv render --partial app/ -o f.json"+token, 0, "")
-	needExtendedAttributes(t)
-	wantLine(t, "kv sync --prune --yes d app/", 1, "could not read all keys")
-	wantLine(t, "kv load --prune --yes f.json app/", 1, "could not read all keys")
-	wantLine(t, "kv pull app/ d", 0, "1 created")
-	editFile(t, "d/secret", "")
-	wantLine(t, "kv sync --prune --yes d app/", 0, "1 deleted")
+	clitest.WantLine(t, "kv pull app/ d"+token, 1, "--partial")
+	clitest.WantLine(t, "kv pull --partial app/ d"+token, 0, "2 created")
+	clitest.WantLine(t, "kv render --partial app/ -o f.json"+token, 0, "")
+	clitest.NeedExtendedAttributes(t)
+	clitest.WantLine(t, "kv sync --prune --yes d app/", 1, "could not read all keys")
+	clitest.WantLine(t, "kv load --prune --yes f.json app/", 1, "could not read all keys")
+	clitest.WantLine(t, "kv pull app/ d", 0, "1 created")
+	clitest.EditFile(t, "d/secret", "")
+	clitest.WantLine(t, "kv sync --prune --yes d app/", 0, "1 deleted")
 }
 
 func TestKVPull_DoesNotPruneTheFilesOfAnotherCluster(t *testing.T) {
-	needExtendedAttributes(t)
+	clitest.NeedExtendedAttributes(t)
 	t.Chdir(t.TempDir())
 	t.Setenv(cliutil.StrictVariable, "1")
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b", "app/c")
-	wantLine(t, "kv pull app/ d", 0, "")
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b")
-	wantLine(t, "kv pull --prune --yes app/ d", 1, "was pulled from cluster")
-	wantLine(t, "kv pull --prune --yes --force app/ d", 0, "1 deleted")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b", "app/c")
+	clitest.WantLine(t, "kv pull app/ d", 0, "")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b")
+	clitest.WantLine(t, "kv pull --prune --yes app/ d", 1, "was pulled from cluster")
+	clitest.WantLine(t, "kv pull --prune --yes --force app/ d", 0, "1 deleted")
 }
 
 func TestKVSync_HoldsAnEmptiedSubdirectory(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/web/a", "app/web/b", "app/db/x/a")
-	t.Chdir(dirWith(t, map[string]string{"web/a": "1", "web/b": "1", "db/.keep": ""}))
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/web/a", "app/web/b", "app/db/x/a")
+	t.Chdir(clitest.DirWith(t, map[string]string{"web/a": "1", "web/b": "1", "db/.keep": ""}))
 	t.Setenv(cliutil.StrictVariable, "1")
-	wantLine(t, "kv sync --prune --yes . app/", 1, "--allow-empty")
+	clitest.WantLine(t, "kv sync --prune --yes . app/", 1, "--allow-empty")
 	if err := os.RemoveAll("db"); err != nil {
 		t.Fatal(err)
 	}
-	wantLine(t, "kv sync --prune --yes . app/", 0, "1 deleted")
+	clitest.WantLine(t, "kv sync --prune --yes . app/", 0, "1 deleted")
 }
 
 func TestKVSync_EmptiesItsOnlyFileButHoldsSeveral(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "one/a", "two/a", "two/b")
-	wantLine(t, "kv sync "+dirWith(t, map[string]string{"a": "", "b": ""})+" two/", 1, "only empty values")
-	line := "kv sync " + dirWith(t, map[string]string{"a": ""}) + " one/"
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "one/a", "two/a", "two/b")
+	clitest.WantLine(t, "kv sync "+clitest.DirWith(t, map[string]string{"a": "", "b": ""})+" two/", 1, "only empty values")
+	line := "kv sync " + clitest.DirWith(t, map[string]string{"a": ""}) + " one/"
 	t.Setenv(cliutil.StrictVariable, "1")
-	wantLine(t, line, 1, "--allow-empty")
+	clitest.WantLine(t, line, 1, "--allow-empty")
 	t.Setenv(cliutil.StrictVariable, "")
-	wantLine(t, line, 0, "--allow-empty")
+	clitest.WantLine(t, line, 0, "--allow-empty")
 }
 
 func TestKVPull_PrunesTheSecretsThatAnEarlierReleaseWrote(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b")
 	for _, strict := range []string{"", "1"} {
 		t.Setenv(cliutil.StrictVariable, strict)
 		for _, secret := range []string{"-----BEGIN PRIVATE KEY-----", "AGE-SECRET-KEY-1", "age-encryption.org/v1"} {
-			cli(t, secret, "kv", "put", "app/k", "-")
-			succeedLines(t, "kv delete app/k")
-			wantLine(t, "kv pull --prune --yes app/ "+dirWith(t, map[string]string{"a": "1", "b": "1", "k": secret}), 0, "1 deleted")
+			clitest.Run(t, secret, "kv", "put", "app/k", "-")
+			clitest.SucceedLines(t, "kv delete app/k")
+			clitest.WantLine(t, "kv pull --prune --yes app/ "+clitest.DirWith(t, map[string]string{"a": "1", "b": "1", "k": secret}), 0, "1 deleted")
 		}
-		wantLine(t, "kv pull --prune --yes app/ "+dirWith(t, map[string]string{"a": "1", "b": "1", "k": "age-encryption.org/v2"}), 1, "looks like")
+		clitest.WantLine(t, "kv pull --prune --yes app/ "+clitest.DirWith(t, map[string]string{"a": "1", "b": "1", "k": "age-encryption.org/v2"}), 1, "looks like")
 	}
 }
 
 func TestKVPull_KeepsOnlyIrreplaceableFilesWithoutHistory(t *testing.T) {
-	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if strings.HasPrefix(r.URL.Path, "/v1/history/") {
 			w.WriteHeader(http.StatusMisdirectedRequest)
 		}
@@ -144,32 +136,32 @@ func TestKVPull_KeepsOnlyIrreplaceableFilesWithoutHistory(t *testing.T) {
 		return true
 	})
 	for secret, status := range map[string]int{"-----BEGIN PRIVATE KEY-----": 0, "age-encryption.org/v1": 0, "AGE-SECRET-KEY-1": 1} {
-		wantLine(t, "kv pull --prune --consistent --token t app/ "+dirWith(t, map[string]string{"a": "1", "k": secret}), status, "looks like")
+		clitest.WantLine(t, "kv pull --prune --consistent --token t app/ "+clitest.DirWith(t, map[string]string{"a": "1", "k": secret}), status, "looks like")
 	}
 }
 
 func TestPrune_WarnsOfAKeyThatIsNewerThanItsSource(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b")
-	t.Chdir(dirWith(t, map[string]string{"d/a": "1", "d/b": "1", "f.env": "a=1\nb=1\n"}))
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b")
+	t.Chdir(clitest.DirWith(t, map[string]string{"d/a": "1", "d/b": "1", "f.env": "a=1\nb=1\n"}))
 	t.Setenv(cliutil.StrictVariable, "1")
 	for verb, path := range map[string]string{"sync": "d", "load": "f.env"} {
 		for _, age := range []time.Duration{0, time.Hour} {
-			succeedLines(t, "kv put app/sub/new 1")
+			clitest.SucceedLines(t, "kv put app/sub/new 1")
 			if err := os.Chtimes(path, time.Time{}, time.Now().Add(-age)); err != nil {
 				t.Fatal(err)
 			}
-			if r := succeed(t, "kv", verb, "--prune", "--yes", path, "app/"); strings.Contains(r.err, "was last modified") != (age > 0) {
+			if r := clitest.Succeed(t, "kv", verb, "--prune", "--yes", path, "app/"); strings.Contains(r.Err, "was last modified") != (age > 0) {
 				t.Errorf("%s at the age %v: %+v", path, age, r)
 			}
 		}
 	}
-	succeedLines(t, "kv put app/a later")
-	wantLine(t, "kv load f.env app/", 0, `updates "app/a", which was written after`)
+	clitest.SucceedLines(t, "kv put app/a later")
+	clitest.WantLine(t, "kv load f.env app/", 0, `updates "app/a", which was written after`)
 }
 
 func TestKVLoad_GuardsStoringItsOwnToken(t *testing.T) {
-	startStrictWithACLs(t)
-	editFile(t, "ci.env", "A=1\nHOLDFAST_TOKEN="+os.Getenv("CONSUL_HTTP_TOKEN")+"\n")
-	wantLine(t, "kv load ci.env app/", 1, "own token")
-	succeedLines(t, "kv load ci.env app/ --allow-wider")
+	clitest.StartStrictWithACLs(t)
+	clitest.EditFile(t, "ci.env", "A=1\nHOLDFAST_TOKEN="+os.Getenv("CONSUL_HTTP_TOKEN")+"\n")
+	clitest.WantLine(t, "kv load ci.env app/", 1, "own token")
+	clitest.SucceedLines(t, "kv load ci.env app/ --allow-wider")
 }

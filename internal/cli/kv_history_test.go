@@ -3,71 +3,50 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
-// serveFixed starts a server that sends the same response to every request. It stores the URI of
-// the latest request in *asked, except for a lookup of mirrors.
-func serveFixed(t *testing.T, status int, headers map[string]string, body string) (asked *string) {
-	t.Helper()
-	asked = new(string)
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/v1/transfer" {
-			*asked = r.URL.RequestURI()
-		}
-		for name, value := range headers {
-			w.Header().Set(name, value)
-		}
-		w.WriteHeader(status)
-		_, _ = io.WriteString(w, body)
-	}))
-	t.Cleanup(s.Close)
-	t.Setenv("HOLDFAST_HTTP_ADDR", s.Listener.Addr().String())
-	return asked
-}
-
 func TestKV_RevReadsHistory(t *testing.T) {
 	headers := map[string]string{"X-Consul-Index": "4"}
-	asked := serveFixed(t, 200, headers, `[{"Key":"a","Value":"aGk="}]`)
+	asked := clitest.ServeFixed(t, 200, headers, `[{"Key":"a","Value":"aGk="}]`)
 	for want, args := range map[string][]string{
 		"/v1/kv/a?rev=7":                    {"kv", "get", "a", "--rev", "7"},
 		"/v1/kv/a?recurse=&rev=7&wait=1m0s": {"kv", "get", "a", "--recurse", "--rev", "7", "--wait", "1m"},
 		"/v1/kv/a?recurse=&rev=7":           {"kv", "list", "a", "--long", "--rev", "7"},
 		"/v1/bulk/a?rev=7":                  {"kv", "export", "a", "--rev", "7"},
 	} {
-		if r := cli(t, "", args...); r.status != 0 || *asked != want {
+		if r := clitest.Run(t, "", args...); r.Status != 0 || *asked != want {
 			t.Errorf("%v asked for %s: %+v", args, *asked, r)
 		}
 	}
-	cli(t, "", "kv", "get", "a", "--rev", "0").wantError(t, "--rev 0 is not a revision")
+	clitest.Run(t, "", "kv", "get", "a", "--rev", "0").WantError(t, "--rev 0 is not a revision")
 
-	serveFixed(t, 404, headers, "")
-	cli(t, "", "kv", "get", "a", "--rev", "7").wantError(t, `key "a" did not exist at revision 7`, `list its changes with holdfast kv history KEY`)
-	serveFixed(t, 410, nil, `{"error":"compacted","message":"revision has been compacted: revision 7, the oldest kept is 9","hint":"read at a newer revision"}`)
-	cli(t, "", "kv", "list", "--rev", "7").wantError(t, "the oldest kept is 9; use a newer revision")
+	clitest.ServeFixed(t, 404, headers, "")
+	clitest.Run(t, "", "kv", "get", "a", "--rev", "7").WantError(t, `key "a" did not exist at revision 7`, `list its changes with holdfast kv history KEY`)
+	clitest.ServeFixed(t, 410, nil, `{"error":"compacted","message":"revision has been compacted: revision 7, the oldest kept is 9","hint":"read at a newer revision"}`)
+	clitest.Run(t, "", "kv", "list", "--rev", "7").WantError(t, "the oldest kept is 9; use a newer revision")
 }
 
 func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
 	long := strings.Repeat("é", 50)
 	encode := func(v string) string { b, _ := json.Marshal([]byte(v)); return string(b) }
-	asked := serveFixed(t, 200, map[string]string{"X-Consul-Index": "9"}, fmt.Sprintf(`[
+	asked := clitest.ServeFixed(t, 200, map[string]string{"X-Consul-Index": "9"}, fmt.Sprintf(`[
 		{"Index":9,"Op":"delete","KV":{"Key":"a","Value":null,"ModifyIndex":9},"Time":%q},
 		{"Index":7,"Op":"put","KV":{"Key":"a","Flags":42,"Value":%s,"CreateIndex":4,"ModifyIndex":7}},
 		{"Index":6,"Op":"put","KV":{"Key":"a","Value":%s,"CreateIndex":4,"ModifyIndex":6}},
 		{"Index":5,"Op":"put","KV":{"Key":"a","Value":"//8=","CreateIndex":4,"ModifyIndex":5}},
 		{"Index":4,"Op":"put","KV":{"Key":"a","Value":null,"CreateIndex":4,"ModifyIndex":4}}]`,
 		at.Format(time.RFC3339Nano), encode("two\nlines"), encode(long)))
-	cli(t, "", "kv", "history", "a").wantOutput(t, ""+
+	clitest.Run(t, "", "kv", "history", "a").WantOutput(t, ""+
 		"INDEX  TIME                 CHANGE  FLAGS  SIZE   VALUE\n"+
 		"9      2026-01-02 03:04:05  delete  -      -      -\n"+
 		"7      -                    put     42     9 B    two\\nlines\n"+
@@ -78,17 +57,17 @@ func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
 		t.Errorf("asked for %s", *asked)
 	}
 	var list []display.Change
-	r := cli(t, "", "kv", "history", "a", "--json", "--from", "2", "--to", "9", "--limit", "5", "--stale")
-	if err := json.Unmarshal([]byte(r.out), &list); err != nil || len(list) != 5 || !list[0].Time.Equal(at) || string(list[2].KV.Value) != long || strings.Count(r.out, "Time") != 1 {
+	r := clitest.Run(t, "", "kv", "history", "a", "--json", "--from", "2", "--to", "9", "--limit", "5", "--stale")
+	if err := json.Unmarshal([]byte(r.Out), &list); err != nil || len(list) != 5 || !list[0].Time.Equal(at) || string(list[2].KV.Value) != long || strings.Count(r.Out, "Time") != 1 {
 		t.Errorf("%v: %+v", err, r)
 	}
 	if *asked != "/v1/history/a?from=2&limit=5&stale=&to=9" {
 		t.Errorf("asked for %s", *asked)
 	}
-	cli(t, "", "kv", "history", "a", "--limit", "0").wantError(t, "--limit 0")
+	clitest.Run(t, "", "kv", "history", "a", "--limit", "0").WantError(t, "--limit 0")
 
-	serveFixed(t, 404, map[string]string{"X-Consul-Index": "9"}, "")
-	cli(t, "", "kv", "history", "a").wantError(t, `key "a" does not exist, and has no changes in history`)
+	clitest.ServeFixed(t, 404, map[string]string{"X-Consul-Index": "9"}, "")
+	clitest.Run(t, "", "kv", "history", "a").WantError(t, `key "a" does not exist, and has no changes in history`)
 }
 
 func TestAuthorLine_SeparatesTheFields(t *testing.T) {
@@ -114,7 +93,7 @@ func TestKVHistory_ShowsLocks(t *testing.T) {
 		`{"Index":8,"Op":"delete","KV":{"Key":"a","ModifyIndex":8}}`,
 		put(7, 3, "c", y), put(6, 2, "", y), put(5, 2, "b", x), put(4, 1, "", x), put(3, 1, "a", x), put(2, 1, "a", y),
 	}
-	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		list := changes
 		if q := r.URL.Query(); q.Get("to") == "3" {
 			list = changes[5:6]
@@ -131,8 +110,8 @@ func TestKVHistory_ShowsLocks(t *testing.T) {
 5      -     lock    0      1 B   x      session b acquired it
 4      -     unlock  0      1 B   x      session a ended or released it
 `
-	cli(t, "", "kv", "history", "a", "--from", "4").wantOutput(t, fromFour)
-	cli(t, "", "kv", "history", "a").wantOutput(t, fromFour+
+	clitest.Run(t, "", "kv", "history", "a", "--from", "4").WantOutput(t, fromFour)
+	clitest.Run(t, "", "kv", "history", "a").WantOutput(t, fromFour+
 		"3      -     put     0      1 B   x      session a holds it\n"+
 		"2      -     lock    0      1 B   y      session a acquired it\n")
 }

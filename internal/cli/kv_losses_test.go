@@ -9,14 +9,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestExclusions_MustMatchSomething(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/secret", "k/local")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/secret", "k/local")
 	source := os.Getenv("HOLDFAST_HTTP_ADDR")
-	t.Chdir(dirWith(t, map[string]string{"c/a": "1"}))
-	succeed(t, "kv", "export", "-o", "file")
+	t.Chdir(clitest.DirWith(t, map[string]string{"c/a": "1"}))
+	clitest.Succeed(t, "kv", "export", "-o", "file")
 	for _, line := range []string{
 		"send app/ --to here/x/ --except app/secrte",
 		"send app/ --to here/w/ --except app/a,secret",
@@ -25,92 +26,92 @@ func TestExclusions_MustMatchSomething(t *testing.T) {
 		"kv pull app/ d --exclude /app/secret",
 		"kv sync c k/ --exclude locl",
 	} {
-		wantGuarded(t, line, "matches no")
-		wantNoWarning(t, line+" --allow-unmatched")
+		clitest.WantGuarded(t, line, "matches no")
+		clitest.WantNoWarning(t, line+" --allow-unmatched")
 	}
-	wantNoWarning(t, "kv sync c k/ --exclude local --exclude *.tmp", "send app/ --to here/k/ --except app/local --except app/a",
+	clitest.WantNoWarning(t, "kv sync c k/ --exclude local --exclude *.tmp", "send app/ --to here/k/ --except app/local --except app/a",
 		"send app/ --file file --to here/y/ --except app/secret")
-	startNodeWithKeys(t, newSingleNode(t))
-	wantLine(t, "mirror app/ --except app/secrte --from "+source, 1, "matches no")
-	wantNoWarning(t, "mirror app/ --except app/secret --from "+source)
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
+	clitest.WantLine(t, "mirror app/ --except app/secrte --from "+source, 1, "matches no")
+	clitest.WantNoWarning(t, "mirror app/ --except app/secret --from "+source)
 }
 
 func TestRepair_GuardsAnUnrelatedOrTruncatedSource(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b", "app/c", "db/x", "web/x", "dns/x")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b", "app/c", "db/x", "web/x", "dns/x")
 	t.Chdir(t.TempDir())
-	wantGuarded(t, "send app/ --to here/db/ --mode repair --yes", "1 of the 1 keys")
-	wantGuarded(t, "compare here/web/ here/app/ --repair b-to-a --yes", `such as "web/x"`)
-	wantLine(t, "send app/ --to here/dns/ --mode repair --yes --force", 0, "deleted   dns/x")
-	lines := strings.SplitAfter(succeed(t, "kv", "export", "app/", "--format", "ndjson").out, "\n")
-	t.Chdir(dirWith(t, map[string]string{"cut": lines[0] + lines[1]}))
-	wantGuarded(t, "compare cut here --prefix app/ --repair a-to-b --yes", "truncated")
-	wantNoWarning(t, "send app/ --to here/db/ --mode repair --yes", "send app/ --to here/new/ --mode repair --yes")
+	clitest.WantGuarded(t, "send app/ --to here/db/ --mode repair --yes", "1 of the 1 keys")
+	clitest.WantGuarded(t, "compare here/web/ here/app/ --repair b-to-a --yes", `such as "web/x"`)
+	clitest.WantLine(t, "send app/ --to here/dns/ --mode repair --yes --force", 0, "deleted   dns/x")
+	lines := strings.SplitAfter(clitest.Succeed(t, "kv", "export", "app/", "--format", "ndjson").Out, "\n")
+	t.Chdir(clitest.DirWith(t, map[string]string{"cut": lines[0] + lines[1]}))
+	clitest.WantGuarded(t, "compare cut here --prefix app/ --repair a-to-b --yes", "truncated")
+	clitest.WantNoWarning(t, "send app/ --to here/db/ --mode repair --yes", "send app/ --to here/new/ --mode repair --yes")
 }
 
 func TestPrune_SaysHowToUndoIt(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/b")
-	t.Chdir(dirWith(t, map[string]string{"cut.env": "a=1"}))
-	_, undo, _ := strings.Cut(succeed(t, "kv", "load", "--prune", "cut.env", "app").err, "run holdfast ")
-	wantLine(t, undo+" --yes", 0, "")
-	succeed(t, "kv", "get", "app/b")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/b")
+	t.Chdir(clitest.DirWith(t, map[string]string{"cut.env": "a=1"}))
+	_, undo, _ := strings.Cut(clitest.Succeed(t, "kv", "load", "--prune", "cut.env", "app").Err, "run holdfast ")
+	clitest.WantLine(t, undo+" --yes", 0, "")
+	clitest.Succeed(t, "kv", "get", "app/b")
 }
 
 func TestOutput_GuardsTheWrongPrefix(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "apple/a")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "apple/a")
 	t.Chdir(t.TempDir())
-	wantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f", "kv export -o f", "snapshot save s")
-	wantGuarded(t, "kv export apple/ -o f", `"app/a"`)
-	wantGuarded(t, "restore --from s --prefix app -o part", `also matches "apple/a"`)
-	wantNoWarning(t, "kv export app/ -o f --force", "restore --from s --prefix app -o all --all", "restore --from s --prefix apple -o one")
+	clitest.WantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f", "kv export -o f", "snapshot save s")
+	clitest.WantGuarded(t, "kv export apple/ -o f", `"app/a"`)
+	clitest.WantGuarded(t, "restore --from s --prefix app -o part", `also matches "apple/a"`)
+	clitest.WantNoWarning(t, "kv export app/ -o f --force", "restore --from s --prefix app -o all --all", "restore --from s --prefix apple -o one")
 }
 
 func TestWrites_GuardAttributesAndLocks(t *testing.T) {
-	l := newSingleNode(t)
-	startNodeWithKeys(t, l)
-	session := strings.TrimSpace(succeed(t, "session", "create").out)
-	t.Chdir(dirWith(t, map[string]string{
+	l := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, l)
+	session := strings.TrimSpace(clitest.Succeed(t, "session", "create").Out)
+	t.Chdir(clitest.DirWith(t, map[string]string{
 		"dir/k": "1", "set": `[{"KV":{"Verb":"set","Key":"ttl/k","Value":"MQ=="}}]`, "index": `[{"KV":{"Verb":"delete","Key":"k","Index":7}}]`,
 		"delete": `[{"KV":{"Verb":"delete","Key":"a/k"}}]`, "tree": `[{"KV":{"Verb":"delete-tree","Key":"b/"}}]`,
 		"own":   fmt.Sprintf(`[{"KV":{"Verb":"check-session","Key":"d/k","Session":%q}},{"KV":{"Verb":"delete","Key":"d/k"}}]`, session),
 		"large": strings.Repeat(`{"key":"other"}`, 11_000) + `{"key":"ttl/k"}`,
 	}))
 	for _, line := range []string{"kv put ttl/k 2", "txn set", "kv sync dir ttl", "kv import large --allow-foreign"} {
-		wantNoWarning(t, "kv put ttl/k 1 --ttl 1h --force", "kv put ttl/k 1 --ttl 2h")
-		wantGuarded(t, line, "no longer expire")
-		wantNoWarning(t, "kv put ttl/k 1 --ttl 1h --force", line+" --force")
+		clitest.WantNoWarning(t, "kv put ttl/k 1 --ttl 1h --force", "kv put ttl/k 1 --ttl 2h")
+		clitest.WantGuarded(t, line, "no longer expire")
+		clitest.WantNoWarning(t, "kv put ttl/k 1 --ttl 1h --force", line+" --force")
 	}
-	wantNoWarning(t, "kv put f 1 --flags 7", "kv put f 1 --flags 0", "kv put f 1 --flags 7")
-	wantGuarded(t, "kv put f 2", "flags")
+	clitest.WantNoWarning(t, "kv put f 1 --flags 7", "kv put f 1 --flags 0", "kv put f 1 --flags 7")
+	clitest.WantGuarded(t, "kv put f 2", "flags")
 	for _, key := range []string{"a/k", "b/k", "c/k", "d/k", "e/k"} {
-		l.request("PUT", "/v1/kv/"+key+"?acquire="+session, "1")
+		l.Request("PUT", "/v1/kv/"+key+"?acquire="+session, "1")
 	}
 	for _, line := range []string{"txn delete", "txn tree", "kv delete --recurse --yes c/"} {
-		wantGuarded(t, line, "a session holds")
+		clitest.WantGuarded(t, line, "a session holds")
 	}
-	wantNoWarning(t, "txn own", "kv delete --recurse --yes --force e/")
-	wantGuarded(t, "txn index", "ignores its Index")
+	clitest.WantNoWarning(t, "txn own", "kv delete --recurse --yes --force e/")
+	clitest.WantGuarded(t, "txn index", "ignores its Index")
 }
 
 func TestCopies_LeaveOutKeysThatEndWithTheirSession(t *testing.T) {
-	l := newSingleNode(t)
-	startNodeWithKeys(t, l, "app/a")
+	l := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, l, "app/a")
 	t.Chdir(t.TempDir())
 	for key, behavior := range map[string]string{"app/e/k": "delete", "app/lock": "release"} {
-		l.request("PUT", "/v1/kv/"+key+"?acquire="+strings.TrimSpace(succeed(t, "session", "create", "--behavior", behavior).out), "1")
+		l.Request("PUT", "/v1/kv/"+key+"?acquire="+strings.TrimSpace(clitest.Succeed(t, "session", "create", "--behavior", behavior).Out), "1")
 	}
-	succeed(t, "kv", "export", "-o", "export")
-	succeed(t, "snapshot", "save", "snapshot")
+	clitest.Succeed(t, "kv", "export", "-o", "export")
+	clitest.Succeed(t, "snapshot", "save", "snapshot")
 	for i, line := range []string{
 		"kv cp --recurse app/ %d/app/", "send app/ --to here/%d/app/", "kv import export --prefix %d/", "export app/ --once --mode repair --to here/%d/app/",
 		"send app/ --file export --to here/%d/app/", "send app/ --file snapshot --to here/%d/app/",
 	} {
-		wantLine(t, fmt.Sprintf(line, i), 0, "session")
-		cli(t, "", "kv", "list", fmt.Sprint(i, "/")).wantOutput(t, fmt.Sprintf("%d/app/a\n%[1]d/app/lock\n", i))
+		clitest.WantLine(t, fmt.Sprintf(line, i), 0, "session")
+		clitest.Run(t, "", "kv", "list", fmt.Sprint(i, "/")).WantOutput(t, fmt.Sprintf("%d/app/a\n%[1]d/app/lock\n", i))
 	}
-	wantLine(t, "kv cp app/e/k none/k", 1, "ends with its session")
-	wantLine(t, "kv cp --recurse app/e/ none/", 0, "copied 0 keys")
-	l.request("PUT", "/v1/bulk/none/", succeed(t, "kv", "export", "app/e/").out)
-	cli(t, "", "kv", "list", "none/").wantOutput(t, "")
+	clitest.WantLine(t, "kv cp app/e/k none/k", 1, "ends with its session")
+	clitest.WantLine(t, "kv cp --recurse app/e/ none/", 0, "copied 0 keys")
+	l.Request("PUT", "/v1/bulk/none/", clitest.Succeed(t, "kv", "export", "app/e/").Out)
+	clitest.Run(t, "", "kv", "list", "none/").WantOutput(t, "")
 }
 
 func TestKV_NamesWhatASiteLacks(t *testing.T) {
@@ -130,68 +131,68 @@ func TestKV_NamesWhatASiteLacks(t *testing.T) {
 	defer node.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
 	t.Setenv(cliutil.StrictVariable, "1")
-	wantOnStderr(t, 0, "out of date", "kv", "get", "a")
-	wantOnStderr(t, 0, "out of date", "kv", "list")
-	wantNoWarning(t, "kv get a --stale")
-	wantOnStderr(t, 0, "shop-1", "kv", "put", "a", "1", "--await", "all")
+	clitest.WantOnStderr(t, 0, "out of date", "kv", "get", "a")
+	clitest.WantOnStderr(t, 0, "out of date", "kv", "list")
+	clitest.WantNoWarning(t, "kv get a --stale")
+	clitest.WantOnStderr(t, 0, "shop-1", "kv", "put", "a", "1", "--await", "all")
 }
 
 func TestKVExport_GuardsTheFileOfAnotherCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
-	needExtendedAttributes(t)
-	startNodeWithKeys(t, newSingleNode(t), "app/a")
-	wantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f", "kv export app/ -o g")
-	startNodeWithKeys(t, newSingleNode(t), "app/a")
-	wantGuarded(t, "kv export app/ -o f", "but this is cluster")
-	wantNoWarning(t, "kv export app/ -o f", "kv export app/ -o g --force")
+	clitest.NeedExtendedAttributes(t)
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
+	clitest.WantNoWarning(t, "kv export app/ -o f", "kv export app/ -o f", "kv export app/ -o g")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
+	clitest.WantGuarded(t, "kv export app/ -o f", "but this is cluster")
+	clitest.WantNoWarning(t, "kv export app/ -o f", "kv export app/ -o g --force")
 }
 
 func TestImports_GuardHeldKeys(t *testing.T) {
-	l := newSingleNode(t)
-	startNodeWithKeys(t, l, "app/k")
+	l := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, l, "app/k")
 	t.Chdir(t.TempDir())
-	succeed(t, "kv", "export", "-o", "f")
-	session := strings.TrimSpace(succeed(t, "session", "create").out)
+	clitest.Succeed(t, "kv", "export", "-o", "f")
+	session := strings.TrimSpace(clitest.Succeed(t, "session", "create").Out)
 	for _, line := range []string{"kv import f", "send app/ --file f --to here/app/ --mode overwrite --yes", "send app/ --file f --to here/app/ --mode repair --yes"} {
-		acquireKeyAt(t, l.cfg.HTTP, session, "app/k", "holder")
+		clitest.AcquireKeyAt(t, l.Config.HTTP, session, "app/k", "holder")
 		t.Setenv(cliutil.StrictVariable, "1")
-		wantOnStderr(t, 1, "a session", strings.Fields(line)...)
-		wantLine(t, "kv get app/k", 0, "holder")
+		clitest.WantOnStderr(t, 1, "a session", strings.Fields(line)...)
+		clitest.WantLine(t, "kv get app/k", 0, "holder")
 	}
-	wantGuarded(t, "kv import f", "a session")
-	wantNoWarning(t, "kv import f", "kv put app/k holder", "kv import f --force")
+	clitest.WantGuarded(t, "kv import f", "a session")
+	clitest.WantNoWarning(t, "kv import f", "kv put app/k holder", "kv import f --force")
 }
 
 func TestOverwrite_GuardsTTLs(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t))
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	for line, flag := range map[string]string{"send a/ --to here/b/ --mode overwrite --yes": " --force", "kv cp --overwrite a/k b/k": " --force", "kv mv --overwrite --recurse a/ b/": " --force"} {
 		for _, ttls := range [][2]string{{"", "--ttl 1h"}, {"--ttl 1h", ""}} {
 			reset := []string{"kv put a/k 1 --force " + ttls[0], "kv put b/k 2 --force " + ttls[1]}
-			wantNoWarning(t, reset...)
-			wantGuarded(t, line, "expire")
-			wantNoWarning(t, reset...)
-			succeed(t, strings.Fields(line+flag)...)
+			clitest.WantNoWarning(t, reset...)
+			clitest.WantGuarded(t, line, "expire")
+			clitest.WantNoWarning(t, reset...)
+			clitest.Succeed(t, strings.Fields(line+flag)...)
 		}
-		wantNoWarning(t, "kv put a/k 3 --ttl 1h", line)
+		clitest.WantNoWarning(t, "kv put a/k 3 --ttl 1h", line)
 	}
 }
 
 func TestKVLoad_GuardsATruncatedFile(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t))
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	const load = "kv load --prune --yes "
 	for name, whole := range map[string]string{"f.env": "c=33\nb=22\na=11\n", "f.yaml": "c: 33\nb: 22\na: 11\n"} {
-		t.Chdir(dirWith(t, map[string]string{name: strings.TrimSpace(whole)}))
-		wantNoWarning(t, load+name+" app")
-		text, _ := cutOriginComments([]byte(succeed(t, "kv", "render", "app", "--format", name[2:]).out))
+		t.Chdir(clitest.DirWith(t, map[string]string{name: strings.TrimSpace(whole)}))
+		clitest.WantNoWarning(t, load+name+" app")
+		text, _ := cutOriginComments([]byte(clitest.Succeed(t, "kv", "render", "app", "--format", name[2:]).Out))
 		lines, rendered := strings.SplitAfter(whole, "\n"), strings.SplitAfter(string(text), "\n")
-		t.Chdir(dirWith(t, map[string]string{
+		t.Chdir(clitest.DirWith(t, map[string]string{
 			name: whole, "line" + name: lines[0] + strings.TrimSuffix(lines[1], "2\n"), "end" + name: rendered[0] + rendered[1], "edited" + name: rendered[0] + rendered[2],
 		}))
-		wantGuarded(t, load+"line"+name+" app", "truncated")
+		clitest.WantGuarded(t, load+"line"+name+" app", "truncated")
 		for _, accepted := range []string{"line" + name + " --force", "end" + name, "edited" + name} {
-			wantNoWarning(t, load+name+" app", load+accepted+" app")
+			clitest.WantNoWarning(t, load+name+" app", load+accepted+" app")
 		}
 	}
-	t.Chdir(dirWith(t, map[string]string{"three.yaml": "l: [1, 22, 3]", "two.yaml": "l: [1, 2]", "one.yaml": "l:\n- 1"}))
-	wantNoWarning(t, "kv load three.yaml list", "kv load two.yaml list", "kv load one.yaml list")
+	t.Chdir(clitest.DirWith(t, map[string]string{"three.yaml": "l: [1, 22, 3]", "two.yaml": "l: [1, 2]", "one.yaml": "l:\n- 1"}))
+	clitest.WantNoWarning(t, "kv load three.yaml list", "kv load two.yaml list", "kv load one.yaml list")
 }

@@ -7,24 +7,13 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
-// wantLine runs a command line, in which "" is an empty argument, and checks its status and output.
-func wantLine(t *testing.T, line string, status int, text string) cliResult {
-	t.Helper()
-	args := strings.Fields(line)
-	for i := range args {
-		args[i] = strings.Trim(args[i], `"`)
-	}
-	r := cli(t, "", args...)
-	r.wantResult(t, status, text)
-	return r
-}
-
 func TestKV_GuardsAgainstLikelyMistakes(t *testing.T) {
-	l := newSingleNode(t)
-	startNodeWithKeys(t, l)
+	l := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, l)
 	for _, c := range []struct{ line, cause, flag string }{
 		{"kv load --prune --yes cut.env app", "2 of the 3 keys", "--force"},
 		{"kv sync --prune --yes one app", "2 of the 3 keys", "--force"},
@@ -51,58 +40,58 @@ func TestKV_GuardsAgainstLikelyMistakes(t *testing.T) {
 		t.Run(c.line, func(t *testing.T) {
 			reset := func() {
 				for _, key := range []string{"app/a", "app/b", "app/c", "apple/a"} {
-					l.request("PUT", "/v1/kv/"+key, "1")
+					l.Request("PUT", "/v1/kv/"+key, "1")
 				}
-				t.Chdir(dirWith(t, map[string]string{
+				t.Chdir(clitest.DirWith(t, map[string]string{
 					"blank.env": "a=1\nb=", "cut.env": "a=1", "one/a": "1", "three/a": "1", "three/b": "1", "three/c": "1",
 				}))
 			}
 			reset()
 			t.Setenv(cliutil.StrictVariable, "1")
-			wantLine(t, c.line, 1, c.cause).wantResult(t, 1, c.flag)
+			clitest.WantLine(t, c.line, 1, c.cause).WantResult(t, 1, c.flag)
 			t.Setenv(cliutil.StrictVariable, "")
-			wantLine(t, c.line, 0, c.cause) // The cause remains, so the first run has changed nothing.
+			clitest.WantLine(t, c.line, 0, c.cause) // The cause remains, so the first run has changed nothing.
 			reset()
 			t.Setenv(cliutil.StrictVariable, "1")
-			wantLine(t, c.line+" "+c.flag, 0, "")
+			clitest.WantLine(t, c.line+" "+c.flag, 0, "")
 		})
 	}
 }
 
 func TestKV_ReportsLostAttributes(t *testing.T) {
-	l := newSingleNode(t)
-	startNodeWithKeys(t, l, "s/k")
-	t.Chdir(dirWith(t, map[string]string{"a.env": "a=1", "dir/a": "1"}))
-	wantLine(t, "kv put --ttl 1h --flags 42 app/a 1", 0, "")
-	wantLine(t, "kv sync dir app", 0, "no longer expire: app/a")
-	wantLine(t, "kv load a.env app", 0, "flags that another client has set: app/a")
+	l := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, l, "s/k")
+	t.Chdir(clitest.DirWith(t, map[string]string{"a.env": "a=1", "dir/a": "1"}))
+	clitest.WantLine(t, "kv put --ttl 1h --flags 42 app/a 1", 0, "")
+	clitest.WantLine(t, "kv sync dir app", 0, "no longer expire: app/a")
+	clitest.WantLine(t, "kv load a.env app", 0, "flags that another client has set: app/a")
 
 	var session struct{ ID string }
-	if err := json.Unmarshal([]byte(succeed(t, "session", "create", "--json").out), &session); err != nil {
+	if err := json.Unmarshal([]byte(clitest.Succeed(t, "session", "create", "--json").Out), &session); err != nil {
 		t.Fatal(err)
 	}
-	l.request("PUT", "/v1/kv/s/k2?acquire="+session.ID, "1")
-	if r := succeed(t, "kv", "cp", "s/k", "unlocked"); r.err != "" {
-		t.Errorf("a key without a lock causes %q", r.err)
+	l.Request("PUT", "/v1/kv/s/k2?acquire="+session.ID, "1")
+	if r := clitest.Succeed(t, "kv", "cp", "s/k", "unlocked"); r.Err != "" {
+		t.Errorf("a key without a lock causes %q", r.Err)
 	}
 	for _, line := range []string{"kv cp s/k2 copy", "kv cp --recurse s/ t/", "kv export s/", "kv delete --recurse s/"} {
-		wantLine(t, line, 0, "a session holds s/k2")
+		clitest.WantLine(t, line, 0, "a session holds s/k2")
 	}
 }
 
 func TestOutput_KeepsFilesThatCannotBeRecreated(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a")
-	t.Chdir(dirWith(t, map[string]string{"state.db": strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed", "tls.key": "-----BEGIN EC PRIVATE KEY-----\n"}))
-	wantLine(t, "journal keygen age.key", 0, "")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
+	t.Chdir(clitest.DirWith(t, map[string]string{"state.db": strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed", "tls.key": "-----BEGIN EC PRIVATE KEY-----\n"}))
+	clitest.WantLine(t, "journal keygen age.key", 0, "")
 	writers := map[string]string{"snap": "snapshot save ", "export": "kv export -o ", "bundle": "support-bundle ", "yaml": "kv render app -o "}
 	for file, line := range writers {
-		wantLine(t, line+file, 0, "")
-		wantLine(t, line+file, 0, "")
+		clitest.WantLine(t, line+file, 0, "")
+		clitest.WantLine(t, line+file, 0, "")
 	}
 	keeps := func(line, file, text string) {
 		t.Helper()
 		before, _ := os.ReadFile(file)
-		if wantLine(t, line+file, 1, text); !fileEquals(file, before) {
+		if clitest.WantLine(t, line+file, 1, text); !clitest.FileEquals(file, before) {
 			t.Errorf("%s%s has replaced the file", line, file)
 		}
 	}
@@ -114,11 +103,11 @@ func TestOutput_KeepsFilesThatCannotBeRecreated(t *testing.T) {
 			}
 		}
 	}
-	wantLine(t, "journal keygen -", 1, "name a file")
+	clitest.WantLine(t, "journal keygen -", 1, "name a file")
 }
 
 func TestOutput_IsPrivateOrWarns(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
 	t.Chdir(t.TempDir())
 	defer syscall.Umask(syscall.Umask(0o022))
 	for _, c := range []struct {
@@ -132,98 +121,77 @@ func TestOutput_IsPrivateOrWarns(t *testing.T) {
 		{"1", "kv render app --mode 0644", "b", 0o644, false},
 	} {
 		t.Setenv(cliutil.StrictVariable, c.strict)
-		r := wantLine(t, c.line+" -o "+c.file, 0, "")
-		if info, err := os.Stat(c.file); err != nil || info.Mode() != c.mode || strings.Contains(r.err, "all users") != c.warns {
-			t.Errorf("%+v: got %v, %v and %q", c, info, err, r.err)
+		r := clitest.WantLine(t, c.line+" -o "+c.file, 0, "")
+		if info, err := os.Stat(c.file); err != nil || info.Mode() != c.mode || strings.Contains(r.Err, "all users") != c.warns {
+			t.Errorf("%+v: got %v, %v and %q", c, info, err, r.Err)
 		}
 	}
 }
 
 func TestExec_NoticesOneEmptyPrefix(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "shared/a", "app/b")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "shared/a", "app/b")
 	const flags = "--prefix shared/ --prefix app/ --prefix local/"
-	p := startExec(t, flags+" --restart --debounce 1ms", "sh", "-c", `echo "started $A,$B,$C."; sleep 60`)
-	p.await(`no keys under "local/"`)
-	p.await("started 1,1,.")
-	wantLine(t, "kv put local/c 1", 0, "")
-	p.await("started 1,1,1.")
-	wantLine(t, "kv delete app/b", 0, "")
-	p.await(`a change is not applied: there are no keys under "app/"`)
-	wantLine(t, "kv delete local/c", 0, "")
-	wantLine(t, "kv put app/b 2", 0, "")
-	p.await("started 1,2,.") // A prefix that was empty at the start is optional.
+	p := clitest.StartExec(t, flags+" --restart --debounce 1ms", "sh", "-c", `echo "started $A,$B,$C."; sleep 60`)
+	p.Await(`no keys under "local/"`)
+	p.Await("started 1,1,.")
+	clitest.WantLine(t, "kv put local/c 1", 0, "")
+	p.Await("started 1,1,1.")
+	clitest.WantLine(t, "kv delete app/b", 0, "")
+	p.Await(`a change is not applied: there are no keys under "app/"`)
+	clitest.WantLine(t, "kv delete local/c", 0, "")
+	clitest.WantLine(t, "kv put app/b 2", 0, "")
+	p.Await("started 1,2,.") // A prefix that was empty at the start is optional.
 
 	t.Setenv(cliutil.StrictVariable, "1")
-	startExec(t, flags, "true").wantExit(execFailed, "--allow-empty")
-	startExec(t, flags+" --allow-empty", "true").wantExit(0, "")
-	startExec(t, "--prefix /", "true").wantExit(1, "--all")
-	startExec(t, "--prefix / --all", "true").wantExit(0, "")
+	clitest.StartExec(t, flags, "true").WantExit(execFailed, "--allow-empty")
+	clitest.StartExec(t, flags+" --allow-empty", "true").WantExit(0, "")
+	clitest.StartExec(t, "--prefix /", "true").WantExit(1, "--all")
+	clitest.StartExec(t, "--prefix / --all", "true").WantExit(0, "")
 }
 
 func TestKVImport_NamesKeysThatLoseTheirTTL(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/plain")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/plain")
 	for _, key := range []string{"first", "kept", "last", "other"} {
-		succeed(t, "kv", "put", "--ttl", "1h", "app/"+key, "1")
+		clitest.Succeed(t, "kv", "put", "--ttl", "1h", "app/"+key, "1")
 	}
 	input := `{"key":"first"}{"key":"kept","ttl":"1h"}{"key":"new"}` + strings.Repeat(`{"key":"plain"}`, 200) + `{"key":"last"}`
-	cli(t, input, "kv", "import", "--prefix", "app/").wantResult(t, 0, `2 keys will no longer expire, such as "app/first"`)
+	clitest.Run(t, input, "kv", "import", "--prefix", "app/").WantResult(t, 0, `2 keys will no longer expire, such as "app/first"`)
 }
 
 func TestFlags_EmptyValuesThatSelectADefaultAreReported(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a")
-	wantLine(t, "kv history app/a --since=", 0, "--since is empty")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a")
+	clitest.WantLine(t, "kv history app/a --since=", 0, "--since is empty")
 	t.Setenv(cliutil.StrictVariable, "1")
 	for _, line := range []string{
 		"kv history app/a --since", "kv history app/a --until", "backup set --to", "backup set --keep",
 		"kv export app/ --output", "kv import --prefix", "kv get app/a --http-addr",
 	} {
-		wantLine(t, line+"=", 1, line[strings.Index(line, "--"):]+" is empty")
-	}
-}
-
-// wantGuarded checks that a command line fails in strict mode, and otherwise succeeds with a warning.
-// It leaves strict mode on.
-func wantGuarded(t *testing.T, line, cause string) {
-	t.Helper()
-	t.Setenv(cliutil.StrictVariable, "1")
-	wantOnStderr(t, 1, cause, strings.Fields(line)...)
-	t.Setenv(cliutil.StrictVariable, "")
-	wantOnStderr(t, 0, cause, strings.Fields(line)...)
-	t.Setenv(cliutil.StrictVariable, "1")
-}
-
-// wantNoWarning checks that each command line succeeds without a warning.
-func wantNoWarning(t *testing.T, lines ...string) {
-	t.Helper()
-	for _, line := range lines {
-		if r := cli(t, "", strings.Fields(line)...); r.status != 0 || strings.Contains(r.err, "warning") {
-			t.Errorf("%s: %+v", line, r)
-		}
+		clitest.WantLine(t, line+"=", 1, line[strings.Index(line, "--"):]+" is empty")
 	}
 }
 
 func TestTxn_GuardsDeleteTree(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "apple/a", "db/a", "db2/a")
-	t.Chdir(dirWith(t, map[string]string{
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "apple/a", "db/a", "db2/a")
+	t.Chdir(clitest.DirWith(t, map[string]string{
 		"missing": `[{"KV":{"Verb":"delete-tree"}}]`,
 		"app":     `[{"KV":{"Verb":"delete-tree","Key":"app"}}]`,
 		"db":      `[{"KV":{"Verb":"delete-tree","Key":"db/"}}]`,
 	}))
-	wantGuarded(t, "txn app", `also matches "apple/"`)
-	wantNoWarning(t, "txn db", "txn missing --all")
-	wantGuarded(t, "txn missing", "every key")
+	clitest.WantGuarded(t, "txn app", `also matches "apple/"`)
+	clitest.WantNoWarning(t, "txn db", "txn missing --all")
+	clitest.WantGuarded(t, "txn missing", "every key")
 }
 
 func TestExcept_GuardsCommaLists(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a/k", "app/b/k", "app/ou=a,dc=b/k")
-	wantGuarded(t, "send app/ --to here/x/ --except app/a/,b/", "repeat --except")
-	wantGuarded(t, "send app/ --to here/y/ --except app/a,app/b", "repeat --except")
-	wantNoWarning(t, "send app/ --to here/z/ --except app/a/ --except app/ou=a,dc=b/")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a/k", "app/b/k", "app/ou=a,dc=b/k")
+	clitest.WantGuarded(t, "send app/ --to here/x/ --except app/a/,b/", "repeat --except")
+	clitest.WantGuarded(t, "send app/ --to here/y/ --except app/a,app/b", "repeat --except")
+	clitest.WantNoWarning(t, "send app/ --to here/z/ --except app/a/ --except app/ou=a,dc=b/")
 }
 
 func TestExclude_GuardsPatternsThatMatchNothing(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "app/a", "app/secret", "web/a", "web/web/secret", "web/x,y")
-	dir := dirWith(t, map[string]string{"c/a": "1", "c/private/k": "1", "c/x,y": "1", "n/a": "1", "n/n/k": "1"})
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/a", "app/secret", "web/a", "web/web/secret", "web/x,y")
+	dir := clitest.DirWith(t, map[string]string{"c/a": "1", "c/private/k": "1", "c/x,y": "1", "n/a": "1", "n/n/k": "1"})
 	t.Chdir(dir)
 	for line, cause := range map[string]string{
 		"kv sync c k/ --exclude private,*.md":    "repeat --exclude",
@@ -234,9 +202,9 @@ func TestExclude_GuardsPatternsThatMatchNothing(t *testing.T) {
 		"kv pull app/ d --exclude app/secret":    `write "/secret"`,
 		"kv pull app/ d --exclude ./d/local":     `write "/local"`,
 	} {
-		wantGuarded(t, line, cause)
+		clitest.WantGuarded(t, line, cause)
 	}
-	wantNoWarning(t,
+	clitest.WantNoWarning(t,
 		"kv sync c k/ --exclude /private --exclude x,y --exclude .git",
 		"kv sync n n/ --exclude n/k",
 		"kv pull web/ e --exclude web/secret --exclude x,y",
@@ -244,44 +212,44 @@ func TestExclude_GuardsPatternsThatMatchNothing(t *testing.T) {
 }
 
 func TestPolicyPut_GuardsDenyRulesThatProtectNothing(t *testing.T) {
-	l := startWithACL(t, "--bootstrap-expect=1")
-	l.request("GET", "/readyz", "")
-	l.waitMember()
-	t.Setenv("CONSUL_HTTP_TOKEN", tokenFrom(t, "acl", "bootstrap").SecretID)
-	t.Chdir(dirWith(t, map[string]string{
+	l := clitest.StartWithACL(t, "--bootstrap-expect=1")
+	l.Request("GET", "/readyz", "")
+	l.WaitMember()
+	t.Setenv("CONSUL_HTTP_TOKEN", clitest.TokenFrom(t, "acl", "bootstrap").SecretID)
+	t.Chdir(clitest.DirWith(t, map[string]string{
 		"exact": `key "app/secret/" { policy = "deny" }`,
 		"star":  `key_prefix "app/secret/*" { policy = "deny" }`,
 		"right": `key "a" { policy = "deny" } key "b/" { policy = "deny" } key_prefix "b/" { policy = "deny" }`,
 	}))
-	wantGuarded(t, "acl policy put p exact", `write key_prefix "app/secret/"`)
-	wantGuarded(t, "acl policy put p star", `write key_prefix "app/secret/"`)
-	wantNoWarning(t, "acl policy put p right", "acl policy put p exact --allow-wider")
+	clitest.WantGuarded(t, "acl policy put p exact", `write key_prefix "app/secret/"`)
+	clitest.WantGuarded(t, "acl policy put p star", `write key_prefix "app/secret/"`)
+	clitest.WantNoWarning(t, "acl policy put p right", "acl policy put p exact --allow-wider")
 }
 
 func TestKVDelete_GuardsAHeldKey(t *testing.T) {
-	l := newSingleNode(t)
-	startNodeWithKeys(t, l, "k")
+	l := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, l, "k")
 	var session struct{ ID string }
-	if err := json.Unmarshal([]byte(succeed(t, "session", "create", "--json").out), &session); err != nil {
+	if err := json.Unmarshal([]byte(clitest.Succeed(t, "session", "create", "--json").Out), &session); err != nil {
 		t.Fatal(err)
 	}
-	l.request("PUT", "/v1/kv/k1?acquire="+session.ID, "1")
-	l.request("PUT", "/v1/kv/k2?acquire="+session.ID, "1")
-	wantGuarded(t, "kv delete k1", "holdfast session destroy "+session.ID)
-	wantNoWarning(t, "kv delete k", "kv delete absent", "kv delete k2 --force")
+	l.Request("PUT", "/v1/kv/k1?acquire="+session.ID, "1")
+	l.Request("PUT", "/v1/kv/k2?acquire="+session.ID, "1")
+	clitest.WantGuarded(t, "kv delete k1", "holdfast session destroy "+session.ID)
+	clitest.WantNoWarning(t, "kv delete k", "kv delete absent", "kv delete k2 --force")
 }
 
 func TestTxn_GuardsAMissingValue(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "k")
-	t.Chdir(dirWith(t, map[string]string{"ops": `[{"KV":{"Verb":"set","Key":"k"}}]`}))
-	wantGuarded(t, "txn ops", "erases")
-	wantNoWarning(t, "txn ops", "kv put k 1", "txn ops --allow-empty")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "k")
+	t.Chdir(clitest.DirWith(t, map[string]string{"ops": `[{"KV":{"Verb":"set","Key":"k"}}]`}))
+	clitest.WantGuarded(t, "txn ops", "erases")
+	clitest.WantNoWarning(t, "txn ops", "kv put k 1", "txn ops --allow-empty")
 }
 
 func TestRepair_GuardsAddingATTLToAPermanentKey(t *testing.T) {
-	startStrictWithKeys(t, "copy/a")
-	succeedLines(t, "kv put app/a 1 --ttl 1h")
+	clitest.StartStrictWithKeys(t, "copy/a")
+	clitest.SucceedLines(t, "kv put app/a 1 --ttl 1h")
 	const repair = "send app/ --to here/copy/ --mode repair --yes"
-	wantLine(t, repair, 1, "are permanent")
-	succeedLines(t, repair+" --force")
+	clitest.WantLine(t, repair, 1, "are permanent")
+	clitest.SucceedLines(t, repair+" --force")
 }

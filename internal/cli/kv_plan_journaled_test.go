@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestKVSyncAndImport_DoNotDenyAWriteThatIsNotJournaled(t *testing.T) {
@@ -27,11 +29,11 @@ func TestKVSyncAndImport_DoNotDenyAWriteThatIsNotJournaled(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "a"), []byte("1"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if r := cli(t, `{"key":"a"}`, "kv", "import", "--http-addr", server.URL, "--timeout", "1ms"); r.status == 0 || !strings.Contains(r.err, "1 more is committed") {
+	if r := clitest.Run(t, `{"key":"a"}`, "kv", "import", "--http-addr", server.URL, "--timeout", "1ms"); r.Status == 0 || !strings.Contains(r.Err, "1 more is committed") {
 		t.Errorf("%+v", r)
 	}
-	r := cli(t, "", "kv", "sync", "--http-addr", server.URL, dir, "app/")
-	if r.status == 0 || !strings.Contains(r.err, "1 of 1 changes were applied") || !strings.Contains(r.err, "holdfast journals") {
+	r := clitest.Run(t, "", "kv", "sync", "--http-addr", server.URL, dir, "app/")
+	if r.Status == 0 || !strings.Contains(r.Err, "1 of 1 changes were applied") || !strings.Contains(r.Err, "holdfast journals") {
 		t.Errorf("%+v", r)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -13,13 +14,13 @@ func TestKVSync_ProtectsWritesAfterDryRun(t *testing.T) {
 	if setFileNote(dir, "user.probe", "1"); fileNote(dir, "user.probe") == "" {
 		t.Skip("the file system has no extended attributes")
 	}
-	startNodeWithKeys(t, newSingleNode(t), "other")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other")
 	t.Setenv(cliutil.StrictVariable, "1")
 	if err := os.WriteFile(filepath.Join(dir, "a"), []byte("1"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	sync := "kv sync " + dir + " app/"
-	succeedLines(t, sync+" --dry-run", "kv put app/a hotfix")
-	wantOnStderr(t, 1, "after the dry run", "kv", "sync", dir, "app/")
-	succeedLines(t, sync+" --dry-run", "kv put app/unrelated 1", sync, "kv put app/a drift", sync)
+	clitest.SucceedLines(t, sync+" --dry-run", "kv put app/a hotfix")
+	clitest.WantOnStderr(t, 1, "after the dry run", "kv", "sync", dir, "app/")
+	clitest.SucceedLines(t, sync+" --dry-run", "kv put app/unrelated 1", sync, "kv put app/a drift", sync)
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
@@ -11,211 +10,67 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
-// fakeNode is an HTTP server with an in-memory key-value table. HOLDFAST_HTTP_ADDR points at it
-// while the test runs.
-type fakeNode struct {
-	mu       sync.Mutex
-	index    uint64
-	entries  map[string]display.Entry
-	queries  []string
-	requests int
-	bulk     func(request int, record int) string // returns the failure to inject, or ""
-}
-
-func newFakeNode(t *testing.T) *fakeNode {
-	t.Helper()
-	n := &fakeNode{entries: map[string]display.Entry{}}
-	s := httptest.NewServer(n)
-	t.Cleanup(s.Close)
-	t.Setenv("HOLDFAST_HTTP_ADDR", s.Listener.Addr().String())
-	return n
-}
-
-func (n *fakeNode) set(key, value string, flags uint64) {
-	n.index++
-	e, ok := n.entries[key]
-	if !ok {
-		e.CreateIndex = n.index
-	}
-	e.Key, e.Value, e.Flags, e.ModifyIndex = key, []byte(value), flags, n.index
-	n.entries[key] = e
-}
-
-func (n *fakeNode) under(prefix string) []display.Entry {
-	es := []display.Entry{}
-	for k, e := range n.entries {
-		if strings.HasPrefix(k, prefix) {
-			es = append(es, e)
-		}
-	}
-	slices.SortFunc(es, func(a, b display.Entry) int { return strings.Compare(a.Key, b.Key) })
-	return es
-}
-
-func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Path == "/v1/txn" {
-		http.NotFound(w, r)
-		return
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.requests++
-	n.queries = append(n.queries, r.URL.RawQuery)
-	q := r.URL.Query()
-	w.Header().Set("X-Holdfast-Node", "e1")
-	w.Header().Set("X-Holdfast-Site", "east")
-	w.Header().Set("X-Holdfast-Applied", fmt.Sprint(n.index))
-	w.Header().Set("X-Holdfast-Staleness", "30")
-	answer := func(v any) { _ = json.NewEncoder(w).Encode(v) }
-	if prefix, ok := strings.CutPrefix(r.URL.Path, "/v1/bulk/"); ok {
-		w.Header().Set("X-Consul-Index", fmt.Sprint(n.index))
-		if r.Method == "PUT" {
-			n.importPairs(w, r, prefix)
-			return
-		}
-		pairs := []client.Pair{}
-		for _, e := range n.under(prefix) {
-			pairs = append(pairs, client.Pair{Key: e.Key, Flags: e.Flags, Value: e.Value})
-		}
-		answer(pairs)
-		return
-	}
-	key := strings.TrimPrefix(r.URL.Path, "/v1/kv/")
-	held := true
-	if cas := q.Get("cas"); cas != "" {
-		want, _ := strconv.ParseUint(cas, 10, 64)
-		held = n.entries[key].ModifyIndex == want
-	}
-	switch {
-	case r.Method == "PUT":
-		b, _ := io.ReadAll(r.Body)
-		if held {
-			flags, _ := strconv.ParseUint(q.Get("flags"), 10, 64)
-			n.set(key, string(b), flags)
-		}
-		w.Header().Set("X-Consul-Index", fmt.Sprint(n.index))
-		answer(held)
-	case r.Method == "DELETE":
-		for _, e := range n.under(key) {
-			if held && (e.Key == key || q.Has("recurse")) {
-				delete(n.entries, e.Key)
-				n.index++
-			}
-		}
-		w.Header().Set("X-Consul-Index", fmt.Sprint(n.index))
-		answer(held)
-	default:
-		w.Header().Set("X-Consul-Index", fmt.Sprint(max(n.index, 1)))
-		es := n.under(key)
-		if !q.Has("recurse") && !q.Has("keys") {
-			es = slices.DeleteFunc(es, func(e display.Entry) bool { return e.Key != key })
-		}
-		if len(es) == 0 {
-			w.WriteHeader(http.StatusNotFound)
-			return
-		}
-		if q.Has("keys") {
-			var keys []string
-			for _, e := range es {
-				keys = append(keys, e.Key)
-			}
-			answer(keys)
-			return
-		}
-		answer(es)
-	}
-}
-
-func (n *fakeNode) importPairs(w http.ResponseWriter, r *http.Request, prefix string) {
-	_ = http.NewResponseController(w).EnableFullDuplex()
-	lines, done := bufio.NewScanner(r.Body), 0
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		var p client.Pair
-		if err := json.Unmarshal(lines.Bytes(), &p); err != nil {
-			panic(err)
-		}
-		if n.bulk != nil {
-			switch fail := n.bulk(n.requests, done+1); fail {
-			case "":
-			case "hang up":
-				_ = http.NewResponseController(w).Flush()
-				panic(http.ErrAbortHandler)
-			default:
-				_, _ = fmt.Fprintf(w, `{"Done":%d,"Index":%d,"Errors":[%s]}`, done, n.index, fail)
-				return
-			}
-		}
-		n.set(prefix+p.Key, string(p.Value), p.Flags)
-		done++
-		_, _ = fmt.Fprintf(w, `{"Done":%d,"Index":%d}`+"\n", done, n.index)
-	}
-	_, _ = fmt.Fprintf(w, `{"Done":%d,"Index":%d,"Errors":[]}`+"\n", done, n.index)
-}
-
 func TestKV_PutGetDelete(t *testing.T) {
-	newFakeNode(t)
+	clitest.NewFakeNode(t)
 	file := filepath.Join(t.TempDir(), "v")
 	if err := os.WriteFile(file, []byte("from a file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cli(t, "", "kv", "put", "a/x", "one").wantOutput(t, "set a/x at index 1\n")
-	cli(t, "from\x00stdin", "kv", "put", "a/y", "-", "--flags", "42").wantOutput(t, "set a/y at index 2\n")
-	cli(t, "", "kv", "put", "b", "@"+file).wantOutput(t, "set b at index 3\n")
-	cli(t, "", "kv", "put", "c", "@"+file+".absent").wantError(t, "no such file")
+	clitest.Run(t, "", "kv", "put", "a/x", "one").WantOutput(t, "set a/x at index 1\n")
+	clitest.Run(t, "from\x00stdin", "kv", "put", "a/y", "-", "--flags", "42").WantOutput(t, "set a/y at index 2\n")
+	clitest.Run(t, "", "kv", "put", "b", "@"+file).WantOutput(t, "set b at index 3\n")
+	clitest.Run(t, "", "kv", "put", "c", "@"+file+".absent").WantError(t, "no such file")
 
-	cli(t, "", "kv", "get", "a/x").wantOutput(t, "one\n")
-	cli(t, "", "kv", "get", "a/y", "--raw").wantOutput(t, "from\x00stdin")
-	cli(t, "", "kv", "get", "b", "--raw").wantOutput(t, "from a file\n")
-	cli(t, "", "kv", "get", "none").wantError(t, `key "none" does not exist`)
-	cli(t, "", "kv", "get", "a/", "--recurse").wantOutput(t, "a/x:one\na/y:from\x00stdin\n")
-	cli(t, "", "kv", "get", "a/", "--keys").wantOutput(t, "a/x\na/y\n")
-	cli(t, "", "kv", "list").wantOutput(t, "a/x\na/y\nb\n")
-	cli(t, "", "kv", "list", "none").wantOutput(t, "")
-	cli(t, "", "kv", "list", "a/", "--count").wantOutput(t, "2\n")
-	cli(t, "", "kv", "list", "none", "--count", "--json").wantOutput(t, "0\n")
-	cli(t, "", "kv", "list", "--count", "--long").wantError(t, "--count")
-	cli(t, "", "kv", "list", "none", "--json").wantOutput(t, "[]\n")
-	cli(t, "", "kv", "list", "a/", "--long").wantOutput(t, ""+
+	clitest.Run(t, "", "kv", "get", "a/x").WantOutput(t, "one\n")
+	clitest.Run(t, "", "kv", "get", "a/y", "--raw").WantOutput(t, "from\x00stdin")
+	clitest.Run(t, "", "kv", "get", "b", "--raw").WantOutput(t, "from a file\n")
+	clitest.Run(t, "", "kv", "get", "none").WantError(t, `key "none" does not exist`)
+	clitest.Run(t, "", "kv", "get", "a/", "--recurse").WantOutput(t, "a/x:one\na/y:from\x00stdin\n")
+	clitest.Run(t, "", "kv", "get", "a/", "--keys").WantOutput(t, "a/x\na/y\n")
+	clitest.Run(t, "", "kv", "list").WantOutput(t, "a/x\na/y\nb\n")
+	clitest.Run(t, "", "kv", "list", "none").WantOutput(t, "")
+	clitest.Run(t, "", "kv", "list", "a/", "--count").WantOutput(t, "2\n")
+	clitest.Run(t, "", "kv", "list", "none", "--count", "--json").WantOutput(t, "0\n")
+	clitest.Run(t, "", "kv", "list", "--count", "--long").WantError(t, "--count")
+	clitest.Run(t, "", "kv", "list", "none", "--json").WantOutput(t, "[]\n")
+	clitest.Run(t, "", "kv", "list", "a/", "--long").WantOutput(t, ""+
 		"KEY  FLAGS  SIZE  CREATED  MODIFIED  SESSION\n"+
 		"a/x  0      3 B   1        1         -\n"+
 		"a/y  42     10 B  2        2         -\n")
 
 	var e display.Entry
-	if r := cli(t, "", "kv", "get", "a/y", "--json"); json.Unmarshal([]byte(r.out), &e) != nil ||
+	if r := clitest.Run(t, "", "kv", "get", "a/y", "--json"); json.Unmarshal([]byte(r.Out), &e) != nil ||
 		string(e.Value) != "from\x00stdin" || e.Flags != 42 || e.ModifyIndex != 2 {
 		t.Errorf("%+v", r)
 	}
 
-	cli(t, "", "kv", "put", "a/x", "two", "--cas", "1").wantOutput(t, "set a/x at index 4\n")
-	cli(t, "", "kv", "put", "a/x", "three", "--cas", "1").wantError(t, "a/x was not changed, because --cas does not match: the key is at revision 4, not 1")
-	cli(t, "", "kv", "put", "a/x", "three", "--cas", "0").wantError(t, "the key already exists, at revision 4")
-	cli(t, "", "kv", "put", "nokey", "three", "--cas", "3").wantError(t, "the key does not exist", "--cas 0")
-	cli(t, "", "kv", "put", "new", "v", "--cas", "0").wantOutput(t, "set new at index 5\n")
-	cli(t, "", "kv", "delete", "a/x", "--cas", "1").wantError(t, "a/x was not changed")
-	cli(t, "", "kv", "delete", "a/x", "--json").wantOutput(t, "{\n  \"OK\": true,\n  \"Index\": 6\n}\n")
-	cli(t, "", "kv", "delete", "", "--recurse").wantError(t, "matches every key in the store", "add --all")
-	cli(t, "", "kv", "delete", "nothing").wantOutput(t, "there was no key nothing\n")
-	cli(t, "", "kv", "delete", "a").wantOutput(t, "there was no key a; to delete the keys under it, run holdfast kv delete --recurse a/\n")
-	cli(t, "", "kv", "delete", "", "--recurse", "--all").wantOutput(t, "deleted all keys under \"\" at index 9\n")
-	cli(t, "", "kv", "list").wantOutput(t, "")
+	clitest.Run(t, "", "kv", "put", "a/x", "two", "--cas", "1").WantOutput(t, "set a/x at index 4\n")
+	clitest.Run(t, "", "kv", "put", "a/x", "three", "--cas", "1").WantError(t, "a/x was not changed, because --cas does not match: the key is at revision 4, not 1")
+	clitest.Run(t, "", "kv", "put", "a/x", "three", "--cas", "0").WantError(t, "the key already exists, at revision 4")
+	clitest.Run(t, "", "kv", "put", "nokey", "three", "--cas", "3").WantError(t, "the key does not exist", "--cas 0")
+	clitest.Run(t, "", "kv", "put", "new", "v", "--cas", "0").WantOutput(t, "set new at index 5\n")
+	clitest.Run(t, "", "kv", "delete", "a/x", "--cas", "1").WantError(t, "a/x was not changed")
+	clitest.Run(t, "", "kv", "delete", "a/x", "--json").WantOutput(t, "{\n  \"OK\": true,\n  \"Index\": 6\n}\n")
+	clitest.Run(t, "", "kv", "delete", "", "--recurse").WantError(t, "matches every key in the store", "add --all")
+	clitest.Run(t, "", "kv", "delete", "nothing").WantOutput(t, "there was no key nothing\n")
+	clitest.Run(t, "", "kv", "delete", "a").WantOutput(t, "there was no key a; to delete the keys under it, run holdfast kv delete --recurse a/\n")
+	clitest.Run(t, "", "kv", "delete", "", "--recurse", "--all").WantOutput(t, "deleted all keys under \"\" at index 9\n")
+	clitest.Run(t, "", "kv", "list").WantOutput(t, "")
 }
 
 func TestKV_ReadFlagsReachTheNode(t *testing.T) {
-	n := newFakeNode(t)
-	n.set("k", "v", 0)
+	n := clitest.NewFakeNode(t)
+	n.Set("k", "v", 0)
 	for args, want := range map[string]string{
 		"kv get k --stale":                 "stale=",
 		"kv get k --consistent":            "consistent=",
@@ -226,20 +81,20 @@ func TestKV_ReadFlagsReachTheNode(t *testing.T) {
 		"kv export --consistent":           " consistent= stale=", // the other requests list the mirrors and the locks
 		"kv get k":                         "",
 	} {
-		n.queries = nil
-		if r := cli(t, "", strings.Fields(args)...); r.status != 0 || strings.Join(n.queries, " ") != want {
-			t.Errorf("%s: %+v asked %q, want %q", args, r, n.queries, want)
+		n.Queries = nil
+		if r := clitest.Run(t, "", strings.Fields(args)...); r.Status != 0 || strings.Join(n.Queries, " ") != want {
+			t.Errorf("%s: %+v asked %q, want %q", args, r, n.Queries, want)
 		}
 	}
 	// Connection flags can also come before the subcommand.
 	address := os.Getenv("HOLDFAST_HTTP_ADDR")
 	t.Setenv("HOLDFAST_HTTP_ADDR", "127.0.0.1:1")
-	cli(t, "", "--http-addr", address, "kv", "get", "k").wantOutput(t, "v\n")
-	cli(t, "", "--http-addr", "127.0.0.1:2", "kv", "get", "k", "--http-addr", address).wantOutput(t, "v\n")
-	cli(t, "", "--json", "version", "--json=false").wantOutput(t, cli(t, "", "version").out)
-	cli(t, "", "--token", "x", "dev", "heal", "east").wantError(t, "holdfast: dev heal has no flag --token")
+	clitest.Run(t, "", "--http-addr", address, "kv", "get", "k").WantOutput(t, "v\n")
+	clitest.Run(t, "", "--http-addr", "127.0.0.1:2", "kv", "get", "k", "--http-addr", address).WantOutput(t, "v\n")
+	clitest.Run(t, "", "--json", "version", "--json=false").WantOutput(t, clitest.Run(t, "", "version").Out)
+	clitest.Run(t, "", "--token", "x", "dev", "heal", "east").WantError(t, "holdfast: dev heal has no flag --token")
 	t.Setenv("HOLDFAST_HTTP_ADDR", address)
-	if r := cli(t, "", "kv", "get", "k", "-v"); r.out != "v\n" || !strings.HasPrefix(r.err, "result last changed at index ") || !strings.Contains(r.err, "; served by e1 at east") || !strings.Contains(r.err, "at most 30ms old") {
+	if r := clitest.Run(t, "", "kv", "get", "k", "-v"); r.Out != "v\n" || !strings.HasPrefix(r.Err, "result last changed at index ") || !strings.Contains(r.Err, "; served by e1 at east") || !strings.Contains(r.Err, "at most 30ms old") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -255,39 +110,39 @@ func TestKVImport_ReadsBothExportFormats(t *testing.T) {
 		"lines with a mark": "\xef\xbb\xbf{\"key\":\"a\",\"flags\":1,\"value\":\"eA==\"}{\"key\":\"b\"}",
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := newFakeNode(t)
-			if r := cli(t, input, "kv", "import", "--prefix", "p/"); r.status != 0 || !strings.HasPrefix(r.out, "imported 2 records (3 B) in ") {
+			n := clitest.NewFakeNode(t)
+			if r := clitest.Run(t, input, "kv", "import", "--prefix", "p/"); r.Status != 0 || !strings.HasPrefix(r.Out, "imported 2 records (3 B) in ") {
 				t.Fatalf("%+v", r)
 			}
-			if e := n.entries["p/a"]; string(e.Value) != "x" || e.Flags != 1 || len(n.entries) != 2 {
-				t.Errorf("%+v", n.entries)
+			if e := n.Entries["p/a"]; string(e.Value) != "x" || e.Flags != 1 || len(n.Entries) != 2 {
+				t.Errorf("%+v", n.Entries)
 			}
 			for _, format := range []string{"json", "ndjson"} {
 				file := filepath.Join(dir, format)
-				if r := cli(t, "", "kv", "export", "p/", "-o", file, "--format", format); r.status != 0 ||
-					!strings.HasPrefix(r.out, "exported 2 records (7 B) at index 2 to "+file) {
+				if r := clitest.Run(t, "", "kv", "export", "p/", "-o", file, "--format", format); r.Status != 0 ||
+					!strings.HasPrefix(r.Out, "exported 2 records (7 B) at index 2 to "+file) {
 					t.Fatalf("%+v", r)
 				}
-				before := n.index
+				before := n.Index
 				var report importReport
-				if r := cli(t, "", "kv", "import", file, "--json"); json.Unmarshal([]byte(r.out), &report) != nil || report.Records != 2 || report.Index != before+2 {
+				if r := clitest.Run(t, "", "kv", "import", file, "--json"); json.Unmarshal([]byte(r.Out), &report) != nil || report.Records != 2 || report.Index != before+2 {
 					t.Fatalf("%+v", r)
 				}
-				n.index = 2
+				n.Index = 2
 			}
 		})
 	}
 }
 
 func TestKVExport_WritesToStandardOutput(t *testing.T) {
-	n := newFakeNode(t)
-	cli(t, "", "kv", "export").wantOutput(t, "[]\n")
-	cli(t, "", "kv", "export", "--format", "ndjson").wantOutput(t, "")
-	n.set("a", "x", 1)
-	n.set("b", "", 0)
-	cli(t, "", "kv", "export").wantOutput(t, "[\n\t"+`{"key":"a","flags":1,"value":"eA=="}`+",\n\t"+`{"key":"b","flags":0,"value":""}`+"\n]\n")
-	cli(t, "", "kv", "export", "b", "--format", "ndjson").wantOutput(t, `{"key":"b","flags":0,"value":""}`+"\n")
-	cli(t, "", "kv", "export", "--format", "xml").wantError(t, "--format")
+	n := clitest.NewFakeNode(t)
+	clitest.Run(t, "", "kv", "export").WantOutput(t, "[]\n")
+	clitest.Run(t, "", "kv", "export", "--format", "ndjson").WantOutput(t, "")
+	n.Set("a", "x", 1)
+	n.Set("b", "", 0)
+	clitest.Run(t, "", "kv", "export").WantOutput(t, "[\n\t"+`{"key":"a","flags":1,"value":"eA=="}`+",\n\t"+`{"key":"b","flags":0,"value":""}`+"\n]\n")
+	clitest.Run(t, "", "kv", "export", "b", "--format", "ndjson").WantOutput(t, `{"key":"b","flags":0,"value":""}`+"\n")
+	clitest.Run(t, "", "kv", "export", "--format", "xml").WantError(t, "--format")
 }
 
 func TestKVExport_KeepsOldFileOnFailure(t *testing.T) {
@@ -300,21 +155,21 @@ func TestKVExport_KeepsOldFileOnFailure(t *testing.T) {
 	if err := os.WriteFile(file, []byte("before"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if r := cli(t, "", "kv", "export", "-o", file, "--http-addr", s.URL); r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, "the export was interrupted") {
+	if r := clitest.Run(t, "", "kv", "export", "-o", file, "--http-addr", s.URL); r.Status != cliutil.ExitUnavailable || !strings.Contains(r.Err, "the export was interrupted") {
 		t.Errorf("%+v", r)
 	}
 	entries, err := os.ReadDir(dir)
 	if b, _ := os.ReadFile(file); string(b) != "before" || err != nil || len(entries) != 1 {
 		t.Errorf("%q, %v", b, entries)
 	}
-	cli(t, "", "kv", "export", "-o", filepath.Join(dir, "none", "f")).wantError(t, "no such file or directory")
+	clitest.Run(t, "", "kv", "export", "-o", filepath.Join(dir, "none", "f")).WantError(t, "no such file or directory")
 }
 
 func TestKVImport_ResumesAfterFailure(t *testing.T) {
 	for _, failure := range []string{"hang up", `{"error":"no_leader","message":"No cluster leader"}`} {
 		t.Run(failure, func(t *testing.T) {
-			n := newFakeNode(t)
-			n.bulk = func(request, record int) string {
+			n := clitest.NewFakeNode(t)
+			n.Bulk = func(request, record int) string {
 				if request == 2 && record == 3 {
 					return failure
 				}
@@ -325,26 +180,26 @@ func TestKVImport_ResumesAfterFailure(t *testing.T) {
 				_, _ = fmt.Fprintf(&input, `{"key":"k%02d","value":"eA=="}`+"\n", i)
 			}
 			var report importReport
-			r := cli(t, input.String(), "kv", "import", "--batch", "400", "--json", "--allow-foreign")
-			if json.Unmarshal([]byte(r.out), &report) != nil || report.Records != 100 || report.Retries != 1 {
+			r := clitest.Run(t, input.String(), "kv", "import", "--batch", "400", "--json", "--allow-foreign")
+			if json.Unmarshal([]byte(r.Out), &report) != nil || report.Records != 100 || report.Retries != 1 {
 				t.Errorf("%+v", r)
 			}
-			if len(n.entries) != 100 || n.index != 100 || n.requests < 8 {
-				t.Errorf("%d entries at index %d after %d requests", len(n.entries), n.index, n.requests)
+			if len(n.Entries) != 100 || n.Index != 100 || n.Requests < 8 {
+				t.Errorf("%d entries at index %d after %d requests", len(n.Entries), n.Index, n.Requests)
 			}
 		})
 	}
 }
 
 func TestKVImport_ReportsWhereItStopped(t *testing.T) {
-	n := newFakeNode(t)
-	n.bulk = func(_, record int) string {
+	n := clitest.NewFakeNode(t)
+	n.Bulk = func(_, record int) string {
 		if record == 2 {
 			return `{"error":"too_large","message":"Value for key \"b\" is too large","hint":"split it"}`
 		}
 		return ""
 	}
-	cli(t, twoRecords, "kv", "import").wantError(t, "stopped at record 2 (b)", "is too large", "imported 1 record before that", "split it")
+	clitest.Run(t, twoRecords, "kv", "import").WantError(t, "stopped at record 2 (b)", "is too large", "imported 1 record before that", "split it")
 
 	for name, c := range map[string]struct{ input, want string }{
 		"cut off":   {twoRecords[:60], "unexpected end of input"},
@@ -361,24 +216,24 @@ func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 		"not UTF-8": {"{\"key\":\"a\xff\"}", "UTF-8"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n.bulk = nil
-			cli(t, c.input, "kv", "import", "--allow-foreign").wantError(t, "the import stopped", c.want, "import the file again")
+			n.Bulk = nil
+			clitest.Run(t, c.input, "kv", "import", "--allow-foreign").WantError(t, "the import stopped", c.want, "import the file again")
 		})
 	}
-	cli(t, "", "kv", "import", t.TempDir()).wantError(t, "is a directory")
-	cli(t, "", "kv", "import", "/nowhere/f").wantError(t, "no such file")
-	cli(t, "", "kv", "import", "--timeout", "0s").wantError(t, "--timeout 0s")
-	if r := cli(t, " \n", "kv", "import"); r.status != 0 || !strings.HasPrefix(r.out, "imported 0 records") {
+	clitest.Run(t, "", "kv", "import", t.TempDir()).WantError(t, "is a directory")
+	clitest.Run(t, "", "kv", "import", "/nowhere/f").WantError(t, "no such file")
+	clitest.Run(t, "", "kv", "import", "--timeout", "0s").WantError(t, "--timeout 0s")
+	if r := clitest.Run(t, " \n", "kv", "import"); r.Status != 0 || !strings.HasPrefix(r.Out, "imported 0 records") {
 		t.Errorf("%+v", r)
 	}
 }
 
 func TestKVImport_GivesUpAfterTimeout(t *testing.T) {
-	n := newFakeNode(t)
-	n.bulk = func(int, int) string { return `{"error":"no_leader","message":"No cluster leader","hint":"wait"}` }
-	cli(t, twoRecords, "kv", "import", "--timeout", "200ms").wantError(t, "No cluster leader", "nothing was imported; wait, and import the file again")
-	if n.requests < 2 {
-		t.Errorf("%d tries", n.requests)
+	n := clitest.NewFakeNode(t)
+	n.Bulk = func(int, int) string { return `{"error":"no_leader","message":"No cluster leader","hint":"wait"}` }
+	clitest.Run(t, twoRecords, "kv", "import", "--timeout", "200ms").WantError(t, "No cluster leader", "nothing was imported; wait, and import the file again")
+	if n.Requests < 2 {
+		t.Errorf("%d tries", n.Requests)
 	}
 }
 
@@ -420,24 +275,24 @@ func TestReplica_ListPauseAndResume(t *testing.T) {
 	}))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
-	cli(t, "", "replicas").wantOutput(t, ""+
+	clitest.Run(t, "", "replicas").WantOutput(t, ""+
 		"NODE  SITE  STATUS       LAG                               AGE      LAST SEEN  LAST REQUEST  ADDRESS  ENTRIES  SENT     FULL  DELTAS  LOG USED\n"+
 		"e1    east  paused       3 entries, 99 B, in sync in 2.0s  unknown  never      probe         [::1]:9  1,200    2.0 KiB  1     2       85%, needs a state transfer in 1m0s\n"+
 		"w1    west  unreachable  unknown                           1.5s     never      -             -        0        0 B      0     0       exceeded, needs a state transfer\n")
 	for _, order := range []string{"pause", "resume"} {
-		cli(t, "", "replica", order).wantOutput(t, "the replica at "+s.URL+" is paused, at revision 7\n")
+		clitest.Run(t, "", "replica", order).WantOutput(t, "the replica at "+s.URL+" is paused, at revision 7\n")
 	}
 	if !slices.Equal(orders, []string{"PUT /v1/replica/pause", "PUT /v1/replica/resume"}) {
 		t.Errorf("%q", orders)
 	}
 	var status command.ReplicaStatus
-	if r := cli(t, "", "replica", "status", "--json"); json.Unmarshal([]byte(r.out), &status) != nil || status.Status != "paused" {
+	if r := clitest.Run(t, "", "replica", "status", "--json"); json.Unmarshal([]byte(r.Out), &status) != nil || status.Status != "paused" {
 		t.Errorf("%+v", r)
 	}
-	if r := cli(t, "", "replica", "status"); !strings.HasPrefix(r.out, "Running        false\nRole           learner\nStatus         paused\n") {
+	if r := clitest.Run(t, "", "replica", "status"); !strings.HasPrefix(r.Out, "Running        false\nRole           learner\nStatus         paused\n") {
 		t.Errorf("%+v", r)
 	}
-	cli(t, "", "replica", "pause", "--http-addr", "a:1,b:2").wantError(t, "2 addresses", "--http-addr")
+	clitest.Run(t, "", "replica", "pause", "--http-addr", "a:1,b:2").WantError(t, "2 addresses", "--http-addr")
 }
 
 func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
@@ -468,12 +323,12 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 	}))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", "127.0.0.1:1,"+s.URL)
-	cli(t, "", "sites").wantOutput(t, ""+
+	clitest.Run(t, "", "sites").WantOutput(t, ""+
 		"SITE         NODE  ROLE     STATE        DISK     REVISION  LINEAGE       LAG                                            LAST CONTACT  CLIENT ADDRESS  PEER ADDRESS  VERSION  PROTOCOL\n"+
 		"home (home)  n1    voter    leader       slow     9         001122334455  none                                           0s            h:8500          h:8300        1.0.0    unknown\n"+
 		"east         e1    learner  catching-up  unknown  7         -             1,200 entries, 2.0 KiB, 1.5s, in sync in 2.0s  3ms           e:8500          e:8300        1.0.0    unknown\n"+
 		"east         e2    learner  learner      unknown  7         -             unknown                                        0s            f:8500          f:8300        1.0.0    unknown\n")
-	cli(t, "", "status").wantOutput(t, ""+
+	clitest.Run(t, "", "status").WantOutput(t, ""+
 		"Node           e1 at east ("+s.URL+")\n"+
 		"Role           learner\n"+
 		"Status         cut-off\n"+
@@ -487,13 +342,13 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 		"Last catch-up  by log: 2 log entries, 100ms\n"+
 		"Version        1.0.0\n")
 	var report nodeReport
-	if r := cli(t, "", "status", "--json"); json.Unmarshal([]byte(r.out), &report) != nil || report.Replica.AppliedIndex != 70 || !report.Ready || report.LeaderName != "n1" {
+	if r := clitest.Run(t, "", "status", "--json"); json.Unmarshal([]byte(r.Out), &report) != nil || report.Replica.AppliedIndex != 70 || !report.Ready || report.LeaderName != "n1" {
 		t.Errorf("%+v", r)
 	}
-	cli(t, "", "status", "--ready").wantOutput(t, "")
+	clitest.Run(t, "", "status", "--ready").WantOutput(t, "")
 	notReady = true
-	cli(t, "", "status", "--ready").wantError(t, "node has no complete copy yet; wait")
-	if r := cli(t, "", "status"); !strings.Contains(r.out, "no: node has no complete copy yet") {
+	clitest.Run(t, "", "status", "--ready").WantError(t, "node has no complete copy yet; wait")
+	if r := clitest.Run(t, "", "status"); !strings.Contains(r.Out, "no: node has no complete copy yet") {
 		t.Errorf("%+v", r)
 	}
 	found := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
@@ -502,7 +357,7 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	replica = string(bad)
-	if r := cli(t, "", "status"); !strings.HasSuffix(r.out, "Diverged       since revision 12\nCorrupt        keys from a to b, found at 2026-01-02 03:04:05: checksum\nCorrupt        lost a page\nCorrupt        file, found at 2026-01-02 03:04:05: torn\n") {
+	if r := clitest.Run(t, "", "status"); !strings.HasSuffix(r.Out, "Diverged       since revision 12\nCorrupt        keys from a to b, found at 2026-01-02 03:04:05: checksum\nCorrupt        lost a page\nCorrupt        file, found at 2026-01-02 03:04:05: torn\n") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -519,7 +374,7 @@ func TestSettings_IgnoreRequestFlagsInEnvironment(t *testing.T) {
 	t.Setenv("HOLDFAST_RECURSE", "true")
 	t.Setenv("HOLDFAST_CAS", "7")
 	var out, errs bytes.Buffer
-	if status := execute(t.Context(), []string{"kv", "delete", "w/"}, strings.NewReader(""), &out, &errs, nil); status != 0 {
+	if status := clitest.Execute(t.Context(), []string{"kv", "delete", "w/"}, strings.NewReader(""), &out, &errs, nil); status != 0 {
 		t.Fatalf("status %d: %s", status, errs.String())
 	}
 	if asked != "/v1/kv/w/" {
@@ -530,7 +385,7 @@ func TestSettings_IgnoreRequestFlagsInEnvironment(t *testing.T) {
 // The exit status, and the error code with --json, let scripts tell a rejected request from one
 // that got no response.
 func TestExitStatus_DistinguishesFailures(t *testing.T) {
-	newFakeNode(t)
+	clitest.NewFakeNode(t)
 	none := "127.0.0.1:1"
 	for _, c := range []struct {
 		args   string
@@ -544,25 +399,25 @@ func TestExitStatus_DistinguishesFailures(t *testing.T) {
 		{"kv get a b", 1, "failed"},
 	} {
 		args := strings.Fields(c.args)
-		if r := cli(t, "", args...); r.status != c.status || !strings.HasPrefix(r.err, "holdfast: ") {
+		if r := clitest.Run(t, "", args...); r.Status != c.status || !strings.HasPrefix(r.Err, "holdfast: ") {
 			t.Errorf("%s: %+v", c.args, r)
 		}
-		r := cli(t, "", append(args, "--json")...)
+		r := clitest.Run(t, "", append(args, "--json")...)
 		var report cliutil.ErrorReport
-		if err := json.Unmarshal([]byte(r.err), &report); err != nil || r.status != c.status || report.Error.Code != c.code || report.Error.Message == "" {
+		if err := json.Unmarshal([]byte(r.Err), &report); err != nil || r.Status != c.status || report.Error.Code != c.code || report.Error.Message == "" {
 			t.Errorf("%s --json: %+v, %v", c.args, r, err)
 		}
 	}
-	if r := cli(t, "", "sites", "--http-addr", "localhost"); !strings.Contains(r.err, "add the client port") {
+	if r := clitest.Run(t, "", "sites", "--http-addr", "localhost"); !strings.Contains(r.Err, "add the client port") {
 		t.Errorf("an address without a port: %+v", r)
 	}
 }
 
 func TestKVDelete_ReportsMissingKeys(t *testing.T) {
-	newFakeNode(t)
-	cli(t, "", "kv", "delete", "typo/", "--recurse").wantOutput(t, "there were no keys under \"typo/\"\n")
+	clitest.NewFakeNode(t)
+	clitest.Run(t, "", "kv", "delete", "typo/", "--recurse").WantOutput(t, "there were no keys under \"typo/\"\n")
 	for _, flag := range []string{"--recurse", "--recurse=false"} {
-		if r := cli(t, "", "kv", "delete", "typo", "--json", flag); r.status != 0 || !strings.Contains(r.out, `"Absent": true`) {
+		if r := clitest.Run(t, "", "kv", "delete", "typo", "--json", flag); r.Status != 0 || !strings.Contains(r.Out, `"Absent": true`) {
 			t.Errorf("%s: %+v", flag, r)
 		}
 	}

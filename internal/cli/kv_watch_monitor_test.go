@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
@@ -68,41 +69,41 @@ func TestWatchMonitor_ReportsEachProblemOnce(t *testing.T) {
 }
 
 func TestKVWatch_ReportsABriefLossOfRights(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	const rules = `key_prefix "w/" {policy="read"} key "w/never" {policy="deny"} `
-	setRules := func(more string) { cli(t, rules+more, "acl", "policy", "put", "w", "-") }
+	setRules := func(more string) { clitest.Run(t, rules+more, "acl", "policy", "put", "w", "-") }
 	setRules("")
-	p := startProcess(t, "kv", "watch", "--init", "w/", "--token", tokenFrom(t, "acl", "token", "create", "--policy=w").SecretID)
-	p.await("sync")
+	p := clitest.StartProcess(t, "kv", "watch", "--init", "w/", "--token", clitest.TokenFrom(t, "acl", "token", "create", "--policy=w").SecretID)
+	p.Await("sync")
 	for _, denied := range []string{"other", "w/hidden"} {
 		setRules(`key "` + denied + `" {policy="deny"}`)
-		succeedLines(t, "kv put "+denied+" 1", "kv put w/during "+denied)
-		p.await("= " + display.Excerpt([]byte(denied)))
+		clitest.SucceedLines(t, "kv put "+denied+" 1", "kv put w/during "+denied)
+		p.Await("= " + display.Excerpt([]byte(denied)))
 		setRules("")
-		if strings.Contains(p.printed(), "lost the right") != (denied != "other") {
+		if strings.Contains(p.Printed(), "lost the right") != (denied != "other") {
 			t.Errorf("wrong warnings after %s was denied", denied)
 		}
 	}
 }
 
 func TestKVWatch_CatchesUpWhenItsRightsReturn(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	deny := func(prefix string) {
-		cli(t, `key_prefix "w/" {policy="read"} key_prefix "`+prefix+`" {policy="deny"}`, "acl", "policy", "put", "w", "-")
+		clitest.Run(t, `key_prefix "w/" {policy="read"} key_prefix "`+prefix+`" {policy="deny"}`, "acl", "policy", "put", "w", "-")
 	}
 	deny("other/")
-	succeedLines(t, "kv put w/a/changed 1", "kv put w/a/gone 1", "kv put w/b/hidden 1")
-	p := startProcess(t, "kv", "watch", "--init", "w/", "--token", tokenFrom(t, "acl", "token", "create", "--policy=w").SecretID)
-	p.await("sync")
+	clitest.SucceedLines(t, "kv put w/a/changed 1", "kv put w/a/gone 1", "kv put w/b/hidden 1")
+	p := clitest.StartProcess(t, "kv", "watch", "--init", "w/", "--token", clitest.TokenFrom(t, "acl", "token", "create", "--policy=w").SecretID)
+	p.Await("sync")
 	deny("w/a/")
-	p.await("lost the right")
-	succeedLines(t, "kv put w/a/changed missed", "kv delete w/a/gone", "kv put w/during 1")
-	p.await("w/during")
+	p.Await("lost the right")
+	clitest.SucceedLines(t, "kv put w/a/changed missed", "kv delete w/a/gone", "kv put w/during 1")
+	p.Await("w/during")
 	deny("w/b/")
-	p.await("missed")
-	p.await("delete  w/a/gone")
-	succeedLines(t, "kv put w/after 1")
-	if p.await("w/after"); strings.Contains(p.printed(), "delete  w/b/hidden") {
+	p.Await("missed")
+	p.Await("delete  w/a/gone")
+	clitest.SucceedLines(t, "kv put w/after 1")
+	if p.Await("w/after"); strings.Contains(p.Printed(), "delete  w/b/hidden") {
 		t.Error("a key that is only hidden is reported as deleted")
 	}
 }

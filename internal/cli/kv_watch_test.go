@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
@@ -22,23 +23,23 @@ func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
 		fmt.Sprintf("id: 6.0\nevent: lock\ndata: {\"Index\":6,\"Op\":\"lock\",\"KV\":{\"Key\":\"a/b\",\"Value\":\"dHdvCg==\",\"Session\":\"s\"},\"Prev\":{\"Key\":\"a/b\",\"Value\":\"b25l\"},\"Time\":%q}\n\n", at.Format(time.RFC3339Nano)) +
 		"id: 7.2\nevent: delete\ndata: {\"Index\":7,\"Op\":\"delete\",\"KV\":{\"Key\":\"a/b\"}}\n\n" +
 		"id:\nevent: compacted\ndata: {\"Oldest\":9}\n\n"
-	asked := serveFixed(t, http.StatusOK, nil, stream)
-	r := cli(t, "", "kv", "watch", "a/", "--init", "--after", "4")
-	if want := "4  -  put     a/b = one\n5  -  sync\n6  2026-01-02 03:04:05  lock    a/b = two\\n\n7  -  delete  a/b\n"; r.out != want || *asked != "/v1/changes/a/?init=" {
-		t.Errorf("asked for %s:\n%s", *asked, r.out)
+	asked := clitest.ServeFixed(t, http.StatusOK, nil, stream)
+	r := clitest.Run(t, "", "kv", "watch", "a/", "--init", "--after", "4")
+	if want := "4  -  put     a/b = one\n5  -  sync\n6  2026-01-02 03:04:05  lock    a/b = two\\n\n7  -  delete  a/b\n"; r.Out != want || *asked != "/v1/changes/a/?init=" {
+		t.Errorf("asked for %s:\n%s", *asked, r.Out)
 	}
 	// A compacted revision is an error, and the message includes the remedy.
-	if r.status != 1 || !strings.Contains(r.err, "revision has been compacted: cannot resume from revision 7.2, because the oldest retained revision is 9; ") ||
-		!strings.Contains(r.err, "start again with --init") {
-		t.Errorf("%d %s", r.status, r.err)
+	if r.Status != 1 || !strings.Contains(r.Err, "revision has been compacted: cannot resume from revision 7.2, because the oldest retained revision is 9; ") ||
+		!strings.Contains(r.Err, "start again with --init") {
+		t.Errorf("%d %s", r.Status, r.Err)
 	}
 
-	r = cli(t, "", "kv", "watch", "--json", "--from", "3", "--stale")
+	r = clitest.Run(t, "", "kv", "watch", "--json", "--from", "3", "--stale")
 	if *asked != "/v1/changes/?from=3&stale=" {
 		t.Errorf("asked for %s", *asked)
 	}
 	var ids []string
-	for line := range strings.Lines(r.out) {
+	for line := range strings.Lines(r.Out) {
 		var e kvEvent
 		if err := json.Unmarshal([]byte(line), &e); err != nil {
 			t.Fatalf("%q: %v", line, err)
@@ -51,7 +52,7 @@ func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
 	if got := strings.Join(ids, " "); got != "5@a%2Fb 5 6.0 7.2" {
 		t.Errorf("the ids are %s", got)
 	}
-	cli(t, "", "kv", "watch", "--init", "--from", "3").wantError(t, "--init starts from the current state")
+	clitest.Run(t, "", "kv", "watch", "--init", "--from", "3").WantError(t, "--init starts from the current state")
 }
 
 func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
@@ -79,15 +80,15 @@ func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
 	}))
 	defer server.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", server.Listener.Addr().String())
-	r := cli(t, "", "kv", "watch", "--from", "9")
-	if r.out != "9  -  put     a = one\n2  -  put     a = one\n3  -  sync\n" || len(asked) != 2 || asked[1] != "/v1/changes/?init=" {
-		t.Errorf("asked for %q:\n%s", asked, r.out)
+	r := clitest.Run(t, "", "kv", "watch", "--from", "9")
+	if r.Out != "9  -  put     a = one\n2  -  put     a = one\n3  -  sync\n" || len(asked) != 2 || asked[1] != "/v1/changes/?init=" {
+		t.Errorf("asked for %q:\n%s", asked, r.Out)
 	}
-	if first, _, _ := strings.Cut(r.err, "\n"); first != "holdfast: revision 9.0 is not part of this cluster's history: the cluster is at revision 3; printing the current keys once a node serves them" {
-		t.Errorf("it says %s", r.err)
+	if first, _, _ := strings.Cut(r.Err, "\n"); first != "holdfast: revision 9.0 is not part of this cluster's history: the cluster is at revision 3; printing the current keys once a node serves them" {
+		t.Errorf("it says %s", r.Err)
 	}
-	if !strings.Contains(r.err, "warning: waiting for the cluster") {
-		t.Errorf("the wait for the node is not reported: %s", r.err)
+	if !strings.Contains(r.Err, "warning: waiting for the cluster") {
+		t.Errorf("the wait for the node is not reported: %s", r.Err)
 	}
 }
 
@@ -104,8 +105,8 @@ func TestKVWatch_LosesNoDeleteSilentlyWithoutInit(t *testing.T) {
 		_, _ = io.WriteString(w, stream)
 	}))
 	defer server.Close()
-	r := cli(t, "", "kv", "watch", "--http-addr", server.Listener.Addr().String())
-	if !strings.HasSuffix(r.out, "3  -  delete  a\n3  -  sync\n") || !strings.Contains(r.err, "deletes may be missing") {
+	r := clitest.Run(t, "", "kv", "watch", "--http-addr", server.Listener.Addr().String())
+	if !strings.HasSuffix(r.Out, "3  -  delete  a\n3  -  sync\n") || !strings.Contains(r.Err, "deletes may be missing") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -133,13 +134,13 @@ func TestKVWatch_InitResyncsAfterCompaction(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	r := cli(t, "", "kv", "watch", "--init", "--http-addr", server.Listener.Addr().String())
+	r := clitest.Run(t, "", "kv", "watch", "--init", "--http-addr", server.Listener.Addr().String())
 	const want = "2  -  put     a = one\n2  -  put     b = one\n3  -  sync\n2  -  put     b = one\n9  -  delete  a\n9  -  sync\n"
-	if r.out != want || r.status != 1 || !strings.Contains(r.err, "printing the current keys") {
+	if r.Out != want || r.Status != 1 || !strings.Contains(r.Err, "printing the current keys") {
 		t.Errorf("%+v", r)
 	}
-	if strings.Contains(r.err, "waiting for the cluster") {
-		t.Errorf("the cluster is blamed for a deleted token: %s", r.err)
+	if strings.Contains(r.Err, "waiting for the cluster") {
+		t.Errorf("the cluster is blamed for a deleted token: %s", r.Err)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/proctree"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
@@ -173,14 +174,14 @@ func warnOfExpiringLock(cmd *cobra.Command, key string) error {
 // command running without the lock. The first signal cancels cmd's context, the second kills all
 // descendants, and a third has its default effect. The caller must call stop.
 func trapSignals(cmd *cobra.Command) (stop func()) {
-	inherited() // A signal may arrive before the command is started.
+	proctree.Inherited() // A signal may arrive before the command is started.
 	ctx, end := context.WithCancel(cmd.Context())
 	cmd.SetContext(ctx)
 	signals, done := make(chan os.Signal, 1), make(chan struct{})
 	signal.Notify(signals, cliutil.StopSignals(syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGUSR1, syscall.SIGUSR2)...)
 	go func() {
 		if awaitSecondSignal(signals, done, end) {
-			signalDescendants(syscall.SIGKILL)
+			proctree.Signal(syscall.SIGKILL)
 			signal.Stop(signals)
 		}
 	}()
@@ -221,8 +222,8 @@ func maxSuspension(ttl, lockDelay time.Duration) time.Duration {
 // handleLeftovers stops the processes that the named command has left running. It only warns outside strict
 // mode if the command was not killed, because a script may start a daemon on purpose.
 func handleLeftovers(cmd *cobra.Command, name string, killed bool) {
-	left := descendants()
-	for end := time.Now().Add(leftoverGrace); len(left) > 0 && time.Now().Before(end); left = descendants() {
+	left := proctree.Descendants()
+	for end := time.Now().Add(leftoverGrace); len(left) > 0 && time.Now().Before(end); left = proctree.Descendants() {
 		time.Sleep(10 * time.Millisecond)
 	}
 	if len(left) == 0 {
@@ -234,7 +235,7 @@ func handleLeftovers(cmd *cobra.Command, name string, killed bool) {
 		return
 	}
 	cliutil.Warner(cmd)(found + "; stopping them before the lock is released")
-	stopDescendants(lockKillAfter)
+	proctree.Stop(lockKillAfter)
 }
 
 // runLocked runs a child command while holding l, and then releases l. env has further variables for it.
@@ -248,32 +249,32 @@ func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time
 	child.Env = append(child.Env, env...)
 	// Signal all descendants, not just the child. Otherwise the processes that a script started
 	// would keep running alongside the next lock holder.
-	child.Cancel = func() error { signalDescendants(syscall.SIGTERM); return nil }
+	child.Cancel = func() error { proctree.Signal(syscall.SIGTERM); return nil }
 	child.WaitDelay = lockKillAfter
 	// If this process is killed, the child must not keep running after the lock has expired.
-	child.SysProcAttr = killedWithParent()
+	child.SysProcAttr = proctree.KilledWithParent()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	trackDescendants()
-	dog := startWatchdog(session, cmd.ErrOrStderr())
-	endLimit := limitSuspension(suspension)
+	proctree.Track()
+	dog := proctree.StartWatchdog(session, cmd.ErrOrStderr())
+	endLimit := proctree.LimitSuspension(suspension)
 	err := child.Start()
 	if err == nil {
-		dog.watch(child.Process.Pid)
+		dog.Watch(child.Process.Pid)
 		// Forward an interrupt of this process to the child command.
-		stop := context.AfterFunc(cmd.Context(), func() { signalDescendants(syscall.SIGTERM) })
+		stop := context.AfterFunc(cmd.Context(), func() { proctree.Signal(syscall.SIGTERM) })
 		if err = child.Wait(); cmd.Context().Err() == nil && l.Context().Err() == nil {
 			handleLeftovers(cmd, line[0], child.ProcessState.ExitCode() < 0)
 		}
 		if !stop() || l.Context().Err() != nil {
-			stopDescendants(lockKillAfter)
+			proctree.Stop(lockKillAfter)
 		}
 	}
 	killed := endLimit()
 	if killed {
-		awaitDescendants(0)
+		proctree.Await(0)
 	}
-	dog.stop()
+	dog.Stop()
 	uerr := unlock(cmd, l)
 	var ended *exec.ExitError
 	switch {
@@ -286,7 +287,7 @@ func runLocked(cmd *cobra.Command, l *client.Lock, env []string, suspension time
 	case errors.As(err, &ended):
 		status := ended.ExitCode()
 		if s, ok := ended.Sys().(syscall.WaitStatus); ok {
-			status = shellStatus(s)
+			status = proctree.ShellStatus(s)
 		}
 		return cliutil.WithStatus(status, problem.New("see its output", "%s exited with status %d", line[0], status))
 	case errors.Is(err, os.ErrNotExist), errors.Is(err, exec.ErrNotFound):

@@ -10,14 +10,16 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestLock_StartsTheCommandOnceTheNodeHasCaughtUp(t *testing.T) {
-	l := newSingleNode(t)
-	startNodeWithKeys(t, l, "a")
+	l := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, l, "a")
 	caughtUp := filepath.Join(t.TempDir(), "caught-up")
 	var reads atomic.Int32
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: l.cfg.HTTP})
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: l.Config.HTTP})
 	proxy.ModifyResponse = func(r *http.Response) error {
 		if !r.Request.URL.Query().Has("stale") {
 			return nil
@@ -31,16 +33,16 @@ func TestLock_StartsTheCommandOnceTheNodeHasCaughtUp(t *testing.T) {
 	}
 	behind := httptest.NewServer(proxy)
 	defer behind.Close()
-	succeed(t, "lock", "--http-addr", behind.URL, "job", "--", "test", "-e", caughtUp)
+	clitest.Succeed(t, "lock", "--http-addr", behind.URL, "job", "--", "test", "-e", caughtUp)
 }
 
 func TestLock_GivesItsCommandTheVerifiedNodeFirst(t *testing.T) {
-	l := newSingleNode(t)
-	startNodeWithKeys(t, l, "a")
+	l := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, l, "a")
 	down := httptest.NewServer(nil)
 	down.Close()
-	t.Setenv("HOLDFAST_HTTP_ADDR", down.URL+","+l.cfg.HTTP)
-	succeed(t, "lock", "job", "--", "printenv", "HOLDFAST_HTTP_ADDR").wantOutput(t, l.cfg.HTTP+","+down.URL+"\n")
+	t.Setenv("HOLDFAST_HTTP_ADDR", down.URL+","+l.Config.HTTP)
+	clitest.Succeed(t, "lock", "job", "--", "printenv", "HOLDFAST_HTTP_ADDR").WantOutput(t, l.Config.HTTP+","+down.URL+"\n")
 }
 
 func TestKVGet_IsConsistentUnderALock(t *testing.T) {
@@ -55,16 +57,16 @@ func TestKVGet_IsConsistentUnderALock(t *testing.T) {
 	defer node.Close()
 	t.Setenv("HOLDFAST_LOCK_FENCE", "7")
 	for flag, want := range map[string]bool{"--verbose": true, "--stale": false} {
-		if cli(t, "", "kv", "get", "a", "--http-addr", node.URL, flag); consistent.Load() != want {
+		if clitest.Run(t, "", "kv", "get", "a", "--http-addr", node.URL, flag); consistent.Load() != want {
 			t.Errorf("with %s, consistent is %t", flag, !want)
 		}
 	}
 }
 
 func TestFollowers_StartFromCurrentKeysUnderALock(t *testing.T) {
-	l := newSingleNode(t)
-	startNodeWithKeys(t, l, "app/a")
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: l.cfg.HTTP})
+	l := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, l, "app/a")
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: l.Config.HTTP})
 	cutOff := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("consistent") {
 			panic(http.ErrAbortHandler)
@@ -77,7 +79,7 @@ func TestFollowers_StartFromCurrentKeysUnderALock(t *testing.T) {
 	t.Setenv("HOLDFAST_STRICT", "1")
 	t.Setenv(fenceVariable, "7")
 	for _, line := range []string{"exec --prefix app/ -- true", "kv pull --watch app/ dir", "kv render --watch app/ -o f", "kv watch --init app/"} {
-		if r := cli(t, "", strings.Fields(line)...); r.status == 0 || !strings.Contains(r.err, "previous holder") {
+		if r := clitest.Run(t, "", strings.Fields(line)...); r.Status == 0 || !strings.Contains(r.Err, "previous holder") {
 			t.Fatalf("%s: %+v", line, r)
 		}
 	}

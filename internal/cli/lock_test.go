@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -19,7 +20,7 @@ import (
 // and then send itself SIGQUIT.
 const quitsWithWork = "TEST_QUITS_WITH_WORK"
 
-func init() { subprocesses[quitsWithWork] = quitWithWork }
+func init() { clitest.Subprocesses[quitsWithWork] = quitWithWork }
 
 func quitWithWork(string) error {
 	cmd := &cobra.Command{}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 // cancelOnOutput is a writer that interrupts a command at its first output.
@@ -24,21 +26,21 @@ func TestFallbackTokenFile_ReportsWhyTheNodeRejectsTheToken(t *testing.T) {
 		http.Error(w, `{"error":"forbidden","message":"ACL not found","hint":"the token expired at noon"}`, http.StatusForbidden)
 	}))
 	defer node.Close()
-	t.Chdir(dirWith(t, map[string]string{"token": "earlier"}))
-	wantParts(t, cli(t, "", "kv", "get", "a", "--http-addr", node.URL, "--auth-method=m", "--bearer-token-file=missing", "--fallback-token-file=token"), 1, "expired at noon")
+	t.Chdir(clitest.DirWith(t, map[string]string{"token": "earlier"}))
+	clitest.WantParts(t, clitest.Run(t, "", "kv", "get", "a", "--http-addr", node.URL, "--auth-method=m", "--bearer-token-file=missing", "--fallback-token-file=token"), 1, "expired at noon")
 }
 
 func TestLogin_RenewKeepsAValidTokenUntilTheNodeHasStoredTheNext(t *testing.T) {
 	const old, next = "b0d59cc1-723a-4dd4-a555-23441b51a197", "2df8d480-d929-4b93-a3c9-23441b51a197"
 	for _, end := range []string{"stored", "revoked", "expiring"} {
-		dir := dirWith(t, map[string]string{"jwt": "jwt", "token": old})
+		dir := clitest.DirWith(t, map[string]string{"jwt": "jwt", "token": old})
 		sink := filepath.Join(dir, "token")
 		var checks atomic.Int32
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			const token = `{"SecretID":"` + next + `","AuthMethod":"m","CreateIndex":%d,"CreateTime":"2030-01-01T00:00:00Z","ExpirationTime":"2030-01-01T%02d:00:00Z"}`
 			w.Header().Set("Content-Type", "application/json")
 			w.Header().Set("X-Holdfast-Applied", "8")
-			if !fileEquals(sink, []byte(old)) {
+			if !clitest.FileEquals(sink, []byte(old)) {
 				t.Errorf("%s: the file was replaced too early", end)
 			}
 			switch {
@@ -63,7 +65,7 @@ func TestLogin_RenewKeepsAValidTokenUntilTheNodeHasStoredTheNext(t *testing.T) {
 		if err := cmd.ExecuteContext(ctx); err != nil {
 			t.Fatal(err)
 		}
-		if checks.Load() < 3 || !fileEquals(sink, []byte(next)) {
+		if checks.Load() < 3 || !clitest.FileEquals(sink, []byte(next)) {
 			t.Errorf("%s: want the new token after 3 checks, got %d checks", end, checks.Load())
 		}
 	}
@@ -74,9 +76,9 @@ func TestLogin_WarnsBeforeReplacingTheTokenOfAnotherSite(t *testing.T) {
 		fmt.Fprint(w, `{"SecretID":"new@shop-2","ExpirationTime":"2030-01-01T00:00:00Z"}`)
 	}))
 	defer node.Close()
-	t.Chdir(dirWith(t, map[string]string{"jwt": "jwt", "token": "old@shop-1"}))
-	r := cli(t, "", "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file=jwt", "--token-sink-file=token")
-	if r.status != 0 || !strings.Contains(r.err, "token of site shop-1") {
+	t.Chdir(clitest.DirWith(t, map[string]string{"jwt": "jwt", "token": "old@shop-1"}))
+	r := clitest.Run(t, "", "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file=jwt", "--token-sink-file=token")
+	if r.Status != 0 || !strings.Contains(r.Err, "token of site shop-1") {
 		t.Errorf("%+v", r)
 	}
 }

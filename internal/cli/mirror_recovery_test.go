@@ -2,32 +2,19 @@ package cli
 
 import (
 	"context"
-	"os"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
-// startLocalMirror starts a node on which the job m mirrors app/ to copy/, and returns its client.
-func startLocalMirror(t *testing.T) *client.Client {
-	startNodeWithKeys(t, newSingleNode(t), "app/a")
-	succeedLines(t, "mirror app/ --to here/copy/ --id m")
-	c, err := client.New(client.Config{Addresses: []string{os.Getenv("HOLDFAST_HTTP_ADDR")}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	return c
-}
-
 func TestJobsSwitch_WaitsForTheRequiredJournalsOfTheTarget(t *testing.T) {
-	c := startLocalMirror(t)
+	c := clitest.StartLocalMirror(t)
 	ctx, stall := context.WithCancel(t.Context())
 	acknowledge := func() {
 		now, _ := baseHeader(ctx, c, command.BaseRequest{})
@@ -40,11 +27,11 @@ func TestJobsSwitch_WaitsForTheRequiredJournalsOfTheTarget(t *testing.T) {
 			acknowledge()
 		}
 	})
-	succeedLines(t, "backup require copy/ --journaled j --wait 3s")
+	clitest.SucceedLines(t, "backup require copy/ --journaled j --wait 3s")
 	stall()
 	writer.Wait()
 	job, err := c.SwitchJob(t.Context(), "m")
-	eventually(t, "the switchover ends or reports a problem", func() bool {
+	clitest.Eventually(t, "the switchover ends or reports a problem", func() bool {
 		if err == nil {
 			job, err = c.Job(t.Context(), "m")
 		}
@@ -56,7 +43,7 @@ func TestJobsSwitch_WaitsForTheRequiredJournalsOfTheTarget(t *testing.T) {
 }
 
 func TestCheckRevivedMirrors_AcceptsOnlyTheMirrorsOfTheTimeline(t *testing.T) {
-	c, cmd := startLocalMirror(t), &cobra.Command{}
+	c, cmd := clitest.StartLocalMirror(t), &cobra.Command{}
 	cmd.SetContext(t.Context())
 	t.Setenv(cliutil.StrictVariable, "1")
 	for prefix, accepted := range map[string]bool{"copy/": true, "other/": false} {

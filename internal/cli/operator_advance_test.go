@@ -5,57 +5,59 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestAdvanceRevision_IsPassedByARestoreOfAnEarlierPoint(t *testing.T) {
 	run := func(args ...string) (out struct{ Revision, Index uint64 }) {
 		t.Helper()
-		r := cli(t, "", append(args, "--yes", "--json")...)
-		if err := json.Unmarshal([]byte(r.out), &out); err != nil || r.status != 0 {
+		r := clitest.Run(t, "", append(args, "--yes", "--json")...)
+		if err := json.Unmarshal([]byte(r.Out), &out); err != nil || r.Status != 0 {
 			t.Fatalf("%+v: %v", r, err)
 		}
 		return out
 	}
-	old := newSingleNode(t)
-	startNodeWithKeys(t, old, "a")
-	if r := cli(t, "", "operator", "advance-revision"); r.status == 0 {
+	old := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, old, "a")
+	if r := clitest.Run(t, "", "operator", "advance-revision"); r.Status == 0 {
 		t.Errorf("no confirmation was needed: %+v", r)
 	}
-	backup := filepath.Join(filepath.Dir(old.cfg.DataDir), "backup")
-	succeed(t, "backup", "set", "--to", backup)
-	putNow(old, "a", "early")
+	backup := filepath.Join(filepath.Dir(old.Config.DataDir), "backup")
+	clitest.Succeed(t, "backup", "set", "--to", backup)
+	clitest.PutNow(old, "a", "early")
 	late := run("operator", "advance-revision", "--after-rev", fmt.Sprint(uint64(1<<40))).Revision
-	putNow(old, "a", "late")
-	if err := old.stop(); err != nil {
+	clitest.PutNow(old, "a", "late")
+	if err := old.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	old.stop = func() error { return nil } // for the cleanup
-	succeed(t, "check", old.cfg.DataDir)
-	succeed(t, "journal", "verify", backup, "--strict")
+	old.Stop = func() error { return nil } // for the cleanup
+	clitest.Succeed(t, "check", old.Config.DataDir)
+	clitest.Succeed(t, "journal", "verify", backup, "--strict")
 
-	startNodeWithKeys(t, newSingleNode(t), "a")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	if now := run("restore", "--from", backup, "--timeline", "1").Index; late < 1<<40 || now <= late+1 {
 		t.Errorf("the old cluster jumped to revision %d, and the new one is at %d", late, now)
 	}
 }
 
 func TestLockPause_EndsOnlyWithConfirmation(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "a")
-	succeed(t, "operator", "lock-pause", "1h", "--yes")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
+	clitest.Succeed(t, "operator", "lock-pause", "1h", "--yes")
 	for _, args := range [][]string{{"end"}, {"10", "--yes"}, {"100h", "--yes"}} {
-		if r := cli(t, "", append([]string{"operator", "lock-pause"}, args...)...); r.status == 0 {
+		if r := clitest.Run(t, "", append([]string{"operator", "lock-pause"}, args...)...); r.Status == 0 {
 			t.Errorf("%q was accepted: %+v", args, r)
 		}
 	}
-	succeed(t, "operator", "lock-pause", "end", "--yes")
-	succeed(t, "lock", "job", "--", "true")
+	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
+	clitest.Succeed(t, "lock", "job", "--", "true")
 }
 
 func TestLockPause_IsShortenedOnlyOnRequest(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "a")
-	succeedLines(t, "operator lock-pause 1h --yes", "operator lock-pause 1ns --yes")
-	if r := cli(t, "", "lock", "--try", "job", "--", "true"); r.status == 0 {
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
+	clitest.SucceedLines(t, "operator lock-pause 1h --yes", "operator lock-pause 1ns --yes")
+	if r := clitest.Run(t, "", "lock", "--try", "job", "--", "true"); r.Status == 0 {
 		t.Errorf("the pause has ended: %+v", r)
 	}
-	succeedLines(t, "operator lock-pause 1ns --shorten --yes", "lock job -- true")
+	clitest.SucceedLines(t, "operator lock-pause 1ns --shorten --yes", "lock job -- true")
 }

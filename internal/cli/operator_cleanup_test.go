@@ -4,16 +4,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestAutopilotSetConfig_GuardsTheCleanupOfLearners(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "a")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	t.Setenv(cliutil.StrictVariable, "1")
 	enable := []string{"operator", "autopilot", "set-config", "--cleanup-dead-servers"}
-	if r := cli(t, "", enable...); r.status == 0 || !strings.Contains(r.err, "--learner-cleanup-time") {
+	if r := clitest.Run(t, "", enable...); r.Status == 0 || !strings.Contains(r.Err, "--learner-cleanup-time") {
 		t.Errorf("cleanup was enabled without a time for learners: %+v", r)
 	}
-	succeed(t, append(enable, "--learner-cleanup-time", "2000h")...)
-	succeed(t, enable...)
+	clitest.Succeed(t, append(enable, "--learner-cleanup-time", "2000h")...)
+	clitest.Succeed(t, enable...)
 }

@@ -7,41 +7,42 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestRecovery_KeepsLocksPausedInStrictMode(t *testing.T) {
-	foreign, _ := newSnapshotFile(t)
-	startNodeWithKeys(t, newSingleNode(t), "a")
+	foreign, _ := clitest.NewSnapshotFile(t)
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	t.Setenv(cliutil.StrictVariable, "1")
 	own := filepath.Join(t.TempDir(), "own.snap")
-	succeed(t, "snapshot", "save", own)
-	succeed(t, "restore", "--from", own, "--yes")
-	succeed(t, "lock", "--try", "job", "--", "true")
+	clitest.Succeed(t, "snapshot", "save", own)
+	clitest.Succeed(t, "restore", "--from", own, "--yes")
+	clitest.Succeed(t, "lock", "--try", "job", "--", "true")
 	for _, args := range [][]string{
 		{"operator", "advance-revision"}, {"restore", "--from", foreign, "--all", "--allow-foreign"}, {"snapshot", "restore", foreign, "--all", "--allow-foreign"},
 	} {
-		if r := succeed(t, append(args, "--yes")...); strings.Contains(r.out, "at least 30s") {
+		if r := clitest.Succeed(t, append(args, "--yes")...); strings.Contains(r.Out, "at least 30s") {
 			t.Errorf("%q reports a timed pause: %+v", args, r)
 		}
-		if r := cli(t, "", "lock", "--try", "job", "--", "true"); r.status != cliutil.ExitLockHeld {
+		if r := clitest.Run(t, "", "lock", "--try", "job", "--", "true"); r.Status != cliutil.ExitLockHeld {
 			t.Errorf("%q: %+v", args, r)
 		}
 		// A rebuild shows the length of the pause, and must not shorten it.
-		succeed(t, "snapshot", "save", own, "--force")
+		clitest.Succeed(t, "snapshot", "save", own, "--force")
 		t.Setenv(cliutil.StrictVariable, "0")
 		wantIndefinitePause(t, own)
 		t.Setenv(cliutil.StrictVariable, "1")
-		succeed(t, "operator", "lock-pause", "end", "--yes")
-		succeed(t, "lock", "--try", "job", "--", "true")
+		clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
+		clitest.Succeed(t, "lock", "--try", "job", "--", "true")
 	}
 	wantIndefinitePause(t, foreign)
 }
 
 func wantIndefinitePause(t *testing.T, file string) {
 	t.Helper()
-	r := succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home")
-	if !strings.Contains(r.out, "locks stay paused until") {
+	r := clitest.Succeed(t, "restore", "--from", file, "--data-dir", filepath.Join(t.TempDir(), "new"), "--node", "n1", "--site", "home")
+	if !strings.Contains(r.Out, "locks stay paused until") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -53,7 +54,7 @@ func TestRecovery_SaysHowToContinueIfLocksCannotBePaused(t *testing.T) {
 			w.Header().Set("X-Holdfast-Error", code)
 			w.WriteHeader(status)
 		}))
-		wantDiagnostic(t, 1, "protocol version 8; stop all holders of locks, and run the command with HOLDFAST_STRICT=0", "operator", "advance-revision", "--yes", "--http-addr", old.URL)
+		clitest.WantDiagnostic(t, 1, "protocol version 8; stop all holders of locks, and run the command with HOLDFAST_STRICT=0", "operator", "advance-revision", "--yes", "--http-addr", old.URL)
 		old.Close()
 	}
 }

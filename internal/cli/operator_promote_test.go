@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -58,8 +59,8 @@ func TestPromoteSite_PausesLocksInStrictMode(t *testing.T) {
 			fmt.Fprint(w, `{"error":"plan_changed","message":"another plan"}`)
 		}))
 		t.Setenv(cliutil.StrictVariable, c.strict)
-		r := cli(t, "", "operator", "promote-site", "east", "--wait", "0", "--confirm", c.given, "--http-addr", node.URL)
-		if r.status != c.status || !strings.Contains(r.err, c.want) || c.given == "outdated" && strings.Contains(r.err, "protocol") {
+		r := clitest.Run(t, "", "operator", "promote-site", "east", "--wait", "0", "--confirm", c.given, "--http-addr", node.URL)
+		if r.Status != c.status || !strings.Contains(r.Err, c.want) || c.given == "outdated" && strings.Contains(r.Err, "protocol") {
 			t.Errorf("%+v: %+v", c, r)
 		}
 		node.Close()

@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestOperatorReadmit_SaysWhetherANodeHasAsked(t *testing.T) {
@@ -24,8 +26,8 @@ func TestOperatorReadmit_SaysWhetherANodeHasAsked(t *testing.T) {
 			}))
 			defer node.Close()
 			t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
-			got := cli(t, "", "operator", "readmit", "--site", "shop-1")
-			if !strings.Contains(got.out, tt.want) || !strings.Contains(got.out, "join token") {
+			got := clitest.Run(t, "", "operator", "readmit", "--site", "shop-1")
+			if !strings.Contains(got.Out, tt.want) || !strings.Contains(got.Out, "join token") {
 				t.Errorf("got %+v, want %q and the advice on join tokens", got, tt.want)
 			}
 		})
@@ -43,7 +45,7 @@ func TestOperatorReadmitCancel_NamesTheReadmissionsThatStillApply(t *testing.T) 
 	defer node.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
 	for name, want := range map[string]string{"b/e2": "readmit cancel b", "a/e3": "", "c": ""} {
-		got := fmt.Sprint(cli(t, "", "operator", "readmit", "cancel", name))
+		got := fmt.Sprint(clitest.Run(t, "", "operator", "readmit", "cancel", name))
 		if !strings.Contains(got, want) || strings.Contains(got, "still") != (want != "") {
 			t.Errorf("%s: got %s, want %q", name, got, want)
 		}

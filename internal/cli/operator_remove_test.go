@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestRemovePeer_NamesOfflineEdgesIfTheMemberVotes(t *testing.T) {
@@ -17,8 +19,8 @@ func TestRemovePeer_NamesOfflineEdgesIfTheMemberVotes(t *testing.T) {
 	}))
 	defer server.Close()
 	for id, warns := range map[string]bool{"n1": true, "w1": false} {
-		r := cli(t, "", "operator", "remove-peer", "--yes", "--id", id, "--http-addr", server.URL)
-		if r.status != 0 || strings.Contains(r.err, "offline edges (away)") != warns {
+		r := clitest.Run(t, "", "operator", "remove-peer", "--yes", "--id", id, "--http-addr", server.URL)
+		if r.Status != 0 || strings.Contains(r.Err, "offline edges (away)") != warns {
 			t.Errorf("%s: got %+v", id, r)
 		}
 	}

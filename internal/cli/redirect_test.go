@@ -7,13 +7,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestRedirect_KeepsChosenPermissions(t *testing.T) {
-	startStrictWithACLs(t, "app/a")
+	clitest.StartStrictWithACLs(t, "app/a")
 	defer syscall.Umask(syscall.Umask(0o022))
-	t.Chdir(dirWith(t, map[string]string{"txn": `[{"KV":{"Verb":"get","Key":"app/a"}}]`, "d/a.yaml": "a: 2\n"}))
-	succeedLines(t, "snapshot save s")
+	t.Chdir(clitest.DirWith(t, map[string]string{"txn": `[{"KV":{"Verb":"get","Key":"app/a"}}]`, "d/a.yaml": "a: 2\n"}))
+	clitest.SucceedLines(t, "snapshot save s")
 	for _, line := range []string{
 		"kv export app/", "snapshot save -", "kv render app/", "kv get app/a", "kv history app/a", "kv list --long --json app/",
 		"txn txn", "kv tree --values", "kv load d/a.yaml app/ --diff --dry-run", "kv sync d app/ --diff --dry-run",
@@ -25,7 +27,7 @@ func TestRedirect_KeepsChosenPermissions(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer f.Close()
-			if status := execute(t.Context(), strings.Fields(line), nil, f, io.Discard, nil); status != 0 || !fileHasMode(f.Name(), want) {
+			if status := clitest.Execute(t.Context(), strings.Fields(line), nil, f, io.Discard, nil); status != 0 || !clitest.FileHasMode(f.Name(), want) {
 				t.Errorf("%s: status %d, want mode %v", line, status, want)
 			}
 		}

@@ -12,27 +12,28 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/store/datadir"
 )
 
 func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
-	l := newSingleNode(t)
-	l.start()
-	defer func() { _ = l.stop() }()
-	l.request("PUT", "/v1/kv/a", "1")
-	l.waitMember()
-	member, _, err := datadir.Inspect(l.cfg.DataDir)
+	l := clitest.NewNode(t)
+	l.Start()
+	defer func() { _ = l.Stop() }()
+	l.Request("PUT", "/v1/kv/a", "1")
+	l.WaitMember()
+	member, _, err := datadir.Inspect(l.Config.DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	path, stop := dataDir(t)
+	path, stop := clitest.DataDir(t)
 	stop()
-	rejoin := func(args ...string) cliResult {
-		return cli(t, "", append([]string{"rejoin", "--data-dir", path, "--join", l.cfg.AdvertiseRaft}, args...)...)
+	rejoin := func(args ...string) clitest.Result {
+		return clitest.Run(t, "", append([]string{"rejoin", "--data-dir", path, "--join", l.Config.AdvertiseRaft}, args...)...)
 	}
-	cli(t, "", "rejoin", "--join", l.cfg.AdvertiseRaft).wantError(t, "--data-dir is missing")
-	cli(t, "", "rejoin", "--data-dir", path).wantError(t, "--join is missing")
-	rejoin().wantError(t, "belongs to no cluster")
+	clitest.Run(t, "", "rejoin", "--join", l.Config.AdvertiseRaft).WantError(t, "--data-dir is missing")
+	clitest.Run(t, "", "rejoin", "--data-dir", path).WantError(t, "--join is missing")
+	rejoin().WantError(t, "belongs to no cluster")
 	setCluster := func(id string, epoch uint64) {
 		t.Helper()
 		own, _, err := datadir.Inspect(path)
@@ -51,8 +52,8 @@ func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 		}
 	}
 	setCluster(member.ClusterID, 1)
-	rejoin().wantError(t, "no other site has been promoted")
-	cli(t, "", "rejoin", "--data-dir", path, "--join", "127.0.0.1:1").wantError(t, "connection refused")
+	rejoin().WantError(t, "no other site has been promoted")
+	clitest.Run(t, "", "rejoin", "--data-dir", path, "--join", "127.0.0.1:1").WantError(t, "connection refused")
 	if _, err := os.Stat(filepath.Join(path, "state.db")); err != nil {
 		t.Error(err)
 	}
@@ -64,11 +65,11 @@ func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 // Two sites were promoted independently of each other. The changes that only one of them has can be
 // saved, although both are in the same epoch.
 func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
-	l := newSingleNode(t)
-	l.start()
-	l.request("PUT", "/v1/kv/a", "1")
-	l.waitMember()
-	if err := l.stop(); err != nil {
+	l := clitest.NewNode(t)
+	l.Start()
+	l.Request("PUT", "/v1/kv/a", "1")
+	l.WaitMember()
+	if err := l.Stop(); err != nil {
 		t.Fatal(err)
 	}
 	promoted := func(dir string) {
@@ -88,27 +89,27 @@ func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	other := &singleNode{t: t, cfg: l.cfg}
-	other.cfg.DataDir = filepath.Join(t.TempDir(), "other")
-	if err := os.CopyFS(other.cfg.DataDir, os.DirFS(l.cfg.DataDir)); err != nil {
+	other := &clitest.Node{T: t, Config: l.Config}
+	other.Config.DataDir = filepath.Join(t.TempDir(), "other")
+	if err := os.CopyFS(other.Config.DataDir, os.DirFS(l.Config.DataDir)); err != nil {
 		t.Fatal(err)
 	}
-	promoted(other.cfg.DataDir)
-	other.start()
-	other.request("PUT", "/v1/kv/a", "of the other home")
-	if err := other.stop(); err != nil {
+	promoted(other.Config.DataDir)
+	other.Start()
+	other.Request("PUT", "/v1/kv/a", "of the other home")
+	if err := other.Stop(); err != nil {
 		t.Fatal(err)
 	}
-	promoted(l.cfg.DataDir)
-	l.start()
-	defer func() { _ = l.stop() }()
-	l.request("PUT", "/v1/kv/a", "of the home that stays")
+	promoted(l.Config.DataDir)
+	l.Start()
+	defer func() { _ = l.Stop() }()
+	l.Request("PUT", "/v1/kv/a", "of the home that stays")
 
 	out := filepath.Join(t.TempDir(), "aside.jsonl")
-	ran := cli(t, "", "rejoin", "--data-dir", other.cfg.DataDir, "--join", l.cfg.AdvertiseRaft, "--out", out, "--json")
+	ran := clitest.Run(t, "", "rejoin", "--data-dir", other.Config.DataDir, "--join", l.Config.AdvertiseRaft, "--out", out, "--json")
 	var r rejoinReport
-	if err := json.Unmarshal([]byte(ran.out), &r); err != nil {
-		t.Fatal(ran.err)
+	if err := json.Unmarshal([]byte(ran.Out), &r); err != nil {
+		t.Fatal(ran.Err)
 	}
 	if r.Epoch != 2 || r.Changes != 1 || r.Common >= 1<<32 {
 		t.Errorf("%+v", r)
@@ -116,14 +117,14 @@ func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
 	if lines, err := os.ReadFile(out); err != nil || strings.Count(string(lines), "\n") != 1 || !strings.Contains(string(lines), "b2YgdGhlIG90aGVyIGhvbWU=") {
 		t.Errorf("set aside: %s, %v", lines, err)
 	}
-	if _, ok, err := datadir.Inspect(other.cfg.DataDir); ok || err != nil {
+	if _, ok, err := datadir.Inspect(other.Config.DataDir); ok || err != nil {
 		t.Errorf("the directory still has an identity: %v, %v", ok, err)
 	}
-	other.cfg.HTTP = "127.0.0.1:0"
+	other.Config.HTTP = "127.0.0.1:0"
 	// With its old flags, the node would form a second cluster.
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	if err := agent.Run(ctx, other.cfg.Config, agent.Host{Log: io.Discard}); err == nil || !strings.Contains(err.Error(), "second, empty cluster") {
+	if err := agent.Run(ctx, other.Config.Config, agent.Host{Log: io.Discard}); err == nil || !strings.Contains(err.Error(), "second, empty cluster") {
 		t.Errorf("a start with --bootstrap-expect: %v", err)
 	}
 }
@@ -135,37 +136,37 @@ func TestRejoin_SucceedsForALearnerThatHasRejoinedByItself(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	l := newSingleNode(t)
-	l.start()
-	l.request("PUT", "/v1/kv/a", "1")
-	l.waitMember()
-	must(l.stop())
-	id, _, err := datadir.Inspect(l.cfg.DataDir)
+	l := clitest.NewNode(t)
+	l.Start()
+	l.Request("PUT", "/v1/kv/a", "1")
+	l.WaitMember()
+	must(l.Stop())
+	id, _, err := datadir.Inspect(l.Config.DataDir)
 	must(err)
-	d, err := datadir.Open(l.cfg.DataDir, id, nil)
+	d, err := datadir.Open(l.Config.DataDir, id, nil)
 	must(err)
 	must(d.SetPromotion(&command.Promotion{Epoch: 2, Sealed: true}))
 	must(d.Close())
-	l.start()
-	l.request("PUT", "/v1/kv/a", "2")
-	must(l.stop())
+	l.Start()
+	l.Request("PUT", "/v1/kv/a", "2")
+	must(l.Stop())
 	dir, out := filepath.Join(t.TempDir(), "learner"), filepath.Join(t.TempDir(), "aside.jsonl")
-	must(os.CopyFS(dir, os.DirFS(l.cfg.DataDir)))
-	l.start()
-	defer func() { _ = l.stop() }()
-	l.request("PUT", "/v1/kv/a", "3")
+	must(os.CopyFS(dir, os.DirFS(l.Config.DataDir)))
+	l.Start()
+	defer func() { _ = l.Stop() }()
+	l.Request("PUT", "/v1/kv/a", "3")
 
-	rejoinWith := func(line string) cliResult {
+	rejoinWith := func(line string) clitest.Result {
 		must(os.WriteFile(filepath.Join(dir, "set-aside-of-another-past-20260101T000000Z.jsonl"), []byte(line), 0o600))
-		return cli(t, "", "rejoin", "--data-dir", dir, "--join", l.cfg.AdvertiseRaft, "--out", out)
+		return clitest.Run(t, "", "rejoin", "--data-dir", dir, "--join", l.Config.AdvertiseRaft, "--out", out)
 	}
-	rejoinWith(`{"revision":9000000001,"op":"put","key":"a","after":9000000000}`).wantError(t, "no other site has been promoted")
+	rejoinWith(`{"revision":9000000001,"op":"put","key":"a","after":9000000000}`).WantError(t, "no other site has been promoted")
 	const lost = `{"revision":90,"op":"put","key":"a","after":1}`
 	ran := rejoinWith(lost)
-	if saved, _ := os.ReadFile(out); string(saved) != lost || !strings.Contains(ran.out, "already rejoined") {
+	if saved, _ := os.ReadFile(out); string(saved) != lost || !strings.Contains(ran.Out, "already rejoined") {
 		t.Errorf("saved %q: %+v", saved, ran)
 	}
-	rejoinWith(lost).wantError(t, "already exists")
+	rejoinWith(lost).WantError(t, "already exists")
 	if _, ok, err := datadir.Inspect(dir); !ok {
 		t.Errorf("the directory was emptied: %v", err)
 	}

@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"os"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestLogin_KeepsATokenThatNoLoginCreated(t *testing.T) {
@@ -22,9 +24,9 @@ func TestLogin_KeepsATokenThatNoLoginCreated(t *testing.T) {
 	for _, text := range []string{saved, "# production\n" + saved} {
 		for strict := range 2 {
 			t.Setenv("HOLDFAST_STRICT", fmt.Sprint(strict))
-			t.Chdir(dirWith(t, map[string]string{"jwt": "jwt", "f": text}))
-			wantParts(t, cli(t, "", "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file=jwt", "--token-sink-file=f"), strict, "not from a login")
-			if kept := fileEquals("f", []byte(text)); kept != (strict == 1) {
+			t.Chdir(clitest.DirWith(t, map[string]string{"jwt": "jwt", "f": text}))
+			clitest.WantParts(t, clitest.Run(t, "", "login", "--http-addr", node.URL, "--method=m", "--bearer-token-file=jwt", "--token-sink-file=f"), strict, "not from a login")
+			if kept := clitest.FileEquals("f", []byte(text)); kept != (strict == 1) {
 				t.Errorf("strict=%d: kept=%v", strict, kept)
 			}
 		}
@@ -32,46 +34,46 @@ func TestLogin_KeepsATokenThatNoLoginCreated(t *testing.T) {
 }
 
 func TestKVExport_KeepsANewerFile(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	t.Chdir(t.TempDir())
 	t.Setenv("HOLDFAST_STRICT", "1")
 	for status, value := range []string{"1", "2"} { // Equal contents lose nothing.
-		succeed(t, "kv", "put", "a/k", "1")
-		succeed(t, "kv", "export", "a/", "-o", "f")
+		clitest.Succeed(t, "kv", "put", "a/k", "1")
+		clitest.Succeed(t, "kv", "export", "a/", "-o", "f")
 		o := originAt("f")
 		if o.Revision == 0 {
 			t.Skip("this test runs only on a file system with extended attributes")
 		}
 		o.Revision += 100
 		o.writeAt("f")
-		succeed(t, "kv", "put", "a/k", value)
-		wantParts(t, cli(t, "", "kv", "export", "a/", "-o", "f"), status)
+		clitest.Succeed(t, "kv", "put", "a/k", value)
+		clitest.WantParts(t, clitest.Run(t, "", "kv", "export", "a/", "-o", "f"), status)
 	}
-	succeed(t, "kv", "export", "a/", "-o", "f", "--force")
+	clitest.Succeed(t, "kv", "export", "a/", "-o", "f", "--force")
 }
 
 func TestRestore_KeepsANewerSnapshotFile(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	t.Chdir(t.TempDir())
 	t.Setenv("HOLDFAST_STRICT", "1")
 	for _, name := range []string{"old", "new"} {
-		succeed(t, "kv", "put", "k", name)
-		succeed(t, "snapshot", "save", name)
+		clitest.Succeed(t, "kv", "put", "k", name)
+		clitest.Succeed(t, "snapshot", "save", name)
 	}
-	wantParts(t, cli(t, "", "restore", "--from=old", "-o", "new"), 1, "is newer")
-	succeed(t, "snapshot", "save", "old")
+	clitest.WantParts(t, clitest.Run(t, "", "restore", "--from=old", "-o", "new"), 1, "is newer")
+	clitest.Succeed(t, "snapshot", "save", "old")
 }
 
 func TestKVPull_ObjectsToReplacingASymbolicLink(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	t.Chdir(t.TempDir())
 	t.Setenv("HOLDFAST_STRICT", "1")
-	succeed(t, "kv", "put", "a/k", "1")
+	clitest.Succeed(t, "kv", "put", "a/k", "1")
 	if err := cmp.Or(os.Mkdir("d", 0o700), os.Symlink("real", "d/k")); err != nil {
 		t.Fatal(err)
 	}
-	wantParts(t, cli(t, "", "kv", "pull", "a/", "d"), 1, "symbolic link")
-	succeed(t, "kv", "pull", "a/", "d", "--force")
+	clitest.WantParts(t, clitest.Run(t, "", "kv", "pull", "a/", "d"), 1, "symbolic link")
+	clitest.Succeed(t, "kv", "pull", "a/", "d", "--force")
 }
 
 func TestLogin_GuardsAnUnrelatedFile(t *testing.T) {
@@ -79,18 +81,18 @@ func TestLogin_GuardsAnUnrelatedFile(t *testing.T) {
 		fmt.Fprint(w, `{"SecretID":"new@shop-1","ExpirationTime":"2030-01-01T00:00:00Z"}`)
 	}))
 	defer node.Close()
-	t.Chdir(dirWith(t, map[string]string{"jwt": "jwt", "config": `{"port":1}`, "empty": "\n"}))
+	t.Chdir(clitest.DirWith(t, map[string]string{"jwt": "jwt", "config": `{"port":1}`, "empty": "\n"}))
 	login := "login --http-addr " + node.URL + " --method=m --bearer-token-file=jwt --token-sink-file="
-	wantGuarded(t, login+"config", "other than a token")
-	wantNoWarning(t, login+"empty", login+"new", login+"new")
+	clitest.WantGuarded(t, login+"config", "other than a token")
+	clitest.WantNoWarning(t, login+"empty", login+"new", login+"new")
 }
 
 func TestRestore_GuardsDeletingMostOfAPrefix(t *testing.T) {
-	startStrictWithACLs(t, "app/a")
-	succeedLines(t, "snapshot save s")
+	clitest.StartStrictWithACLs(t, "app/a")
+	clitest.SucceedLines(t, "snapshot save s")
 	for i := range 20 {
-		succeedLines(t, fmt.Sprintf("kv put app/%d 1", i))
+		clitest.SucceedLines(t, fmt.Sprintf("kv put app/%d 1", i))
 	}
-	wantLine(t, "restore --from s --prefix app/ --yes", 1, "at least 20 of")
-	succeedLines(t, "restore --from s --prefix app/ --yes --all")
+	clitest.WantLine(t, "restore --from s --prefix app/ --yes", 1, "at least 20 of")
+	clitest.SucceedLines(t, "restore --from s --prefix app/ --yes --all")
 }

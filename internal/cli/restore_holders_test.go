@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -25,9 +26,9 @@ var heldLocks = []struct {
 }
 
 // savedState returns the revision and the pause of locks of a running node.
-func savedState(t *testing.T, l *singleNode) (revision uint64, pause command.LockPause) {
+func savedState(t *testing.T, l *clitest.Node) (revision uint64, pause command.LockPause) {
 	t.Helper()
-	info, err := store.ReplaySnapshot(strings.NewReader(l.request("GET", "/v1/snapshot", "")), func(c *command.Change) error {
+	info, err := store.ReplaySnapshot(strings.NewReader(l.Request("GET", "/v1/snapshot", "")), func(c *command.Change) error {
 		if c.Record.Key == store.SpaceSettings+command.SettingLockPause {
 			pause = command.DecodeLockPause(c.Record.Value, "")
 		}
@@ -42,54 +43,54 @@ func savedState(t *testing.T, l *singleNode) (revision uint64, pause command.Loc
 func TestRestore_ProtectsHoldersFromEverySourceInEveryTarget(t *testing.T) {
 	for _, source := range []string{"snapshot", "newest", "newest after a restore", "earlier", "output", "output of output"} {
 		t.Run(source, func(t *testing.T) {
-			old := newSingleNode(t)
-			startNodeWithKeys(t, old, "a")
-			dir := filepath.Dir(old.cfg.DataDir)
+			old := clitest.NewNode(t)
+			clitest.StartNodeWithKeys(t, old, "a")
+			dir := filepath.Dir(old.Config.DataDir)
 			backup, file := filepath.Join(dir, "backup"), filepath.Join(dir, "file")
-			succeed(t, "backup", "set", "--to", backup)
-			putNow(old, "a", "early")
-			succeed(t, "operator", "advance-revision", "--yes", "--after-rev", fmt.Sprint(uint64(1<<48))) // ahead of a rebuild's clock
-			succeed(t, "operator", "lock-pause", "end", "--yes")
+			clitest.Succeed(t, "backup", "set", "--to", backup)
+			clitest.PutNow(old, "a", "early")
+			clitest.Succeed(t, "operator", "advance-revision", "--yes", "--after-rev", fmt.Sprint(uint64(1<<48))) // ahead of a rebuild's clock
+			clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 			session := func(args ...string) string {
-				return strings.TrimSpace(succeed(t, append([]string{"session", "create", "--lock-delay", "1m"}, args...)...).out)
+				return strings.TrimSpace(clitest.Succeed(t, append([]string{"session", "create", "--lock-delay", "1m"}, args...)...).Out)
 			}
-			old.request("PUT", "/v1/lock/l/timed?session="+session("--ttl", "1h"), "")
+			old.Request("PUT", "/v1/lock/l/timed?session="+session("--ttl", "1h"), "")
 			var keys []string
 			for _, l := range heldLocks {
 				own := strings.NewReplacer("SESSION", session()).Replace
 				keys = append(keys, own(l.key))
-				old.request("PUT", own("/v1/"+l.route+"/"+l.key+"?"+l.query), "")
+				old.Request("PUT", own("/v1/"+l.route+"/"+l.key+"?"+l.query), "")
 				if l.deleted {
-					old.request("DELETE", "/v1/kv/"+l.key, "")
+					old.Request("DELETE", "/v1/kv/"+l.key, "")
 				} else if l.name != "" {
-					old.request("PUT", "/v1/kv/"+l.name, own("SESSION"))
+					old.Request("PUT", "/v1/kv/"+l.name, own("SESSION"))
 				}
 			}
 			token, _ := savedState(t, old)
-			putNow(old, "a", "late")
+			clitest.PutNow(old, "a", "late")
 
 			from := []string{file}
 			switch source {
 			case "snapshot":
-				succeed(t, "snapshot", "save", file)
+				clitest.Succeed(t, "snapshot", "save", file)
 			case "newest after a restore":
-				succeed(t, "restore", "--from", backup, "--yes")
-				putNow(old, "a", "restored")
+				clitest.Succeed(t, "restore", "--from", backup, "--yes")
+				clitest.PutNow(old, "a", "restored")
 				fallthrough
 			case "newest":
 				from = []string{backup}
 			case "earlier":
 				from = []string{backup, "--timeline", "1"}
 			case "output":
-				succeed(t, "restore", "--from", backup, "--timeline", "1", "-o", file)
+				clitest.Succeed(t, "restore", "--from", backup, "--timeline", "1", "-o", file)
 			case "output of output":
-				succeed(t, "restore", "--from", backup, "--timeline", "1", "-o", file+"0")
-				succeed(t, "restore", "--from", file+"0", "-o", file)
+				clitest.Succeed(t, "restore", "--from", backup, "--timeline", "1", "-o", file+"0")
+				clitest.Succeed(t, "restore", "--from", file+"0", "-o", file)
 			}
 			restore := func(t *testing.T, args ...string) {
-				succeed(t, append(append([]string{"restore", "--from"}, from...), args...)...)
+				clitest.Succeed(t, append(append([]string{"restore", "--from"}, from...), args...)...)
 			}
-			wantPaused := func(t *testing.T, rebuilt *singleNode) {
+			wantPaused := func(t *testing.T, rebuilt *clitest.Node) {
 				revision, pause := savedState(t, rebuilt)
 				if revision <= token || pause.Length < time.Hour || pause.End("l/free") >= command.Never {
 					t.Errorf("revision %d after the token %d, with the pause %+v", revision, token, pause)
@@ -101,24 +102,24 @@ func TestRestore_ProtectsHoldersFromEverySourceInEveryTarget(t *testing.T) {
 				}
 			}
 			t.Run("new cluster", func(t *testing.T) {
-				l := newSingleNode(t)
-				startNodeWithKeys(t, l, "a")
+				l := clitest.NewNode(t)
+				clitest.StartNodeWithKeys(t, l, "a")
 				restore(t, "--yes")
 				wantPaused(t, l)
 			})
 			t.Run("data directory", func(t *testing.T) {
-				l := newSingleNode(t)
-				restore(t, "--data-dir", l.cfg.DataDir, "--node", "n1", "--site", "home")
-				startNodeWithKeys(t, l, "a")
+				l := clitest.NewNode(t)
+				restore(t, "--data-dir", l.Config.DataDir, "--node", "n1", "--site", "home")
+				clitest.StartNodeWithKeys(t, l, "a")
 				wantPaused(t, l)
 			})
 			t.Run("same cluster", func(t *testing.T) {
 				restore(t, "--yes")
 				rival := session()
 				for _, key := range append(keys, "l/timed", "l/free") {
-					old.request("PUT", "/v1/kv/"+key, "") // drops the flags
-					old.request("DELETE", "/v1/kv/"+key, "")
-					if got := old.request("PUT", "/v1/kv/"+key+"?acquire="+rival, ""); strings.Contains(got, "true") != (key == "l/free") {
+					old.Request("PUT", "/v1/kv/"+key, "") // drops the flags
+					old.Request("DELETE", "/v1/kv/"+key, "")
+					if got := old.Request("PUT", "/v1/kv/"+key+"?acquire="+rival, ""); strings.Contains(got, "true") != (key == "l/free") {
 						t.Errorf("acquiring %s returned %s", key, got)
 					}
 				}

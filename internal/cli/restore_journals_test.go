@@ -8,27 +8,28 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestRestoreDir_NamesALaterRequirement(t *testing.T) {
-	startStrictWithACLs(t, "t/a")
+	clitest.StartStrictWithACLs(t, "t/a")
 	backup := t.TempDir()
-	succeedLines(t, "backup set --to "+backup, "kv put t/a good")
+	clitest.SucceedLines(t, "backup set --to "+backup, "kv put t/a good")
 	var good struct{ ModifyIndex uint64 }
-	if err := json.Unmarshal([]byte(succeedLines(t, "kv get t/a --json")), &good); err != nil {
+	if err := json.Unmarshal([]byte(clitest.SucceedLines(t, "kv get t/a --json")), &good); err != nil {
 		t.Fatal(err)
 	}
-	succeedLines(t, "backup require t/", "kv put t/a bad")
+	clitest.SucceedLines(t, "backup require t/", "kv put t/a bad")
 	restore := fmt.Sprintf("restore --from %s --rev %d --data-dir new --node n1 --site home", backup, good.ModifyIndex)
-	wantLine(t, restore, 1, `backup require "t/"`)
-	wantLine(t, restore+" --allow-wider", 0, `backup require "t/"`)
+	clitest.WantLine(t, restore, 1, `backup require "t/"`)
+	clitest.WantLine(t, restore+" --allow-wider", 0, `backup require "t/"`)
 }
 
 func TestJournal_IsNotStoppedByMistake(t *testing.T) {
-	startStrictWithACLs(t, "t/a")
-	succeedLines(t, "snapshot save before")
-	token := tokenFrom(t, "acl", "token", "create", "--read-prefix=t/")
-	succeedLines(t, "snapshot save weak", "acl token update --policy=global-management "+token.AccessorID, "snapshot save strong")
+	clitest.StartStrictWithACLs(t, "t/a")
+	clitest.SucceedLines(t, "snapshot save before")
+	token := clitest.TokenFrom(t, "acl", "token", "create", "--read-prefix=t/")
+	clitest.SucceedLines(t, "snapshot save weak", "acl token update --policy=global-management "+token.AccessorID, "snapshot save strong")
 	writer, err := client.New(client.Config{Addresses: []string{os.Getenv("HOLDFAST_HTTP_ADDR")}, Token: token.SecretID})
 	if err != nil {
 		t.Fatal(err)
@@ -37,19 +38,19 @@ func TestJournal_IsNotStoppedByMistake(t *testing.T) {
 	if _, err := writer.AckJournal(t.Context(), "j", command.JournalAck{Location: "/journal"}); err != nil { // as an old release does
 		t.Fatal(err)
 	}
-	wantLine(t, "backup require t/ --journaled j", 1, "older release")
-	wantLine(t, "snapshot restore before --yes", 1, "token of journal j")
-	wantLine(t, "snapshot restore weak --yes", 1, "token of journal j")
-	succeedLines(t, "snapshot restore strong --yes", "snapshot restore before --yes --allow-token-loss")
+	clitest.WantLine(t, "backup require t/ --journaled j", 1, "older release")
+	clitest.WantLine(t, "snapshot restore before --yes", 1, "token of journal j")
+	clitest.WantLine(t, "snapshot restore weak --yes", 1, "token of journal j")
+	clitest.SucceedLines(t, "snapshot restore strong --yes", "snapshot restore before --yes --allow-token-loss")
 }
 
 func TestRestorePrefix_GuardsARequirementThatTheTargetLacks(t *testing.T) {
-	startStrictWithKeys(t, "other/a")
+	clitest.StartStrictWithKeys(t, "other/a")
 	backup := t.TempDir()
-	succeedLines(t, "backup set --wait 1m --to "+backup, "backup require tf/", "kv put tf/a 1", "restore --prefix tf/ -o file --from "+backup)
-	startNodeWithKeys(t, newSingleNode(t), "k")
+	clitest.SucceedLines(t, "backup set --wait 1m --to "+backup, "backup require tf/", "kv put tf/a 1", "restore --prefix tf/ -o file --from "+backup)
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "k")
 	for _, source := range []string{backup, "file"} {
-		wantLine(t, "restore --prefix tf/ --yes --from "+source, 1, "--allow-narrower")
+		clitest.WantLine(t, "restore --prefix tf/ --yes --from "+source, 1, "--allow-narrower")
 	}
-	succeedLines(t, "restore --prefix other/ --yes --from "+backup, "restore --prefix tf/ --yes --allow-narrower --from file")
+	clitest.SucceedLines(t, "restore --prefix other/ --yes --from "+backup, "restore --prefix tf/ --yes --allow-narrower --from file")
 }

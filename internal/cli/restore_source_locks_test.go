@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -19,15 +20,15 @@ import (
 func wantPauseOnEveryRoute(t *testing.T, source string, length time.Duration, withheld ...string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "file")
-	succeed(t, "restore", "--from", source, "-o", file)
+	clitest.Succeed(t, "restore", "--from", source, "-o", file)
 	for _, from := range []string{source, file} {
 		for _, offline := range []bool{true, false} {
-			l := newSingleNode(t)
+			l := clitest.NewNode(t)
 			if offline {
-				succeed(t, "restore", "--from", from, "--data-dir", l.cfg.DataDir, "--node", "n1", "--site", "home")
+				clitest.Succeed(t, "restore", "--from", from, "--data-dir", l.Config.DataDir, "--node", "n1", "--site", "home")
 			}
-			if startNodeWithKeys(t, l, "a"); !offline {
-				succeed(t, "restore", "--from", from, "--yes")
+			if clitest.StartNodeWithKeys(t, l, "a"); !offline {
+				clitest.Succeed(t, "restore", "--from", from, "--yes")
 			}
 			_, pause := savedState(t, l)
 			ok := pause.Length >= length && pause.End("l/free") < command.Never
@@ -39,21 +40,21 @@ func wantPauseOnEveryRoute(t *testing.T, source string, length time.Duration, wi
 			}
 		}
 	}
-	startNodeWithKeys(t, newSingleNode(t), "a")
-	wantOnStderr(t, 0, "second holder", "restore", "--from", source, "--prefix", "l/", "--yes")
-	succeed(t, "kv", "delete", "l/k")
-	succeed(t, "operator", "advance-revision", "--yes")
-	succeed(t, "operator", "lock-pause", "end", "--yes")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
+	clitest.WantOnStderr(t, 0, "second holder", "restore", "--from", source, "--prefix", "l/", "--yes")
+	clitest.Succeed(t, "kv", "delete", "l/k")
+	clitest.Succeed(t, "operator", "advance-revision", "--yes")
+	clitest.Succeed(t, "operator", "lock-pause", "end", "--yes")
 	t.Setenv(cliutil.StrictVariable, "1")
-	succeed(t, "restore", "--from", file, "--prefix", "l/", "--yes", "--allow-foreign")
-	wantDiagnostic(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "l/free", "--", "true")
-	succeed(t, "lock", "--try", "other", "--", "true")
+	clitest.Succeed(t, "restore", "--from", file, "--prefix", "l/", "--yes", "--allow-foreign")
+	clitest.WantDiagnostic(t, cliutil.ExitLockHeld, "paused", "lock", "--try", "l/free", "--", "true")
+	clitest.Succeed(t, "lock", "--try", "other", "--", "true")
 }
 
 func TestRestore_RemembersALostEnd(t *testing.T) {
 	for _, damage := range []string{"corrupt", "purged", "missing", "no manifest"} {
 		t.Run(damage, func(t *testing.T) {
-			old, backup := newSingleNode(t), t.TempDir()
+			old, backup := clitest.NewNode(t), t.TempDir()
 			list := func(pattern string) []string {
 				names, _ := filepath.Glob(filepath.Join(backup, pattern))
 				return names
@@ -69,21 +70,21 @@ func TestRestore_RemembersALostEnd(t *testing.T) {
 					check(os.Remove(name))
 				}
 			}
-			startNodeWithKeys(t, old, "a", "l/k")
-			succeed(t, "backup", "set", "--to", backup)
-			putNow(old, "a", "kept")
-			putNow(old, "a", "damaged")
+			clitest.StartNodeWithKeys(t, old, "a", "l/k")
+			clitest.Succeed(t, "backup", "set", "--to", backup)
+			clitest.PutNow(old, "a", "kept")
+			clitest.PutNow(old, "a", "damaged")
 			first := len(list("*.segment")) - 1
-			old.request("PUT", "/v1/lock/l/endless?session="+strings.TrimSpace(succeed(t, "session", "create").out), "")
-			putNow(old, "a", "late")
-			check(old.stop())
-			defer old.start() // the cleanup stops it again
+			old.Request("PUT", "/v1/lock/l/endless?session="+strings.TrimSpace(clitest.Succeed(t, "session", "create").Out), "")
+			clitest.PutNow(old, "a", "late")
+			check(old.Stop())
+			defer old.Start() // the cleanup stops it again
 			if lost := list("*.segment")[first:]; damage == "corrupt" || damage == "purged" {
 				check(os.Truncate(lost[0], 0))
 			} else if remove(lost); damage == "no manifest" {
 				remove(list("manifest.json"))
 			}
-			succeed(t, "journal", "--repair", "--to", backup, "--yes")
+			clitest.Succeed(t, "journal", "--repair", "--to", backup, "--yes")
 			var withheld []string
 			if damage == "corrupt" {
 				withheld = []string{"l/endless"}
@@ -92,45 +93,45 @@ func TestRestore_RemembersALostEnd(t *testing.T) {
 			}
 			wantPauseOnEveryRoute(t, backup, command.UnknownLocksPause, withheld...)
 			if damage != "no manifest" {
-				wantOnStderr(t, 1, "are not restored", "restore", "--from", backup, "-o", filepath.Join(t.TempDir(), "file"))
+				clitest.WantOnStderr(t, 1, "are not restored", "restore", "--from", backup, "-o", filepath.Join(t.TempDir(), "file"))
 			}
 		})
 	}
 }
 
 func TestRestore_ContinuesARunningPause(t *testing.T) {
-	old, backup, file := newSingleNode(t), t.TempDir(), filepath.Join(t.TempDir(), "file")
-	startNodeWithKeys(t, old, "a", "l/k")
-	succeed(t, "backup", "set", "--to", backup)
-	old.request("POST", "/v1/operator/lock-pause", `{"Length": "1h"}`)
-	putNow(old, "a", "paused")
-	succeed(t, "snapshot", "save", file)
+	old, backup, file := clitest.NewNode(t), t.TempDir(), filepath.Join(t.TempDir(), "file")
+	clitest.StartNodeWithKeys(t, old, "a", "l/k")
+	clitest.Succeed(t, "backup", "set", "--to", backup)
+	old.Request("POST", "/v1/operator/lock-pause", `{"Length": "1h"}`)
+	clitest.PutNow(old, "a", "paused")
+	clitest.Succeed(t, "snapshot", "save", file)
 	for name, source := range map[string]string{"backup": backup, "snapshot": file} {
 		t.Run(name, func(t *testing.T) { wantPauseOnEveryRoute(t, source, 50*time.Minute) })
 	}
 }
 
 func TestRestore_NamesTheJournalsThatMayHaveLaterWrites(t *testing.T) {
-	old, backup := newSingleNode(t), t.TempDir()
-	startNodeWithKeys(t, old, "a", "l/k", "m/k")
-	succeed(t, "backup", "set", "--to", backup)
-	putNow(old, "a", "started")
+	old, backup := clitest.NewNode(t), t.TempDir()
+	clitest.StartNodeWithKeys(t, old, "a", "l/k", "m/k")
+	clitest.Succeed(t, "backup", "set", "--to", backup)
+	clitest.PutNow(old, "a", "started")
 	var vault sync.WaitGroup
 	defer vault.Wait()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	args := []string{"journal", "--name", "vault", "--to", t.TempDir()}
-	vault.Go(func() { execute(ctx, args, strings.NewReader(""), io.Discard, io.Discard, nil) })
-	eventually(t, "the journal confirms a write", func() bool { return cli(t, "", "kv", "put", "a", "1", "--journaled", "vault").status == 0 })
+	vault.Go(func() { clitest.Execute(ctx, args, strings.NewReader(""), io.Discard, io.Discard, nil) })
+	clitest.Eventually(t, "the journal confirms a write", func() bool { return clitest.Run(t, "", "kv", "put", "a", "1", "--journaled", "vault").Status == 0 })
 	for journaled, status := range map[string]int{"backup,vault": 0, "1:backup,vault": 1, "vault": 1} {
 		t.Setenv(cliutil.StrictVariable, "0")
-		succeed(t, "backup", "require", "l/", "--journaled", journaled)
-		putNow(old, "a", journaled)
+		clitest.Succeed(t, "backup", "require", "l/", "--journaled", journaled)
+		clitest.PutNow(old, "a", journaled)
 		t.Setenv(cliutil.StrictVariable, "1")
 		want := []string{"using revision", "only in vault"}[status]
-		wantOnStderr(t, status, want, "restore", "--from", backup, "--data-dir", t.TempDir(), "--node", "n1", "--site", "home")
-		wantOnStderr(t, 0, want, "restore", "--from", backup, "-o", filepath.Join(t.TempDir(), "file"))
-		wantOnStderr(t, 0, want, "restore", "--from", backup, "--prefix", "l/", "--dry-run")
-		succeed(t, "restore", "--from", backup, "--prefix", "m/", "--yes")
+		clitest.WantOnStderr(t, status, want, "restore", "--from", backup, "--data-dir", t.TempDir(), "--node", "n1", "--site", "home")
+		clitest.WantOnStderr(t, 0, want, "restore", "--from", backup, "-o", filepath.Join(t.TempDir(), "file"))
+		clitest.WantOnStderr(t, 0, want, "restore", "--from", backup, "--prefix", "l/", "--dry-run")
+		clitest.Succeed(t, "restore", "--from", backup, "--prefix", "m/", "--yes")
 	}
 }

@@ -3,25 +3,27 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestGlobalFlags_WorkInAnyPosition(t *testing.T) {
-	n := newStubNode(t, nil)
+	n := clitest.NewStubNode(t, nil)
 	for _, args := range []string{
 		"--token secret kv get a", "kv --token secret get a", "kv --token=secret --json get a", "kv get --token secret a", "kv get a --token secret",
 		"--token other kv get a --token secret", "jobs --token secret list", "acl --token secret token list", "acl token --token secret list",
 	} {
-		r := cli(t, "", strings.Fields(args)...)
-		if requests := n.take(); len(requests) == 0 || !strings.Contains(requests[0], "[secret]") {
+		r := clitest.Run(t, "", strings.Fields(args)...)
+		if requests := n.Take(); len(requests) == 0 || !strings.Contains(requests[0], "[secret]") {
 			t.Errorf("%s sent %q: %+v", args, requests, r)
 		}
 	}
 }
 
 func TestHelpFlag_NeverRunsTheCommand(t *testing.T) {
-	n := newStubNode(t, nil)
+	n := clitest.NewStubNode(t, nil)
 	for _, args := range []string{"--help kv delete a", "kv -h delete a", "kv delete a --help", "help kv delete"} {
-		if r := cli(t, "", strings.Fields(args)...); r.status != 0 || !strings.Contains(r.out, "holdfast kv delete KEY") || n.take() != nil {
+		if r := clitest.Run(t, "", strings.Fields(args)...); r.Status != 0 || !strings.Contains(r.Out, "holdfast kv delete KEY") || n.Take() != nil {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}
@@ -29,7 +31,7 @@ func TestHelpFlag_NeverRunsTheCommand(t *testing.T) {
 
 func TestMistypedFlags_AreRejectedWithSuggestion(t *testing.T) {
 	t.Chdir(t.TempDir())
-	newStubNode(t, nil)
+	clitest.NewStubNode(t, nil)
 	for args, parts := range map[string][]string{
 		"agent -dev":            {"no flag -dev", "run holdfast dev"},
 		"agent --dev":           {"no flag --dev", "run holdfast dev"},
@@ -42,10 +44,10 @@ func TestMistypedFlags_AreRejectedWithSuggestion(t *testing.T) {
 		"kv --stale get a":      {"--stale is a flag of a subcommand", "after the full command name"},
 		"kv --tokn x get a":     {"no flag --tokn", "did you mean --token?"},
 	} {
-		t.Run(args, func(t *testing.T) { cli(t, "", strings.Fields(args)...).wantError(t, parts...) })
+		t.Run(args, func(t *testing.T) { clitest.Run(t, "", strings.Fields(args)...).WantError(t, parts...) })
 	}
 	for _, args := range []string{"kv put a b --reason -token", "kv put a -- -token", "kv list -lv", "kv export -o./file", "--version"} {
-		if r := cli(t, "", strings.Fields(args)...); r.status != 0 {
+		if r := clitest.Run(t, "", strings.Fields(args)...); r.Status != 0 {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -131,8 +132,8 @@ func TestExitStatus_IsTwoWithoutDefiniteResponse(t *testing.T) {
 
 // A truncated response is not a definite result, so it has exit status 2.
 func TestKVExport_ExitsWithTwoWhenTruncated(t *testing.T) {
-	serveFixed(t, http.StatusOK, nil, `[{"key":"a","flags":0,"value":""},`)
-	if r := cli(t, "", "kv", "export"); r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, "the export was interrupted") {
+	clitest.ServeFixed(t, http.StatusOK, nil, `[{"key":"a","flags":0,"value":""},`)
+	if r := clitest.Run(t, "", "kv", "export"); r.Status != cliutil.ExitUnavailable || !strings.Contains(r.Err, "the export was interrupted") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -153,20 +154,20 @@ func TestRemedy_MatchesTheServerAtTheAddress(t *testing.T) {
 		"127.0.0.1:99999":       {"port 99999 is not between 1 and 65535"},
 	} {
 		for _, args := range [][]string{{"kv", "get", "a"}, {"kv", "put", "a", "b"}, {"kv", "import"}, {"status"}} {
-			cli(t, `{"key":"a","value":""}`, append(args, "--http-addr", address)...).wantError(t, parts...)
+			clitest.Run(t, `{"key":"a","value":""}`, append(args, "--http-addr", address)...).WantError(t, parts...)
 		}
 	}
 }
 
 func TestKV_SuggestsStaleWithoutALeader(t *testing.T) {
-	serveFixed(t, http.StatusInternalServerError, nil, `{"error":"no_leader","message":"No cluster leader"}`)
-	cli(t, "", "kv", "get", "a").wantError(t, "majority of the voters", "add --stale")
-	cli(t, "", "kv", "get", "a", "--consistent").wantError(t, "use --stale instead of --consistent")
-	if r := cli(t, "", "kv", "list", "--json"); r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, `"no_leader"`) || !strings.Contains(r.err, "add --stale") {
+	clitest.ServeFixed(t, http.StatusInternalServerError, nil, `{"error":"no_leader","message":"No cluster leader"}`)
+	clitest.Run(t, "", "kv", "get", "a").WantError(t, "majority of the voters", "add --stale")
+	clitest.Run(t, "", "kv", "get", "a", "--consistent").WantError(t, "use --stale instead of --consistent")
+	if r := clitest.Run(t, "", "kv", "list", "--json"); r.Status != cliutil.ExitUnavailable || !strings.Contains(r.Err, `"no_leader"`) || !strings.Contains(r.Err, "add --stale") {
 		t.Errorf("%+v", r)
 	}
 	for _, args := range [][]string{{"kv", "put", "a", "b"}, {"kv", "get", "a", "--stale"}} {
-		if r := cli(t, "", args...); r.status != cliutil.ExitUnavailable || strings.Contains(r.err, "--stale") {
+		if r := clitest.Run(t, "", args...); r.Status != cliutil.ExitUnavailable || strings.Contains(r.Err, "--stale") {
 			t.Errorf("%q: %+v", args, r)
 		}
 	}
@@ -181,15 +182,15 @@ func TestRemedy_SaysThatTheSiteIsCutOff(t *testing.T) {
 }
 
 func TestCLI_GuardsTLSFlagsWithAPlainAddress(t *testing.T) {
-	l := newSingleNode(t)
-	startNodeWithKeys(t, l, "k")
-	wantOnStderr(t, 0, "not encrypted", "kv", "get", "k", "--ca-file=ca.pem")
+	l := clitest.NewNode(t)
+	clitest.StartNodeWithKeys(t, l, "k")
+	clitest.WantOnStderr(t, 0, "not encrypted", "kv", "get", "k", "--ca-file=ca.pem")
 	t.Setenv("HOLDFAST_STRICT", "1")
-	wantOnStderr(t, 1, "not encrypted", "kv", "get", "k", "--ca-file=ca.pem")
-	wantNoWarning(t, "kv get k --ca-file=ca.pem --http-addr=http://"+l.cfg.HTTP)
+	clitest.WantOnStderr(t, 1, "not encrypted", "kv", "get", "k", "--ca-file=ca.pem")
+	clitest.WantNoWarning(t, "kv get k --ca-file=ca.pem --http-addr=http://"+l.Config.HTTP)
 	t.Setenv("HOLDFAST_CA_FILE", "ca.pem")
-	wantNoWarning(t, "kv get k")
+	clitest.WantNoWarning(t, "kv get k")
 	t.Setenv("HOLDFAST_TOKEN", "secret")
-	wantGuarded(t, "kv get k", "although HOLDFAST_CA_FILE is set")
-	wantNoWarning(t, "kv get k --http-addr=http://"+l.cfg.HTTP)
+	clitest.WantGuarded(t, "kv get k", "although HOLDFAST_CA_FILE is set")
+	clitest.WantNoWarning(t, "kv get k --http-addr=http://"+l.Config.HTTP)
 }

@@ -17,8 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
-	"unicode/utf16"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
@@ -74,7 +74,7 @@ func TestReplaceFile_KeepsLinksAndPermissions(t *testing.T) {
 }
 
 func TestSnapshotSave_WritesIntoPipe(t *testing.T) {
-	file, content := newSnapshotFile(t)
+	file, content := clitest.NewSnapshotFile(t)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(content) }))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
@@ -84,19 +84,19 @@ func TestSnapshotSave_WritesIntoPipe(t *testing.T) {
 	}
 	came := make(chan []byte, 1)
 	go func() { b, _ := os.ReadFile(pipe); came <- b }()
-	if r := cli(t, "", "snapshot", "save", pipe); r.status != 0 || !strings.HasPrefix(r.out, "saved 1 key") {
+	if r := clitest.Run(t, "", "snapshot", "save", pipe); r.Status != 0 || !strings.HasPrefix(r.Out, "saved 1 key") {
 		t.Errorf("%+v", r)
 	}
 	if b := <-came; !bytes.Equal(b, content) {
 		t.Errorf("%d bytes came of %d", len(b), len(content))
 	}
-	if r := cli(t, "", "snapshot", "save", "-"); r.out != string(content) || !strings.HasPrefix(r.err, "saved 1 key") {
-		t.Errorf("to standard output: %d bytes, %q", len(r.out), r.err)
+	if r := clitest.Run(t, "", "snapshot", "save", "-"); r.Out != string(content) || !strings.HasPrefix(r.Err, "saved 1 key") {
+		t.Errorf("to standard output: %d bytes, %q", len(r.Out), r.Err)
 	}
 }
 
 func TestSnapshot_ReadsFromPipe(t *testing.T) {
-	_, content := newSnapshotFile(t)
+	_, content := clitest.NewSnapshotFile(t)
 	var restored []byte
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
@@ -106,10 +106,10 @@ func TestSnapshot_ReadsFromPipe(t *testing.T) {
 	}))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
-	if r := cli(t, string(content), "snapshot", "restore", "-"); r.status != 0 || !bytes.Equal(restored, content) {
+	if r := clitest.Run(t, string(content), "snapshot", "restore", "-"); r.Status != 0 || !bytes.Equal(restored, content) {
 		t.Errorf("%+v, %d bytes were sent", r, len(restored))
 	}
-	if r := cli(t, string(content), "snapshot", "inspect", "-"); r.status != 0 {
+	if r := clitest.Run(t, string(content), "snapshot", "inspect", "-"); r.Status != 0 {
 		t.Errorf("%+v", r)
 	}
 }
@@ -117,18 +117,11 @@ func TestSnapshot_ReadsFromPipe(t *testing.T) {
 // savedAs lists the encodings and line endings in which users save text files.
 var savedAs = map[string]func(text string) []byte{
 	"utf-8 with a mark": func(text string) []byte { return []byte("\ufeff" + text) },
-	"utf-16":            func(text string) []byte { return asUTF16(binary.LittleEndian, "\ufeff"+text) },
-	"utf-16, big end":   func(text string) []byte { return asUTF16(binary.BigEndian, "\ufeff"+text) },
-	"utf-16, no mark":   func(text string) []byte { return asUTF16(binary.LittleEndian, text) },
+	"utf-16":            func(text string) []byte { return clitest.AsUTF16(binary.LittleEndian, "\ufeff"+text) },
+	"utf-16, big end":   func(text string) []byte { return clitest.AsUTF16(binary.BigEndian, "\ufeff"+text) },
+	"utf-16, no mark":   func(text string) []byte { return clitest.AsUTF16(binary.LittleEndian, text) },
 	"windows lines":     func(text string) []byte { return []byte(strings.ReplaceAll(text, "\n", "\r\n")) },
 	"blank lines":       func(text string) []byte { return []byte("\n" + text + "\n\n") },
-}
-
-func asUTF16(order binary.AppendByteOrder, text string) (b []byte) {
-	for _, u := range utf16.Encode([]rune(text)) {
-		b = order.AppendUint16(b, u)
-	}
-	return b
 }
 
 func TestTextInput_AcceptsAllEncodings(t *testing.T) {
@@ -146,10 +139,10 @@ func TestTextInput_AcceptsAllEncodings(t *testing.T) {
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
 	for how, save := range savedAs {
 		sent = nil
-		if r := cli(t, string(save("[\n{\"key\":\"höhe\",\"flags\":0,\"value\":\""+value+"\"}\n]")), "kv", "import"); r.status != 0 || !bytes.Contains(sent, []byte("höhe")) {
+		if r := clitest.Run(t, string(save("[\n{\"key\":\"höhe\",\"flags\":0,\"value\":\""+value+"\"}\n]")), "kv", "import"); r.Status != 0 || !bytes.Contains(sent, []byte("höhe")) {
 			t.Errorf("import, %s: %+v, sent %q", how, r, sent)
 		}
-		if r := cli(t, string(save("[{\"KV\":{\"Verb\":\"set\",\"Key\":\"höhe\",\"Value\":\""+value+"\"}}]")), "txn", "-"); r.status != 0 || !bytes.Contains(sent, []byte("höhe")) {
+		if r := clitest.Run(t, string(save("[{\"KV\":{\"Verb\":\"set\",\"Key\":\"höhe\",\"Value\":\""+value+"\"}}]")), "txn", "-"); r.Status != 0 || !bytes.Contains(sent, []byte("höhe")) {
 			t.Errorf("txn, %s: %+v, sent %q", how, r, sent)
 		}
 		for name, text := range map[string]string{
@@ -161,8 +154,8 @@ func TestTextInput_AcceptsAllEncodings(t *testing.T) {
 			if err := os.WriteFile(path, save(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			got, r := parseAgent(t, "--config", path)
-			if r.status != 0 || got.Site != "0042" || got.BootstrapExpect != 1 || got.SessionTTLMin != 5*time.Second {
+			got, r := clitest.ParseAgent(t, "--config", path)
+			if r.Status != 0 || got.Site != "0042" || got.BootstrapExpect != 1 || got.SessionTTLMin != 5*time.Second {
 				t.Errorf("%s, %s: %+v, %+v", name, how, r, got)
 			}
 		}
@@ -184,22 +177,22 @@ func TestConfigFile_KeepsNumericNamesAsWritten(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		got, r := parseAgent(t, "--config", path, "--data-dir", "d")
-		if said := got.Node + " " + got.Site; said != want && !strings.Contains(r.err, want) {
-			t.Errorf("%q: %q, %s", file, said, r.err)
+		got, r := clitest.ParseAgent(t, "--config", path, "--data-dir", "d")
+		if said := got.Node + " " + got.Site; said != want && !strings.Contains(r.Err, want) {
+			t.Errorf("%q: %q, %s", file, said, r.Err)
 		}
 	}
 }
 
 func TestFlags_RejectLongNameWithOneDash(t *testing.T) {
 	for _, args := range [][]string{{"kv", "export", "-output", "backup.json"}, {"kv", "export", "-output=backup.json"}, {"-http-addr", "x", "sites"}} {
-		cli(t, "", args...).wantError(t, "write --")
+		clitest.Run(t, "", args...).WantError(t, "write --")
 	}
 }
 
 // Input may never arrive, as from an idle terminal or from a pipe without a writer.
 func TestInput_WaitCanBeInterrupted(t *testing.T) {
-	newFakeNode(t)
+	clitest.NewFakeNode(t)
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
@@ -213,7 +206,7 @@ func TestInput_WaitCanBeInterrupted(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var errs bytes.Buffer
 		status := make(chan int, 1)
-		go func() { status <- execute(ctx, args, in, io.Discard, &errs, nil) }()
+		go func() { status <- clitest.Execute(ctx, args, in, io.Discard, &errs, nil) }()
 		cancel()
 		select {
 		case got := <-status:
@@ -227,10 +220,10 @@ func TestInput_WaitCanBeInterrupted(t *testing.T) {
 }
 
 func TestTextInput_RejectsInvalidUTF8AndTrailingData(t *testing.T) {
-	newFakeNode(t)
-	cli(t, "[\n{\"KV\":{\"Verb\":\"set\",\"Key\":\"caf\xe9\"}}]", "txn", "-").wantError(t, "line 2 is not UTF-8")
-	cli(t, "key \"caf\xe9\" { policy = \"deny\" }", "acl", "policy", "put", "p", "-").wantError(t, "line 1 is not UTF-8")
-	cli(t, strings.Repeat(`[{"KV":{"Verb":"set","Key":"a"}}]`, 2), "txn", "-").wantError(t, "unexpected data after")
+	clitest.NewFakeNode(t)
+	clitest.Run(t, "[\n{\"KV\":{\"Verb\":\"set\",\"Key\":\"caf\xe9\"}}]", "txn", "-").WantError(t, "line 2 is not UTF-8")
+	clitest.Run(t, "key \"caf\xe9\" { policy = \"deny\" }", "acl", "policy", "put", "p", "-").WantError(t, "line 1 is not UTF-8")
+	clitest.Run(t, strings.Repeat(`[{"KV":{"Verb":"set","Key":"a"}}]`, 2), "txn", "-").WantError(t, "unexpected data after")
 
 }
 

@@ -2,18 +2,17 @@ package cli
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
@@ -21,7 +20,7 @@ import (
 type commandFlags struct {
 	// notEmpty lists the text flags that reject an empty value. All others accept one.
 	notEmpty string
-	// args make the command succeed against stubNode. If they are set, each flag that is not listed
+	// args make the command succeed against clitest.StubNode. If they are set, each flag that is not listed
 	// in unobservable must change the requests or the output, or be rejected.
 	args         []string
 	unobservable string
@@ -126,7 +125,7 @@ func TestFlags_ThatSelectOneThingRejectASecondValue(t *testing.T) {
 		"import --from here/x/ --prefix a/ --prefix b/",
 		"undo a/ --since 1h --author x --author y",
 	} {
-		if r := cli(t, "", append(strings.Fields(line), "--http-addr", s.URL)...); r.status == 0 || !strings.Contains(r.err, "takes one value, but got") {
+		if r := clitest.Run(t, "", append(strings.Fields(line), "--http-addr", s.URL)...); r.Status == 0 || !strings.Contains(r.Err, "takes one value, but got") {
 			t.Errorf("%s: %+v", line, r)
 		}
 	}
@@ -174,7 +173,7 @@ func TestFlags_ReadZeroPaddedNumbersAsDecimal(t *testing.T) {
 
 func TestTTLFlag_NamesTheValidRange(t *testing.T) {
 	for _, ttl := range []string{"500ms", "60", "11y"} {
-		if r := cli(t, "", "kv", "put", "k", "v", "--ttl", ttl); r.status == 0 || !strings.Contains(r.err, "use a duration from 1s to 10 years") {
+		if r := clitest.Run(t, "", "kv", "put", "k", "v", "--ttl", ttl); r.Status == 0 || !strings.Contains(r.Err, "use a duration from 1s to 10 years") {
 			t.Errorf("--ttl %s: %+v", ttl, r)
 		}
 	}
@@ -185,68 +184,9 @@ func TestAwaitFlag_AllowsTheSitePrefixOnEachName(t *testing.T) {
 		http.Error(w, "asked for "+r.URL.Query().Get("await"), http.StatusBadRequest)
 	}))
 	defer s.Close()
-	if r := cli(t, "", "kv", "put", "k", "v", "--await", "site:east,site:west", "--http-addr", s.URL); !strings.Contains(r.err, "asked for site:east,west") {
+	if r := clitest.Run(t, "", "kv", "put", "k", "v", "--await", "site:east,site:west", "--http-addr", s.URL); !strings.Contains(r.Err, "asked for site:east,west") {
 		t.Errorf("%+v", r)
 	}
-}
-
-// stubNode records each request and sends a fixed response. Like an old node, it does not wait for
-// journals.
-type stubNode struct {
-	mu       sync.Mutex
-	requests []string
-	// respond, unless nil, may write the response instead, and reports whether it did.
-	respond func(http.ResponseWriter, *http.Request) bool
-}
-
-func newStubNode(t *testing.T, respond func(http.ResponseWriter, *http.Request) bool) *stubNode {
-	n := &stubNode{respond: respond}
-	s := httptest.NewServer(n)
-	t.Cleanup(s.Close)
-	t.Setenv("HOLDFAST_HTTP_ADDR", s.Listener.Addr().String())
-	return n
-}
-
-func (n *stubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	_, _ = io.Copy(io.Discard, r.Body)
-	if r.URL.Path == "/v1/multiplex" || r.URL.Path == "/healthz" {
-		return
-	}
-	n.mu.Lock()
-	n.requests = append(n.requests, fmt.Sprintln(r.Method, r.URL, r.Header["X-Consul-Token"], r.Header["X-Holdfast-Reason"], r.Header["Last-Event-Id"]))
-	n.mu.Unlock()
-	w.Header().Set("X-Consul-Index", "9")
-	w.Header().Set("X-Holdfast-Applied", "9")
-	if n.respond != nil && n.respond(w, r) {
-		return
-	}
-	body := "true"
-	switch area, read := strings.Split(r.URL.Path, "/")[2], r.Method == "GET"; {
-	case area == "changes":
-		w.WriteHeader(http.StatusBadRequest) // makes the watch return
-	case area == "undo":
-		body = `{"Plan":{"To":{"Revision":1},"Source":"history","Index":9}} {"Summary":{"Reverted":1},"Errors":[]}`
-	case area == "txn":
-		body = "{}"
-	case area == "bulk" && !read:
-		body = `{"Done":1,"Index":9,"Errors":[]}`
-	case area == "kv" && r.URL.Query().Has("keys"):
-		body = `["a"]`
-	case area == "history":
-		body = `[{"Index":9,"Op":"put","KV":{"Key":"a"}}]`
-	case read:
-		body = `[{"Key":"a","Value":"dg=="}]`
-	}
-	_, _ = io.WriteString(w, body)
-}
-
-// take returns the requests since its last call.
-func (n *stubNode) take() []string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	requests := n.requests
-	n.requests = nil
-	return requests
 }
 
 // stubInput returns the standard input for a command.
@@ -259,7 +199,7 @@ func stubInput(command string) string {
 
 func TestFlags_HaveAnEffectOrAreRejected(t *testing.T) {
 	t.Chdir(t.TempDir())
-	n, timing := newStubNode(t, nil), regexp.MustCompile(` in \S+ \(.*/s\)`)
+	n, timing := clitest.NewStubNode(t, nil), regexp.MustCompile(` in \S+ \(.*/s\)`)
 	observe := func(command string, flags ...string) string {
 		args := slices.Concat(strings.Fields(command), declaredCommands[command].args, flags)
 		if command == "undo" && !slices.Contains(flags, "--yes=true") {
@@ -267,8 +207,8 @@ func TestFlags_HaveAnEffectOrAreRejected(t *testing.T) {
 		} else if command == "undo" {
 			args = args[:len(args)-1] // the effect of --yes is seen by leaving it out
 		}
-		r := cli(t, stubInput(command), args...)
-		return fmt.Sprintln(n.take(), r.status, timing.ReplaceAllString(r.out, ""), r.err)
+		r := clitest.Run(t, stubInput(command), args...)
+		return fmt.Sprintln(n.Take(), r.Status, timing.ReplaceAllString(r.Out, ""), r.Err)
 	}
 	connection := newRoot(nil).Flags()
 	eachFlag(newRoot(nil), func(command string, f *pflag.Flag) {
@@ -292,45 +232,45 @@ func TestFlags_HaveAnEffectOrAreRejected(t *testing.T) {
 }
 
 func TestJournaled_FailsUnlessTheNodeConfirms(t *testing.T) {
-	n := newStubNode(t, nil)
+	n := clitest.NewStubNode(t, nil)
 	for _, command := range []string{"kv put", "kv delete", "kv import", "txn", "session destroy", "undo"} {
 		args := slices.Concat(strings.Fields(command), declaredCommands[command].args, []string{"--journaled", "1:a,b", "--wait", "3s"})
 		if command == "undo" {
 			args = append(args, "--yes")
 		}
-		r, requests := cli(t, stubInput(command), args...), n.take()
+		r, requests := clitest.Run(t, stubInput(command), args...), n.Take()
 		if len(requests) == 0 {
 			t.Fatalf("%s sent no request: %+v", command, r)
 		}
 		if last := requests[len(requests)-1]; !strings.Contains(last, "journaled=1%3Aa%2Cb") || !strings.Contains(last, "wait=3s") {
 			t.Errorf("%s sent %s", command, last)
 		}
-		if r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, "committed at index 9, but --journaled 1:a,b is not satisfied") {
+		if r.Status != cliutil.ExitUnavailable || !strings.Contains(r.Err, "committed at index 9, but --journaled 1:a,b is not satisfied") {
 			t.Errorf("%s: %+v", command, r)
 		}
 	}
 }
 
 func TestTZ_InvalidZoneIsNeverTakenForUTC(t *testing.T) {
-	newStubNode(t, nil)
+	clitest.NewStubNode(t, nil)
 	t.Setenv("TZ", "Europe/Berln")
-	if r := cli(t, "", "undo", "a", "--to", "14:05", "--yes"); r.status != 1 || !strings.Contains(r.err, "cannot interpret a time without a time zone") {
+	if r := clitest.Run(t, "", "undo", "a", "--to", "14:05", "--yes"); r.Status != 1 || !strings.Contains(r.Err, "cannot interpret a time without a time zone") {
 		t.Errorf("reading a time: %+v", r)
 	}
-	if r := cli(t, "", "kv", "history", "a"); r.status != 0 || !strings.Contains(r.err, "times are shown in UTC") {
+	if r := clitest.Run(t, "", "kv", "history", "a"); r.Status != 0 || !strings.Contains(r.Err, "times are shown in UTC") {
 		t.Errorf("printing a time: %+v", r)
 	}
 }
 
 func TestKVReads_WaitIsAnUpperBound(t *testing.T) {
-	n := newStubNode(t, nil)
+	n := clitest.NewStubNode(t, nil)
 	for _, command := range []string{"get", "list", "history", "export"} {
-		cli(t, "", "kv", command, "a", "--min-index", "5", "--wait", "0")
-		if requests := strings.Join(n.take(), ""); !strings.Contains(requests, "wait=1ms") {
+		clitest.Run(t, "", "kv", command, "a", "--min-index", "5", "--wait", "0")
+		if requests := strings.Join(n.Take(), ""); !strings.Contains(requests, "wait=1ms") {
 			t.Errorf("kv %s --wait 0 sent %s", command, requests)
 		}
 	}
-	if r := cli(t, "", "kv", "get", "a", "--wait", "5s"); r.status != 0 || !strings.Contains(r.err, "warning: --wait") {
+	if r := clitest.Run(t, "", "kv", "get", "a", "--wait", "5s"); r.Status != 0 || !strings.Contains(r.Err, "warning: --wait") {
 		t.Errorf("with nothing to wait for: %+v", r)
 	}
 }

@@ -5,17 +5,18 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
 func TestSecretFile_IsNotQuotedSentOrReplacedByMistake(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t))
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	t.Setenv(cliutil.StrictVariable, "1")
-	wantLine(t, "kv put app/a 1", 0, "")
+	clitest.WantLine(t, "kv put app/a 1", 0, "")
 	secret := pki.NewSecret()
 	for _, text := range []string{secret, secret + "\r\n# old\r\n" + pki.NewSecret() + "\r\n", "AGE-SECRET-KEY-1" + secret + "\n"} {
-		t.Chdir(dirWith(t, map[string]string{"file": text}))
+		t.Chdir(clitest.DirWith(t, map[string]string{"file": text}))
 		for line, want := range map[string]string{
 			"acl policy put p file":                       "was not sent",
 			"send app/ --to here/b/ --keys file":          "may be a secret",
@@ -25,7 +26,7 @@ func TestSecretFile_IsNotQuotedSentOrReplacedByMistake(t *testing.T) {
 			"kv export app/ -o file":                      "was not replaced",
 			"kv render app/ -o file":                      "was not replaced",
 		} {
-			if r := wantLine(t, line, 1, want); strings.Contains(fmt.Sprint(r), secret) {
+			if r := clitest.WantLine(t, line, 1, want); strings.Contains(fmt.Sprint(r), secret) {
 				t.Errorf("%s printed the secret", line)
 			}
 		}

@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 // The API returns true for a missing session, but a user who mistypes an ID should be told.
@@ -22,9 +24,9 @@ func TestSessionDestroy_ReportsWhetherSessionExisted(t *testing.T) {
 	}))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
-	cli(t, "", "session", "destroy", "there", "--force").wantOutput(t, "destroyed session there at index 7\n")
-	cli(t, "", "session", "destroy", "typo").wantOutput(t, "there was no session typo; list the sessions with holdfast session list\n")
-	cli(t, "", "session", "destroy", "typo", "--json").wantOutput(t, "{\n  \"OK\": true,\n  \"Index\": 7,\n  \"Existed\": false\n}\n")
+	clitest.Run(t, "", "session", "destroy", "there", "--force").WantOutput(t, "destroyed session there at index 7\n")
+	clitest.Run(t, "", "session", "destroy", "typo").WantOutput(t, "there was no session typo; list the sessions with holdfast session list\n")
+	clitest.Run(t, "", "session", "destroy", "typo", "--json").WantOutput(t, "{\n  \"OK\": true,\n  \"Index\": 7,\n  \"Existed\": false\n}\n")
 }
 
 func TestSessionDestroy_IsGuardedAtAnOlderNode(t *testing.T) {
@@ -45,7 +47,7 @@ func TestSessionDestroy_IsGuardedAtAnOlderNode(t *testing.T) {
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
 	for status, strict := range []string{"0", "1"} {
 		t.Setenv("HOLDFAST_STRICT", strict)
-		if r := cli(t, "", "session", "destroy", "s"); r.status != status || !strings.Contains(r.err, "second holder") {
+		if r := clitest.Run(t, "", "session", "destroy", "s"); r.Status != status || !strings.Contains(r.Err, "second holder") {
 			t.Errorf("with strict=%s: %+v", strict, r)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestSettings_KeepAConcurrentChange(t *testing.T) {
@@ -14,7 +16,7 @@ func TestSettings_KeepAConcurrentChange(t *testing.T) {
 		"backup require a/ --wait 1s":    `{"RequiredIndex":7}`,
 	} {
 		for code, status := range map[string]int{"changed": 1, "bad_request": 0, "command_level": 0} { // The last two come from older members.
-			newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+			clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 				w.Header().Set("Content-Type", "application/json")
 				switch {
 				case r.Method == http.MethodGet:
@@ -28,7 +30,7 @@ func TestSettings_KeepAConcurrentChange(t *testing.T) {
 				}
 				return true
 			})
-			wantLine(t, line, status, "")
+			clitest.WantLine(t, line, status, "")
 		}
 	}
 }

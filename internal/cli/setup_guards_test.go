@@ -5,11 +5,13 @@ import (
 	"net/http"
 	"path/filepath"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 // stubReads starts a node that responds to the given paths with fixed bodies.
 func stubReads(t *testing.T, bodies map[string]string) {
-	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		body, ok := bodies[r.URL.Path]
 		if ok = ok && (r.Method == http.MethodGet || r.URL.Query().Has("dry_run")); ok {
 			_, _ = io.WriteString(w, body)
@@ -19,8 +21,8 @@ func stubReads(t *testing.T, bodies map[string]string) {
 }
 
 func TestOperatorTLS_RequiredFailsWithPlainVoter(t *testing.T) {
-	startBootstrapped(t)
-	wantOnStderr(t, 1, "a voter runs without it", "operator", "tls", "required", "--force")
+	clitest.StartBootstrapped(t)
+	clitest.WantOnStderr(t, 1, "a voter runs without it", "operator", "tls", "required", "--force")
 }
 
 func TestOperatorTLS_RequiredNamesNodesThatItCutsOff(t *testing.T) {
@@ -30,23 +32,23 @@ func TestOperatorTLS_RequiredNamesNodesThatItCutsOff(t *testing.T) {
 		"/v1/edges":        `{"Edges":[{"Site":"shop","Name":"c","TLS":true},{"Site":"shop","Name":"d"}]}`,
 	})
 	const want = "without TLS: east/b; not seen with TLS: shop/d"
-	wantOnStderr(t, 0, want, "operator", "tls", "required")
+	clitest.WantOnStderr(t, 0, want, "operator", "tls", "required")
 	t.Setenv("HOLDFAST_STRICT", "1")
-	wantOnStderr(t, 1, want, "operator", "tls", "required", "--yes")
-	succeed(t, "operator", "tls", "required", "--force")
+	clitest.WantOnStderr(t, 1, want, "operator", "tls", "required", "--yes")
+	clitest.Succeed(t, "operator", "tls", "required", "--force")
 }
 
 func TestIdentityFile_NeedsRecipientForWriting(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	t.Setenv("HOLDFAST_STRICT", "1")
 	key := filepath.Join(t.TempDir(), "missing")
-	wantOnStderr(t, 1, "only decrypts", "backup", "set", "--to", t.TempDir(), "--identity-file", key, "--wait=0")
-	wantOnStderr(t, 1, "only decrypts", "journal", "--name=j", "--to", t.TempDir(), "--identity-file", key)
+	clitest.WantOnStderr(t, 1, "only decrypts", "backup", "set", "--to", t.TempDir(), "--identity-file", key, "--wait=0")
+	clitest.WantOnStderr(t, 1, "only decrypts", "journal", "--name=j", "--to", t.TempDir(), "--identity-file", key)
 }
 
 func TestBackupSet_FailsWithoutWriter(t *testing.T) {
 	stubReads(t, map[string]string{"/v1/backup": `{"Settings":{"To":"/b"},"Journal":{"State":"level"}}`})
-	wantOnStderr(t, 1, "no node has confirmed", "backup", "set", "--wait=1ms")
+	clitest.WantOnStderr(t, 1, "no node has confirmed", "backup", "set", "--wait=1ms")
 }
 
 func TestSitesSet_GuardsCopyOfLostPolicy(t *testing.T) {
@@ -56,5 +58,5 @@ func TestSitesSet_GuardsCopyOfLostPolicy(t *testing.T) {
 		"/v1/site-policies/shop-1":   `{"CopiedFrom":"shop-*"}`,
 	})
 	t.Setenv("HOLDFAST_STRICT", "1")
-	wantOnStderr(t, 1, "may have lost changes", "sites", "set", "shop-1", "--read-only")
+	clitest.WantOnStderr(t, 1, "may have lost changes", "sites", "set", "shop-1", "--read-only")
 }

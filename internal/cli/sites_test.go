@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestSites_ShowsTheProtocolVersion(t *testing.T) {
-	serveFixed(t, http.StatusOK, nil, `[{"Name":"home","Leader":true,"Servers":[{"Name":"n1","Version":"1.0.0","Level":3}]}]`)
-	if r := cli(t, "", "sites"); !strings.Contains(r.out, "VERSION  PROTOCOL\n") || !strings.HasSuffix(r.out, "1.0.0    3\n") {
+	clitest.ServeFixed(t, http.StatusOK, nil, `[{"Name":"home","Leader":true,"Servers":[{"Name":"n1","Version":"1.0.0","Level":3}]}]`)
+	if r := clitest.Run(t, "", "sites"); !strings.Contains(r.Out, "VERSION  PROTOCOL\n") || !strings.HasSuffix(r.Out, "1.0.0    3\n") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -26,40 +27,40 @@ func TestSitesSet_RejectsNewPrefixesThatMisuseThePlaceholder(t *testing.T) {
 		"shop-* --write-prefix shops/{site}-":          "shops/{site}-/",
 		"old-* --prefix c/{site}":                      "--allow-wider",
 	} {
-		if r := cli(t, "", strings.Fields("sites set "+args)...); r.status == 0 || !strings.Contains(r.err, want) || strings.Contains(strings.Join(n.take(), ""), "PUT") {
+		if r := clitest.Run(t, "", strings.Fields("sites set "+args)...); r.Status == 0 || !strings.Contains(r.Err, want) || strings.Contains(strings.Join(n.Take(), ""), "PUT") {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}
-	startBootstrapped(t)
-	wantParts(t, cli(t, "", "sites", "set", "old-*", "--prefix", "a/{site}", "--allow-wider"), 0, "warning:")
+	clitest.StartBootstrapped(t)
+	clitest.WantParts(t, clitest.Run(t, "", "sites", "set", "old-*", "--prefix", "a/{site}", "--allow-wider"), 0, "warning:")
 	for _, args := range []string{"old-* --prefix a/{site}", "old-* --prefix a/,b/"} {
-		wantParts(t, cli(t, "", strings.Fields("sites set "+args)...), 0, "warning:", "changed the site policies")
+		clitest.WantParts(t, clitest.Run(t, "", strings.Fields("sites set "+args)...), 0, "warning:", "changed the site policies")
 	}
 }
 
 func TestSitesSet_ChangesOnlyWhatItNames(t *testing.T) {
-	startBootstrapped(t)
-	run := func(args string) cliResult { return cli(t, "", strings.Fields(args)...) }
+	clitest.StartBootstrapped(t)
+	run := func(args string) clitest.Result { return clitest.Run(t, "", strings.Fields(args)...) }
 	run("kv put config/a 1")
 	run("kv put hq/salaries 123456789")
 	run("sites label shop-1,shop-2,shop-30,depot-1 kind=any") // makes the sites known
-	wantParts(t, run("sites set shop-* --prefix config/ --history-age 10m"), 0, "!warning", "--behind")
+	clitest.WantParts(t, run("sites set shop-* --prefix config/ --history-age 10m"), 0, "!warning", "--behind")
 	const frozen = "holds only config/; read-only; edges keep 10m of history"
 	for _, name := range []string{"shop-2", "*shop-9", "shop-3*"} {
-		wantParts(t, run("sites set "+name+" --read-only"), 0, name+" "+frozen, "copied the rest from shop-*", "!would")
+		clitest.WantParts(t, run("sites set "+name+" --read-only"), 0, name+" "+frozen, "copied the rest from shop-*", "!would")
 	}
-	wantParts(t, run("sites set kind=any --read-only"), 1, "not clear what to keep", "--replace")
-	wantParts(t, run("sites set shop-* --read-only"), 0, "shop-* "+frozen)
-	wantParts(t, run("sites unset shop-2"), 0, "!would")
+	clitest.WantParts(t, run("sites set kind=any --read-only"), 1, "not clear what to keep", "--replace")
+	clitest.WantParts(t, run("sites set shop-* --read-only"), 0, "shop-* "+frozen)
+	clitest.WantParts(t, run("sites unset shop-2"), 0, "!would")
 
 	for _, args := range []string{"unset shop-*", "set shop-1 --read-only --replace"} {
-		wantParts(t, run("sites "+args), 1, "site shop-1 would hold more keys (now 1 more key, 20 B)", "--allow-wider")
+		clitest.WantParts(t, run("sites "+args), 1, "site shop-1 would hold more keys (now 1 more key, 20 B)", "--allow-wider")
 	}
-	wantParts(t, run("sites set shop-1 --prefix config/ --prefix hq/"), 0, "warning: site shop-1 would hold more keys (now 1 more key, 20 B)")
-	wantParts(t, run("sites set * --no-keys"), 0, "* edges hold no keys depot-1")
-	wantParts(t, run("sites set Shop-4 --read-only"), 0, "Shop-4 edges hold no keys; read-only")
-	wantParts(t, run("sites set depot-1 --prefix hq/"), 1, "1 more key", "--allow-wider")
-	wantParts(t, run("sites set depot-1 --prefix hq/ --allow-wider"), 0, "depot-1 holds only hq/")
+	clitest.WantParts(t, run("sites set shop-1 --prefix config/ --prefix hq/"), 0, "warning: site shop-1 would hold more keys (now 1 more key, 20 B)")
+	clitest.WantParts(t, run("sites set * --no-keys"), 0, "* edges hold no keys depot-1")
+	clitest.WantParts(t, run("sites set Shop-4 --read-only"), 0, "Shop-4 edges hold no keys; read-only")
+	clitest.WantParts(t, run("sites set depot-1 --prefix hq/"), 1, "1 more key", "--allow-wider")
+	clitest.WantParts(t, run("sites set depot-1 --prefix hq/ --allow-wider"), 0, "depot-1 holds only hq/")
 }
 
 func TestCLI_SendsNoFleetSettingToAnOlderCluster(t *testing.T) {
@@ -69,91 +70,93 @@ func TestCLI_SendsNoFleetSettingToAnOlderCluster(t *testing.T) {
 		"acl token create --write-prefix a/ --site shop-*", "quota set shops/{site}/ --keys 1", "quota set shops/{Site}/ --keys 1",
 		`acl binding-rule create --method m --bind-type role --bind-name r --selector value.a=="{site}"`,
 	} {
-		r := cli(t, `key_prefix "shops/{site}/" { policy = "deny" }`, strings.Fields(args)...)
-		if r.status == 0 || !strings.Contains(r.err, "protocol version 8") || strings.Contains(strings.Join(n.take(), ""), "PUT") {
+		r := clitest.Run(t, `key_prefix "shops/{site}/" { policy = "deny" }`, strings.Fields(args)...)
+		if r.Status == 0 || !strings.Contains(r.Err, "protocol version 8") || strings.Contains(strings.Join(n.Take(), ""), "PUT") {
 			t.Errorf("%s: %+v", args, r)
 		}
 	}
 }
 
 func TestCLI_ChecksSelectorsAgainstTheSites(t *testing.T) {
-	startBootstrapped(t)
-	run := func(args string) cliResult { return cli(t, "", strings.Fields(args)...) }
-	wantParts(t, run("sites label shop-1 region=north"), 0, "shop-1")
-	wantParts(t, run("acl token create --site region=north,shop-*,home"), 0, "!warning")
-	wantParts(t, run("acl token create --site region=nort,shpo-*,shop1,shop-1"), 0, `"region=nort"`, `"shpo-*"`, "did you mean shop-1")
+	clitest.StartBootstrapped(t)
+	run := func(args string) clitest.Result { return clitest.Run(t, "", strings.Fields(args)...) }
+	clitest.WantParts(t, run("sites label shop-1 region=north"), 0, "shop-1")
+	clitest.WantParts(t, run("acl token create --site region=north,shop-*,home"), 0, "!warning")
+	clitest.WantParts(t, run("acl token create --site region=nort,shpo-*,shop1,shop-1"), 0, `"region=nort"`, `"shpo-*"`, "did you mean shop-1")
 
-	wantParts(t, run("sites set region=north --prefix config/"), 0, "!warning")
+	clitest.WantParts(t, run("sites set region=north --prefix config/"), 0, "!warning")
 	for _, args := range []string{"sites set region=north --prefix config/ --prefix more/", "sites unset region=north"} {
-		wantParts(t, run(args), 1, "site shop-1 would hold more keys", "--allow-wider")
-		wantParts(t, run(args+" --allow-wider"), 0, "changed the site policies")
+		clitest.WantParts(t, run(args), 1, "site shop-1 would hold more keys", "--allow-wider")
+		clitest.WantParts(t, run(args+" --allow-wider"), 0, "changed the site policies")
 	}
 }
 
 func TestCLI_FailsOverOnlyToTheSiteOfItsRoot(t *testing.T) {
-	l, _ := startBootstrapped(t)
-	secret := tokenFrom(t, "acl", "token", "create", "--root", "shops/{site}/", "--write-prefix", "shops/{site}/").SecretID
+	l, _ := clitest.StartBootstrapped(t)
+	secret := clitest.TokenFrom(t, "acl", "token", "create", "--root", "shops/{site}/", "--write-prefix", "shops/{site}/").SecretID
 	down := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	down.Close()
-	put := func(flags ...string) cliResult {
-		return cli(t, "", append([]string{"kv", "put", "a", "v", "--token", secret, "--http-addr", down.URL + "," + l.cfg.HTTP}, flags...)...)
+	put := func(flags ...string) clitest.Result {
+		return clitest.Run(t, "", append([]string{"kv", "put", "a", "v", "--token", secret, "--http-addr", down.URL + "," + l.Config.HTTP}, flags...)...)
 	}
-	wantParts(t, put(), 1, "--root-site")
-	wantParts(t, put("--root-site", "shop-1"), 1, `the keys of site "shop-1"`)
-	wantParts(t, put("--root-site", "home"), 0, "!denied")
-	wantParts(t, cli(t, "", "doctor"), 0, "!{site}")
+	clitest.WantParts(t, put(), 1, "--root-site")
+	clitest.WantParts(t, put("--root-site", "shop-1"), 1, `the keys of site "shop-1"`)
+	clitest.WantParts(t, put("--root-site", "home"), 0, "!denied")
+	clitest.WantParts(t, clitest.Run(t, "", "doctor"), 0, "!{site}")
 }
 
 func TestBench_UsesTheRootOfOneSite(t *testing.T) {
-	startBootstrapped(t)
-	secret := tokenFrom(t, "acl", "token", "create", "--root", "shops/{site}/", "--write-prefix", "shops/{site}/").SecretID
-	run := func(flags ...string) cliResult {
-		return cli(t, "", append([]string{"bench", "--token", secret, "--duration", "200ms", "--warm-up", "0s", "--keys", "2"}, flags...)...)
+	clitest.StartBootstrapped(t)
+	secret := clitest.TokenFrom(t, "acl", "token", "create", "--root", "shops/{site}/", "--write-prefix", "shops/{site}/").SecretID
+	run := func(flags ...string) clitest.Result {
+		return clitest.Run(t, "", append([]string{"bench", "--token", secret, "--duration", "200ms", "--warm-up", "0s", "--keys", "2"}, flags...)...)
 	}
-	wantParts(t, run("--root-site", "home"), 0, "!denied")
-	wantParts(t, run(), 0, "!denied")
-	wantParts(t, run("--root-site", "shop-1"), 1, "shop-1")
+	clitest.WantParts(t, run("--root-site", "home"), 0, "!denied")
+	clitest.WantParts(t, run(), 0, "!denied")
+	clitest.WantParts(t, run("--root-site", "shop-1"), 1, "shop-1")
 }
 
 func TestACLCan_ChecksTheTokenAtASite(t *testing.T) {
-	startBootstrapped(t)
-	accessor := tokenFrom(t, "acl", "token", "create", "--site", "shop-*", "--write-prefix", "shops/{site}/").AccessorID
-	can := func(key string, flags ...string) cliResult {
-		return cli(t, "", append([]string{"acl", "can", accessor, "write", key}, flags...)...)
+	clitest.StartBootstrapped(t)
+	accessor := clitest.TokenFrom(t, "acl", "token", "create", "--site", "shop-*", "--write-prefix", "shops/{site}/").AccessorID
+	can := func(key string, flags ...string) clitest.Result {
+		return clitest.Run(t, "", append([]string{"acl", "can", accessor, "write", key}, flags...)...)
 	}
-	wantParts(t, can("shops/shop-1/a"), 1, "no at site home", "--site")
-	wantParts(t, can("shops/shop-1/a", "--site", "shop-1"), 0, "yes at site shop-1", "!--site")
-	wantParts(t, can("shops/shop-1/a", "--site", "shop-10"), 1, "no at site shop-10")
-	wantParts(t, can("shops/depot/a", "--site", "depot"), 1, "not valid at site depot")
-	wantParts(t, can("shops/shop-1/a", "--site", "shop-*"), 1, "not the name of a site")
-	wantParts(t, cli(t, "", "acl", "can", "self", "write", "a"), 0, "yes: ", "!site")
+	clitest.WantParts(t, can("shops/shop-1/a"), 1, "no at site home", "--site")
+	clitest.WantParts(t, can("shops/shop-1/a", "--site", "shop-1"), 0, "yes at site shop-1", "!--site")
+	clitest.WantParts(t, can("shops/shop-1/a", "--site", "shop-10"), 1, "no at site shop-10")
+	clitest.WantParts(t, can("shops/depot/a", "--site", "depot"), 1, "not valid at site depot")
+	clitest.WantParts(t, can("shops/shop-1/a", "--site", "shop-*"), 1, "not the name of a site")
+	clitest.WantParts(t, clitest.Run(t, "", "acl", "can", "self", "write", "a"), 0, "yes: ", "!site")
 }
 
 func TestTokenCreate_RejectsOrWarnsOfAMistakenRoot(t *testing.T) {
-	startBootstrapped(t)
-	create := func(flags string) cliResult { return cli(t, "", strings.Fields("acl token create "+flags)...) }
-	wantParts(t, create("--root shops/${site}/"), 1, "write {site}")
-	wantParts(t, create("--root shops/{site}"), 1, "ends with a slash")
-	wantParts(t, create("--root shops/{shop}/ --site shop-*"), 1, "all of its sites would share")
-	wantParts(t, create("--root shops/{shop}/"), 0, "warning: {shop}", "matched literally")
-	wantParts(t, create("--write-prefix shops/{shop}/"), 0, "warning: {shop}", "matched literally")
+	clitest.StartBootstrapped(t)
+	create := func(flags string) clitest.Result {
+		return clitest.Run(t, "", strings.Fields("acl token create "+flags)...)
+	}
+	clitest.WantParts(t, create("--root shops/${site}/"), 1, "write {site}")
+	clitest.WantParts(t, create("--root shops/{site}"), 1, "ends with a slash")
+	clitest.WantParts(t, create("--root shops/{shop}/ --site shop-*"), 1, "all of its sites would share")
+	clitest.WantParts(t, create("--root shops/{shop}/"), 0, "warning: {shop}", "matched literally")
+	clitest.WantParts(t, create("--write-prefix shops/{shop}/"), 0, "warning: {shop}", "matched literally")
 }
 
 func TestSitesUnset_DoesNotTakeASelectorForASite(t *testing.T) {
-	startBootstrapped(t)
-	cli(t, "", "sites", "set", "*", "--no-keys")
+	clitest.StartBootstrapped(t)
+	clitest.Run(t, "", "sites", "set", "*", "--no-keys")
 	for _, selector := range []string{"ring=canary", "shop-*"} {
-		wantParts(t, cli(t, "", "sites", "unset", selector), 1, "sites policies", "!--unrestricted")
+		clitest.WantParts(t, clitest.Run(t, "", "sites", "unset", selector), 1, "sites policies", "!--unrestricted")
 	}
 }
 
 func TestACLToken_GuardsAPlaceholderWithoutSites(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	t.Setenv("HOLDFAST_STRICT", "1")
 	const hazard, shared = "valid at every site", `key_prefix "config/" { policy = "read" }`
-	wantOnStderr(t, 1, hazard, "acl", "token", "create", "--write-prefix=shops/{site}/")
-	succeed(t, "acl", "token", "create", "--write-prefix=shops/{site}/", "--site=*")
-	wantParts(t, cli(t, shared, "acl", "policy", "put", "till", "-"), 0)
-	succeed(t, "acl", "token", "create", "--policy=till")
-	wantParts(t, cli(t, shared+` key_prefix "shops/{site}/" { policy = "read" }`, "acl", "policy", "put", "till", "-"), 1, hazard)
+	clitest.WantOnStderr(t, 1, hazard, "acl", "token", "create", "--write-prefix=shops/{site}/")
+	clitest.Succeed(t, "acl", "token", "create", "--write-prefix=shops/{site}/", "--site=*")
+	clitest.WantParts(t, clitest.Run(t, shared, "acl", "policy", "put", "till", "-"), 0)
+	clitest.Succeed(t, "acl", "token", "create", "--policy=till")
+	clitest.WantParts(t, clitest.Run(t, shared+` key_prefix "shops/{site}/" { policy = "read" }`, "acl", "policy", "put", "till", "-"), 1, hazard)
 }

@@ -6,22 +6,24 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 func TestTop_NamesOwnersAndHourlyQuotas(t *testing.T) {
-	startStrictWithACLs(t)
-	team := " --token " + tokenFrom(t, "acl", "token", "create", "--root", "a/", "--write-prefix", "a/", "--sessions", "--description", "web").SecretID
-	succeedLines(t, "session create"+team)
-	wantLine(t, "top", 0, "a/ web (")
-	wantLine(t, "session list", 0, "a/ web (")
-	wantLine(t, "top"+team, 1, "operator:read")
-	wantLine(t, "quota set a/ --bytes-per-hour 100B", 0, "PER HOUR")
-	succeedLines(t, "kv put k "+strings.Repeat("v", 90)+team)
-	wantLine(t, "kv put k "+strings.Repeat("w", 90)+team, 1, "an hour old")
-	if r := cli(t, "", "doctor"); !strings.Contains(r.out, "hourly-quota:a/ is 93% used") {
+	clitest.StartStrictWithACLs(t)
+	team := " --token " + clitest.TokenFrom(t, "acl", "token", "create", "--root", "a/", "--write-prefix", "a/", "--sessions", "--description", "web").SecretID
+	clitest.SucceedLines(t, "session create"+team)
+	clitest.WantLine(t, "top", 0, "a/ web (")
+	clitest.WantLine(t, "session list", 0, "a/ web (")
+	clitest.WantLine(t, "top"+team, 1, "operator:read")
+	clitest.WantLine(t, "quota set a/ --bytes-per-hour 100B", 0, "PER HOUR")
+	clitest.SucceedLines(t, "kv put k "+strings.Repeat("v", 90)+team)
+	clitest.WantLine(t, "kv put k "+strings.Repeat("w", 90)+team, 1, "an hour old")
+	if r := clitest.Run(t, "", "doctor"); !strings.Contains(r.Out, "hourly-quota:a/ is 93% used") {
 		t.Errorf("got %+v", r)
 	}
-	succeedLines(t, "support-bundle bundle.zip")
+	clitest.SucceedLines(t, "support-bundle bundle.zip")
 	bundle, err := zip.OpenReader("bundle.zip")
 	if err != nil {
 		t.Fatal(err)

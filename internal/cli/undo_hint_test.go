@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestUndoHint_LeavesOutTheWritesOfOtherClients(t *testing.T) {
-	startStrictWithKeys(t, "app/a")
+	clitest.StartStrictWithKeys(t, "app/a")
 	address := os.Getenv("HOLDFAST_HTTP_ADDR")
 	c, err := client.New(client.Config{Addresses: []string{address}})
 	if err != nil {
@@ -22,11 +23,11 @@ func TestUndoHint_LeavesOutTheWritesOfOtherClients(t *testing.T) {
 	hint.start(t.Context(), c, "app/")
 	hint.add("app/a")
 	hint.add("app/b")
-	succeedLines(t, "kv put app/a own", "kv put app/order other", "kv put app/a other", "kv put app/b own")
+	clitest.SucceedLines(t, "kv put app/a own", "kv put app/order other", "kv put app/a other", "kv put app/b own")
 	own, mixed, err := hint.ownRevisions(t.Context(), c, "app/", hint.before+4)
 	if want := fmt.Sprint(hint.before+1, hint.before+4); strings.Join(own, " ") != want || !mixed {
 		t.Errorf("got %q (mixed: %v, error: %v), want %s", own, mixed, err, want)
 	}
-	succeedLines(t, "kv export app/ -o f.json", "kv delete app/a")
-	wantLine(t, "kv import f.json --http-addr "+address, 0, "--http-addr "+cliutil.ShellQuote(address)+" --first-rev")
+	clitest.SucceedLines(t, "kv export app/ -o f.json", "kv delete app/a")
+	clitest.WantLine(t, "kv import f.json --http-addr "+address, 0, "--http-addr "+cliutil.ShellQuote(address)+" --first-rev")
 }

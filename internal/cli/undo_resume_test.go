@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 // stubUndo starts a node that responds to a plan, and then to each attempt to carry it out, with
@@ -15,7 +17,7 @@ func stubUndo(t *testing.T, bodies ...string) {
 		next <- body
 	}
 	close(next)
-	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if !strings.HasPrefix(r.URL.Path, "/v1/undo/") {
 			return false
 		}
@@ -26,8 +28,8 @@ func stubUndo(t *testing.T, bodies ...string) {
 
 func TestUndo_ReportsThatAFinishedUndoHasNothingLeft(t *testing.T) {
 	stubUndo(t, `{"Summary":{"Skipped":12},"Errors":[]}`)
-	r := cli(t, "", "undo", "a/", "--rev=1", "--resume=9", "--yes")
-	if r.status != 0 || !strings.HasSuffix(r.out, "done: changed 0 keys; skipped 12 keys that had already been undone\n") {
+	r := clitest.Run(t, "", "undo", "a/", "--rev=1", "--resume=9", "--yes")
+	if r.Status != 0 || !strings.HasSuffix(r.Out, "done: changed 0 keys; skipped 12 keys that had already been undone\n") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -36,8 +38,8 @@ func TestUndo_CountsTheChangesOfAllItsAttempts(t *testing.T) {
 	stubUndo(t, `{"Summary":{"Reverted":5,"Skipped":1},"Errors":[]}`,
 		`{"Summary":{"Reverted":2,"Skipped":1,"Index":10},"Errors":[{"error":"stopping","message":"stopping"}]}`,
 		`{"Summary":{"Reverted":3,"Skipped":3,"Index":11},"Errors":[]}`)
-	r := cli(t, "", "undo", "a/", "--rev=1", "--resume=9", "--yes")
-	if r.status != 0 || !strings.HasSuffix(r.out, "done: changed 5 keys; skipped 1 key that had already been undone; the cluster is now at index 11\n") {
+	r := clitest.Run(t, "", "undo", "a/", "--rev=1", "--resume=9", "--yes")
+	if r.Status != 0 || !strings.HasSuffix(r.Out, "done: changed 5 keys; skipped 1 key that had already been undone; the cluster is now at index 11\n") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -52,8 +54,8 @@ func TestUndo_ListsAConflictOnceAndAdvisesWhatWorks(t *testing.T) {
 	} {
 		t.Run(flags, func(t *testing.T) {
 			stubUndo(t, body, body)
-			r := cli(t, "", strings.Fields("undo a/ --rev=1 --yes "+flags)...)
-			if r.status != 1 || strings.Count(r.out, "a/k") != 1 || !strings.Contains(r.err, advice) {
+			r := clitest.Run(t, "", strings.Fields("undo a/ --rev=1 --yes "+flags)...)
+			if r.Status != 1 || strings.Count(r.Out, "a/k") != 1 || !strings.Contains(r.Err, advice) {
 				t.Errorf("%+v", r)
 			}
 		})
@@ -63,12 +65,12 @@ func TestUndo_ListsAConflictOnceAndAdvisesWhatWorks(t *testing.T) {
 func TestUndo_RejectsARevisionAfterTheResumedPlan(t *testing.T) {
 	stubUndo(t)
 	for _, flags := range []string{"--first-rev 6", "--rev 6", "--change 6", "--last-rev 6 --first-rev 2"} {
-		cli(t, "", strings.Fields("undo a/ --resume 5 "+flags)...).wantError(t, "--resume 5 is below "+strings.Fields(flags)[0]+" 6")
+		clitest.Run(t, "", strings.Fields("undo a/ --resume 5 "+flags)...).WantError(t, "--resume 5 is below "+strings.Fields(flags)[0]+" 6")
 	}
 }
 
 func TestUndo_GuardsRecreatingKeysAfterItsPlanIsCompacted(t *testing.T) {
-	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		switch {
 		case strings.HasPrefix(r.URL.Path, "/v1/undo/"):
 			_, _ = io.WriteString(w, `{"Plan":{"To":{"Revision":1},"Source":"backup","Index":9}} {"Summary":{"Created":1},"Errors":[]}`)
@@ -79,6 +81,6 @@ func TestUndo_GuardsRecreatingKeysAfterItsPlanIsCompacted(t *testing.T) {
 		}
 		return true
 	})
-	wantGuarded(t, "undo a/ --rev=1 --resume=9 --yes", "deleted after the plan")
-	wantNoWarning(t, "undo a/ --rev=1 --yes")
+	clitest.WantGuarded(t, "undo a/ --rev=1 --resume=9 --yes", "deleted after the plan")
+	clitest.WantNoWarning(t, "undo a/ --rev=1 --yes")
 }

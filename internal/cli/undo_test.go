@@ -7,11 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestUndo_SelectionIsRejectedByAnOldNode(t *testing.T) {
-	newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if q := r.URL.Query(); q.Has("at") || q.Has("rev") || q.Has("change") {
 			t.Errorf("an old node would undo everybody's changes for %s", r.URL)
 		}
@@ -19,8 +20,8 @@ func TestUndo_SelectionIsRejectedByAnOldNode(t *testing.T) {
 		return true
 	})
 	for _, flags := range []string{"--author=x", "--author=x --rev=3", "--author=x --change=3", "--author=x --to=2020-01-01T00:00:00Z", "--rev=3 --last-rev=5"} {
-		r := cli(t, "", slices.Concat([]string{"undo", "a/", "--yes"}, strings.Fields(flags))...)
-		if r.status != 1 || !strings.Contains(r.err, "too old to select changes") {
+		r := clitest.Run(t, "", slices.Concat([]string{"undo", "a/", "--yes"}, strings.Fields(flags))...)
+		if r.Status != 1 || !strings.Contains(r.Err, "too old to select changes") {
 			t.Errorf("%s: %+v", flags, r)
 		}
 	}
@@ -37,7 +38,7 @@ func TestUndo_AdvisesResumeOnlyIfItCanWork(t *testing.T) {
 		"history dropped it": {`{}`, true, "revision 1 is no longer in history"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			newStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
+			clitest.NewStubNode(t, func(w http.ResponseWriter, r *http.Request) bool {
 				switch {
 				case r.Method == "PUT":
 					http.Error(w, `{"error":"disk_full","message":"disk is full"}`, http.StatusInsufficientStorage)
@@ -50,8 +51,8 @@ func TestUndo_AdvisesResumeOnlyIfItCanWork(t *testing.T) {
 				}
 				return true
 			})
-			r := cli(t, "", "undo", "a/", "--rev=1", "--yes")
-			if r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, test.advice) || strings.Contains(r.err, "--resume") != strings.Contains(test.advice, "--resume") {
+			r := clitest.Run(t, "", "undo", "a/", "--rev=1", "--yes")
+			if r.Status != cliutil.ExitUnavailable || !strings.Contains(r.Err, test.advice) || strings.Contains(r.Err, "--resume") != strings.Contains(test.advice, "--resume") {
 				t.Errorf("%+v", r)
 			}
 		})
@@ -69,28 +70,28 @@ func TestUndo_RejectsContradictoryFlags(t *testing.T) {
 		"--rev=3 --identity-file=k":  "only applies to --from",
 		"--author=x --from=-":        "no changes to select from",
 	} {
-		cli(t, "", append([]string{"undo", "a/"}, strings.Fields(flags)...)...).wantError(t, want)
+		clitest.Run(t, "", append([]string{"undo", "a/"}, strings.Fields(flags)...)...).WantError(t, want)
 	}
 }
 
 func TestUndo_DoesNotCallARecreatedKeyReverted(t *testing.T) {
-	newStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
+	clitest.NewStubNode(t, func(w http.ResponseWriter, _ *http.Request) bool {
 		_, _ = io.WriteString(w, `{"Plan":{"To":{"Revision":1},"Source":"history","Index":9}} {"Summary":{"Created":1,"Index":10},"Errors":[]}`)
 		return true
 	})
-	if r := cli(t, "", "undo", "a/", "--rev=1", "--yes"); r.status != 0 || !strings.Contains(r.out, "done: changed 1 key;") {
+	if r := clitest.Run(t, "", "undo", "a/", "--rev=1", "--yes"); r.Status != 0 || !strings.Contains(r.Out, "done: changed 1 key;") {
 		t.Errorf("%+v", r)
 	}
 }
 
 func TestUndo_WarnsOfAnAuthorWithoutARange(t *testing.T) {
-	startNodeWithKeys(t, newSingleNode(t), "a")
-	succeed(t, "kv", "put", "a", "2", "--reason", "deploy")
+	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
+	clitest.Succeed(t, "kv", "put", "a", "2", "--reason", "deploy")
 	const warning = "not only the latest"
-	if r := succeed(t, "undo", "a", "--author", "reason:deploy", "--dry-run"); !strings.Contains(r.err, warning) {
+	if r := clitest.Succeed(t, "undo", "a", "--author", "reason:deploy", "--dry-run"); !strings.Contains(r.Err, warning) {
 		t.Errorf("without a range: %+v", r)
 	}
-	if r := succeed(t, "undo", "a", "--author", "reason:deploy", "--first-rev", "2", "--dry-run"); strings.Contains(r.err, warning) {
+	if r := clitest.Succeed(t, "undo", "a", "--author", "reason:deploy", "--first-rev", "2", "--dry-run"); strings.Contains(r.Err, warning) {
 		t.Errorf("with a range: %+v", r)
 	}
 }

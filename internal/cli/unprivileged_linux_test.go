@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"syscall"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 )
 
 // asOtherUser runs fn with the file permissions of a user who owns only the working directory.
@@ -21,12 +23,12 @@ func asOtherUser(t *testing.T, fn func()) {
 }
 
 func TestGuards_NoticeMissingFilePermissions(t *testing.T) {
-	startStrictWithACLs(t, "app/a")
-	succeedLines(t, "snapshot save unreadable", "kv render app/ --mode 0644 -o foreign.yaml")
+	clitest.StartStrictWithACLs(t, "app/a")
+	clitest.SucceedLines(t, "snapshot save unreadable", "kv render app/ --mode 0644 -o foreign.yaml")
 	asOtherUser(t, func() {
-		wantLine(t, "kv export app/ -o unreadable", 1, "cannot be read")
-		wantLine(t, "kv load foreign.yaml app/ --dry-run", 0, "cannot record the dry run")
-		succeedLines(t, "kv render app/ --mode 0400 -o read-only.json")
+		clitest.WantLine(t, "kv export app/ -o unreadable", 1, "cannot be read")
+		clitest.WantLine(t, "kv load foreign.yaml app/ --dry-run", 0, "cannot record the dry run")
+		clitest.SucceedLines(t, "kv render app/ --mode 0400 -o read-only.json")
 	})
 	if info, err := os.Stat("read-only.json"); err != nil || info.Mode() != 0o400 || originAt("read-only.json").Revision == 0 {
 		t.Errorf("a read-only file has lost its mode or its origin: %v, %v", info, err)

@@ -1,4 +1,4 @@
-package cli
+package proctree_test
 
 import (
 	"fmt"
@@ -10,13 +10,16 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/cli/proctree"
 )
 
 // endsStarted names the variable that makes this test binary start processes, write their IDs to a
 // file, and stop them.
 const endsStarted = "TEST_ENDS_STARTED"
 
-func init() { subprocesses[endsStarted] = startAndEnd }
+func init() { clitest.Subprocesses[endsStarted] = startAndEnd }
 
 func startAndEnd(pids string) error {
 	logger := exec.Command("sleep", "60")
@@ -24,7 +27,7 @@ func startAndEnd(pids string) error {
 		return err
 	}
 	defer logger.Process.Kill()
-	trackDescendants()
+	proctree.Track()
 	// Start a normal process, an orphan, and a process that ignores SIGTERM.
 	cmd := exec.Command("sh", "-c", `sleep 60 & echo $! >>"$0"; (sleep 60 & echo $! >>"$0"); (trap "" TERM; sleep 60 & echo $! >>"$0"; wait) & wait`, pids)
 	if err := cmd.Start(); err != nil {
@@ -38,9 +41,9 @@ func startAndEnd(pids string) error {
 			return fmt.Errorf("not all were started")
 		}
 	}
-	signalDescendants(syscall.SIGTERM)
+	proctree.Signal(syscall.SIGTERM)
 	_ = cmd.Wait()
-	stopDescendants(200 * time.Millisecond)
+	proctree.Stop(200 * time.Millisecond)
 	if err := syscall.Kill(logger.Process.Pid, 0); err != nil {
 		return fmt.Errorf("a child from before the command was stopped too: %w", err)
 	}

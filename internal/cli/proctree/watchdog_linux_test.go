@@ -1,13 +1,16 @@
-package cli
+package proctree_test
 
 import (
 	"fmt"
 	"syscall"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/cli/proctree"
 )
 
 func TestWatchdog_KillsTheProcessesOfTheCommand(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	const work = `sh -c 'trap "" TERM; echo "$$ started"; exec sleep 600'`
 	for name, args := range map[string][]string{
 		"command": {"lock", "a", "--", "sh", "-c", "exec " + work},
@@ -15,24 +18,24 @@ func TestWatchdog_KillsTheProcessesOfTheCommand(t *testing.T) {
 		"daemon":  {"lock", "c", "--", "sh", "-c", "(" + work + " &); sleep 600"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := startProcess(t, args...)
-			p.await("started")
+			p := clitest.StartProcess(t, args...)
+			p.Await("started")
 			var child int
-			if _, err := fmt.Sscan(p.printed(), &child); err != nil {
+			if _, err := fmt.Sscan(p.Printed(), &child); err != nil {
 				t.Fatal(err)
 			}
-			if err := p.cmd.Process.Kill(); err != nil {
+			if err := p.Cmd.Process.Kill(); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "the work has ended", func() bool {
-				return !IsRunning(child)
+			clitest.Eventually(t, "the work has ended", func() bool {
+				return !proctree.IsRunning(child)
 			})
 		})
 	}
 }
 
 func TestLock_StopsOrReportsTheProcessesThatOutliveTheCommand(t *testing.T) {
-	startBootstrapped(t)
+	clitest.StartBootstrapped(t)
 	for _, c := range []struct {
 		strict, end string
 		status      int
@@ -41,13 +44,13 @@ func TestLock_StopsOrReportsTheProcessesThatOutliveTheCommand(t *testing.T) {
 		{"0", "exit 0", 0, true}, {"0", "kill -9 $$", 137, false}, {"1", "exit 1", 1, false},
 	} {
 		t.Setenv("HOLDFAST_STRICT", c.strict)
-		p := startProcess(t, "lock", "k", "--", "sh", "-c", "sleep 600 & echo $!; "+c.end)
-		p.wantExit(c.status, "has left processes running")
+		p := clitest.StartProcess(t, "lock", "k", "--", "sh", "-c", "sleep 600 & echo $!; "+c.end)
+		p.WantExit(c.status, "has left processes running")
 		var child int
-		if _, err := fmt.Sscan(p.printed(), &child); err != nil {
+		if _, err := fmt.Sscan(p.Printed(), &child); err != nil {
 			t.Fatal(err)
 		}
-		survives := IsRunning(child)
+		survives := proctree.IsRunning(child)
 		if survives {
 			_ = syscall.Kill(child, syscall.SIGKILL)
 		}

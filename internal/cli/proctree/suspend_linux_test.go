@@ -1,4 +1,4 @@
-package cli
+package proctree_test
 
 import (
 	"context"
@@ -8,15 +8,18 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/cli/proctree"
 )
 
 // suspendsJob names the variable that makes this test binary start a child, which sends the named signal to both.
 const suspendsJob = "TEST_SUSPENDS_JOB"
 
 func init() {
-	subprocesses[suspendsJob] = func(signal string) error {
-		trackDescendants()
-		end := limitSuspension(200 * time.Millisecond)
+	clitest.Subprocesses[suspendsJob] = func(signal string) error {
+		proctree.Track()
+		end := proctree.LimitSuspension(200 * time.Millisecond)
 		if err := exec.Command("sh", "-c", "kill -"+signal+" 0").Run(); !end() || err == nil {
 			return fmt.Errorf("the child was not killed: %v", err)
 		}

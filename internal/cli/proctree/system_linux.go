@@ -1,4 +1,4 @@
-package cli
+package proctree
 
 import (
 	"bytes"
@@ -13,8 +13,8 @@ import (
 // find them.
 func becomeSubreaper() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// killedWithParent makes the kernel kill a child when the thread that started it exits.
-func killedWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
+// KilledWithParent makes the kernel kill a child when the thread that started it exits.
+func KilledWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
 
 // ownBinary returns a path of the running binary that stays valid if an upgrade replaces the file.
 func ownBinary() (string, error) { return "/proc/self/exe", nil }
@@ -25,9 +25,9 @@ func hasInEnvironment(pid int, entry string) bool {
 	return err == nil && bytes.Contains(append([]byte{0}, env...), []byte("\x00"+entry+"\x00"))
 }
 
-// hideMemory keeps other processes of the same user from reading the environment and the memory of
+// HideMemory keeps other processes of the same user from reading the environment and the memory of
 // this one, which hold the ACL token.
-func hideMemory() { _ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) }
+func HideMemory() { _ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) }
 
 // reap collects the orphans that have exited, which would otherwise stay zombies until this process
 // exits. The caller must not be waiting for any other child.

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package cli
+package proctree
 
 import (
 	"bytes"
@@ -14,17 +14,20 @@ import (
 // becomeSubreaper does nothing on this platform, where init adopts orphans.
 func becomeSubreaper() {}
 
-func killedWithParent() *syscall.SysProcAttr { return nil }
+// KilledWithParent returns nil, because this platform cannot tie a child to its parent.
+func KilledWithParent() *syscall.SysProcAttr { return nil }
 
 func ownBinary() (string, error) { return os.Executable() }
 
 func hasInEnvironment(int, string) bool { return false }
 
-func hideMemory() {}
+// HideMemory does nothing on this platform.
+func HideMemory() {}
 
 func reap() {}
 
-func limitSuspension(time.Duration) (end func() (killed bool)) { return preventSuspension() }
+// LimitSuspension prevents suspension instead, because this platform has no suitable timer.
+func LimitSuspension(time.Duration) (end func() (killed bool)) { return preventSuspension() }
 
 // processes lists all processes of the system except zombies.
 func processes() (all []process) {

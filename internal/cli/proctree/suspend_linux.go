@@ -1,4 +1,4 @@
-package cli
+package proctree
 
 import (
 	"slices"
@@ -21,10 +21,10 @@ type sigevent struct {
 	_             [52]byte
 }
 
-// limitSuspension kills all descendants if they are stopped together with this process for the given time.
+// LimitSuspension kills all descendants if they are stopped together with this process for the given time.
 // If only this process is stopped, it just continues. The caller must call end, which reports whether
 // the descendants were killed.
-func limitSuspension(limit time.Duration) (end func() (killed bool)) {
+func LimitSuspension(limit time.Duration) (end func() (killed bool)) {
 	var timer int32
 	event := sigevent{signo: int32(unix.SIGCONT), notify: 0}
 	if _, _, errno := unix.Syscall(unix.SYS_TIMER_CREATE, unix.CLOCK_MONOTONIC, uintptr(unsafe.Pointer(&event)), uintptr(unsafe.Pointer(&timer))); errno != 0 {
@@ -46,9 +46,9 @@ func limitSuspension(limit time.Duration) (end func() (killed bool)) {
 			case <-time.After(limit / 20):
 			}
 			previous := last
-			if last = postpone(); time.Since(previous) >= limit && slices.ContainsFunc(descendantsExcept(inherited()), func(p process) bool { return p.stopped }) {
+			if last = postpone(); time.Since(previous) >= limit && slices.ContainsFunc(descendantsExcept(Inherited()), func(p process) bool { return p.stopped }) {
 				killed = true
-				signalDescendants(syscall.SIGKILL)
+				Signal(syscall.SIGKILL)
 			}
 		}
 	})

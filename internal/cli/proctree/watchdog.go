@@ -1,4 +1,4 @@
-package cli
+package proctree
 
 import (
 	"fmt"
@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// watchdogName is the program name under which this binary runs as a watchdog. It does not contain
+	// WatchdogName is the program name under which this binary runs as a watchdog. It does not contain
 	// "holdfast", so that the watchdog survives if its parent is killed by name.
-	watchdogName = "command-watchdog"
+	WatchdogName = "command-watchdog"
 	// watchdogStartTimeout limits the wait for the watchdog to become ready.
 	watchdogStartTimeout = 5 * time.Second
 	// Between these limits, the watchdog spends a hundredth of its time on listing processes.
@@ -33,13 +33,13 @@ type watchdog struct {
 	input io.Writer
 }
 
-// startWatchdog must be called before the command is started. marker is an entry that only the command's
+// StartWatchdog must be called before the command is started. marker is an entry that only the command's
 // environment has. If no watchdog is needed or can be started, the result is nil, and its methods do nothing.
-func startWatchdog(marker string, log io.Writer) *watchdog {
+func StartWatchdog(marker string, log io.Writer) *watchdog {
 	if os.Getpid() == 1 { // The kernel kills the rest of a container.
 		return nil
 	}
-	w := &watchdog{cmd: &exec.Cmd{Args: []string{watchdogName}, Env: []string{"PATH=" + os.Getenv("PATH"), "MARKER=" + marker}}}
+	w := &watchdog{cmd: &exec.Cmd{Args: []string{WatchdogName}, Env: []string{"PATH=" + os.Getenv("PATH"), "MARKER=" + marker}}}
 	if err := w.start(); err != nil {
 		fmt.Fprintf(log, "warning: cannot start a watchdog, so the command's processes keep running if holdfast is killed: %v\n", err)
 		return nil
@@ -65,20 +65,20 @@ func (w *watchdog) start() (err error) {
 	watchdogPID.Store(int64(w.cmd.Process.Pid))
 	defer time.AfterFunc(watchdogStartTimeout, func() { _ = ready.Close() }).Stop()
 	if _, err = ready.Read(make([]byte, 1)); err != nil {
-		w.stop()
+		w.Stop()
 	}
 	return err
 }
 
-// watch tells the watchdog about a command that has just started.
-func (w *watchdog) watch(pid int) {
+// Watch tells the watchdog about a command that has just started.
+func (w *watchdog) Watch(pid int) {
 	if w != nil {
 		fmt.Fprintln(w.input, pid)
 	}
 }
 
-// stop ends the watchdog, and leaves the command's processes alone.
-func (w *watchdog) stop() {
+// Stop ends the watchdog, and leaves the command's processes alone.
+func (w *watchdog) Stop() {
 	if w != nil {
 		_ = w.cmd.Process.Kill()
 		_ = w.cmd.Wait() // closes the input
@@ -86,9 +86,9 @@ func (w *watchdog) stop() {
 	}
 }
 
-// runWatchdog is the main function of a watchdog. Its input ends when its parent dies. By then the parent's
+// RunWatchdog is the main function of a watchdog. Its input ends when its parent dies. By then the parent's
 // children have been adopted, so it notes them beforehand, and recognizes the newest ones by the marker.
-func runWatchdog() int {
+func RunWatchdog() int {
 	signal.Ignore(cliutil.StopSignals(syscall.SIGQUIT)...) // systemd signals every process of a service
 	parent, marker := os.Getppid(), os.Getenv("MARKER")
 	spared := processTrees(func(p process) bool { return p.parent == parent }, nil)

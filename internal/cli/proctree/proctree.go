@@ -1,4 +1,6 @@
-package cli
+// Package proctree tracks, signals and stops all descendants of this process, so that no part of a command
+// outlives holdfast lock or holdfast exec.
+package proctree
 
 import (
 	"os"
@@ -20,20 +22,20 @@ func (p process) in(list []process) bool {
 	return slices.ContainsFunc(list, func(o process) bool { return o.pid == p.pid && o.started == p.started })
 }
 
-// inherited returns the descendants that this process had before it started a command. A shell that
+// Inherited returns the descendants that this process had before it started a command. A shell that
 // replaces itself with this program leaves it children, such as a logger, which must not be stopped.
-var inherited = sync.OnceValue(func() []process { return descendantsExcept(nil) })
+var Inherited = sync.OnceValue(func() []process { return descendantsExcept(nil) })
 
-// trackDescendants must be called before a command is started, so that descendants finds the command's
+// Track must be called before a command is started, so that descendants finds the command's
 // processes and no others.
-func trackDescendants() {
+func Track() {
 	becomeSubreaper()
-	inherited()
+	Inherited()
 }
 
-// descendants returns the IDs of the children that this process has started, their children, and so on.
-func descendants() (pids []int) {
-	for _, p := range descendantsExcept(inherited()) {
+// Descendants returns the IDs of the children that this process has started, their children, and so on.
+func Descendants() (pids []int) {
+	for _, p := range descendantsExcept(Inherited()) {
 		pids = append(pids, p.pid)
 	}
 	return pids
@@ -63,38 +65,39 @@ func processTrees(isRoot func(process) bool, spared []process) (found []process)
 	return found
 }
 
-func signalDescendants(sig syscall.Signal) {
-	for _, pid := range descendants() {
+// Signal sends sig to all descendants.
+func Signal(sig syscall.Signal) {
+	for _, pid := range Descendants() {
 		_ = syscall.Kill(pid, sig)
 	}
 }
 
-// stopDescendants sends SIGTERM to all descendants, and SIGKILL to any that remain after timeout.
+// Stop sends SIGTERM to all descendants, and SIGKILL to any that remain after timeout.
 // It returns when none is left.
-func stopDescendants(timeout time.Duration) {
-	signalDescendants(syscall.SIGTERM)
-	awaitDescendants(timeout)
+func Stop(timeout time.Duration) {
+	Signal(syscall.SIGTERM)
+	Await(timeout)
 }
 
-// awaitDescendants is like stopDescendants, for descendants that have already been asked to exit.
-func awaitDescendants(timeout time.Duration) {
-	for late := time.Now().Add(timeout); len(descendants()) > 0; time.Sleep(10 * time.Millisecond) {
+// Await is like Stop, for descendants that have already been asked to exit.
+func Await(timeout time.Duration) {
+	for late := time.Now().Add(timeout); len(Descendants()) > 0; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(late) {
-			signalDescendants(syscall.SIGKILL)
+			Signal(syscall.SIGKILL)
 		}
 	}
 	reap()
 }
 
 // preventSuspension makes this process and its future children ignore Ctrl-Z. It stands in for
-// limitSuspension where the kernel cannot wake a stopped process.
+// LimitSuspension where the kernel cannot wake a stopped process.
 func preventSuspension() (end func() (killed bool)) {
 	signal.Ignore(syscall.SIGTSTP)
 	return func() bool { return false }
 }
 
-// shellStatus returns the exit status that a shell reports for a process.
-func shellStatus(s syscall.WaitStatus) int {
+// ShellStatus returns the exit status that a shell reports for a process.
+func ShellStatus(s syscall.WaitStatus) int {
 	if s.Signaled() {
 		return 128 + int(s.Signal())
 	}
