@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -54,7 +55,7 @@ it gets a signal instead. A signal cannot change the environment of a running
 process, so COMMAND must then read the new values from Holdfast itself. COMMAND
 keeps running while the cluster is unreachable.
 
-` + followHelp + `
+` + follow.Help + `
 
 Exit status: that of COMMAND, or 128 plus the signal number if a signal killed
 it; 125 if the keys cannot be read or used; 126 if COMMAND cannot be run; 127 if
@@ -78,7 +79,7 @@ it is not found; 1 if the command line is invalid.`,
 	set.StringVar(&flags.signal, "signal", "", "`name` of a signal, such as HUP, to send to the command when its variables change")
 	set.DurationVar(&flags.debounce, "debounce", time.Second, "time without further changes before a restart or signal")
 	set.DurationVar(&flags.killAfter, "kill-after", 10*time.Second, "time that the command has to exit after SIGTERM, before it gets SIGKILL")
-	set.DurationVar(&flags.timeout, "timeout", startTimeout, "maximum time to wait for the cluster at the start; 0 means no limit")
+	set.DurationVar(&flags.timeout, "timeout", follow.StartTimeout, "maximum time to wait for the cluster at the start; 0 means no limit")
 	set.DurationVar(&flags.maxStale, "max-stale", 0, "maximum staleness of the keys at the start (default: no limit)")
 	return cmd
 }
@@ -119,8 +120,8 @@ func runExec(cmd *cobra.Command, conn *cliutil.Conn, flags *execFlags, line []st
 		return err
 	}
 	source := &envSource{needsLeader: conn.AuthMethod != "" && conn.FallbackTokenFile == "", flags: flags, line: line, log: cmd.ErrOrStderr()}
-	source.warnings = retryWarner{w: source.log, prefix: "the command keeps running, and a change is not applied: "}
-	conn.OnHealth = source.warnings.reportKeys
+	source.warnings = follow.RetryWarner{Output: source.log, Prefix: "the command keeps running, and a change is not applied: "}
+	conn.OnHealth = source.warnings.ReportKeys
 	c, err := conn.Open()
 	if err != nil {
 		return cliutil.WithStatus(execFailed, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -34,7 +35,7 @@ type envSource struct {
 	inherited   map[string]string
 	line        []string
 	log         io.Writer
-	warnings    retryWarner
+	warnings    follow.RetryWarner
 	needsLeader bool // the client gets its token from a login, and has no fallback
 
 	caches []*client.Cache // one for each prefix
@@ -187,7 +188,7 @@ func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []s
 		case ctx.Err() != nil:
 			return
 		case err != nil:
-			s.warnings.warn(err)
+			s.warnings.Warn(err)
 			// Nothing else announces that the cluster or the program is back.
 			if errors.Is(err, errKeysUnavailable) || cliutil.ExitStatus(err) > execFailed {
 				retry.Sleep(ctx, execRetryDelay)
@@ -195,7 +196,7 @@ func (s *envSource) follow(ctx context.Context, env []string, updates chan<- []s
 			}
 			continue
 		}
-		if s.warnings.succeeded(); !slices.Equal(next, env) {
+		if s.warnings.Succeeded(); !slices.Equal(next, env) {
 			select {
 			case updates <- next:
 				env = next

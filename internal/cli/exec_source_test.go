@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/cli/follow"
 )
 
 // laggingSite sends all requests to one node, but fails reads at a revision like a paused edge that
@@ -39,7 +40,7 @@ func TestEnvSource_StartsAtTheRevisionOfALaggingPrefix(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := envSource{c: c, flags: &execFlags{}, inherited: map[string]string{}, line: []string{"true"}, log: io.Discard, warnings: retryWarner{w: io.Discard}}
+	s := envSource{c: c, flags: &execFlags{}, inherited: map[string]string{}, line: []string{"true"}, log: io.Discard, warnings: follow.RetryWarner{Output: io.Discard}}
 	s.flags.prefixes = []string{"own/", "config/"}
 	for i, value := range []string{"old", "new"} {
 		clitest.Run(t, "", "kv", "put", "config/V", value)

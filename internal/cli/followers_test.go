@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/follow"
 )
 
 // runningFollower is one follower of the key of a followedCluster.
@@ -72,7 +73,7 @@ var allFollowers = map[string]func(t *testing.T, c *followedCluster, addresses s
 		messages.Store("")
 		c, err := client.New(client.Config{Addresses: strings.Split(addresses, ","), OnHealth: func(h client.FollowerHealth) {
 			var line strings.Builder
-			reportKeys(&line)(h)
+			follow.ReportKeys(&line)(h)
 			messages.Store(fmt.Sprint(messages.Load(), &line))
 		}})
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -141,7 +142,7 @@ func newKVRender() *cobra.Command {
 original types back, and all other keys are strings. A file that --output names
 is replaced atomically, and only if its contents differ.
 
-` + followHelp + "\n\n" + newerFilesHelp,
+` + follow.Help + "\n\n" + newerFilesHelp,
 		Example: `  holdfast kv render app/
   holdfast kv render --format env app/env/
   holdfast kv render --watch --output /etc/app/config.json app/`,

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 	"github.com/holdfast-db/holdfast/internal/transfer"
@@ -79,9 +80,6 @@ func isEmptyFile(path string) bool {
 	return err == nil && info.Mode().IsRegular() && info.Size() == 0
 }
 
-// startTimeout is how long a command that follows keys waits for a node at its start.
-const startTimeout = 30 * time.Second
-
 // errWritten ends a command without --watch after its only update.
 var errWritten = errors.New("the keys are written")
 
@@ -95,8 +93,8 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	if err := checkWholeStore(cmd, prefix); err != nil {
 		return err
 	}
-	warnings := retryWarner{w: cmd.ErrOrStderr()}
-	f.conn.OnHealth = warnings.reportKeys
+	warnings := follow.RetryWarner{Output: cmd.ErrOrStderr()}
+	f.conn.OnHealth = warnings.ReportKeys
 	c, opts, err := f.reads.open(cmd, &f.conn)
 	if err != nil {
 		return err
@@ -125,7 +123,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 			hidden, err := hidesKeys(cmd, f.conn, c, prefix, meta)
 			if err != nil && f.watch {
 				if started = !first; cmd.Context().Err() == nil {
-					warnings.warn(err)
+					warnings.Warn(err)
 				}
 				return client.ErrListAgain
 			} else if err != nil {
@@ -143,7 +141,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		if meta.Filtered || anonymous {
 			if err := confirmDeleted(cmd.Context(), c, previous, records, opts); err != nil {
 				if cmd.Context().Err() == nil {
-					warnings.warn(err)
+					warnings.Warn(err)
 				}
 				return client.ErrListAgain
 			}
@@ -174,7 +172,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 				err = cmp.Or(f.guardMirrorGaps(cmd, gaps, target, records), err)
 			}
 			if err != nil && f.watch && gaps != nil && gaps.Unfinished {
-				warnings.warn(err)
+				warnings.Warn(err)
 				return client.ErrListAgain // The end of the copy may change no key.
 			}
 			holds = err != nil && !errors.As(err, new(wrongPathError))
@@ -190,11 +188,11 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		switch {
 		case err == nil:
 			written, held = true, len(records)
-			warnings.succeeded()
+			warnings.Succeeded()
 		case !f.watch || first && !holds:
 			return err
 		default:
-			warnings.warn(err)
+			warnings.Warn(err)
 		}
 		return nil
 	}
@@ -214,7 +212,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 				if !f.watch || cmd.Context().Err() != nil {
 					return err
 				}
-				warnings.warn(err)
+				warnings.Warn(err)
 				return nil
 			}
 		}
@@ -224,14 +222,14 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		return errWritten
 	}
 	// After a power cut, this command may start before its node does.
-	waiting := retryWarner{w: cmd.ErrOrStderr(), prefix: "waiting for the cluster: "}
-	for deadline := time.Now().Add(startTimeout); ; {
+	waiting := follow.RetryWarner{Output: cmd.ErrOrStderr(), Prefix: "waiting for the cluster: "}
+	for deadline := time.Now().Add(follow.StartTimeout); ; {
 		err = c.Follow(cmd.Context(), prefix, onListing, opts...)
 		if !f.watch || listed || !cliutil.IsUnavailable(err) || time.Now().After(deadline) || cmd.Context().Err() != nil {
 			break
 		}
-		waiting.warn(err)
-		retry.Sleep(cmd.Context(), watchRestartDelay)
+		waiting.Warn(err)
+		retry.Sleep(cmd.Context(), follow.RestartDelay)
 	}
 	if err == errWritten || f.watch && cmd.Context().Err() != nil { // an interrupt is the normal way to stop
 		return nil
@@ -327,7 +325,7 @@ With --watch, the command keeps DIR current until it is interrupted, and deletes
 a file when it sees that its key is deleted. Other files are deleted only with
 --prune.
 
-` + followHelp + "\n\n" + newerFilesHelp,
+` + follow.Help + "\n\n" + newerFilesHelp,
 		Example: `  holdfast kv pull app/ ./config
   holdfast kv pull --watch --prune --mode 0644 app/ /etc/app`,
 		Args: cliutil.Args(2, 2),

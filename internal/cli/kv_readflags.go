@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -146,7 +147,7 @@ func (f *readFlags) report(w io.Writer, m client.Meta) {
 	}
 	choseAge := f.stale || f.consistent || f.maxStale > 0 || f.rev > 0
 	if !choseAge && m.Node != "" && (!m.StalenessKnown || m.Staleness > client.StalenessLimit) {
-		reportKeys(w)(client.FollowerHealth{Stale: true, Meta: m})
+		follow.ReportKeys(w)(client.FollowerHealth{Stale: true, Meta: m})
 	}
 	if f.verbose {
 		_, _ = fmt.Fprintf(w, "result last changed at index %d; served by %s at %s (%s), which has applied revision %d; %s\n", m.Index, m.Node, m.Site, m.Address, m.Applied, display.Age(m))

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -43,7 +44,7 @@ interrupted. With --json, each line is a JSON object with the full value. If a
 node fails, the watch continues at the next address in --http-addr without
 missing or repeating a change. To resume later, pass a line's ID to --after.
 
-` + followHelp + `
+` + follow.Help + `
 
 The command warns if its token loses the right to read some keys. At a node
 below protocol version 8, it may miss a loss that lasts less than 15 seconds.
@@ -70,7 +71,7 @@ more of them. It prints no delete for a key that the token may not read.`,
 			var unhealthy atomic.Bool
 			conn.OnHealth = func(h client.FollowerHealth) {
 				unhealthy.Store(!h.OK())
-				reportKeys(stderr)(h)
+				follow.ReportKeys(stderr)(h)
 			}
 			conn.OnRightsLost = func(prefix string) {
 				fmt.Fprintf(stderr, "warning: the token has lost the right to read some keys under %q, so their changes are omitted\n", prefix)
@@ -128,11 +129,11 @@ more of them. It prints no delete for a key that the token may not read.`,
 }
 
 // awaitFirstNode waits until a node can serve prefix, or ctx is done. It fails if none is available within
-// startTimeout, and leaves all other errors to the watch.
+// follow.StartTimeout, and leaves all other errors to the watch.
 func awaitFirstNode(ctx context.Context, c *client.Client, prefix string, opts []client.ReadOption, stderr io.Writer) error {
 	served := errors.New("a node serves the prefix")
-	waiting := retryWarner{w: stderr, prefix: "waiting for the cluster: "}
-	for deadline := time.Now().Add(startTimeout); ; retry.Sleep(ctx, watchRestartDelay) {
+	waiting := follow.RetryWarner{Output: stderr, Prefix: "waiting for the cluster: "}
+	for deadline := time.Now().Add(follow.StartTimeout); ; retry.Sleep(ctx, follow.RestartDelay) {
 		err := c.Follow(ctx, prefix, func(*client.Listing) error { return served }, append(slices.Clip(opts), client.Limit(1))...)
 		if ctx.Err() != nil || !cliutil.IsUnavailable(err) {
 			return nil
@@ -140,7 +141,7 @@ func awaitFirstNode(ctx context.Context, c *client.Client, prefix string, opts [
 		if time.Now().After(deadline) {
 			return err
 		}
-		waiting.warn(err)
+		waiting.Warn(err)
 	}
 }
 
@@ -243,7 +244,7 @@ func (w *keyWatch) resync(ctx context.Context) error {
 	for key := range w.keys {
 		w.keys[key] = false
 	}
-	report := reportKeys(w.log)
+	report := follow.ReportKeys(w.log)
 	for began, warned := false, false; ; warned = true {
 		err := w.checkNotBehind(ctx)
 		if err == nil {
@@ -256,7 +257,7 @@ func (w *keyWatch) resync(ctx context.Context) error {
 		}
 		// For example, the node is replacing its replica.
 		waits := cliutil.IsUnavailable(err) || w.complete && errors.Is(err, command.ErrOutsideSubset)
-		if !retry.Sleep(ctx, watchRestartDelay) || began || !waits {
+		if !retry.Sleep(ctx, follow.RestartDelay) || began || !waits {
 			return err
 		}
 		if !warned { // The client reports only the failures of a watch that has begun.
@@ -320,9 +321,6 @@ func (w *keyWatch) print(e client.Event) error {
 	w.lastID, w.revision = e.ID, max(w.revision, e.Index)
 	return w.format(w.out, e)
 }
-
-// watchRestartDelay is the time between the attempts to list the keys again.
-const watchRestartDelay = 250 * time.Millisecond
 
 // printEvent prints an event as text.
 func printEvent(w io.Writer, e client.Event) error {

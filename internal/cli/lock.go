@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/proctree"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
@@ -90,7 +91,7 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 					return err
 				}
 			}
-			conn.OnHealth = reportLock(cmd.ErrOrStderr())
+			conn.OnHealth = follow.ReportLock(cmd.ErrOrStderr())
 			c, err := conn.Open()
 			if err != nil {
 				return err

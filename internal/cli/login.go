@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -227,15 +228,15 @@ func awaitTokenStored(cmd *cobra.Command, conn *cliutil.Conn, address, path stri
 // is interrupted. It retries after every failure, because the JWT or the auth method may be repaired.
 func keepLoggedIn(cmd *cobra.Command, life time.Duration, login func() (time.Duration, error)) {
 	backoff := retry.Backoff{Min: time.Second, Max: 30 * time.Second}
-	warnings := retryWarner{w: cmd.ErrOrStderr(), prefix: "cannot renew the token, and will try again: "}
+	warnings := follow.RetryWarner{Output: cmd.ErrOrStderr(), Prefix: "cannot renew the token, and will try again: "}
 	for pause := life / 2; retry.Sleep(cmd.Context(), pause); {
 		life, err := login()
 		if err == nil {
 			pause = life / 2
 			backoff.Reset()
-			warnings.succeeded()
+			warnings.Succeeded()
 		} else if pause = backoff.Next(); !errors.Is(err, context.Canceled) {
-			warnings.warn(err)
+			warnings.Warn(err)
 		}
 	}
 }
