@@ -113,7 +113,7 @@ func (d *directTask) fileGaps(to []transfer.Info) (gaps sourceGaps) {
 		gaps = mirrorGaps(d.mirrored, d.source.Prefix, "force")
 	}
 	e := &d.export
-	if d.flags.file.Partial && !e.truncated {
+	if d.flags.file.Partial && !e.Truncated {
 		gaps = append(gaps, &sourceGap{
 			contains: func(string) bool { return true },
 			hazard:   "the file is a partial export, so the repair may delete keys that it never covered",
@@ -127,11 +127,11 @@ func (d *directTask) fileGaps(to []transfer.Info) (gaps sourceGaps) {
 			advice:   "use holdfast kv export", flag: "force",
 		})
 	}
-	for i, covered := range slices.Compact([]string{e.recorded(d.flags.file.origin.Prefix), e.shared}) {
+	for i, covered := range slices.Compact([]string{e.Recorded(d.flags.file.origin.Prefix), e.Shared}) {
 		if covered != "" {
 			gaps = append(gaps, &sourceGap{
 				contains: func(key string) bool { return !strings.HasPrefix(key, covered) },
-				hazard:   fmt.Sprintf("%s has only keys that begin with %q, so the repair deletes all others", e.path, e.prefix+covered),
+				hazard:   fmt.Sprintf("%s has only keys that begin with %q, so the repair deletes all others", e.Path, e.Prefix+covered),
 				advice:   "limit the repair to that prefix", flag: "allow-empty", certain: i == 0,
 			})
 		}
@@ -141,54 +141,21 @@ func (d *directTask) fileGaps(to []transfer.Info) (gaps sourceGaps) {
 		parts = []string{d.flags.file.Prefix}
 	}
 	covers := func(key string) bool {
-		return slices.ContainsFunc(parts, func(part string) bool { return strings.HasPrefix(e.prefix+key, part) })
+		return slices.ContainsFunc(parts, func(part string) bool { return strings.HasPrefix(e.Prefix+key, part) })
 	}
-	if !covers("") && (len(parts) > 1 || e.unterminated && e.recorded(d.flags.file.origin.Prefix) == "") {
+	if !covers("") && (len(parts) > 1 || e.Unterminated && e.Recorded(d.flags.file.origin.Prefix) == "") {
 		gaps = append(gaps, &sourceGap{
 			contains: func(key string) bool { return !covers(key) },
-			hazard:   fmt.Sprintf("%s is only known to cover %s, but the repair deletes other keys", e.path, cliutil.Some(parts, 5)),
+			hazard:   fmt.Sprintf("%s is only known to cover %s, but the repair deletes other keys", e.Path, cliutil.Some(parts, 5)),
 			advice:   "repair each exported prefix separately", flag: "allow-empty", certain: len(parts) > 1,
 		})
 	}
-	if e.unterminated && e.hasKeys {
+	if e.Unterminated && e.HasKeys {
 		gaps = append(gaps, &sourceGap{
-			contains: func(key string) bool { return key > e.last },
-			hazard:   fmt.Sprintf("%s may be truncated: it ends at %q, so the repair deletes all later keys", e.path, e.prefix+e.last),
+			contains: func(key string) bool { return key > e.Last },
+			hazard:   fmt.Sprintf("%s may be truncated: it ends at %q, so the repair deletes all later keys", e.Path, e.Prefix+e.Last),
 			advice:   "use an export with --format json, whose end can be verified", flag: "force",
 		})
 	}
 	return gaps
-}
-
-// exportExtent estimates the prefix that a key export covers, because its origin may be lost, or the file edited.
-type exportExtent struct {
-	path   string
-	prefix string // the prefix that was read from the file
-	// shared is the longest run of whole segments with which all keys continue after prefix.
-	shared  string
-	hasKeys bool
-	// first and last are the least and the greatest key. unterminated is set for NDJSON, which has no mark at its end.
-	first, last  string
-	unterminated bool
-	// truncated is set if the last record says that more follow.
-	truncated bool
-}
-
-func (e *exportExtent) add(key string) {
-	parent := func(s string) string { return s[:strings.LastIndexByte(s, '/')+1] }
-	if e.last = max(e.last, key); !e.hasKeys {
-		e.first, e.shared, e.hasKeys = key, parent(key), true
-	}
-	e.first = min(e.first, key)
-	for !strings.HasPrefix(key, e.shared) {
-		e.shared = parent(strings.TrimSuffix(e.shared, "/"))
-	}
-}
-
-// recorded returns the text by which the origin's prefix is longer than e.prefix, if that fits the keys.
-func (e *exportExtent) recorded(exported string) string {
-	if covered, ok := strings.CutPrefix(exported, e.prefix); ok && strings.HasPrefix(e.first, covered) && strings.HasPrefix(e.last, covered) {
-		return covered
-	}
-	return ""
 }

@@ -295,7 +295,7 @@ func (d *directTask) checkOrigin(from transfer.Info, to []transfer.Info) error {
 	file.foreign = make([]string, len(to))
 	for i, e := range d.Spec.To {
 		file.foreign[i] = file.foreignTo(e.String(), to[i].Cluster)
-		if file.Cluster == "" && d.export.hasKeys {
+		if file.Cluster == "" && d.export.HasKeys {
 			file.foreign[i] = file.unknownAt(e.String())
 		} else if to[i].Cluster == file.Cluster {
 			root := cmp.Or(strings.TrimSuffix(to[i].Scope.Prefix, e.Prefix), "/")

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 )
 
 // Commands note in extended attributes where a file or directory came from, because its contents belong to
@@ -243,13 +244,13 @@ func exportOrigin(f *os.File) origin {
 func (o origin) withRecords(export io.Reader, limit int) origin {
 	text, _ := cliutil.DecodeText(export)
 	records := json.NewDecoder(text)
-	if isArray, _ := beginsArray(text); isArray {
+	if isArray, _ := kvexport.BeginsArray(text); isArray {
 		_, _ = records.Token()
 	}
 	o.Partial = false
 	for i := range limit {
 		var r struct {
-			exportRecord
+			kvexport.Record
 			Value json.RawMessage `json:"value"` // is not decoded
 		}
 		if records.Decode(&r) != nil { // The reader of the keys reports a malformed file.

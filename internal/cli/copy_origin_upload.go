@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 )
@@ -32,7 +33,7 @@ func protectedOrigins(path string, contents []byte) (found []fileOrigin) {
 	}
 	var exported []string
 	if recorded.Listing || bytes.Contains(contents, []byte(`"key"`)) && bytes.Contains(contents, []byte(`"flags"`)) {
-		for p, err := range parsePairs(bytes.NewReader(contents)) {
+		for p, err := range kvexport.ParsePairs(bytes.NewReader(contents)) {
 			if err != nil {
 				break
 			}

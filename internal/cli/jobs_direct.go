@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
@@ -34,7 +35,7 @@ type directTask struct {
 	network transfer.Network
 	stale   bool
 	notes   []string
-	export  exportExtent // set if the task reads an export file
+	export  kvexport.Extent // set if the task reads an export file
 	// mirrored is as in store.SnapshotInfo, if the task reads a snapshot file.
 	mirrored command.MirroredScopes
 	// source is the endpoint that the task copies from. If that is a file, fileKeys is set.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -37,15 +38,15 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}
 	d.fileKeys = keysOfFile(f, names)
 	var partial *partialFileError
-	extent := exportExtent{path: path, prefix: prefix}
+	extent := kvexport.Extent{Path: path, Prefix: prefix}
 	spool, err := transfer.NewSpool("", func(add func(transfer.Item) error) (err error) {
 		about, err := readKeys(f, names, func(it transfer.Item) error {
-			extent.add(it.Key)
+			extent.Add(it.Key)
 			d.flags.unknownSessions = d.flags.unknownSessions || it.MaybeEphemeral
 			return cmp.Or(cmd.Context().Err(), add(it))
 		})
 		d.notes, d.flags.file.origin, d.mirrored = about.leftBehind, about.origin, about.mirrored
-		if extent.truncated = errors.Is(err, errTruncatedExport); extent.truncated {
+		if extent.Truncated = errors.Is(err, kvexport.ErrTruncated); extent.Truncated {
 			d.flags.file.origin = exportOrigin(f)
 			d.flags.file.Partial = true
 			return nil
@@ -61,31 +62,31 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 	spool.NoFlags, d.closers = foreign.IsEtcdSnapshot(f), append(d.closers, spool.Close)
 	if !spool.NoFlags && !isGzip(f) {
 		text, _ := cliutil.DecodeText(io.NewSectionReader(f, 0, math.MaxInt64))
-		isArray, _ := beginsArray(text)
-		extent.unterminated = !isArray
+		isArray, _ := kvexport.BeginsArray(text)
+		extent.Unterminated = !isArray
 		d.export = extent
 	}
 	return spool, d.checkPartialFile(cmd, &extent, partial)
 }
 
 // checkPartialFile reports a file that is known to lack keys. fileGaps checks the deletes that follow from that.
-func (d *directTask) checkPartialFile(cmd *cobra.Command, e *exportExtent, partial *partialFileError) error {
+func (d *directTask) checkPartialFile(cmd *cobra.Command, e *kvexport.Extent, partial *partialFileError) error {
 	warn, repairs := cliutil.Warner(cmd), d.Spec.DeletesAbsent()
-	if covered := e.recorded(d.flags.file.origin.Prefix); covered != "" && e.prefix != "" && !repairs {
-		partial = &partialFileError{e.prefix + covered}
+	if covered := e.Recorded(d.flags.file.origin.Prefix); covered != "" && e.Prefix != "" && !repairs {
+		partial = &partialFileError{e.Prefix + covered}
 	}
 	switch {
-	case e.truncated && d.Spec.Kind != command.JobCompare:
-		return cliutil.Guard(cmd, "force", e.path+": "+errTruncatedExport.Error(), "use the complete export")
-	case e.truncated:
-		warn(e.path + ": " + errTruncatedExport.Error())
+	case e.Truncated && d.Spec.Kind != command.JobCompare:
+		return cliutil.Guard(cmd, "force", e.Path+": "+kvexport.ErrTruncated.Error(), "use the complete export")
+	case e.Truncated:
+		warn(e.Path + ": " + kvexport.ErrTruncated.Error())
 	case d.flags.file.Partial && !repairs:
-		warn(e.path + " is a partial export, and says nothing about the keys that it lacks")
+		warn(e.Path + " is a partial export, and says nothing about the keys that it lacks")
 	case partial == nil:
 	case repairs:
-		return problem.New(fmt.Sprintf("use a complete snapshot file, or limit the repair to %q", partial.prefix), "%s %w, so a repair would delete all others", e.path, partial)
+		return problem.New(fmt.Sprintf("use a complete snapshot file, or limit the repair to %q", partial.prefix), "%s %w, so a repair would delete all others", e.Path, partial)
 	default:
-		warn(fmt.Sprintf("%s %v, and says nothing about the others", e.path, partial))
+		warn(fmt.Sprintf("%s %v, and says nothing about the others", e.Path, partial))
 	}
 	return nil
 }
@@ -110,7 +111,7 @@ func (e *partialFileError) Error() string {
 // redirects a command that prints nothing.
 func isBlank(r io.Reader) bool {
 	text, _ := cliutil.DecodeText(r)
-	_, err := beginsArray(text)
+	_, err := kvexport.BeginsArray(text)
 	return errors.Is(err, io.EOF)
 }
 
@@ -159,7 +160,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 	}
 	names.MayBeOurs = true
 	add = names.Adding(add)
-	for p, err := range parsePairs(whole()) {
+	for p, err := range kvexport.ParsePairs(whole()) {
 		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Held: p.Ephemeral || p.MaybeEphemeral, Ephemeral: p.Ephemeral, MaybeEphemeral: p.MaybeEphemeral}
 		if err == nil && p.TTL != "" {
 			it.TTL, err = time.ParseDuration(p.TTL)

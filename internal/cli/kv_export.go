@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -98,9 +99,9 @@ contains only the keys that the token can read, and is marked as partial.`,
 			)
 			write := func(w io.Writer) error {
 				unwritten := mark
-				failed := writePairs(io.MultiWriter(w, sum), format == "ndjson", func(each func(exportRecord) error) error {
+				failed := writePairs(io.MultiWriter(w, sum), format == "ndjson", func(each func(kvexport.Record) error) error {
 					meta, err = c.Export(cmd.Context(), prefix, func(pair client.Pair) error {
-						if err := each(exportRecord{Pair: pair, Partial: incomplete, Mode: mode, Origin: unwritten}); err != nil {
+						if err := each(kvexport.Record{Pair: pair, Partial: incomplete, Mode: mode, Origin: unwritten}); err != nil {
 							return err
 						}
 						unwritten = nil
@@ -166,13 +167,13 @@ contains only the keys that the token can read, and is marked as partial.`,
 
 // writePairs writes the pairs that records produces, as a JSON array or, if lines is set, as one
 // object per line. The array is closed only if records succeeds.
-func writePairs(w io.Writer, lines bool, records func(each func(exportRecord) error) error) error {
+func writePairs(w io.Writer, lines bool, records func(each func(kvexport.Record) error) error) error {
 	before, between, after := "[\n\t", ",\n\t", "\n]\n"
 	if lines {
 		before, between, after = "", "\n", "\n"
 	}
 	n := 0
-	write := func(p exportRecord) error {
+	write := func(p kvexport.Record) error {
 		b, err := json.Marshal(p)
 		if err != nil {
 			return err
@@ -188,9 +189,9 @@ func writePairs(w io.Writer, lines bool, records func(each func(exportRecord) er
 		_, err = w.Write(b)
 		return err
 	}
-	var held *exportRecord // A record is written once it is known whether another follows.
+	var held *kvexport.Record // A record is written once it is known whether another follows.
 	marks := lines && cliutil.Strict()
-	err := records(func(p exportRecord) (err error) {
+	err := records(func(p kvexport.Record) (err error) {
 		if !marks {
 			return write(p)
 		}
@@ -216,36 +217,15 @@ func writePairs(w io.Writer, lines bool, records func(each func(exportRecord) er
 	return err
 }
 
-// exportRecord is a record of an export file.
-type exportRecord struct {
-	client.Pair
-	// Partial is origin.Partial. Every record has it, because the format has no header.
-	Partial bool `json:"partial,omitempty"`
-	// Mode is origin.Mode. Unlike an extended attribute, it survives a pipe or a copy of the file.
-	Mode command.ACLMode `json:"acl_mode,omitempty"`
-	// Origin is set in strict mode on the first record.
-	Origin *originMark `json:"origin,omitempty"`
-	// More is set in strict mode on each NDJSON record except the last, so that a reader notices a missing end.
-	More bool `json:"more_records,omitempty"`
-}
-
-// originMark holds the parts of an origin that the checks of an export use. It has no revision, so
-// exports of unchanged keys are equal.
-type originMark struct {
-	Cluster string `json:"cluster"`
-	Prefix  string `json:"prefix"`
-	Root    string `json:"root,omitempty"`
-}
-
-// markOf returns exportRecord.Origin, which is nil if any part of it cannot be read.
-func markOf(cmd *cobra.Command, c *client.Client, prefix string, mode command.ACLMode) *originMark {
+// markOf returns kvexport.Record.Origin, which is nil if any part of it cannot be read.
+func markOf(cmd *cobra.Command, c *client.Client, prefix string, mode command.ACLMode) *kvexport.OriginMark {
 	if !cliutil.Strict() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
 	defer cancel()
 	_, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Held(), client.Limit(1))
-	mark := originMark{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/")}
+	mark := kvexport.OriginMark{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/")}
 	if err == nil && mode.Enforces() {
 		mark.Root, err = tokenRoot(ctx, c)
 	}
@@ -255,7 +235,7 @@ func markOf(cmd *cobra.Command, c *client.Client, prefix string, mode command.AC
 	return &mark
 }
 
-// exportedMode returns exportRecord.Mode. It is empty outside strict mode, where scripts rely on Consul's format.
+// exportedMode returns kvexport.Record.Mode. It is empty outside strict mode, where scripts rely on Consul's format.
 func exportedMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) command.ACLMode {
 	if !cliutil.Strict() {
 		return ""

@@ -2,17 +2,13 @@ package cli
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"iter"
 	"strings"
 	"sync/atomic"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -124,7 +121,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if !conn.JSON && !check.skipped {
 				undo.start(cmd.Context(), c, prefix)
 			}
-			done, err := c.Import(cmd.Context(), unsure.watch(check.watch(undo.watch(prefix, parsePairs(counted)))), client.ImportOptions{
+			done, err := c.Import(cmd.Context(), unsure.watch(check.watch(undo.watch(prefix, kvexport.ParsePairs(counted)))), client.ImportOptions{
 				Prefix:     prefix,
 				KeepTTLs:   cliutil.MustConfirm(cmd, force),
 				BatchBytes: int(batch),
@@ -148,18 +145,18 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if key := unsure.first.Load(); key != nil && !force {
 				cliutil.Warner(cmd)(maybeEphemeralError(*key).Error())
 			}
-			if _, malformed := errors.AsType[*formatError](err); malformed {
+			if _, malformed := errors.AsType[*kvexport.FormatError](err); malformed {
 				return wrongFile(stoppedImport(err, done), path, recorded.head, exportKind)
 			}
-			if errors.Is(err, errTruncatedExport) {
-				mistake := problem.New("import the complete export, or confirm with --force", "imported %s, but %w", units.Plural(done.Records-done.Ephemeral, "record"), errTruncatedExport)
+			if errors.Is(err, kvexport.ErrTruncated) {
+				mistake := problem.New("import the complete export, or confirm with --force", "imported %s, but %w", units.Plural(done.Records-done.Ephemeral, "record"), kvexport.ErrTruncated)
 				if !force && cliutil.WarnOrRefuse(cmd.ErrOrStderr(), mistake) != nil {
 					return mistake
 				}
 			} else if err != nil {
 				return stoppedImport(err, done)
 			}
-			undo.print(cmd, c, undo.extent.shared, done.Index)
+			undo.print(cmd, c, undo.extent.Shared, done.Index)
 			if check.Partial {
 				fmt.Fprintln(cmd.ErrOrStderr(), "note: the export is marked as partial, so its source has keys that were not imported")
 			}
@@ -243,7 +240,7 @@ func remedyOf(err error) string {
 	if remedy := cliutil.Remedy(err); remedy != "" {
 		return remedy + ", and import the file again"
 	}
-	if _, ok := errors.AsType[*formatError](err); ok {
+	if _, ok := errors.AsType[*kvexport.FormatError](err); ok {
 		return "correct it, and import the file again"
 	}
 	return "import the file again"
@@ -259,167 +256,4 @@ func (c *countingReader) Read(b []byte) (int, error) {
 	n, err := c.r.Read(b)
 	c.n.Add(int64(n))
 	return n, err
-}
-
-// formatError reports malformed input to an import.
-type formatError struct {
-	offset int64
-	reason string
-}
-
-func (e *formatError) Error() string {
-	return fmt.Sprintf("byte %d of the input: %s", e.offset, e.reason)
-}
-
-// errTruncatedExport follows the last record of an NDJSON export if it, or one of its concatenated parts, ends with exportRecord.More.
-var errTruncatedExport = errors.New("the export is truncated: its last record says that more follow")
-
-// parsePairs parses a JSON array of records, or a stream of records. It holds only one record in
-// memory at a time, and stops at the first error.
-func parsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
-	return func(yield func(client.Pair, error) bool) {
-		in, skipped := cliutil.DecodeText(r)
-		d := json.NewDecoder(in)
-		fail := func(err error) {
-			at := &formatError{offset: skipped + d.InputOffset()}
-			var syntax *json.SyntaxError
-			switch {
-			case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-				at.reason = "unexpected end of input"
-			case errors.As(err, &syntax):
-				at.offset, at.reason = skipped+syntax.Offset-1, "not JSON: "+syntax.Error()
-			default:
-				yield(client.Pair{}, fmt.Errorf("read the input: %w", err))
-				return
-			}
-			yield(client.Pair{}, at)
-		}
-		inArray, err := beginsArray(in)
-		if errors.Is(err, io.EOF) {
-			return // nothing to import
-		}
-		if err == nil && inArray {
-			_, err = d.Token()
-		}
-		if err != nil {
-			fail(err)
-			return
-		}
-		var last json.RawMessage
-		truncated := false
-		for !inArray || d.More() {
-			var raw json.RawMessage
-			if err := d.Decode(&raw); err != nil {
-				if !inArray && errors.Is(err, io.EOF) {
-					if truncated || marksOf(last).More {
-						yield(client.Pair{}, errTruncatedExport)
-					}
-					return
-				}
-				fail(err)
-				return
-			}
-			// The next export of a concatenation begins at a record with an origin.
-			truncated = truncated || bytes.Contains(raw, []byte(`"origin"`)) && marksOf(raw).Origin != nil && marksOf(last).More
-			last = raw
-			p, reason := parsePair(raw)
-			if reason != "" {
-				yield(p, &formatError{offset: skipped + d.InputOffset() - int64(len(raw)), reason: reason})
-				return
-			}
-			if !yield(p, nil) {
-				return
-			}
-		}
-		if _, err := d.Token(); err != nil { // the end of the array
-			fail(err)
-			return
-		}
-		if _, err := d.Token(); !errors.Is(err, io.EOF) {
-			yield(client.Pair{}, &formatError{offset: skipped + d.InputOffset(), reason: "unexpected data after the array"})
-		}
-	}
-}
-
-// marksOf decodes a record for the fields that parsePair ignores.
-func marksOf(raw []byte) (r exportRecord) {
-	_ = json.Unmarshal(raw, &r)
-	return r
-}
-
-func parsePair(raw []byte) (client.Pair, string) {
-	if !utf8.Valid(raw) {
-		return client.Pair{}, "not valid UTF-8"
-	}
-	var v struct {
-		Key       *string
-		Flags     uint64
-		Value     importValue
-		TTL       string
-		Ephemeral bool
-		Maybe     bool `json:"maybe_ephemeral"`
-		Session   any  // of a listing, which does not state its behavior
-		Op        any  // of a change in a set-aside file
-
-		Namespace, Partition string
-		// These are the other fields of a record in the HTTP API. They are accepted and ignored.
-		LockIndex, CreateIndex, ModifyIndex, Expires json.RawMessage
-	}
-	err := json.Unmarshal(raw, &v)
-	locked := v.Session != nil && v.Session != ""
-	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL, Ephemeral: v.Ephemeral, MaybeEphemeral: v.Maybe || locked && !v.Ephemeral}
-	if v.Key != nil {
-		p.Key = *v.Key
-	}
-	var kind *json.UnmarshalTypeError
-	switch {
-	case errors.As(err, &kind) && kind.Field == "":
-		return p, "expected a record, but found a JSON " + kind.Value
-	case errors.As(err, &kind):
-		return p, "the " + strings.ToLower(kind.Field) + " of the record cannot be a JSON " + kind.Value
-	case err != nil: // a base64 error does not name its field
-		return p, "the value is not base64: " + err.Error()
-	case v.Key == nil:
-		return p, "the record has no key"
-	case v.Op == "delete":
-		return p, "the record is a delete, which only holdfast journal recover can apply"
-	case !v.Value.given:
-		// A record may omit an empty value. But a record with an unknown field may have misspelled
-		// "value", and importing it would empty the key.
-		strict := json.NewDecoder(bytes.NewReader(raw))
-		strict.DisallowUnknownFields()
-		if err := strict.Decode(&v); err != nil {
-			return p, "the record has no value, and has an " + strings.TrimPrefix(err.Error(), "json: ")
-		}
-	}
-	for what, name := range map[string]string{"namespace": v.Namespace, "partition": v.Partition} {
-		if name != "" && name != "default" {
-			return p, fmt.Sprintf("the record belongs to %s %q, which Holdfast does not support: remove the field, and use --prefix instead", what, name)
-		}
-	}
-	return p, ""
-}
-
-// importValue is a base64 value, or null for an empty value. given is false if the field is absent.
-type importValue struct {
-	bytes []byte
-	given bool
-}
-
-func (v *importValue) UnmarshalJSON(b []byte) error {
-	v.given = true
-	return json.Unmarshal(b, &v.bytes)
-}
-
-// beginsArray reports whether the first byte after any white space is '['. It consumes no input.
-func beginsArray(in *bufio.Reader) (bool, error) {
-	for n := 1; ; n++ {
-		b, err := in.Peek(n)
-		if err != nil {
-			return false, err
-		}
-		if c := b[n-1]; !strings.ContainsRune(" \t\r\n", rune(c)) {
-			return c == '[', nil
-		}
-	}
 }

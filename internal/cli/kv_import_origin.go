@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 )
 
@@ -138,15 +139,15 @@ func hashedContent(p client.Pair) command.Content {
 
 // readImportedKeys returns the keys that an import of f writes under prefix.
 func readImportedKeys(f *os.File, prefix string) importedKeys {
-	var extent exportExtent
+	var extent kvexport.Extent
 	contents := map[string]command.Content{}
-	for p, err := range parsePairs(io.NewSectionReader(f, 0, math.MaxInt64)) {
+	for p, err := range kvexport.ParsePairs(io.NewSectionReader(f, 0, math.MaxInt64)) {
 		if err == nil && !p.Ephemeral { // The import reports a malformed record.
-			extent.add(p.Key)
+			extent.Add(p.Key)
 			contents[strings.TrimLeft(prefix+p.Key, "/")] = hashedContent(p)
 		}
 	}
-	return importedKeys{contents, prefix + extent.shared}
+	return importedKeys{contents, prefix + extent.Shared}
 }
 
 // compare calls fn for each of the keys that exists in the cluster, until fn returns false.

@@ -88,7 +88,7 @@ const foreignAdvice = "check the address and the source"
 
 // foreignSource checks whether data comes from a cluster other than the one that c is connected to. The argument
 // source is the full or short ID of the data's cluster. If both IDs are known and differ, hazard is a message that
-// names them. The result hasKeys reports whether the connected cluster has keys under prefix.
+// names them. The result HasKeys reports whether the connected cluster has keys under prefix.
 func foreignSource(ctx context.Context, c *client.Client, source, prefix string) (hazard string, hasKeys bool, err error) {
 	if source == "" {
 		return "", false, nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 )
 
 // maxHintKeys limits the changes that an undoHint reads back.
@@ -21,7 +22,7 @@ const maxHintKeys = 20_000
 
 // undoHint collects the keys and the revisions by which a command's writes can be undone.
 type undoHint struct {
-	extent exportExtent
+	extent kvexport.Extent
 	keys   map[string]bool // at most maxHintKeys
 	before uint64          // the revision before the first write, or zero if it is unknown or the target has no keys
 }
@@ -36,7 +37,7 @@ func (u *undoHint) start(ctx context.Context, c *client.Client, prefix string) {
 }
 
 func (u *undoHint) add(key string) {
-	if u.extent.add(key); u.keys == nil {
+	if u.extent.Add(key); u.keys == nil {
 		u.keys = map[string]bool{}
 	}
 	if len(u.keys) < maxHintKeys {

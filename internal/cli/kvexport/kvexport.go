@@ -1,0 +1,236 @@
+// Package kvexport defines and parses the file format of holdfast kv export.
+package kvexport
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+// Record is a record of an export file.
+type Record struct {
+	client.Pair
+	// Partial is origin.Partial. Every record has it, because the format has no header.
+	Partial bool `json:"partial,omitempty"`
+	// Mode is origin.Mode. Unlike an extended attribute, it survives a pipe or a copy of the file.
+	Mode command.ACLMode `json:"acl_mode,omitempty"`
+	// Origin is set in strict mode on the first record.
+	Origin *OriginMark `json:"origin,omitempty"`
+	// More is set in strict mode on each NDJSON record except the last, so that a reader notices a missing end.
+	More bool `json:"more_records,omitempty"`
+}
+
+// OriginMark holds the parts of an origin that the checks of an export use. It has no revision, so
+// exports of unchanged keys are equal.
+type OriginMark struct {
+	Cluster string `json:"cluster"`
+	Prefix  string `json:"prefix"`
+	Root    string `json:"root,omitempty"`
+}
+
+// FormatError reports malformed input to an import.
+type FormatError struct {
+	offset int64
+	reason string
+}
+
+func (e *FormatError) Error() string {
+	return fmt.Sprintf("byte %d of the input: %s", e.offset, e.reason)
+}
+
+// ErrTruncated follows the last record of an NDJSON export if it, or one of its concatenated parts, ends with Record.More.
+var ErrTruncated = errors.New("the export is truncated: its last record says that more follow")
+
+// ParsePairs parses a JSON array of records, or a stream of records. It holds only one record in
+// memory at a time, and stops at the first error.
+func ParsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
+	return func(yield func(client.Pair, error) bool) {
+		in, skipped := cliutil.DecodeText(r)
+		d := json.NewDecoder(in)
+		fail := func(err error) {
+			at := &FormatError{offset: skipped + d.InputOffset()}
+			var syntax *json.SyntaxError
+			switch {
+			case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+				at.reason = "unexpected end of input"
+			case errors.As(err, &syntax):
+				at.offset, at.reason = skipped+syntax.Offset-1, "not JSON: "+syntax.Error()
+			default:
+				yield(client.Pair{}, fmt.Errorf("read the input: %w", err))
+				return
+			}
+			yield(client.Pair{}, at)
+		}
+		inArray, err := BeginsArray(in)
+		if errors.Is(err, io.EOF) {
+			return // nothing to import
+		}
+		if err == nil && inArray {
+			_, err = d.Token()
+		}
+		if err != nil {
+			fail(err)
+			return
+		}
+		var last json.RawMessage
+		truncated := false
+		for !inArray || d.More() {
+			var raw json.RawMessage
+			if err := d.Decode(&raw); err != nil {
+				if !inArray && errors.Is(err, io.EOF) {
+					if truncated || marksOf(last).More {
+						yield(client.Pair{}, ErrTruncated)
+					}
+					return
+				}
+				fail(err)
+				return
+			}
+			// The next export of a concatenation begins at a record with an origin.
+			truncated = truncated || bytes.Contains(raw, []byte(`"origin"`)) && marksOf(raw).Origin != nil && marksOf(last).More
+			last = raw
+			p, reason := parsePair(raw)
+			if reason != "" {
+				yield(p, &FormatError{offset: skipped + d.InputOffset() - int64(len(raw)), reason: reason})
+				return
+			}
+			if !yield(p, nil) {
+				return
+			}
+		}
+		if _, err := d.Token(); err != nil { // the end of the array
+			fail(err)
+			return
+		}
+		if _, err := d.Token(); !errors.Is(err, io.EOF) {
+			yield(client.Pair{}, &FormatError{offset: skipped + d.InputOffset(), reason: "unexpected data after the array"})
+		}
+	}
+}
+
+// marksOf decodes a record for the fields that parsePair ignores.
+func marksOf(raw []byte) (r Record) {
+	_ = json.Unmarshal(raw, &r)
+	return r
+}
+
+func parsePair(raw []byte) (client.Pair, string) {
+	if !utf8.Valid(raw) {
+		return client.Pair{}, "not valid UTF-8"
+	}
+	var v struct {
+		Key       *string
+		Flags     uint64
+		Value     importValue
+		TTL       string
+		Ephemeral bool
+		Maybe     bool `json:"maybe_ephemeral"`
+		Session   any  // of a listing, which does not state its behavior
+		Op        any  // of a change in a set-aside file
+
+		Namespace, Partition string
+		// These are the other fields of a record in the HTTP API. They are accepted and ignored.
+		LockIndex, CreateIndex, ModifyIndex, Expires json.RawMessage
+	}
+	err := json.Unmarshal(raw, &v)
+	locked := v.Session != nil && v.Session != ""
+	p := client.Pair{Flags: v.Flags, Value: v.Value.bytes, TTL: v.TTL, Ephemeral: v.Ephemeral, MaybeEphemeral: v.Maybe || locked && !v.Ephemeral}
+	if v.Key != nil {
+		p.Key = *v.Key
+	}
+	var kind *json.UnmarshalTypeError
+	switch {
+	case errors.As(err, &kind) && kind.Field == "":
+		return p, "expected a record, but found a JSON " + kind.Value
+	case errors.As(err, &kind):
+		return p, "the " + strings.ToLower(kind.Field) + " of the record cannot be a JSON " + kind.Value
+	case err != nil: // a base64 error does not name its field
+		return p, "the value is not base64: " + err.Error()
+	case v.Key == nil:
+		return p, "the record has no key"
+	case v.Op == "delete":
+		return p, "the record is a delete, which only holdfast journal recover can apply"
+	case !v.Value.given:
+		// A record may omit an empty value. But a record with an unknown field may have misspelled
+		// "value", and importing it would empty the key.
+		strict := json.NewDecoder(bytes.NewReader(raw))
+		strict.DisallowUnknownFields()
+		if err := strict.Decode(&v); err != nil {
+			return p, "the record has no value, and has an " + strings.TrimPrefix(err.Error(), "json: ")
+		}
+	}
+	for what, name := range map[string]string{"namespace": v.Namespace, "partition": v.Partition} {
+		if name != "" && name != "default" {
+			return p, fmt.Sprintf("the record belongs to %s %q, which Holdfast does not support: remove the field, and use --prefix instead", what, name)
+		}
+	}
+	return p, ""
+}
+
+// importValue is a base64 value, or null for an empty value. given is false if the field is absent.
+type importValue struct {
+	bytes []byte
+	given bool
+}
+
+func (v *importValue) UnmarshalJSON(b []byte) error {
+	v.given = true
+	return json.Unmarshal(b, &v.bytes)
+}
+
+// BeginsArray reports whether the first byte after any white space is '['. It consumes no input.
+func BeginsArray(in *bufio.Reader) (bool, error) {
+	for n := 1; ; n++ {
+		b, err := in.Peek(n)
+		if err != nil {
+			return false, err
+		}
+		if c := b[n-1]; !strings.ContainsRune(" \t\r\n", rune(c)) {
+			return c == '[', nil
+		}
+	}
+}
+
+// Extent estimates the prefix that a key export covers, because its origin may be lost, or the file edited.
+type Extent struct {
+	Path   string
+	Prefix string // the prefix that was read from the file
+	// Shared is the longest run of whole segments with which all keys continue after prefix.
+	Shared  string
+	HasKeys bool
+	// first and Last are the least and the greatest key. unterminated is set for NDJSON, which has no mark at its end.
+	first, Last  string
+	Unterminated bool
+	// Truncated is set if the last record says that more follow.
+	Truncated bool
+}
+
+// Add widens the extent to include key.
+func (e *Extent) Add(key string) {
+	parent := func(s string) string { return s[:strings.LastIndexByte(s, '/')+1] }
+	if e.Last = max(e.Last, key); !e.HasKeys {
+		e.first, e.Shared, e.HasKeys = key, parent(key), true
+	}
+	e.first = min(e.first, key)
+	for !strings.HasPrefix(key, e.Shared) {
+		e.Shared = parent(strings.TrimSuffix(e.Shared, "/"))
+	}
+}
+
+// Recorded returns the text by which the origin's prefix is longer than e.prefix, if that fits the keys.
+func (e *Extent) Recorded(exported string) string {
+	if covered, ok := strings.CutPrefix(exported, e.Prefix); ok && strings.HasPrefix(e.first, covered) && strings.HasPrefix(e.Last, covered) {
+		return covered
+	}
+	return ""
+}
