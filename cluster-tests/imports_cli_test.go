@@ -31,6 +31,10 @@ var cliImports = []rule{
 		"it only reports the health of a follower"},
 	{"internal/cli/kvexport", []string{"client", "command", "internal/cli/cliutil"},
 		"it defines a file format"},
+	{"internal/cli/guard", []string{
+		"client", "command", "internal/cli/cliutil", "internal/security/acl", "internal/transfer", "internal/util/problem",
+	},
+		"its checks serve several command groups, so it depends on none"},
 	{"internal/cli/clitest", []string{
 		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/cli/display",
 		"internal/cli/proctree", "internal/devtools/devcluster", "store", "store/datadir", "store/raftlog",
@@ -38,7 +42,7 @@ var cliImports = []rule{
 		"tests inside the command groups use it, so it imports only agentcmd of them"},
 	{"internal/cli", []string{
 		"client", "command", "internal/agent", "internal/backup/journal", "internal/cli/agentcmd", "internal/cli/cliutil",
-		"internal/cli/display", "internal/cli/doctor", "internal/cli/follow", "internal/cli/kvexport",
+		"internal/cli/display", "internal/cli/doctor", "internal/cli/follow", "internal/cli/guard", "internal/cli/kvexport",
 		"internal/cli/proctree", "internal/configfiles/document", "internal/configfiles/keydir",
 		"internal/configfiles/keysync", "internal/devtools/bench", "internal/devtools/devcluster", "internal/security/acl",
 		"internal/security/login", "internal/security/pki", "internal/transfer", "internal/transfer/foreign",

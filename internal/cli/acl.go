@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -352,11 +353,11 @@ func newTokenUpdate() *cobra.Command {
 }
 
 func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *tokenFlags, accessor string) (err error) {
-	if err := checkPlaceholderSupport(cmd.Context(), c, slices.Concat(flags.grants.read, flags.grants.write, []string{flags.root})...); err != nil {
+	if err := guard.CheckPlaceholderSupport(cmd.Context(), c, slices.Concat(flags.grants.read, flags.grants.write, []string{flags.root})...); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(flags.sites, func(s string) bool { return !command.IsSiteName(s) }) {
-		if err := checkFleetSupport(cmd.Context(), c, "a pattern or a label in --site"); err != nil {
+		if err := guard.CheckFleetSupport(cmd.Context(), c, "a pattern or a label in --site"); err != nil {
 			return err
 		}
 	}
@@ -385,7 +386,7 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 		if err != nil {
 			return err
 		}
-		warnOfUnmatchedSites(cmd, c, flags.sites)
+		guard.WarnOfUnmatchedSites(cmd, c, flags.sites)
 		cliutil.PrintWarnings(cmd, t.Warnings)
 		if accessor == "" {
 			return printNewToken(cmd, conn, t)

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -62,7 +63,7 @@ func newBindingWrite(cmd *cobra.Command, method *string) *cobra.Command {
 		cliutil.SetIfGiven(cmd, "selector", &b.Selector, *selector)
 		cliutil.SetIfGiven(cmd, "bind-type", &b.BindType, *bindType)
 		cliutil.SetIfGiven(cmd, "bind-name", &b.BindName, *bindName)
-		if err := checkPlaceholderSupport(cmd.Context(), c, *selector, *bindName); err != nil {
+		if err := guard.CheckPlaceholderSupport(cmd.Context(), c, *selector, *bindName); err != nil {
 			return err
 		}
 		missing, err := cliutil.MissingBindings(cmd.Context(), c, b)

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
 // addAllowWiderGrants adds the flag that putChecked and deleteChecked use.
@@ -54,7 +55,7 @@ func checkTokenKeepsSites(cmd *cobra.Command, c *client.Client, old, next []stri
 		return nil
 	}
 	// If the sites cannot be listed, as in an older cluster, each dropped selector counts as a loss.
-	if sites, err := labeledSites(cmd.Context(), c); err == nil {
+	if sites, err := guard.LabeledSites(cmd.Context(), c); err == nil {
 		lost = nil
 		for _, site := range sites {
 			selects := func(s string) bool { return command.SelectsSite(s, site.Name, site.Labels) }

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -83,7 +84,7 @@ func checkMirroredExposure(cmd *cobra.Command, c *client.Client, mode command.AC
 		return nil
 	}
 	var mirrors []command.MirrorStatus
-	if err := readForGuard(cmd, "whether this cluster is the target of a mirror", func(ctx context.Context) error {
+	if err := guard.Read(cmd, "whether this cluster is the target of a mirror", func(ctx context.Context) error {
 		current, _, err := c.ACLMode(ctx)
 		if err == nil && mode.Compare(current) < 0 {
 			mirrors, err = c.Mirrors(ctx)

@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -90,7 +91,7 @@ is "-". Rules use Consul's syntax, in HCL or JSON. The longest match wins:
 					names = append(names, r.Name)
 				}
 			}
-			if err := checkPlaceholderSupport(cmd.Context(), c, names...); err != nil {
+			if err := guard.CheckPlaceholderSupport(cmd.Context(), c, names...); err != nil {
 				return err
 			}
 			p, found, err := findPolicy(cmd, c, args[0])

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -37,7 +37,7 @@ func (f *grantFlags) add(cmd *cobra.Command) {
 func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string) (all []client.Policy, err error) {
 	for i, access := range []string{"read", "write"} {
 		for _, prefix := range [][]string{f.read, f.write}[i] {
-			if err := checkSinglePrefix(cmd, prefix); err != nil {
+			if err := guard.CheckSinglePrefix(cmd, prefix); err != nil {
 				return nil, err
 			}
 			switch {
@@ -50,7 +50,7 @@ func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string)
 			case strings.Contains(prefix, "*"):
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the * in the prefix %q is not a wildcard, and matches only a * in a key\n", prefix)
 			default:
-				if err := checkGrantedPrefix(cmd, c, prefix, "attach a policy with that rule"); err != nil {
+				if err := guard.CheckGrantedPrefix(cmd, c, prefix, "attach a policy with that rule"); err != nil {
 					return nil, err
 				}
 			}
@@ -66,32 +66,6 @@ func (f *grantFlags) policies(cmd *cobra.Command, c *client.Client, root string)
 		all = append(all, generatedPolicy("sessions", "session_prefix", "", "write"))
 	}
 	return all, nil
-}
-
-// checkSinglePrefix objects to a prefix such as "a/,b/", which was probably meant as a list.
-func checkSinglePrefix(cmd *cobra.Command, prefix string) error {
-	if !strings.Contains(prefix, "/,") {
-		return nil
-	}
-	return cliutil.Guard(cmd, "yes", fmt.Sprintf("%q is one prefix that contains a comma", prefix), "give each prefix separately")
-}
-
-// checkGrantedPrefix objects to granting a prefix such as "app", which also covers "app-secrets/" as soon as
-// that has keys. override says how to grant it anyway.
-func checkGrantedPrefix(cmd *cobra.Command, c *client.Client, prefix, override string) error {
-	if !lacksSlash(prefix) {
-		return nil
-	}
-	sibling, isKey, err := siblingOf(cmd, c, prefix, nil)
-	if err != nil {
-		return err
-	}
-	hazard := fmt.Sprintf("the prefix %q does not end with a slash, so it also covers keys such as %q", prefix, cmp.Or(sibling, prefix+"2/key"))
-	if isKey && sibling == "" { // the user means that one key
-		cliutil.Warner(cmd)(hazard)
-		return nil
-	}
-	return cliutil.Guard(cmd, "", hazard, fmt.Sprintf("write %q, or %s if that is intended", prefix+"/", override))
 }
 
 // generatedPolicy returns a policy with one rule. Its name follows from the rule, so that tokens

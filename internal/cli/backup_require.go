@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -47,7 +48,7 @@ status" lists the prefixes.`,
 			}
 			return conn.Line(cmd, command.JournalRequirement{Prefix: prefix}, "removed the requirement of %q", prefix)
 		}
-		if err := checkSinglePrefix(cmd, prefix); err != nil {
+		if err := guard.CheckSinglePrefix(cmd, prefix); err != nil {
 			return err
 		}
 		b, err := c.Backup(ctx)
@@ -88,7 +89,7 @@ func checkWriterVersions(cmd *cobra.Command, c *client.Client, r command.Journal
 			return cliutil.Guard(cmd, "", hazard, "upgrade the writer first")
 		}
 	}
-	return guardFailedRead(cmd, "the versions of the journals' writers", err)
+	return guard.FailedRead(cmd, "the versions of the journals' writers", err)
 }
 
 // requirementRows returns the table of the prefixes that require journals.
@@ -141,7 +142,7 @@ func awaitRequired(ctx context.Context, cmd *cobra.Command, c *client.Client, pr
 	switch e, ok := errors.AsType[*client.Error](err); {
 	case err == nil, ok && e.Status == http.StatusNotFound: // the node is too old for requirements
 		return nil
-	case isUnreadable(err):
+	case guard.IsUnreadable(err):
 		cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether any required journals have the unchanged keys: %v", err))
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -116,7 +117,7 @@ outside strict mode.
 	b.flags.add(cmd, "b")
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to compare, for each side whose address has no prefix")
 	cmd.Flags().StringVar(&repair, "repair", "", "repair direction: a-to-b makes B match A, including deletions; b-to-a is the reverse")
-	cmd.Flags().BoolVar(&f.spec.AllowPermanent, allowPermanent, false, allowPermanentHelp)
+	cmd.Flags().BoolVar(&f.spec.AllowPermanent, guard.AllowPermanent, false, guard.AllowPermanentHelp)
 	cmd.Flags().BoolVar(&stale, "stale", false, "compare the nodes' local replicas, which works without a leader")
 	return cmd
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,31 +15,12 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
 )
-
-const allKeysHelp = "confirm an empty prefix, which selects all keys, or one such as app that also matches apple/"
-
-// checkEmptyPrefix requires --all if the command was given an empty prefix, as an argument or in a flag.
-// If implied is true, a prefix that was left out counts as empty too.
-func checkEmptyPrefix(cmd *cobra.Command, implied bool) error {
-	flags := cmd.Flags()
-	emptyFlag := func(name string) bool { return flags.Changed(name) && cliutil.IsEmptyFlag(flags.Lookup(name)) }
-	if implied || slices.Contains(flags.Args(), "") || emptyFlag("prefix") || emptyFlag("from-prefix") {
-		return cliutil.Guard(cmd, "all", "the prefix is empty, which means the whole store", "check for an unset shell variable")
-	}
-	return nil
-}
-
-// warnOfEmptySource reports a prefix without keys, which may be mistyped.
-func warnOfEmptySource(cmd *cobra.Command, prefix string) {
-	if prefix != "" {
-		cliutil.Warner(cmd)(fmt.Sprintf("found no key that begins with %q; check the prefix", prefix))
-	}
-}
 
 // checkJobSlashes requires --all if a job copies or deletes the keys of a prefix that lacks its slash.
 // The argument c is the cluster that runs the job, or nil. If that is the source, its keys decide, except
@@ -52,23 +32,23 @@ func checkJobSlashes(cmd *cobra.Command, c *client.Client, spec *command.JobSpec
 	var unlisted []command.Endpoint
 	if c == nil || !spec.From.Local() || spec.Kind == command.JobMirror {
 		unlisted = append(unlisted, spec.From)
-	} else if err := checkMissingSlash(cmd, c, spec.From.Prefix, "all"); err != nil {
+	} else if err := guard.CheckMissingSlash(cmd, c, spec.From.Prefix, "all"); err != nil {
 		return err
 	}
 	if spec.Prunes() {
 		unlisted = append(unlisted, spec.To...)
 	}
 	for _, e := range unlisted {
-		if lacksSlash(e.Prefix) {
+		if guard.LacksSlash(e.Prefix) {
 			return cliutil.Guard(cmd, "all", fmt.Sprintf("the prefix %q also matches keys such as %q", e.Prefix, e.Prefix+"2/key"), "end it with a slash")
 		}
 	}
 	return nil
 }
 
-// checkSavedSiblings is like checkMissingSlash, for the keys of a snapshot file of the prefix.
+// checkSavedSiblings is like guard.CheckMissingSlash, for the keys of a snapshot file of the prefix.
 func checkSavedSiblings(cmd *cobra.Command, a snapshotFile, prefix string) error {
-	if !lacksSlash(prefix) {
+	if !guard.LacksSlash(prefix) {
 		return nil
 	}
 	var sibling string
@@ -81,7 +61,7 @@ func checkSavedSiblings(cmd *cobra.Command, a snapshotFile, prefix string) error
 	if err != nil {
 		return err
 	}
-	return guardSibling(cmd, prefix, sibling, "all")
+	return guard.CheckSibling(cmd, prefix, sibling, "all")
 }
 
 // checkExcepts has the cluster look for the excluded prefixes of a job, because the other stores may be
@@ -226,21 +206,13 @@ func checkReplacedExport(cmd *cobra.Command, path, prefix string) error {
 	return nil
 }
 
-// guardFewerKeys requires --force if a file loses most of its keys. The loss of all keys has its own checks.
-func guardFewerKeys(cmd *cobra.Command, path string, before, now uint64) error {
-	if now == 0 || before <= 2*now {
-		return nil
-	}
-	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s has %d keys, but its replacement has only %d", path, before, now), "check for deleted keys, name another file")
-}
-
 // checkExportSize is called before an export with the given number of keys is saved to path. It objects
 // if that drops most or all keys of the previous file, which may be their last copy.
 func checkExportSize(cmd *cobra.Command, path string, keys uint64) error {
 	var before uint64
 	findKeyInFile(path, func(string) bool { before++; return false })
 	if keys > 0 || before == 0 {
-		return guardFewerKeys(cmd, path, before, keys)
+		return guard.CheckFewerKeys(cmd, path, before, keys)
 	}
 	return cliutil.Guard(cmd, "yes", fmt.Sprintf("there are no keys to save, but the previous %s has keys", path), "check the address and the prefix")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
@@ -140,8 +141,8 @@ func (o origin) currentRoot(cmd *cobra.Command, c *client.Client, flag string) (
 	if o.Root == "" {
 		return "", nil
 	}
-	root, err := tokenRoot(cmd.Context(), c)
-	return root, guardFailedRead(cmd, "the token's root prefix", err, flag)
+	root, err := guard.TokenRoot(cmd.Context(), c)
+	return root, guard.FailedRead(cmd, "the token's root prefix", err, flag)
 }
 
 // checkReplacedRoot guards replacing the origin's files at path with the keys under prefix in another root.
@@ -150,7 +151,7 @@ func (o origin) checkReplacedRoot(cmd *cobra.Command, c *client.Client, path, pr
 	if o.Root == "" {
 		return nil
 	}
-	root, _ := tokenRoot(cmd.Context(), c)
+	root, _ := guard.TokenRoot(cmd.Context(), c)
 	if hazard := o.rerootedAt("the previous "+path, root, o.Prefix, prefix); hazard != "" {
 		return cliutil.Guard(cmd, "force", hazard, "check the token, or move the previous output away")
 	}
@@ -187,30 +188,30 @@ func (o origin) checkExposure(cmd *cobra.Command, c *client.Client) error {
 		return nil
 	}
 	mode, _, err := c.ACLMode(cmd.Context()) // earlier versions have no mode
-	if err := guardFailedRead(cmd, "the cluster's ACL mode", err, "allow-wider"); err != nil {
+	if err := guard.FailedRead(cmd, "the cluster's ACL mode", err, "allow-wider"); err != nil {
 		return err
 	}
-	if secret, _ := c.Secret(cmd.Context()); !mode.Valid() && secret == "" && (err == nil || isUnreadable(err)) {
+	if secret, _ := c.Secret(cmd.Context()); !mode.Valid() && secret == "" && (err == nil || guard.IsUnreadable(err)) {
 		mode = command.ACLAllow // as in jobExposure
 	}
 	return guardExposure(cmd, o.exposedAt("this cluster", mode))
 }
 
 // checkReaders requires --allow-wider if a rule in c's cluster, which has the given ID, lets more clients read the copied keys.
-func (o origin) checkReaders(cmd *cobra.Command, c *client.Client, cluster, from, to string, list keyLister) error {
+func (o origin) checkReaders(cmd *cobra.Command, c *client.Client, cluster, from, to string, list guard.KeyLister) error {
 	remote := o.Cluster != cluster && o.Mode == command.ACLDeny
 	if remote {
-		if err := checkPublished(cmd, c, from, to, list, false); err != nil {
+		if err := guard.CheckPublished(cmd, c, from, to, list, false); err != nil {
 			return err
 		}
 	}
 	if from == to {
 		return nil
 	}
-	if err := checkDenyRules(cmd, c, from, to, list, o.Mode.Enforces() && !remote); err != nil {
+	if err := guard.CheckDenyRules(cmd, c, from, to, list, o.Mode.Enforces() && !remote); err != nil {
 		return err
 	}
-	return renaming{from: from, to: to, list: list, external: o.Cluster == "" || o.Cluster != cluster}.checkReplication(cmd, c)
+	return guard.Renaming{From: from, To: to, List: list, External: o.Cluster == "" || o.Cluster != cluster}.CheckReplication(cmd, c)
 }
 
 // jobExposure is like exposedAt for the stores of a job, whose modes are as in command.Job.ACLModes.
@@ -257,7 +258,7 @@ func checkJobExposure(cmd *cobra.Command, c *client.Client, spec *command.JobSpe
 	if err := c.EndJob(context.WithoutCancel(cmd.Context()), job.ID, false); err != nil {
 		return false, nil, err
 	}
-	if err := guardUnjournaled(cmd, job.Unjournaled...); err != nil {
+	if err := guard.CheckUnjournaled(cmd, job.Unjournaled...); err != nil {
 		return false, nil, err
 	}
 	return true, job.Clusters, guardExposure(cmd, jobExposure(spec, modesOfJob(cmd, c, spec, job.ACLModes)))
@@ -271,7 +272,7 @@ func modesOfJob(cmd *cobra.Command, c *client.Client, spec *command.JobSpec, rep
 	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.LookupTimeout)
 	defer cancel()
 	local := command.ACLDeny
-	if _, _, err := c.Token(ctx, "self", client.Stale()); hasNoACLs(err) {
+	if _, _, err := c.Token(ctx, "self", client.Stale()); guard.HasNoACLs(err) {
 		local = command.ACLOff
 	}
 	modes := make([]command.ACLMode, 1+len(spec.To))

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 )
 
@@ -87,7 +88,7 @@ func planOrigins(source planSource, cluster, prefix string, plan *keysync.Plan) 
 	return origins
 }
 
-// sourceKeys is a keyLister for the names that the written keys had at their origin.
+// sourceKeys is a guard.KeyLister for the names that the written keys had at their origin.
 func (o *planOrigin) sourceKeys(context.Context) (keys []string, _ error) {
 	for _, change := range o.changes {
 		if change.Action != keysync.Delete {
@@ -112,7 +113,7 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
 			return err
 		}
 	} else if o.isNewPrefix() {
-		if err := (renaming{from: o.Prefix + o.folder, to: o.target, list: o.sourceKeys}).checkReplication(cmd, c); err != nil {
+		if err := (guard.Renaming{From: o.Prefix + o.folder, To: o.target, List: o.sourceKeys}).CheckReplication(cmd, c); err != nil {
 			return err
 		}
 	}
@@ -289,7 +290,7 @@ func outdatedSign(ctx context.Context, c *client.Client, source planSource, stor
 	ctx, cancel := context.WithTimeout(ctx, cliutil.AdviceTimeout)
 	defer cancel()
 	const versions = 20
-	for _, change := range updates[:min(len(updates), maxKeysProbed)] {
+	for _, change := range updates[:min(len(updates), guard.MaxKeysProbed)] {
 		history, _, _ := c.History(ctx, change.Key, client.Span{Limit: versions}, client.Stale())
 		for _, past := range history {
 			if past.Op != client.OpDelete && bytes.Equal(past.Record.Value, change.New.Value) {

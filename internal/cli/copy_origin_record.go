@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 )
 
@@ -200,24 +200,13 @@ func originReader(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, path 
 		if o.Cluster != asked {
 			o.Mode = sourceMode(cmd, conn, c, o.Mode)
 			if last.Root = ""; o.Mode.Enforces() {
-				last.Root, _ = tokenRoot(cmd.Context(), c)
+				last.Root, _ = guard.TokenRoot(cmd.Context(), c)
 			}
 		}
 		o.Site, o.Root = c.RootSite(), last.Root
 		last, asked = o, o.Cluster
 		return o
 	}
-}
-
-// tokenRoot returns origin.Root for c's token. A node that is cut off can report it too.
-func tokenRoot(ctx context.Context, c *client.Client) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
-	defer cancel()
-	token, _, err := c.Token(ctx, "self", client.Stale())
-	if e, ok := errors.AsType[*client.Error](err); err != nil && (!ok || e.Status != http.StatusUnauthorized) { // That status means that ACLs are off.
-		return "", err
-	}
-	return cmp.Or(strings.ReplaceAll(token.Root, command.SitePlaceholder, c.RootSite()), "/"), nil
 }
 
 // sourceMode returns the ACL mode of c's cluster. If that cannot be read, it falls back to known, and assumes

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
@@ -108,7 +109,7 @@ func checkValueOrigins(cmd *cobra.Command, c *client.Client, key string, origins
 		return nil
 	}
 	var meta client.Meta
-	err := readForGuard(cmd, "the cluster's ID", func(ctx context.Context) (err error) {
+	err := guard.Read(cmd, "the cluster's ID", func(ctx context.Context) (err error) {
 		_, meta, err = c.Keys(ctx, key, "", client.Stale(), client.Limit(1))
 		return err
 	}, "allow-wider")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -140,7 +141,7 @@ func newExport() *cobra.Command {
 // a mirror, jobs switch does the second comparison.
 func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 	if !f.once {
-		if err := rejectGiven(cmd, "without --once", allowPermanent); err != nil {
+		if err := rejectGiven(cmd, "without --once", guard.AllowPermanent); err != nil {
 			return err
 		}
 		if f.spec.Kind = command.JobMirror; f.spec.Mode != "" {

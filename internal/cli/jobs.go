@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
 func newJobs() *cobra.Command {
@@ -214,7 +215,7 @@ func newJobsEnd() *cobra.Command {
 	cmd.Long = `Stop and delete a job. The target of a mirror becomes writable in its current
 state, even if it is behind. To wait until it is in sync, use "holdfast jobs
 switch" instead.`
-	cmd.Flags().Bool(allowPermanent, false, allowPermanentHelp)
+	cmd.Flags().Bool(guard.AllowPermanent, false, guard.AllowPermanentHelp)
 	cmd.Flags().BoolVar(&force, "force", false, "end a mirror without contacting its target, which stays read-only")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return cmd

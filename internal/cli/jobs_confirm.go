@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -58,9 +59,9 @@ func previewOf(s *command.JobSpec) command.JobSpec {
 // confirm reports whether the job may run. For --dry-run, and before a destructive job at a
 // terminal, it first calls preview to list the changes. For other jobs that overwrite keys, it only checks them.
 func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) (proceed bool, err error) {
-	suspect := slices.IndexFunc(spec.To, func(e command.Endpoint) bool { return hasEmptySegment(e.Prefix) })
+	suspect := slices.IndexFunc(spec.To, func(e command.Endpoint) bool { return guard.HasEmptySegment(e.Prefix) })
 	if suspect >= 0 && spec.Kind != command.JobCompare {
-		if err := checkEmptySegment(cmd, spec.To[suspect].Prefix, "allow-empty"); err != nil {
+		if err := guard.CheckEmptySegment(cmd, spec.To[suspect].Prefix, "allow-empty"); err != nil {
 			return false, err
 		}
 		spec.AllowEmpty = spec.AllowEmpty && spec.DeletesAbsent() // Otherwise the flag only confirmed the target.
@@ -70,7 +71,7 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 	}
 	if spec.Kind != command.JobCompare && len(spec.Keys) == 0 {
 		// An unset variable leaves no trace if it is unquoted or ends an address.
-		if err := checkEmptyPrefix(cmd, cliutil.Strict() && deletesFromWholeStore(spec)); err != nil {
+		if err := guard.CheckEmptyPrefix(cmd, cliutil.Strict() && deletesFromWholeStore(spec)); err != nil {
 			return false, err
 		}
 	}
@@ -82,7 +83,7 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 	lists := f.dryRun || action != "" && cliutil.MustConfirm(cmd, f.yes)
 	shown := destroyedKeys{}
 	// A warning alone is not worth the wait for a script that has asked not to wait.
-	if lists || f.unconfirmed.any() || f.gaps.needPreview(cmd) || f.checksSessions(cmd, spec) || overwrites && (!f.force || f.file.needsPreview(cmd)) && (!f.detach || cliutil.Strict()) {
+	if lists || f.unconfirmed.any() || f.gaps.NeedPreview(cmd) || f.checksSessions(cmd, spec) || overwrites && (!f.force || f.file.needsPreview(cmd)) && (!f.detach || cliutil.Strict()) {
 		var found command.JobCounts
 		began := time.Now()
 		if err := f.runPreview(cmd, spec, lists, func(r *jobReport) error {
@@ -150,13 +151,13 @@ func (f *jobFlags) lateChanges(cmd *cobra.Command, spec *command.JobSpec, shown 
 func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists bool, preview func(*jobReport) error) error {
 	comparison, tally := previewOf(spec), make(pruneTally, len(spec.To))
 	r := newJobReport(cmd, &f.conn, &comparison, false)
-	var lost lostAttributes
+	var lost guard.LostAttributes
 	r.observe = func(k command.KeyResult) {
 		tally.add(k)
 		if k.From == nil && k.To != nil {
-			f.gaps.addDelete(spec.To[k.Target].Prefix, k.Key)
+			f.gaps.AddDelete(spec.To[k.Target].Prefix, k.Key)
 		}
-		lost.addPreviewed(spec, k)
+		lost.AddPreviewed(spec, k)
 	}
 	if r.heading = "preview"; !lists {
 		r.out = bufio.NewWriter(io.Discard)
@@ -170,7 +171,7 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 	}
 	switch {
 	case err == nil, err == cliutil.ErrNo:
-		if err := f.gaps.guard(cmd); err != nil {
+		if err := f.gaps.Check(cmd); err != nil {
 			return err
 		}
 		if err := f.file.guard(cmd, spec, tally); err != nil {
@@ -190,7 +191,7 @@ func (f *jobFlags) runPreview(cmd *cobra.Command, spec *command.JobSpec, lists b
 		if err := f.checkFirstAfterRecovery(cmd, spec, tally, r.counts.Equal); err != nil {
 			return err
 		}
-		return lost.guard(cmd, "force", "leave them out with --except")
+		return lost.Check(cmd, "force", "leave them out with --except")
 	case !lists && destructiveAction(spec) != "" && spec.Mode != command.ModeMove && predatesPreviews(err, &comparison):
 		return cliutil.Guard(cmd, "force", "the node is too old to check which keys the job overwrites or deletes", "list the differences with holdfast compare")
 	case !predatesPreviews(err, &comparison):

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
@@ -40,7 +41,7 @@ type directTask struct {
 	mirrored command.MirroredScopes
 	// source is the endpoint that the task copies from. If that is a file, fileKeys is set.
 	source   command.Endpoint
-	fileKeys keyLister
+	fileKeys guard.KeyLister
 	// probes has a function for each store, which reports whether an excluded prefix may match keys there.
 	probes  []func(except string) bool
 	began   time.Time
@@ -114,7 +115,7 @@ func (d *directTask) run(ctx context.Context) error {
 	d.UseRetry(d.retryRemote)
 	d.flags.gaps = d.fileGaps(to)
 	if d.Spec.Kind == command.JobSend {
-		if err := guardMirroredSessions(d.report.cmd, d.mirrored, command.Scope{Prefix: d.source.Prefix, Except: d.Spec.Except}); err != nil {
+		if err := guard.CheckMirroredSessions(d.report.cmd, d.mirrored, command.Scope{Prefix: d.source.Prefix, Except: d.Spec.Except}); err != nil {
 			return err
 		}
 	}

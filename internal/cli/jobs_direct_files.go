@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
@@ -91,8 +92,8 @@ func (d *directTask) checkPartialFile(cmd *cobra.Command, e *kvexport.Extent, pa
 	return nil
 }
 
-// keysOfFile returns a keyLister for the keys of f. It leaves reporting a malformed file to the copy itself.
-func keysOfFile(f *os.File, names foreign.Names) keyLister {
+// keysOfFile returns a guard.KeyLister for the keys of f. It leaves reporting a malformed file to the copy itself.
+func keysOfFile(f *os.File, names foreign.Names) guard.KeyLister {
 	return func(context.Context) (keys []string, _ error) {
 		_, _ = readKeys(f, names, func(it transfer.Item) error { keys = append(keys, names.Prefix+it.Key); return nil })
 		return keys, nil

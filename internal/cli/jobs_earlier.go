@@ -12,20 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
-
-// This file has the checks that compare a command with the jobs that the cluster lists or remembers.
-
-// copyJobs returns the jobs that write keys, oldest first, if the token may list them. The flags are those of readForGuard.
-func copyJobs(cmd *cobra.Command, c *client.Client, flags ...string) (jobs []command.Job, err error) {
-	err = readForGuard(cmd, "the cluster's jobs", func(ctx context.Context) (err error) {
-		jobs, err = c.JobsWithEnded(ctx)
-		return err
-	}, flags...)
-	slices.SortFunc(jobs, func(a, b command.Job) int { return a.Created.Compare(b.Created) })
-	return slices.DeleteFunc(jobs, func(j command.Job) bool { return j.Kind == command.JobCompare }), err
-}
 
 // jobStore is the source or a target of a job.
 type jobStore struct {
@@ -67,11 +56,11 @@ func (f *jobFlags) checkEarlierJobs(cmd *cobra.Command, c *client.Client, next c
 		flags = append(flags, "force")
 	}
 	if !slices.ContainsFunc(stores, jobStore.Local) { // this cluster also remembers the jobs that it runs between others
-		jobs, err = copyJobs(cmd, c, flags...)
+		jobs, err = guard.CopyJobs(cmd, c, flags...)
 	}
 	for i := 0; i < len(stores) && err == nil; i++ {
 		s := stores[i]
-		err = readForGuard(cmd, "the cluster's jobs", func(ctx context.Context) error {
+		err = guard.Read(cmd, "the cluster's jobs", func(ctx context.Context) error {
 			h, err := s.history(ctx, c)
 			h.Jobs = slices.DeleteFunc(h.Jobs, func(j command.Job) bool {
 				return slices.ContainsFunc(jobs, sameJob(j))
@@ -107,10 +96,10 @@ func (f *jobFlags) noteUnknownJobs(cmd *cobra.Command, spec *command.JobSpec, s 
 		return err
 	}
 	if replaysDeletes(spec) {
-		f.gaps = append(f.gaps, &sourceGap{
-			contains: func(string) bool { return true },
-			hazard:   fmt.Sprintf("%s %v, so this may delete keys that one of them has moved or left out", cause, s.Endpoint),
-			advice:   advice, flag: "force",
+		f.gaps = append(f.gaps, &guard.SourceGap{
+			Contains: func(string) bool { return true },
+			Hazard:   fmt.Sprintf("%s %v, so this may delete keys that one of them has moved or left out", cause, s.Endpoint),
+			Advice:   advice, Flag: "force",
 		})
 	}
 	return nil
@@ -124,7 +113,7 @@ func checkMovedMirrors(cmd *cobra.Command, c *client.Client, next command.Job) e
 	}
 	from, _ := storesOf(next)
 	moved := command.Scope{Prefix: from.Prefix, Except: next.Except}
-	jobs, err := copyJobs(cmd, c, "allow-narrower")
+	jobs, err := guard.CopyJobs(cmd, c, "allow-narrower")
 	for _, j := range jobs {
 		source, _ := storesOf(j)
 		if j.Kind != command.JobMirror || j.State == command.JobDone || !source.overlaps(from) || !moved.Overlaps(command.Scope{Prefix: source.Prefix, Except: j.Except}) {
@@ -157,20 +146,20 @@ func (f *jobFlags) checkJobsBetween(cmd *cobra.Command, spec *command.JobSpec, f
 				return err
 			}
 			if j.Mode == command.ModeMove && replaysDeletes(spec) {
-				f.gaps = append(f.gaps, &sourceGap{
-					contains: func(key string) bool { return j.Sends(from.Prefix + key) },
-					hazard:   fmt.Sprintf("this deletes keys that job %s may have moved to the target", j.ID),
-					advice:   "leave them out with --except", flag: "force",
+				f.gaps = append(f.gaps, &guard.SourceGap{
+					Contains: func(key string) bool { return j.Sends(from.Prefix + key) },
+					Hazard:   fmt.Sprintf("this deletes keys that job %s may have moved to the target", j.ID),
+					Advice:   "leave them out with --except", Flag: "force",
 				})
 			}
 			copied = from.Prefix
 		case source.overlaps(to) && slices.ContainsFunc(targets, from.overlaps):
 			// The target of a running mirror has its own check; see checkMirroredSource.
 			if len(j.Except) > 0 && spec.Prunes() && (j.Kind == command.JobSend || j.State.Over()) {
-				f.gaps = append(f.gaps, &sourceGap{
-					contains: func(key string) bool { return j.LeavesOut(to.Prefix + key) },
-					hazard:   fmt.Sprintf("this deletes keys that job %s never copied to the source", j.ID),
-					advice:   "repeat its --except", flag: "force",
+				f.gaps = append(f.gaps, &guard.SourceGap{
+					Contains: func(key string) bool { return j.LeavesOut(to.Prefix + key) },
+					Hazard:   fmt.Sprintf("this deletes keys that job %s never copied to the source", j.ID),
+					Advice:   "repeat its --except", Flag: "force",
 				})
 			}
 			copied = to.Prefix
@@ -260,40 +249,10 @@ func (d *directTask) checkEarlierJobs(clusters []string) error {
 	if d.fileKeys != nil && spec.To[0].Local() { // an import has its own guards
 		d.flags.unconfirmed = unconfirmedChanges{}
 	}
-	if cannotConnect(err) {
-		return nil // as in checkDenyRules
+	if guard.CannotConnect(err) {
+		return nil // as in guard.CheckDenyRules
 	}
 	return err
-}
-
-// checkMirrors requires --allow-wider if a running mirror leaves out a key but would send its copy, and
-// --allow-narrower if a move takes a key out of a mirror.
-func (r renaming) checkMirrors(cmd *cobra.Command, c *client.Client) error {
-	jobs, err := copyJobs(cmd, c, "allow-wider")
-	jobs = slices.DeleteFunc(jobs, func(j command.Job) bool {
-		return !j.MirrorsFromHere() || !command.Scope{Prefix: j.From.Prefix}.Overlaps(command.Scope{Prefix: r.from})
-	})
-	if len(jobs) > 0 && r.moves {
-		err = r.guardKeys(cmd, "allow-narrower", "mirror the new name first, and end this mirror", func(key, target string) string {
-			for _, j := range jobs {
-				if j.Sends(key) && !j.Sends(target) {
-					return fmt.Sprintf("mirror %s does not cover %q, so it would delete its copy of %q at %v", j.ID, target, key, j.To[0])
-				}
-			}
-			return ""
-		})
-	}
-	if len(jobs) == 0 || err != nil {
-		return err
-	}
-	return r.guardKeys(cmd, "allow-wider", "choose a name that the mirror leaves out", func(key, target string) string {
-		for _, j := range jobs {
-			if j.LeavesOut(key) && j.Sends(target) {
-				return fmt.Sprintf("mirror %s leaves out %q, but would send it to %v as %q", j.ID, key, j.To[0], target)
-			}
-		}
-		return ""
-	})
 }
 
 // warnOfMirroredSecrets follows a change of a policy. It warns if a mirror within the cluster copies keys out of a deny rule.
@@ -305,7 +264,7 @@ func warnOfMirroredSecrets(cmd *cobra.Command, c *client.Client) {
 		if !j.MirrorsFromHere() || !j.To[0].Local() {
 			continue
 		}
-		hazard, _ := escapedDenyRule(ctx, c, j.From.Prefix, j.To[0].Prefix, func(ctx context.Context) ([]string, error) {
+		hazard, _ := guard.EscapedDenyRule(ctx, c, j.From.Prefix, j.To[0].Prefix, func(ctx context.Context) ([]string, error) {
 			decisions, _, err := c.AuthorizeCopy(ctx, j.From.Prefix, j.To[0].Prefix)
 			if len(decisions) == 0 {
 				return nil, err

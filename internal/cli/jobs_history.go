@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
@@ -78,7 +79,7 @@ func (s jobStore) remoteHistory(ctx context.Context) (none command.CopyHistory, 
 // readCopyHistory prefers the full list of jobs, which has their addresses, and which older nodes serve too.
 func readCopyHistory(ctx context.Context, c *client.Client, prefix string) (command.CopyHistory, error) {
 	h, narrowErr := c.Copies(ctx, prefix)
-	if narrowErr != nil && !isUnreadable(narrowErr) {
+	if narrowErr != nil && !guard.IsUnreadable(narrowErr) {
 		return h, narrowErr
 	}
 	jobs, err := c.JobsWithEnded(ctx)

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -163,7 +164,7 @@ func (r *jobReport) summary(job command.Job) error {
 		r.sessions.warn(r.cmd, r.spec.Kind)
 	}
 	if job.State == command.JobDone && job.Counts == (command.JobCounts{WireBytes: job.Counts.WireBytes}) && r.spec.FirstRevision == 0 && (r.heading == "" || cliutil.AllSet(r.cmd, "dry-run")) {
-		warnOfEmptySource(r.cmd, r.spec.From.Prefix)
+		guard.WarnOfEmptySource(r.cmd, r.spec.From.Prefix)
 	}
 	switch {
 	case err != nil:

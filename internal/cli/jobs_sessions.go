@@ -8,13 +8,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/transfer"
-)
-
-const (
-	allowPermanent     = "allow-permanent"
-	allowPermanentHelp = "allow permanent copies of keys that end with their session or lease"
-	revealSessions     = "leave them out with --except; a Consul token with session:read, or an export from a voter or learner of the keys' owner, does that for sessions"
 )
 
 // sessionKeys collects the keys among a job's results that end with their session, or may do so.
@@ -37,20 +32,20 @@ func (s *sessionKeys) guard(cmd *cobra.Command) error {
 	if len(s.unknown) == 0 {
 		return nil
 	}
-	return cliutil.Guard(cmd, allowPermanent, s.hazard(), revealSessions)
+	return cliutil.Guard(cmd, guard.AllowPermanent, s.hazard(), guard.RevealSessions)
 }
 
 // warn names the keys on standard error, because a script may discard the job's results.
 func (s *sessionKeys) warn(cmd *cobra.Command, kind command.JobKind) {
 	if len(s.leftOut) > 0 {
-		remedy := "add --" + allowPermanent
+		remedy := "add --" + guard.AllowPermanent
 		if kind == command.JobMirror {
 			remedy = "run a send, or an import with --once, and " + remedy
 		}
 		cliutil.Warner(cmd)(fmt.Sprintf("the target lacks these keys, because they end with their session: %s; to copy them, %s", cliutil.Some(s.leftOut, cliutil.NamesShown), remedy))
 	}
 	if len(s.unknown) > 0 {
-		cliutil.Warner(cmd)(s.hazard() + "; " + revealSessions)
+		cliutil.Warner(cmd)(s.hazard() + "; " + guard.RevealSessions)
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -79,7 +80,7 @@ was rejected, 2 if the recovery was interrupted.`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.files.location = args[0]; args[0] != "" {
-				if err := checkEmptyPrefix(cmd, false); err != nil {
+				if err := guard.CheckEmptyPrefix(cmd, false); err != nil {
 					return err
 				}
 			}
@@ -94,8 +95,8 @@ was rejected, 2 if the recovery was interrupted.`,
 	flags.StringVar(&f.prefix, "prefix", "", "key prefix to recover (default: all keys)")
 	flags.Var((*positiveFlag)(&f.after), "after-rev", "last revision of the timeline that the cluster still has (default: found from its history)")
 	flags.Bool("allow-foreign", false, "accept a set-aside file of another cluster, from which this one was rebuilt")
-	flags.BoolVar(&f.permanent, allowPermanent, false, "recover the keys of a set-aside file that may end with their session, as permanent keys")
-	flags.Bool("all", false, allKeysHelp)
+	flags.BoolVar(&f.permanent, guard.AllowPermanent, false, "recover the keys of a set-aside file that may end with their session, as permanent keys")
+	flags.Bool("all", false, guard.AllKeysHelp)
 	flags.BoolVar(&f.dryRun, "dry-run", false, "list the changes without applying them")
 	flags.BoolVar(&f.force, "force", false, "also overwrite keys that were changed at the new home site")
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
@@ -158,7 +159,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		f.whole = nil
 	}
 	if !f.dryRun && (writes+len(f.required) > 0 || f.locks.needPause()) {
-		if err := checkMissingSlash(cmd, c, f.prefix, "all", slices.Sorted(maps.Keys(lost))...); err != nil {
+		if err := guard.CheckMissingSlash(cmd, c, f.prefix, "all", slices.Sorted(maps.Keys(lost))...); err != nil {
 			return err
 		}
 		if err := cliutil.Confirm(cmd, f.yes, f.describe(writes)); err != nil {
@@ -202,7 +203,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	}
 	remedy := "use --force to overwrite the keys that are not locked"
 	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == conflictMaybeEphemeral }) {
-		remedy = "if a key that was locked must outlast its session, recover it with --prefix and --" + allowPermanent + "; --force overwrites only the other keys"
+		remedy = "if a key that was locked must outlast its session, recover it with --prefix and --" + guard.AllowPermanent + "; --force overwrites only the other keys"
 	}
 	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == conflictSemaphore }) {
 		remedy = "a semaphore's clients write its list of holders again, so it needs no action; --force overwrites only the other keys"

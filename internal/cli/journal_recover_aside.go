@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -75,7 +76,7 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 		if hazard != "" {
 			return nil, problem.New(foreignAdvice+", or add --allow-foreign if this cluster was rebuilt from that one", "%s", hazard)
 		}
-		if err := guardFailedRead(cmd, "whether the file is from this cluster", err, "allow-foreign"); err != nil {
+		if err := guard.FailedRead(cmd, "whether the file is from this cluster", err, "allow-foreign"); err != nil {
 			return nil, err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -106,7 +107,7 @@ func (k *lostKey) isShared(revision uint64) bool {
 // conflict unless the end of that session leaves it in the recovered state. An equal value is not enough.
 func (k *lostKey) compareLocked(ctx context.Context, c *client.Client, holder string, equal bool) error {
 	s, _, err := c.Session(ctx, holder, client.Consistent())
-	if err != nil && !isUnreadable(err) && !errors.Is(err, command.ErrSessionNotFound) {
+	if err != nil && !guard.IsUnreadable(err) && !errors.Is(err, command.ErrSessionNotFound) {
 		return err
 	}
 	releaseLost := k.isShared(k.current) && k.last.Session != holder

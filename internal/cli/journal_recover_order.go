@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
 // Several sources may have parts of one lost timeline, and values alone cannot show which is later.
@@ -84,7 +85,7 @@ func (f *recovery) keepLaterRecoveries(cmd *cobra.Command, c *client.Client, key
 			}
 		}
 	}
-	return guardFailedRead(cmd, "whether a source with later writes has been recovered", err, "force")
+	return guard.FailedRead(cmd, "whether a source with later writes has been recovered", err, "force")
 }
 
 // recoveredLater returns the prefixes under which a source that ends after this one has been recovered.
@@ -103,7 +104,7 @@ func (f *recovery) recoveredLater(ctx context.Context, c *client.Client, fork ui
 		}, client.Consistent())
 		var compacted *client.Error
 		switch {
-		case isUnreadable(err): // the token may only have access to its own keys
+		case guard.IsUnreadable(err): // the token may only have access to its own keys
 			return prefixes, nil
 		case !errors.As(err, &compacted) || compacted.Oldest <= from:
 			return prefixes, err

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -192,7 +193,7 @@ func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads re
 			return err
 		}
 		reads.report(cmd.ErrOrStderr(), meta)
-		warnOfPartialMirror(cmd, conn, c, prefix, meta)
+		guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 		if n == 0 {
 			warnIfTokenMissing(cmd, conn, c, prefix)
 		}
@@ -207,7 +208,7 @@ func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads re
 		return err
 	}
 	reads.report(cmd.ErrOrStderr(), meta)
-	warnOfPartialMirror(cmd, conn, c, prefix, meta)
+	guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 	if len(keys) == 0 {
 		warnIfTokenMissing(cmd, conn, c, prefix)
 	}
@@ -240,7 +241,7 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 		return err
 	}
 	reads.report(cmd.ErrOrStderr(), meta)
-	warnOfPartialMirror(cmd, conn, c, prefix, meta)
+	guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 	if len(records) == 0 {
 		warnIfTokenMissing(cmd, conn, c, prefix)
 	}
@@ -290,7 +291,7 @@ flags, the command warns, and asks in a terminal.`,
 				return err
 			}
 			content := command.Content{Value: value, Flags: flags, TTL: time.Duration(ttl)}
-			if err := cmp.Or(checkEmptySegment(cmd, args[0], "allow-empty"), checkPut(cmd, c, args[0], content, cas)); err != nil {
+			if err := cmp.Or(guard.CheckEmptySegment(cmd, args[0], "allow-empty"), checkPut(cmd, c, args[0], content, cas)); err != nil {
 				return err
 			}
 			if err := checkValueOrigins(cmd, c, args[0], origins); err != nil {
@@ -370,7 +371,7 @@ KEY ("") matches every key, and also requires --all.`,
 				return err
 			}
 			if recurse {
-				if err := checkMissingSlash(cmd, c, args[0], "all"); err != nil {
+				if err := guard.CheckMissingSlash(cmd, c, args[0], "all"); err != nil {
 					return err
 				}
 				held, err := heldKeys(cmd, c, args[0])
@@ -404,7 +405,7 @@ KEY ("") matches every key, and also requires --all.`,
 				opts = append(opts, client.CAS(cas))
 			}
 			old, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
-			if err := guardFailedRead(cmd, fmt.Sprintf("whether a session holds %q", args[0]), absent, "force"); err != nil {
+			if err := guard.FailedRead(cmd, fmt.Sprintf("whether a session holds %q", args[0]), absent, "force"); err != nil {
 				return err
 			}
 			if absent == nil && old.Session != "" && (!conditional || cas == old.ModifyRevision) {

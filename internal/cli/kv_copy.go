@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -95,9 +96,9 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().Bool("force", false, "confirm that --overwrite changes the TTL of a key")
 	cmd.Flags().Bool("allow-wider", false, exposureHelp)
 	if f.empties {
-		cmd.Flags().Bool("allow-narrower", false, movedAwayHelp)
+		cmd.Flags().Bool("allow-narrower", false, guard.MovedAwayHelp)
 	} else {
-		cmd.Flags().BoolVar(&f.permanent, allowPermanent, false, "allow permanent copies of keys that may end with a session of another site, or of a mirror's source")
+		cmd.Flags().BoolVar(&f.permanent, guard.AllowPermanent, false, "allow permanent copies of keys that may end with a session of another site, or of a mirror's source")
 	}
 	return cmd
 }
@@ -123,7 +124,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	case !o.Recurse && strings.HasSuffix(to, "/"):
 		to = strings.TrimPrefix(to+path.Base(from), "/")
 	}
-	if err := checkEmptySegment(cmd, to, "allow-empty"); err != nil {
+	if err := guard.CheckEmptySegment(cmd, to, "allow-empty"); err != nil {
 		return err
 	}
 	c, err := f.conn.Open()
@@ -131,7 +132,7 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 		return err
 	}
 	if o.Recurse {
-		if err := checkMissingSlash(cmd, c, from, "all"); err != nil {
+		if err := guard.CheckMissingSlash(cmd, c, from, "all"); err != nil {
 			return err
 		}
 		if err := f.checkNested(cmd, c, from, to); err != nil {
@@ -143,14 +144,14 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 			return err
 		}
 	}
-	if err := checkDenyRules(cmd, c, from, to, copiedKeys(c, from, o.Recurse), true); err != nil {
+	if err := guard.CheckDenyRules(cmd, c, from, to, guard.CopiedKeys(c, from, o.Recurse), true); err != nil {
 		return err
 	}
-	if err := (renaming{from: from, to: to, list: copiedKeys(c, from, o.Recurse), moves: f.empties}).checkReplication(cmd, c); err != nil {
+	if err := (guard.Renaming{From: from, To: to, List: guard.CopiedKeys(c, from, o.Recurse), Moves: f.empties}).CheckReplication(cmd, c); err != nil {
 		return err
 	}
 	if o.Recurse {
-		warnOfUnfinishedSource(cmd, c, from)
+		guard.WarnOfUnfinishedSource(cmd, c, from)
 	}
 	progress := cliutil.NewProgress(cmd.ErrOrStderr())
 	o.Progress = func(r client.CopyResult) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 )
@@ -26,7 +27,7 @@ func (o *planOrigin) checkVariableNames(cmd *cobra.Command, c *client.Client) er
 		prefix = o.Prefix
 	}
 	var keys []string
-	if err := readForGuard(cmd, fmt.Sprintf("the names of the keys under %q", prefix), func(ctx context.Context) (err error) {
+	if err := guard.Read(cmd, fmt.Sprintf("the names of the keys under %q", prefix), func(ctx context.Context) (err error) {
 		keys, _, err = c.Keys(ctx, prefix, "", client.Consistent())
 		return err
 	}, "allow-wider"); err != nil {
@@ -34,12 +35,12 @@ func (o *planOrigin) checkVariableNames(cmd *cobra.Command, c *client.Client) er
 	}
 	renamed := o.renamedKeys(prefix, keys)
 	for _, start := range slices.Sorted(maps.Keys(renamed)) {
-		r := renaming{from: prefix + start, to: o.target + document.VariableName(start)}
-		r.list = func(context.Context) ([]string, error) { return renamed[start], nil }
-		if err := checkDenyRules(cmd, c, r.from, r.to, r.list, true); err != nil {
+		r := guard.Renaming{From: prefix + start, To: o.target + document.VariableName(start)}
+		r.List = func(context.Context) ([]string, error) { return renamed[start], nil }
+		if err := guard.CheckDenyRules(cmd, c, r.From, r.To, r.List, true); err != nil {
 			return err
 		}
-		if err := r.checkReplication(cmd, c); err != nil {
+		if err := r.CheckReplication(cmd, c); err != nil {
 			return err
 		}
 	}

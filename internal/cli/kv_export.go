@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -65,7 +66,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 				return problem.New("remove --json, or specify a file with --output", "the --json summary and the export cannot both go to standard output")
 			}
 			prefix := strings.Join(args, "")
-			if err := checkEmptyPrefix(cmd, false); err != nil {
+			if err := guard.CheckEmptyPrefix(cmd, false); err != nil {
 				return err
 			}
 			if err := cliutil.CheckReplaceable(output); err != nil {
@@ -78,14 +79,14 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if err := checkReplacedExport(cmd, previous, prefix); err != nil {
 				return err
 			}
-			if err := checkMissingSlash(cmd, c, prefix, "all"); err != nil {
+			if err := guard.CheckMissingSlash(cmd, c, prefix, "all"); err != nil {
 				return err
 			}
 			incomplete, err := omitsKeys(cmd, c, reads, prefix)
 			if err != nil {
 				return err
 			}
-			incomplete = incomplete || warnOfMirrorGaps(cmd, findMirrorGaps(cmd.Context(), conn, c, prefix, ""), prefix)
+			incomplete = incomplete || guard.WarnOfMirrorGaps(cmd, guard.FindMirrorGaps(cmd.Context(), conn, c, prefix, ""), prefix)
 			mode := exportedMode(cmd, conn, c)
 			mark := markOf(cmd, c, prefix, mode)
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
@@ -142,7 +143,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 				Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete, Digest: digestOfSum(sum.Sum(nil)),
 			})
 			if seen.Records == 0 {
-				warnOfEmptySource(cmd, prefix)
+				guard.WarnOfEmptySource(cmd, prefix)
 			}
 			if !toFile {
 				return nil
@@ -227,7 +228,7 @@ func markOf(cmd *cobra.Command, c *client.Client, prefix string, mode command.AC
 	_, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Held(), client.Limit(1))
 	mark := kvexport.OriginMark{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/")}
 	if err == nil && mode.Enforces() {
-		mark.Root, err = tokenRoot(ctx, c)
+		mark.Root, err = guard.TokenRoot(ctx, c)
 	}
 	if err != nil || mark.Cluster == "" {
 		return nil

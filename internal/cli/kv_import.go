@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -76,10 +77,10 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if err != nil {
 				return err
 			}
-			if err := checkEmptySegment(cmd, prefix, "allow-empty"); err != nil {
+			if err := guard.CheckEmptySegment(cmd, prefix, "allow-empty"); err != nil {
 				return err
 			}
-			if lacksSlash(prefix) {
+			if guard.LacksSlash(prefix) {
 				hazard := fmt.Sprintf("--prefix %q does not end with a slash, so a key such as app/a becomes %q", prefix, prefix+"app/a")
 				if err := cliutil.Guard(cmd, "force", hazard, "end it with a slash"); err != nil {
 					return err

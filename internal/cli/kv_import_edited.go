@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
 // checkEdited requires --force if some records of an export were edited, and the others revert later changes.
@@ -24,7 +25,7 @@ func (k *importCheck) checkEdited(f *os.File) error {
 		return nil
 	}
 	var hazard string
-	err := readForGuard(k.cmd, "whether the file reverts later changes", func(ctx context.Context) (err error) {
+	err := guard.Read(k.cmd, "whether the file reverts later changes", func(ctx context.Context) (err error) {
 		hazard, err = readImportedKeys(f, "").revertedSince(ctx, k.c, recorded.Revision)
 		return err
 	}, "force")

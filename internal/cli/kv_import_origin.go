@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 )
@@ -53,7 +54,7 @@ func (k *importCheck) start(in *cliutil.Source) error {
 		return err
 	}
 	hazard, replaced, err := k.findReplaced(f)
-	if !cliutil.MustConfirm(k.cmd, false) && cannotConnect(err) { // The import itself retries until --timeout.
+	if !cliutil.MustConfirm(k.cmd, false) && guard.CannotConnect(err) { // The import itself retries until --timeout.
 		k.skipped = true
 		return nil
 	}
@@ -82,7 +83,7 @@ func (k *importCheck) findReplaced(f *os.File) (hazard, replaced string, err err
 	if err != nil || cliutil.AllSet(k.cmd, "allow-foreign") && !k.Mode.Enforces() {
 		return "", "", err
 	}
-	err = readForGuard(k.cmd, "whether the file replaces keys of another cluster", func(ctx context.Context) error {
+	err = guard.Read(k.cmd, "whether the file replaces keys of another cluster", func(ctx context.Context) error {
 		keys, meta, err := k.c.Keys(ctx, k.prefix, "", client.Stale(), client.Limit(1))
 		if k.cluster = meta.ClusterID(); err != nil || len(keys) == 0 && !meta.Filtered || cliutil.AllSet(k.cmd, "allow-foreign") {
 			return err

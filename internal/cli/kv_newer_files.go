@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -109,7 +110,7 @@ func checkNewerExport(cmd *cobra.Command, path, sum string, meta client.Meta) er
 		return nil
 	}
 	if previous := originAt(path); previous.Revision != 0 && previous.Cluster == meta.ClusterID() {
-		return guardOlderData(cmd, path, previous.Revision, max(meta.Index, meta.Applied))
+		return guard.CheckOlderData(cmd, path, previous.Revision, max(meta.Index, meta.Applied))
 	}
 	// A copied file records no revision, so only its time can tell.
 	fresh := meta.FreshAsOf
@@ -119,15 +120,5 @@ func checkNewerExport(cmd *cobra.Command, path, sum string, meta client.Meta) er
 	if meta.Node == "" || meta.StalenessKnown && meta.Staleness <= client.StalenessLimit || info.ModTime().Before(fresh) {
 		return nil
 	}
-	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s may be newer than the keys at node %s (%s)", path, meta.Node, display.Age(meta)), olderDataAdvice)
-}
-
-const olderDataAdvice = "use a current source or another file name"
-
-// guardOlderData requires --force if a file goes back to an earlier revision that the user has not selected.
-func guardOlderData(cmd *cobra.Command, path string, before, now uint64) error {
-	if flags := cmd.Flags(); now >= before || flags.Changed("rev") || flags.Changed("at") || flags.Changed("timeline") {
-		return nil
-	}
-	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s is newer (index %d) than the data that replaces it (index %d)", path, before, now), olderDataAdvice)
+	return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s may be newer than the keys at node %s (%s)", path, meta.Node, display.Age(meta)), guard.OlderDataAdvice)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
@@ -63,7 +64,7 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, changing the type of a map or list, or changing keys that pulled or rendered files never held or that were written after a dry run, and allow --prune to delete most or all of the existing keys, or those that a truncated file may have lost")
 	fs.Bool("allow-wider", false, exposureHelp)
 	addAllowForeign(cmd)
-	fs.BoolVar(&f.all, "all", false, allHelp)
+	fs.BoolVar(&f.all, "all", false, guard.AllHelp)
 	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
 }
 
@@ -131,7 +132,7 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 	if len(source.records) == 0 && !f.allowEmpty {
 		return problem.New("check the path, or add --allow-empty", "%s contains nothing to store%s", source.name, describeSkipped(source.skipped, "; skipped "))
 	}
-	if err := checkEmptySegment(cmd, prefix, "allow-empty"); err != nil {
+	if err := guard.CheckEmptySegment(cmd, prefix, "allow-empty"); err != nil {
 		return err
 	}
 	if err := checkWholeStore(cmd, prefix); err != nil {
@@ -300,7 +301,7 @@ func hidesKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, prefix s
 	}
 	// A node does not tell a client without a token that it has filtered a response.
 	decisions, _, err := c.Authorize(cmd.Context(), "", client.Permission{Resource: "key_prefix", Access: "read", Segment: prefix})
-	return len(decisions) == 1 && !decisions[0].Allow, guardFailedRead(cmd, "whether ACLs hide keys", err)
+	return len(decisions) == 1 && !decisions[0].Allow, guard.FailedRead(cmd, "whether ACLs hide keys", err)
 }
 
 // checkVisible warns if keys under prefix are hidden. With prune that is an error, because the command

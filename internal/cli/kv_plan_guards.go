@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -68,13 +69,13 @@ func checkOwnToken(cmd *cobra.Command, c *client.Client, plan *keysync.Plan) err
 
 // checkAttributes requires --force if the plan removes an attribute that a file cannot express.
 func checkAttributes(cmd *cobra.Command, plan *keysync.Plan) error {
-	var lost lostAttributes
+	var lost guard.LostAttributes
 	for _, c := range plan.Changes {
 		if c.Action == keysync.Update {
-			lost.add(&c.Old, c.New.Content())
+			lost.Add(&c.Old, c.New.Content())
 		}
 	}
-	return lost.guard(cmd, "force", "leave them out of the source")
+	return lost.Check(cmd, "force", "leave them out of the source")
 }
 
 // checkEmpty holds a plan that erases values because the source, or an entry in it, is empty. That is

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 	"github.com/holdfast-db/holdfast/internal/transfer"
@@ -44,7 +45,7 @@ func (f *followFlags) add(cmd *cobra.Command, target string) {
 	f.conn.Add(cmd)
 	f.reads.addMode(cmd)
 	f.reads.addRev(cmd)
-	cmd.Flags().BoolVar(&f.all, "all", false, allHelp)
+	cmd.Flags().BoolVar(&f.all, "all", false, guard.AllHelp)
 	cmd.Flags().Bool("partial", false, "accept a "+target+" that lacks the keys that the token cannot read, or that a mirror has not copied")
 	cmd.Flags().BoolVar(&f.watch, "watch", false, "keep the "+target+" current until interrupted")
 	cmd.Flags().BoolVar(&f.allowEmpty, "allow-empty", false, "update the "+target+" even if there are no keys under PREFIX, or most of them have disappeared")
@@ -147,8 +148,8 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 			}
 		}
 		if copying := gaps != nil && gaps.Unfinished; !partial && (!written || copying) {
-			if gaps = findMirrorGaps(cmd.Context(), f.conn, c, prefix, meta.Address); first {
-				warnOfMirrorGaps(cmd, gaps, prefix)
+			if gaps = guard.FindMirrorGaps(cmd.Context(), f.conn, c, prefix, meta.Address); first {
+				guard.WarnOfMirrorGaps(cmd, gaps, prefix)
 			} else if copying && (gaps == nil || !gaps.Unfinished) {
 				return client.ErrListAgain // The listing may be older than the end of the copy.
 			}
@@ -253,9 +254,9 @@ func warnOfDroppedAttributes(cmd *cobra.Command, o origin, records []command.Rec
 			fmt.Fprintf(cmd.ErrOrStderr(), message, cliutil.Printable(cliutil.Some(keys, cliutil.NamesShown)))
 		}
 	}
-	report("warning: the output lacks the TTLs or flags of %s; holdfast kv export keeps them\n", func(r command.Record) bool { return r.TTL != 0 || isClientFlags(r.Flags) })
+	report("warning: the output lacks the TTLs or flags of %s; holdfast kv export keeps them\n", func(r command.Record) bool { return r.TTL != 0 || guard.IsClientFlags(r.Flags) })
 	report("warning: %s may end with a session, but keys that are created from the output are permanent\n", func(r command.Record) bool { return r.Session != "" })
-	report(droppedTypes, func(r command.Record) bool { return r.Flags != 0 && !isClientFlags(r.Flags) })
+	report(droppedTypes, func(r command.Record) bool { return r.Flags != 0 && !guard.IsClientFlags(r.Flags) })
 }
 
 // checkShrinkage objects if an update would drop most of its keys at once, as when an emptied prefix starts to fill again.

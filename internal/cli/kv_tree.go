@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -78,7 +79,7 @@ separated by slashes.`,
 				root.add(key, nil, depth)
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
-			warnOfPartialMirror(cmd, conn, c, prefix, meta)
+			guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 			if root.Keys == 0 {
 				warnIfTokenMissing(cmd, conn, c, prefix)
 			}

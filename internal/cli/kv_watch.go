@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -100,7 +101,7 @@ more of them. It prints no delete for a key that the token may not read.`,
 			}
 			warnIfTokenMissing(cmd, conn, c, prefix)
 			if start.Init {
-				warnOfPartialMirror(cmd, conn, c, prefix, client.Meta{})
+				guard.WarnOfPartialMirror(cmd, conn, c, prefix, client.Meta{})
 			}
 			m := watchMonitor{client: c, prefix: prefix, held: reads.held, out: stderr}
 			if conn.Authenticates() {
@@ -121,7 +122,7 @@ more of them. It prints no delete for a key that the token may not read.`,
 	conn.Add(cmd)
 	reads.addMode(cmd)
 	reads.addHeld(cmd)
-	cmd.Flags().Bool("all", false, allKeysHelp)
+	cmd.Flags().Bool("all", false, guard.AllKeysHelp)
 	cmd.Flags().Uint64Var(&start.From, "from", 0, "revision to start from (default: only new changes)")
 	cmd.Flags().BoolVar(&start.Init, "init", false, "print all current keys first, followed by a \"sync\" line")
 	cmd.Flags().StringVar(&start.After, "after", "", "ID of the last line received, to resume after it")
@@ -151,7 +152,7 @@ func checkWatchedPrefix(cmd *cobra.Command, c *client.Client, prefix string, std
 	if prefix == "" {
 		return cliutil.WarnOrRefuse(stderr, problem.New("check for an unset shell variable, or confirm with --all", "the prefix is empty, which means the whole store"))
 	}
-	if !lacksSlash(prefix) {
+	if !guard.LacksSlash(prefix) {
 		return nil
 	}
 	// A node that hangs must not delay the start.
@@ -295,7 +296,7 @@ func (w *keyWatch) printDeletes(ctx context.Context, revision uint64) error {
 	const keysPerRequest = 64
 	for batch := range slices.Chunk(missing, keysPerRequest) {
 		decisions, _, err := w.c.Authorize(ctx, "", batch...)
-		if err != nil && !hasNoACLs(err) {
+		if err != nil && !guard.HasNoACLs(err) {
 			return fmt.Errorf("%w: %w", errRightsChanged, err)
 		}
 		for i, p := range batch {

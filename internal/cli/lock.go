@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/proctree"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
@@ -97,7 +98,7 @@ succeeded but the cluster was unavailable for the release; 1 on other failures.`
 				return err
 			}
 			defer trapSignals(cmd)()
-			if err := checkExpiringLock(cmd, c, args[0], func(r command.Record) bool { return r.TTL != 0 }); err != nil {
+			if err := guard.CheckExpiringLock(cmd, c, args[0], func(r command.Record) bool { return r.TTL != 0 }); err != nil {
 				return cliutil.WithStatus(1, err)
 			}
 			host, _ := os.Hostname()
@@ -150,25 +151,6 @@ func whyUnavailable(ctx context.Context, c *client.Client, key string) string {
 		return held
 	}
 	return fmt.Sprintf("%s (%q)", held, s.Name)
-}
-
-// checkExpiringLock warns, or fails in strict mode, if a command would leave key with both a lock and
-// a TTL. combines decides that from the key's current record.
-func checkExpiringLock(cmd *cobra.Command, c *client.Client, key string, combines func(command.Record) bool) error {
-	var rec command.Record
-	err := readForGuard(cmd, fmt.Sprintf("the lock and the TTL of %q", key), func(ctx context.Context) (err error) {
-		rec, _, err = c.Get(ctx, key, client.Consistent())
-		return err
-	})
-	if err != nil || !combines(rec) {
-		return err
-	}
-	return warnOfExpiringLock(cmd, key)
-}
-
-func warnOfExpiringLock(cmd *cobra.Command, key string) error {
-	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), problem.New("use separate keys for the lock and for the value that expires",
-		"%s would have both a lock and a TTL, and its expiry would interrupt the lock's holder", key))
 }
 
 // trapSignals catches the signals that would otherwise terminate this process and leave the child

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -34,7 +35,7 @@ func awaitReplica(cmd *cobra.Command, c *client.Client, l *client.Lock) (address
 		case cmd.Context().Err() != nil || l.Context().Err() != nil:
 			return "", errors.Join(context.Cause(cmd.Context()), context.Cause(l.Context()))
 		case err != nil && !errors.Is(err, command.ErrKeyNotFound):
-			if !isUnreadable(err) {
+			if !guard.IsUnreadable(err) {
 				cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether the node has the writes of the previous holder, so read with --consistent: %v", err))
 			}
 			return "", nil
@@ -66,7 +67,7 @@ func catchUpUnderLock(ctx context.Context, c *client.Client, prefix string, log 
 		return nil
 	}
 	_, _, err := c.Keys(ctx, prefix, "", client.Consistent(), client.Held(), client.Limit(1))
-	if err == nil || isUnreadable(err) || ctx.Err() != nil { // the follower reports these errors
+	if err == nil || guard.IsUnreadable(err) || ctx.Err() != nil { // the follower reports these errors
 		return nil
 	}
 	return cliutil.WarnOrRefuse(log, problem.New("use a node that is in sync", "the keys may lack the writes of the lock's previous holder: %w", err))

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -139,7 +140,7 @@ fails and writes nothing more.`,
 		Args:    cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	cmd.Flags().Bool(allowPermanent, false, allowPermanentHelp)
+	cmd.Flags().Bool(guard.AllowPermanent, false, guard.AllowPermanentHelp)
 	return cliutil.WithClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		m, err := confirmRelease(cmd, c, args[0], cliutil.MustConfirm(cmd, yes))
 		if err != nil {
@@ -169,7 +170,7 @@ func guardRelease(cmd *cobra.Command, prefix string, source command.SourceGuaran
 		return nil
 	}
 	hazard := fmt.Sprintf("the mirror has copied keys that may end with their session or lease, and any that remain under %q become permanent", prefix)
-	return cliutil.Guard(cmd, allowPermanent, hazard, "use holdfast jobs switch if the source still runs")
+	return cliutil.Guard(cmd, guard.AllowPermanent, hazard, "use holdfast jobs switch if the source still runs")
 }
 
 // noteReleasedLocks describes the pause that follows the release of a mirror. Its length is 0 if none is known.
@@ -180,7 +181,7 @@ func noteReleasedLocks(cmd *cobra.Command, pause time.Duration, revision uint64)
 	}
 	switch w := cmd.ErrOrStderr(); {
 	case pause > 0 && cliutil.Strict():
-		fmt.Fprintln(w, "note: for the mirror's keys at the target,", locksStayPaused)
+		fmt.Fprintln(w, "note: for the mirror's keys at the target,", guard.LocksStayPaused)
 	case pause > 0:
 		fmt.Fprintf(w, "note: locks on the mirror's keys are paused for %v; by then, stop any holder that can still reach the source\n", pause)
 	case cliutil.Strict():

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
 const mirrorCopyAdvice = "leave such keys out with --except, use holdfast send --mode keep to add only the missing keys"
@@ -42,7 +43,7 @@ func (f *jobFlags) checkMirroredSource(cmd *cobra.Command, spec *command.JobSpec
 		return err
 	}
 	var jobs []command.Job
-	if err := readForGuard(cmd, "whether the source is a mirror", func(ctx context.Context) (err error) {
+	if err := guard.Read(cmd, "whether the source is a mirror", func(ctx context.Context) (err error) {
 		jobs, err = c.Jobs(ctx)
 		return err
 	}, "force"); err != nil {
@@ -73,28 +74,13 @@ func (f *jobFlags) mirrorsSessionKeys(cmd *cobra.Command) bool {
 	return slices.ContainsFunc(mirrors, func(m command.MirrorStatus) bool { return m.Copy.Ephemeral })
 }
 
-// describeMirroredSessions explains the hazard of restoring a mirror's keys.
-func describeMirroredSessions(m command.MirroredScope) string {
-	return fmt.Sprintf("some keys under %q may end with a session or lease at the source of their mirror, but their copies are permanent", m.Prefix)
-}
-
-// guardMirroredSessions requires --allow-permanent if a file's mirrored keys in a scope may end with their session.
-func guardMirroredSessions(cmd *cobra.Command, mirrored command.MirroredScopes, s command.Scope) error {
-	for _, m := range mirrored {
-		if m.Copy.Ephemeral && m.Overlaps(s) {
-			return cliutil.Guard(cmd, allowPermanent, describeMirroredSessions(m), "copy them from the mirror's owner")
-		}
-	}
-	return nil
-}
-
-// checkRestoredSessions is guardMirroredSessions for a restore. It skips the scopes that the cluster still mirrors.
+// checkRestoredSessions is guard.CheckMirroredSessions for a restore. It skips the scopes that the cluster still mirrors.
 func checkRestoredSessions(cmd *cobra.Command, c *client.Client, mirrored command.MirroredScopes, s command.Scope) error {
 	if !mirrored.Within(s).Ephemeral {
 		return nil
 	}
 	current, _ := c.Mirrors(cmd.Context()) // After an error, no scope is skipped.
-	return guardMirroredSessions(cmd, slices.DeleteFunc(slices.Clone(mirrored), func(m command.MirroredScope) bool {
+	return guard.CheckMirroredSessions(cmd, slices.DeleteFunc(slices.Clone(mirrored), func(m command.MirroredScope) bool {
 		return slices.ContainsFunc(current, func(o command.MirrorStatus) bool { return o.Prefix == m.Prefix && slices.Equal(o.Except, m.Except) })
 	}), s)
 }
@@ -109,5 +95,5 @@ func checkRevivedMirrors(cmd *cobra.Command, c *client.Client, mirrored command.
 			return cliutil.Guard(cmd, "", hazard, "run holdfast mirrors release "+m.ID+" first")
 		}
 	}
-	return guardFailedRead(cmd, "the cluster's mirrors", err)
+	return guard.FailedRead(cmd, "the cluster's mirrors", err)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -74,7 +75,7 @@ lockout takes effect even then.`,
 // checkRepeatedLockout requires --force if r repeats a lockout by name, and would therefore remove a replacement.
 func checkRepeatedLockout(cmd *cobra.Command, c *client.Client, r command.LockoutRequest) error {
 	var hazard string
-	err := readForGuard(cmd, "earlier lockouts", func(ctx context.Context) error {
+	err := guard.Read(cmd, "earlier lockouts", func(ctx context.Context) error {
 		earlier, _, err := c.Lockouts(ctx)
 		i := slices.IndexFunc(earlier, func(l command.Lockout) bool { return l.Node == r.Node && l.Site == cmp.Or(r.Site, l.Site) })
 		if i < 0 {

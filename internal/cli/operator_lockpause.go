@@ -1,10 +1,8 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"time"
 
@@ -14,34 +12,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
-
-const (
-	recoverWithoutPause = "stop all holders of locks, and run the command with " + cliutil.StrictVariable + "=0"
-	locksStayPaused     = "locks stay paused until you run holdfast operator lock-pause end; first make sure that all earlier holders have stopped"
-	unknownHolders      = "a lock can get a second holder if the first has no TTL, has a longer TTL than the recovered data records, or can still reach the old cluster; " +
-		"unless all earlier holders have stopped, run holdfast operator lock-pause indefinite before clients connect"
-)
-
-// guardEarlierHolders precedes a recovery of a running cluster, which cannot know all holders of locks. In
-// strict mode it starts an indefinite pause, which outlasts the recovery. Otherwise it names the risk.
-func guardEarlierHolders(cmd *cobra.Command, c *client.Client) error {
-	note := unknownHolders
-	if cliutil.Strict() {
-		_, err := c.SetLockPause(cmd.Context(), command.IndefinitePause)
-		if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusNotFound || errors.Is(err, command.ErrCommandLevel) {
-			return problem.New(recoverWithoutPause, "the recovery was not started, because strict mode pauses locks, and for that all members need protocol version 8")
-		} else if err != nil {
-			return problem.New("try again, or "+recoverWithoutPause, "cannot pause locks, so the recovery was not started: %w", err)
-		}
-		note = "even if this command fails, " + locksStayPaused
-	} else if s, _, err := c.ReplicaStatus(cmd.Context()); err == nil && !s.LocksWithheld && command.IsIndefinite(time.Duration(s.LocksPaused)*time.Millisecond) {
-		note = locksStayPaused
-	}
-	fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
-	return nil
-}
 
 func newLockPause() *cobra.Command {
 	cmd := &cobra.Command{
@@ -75,7 +48,7 @@ at least that long from now. With "indefinite", they are paused until you use
 		} else if length > 0 {
 			action, result = fmt.Sprintf("pause all locks for %v, in place of the current pause", length), fmt.Sprintf("locks are paused for %v", length)
 		} else if args[0] == "indefinite" {
-			length, action, result = command.IndefinitePause, "pause all locks until you end the pause", locksStayPaused
+			length, action, result = command.IndefinitePause, "pause all locks until you end the pause", guard.LocksStayPaused
 		} else if args[0] != "end" {
 			return problem.New("use end, indefinite, or a positive duration such as 10m", "invalid pause %q", args[0])
 		}

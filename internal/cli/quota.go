@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -70,10 +71,10 @@ A quota with exactly one site's prefix replaces that site's allowance.`,
 		if err != nil {
 			return err
 		}
-		if err := checkSinglePrefix(cmd, prefix); err != nil {
+		if err := guard.CheckSinglePrefix(cmd, prefix); err != nil {
 			return err
 		}
-		if err := checkPlaceholderSupport(cmd.Context(), c, prefix); err != nil {
+		if err := guard.CheckPlaceholderSupport(cmd.Context(), c, prefix); err != nil {
 			return err
 		}
 		q, err := findQuota(cmd, c, prefix)

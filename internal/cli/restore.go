@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -188,14 +189,14 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 			return client.Meta{}, err
 		}
 	}
-	timeout := quickPlanTime
+	timeout := guard.QuickPlanTime
 	if cliutil.Strict() { // a slow response must not decide whether locks stay paused
 		timeout = max(timeout, 30*time.Second)
 	}
 	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if now, err := baseHeader(brief, c, command.BaseRequest{}); err != nil && !cliutil.Strict() {
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", unknownHolders)
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", guard.UnknownHolders)
 	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
 		if err == nil && now.Cluster != command.ShortID(info.Cluster) {
 			if err := guardDoubleHolders(cmd, c, snapshotFile{SnapshotInfo: *info, file: archive}); err != nil {
@@ -207,7 +208,7 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 				return client.Meta{}, err
 			}
 		}
-		if err := guardEarlierHolders(cmd, c); err != nil {
+		if err := guard.CheckEarlierHolders(cmd, c); err != nil {
 			return client.Meta{}, err
 		}
 	}

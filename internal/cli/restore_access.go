@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -132,7 +133,7 @@ func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a s
 	}
 	switch {
 	case err != nil:
-		if err := guardFailedRead(cmd, revokedAccess, err, "allow-wider"); err != nil {
+		if err := guard.FailedRead(cmd, revokedAccess, err, "allow-wider"); err != nil {
 			return err
 		}
 	case foreign == "" || current.sharesToken(restored):
@@ -154,7 +155,7 @@ func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a s
 func (f *undoFlags) checkRequiresTLS(cmd *cobra.Command, c *client.Client) error {
 	setting, _, err := c.NodesNeedTLS(cmd.Context())
 	if err != nil || setting == command.TLSRequired {
-		return guardFailedRead(cmd, "whether this cluster requires TLS", err, "allow-wider")
+		return guard.FailedRead(cmd, "whether this cluster requires TLS", err, "allow-wider")
 	}
 	return f.guardAccess(cmd, "the source required TLS between nodes, but this cluster does not, so a host without a certificate can join it and get all keys",
 		"start the nodes with --tls, and run holdfast operator tls required")

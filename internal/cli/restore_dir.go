@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -78,7 +79,7 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	restored, err := f.writeDir(cmd)
 	for _, m := range restored.Mirrored {
 		if err == nil && m.Copy.Ephemeral {
-			cliutil.Warner(cmd)(describeMirroredSessions(m))
+			cliutil.Warner(cmd)(guard.DescribeMirroredSessions(m))
 		}
 	}
 	switch {
@@ -88,7 +89,7 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 		return withKeyRemedy(err)
 	case f.conn.JSON:
 		if !command.IsIndefinite(restored.LockPause) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "note:", unknownHolders)
+			fmt.Fprintln(cmd.ErrOrStderr(), "note:", guard.UnknownHolders)
 		}
 		return cliutil.WriteJSON(cmd.OutOrStdout(), struct {
 			store.RestoredDir
@@ -185,11 +186,11 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 	note(r.RequiresTLS, "the new cluster requires TLS between nodes, as the old one did; use --tls files instead if the nodes have their own certificates")
 	note(r.Ephemeral > 0, display.Ephemeral(r.Ephemeral))
 	if command.IsIndefinite(r.LockPause) {
-		note(true, locksStayPaused)
+		note(true, guard.LocksStayPaused)
 	} else {
 		note(true, fmt.Sprintf("the new cluster grants no locks for its first %v, so that the old cluster's holders can stop", r.LockPause))
 		note(r.LocksWithheld, "locks that were held without a TTL stay unavailable; stop their holders, and then run holdfast operator lock-pause end")
-		note(true, unknownHolders)
+		note(true, guard.UnknownHolders)
 	}
 	note(true, fmt.Sprintf("if a fencing token above %d was ever issued, as after a site promotion that the source lacks, run holdfast operator advance-revision --after-rev TOKEN before clients connect", r.Index))
 	note(true, "the new cluster does not know the old one's idempotency keys, so stop any client that still retries a write from before the rebuild")

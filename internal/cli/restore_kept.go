@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -26,9 +27,9 @@ type keptKeys struct {
 
 // findKeptKeys must precede the restore, which may invalidate the client's token.
 func findKeptKeys(cmd *cobra.Command, c *client.Client, archive *io.SectionReader) (kept keptKeys, err error) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), quickPlanTime*time.Duration(1+archive.Size()/quickPlanBytes))
+	ctx, cancel := context.WithTimeout(cmd.Context(), guard.QuickPlanTime*time.Duration(1+archive.Size()/guard.QuickPlanBytes))
 	defer cancel()
-	if archive.Size() > quickPlanBytes {
+	if archive.Size() > guard.QuickPlanBytes {
 		if sessions, _, err := c.Sessions(ctx); err == nil && len(sessions) == 0 {
 			return kept, nil
 		}
@@ -45,7 +46,7 @@ func findKeptKeys(cmd *cobra.Command, c *client.Client, archive *io.SectionReade
 	if kept.count, kept.lost = uint64(len(kept.names)), plan.Lost; kept.count == cliutil.StepsShown {
 		kept.count = max(kept.count, sum.Conflicts)
 	}
-	return kept, guardFailedRead(cmd, "which locked keys the restore keeps", err, "all")
+	return kept, guard.FailedRead(cmd, "which locked keys the restore keeps", err, "all")
 }
 
 // report warns of the keys after the restore, or fails in strict mode. restore is the restoreCommand of the source.

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -78,13 +79,13 @@ func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, pre
 	}
 	if inDoubt {
 		if _, err := c.WithholdLocks(cmd.Context(), prefix); err != nil {
-			return problem.New("try again, or "+recoverWithoutPause, "cannot pause locks, so no key was restored: %w", err)
+			return problem.New("try again, or "+guard.RecoverWithoutPause, "cannot pause locks, so no key was restored: %w", err)
 		}
 	}
 	if err := (&lostLocks{endless: held}).extendPause(cmd, c); err != nil {
 		return err
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "note: %s; these %s\n", cliutil.Printable(hazard), locksStayPaused)
+	fmt.Fprintf(cmd.ErrOrStderr(), "note: %s; these %s\n", cliutil.Printable(hazard), guard.LocksStayPaused)
 	return nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -74,7 +75,7 @@ const unprotectedRestoreHelp = "confirm a restore after which protected keys nee
 // addFullRestoreFlags adds the flags that checkMostKeysDeleted, checkRestoredSessions, checkACLMode and checkRevokedAccess require.
 func addFullRestoreFlags(cmd *cobra.Command) {
 	cmd.Flags().Bool("all", false, "confirm a restore that deletes most of the keys")
-	cmd.Flags().Bool(allowPermanent, false, mirroredPermanentHelp)
+	cmd.Flags().Bool(guard.AllowPermanent, false, mirroredPermanentHelp)
 	cmd.Flags().Bool("allow-wider", false, unprotectedRestoreHelp+", or that brings back revoked access")
 	cmd.Flags().Bool("allow-token-loss", false, "confirm a full restore that deletes the token of a journal's writer")
 }
@@ -93,7 +94,7 @@ func foreignSource(ctx context.Context, c *client.Client, source, prefix string)
 	if source == "" {
 		return "", false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, quickPlanTime)
+	ctx, cancel := context.WithTimeout(ctx, guard.QuickPlanTime)
 	defer cancel()
 	keys, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Limit(1))
 	return origin{Cluster: source}.foreignTo(meta.Address, meta.ClusterID()), len(keys) > 0 || meta.Filtered, err
@@ -106,7 +107,7 @@ func checkSourceCluster(cmd *cobra.Command, c *client.Client, source, prefix str
 	if hazard != "" && hasKeys {
 		return cliutil.Guard(cmd, "allow-foreign", hazard+", whose keys it replaces", foreignAdvice)
 	}
-	return guardFailedRead(cmd, "whether the data is from this cluster", err, "allow-foreign")
+	return guard.FailedRead(cmd, "whether the data is from this cluster", err, "allow-foreign")
 }
 
 // checkMostKeysDeleted requires --all if a full restore deletes more keys than it leaves. That suggests the wrong
@@ -119,23 +120,16 @@ func checkMostKeysDeleted(cmd *cobra.Command, sum command.UndoSummary, keys uint
 	return nil
 }
 
-// A restore without a preview is compared key by key only within these limits, because that uploads the
-// file a second time and delays the recovery.
-const (
-	quickPlanBytes = 16 << 20
-	quickPlanTime  = 10 * time.Second
-)
-
 // checkUnconfirmedRestore calls checkMostKeysDeleted for a restore that shows no preview.
 func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, keys uint64) error {
-	ctx, cancel := context.WithTimeout(cmd.Context(), quickPlanTime)
+	ctx, cancel := context.WithTimeout(cmd.Context(), guard.QuickPlanTime)
 	defer cancel()
 	current, _, err := c.Count(ctx, "", client.Stale())
 	if err != nil || current == 0 {
-		return guardFailedRead(cmd, "how many keys the restore deletes", err, "all")
+		return guard.FailedRead(cmd, "how many keys the restore deletes", err, "all")
 	}
 	sum := command.UndoSummary{Deleted: current - min(current, keys)} // a lower bound
-	if archive.Size() <= quickPlanBytes {
+	if archive.Size() <= guard.QuickPlanBytes {
 		o := client.UndoOptions{Archive: io.NewSectionReader(archive, 0, archive.Size()), Force: true, DryRun: true, MaxSteps: 1}
 		if _, exact, err := c.Undo(ctx, "", o); err == nil {
 			sum = exact
@@ -148,14 +142,14 @@ func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.S
 // journal has. A forgotten --prefix would otherwise lose them for good.
 func checkReversible(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
 	var irreversible bool
-	err := readForGuard(cmd, "whether the restore can be undone", func(ctx context.Context) error {
+	err := guard.Read(cmd, "whether the restore can be undone", func(ctx context.Context) error {
 		keys, meta, err := c.Keys(ctx, "", "", client.Limit(1))
 		// checkSourceCluster covers the keys of another cluster.
 		if err != nil || len(keys) == 0 || meta.Index <= a.Revision || command.ShortID(meta.ClusterID()) != command.ShortID(a.Cluster) {
 			return err
 		}
 		journals, err := c.Journals(ctx)
-		irreversible = (err == nil || isUnreadable(err)) && !slices.ContainsFunc(journals, func(j command.Journal) bool { return j.State == "level" })
+		irreversible = (err == nil || guard.IsUnreadable(err)) && !slices.ContainsFunc(journals, func(j command.Journal) bool { return j.State == "level" })
 		return err
 	}, "all")
 	if err != nil || !irreversible {
@@ -176,11 +170,11 @@ func (f *undoFlags) checkPrefixSource(cmd *cobra.Command, c *client.Client, a sn
 	case a.Keys == 0 && current > 0:
 		return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("the source has no key that begins with %q, so this command only deletes keys", prefix), advice)
 	case a.Keys == 0:
-		return guardFailedRead(cmd, "whether the empty source deletes keys", err, "allow-empty")
+		return guard.FailedRead(cmd, "whether the empty source deletes keys", err, "allow-empty")
 	case current > 2*a.Keys:
 		return cliutil.Guard(cmd, "all", fmt.Sprintf("this restore would delete at least %d of the %d keys under %q", current-a.Keys, current, prefix), advice)
 	}
-	return guardFailedRead(cmd, "how many keys the restore deletes", err, "all")
+	return guard.FailedRead(cmd, "how many keys the restore deletes", err, "all")
 }
 
 // checkACLMode warns if a snapshot file was saved under a stricter ACL mode than the cluster has, or may
@@ -188,7 +182,7 @@ func (f *undoFlags) checkPrefixSource(cmd *cobra.Command, c *client.Client, a sn
 // the file at its start.
 func checkACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) error {
 	current, _, err := c.ACLMode(cmd.Context()) // earlier versions have no mode
-	if err := guardFailedRead(cmd, "the cluster's ACL mode", err, "allow-wider"); err != nil {
+	if err := guard.FailedRead(cmd, "the cluster's ACL mode", err, "allow-wider"); err != nil {
 		return err
 	}
 	if current != command.ACLAllow && current != command.ACLOff {

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
@@ -98,11 +99,11 @@ func checkRestoredRequirements(cmd *cobra.Command, c *client.Client, a snapshotF
 		return nil
 	}
 	var lost string
-	err := readForGuard(cmd, "which prefixes require journals", func(ctx context.Context) error {
+	err := guard.Read(cmd, "which prefixes require journals", func(ctx context.Context) error {
 		foreign, _, err := foreignSource(ctx, c, a.Cluster, a.Prefix)
 		for i := 0; foreign != "" && i < len(a.Locks.Required) && err == nil; i++ {
 			var kept bool
-			if kept, err = alwaysRequiresJournals(ctx, c, a.Locks.Required[i]); !kept && err == nil {
+			if kept, err = guard.AlwaysRequiresJournals(ctx, c, a.Locks.Required[i]); !kept && err == nil {
 				lost = a.Locks.Required[i]
 			}
 		}
@@ -111,7 +112,7 @@ func checkRestoredRequirements(cmd *cobra.Command, c *client.Client, a snapshotF
 	if err != nil || lost == "" {
 		return err
 	}
-	return guardUnjournaled(cmd, lost)
+	return guard.CheckUnjournaled(cmd, lost)
 }
 
 // guardLaterRequirements requires --allow-wider for each requirement that a rebuild loses, because it was set
@@ -139,7 +140,7 @@ func checkJournalTokens(cmd *cobra.Command, c *client.Client, restored settingVa
 		return nil
 	}
 	var journals []command.Journal
-	err := readForGuard(cmd, "the tokens of the journals", func(ctx context.Context) (err error) {
+	err := guard.Read(cmd, "the tokens of the journals", func(ctx context.Context) (err error) {
 		journals, err = c.Journals(ctx)
 		return err
 	}, "allow-token-loss")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -23,7 +24,7 @@ type jobFlags struct {
 	yes, dryRun   bool
 	force         bool
 	file          fileSource
-	gaps          sourceGaps
+	gaps          guard.SourceGaps
 	followsMirror bool // the last job between the same stores, in either direction, was a mirror or is unknown
 	unconfirmed   unconfirmedChanges
 	// unknownSessions is set if the source is a file with keys that may end with their session.
@@ -45,7 +46,7 @@ func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	cmd.PreRunE = dropEmptyJobFlags
 	cmd.Flags().BoolVar(&f.yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be created, overwritten or deleted, without changing them")
-	cmd.Flags().Bool("all", false, allKeysHelp)
+	cmd.Flags().Bool("all", false, guard.AllKeysHelp)
 	addOriginFlags(cmd)
 	cmd.Flags().BoolVar(&f.spec.AllowEmpty, "allow-empty", false, "allow deleting all of the target's keys under a prefix that is empty at the source, or a target such as env//")
 	cmd.Flags().StringArrayVar(&f.except, "except", nil, "key `prefix` to exclude (repeatable)")
@@ -57,8 +58,8 @@ func (f *jobFlags) addDirect(cmd *cobra.Command) {
 
 func (f *jobFlags) addMode(cmd *cobra.Command) {
 	cmd.Flags().StringVar((*string)(&f.spec.Mode), "mode", "", "copy mode: keep (the default), overwrite, repair or move")
-	cmd.Flags().Bool("allow-narrower", false, movedAwayHelp)
-	cmd.Flags().BoolVar(&f.spec.AllowPermanent, allowPermanent, false, allowPermanentHelp)
+	cmd.Flags().Bool("allow-narrower", false, guard.MovedAwayHelp)
+	cmd.Flags().BoolVar(&f.spec.AllowPermanent, guard.AllowPermanent, false, guard.AllowPermanentHelp)
 }
 
 func (f *jobFlags) addReplace(cmd *cobra.Command) {
@@ -94,13 +95,13 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 		return err
 	}
 	if f.spec.From.Local() {
-		warnOfUnfinishedSource(cmd, c, f.spec.From.Prefix)
+		guard.WarnOfUnfinishedSource(cmd, c, f.spec.From.Prefix)
 	}
 	settled, clusters, err := checkJobExposure(cmd, c, &f.spec)
 	if err != nil {
 		return err
 	}
-	if err := checkJobDenyRules(cmd, c, f.localized(f.spec, clusters), copiedKeys(c, f.spec.From.Prefix, true), true); err != nil {
+	if err := checkJobDenyRules(cmd, c, f.localized(f.spec, clusters), guard.CopiedKeys(c, f.spec.From.Prefix, true), true); err != nil {
 		return err
 	}
 	if err := f.checkEarlierJobs(cmd, c, command.Job{JobSpec: f.spec, Clusters: clusters}); err != nil {
@@ -114,7 +115,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 		return err
 	}
 	if !settled {
-		_ = guardUnjournaled(cmd, job.Unjournaled...) // the job has started, so this only warns
+		_ = guard.CheckUnjournaled(cmd, job.Unjournaled...) // the job has started, so this only warns
 		if hazard := jobExposure(&f.spec, modesOfJob(cmd, c, &f.spec, job.ACLModes)); hazard != "" && !cliutil.AllSet(cmd, "allow-wider") {
 			cliutil.Warner(cmd)(hazard + "; enforce ACLs at the target, or confirm with --allow-wider")
 		}
@@ -129,7 +130,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	err = r.follow(c, job.ID, func(j command.Job) bool { return j.State == command.JobFollowing })
 	if job.Kind == command.JobMirror && (err == nil || err == cliutil.ErrNo) {
 		if r.counts == (command.JobCounts{WireBytes: r.counts.WireBytes}) {
-			warnOfEmptySource(cmd, job.From.Prefix)
+			guard.WarnOfEmptySource(cmd, job.From.Prefix)
 		}
 		r.notice("job %[1]s keeps replicating changes; to finish it with both sides equal, run holdfast jobs switch %[1]s", job.ID)
 	}

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -53,7 +53,7 @@ a terminal. Labels can be changed only through a member at the home site.`,
 			if err != nil {
 				return err
 			}
-			known, err := labeledSites(cmd.Context(), c)
+			known, err := guard.LabeledSites(cmd.Context(), c)
 			if err != nil {
 				return err
 			}
@@ -202,34 +202,6 @@ func confirmOutrankedPolicies(cmd *cobra.Command, c *client.Client, known []comm
 		return problem.New("use holdfast sites set with the site's name or with both labels joined by +, or confirm with --yes", "no labels were changed, because another policy takes precedence")
 	}
 	return nil
-}
-
-// labeledSites returns the names and labels of all sites. It fails if it cannot list
-// them all, because a pattern would otherwise select only some of its sites.
-func labeledSites(ctx context.Context, c *client.Client) (sites []command.Site, err error) {
-	labels, _, err := c.SiteLabels(ctx)
-	if err != nil {
-		return nil, err
-	}
-	ofMembers, _, err := c.Sites(ctx)
-	if err != nil {
-		return nil, err
-	}
-	edges, _, err := c.Edges(ctx, client.EdgeFilter{})
-	if err != nil {
-		return nil, err
-	}
-	names := slices.Collect(maps.Keys(labels))
-	for _, site := range ofMembers {
-		names = append(names, site.Name)
-	}
-	for _, e := range edges.Edges {
-		names = append(names, e.Site)
-	}
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
-		sites = append(sites, command.Site{Name: name, Labels: labels[name]})
-	}
-	return sites, nil
 }
 
 // labelSite applies a change to one site. It asks before it withdraws keys from the site's edges.

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -136,14 +137,14 @@ func checkNewPrefixes(cmd *cobra.Command, c *client.Client, p *command.SitePolic
 		if _, err := command.CheckPlaceholders(prefix); err != nil {
 			return err
 		}
-		if err := checkSinglePrefix(cmd, prefix); err != nil {
+		if err := guard.CheckSinglePrefix(cmd, prefix); err != nil {
 			return err
 		}
 		if command.MatchesLongerSites(prefix) && !allowWider {
 			return problem.New(fmt.Sprintf("write %q, or give --allow-wider if that is intended", prefix+"/"), overlappingPrefix, prefix)
 		}
 		if !allowWider {
-			if err := checkGrantedPrefix(cmd, c, prefix, "give --allow-wider"); err != nil {
+			if err := guard.CheckGrantedPrefix(cmd, c, prefix, "give --allow-wider"); err != nil {
 				return err
 			}
 		}
@@ -290,7 +291,7 @@ func checkRoomToWidenAgain(cmd *cobra.Command, c *client.Client, sites ...comman
 		return nil
 	}
 	var all command.Edges
-	if err := readForGuard(cmd, "the disk space of the edges", func(ctx context.Context) (err error) {
+	if err := guard.Read(cmd, "the disk space of the edges", func(ctx context.Context) (err error) {
 		all, _, err = c.Edges(ctx, client.EdgeFilter{})
 		return err
 	}, "yes"); err != nil {
@@ -395,23 +396,11 @@ func checkPolicyName(cmd *cobra.Command, c *client.Client, name string) error {
 // checkSiteName warns that none of the sites has a name, and of the outcome. If a site has a similar name,
 // the change probably misses that site, so it needs a confirmation.
 func checkSiteName(cmd *cobra.Command, name string, sites []command.Site, outcome string) error {
-	if suggestion := suggestSite(name, sites); suggestion != "" {
+	if suggestion := guard.SuggestSite(name, sites); suggestion != "" {
 		return cliutil.Guard(cmd, "yes", "no site is named "+name, suggestion)
 	}
 	cliutil.Warner(cmd)("no site is named " + name + "; " + outcome)
 	return nil
-}
-
-// suggestSite returns a question that suggests a site with a similar name, or "".
-func suggestSite(name string, sites []command.Site) string {
-	stem := func(site string) string { return strings.TrimRight(site, "0123456789") }
-	var known []string
-	for _, site := range sites {
-		if stem(site.Name) != stem(name) { // another number is another site, not a misspelling
-			known = append(known, site.Name)
-		}
-	}
-	return cliutil.DidYouMean(name, known, "", "")
 }
 
 func newSitesUnset() *cobra.Command {

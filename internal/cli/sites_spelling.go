@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
@@ -39,7 +40,7 @@ func isMisspelling(a, b string) bool {
 
 // knownSelectors returns the labels of all sites, a pattern for the name of each, and the parts of all policies' selectors.
 func knownSelectors(ctx context.Context, c *client.Client) (known []string, err error) {
-	sites, err := labeledSites(ctx, c)
+	sites, err := guard.LabeledSites(ctx, c)
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -78,7 +79,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 				return err
 			}
 			defer func() { _ = archive.Close() }()
-			warnOfPartialMirror(cmd, *conn, c, "", meta)
+			guard.WarnOfPartialMirror(cmd, *conn, c, "", meta)
 			p.r = io.TeeReader(archive, w)
 			r.SnapshotInfo, r.Meta, err = store.CheckSnapshot(p, "")
 			r.Size = p.bytes
@@ -131,10 +132,10 @@ func checkPreviousSnapshot(cmd *cobra.Command, path string, next store.SnapshotI
 	}
 	_ = f.Close()
 	if command.ShortID(previous.Cluster) == command.ShortID(next.Cluster) {
-		if err := guardOlderData(cmd, path, previous.Revision, next.Revision); err != nil {
+		if err := guard.CheckOlderData(cmd, path, previous.Revision, next.Revision); err != nil {
 			return err
 		}
-		return guardFewerKeys(cmd, path, previous.Keys, next.Keys)
+		return guard.CheckFewerKeys(cmd, path, previous.Keys, next.Keys)
 	}
 	if previous.Keys == 0 {
 		return nil

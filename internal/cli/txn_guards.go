@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
 // checkTxn applies the guards of kv put and kv delete to the operations of a transaction.
@@ -24,7 +25,7 @@ func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
 		}
 	}
 	var (
-		lost lostAttributes
+		lost guard.LostAttributes
 		held []string
 	)
 	flags := []string{"force"}
@@ -35,7 +36,7 @@ func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
 	}
 	stored := map[string]command.Record{}
 	read := func(ctx context.Context) error { return readWrittenKeys(ctx, c, ops, stored) }
-	if err := readForGuard(cmd, "the keys that the transaction changes", read, flags...); err != nil {
+	if err := guard.Read(cmd, "the keys that the transaction changes", read, flags...); err != nil {
 		return err
 	}
 	for _, op := range ops {
@@ -52,9 +53,9 @@ func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
 			if err := checkErasure(cmd, old, op.Value); err != nil {
 				return err
 			}
-			lost.add(&old, command.Content{Flags: op.Flags, TTL: op.TTL})
+			lost.Add(&old, command.Content{Flags: op.Flags, TTL: op.TTL})
 		case op.Verb.Writes() && op.Verb != command.VerbCAS:
-			lost.addTTL(&old, op.TTL)
+			lost.AddTTL(&old, op.TTL)
 		}
 	}
 	// A transaction that names the session of a key comes from its holder.
@@ -67,7 +68,7 @@ func checkTxn(cmd *cobra.Command, c *client.Client, ops []client.TxnOp) error {
 	if err := guardHeldKeys(cmd, "", held...); err != nil {
 		return err
 	}
-	return lost.guard(cmd, "force", "repeat their current TTL and Flags in the operations")
+	return lost.Check(cmd, "force", "repeat their current TTL and Flags in the operations")
 }
 
 func checksSession(v command.Verb) bool {
@@ -93,7 +94,7 @@ func checkTreeDelete(cmd *cobra.Command, c *client.Client, i int, prefix string)
 	if prefix == "" {
 		return cliutil.Guard(cmd, "all", fmt.Sprintf("operation %d is a delete-tree with an empty Key, which deletes every key", i), "set its Key to a prefix")
 	}
-	return checkMissingSlash(cmd, c, prefix, "all")
+	return guard.CheckMissingSlash(cmd, c, prefix, "all")
 }
 
 // readWrittenKeys adds the records of the single keys that ops write to stored, except for the unreadable ones.
@@ -108,11 +109,11 @@ func readWrittenKeys(ctx context.Context, c *client.Client, ops []client.TxnOp, 
 		return nil
 	}
 	// A remote site serves a transaction that only reads from its replica, so a consistent read makes it catch up first.
-	if _, _, err := c.Get(ctx, reads[0].Key, client.Consistent()); err != nil && !isUnreadable(err) {
+	if _, _, err := c.Get(ctx, reads[0].Key, client.Consistent()); err != nil && !guard.IsUnreadable(err) {
 		return err
 	}
 	res, _, err := c.Txn(ctx, reads)
-	if err != nil && !isUnreadable(err) {
+	if err != nil && !guard.IsUnreadable(err) {
 		return err
 	}
 	for i, op := range reads {
@@ -122,7 +123,7 @@ func readWrittenKeys(ctx context.Context, c *client.Client, ops []client.TxnOp, 
 		}
 		// One unreadable key, or the total size of the values, fails the whole transaction.
 		record, _, err := c.Get(ctx, op.Key, client.Consistent())
-		if err != nil && !isUnreadable(err) {
+		if err != nil && !guard.IsUnreadable(err) {
 			return err
 		}
 		stored[op.Key] = record

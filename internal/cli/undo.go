@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -124,8 +125,8 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	fs.String("since", "", "undo the changes made after this time, "+display.TimeHelp)
 	fs.String("until", "", "undo the changes made up to this time (default: now)")
 	fs.StringVar(&o.Author, "author", "", "undo only this author's changes: a token's description or accessor ID, an IP address, or reason:TEXT")
-	fs.Bool("all", false, allKeysHelp)
-	fs.Bool(allowPermanent, false, mirroredPermanentHelp)
+	fs.Bool("all", false, guard.AllKeysHelp)
+	fs.Bool(guard.AllowPermanent, false, mirroredPermanentHelp)
 	fs.Bool("allow-wider", false, unprotectedRestoreHelp)
 	fs.BoolVar(&o.Force, "force", false, "also overwrite keys that others have changed since")
 	fs.Uint64Var(&o.Index, "resume", 0, "index from the error message of an interrupted undo, to resume it")
@@ -186,15 +187,15 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	// Without changes, a resumed undo may still have to wait for the journals, and a restore to pause locks.
 	carriedOut := !f.dryRun && (sum.Changes() > 0 || preview.partial || len(o.WaitFor) > 0 || plan.PausesLocks)
 	if carriedOut {
-		if err := checkEmptyPrefix(cmd, false); err != nil {
+		if err := guard.CheckEmptyPrefix(cmd, false); err != nil {
 			return err
 		}
-		if err := checkMissingSlash(cmd, c, prefix, "all", preview.firstKeys...); err != nil {
+		if err := guard.CheckMissingSlash(cmd, c, prefix, "all", preview.firstKeys...); err != nil {
 			return err
 		}
 		if plan.MaybeEphemeral && (sum.Created > 0 || preview.partial) {
 			const hazard = "some of the keys may have ended with a session at the source of their former mirror, and would come back as permanent keys"
-			if err := cliutil.Guard(cmd, allowPermanent, hazard, "check the keys with --dry-run"); err != nil {
+			if err := cliutil.Guard(cmd, guard.AllowPermanent, hazard, "check the keys with --dry-run"); err != nil {
 				return err
 			}
 		}

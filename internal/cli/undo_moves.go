@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
 // replacedWrites holds, for each revision whose writes an undo deletes or overwrites, one of its keys and its reason.
@@ -49,7 +50,7 @@ func checkUndoneMoves(cmd *cobra.Command, c *client.Client, prefix string, o cli
 	}
 	var hazard string
 	replaced := preview.replaced
-	err := readForGuard(cmd, "whether the keys were moved here", func(ctx context.Context) (err error) {
+	err := guard.Read(cmd, "whether the keys were moved here", func(ctx context.Context) (err error) {
 		if preview.sum.Changes() > cliutil.StepsShown || preview.partial && cliutil.Strict() {
 			o.DryRun, o.Step = true, func(s command.UndoStep) error { replaced.add(s); return nil }
 			_, _, err = c.Undo(ctx, prefix, pinned(o, preview.plan))
@@ -122,7 +123,7 @@ func movedByJob(cmd *cobra.Command, c *client.Client, prefix string, replaced re
 	if delete(keys, ""); len(keys) == 0 {
 		return "", nil
 	}
-	jobs, err := copyJobs(cmd, c, "partial")
+	jobs, err := guard.CopyJobs(cmd, c, "partial")
 	var warned bool
 	for _, reason := range slices.Sorted(maps.Keys(keys)) {
 		name, moved := strings.CutSuffix(reason, command.MoveReasonSuffix)

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -134,7 +135,7 @@ func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal
 			plan, _, unread = c.Undo(ctx, prefix, client.UndoOptions{Archive: file, DryRun: true})
 			f.source, f.lostChanges = snapshotFile{info, file}, plan.Lost
 		}
-		if err := guardFailedRead(cmd, "which locks are held in --from", unread, "allow-foreign"); err != nil {
+		if err := guard.FailedRead(cmd, "which locks are held in --from", unread, "allow-foreign"); err != nil {
 			return err
 		}
 		return use()
@@ -149,7 +150,7 @@ func writeSelectable(cmd *cobra.Command, c *client.Client, r *journal.Reader, pr
 	if hazard != "" {
 		err = cliutil.Guard(cmd, "allow-foreign", hazard, foreignAdvice)
 	} else {
-		err = guardFailedRead(cmd, "whether the data is from this cluster", err, "allow-foreign")
+		err = guard.FailedRead(cmd, "whether the data is from this cluster", err, "allow-foreign")
 	}
 	if err != nil {
 		return err

@@ -1,0 +1,113 @@
+package guard
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// CheckPlaceholderSupport is like CheckFleetSupport for {site}, if any of the texts mentions it.
+func CheckPlaceholderSupport(ctx context.Context, c *client.Client, texts ...string) error {
+	if !slices.ContainsFunc(texts, command.MentionsSite) {
+		return nil
+	}
+	return CheckFleetSupport(ctx, c, command.SitePlaceholder)
+}
+
+// CheckFleetSupport returns an error unless all members support command.LevelFleets. A current member
+// checks that itself, but an older one would store the feature as literal text and report success.
+func CheckFleetSupport(ctx context.Context, c *client.Client, feature string) error {
+	sites, _, err := c.Sites(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot check that the members support %s: %w", feature, err)
+	}
+	known := false
+	for _, site := range sites {
+		for _, s := range site.Servers {
+			if known = true; s.Level < command.LevelFleets {
+				return problem.New("upgrade all members first", "%s needs protocol version %d, but %s has version %d and would match it literally",
+					feature, command.LevelFleets, s.Name, s.Level)
+			}
+		}
+	}
+	if !known {
+		return problem.New("set --http-addr to a member of the cluster", "cannot check that the members support %s, because the node lists none", feature)
+	}
+	return nil
+}
+
+// WarnOfUnmatchedSites warns of each selector of a token that matches no known site.
+func WarnOfUnmatchedSites(cmd *cobra.Command, c *client.Client, selectors []string) {
+	if len(selectors) == 0 {
+		return
+	}
+	const outcome = "the token will be valid there when such a site joins"
+	w := cmd.ErrOrStderr()
+	sites, err := LabeledSites(cmd.Context(), c)
+	if err != nil {
+		// An older cluster has no labels to list, and accepts only names.
+		if slices.ContainsFunc(selectors, func(s string) bool { return !command.IsSiteName(s) }) {
+			fmt.Fprintf(w, "warning: cannot check that --site matches any site: %s\n", cliutil.Plain(err.Error()))
+		}
+		return
+	}
+	for _, selector := range selectors {
+		switch {
+		case slices.ContainsFunc(sites, func(s command.Site) bool { return command.SelectsSite(selector, s.Name, s.Labels) }):
+		case command.IsSiteName(selector):
+			fmt.Fprintf(w, "warning: no site is named %s; %s\n", selector, cmp.Or(SuggestSite(selector, sites), outcome))
+		default:
+			fmt.Fprintf(w, "warning: no site matches %q yet; holdfast sites lists the sites and their labels\n", selector)
+		}
+	}
+}
+
+// LabeledSites returns the names and labels of all sites. It fails if it cannot list
+// them all, because a pattern would otherwise select only some of its sites.
+func LabeledSites(ctx context.Context, c *client.Client) (sites []command.Site, err error) {
+	labels, _, err := c.SiteLabels(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ofMembers, _, err := c.Sites(ctx)
+	if err != nil {
+		return nil, err
+	}
+	edges, _, err := c.Edges(ctx, client.EdgeFilter{})
+	if err != nil {
+		return nil, err
+	}
+	names := slices.Collect(maps.Keys(labels))
+	for _, site := range ofMembers {
+		names = append(names, site.Name)
+	}
+	for _, e := range edges.Edges {
+		names = append(names, e.Site)
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		sites = append(sites, command.Site{Name: name, Labels: labels[name]})
+	}
+	return sites, nil
+}
+
+// SuggestSite returns a question that suggests a site with a similar name, or "".
+func SuggestSite(name string, sites []command.Site) string {
+	stem := func(site string) string { return strings.TrimRight(site, "0123456789") }
+	var known []string
+	for _, site := range sites {
+		if stem(site.Name) != stem(name) { // another number is another site, not a misspelling
+			known = append(known, site.Name)
+		}
+	}
+	return cliutil.DidYouMean(name, known, "", "")
+}
