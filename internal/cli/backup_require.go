@@ -2,9 +2,7 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -133,18 +131,4 @@ func requiredProblem(ctx context.Context, c *client.Client, required []command.J
 		return problem.New("see holdfast journals", "writes under %q may fail, because too few of the required journals (%s) are in sync", unmet[0].Prefix, unmet[0].Journaled)
 	}
 	return nil
-}
-
-// awaitRequired ends a command that skips the keys under prefix which already have the wanted contents.
-// An earlier run may have written them, and then failed because a required journal did not confirm that.
-func awaitRequired(ctx context.Context, cmd *cobra.Command, c *client.Client, prefix string) error {
-	err := c.AwaitRequiredJournals(ctx, prefix)
-	switch e, ok := errors.AsType[*client.Error](err); {
-	case err == nil, ok && e.Status == http.StatusNotFound: // the node is too old for requirements
-		return nil
-	case guard.IsUnreadable(err):
-		cliutil.Warner(cmd)(fmt.Sprintf("cannot check whether any required journals have the unchanged keys: %v", err))
-		return nil
-	}
-	return problem.New("check holdfast journals, and then run the command again", "nothing is left to write, but the wait for required journals has failed: %w", err)
 }

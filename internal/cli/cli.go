@@ -26,6 +26,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/proctree"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -72,7 +73,7 @@ func Execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 	if errors.Is(err, cliutil.ErrNo) {
 		return cliutil.ExitStatus(err)
 	}
-	err = suggestStale(cmd, err)
+	err = consistency.SuggestStale(cmd, err)
 	if wantsJSON(cmd, args) {
 		_ = json.NewEncoder(errs).Encode(cliutil.NewErrorReport(err))
 	} else {

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -56,7 +57,7 @@ func (s *envSource) open(ctx context.Context) ([]string, error) {
 		defer cancel()
 	}
 	for _, prefix := range s.flags.prefixes {
-		if err := catchUpUnderLock(ctx, s.c, prefix, s.log); err != nil {
+		if err := consistency.CatchUpUnderLock(ctx, s.c, prefix, s.log); err != nil {
 			return nil, err
 		}
 		cache, err := s.c.Cache(ctx, prefix, client.CacheOptions{})

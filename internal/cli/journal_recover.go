@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -184,7 +185,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	}
 	for _, k := range keys {
 		if k.Action == "none" && !k.Ephemeral && !f.dryRun {
-			if err := awaitRequired(ctx, cmd, c, k.Key); err != nil {
+			if err := consistency.AwaitRequired(ctx, cmd, c, k.Key); err != nil {
 				return err
 			}
 		}

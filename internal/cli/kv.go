@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -32,7 +33,7 @@ func newKV() *cobra.Command {
 func newKVGet() *cobra.Command {
 	var (
 		conn          cliutil.Conn
-		reads         readFlags
+		reads         consistency.ReadFlags
 		raw           bool
 		recurse, keys bool
 		separator     string
@@ -57,11 +58,11 @@ too short.`,
 			if separator != "" && !keys {
 				return problem.New("add --keys, or remove --separator", "--separator only applies to --keys")
 			}
-			c, opts, err := reads.open(cmd, &conn)
+			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
 			}
-			if opts, err = reads.resolveAt(cmd, c, opts); err != nil {
+			if opts, err = reads.ResolveAt(cmd, c, opts); err != nil {
 				return err
 			}
 			if keys {
@@ -77,7 +78,7 @@ too short.`,
 			}
 			rec, meta, err := c.Get(cmd.Context(), args[0], opts...)
 			if errors.Is(err, command.ErrCompacted) {
-				if old, failed := getFromBackup(cmd.Context(), c, args[0], reads.rev); failed == nil || errors.Is(failed, command.ErrKeyNotFound) {
+				if old, failed := getFromBackup(cmd.Context(), c, args[0], reads.Rev); failed == nil || errors.Is(failed, command.ErrKeyNotFound) {
 					rec, err = old, failed
 				} else {
 					err = cliutil.Reword(err.Error()+". "+whyNoBackup(cmd.Context(), c, failed), err)
@@ -86,10 +87,10 @@ too short.`,
 			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 				return err
 			}
-			reads.report(cmd.ErrOrStderr(), meta)
+			reads.Report(cmd.ErrOrStderr(), meta)
 			switch w := cliutil.DataOutput(cmd); {
-			case err != nil && reads.rev > 0:
-				return problem.New("list its changes with holdfast kv history KEY", "%w", cliutil.Reword(fmt.Sprintf("key %q did not exist at revision %d", args[0], reads.rev), err))
+			case err != nil && reads.Rev > 0:
+				return problem.New("list its changes with holdfast kv history KEY", "%w", cliutil.Reword(fmt.Sprintf("key %q did not exist at revision %d", args[0], reads.Rev), err))
 			case err != nil:
 				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", cliutil.Reword(fmt.Sprintf("key %q does not exist", args[0]), err))
 			case conn.JSON:
@@ -104,9 +105,9 @@ too short.`,
 		},
 	}
 	conn.Add(cmd)
-	reads.add(cmd)
-	reads.addRev(cmd)
-	reads.addAt(cmd)
+	reads.Add(cmd)
+	reads.AddRev(cmd)
+	reads.AddAt(cmd)
 	cmd.Flags().BoolVar(&raw, "raw", false, "print the exact bytes of the value, without a newline")
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "print all keys that start with KEY, and their values")
 	cmd.Flags().BoolVar(&keys, "keys", false, "print only the names of the keys that start with KEY")
@@ -117,7 +118,7 @@ too short.`,
 func newKVList() *cobra.Command {
 	var (
 		conn      cliutil.Conn
-		reads     readFlags
+		reads     consistency.ReadFlags
 		long      bool
 		keys      bool
 		count     bool
@@ -137,7 +138,7 @@ order.`,
 			if long && (keys || count || separator != "") {
 				return problem.New("remove one of them", "--long cannot be used with --keys, --count or --separator")
 			}
-			c, opts, err := reads.open(cmd, &conn)
+			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
 			}
@@ -151,9 +152,9 @@ order.`,
 		},
 	}
 	conn.Add(cmd)
-	reads.add(cmd)
-	reads.addRev(cmd)
-	reads.addHeld(cmd)
+	reads.Add(cmd)
+	reads.AddRev(cmd)
+	reads.AddHeld(cmd)
 	cmd.Flags().BoolVarP(&long, "long", "l", false, "print a table with flags, sizes and revisions, or full records with --json")
 	cmd.Flags().BoolVar(&keys, "keys", false, "print only key names (the default)")
 	cmd.Flags().BoolVar(&count, "count", false, "print only the number of keys")
@@ -181,36 +182,36 @@ func printRecordTable(w io.Writer, records []command.Record, width int) error {
 	return display.FitTable(w, rows, 0, width)
 }
 
-func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads readFlags, prefix, separator string, count bool, opts []client.ReadOption) error {
+func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads consistency.ReadFlags, prefix, separator string, count bool, opts []client.ReadOption) error {
 	if count && separator == "" {
 		n, meta, err := c.Count(cmd.Context(), prefix, opts...)
-		if errors.Is(err, command.ErrCompacted) && reads.rev > 0 {
+		if errors.Is(err, command.ErrCompacted) && reads.Rev > 0 {
 			var keys []string
-			keys, meta, err = keysFromBackup(cmd.Context(), c, prefix, "", reads.rev, err)
+			keys, meta, err = keysFromBackup(cmd.Context(), c, prefix, "", reads.Rev, err)
 			n = uint64(len(keys))
 		}
 		if err != nil {
 			return err
 		}
-		reads.report(cmd.ErrOrStderr(), meta)
+		reads.Report(cmd.ErrOrStderr(), meta)
 		guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 		if n == 0 {
-			warnIfTokenMissing(cmd, conn, c, prefix)
+			consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 		}
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
 		return err
 	}
 	keys, meta, err := c.Keys(cmd.Context(), prefix, separator, opts...)
-	if errors.Is(err, command.ErrCompacted) && reads.rev > 0 {
-		keys, meta, err = keysFromBackup(cmd.Context(), c, prefix, separator, reads.rev, err)
+	if errors.Is(err, command.ErrCompacted) && reads.Rev > 0 {
+		keys, meta, err = keysFromBackup(cmd.Context(), c, prefix, separator, reads.Rev, err)
 	}
 	if err != nil {
 		return err
 	}
-	reads.report(cmd.ErrOrStderr(), meta)
+	reads.Report(cmd.ErrOrStderr(), meta)
 	guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 	if len(keys) == 0 {
-		warnIfTokenMissing(cmd, conn, c, prefix)
+		consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 	}
 	if count {
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), len(keys))
@@ -230,20 +231,20 @@ func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads re
 	})
 }
 
-func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads readFlags, prefix string, opts []client.ReadOption,
+func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads consistency.ReadFlags, prefix string, opts []client.ReadOption,
 	print func(io.Writer, []command.Record) error,
 ) error {
 	records, meta, err := c.List(cmd.Context(), prefix, opts...)
-	if errors.Is(err, command.ErrCompacted) && reads.rev > 0 {
-		records, meta, err = listFromBackup(cmd.Context(), c, prefix, reads.rev, err)
+	if errors.Is(err, command.ErrCompacted) && reads.Rev > 0 {
+		records, meta, err = listFromBackup(cmd.Context(), c, prefix, reads.Rev, err)
 	}
 	if err != nil {
 		return err
 	}
-	reads.report(cmd.ErrOrStderr(), meta)
+	reads.Report(cmd.ErrOrStderr(), meta)
 	guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 	if len(records) == 0 {
-		warnIfTokenMissing(cmd, conn, c, prefix)
+		consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 	}
 	if conn.JSON {
 		return writeListing(cmd, conn, c, prefix, meta, display.EntriesOf(records))
@@ -254,7 +255,7 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 func newKVPut() *cobra.Command {
 	var (
 		conn       cliutil.Conn
-		waits      waitFlags
+		waits      consistency.WaitFlags
 		cas, flags uint64
 		ttl        cliutil.TTLFlag
 	)
@@ -278,7 +279,7 @@ flags, the command warns, and asks in a terminal.`,
   holdfast kv put --ttl 60s services/web-1 10.0.0.7`,
 		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := waits.options(cmd)
+			opts, err := waits.Options(cmd)
 			if err != nil {
 				return err
 			}
@@ -306,7 +307,7 @@ flags, the command warns, and asks in a terminal.`,
 			}
 			ok, meta, err := c.Put(cmd.Context(), args[0], value, opts...)
 			if err == nil && ok {
-				err = waits.checkWrite(meta)
+				err = waits.CheckWrite(meta)
 			}
 			if err != nil {
 				return err
@@ -319,7 +320,7 @@ flags, the command warns, and asks in a terminal.`,
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	waits.add(cmd)
+	waits.Add(cmd)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
 	cmd.Flags().Bool("allow-empty", false, "accept an empty value although it erases the stored one, or an empty segment in KEY")
 	cmd.Flags().Bool("allow-wider", false, exposureHelp)
@@ -332,7 +333,7 @@ flags, the command warns, and asks in a terminal.`,
 func newKVDelete() *cobra.Command {
 	var (
 		conn         cliutil.Conn
-		waits        waitFlags
+		waits        consistency.WaitFlags
 		recurse, all bool
 		yes          bool
 		cas          uint64
@@ -359,7 +360,7 @@ KEY ("") matches every key, and also requires --all.`,
 			if yes && !recurse {
 				return problem.New("remove it", "--yes only applies to --recurse")
 			}
-			opts, err := waits.options(cmd)
+			opts, err := waits.Options(cmd)
 			if err != nil {
 				return err
 			}
@@ -391,7 +392,7 @@ KEY ("") matches every key, and also requires --all.`,
 				}
 				meta, err := c.DeleteTree(cmd.Context(), args[0], opts...)
 				if err == nil {
-					err = waits.checkWrite(meta)
+					err = waits.CheckWrite(meta)
 				}
 				if err != nil {
 					return err
@@ -415,7 +416,7 @@ KEY ("") matches every key, and also requires --all.`,
 			}
 			ok, meta, err := c.Delete(cmd.Context(), args[0], opts...)
 			if err == nil && ok {
-				err = waits.checkWrite(meta)
+				err = waits.CheckWrite(meta)
 			}
 			if err != nil {
 				return err
@@ -431,7 +432,7 @@ KEY ("") matches every key, and also requires --all.`,
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	waits.add(cmd)
+	waits.Add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().Bool("force", false, "confirm deleting a key that a session holds, which can interrupt the holder or free its lock")

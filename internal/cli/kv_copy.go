@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -70,7 +71,7 @@ type copier struct {
 	empties bool
 
 	conn      cliutil.Conn
-	waits     waitFlags
+	waits     consistency.WaitFlags
 	options   client.CopyOptions
 	permanent bool
 }
@@ -86,7 +87,7 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return f.copy(cmd, args[0], args[1]) }
 	f.conn.Add(cmd)
 	f.conn.AddReason(cmd)
-	f.waits.add(cmd)
+	f.waits.Add(cmd)
 	cmd.Flags().BoolVar(&f.options.Recurse, "recurse", false, "treat FROM and TO as prefixes")
 	cmd.Flags().BoolVar(&f.options.Overwrite, "overwrite", false, "replace target keys that have different contents")
 	cmd.Flags().BoolVar(&f.options.Atomic, "atomic", false, "fail instead of taking several steps if the prefix is large")
@@ -106,7 +107,7 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	o := f.options
 	o.Strict = cliutil.MustConfirm(cmd, f.permanent)
-	if o.WaitFor, err = f.waits.options(cmd); err != nil {
+	if o.WaitFor, err = f.waits.Options(cmd); err != nil {
 		return err
 	}
 	switch {
@@ -172,8 +173,8 @@ func (f *copier) copy(cmd *cobra.Command, from, to string) (err error) {
 	if !f.empties {
 		warnOfLocks(cmd, c, from, o.Recurse, "locks are not copied")
 	}
-	f.waits.partial = o.Recurse
-	if err := f.waits.checkWrite(meta); err != nil {
+	f.waits.Partial = o.Recurse
+	if err := f.waits.CheckWrite(meta); err != nil {
 		return err
 	}
 	what := fmt.Sprintf("%s %s to %s", f.done, from, to)

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
@@ -39,7 +40,7 @@ type editReport struct {
 type keyEdit struct {
 	cmd   *cobra.Command
 	conn  cliutil.Conn
-	waits waitFlags
+	waits consistency.WaitFlags
 	raw   bool
 
 	c *client.Client
@@ -69,13 +70,13 @@ had none, or if a new key has only one line.`,
 	}
 	e.conn.Add(e.cmd)
 	e.conn.AddReason(e.cmd)
-	e.waits.add(e.cmd)
+	e.waits.Add(e.cmd)
 	e.cmd.Flags().BoolVar(&e.raw, "raw", false, "store the file byte for byte, and allow binary and empty values")
 	return e.cmd
 }
 
 func (e *keyEdit) run(key string) error {
-	opts, err := e.waits.options(e.cmd)
+	opts, err := e.waits.Options(e.cmd)
 	if err != nil {
 		return err
 	}
@@ -137,7 +138,7 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 		}
 		return true, problem.New("your text is in "+e.file, "%s was not changed, because the editor %q failed: %w", e.base.Key, editor, editorErr)
 	case unchanged:
-		if err := awaitRequired(ctx, e.cmd, e.c, e.base.Key); err != nil {
+		if err := consistency.AwaitRequired(ctx, e.cmd, e.c, e.base.Key); err != nil {
 			return false, err
 		}
 		return false, e.conn.Line(e.cmd, editReport{WriteReport: display.WriteReport{OK: true, Index: e.base.ModifyRevision}}, "%s was not changed, because the file was not modified", e.base.Key)
@@ -150,7 +151,7 @@ func (e *keyEdit) editAndWrite(editor string, opts []client.WriteOption) (keep b
 		_ = os.Truncate(e.file, int64(len(value)))
 		return true, err
 	}
-	if err := e.waits.checkWrite(meta); err != nil {
+	if err := e.waits.CheckWrite(meta); err != nil {
 		return false, err
 	}
 	return false, e.conn.Line(e.cmd, editReport{display.WriteReport{OK: true, Index: meta.Index}, true}, "set %s at index %d", e.base.Key, meta.Index)

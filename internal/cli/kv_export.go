@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -23,7 +24,7 @@ import (
 func newKVExport() *cobra.Command {
 	var (
 		conn    cliutil.Conn
-		reads   readFlags
+		reads   consistency.ReadFlags
 		output  string
 		format  string
 		partial bool
@@ -54,7 +55,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if format != "json" && format != "ndjson" {
 				return problem.New("use json or ndjson", "unknown --format %q", format)
 			}
-			c, opts, err := reads.open(cmd, &conn)
+			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
 			}
@@ -132,9 +133,9 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if err != nil {
 				return err
 			}
-			reads.report(cmd.ErrOrStderr(), meta)
+			reads.Report(cmd.ErrOrStderr(), meta)
 			if partial { // otherwise the node rejects an incomplete export
-				warnIfTokenMissing(cmd, conn, c, prefix)
+				consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 			}
 			if !cmd.Flags().Changed("rev") { // only current locks can be listed
 				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
@@ -154,9 +155,9 @@ contains only the keys that the token can read, and is marked as partial.`,
 		},
 	}
 	conn.Add(cmd)
-	reads.add(cmd)
-	reads.addRev(cmd)
-	reads.addHeld(cmd)
+	reads.Add(cmd)
+	reads.AddRev(cmd)
+	reads.AddHeld(cmd)
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
 	cmd.Flags().StringVar(&format, "format", "json", "output format: json or ndjson")
 	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
@@ -249,12 +250,12 @@ func exportedMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) comma
 }
 
 // omitsKeys reports whether an export of prefix succeeds only because of --partial or --held.
-func omitsKeys(cmd *cobra.Command, c *client.Client, reads readFlags, prefix string) (bool, error) {
-	if !reads.held && !cliutil.AllSet(cmd, "partial") {
+func omitsKeys(cmd *cobra.Command, c *client.Client, reads consistency.ReadFlags, prefix string) (bool, error) {
+	if !reads.Held && !cliutil.AllSet(cmd, "partial") {
 		return false, nil
 	}
-	reads.held = false
-	opts, err := reads.options(cmd)
+	reads.Held = false
+	opts, err := reads.Options(cmd)
 	if err == nil {
 		_, err = c.Export(cmd.Context(), prefix, func(client.Pair) error { return errEnough }, opts...)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -18,7 +19,7 @@ import (
 func newKVHistory() *cobra.Command {
 	var (
 		conn  cliutil.Conn
-		reads readFlags
+		reads consistency.ReadFlags
 		span  client.Span
 	)
 	cmd := &cobra.Command{
@@ -42,7 +43,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 			if span.Limit < 1 {
 				return problem.New("use 1 or more", "--limit %d is not a positive number", span.Limit)
 			}
-			c, opts, err := reads.open(cmd, &conn)
+			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
 			}
@@ -54,7 +55,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 				return err
 			}
-			reads.report(cmd.ErrOrStderr(), meta)
+			reads.Report(cmd.ErrOrStderr(), meta)
 			changes, note := continueInBackup(cmd.Context(), c, args[0], span, changes, meta.Oldest, opts)
 			if note != "" {
 				defer fmt.Fprintln(cmd.ErrOrStderr(), "note:", cliutil.Printable(note))
@@ -79,7 +80,7 @@ To read other keys as of one of the changes, pass its index to "holdfast kv get
 		},
 	}
 	conn.Add(cmd)
-	reads.add(cmd)
+	reads.Add(cmd)
 	cmd.Flags().Uint64Var(&span.From, "from", 0, "first revision to list")
 	cmd.Flags().Uint64Var(&span.To, "to", 0, "last revision to list")
 	cmd.Flags().String("since", "", "list the changes made after this time, "+display.TimeHelp)

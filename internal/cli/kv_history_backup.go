@@ -14,18 +14,10 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
-
-// revisionAt returns the revision that was current at t, from history or else from the backup.
-func revisionAt(ctx context.Context, c *client.Client, t time.Time, opts []client.ReadOption) (command.Found, error) {
-	found, err := c.RevisionAt(ctx, t, append(slices.Clip(opts), client.InBackup())...)
-	if cliutil.ErrorCode(err) == "bad_request" { // an older node
-		return c.RevisionAt(ctx, t, opts...)
-	}
-	return found, err
-}
 
 // applyTimes narrows span to the times in --since and --until. It returns the time of --since if
 // that is not covered, so that the caller can filter by it.
@@ -44,7 +36,7 @@ func applyTimes(cmd *cobra.Command, c *client.Client, span *client.Span, opts []
 		if since.After(until) {
 			return uncovered, problem.New("swap the two times", "--since is later than --until")
 		}
-		found, err := revisionAt(cmd.Context(), c, until, opts)
+		found, err := consistency.RevisionAt(cmd.Context(), c, until, opts)
 		if e, ok := errors.AsType[*client.Error](err); ok && strings.Contains(e.Hint, "--rev") {
 			e.Hint = strings.ReplaceAll(e.Hint, "--rev", "--to") + " instead of --until"
 		}
@@ -56,7 +48,7 @@ func applyTimes(cmd *cobra.Command, c *client.Client, span *client.Span, opts []
 	if since.IsZero() {
 		return uncovered, nil
 	}
-	found, err := revisionAt(cmd.Context(), c, since, opts)
+	found, err := consistency.RevisionAt(cmd.Context(), c, since, opts)
 	if errors.Is(err, command.ErrNoMoment) || errors.Is(err, command.ErrCompacted) {
 		return since, nil
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
@@ -34,7 +35,7 @@ type importReport struct {
 func newKVImport() *cobra.Command {
 	var (
 		conn       cliutil.Conn
-		waits      waitFlags
+		waits      consistency.WaitFlags
 		prefix     string
 		allowEmpty bool
 		timeout    time.Duration
@@ -73,7 +74,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if batch < 1 {
 				return problem.New("use a size such as 4MiB", "--batch must be positive, not %v", batch)
 			}
-			opts, err := waits.options(cmd)
+			opts, err := waits.Options(cmd)
 			if err != nil {
 				return err
 			}
@@ -161,7 +162,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 			if check.Partial {
 				fmt.Fprintln(cmd.ErrOrStderr(), "note: the export is marked as partial, so its source has keys that were not imported")
 			}
-			if err := waits.check(done.Awaited, done.Index); err != nil && done.Records > 0 {
+			if err := waits.Check(done.Awaited, done.Index); err != nil && done.Records > 0 {
 				return err
 			}
 			if done.Records == 0 && !allowEmpty { // The export of an empty prefix is valid, but a failed one looks the same.
@@ -182,7 +183,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	waits.add(cmd)
+	waits.Add(cmd)
 	addOriginFlags(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")

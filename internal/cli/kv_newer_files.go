@@ -89,7 +89,7 @@ func (f *followFlags) protectNewerFiles(cmd *cobra.Command, prefix string, l *cl
 		return nil
 	}
 	names := cliutil.Printable(cliutil.Some(newer, cliutil.NamesShown))
-	if f.reads.stale {
+	if f.reads.Stale {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the keys at node %s may be older than %s, which --stale replaces\n", l.Meta.Node, names)
 		return nil
 	}

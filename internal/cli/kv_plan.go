@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
@@ -43,7 +44,7 @@ func folderPrefix(arg string) (string, error) {
 // planFlags are the flags of the commands that make a prefix equal to local files.
 type planFlags struct {
 	conn                          cliutil.Conn
-	waits                         waitFlags
+	waits                         consistency.WaitFlags
 	dryRun, diff, atomic, all     bool
 	prune, allowEmpty, yes, force bool
 
@@ -54,7 +55,7 @@ type planFlags struct {
 func (f *planFlags) add(cmd *cobra.Command, source string) {
 	f.conn.Add(cmd)
 	f.conn.AddReason(cmd)
-	f.waits.add(cmd)
+	f.waits.Add(cmd)
 	fs := cmd.Flags()
 	fs.BoolVar(&f.dryRun, "dry-run", false, "show the changes without making them")
 	fs.BoolVar(&f.diff, "diff", false, "also show how the values differ, which may reveal secrets")
@@ -117,10 +118,10 @@ func (f *planFlags) check(cmd *cobra.Command) ([]client.WriteOption, error) {
 	switch {
 	case f.yes && !f.prune:
 		return nil, problem.New("add --prune, or remove the flag", "--yes only applies to --prune")
-	case f.dryRun && f.waits.wanted():
+	case f.dryRun && f.waits.Wanted():
 		return nil, problem.New("remove one of them", "--dry-run writes nothing, and cannot be used with --await or --journaled")
 	}
-	return f.waits.options(cmd)
+	return f.waits.Options(cmd)
 }
 
 // run compares prefix with the source, shows the difference, and applies it.
@@ -170,10 +171,10 @@ func (f *planFlags) run(cmd *cobra.Command, prefix string, source planSource) er
 		if err != nil {
 			return err
 		}
-		if report.Transactions > 1 && f.waits.sites != "" && f.waits.sites != "all" {
+		if report.Transactions > 1 && f.waits.Sites != "" && f.waits.Sites != "all" {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: --await has checked that the sites hold the keys of only the last of %d transactions; check holdfast sites policies\n", report.Transactions)
 		}
-		if err := awaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
+		if err := consistency.AwaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
 			return err
 		}
 	}
@@ -319,7 +320,7 @@ func checkVisible(cmd *cobra.Command, prefix string, hidden, prune bool) error {
 // apply makes the changes, and returns the index of the last write.
 func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, plan *keysync.Plan, opts []client.WriteOption) (uint64, error) {
 	if len(plan.Changes) == 0 {
-		if !f.waits.wanted() {
+		if !f.waits.Wanted() {
 			return 0, nil
 		}
 		// The command may be repeated because the sites or journals did not confirm the first time. A
@@ -333,9 +334,9 @@ func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, p
 			return 0, err
 		}
 		meta.Index = max(meta.Index, meta.Applied)
-		return 0, f.waits.checkWrite(meta)
+		return 0, f.waits.CheckWrite(meta)
 	}
-	f.waits.partial = true
+	f.waits.Partial = true
 	applied, meta, err := plan.Apply(cmd.Context(), c, opts...)
 	if err == nil {
 		// A truncated source looks like a deliberate removal of its last keys.
@@ -346,7 +347,7 @@ func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, p
 			}
 			hint.print(cmd, c, prefix, meta.Index)
 		}
-		return meta.Index, f.waits.checkWrite(meta)
+		return meta.Index, f.waits.CheckWrite(meta)
 	}
 	progress := fmt.Sprintf("%d of %d changes were applied", applied, len(plan.Changes))
 	_, conflict := errors.AsType[*keysync.ConflictError](err)

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
@@ -33,7 +34,7 @@ import (
 // followFlags are the flags of the commands that write a prefix to local files, once or continually.
 type followFlags struct {
 	conn                   cliutil.Conn
-	reads                  readFlags
+	reads                  consistency.ReadFlags
 	watch, allowEmpty, all bool
 
 	client *client.Client // set by run
@@ -43,8 +44,8 @@ type followFlags struct {
 
 func (f *followFlags) add(cmd *cobra.Command, target string) {
 	f.conn.Add(cmd)
-	f.reads.addMode(cmd)
-	f.reads.addRev(cmd)
+	f.reads.AddMode(cmd)
+	f.reads.AddRev(cmd)
 	cmd.Flags().BoolVar(&f.all, "all", false, guard.AllHelp)
 	cmd.Flags().Bool("partial", false, "accept a "+target+" that lacks the keys that the token cannot read, or that a mirror has not copied")
 	cmd.Flags().BoolVar(&f.watch, "watch", false, "keep the "+target+" current until interrupted")
@@ -96,12 +97,12 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	}
 	warnings := follow.RetryWarner{Output: cmd.ErrOrStderr()}
 	f.conn.OnHealth = warnings.ReportKeys
-	c, opts, err := f.reads.open(cmd, &f.conn)
+	c, opts, err := f.reads.Open(cmd, &f.conn)
 	if err != nil {
 		return err
 	}
-	if f.watch && !f.reads.stale {
-		if err := catchUpUnderLock(cmd.Context(), c, prefix, cmd.ErrOrStderr()); err != nil {
+	if f.watch && !f.reads.Stale {
+		if err := consistency.CatchUpUnderLock(cmd.Context(), c, prefix, cmd.ErrOrStderr()); err != nil {
 			return err
 		}
 	}
@@ -197,7 +198,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		}
 		return nil
 	}
-	if f.reads.rev > 0 {
+	if f.reads.Rev > 0 {
 		records, meta, err := c.List(cmd.Context(), prefix, opts...)
 		if err != nil {
 			return err
@@ -208,7 +209,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	onListing := func(l *client.Listing) error {
 		listed = true
 		// Later listings are never older than the one that was written.
-		if !written && !f.reads.consistent {
+		if !written && !f.reads.Consistent {
 			if err := f.protectNewerFiles(cmd, prefix, l, target); err != nil {
 				if !f.watch || cmd.Context().Err() != nil {
 					return err

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -32,7 +33,7 @@ type keyTree struct {
 func newKVTree() *cobra.Command {
 	var (
 		conn   cliutil.Conn
-		reads  readFlags
+		reads  consistency.ReadFlags
 		depth  uint
 		values bool
 	)
@@ -50,7 +51,7 @@ separated by slashes.`,
 			if depth == 0 && cmd.Flags().Changed("depth") {
 				return problem.New("use 1 or more, or omit --depth to show all levels", "--depth 0 would show nothing")
 			}
-			c, opts, err := reads.open(cmd, &conn)
+			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
 			}
@@ -78,10 +79,10 @@ separated by slashes.`,
 			for _, key := range keys {
 				root.add(key, nil, depth)
 			}
-			reads.report(cmd.ErrOrStderr(), meta)
+			reads.Report(cmd.ErrOrStderr(), meta)
 			guard.WarnOfPartialMirror(cmd, conn, c, prefix, meta)
 			if root.Keys == 0 {
-				warnIfTokenMissing(cmd, conn, c, prefix)
+				consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 			}
 			if conn.JSON {
 				return cliutil.WriteJSON(cmd.OutOrStdout(), root)
@@ -94,9 +95,9 @@ separated by slashes.`,
 		},
 	}
 	conn.Add(cmd)
-	reads.add(cmd)
-	reads.addRev(cmd)
-	reads.addHeld(cmd)
+	reads.Add(cmd)
+	reads.AddRev(cmd)
+	reads.AddHeld(cmd)
 	cmd.Flags().UintVar(&depth, "depth", 0, "number of levels to show (default: all)")
 	cmd.Flags().BoolVar(&values, "values", false, "show the beginning of each value, or whole values with --json")
 	return cmd

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -31,7 +32,7 @@ type incrReport struct {
 func newKVIncr() *cobra.Command {
 	var (
 		conn            cliutil.Conn
-		waits           waitFlags
+		waits           consistency.WaitFlags
 		ttl             cliutil.TTLFlag
 		by, least, most int64
 		once            string
@@ -58,7 +59,7 @@ unknown.`,
   holdfast kv incr --max 100 --ttl 1m requests/alice`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := waits.options(cmd)
+			opts, err := waits.Options(cmd)
 			if err != nil {
 				return err
 			}
@@ -83,12 +84,12 @@ unknown.`,
 				return err
 			}
 			// The result is printed even if the wait has timed out, because the number has been taken.
-			return errors.Join(conn.Line(cmd, incrReport{display.WriteReport{OK: true, Index: meta.Index}, sum}, "%d", sum), waits.checkWrite(meta))
+			return errors.Join(conn.Line(cmd, incrReport{display.WriteReport{OK: true, Index: meta.Index}, sum}, "%d", sum), waits.CheckWrite(meta))
 		},
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	waits.add(cmd)
+	waits.Add(cmd)
 	cmd.Flags().Int64Var(&by, "by", 1, "number to add, which may be negative")
 	cmd.Flags().Int64Var(&least, "min", 0, "lowest result that is allowed (default: no bound)")
 	cmd.Flags().Int64Var(&most, "max", 0, "highest result that is allowed (default: no bound)")
@@ -108,7 +109,7 @@ type renewReport struct {
 func newKVRenew() *cobra.Command {
 	var (
 		conn  cliutil.Conn
-		waits waitFlags
+		waits consistency.WaitFlags
 		ttl   cliutil.TTLFlag
 	)
 	cmd := &cobra.Command{
@@ -122,7 +123,7 @@ its current TTL, watchers see it as a change.`,
   holdfast kv renew --ttl 24h previews/pr-17`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := waits.options(cmd)
+			opts, err := waits.Options(cmd)
 			if err != nil {
 				return err
 			}
@@ -140,7 +141,7 @@ its current TTL, watchers see it as a change.`,
 			case errors.Is(err, command.ErrNoTTL):
 				return problem.New("add --ttl and --force to make it expire", "%w", cliutil.Reword(fmt.Sprintf("key %q has no TTL", args[0]), err))
 			case err == nil:
-				err = waits.checkWrite(meta)
+				err = waits.CheckWrite(meta)
 			}
 			if err != nil {
 				return err
@@ -151,7 +152,7 @@ its current TTL, watchers see it as a change.`,
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	waits.add(cmd)
+	waits.Add(cmd)
 	cmd.Flags().Bool("force", false, "confirm giving a TTL to a permanent key")
 	cmd.Flags().Var(&ttl, "ttl", "new TTL of the key, such as 60s or 7d (default: its current TTL)")
 	return cmd

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
@@ -34,7 +35,7 @@ type kvEvent struct {
 func newKVWatch() *cobra.Command {
 	var (
 		conn  cliutil.Conn
-		reads readFlags
+		reads consistency.ReadFlags
 		start client.Start
 	)
 	cmd := &cobra.Command{
@@ -79,7 +80,7 @@ more of them. It prints no delete for a key that the token may not read.`,
 			}
 			var w keyWatch
 			conn.OnRightsGained = func(string) { w.rightsGained() }
-			c, opts, err := reads.open(cmd, &conn)
+			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
 			}
@@ -94,16 +95,16 @@ more of them. It prints no delete for a key that the token may not read.`,
 					return err
 				}
 			}
-			if !reads.stale {
-				if err := catchUpUnderLock(cmd.Context(), c, prefix, stderr); err != nil {
+			if !reads.Stale {
+				if err := consistency.CatchUpUnderLock(cmd.Context(), c, prefix, stderr); err != nil {
 					return err
 				}
 			}
-			warnIfTokenMissing(cmd, conn, c, prefix)
+			consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 			if start.Init {
 				guard.WarnOfPartialMirror(cmd, conn, c, prefix, client.Meta{})
 			}
-			m := watchMonitor{client: c, prefix: prefix, held: reads.held, out: stderr}
+			m := watchMonitor{client: c, prefix: prefix, held: reads.Held, out: stderr}
 			if conn.Authenticates() {
 				// A node that hangs must not delay the start.
 				ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
@@ -111,7 +112,7 @@ more of them. It prints no delete for a key that the token may not read.`,
 				cancel()
 			}
 			defer m.start(cmd.Context())()
-			w = keyWatch{c: c, prefix: prefix, opts: opts, held: reads.held, out: cmd.OutOrStdout(), log: stderr, unhealthy: &unhealthy, format: printEvent}
+			w = keyWatch{c: c, prefix: prefix, opts: opts, held: reads.Held, out: cmd.OutOrStdout(), log: stderr, unhealthy: &unhealthy, format: printEvent}
 			if conn.JSON {
 				w.format = printEventJSON
 			}
@@ -120,8 +121,8 @@ more of them. It prints no delete for a key that the token may not read.`,
 		},
 	}
 	conn.Add(cmd)
-	reads.addMode(cmd)
-	reads.addHeld(cmd)
+	reads.AddMode(cmd)
+	reads.AddHeld(cmd)
 	cmd.Flags().Bool("all", false, guard.AllKeysHelp)
 	cmd.Flags().Uint64Var(&start.From, "from", 0, "revision to start from (default: only new changes)")
 	cmd.Flags().BoolVar(&start.Init, "init", false, "print all current keys first, followed by a \"sync\" line")

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path"
 	"slices"
@@ -49,28 +48,6 @@ func awaitReplica(cmd *cobra.Command, c *client.Client, l *client.Lock) (address
 		}
 		backoff.Wait(cmd.Context())
 	}
-}
-
-// fenceVariable gives the command of holdfast lock its fencing token.
-const fenceVariable = "HOLDFAST_LOCK_FENCE"
-
-// readsUnderLock reports whether cmd reads the current keys once, on behalf of a lock's holder. Such a read is
-// consistent by default, because it may reach a node that awaitReplica has not checked.
-func readsUnderLock(cmd *cobra.Command) bool {
-	return os.Getenv(fenceVariable) != "" && cmd.Name() != "watch" && len(cliutil.GivenFlags(cmd, "watch", "rev", "at", "consistent")) == 0
-}
-
-// catchUpUnderLock precedes a follower of prefix. In the command of a lock, it makes one consistent read,
-// after which c returns no older keys.
-func catchUpUnderLock(ctx context.Context, c *client.Client, prefix string, log io.Writer) error {
-	if os.Getenv(fenceVariable) == "" {
-		return nil
-	}
-	_, _, err := c.Keys(ctx, prefix, "", client.Consistent(), client.Held(), client.Limit(1))
-	if err == nil || guard.IsUnreadable(err) || ctx.Err() != nil { // the follower reports these errors
-		return nil
-	}
-	return cliutil.WarnOrRefuse(log, problem.New("use a node that is in sync", "the keys may lack the writes of the lock's previous holder: %w", err))
 }
 
 // lockEnvironment returns the variables that make a lock's command use the keys of the same site as c, and

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 )
 
 func TestLock_StartsTheCommandOnceTheNodeHasCaughtUp(t *testing.T) {
@@ -77,7 +78,7 @@ func TestFollowers_StartFromCurrentKeysUnderALock(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("HOLDFAST_HTTP_ADDR", cutOff.URL)
 	t.Setenv("HOLDFAST_STRICT", "1")
-	t.Setenv(fenceVariable, "7")
+	t.Setenv(consistency.FenceVariable, "7")
 	for _, line := range []string{"exec --prefix app/ -- true", "kv pull --watch app/ dir", "kv render --watch app/ -o f", "kv watch --init app/"} {
 		if r := clitest.Run(t, "", strings.Fields(line)...); r.Status == 0 || !strings.Contains(r.Err, "previous holder") {
 			t.Fatalf("%s: %+v", line, r)

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -57,7 +58,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 		return f.conn.Line(cmd, k, "would change %s", units.Plural(writes, "key"))
 	}
 	if k.Action == "none" { // an earlier run may have timed out
-		err = awaitRequired(ctx, cmd, c, key)
+		err = consistency.AwaitRequired(ctx, cmd, c, key)
 	} else {
 		err = k.write(ctx, c)
 	}

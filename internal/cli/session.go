@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -27,7 +28,7 @@ func newSession() *cobra.Command {
 func newSessionList() *cobra.Command {
 	var (
 		conn  cliutil.Conn
-		reads readFlags
+		reads consistency.ReadFlags
 	)
 	cmd := &cobra.Command{
 		Use:     "list",
@@ -35,7 +36,7 @@ func newSessionList() *cobra.Command {
 		Example: `  holdfast session list`,
 		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, opts, err := reads.open(cmd, &conn)
+			c, opts, err := reads.Open(cmd, &conn)
 			if err != nil {
 				return err
 			}
@@ -43,7 +44,7 @@ func newSessionList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			reads.report(cmd.ErrOrStderr(), meta)
+			reads.Report(cmd.ErrOrStderr(), meta)
 			if meta.Edge {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: this node is an edge, which lists only the sessions of site %s\n", meta.Site)
 			}
@@ -51,7 +52,7 @@ func newSessionList() *cobra.Command {
 		},
 	}
 	conn.Add(cmd)
-	reads.add(cmd)
+	reads.Add(cmd)
 	return cmd
 }
 
@@ -82,7 +83,7 @@ type destroyReport struct {
 func newSessionDestroy() *cobra.Command {
 	var (
 		conn  cliutil.Conn
-		waits waitFlags
+		waits consistency.WaitFlags
 		force bool
 	)
 	cmd := &cobra.Command{
@@ -103,7 +104,7 @@ also ends the waits that an earlier destroy or the deletion of a key has started
 			if args[0] == "" {
 				return problem.New("find the ID with holdfast session list", "the session ID is empty")
 			}
-			opts, err := waits.options(cmd)
+			opts, err := waits.Options(cmd)
 			if err != nil {
 				return err
 			}
@@ -127,7 +128,7 @@ also ends the waits that an earlier destroy or the deletion of a key has started
 				meta, err = revokeSession(cmd, c, args[0], opts)
 			}
 			if err == nil {
-				err = waits.checkWrite(meta)
+				err = waits.CheckWrite(meta)
 			}
 			if err != nil {
 				return err
@@ -147,7 +148,7 @@ also ends the waits that an earlier destroy or the deletion of a key has started
 		},
 	}
 	conn.Add(cmd)
-	waits.add(cmd)
+	waits.Add(cmd)
 	cmd.Flags().BoolVar(&force, "force", false, "free the locks after only the lock-delay, because the session's client has stopped")
 	return cmd
 }

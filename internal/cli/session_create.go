@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -25,7 +26,7 @@ type createReport struct {
 func newSessionCreate() *cobra.Command {
 	var (
 		conn       cliutil.Conn
-		waits      waitFlags
+		waits      consistency.WaitFlags
 		session    client.Session
 		ttl, delay time.Duration
 		behavior   string
@@ -52,7 +53,7 @@ To run a command under a lock, use "holdfast lock", which manages its own sessio
 			case ttl > 0:
 				session.TTL = ttl.String()
 			}
-			opts, err := waits.options(cmd)
+			opts, err := waits.Options(cmd)
 			if err != nil {
 				return err
 			}
@@ -65,11 +66,11 @@ To run a command under a lock, use "holdfast lock", which manages its own sessio
 				return err
 			}
 			// The session exists even if the wait has failed, so the caller needs its ID.
-			return cmp.Or(conn.Line(cmd, createReport{display.WriteReport{OK: true, Index: meta.Index}, id}, "%s", id), waits.checkWrite(meta))
+			return cmp.Or(conn.Line(cmd, createReport{display.WriteReport{OK: true, Index: meta.Index}, id}, "%s", id), waits.CheckWrite(meta))
 		},
 	}
 	conn.Add(cmd)
-	waits.add(cmd)
+	waits.Add(cmd)
 	fs := cmd.Flags()
 	fs.StringVar(&session.Name, "name", "", "name of the session, which listings show")
 	fs.StringVar(&session.Node, "node", "", "node `name` that ACL rules for the session match (default: the responding node)")

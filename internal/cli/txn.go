@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -26,7 +27,7 @@ type txnReport struct {
 func newTxn() *cobra.Command {
 	var (
 		conn  cliutil.Conn
-		waits waitFlags
+		waits consistency.WaitFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "txn FILE",
@@ -48,7 +49,7 @@ but --journaled or --await was not satisfied.`,
 		Example: `  holdfast txn operations.json`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := waits.options(cmd)
+			opts, err := waits.Options(cmd)
 			if err != nil {
 				return err
 			}
@@ -69,18 +70,18 @@ but --journaled or --await was not satisfied.`,
 			}
 			res, meta, err := c.Txn(cmd.Context(), ops, opts...)
 			if err == nil && res.OK {
-				err = waits.checkWrite(meta)
+				err = waits.CheckWrite(meta)
 			}
 			if err != nil {
 				return err
 			}
-			warnIfFiltered(cmd.ErrOrStderr(), meta)
+			consistency.WarnIfFiltered(cmd.ErrOrStderr(), meta)
 			return reportTxn(cmd, conn, ops, res, meta)
 		},
 	}
 	conn.Add(cmd)
 	conn.AddReason(cmd)
-	waits.add(cmd)
+	waits.Add(cmd)
 	cmd.Flags().Bool("force", false, "confirm deleting a key that a session holds, giving a TTL to a permanent key, or removing the TTL or the flags of a key")
 	cmd.Flags().Bool("allow-empty", false, "accept a set or cas with an empty or missing Value although it erases the stored one")
 	cmd.Flags().Bool("all", false, "confirm a delete-tree with an empty Key, which deletes every key, or with a Key such as app that matches both app/ and apple/")

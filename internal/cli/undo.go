@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -30,7 +31,7 @@ type undoFlags struct {
 	conn        cliutil.Conn
 	files       journalFlags
 	when        pointInTimeFlags
-	waits       waitFlags // undo only
+	waits       consistency.WaitFlags // undo only
 	dryRun, yes bool
 	output      string              // restore only: write this file instead of changing the cluster
 	target      store.RestoreTarget // restore only: write this data directory instead of changing a cluster
@@ -87,7 +88,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
   holdfast undo app/ --first-rev 120 --last-rev 180 --dry-run`,
 		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if o.WaitFor, err = f.waits.options(cmd); err != nil {
+			if o.WaitFor, err = f.waits.Options(cmd); err != nil {
 				return err
 			}
 			if err := f.parseTarget(cmd, &o); err != nil {
@@ -117,7 +118,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 	f.add(cmd, "to")
 	f.files.addTimeline(cmd)
 	cmd.Flags().Bool("allow-narrower", false, unjournaledRestoreHelp)
-	f.waits.add(cmd)
+	f.waits.Add(cmd)
 	fs := cmd.Flags()
 	fs.Uint64Var(&o.Change, "change", 0, "single revision to undo, as holdfast kv history shows it")
 	fs.Uint64Var(&o.FirstRevision, "first-rev", 0, "first revision to undo")
@@ -220,7 +221,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		}
 	}
 	if !carriedOut && !f.dryRun { // otherwise the node has waited
-		if err := awaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
+		if err := consistency.AwaitRequired(cmd.Context(), cmd, c, prefix); err != nil {
 			return err
 		}
 	}
@@ -231,7 +232,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		err = json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"Plan": plan, "Summary": sum})
 	}
 	if err == nil && carriedOut {
-		err = f.waits.check(sum.Awaited, max(sum.Index, plan.Index))
+		err = f.waits.Check(sum.Awaited, max(sum.Index, plan.Index))
 	}
 	if err == nil && !f.dryRun && sum.Conflicts > 0 {
 		err = problem.New(howToOverwrite(o), "kept %s", units.Plural(sum.Conflicts, "conflict"))
