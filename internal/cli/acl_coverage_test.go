@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 )
 
 func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {
@@ -63,7 +64,7 @@ func TestStrictMode_ChecksWhatAPrefixOrTokenCovers(t *testing.T) {
 		token := "--token=" + clitest.TokenFrom(t, "acl", "token", "create", "--read-prefix=app/web/").SecretID
 		clitest.Run(t, "", "kv", "render", "app/", "-o", file).WantResult(t, 0)
 		clitest.Run(t, "", "kv", "render", "app/", "-o", file, token).WantError(t, "--partial")
-		if text, _ := cutOriginComments(clitest.ContentsOf(file)); string(text) != "db_host=v\nweb_port=v\n" {
+		if text, _ := origin.CutComments(clitest.ContentsOf(file)); string(text) != "db_host=v\nweb_port=v\n" {
 			t.Error("the complete document was replaced")
 		}
 		clitest.Run(t, "", "kv", "render", "app/", "-o", file, token, "--partial").WantResult(t, 0)

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
@@ -25,7 +26,7 @@ func checkRestoredMirror(cmd *cobra.Command, c *client.Client, a snapshotFile, p
 	if !gaps.NeedPreview(cmd) {
 		return nil
 	}
-	foreign, hasKeys, err := foreignSource(cmd.Context(), c, a.Cluster, prefix)
+	foreign, hasKeys, err := origin.ForeignSource(cmd.Context(), c, a.Cluster, prefix)
 	if foreign != "" && hasKeys {
 		_, _, err = c.Undo(cmd.Context(), prefix, client.UndoOptions{
 			Archive: io.NewSectionReader(a.file, 0, a.file.Size()), Force: true, DryRun: true,
@@ -69,7 +70,7 @@ func (d *directTask) fileGaps(to []transfer.Info) (gaps guard.SourceGaps) {
 			Advice:   "use holdfast kv export", Flag: "force",
 		})
 	}
-	for i, covered := range slices.Compact([]string{e.Recorded(d.flags.file.origin.Prefix), e.Shared}) {
+	for i, covered := range slices.Compact([]string{e.Recorded(d.flags.file.Record.Prefix), e.Shared}) {
 		if covered != "" {
 			gaps = append(gaps, &guard.SourceGap{
 				Contains: func(key string) bool { return !strings.HasPrefix(key, covered) },
@@ -85,7 +86,7 @@ func (d *directTask) fileGaps(to []transfer.Info) (gaps guard.SourceGaps) {
 	covers := func(key string) bool {
 		return slices.ContainsFunc(parts, func(part string) bool { return strings.HasPrefix(e.Prefix+key, part) })
 	}
-	if !covers("") && (len(parts) > 1 || e.Unterminated && e.Recorded(d.flags.file.origin.Prefix) == "") {
+	if !covers("") && (len(parts) > 1 || e.Unterminated && e.Recorded(d.flags.file.Record.Prefix) == "") {
 		gaps = append(gaps, &guard.SourceGap{
 			Contains: func(key string) bool { return !covers(key) },
 			Hazard:   fmt.Sprintf("%s is only known to cover %s, but the repair deletes other keys", e.Path, cliutil.Some(parts, 5)),

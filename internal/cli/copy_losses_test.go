@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 )
 
 func TestCopies_LearnTheACLModeWithAnyToken(t *testing.T) {
@@ -39,7 +40,7 @@ func TestCopies_GuardKeysThatBecomePublic(t *testing.T) {
 	} {
 		clitest.WantLine(t, line, 1, "without a token")
 	}
-	if clitest.SucceedLines(t, "kv pull a/s/ dir"); originAt("dir").Revision != 0 {
+	if clitest.SucceedLines(t, "kv pull a/s/ dir"); origin.At("dir").Revision != 0 {
 		clitest.WantLine(t, "kv sync dir a/pub/d/", 1, "without a token")
 	}
 	clitest.WantNoWarning(t, "kv cp a/pub/y a/pub/z", "kv cp --recurse a/s/ a/t/", "kv import own.json --prefix a/pub/", "kv cp a/s/pub/x a/pub/x --allow-wider")
@@ -84,7 +85,7 @@ func TestKVLoad_GuardsKeysThatAnEnvFileRenames(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))
 	t.Chdir(t.TempDir())
 	t.Setenv(cliutil.StrictVariable, "1")
-	if clitest.SucceedLines(t, "kv put v/a 1", "kv put v/b 1", "kv put v/db/c 1", "kv render v/ -o v.env"); originAt("v.env").Revision == 0 {
+	if clitest.SucceedLines(t, "kv put v/a 1", "kv put v/b 1", "kv put v/db/c 1", "kv render v/ -o v.env"); origin.At("v.env").Revision == 0 {
 		t.Skip("the file system has no extended attributes")
 	}
 	clitest.WantLine(t, "kv load --prune --yes v.env v/", 1, "v/db/c")

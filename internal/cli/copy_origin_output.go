@@ -2,57 +2,16 @@ package cli
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 )
-
-// keyAttribute holds the keyNote of a file in a pulled directory, as JSON.
-const keyAttribute = "user.holdfast.key"
-
-// keyNote names the key that a file was last known to equal. The origin of its directory describes only the latest pull.
-type keyNote struct {
-	Cluster, Prefix, Name, Digest string
-	Mode                          command.ACLMode `json:",omitzero"`
-}
-
-func keyNoteAt(path string) (n keyNote) {
-	_ = json.Unmarshal([]byte(fileNote(path, keyAttribute)), &n)
-	return n
-}
-
-// noteKey records that the file for r, in the directory dir that has the origin o, holds r's value.
-func (o origin) noteKey(dir string, r command.Record) {
-	if name, ok := strings.CutPrefix(r.Key, o.Prefix); ok {
-		text, _ := json.Marshal(keyNote{o.Cluster, o.Prefix, name, contentDigest(r.Value), o.Mode})
-		if info, err := os.Lstat(filepath.Join(dir, name)); err == nil && info.Mode().IsRegular() {
-			setFileNote(filepath.Join(dir, name), keyAttribute, string(text))
-		}
-	}
-}
-
-func contentDigest(contents []byte) string {
-	sum := sha256.Sum256(contents)
-	return digestOfSum(sum[:])
-}
-
-func digestOfSum(sum []byte) string { return fmt.Sprintf("%.12x", sum) }
-
-// regularContents returns the contents of path, or nil unless it is a readable regular file of at most maxDocument bytes.
-func regularContents(path string) (contents []byte) {
-	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() <= maxDocument {
-		contents, _ = os.ReadFile(path)
-	}
-	return contents
-}
 
 func isLink(path string) bool {
 	_, err := os.Readlink(path)
@@ -61,7 +20,7 @@ func isLink(path string) bool {
 
 // replacedFile is an existing file that kv pull or kv render is about to replace or delete.
 type replacedFile struct {
-	origin
+	origin.Record
 	path string
 	// was and becomes follow the prefixes of the old and the new origin in the file's key. A document has neither.
 	was, becomes string
@@ -74,19 +33,19 @@ type replacedFile struct {
 
 // replacedDocument describes the earlier output of kv render at path.
 func replacedDocument(path string) replacedFile {
-	text := regularContents(path)
-	origins := documentOrigins(originAt(path).orInherited(path), text)
+	text := origin.RegularContents(path)
+	origins := origin.OfDocument(origin.At(path).OrInherited(path), text)
 	o := origins[len(origins)-1]
-	return replacedFile{origin: o, path: path, edited: func() bool { return o.Digest != "" && o.Digest != contentDigest(text) }}
+	return replacedFile{Record: o, path: path, edited: func() bool { return o.Digest != "" && o.Digest != origin.ContentDigest(text) }}
 }
 
 // replacedIn describes the named file of dir. The function inHistory reports whether its key has had its contents.
 func replacedIn(dir, name string, deleted bool, inHistory func() bool) replacedFile {
 	f := replacedFile{path: filepath.Join(dir, name), becomes: name, deleted: deleted}
 	// The nearest pulled directory owns the file. Above dir, that holds only for a file that it has written.
-	note := keyNoteAt(f.path)
+	note := origin.KeyNoteAt(f.path)
 	for at, _ := filepath.Abs(f.path); f.Revision == 0 && at != filepath.Dir(at) && len(f.was) < max(len(name), len(note.Name)); at = filepath.Dir(at) {
-		f.origin, f.was = originAt(filepath.Dir(at)), filepath.Join(filepath.Base(at), f.was)
+		f.Record, f.was = origin.At(filepath.Dir(at)), filepath.Join(filepath.Base(at), f.was)
 	}
 	if note.Name == f.was || note.Name == name {
 		f.Cluster, f.Prefix, f.was = note.Cluster, note.Prefix, note.Name
@@ -97,22 +56,22 @@ func replacedIn(dir, name string, deleted bool, inHistory func() bool) replacedF
 		if err != nil || !info.Mode().IsRegular() || info.Size() == 0 || note.Digest == "" && (deleted || info.Mode()&0o200 == 0) {
 			return false
 		}
-		return note.Digest != contentDigest(regularContents(f.path)) && !inHistory()
+		return note.Digest != origin.ContentDigest(origin.RegularContents(f.path)) && !inHistory()
 	}
 	return f
 }
 
 // hazard explains why the keys of next should not take the file's place, or returns "". The result otherOwner is set
 // if the file belongs to another token root, or to another site whose files would be pruned.
-func (f replacedFile) hazard(next origin, prunes bool) (hazard string, otherOwner bool) {
-	name, from, to := f.subject(f.path), f.Prefix+f.was, next.Prefix+f.becomes
-	switch rerooted := f.rerootedAt(name, next.Root, from, to); {
+func (f replacedFile) hazard(next origin.Record, prunes bool) (hazard string, otherOwner bool) {
+	name, from, to := f.Subject(f.path), f.Prefix+f.was, next.Prefix+f.becomes
+	switch rerooted := f.RerootedAt(name, next.Root, from, to); {
 	case f.Cluster == "" && f.Revision == 0:
 	case f.Site != "" && next.Site != "" && f.Site != next.Site:
 		return fmt.Sprintf("%s was pulled at site %s, but this is site %s", name, f.Site, next.Site), prunes || rerooted != ""
 	case rerooted != "":
 		return rerooted, prunes || from == to
-	case f.foreignTo(name, next.Cluster) != "":
+	case f.ForeignTo(name, next.Cluster) != "":
 		return fmt.Sprintf("%s was pulled from cluster %s, but this is cluster %s", name, f.Cluster, next.Cluster), false
 	case from != to && (f.Root == next.Root || f.Root == "" || next.Root == ""):
 		return fmt.Sprintf("%s was pulled from %q, but this command reads %q", name, cmp.Or(f.Prefix, "/"), cmp.Or(next.Prefix, "/")), false
@@ -136,12 +95,12 @@ func (f *followFlags) checkReplaced(cmd *cobra.Command, target followTarget, rec
 	const neverStored = " has local edits or other contents that are not stored under the prefix, which this command discards"
 	var first, advice, doubt string
 	for _, file := range target.replaced(records) {
-		hazard, otherOwner := file.hazard(f.source(origin{}), target.complete)
+		hazard, otherOwner := file.hazard(f.source(origin.Record{}), target.complete)
 		var unstored, certain bool
-		unnoted := file.Revision == 0 || file.deleted && keyNoteAt(file.path).Digest == ""
+		unnoted := file.Revision == 0 || file.deleted && origin.KeyNoteAt(file.path).Digest == ""
 		if hazard == "" && unnoted && cliutil.ReplacesContents(file.path) && (file.becomes == "" || !isLink(file.path)) {
 			unstored, certain = file.unstored()
-			certain = unstored && (certain || fileNote(target.path, sourceAttribute) != "")
+			certain = unstored && (certain || origin.FileNote(target.path, origin.SourceAttribute) != "")
 		}
 		switch {
 		case hazard != "" && (otherOwner || !f.watch):

@@ -18,12 +18,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 )
 
 // planOrigin is the origin of the files behind some or all of the keys that kv sync or kv load writes.
 type planOrigin struct {
-	origin
+	origin.Record
 	path string
 	// folder is the part of a pulled directory that the command reads, and target is the prefix to which that goes.
 	folder, target string
@@ -54,7 +55,7 @@ func planOrigins(source planSource, cluster, prefix string, plan *keysync.Plan) 
 			if len(source.origins) == 1 && o.Cluster == cluster && o.Prefix == prefix {
 				o.Revision = cmp.Or(o.Revision, o.Newest)
 			}
-			origins = append(origins, &planOrigin{origin: o, path: source.name, target: prefix, cluster: cluster, changes: plan.Changes})
+			origins = append(origins, &planOrigin{Record: o, path: source.name, target: prefix, cluster: cluster, changes: plan.Changes})
 		}
 		return origins
 	}
@@ -64,9 +65,9 @@ func planOrigins(source planSource, cluster, prefix string, plan *keysync.Plan) 
 		if found[dir] != nil {
 			return found[dir]
 		}
-		switch o, parent, base := directoryOrigin(dir), filepath.Dir(dir), filepath.Base(dir)+"/"; {
+		switch o, parent, base := origin.OfDirectory(dir), filepath.Dir(dir), filepath.Base(dir)+"/"; {
 		case o.Revision != 0 || parent == dir:
-			found[dir] = &planOrigin{origin: o, path: dir, folder: folder, target: target, cluster: cluster}
+			found[dir] = &planOrigin{Record: o, path: dir, folder: folder, target: target, cluster: cluster}
 			origins = append(origins, found[dir])
 		case target == prefix:
 			found[dir] = nearest(parent, base+folder, target)
@@ -100,16 +101,16 @@ func (o *planOrigin) sourceKeys(context.Context) (keys []string, _ error) {
 
 // check guards the changes that disclose keys, or destroy a state that the files never held.
 func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
-	if o.root, err = o.currentRoot(cmd, c, "force"); err != nil || o.Revision == 0 && o.Cluster == "" || len(o.changes) == 0 {
+	if o.root, err = o.CurrentRoot(cmd, c, "force"); err != nil || o.Revision == 0 && o.Cluster == "" || len(o.changes) == 0 {
 		return err
 	}
 	if o.Cluster != o.cluster {
-		if err := o.checkExposure(cmd, c); err != nil {
+		if err := o.CheckExposure(cmd, c); err != nil {
 			return err
 		}
 	}
 	if !o.returns() && o.Mode.Enforces() {
-		if err := o.checkReaders(cmd, c, o.cluster, o.Prefix+o.folder, o.target, o.sourceKeys); err != nil {
+		if err := o.CheckReaders(cmd, c, o.cluster, o.Prefix+o.folder, o.target, o.sourceKeys); err != nil {
 			return err
 		}
 	} else if o.isNewPrefix() {
@@ -132,20 +133,20 @@ func (o *planOrigin) check(cmd *cobra.Command, c *client.Client) (err error) {
 	}
 	for _, change := range o.changes {
 		if reason, advice := o.objection(change, cliutil.AllSet(cmd, "prune"), past); reason != "" {
-			return cliutil.Guard(cmd, "force", fmt.Sprintf("this command %ss %q, but %s %s", change.Action, change.Key, o.subject(o.path), reason), advice)
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("this command %ss %q, but %s %s", change.Action, change.Key, o.Subject(o.path), reason), advice)
 		}
 	}
 	if slices.Contains(slices.Concat(o.Stored, o.Pruned), o.place()) {
 		return nil
 	}
-	return guardRerooted(cmd, o.rerootedAt(o.path, o.root, o.Prefix+o.folder, o.target), "force")
+	return origin.GuardRerooted(cmd, o.RerootedAt(o.path, o.root, o.Prefix+o.folder, o.target), "force")
 }
 
 // checkForeign requires --allow-foreign to destroy keys in another cluster. The deletions of --prune need --force instead.
 func (o *planOrigin) checkForeign(cmd *cobra.Command) error {
 	for _, change := range o.changes {
 		if change.Action == keysync.Update || change.Action == keysync.Delete && !cliutil.AllSet(cmd, "prune") {
-			return guardForeign(cmd, o.foreignTo("the target", o.cluster), change.Key)
+			return origin.GuardForeign(cmd, o.ForeignTo("the target", o.cluster), change.Key)
 		}
 	}
 	return nil
@@ -161,11 +162,11 @@ func (o *planOrigin) nameOf(key string) string { return o.folder + strings.TrimP
 func (o *planOrigin) objection(change keysync.Change, prunes bool, past pastReader) (reason, advice string) {
 	const refetch, remove = "move your edits away, fetch all current keys, and repeat the edits", "remove the file or entry"
 	name := o.nameOf(change.Key)
-	omitted, deletes, confirmed := o.omits(name), change.Action == keysync.Delete, slices.Contains(o.Pruned, o.place())
-	switch note := keyNoteAt(filepath.Join(o.path, name)); {
+	omitted, deletes, confirmed := o.Omits(name), change.Action == keysync.Delete, slices.Contains(o.Pruned, o.place())
+	switch note := origin.KeyNoteAt(filepath.Join(o.path, name)); {
 	case deletes && o.Partial:
 		return "comes from a command that could not read all keys, or lacks too many to record", refetch
-	case change.Action != keysync.Create && !confirmed && o.rerootedAt(o.path, o.root, o.Prefix+o.folder, o.target) != "":
+	case change.Action != keysync.Create && !confirmed && o.RerootedAt(o.path, o.root, o.Prefix+o.folder, o.target) != "":
 		return fmt.Sprintf("comes from a token with the root prefix %q instead of %q", o.Root, o.root), "check the token"
 	case note.Name == name && (note.Prefix != o.Prefix || note.Cluster != o.Cluster):
 		return fmt.Sprintf("has that file from an earlier pull of %q in cluster %s", cmp.Or(note.Prefix, "/"), command.ShortID(note.Cluster)), "use one directory for each prefix"
@@ -208,9 +209,9 @@ func (o *planOrigin) corrects(change keysync.Change, past pastReader) bool {
 const maxEarlier = 4
 
 // noteStored returns the origin after the plan has been applied to it, and marks the files as free of local edits if it has succeeded.
-func (o *planOrigin) noteStored(source planSource, succeeded bool) origin {
-	next := o.origin
-	if slices.ContainsFunc(o.changes, func(c keysync.Change) bool { return o.omits(o.nameOf(c.Key)) }) {
+func (o *planOrigin) noteStored(source planSource, succeeded bool) origin.Record {
+	next := o.Record
+	if slices.ContainsFunc(o.changes, func(c keysync.Change) bool { return o.Omits(o.nameOf(c.Key)) }) {
 		next.Earlier = nil // The files never held the earlier states of that key.
 	} else if len(o.changes) > 0 {
 		next.Earlier = append([]uint64{o.Revision}, o.Earlier[:min(len(o.Earlier), maxEarlier-1)]...)
@@ -218,7 +219,7 @@ func (o *planOrigin) noteStored(source planSource, succeeded bool) origin {
 	if succeeded {
 		next.Digest, next.Keys = source.digest, min(o.Keys, len(source.records))
 		for _, change := range o.changes {
-			o.noteKey(o.path, change.New)
+			o.NoteKey(o.path, change.New)
 		}
 	}
 	return next
@@ -304,7 +305,7 @@ func outdatedSign(ctx context.Context, c *client.Client, source planSource, stor
 // advance updates the record after a plan has been applied in whole or in part, so that the next plan does
 // not take these writes for those of another client. The argument pruned is set if --prune has succeeded.
 func (o *planOrigin) advance(ctx context.Context, c *client.Client, source planSource, succeeded, pruned bool) {
-	next := o.origin
+	next := o.Record
 	if o.returns() {
 		// The plan's own listing lacks the keys that other clients have written in the meantime.
 		stored, meta, err := c.List(ctx, o.Prefix, client.Consistent())
@@ -321,8 +322,8 @@ func (o *planOrigin) advance(ctx context.Context, c *client.Client, source planS
 		files := recordsByKey(source.records)
 		for _, r := range stored {
 			name := strings.TrimPrefix(r.Key, o.Prefix)
-			if file, ok := files[r.Key]; (!ok || !bytes.Equal(file.Value, r.Value)) && (o.omits(name) || r.ModifyRevision > o.Revision) {
-				next.omit(name)
+			if file, ok := files[r.Key]; (!ok || !bytes.Equal(file.Value, r.Value)) && (o.Omits(name) || r.ModifyRevision > o.Revision) {
+				next.Omit(name)
 			}
 		}
 	} else if pruned && !slices.Contains(o.Pruned, o.place()) {
@@ -331,9 +332,9 @@ func (o *planOrigin) advance(ctx context.Context, c *client.Client, source planS
 		next.Stored = append(next.Stored, o.place())
 	}
 	if source.file != nil {
-		next.writeTo(source.file)
+		next.WriteTo(source.file)
 	} else if !source.replaces {
-		next.writeAt(o.path)
+		next.WriteAt(o.path)
 	}
 }
 

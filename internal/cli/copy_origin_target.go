@@ -12,30 +12,31 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// maxTargets is the number of places that a sourceAttribute holds. A source with that many is a template for any place.
+// maxTargets is the number of places that a origin.SourceAttribute holds. A source with that many is a template for any place.
 const maxTargets = 8
 
-// targets is the content of a sourceAttribute.
+// targets is the content of a origin.SourceAttribute.
 type targets struct {
 	// Places holds results of planOrigin.place, oldest first, and Mode is the ACL mode at the first.
 	Places []string
 	Mode   command.ACLMode
 }
 
-// targetsEntry is like directoryEntry for a file's sourceAttribute. Its other spelling of the name keeps the two apart.
+// targetsEntry is like origin.DirectoryEntry for a file's origin.SourceAttribute. Its other spelling of the name keeps the two apart.
 func targetsEntry(path string) (dir, attribute string, ok bool) {
-	dir, _, ok = directoryEntry(path)
-	return dir, entryAttribute + "./" + filepath.Base(path), ok
+	dir, _, ok = origin.DirectoryEntry(path)
+	return dir, origin.EntryAttribute + "./" + filepath.Base(path), ok
 }
 
 func targetsOf(path string) (t targets) {
-	note := fileNote(path, sourceAttribute)
+	note := origin.FileNote(path, origin.SourceAttribute)
 	if dir, attribute, ok := targetsEntry(path); ok && note == "" {
-		note = fileNote(dir, attribute)
+		note = origin.FileNote(dir, attribute)
 	}
 	_ = json.Unmarshal([]byte(note), &t) // without a note, there are none
 	return t
@@ -45,7 +46,7 @@ func targetsOf(path string) (t targets) {
 func (s planSource) path() string {
 	path, _ := filepath.Abs(s.name)
 	if s.replaces {
-		path = pathOf(s.file)
+		path = origin.PathOf(s.file)
 	}
 	if path != "" {
 		path, _ = filepath.EvalSymlinks(path)
@@ -58,15 +59,15 @@ func (o *planOrigin) noteTarget(cmd *cobra.Command, conn cliutil.Conn, c *client
 	path := source.path()
 	t := targetsOf(path)
 	if len(t.Places) == 0 && path != "" && conn.Authenticates() {
-		t.Mode = sourceMode(cmd, conn, c, "")
+		t.Mode = origin.SourceMode(cmd, conn, c, "")
 	}
 	if len(t.Places) < maxTargets && !slices.Contains(t.Places, o.place()) {
 		t.Places = append(t.Places, o.place())
 	}
 	note := string(bytesutil.MustJSON(t))
-	setFileNote(path, sourceAttribute, note)
+	origin.SetFileNote(path, origin.SourceAttribute, note)
 	if dir, attribute, ok := targetsEntry(path); ok {
-		setEntry(dir, attribute, note)
+		origin.SetEntry(dir, attribute, note)
 	}
 }
 
@@ -79,11 +80,11 @@ func (o *planOrigin) checkUsualTarget(cmd *cobra.Command, c *client.Client, sour
 	first := *o
 	first.Cluster, first.Prefix, _ = strings.Cut(t.Places[0], "/")
 	if first.Mode, first.folder = t.Mode, ""; first.Cluster != o.cluster {
-		if err := first.checkExposure(cmd, c); err != nil {
+		if err := first.CheckExposure(cmd, c); err != nil {
 			return err
 		}
 	}
-	if err := first.checkReaders(cmd, c, o.cluster, first.Prefix, o.target, first.sourceKeys); err != nil {
+	if err := first.CheckReaders(cmd, c, o.cluster, first.Prefix, o.target, first.sourceKeys); err != nil {
 		return err
 	}
 	return first.checkOtherSource(cmd, source, t.Places[0])

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 )
 
@@ -25,7 +26,7 @@ type storedValues struct {
 	current []command.Record
 	format  document.Format // empty for a directory
 
-	seen     map[[2]string]bool // keys, each with the contentDigest of a value; nil until load has run
+	seen     map[[2]string]bool // keys, each with the origin.ContentDigest of a value; nil until load has run
 	readable bool               // whether seen has all of the retained history
 	oldest   uint64             // zero if no history has been compacted
 	// uncovered is the latest time that history is known not to reach back to.
@@ -43,7 +44,7 @@ func (s *storedValues) inFile(records ...command.Record) []command.Record {
 
 func (s *storedValues) add(records ...command.Record) {
 	for _, r := range s.inFile(records...) {
-		s.seen[[2]string{r.Key, contentDigest(r.Value)}] = true
+		s.seen[[2]string{r.Key, origin.ContentDigest(r.Value)}] = true
 	}
 }
 
@@ -78,7 +79,7 @@ func (s *storedValues) lack(ctx context.Context, path string, records ...command
 		s.load(ctx)
 	}
 	unstored = slices.ContainsFunc(records, func(r command.Record) bool {
-		return !strings.HasSuffix(r.Key, "/") && !s.seen[[2]string{r.Key, contentDigest(r.Value)}]
+		return !strings.HasSuffix(r.Key, "/") && !s.seen[[2]string{r.Key, origin.ContentDigest(r.Value)}]
 	})
 	info, err := os.Stat(path)
 	if err != nil || !unstored || !s.readable || !info.ModTime().After(s.uncovered) {
@@ -95,10 +96,10 @@ func (s *storedValues) lack(ctx context.Context, path string, records ...command
 // lackDocument is like lack for a document. Comments, invalid syntax and unrelated names show without
 // history that kv render has not written it from this prefix.
 func (s *storedValues) lackDocument(ctx context.Context, path string) (unstored, certain bool) {
-	text := regularContents(path)
+	text := origin.RegularContents(path)
 	records, err := document.Parse(s.format, text, s.prefix)
 	if empty, _ := document.Render(s.format, nil, s.prefix); err != nil {
-		rest, _ := cutOriginComments(text)
+		rest, _ := origin.CutComments(text)
 		return !bytes.Equal(rest, empty), true
 	}
 	for line := range bytes.Lines(text) {

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 )
 
 // runningFollower is one follower of the key of a followedCluster.
@@ -309,10 +310,10 @@ func TestKVFiles_KeepsFilesThatMayBeNewerThanTheKeys(t *testing.T) {
 				t.Fatal(err)
 			}
 			// The recorded revision shows that the file is newer, although its clock was slow.
-			if unix.Setxattr(t.TempDir(), originAttribute, []byte("1"), 0) == nil {
+			if unix.Setxattr(t.TempDir(), origin.Attribute, []byte("1"), 0) == nil {
 				want(c.a.address, cliutil.ExitUnavailable, 2, "add --stale")
 			}
-			_, _ = unix.Removexattr(file, originAttribute), unix.Removexattr(dir, originAttribute)
+			_, _ = unix.Removexattr(file, origin.Attribute), unix.Removexattr(dir, origin.Attribute)
 			want(c.a.address, 0, 1, "")
 		}
 	}
@@ -378,7 +379,7 @@ func TestKVPull_DoesNotRecreateFilesThatMayHaveBeenDeleted(t *testing.T) {
 	c.write()
 	clitest.Succeed(t, "kv", "pull", "--http-addr", c.b.address, "app/", dir)
 	remove()
-	_ = unix.Removexattr(dir, originAttribute) // as a pull of another prefix would replace it
+	_ = unix.Removexattr(dir, origin.Attribute) // as a pull of another prefix would replace it
 	pull(dir, cliutil.ExitUnavailable, 0)
 	pull(dir, 0, 1, "--stale")
 }
@@ -403,7 +404,7 @@ func TestKVFiles_KeepAnEmptyFileThatMayBeANewerValue(t *testing.T) {
 }
 
 func TestKVFiles_ReplacesItsOwnFilesWithALaterRevisionWhileCutOff(t *testing.T) {
-	if unix.Setxattr(t.TempDir(), originAttribute, []byte("1"), 0) != nil {
+	if unix.Setxattr(t.TempDir(), origin.Attribute, []byte("1"), 0) != nil {
 		t.Skip("the file system has no extended attributes")
 	}
 	for _, command := range []string{"pull app/ DIR", "render --format env --output DIR/version app/"} {

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -46,9 +47,9 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 			d.flags.unknownSessions = d.flags.unknownSessions || it.MaybeEphemeral
 			return cmp.Or(cmd.Context().Err(), add(it))
 		})
-		d.notes, d.flags.file.origin, d.mirrored = about.leftBehind, about.origin, about.mirrored
+		d.notes, d.flags.file.Record, d.mirrored = about.leftBehind, about.Record, about.mirrored
 		if extent.Truncated = errors.Is(err, kvexport.ErrTruncated); extent.Truncated {
-			d.flags.file.origin = exportOrigin(f)
+			d.flags.file.Record = origin.OfExport(f)
 			d.flags.file.Partial = true
 			return nil
 		}
@@ -73,7 +74,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 // checkPartialFile reports a file that is known to lack keys. fileGaps checks the deletes that follow from that.
 func (d *directTask) checkPartialFile(cmd *cobra.Command, e *kvexport.Extent, partial *partialFileError) error {
 	warn, repairs := cliutil.Warner(cmd), d.Spec.DeletesAbsent()
-	if covered := e.Recorded(d.flags.file.origin.Prefix); covered != "" && e.Prefix != "" && !repairs {
+	if covered := e.Recorded(d.flags.file.Record.Prefix); covered != "" && e.Prefix != "" && !repairs {
 		partial = &partialFileError{e.Prefix + covered}
 	}
 	switch {
@@ -124,7 +125,7 @@ func isGzip(f io.ReaderAt) bool {
 
 // keyFile describes a file whose keys have been read.
 type keyFile struct {
-	origin
+	origin.Record
 	// leftBehind has notes about other contents of the file, which are not transferred.
 	leftBehind []string
 	mirrored   command.MirroredScopes
@@ -157,7 +158,7 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 		if err == nil && !info.Covers(names.Prefix) {
 			err = &partialFileError{info.Prefix}
 		}
-		return keyFile{origin: origin{Cluster: info.Cluster, Mode: info.ACLMode, Root: "/"}, mirrored: info.Mirrored}, err
+		return keyFile{Record: origin.Record{Cluster: info.Cluster, Mode: info.ACLMode, Root: "/"}, mirrored: info.Mirrored}, err
 	}
 	names.MayBeOurs = true
 	add = names.Adding(add)
@@ -176,5 +177,5 @@ func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 			return about, err
 		}
 	}
-	return keyFile{origin: exportOrigin(f)}, nil
+	return keyFile{Record: origin.OfExport(f)}, nil
 }

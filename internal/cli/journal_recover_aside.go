@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -72,9 +73,9 @@ func (f *recovery) readSetAside(cmd *cobra.Command, target *client.Client, lost 
 	}
 	// Conflicts are found by revision, which means nothing in an unrelated cluster.
 	if allowed, _ := cmd.Flags().GetBool("allow-foreign"); !allowed {
-		hazard, _, err := foreignSource(cmd.Context(), target, cluster, f.prefix)
+		hazard, _, err := origin.ForeignSource(cmd.Context(), target, cluster, f.prefix)
 		if hazard != "" {
-			return nil, problem.New(foreignAdvice+", or add --allow-foreign if this cluster was rebuilt from that one", "%s", hazard)
+			return nil, problem.New(origin.ForeignAdvice+", or add --allow-foreign if this cluster was rebuilt from that one", "%s", hazard)
 		}
 		if err := guard.FailedRead(cmd, "whether the file is from this cluster", err, "allow-foreign"); err != nil {
 			return nil, err

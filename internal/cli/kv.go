@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -94,7 +95,7 @@ too short.`,
 			case err != nil:
 				return problem.New("list the existing keys with holdfast kv list PREFIX", "%w", cliutil.Reword(fmt.Sprintf("key %q does not exist", args[0]), err))
 			case conn.JSON:
-				return writeListing(cmd, conn, c, args[0], meta, display.EntryOf(rec))
+				return origin.WriteListing(cmd, conn, c, args[0], meta, display.EntryOf(rec))
 			case raw:
 				_, err = w.Write(rec.Value)
 				return err
@@ -247,7 +248,7 @@ func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads
 		consistency.WarnIfTokenMissing(cmd, conn, c, prefix)
 	}
 	if conn.JSON {
-		return writeListing(cmd, conn, c, prefix, meta, display.EntriesOf(records))
+		return origin.WriteListing(cmd, conn, c, prefix, meta, display.EntriesOf(records))
 	}
 	return cliutil.Buffered(cliutil.DataOutput(cmd), func(w io.Writer) error { return print(w, records) })
 }
@@ -295,7 +296,7 @@ flags, the command warns, and asks in a terminal.`,
 			if err := cmp.Or(guard.CheckEmptySegment(cmd, args[0], "allow-empty"), checkPut(cmd, c, args[0], content, cas)); err != nil {
 				return err
 			}
-			if err := checkValueOrigins(cmd, c, args[0], origins); err != nil {
+			if err := origin.CheckValue(cmd, c, args[0], origins); err != nil {
 				return err
 			}
 			if command.HasSitePlaceholder(args[0]) {
@@ -323,7 +324,7 @@ flags, the command warns, and asks in a terminal.`,
 	waits.Add(cmd)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "revision (ModifyIndex) that the key must have for a check-and-set; 0 means that it must not exist")
 	cmd.Flags().Bool("allow-empty", false, "accept an empty value although it erases the stored one, or an empty segment in KEY")
-	cmd.Flags().Bool("allow-wider", false, exposureHelp)
+	cmd.Flags().Bool("allow-wider", false, origin.ExposureHelp)
 	cmd.Flags().Bool("force", false, "confirm removing the TTL or the flags that the key has, or giving a TTL to a permanent key")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "application-defined number to store with the value")
 	cmd.Flags().Var(&ttl, "ttl", "time after which the key expires, such as 60s or 7d (default: never)")
@@ -481,9 +482,9 @@ func reportMismatch(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key
 }
 
 // valueOf returns the value that an argument stands for: the argument itself, the contents of a
-// file for @FILE, or standard input for "-". It also returns the protectedOrigins of such input,
+// file for @FILE, or standard input for "-". It also returns the origin.Protected of such input,
 // and requires --allow-wider if it has a cliutil.RevealingKind.
-func valueOf(cmd *cobra.Command, arg string) ([]byte, []fileOrigin, error) {
+func valueOf(cmd *cobra.Command, arg string) ([]byte, []origin.File, error) {
 	path, isFile := strings.CutPrefix(arg, "@")
 	if !isFile && arg != "-" {
 		return []byte(arg), nil, nil
@@ -491,11 +492,11 @@ func valueOf(cmd *cobra.Command, arg string) ([]byte, []fileOrigin, error) {
 	located := path
 	if path == "-" {
 		in, _ := cmd.InOrStdin().(*os.File)
-		located = pathOf(in)
+		located = origin.PathOf(in)
 	}
 	value, err := cliutil.ReadInput(cmd, path)
 	if kind := cliutil.RevealingKind(path, value); kind != "" && err == nil {
 		err = cliutil.Guard(cmd, "allow-wider", "the value looks like "+kind+", which every reader of the key would get", "check the input")
 	}
-	return value, protectedOrigins(located, value), err
+	return value, origin.Protected(located, value), err
 }

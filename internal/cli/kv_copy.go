@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -95,7 +96,7 @@ func (f *copier) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().Bool("all", false, "confirm a FROM such as app that matches both app/ and apple/")
 	cmd.Flags().Bool("allow-empty", false, "accept a TO that has an empty segment, or is / with --recurse")
 	cmd.Flags().Bool("force", false, "confirm that --overwrite changes the TTL of a key")
-	cmd.Flags().Bool("allow-wider", false, exposureHelp)
+	cmd.Flags().Bool("allow-wider", false, origin.ExposureHelp)
 	if f.empties {
 		cmd.Flags().Bool("allow-narrower", false, guard.MovedAwayHelp)
 	} else {

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -68,9 +69,6 @@ holdfast kv sync.`,
 	return cmd
 }
 
-// maxDocument is the size of the largest file that kv load reads.
-const maxDocument = 32 << 20
-
 // readDocument returns the contents of in, which was opened from path. Messages refer to the file by name.
 func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag, prefix string, number int) (*planSource, error) {
 	format, err := formatOf(formatFlag, path)
@@ -84,12 +82,12 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 	if selects && format != document.YAML {
 		return nil, problem.New("remove the flag", "--document only applies to YAML")
 	}
-	file, err := io.ReadAll(io.LimitReader(in, maxDocument+1))
+	file, err := io.ReadAll(io.LimitReader(in, origin.MaxDocument+1))
 	if err != nil {
 		return nil, problem.File(name, err)
 	}
-	if len(file) > maxDocument {
-		return nil, problem.New("split the file, or use holdfast kv import for bulk data", "%s is larger than %s", name, units.Bytes(maxDocument))
+	if len(file) > origin.MaxDocument {
+		return nil, problem.New("split the file, or use holdfast kv import for bulk data", "%s is larger than %s", name, units.Bytes(origin.MaxDocument))
 	}
 	text, err := cliutil.WholeText(file)
 	if err != nil {
@@ -100,9 +98,9 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 			return nil, err
 		}
 	}
-	partial := bytes.HasPrefix(text, []byte(partialComment)) || bytes.Contains(text, []byte("\n"+partialComment))
-	origins := documentOrigins(originOf(in.File()), text)
-	unfinished := format == document.YAML && lacksEndComment(text)
+	partial := bytes.HasPrefix(text, []byte(origin.PartialComment)) || bytes.Contains(text, []byte("\n"+origin.PartialComment))
+	origins := origin.OfDocument(origin.Of(in.File()), text)
+	unfinished := format == document.YAML && origin.LacksEndComment(text)
 	if selects {
 		if text, err = document.SelectYAML(text, number); err != nil {
 			return nil, err
@@ -116,7 +114,7 @@ func readDocument(cmd *cobra.Command, in *cliutil.Source, path, name, formatFlag
 		return format != document.JSON && len(next) > 0 && len(next) < len(old) && bytes.HasPrefix(old, next) &&
 			bytes.HasSuffix(text, next) && !bytes.HasSuffix(text, []byte("\n"))
 	}
-	return &planSource{name: name, file: in.File(), records: records, replaces: true, partial: partial, unfinished: unfinished, format: format, origins: origins, digest: contentDigest(file), endsInside: endsInside}, err
+	return &planSource{name: name, file: in.File(), records: records, replaces: true, partial: partial, unfinished: unfinished, format: format, origins: origins, digest: origin.ContentDigest(file), endsInside: endsInside}, err
 }
 
 // formatOf returns the format that --format names, or else the one that path indicates, if any.
@@ -193,19 +191,19 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 			return false
 		}
 		text, err := document.Render(format, records, prefix)
-		current, _ := cutOriginComments(regularContents(output))
-		return err == nil && !cliutil.FileHolds(output, text) && !bytes.Equal(bytes.TrimPrefix(current, []byte(partialComment+"\n")), text)
+		current, _ := origin.CutComments(origin.RegularContents(output))
+		return err == nil && !cliutil.FileHolds(output, text) && !bytes.Equal(bytes.TrimPrefix(current, []byte(origin.PartialComment+"\n")), text)
 	}
 	return followTarget{
 		path:  path,
 		typed: format != document.Env,
-		write: func(records []command.Record, meta client.Meta, wrote func(origin)) error {
+		write: func(records []command.Record, meta client.Meta, wrote func(origin.Record)) error {
 			text, err := document.Render(format, records, prefix)
 			o := renderedOrigin(format, records, prefix)
 			if format != document.JSON && cliutil.Strict() {
-				text, o.Newest = f.source(origin{Partial: meta.Filtered, Newest: newestRevision(records), Omitted: o.Omitted}).commented(path, format, text)
+				text, o.Newest = f.source(origin.Record{Partial: meta.Filtered, Newest: origin.NewestRevision(records), Omitted: o.Omitted}).Commented(path, format, text)
 			}
-			wasProtected := originAt(path).Mode.Enforces()
+			wasProtected := origin.At(path).Mode.Enforces()
 			if err == nil && (output == "-" || !cliutil.FileHolds(output, text) || mode != 0 && !hasMode(output, mode)) {
 				err = cliutil.WriteSharedOutput(cmd, output, mode, func(w io.Writer) error {
 					_, err := w.Write(text)
@@ -213,9 +211,9 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 				})
 			}
 			if err == nil {
-				o.Digest = contentDigest(text)
+				o.Digest = origin.ContentDigest(text)
 				wrote(o)
-				if cliutil.Strict() && mode == 0 && !wasProtected && originAt(path).Mode.Enforces() {
+				if cliutil.Strict() && mode == 0 && !wasProtected && origin.At(path).Mode.Enforces() {
 					cliutil.WarnIfPublic(cmd, path, "set --mode to 0600 if it holds secrets")
 				}
 			}
@@ -245,11 +243,11 @@ func (f *followFlags) renderTarget(cmd *cobra.Command, format document.Format, p
 
 // renderedOrigin describes a rendered file. A .env file omits the keys whose variables have other names,
 // because loading it does not bring those keys back.
-func renderedOrigin(format document.Format, records []command.Record, prefix string) origin {
-	o := origin{Keys: len(records)}
+func renderedOrigin(format document.Format, records []command.Record, prefix string) origin.Record {
+	o := origin.Record{Keys: len(records)}
 	for _, r := range records {
 		if name := r.Key[len(prefix):]; format == document.Env && document.VariableName(name) != name {
-			o.omit(name)
+			o.Omit(name)
 		}
 	}
 	return o

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 )
@@ -89,7 +90,7 @@ func checkEarlierExcludes(cmd *cobra.Command, dir, prefix string, plan *keysync.
 		file := filepath.Join(root, strings.TrimPrefix(change.Key, prefix))
 		for parent := filepath.Dir(file); parent != "/"; parent = filepath.Dir(parent) {
 			if patterns[parent] == nil {
-				patterns[parent] = append(strings.Split(fileNote(parent, excludeAttribute), "\n"), directoryOrigin(parent).Filter.Exclude...)
+				patterns[parent] = append(strings.Split(origin.FileNote(parent, excludeAttribute), "\n"), origin.OfDirectory(parent).Filter.Exclude...)
 			}
 			for _, pattern := range patterns[parent] {
 				excludes := func(path string) bool {
@@ -108,7 +109,7 @@ func checkEarlierExcludes(cmd *cobra.Command, dir, prefix string, plan *keysync.
 
 // checkPulledExcludes requires --force if a pull writes a file that the last pull of its prefix to that directory excluded.
 func checkPulledExcludes(cmd *cobra.Command, w *keydir.Writer, records []command.Record) error {
-	last := directoryOrigin(w.Dir)
+	last := origin.OfDirectory(w.Dir)
 	for _, pattern := range last.Filter.Exclude {
 		filter := keydir.Filter{Hidden: true, Exclude: []string{pattern}}
 		for _, r := range records {
@@ -124,10 +125,10 @@ func checkPulledExcludes(cmd *cobra.Command, w *keydir.Writer, records []command
 // noteExcludes records the patterns of a sync. Unless it replaces them, it keeps the earlier ones, which a later --prune needs.
 func noteExcludes(source planSource, replaces bool) {
 	patterns := slices.Clone(source.filter.Exclude)
-	for pattern := range strings.SplitSeq(fileNote(source.name, excludeAttribute), "\n") {
+	for pattern := range strings.SplitSeq(origin.FileNote(source.name, excludeAttribute), "\n") {
 		if !replaces && pattern != "" && !slices.Contains(patterns, pattern) {
 			patterns = append(patterns, pattern)
 		}
 	}
-	setFileNote(source.name, excludeAttribute, strings.Join(patterns, "\n"))
+	origin.SetFileNote(source.name, excludeAttribute, strings.Join(patterns, "\n"))
 }

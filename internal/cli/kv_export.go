@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -116,7 +117,7 @@ contains only the keys that the token can read, and is marked as partial.`,
 						err = problem.New("list the nodes of only one cluster in --http-addr", "nodes of both cluster %s and cluster %s have responded", command.ShortID(mark.Cluster), command.ShortID(id))
 					}
 					if err == nil {
-						err = checkExportOrigin(cmd, c, previous, origin{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Partial: incomplete})
+						err = checkExportOrigin(cmd, c, previous, origin.Record{Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Partial: incomplete})
 					}
 					if err != nil {
 						return err
@@ -140,8 +141,8 @@ contains only the keys that the token can read, and is marked as partial.`,
 			if !cmd.Flags().Changed("rev") { // only current locks can be listed
 				warnOfLocks(cmd, c, prefix, true, "an import leaves such a key out if it is marked as ephemeral, and otherwise writes it without its lock")
 			}
-			originRecorder(cmd, conn, c, cmp.Or(output, "-"))(origin{
-				Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete, Digest: digestOfSum(sum.Sum(nil)),
+			origin.Recorder(cmd, conn, c, cmp.Or(output, "-"))(origin.Record{
+				Cluster: meta.ClusterID(), Prefix: strings.TrimLeft(prefix, "/"), Revision: meta.Index, Partial: incomplete, Digest: origin.DigestOfSum(sum.Sum(nil)),
 			})
 			if seen.Records == 0 {
 				guard.WarnOfEmptySource(cmd, prefix)
@@ -242,7 +243,7 @@ func exportedMode(cmd *cobra.Command, conn cliutil.Conn, c *client.Client) comma
 	if !cliutil.Strict() {
 		return ""
 	}
-	mode := sourceMode(cmd, conn, c, "")
+	mode := origin.SourceMode(cmd, conn, c, "")
 	if !mode.Enforces() {
 		return ""
 	}

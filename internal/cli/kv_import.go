@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -184,7 +185,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 	conn.Add(cmd)
 	conn.AddReason(cmd)
 	waits.Add(cmd)
-	addOriginFlags(cmd)
+	origin.AddFlags(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "prefix to add to every key")
 	cmd.Flags().BoolVar(&allowEmpty, "allow-empty", false, "accept an input that has no records, or an empty segment in --prefix")
 	cmd.Flags().Bool("force", false, "confirm changing TTLs or locked keys, a --prefix without a final slash, or importing a set-aside file, a truncated export, an outdated export with edits, or keys that may end with a session")

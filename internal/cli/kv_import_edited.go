@@ -12,16 +12,17 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 )
 
 // checkEdited requires --force if some records of an export were edited, and the others revert later changes.
 // An export without edits is a backup, whose purpose is to revert them.
 func (k *importCheck) checkEdited(f *os.File) error {
-	recorded := originOf(f)
+	recorded := origin.Of(f)
 	if k.prefix != "" || recorded.Digest == "" || recorded.Cluster != k.cluster || cliutil.AllSet(k.cmd, "force") {
 		return nil
 	}
-	if sum, _ := cliutil.SumOfFile(pathOf(f)); digestOfSum([]byte(sum)) == recorded.Digest {
+	if sum, _ := cliutil.SumOfFile(origin.PathOf(f)); origin.DigestOfSum([]byte(sum)) == recorded.Digest {
 		return nil
 	}
 	var hazard string

@@ -20,12 +20,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 )
 
 // importCheck checks the origin of the input of kv import.
 type importCheck struct {
-	origin
+	origin.Record
 	cmd     *cobra.Command
 	c       *client.Client
 	prefix  string // is added to each key
@@ -45,12 +46,12 @@ func (k *importCheck) start(in *cliutil.Source) error {
 	f := in.File()
 	if k.streams = f == nil; k.streams {
 		var start bytes.Buffer
-		k.origin = origin{}.withRecords(io.TeeReader(in.Reader, &start), 1)
+		k.Record = origin.Record{}.WithRecords(io.TeeReader(in.Reader, &start), 1)
 		in.Reader = io.MultiReader(&start, in.Reader)
 	} else {
-		k.origin = exportOrigin(f)
+		k.Record = origin.OfExport(f)
 	}
-	if err := k.checkExposure(k.cmd, k.c); err != nil {
+	if err := k.CheckExposure(k.cmd, k.c); err != nil {
 		return err
 	}
 	hazard, replaced, err := k.findReplaced(f)
@@ -59,7 +60,7 @@ func (k *importCheck) start(in *cliutil.Source) error {
 		return nil
 	}
 	if err == nil && !k.streams {
-		err = k.checkReaders(k.cmd, k.c, k.cluster, "", k.prefix, keysOfFile(f, foreign.Names{}))
+		err = k.CheckReaders(k.cmd, k.c, k.cluster, "", k.prefix, keysOfFile(f, foreign.Names{}))
 	}
 	if err == nil && !k.streams && hazard == "" {
 		err = k.checkEdited(f)
@@ -68,18 +69,18 @@ func (k *importCheck) start(in *cliutil.Source) error {
 		return err
 	}
 	if k.streams && hazard != "" {
-		return cliutil.Guard(k.cmd, "allow-foreign", hazard+", where it may replace keys", foreignAdvice)
+		return cliutil.Guard(k.cmd, "allow-foreign", hazard+", where it may replace keys", origin.ForeignAdvice)
 	}
 	if replaced != "" {
-		return guardForeign(k.cmd, hazard, replaced)
+		return origin.GuardForeign(k.cmd, hazard, replaced)
 	}
-	return guardRerooted(k.cmd, k.rerootedAt("the file", k.root, "", k.prefix), "allow-foreign")
+	return origin.GuardRerooted(k.cmd, k.RerootedAt("the file", k.root, "", k.prefix), "allow-foreign")
 }
 
 // findReplaced describes the hazard if the target has keys, and may not be the input's origin. Unless f is nil,
 // it also returns the first key that the import changes there.
 func (k *importCheck) findReplaced(f *os.File) (hazard, replaced string, err error) {
-	k.root, err = k.currentRoot(k.cmd, k.c, "allow-foreign")
+	k.root, err = k.CurrentRoot(k.cmd, k.c, "allow-foreign")
 	if err != nil || cliutil.AllSet(k.cmd, "allow-foreign") && !k.Mode.Enforces() {
 		return "", "", err
 	}
@@ -88,8 +89,8 @@ func (k *importCheck) findReplaced(f *os.File) (hazard, replaced string, err err
 		if k.cluster = meta.ClusterID(); err != nil || len(keys) == 0 && !meta.Filtered || cliutil.AllSet(k.cmd, "allow-foreign") {
 			return err
 		}
-		if hazard = cmp.Or(k.foreignTo(meta.Address, k.cluster), k.rerootedAt("the file", k.root, "", k.prefix)); k.Cluster == "" {
-			hazard = k.unknownAt(meta.Address)
+		if hazard = cmp.Or(k.ForeignTo(meta.Address, k.cluster), k.RerootedAt("the file", k.root, "", k.prefix)); k.Cluster == "" {
+			hazard = k.UnknownAt(meta.Address)
 		}
 		if hazard != "" && f != nil {
 			replaced, err = firstReplaced(ctx, k.c, f, k.prefix)
@@ -108,7 +109,7 @@ func (k *importCheck) watch(pairs iter.Seq2[client.Pair, error]) iter.Seq2[clien
 	return func(yield func(client.Pair, error) bool) {
 		var keys []string
 		check := func() { // The import reports a node that cannot be reached.
-			_ = k.checkReaders(k.cmd, k.c, k.cluster, "", k.prefix, func(context.Context) ([]string, error) { return keys, nil })
+			_ = k.CheckReaders(k.cmd, k.c, k.cluster, "", k.prefix, func(context.Context) ([]string, error) { return keys, nil })
 			keys = nil
 		}
 		for p, err := range pairs {

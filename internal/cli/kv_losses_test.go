@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 )
 
 func TestExclusions_MustMatchSomething(t *testing.T) {
@@ -183,7 +184,7 @@ func TestKVLoad_GuardsATruncatedFile(t *testing.T) {
 	for name, whole := range map[string]string{"f.env": "c=33\nb=22\na=11\n", "f.yaml": "c: 33\nb: 22\na: 11\n"} {
 		t.Chdir(clitest.DirWith(t, map[string]string{name: strings.TrimSpace(whole)}))
 		clitest.WantNoWarning(t, load+name+" app")
-		text, _ := cutOriginComments([]byte(clitest.Succeed(t, "kv", "render", "app", "--format", name[2:]).Out))
+		text, _ := origin.CutComments([]byte(clitest.Succeed(t, "kv", "render", "app", "--format", name[2:]).Out))
 		lines, rendered := strings.SplitAfter(whole, "\n"), strings.SplitAfter(string(text), "\n")
 		t.Chdir(clitest.DirWith(t, map[string]string{
 			name: whole, "line" + name: lines[0] + strings.TrimSuffix(lines[1], "2\n"), "end" + name: rendered[0] + rendered[1], "edited" + name: rendered[0] + rendered[2],

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -30,13 +31,13 @@ func outputStamp(info os.FileInfo, meta client.Meta) string {
 // recordOutput notes that path has just been written from the listing that meta describes.
 func recordOutput(path string, meta client.Meta) {
 	if info, err := os.Stat(path); err == nil {
-		setFileNote(path, writtenAttribute, outputStamp(info, meta)+strconv.FormatUint(meta.Index, 10))
+		origin.SetFileNote(path, writtenAttribute, outputStamp(info, meta)+strconv.FormatUint(meta.Index, 10))
 	}
 }
 
 // isEarlierOutput reports whether path was written from a revision before that of meta, and not modified since.
 func isEarlierOutput(path string, info os.FileInfo, meta client.Meta) bool {
-	text, unmodified := strings.CutPrefix(fileNote(path, writtenAttribute), outputStamp(info, meta))
+	text, unmodified := strings.CutPrefix(origin.FileNote(path, writtenAttribute), outputStamp(info, meta))
 	revision, err := strconv.ParseUint(text, 10, 64)
 	return unmodified && err == nil && revision < meta.Index
 }
@@ -49,14 +50,14 @@ func revisionAttribute(prefix string, meta client.Meta) string {
 
 // recordPull notes that prefix has just been pulled into dir from the listing that meta describes.
 func recordPull(dir, prefix string, meta client.Meta) {
-	setFileNote(dir, revisionAttribute(prefix, meta), strconv.FormatUint(meta.Index, 10))
+	origin.SetFileNote(dir, revisionAttribute(prefix, meta), strconv.FormatUint(meta.Index, 10))
 }
 
 // hasLaterPull reports whether the keys under prefix were last pulled into dir at a revision that the node lacks.
 // They may have been pulled into a parent directory, as part of a shorter prefix.
 func hasLaterPull(dir, prefix string, meta client.Meta) bool {
 	for dir, _ = filepath.Abs(dir); ; dir = filepath.Dir(dir) {
-		if revision, _ := strconv.ParseUint(fileNote(dir, revisionAttribute(prefix, meta)), 10, 64); revision > max(meta.Index, meta.Applied) {
+		if revision, _ := strconv.ParseUint(origin.FileNote(dir, revisionAttribute(prefix, meta)), 10, 64); revision > max(meta.Index, meta.Applied) {
 			return true
 		}
 		var nested bool
@@ -74,7 +75,7 @@ const fileTimeResolution = 2 * time.Second
 // listing that the leader has confirmed, or returns an error. With --stale it only warns.
 func (f *followFlags) protectNewerFiles(cmd *cobra.Command, prefix string, l *client.Listing, target followTarget) error {
 	var newer []string
-	behind := max(l.Meta.Index, l.Meta.Applied) < originAt(target.path).Revision
+	behind := max(l.Meta.Index, l.Meta.Applied) < origin.At(target.path).Revision
 	pulledLater := hasLaterPull(target.path, prefix, l.Meta)
 	for _, c := range target.changes(l.Records) {
 		switch info, err := os.Stat(c.path); {
@@ -109,7 +110,7 @@ func checkNewerExport(cmd *cobra.Command, path, sum string, meta client.Meta) er
 	if old, _ := cliutil.SumOfFile(path); old == sum {
 		return nil
 	}
-	if previous := originAt(path); previous.Revision != 0 && previous.Cluster == meta.ClusterID() {
+	if previous := origin.At(path); previous.Revision != 0 && previous.Cluster == meta.ClusterID() {
 		return guard.CheckOlderData(cmd, path, previous.Revision, max(meta.Index, meta.Applied))
 	}
 	// A copied file records no revision, so only its time can tell.

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
@@ -63,8 +64,8 @@ func (f *planFlags) add(cmd *cobra.Command, source string) {
 	fs.BoolVar(&f.prune, "prune", false, "delete the keys under PREFIX that are not in the "+source)
 	fs.BoolVar(&f.allowEmpty, "allow-empty", false, "accept an empty "+source+" or entry, although it erases the stored values, or an empty segment in PREFIX")
 	fs.BoolVar(&f.force, "force", false, "allow removing the TTL or the flags of a key, changing the type of a map or list, or changing keys that pulled or rendered files never held or that were written after a dry run, and allow --prune to delete most or all of the existing keys, or those that a truncated file may have lost")
-	fs.Bool("allow-wider", false, exposureHelp)
-	addAllowForeign(cmd)
+	fs.Bool("allow-wider", false, origin.ExposureHelp)
+	origin.AddAllowForeign(cmd)
 	fs.BoolVar(&f.all, "all", false, guard.AllHelp)
 	fs.BoolVar(&f.yes, "yes", false, "skip the confirmation prompt of --prune")
 }
@@ -76,11 +77,11 @@ type planSource struct {
 	skipped    []string
 	filter     keydir.Filter
 	file       *os.File        // the document, if it is a regular file
-	partial    bool            // set if the document has partialComment
-	unfinished bool            // set if the document has lost its endComment
+	partial    bool            // set if the document has origin.PartialComment
+	unfinished bool            // set if the document has lost its origin.EndComment
 	format     document.Format // empty for a directory
-	origins    []origin        // of the document
-	digest     string          // the contentDigest of the document
+	origins    []origin.Record // of the document
+	digest     string          // the origin.ContentDigest of the document
 	// emptyFolders holds the prefixes of the directories that exist, but have no files.
 	emptyFolders map[string]bool
 	// options returns the rules for the plan, given the keys that exist.

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -21,7 +22,7 @@ import (
 // checkTruncation requires --force if the plan destroys values and the source seems to have lost its end.
 func checkTruncation(cmd *cobra.Command, source planSource, plan *keysync.Plan) error {
 	if n := plan.Count(keysync.Delete) + plan.Count(keysync.Update); source.unfinished && n > 0 {
-		hazard := fmt.Sprintf("%s may be truncated, because it lacks the line %q that kv render wrote; loading it replaces or deletes %s", source.name, endComment, units.Plural(n, "key"))
+		hazard := fmt.Sprintf("%s may be truncated, because it lacks the line %q that kv render wrote; loading it replaces or deletes %s", source.name, origin.EndComment, units.Plural(n, "key"))
 		return cliutil.Guard(cmd, "force", hazard, "check its end")
 	}
 	var deleted []command.Record

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 )
 
@@ -31,14 +32,14 @@ type preview struct {
 func (f *planFlags) checkPreview(cmd *cobra.Command, source planSource, cluster, prefix string, plan *keysync.Plan) error {
 	if f.dryRun {
 		text, _ := json.Marshal(preview{cluster, prefix, f.listedAt, time.Now()}) // All of its types can be encoded.
-		setFileNote(source.name, previewAttribute, string(text))
-		if fileNote(source.name, previewAttribute) != string(text) {
+		origin.SetFileNote(source.name, previewAttribute, string(text))
+		if origin.FileNote(source.name, previewAttribute) != string(text) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "note: cannot record the dry run on %s, so the real run will not stop for keys that are written in between\n", source.name)
 		}
 		return nil
 	}
 	var p preview
-	if json.Unmarshal([]byte(fileNote(source.name, previewAttribute)), &p) != nil || p.Cluster != cluster || p.Prefix != prefix {
+	if json.Unmarshal([]byte(origin.FileNote(source.name, previewAttribute)), &p) != nil || p.Cluster != cluster || p.Prefix != prefix {
 		return nil
 	}
 	var newer []string

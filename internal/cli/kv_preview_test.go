@@ -7,11 +7,12 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 )
 
 func TestKVSync_ProtectsWritesAfterDryRun(t *testing.T) {
 	dir := t.TempDir()
-	if setFileNote(dir, "user.probe", "1"); fileNote(dir, "user.probe") == "" {
+	if origin.SetFileNote(dir, "user.probe", "1"); origin.FileNote(dir, "user.probe") == "" {
 		t.Skip("the file system has no extended attributes")
 	}
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other")

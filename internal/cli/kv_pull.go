@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/follow"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
 	"github.com/holdfast-db/holdfast/internal/transfer"
@@ -39,7 +40,7 @@ type followFlags struct {
 
 	client *client.Client // set by run
 	// source returns the origin of the listing that is being written, with the parts that only the target knows from o.
-	source func(o origin) origin
+	source func(o origin.Record) origin.Record
 }
 
 func (f *followFlags) add(cmd *cobra.Command, target string) {
@@ -59,7 +60,7 @@ type followTarget struct {
 	// complete makes the command fail unless the token can read all keys under the prefix.
 	complete bool
 	// write calls wrote once it has stored keys, even if it then fails, with the parts of the origin that only it knows.
-	write func(records []command.Record, meta client.Meta, wrote func(origin)) error
+	write func(records []command.Record, meta client.Meta, wrote func(origin.Record)) error
 	// changes returns the changes by which write could undo the write of a later revision.
 	changes func([]command.Record) []fileChange
 	// replaced returns the files that write would replace or delete.
@@ -111,7 +112,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	// A node does not tell a client without a token that it has filtered a response.
 	anonymous := !f.conn.Authenticates()
 	var previous []command.Record
-	readOrigin := originReader(cmd, f.conn, c, target.path)
+	readOrigin := origin.Reader(cmd, f.conn, c, target.path)
 	reported := map[string]bool{droppedTypes: target.typed || !cliutil.Strict()}
 	var gaps *transfer.MirrorGaps
 	held := 0 // the number of keys in the files, if it is known
@@ -156,7 +157,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 			}
 		}
 		previous, meta.Filtered = records, meta.Filtered || partial || gaps != nil
-		f.source = func(o origin) origin {
+		f.source = func(o origin.Record) origin.Record {
 			o.Cluster, o.Prefix, o.Revision, o.Partial = meta.ClusterID(), prefix, meta.Index, o.Partial || partial || gaps != nil
 			return readOrigin(o)
 		}
@@ -165,7 +166,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 		err := problem.New("check the prefix, or add --allow-empty", "nothing was written, because there are no keys under %q", cmp.Or(prefix, "/"))
 		holds := empty // A watch outlasts the error even at its start.
 		if empty {
-			held = cmp.Or(held, originAt(target.path).Keys)
+			held = cmp.Or(held, origin.At(target.path).Keys)
 		} else if err = checkShrinkage(cmd, prefix, held, len(records)); err != nil {
 			holds = true
 		} else if !written {
@@ -180,9 +181,9 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 			holds = err != nil && !errors.As(err, new(wrongPathError))
 		}
 		if err == nil {
-			err = target.write(records, meta, func(o origin) {
+			err = target.write(records, meta, func(o origin.Record) {
 				o.Prefix = prefix
-				recordOrigin(cmd, cmp.Or(target.path, "-"), func() origin { return f.source(o) })
+				origin.Write(cmd, cmp.Or(target.path, "-"), func() origin.Record { return f.source(o) })
 				warnOfDroppedAttributes(cmd, o, records, reported)
 				recordOutput(target.path, meta)
 			})
@@ -242,11 +243,11 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 const droppedTypes = "note: the output lacks the types of %s; holdfast kv render keeps them in YAML and JSON\n"
 
 // warnOfDroppedAttributes names the written keys that have more than a value. It prints each message once, and adds it to reported.
-func warnOfDroppedAttributes(cmd *cobra.Command, o origin, records []command.Record, reported map[string]bool) {
+func warnOfDroppedAttributes(cmd *cobra.Command, o origin.Record, records []command.Record, reported map[string]bool) {
 	report := func(message string, has func(command.Record) bool) {
 		var keys []string
 		for _, r := range records {
-			if !reported[message] && has(r) && (!o.Directory || !o.omits(strings.TrimPrefix(r.Key, o.Prefix))) {
+			if !reported[message] && has(r) && (!o.Directory || !o.Omits(strings.TrimPrefix(r.Key, o.Prefix))) {
 				keys = append(keys, r.Key)
 			}
 		}
@@ -338,7 +339,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			p.writer.Warn, p.writer.Confirm = cliutil.Warner(cmd), cliutil.OwnerGuard(cmd)
 			p.writer.Protect = func(name string, next []byte) error {
 				p.warnIfPublic(cmd, name, next)
-				if file := p.path(name); fileNote(file, pulledAttribute) != headDigest(file) {
+				if file := p.path(name); origin.FileNote(file, origin.PulledAttribute) != origin.HeadDigest(file) {
 					return cliutil.CheckStrayFile(cmd, file, next, func() (bool, bool) { return p.wasPulled(cmd.Context(), name) })
 				}
 				return nil
@@ -346,7 +347,7 @@ a file when it sees that its key is deleted. Other files are deleted only with
 			return p.run(cmd, p.writer.Prefix, followTarget{
 				path:     p.writer.Dir,
 				complete: p.writer.Prune,
-				write: func(records []command.Record, meta client.Meta, wrote func(origin)) error {
+				write: func(records []command.Record, meta client.Meta, wrote func(origin.Record)) error {
 					return p.write(cmd, records, meta, wrote)
 				},
 				changes:     p.changes,
@@ -393,7 +394,7 @@ func parseFileMode(text string) (fs.FileMode, error) {
 }
 
 // write updates the directory, and reports what has changed since the last call.
-func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client.Meta, wrote func(origin)) error {
+func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client.Meta, wrote func(origin.Record)) error {
 	if p.last == nil {
 		if err := checkExcludes(cmd, p.writer.Filter.Exclude, p.writer.Dir, p.writer.Prefix, records); err != nil {
 			return err
@@ -418,8 +419,8 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 	}
 	if !p.writer.DryRun {
 		o := p.noteFiles(records)
-		o.Newest = newestRevision(records)
-		o.Newest = o.writeOriginFile(cmd, p.writer.Dir, p.last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0)
+		o.Newest = origin.NewestRevision(records)
+		o.Newest = o.WriteFile(cmd, p.writer.Dir, p.last != nil && len(r.Created)+len(r.Updated)+len(r.Deleted) == 0)
 		wrote(o)
 		recordPull(p.writer.Dir, p.writer.Prefix, meta)
 		for _, name := range slices.Concat(r.Created, r.Updated) {
@@ -447,7 +448,7 @@ func (p *puller) write(cmd *cobra.Command, records []command.Record, meta client
 const versionsSearched = 100
 
 // wasPulled reports whether the named file holds an earlier value of its key. That identifies the files of
-// releases that did not set pulledAttribute. The result known is false if history is too short to tell.
+// releases that did not set origin.PulledAttribute. The result known is false if history is too short to tell.
 func (p *puller) wasPulled(ctx context.Context, name string) (pulled, known bool) {
 	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
 	defer cancel()
@@ -457,23 +458,23 @@ func (p *puller) wasPulled(ctx context.Context, name string) (pulled, known bool
 	})
 	complete := (err == nil || errors.Is(err, command.ErrKeyNotFound)) && meta.Oldest <= 1 && len(changes) < versionsSearched
 	// If the directory has an origin, noteFiles has marked the files that came from keys.
-	return pulled, pulled || complete || originAt(p.writer.Dir).Revision != 0
+	return pulled, pulled || complete || origin.At(p.writer.Dir).Revision != 0
 }
 
-// noteFiles sets pulledAttribute on each protected file that holds its key's value, so that a later pull may replace
+// noteFiles sets origin.PulledAttribute on each protected file that holds its key's value, so that a later pull may replace
 // or delete that file. It returns the origin of the directory, which lists the keys that could not be written.
-func (p *puller) noteFiles(records []command.Record) origin {
-	o := p.source(origin{Directory: true, Filter: p.writer.Filter})
+func (p *puller) noteFiles(records []command.Record) origin.Record {
+	o := p.source(origin.Record{Directory: true, Filter: p.writer.Filter})
 	for _, r := range records {
 		switch name := strings.TrimPrefix(r.Key, p.writer.Prefix); {
 		case strings.HasSuffix(r.Key, "/") && len(r.Value) == 0: // a directory
 		case !p.writer.Holds(name, r.Value):
-			o.omit(name)
+			o.Omit(name)
 		case cliutil.IsProtected(r.Value):
-			setFileNote(p.path(name), pulledAttribute, headDigest(p.path(name)))
+			origin.SetFileNote(p.path(name), origin.PulledAttribute, origin.HeadDigest(p.path(name)))
 			fallthrough
 		default:
-			o.noteKey(p.writer.Dir, r)
+			o.NoteKey(p.writer.Dir, r)
 		}
 	}
 	return o
@@ -493,7 +494,7 @@ func (p *puller) replaced(ctx context.Context, records []command.Record) (files 
 	}
 	stored := storedValues{client: p.client, prefix: p.writer.Prefix, current: records}
 	for i, name := range slices.Concat(r.Deleted, r.Updated) {
-		if file := p.path(name); !isLink(file) && keyNoteAt(file).Name == "" && cliutil.StrayKind(file, regularContents(file)) != "" {
+		if file := p.path(name); !isLink(file) && origin.KeyNoteAt(file).Name == "" && cliutil.StrayKind(file, origin.RegularContents(file)) != "" {
 			continue // Writer.Protect has a stricter check.
 		}
 		inHistory := func() bool { pulled, _ := p.wasPulled(ctx, name); return pulled }
@@ -502,7 +503,7 @@ func (p *puller) replaced(ctx context.Context, records []command.Record) (files 
 			if kept := len(r.Updated) + r.Unchanged; p.prunesAll(r) || file.deleted && 0 < kept && kept < len(r.Deleted) {
 				return false, false // confirmPrune objects to these deletions.
 			}
-			return stored.lack(ctx, file.path, command.Record{Key: p.writer.Prefix + name, Value: regularContents(file.path)})
+			return stored.lack(ctx, file.path, command.Record{Key: p.writer.Prefix + name, Value: origin.RegularContents(file.path)})
 		}
 		files = append(files, file)
 	}
@@ -511,12 +512,12 @@ func (p *puller) replaced(ctx context.Context, records []command.Record) (files 
 
 // reportLeftovers names the files of earlier pulls that have no key.
 func (p *puller) reportLeftovers(cmd *cobra.Command, records []command.Record) {
-	if originAt(p.writer.Dir).Revision == 0 {
+	if origin.At(p.writer.Dir).Revision == 0 {
 		return
 	}
 	w := keydir.Writer{Dir: p.writer.Dir, Prefix: p.writer.Prefix, Filter: p.writer.Filter, Prune: true, DryRun: true}
 	if r, err := w.Write(records); err == nil {
-		if left := slices.DeleteFunc(r.Deleted, func(name string) bool { return keyNoteAt(p.path(name)).Name != name }); len(left) > 0 {
+		if left := slices.DeleteFunc(r.Deleted, func(name string) bool { return origin.KeyNoteAt(p.path(name)).Name != name }); len(left) > 0 {
 			fmt.Fprintln(cmd.ErrOrStderr(), describeSkipped(left, "kept "+units.Plural(len(left), "file")+" from an earlier pull that --prune would delete: "))
 		}
 	}
@@ -524,7 +525,7 @@ func (p *puller) reportLeftovers(cmd *cobra.Command, records []command.Record) {
 
 // warnIfPublic warns in strict mode when a file that all users can read first gets the value of a protected key.
 func (p *puller) warnIfPublic(cmd *cobra.Command, name string, value []byte) {
-	o, note := p.source(origin{}), keyNoteAt(p.path(name))
+	o, note := p.source(origin.Record{}), origin.KeyNoteAt(p.path(name))
 	if cliutil.Strict() && len(value) > 0 && p.writer.Mode == 0 && o.Mode.Enforces() && (note.Cluster != o.Cluster || note.Prefix != o.Prefix) {
 		cliutil.WarnIfPublic(cmd, p.path(name), "set --mode to 0600 if it holds secrets")
 	}

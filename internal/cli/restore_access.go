@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -127,7 +128,7 @@ func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a s
 		return nil
 	}
 	var current settingValues
-	foreign, _, err := foreignSource(cmd.Context(), c, a.Cluster, "")
+	foreign, _, err := origin.ForeignSource(cmd.Context(), c, a.Cluster, "")
 	if err == nil && hasACLs {
 		current, err = currentSettings(cmd.Context(), c)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -25,7 +26,7 @@ func foreignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix s
 	if a.Keys == 0 {
 		return nil, false, false, nil
 	}
-	if hazard, _, unknown := foreignSource(cmd.Context(), c, a.Cluster, prefix); hazard == "" && unknown == nil {
+	if hazard, _, unknown := origin.ForeignSource(cmd.Context(), c, a.Cluster, prefix); hazard == "" && unknown == nil {
 		return nil, false, false, nil
 	}
 	return heldInSource(a)

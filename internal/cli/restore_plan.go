@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -80,32 +81,12 @@ func addFullRestoreFlags(cmd *cobra.Command) {
 	cmd.Flags().Bool("allow-token-loss", false, "confirm a full restore that deletes the token of a journal's writer")
 }
 
-// addAllowForeign adds the flag that confirms a source for which foreignSource reports a hazard.
-func addAllowForeign(cmd *cobra.Command) {
-	cmd.Flags().Bool("allow-foreign", false, "confirm that the data comes from another cluster")
-}
-
-const foreignAdvice = "check the address and the source"
-
-// foreignSource checks whether data comes from a cluster other than the one that c is connected to. The argument
-// source is the full or short ID of the data's cluster. If both IDs are known and differ, hazard is a message that
-// names them. The result HasKeys reports whether the connected cluster has keys under prefix.
-func foreignSource(ctx context.Context, c *client.Client, source, prefix string) (hazard string, hasKeys bool, err error) {
-	if source == "" {
-		return "", false, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, guard.QuickPlanTime)
-	defer cancel()
-	keys, meta, err := c.Keys(ctx, prefix, "", client.Stale(), client.Limit(1))
-	return origin{Cluster: source}.foreignTo(meta.Address, meta.ClusterID()), len(keys) > 0 || meta.Filtered, err
-}
-
 // checkSourceCluster requires --allow-foreign to replace existing keys under prefix with those of another
 // cluster. Staging and production often have the same keys, so no other check tells them apart.
 func checkSourceCluster(cmd *cobra.Command, c *client.Client, source, prefix string) error {
-	hazard, hasKeys, err := foreignSource(cmd.Context(), c, source, prefix)
+	hazard, hasKeys, err := origin.ForeignSource(cmd.Context(), c, source, prefix)
 	if hazard != "" && hasKeys {
-		return cliutil.Guard(cmd, "allow-foreign", hazard+", whose keys it replaces", foreignAdvice)
+		return cliutil.Guard(cmd, "allow-foreign", hazard+", whose keys it replaces", origin.ForeignAdvice)
 	}
 	return guard.FailedRead(cmd, "whether the data is from this cluster", err, "allow-foreign")
 }

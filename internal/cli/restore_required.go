@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
@@ -83,7 +84,7 @@ func (f *undoFlags) guardRebuild(cmd *cobra.Command, info store.SnapshotInfo, ha
 			return err
 		}
 		defer c.Close()
-		if foreign, _, err := foreignSource(cmd.Context(), c, info.Cluster, info.Prefix); foreign == "" && err == nil {
+		if foreign, _, err := origin.ForeignSource(cmd.Context(), c, info.Cluster, info.Prefix); foreign == "" && err == nil {
 			return nil
 		}
 	}
@@ -100,7 +101,7 @@ func checkRestoredRequirements(cmd *cobra.Command, c *client.Client, a snapshotF
 	}
 	var lost string
 	err := guard.Read(cmd, "which prefixes require journals", func(ctx context.Context) error {
-		foreign, _, err := foreignSource(ctx, c, a.Cluster, a.Prefix)
+		foreign, _, err := origin.ForeignSource(ctx, c, a.Cluster, a.Prefix)
 		for i := 0; foreign != "" && i < len(a.Locks.Required) && err == nil; i++ {
 			var kept bool
 			if kept, err = guard.AlwaysRequiresJournals(ctx, c, a.Locks.Required[i]); !kept && err == nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store"
@@ -53,7 +54,7 @@ func checkSource(cmd *cobra.Command, c *client.Client, info snapshotFile, prefix
 		return uint64(keys), err
 	})
 	if err == nil && info.Keys > 0 { // The file of a prefix has no settings, so it cannot raise the cluster's ACL mode.
-		err = origin{Mode: info.ACLMode}.checkExposure(cmd, c)
+		err = origin.Record{Mode: info.ACLMode}.CheckExposure(cmd, c)
 	}
 	if err != nil {
 		return err

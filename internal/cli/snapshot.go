@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -258,7 +259,7 @@ restored except for locked keys that differ from it.`,
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "list every change without applying it")
 	cmd.Flags().BoolVar(&flags.yes, "yes", false, cliutil.YesHelp)
 	addFullRestoreFlags(cmd)
-	addAllowForeign(cmd)
+	origin.AddAllowForeign(cmd)
 	adviseOnFlag(cmd, "prefix", "this command replaces all keys; to restore one prefix, use holdfast restore --from FILE --prefix PREFIX")
 	return cmd
 }

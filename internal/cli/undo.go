@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -48,7 +49,7 @@ func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
 	f.conn.AddReason(cmd)
 	f.files.addIdentity(cmd)
 	f.when.add(cmd, timeFlag)
-	addAllowForeign(cmd)
+	origin.AddAllowForeign(cmd)
 	cmd.Flags().StringVar(&f.files.location, "from", "", "location of a backup or journal (a directory or s3://bucket/prefix), or a snapshot file")
 	cmd.Flags().Bool("allow-empty", false, "confirm deleting the keys under a prefix that is empty in --from")
 	cmd.Flags().Bool("partial", false, "confirm undoing a move only at its target, which can delete the only copy of its keys")

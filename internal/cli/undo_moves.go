@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 )
 
 // replacedWrites holds, for each revision whose writes an undo deletes or overwrites, one of its keys and its reason.
@@ -91,10 +92,10 @@ func renamedInto(ctx context.Context, c *client.Client, prefix string, span clie
 		}
 		var digest string
 		if inside := strings.HasPrefix(ch.Record.Key, prefix); inside && ch.Op != client.OpDelete {
-			digest = contentDigest(ch.Record.Value)
+			digest = origin.ContentDigest(ch.Record.Value)
 			written[digest] = ch.Record.Key
 		} else if !inside && ch.Op == client.OpDelete && ch.Prev != nil {
-			digest = contentDigest(ch.Prev.Value)
+			digest = origin.ContentDigest(ch.Prev.Value)
 			deleted[digest] = ch.Record.Key
 		}
 		if written[digest] == "" || deleted[digest] == "" {

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -146,9 +147,9 @@ func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal
 func writeSelectable(cmd *cobra.Command, c *client.Client, r *journal.Reader, prefix string, start journal.Point, end uint64, to io.Writer) error {
 	ctx := cmd.Context()
 	// The selected changes never happened in another cluster, even one that has no keys.
-	hazard, _, err := foreignSource(ctx, c, start.Span.Last.Cluster, prefix)
+	hazard, _, err := origin.ForeignSource(ctx, c, start.Span.Last.Cluster, prefix)
 	if hazard != "" {
-		err = cliutil.Guard(cmd, "allow-foreign", hazard, foreignAdvice)
+		err = cliutil.Guard(cmd, "allow-foreign", hazard, origin.ForeignAdvice)
 	} else {
 		err = guard.FailedRead(cmd, "whether the data is from this cluster", err, "allow-foreign")
 	}
@@ -158,7 +159,7 @@ func writeSelectable(cmd *cobra.Command, c *client.Client, r *journal.Reader, pr
 	return cliutil.Buffered(to, func(w io.Writer) error {
 		lines := json.NewEncoder(w)
 		write := store.Under(&prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
-		var source origin
+		var source origin.Record
 		base, err := r.ReplayMarked(ctx, start, end, nil, func(c *command.Change) error {
 			store.NoteACLMode(&c.Record, &source.Mode)
 			return write(c)
@@ -167,7 +168,7 @@ func writeSelectable(cmd *cobra.Command, c *client.Client, r *journal.Reader, pr
 			return err
 		}
 		source.Mode = source.Mode.AtLeast(base.ACLMode)
-		return source.checkExposure(cmd, c)
+		return source.CheckExposure(cmd, c)
 	})
 }
 

@@ -1,4 +1,4 @@
-package cli
+package origin_test
 
 import (
 	"os"

@@ -1,4 +1,4 @@
-package cli
+package origin_test
 
 import (
 	"os"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 )
 
 // asOtherUser runs fn with the file permissions of a user who owns only the working directory.
@@ -30,7 +31,7 @@ func TestGuards_NoticeMissingFilePermissions(t *testing.T) {
 		clitest.WantLine(t, "kv load foreign.yaml app/ --dry-run", 0, "cannot record the dry run")
 		clitest.SucceedLines(t, "kv render app/ --mode 0400 -o read-only.json")
 	})
-	if info, err := os.Stat("read-only.json"); err != nil || info.Mode() != 0o400 || originAt("read-only.json").Revision == 0 {
+	if info, err := os.Stat("read-only.json"); err != nil || info.Mode() != 0o400 || origin.At("read-only.json").Revision == 0 {
 		t.Errorf("a read-only file has lost its mode or its origin: %v, %v", info, err)
 	}
 }

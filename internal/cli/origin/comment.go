@@ -1,4 +1,4 @@
-package cli
+package origin
 
 import (
 	"bytes"
@@ -12,25 +12,25 @@ import (
 
 // In strict mode, a YAML or .env document has its origin in comments too, which survive a pipe or a copy.
 const (
-	partialComment = "# holdfast: partial, because not all keys could be read"
+	PartialComment = "# holdfast: partial, because not all keys could be read"
 	// originComment is followed by JSON.
 	originComment = "# holdfast: origin "
-	// endComment is the last line of a YAML document, and shows that it is not truncated.
-	endComment = "# holdfast: end"
+	// EndComment is the last line of a YAML document, and shows that it is not truncated.
+	EndComment = "# holdfast: end"
 )
 
 // portable returns the parts of o that are stored in the output itself.
-func (o origin) portable() origin {
-	return origin{Cluster: o.Cluster, Mode: o.Mode, Prefix: o.Prefix, Root: o.Root, Newest: o.Newest, Omitted: o.Omitted}
+func (o Record) portable() Record {
+	return Record{Cluster: o.Cluster, Mode: o.Mode, Prefix: o.Prefix, Root: o.Root, Newest: o.Newest, Omitted: o.Omitted}
 }
 
 // isSameOutput reports whether an attribute belongs to the output that has the portable origin o.
-func (o origin) isSameOutput(recorded origin) bool {
+func (o Record) isSameOutput(recorded Record) bool {
 	return o.Cluster == recorded.Cluster && o.Prefix == recorded.Prefix && o.Root == recorded.Root && o.Newest == recorded.Newest
 }
 
-// newestRevision returns origin.Newest, which is never zero.
-func newestRevision(records []command.Record) uint64 {
+// NewestRevision returns origin.Newest, which is never zero.
+func NewestRevision(records []command.Record) uint64 {
 	newest := uint64(1)
 	for _, r := range records {
 		newest = max(newest, r.ModifyRevision)
@@ -38,11 +38,11 @@ func newestRevision(records []command.Record) uint64 {
 	return newest
 }
 
-// commented is like withComments for the file at path, and also returns the Newest that it has used. If the
+// Commented is like withComments for the file at path, and also returns the Newest that it has used. If the
 // file would differ only in that number, the old one stays, so that the file's reader does not reload.
-func (o origin) commented(path string, format document.Format, text []byte) ([]byte, uint64) {
-	current := regularContents(path)
-	if _, found := cutOriginComments(current); len(found) == 1 && found[0].Newest <= o.Newest {
+func (o Record) Commented(path string, format document.Format, text []byte) ([]byte, uint64) {
+	current := RegularContents(path)
+	if _, found := CutComments(current); len(found) == 1 && found[0].Newest <= o.Newest {
 		earlier := o
 		if earlier.Newest = found[0].Newest; bytes.Equal(earlier.withComments(format, text), current) {
 			return current, earlier.Newest
@@ -51,48 +51,48 @@ func (o origin) commented(path string, format document.Format, text []byte) ([]b
 	return o.withComments(format, text), o.Newest
 }
 
-// lacksEndComment reports whether a rendered YAML document has lost its last line.
-func lacksEndComment(text []byte) bool {
-	_, origins := cutOriginComments(text)
-	origins = slices.DeleteFunc(origins, func(o origin) bool { return o.Newest == 0 })
-	return bytes.Count(text, []byte(endComment)) < len(origins)
+// LacksEndComment reports whether a rendered YAML document has lost its last line.
+func LacksEndComment(text []byte) bool {
+	_, origins := CutComments(text)
+	origins = slices.DeleteFunc(origins, func(o Record) bool { return o.Newest == 0 })
+	return bytes.Count(text, []byte(EndComment)) < len(origins)
 }
 
 // withComments returns a YAML or .env document with the comments that describe o.
-func (o origin) withComments(format document.Format, text []byte) []byte {
+func (o Record) withComments(format document.Format, text []byte) []byte {
 	stable := o.portable()
 	stable.Check = uint16(crc32.ChecksumIEEE(text))
 	comment := slices.Concat([]byte(originComment), stable.encode(), []byte("\n"))
 	if format == document.Env { // A shell may join the lines, as in eval $(...).
 		text = slices.Concat(text, comment)
 	} else {
-		text = slices.Concat(comment, text, []byte(endComment+"\n"))
+		text = slices.Concat(comment, text, []byte(EndComment+"\n"))
 	}
 	if o.Partial {
-		return append([]byte(partialComment+"\n"), text...)
+		return append([]byte(PartialComment+"\n"), text...)
 	}
 	return text
 }
 
-// cutOriginComments returns a document without its originComments and endComments, and their origins. Joined documents have several.
-func cutOriginComments(text []byte) (rest []byte, origins []origin) {
+// CutComments returns a document without its originComments and endComments, and their origins. Joined documents have several.
+func CutComments(text []byte) (rest []byte, origins []Record) {
 	for line := range bytes.Lines(text) {
-		var o origin
+		var o Record
 		if encoded, ok := bytes.CutPrefix(line, []byte(originComment)); ok && json.Unmarshal(encoded, &o) == nil {
 			origins = append(origins, o)
-		} else if !bytes.HasPrefix(line, []byte(endComment)) {
+		} else if !bytes.HasPrefix(line, []byte(EndComment)) {
 			rest = append(rest, line...)
 		}
 	}
 	return rest, origins
 }
 
-// documentOrigins returns at least one origin for a document with the recorded attribute. Comments take
+// OfDocument returns at least one origin for a document with the recorded attribute. Comments take
 // precedence, because the attribute may describe earlier contents of the file.
-func documentOrigins(recorded origin, text []byte) []origin {
-	_, origins := cutOriginComments(text)
+func OfDocument(recorded Record, text []byte) []Record {
+	_, origins := CutComments(text)
 	if len(origins) == 0 {
-		return []origin{recorded}
+		return []Record{recorded}
 	}
 	for i, o := range origins {
 		if o.isSameOutput(recorded) {

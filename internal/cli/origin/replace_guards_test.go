@@ -1,4 +1,4 @@
-package cli
+package origin_test
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
 )
 
 func TestLogin_KeepsATokenThatNoLoginCreated(t *testing.T) {
@@ -40,12 +41,12 @@ func TestKVExport_KeepsANewerFile(t *testing.T) {
 	for status, value := range []string{"1", "2"} { // Equal contents lose nothing.
 		clitest.Succeed(t, "kv", "put", "a/k", "1")
 		clitest.Succeed(t, "kv", "export", "a/", "-o", "f")
-		o := originAt("f")
+		o := origin.At("f")
 		if o.Revision == 0 {
 			t.Skip("this test runs only on a file system with extended attributes")
 		}
 		o.Revision += 100
-		o.writeAt("f")
+		o.WriteAt("f")
 		clitest.Succeed(t, "kv", "put", "a/k", value)
 		clitest.WantParts(t, clitest.Run(t, "", "kv", "export", "a/", "-o", "f"), status)
 	}

@@ -1,0 +1,57 @@
+package origin
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// keyAttribute holds the keyNote of a file in a pulled directory, as JSON.
+const keyAttribute = "user.holdfast.key"
+
+// keyNote names the key that a file was last known to equal. The origin of its directory describes only the latest pull.
+type keyNote struct {
+	Cluster, Prefix, Name, Digest string
+	Mode                          command.ACLMode `json:",omitzero"`
+}
+
+// KeyNoteAt returns the note that Record.NoteKey has left on a file, if any.
+func KeyNoteAt(path string) (n keyNote) {
+	_ = json.Unmarshal([]byte(FileNote(path, keyAttribute)), &n)
+	return n
+}
+
+// NoteKey records that the file for r, in the directory dir that has the origin o, holds r's value.
+func (o Record) NoteKey(dir string, r command.Record) {
+	if name, ok := strings.CutPrefix(r.Key, o.Prefix); ok {
+		text, _ := json.Marshal(keyNote{o.Cluster, o.Prefix, name, ContentDigest(r.Value), o.Mode})
+		if info, err := os.Lstat(filepath.Join(dir, name)); err == nil && info.Mode().IsRegular() {
+			SetFileNote(filepath.Join(dir, name), keyAttribute, string(text))
+		}
+	}
+}
+
+// ContentDigest returns a short digest of a file's contents.
+func ContentDigest(contents []byte) string {
+	sum := sha256.Sum256(contents)
+	return DigestOfSum(sum[:])
+}
+
+// DigestOfSum is like ContentDigest for a SHA-256 sum that is already known.
+func DigestOfSum(sum []byte) string { return fmt.Sprintf("%.12x", sum) }
+
+// RegularContents returns the contents of path, or nil unless it is a readable regular file of at most MaxDocument bytes.
+func RegularContents(path string) (contents []byte) {
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() <= MaxDocument {
+		contents, _ = os.ReadFile(path)
+	}
+	return contents
+}
+
+// MaxDocument is the size of the largest file that kv load reads.
+const MaxDocument = 32 << 20
