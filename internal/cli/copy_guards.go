@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,8 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/transfer"
-	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -200,7 +199,7 @@ func checkReplacedExport(cmd *cobra.Command, path, prefix string) error {
 	if prefix = strings.TrimLeft(prefix, "/"); prefix == "" {
 		return nil
 	}
-	if key, found := findKeyInFile(path, func(key string) bool { return !strings.HasPrefix(key, prefix) }); found {
+	if key, found := keyfile.FindKeyInFile(path, func(key string) bool { return !strings.HasPrefix(key, prefix) }); found {
 		return cliutil.Guard(cmd, "force", fmt.Sprintf("the previous %s has keys outside %q, such as %q", path, prefix, key), "check the prefix and the file name")
 	}
 	return nil
@@ -210,7 +209,7 @@ func checkReplacedExport(cmd *cobra.Command, path, prefix string) error {
 // if that drops most or all keys of the previous file, which may be their last copy.
 func checkExportSize(cmd *cobra.Command, path string, keys uint64) error {
 	var before uint64
-	findKeyInFile(path, func(string) bool { before++; return false })
+	keyfile.FindKeyInFile(path, func(string) bool { before++; return false })
 	if keys > 0 || before == 0 {
 		return guard.CheckFewerKeys(cmd, path, before, keys)
 	}
@@ -220,41 +219,10 @@ func checkExportSize(cmd *cobra.Command, path string, keys uint64) error {
 // confirmEmptySnapshot stops even a script from replacing keys with none. A scheduled save would
 // otherwise destroy the last snapshot file while a lost cluster is being rebuilt.
 func confirmEmptySnapshot(cmd *cobra.Command, path string) error {
-	if !fileHasKeys(path) {
+	if !keyfile.HasKeys(path) {
 		return nil
 	}
 	yes, _ := cmd.Flags().GetBool("yes")
 	cliutil.Warner(cmd)(fmt.Sprintf("there are no keys to save, but the previous %s has keys", path))
 	return cliutil.Confirm(cmd, yes, "replace it with a file without keys")
-}
-
-// fileHasKeys reports whether path is a readable export or snapshot file with at least one key.
-func fileHasKeys(path string) bool {
-	_, found := findKeyInFile(path, func(string) bool { return true })
-	return found
-}
-
-// findKeyInFile is like findKey, if path is a readable regular file.
-func findKeyInFile(path string, matches func(string) bool) (key string, found bool) {
-	if info, err := os.Stat(path); path == "-" || err != nil || !info.Mode().IsRegular() {
-		return "", false
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return "", false
-	}
-	defer func() { _ = f.Close() }()
-	return findKey(f, foreign.Names{}, matches)
-}
-
-// findKey returns the first matching key of an export or snapshot file.
-func findKey(f *os.File, names foreign.Names, matches func(string) bool) (key string, found bool) {
-	_, _ = readKeys(f, names, func(it transfer.Item) error {
-		if !matches(it.Key) {
-			return nil
-		}
-		key, found = strings.Clone(it.Key), true
-		return errEnough
-	})
-	return key, found
 }

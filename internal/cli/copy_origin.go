@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
@@ -137,7 +138,7 @@ func (s *fileSource) guard(cmd *cobra.Command, spec *command.JobSpec, tally prun
 
 // checkExportOrigin requires --force to replace an export of another cluster or root, or a complete export with a partial one.
 func checkExportOrigin(cmd *cobra.Command, c *client.Client, path string, next origin.Record) error {
-	if !fileHasKeys(path) {
+	if !keyfile.HasKeys(path) {
 		return nil
 	}
 	f, err := os.Open(path)

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 )
 
@@ -18,7 +19,7 @@ func TestReadKeys_RejectsBlankFile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := readKeys(f, foreign.Names{}, nil); (err != nil) != refused {
+		if _, err := keyfile.ReadKeys(f, foreign.Names{}, nil); (err != nil) != refused {
 			t.Errorf("%q: %v", text, err)
 		}
 		_ = f.Close()

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -258,9 +259,9 @@ func omitsKeys(cmd *cobra.Command, c *client.Client, reads consistency.ReadFlags
 	reads.Held = false
 	opts, err := reads.Options(cmd)
 	if err == nil {
-		_, err = c.Export(cmd.Context(), prefix, func(client.Pair) error { return errEnough }, opts...)
+		_, err = c.Export(cmd.Context(), prefix, func(client.Pair) error { return keyfile.ErrEnough }, opts...)
 	}
-	if omits := errors.Is(err, command.ErrForbidden) || errors.Is(err, command.ErrOutsideSubset); omits || errors.Is(err, errEnough) {
+	if omits := errors.Is(err, command.ErrForbidden) || errors.Is(err, command.ErrOutsideSubset); omits || errors.Is(err, keyfile.ErrEnough) {
 		return omits, nil
 	}
 	return false, err

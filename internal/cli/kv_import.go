@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -109,7 +110,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 					return err
 				}
 			}
-			recorded := &headRecorder{r: buffered}
+			recorded := &keyfile.HeadRecorder{Reader: buffered}
 			counted := &countingReader{r: recorded}
 			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			var last client.ImportResult
@@ -149,7 +150,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 				cliutil.Warner(cmd)(maybeEphemeralError(*key).Error())
 			}
 			if _, malformed := errors.AsType[*kvexport.FormatError](err); malformed {
-				return wrongFile(stoppedImport(err, done), path, recorded.head, exportKind)
+				return keyfile.WrongFile(stoppedImport(err, done), path, recorded.Head, keyfile.Export)
 			}
 			if errors.Is(err, kvexport.ErrTruncated) {
 				mistake := problem.New("import the complete export, or confirm with --force", "imported %s, but %w", units.Plural(done.Records-done.Ephemeral, "record"), kvexport.ErrTruncated)

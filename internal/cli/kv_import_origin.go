@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
@@ -60,7 +61,7 @@ func (k *importCheck) start(in *cliutil.Source) error {
 		return nil
 	}
 	if err == nil && !k.streams {
-		err = k.CheckReaders(k.cmd, k.c, k.cluster, "", k.prefix, keysOfFile(f, foreign.Names{}))
+		err = k.CheckReaders(k.cmd, k.c, k.cluster, "", k.prefix, keyfile.Lister(f, foreign.Names{}))
 	}
 	if err == nil && !k.streams && hazard == "" {
 		err = k.checkEdited(f)
@@ -124,9 +125,6 @@ func (k *importCheck) watch(pairs iter.Seq2[client.Pair, error]) iter.Seq2[clien
 	}
 }
 
-// errEnough ends an export early.
-var errEnough = errors.New("one key is enough")
-
 // importedKeys holds the contents of an import by key, with hashes in place of the values.
 type importedKeys struct {
 	contents map[string]command.Content
@@ -156,11 +154,11 @@ func readImportedKeys(f *os.File, prefix string) importedKeys {
 func (k importedKeys) compare(ctx context.Context, c *client.Client, at client.ReadOption, fn func(key string, equal bool) bool) error {
 	_, err := c.Export(ctx, k.prefix, func(p client.Pair) error {
 		if next, ok := k.contents[p.Key]; ok && !fn(p.Key, next.Equal(hashedContent(p))) {
-			return errEnough
+			return keyfile.ErrEnough
 		}
 		return nil
 	}, at, client.Partial(), client.Held())
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, keyfile.ErrEnough) {
 		return nil
 	}
 	return err

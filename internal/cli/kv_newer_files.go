@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
@@ -104,7 +105,7 @@ func (f *followFlags) protectNewerFiles(cmd *cobra.Command, prefix string, l *cl
 // checkNewerExport requires --force if an export, which has the given cliutil.SumOfFile, replaces a different one that may be newer.
 func checkNewerExport(cmd *cobra.Command, path, sum string, meta client.Meta) error {
 	info, err := os.Stat(path)
-	if err != nil || !fileHasKeys(path) || cmd.Flags().Changed("rev") {
+	if err != nil || !keyfile.HasKeys(path) || cmd.Flags().Changed("rev") {
 		return nil
 	}
 	if old, _ := cliutil.SumOfFile(path); old == sum {

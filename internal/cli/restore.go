@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -132,10 +133,10 @@ with empty data directories.`,
 // checkReplacedSnapshot objects if a is not another version of the snapshot file at path, because a is
 // empty, covers fewer keys, or comes from another cluster.
 func checkReplacedSnapshot(cmd *cobra.Command, a snapshotFile, path string) error {
-	if !fileHasKeys(path) {
+	if !keyfile.HasKeys(path) {
 		return nil
 	}
-	if key, found := findKeyInFile(path, func(key string) bool { return a.Keys == 0 || !strings.HasPrefix(key, a.Prefix) }); found {
+	if key, found := keyfile.FindKeyInFile(path, func(key string) bool { return a.Keys == 0 || !strings.HasPrefix(key, a.Prefix) }); found {
 		return cliutil.Guard(cmd, "", fmt.Sprintf("the previous %s has keys that the new file does not cover, such as %q", path, key), "name another file, or delete this one first")
 	}
 	return checkPreviousSnapshot(cmd, path, a.SnapshotInfo)

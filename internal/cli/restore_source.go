@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -323,13 +324,13 @@ func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *store.SnapshotIn
 		return err
 	}
 	defer in.Close()
-	recorded := &headRecorder{r: in}
+	recorded := &keyfile.HeadRecorder{Reader: in}
 	plain, err := ids.Decrypt(recorded)
 	if err != nil {
 		return err
 	}
 	if err = use(plain); errors.Is(err, command.ErrArchive) {
-		return explainBadSnapshot(err, f.files.location, recorded.head)
+		return explainBadSnapshot(err, f.files.location, recorded.Head)
 	}
 	if err == nil {
 		printPointInTime(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")

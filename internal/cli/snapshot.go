@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -358,9 +359,9 @@ func countSettings(archive io.Reader) (n settingCounts, err error) {
 // verification with err. The text of err itself must not change, because replicas may store it.
 func explainBadSnapshot(err error, path string, head []byte) error {
 	invalid, ok := errors.AsType[*command.Error](err)
-	kind := kindOf(head)
-	if !ok || !errors.Is(err, command.ErrArchive) || !slices.Contains([]fileKind{{}, snapshotKind, gzipKind, encryptedKind}, kind) {
-		return notASnapshot(err, path, head)
+	kind := keyfile.KindOf(head)
+	if !ok || !errors.Is(err, command.ErrArchive) || !slices.Contains([]keyfile.Kind{{}, keyfile.Snapshot, keyfile.Gzip, keyfile.Encrypted}, kind) {
+		return keyfile.NotASnapshot(err, path, head)
 	}
 	if path == "-" {
 		path = "standard input"
@@ -370,7 +371,7 @@ func explainBadSnapshot(err error, path string, head []byte) error {
 	switch {
 	case len(head) == 0:
 		is = "is empty"
-	case kind != encryptedKind && !bytes.HasPrefix(head, []byte(gzipMagic)):
+	case kind != keyfile.Encrypted && !bytes.HasPrefix(head, []byte(gzipMagic)):
 		is, remedy = "is not a Holdfast snapshot file", "use a file that holdfast snapshot save has written"
 	case invalid.Detail == "it is cut short":
 		is = "is truncated"
@@ -410,7 +411,7 @@ func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.
 		if _, sealed := journal.Identities(nil).Decrypt(io.NewSectionReader(f, 0, info.Size())); errors.Is(sealed, journal.ErrNoKey) {
 			return r, nil, problem.New("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrArchive.With("%s is encrypted", path))
 		}
-		head, _ := io.ReadAll(io.NewSectionReader(f, 0, headSize)) // only used to improve the message
+		head, _ := io.ReadAll(io.NewSectionReader(f, 0, keyfile.HeadSize)) // only used to improve the message
 		return r, nil, explainBadSnapshot(fmt.Errorf("%s: %w", path, err), path, head)
 	}
 	return r, f, nil

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -59,7 +60,7 @@ but --journaled or --await was not satisfied.`,
 			}
 			ops, err := parseTxn(file)
 			if err != nil {
-				return wrongFile(err, args[0], file)
+				return keyfile.WrongFile(err, args[0], file)
 			}
 			c, err := conn.Open()
 			if err != nil {

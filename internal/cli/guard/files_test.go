@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 )
 
 func TestKVPull_GuardsASavedTokenInACopiedDirectory(t *testing.T) {
@@ -61,7 +62,7 @@ func TestOutput_KeepsPublicFilesAndFilesOfABackup(t *testing.T) {
 func TestKVExport_StrictRecordsCarryTheACLMode(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	clitest.Eventually(t, "the mode is recorded", func() bool { return strings.Contains(clitest.Run(t, "", "acl", "mode").Out, "deny") })
-	if strings.Contains(clitest.SucceedLines(t, "kv put a/1 "+strings.Repeat("x", 2*(64<<10)), "kv put a/2 1", "kv export a/"), "acl_mode") {
+	if strings.Contains(clitest.SucceedLines(t, "kv put a/1 "+strings.Repeat("x", 2*keyfile.HeadSize), "kv put a/2 1", "kv export a/"), "acl_mode") {
 		t.Error("the format has changed outside strict mode")
 	}
 	t.Setenv(cliutil.StrictVariable, "1")

@@ -1,0 +1,143 @@
+package keyfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// Lister returns a guard.KeyLister for the keys of f. It leaves reporting a malformed file to the copy itself.
+func Lister(f *os.File, names foreign.Names) guard.KeyLister {
+	return func(context.Context) (keys []string, _ error) {
+		_, _ = ReadKeys(f, names, func(it transfer.Item) error { keys = append(keys, names.Prefix+it.Key); return nil })
+		return keys, nil
+	}
+}
+
+// PartialError means that all keys of a snapshot file have been read, but that the file does not
+// cover the whole prefix that was requested.
+type PartialError struct{ Prefix string }
+
+func (e *PartialError) Error() string {
+	return fmt.Sprintf("holds only the keys that begin with %q", e.Prefix)
+}
+
+// isBlank reports whether r contains only a byte-order mark and white space, as when a shell
+// redirects a command that prints nothing.
+func isBlank(r io.Reader) bool {
+	text, _ := cliutil.DecodeText(r)
+	_, err := kvexport.BeginsArray(text)
+	return errors.Is(err, io.EOF)
+}
+
+// IsGzip reports whether f starts with the signature of gzip.
+func IsGzip(f io.ReaderAt) bool {
+	var magic [2]byte
+	_, _ = f.ReadAt(magic[:], 0)
+	return string(magic[:]) == "\x1f\x8b"
+}
+
+// keyFile describes a file whose keys have been read.
+type keyFile struct {
+	origin.Record
+	// LeftBehind has notes about other contents of the file, which are not transferred.
+	LeftBehind []string
+	Mirrored   command.MirroredScopes
+}
+
+// ReadKeys detects the format of f and calls add for each key in it.
+func ReadKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (about keyFile, err error) {
+	whole := func() io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
+	switch {
+	case isBlank(whole()): // a repair from an empty file would delete all keys
+		return about, errors.New("it is empty")
+	case foreign.IsEtcdSnapshot(f):
+		about.LeftBehind, err = foreign.ReadEtcdSnapshot(f, names.Adding(add))
+		return about, err
+	case foreign.IsConsulSnapshot(whole()):
+		about.LeftBehind, err = foreign.ReadConsulSnapshot(whole(), names.Adding(add))
+		return about, err
+	case IsGzip(f):
+		info, err := store.ReadSnapshotWithTimes(whole(), func(r command.Record, written time.Time) error {
+			if !names.Contains(r.Key) {
+				return nil
+			}
+			it := transfer.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision, TTL: r.TTL, Held: r.Session != ""}
+			it.Ephemeral = r.Session == command.EphemeralSession
+			if !written.IsZero() {
+				it.Written = written.UnixNano()
+			}
+			return add(it)
+		})
+		if err == nil && !info.Covers(names.Prefix) {
+			err = &PartialError{info.Prefix}
+		}
+		return keyFile{Record: origin.Record{Cluster: info.Cluster, Mode: info.ACLMode, Root: "/"}, Mirrored: info.Mirrored}, err
+	}
+	names.MayBeOurs = true
+	add = names.Adding(add)
+	for p, err := range kvexport.ParsePairs(whole()) {
+		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Held: p.Ephemeral || p.MaybeEphemeral, Ephemeral: p.Ephemeral, MaybeEphemeral: p.MaybeEphemeral}
+		if err == nil && p.TTL != "" {
+			it.TTL, err = time.ParseDuration(p.TTL)
+		}
+		if err == nil && it.TTL != 0 {
+			err = command.CheckTTL(it.TTL)
+		}
+		if err == nil {
+			err = add(it)
+		}
+		if err != nil {
+			return about, err
+		}
+	}
+	return keyFile{Record: origin.OfExport(f)}, nil
+}
+
+// HasKeys reports whether path is a readable export or snapshot file with at least one key.
+func HasKeys(path string) bool {
+	_, found := FindKeyInFile(path, func(string) bool { return true })
+	return found
+}
+
+// FindKeyInFile is like FindKey, if path is a readable regular file.
+func FindKeyInFile(path string, matches func(string) bool) (key string, found bool) {
+	if info, err := os.Stat(path); path == "-" || err != nil || !info.Mode().IsRegular() {
+		return "", false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return "", false
+	}
+	defer func() { _ = f.Close() }()
+	return FindKey(f, foreign.Names{}, matches)
+}
+
+// FindKey returns the first matching key of an export or snapshot file.
+func FindKey(f *os.File, names foreign.Names, matches func(string) bool) (key string, found bool) {
+	_, _ = ReadKeys(f, names, func(it transfer.Item) error {
+		if !matches(it.Key) {
+			return nil
+		}
+		key, found = strings.Clone(it.Key), true
+		return ErrEnough
+	})
+	return key, found
+}
+
+// ErrEnough ends an export early.
+var ErrEnough = errors.New("one key is enough")
