@@ -50,6 +50,8 @@ var cliImports = []rule{
 		"internal/transfer", "internal/transfer/foreign", "internal/util/problem", "store",
 	},
 		"it reads files for several command groups"},
+	{"internal/cli/undohint", []string{"client", "internal/cli/cliutil", "internal/cli/kvexport"},
+		"it only prints a command line"},
 	{"internal/cli/clitest", []string{
 		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/cli/display",
 		"internal/cli/proctree", "internal/devtools/devcluster", "store", "store/datadir", "store/raftlog",
@@ -59,7 +61,7 @@ var cliImports = []rule{
 		"client", "command", "internal/agent", "internal/backup/journal", "internal/cli/agentcmd", "internal/cli/cliutil",
 		"internal/cli/consistency", "internal/cli/display", "internal/cli/doctor", "internal/cli/follow",
 		"internal/cli/guard", "internal/cli/keyfile", "internal/cli/kvexport", "internal/cli/origin",
-		"internal/cli/proctree", "internal/configfiles/document", "internal/configfiles/keydir",
+		"internal/cli/proctree", "internal/cli/undohint", "internal/configfiles/document", "internal/configfiles/keydir",
 		"internal/configfiles/keysync", "internal/devtools/bench", "internal/devtools/devcluster", "internal/security/acl",
 		"internal/security/login", "internal/security/pki", "internal/transfer", "internal/transfer/foreign",
 		"internal/transfer/jobs", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem",

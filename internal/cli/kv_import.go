@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/undohint"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -121,11 +122,11 @@ is marked as ephemeral is left out, because its key ends with a session.
 			force, _ := cmd.Flags().GetBool("force")
 			unsure := maybeEphemeralCheck{refuse: cliutil.MustConfirm(cmd, force)}
 			warned := false
-			var undo undoHint
+			var undo undohint.Hint
 			if !conn.JSON && !check.skipped {
-				undo.start(cmd.Context(), c, prefix)
+				undo.Start(cmd.Context(), c, prefix)
 			}
-			done, err := c.Import(cmd.Context(), unsure.watch(check.watch(undo.watch(prefix, kvexport.ParsePairs(counted)))), client.ImportOptions{
+			done, err := c.Import(cmd.Context(), unsure.watch(check.watch(undo.Watch(prefix, kvexport.ParsePairs(counted)))), client.ImportOptions{
 				Prefix:     prefix,
 				KeepTTLs:   cliutil.MustConfirm(cmd, force),
 				BatchBytes: int(batch),
@@ -160,7 +161,7 @@ is marked as ephemeral is left out, because its key ends with a session.
 			} else if err != nil {
 				return stoppedImport(err, done)
 			}
-			undo.print(cmd, c, undo.extent.Shared, done.Index)
+			undo.Print(cmd, c, undo.Extent.Shared, done.Index)
 			if check.Partial {
 				fmt.Fprintln(cmd.ErrOrStderr(), "note: the export is marked as partial, so its source has keys that were not imported")
 			}

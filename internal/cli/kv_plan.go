@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/cli/undohint"
 	"github.com/holdfast-db/holdfast/internal/configfiles/document"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
@@ -342,11 +343,11 @@ func (f *planFlags) apply(cmd *cobra.Command, c *client.Client, prefix string, p
 	if err == nil {
 		// A truncated source looks like a deliberate removal of its last keys.
 		if plan.Count(keysync.Delete) > 0 && !f.conn.JSON {
-			hint := undoHint{before: f.listedAt}
+			hint := undohint.Hint{Before: f.listedAt}
 			for _, change := range plan.Changes {
-				hint.add(change.Key)
+				hint.Add(change.Key)
 			}
-			hint.print(cmd, c, prefix, meta.Index)
+			hint.Print(cmd, c, prefix, meta.Index)
 		}
 		return meta.Index, f.waits.CheckWrite(meta)
 	}

@@ -1,4 +1,5 @@
-package cli
+// Package undohint prints the command line that undoes a bulk write.
+package undohint
 
 import (
 	"context"
@@ -17,27 +18,29 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 )
 
-// maxHintKeys limits the changes that an undoHint reads back.
+// maxHintKeys limits the changes that an Hint reads back.
 const maxHintKeys = 20_000
 
-// undoHint collects the keys and the revisions by which a command's writes can be undone.
-type undoHint struct {
-	extent kvexport.Extent
+// Hint collects the keys and the revisions by which a command's writes can be undone.
+type Hint struct {
+	Extent kvexport.Extent
 	keys   map[string]bool // at most maxHintKeys
-	before uint64          // the revision before the first write, or zero if it is unknown or the target has no keys
+	Before uint64          // the revision before the first write, or zero if it is unknown or the target has no keys
 }
 
-func (u *undoHint) start(ctx context.Context, c *client.Client, prefix string) {
+// Start records the revision before the write, if the prefix has keys.
+func (u *Hint) Start(ctx context.Context, c *client.Client, prefix string) {
 	ctx, cancel := context.WithTimeout(ctx, cliutil.AdviceTimeout)
 	defer cancel()
 	// A stale revision would make the undo revert earlier writes too.
 	if keys, meta, err := c.Keys(ctx, prefix, "", client.Consistent(), client.Limit(1)); err == nil && len(keys) > 0 {
-		u.before = max(meta.Index, meta.Applied)
+		u.Before = max(meta.Index, meta.Applied)
 	}
 }
 
-func (u *undoHint) add(key string) {
-	if u.extent.Add(key); u.keys == nil {
+// Add records a key that the command writes.
+func (u *Hint) Add(key string) {
+	if u.Extent.Add(key); u.keys == nil {
 		u.keys = map[string]bool{}
 	}
 	if len(u.keys) < maxHintKeys {
@@ -45,12 +48,12 @@ func (u *undoHint) add(key string) {
 	}
 }
 
-// watch passes pairs on, and adds their keys under prefix.
-func (u *undoHint) watch(prefix string, pairs iter.Seq2[client.Pair, error]) iter.Seq2[client.Pair, error] {
+// Watch passes pairs on, and adds their keys under prefix.
+func (u *Hint) Watch(prefix string, pairs iter.Seq2[client.Pair, error]) iter.Seq2[client.Pair, error] {
 	return func(yield func(client.Pair, error) bool) {
 		for p, err := range pairs {
 			if err == nil {
-				u.add(strings.TrimLeft(prefix+p.Key, "/"))
+				u.Add(strings.TrimLeft(prefix+p.Key, "/"))
 			}
 			if !yield(p, err) {
 				return
@@ -59,16 +62,16 @@ func (u *undoHint) watch(prefix string, pairs iter.Seq2[client.Pair, error]) ite
 	}
 }
 
-// print prints the hint, once all keys have been written under prefix up to the revision last.
-func (u *undoHint) print(cmd *cobra.Command, c *client.Client, prefix string, last uint64) {
-	if u.before == 0 || last <= u.before {
+// Print prints the hint, once all keys have been written under prefix up to the revision last.
+func (u *Hint) Print(cmd *cobra.Command, c *client.Client, prefix string, last uint64) {
+	if u.Before == 0 || last <= u.Before {
 		return
 	}
 	undo := "holdfast undo " + cliutil.QuotePrefix(prefix)
 	if addresses, _ := cmd.Flags().GetStringSlice("http-addr"); cmd.Flags().Changed("http-addr") {
 		undo += " --http-addr " + cliutil.ShellQuote(strings.Join(addresses, ","))
 	}
-	inRange := fmt.Sprintf("%s --first-rev %d --last-rev %d", undo, u.before+1, last)
+	inRange := fmt.Sprintf("%s --first-rev %d --last-rev %d", undo, u.Before+1, last)
 	switch own, mixed, err := u.ownRevisions(cmd.Context(), c, prefix, last); {
 	case err != nil:
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: to list these changes for an undo, together with any that other clients have made meanwhile, run %s --dry-run\n", inRange)
@@ -80,14 +83,14 @@ func (u *undoHint) print(cmd *cobra.Command, c *client.Client, prefix string, la
 }
 
 // ownRevisions returns the revisions of the command's writes, and whether other clients have written under prefix between them.
-func (u *undoHint) ownRevisions(ctx context.Context, c *client.Client, prefix string, last uint64) (own []string, mixed bool, err error) {
+func (u *Hint) ownRevisions(ctx context.Context, c *client.Client, prefix string, last uint64) (own []string, mixed bool, err error) {
 	if len(u.keys) == maxHintKeys {
 		return nil, false, errors.New("there are too many keys")
 	}
 	ctx, cancel := context.WithTimeout(ctx, cliutil.AdviceTimeout)
 	defer cancel()
 	foreign := map[uint64]bool{}
-	_, _, err = c.Changes(ctx, prefix, client.Span{From: u.before + 1, To: last}, func(ch client.Change) error {
+	_, _, err = c.Changes(ctx, prefix, client.Span{From: u.Before + 1, To: last}, func(ch client.Change) error {
 		foreign[ch.Index] = foreign[ch.Index] || !u.keys[ch.Record.Key]
 		delete(u.keys, ch.Record.Key) // the command writes each key once
 		return nil

@@ -1,4 +1,4 @@
-package cli
+package undohint
 
 import (
 	"fmt"
@@ -19,13 +19,13 @@ func TestUndoHint_LeavesOutTheWritesOfOtherClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	var hint undoHint
-	hint.start(t.Context(), c, "app/")
-	hint.add("app/a")
-	hint.add("app/b")
+	var hint Hint
+	hint.Start(t.Context(), c, "app/")
+	hint.Add("app/a")
+	hint.Add("app/b")
 	clitest.SucceedLines(t, "kv put app/a own", "kv put app/order other", "kv put app/a other", "kv put app/b own")
-	own, mixed, err := hint.ownRevisions(t.Context(), c, "app/", hint.before+4)
-	if want := fmt.Sprint(hint.before+1, hint.before+4); strings.Join(own, " ") != want || !mixed {
+	own, mixed, err := hint.ownRevisions(t.Context(), c, "app/", hint.Before+4)
+	if want := fmt.Sprint(hint.Before+1, hint.Before+4); strings.Join(own, " ") != want || !mixed {
 		t.Errorf("got %q (mixed: %v, error: %v), want %s", own, mixed, err, want)
 	}
 	clitest.SucceedLines(t, "kv export app/ -o f.json", "kv delete app/a")
