@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
@@ -44,21 +43,6 @@ func TestRestore_WarnsBeforeDeletingMostKeys(t *testing.T) {
 func TestACLTokenCreate_PointsToPolicyList(t *testing.T) {
 	clitest.StartBootstrapped(t)
 	clitest.Run(t, "", "acl", "token", "create", "--policy", "taem").WantError(t, "holdfast acl policy list")
-}
-
-func TestMarkReachability(t *testing.T) {
-	servers := []command.Server{
-		{Name: "n1", State: "voter", LastContact: "0s"},
-		{Name: "n2", State: "unknown", LastContact: "1m0s"},
-		{Name: "n3", State: "unknown", LastContact: "20ms"},
-		{Name: "e1", State: "unknown", LastContact: "never"},
-	}
-	markReachability([]listedSite{{Site: command.Site{Servers: servers}}}, []command.FaultyLink{{From: "n1", To: "n2"}})
-	for i, want := range []string{"voter", "unreachable", "reachable", "unknown"} {
-		if servers[i].State != want {
-			t.Errorf("%s is %s, want %s", servers[i].Name, servers[i].State, want)
-		}
-	}
 }
 
 func TestCLI_DescribesVoterThatWaitsForPeers(t *testing.T) {
@@ -117,12 +101,6 @@ func TestCLI_ExplainsCommonMistakes(t *testing.T) {
 		t.Errorf("lock --try: %+v", r)
 	}
 	clitest.Run(t, "", "lock", "locks/b", "--", "./nope.sh").WantError(t, "./nope.sh was not found")
-}
-
-func TestReplicasRows_LagOfUnreachableLearnerIsUnknown(t *testing.T) {
-	if row := replicasRows([]command.Replica{{Name: "e1", Status: "unreachable"}})[1]; row[3] != "unknown" {
-		t.Errorf("%q", row)
-	}
 }
 
 func TestTxn_NamesTheOperationWhoseValueIsNotBase64(t *testing.T) {

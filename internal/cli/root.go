@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/doctor"
+	"github.com/holdfast-db/holdfast/internal/cli/sitescmd"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
@@ -38,10 +39,10 @@ HOLDFAST_TOKEN.`,
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	root.SetHelpFunc(printHelp)
 	return cliutil.Group(root,
-		newACL(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), newEdges(), newExec(), newExport(),
+		newACL(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), newExec(), newExport(),
 		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), newLogin(), newLogout(), newMan(), newMirror(), newMirrors(),
-		newOperator(), newQuota(), newRejoin(), newReplica(), newReplicas(), newRestore(), newSend(), newSession(), newSites(),
-		newSnapshot(), newStatus(), doctor.NewSupportBundleCommand(), newTop(), newTxn(), newUndo(), newVersion())
+		newOperator(), newQuota(), newRejoin(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), newRestore(), newSend(), newSession(), sitescmd.NewCommand(),
+		newSnapshot(), sitescmd.NewStatusCommand(), doctor.NewSupportBundleCommand(), sitescmd.NewTopCommand(), newTxn(), newUndo(), newVersion())
 }
 
 // prepareFlags runs before every command. It fills in flags from the root command's flags, the

@@ -1,4 +1,4 @@
-package cli
+package sitescmd
 
 import (
 	"cmp"
@@ -42,7 +42,8 @@ type nodeReport struct {
 	joining bool // the node knows no members yet
 }
 
-func newStatus() *cobra.Command {
+// NewStatusCommand returns the command "holdfast status".
+func NewStatusCommand() *cobra.Command {
 	var ready bool
 	cmd := &cobra.Command{
 		Use:   "status",

@@ -1,4 +1,4 @@
-package cli
+package sitescmd
 
 import (
 	"fmt"
@@ -17,7 +17,8 @@ import (
 // topClients is the number of clients that holdfast top lists without --all.
 const topClients = 10
 
-func newTop() *cobra.Command {
+// NewTopCommand returns the command "holdfast top".
+func NewTopCommand() *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
 		Use:   "top",

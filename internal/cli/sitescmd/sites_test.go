@@ -1,4 +1,4 @@
-package cli
+package sitescmd
 
 import (
 	"net/http"
@@ -159,4 +159,25 @@ func TestACLToken_GuardsAPlaceholderWithoutSites(t *testing.T) {
 	clitest.WantParts(t, clitest.Run(t, shared, "acl", "policy", "put", "till", "-"), 0)
 	clitest.Succeed(t, "acl", "token", "create", "--policy=till")
 	clitest.WantParts(t, clitest.Run(t, shared+` key_prefix "shops/{site}/" { policy = "read" }`, "acl", "policy", "put", "till", "-"), 1, hazard)
+}
+
+func TestMarkReachability(t *testing.T) {
+	servers := []command.Server{
+		{Name: "n1", State: "voter", LastContact: "0s"},
+		{Name: "n2", State: "unknown", LastContact: "1m0s"},
+		{Name: "n3", State: "unknown", LastContact: "20ms"},
+		{Name: "e1", State: "unknown", LastContact: "never"},
+	}
+	markReachability([]listedSite{{Site: command.Site{Servers: servers}}}, []command.FaultyLink{{From: "n1", To: "n2"}})
+	for i, want := range []string{"voter", "unreachable", "reachable", "unknown"} {
+		if servers[i].State != want {
+			t.Errorf("%s is %s, want %s", servers[i].Name, servers[i].State, want)
+		}
+	}
+}
+
+func TestReplicasRows_LagOfUnreachableLearnerIsUnknown(t *testing.T) {
+	if row := replicasRows([]command.Replica{{Name: "e1", Status: "unreachable"}})[1]; row[3] != "unknown" {
+		t.Errorf("%q", row)
+	}
 }

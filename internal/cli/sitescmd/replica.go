@@ -1,4 +1,4 @@
-package cli
+package sitescmd
 
 import (
 	"context"
@@ -18,7 +18,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-func newReplica() *cobra.Command {
+// NewReplicaCommand returns the command "holdfast replica".
+func NewReplicaCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replica",
 		Short: "Inspect, pause and resume a learner's replication",
@@ -74,7 +75,8 @@ func newReplicaStatus() *cobra.Command {
 	})
 }
 
-func newReplicas() *cobra.Command {
+// NewReplicasCommand returns the command "holdfast replicas".
+func NewReplicasCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replicas",
 		Short: "Show the replication status of all learners",

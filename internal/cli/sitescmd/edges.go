@@ -1,4 +1,4 @@
-package cli
+package sitescmd
 
 import (
 	"context"
@@ -21,7 +21,8 @@ import (
 // edgesTimeout limits the request for the edges in commands that are mainly about members.
 const edgesTimeout = 5 * time.Second
 
-func newEdges() *cobra.Command {
+// NewEdgesCommand returns the command "holdfast edges".
+func NewEdgesCommand() *cobra.Command {
 	var (
 		filter client.EdgeFilter
 		all    bool
