@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/internal/cli/aclcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/doctor"
@@ -39,8 +40,8 @@ HOLDFAST_TOKEN.`,
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	root.SetHelpFunc(printHelp)
 	return cliutil.Group(root,
-		newACL(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), newExec(), newExport(),
-		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), newLogin(), newLogout(), newMan(), newMirror(), newMirrors(),
+		aclcmd.NewCommand(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), newExec(), newExport(),
+		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(), newMan(), newMirror(), newMirrors(),
 		newOperator(), newQuota(), newRejoin(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), newRestore(), newSend(), newSession(), sitescmd.NewCommand(),
 		newSnapshot(), sitescmd.NewStatusCommand(), doctor.NewSupportBundleCommand(), sitescmd.NewTopCommand(), newTxn(), newUndo(), newVersion())
 }

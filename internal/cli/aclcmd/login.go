@@ -1,4 +1,4 @@
-package cli
+package aclcmd
 
 import (
 	"cmp"
@@ -22,7 +22,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-func newLogin() *cobra.Command {
+// NewLoginCommand returns the command "holdfast login".
+func NewLoginCommand() *cobra.Command {
 	var (
 		conn         cliutil.Conn
 		method, sink string
@@ -241,7 +242,8 @@ func keepLoggedIn(cmd *cobra.Command, life time.Duration, login func() (time.Dur
 	}
 }
 
-func newLogout() *cobra.Command {
+// NewLogoutCommand returns the command "holdfast logout".
+func NewLogoutCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "logout",
 		Short:   "Delete the token that a login has created",

@@ -1,4 +1,5 @@
-package cli
+// Package aclcmd implements holdfast acl, login and logout.
+package aclcmd
 
 import (
 	"bytes"
@@ -22,7 +23,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-func newACL() *cobra.Command {
+// NewCommand returns the command "holdfast acl".
+func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "acl",
 		Short: "Manage ACL tokens, policies, roles and auth methods",

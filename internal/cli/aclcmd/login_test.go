@@ -1,4 +1,4 @@
-package cli
+package aclcmd
 
 import (
 	"context"
@@ -59,7 +59,7 @@ func TestLogin_RenewKeepsAValidTokenUntilTheNodeHasStoredTheNext(t *testing.T) {
 		}))
 		t.Cleanup(node.Close)
 		ctx, cancel := context.WithCancel(t.Context())
-		cmd := newLogin()
+		cmd := NewLoginCommand()
 		cmd.SetOut(cancelOnOutput(cancel))
 		cmd.SetArgs([]string{"--http-addr", node.URL, "--method=m", "--bearer-token-file", filepath.Join(dir, "jwt"), "--token-sink-file", sink, "--renew"})
 		if err := cmd.ExecuteContext(ctx); err != nil {

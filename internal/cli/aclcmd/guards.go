@@ -1,4 +1,4 @@
-package cli
+package aclcmd
 
 import (
 	"context"
@@ -78,4 +78,26 @@ func checkRanges(cmd *cobra.Command, ranges []string) error {
 		}
 	}
 	return nil
+}
+
+// warnOfMirroredSecrets follows a change of a policy. It warns if a mirror within the cluster copies keys out of a deny rule.
+func warnOfMirroredSecrets(cmd *cobra.Command, c *client.Client) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), cliutil.AdviceTimeout)
+	defer cancel()
+	jobs, _ := c.Jobs(ctx) // the token may only manage ACLs
+	for _, j := range jobs {
+		if !j.MirrorsFromHere() || !j.To[0].Local() {
+			continue
+		}
+		hazard, _ := guard.EscapedDenyRule(ctx, c, j.From.Prefix, j.To[0].Prefix, func(ctx context.Context) ([]string, error) {
+			decisions, _, err := c.AuthorizeCopy(ctx, j.From.Prefix, j.To[0].Prefix)
+			if len(decisions) == 0 {
+				return nil, err
+			}
+			return slices.DeleteFunc(decisions[0].Examples, func(key string) bool { return j.LeavesOut(key) }), nil
+		})
+		if hazard != "" {
+			cliutil.Warner(cmd)(fmt.Sprintf("%s, to which mirror %s copies it; deny the copy too", hazard, j.ID))
+		}
+	}
 }
