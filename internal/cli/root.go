@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/doctor"
+	"github.com/holdfast-db/holdfast/internal/cli/quotacmd"
 	"github.com/holdfast-db/holdfast/internal/cli/sitescmd"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -42,7 +43,7 @@ HOLDFAST_TOKEN.`,
 	return cliutil.Group(root,
 		aclcmd.NewCommand(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), newExec(), newExport(),
 		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(), newMan(), newMirror(), newMirrors(),
-		newOperator(), newQuota(), newRejoin(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), newRestore(), newSend(), newSession(), sitescmd.NewCommand(),
+		newOperator(), quotacmd.NewCommand(), newRejoin(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), newRestore(), newSend(), newSession(), sitescmd.NewCommand(),
 		newSnapshot(), sitescmd.NewStatusCommand(), doctor.NewSupportBundleCommand(), sitescmd.NewTopCommand(), newTxn(), newUndo(), newVersion())
 }
 

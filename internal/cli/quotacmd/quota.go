@@ -1,4 +1,5 @@
-package cli
+// Package quotacmd implements holdfast quota.
+package quotacmd
 
 import (
 	"cmp"
@@ -19,7 +20,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-func newQuota() *cobra.Command {
+// NewCommand returns the command "holdfast quota".
+func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "quota",
 		Short: "Limit the number and size of the keys under a prefix",
