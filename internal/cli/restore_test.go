@@ -79,14 +79,6 @@ func TestBackupOff_SaysWhereTheFilesRemain(t *testing.T) {
 	}
 }
 
-func TestPrintPlan_RestartedMemberIsCutOff(t *testing.T) {
-	var out strings.Builder
-	plan := command.PromotionPlan{Members: []command.Standing{{Name: "e1", Reachable: true, CutOff: "never"}}}
-	if err := printPlan(&out, &plan); err != nil || !strings.Contains(out.String(), "since its start") {
-		t.Errorf("%q, %v", &out, err)
-	}
-}
-
 func TestImportExport_AdviseOnCommonMistakes(t *testing.T) {
 	clitest.NewFakeNode(t)
 	clitest.Run(t, "", "import", "keys.json").WantError(t, "takes no arguments", "holdfast kv import FILE")

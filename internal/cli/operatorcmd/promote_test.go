@@ -1,4 +1,4 @@
-package cli
+package operatorcmd
 
 import (
 	"fmt"
@@ -65,5 +65,13 @@ func TestPromoteSite_PausesLocksInStrictMode(t *testing.T) {
 			t.Errorf("%+v: %+v", c, r)
 		}
 		node.Close()
+	}
+}
+
+func TestPrintPlan_RestartedMemberIsCutOff(t *testing.T) {
+	var out strings.Builder
+	plan := command.PromotionPlan{Members: []command.Standing{{Name: "e1", Reachable: true, CutOff: "never"}}}
+	if err := printPlan(&out, &plan); err != nil || !strings.Contains(out.String(), "since its start") {
+		t.Errorf("%q, %v", &out, err)
 	}
 }

@@ -1,4 +1,5 @@
-package cli
+// Package operatorcmd implements holdfast operator and rejoin.
+package operatorcmd
 
 import (
 	"cmp"
@@ -17,7 +18,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-func newOperator() *cobra.Command {
+// NewCommand returns the command "holdfast operator".
+func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "operator",
 		Short: "Manage members, leadership and cluster security",
