@@ -1,4 +1,4 @@
-package cli
+package lockcmd
 
 import (
 	"path/filepath"
