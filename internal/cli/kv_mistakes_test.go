@@ -128,27 +128,6 @@ func TestOutput_IsPrivateOrWarns(t *testing.T) {
 	}
 }
 
-func TestExec_NoticesOneEmptyPrefix(t *testing.T) {
-	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "shared/a", "app/b")
-	const flags = "--prefix shared/ --prefix app/ --prefix local/"
-	p := clitest.StartExec(t, flags+" --restart --debounce 1ms", "sh", "-c", `echo "started $A,$B,$C."; sleep 60`)
-	p.Await(`no keys under "local/"`)
-	p.Await("started 1,1,.")
-	clitest.WantLine(t, "kv put local/c 1", 0, "")
-	p.Await("started 1,1,1.")
-	clitest.WantLine(t, "kv delete app/b", 0, "")
-	p.Await(`a change is not applied: there are no keys under "app/"`)
-	clitest.WantLine(t, "kv delete local/c", 0, "")
-	clitest.WantLine(t, "kv put app/b 2", 0, "")
-	p.Await("started 1,2,.") // A prefix that was empty at the start is optional.
-
-	t.Setenv(cliutil.StrictVariable, "1")
-	clitest.StartExec(t, flags, "true").WantExit(execFailed, "--allow-empty")
-	clitest.StartExec(t, flags+" --allow-empty", "true").WantExit(0, "")
-	clitest.StartExec(t, "--prefix /", "true").WantExit(1, "--all")
-	clitest.StartExec(t, "--prefix / --all", "true").WantExit(0, "")
-}
-
 func TestKVImport_NamesKeysThatLoseTheirTTL(t *testing.T) {
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "app/plain")
 	for _, key := range []string{"first", "kept", "last", "other"} {

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/doctor"
+	"github.com/holdfast-db/holdfast/internal/cli/execcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/lockcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/operatorcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/quotacmd"
@@ -43,7 +44,7 @@ HOLDFAST_TOKEN.`,
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	root.SetHelpFunc(printHelp)
 	return cliutil.Group(root,
-		aclcmd.NewCommand(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), newExec(), newExport(),
+		aclcmd.NewCommand(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), execcmd.NewCommand(), newExport(),
 		newImport(), newJobs(), newJournal(), newJournals(), newKV(), lockcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(), newMan(), newMirror(), newMirrors(),
 		operatorcmd.NewCommand(), quotacmd.NewCommand(), operatorcmd.NewRejoinCommand(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), newRestore(), newSend(), lockcmd.NewSessionCommand(), sitescmd.NewCommand(),
 		newSnapshot(), sitescmd.NewStatusCommand(), doctor.NewSupportBundleCommand(), sitescmd.NewTopCommand(), newTxn(), newUndo(), newVersion())

@@ -1,4 +1,5 @@
-package cli
+// Package execcmd implements holdfast exec, which runs a command with keys in its environment.
+package execcmd
 
 import (
 	"context"
@@ -37,7 +38,8 @@ type execFlags struct {
 	timeout, maxStale   time.Duration
 }
 
-func newExec() *cobra.Command {
+// NewCommand returns the command "holdfast exec".
+func NewCommand() *cobra.Command {
 	var (
 		conn  cliutil.Conn
 		flags execFlags
