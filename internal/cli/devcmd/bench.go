@@ -1,4 +1,4 @@
-package cli
+package devcmd
 
 import (
 	"bufio"
@@ -23,7 +23,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-func newBench() *cobra.Command {
+// NewBenchCommand returns the command "holdfast bench".
+func NewBenchCommand() *cobra.Command {
 	var (
 		conn      cliutil.Conn
 		cfg       = bench.Config{KeepOtherData: true}

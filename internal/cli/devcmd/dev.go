@@ -1,4 +1,5 @@
-package cli
+// Package devcmd implements holdfast dev and bench.
+package devcmd
 
 import (
 	"cmp"
@@ -27,7 +28,8 @@ const (
 	defaultRaftPort = 8300
 )
 
-func newDev() *cobra.Command {
+// NewCommand returns the command "holdfast dev".
+func NewCommand() *cobra.Command {
 	var (
 		cfg devcluster.Config
 		dir string
