@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
@@ -17,7 +18,7 @@ func TestJobsSwitch_WaitsForTheRequiredJournalsOfTheTarget(t *testing.T) {
 	c := clitest.StartLocalMirror(t)
 	ctx, stall := context.WithCancel(t.Context())
 	acknowledge := func() {
-		now, _ := baseHeader(ctx, c, command.BaseRequest{})
+		now, _ := backupcmd.BaseHeader(ctx, c, command.BaseRequest{})
 		_, _ = c.AckJournal(ctx, "j", command.JournalAck{Location: "/journal", Level: command.Level, Durable: now.Moment})
 	}
 	acknowledge()

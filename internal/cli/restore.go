@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
@@ -54,8 +55,8 @@ with empty data directories.`,
 			return cmp.Or(cliutil.Args(0, 0)(cmd, args), checkApplicable(cmd))
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if f.files.location == "" {
-				return problem.New("specify "+locationHelp, "--from is missing")
+			if f.files.Location == "" {
+				return problem.New("specify "+backupcmd.LocationHelp, "--from is missing")
 			}
 			if f.target.Dir != "" {
 				return f.restoreDir(cmd)
@@ -118,7 +119,7 @@ with empty data directories.`,
 		},
 	}
 	f.add(cmd, "at")
-	f.files.addTimeline(cmd)
+	f.files.AddTimeline(cmd)
 	cmd.Flags().Bool("allow-narrower", false, unjournaledRestoreHelp)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "key prefix to restore (default: the whole cluster)")
 	cmd.Flags().StringVar(&key, "key", "", "single key to restore, without the other keys that begin with its name")
@@ -196,7 +197,7 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 	}
 	brief, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if now, err := baseHeader(brief, c, command.BaseRequest{}); err != nil && !cliutil.Strict() {
+	if now, err := backupcmd.BaseHeader(brief, c, command.BaseRequest{}); err != nil && !cliutil.Strict() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", guard.UnknownHolders)
 	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
 		if err == nil && now.Cluster != command.ShortID(info.Cluster) {
@@ -205,7 +206,7 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 			}
 		}
 		if f.unjournaled { // those journals may know of later locks
-			if err := (&lostLocks{cause: info.PauseCause(""), pause: command.UnknownLocksPause}).extendPause(cmd, c); err != nil {
+			if err := (&backupcmd.LostLocks{Cause: info.PauseCause(""), Pause: command.UnknownLocksPause}).ExtendPause(cmd, c); err != nil {
 				return client.Meta{}, err
 			}
 		}
@@ -237,7 +238,7 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 	if kept.lost {
 		note("the source is a lost timeline, so locks may be paused for its holders; holdfast doctor shows for how long")
 		for _, l := range backup.Unrecovered {
-			note(acknowledgeAdvice(l))
+			note(backupcmd.AcknowledgeAdvice(l))
 		}
 	}
 	return meta, kept.report(cmd, meta.Index, f.restoreCommand(cmd, info.Revision))

@@ -3,12 +3,8 @@ package cli
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -28,88 +25,12 @@ const (
 	unknownRevocations = "a snapshot file does not show which tokens were deleted or restricted after it was saved, so repeat any such change"
 )
 
-// settingValues holds the restorable settings by name, without the records of when tokens were used.
-type settingValues map[string]string
-
-func (s settingValues) apply(c *command.Change) {
-	switch name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings); {
-	case !ok || !store.Restorable(c.Record.Key) || strings.HasPrefix(name, command.SettingsOfUses):
-	case c.Deleted:
-		delete(s, name)
-	default:
-		s[strings.Clone(name)] = string(c.Record.Value)
-	}
-}
-
-// hasAny reports whether the name of any setting begins with prefix.
-func (s settingValues) hasAny(prefix string) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(s)), func(name string) bool { return strings.HasPrefix(name, prefix) })
-}
-
-// sharesToken reports whether both have the same token, as a cluster and one that was rebuilt from it do.
-func (s settingValues) sharesToken(other settingValues) bool {
-	for name := range s {
-		if strings.HasPrefix(name, command.SettingsOfSecrets) && name != command.SettingAnonymousToken && other[name] != "" {
-			return true
-		}
-	}
-	return false
-}
-
-// policyOf returns a function that finds the policy of a site, or of the sites that a selector matches.
-func (s settingValues) policyOf() func(selector string) *command.SitePolicy {
-	policies := store.SitePoliciesIn(s)
-	return func(selector string) *command.SitePolicy {
-		site, labels := command.SplitSiteSelector(selector)
-		_ = json.Unmarshal([]byte(s[command.SettingsOfSiteLabels+site]), &labels) // the site may have none
-		return policies.Select(site, labels)
-	}
-}
-
-// restrictionsSince describes the access that clients and sites have lost since earlier.
-func (s settingValues) restrictionsSince(earlier settingValues) []string {
-	found := acl.Regained(earlier, s, time.Now())
-	was, is := earlier.policyOf(), s.policyOf()
-	compare := func(selector string) {
-		site, _ := command.SplitSiteSelector(selector)
-		if command.SiteGain(site, is(selector), was(selector)) != "" {
-			found = append(found, fmt.Sprintf("the site %q was restricted", selector))
-		}
-	}
-	for _, settings := range []settingValues{earlier, s} {
-		for _, p := range store.SitePoliciesIn(settings) {
-			compare(p.Site)
-		}
-		for name := range settings {
-			if site, ok := strings.CutPrefix(name, command.SettingsOfSiteLabels); ok {
-				compare(site)
-			}
-		}
-	}
-	for name, value := range s {
-		var (
-			lockout command.Lockout
-			token   command.JoinTokenRecord
-		)
-		is := func(prefix string, record any) bool {
-			return value != earlier[name] && strings.HasPrefix(name, prefix) && json.Unmarshal([]byte(value), record) == nil
-		}
-		if is(command.SettingsOfLockouts, &lockout) {
-			found = append(found, fmt.Sprintf("%q was locked out", lockout.Name()))
-		} else if is(command.SettingsOfJoinTokens, &token) && (token.Revoked || token.UsedBy != "" && token.Expires.After(time.Now())) {
-			found = append(found, fmt.Sprintf("the join token %q was revoked or used up", token.ID))
-		}
-	}
-	slices.Sort(found)
-	return slices.Compact(found)
-}
-
 // checkRevokedAccess requires --allow-wider if a full restore of a running cluster brings back access that was
 // revoked. The cluster that the data came from knows of the revocations. For any other, only a journal does.
 func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
-	restored, requiredTLS := settingValues{}, false
+	restored, requiredTLS := backupcmd.SettingValues{}, false
 	_, err := store.ReplaySnapshot(bufio.NewReaderSize(io.NewSectionReader(a.file, 0, a.file.Size()), 64<<10), func(c *command.Change) error {
-		if restored.apply(c); c.Record.Key == store.SpaceSettings+command.SettingTLS {
+		if restored.Apply(c); c.Record.Key == store.SpaceSettings+command.SettingTLS {
 			requiredTLS = string(c.Record.Value) == command.TLSRequired
 		}
 		return nil
@@ -123,11 +44,11 @@ func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a s
 	if err != nil {
 		return err
 	}
-	hasACLs := restored.hasAny(command.SettingsOfSecrets) || restored.hasAny(command.SettingsOfLogins)
+	hasACLs := restored.HasAny(command.SettingsOfSecrets) || restored.HasAny(command.SettingsOfLogins)
 	if !hasACLs && f.superseded == nil {
 		return nil
 	}
-	var current settingValues
+	var current backupcmd.SettingValues
 	foreign, _, err := origin.ForeignSource(cmd.Context(), c, a.Cluster, "")
 	if err == nil && hasACLs {
 		current, err = currentSettings(cmd.Context(), c)
@@ -137,7 +58,7 @@ func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a s
 		if err := guard.FailedRead(cmd, revokedAccess, err, "allow-wider"); err != nil {
 			return err
 		}
-	case foreign == "" || current.sharesToken(restored):
+	case foreign == "" || current.SharesToken(restored):
 		// The cluster keeps its ACL mode and its restrictions of sites.
 		restored[command.SettingACLMode] = current[command.SettingACLMode]
 		if !hasACLs {
@@ -168,7 +89,7 @@ func (f *undoFlags) checkLaterRestrictions(cmd *cobra.Command) error {
 		return nil
 	}
 	ctx := cmd.Context()
-	r, err := f.files.open(ctx) // A corrupt later file must not affect the reader of the restore.
+	r, err := f.files.Open(ctx) // A corrupt later file must not affect the reader of the restore.
 	if err != nil {
 		return err
 	}
@@ -185,19 +106,19 @@ func (f *undoFlags) checkLaterRestrictions(cmd *cobra.Command) error {
 	latest, err := settingsAt(ctx, r, newest)
 	if err != nil {
 		incomplete = err
-	} else if err := f.guardRestrictions(cmd, latest.restrictionsSince(restored)); err != nil {
+	} else if err := f.guardRestrictions(cmd, latest.RestrictionsSince(restored)); err != nil {
 		return err
 	} else if err := f.guardLaterRequirements(cmd, restored, latest); err != nil {
 		return err
 	}
-	if incomplete == nil || ctx.Err() != nil || !latest.hasAny(command.SettingsOfSecrets) && !restored.hasAny(command.SettingsOfSecrets) && len(store.SitePoliciesIn(restored)) == 0 {
+	if incomplete == nil || ctx.Err() != nil || !latest.HasAny(command.SettingsOfSecrets) && !restored.HasAny(command.SettingsOfSecrets) && len(store.SitePoliciesIn(restored)) == 0 {
 		return context.Cause(ctx)
 	}
 	return f.guardAccess(cmd, fmt.Sprintf("cannot check %s: %v", revokedAccess, incomplete), "review the tokens and site policies after the restore")
 }
 
 // currentSettings reads a snapshot, because the ACL records cannot be listed while ACLs are off.
-func currentSettings(ctx context.Context, c *client.Client) (settingValues, error) {
+func currentSettings(ctx context.Context, c *client.Client) (backupcmd.SettingValues, error) {
 	snapshot, _, err := c.Snapshot(ctx)
 	if err != nil {
 		return nil, err
@@ -207,11 +128,11 @@ func currentSettings(ctx context.Context, c *client.Client) (settingValues, erro
 }
 
 // settingsAt returns the restorable settings and the required journals at p.
-func settingsAt(ctx context.Context, r *journal.Reader, p journal.Point) (s settingValues, err error) {
+func settingsAt(ctx context.Context, r *journal.Reader, p journal.Point) (s backupcmd.SettingValues, err error) {
 	err = r.Tolerate(func() error {
-		s = settingValues{}
+		s = backupcmd.SettingValues{}
 		_, err := r.Replay(ctx, p, p.Revision, nil, func(c *command.Change) error {
-			if s.apply(c); c.Record.Key == store.SpaceSettings+command.SettingRequiredJournals {
+			if s.Apply(c); c.Record.Key == store.SpaceSettings+command.SettingRequiredJournals {
 				s[command.SettingRequiredJournals] = string(c.Record.Value)
 			}
 			return nil

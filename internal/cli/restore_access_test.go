@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
@@ -92,14 +93,14 @@ func TestRestore_AcceptsASitePolicyThatTheClusterKeeps(t *testing.T) {
 
 func TestRestrictionsSince_CoversLabelsLockoutsAndJoinTokens(t *testing.T) {
 	const policy = `{"Site":"kind=shop","ReadOnly":true}`
-	earlier, later := settingValues{"sites/policy/p": policy}, settingValues{
+	earlier, later := backupcmd.SettingValues{"sites/policy/p": policy}, backupcmd.SettingValues{
 		"sites/policy/p": policy, "sites/labels/east": `{"kind":"shop"}`,
 		"sites/lockout/west": `{"Site":"west"}`, "sites/join/j": `{"ID":"j","Revoked":true}`,
 	}
-	if got := later.restrictionsSince(earlier); len(got) != 3 {
+	if got := later.RestrictionsSince(earlier); len(got) != 3 {
 		t.Errorf("got %q", got)
 	}
-	if got := earlier.restrictionsSince(later); len(got) != 0 {
+	if got := earlier.RestrictionsSince(later); len(got) != 0 {
 		t.Errorf("lifted restrictions are reported: %q", got)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
@@ -86,7 +87,7 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return problem.New("free some space, or choose a --data-dir on a larger disk", "nothing was restored: %w", err)
 	case err != nil:
-		return withKeyRemedy(err)
+		return backupcmd.WithKeyRemedy(err)
 	case f.conn.JSON:
 		if !command.IsIndefinite(restored.LockPause) {
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", guard.UnknownHolders)
@@ -103,7 +104,7 @@ func (f *undoFlags) restoreDir(cmd *cobra.Command) error {
 func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, err error) {
 	progress, to := cliutil.NewProgress(cmd.ErrOrStderr()), f.target
 	to.Progress = func(keys, bytes uint64) { progress.Show(cliutil.ProgressState{Records: keys, Bytes: bytes}) }
-	if !f.files.isSnapshotFile() {
+	if !f.files.IsSnapshotFile() {
 		err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
 			if err := f.checkLaterRestrictions(cmd); err != nil {
 				return err
@@ -135,7 +136,7 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 			}
 			if err == nil && !info.Covers("") {
 				err = problem.New("use a complete snapshot file, or restore this one into a running cluster with --prefix",
-					"%s holds only the keys that begin with %q", f.files.location, info.Prefix)
+					"%s holds only the keys that begin with %q", f.files.Location, info.Prefix)
 			}
 			return info, cmp.Or(err, guardMissingTokens(cmd, &info))
 		}})
@@ -182,7 +183,7 @@ Add the old cluster's address, TLS and ACL flags to the commands below.
 			_, err = fmt.Fprintf(w, "\nnote: %s\n", text)
 		}
 	}
-	note(r.HasTokens && f.files.isSnapshotFile(), unknownRevocations)
+	note(r.HasTokens && f.files.IsSnapshotFile(), unknownRevocations)
 	note(r.RequiresTLS, "the new cluster requires TLS between nodes, as the old one did; use --tls files instead if the nodes have their own certificates")
 	note(r.Ephemeral > 0, display.Ephemeral(r.Ephemeral))
 	if command.IsIndefinite(r.LockPause) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -28,19 +29,19 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	if err != nil {
 		return err
 	}
-	if err := k.compare(ctx, c, true); err != nil {
+	if err := k.Compare(ctx, c, true); err != nil {
 		return err
 	}
-	if k.Revision == 0 && k.current == 0 {
+	if k.Revision == 0 && k.Current == 0 {
 		return problem.New("check its spelling, or use --prefix", "there is no key %q, neither now nor at revision %d", key, f.source.Revision)
 	}
-	keys := []*lostKey{k}
+	keys := []*backupcmd.LostKey{k}
 	if !f.conn.JSON {
-		if err := printLost(cmd, keys); err != nil {
+		if err := backupcmd.PrintLost(cmd, keys); err != nil {
 			return err
 		}
 	}
-	writes, _ := countLost(keys)
+	writes, _ := backupcmd.CountLost(keys)
 	if !f.dryRun {
 		if err := cliutil.Confirm(cmd, f.yes || writes == 0, "change 1 key"); err != nil {
 			return err
@@ -60,7 +61,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 	if k.Action == "none" { // an earlier run may have timed out
 		err = consistency.AwaitRequired(ctx, cmd, c, key)
 	} else {
-		err = k.write(ctx, c)
+		err = k.Write(ctx, c)
 	}
 	if err != nil {
 		return err
@@ -72,12 +73,12 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 }
 
 // keyInFile returns the state of key in a, which is the file of a prefix. Its Revision is 0 if a lacks the key.
-func keyInFile(a snapshotFile, key string) (*lostKey, error) {
-	k := &lostKey{Key: key, Action: "delete"}
+func keyInFile(a snapshotFile, key string) (*backupcmd.LostKey, error) {
+	k := &backupcmd.LostKey{Key: key, Action: "delete"}
 	_, err := store.ReadSnapshot(bufio.NewReader(io.NewSectionReader(a.file, 0, a.file.Size())), func(r command.Record) error {
 		if r.Key == key {
 			k.Action, k.Revision, k.Ephemeral = "put", r.ModifyRevision, r.Session == command.EphemeralSession
-			k.last = command.Record{Value: bytes.Clone(r.Value), Flags: r.Flags, TTL: r.TTL}
+			k.Last = command.Record{Value: bytes.Clone(r.Value), Flags: r.Flags, TTL: r.TTL}
 		}
 		return nil
 	})

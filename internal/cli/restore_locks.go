@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -83,7 +84,7 @@ func guardForeignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, pre
 			return problem.New("try again, or "+guard.RecoverWithoutPause, "cannot pause locks, so no key was restored: %w", err)
 		}
 	}
-	if err := (&lostLocks{endless: held}).extendPause(cmd, c); err != nil {
+	if err := (&backupcmd.LostLocks{Endless: held}).ExtendPause(cmd, c); err != nil {
 		return err
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "note: %s; these %s\n", cliutil.Printable(hazard), guard.LocksStayPaused)
@@ -101,7 +102,7 @@ func guardDoubleHolders(cmd *cobra.Command, c *client.Client, a snapshotFile) er
 	for _, key := range held {
 		// A cluster whose keys are unreadable must remain restorable.
 		now, _, _ := c.Get(cmd.Context(), key, client.Consistent())
-		if inUse, _ := isSemaphoreInUse(cmd.Context(), c, key); inUse || now.Session != "" {
+		if inUse, _ := backupcmd.IsSemaphoreInUse(cmd.Context(), c, key); inUse || now.Session != "" {
 			both = append(both, strconv.Quote(key))
 		}
 	}
@@ -119,13 +120,13 @@ func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix
 	if err != nil {
 		return err
 	}
-	locks := lostLocks{cause: a.PauseCause(prefix), pause: a.Locks.Pause.Extension}
+	locks := backupcmd.LostLocks{Cause: a.PauseCause(prefix), Pause: a.Locks.Pause.Extension}
 	listed := map[string]bool{}
 	add := func(h command.WitnessedLock) {
-		if locks.names = append(locks.names, strconv.Quote(h.Name())); h.Session.Lifetime() == 0 {
-			locks.endless = append(locks.endless, h.Name())
+		if locks.Names = append(locks.Names, strconv.Quote(h.Name())); h.Session.Lifetime() == 0 {
+			locks.Endless = append(locks.Endless, h.Name())
 		} else {
-			locks.pause = min(max(locks.pause, h.Session.GiveUpTime()), command.MaxLockPause)
+			locks.Pause = min(max(locks.Pause, h.Session.GiveUpTime()), command.MaxLockPause)
 		}
 	}
 	for _, h := range a.Locks.Holders {
@@ -140,8 +141,8 @@ func pauseLostLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix
 			add(command.WitnessedLock{Key: []byte(key)})
 		}
 	}
-	if locks.describe(cmd); dryRun {
+	if locks.Describe(cmd); dryRun {
 		return nil
 	}
-	return locks.extendPause(cmd, c)
+	return locks.ExtendPause(cmd, c)
 }

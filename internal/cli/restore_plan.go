@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -257,7 +258,7 @@ func compareSettings(current, restored io.Reader) ([]settingChange, error) {
 	delete(now, command.SettingACLMode) // see checkACLMode
 	delete(then, command.SettingACLMode)
 	isACL := func(name string) bool { return strings.HasPrefix(name, command.SettingsOfTokens) }
-	if !then.hasAny(command.SettingsOfTokens) { // a file without tokens keeps the current ones
+	if !then.HasAny(command.SettingsOfTokens) { // a file without tokens keeps the current ones
 		maps.DeleteFunc(now, func(name, _ string) bool { return isACL(name) })
 	}
 	added, err := store.AddedSiteSettings(now, then)
@@ -311,10 +312,10 @@ func describeSiteSetting(name string) settingChange {
 }
 
 // readSettings returns the restorable settings in a snapshot file, without the records of when tokens were used.
-func readSettings(archive io.Reader) (settingValues, error) {
-	settings := settingValues{}
+func readSettings(archive io.Reader) (backupcmd.SettingValues, error) {
+	settings := backupcmd.SettingValues{}
 	_, err := store.ReplaySnapshot(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
-		settings.apply(c)
+		settings.Apply(c)
 		return nil
 	})
 	return settings, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -51,13 +52,13 @@ func (j *fileJournals) observe(c *command.Change) {
 func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info store.SnapshotInfo, journals fileJournals) error {
 	if f.when.given() && f.when.revision != info.Revision {
 		return problem.New("specify the location of a backup or journal, or omit the point in time",
-			"%s is a snapshot file, which holds a single point in time, revision %d", f.files.location, info.Revision)
+			"%s is a snapshot file, which holds a single point in time, revision %d", f.files.Location, info.Revision)
 	}
 	elsewhere := (&store.SourceLocks{Elsewhere: journals.required}).Under(info.Prefix).Elsewhere
 	var hazard string
 	switch f.unjournaled = len(elsewhere) > 0; {
 	case f.unjournaled:
-		hazard = describeElsewhere(elsewhere, info.Revision)
+		hazard = backupcmd.DescribeElsewhere(elsewhere, info.Revision)
 	case len(journals.all) > 0 && info.Covers("") && f.output == "":
 		hazard = fmt.Sprintf("the file ends at revision %d, and later writes may be in %s", info.Revision, strings.Join(journals.all, " or "))
 	}
@@ -118,7 +119,7 @@ func checkRestoredRequirements(cmd *cobra.Command, c *client.Client, a snapshotF
 
 // guardLaterRequirements requires --allow-wider for each requirement that a rebuild loses, because it was set
 // after the restored point in time.
-func (f *undoFlags) guardLaterRequirements(cmd *cobra.Command, restored, latest settingValues) error {
+func (f *undoFlags) guardLaterRequirements(cmd *cobra.Command, restored, latest backupcmd.SettingValues) error {
 	var before, after []command.JournalRequirement // a missing setting requires nothing
 	_ = json.Unmarshal([]byte(restored[command.SettingRequiredJournals]), &before)
 	_ = json.Unmarshal([]byte(latest[command.SettingRequiredJournals]), &after)
@@ -136,8 +137,8 @@ func (f *undoFlags) guardLaterRequirements(cmd *cobra.Command, restored, latest 
 }
 
 // checkJournalTokens requires --allow-token-loss if a restore deletes or restricts the token of a journal's writer.
-func checkJournalTokens(cmd *cobra.Command, c *client.Client, restored settingValues) error {
-	if !restored.hasAny(command.SettingsOfSecrets) { // the cluster keeps its own
+func checkJournalTokens(cmd *cobra.Command, c *client.Client, restored backupcmd.SettingValues) error {
+	if !restored.HasAny(command.SettingsOfSecrets) { // the cluster keeps its own
 		return nil
 	}
 	var journals []command.Journal

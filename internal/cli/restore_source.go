@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
@@ -34,7 +35,7 @@ type snapshotFile struct {
 // prefix is not nil, the file has only the keys under it.
 func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use func(snapshotFile) error) error {
 	write := f.fromJournal
-	if f.files.isSnapshotFile() {
+	if f.files.IsSnapshotFile() {
 		write = f.fromSnapshotFile
 	}
 	var info store.SnapshotInfo
@@ -109,7 +110,7 @@ func (f *undoFlags) clusterHas(ctx context.Context, m command.Moment) bool {
 // restoreCommand returns a command that restores the same point in time into the same cluster, even after the
 // source has grown. It has no credentials.
 func (f *undoFlags) restoreCommand(cmd *cobra.Command, revision uint64) string {
-	text := fmt.Sprintf("holdfast restore --from %s --rev %d", cliutil.ShellQuote(f.files.location), revision)
+	text := fmt.Sprintf("holdfast restore --from %s --rev %d", cliutil.ShellQuote(f.files.Location), revision)
 	if f.isJournal {
 		text += fmt.Sprint(" --timeline ", f.timeline)
 	}
@@ -133,23 +134,12 @@ func (f *undoFlags) guardOtherJournals(cmd *cobra.Command, info store.SnapshotIn
 	if len(info.Locks.Elsewhere) == 0 || f.when.given() {
 		return nil
 	}
-	hazard := describeElsewhere(info.Locks.Elsewhere, info.Revision)
+	hazard := backupcmd.DescribeElsewhere(info.Locks.Elsewhere, info.Revision)
 	if f.output != "" {
 		cliutil.Warner(cmd)(hazard)
 		return nil
 	}
 	return cliutil.Guard(cmd, "", hazard, fmt.Sprintf("compare their last revisions with holdfast journal verify, and restore the latest with --rev; for this source, that is --rev %d", info.Revision))
-}
-
-// describeElsewhere explains store.SourceLocks.Elsewhere for a source that ends at the given revision.
-func describeElsewhere(elsewhere map[string][]string, revision uint64) string {
-	var prefixes, names []string
-	for _, prefix := range slices.Sorted(maps.Keys(elsewhere)) {
-		prefixes, names = append(prefixes, fmt.Sprintf("%q", prefix)), append(names, elsewhere[prefix]...)
-	}
-	slices.Sort(names)
-	return fmt.Sprintf("writes under %s did not have to wait for this source, so acknowledged writes after revision %d may be only in %s",
-		cliutil.Some(prefixes, cliutil.NamesShown), revision, cliutil.Some(slices.Compact(names), cliutil.NamesShown))
 }
 
 // withJournal calls use with the journal and its selected point in time, and tells the user which
@@ -173,11 +163,11 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	printPointInTime(cmd, p.Found, source)
 	if !f.when.given() {
 		if d := r.DepartureFrom(p.Span); r.EndUnknown() {
-			if err := cliutil.Guard(cmd, "", endUnknown, fmt.Sprintf("use a complete copy, or accept this one with --rev %d", p.Revision)); err != nil {
+			if err := cliutil.Guard(cmd, "", backupcmd.EndUnknown, fmt.Sprintf("use a complete copy, or accept this one with --rev %d", p.Revision)); err != nil {
 				return err
 			}
 		} else if d == nil || f.output != "" {
-			warnIfEndUnknown(cmd, r)
+			backupcmd.WarnIfEndUnknown(cmd, r)
 		} else if err := cliutil.Guard(cmd, "", d.String(), fmt.Sprintf("restore from a later source, or accept the loss with --rev %d", p.Revision)); err != nil {
 			return err
 		}
@@ -192,7 +182,7 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 		}
 	}
 	if !f.when.given() && r.Timeline == 0 && len(r.Spans) > 1 {
-		for _, note := range timelineNotes(r.Coverage()[len(r.Spans)-2:]) {
+		for _, note := range backupcmd.TimelineNotes(r.Coverage()[len(r.Spans)-2:]) {
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
 		}
 	}
@@ -214,7 +204,7 @@ const catchUpLimit = 5 * time.Second
 // openAtPoint opens the journal and finds the point in time that the flags select.
 func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journal.Point, err error) {
 	for began := time.Now(); ; {
-		if r, err = f.files.open(ctx); err != nil {
+		if r, err = f.files.Open(ctx); err != nil {
 			return nil, p, err
 		}
 		behind := f.when.revision == 0 && f.when.given() && f.target.Dir == "" && f.confirmEnd(ctx, r, f.when.time)
@@ -232,7 +222,7 @@ func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journ
 		empty := len(r.Spans) == 0
 		r.Close()
 		if empty && errors.Is(err, command.ErrNoMoment) {
-			return nil, p, problem.New("check --from", "%w", cliutil.Reword(f.files.location+" contains no backup or journal", err))
+			return nil, p, problem.New("check --from", "%w", cliutil.Reword(f.files.Location+" contains no backup or journal", err))
 		}
 		if !behind || time.Since(began) > catchUpLimit || time.Since(f.when.time) > 2*catchUpLimit {
 			return nil, p, err
@@ -312,14 +302,14 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 // withPlainSnapshot opens the snapshot file, which may be encrypted, and calls use with its
 // decrypted contents. It then tells the user the point in time, which use must store in info.
 func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *store.SnapshotInfo, use func(io.Reader) error) error {
-	if f.when.given() && f.when.revision == 0 || f.files.timeline > 0 {
-		return problem.New("specify the location of a backup or journal, or omit the point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
+	if f.when.given() && f.when.revision == 0 || f.files.Timeline > 0 {
+		return problem.New("specify the location of a backup or journal, or omit the point in time", "%s is a snapshot file, which holds a single point in time", f.files.Location)
 	}
-	ids, err := journal.ReadIdentities(f.files.identityFile)
+	ids, err := journal.ReadIdentities(f.files.IdentityFile)
 	if err != nil {
 		return problem.New("check --identity-file", "%w", err)
 	}
-	in, err := cliutil.OpenSource(cmd, f.files.location)
+	in, err := cliutil.OpenSource(cmd, f.files.Location)
 	if err != nil {
 		return err
 	}
@@ -330,7 +320,7 @@ func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *store.SnapshotIn
 		return err
 	}
 	if err = use(plain); errors.Is(err, command.ErrArchive) {
-		return explainBadSnapshot(err, f.files.location, recorded.Head)
+		return explainBadSnapshot(err, f.files.Location, recorded.Head)
 	}
 	if err == nil {
 		printPointInTime(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")
@@ -348,7 +338,7 @@ func withScratchFile(write func(io.Writer) error, use func(*io.SectionReader) er
 	if err := write(file); errors.Is(err, syscall.ENOSPC) {
 		return problem.New("set TMPDIR to a directory with more free space", "%w", err)
 	} else if err != nil {
-		return withKeyRemedy(err)
+		return backupcmd.WithKeyRemedy(err)
 	}
 	return use(file.Reader())
 }

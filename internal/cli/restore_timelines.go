@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -18,7 +19,7 @@ import (
 func guardLostContinuation(cmd *cobra.Command, c command.Coverage, p journal.Point) error {
 	selected := slices.IndexFunc(c, func(i command.Interval) bool { return i.Last == p.Moment })
 	last := selected
-	for continues(c, last+1) {
+	for backupcmd.Continues(c, last+1) {
 		last++
 	}
 	if last == selected || last+1 == len(c) || c[last+1].Follows > p.Revision {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/cli/aclcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/devcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/doctor"
@@ -45,8 +46,8 @@ HOLDFAST_TOKEN.`,
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	root.SetHelpFunc(printHelp)
 	return cliutil.Group(root,
-		aclcmd.NewCommand(), agentcmd.NewCommand(run), newBackup(), devcmd.NewBenchCommand(), newCheck(), newCompare(), devcmd.NewCommand(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), execcmd.NewCommand(), newExport(),
-		newImport(), newJobs(), newJournal(), newJournals(), newKV(), lockcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(), newMan(), newMirror(), newMirrors(),
+		aclcmd.NewCommand(), agentcmd.NewCommand(run), backupcmd.NewCommand(), devcmd.NewBenchCommand(), backupcmd.NewCheckCommand(), newCompare(), devcmd.NewCommand(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), execcmd.NewCommand(), newExport(),
+		newImport(), newJobs(), backupcmd.NewJournalCommand(), backupcmd.NewJournalsCommand(), newKV(), lockcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(), newMan(), newMirror(), newMirrors(),
 		operatorcmd.NewCommand(), quotacmd.NewCommand(), operatorcmd.NewRejoinCommand(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), newRestore(), newSend(), lockcmd.NewSessionCommand(), sitescmd.NewCommand(),
 		newSnapshot(), sitescmd.NewStatusCommand(), doctor.NewSupportBundleCommand(), sitescmd.NewTopCommand(), newTxn(), newUndo(), newVersion())
 }

@@ -221,7 +221,7 @@ restored except for locked keys that differ from it.`,
 				return err
 			}
 			source := snapshotFile{r.SnapshotInfo, io.NewSectionReader(f, 0, int64(r.Size))}
-			flags.files.location = args[0]
+			flags.files.Location = args[0]
 			var journals fileJournals
 			if _, err := store.ReplaySnapshot(bufio.NewReader(io.NewSectionReader(f, 0, int64(r.Size))), func(c *command.Change) error { journals.observe(c); return nil }); err != nil {
 				return err

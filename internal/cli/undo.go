@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
@@ -30,7 +31,7 @@ import (
 // undoFlags are the flags of undo and restore.
 type undoFlags struct {
 	conn        cliutil.Conn
-	files       journalFlags
+	files       backupcmd.JournalFlags
 	when        pointInTimeFlags
 	waits       consistency.WaitFlags // undo only
 	dryRun, yes bool
@@ -47,10 +48,10 @@ type undoFlags struct {
 func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
 	f.conn.Add(cmd)
 	f.conn.AddReason(cmd)
-	f.files.addIdentity(cmd)
+	f.files.AddIdentity(cmd)
 	f.when.add(cmd, timeFlag)
 	origin.AddAllowForeign(cmd)
-	cmd.Flags().StringVar(&f.files.location, "from", "", "location of a backup or journal (a directory or s3://bucket/prefix), or a snapshot file")
+	cmd.Flags().StringVar(&f.files.Location, "from", "", "location of a backup or journal (a directory or s3://bucket/prefix), or a snapshot file")
 	cmd.Flags().Bool("allow-empty", false, "confirm deleting the keys under a prefix that is empty in --from")
 	cmd.Flags().Bool("partial", false, "confirm undoing a move only at its target, which can delete the only copy of its keys")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list every change without applying it")
@@ -99,7 +100,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 			switch {
 			case err != nil:
 				return err
-			case f.files.location == "":
+			case f.files.Location == "":
 				return f.undo(cmd, c, args[0], o)
 			case selectsChanges(cmd):
 				return f.undoFromJournal(cmd, c, args[0], o)
@@ -117,7 +118,7 @@ if the undo was interrupted or --journaled or --await was not satisfied.`,
 		},
 	}
 	f.add(cmd, "to")
-	f.files.addTimeline(cmd)
+	f.files.AddTimeline(cmd)
 	cmd.Flags().Bool("allow-narrower", false, unjournaledRestoreHelp)
 	f.waits.Add(cmd)
 	fs := cmd.Flags()

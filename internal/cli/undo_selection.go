@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
@@ -40,13 +41,13 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 		return problem.New("remove one of them", "%s and %s both set the end of the range", ends[0], ends[1])
 	case len(starts) == 0 && len(ends) > 0 && o.Author == "":
 		return problem.New("add --first-rev or --since", "%s needs the start of the range", ends[0])
-	case len(starts) == 0 && o.Author == "" && f.files.location == "":
+	case len(starts) == 0 && o.Author == "" && f.files.Location == "":
 		return problem.New("specify --to with a time "+display.TimeHelp+", or --rev, --change, --first-rev, --since or --author", "nothing is selected to undo")
 	case o.LastRevision > 0 && o.LastRevision < o.FirstRevision:
 		return problem.New("swap them", "--last-rev is below --first-rev")
-	case f.files.timeline > 0 && f.files.location == "":
+	case f.files.Timeline > 0 && f.files.Location == "":
 		return problem.New("add --from with the location of the backup", "--timeline only applies to --from")
-	case f.files.identityFile != "" && f.files.location == "":
+	case f.files.IdentityFile != "" && f.files.Location == "":
 		return problem.New("add --from, or set the key on the nodes with holdfast backup set --identity-file", "--identity-file only applies to --from")
 	}
 	if err := f.when.parse(cmd); err != nil {
@@ -55,7 +56,7 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 	o.Time, o.Revision = f.when.time, f.when.revision
 	for _, name := range []string{"rev", "change", "first-rev", "last-rev"} {
 		// The revisions in --from may be those of another cluster.
-		if n, _ := cmd.Flags().GetUint64(name); o.Index > 0 && n > o.Index && f.files.location == "" {
+		if n, _ := cmd.Flags().GetUint64(name); o.Index > 0 && n > o.Index && f.files.Location == "" {
 			return problem.New("give the index from the error message of the interrupted undo, or remove --resume", "--resume %d is below --%s %d", o.Index, name, n)
 		}
 	}
@@ -90,23 +91,23 @@ func printSelection(cmd *cobra.Command, p command.UndoPlan) {
 // undoFromJournal runs an undo that selects from the journal in --from. The node cannot read that journal, so the changes
 // in the range are written to a temporary file and uploaded.
 func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) error {
-	if f.files.isSnapshotFile() {
-		return problem.New("specify the location of a journal or backup", "%s is a snapshot file, which has no changes to select from", f.files.location)
+	if f.files.IsSnapshotFile() {
+		return problem.New("specify the location of a journal or backup", "%s is a snapshot file, which has no changes to select from", f.files.Location)
 	}
-	r, err := f.files.open(cmd.Context())
+	r, err := f.files.Open(cmd.Context())
 	if err != nil {
-		return withKeyRemedy(err)
+		return backupcmd.WithKeyRemedy(err)
 	}
 	defer r.Close()
 	start, last, err := findRange(cmd.Context(), r, o)
 	if err != nil {
-		return withKeyRemedy(err)
+		return backupcmd.WithKeyRemedy(err)
 	}
 	upload := client.UndoOptions{Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor, FirstRevision: start.Revision + 1, LastRevision: last}
 	return withScratchFile(func(w io.Writer) error {
 		if cmp.Or(o.Change, o.LastRevision) == 0 && last == start.Span.Last.Revision {
 			fmt.Fprintf(cmd.ErrOrStderr(), "the %s ends at revision %d of %s; later changes are not selected\n", r.Source(), last, display.ZonedTime(start.Span.Last.Time))
-			warnIfEndUnknown(cmd, r)
+			backupcmd.WarnIfEndUnknown(cmd, r)
 		}
 		return writeSelectable(cmd, c, r, prefix, start, last, w)
 	}, func(file *io.SectionReader) error {
@@ -119,7 +120,7 @@ func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix
 // of changes shows no locks, so the node cannot protect their holders by itself.
 func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal.Reader, prefix string, span *journal.Span, use func() error) error {
 	ctx, end := cmd.Context(), journal.Point{Found: command.Found{Moment: span.Last}, Span: span}
-	if own, _ := baseHeader(ctx, c, command.BaseRequest{Revision: end.Revision}); own.Lineage == end.Lineage {
+	if own, _ := backupcmd.BaseHeader(ctx, c, command.BaseRequest{Revision: end.Revision}); own.Lineage == end.Lineage {
 		return use()
 	}
 	var (

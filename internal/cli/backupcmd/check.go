@@ -1,4 +1,4 @@
-package cli
+package backupcmd
 
 import (
 	"bufio"
@@ -30,7 +30,8 @@ const (
 	checkQuiet = 2 * time.Second
 )
 
-func newCheck() *cobra.Command {
+// NewCheckCommand returns the command "holdfast check".
+func NewCheckCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "check DATA_DIR",

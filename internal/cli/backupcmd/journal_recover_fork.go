@@ -1,10 +1,11 @@
-package cli
+package backupcmd
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"time"
 
@@ -37,7 +38,7 @@ type fork struct {
 // first.
 func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Reader) (forks []fork, err error) {
 	ctx, coverage := cmd.Context(), r.Coverage()
-	warnIfEndUnknown(cmd, r)
+	WarnIfEndUnknown(cmd, r)
 	newest, err := intactEnd(r)
 	if err != nil {
 		return nil, err
@@ -59,7 +60,7 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	}
 	switch {
 	case r.Timeline == 0 && (len(forks) == 0 || f.after > 0):
-		return nil, problem.New("if the disks were rolled back, specify the abandoned timeline with --timeline", "cannot tell which timeline to recover from; %s has %s", f.files.location, coverage.Describe())
+		return nil, problem.New("if the disks were rolled back, specify the abandoned timeline with --timeline", "cannot tell which timeline to recover from; %s has %s", f.files.Location, coverage.Describe())
 	case len(forks) == 0:
 		selected := slices.IndexFunc(coverage, func(i command.Interval) bool { return i.Last == newest.Moment })
 		if lost, err = rollbackForks(ctx, c, r, selected); err != nil {
@@ -97,7 +98,7 @@ func rollbackForks(ctx context.Context, c *client.Client, r *journal.Reader, sel
 	}
 	first := selected
 	kept, err := keptOf(first)
-	for err == nil && kept == 0 && continues(coverage, first) {
+	for err == nil && kept == 0 && Continues(coverage, first) {
 		first--
 		kept, err = keptOf(first)
 	}
@@ -105,7 +106,7 @@ func rollbackForks(ctx context.Context, c *client.Client, r *journal.Reader, sel
 		return []fork{{span: selected}}, err
 	}
 	forks = []fork{{span: first, kept: kept}}
-	for next := first + 1; continues(coverage, next); next++ {
+	for next := first + 1; Continues(coverage, next); next++ {
 		// History reaches back to kept, so it has a part of every later span that was not lost.
 		if shared, err := keptOf(next); err != nil || shared > 0 {
 			return forks, err
@@ -115,8 +116,8 @@ func rollbackForks(ctx context.Context, c *client.Client, r *journal.Reader, sel
 	return forks, nil
 }
 
-// continues reports whether interval i exists and begins at or after the end of the previous one.
-func continues(c command.Coverage, i int) bool {
+// Continues reports whether interval i exists and begins at or after the end of the previous one.
+func Continues(c command.Coverage, i int) bool {
 	return 0 < i && i < len(c) && c[i].Follows >= c[i-1].Last.Revision
 }
 
@@ -124,7 +125,7 @@ func continues(c command.Coverage, i int) bool {
 // get outdated values, such as those that the restore had replaced.
 func checkLostRestore(c command.Coverage, lost []fork, k fork) error {
 	var replaced, last *command.Interval
-	for i := k.span + 1; k.kept > 0 && continues(c, i) && slices.ContainsFunc(lost, func(l fork) bool { return l.span == i && l.kept == k.kept }); i++ {
+	for i := k.span + 1; k.kept > 0 && Continues(c, i) && slices.ContainsFunc(lost, func(l fork) bool { return l.span == i && l.kept == k.kept }); i++ {
 		if last = &c[i]; !keepsKeys(&c[i-1], last) {
 			replaced = last
 		}
@@ -172,7 +173,7 @@ func intactEnd(r *journal.Reader) (journal.Point, error) {
 func promotionForks(ctx context.Context, c *client.Client, coverage command.Coverage) (forks []fork, err error) {
 	// The header of the earliest available base shows where the current home site's history began,
 	// even if no journal writer has followed that site yet.
-	own, err := baseHeader(ctx, c, command.BaseRequest{Earliest: true, After: coverage[len(coverage)-1].Last})
+	own, err := BaseHeader(ctx, c, command.BaseRequest{Earliest: true, After: coverage[len(coverage)-1].Last})
 	if err != nil {
 		return nil, err
 	}
@@ -212,8 +213,8 @@ func keepsKeys(prev, next *command.Interval) bool {
 	return next.Follows == prev.Last.Revision && command.IsJump(next.Follows, next.First.Revision)
 }
 
-// baseHeader returns the header of a base snapshot without downloading its contents.
-func baseHeader(ctx context.Context, c *client.Client, want command.BaseRequest) (base command.Base, err error) {
+// BaseHeader returns the header of a base snapshot without downloading its contents.
+func BaseHeader(ctx context.Context, c *client.Client, want command.BaseRequest) (base command.Base, err error) {
 	err = c.JournalBase(ctx, want, func(b command.Base) io.Writer { base = b; return failingWriter{} })
 	if base.Revision > 0 {
 		return base, nil
@@ -257,9 +258,54 @@ func lastKept(ctx context.Context, c *client.Client, r *journal.Reader, s *journ
 	// but does not serve changes from it. So check the next candidate separately, by comparing its
 	// lineage in the journal and in the cluster.
 	if p, err := r.AtRevision(ctx, low); err == nil && low <= s.Last.Revision {
-		if own, _ := baseHeader(ctx, c, command.BaseRequest{Revision: low}); own.Lineage == p.Lineage {
+		if own, _ := BaseHeader(ctx, c, command.BaseRequest{Revision: low}); own.Lineage == p.Lineage {
 			return low, nil
 		}
 	}
 	return kept, nil
+}
+
+// checkOtherJournals warns if another journal may have later acknowledged writes, or returns an error in strict
+// mode. A journal that follows the cluster again has reported its lost writes.
+func (f *recovery) checkOtherJournals(cmd *cobra.Command, c *client.Client) error {
+	journals, _ := c.Journals(cmd.Context()) // after an error, all journals stay in doubt
+	b, err := c.Backup(cmd.Context())
+	inDoubt := map[string][]string{}
+	for prefix, names := range f.elsewhere {
+		for _, name := range names {
+			follows := slices.ContainsFunc(journals, func(j command.Journal) bool { return j.Name == name && j.State == "level" })
+			if err != nil || !follows || slices.ContainsFunc(b.Unrecovered, func(l command.Loss) bool { return l.Name == name && l.Last.Revision > f.end }) {
+				inDoubt[prefix] = append(inDoubt[prefix], name)
+			}
+		}
+	}
+	if len(inDoubt) == 0 {
+		return nil
+	}
+	hazard := problem.New("connect those journals to this cluster, and run holdfast journal recover for them too", "%s", DescribeElsewhere(inDoubt, f.end))
+	if f.dryRun {
+		cliutil.Warner(cmd)(hazard.Error())
+		return nil
+	}
+	return cliutil.WarnOrRefuse(cmd.ErrOrStderr(), hazard)
+}
+
+// departureError says that the lost writes continue after a backup's end.
+func departureError(d *journal.Departure) error {
+	remedy := "recover them from a journal or a set-aside file if you have one, and stop the clients that may have acquired locks since"
+	if d.To != "" {
+		remedy = "run holdfast journal recover for that location too; holdfast doctor shows the command if the cluster can read it"
+	}
+	return problem.New(remedy, "the recovery is incomplete: %s", d)
+}
+
+// DescribeElsewhere explains store.SourceLocks.Elsewhere for a source that ends at the given revision.
+func DescribeElsewhere(elsewhere map[string][]string, revision uint64) string {
+	var prefixes, names []string
+	for _, prefix := range slices.Sorted(maps.Keys(elsewhere)) {
+		prefixes, names = append(prefixes, fmt.Sprintf("%q", prefix)), append(names, elsewhere[prefix]...)
+	}
+	slices.Sort(names)
+	return fmt.Sprintf("writes under %s did not have to wait for this source, so acknowledged writes after revision %d may be only in %s",
+		cliutil.Some(prefixes, cliutil.NamesShown), revision, cliutil.Some(slices.Compact(names), cliutil.NamesShown))
 }

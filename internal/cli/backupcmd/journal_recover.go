@@ -1,4 +1,4 @@
-package cli
+package backupcmd
 
 import (
 	"bytes"
@@ -37,13 +37,13 @@ const unseenWrites = "a later write that changed nothing is shown as a conflict 
 // recovery holds the flags and the state of one run of journal recover.
 type recovery struct {
 	conn               cliutil.Conn
-	files              journalFlags
+	files              JournalFlags
 	prefix             string
 	after              uint64
 	dryRun, yes, force bool
 	permanent          bool
 
-	locks    lostLocks
+	locks    LostLocks
 	required lostRequirements
 	// whole holds the end of each timeline whose lost changes have all been read, and affect only keys.
 	whole []command.Moment
@@ -80,18 +80,18 @@ was rejected, 2 if the recovery was interrupted.`,
 		Example: "  holdfast journal recover /srv/journal --dry-run",
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if f.files.location = args[0]; args[0] != "" {
+			if f.files.Location = args[0]; args[0] != "" {
 				if err := guard.CheckEmptyPrefix(cmd, false); err != nil {
 					return err
 				}
 			}
-			return withKeyRemedy(f.run(cmd))
+			return WithKeyRemedy(f.run(cmd))
 		},
 	}
 	f.conn.Add(cmd)
 	f.conn.AddReason(cmd)
-	f.files.addIdentity(cmd)
-	f.files.addTimeline(cmd)
+	f.files.AddIdentity(cmd)
+	f.files.AddTimeline(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.prefix, "prefix", "", "key prefix to recover (default: all keys)")
 	flags.Var((*positiveFlag)(&f.after), "after-rev", "last revision of the timeline that the cluster still has (default: found from its history)")
@@ -111,8 +111,8 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	lost, incomplete := map[string]*lostKey{}, error(nil)
-	if info, statErr := os.Stat(f.files.location); statErr == nil && !info.IsDir() {
+	lost, incomplete := map[string]*LostKey{}, error(nil)
+	if info, statErr := os.Stat(f.files.Location); statErr == nil && !info.IsDir() {
 		incomplete, err = f.readSetAside(cmd, c, lost)
 	} else {
 		incomplete, err = f.readJournal(cmd, c, lost)
@@ -123,13 +123,13 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if len(f.elsewhere) > 0 {
 		incomplete = cmp.Or(incomplete, f.checkOtherJournals(cmd, c))
 	}
-	keys := slices.AppendSeq([]*lostKey{}, maps.Values(lost))
-	slices.SortFunc(keys, func(a, b *lostKey) int { return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Key, b.Key)) })
+	keys := slices.AppendSeq([]*LostKey{}, maps.Values(lost))
+	slices.SortFunc(keys, func(a, b *LostKey) int { return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Key, b.Key)) })
 	if len(keys) == 0 && f.prefix != "" {
 		return problem.New("check the prefix, or omit it", "none of these revisions changes a key that begins with %q", f.prefix)
 	}
 	for _, k := range keys {
-		if err := k.compare(ctx, c, f.force); err != nil {
+		if err := k.Compare(ctx, c, f.force); err != nil {
 			return err
 		}
 	}
@@ -146,16 +146,16 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if c, err = f.conn.Open(); err != nil {
 		return err
 	}
-	writes, conflicts := countLost(keys)
+	writes, conflicts := CountLost(keys)
 	if !f.conn.JSON {
-		if err := printLost(cmd, keys); err != nil {
+		if err := PrintLost(cmd, keys); err != nil {
 			return err
 		}
 	}
 	if writes > 0 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", unseenWrites)
 	}
-	f.locks.describe(cmd)
+	f.locks.Describe(cmd)
 	if !f.required.compare(cmd, c) {
 		f.whole = nil
 	}
@@ -166,7 +166,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		if err := cliutil.Confirm(cmd, f.yes, f.describe(writes)); err != nil {
 			return err
 		}
-		if err := f.locks.extendPause(cmd, c); err != nil {
+		if err := f.locks.ExtendPause(cmd, c); err != nil {
 			return err
 		}
 		if err := f.required.restore(cmd, c); err != nil {
@@ -174,14 +174,14 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		}
 		for _, k := range keys {
 			planned := k.Conflict
-			if err := k.write(ctx, c); err != nil {
+			if err := k.Write(ctx, c); err != nil {
 				return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("run the same command again to finish", "the recovery was interrupted at %q: %w", k.Key, err))
 			}
 			if k.Conflict != planned {
 				cliutil.Warner(cmd)(fmt.Sprintf("%q was not recovered: %s", k.Key, k.Conflict))
 			}
 		}
-		writes, conflicts = countLost(keys)
+		writes, conflicts = CountLost(keys)
 	}
 	for _, k := range keys {
 		if k.Action == "none" && !k.Ephemeral && !f.dryRun {
@@ -203,19 +203,19 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		cliutil.Warner(cmd)(incomplete.Error())
 	}
 	remedy := "use --force to overwrite the keys that are not locked"
-	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == conflictMaybeEphemeral }) {
+	if slices.ContainsFunc(keys, func(k *LostKey) bool { return k.Conflict == conflictMaybeEphemeral }) {
 		remedy = "if a key that was locked must outlast its session, recover it with --prefix and --" + guard.AllowPermanent + "; --force overwrites only the other keys"
 	}
-	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == conflictSemaphore }) {
+	if slices.ContainsFunc(keys, func(k *LostKey) bool { return k.Conflict == conflictSemaphore }) {
 		remedy = "a semaphore's clients write its list of holders again, so it needs no action; --force overwrites only the other keys"
 	}
-	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == command.ConflictLocked }) {
+	if slices.ContainsFunc(keys, func(k *LostKey) bool { return k.Conflict == command.ConflictLocked }) {
 		remedy = "run the command again once the sessions of the locked keys have expired or been destroyed; --force overwrites only the other keys"
 	}
-	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.Conflict == conflictOutdated }) {
+	if slices.ContainsFunc(keys, func(k *LostKey) bool { return k.Conflict == conflictOutdated }) {
 		remedy = "recover from the backup, journal or file with the latest writes instead; --force would undo those writes, so limit it with --prefix to keys that only this source has"
 	}
-	if slices.ContainsFunc(keys, func(k *lostKey) bool { return k.recovered && k.Conflict != conflictOutdated }) {
+	if slices.ContainsFunc(keys, func(k *LostKey) bool { return k.recovered && k.Conflict != conflictOutdated }) {
 		remedy = "the keys that an earlier run recovered need no action, and --force would undo their newer changes; resolve any other conflict by hand, or run the command again once its lock has ended"
 	}
 	return problem.New(remedy, "kept %s", units.Plural(conflicts, "conflict"))
@@ -255,19 +255,20 @@ func (f *recovery) acknowledge(cmd *cobra.Command, c *client.Client) {
 				continue
 			}
 		}
-		fmt.Fprintln(cmd.ErrOrStderr(), "note:", acknowledgeAdvice(l))
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", AcknowledgeAdvice(l))
 	}
 }
 
-func acknowledgeAdvice(l command.Loss) string {
+// AcknowledgeAdvice tells the user how to acknowledge lost writes.
+func AcknowledgeAdvice(l command.Loss) string {
 	return fmt.Sprintf("once you need no more of the lost writes in %s, run holdfast backup acknowledge %s", l.Label(), l.Name)
 }
 
 // readJournal adds the keys that the journal changed after each fork to the map lost. The result
 // incomplete describes lost changes that the journal no longer has.
-func (f *recovery) readJournal(cmd *cobra.Command, c *client.Client, lost map[string]*lostKey) (incomplete, err error) {
+func (f *recovery) readJournal(cmd *cobra.Command, c *client.Client, lost map[string]*LostKey) (incomplete, err error) {
 	ctx := cmd.Context()
-	r, err := f.files.open(ctx)
+	r, err := f.files.Open(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -277,7 +278,7 @@ func (f *recovery) readJournal(cmd *cobra.Command, c *client.Client, lost map[st
 			return incomplete, err
 		}
 		clear(lost)
-		f.locks, f.required, f.whole, f.skipped, r.Timeline = lostLocks{}, nil, nil, nil, f.files.timeline
+		f.locks, f.required, f.whole, f.skipped, r.Timeline = LostLocks{}, nil, nil, nil, f.files.Timeline
 	}
 	if err := r.Salvage(ctx, c, oldestInHistory(ctx, c)); err != nil {
 		return nil, err
@@ -286,7 +287,7 @@ func (f *recovery) readJournal(cmd *cobra.Command, c *client.Client, lost map[st
 }
 
 // readForks implements readJournal for the files that r can reach.
-func (f *recovery) readForks(cmd *cobra.Command, c *client.Client, r *journal.Reader, lost map[string]*lostKey) (incomplete, err error) {
+func (f *recovery) readForks(cmd *cobra.Command, c *client.Client, r *journal.Reader, lost map[string]*LostKey) (incomplete, err error) {
 	ctx := cmd.Context()
 	forks, err := f.findForks(cmd, c, r)
 	if err != nil {
@@ -321,19 +322,19 @@ func (f *recovery) readForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 
 // readLost finds the keys that the journal changed after the fork, and adds them to the map lost.
 // It returns the names of the tokens and settings that were also changed, and the restrictions among those changes.
-func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, lost map[string]*lostKey) (settings []string, err error) {
+func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, lost map[string]*LostKey) (settings []string, err error) {
 	others := map[string]bool{}
 	var (
-		kept, latest           settingValues
+		kept, latest           SettingValues
 		locks                  *journal.Locks
 		keptLongest            time.Duration
 		keptRequired, required []command.JournalRequirement
 	)
 	err = r.Tolerate(func() error {
-		kept, latest = settingValues{}, settingValues{}
+		kept, latest = SettingValues{}, SettingValues{}
 		locks, keptRequired, required = journal.NewLocks(), nil, nil
 		collect := store.MarkEphemeral(func(c *command.Change) error {
-			latest.apply(c)
+			latest.Apply(c)
 			key := c.Record.Key
 			switch name, isSetting := strings.CutPrefix(key, store.SpaceSettings); {
 			case isSetting && name == command.SettingRequiredJournals:
@@ -348,18 +349,18 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 			case isSetting && name == command.SettingTLS && c.At.Revision > fork.Revision:
 				others["whether TLS between nodes is required"] = true
 			case c.At.Revision <= fork.Revision:
-				kept.apply(c)
+				kept.Apply(c)
 			case isSetting && store.Restorable(key) && !strings.HasPrefix(name, command.SettingsOfUses):
 				if strings.HasPrefix(name, command.SettingsOfTokens) {
 					name = "ACL tokens, policies or roles"
 				}
 				others[strings.Clone(name)] = true
 			case key[0] != 0 && strings.HasPrefix(key, f.prefix):
-				k := &lostKey{Key: strings.Clone(key), Action: "put", Revision: c.At.Revision, fork: min(fork.kept, fork.Revision), last: command.Record{Value: bytes.Clone(c.Record.Value), Flags: c.Record.Flags, TTL: c.Record.TTL}}
+				k := &LostKey{Key: strings.Clone(key), Action: "put", Revision: c.At.Revision, fork: min(fork.kept, fork.Revision), Last: command.Record{Value: bytes.Clone(c.Record.Value), Flags: c.Record.Flags, TTL: c.Record.TTL}}
 				if earlier := lost[k.Key]; earlier != nil && earlier.fork == k.fork {
 					k.shared, k.settled = earlier.shared, earlier.settled
 				}
-				k.last.Session, k.Ephemeral = strings.Clone(c.Record.Session), c.Record.Session == command.EphemeralSession
+				k.Last.Session, k.Ephemeral = strings.Clone(c.Record.Session), c.Record.Session == command.EphemeralSession
 				if c.Deleted {
 					k.Action, k.Expired = "delete", bytes.Equal(c.Author, command.ExpiryAuthor)
 				}
@@ -396,12 +397,13 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 	}
 	source := store.SourceLocks{Elsewhere: r.MetElsewhere(required)}
 	f.elsewhere, f.end = source.Under(f.prefix).Elsewhere, fork.Span.Last.Revision
-	f.locks.cause += fmt.Sprintf("%d-%.16s ", fork.Revision, fork.Span.Last.Lineage)
+	f.locks.Cause += fmt.Sprintf("%d-%.16s ", fork.Revision, fork.Span.Last.Lineage)
 	f.locks.add(locks, fork, keptLongest)
-	return slices.Concat(slices.Sorted(maps.Keys(others)), latest.restrictionsSince(kept), f.required.add(keptRequired, required, f.prefix)), nil
+	return slices.Concat(slices.Sorted(maps.Keys(others)), latest.RestrictionsSince(kept), f.required.add(keptRequired, required, f.prefix)), nil
 }
 
-func countLost(keys []*lostKey) (writes, conflicts int) {
+// CountLost counts the keys that need a write, and those with a conflict.
+func CountLost(keys []*LostKey) (writes, conflicts int) {
 	for _, k := range keys {
 		if k.Conflict != "" {
 			conflicts++
@@ -412,12 +414,13 @@ func countLost(keys []*lostKey) (writes, conflicts int) {
 	return writes, conflicts
 }
 
-func printLost(cmd *cobra.Command, keys []*lostKey) error {
+// PrintLost prints the planned action for each key.
+func PrintLost(cmd *cobra.Command, keys []*LostKey) error {
 	return cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 		for _, k := range keys {
 			line := fmt.Sprintf("%-8s %s", k.Action, k.Key)
 			if k.Action == "put" {
-				line += " = " + strconv.Quote(display.Excerpt(k.last.Value)) + ttlSuffix(k.last.TTL)
+				line += " = " + strconv.Quote(display.Excerpt(k.Last.Value)) + ttlSuffix(k.Last.TTL)
 			}
 			switch {
 			case k.Conflict != "":
@@ -429,7 +432,7 @@ func printLost(cmd *cobra.Command, keys []*lostKey) error {
 				line += "  ends with its session"
 			case k.Ephemeral:
 				line = fmt.Sprintf("%-8s %s  ends with its session", "skip", k.Key)
-			case k.Action == "none" && k.Expired && k.current > 0:
+			case k.Action == "none" && k.Expired && k.Current > 0:
 				line = fmt.Sprintf("%-8s %s  expired in the lost writes, and keeps its TTL here", "skip", k.Key)
 			case k.Action == "none":
 				continue

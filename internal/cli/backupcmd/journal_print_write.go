@@ -1,4 +1,4 @@
-package cli
+package backupcmd
 
 import (
 	"bytes"
@@ -28,7 +28,7 @@ import (
 
 func newJournalPrint() *cobra.Command {
 	var (
-		files                journalFlags
+		files                JournalFlags
 		prefix, since, until string
 		asJSON               bool
 	)
@@ -50,8 +50,8 @@ before the following changes, and the command then fails.`,
 			if err = cmp.Or(wrong, err); err != nil {
 				return err
 			}
-			files.location = args[0]
-			r, err := files.open(cmd.Context())
+			files.Location = args[0]
+			r, err := files.Open(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -60,7 +60,7 @@ before the following changes, and the command then fails.`,
 			if len(r.Spans) == 0 || errors.Is(incomplete, command.ErrNoMoment) {
 				return incomplete
 			}
-			warnIfEndUnknown(cmd, r)
+			WarnIfEndUnknown(cmd, r)
 			cliutil.ProtectOutput(cmd)
 			warn := sync.OnceFunc(func() {
 				cliutil.Warner(cmd)("the listing omits the source's ACL mode and mirrors, so a restore from it cannot check them; set " + cliutil.StrictVariable + "=1 to include them")
@@ -77,8 +77,8 @@ before the following changes, and the command then fails.`,
 			}), r.Err(), incomplete)
 		},
 	}
-	files.addIdentity(cmd)
-	files.addTimeline(cmd)
+	files.AddIdentity(cmd)
+	files.AddTimeline(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&prefix, "prefix", "", "key prefix to list changes for")
 	flags.StringVar(&since, "since", "", "earliest time to list changes for")
@@ -140,7 +140,7 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 			}, each)
 		}
 		if err != nil {
-			return withKeyRemedy(err)
+			return WithKeyRemedy(err)
 		}
 	}
 	return nil
@@ -182,7 +182,8 @@ func ttlSuffix(ttl time.Duration) string {
 	return "  TTL " + command.FormatTTL(ttl)
 }
 
-func withKeyRemedy(err error) error {
+// WithKeyRemedy adds a remedy to an error about a missing or wrong decryption key.
+func WithKeyRemedy(err error) error {
 	if errors.Is(err, journal.ErrWrongKey) {
 		return problem.New("add the secret key that the journal was encrypted for to the identity file", "%w", err)
 	} else if errors.Is(err, journal.ErrNoKey) {
@@ -192,7 +193,7 @@ func withKeyRemedy(err error) error {
 }
 
 func newJournalWrite() *cobra.Command {
-	var files journalFlags
+	var files JournalFlags
 	cmd := &cobra.Command{
 		Use:   "write LOCATION [FILE]",
 		Short: "Create a journal from changes in JSON",
@@ -214,7 +215,7 @@ restore it, but not continue it.`,
 				return err
 			}
 			defer in.Close()
-			files.location = args[0]
+			files.Location = args[0]
 			to, recipients, err := files.forWriting(cmd)
 			if err != nil {
 				return err
@@ -222,7 +223,7 @@ restore it, but not continue it.`,
 			var covered joinedCoverage
 			last, err := journal.Compose(cmd.Context(), to, recipients, readChanges(in, &covered), func() (store.SnapshotInfo, error) { return covered.header(cmd) })
 			if err == nil {
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "wrote %s to %s\n", units.Plural(last.Revision-1, "revision"), files.location)
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "wrote %s to %s\n", units.Plural(last.Revision-1, "revision"), files.Location)
 			}
 			return err
 		},

@@ -1,4 +1,4 @@
-package cli
+package backupcmd
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 
 func newJournalVerify() *cobra.Command {
 	var (
-		files  journalFlags
+		files  JournalFlags
 		asJSON bool
 		strict bool
 	)
@@ -35,7 +35,7 @@ be read.`,
 		Example: `  holdfast journal verify s3://backups/holdfast --identity-file backup.key`,
 		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			files.location = args[0]
+			files.Location = args[0]
 			r, v, err := verifyJournal(cmd.Context(), &files)
 			if err != nil {
 				return err
@@ -50,28 +50,29 @@ be read.`,
 				return problem.New("run holdfast journal --repair --to LOCATION to list the files to quarantine", "%w", command.ErrJournal)
 			}
 			if (strict || cliutil.Strict()) && v.EndUnknown {
-				return problem.New(endUnknownRemedy, "%w", command.ErrJournal.With(endUnknown))
+				return problem.New(endUnknownRemedy, "%w", command.ErrJournal.With(EndUnknown))
 			}
-			warnIfEndUnknown(cmd, r)
+			WarnIfEndUnknown(cmd, r)
 			return err
 		},
 	}
-	files.addIdentity(cmd)
+	files.AddIdentity(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().BoolVar(&strict, "strict", false, "fail if the location has no manifest.json")
 	return cmd
 }
 
+// EndUnknown is the warning about a journal without a manifest.
 const (
-	endUnknown       = "the location has no manifest.json, so its newest files may be missing too"
+	EndUnknown       = "the location has no manifest.json, so its newest files may be missing too"
 	endUnknownRemedy = "if it is a copy, copy the rest of it; only early releases wrote no manifest"
 )
 
-// warnIfEndUnknown tells the user if nothing proves that the journal's last file is its newest, or if the
+// WarnIfEndUnknown tells the user if nothing proves that the journal's last file is its newest, or if the
 // cluster has continued without it.
-func warnIfEndUnknown(cmd *cobra.Command, r *journal.Reader) {
+func WarnIfEndUnknown(cmd *cobra.Command, r *journal.Reader) {
 	if r.EndUnknown() {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; %s\n", endUnknown, endUnknownRemedy)
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; %s\n", EndUnknown, endUnknownRemedy)
 	}
 	end, _ := r.Newest() // the caller reports missing files
 	if d := r.DepartureFrom(end.Span); d != nil {
@@ -79,17 +80,17 @@ func warnIfEndUnknown(cmd *cobra.Command, r *journal.Reader) {
 	}
 }
 
-func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader, v journal.VerifyResult, err error) {
-	if r, err = files.open(ctx); err != nil {
+func verifyJournal(ctx context.Context, files *JournalFlags) (r *journal.Reader, v journal.VerifyResult, err error) {
+	if r, err = files.Open(ctx); err != nil {
 		return nil, v, err
 	}
 	switch v, err = r.Verify(ctx); {
 	case err != nil:
 		err = cliutil.WithStatus(cliutil.ExitUncheckable, err)
 	case r.Files == 0 && len(v.Faults) == 0:
-		err = problem.New("check the location", "%s contains no journal", files.location)
-	case v.Sealed && files.identityFile != "":
-		err = cliutil.WithStatus(cliutil.ExitUncheckable, problem.New("add every key that the journal was encrypted for to the file", "the keys in %s cannot decrypt the whole journal", files.identityFile))
+		err = problem.New("check the location", "%s contains no journal", files.Location)
+	case v.Sealed && files.IdentityFile != "":
+		err = cliutil.WithStatus(cliutil.ExitUncheckable, problem.New("add every key that the journal was encrypted for to the file", "the keys in %s cannot decrypt the whole journal", files.IdentityFile))
 	default:
 		return r, v, nil
 	}
@@ -122,7 +123,7 @@ func printVerifyResult(w io.Writer, v *journal.VerifyResult) error {
 	}
 	return cliutil.Buffered(w, func(w io.Writer) error {
 		err := display.FitTable(w, rows, 0, display.TerminalWidth(w))
-		for _, note := range timelineNotes(coverage) {
+		for _, note := range TimelineNotes(coverage) {
 			fmt.Fprintln(w, "note:", note)
 		}
 		for _, fault := range v.Faults {
@@ -145,8 +146,8 @@ func printVerifyResult(w io.Writer, v *journal.VerifyResult) error {
 	})
 }
 
-// timelineNotes describes the places where one interval does not simply continue the one before.
-func timelineNotes(c command.Coverage) (notes []string) {
+// TimelineNotes describes the places where one interval does not simply continue the one before.
+func TimelineNotes(c command.Coverage) (notes []string) {
 	for i := 1; i < len(c); i++ {
 		switch was, next := &c[i-1], &c[i]; {
 		case next.Follows > was.Last.Revision:
@@ -161,7 +162,7 @@ func timelineNotes(c command.Coverage) (notes []string) {
 	return notes
 }
 
-func repairJournal(cmd *cobra.Command, files *journalFlags, yes bool) error {
+func repairJournal(cmd *cobra.Command, files *JournalFlags, yes bool) error {
 	r, v, err := verifyJournal(cmd.Context(), files)
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package cli
+package backupcmd
 
 import (
 	"context"
@@ -26,7 +26,7 @@ const (
 
 // markRecovered adds the source's last revision to the reason of a recovery. It also adds the common prefix
 // of the keys that are not written, because their own history will not show the recovery.
-func markRecovered(reason string, end uint64, keys []*lostKey) string {
+func markRecovered(reason string, end uint64, keys []*LostKey) string {
 	var unwritten []string
 	for _, k := range keys {
 		if k.Action == "none" || k.Conflict != "" && k.Conflict != conflictOutdated {
@@ -56,25 +56,25 @@ func parseRecovered(ch client.Change) (end uint64, quoted string) {
 }
 
 // supersedes reports whether ch has recovered the key from a source that ends before its last lost change.
-func (k *lostKey) supersedes(ch client.Change) bool {
+func (k *LostKey) supersedes(ch client.Change) bool {
 	end, _ := parseRecovered(ch)
 	return k.fork < end && end < k.Revision
 }
 
 // isRecoveredBy reports whether an earlier recovery has written the key's last lost change as ch.
-func (k *lostKey) isRecoveredBy(ch client.Change) bool {
+func (k *LostKey) isRecoveredBy(ch client.Change) bool {
 	if end, _ := parseRecovered(ch); ch.Index <= k.fork || end == 0 || end < k.Revision {
 		return false
 	}
 	if ch.Op != client.OpPut {
 		return k.Action == "delete"
 	}
-	return k.Action == "put" && ch.Record.Copied().Equal(k.last.Copied())
+	return k.Action == "put" && ch.Record.Copied().Equal(k.Last.Copied())
 }
 
 // keepLaterRecoveries marks the keys as conflicts that a recovery from a later source may have left unwritten.
-func (f *recovery) keepLaterRecoveries(cmd *cobra.Command, c *client.Client, keys []*lostKey) error {
-	if writes, conflicts := countLost(keys); f.force || writes+conflicts == 0 {
+func (f *recovery) keepLaterRecoveries(cmd *cobra.Command, c *client.Client, keys []*LostKey) error {
+	if writes, conflicts := CountLost(keys); f.force || writes+conflicts == 0 {
 		return nil
 	}
 	prefixes, err := f.recoveredLater(cmd.Context(), c, keys[0].fork)

@@ -1,4 +1,4 @@
-package cli
+package backupcmd
 
 import (
 	"cmp"
@@ -23,7 +23,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-const locationHelp = "a directory, or s3://bucket/prefix[?endpoint=URL&region=NAME&profile=NAME]"
+// LocationHelp describes the forms of a journal's location.
+const LocationHelp = "a directory, or s3://bucket/prefix[?endpoint=URL&region=NAME&profile=NAME]"
 
 // spanFlag is a duration flag that also accepts days, such as 30d.
 type spanFlag time.Duration
@@ -62,42 +63,44 @@ func (f *positiveFlag) Set(text string) error {
 	return nil
 }
 
-// journalFlags hold the location of a journal and its encryption keys.
-type journalFlags struct {
-	location, identityFile string
+// JournalFlags hold the location of a journal and its encryption keys.
+type JournalFlags struct {
+	Location, IdentityFile string
 	recipients             []string
-	timeline               uint64
+	Timeline               uint64
 }
 
-func (f *journalFlags) addTimeline(cmd *cobra.Command) {
-	cmd.Flags().Var((*positiveFlag)(&f.timeline), "timeline", "timeline of the backup or journal to use, as listed by \"holdfast journal verify\"")
+// AddTimeline adds --timeline to cmd.
+func (f *JournalFlags) AddTimeline(cmd *cobra.Command) {
+	cmd.Flags().Var((*positiveFlag)(&f.Timeline), "timeline", "timeline of the backup or journal to use, as listed by \"holdfast journal verify\"")
 }
 
-func (f *journalFlags) addIdentity(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.identityFile, "identity-file", "", "file with the secret age key of an encrypted backup or journal")
+// AddIdentity adds --identity-file to cmd.
+func (f *JournalFlags) AddIdentity(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.IdentityFile, "identity-file", "", "file with the secret age key of an encrypted backup or journal")
 }
 
-func (f *journalFlags) addRecipients(cmd *cobra.Command) {
+func (f *JournalFlags) addRecipients(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.recipients, "recipient", nil, "public age keys to encrypt the journal for")
 }
 
-// isSnapshotFile reports whether the location is a file or standard input, and so not a journal.
-func (f *journalFlags) isSnapshotFile() bool {
-	info, err := os.Stat(f.location)
-	return f.location == "-" || err == nil && !info.IsDir()
+// IsSnapshotFile reports whether the location is a file or standard input, and so not a journal.
+func (f *JournalFlags) IsSnapshotFile() bool {
+	info, err := os.Stat(f.Location)
+	return f.Location == "-" || err == nil && !info.IsDir()
 }
 
-func (f *journalFlags) locate() (journal.Store, error) {
-	s, err := journal.Locate(f.location)
+func (f *JournalFlags) locate() (journal.Store, error) {
+	s, err := journal.Locate(f.Location)
 	if err != nil {
-		return nil, problem.New("specify "+locationHelp, "invalid journal location: %w", err)
+		return nil, problem.New("specify "+LocationHelp, "invalid journal location: %w", err)
 	}
 	return s, nil
 }
 
 // forWriting returns the journal's store and the recipients to encrypt for. If the location is a
 // directory, it is created.
-func (f *journalFlags) forWriting(cmd *cobra.Command) (journal.Store, journal.Recipients, error) {
+func (f *JournalFlags) forWriting(cmd *cobra.Command) (journal.Store, journal.Recipients, error) {
 	recipients, err := journal.ParseRecipients(f.recipients)
 	if err != nil {
 		return nil, nil, problem.New("generate a key with holdfast journal keygen", "--recipient: %w", err)
@@ -114,12 +117,13 @@ func (f *journalFlags) forWriting(cmd *cobra.Command) (journal.Store, journal.Re
 	return s, recipients, err
 }
 
-func (f *journalFlags) open(ctx context.Context) (*journal.Reader, error) {
+// Open opens the journal for reading.
+func (f *JournalFlags) Open(ctx context.Context) (*journal.Reader, error) {
 	s, err := f.locate()
 	if err != nil {
 		return nil, err
 	}
-	ids, err := journal.ReadIdentities(f.identityFile)
+	ids, err := journal.ReadIdentities(f.IdentityFile)
 	if err != nil {
 		return nil, problem.New("check --identity-file", "%w", err)
 	}
@@ -127,14 +131,15 @@ func (f *journalFlags) open(ctx context.Context) (*journal.Reader, error) {
 	if err != nil {
 		return nil, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("check the location, and its permissions or credentials", "cannot read the backup or journal: %w", err))
 	}
-	r.Timeline = f.timeline
+	r.Timeline = f.Timeline
 	return r, nil
 }
 
-func newJournal() *cobra.Command {
+// NewJournalCommand returns the command "holdfast journal".
+func NewJournalCommand() *cobra.Command {
 	var (
 		conn        cliutil.Conn
-		files       journalFlags
+		files       JournalFlags
 		repair, yes bool
 		override    bool
 		cfg         = journal.Config{Interval: journal.DefaultInterval, BaseEvery: journal.DefaultBaseEvery}
@@ -159,8 +164,8 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		switch {
 		case cmd.Flags().NFlag() == 0:
 			return cmd.Help()
-		case files.location == "":
-			return problem.New("specify "+locationHelp, "--to is missing")
+		case files.Location == "":
+			return problem.New("specify "+LocationHelp, "--to is missing")
 		case repair:
 			// The writer's other flags are accepted, so that --repair can be added to its command line.
 			if unused := cliutil.GivenFlags(cmd, "override", "json"); len(unused) > 0 {
@@ -182,7 +187,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		if cfg.Store, cfg.Recipients, err = files.forWriting(cmd); err != nil {
 			return err
 		}
-		cfg.IdentityFile = files.identityFile
+		cfg.IdentityFile = files.IdentityFile
 		if err := checkEncryption(cmd, &cfg); err != nil {
 			return err
 		}
@@ -194,7 +199,7 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 		}
 		warnOfMovedJournal(cmd, c, &cfg)
 		cfg.Source, cfg.Log = c, hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Output: cmd.ErrOrStderr(), JSONFormat: conn.JSON})
-		cfg.Log.Info("following", "nodes", strings.Join(c.Addresses(), ","), "to", files.location)
+		cfg.Log.Info("following", "nodes", strings.Join(c.Addresses(), ","), "to", files.Location)
 		w := journal.NewWriter(cfg)
 		w.Run(cmd.Context())
 		ack, _ := w.Status()
@@ -203,10 +208,10 @@ the files to quarantine, asks for confirmation, quarantines them and exits.`,
 	}
 	conn.Add(cmd)
 	files.addRecipients(cmd)
-	files.addIdentity(cmd)
+	files.AddIdentity(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&cfg.Name, "name", "", "name of the journal, as used by \"holdfast journals\" and --journaled")
-	flags.StringVar(&files.location, "to", "", "location of the journal: "+locationHelp)
+	flags.StringVar(&files.Location, "to", "", "location of the journal: "+LocationHelp)
 	flags.Var((*spanFlag)(&cfg.Interval), "interval", "interval between writes to the journal, unless a client is waiting for one")
 	flags.Var((*spanFlag)(&cfg.BaseEvery), "base-every", "interval between base snapshots; a restore replays the changes since the last one")
 	flags.Var((*spanFlag)(&cfg.Keep), "keep", "retention period, such as 30d (default: forever)")
@@ -242,8 +247,8 @@ func warnOfMovedJournal(cmd *cobra.Command, c *client.Client, cfg *journal.Confi
 // checkCanFollow fails at startup for problems that retrying would not fix, such as a corrupt
 // journal or a token without the needed rights. An unreachable cluster is not an error, because the
 // writer waits for it.
-func checkCanFollow(ctx context.Context, c *client.Client, files *journalFlags, cfg *journal.Config) error {
-	r, err := files.open(ctx)
+func checkCanFollow(ctx context.Context, c *client.Client, files *JournalFlags, cfg *journal.Config) error {
+	r, err := files.Open(ctx)
 	if err != nil {
 		return err
 	}
@@ -336,7 +341,8 @@ func newJournalForget() *cobra.Command {
 	})
 }
 
-func newJournals() *cobra.Command {
+// NewJournalsCommand returns the command "holdfast journals".
+func NewJournalsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "journals",
 		Short:   "List journals and their lag",

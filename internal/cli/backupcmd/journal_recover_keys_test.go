@@ -1,4 +1,4 @@
-package cli
+package backupcmd
 
 import (
 	"encoding/json"
@@ -52,7 +52,7 @@ func TestJournalRecover_RecoversOrReportsEveryStateOfAKey(t *testing.T) {
 			before[key] = s.State(key)
 		}
 		r := clitest.Run(t, "", "journal", "recover", abandoned, "--timeline", "1", "--yes", "--json", fmt.Sprint("--force=", force))
-		var keys []lostKey
+		var keys []LostKey
 		if err := json.Unmarshal([]byte(r.Out), &keys); err != nil || (r.Status == 0) != force {
 			t.Fatalf("%s: status %d, %v, %s", stage, r.Status, err, r.Err)
 		}

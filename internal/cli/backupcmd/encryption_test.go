@@ -1,4 +1,4 @@
-package cli
+package backupcmd
 
 import (
 	"path/filepath"

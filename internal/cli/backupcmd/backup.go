@@ -1,4 +1,6 @@
-package cli
+// Package backupcmd implements holdfast backup, journal, journals and check. Package restorecmd builds on
+// it to open journals and to write recovered keys.
+package backupcmd
 
 import (
 	"cmp"
@@ -18,7 +20,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-func newBackup() *cobra.Command {
+// NewCommand returns the command "holdfast backup".
+func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
 		Short: "Manage the cluster's continuous backup",
@@ -110,7 +113,7 @@ means that the settings are stored.`,
 		}
 		s := mergeBackupSettings(cmd, b.Settings, &given)
 		if s.To == "" {
-			return problem.New("specify "+locationHelp, "--to is missing")
+			return problem.New("specify "+LocationHelp, "--to is missing")
 		}
 		if cmd.Flags().Changed("recipient") && len(s.Recipients) == 0 {
 			if err := cliutil.Guard(cmd, "override", "--recipient is empty, so the backup is not encrypted", "check for an unset shell variable"); err != nil {
@@ -160,7 +163,7 @@ means that the settings are stored.`,
 		return nil
 	})
 	flags := cmd.Flags()
-	flags.StringVar(&given.To, "to", "", "location of the backup: "+locationHelp+"; the nodes must be able to reach it")
+	flags.StringVar(&given.To, "to", "", "location of the backup: "+LocationHelp+"; the nodes must be able to reach it")
 	flags.StringVar(&given.Keep, "keep", "", "retention period for point-in-time recovery (default 30d)")
 	flags.StringVar(&given.BaseEvery, "base-every", "", "interval between base snapshots (default 24h)")
 	flags.StringVar(&given.CheckAt, "check-at", "", "time of the nightly trial restore, in UTC (default 03:00)")

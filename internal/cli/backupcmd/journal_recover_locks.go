@@ -1,4 +1,4 @@
-package cli
+package backupcmd
 
 import (
 	"errors"
@@ -20,16 +20,16 @@ import (
 // forkClockMargin allows for the difference between this host's clock and the cluster's.
 const forkClockMargin = 5 * time.Minute
 
-// lostLocks describes the holders that the cluster does not know of, and the pause that they need.
-type lostLocks struct {
-	names   []string // quoted
-	cause   string   // as in command.LockPause
-	pause   time.Duration
-	endless []string // the locks whose holders have no TTL
+// LostLocks describes the holders that the cluster does not know of, and the pause that they need.
+type LostLocks struct {
+	Names   []string // quoted
+	Cause   string   // as in command.LockPause
+	Pause   time.Duration
+	Endless []string // the locks whose holders have no TTL
 }
 
 // add adds the holders at the end of a timeline that the cluster left at k, when t.Longest had the value kept.
-func (l *lostLocks) add(t *journal.Locks, k fork, kept time.Duration) {
+func (l *LostLocks) add(t *journal.Locks, k fork, kept time.Duration) {
 	var pause time.Duration
 	if t.Longest > kept { // a TTL is recorded before its lock, which the journal may lack
 		pause = t.Longest
@@ -38,9 +38,9 @@ func (l *lostLocks) add(t *journal.Locks, k fork, kept time.Duration) {
 		if h.Revision <= k.Revision {
 			continue
 		}
-		l.names = append(l.names, strconv.Quote(h.Name()))
+		l.Names = append(l.Names, strconv.Quote(h.Name()))
 		if h.Session.Lifetime() == 0 {
-			l.endless = append(l.endless, h.Name())
+			l.Endless = append(l.Endless, h.Name())
 		} else {
 			pause = max(pause, h.Session.GiveUpTime())
 		}
@@ -48,32 +48,32 @@ func (l *lostLocks) add(t *journal.Locks, k fork, kept time.Duration) {
 	if !k.abandoned.IsZero() {
 		pause -= max(time.Since(k.abandoned)-forkClockMargin, 0).Truncate(time.Second)
 	}
-	l.pause = min(max(l.pause, pause), command.MaxLockPause)
+	l.Pause = min(max(l.Pause, pause), command.MaxLockPause)
 }
 
-func (l *lostLocks) needPause() bool { return l.pause > 0 || len(l.endless) > 0 }
+func (l *LostLocks) needPause() bool { return l.Pause > 0 || len(l.Endless) > 0 }
 
-// describe names the locks, and announces the pause.
-func (l *lostLocks) describe(cmd *cobra.Command) {
+// Describe names the locks, and announces the pause.
+func (l *LostLocks) Describe(cmd *cobra.Command) {
 	w := cmd.ErrOrStderr()
-	if len(l.names) > 0 {
+	if len(l.Names) > 0 {
 		fmt.Fprintf(w, "warning: these locks were acquired in the lost writes, and their holders may still be running: %s; stop those holders, because the cluster may already have granted the locks again\n",
-			cliutil.Some(slices.Compact(l.names), cliutil.StepsShown))
+			cliutil.Some(slices.Compact(l.Names), cliutil.StepsShown))
 	}
-	if l.pause > 0 {
-		fmt.Fprintf(w, "note: unless it is repeated, the recovery pauses all locks for at least %v, so that the holders of lost locks can stop; %s\n", l.pause, command.LockPauseRemedy)
+	if l.Pause > 0 {
+		fmt.Fprintf(w, "note: unless it is repeated, the recovery pauses all locks for at least %v, so that the holders of lost locks can stop; %s\n", l.Pause, command.LockPauseRemedy)
 	}
-	if len(l.endless) > 0 {
+	if len(l.Endless) > 0 {
 		fmt.Fprintln(w, "note: unless it is repeated, the recovery pauses the lost locks that were held without a TTL until you run holdfast operator lock-pause end")
 	}
 }
 
-// extendPause makes the cluster's pause cover the holders. A cluster or a token that cannot pause locks can still recover keys.
-func (l *lostLocks) extendPause(cmd *cobra.Command, c *client.Client) error {
+// ExtendPause makes the cluster's pause cover the holders. A cluster or a token that cannot pause locks can still recover keys.
+func (l *LostLocks) ExtendPause(cmd *cobra.Command, c *client.Client) error {
 	if !l.needPause() {
 		return nil
 	}
-	_, err := c.ExtendLockPause(cmd.Context(), l.cause, l.pause, l.endless...)
+	_, err := c.ExtendLockPause(cmd.Context(), l.Cause, l.Pause, l.Endless...)
 	switch {
 	case err == nil:
 		return nil

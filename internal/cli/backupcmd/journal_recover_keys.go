@@ -1,4 +1,4 @@
-package cli
+package backupcmd
 
 import (
 	"context"
@@ -15,9 +15,9 @@ import (
 // conflictSemaphore is the conflict of a semaphore's list of holders that the cluster has refused.
 const conflictSemaphore = "changed since, or locks are paused"
 
-// lostKey is a key that was changed in a timeline after the cluster's history diverged from that
+// LostKey is a key that was changed in a timeline after the cluster's history diverged from that
 // timeline.
-type lostKey struct {
+type LostKey struct {
 	Key string
 	// Action is "put" or "delete", or "none" if the key already has the recovered state.
 	Action   string
@@ -31,13 +31,14 @@ type lostKey struct {
 	// Expired is set if the last change was the key's expiry.
 	Expired bool `json:",omitempty"`
 
-	// last is the record after the last change. After an expiry, it has the TTL of the previous lost change, if any.
-	last command.Record
+	// Last is the record after the last change. After an expiry, it has the TTL of the previous lost change, if any.
+	Last command.Record `json:"-"`
 	// fork is the revision at which the timelines diverged.
 	fork uint64
 	// The field shared is the key's revision when the timelines diverged, and the field Current is
 	// its revision now. Each is 0 if the key did not exist at that time.
-	shared, current uint64
+	shared  uint64
+	Current uint64 `json:"-"`
 	// settled is true once shared is known.
 	settled bool
 	// recovered is set if the key has changed after an earlier run had recovered it.
@@ -50,17 +51,17 @@ type lostKey struct {
 const conflictMaybeEphemeral = "was locked, and may have been meant to end with its session"
 
 // addTo stores k in lost, in place of the key's earlier change.
-func (k *lostKey) addTo(lost map[string]*lostKey) {
+func (k *LostKey) addTo(lost map[string]*LostKey) {
 	if earlier := lost[k.Key]; earlier != nil && k.Expired {
-		k.last.TTL = earlier.last.TTL
+		k.Last.TTL = earlier.Last.TTL
 	}
 	lost[k.Key] = k
 }
 
-// compare decides what to do with a key, from its current state.
-func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) error {
+// Compare decides what to do with a key, from its current state.
+func (k *LostKey) Compare(ctx context.Context, c *client.Client, force bool) error {
 	if !k.Expired {
-		k.TTL = command.FormatTTL(k.last.TTL)
+		k.TTL = command.FormatTTL(k.Last.TTL)
 	}
 	if k.Ephemeral {
 		k.Action = "delete"
@@ -70,24 +71,24 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 	if !exists && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
 	}
-	k.current = now.ModifyRevision
-	equal := k.Action == "put" && exists && now.Copied().Equal(k.last.Copied())
+	k.Current = now.ModifyRevision
+	equal := k.Action == "put" && exists && now.Copied().Equal(k.Last.Copied())
 	switch {
-	case k.Expired && now.TTL > 0 && (k.last.TTL == 0 || k.last.TTL == now.TTL):
+	case k.Expired && now.TTL > 0 && (k.Last.TTL == 0 || k.Last.TTL == now.TTL):
 		k.Action = "none" // its client may be renewing it here, and otherwise it expires by itself
 		return nil
 	case now.Session != "":
 		return k.compareLocked(ctx, c, now.Session, equal)
-	case k.Action == "delete" && !exists, equal && (!k.maybeEphemeral || !k.isShared(k.current)):
+	case k.Action == "delete" && !exists, equal && (!k.maybeEphemeral || !k.isShared(k.Current)):
 		k.Action = "none"
 		return nil
 	case exists:
-		if inUse, err := isSemaphoreInUse(ctx, c, k.Key); inUse || err != nil {
+		if inUse, err := IsSemaphoreInUse(ctx, c, k.Key); inUse || err != nil {
 			k.Conflict = command.ConflictLocked
 			return err
 		}
 	}
-	if !force && (!exists || now.TTL > 0 || !k.isShared(k.current)) {
+	if !force && (!exists || now.TTL > 0 || !k.isShared(k.Current)) {
 		if err := k.checkHistory(ctx, c); err != nil {
 			return err
 		}
@@ -99,18 +100,18 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 }
 
 // isShared reports whether the key's change at a revision was its last before the timelines diverged.
-func (k *lostKey) isShared(revision uint64) bool {
+func (k *LostKey) isShared(revision uint64) bool {
 	return revision == k.shared || !k.settled && revision <= k.fork // a set-aside file does not have the shared state
 }
 
 // compareLocked is compare for a key that a session holds. Such a key is never written, so it is a
 // conflict unless the end of that session leaves it in the recovered state. An equal value is not enough.
-func (k *lostKey) compareLocked(ctx context.Context, c *client.Client, holder string, equal bool) error {
+func (k *LostKey) compareLocked(ctx context.Context, c *client.Client, holder string, equal bool) error {
 	s, _, err := c.Session(ctx, holder, client.Consistent())
 	if err != nil && !guard.IsUnreadable(err) && !errors.Is(err, command.ErrSessionNotFound) {
 		return err
 	}
-	releaseLost := k.isShared(k.current) && k.last.Session != holder
+	releaseLost := k.isShared(k.Current) && k.Last.Session != holder
 	if s.Behavior == command.BehaviorDelete && k.Ephemeral || s.Behavior == command.BehaviorRelease && equal && !releaseLost {
 		k.Action = "none"
 	} else {
@@ -119,8 +120,8 @@ func (k *lostKey) compareLocked(ctx context.Context, c *client.Client, holder st
 	return nil
 }
 
-// isSemaphoreInUse reports whether key lists the holders of a semaphore that has a contender.
-func isSemaphoreInUse(ctx context.Context, c *client.Client, key string) (bool, error) {
+// IsSemaphoreInUse reports whether key lists the holders of a semaphore that has a contender.
+func IsSemaphoreInUse(ctx context.Context, c *client.Client, key string) (bool, error) {
 	prefix, ok := strings.CutSuffix(key, command.SemaphoreSuffix)
 	if !ok {
 		return false, nil
@@ -131,7 +132,7 @@ func isSemaphoreInUse(ctx context.Context, c *client.Client, key string) (bool, 
 
 // checkHistory marks a key as a conflict, unless history shows that no client has written or deleted it
 // since the timelines diverged. The expiry of the key and the end of its lock do not count.
-func (k *lostKey) checkHistory(ctx context.Context, c *client.Client) error {
+func (k *LostKey) checkHistory(ctx context.Context, c *client.Client) error {
 	// A key can lose its lock and then expire. The third change is its state before both.
 	// An earlier recovery may be further back.
 	changes, meta, err := c.History(ctx, k.Key, client.Span{Limit: 16}, client.Consistent())
@@ -140,12 +141,12 @@ func (k *lostKey) checkHistory(ctx context.Context, c *client.Client) error {
 	}
 	if meta.Touched > k.fork && (len(changes) == 0 || changes[0].Index < meta.Touched) {
 		k.recovered, k.Conflict = slices.ContainsFunc(changes, k.isRecoveredBy), "renewed or written again since"
-		if k.current == 0 {
+		if k.Current == 0 {
 			k.Conflict = "deleted since, or very many missing keys with its prefix were"
 		}
 		return nil
 	}
-	if k.current != 0 && k.isShared(k.current) {
+	if k.Current != 0 && k.isShared(k.Current) {
 		return nil
 	}
 	if len(changes) > 0 && k.supersedes(changes[0]) {
@@ -155,14 +156,14 @@ func (k *lostKey) checkHistory(ctx context.Context, c *client.Client) error {
 		if k.isShared(changes[i].Index) || k.supersedes(changes[i]) {
 			return nil
 		}
-		if changes[0].Expired() && changes[i].Record.Copied().Equal(k.last.Copied()) { // an earlier run has recovered it
+		if changes[0].Expired() && changes[i].Record.Copied().Equal(k.Last.Copied()) { // an earlier run has recovered it
 			k.Action = "none"
 			return nil
 		}
 	}
 	k.recovered = slices.ContainsFunc(changes, k.isRecoveredBy)
 	switch {
-	case k.current != k.shared:
+	case k.Current != k.shared:
 		k.Conflict = "changed since"
 	case len(changes) > 0 && changes[0].Index > k.fork:
 		k.Conflict = "deleted since"
@@ -188,7 +189,7 @@ func isLapse(ctx context.Context, c *client.Client, ch client.Change, was comman
 // endsSession reports whether a revision is known to have ended a session. In a key's history, the end of
 // its session looks like a client's delete.
 func endsSession(ctx context.Context, c *client.Client, revision uint64, id string) (ended bool) {
-	before, err := baseHeader(ctx, c, command.BaseRequest{Revision: revision - 1})
+	before, err := BaseHeader(ctx, c, command.BaseRequest{Revision: revision - 1})
 	if err != nil {
 		return false
 	}
@@ -203,15 +204,15 @@ func endsSession(ctx context.Context, c *client.Client, revision uint64, id stri
 	return ended && err == nil
 }
 
-// write recovers a key, on the condition that it has not changed since compare.
-func (k *lostKey) write(ctx context.Context, c *client.Client) (err error) {
+// Write recovers a key, on the condition that it has not changed since compare.
+func (k *LostKey) Write(ctx context.Context, c *client.Client) (err error) {
 	done := true
 	switch {
 	case k.Conflict != "":
 	case k.Action == "put":
-		done, _, err = c.Put(ctx, k.Key, k.last.Value, client.Flags(k.last.Flags), client.TTL(k.last.TTL), client.CAS(k.current))
+		done, _, err = c.Put(ctx, k.Key, k.Last.Value, client.Flags(k.Last.Flags), client.TTL(k.Last.TTL), client.CAS(k.Current))
 	case k.Action == "delete":
-		done, _, err = c.Delete(ctx, k.Key, client.CAS(k.current))
+		done, _, err = c.Delete(ctx, k.Key, client.CAS(k.Current))
 	}
 	if err == nil && !done && strings.HasSuffix(k.Key, command.SemaphoreSuffix) {
 		k.Conflict = conflictSemaphore

@@ -1,0 +1,91 @@
+package backupcmd
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// SettingValues holds the restorable settings by name, without the records of when tokens were used.
+type SettingValues map[string]string
+
+// Apply records c if it changes a setting that a restore would replace.
+func (s SettingValues) Apply(c *command.Change) {
+	switch name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings); {
+	case !ok || !store.Restorable(c.Record.Key) || strings.HasPrefix(name, command.SettingsOfUses):
+	case c.Deleted:
+		delete(s, name)
+	default:
+		s[strings.Clone(name)] = string(c.Record.Value)
+	}
+}
+
+// HasAny reports whether the name of any setting begins with prefix.
+func (s SettingValues) HasAny(prefix string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(s)), func(name string) bool { return strings.HasPrefix(name, prefix) })
+}
+
+// SharesToken reports whether both have the same token, as a cluster and one that was rebuilt from it do.
+func (s SettingValues) SharesToken(other SettingValues) bool {
+	for name := range s {
+		if strings.HasPrefix(name, command.SettingsOfSecrets) && name != command.SettingAnonymousToken && other[name] != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// policyOf returns a function that finds the policy of a site, or of the sites that a selector matches.
+func (s SettingValues) policyOf() func(selector string) *command.SitePolicy {
+	policies := store.SitePoliciesIn(s)
+	return func(selector string) *command.SitePolicy {
+		site, labels := command.SplitSiteSelector(selector)
+		_ = json.Unmarshal([]byte(s[command.SettingsOfSiteLabels+site]), &labels) // the site may have none
+		return policies.Select(site, labels)
+	}
+}
+
+// RestrictionsSince describes the access that clients and sites have lost since earlier.
+func (s SettingValues) RestrictionsSince(earlier SettingValues) []string {
+	found := acl.Regained(earlier, s, time.Now())
+	was, is := earlier.policyOf(), s.policyOf()
+	compare := func(selector string) {
+		site, _ := command.SplitSiteSelector(selector)
+		if command.SiteGain(site, is(selector), was(selector)) != "" {
+			found = append(found, fmt.Sprintf("the site %q was restricted", selector))
+		}
+	}
+	for _, settings := range []SettingValues{earlier, s} {
+		for _, p := range store.SitePoliciesIn(settings) {
+			compare(p.Site)
+		}
+		for name := range settings {
+			if site, ok := strings.CutPrefix(name, command.SettingsOfSiteLabels); ok {
+				compare(site)
+			}
+		}
+	}
+	for name, value := range s {
+		var (
+			lockout command.Lockout
+			token   command.JoinTokenRecord
+		)
+		is := func(prefix string, record any) bool {
+			return value != earlier[name] && strings.HasPrefix(name, prefix) && json.Unmarshal([]byte(value), record) == nil
+		}
+		if is(command.SettingsOfLockouts, &lockout) {
+			found = append(found, fmt.Sprintf("%q was locked out", lockout.Name()))
+		} else if is(command.SettingsOfJoinTokens, &token) && (token.Revoked || token.UsedBy != "" && token.Expires.After(time.Now())) {
+			found = append(found, fmt.Sprintf("the join token %q was revoked or used up", token.ID))
+		}
+	}
+	slices.Sort(found)
+	return slices.Compact(found)
+}
