@@ -2,47 +2,13 @@ package cli
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
-	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
-
-// checkRestoredMirror guards the keys that a restore of prefix deletes because another cluster did not mirror them.
-func checkRestoredMirror(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) error {
-	flag := "allow-empty"
-	if prefix == "" && cmd.Name() == "restore" {
-		flag = "all"
-	}
-	gaps := guard.MirrorGaps(a.Mirrored, prefix, flag)
-	if !gaps.NeedPreview(cmd) {
-		return nil
-	}
-	foreign, hasKeys, err := origin.ForeignSource(cmd.Context(), c, a.Cluster, prefix)
-	if foreign != "" && hasKeys {
-		_, _, err = c.Undo(cmd.Context(), prefix, client.UndoOptions{
-			Archive: io.NewSectionReader(a.file, 0, a.file.Size()), Force: true, DryRun: true,
-			Step: func(s command.UndoStep) error {
-				if s.Action == command.UndoDelete {
-					gaps.AddDelete(prefix, strings.TrimPrefix(s.Key, prefix))
-				}
-				return nil
-			},
-		})
-	}
-	if err := guard.FailedRead(cmd, "which keys the restore deletes", err, flag); err != nil {
-		return err
-	}
-	return gaps.Check(cmd)
-}
 
 // fileGaps returns the gaps of the file that the task reads, if it is a repair.
 func (d *directTask) fileGaps(to []transfer.Info) (gaps guard.SourceGaps) {

@@ -18,7 +18,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/util/units"
-	"github.com/holdfast-db/holdfast/store"
 )
 
 // checkJobSlashes requires --all if a job copies or deletes the keys of a prefix that lacks its slash.
@@ -43,24 +42,6 @@ func checkJobSlashes(cmd *cobra.Command, c *client.Client, spec *command.JobSpec
 		}
 	}
 	return nil
-}
-
-// checkSavedSiblings is like guard.CheckMissingSlash, for the keys of a snapshot file of the prefix.
-func checkSavedSiblings(cmd *cobra.Command, a snapshotFile, prefix string) error {
-	if !guard.LacksSlash(prefix) {
-		return nil
-	}
-	var sibling string
-	_, err := store.ReadSnapshot(io.NewSectionReader(a.file, 0, a.file.Size()), func(r command.Record) error {
-		if sibling == "" && r.Key != prefix && !strings.HasPrefix(r.Key, prefix+"/") {
-			sibling = strings.Clone(r.Key)
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return guard.CheckSibling(cmd, prefix, sibling, "all")
 }
 
 // checkExcepts has the cluster look for the excluded prefixes of a job, because the other stores may be
@@ -214,15 +195,4 @@ func checkExportSize(cmd *cobra.Command, path string, keys uint64) error {
 		return guard.CheckFewerKeys(cmd, path, before, keys)
 	}
 	return cliutil.Guard(cmd, "yes", fmt.Sprintf("there are no keys to save, but the previous %s has keys", path), "check the address and the prefix")
-}
-
-// confirmEmptySnapshot stops even a script from replacing keys with none. A scheduled save would
-// otherwise destroy the last snapshot file while a lost cluster is being rebuilt.
-func confirmEmptySnapshot(cmd *cobra.Command, path string) error {
-	if !keyfile.HasKeys(path) {
-		return nil
-	}
-	yes, _ := cmd.Flags().GetBool("yes")
-	cliutil.Warner(cmd)(fmt.Sprintf("there are no keys to save, but the previous %s has keys", path))
-	return cliutil.Confirm(cmd, yes, "replace it with a file without keys")
 }

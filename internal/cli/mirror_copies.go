@@ -7,15 +7,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
 const mirrorCopyAdvice = "leave such keys out with --except, use holdfast send --mode keep to add only the missing keys"
-
-const mirroredPermanentHelp = "allow permanent copies of mirrored keys that may end with a session or lease at their source"
 
 // checkMirroredSource requires --force if a preview has found that a mirror's copy would destroy keys that it may
 // never have received. The argument equal is as in pruneTally.sizes.
@@ -72,28 +69,4 @@ func (f *jobFlags) mirrorsSessionKeys(cmd *cobra.Command) bool {
 	}
 	mirrors, _ := c.Mirrors(cmd.Context()) // The job's results name such keys in any case.
 	return slices.ContainsFunc(mirrors, func(m command.MirrorStatus) bool { return m.Copy.Ephemeral })
-}
-
-// checkRestoredSessions is guard.CheckMirroredSessions for a restore. It skips the scopes that the cluster still mirrors.
-func checkRestoredSessions(cmd *cobra.Command, c *client.Client, mirrored command.MirroredScopes, s command.Scope) error {
-	if !mirrored.Within(s).Ephemeral {
-		return nil
-	}
-	current, _ := c.Mirrors(cmd.Context()) // After an error, no scope is skipped.
-	return guard.CheckMirroredSessions(cmd, slices.DeleteFunc(slices.Clone(mirrored), func(m command.MirroredScope) bool {
-		return slices.ContainsFunc(current, func(o command.MirrorStatus) bool { return o.Prefix == m.Prefix && slices.Equal(o.Except, m.Except) })
-	}), s)
-}
-
-// checkRevivedMirrors objects to restoring a lost timeline while the cluster has a mirror that the timeline lacks.
-// A rollback may have undone its switchover, and it would overwrite the restored keys.
-func checkRevivedMirrors(cmd *cobra.Command, c *client.Client, mirrored command.MirroredScopes) error {
-	current, err := c.Mirrors(cmd.Context())
-	for _, m := range current {
-		if !slices.ContainsFunc(mirrored, func(s command.MirroredScope) bool { return s.Prefix == m.Prefix }) {
-			hazard := fmt.Sprintf("the lost timeline has no mirror at %q, but the cluster does, and it would overwrite the restored keys", m.Prefix)
-			return cliutil.Guard(cmd, "", hazard, "run holdfast mirrors release "+m.ID+" first")
-		}
-	}
-	return guard.FailedRead(cmd, "the cluster's mirrors", err)
 }

@@ -6,12 +6,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/spf13/cobra"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/backupcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
-	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestJobsSwitch_WaitsForTheRequiredJournalsOfTheTarget(t *testing.T) {
@@ -40,16 +37,5 @@ func TestJobsSwitch_WaitsForTheRequiredJournalsOfTheTarget(t *testing.T) {
 	})
 	if job.State == command.JobDone || !strings.Contains(job.Problem, "journal") {
 		t.Errorf("the job is %s with the problem %q: %v", job.State, job.Problem, err)
-	}
-}
-
-func TestCheckRevivedMirrors_AcceptsOnlyTheMirrorsOfTheTimeline(t *testing.T) {
-	c, cmd := clitest.StartLocalMirror(t), &cobra.Command{}
-	cmd.SetContext(t.Context())
-	t.Setenv(cliutil.StrictVariable, "1")
-	for prefix, accepted := range map[string]bool{"copy/": true, "other/": false} {
-		if err := checkRevivedMirrors(cmd, c, command.MirroredScopes{{Scope: command.Scope{Prefix: prefix}}}); (err == nil) != accepted {
-			t.Errorf("with a mirror at %q in the timeline: %v", prefix, err)
-		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/lockcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/operatorcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/quotacmd"
+	"github.com/holdfast-db/holdfast/internal/cli/restorecmd"
 	"github.com/holdfast-db/holdfast/internal/cli/sitescmd"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -48,8 +49,8 @@ HOLDFAST_TOKEN.`,
 	return cliutil.Group(root,
 		aclcmd.NewCommand(), agentcmd.NewCommand(run), backupcmd.NewCommand(), devcmd.NewBenchCommand(), backupcmd.NewCheckCommand(), newCompare(), devcmd.NewCommand(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), execcmd.NewCommand(), newExport(),
 		newImport(), newJobs(), backupcmd.NewJournalCommand(), backupcmd.NewJournalsCommand(), newKV(), lockcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(), newMan(), newMirror(), newMirrors(),
-		operatorcmd.NewCommand(), quotacmd.NewCommand(), operatorcmd.NewRejoinCommand(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), newRestore(), newSend(), lockcmd.NewSessionCommand(), sitescmd.NewCommand(),
-		newSnapshot(), sitescmd.NewStatusCommand(), doctor.NewSupportBundleCommand(), sitescmd.NewTopCommand(), newTxn(), newUndo(), newVersion())
+		operatorcmd.NewCommand(), quotacmd.NewCommand(), operatorcmd.NewRejoinCommand(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), restorecmd.NewCommand(), newSend(), lockcmd.NewSessionCommand(), sitescmd.NewCommand(),
+		restorecmd.NewSnapshotCommand(), sitescmd.NewStatusCommand(), doctor.NewSupportBundleCommand(), sitescmd.NewTopCommand(), newTxn(), restorecmd.NewUndoCommand(), newVersion())
 }
 
 // prepareFlags runs before every command. It fills in flags from the root command's flags, the

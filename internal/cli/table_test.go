@@ -3,16 +3,9 @@ package cli
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
-
-func TestSnapshotProgress_CountsOnlyBytes(t *testing.T) {
-	if got := snapshotProgress(3<<20, 2*time.Second); got != "3.0 MiB  1.5 MiB/s" {
-		t.Error(got)
-	}
-}
 
 func TestPrintRecordTable_FitsTheWidth(t *testing.T) {
 	records := []command.Record{{Key: "service/web/leader", CreateRevision: 3, ModifyRevision: 4, Session: "adf4238a-882b-9ddc-4a9d-5b6758e4159e"}}
