@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/devcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/doctor"
 	"github.com/holdfast-db/holdfast/internal/cli/execcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/jobscmd"
 	"github.com/holdfast-db/holdfast/internal/cli/lockcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/operatorcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/quotacmd"
@@ -47,9 +48,9 @@ HOLDFAST_TOKEN.`,
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	root.SetHelpFunc(printHelp)
 	return cliutil.Group(root,
-		aclcmd.NewCommand(), agentcmd.NewCommand(run), backupcmd.NewCommand(), devcmd.NewBenchCommand(), backupcmd.NewCheckCommand(), newCompare(), devcmd.NewCommand(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), execcmd.NewCommand(), newExport(),
-		newImport(), newJobs(), backupcmd.NewJournalCommand(), backupcmd.NewJournalsCommand(), newKV(), lockcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(), newMan(), newMirror(), newMirrors(),
-		operatorcmd.NewCommand(), quotacmd.NewCommand(), operatorcmd.NewRejoinCommand(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), restorecmd.NewCommand(), newSend(), lockcmd.NewSessionCommand(), sitescmd.NewCommand(),
+		aclcmd.NewCommand(), agentcmd.NewCommand(run), backupcmd.NewCommand(), devcmd.NewBenchCommand(), backupcmd.NewCheckCommand(), jobscmd.NewCompareCommand(), devcmd.NewCommand(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), execcmd.NewCommand(), jobscmd.NewExportCommand(),
+		jobscmd.NewImportCommand(), jobscmd.NewCommand(), backupcmd.NewJournalCommand(), backupcmd.NewJournalsCommand(), newKV(), lockcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(), newMan(), jobscmd.NewMirrorCommand(), jobscmd.NewMirrorsCommand(),
+		operatorcmd.NewCommand(), quotacmd.NewCommand(), operatorcmd.NewRejoinCommand(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), restorecmd.NewCommand(), jobscmd.NewSendCommand(), lockcmd.NewSessionCommand(), sitescmd.NewCommand(),
 		restorecmd.NewSnapshotCommand(), sitescmd.NewStatusCommand(), doctor.NewSupportBundleCommand(), sitescmd.NewTopCommand(), newTxn(), restorecmd.NewUndoCommand(), newVersion())
 }
 

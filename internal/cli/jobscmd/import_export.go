@@ -1,4 +1,4 @@
-package cli
+package jobscmd
 
 import (
 	"cmp"
@@ -37,7 +37,8 @@ func (f *migrateFlags) add(cmd *cobra.Command, side string) {
 	cmd.Flags().BoolVar(&f.once, "once", false, "copy once according to --mode, and do not follow changes")
 }
 
-func newImport() *cobra.Command {
+// NewImportCommand returns the command "holdfast import".
+func NewImportCommand() *cobra.Command {
 	var (
 		f                        migrateFlags
 		from, fromPrefix, prefix string
@@ -106,7 +107,8 @@ func (f *migrateFlags) setSource(cmd *cobra.Command, from, prefix string) error 
 	return cmp.Or(err, f.side.rejectUnused(cmd, source...))
 }
 
-func newExport() *cobra.Command {
+// NewExportCommand returns the command "holdfast export".
+func NewExportCommand() *cobra.Command {
 	var (
 		f  migrateFlags
 		to []string

@@ -1,4 +1,4 @@
-package cli
+package jobscmd
 
 import (
 	"strings"
@@ -49,7 +49,7 @@ func TestTransferCommands_RejectQueriesAndPatternsAsPrefixes(t *testing.T) {
 	if e, err := parseEndpoint("consul://a:8500/?dc=east", ""); err == nil {
 		t.Errorf("a query is taken as %q", e.Prefix)
 	}
-	if f := (jobFlags{except: []string{"secret/*"}}); f.complete(newSend()) == nil {
+	if f := (jobFlags{except: []string{"secret/*"}}); f.complete(NewSendCommand()) == nil {
 		t.Errorf("a pattern is taken as %q", f.spec.Except)
 	}
 }

@@ -1,4 +1,4 @@
-package cli
+package jobscmd
 
 import (
 	"cmp"
@@ -17,7 +17,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-func newMirror() *cobra.Command {
+// NewMirrorCommand returns the command "holdfast mirror".
+func NewMirrorCommand() *cobra.Command {
 	var (
 		f                jobFlags
 		toSide, fromSide sideFlags
@@ -92,7 +93,8 @@ func parseOwner(text string) (command.Endpoint, error) {
 	return e, err
 }
 
-func newMirrors() *cobra.Command {
+// NewMirrorsCommand returns the command "holdfast mirrors".
+func NewMirrorsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "mirrors",
 		Short:   "List the prefixes mirrored into this cluster",

@@ -1,4 +1,4 @@
-package cli
+package jobscmd
 
 import (
 	"encoding/json"
@@ -77,7 +77,7 @@ func TestDryRun_SaysThatTheNodeIsTooOld(t *testing.T) {
 
 func TestShowPreview_LetsTheQuestionFollowAtAnOldNode(t *testing.T) {
 	var said strings.Builder
-	cmd := newSend()
+	cmd := NewSendCommand()
 	cmd.SetErr(&said)
 	err := new(jobFlags).runPreview(cmd, &command.JobSpec{}, true, func(*jobReport) error {
 		return command.ErrInvalidJob.With("only a send has a mode, a list of keys, or revisions")

@@ -1,4 +1,6 @@
-package cli
+// Package jobscmd implements holdfast jobs, and the commands that start or imitate jobs: send, mirror,
+// mirrors, compare, import and export.
+package jobscmd
 
 import (
 	"cmp"
@@ -14,7 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
-func newJobs() *cobra.Command {
+// NewCommand returns the command "holdfast jobs".
+func NewCommand() *cobra.Command {
 	cmd := newJobsList()
 	cmd.Use, cmd.Short = "jobs", "Manage send, mirror and migration jobs"
 	cmd.Example = "  holdfast jobs"

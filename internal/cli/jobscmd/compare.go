@@ -1,4 +1,4 @@
-package cli
+package jobscmd
 
 import (
 	"cmp"
@@ -24,7 +24,8 @@ type compareSide struct {
 	store     transfer.Store
 }
 
-func newCompare() *cobra.Command {
+// NewCompareCommand returns the command "holdfast compare".
+func NewCompareCommand() *cobra.Command {
 	var (
 		f              jobFlags
 		a, b           compareSide
