@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/cli/display"
+	"github.com/holdfast-db/holdfast/internal/cli/filescmd"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
@@ -28,7 +29,7 @@ func newKV() *cobra.Command {
 	cmd := &cobra.Command{Use: "kv", Short: "Read and write keys"}
 	return cliutil.Group(cmd, newKVGet(), newKVPut(), newKVEdit(), newKVDelete(), newKVIncr(), newKVRenew(), newKVCopy(), newKVMove(),
 		newKVList(), newKVTree(), newKVHistory(), newKVWatch(), newKVExport(), newKVImport(),
-		newKVSync(), newKVPull(), newKVLoad(), newKVRender())
+		filescmd.NewSyncCommand(), filescmd.NewPullCommand(), filescmd.NewLoadCommand(), filescmd.NewRenderCommand())
 }
 
 func newKVGet() *cobra.Command {

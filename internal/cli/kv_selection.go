@@ -13,23 +13,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 )
 
-// checkWholeStore requires --all if a result of folderPrefix is the whole store, as "$APP/" is if the variable is unset.
-func checkWholeStore(cmd *cobra.Command, prefix string) error {
-	if prefix != "" {
-		return nil
-	}
-	return cliutil.Guard(cmd, "all", `the prefix "/" selects every key`, "check for an unset shell variable")
-}
-
-// checkPruneShare objects if --prune deletes most of the existing keys or files, which is how a truncated
-// source or a prefix that is too short shows.
-func checkPruneShare(cmd *cobra.Command, deleted, kept int, what string) error {
-	if kept == 0 || deleted <= kept { // A source that has nothing in common with its target has a stricter check.
-		return nil
-	}
-	return cliutil.Guard(cmd, "force", fmt.Sprintf("--prune deletes %d of the %d %s", deleted, deleted+kept, what), "check that the source is complete and the prefix is right")
-}
-
 // guardHeldKeys requires --force to delete keys that sessions hold, if there are any. The argument
 // session is "" if the holder is not known.
 func guardHeldKeys(cmd *cobra.Command, session string, held ...string) error {

@@ -1,12 +1,15 @@
-package cli
+package filescmd
 
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
@@ -127,4 +130,66 @@ func (f *planFlags) checkEmpty(cmd *cobra.Command, prefix string, source planSou
 		return cliutil.Guard(cmd, "allow-empty", fmt.Sprintf("%s has no value for %s, and the stored value is replaced", source.name, some(blanked)), "check its contents")
 	}
 	return nil
+}
+
+const (
+	// previewAttribute holds the last preview of a file or directory, as JSON.
+	previewAttribute = "user.holdfast.preview"
+	// previewLifetime keeps a forgotten dry run from holding an unrelated deployment.
+	previewLifetime = time.Hour
+)
+
+// preview identifies the state of the keys that a dry run has shown.
+type preview struct {
+	Cluster, Prefix string
+	Revision        uint64
+	Time            time.Time
+}
+
+// checkPreview records a dry run. In the real run that follows, it requires --force if the plan changes
+// keys that were written in between.
+func (f *planFlags) checkPreview(cmd *cobra.Command, source planSource, cluster, prefix string, plan *keysync.Plan) error {
+	if f.dryRun {
+		text, _ := json.Marshal(preview{cluster, prefix, f.listedAt, time.Now()}) // All of its types can be encoded.
+		origin.SetFileNote(source.name, previewAttribute, string(text))
+		if origin.FileNote(source.name, previewAttribute) != string(text) {
+			fmt.Fprintf(cmd.ErrOrStderr(), "note: cannot record the dry run on %s, so the real run will not stop for keys that are written in between\n", source.name)
+		}
+		return nil
+	}
+	var p preview
+	if json.Unmarshal([]byte(origin.FileNote(source.name, previewAttribute)), &p) != nil || p.Cluster != cluster || p.Prefix != prefix {
+		return nil
+	}
+	var newer []string
+	for _, c := range plan.Changes {
+		if c.Old.ModifyRevision > p.Revision {
+			newer = append(newer, c.Key)
+		}
+	}
+	if len(newer) > 0 && time.Since(p.Time) < previewLifetime {
+		hazard := fmt.Sprintf("this command replaces or deletes keys that were written after the dry run: %s", cliutil.Printable(cliutil.Some(newer, cliutil.NamesShown)))
+		if err := cliutil.Guard(cmd, "force", hazard, "repeat the dry run"); err != nil {
+			return err
+		}
+	}
+	_ = unix.Removexattr(source.name, previewAttribute) // If this fails, the record expires.
+	return nil
+}
+
+// checkWholeStore requires --all if a result of folderPrefix is the whole store, as "$APP/" is if the variable is unset.
+func checkWholeStore(cmd *cobra.Command, prefix string) error {
+	if prefix != "" {
+		return nil
+	}
+	return cliutil.Guard(cmd, "all", `the prefix "/" selects every key`, "check for an unset shell variable")
+}
+
+// checkPruneShare objects if --prune deletes most of the existing keys or files, which is how a truncated
+// source or a prefix that is too short shows.
+func checkPruneShare(cmd *cobra.Command, deleted, kept int, what string) error {
+	if kept == 0 || deleted <= kept { // A source that has nothing in common with its target has a stricter check.
+		return nil
+	}
+	return cliutil.Guard(cmd, "force", fmt.Sprintf("--prune deletes %d of the %d %s", deleted, deleted+kept, what), "check that the source is complete and the prefix is right")
 }

@@ -1,4 +1,6 @@
-package cli
+// Package filescmd implements the commands that keep keys and files equal: holdfast kv sync, pull, load
+// and render.
+package filescmd
 
 import (
 	"maps"
@@ -14,7 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-func newKVSync() *cobra.Command {
+// NewSyncCommand returns the command "holdfast kv sync".
+func NewSyncCommand() *cobra.Command {
 	var (
 		flags  planFlags
 		filter keydir.Filter

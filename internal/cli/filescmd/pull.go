@@ -1,4 +1,4 @@
-package cli
+package filescmd
 
 import (
 	"cmp"
@@ -314,7 +314,8 @@ type puller struct {
 	last   *keydir.Result
 }
 
-func newKVPull() *cobra.Command {
+// NewPullCommand returns the command "holdfast kv pull".
+func NewPullCommand() *cobra.Command {
 	var p puller
 	cmd := &cobra.Command{
 		Use:   "pull PREFIX DIR",
@@ -638,4 +639,33 @@ func (p *puller) print(out io.Writer, r *keydir.Result, index uint64) error {
 		_, err := fmt.Fprintf(w, format, len(r.Created), len(r.Updated), len(r.Deleted), r.Unchanged, index)
 		return err
 	})
+}
+
+// newerFilesHelp is the part of the help that the commands that write keys to files share.
+const newerFilesHelp = `If the keys may be older than the existing files, and no leader can confirm them,
+nothing is written unless --stale is set.`
+
+// guardMirrorGaps objects to writing an unfinished copy, and to dropping local values that a mirror may have left out.
+func (f *followFlags) guardMirrorGaps(cmd *cobra.Command, gaps *transfer.MirrorGaps, target followTarget, records []command.Record) error {
+	if gaps == nil {
+		return nil
+	}
+	const advice = "read from the mirror's owner"
+	source := f.source(origin.Record{})
+	if gaps.Unfinished {
+		hazard := fmt.Sprintf("a mirror has not copied all keys under %q", source.Prefix)
+		if err := cliutil.Guard(cmd, "partial", hazard, "wait until it is in sync, "+advice); err != nil {
+			return err
+		}
+	}
+	for _, file := range target.replaced(records) {
+		switch {
+		// If this cluster has supplied the file, then its key was really deleted.
+		case file.deleted && gaps.Contains(file.becomes) && origin.KeyNoteAt(file.path).Cluster != source.Cluster:
+			return cliutil.Guard(cmd, "force", cliutil.Printable(file.path)+" "+transfer.WouldDeleteUncovered, "skip such files with --exclude, "+advice)
+		case file.becomes == "" && !gaps.Unfinished && !file.Partial && file.Cluster != source.Cluster && len(origin.RegularContents(file.path)) > 0 && !cliutil.AllSet(cmd, "force"):
+			return cliutil.Guard(cmd, "partial", file.path+" would be replaced, although it may have values that the mirror leaves out", advice)
+		}
+	}
+	return nil
 }

@@ -1,0 +1,100 @@
+package filescmd
+
+import (
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/origin"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// writtenAttribute holds the outputStamp of a file or directory after a write, and the revision that was written.
+const writtenAttribute = "user.holdfast.written"
+
+// outputStamp returns a text that changes if a file is modified, or the keys come from another cluster.
+func outputStamp(info os.FileInfo, meta client.Meta) string {
+	return fmt.Sprintf("%s %d ", meta.ClusterID(), info.ModTime().UnixNano())
+}
+
+// recordOutput notes that path has just been written from the listing that meta describes.
+func recordOutput(path string, meta client.Meta) {
+	if info, err := os.Stat(path); err == nil {
+		origin.SetFileNote(path, writtenAttribute, outputStamp(info, meta)+strconv.FormatUint(meta.Index, 10))
+	}
+}
+
+// isEarlierOutput reports whether path was written from a revision before that of meta, and not modified since.
+func isEarlierOutput(path string, info os.FileInfo, meta client.Meta) bool {
+	text, unmodified := strings.CutPrefix(origin.FileNote(path, writtenAttribute), outputStamp(info, meta))
+	revision, err := strconv.ParseUint(text, 10, 64)
+	return unmodified && err == nil && revision < meta.Index
+}
+
+// revisionAttribute returns the attribute of a directory that holds the revision of the last pull of prefix.
+// Several prefixes may share a directory, and its modification time also changes with unrelated files.
+func revisionAttribute(prefix string, meta client.Meta) string {
+	return fmt.Sprintf("user.holdfast.revision.%08x", crc32.ChecksumIEEE([]byte(meta.ClusterID()+"/"+prefix)))
+}
+
+// recordPull notes that prefix has just been pulled into dir from the listing that meta describes.
+func recordPull(dir, prefix string, meta client.Meta) {
+	origin.SetFileNote(dir, revisionAttribute(prefix, meta), strconv.FormatUint(meta.Index, 10))
+}
+
+// hasLaterPull reports whether the keys under prefix were last pulled into dir at a revision that the node lacks.
+// They may have been pulled into a parent directory, as part of a shorter prefix.
+func hasLaterPull(dir, prefix string, meta client.Meta) bool {
+	for dir, _ = filepath.Abs(dir); ; dir = filepath.Dir(dir) {
+		if revision, _ := strconv.ParseUint(origin.FileNote(dir, revisionAttribute(prefix, meta)), 10, 64); revision > max(meta.Index, meta.Applied) {
+			return true
+		}
+		var nested bool
+		if prefix, nested = strings.CutSuffix(prefix, filepath.Base(dir)+"/"); !nested {
+			return false
+		}
+	}
+}
+
+// fileTimeResolution is the coarsest resolution of modification times, that of FAT.
+const fileTimeResolution = 2 * time.Second
+
+// protectNewerFiles checks whether writing l would undo a change that was made to the files after l was last
+// known to be current, or that is recorded to come from a later revision. If so, it replaces l with a
+// listing that the leader has confirmed, or returns an error. With --stale it only warns.
+func (f *followFlags) protectNewerFiles(cmd *cobra.Command, prefix string, l *client.Listing, target followTarget) error {
+	var newer []string
+	behind := max(l.Meta.Index, l.Meta.Applied) < origin.At(target.path).Revision
+	pulledLater := hasLaterPull(target.path, prefix, l.Meta)
+	for _, c := range target.changes(l.Records) {
+		switch info, err := os.Stat(c.path); {
+		case c.missing && pulledLater: // a later revision may have deleted its key
+			newer = append(newer, c.path+" (missing)")
+		case err != nil || !info.Mode().IsRegular():
+		case behind || !info.ModTime().Add(fileTimeResolution).Before(l.FreshAsOf) && !isEarlierOutput(c.path, info, l.Meta):
+			newer = append(newer, c.path)
+		}
+	}
+	if len(newer) == 0 {
+		return nil
+	}
+	names := cliutil.Printable(cliutil.Some(newer, cliutil.NamesShown))
+	if f.reads.Stale {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the keys at node %s may be older than %s, which --stale replaces\n", l.Meta.Node, names)
+		return nil
+	}
+	if err := l.Confirm(cmd.Context()); err == nil || !cliutil.IsUnavailable(err) || cmd.Context().Err() != nil {
+		return err
+	}
+	return cliutil.WithStatus(cliutil.ExitUnavailable, problem.New("wait until the node can reach the leader, or add --stale to replace the files anyway",
+		"%w", command.ErrTooStale.With("nothing was written, because the keys at node %s may be older than %s", l.Meta.Node, names)))
+}
