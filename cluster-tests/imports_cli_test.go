@@ -119,6 +119,13 @@ var cliImports = []rule{
 		"internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
 		"it leaves planning and file formats to configfiles"},
+	{"internal/cli/kvcmd", []string{
+		"client", "command", "internal/cli/cliutil", "internal/cli/consistency", "internal/cli/display",
+		"internal/cli/filescmd", "internal/cli/follow", "internal/cli/guard", "internal/cli/keyfile",
+		"internal/cli/kvexport", "internal/cli/origin", "internal/cli/undohint", "internal/transfer/foreign",
+		"internal/util/problem", "internal/util/retry", "internal/util/termsafe", "internal/util/units",
+	},
+		"it reads and writes keys, and includes the subcommands of filescmd"},
 	{"internal/cli/clitest", []string{
 		"client", "command", "internal/cli/agentcmd", "internal/cli/cliutil", "internal/cli/display",
 		"internal/cli/proctree", "internal/devtools/devcluster", "store", "store/datadir", "store/raftlog",
@@ -127,11 +134,9 @@ var cliImports = []rule{
 	{"internal/cli", []string{
 		"client", "command", "internal/cli/aclcmd", "internal/cli/agentcmd", "internal/cli/backupcmd",
 		"internal/cli/cliutil", "internal/cli/consistency", "internal/cli/devcmd", "internal/cli/display",
-		"internal/cli/doctor", "internal/cli/execcmd", "internal/cli/filescmd", "internal/cli/follow", "internal/cli/guard",
-		"internal/cli/jobscmd", "internal/cli/keyfile", "internal/cli/kvexport", "internal/cli/lockcmd",
-		"internal/cli/operatorcmd", "internal/cli/origin", "internal/cli/proctree", "internal/cli/quotacmd",
-		"internal/cli/restorecmd", "internal/cli/sitescmd", "internal/cli/undohint", "internal/transfer/foreign",
-		"internal/util/problem", "internal/util/retry", "internal/util/termsafe", "internal/util/units",
+		"internal/cli/doctor", "internal/cli/execcmd", "internal/cli/jobscmd", "internal/cli/kvcmd", "internal/cli/lockcmd",
+		"internal/cli/operatorcmd", "internal/cli/proctree", "internal/cli/quotacmd", "internal/cli/restorecmd",
+		"internal/cli/sitescmd", "internal/util/problem", "internal/util/termsafe", "internal/util/units",
 	},
 		"it assembles the command groups"},
 	{"cmd/holdfast", []string{"internal/cli", "internal/cli/cliutil"},

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/doctor"
 	"github.com/holdfast-db/holdfast/internal/cli/execcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/jobscmd"
+	"github.com/holdfast-db/holdfast/internal/cli/kvcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/lockcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/operatorcmd"
 	"github.com/holdfast-db/holdfast/internal/cli/quotacmd"
@@ -49,9 +50,9 @@ HOLDFAST_TOKEN.`,
 	root.SetHelpFunc(printHelp)
 	return cliutil.Group(root,
 		aclcmd.NewCommand(), agentcmd.NewCommand(run), backupcmd.NewCommand(), devcmd.NewBenchCommand(), backupcmd.NewCheckCommand(), jobscmd.NewCompareCommand(), devcmd.NewCommand(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), execcmd.NewCommand(), jobscmd.NewExportCommand(),
-		jobscmd.NewImportCommand(), jobscmd.NewCommand(), backupcmd.NewJournalCommand(), backupcmd.NewJournalsCommand(), newKV(), lockcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(), newMan(), jobscmd.NewMirrorCommand(), jobscmd.NewMirrorsCommand(),
+		jobscmd.NewImportCommand(), jobscmd.NewCommand(), backupcmd.NewJournalCommand(), backupcmd.NewJournalsCommand(), kvcmd.NewCommand(), lockcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(), newMan(), jobscmd.NewMirrorCommand(), jobscmd.NewMirrorsCommand(),
 		operatorcmd.NewCommand(), quotacmd.NewCommand(), operatorcmd.NewRejoinCommand(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), restorecmd.NewCommand(), jobscmd.NewSendCommand(), lockcmd.NewSessionCommand(), sitescmd.NewCommand(),
-		restorecmd.NewSnapshotCommand(), sitescmd.NewStatusCommand(), doctor.NewSupportBundleCommand(), sitescmd.NewTopCommand(), newTxn(), restorecmd.NewUndoCommand(), newVersion())
+		restorecmd.NewSnapshotCommand(), sitescmd.NewStatusCommand(), doctor.NewSupportBundleCommand(), sitescmd.NewTopCommand(), kvcmd.NewTxnCommand(), restorecmd.NewUndoCommand(), newVersion())
 }
 
 // prepareFlags runs before every command. It fills in flags from the root command's flags, the
