@@ -1,4 +1,4 @@
-package cli
+package agentcmd_test
 
 import (
 	"context"
