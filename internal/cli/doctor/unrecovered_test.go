@@ -1,4 +1,4 @@
-package cli
+package doctor_test
 
 import (
 	"strings"
