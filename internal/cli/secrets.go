@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+)
+
+// longRunning lists the commands that may run for hours without --watch or --renew. It omits the agent,
+// whose warnings go to its log.
+var longRunning = []string{"exec", "lock", "journal", "kv watch", "jobs follow", "mirror", "send", "import", "export", "compare"}
+
+// warnOfVisibleSecrets warns if a long-running command has a secret on its command line. It never
+// refuses, because the host may have no other users.
+func warnOfVisibleSecrets(cmd *cobra.Command) {
+	_, name, _ := strings.Cut(cmd.CommandPath(), " ")
+	if slices.Contains(longRunning, name) || cliutil.AllSet(cmd, "watch") || cliutil.AllSet(cmd, "renew") {
+		cliutil.PrintWarnings(cmd, cliutil.VisibleSecrets(cmd))
+	}
+}
+
+// checkTokenFiles reports a token file that seems to hold another secret, which the command would send to a server.
+func checkTokenFiles(cmd *cobra.Command) (err error) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !strings.HasSuffix(f.Name, "token-file") {
+			return
+		}
+		paths := []string{f.Value.String()}
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			paths = list.GetSlice()
+		}
+		for _, path := range paths {
+			if kind := cliutil.SecretKind(cliutil.FileHead(path)); kind != "" && err == nil {
+				err = cliutil.Guard(cmd, "", fmt.Sprintf("--%s %s looks like %s", f.Name, path, kind), "name the file with the token, or unset "+cliutil.StrictVariable+" if this is one")
+			}
+		}
+	})
+	return err
+}
+
+// valuePrinters lists the commands that print values, each with the flags that must all be set for that.
+// It omits those that use cliutil.WriteOutput, which protects their output.
+var valuePrinters = flagsByCommand{
+	"kv get": nil, "kv history": nil, "kv watch": nil, "kv incr": nil, "txn": nil,
+	"kv list": {"long", "json"}, "kv tree": {"values"}, "kv load": {"diff"}, "kv sync": {"diff"},
+	"undo": nil, "restore": nil, "snapshot restore": nil, "journal recover": nil,
+}
+
+// protectPrintedValues calls cliutil.ProtectValues if cmd can print values.
+func protectPrintedValues(cmd *cobra.Command) {
+	flags, prints := valuePrinters[strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")]
+	if prints && (flags == nil || cliutil.AllSet(cmd, flags...)) && !cliutil.AllSet(cmd, "keys") {
+		cliutil.ProtectValues(cmd)
+	}
+}
