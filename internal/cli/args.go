@@ -113,16 +113,11 @@ func misplacedFlag(cmd *cobra.Command, arg string) error {
 	if !long && len(name) > 1 || cmd == cmd.Root() && (arg == "--version" || arg == "-v") {
 		return nil
 	}
-	for level := cmd.Commands(); len(level) > 0; {
-		var below []*cobra.Command
-		for _, sub := range level {
-			if f := lookupFlag(sub, arg); f != nil {
-				return problem.New("put it after the full command name, as in "+sub.CommandPath()+" --"+f.Name,
-					"--%s is a flag of a subcommand of %s", f.Name, cmd.CommandPath())
-			}
-			below = append(below, sub.Commands()...)
+	for _, sub := range cliutil.CommandsBelow(cmd) {
+		if f := lookupFlag(sub, arg); f != nil {
+			return problem.New("put it after the full command name, as in "+sub.CommandPath()+" --"+f.Name,
+				"--%s is a flag of a subcommand of %s", f.Name, cmd.CommandPath())
 		}
-		level = below
 	}
 	return cliutil.UnknownFlag(cmd, name, long)
 }

@@ -1,11 +1,23 @@
-// Package cli implements the holdfast command line.
+// Package cli assembles the holdfast command line. It has the root command, help and completion, and
+// the handling of flags that applies to every command.
 //
-// Each file is named after the command that it implements: kv.go and kv_watch.go hold "holdfast kv"
-// and "holdfast kv watch". root.go builds the command tree. The jobs_ files also serve send,
-// mirror, compare, import and export, which all start or imitate jobs.
+// Each group of commands is a package below this one: doctor, and those whose names end in "cmd". Only
+// three groups import another: kvcmd includes the subcommands of filescmd, restorecmd builds on
+// backupcmd, and doctor reads the settings of agentcmd. The groups share these packages, each of which
+// imports only those listed before it:
 //
-// The agent command is in package agentcmd, and doctor and support-bundle are in package doctor.
-// Package cliutil has the code that all of them share.
+//	cliutil      connections, settings, files, confirmations and exit statuses
+//	display      tables, times and the JSON form of keys
+//	proctree     the descendants of this process
+//	follow       warnings of commands that keep running
+//	kvexport     the file format of kv export
+//	guard        checks for likely mistakes
+//	consistency  flags for stale reads and awaited writes
+//	origin       the record of where a file came from
+//	keyfile      the keys in snapshot files and exports
+//	undohint     the command line that undoes a bulk write
+//
+// Package clitest is the harness for their tests.
 package cli
 
 import (

@@ -49,10 +49,24 @@ HOLDFAST_TOKEN.`,
 	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	root.SetHelpFunc(printHelp)
 	return cliutil.Group(root,
-		aclcmd.NewCommand(), agentcmd.NewCommand(run), backupcmd.NewCommand(), devcmd.NewBenchCommand(), backupcmd.NewCheckCommand(), jobscmd.NewCompareCommand(), devcmd.NewCommand(), doctor.NewCommand(), sitescmd.NewEdgesCommand(), execcmd.NewCommand(), jobscmd.NewExportCommand(),
-		jobscmd.NewImportCommand(), jobscmd.NewCommand(), backupcmd.NewJournalCommand(), backupcmd.NewJournalsCommand(), kvcmd.NewCommand(), lockcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(), newMan(), jobscmd.NewMirrorCommand(), jobscmd.NewMirrorsCommand(),
-		operatorcmd.NewCommand(), quotacmd.NewCommand(), operatorcmd.NewRejoinCommand(), sitescmd.NewReplicaCommand(), sitescmd.NewReplicasCommand(), restorecmd.NewCommand(), jobscmd.NewSendCommand(), lockcmd.NewSessionCommand(), sitescmd.NewCommand(),
-		restorecmd.NewSnapshotCommand(), sitescmd.NewStatusCommand(), doctor.NewSupportBundleCommand(), sitescmd.NewTopCommand(), kvcmd.NewTxnCommand(), restorecmd.NewUndoCommand(), newVersion())
+		aclcmd.NewCommand(), aclcmd.NewLoginCommand(), aclcmd.NewLogoutCommand(),
+		agentcmd.NewCommand(run),
+		backupcmd.NewCheckCommand(), backupcmd.NewCommand(), backupcmd.NewJournalCommand(),
+		backupcmd.NewJournalsCommand(),
+		devcmd.NewBenchCommand(), devcmd.NewCommand(),
+		doctor.NewCommand(), doctor.NewSupportBundleCommand(),
+		execcmd.NewCommand(),
+		jobscmd.NewCommand(), jobscmd.NewCompareCommand(), jobscmd.NewExportCommand(), jobscmd.NewImportCommand(),
+		jobscmd.NewMirrorCommand(), jobscmd.NewMirrorsCommand(), jobscmd.NewSendCommand(),
+		kvcmd.NewCommand(), kvcmd.NewTxnCommand(),
+		lockcmd.NewCommand(), lockcmd.NewSessionCommand(),
+		operatorcmd.NewCommand(), operatorcmd.NewRejoinCommand(),
+		quotacmd.NewCommand(),
+		restorecmd.NewCommand(), restorecmd.NewSnapshotCommand(), restorecmd.NewUndoCommand(),
+		sitescmd.NewCommand(), sitescmd.NewEdgesCommand(), sitescmd.NewReplicaCommand(),
+		sitescmd.NewReplicasCommand(), sitescmd.NewStatusCommand(), sitescmd.NewTopCommand(),
+		newMan(), newVersion(),
+	)
 }
 
 // prepareFlags runs before every command. It fills in flags from the root command's flags, the

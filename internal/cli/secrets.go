@@ -30,11 +30,7 @@ func checkTokenFiles(cmd *cobra.Command) (err error) {
 		if !strings.HasSuffix(f.Name, "token-file") {
 			return
 		}
-		paths := []string{f.Value.String()}
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			paths = list.GetSlice()
-		}
-		for _, path := range paths {
+		for _, path := range cliutil.FlagValues(f) {
 			if kind := cliutil.SecretKind(cliutil.FileHead(path)); kind != "" && err == nil {
 				err = cliutil.Guard(cmd, "", fmt.Sprintf("--%s %s looks like %s", f.Name, path, kind), "name the file with the token, or unset "+cliutil.StrictVariable+" if this is one")
 			}

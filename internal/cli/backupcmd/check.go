@@ -51,11 +51,7 @@ directory could not be checked.`,
 			if err != nil {
 				return cliutil.WithStatus(cliutil.ExitUncheckable, err)
 			}
-			if asJSON {
-				err = cliutil.WriteJSON(cmd.OutOrStdout(), r)
-			} else {
-				err = r.print(cmd.OutOrStdout())
-			}
+			err = cliutil.Report(cmd, asJSON, r, r.print)
 			if err != nil {
 				return cliutil.WithStatus(cliutil.ExitUncheckable, err)
 			}

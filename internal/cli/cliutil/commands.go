@@ -2,6 +2,7 @@ package cliutil
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -42,20 +43,13 @@ var synonyms = map[string][]string{
 	"backup": {"save"}, "dump": {"export"}, "server": {"agent"}, "start": {"agent"},
 }
 
-// commandNamed searches the commands below cmd breadth-first for name. It returns nil if there is
-// no such command.
-func commandNamed(cmd *cobra.Command, name string) *cobra.Command {
-	for level := cmd.Commands(); len(level) > 0; {
-		var below []*cobra.Command
-		for _, c := range level {
-			if c.Name() == name && c.IsAvailableCommand() {
-				return c
-			}
-			below = append(below, c.Commands()...)
-		}
-		level = below
+// CommandsBelow returns all commands below cmd in breadth-first order.
+func CommandsBelow(cmd *cobra.Command) []*cobra.Command {
+	all := slices.Clone(cmd.Commands())
+	for i := 0; i < len(all); i++ {
+		all = append(all, all[i].Commands()...)
 	}
-	return nil
+	return all
 }
 
 // WrongSubcommand returns the error for an unknown subcommand of cmd, with a suggestion.
@@ -65,8 +59,10 @@ func WrongSubcommand(cmd *cobra.Command, got string) error {
 	}
 	words, other := synonyms[got]
 	for _, name := range append([]string{got}, words...) {
-		if c := commandNamed(cmd, name); c != nil {
-			return problem.New("use "+strings.TrimSuffix(c.UseLine(), " [flags]"), "%s has no command %q", cmd.CommandPath(), got)
+		for _, c := range CommandsBelow(cmd) {
+			if c.Name() == name && c.IsAvailableCommand() {
+				return problem.New("use "+strings.TrimSuffix(c.UseLine(), " [flags]"), "%s has no command %q", cmd.CommandPath(), got)
+			}
 		}
 	}
 	var known []string

@@ -203,12 +203,18 @@ func (f *TTLFlag) String() string { return command.FormatTTL(time.Duration(*f)) 
 
 func (*TTLFlag) Type() string { return "span" }
 
-// IsEmptyFlag reports whether a flag's value is empty, or is a list with an empty element.
-func IsEmptyFlag(f *pflag.Flag) bool {
+// FlagValues returns the elements of a list flag, or the only value of any other flag.
+func FlagValues(f *pflag.Flag) []string {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
-		return len(list.GetSlice()) == 0 || slices.Contains(list.GetSlice(), "")
+		return list.GetSlice()
 	}
-	return f.Value.String() == ""
+	return []string{f.Value.String()}
+}
+
+// IsEmptyFlag reports whether a flag has no value, or an empty one.
+func IsEmptyFlag(f *pflag.Flag) bool {
+	values := FlagValues(f)
+	return len(values) == 0 || slices.Contains(values, "")
 }
 
 // AddAllowClearing adds the flag that confirms an empty value for one of flagsThatClearSettings.

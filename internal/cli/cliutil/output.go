@@ -25,6 +25,14 @@ func WriteJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
+// Report prints v as JSON if asJSON is set, and otherwise calls text to print it.
+func Report(cmd *cobra.Command, asJSON bool, v any, text func(io.Writer) error) error {
+	if asJSON {
+		return WriteJSON(cmd.OutOrStdout(), v)
+	}
+	return text(cmd.OutOrStdout())
+}
+
 // Table prints rows in aligned columns. An empty cell is shown as "-".
 func Table(w io.Writer, rows [][]string) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -42,11 +42,7 @@ func checkSecretPath(f *pflag.Flag) error {
 	if !isSecretFlag(f.Name) {
 		return nil
 	}
-	paths := []string{f.Value.String()}
-	if list, ok := f.Value.(pflag.SliceValue); ok {
-		paths = list.GetSlice()
-	}
-	for _, path := range paths {
+	for _, path := range FlagValues(f) {
 		if _, err := os.Lstat(path); err != nil && (SecretKind([]byte(path)) != "" || isOtherSecret(path)) {
 			return problem.New("put the secret in a file, and name that file", "--%s seems to hold a secret instead of a path", f.Name)
 		}

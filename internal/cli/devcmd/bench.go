@@ -132,11 +132,7 @@ peers/etcdclient next to the holdfast binary; "make peers" builds it.`,
 			if err != nil {
 				return err
 			}
-			if conn.JSON {
-				err = cliutil.WriteJSON(cmd.OutOrStdout(), res)
-			} else {
-				err = printBench(cmd.OutOrStdout(), res)
-			}
+			err = cliutil.Report(cmd, conn.JSON, res, func(w io.Writer) error { return printBench(w, res) })
 			if err == nil && !slices.ContainsFunc(res.Operations, func(o bench.Operation) bool { return o.Count > 0 }) && !res.Interrupted {
 				err = problem.New("see the errors above", "no request succeeded")
 			}

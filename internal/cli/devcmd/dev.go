@@ -114,10 +114,7 @@ func newDevStatus(dir *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if asJSON {
-				return cliutil.WriteJSON(cmd.OutOrStdout(), nodes)
-			}
-			return cliutil.Table(cmd.OutOrStdout(), devRows(nodes))
+			return cliutil.Report(cmd, asJSON, nodes, func(w io.Writer) error { return cliutil.Table(w, devRows(nodes)) })
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the output as JSON")

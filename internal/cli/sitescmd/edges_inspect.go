@@ -31,10 +31,7 @@ With ACLs, the token needs agent read permission for the edge's name.`,
 		if err != nil {
 			return err
 		}
-		if conn.JSON {
-			return cliutil.WriteJSON(cmd.OutOrStdout(), s)
-		}
-		return cliutil.Table(cmd.OutOrStdout(), remoteStatusRows(s))
+		return cliutil.Report(cmd, conn.JSON, s, func(w io.Writer) error { return cliutil.Table(w, remoteStatusRows(s)) })
 	})
 }
 

@@ -78,10 +78,7 @@ current state. A learner is ready if it has a complete replica.`,
 		if err != nil {
 			return err
 		}
-		if conn.JSON {
-			return cliutil.WriteJSON(cmd.OutOrStdout(), r)
-		}
-		return r.print(cmd.OutOrStdout())
+		return cliutil.Report(cmd, conn.JSON, r, r.print)
 	})
 }
 
