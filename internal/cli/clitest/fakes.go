@@ -18,9 +18,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 )
 
-// fakeNode is an HTTP server with an in-memory key-value table. HOLDFAST_HTTP_ADDR points at it
+// FakeNode is an HTTP server with an in-memory key-value table. HOLDFAST_HTTP_ADDR points at it
 // while the test runs.
-type fakeNode struct {
+type FakeNode struct {
 	mu       sync.Mutex
 	Index    uint64
 	Entries  map[string]display.Entry
@@ -30,9 +30,9 @@ type fakeNode struct {
 }
 
 // NewFakeNode starts a fake node that keeps its keys in memory, and makes commands connect to it.
-func NewFakeNode(t *testing.T) *fakeNode {
+func NewFakeNode(t *testing.T) *FakeNode {
 	t.Helper()
-	n := &fakeNode{Entries: map[string]display.Entry{}}
+	n := &FakeNode{Entries: map[string]display.Entry{}}
 	s := httptest.NewServer(n)
 	t.Cleanup(s.Close)
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.Listener.Addr().String())
@@ -40,7 +40,7 @@ func NewFakeNode(t *testing.T) *fakeNode {
 }
 
 // Set writes a key at a new revision.
-func (n *fakeNode) Set(key, value string, flags uint64) {
+func (n *FakeNode) Set(key, value string, flags uint64) {
 	n.Index++
 	e, ok := n.Entries[key]
 	if !ok {
@@ -50,7 +50,7 @@ func (n *fakeNode) Set(key, value string, flags uint64) {
 	n.Entries[key] = e
 }
 
-func (n *fakeNode) under(prefix string) []display.Entry {
+func (n *FakeNode) under(prefix string) []display.Entry {
 	es := []display.Entry{}
 	for k, e := range n.Entries {
 		if strings.HasPrefix(k, prefix) {
@@ -61,7 +61,8 @@ func (n *fakeNode) under(prefix string) []display.Entry {
 	return es
 }
 
-func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP implements http.Handler.
+func (n *FakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/v1/txn" {
 		http.NotFound(w, r)
 		return
@@ -135,7 +136,7 @@ func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (n *fakeNode) importPairs(w http.ResponseWriter, r *http.Request, prefix string) {
+func (n *FakeNode) importPairs(w http.ResponseWriter, r *http.Request, prefix string) {
 	_ = http.NewResponseController(w).EnableFullDuplex()
 	lines, done := bufio.NewScanner(r.Body), 0
 	lines.Buffer(nil, 1<<20)
@@ -180,6 +181,7 @@ func NewStubNode(t *testing.T, respond func(http.ResponseWriter, *http.Request) 
 	return n
 }
 
+// ServeHTTP implements http.Handler.
 func (n *StubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	if r.URL.Path == "/v1/multiplex" || r.URL.Path == "/healthz" {

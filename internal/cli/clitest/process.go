@@ -9,23 +9,23 @@ import (
 	"testing"
 )
 
-// execProcess is holdfast in a process of its own, which it may replace or send signals to.
-type execProcess struct {
+// Process is holdfast in a process of its own, which it may replace or send signals to.
+type Process struct {
 	t      *testing.T
 	Cmd    *exec.Cmd
 	output string // the file that has standard output and standard error
 }
 
 // StartExec starts holdfast exec with the given flags and command line.
-func StartExec(t *testing.T, flags string, line ...string) *execProcess {
+func StartExec(t *testing.T, flags string, line ...string) *Process {
 	t.Helper()
 	return StartProcess(t, append(strings.Fields("exec "+flags+" --"), line...)...)
 }
 
 // StartProcess runs a command line in a subprocess, which is killed when the test ends.
-func StartProcess(t *testing.T, args ...string) *execProcess {
+func StartProcess(t *testing.T, args ...string) *Process {
 	t.Helper()
-	p := &execProcess{t: t, output: filepath.Join(t.TempDir(), "output")}
+	p := &Process{t: t, output: filepath.Join(t.TempDir(), "output")}
 	out, err := os.Create(p.output)
 	if err != nil {
 		t.Fatal(err)
@@ -50,19 +50,19 @@ func StartProcess(t *testing.T, args ...string) *execProcess {
 }
 
 // Printed returns the output so far.
-func (p *execProcess) Printed() string {
+func (p *Process) Printed() string {
 	b, _ := os.ReadFile(p.output)
 	return string(b)
 }
 
 // Await waits until the process has printed text.
-func (p *execProcess) Await(text string) {
+func (p *Process) Await(text string) {
 	p.t.Helper()
 	Eventually(p.t, "the process prints "+text, func() bool { return strings.Contains(p.Printed(), text) })
 }
 
 // WantExit waits for the process, and checks its exit status and that it has printed text.
-func (p *execProcess) WantExit(status int, text string) {
+func (p *Process) WantExit(status int, text string) {
 	p.t.Helper()
 	_ = p.Cmd.Wait()
 	if got := p.Cmd.ProcessState.ExitCode(); got != status || !strings.Contains(p.Printed(), text) {

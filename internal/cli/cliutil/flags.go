@@ -190,6 +190,7 @@ func (*ByteSize) Type() string { return "size" }
 // TTLFlag is a flag that holds the TTL of a key. It is zero unless it was given.
 type TTLFlag time.Duration
 
+// Set implements pflag.Value.
 func (f *TTLFlag) Set(text string) error {
 	ttl, err := units.ParseDuration(text)
 	if err != nil || command.CheckTTL(ttl) != nil {
@@ -199,6 +200,7 @@ func (f *TTLFlag) Set(text string) error {
 	return nil
 }
 
+// String implements pflag.Value.
 func (f *TTLFlag) String() string { return command.FormatTTL(time.Duration(*f)) }
 
 func (*TTLFlag) Type() string { return "span" }

@@ -71,7 +71,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 func (d *directTask) checkPartialFile(cmd *cobra.Command, e *kvexport.Extent, partial *keyfile.PartialError) error {
 	warn, repairs := cliutil.Warner(cmd), d.Spec.DeletesAbsent()
 	if covered := e.Recorded(d.flags.file.Record.Prefix); covered != "" && e.Prefix != "" && !repairs {
-		partial = &keyfile.PartialError{e.Prefix + covered}
+		partial = &keyfile.PartialError{Prefix: e.Prefix + covered}
 	}
 	switch {
 	case e.Truncated && d.Spec.Kind != command.JobCompare:

@@ -83,6 +83,7 @@ type HeadRecorder struct {
 	Head   []byte
 }
 
+// Read implements io.Reader.
 func (h *HeadRecorder) Read(b []byte) (int, error) {
 	n, err := h.Reader.Read(b)
 	h.Head = append(h.Head, b[:min(n, HeadSize-len(h.Head))]...)

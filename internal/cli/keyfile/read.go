@@ -51,8 +51,8 @@ func IsGzip(f io.ReaderAt) bool {
 	return string(magic[:]) == "\x1f\x8b"
 }
 
-// keyFile describes a file whose keys have been read.
-type keyFile struct {
+// Info describes a file whose keys have been read.
+type Info struct {
 	origin.Record
 	// LeftBehind has notes about other contents of the file, which are not transferred.
 	LeftBehind []string
@@ -60,7 +60,7 @@ type keyFile struct {
 }
 
 // ReadKeys detects the format of f and calls add for each key in it.
-func ReadKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (about keyFile, err error) {
+func ReadKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (about Info, err error) {
 	whole := func() io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
 	switch {
 	case isBlank(whole()): // a repair from an empty file would delete all keys
@@ -86,7 +86,7 @@ func ReadKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 		if err == nil && !info.Covers(names.Prefix) {
 			err = &PartialError{info.Prefix}
 		}
-		return keyFile{Record: origin.Record{Cluster: info.Cluster, Mode: info.ACLMode, Root: "/"}, Mirrored: info.Mirrored}, err
+		return Info{Record: origin.Record{Cluster: info.Cluster, Mode: info.ACLMode, Root: "/"}, Mirrored: info.Mirrored}, err
 	}
 	names.MayBeOurs = true
 	add = names.Adding(add)
@@ -105,7 +105,7 @@ func ReadKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 			return about, err
 		}
 	}
-	return keyFile{Record: origin.OfExport(f)}, nil
+	return Info{Record: origin.OfExport(f)}, nil
 }
 
 // HasKeys reports whether path is a readable export or snapshot file with at least one key.

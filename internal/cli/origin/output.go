@@ -11,17 +11,17 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// keyAttribute holds the keyNote of a file in a pulled directory, as JSON.
+// keyAttribute holds the KeyNote of a file in a pulled directory, as JSON.
 const keyAttribute = "user.holdfast.key"
 
-// keyNote names the key that a file was last known to equal. The origin of its directory describes only the latest pull.
-type keyNote struct {
+// KeyNote names the key that a file was last known to equal. The origin of its directory describes only the latest pull.
+type KeyNote struct {
 	Cluster, Prefix, Name, Digest string
 	Mode                          command.ACLMode `json:",omitzero"`
 }
 
 // KeyNoteAt returns the note that Record.NoteKey has left on a file, if any.
-func KeyNoteAt(path string) (n keyNote) {
+func KeyNoteAt(path string) (n KeyNote) {
 	_ = json.Unmarshal([]byte(FileNote(path, keyAttribute)), &n)
 	return n
 }
@@ -29,7 +29,7 @@ func KeyNoteAt(path string) (n keyNote) {
 // NoteKey records that the file for r, in the directory dir that has the origin o, holds r's value.
 func (o Record) NoteKey(dir string, r command.Record) {
 	if name, ok := strings.CutPrefix(r.Key, o.Prefix); ok {
-		text, _ := json.Marshal(keyNote{o.Cluster, o.Prefix, name, ContentDigest(r.Value), o.Mode})
+		text, _ := json.Marshal(KeyNote{o.Cluster, o.Prefix, name, ContentDigest(r.Value), o.Mode})
 		if info, err := os.Lstat(filepath.Join(dir, name)); err == nil && info.Mode().IsRegular() {
 			SetFileNote(filepath.Join(dir, name), keyAttribute, string(text))
 		}

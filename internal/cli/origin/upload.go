@@ -64,7 +64,7 @@ func Protected(path string, contents []byte) (found []File) {
 	for at, name := path, ""; note.Mode == "" && recorded.Revision == 0 && path != "" && at != filepath.Dir(at); at = filepath.Dir(at) {
 		name = filepath.Join(filepath.Base(at), name)
 		if o := OfDirectory(filepath.Dir(at)); o.Revision != 0 {
-			note = keyNote{Cluster: o.Cluster, Prefix: o.Prefix, Name: name, Mode: o.Mode}
+			note = KeyNote{Cluster: o.Cluster, Prefix: o.Prefix, Name: name, Mode: o.Mode}
 			break
 		}
 	}

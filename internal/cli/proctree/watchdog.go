@@ -26,20 +26,20 @@ const (
 // watchdogPID identifies the running watchdog, which is a child of this process but no part of the command.
 var watchdogPID atomic.Int64
 
-// watchdog is a process that kills the processes of a command if this process dies. They share their process
+// Watchdog is a process that kills the processes of a command if this process dies. They share their process
 // group with the caller, so that they can use the terminal, and must therefore be found one by one.
-type watchdog struct {
+type Watchdog struct {
 	cmd   *exec.Cmd
 	input io.Writer
 }
 
 // StartWatchdog must be called before the command is started. marker is an entry that only the command's
 // environment has. If no watchdog is needed or can be started, the result is nil, and its methods do nothing.
-func StartWatchdog(marker string, log io.Writer) *watchdog {
+func StartWatchdog(marker string, log io.Writer) *Watchdog {
 	if os.Getpid() == 1 { // The kernel kills the rest of a container.
 		return nil
 	}
-	w := &watchdog{cmd: &exec.Cmd{Args: []string{WatchdogName}, Env: []string{"PATH=" + os.Getenv("PATH"), "MARKER=" + marker}}}
+	w := &Watchdog{cmd: &exec.Cmd{Args: []string{WatchdogName}, Env: []string{"PATH=" + os.Getenv("PATH"), "MARKER=" + marker}}}
 	if err := w.start(); err != nil {
 		fmt.Fprintf(log, "warning: cannot start a watchdog, so the command's processes keep running if holdfast is killed: %v\n", err)
 		return nil
@@ -47,7 +47,7 @@ func StartWatchdog(marker string, log io.Writer) *watchdog {
 	return w
 }
 
-func (w *watchdog) start() (err error) {
+func (w *Watchdog) start() (err error) {
 	w.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Signals for the job must not reach it.
 	if w.cmd.Path, err = ownBinary(); err != nil {
 		return err
@@ -71,14 +71,14 @@ func (w *watchdog) start() (err error) {
 }
 
 // Watch tells the watchdog about a command that has just started.
-func (w *watchdog) Watch(pid int) {
+func (w *Watchdog) Watch(pid int) {
 	if w != nil {
 		fmt.Fprintln(w.input, pid)
 	}
 }
 
 // Stop ends the watchdog, and leaves the command's processes alone.
-func (w *watchdog) Stop() {
+func (w *Watchdog) Stop() {
 	if w != nil {
 		_ = w.cmd.Process.Kill()
 		_ = w.cmd.Wait() // closes the input

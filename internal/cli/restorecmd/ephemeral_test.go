@@ -182,7 +182,7 @@ func TestUndoAndRestore_RestoreOrReportEveryStateOfAKey(t *testing.T) {
 		each(func(key string, then, now clitest.KeyState, recreated bool) {
 			want := then.AfterSession()
 			if then.Kind == "delete" && now != clitest.AbsentKey && now.Kind != "delete" && !recreated {
-				want = clitest.KeyState{"permanent", then.Value} // its holder has released it
+				want = clitest.KeyState{Kind: "permanent", Value: then.Value} // its holder has released it
 			}
 			is, listed := s.State(key), strings.Contains(r.Out, key)
 			if now.Locked() && is != now || is.AfterSession() != want && (!now.Locked() || !listed) {

@@ -18,7 +18,7 @@ func TestRestore_ProtectsTheLocksAndLifetimesOfALostTimeline(t *testing.T) {
 	s := clitest.NewKeyStager(t, l.Config.HTTP)
 	rollBack := clitest.SaveDisk(s, l)
 	stop := clitest.FollowWithJournal(t, "vault", dir)
-	s.Move("l/member", clitest.AbsentKey, clitest.KeyState{"delete", "new"})
+	s.Move("l/member", clitest.AbsentKey, clitest.KeyState{Kind: "delete", Value: "new"})
 	l.Request("PUT", "/v1/kv/l/timed?acquire="+strings.TrimSpace(clitest.Succeed(t, "session", "create", "--ttl", "1h").Out), "")
 	stop()
 	clitest.Succeed(t, "snapshot", "save", file)
@@ -47,17 +47,17 @@ func TestRestore_NamesTheLockedKeysThatItKeeps(t *testing.T) {
 	l, file := clitest.NewNode(t), filepath.Join(t.TempDir(), "file")
 	clitest.StartNodeWithKeys(t, l, "k", "held")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)
-	s.Move("equal", clitest.AbsentKey, clitest.KeyState{"release", "a"})
+	s.Move("equal", clitest.AbsentKey, clitest.KeyState{Kind: "release", Value: "a"})
 	l.Request("PUT", "/v1/kv/k?cas=0", "") // an entry without a revision
 	clitest.Succeed(t, "snapshot", "save", file)
-	s.Move("held", clitest.AbsentKey, clitest.KeyState{"release", "new"})
+	s.Move("held", clitest.AbsentKey, clitest.KeyState{Kind: "release", Value: "new"})
 	for strict := range 2 {
 		t.Setenv(cliutil.StrictVariable, fmt.Sprint(strict))
 		clitest.WantOnStderr(t, strict, `the source: "held";`, "restore", "--from", file, "--yes", "--all")
 		clitest.WantOnStderr(t, strict, `the source: "held";`, "snapshot", "restore", file, "--yes")
 	}
 	clitest.Succeed(t, "lock", "--try", "free", "--", "true") // the cluster's own past needs no pause
-	s.Move("held", clitest.KeyState{"release", "new"}, clitest.KeyState{"permanent", "new"})
+	s.Move("held", clitest.KeyState{Kind: "release", Value: "new"}, clitest.KeyState{Kind: "permanent", Value: "new"})
 	clitest.Succeed(t, "restore", "--from", file, "--yes", "--all")
 }
 
@@ -78,9 +78,9 @@ func TestRestore_PrintsACommandThatRestoresAKeptKey(t *testing.T) {
 	s := clitest.NewKeyStager(t, l.Config.HTTP)
 	want := s.State("held")
 	clitest.FollowWithJournal(t, "vault", dir)()
-	s.Move("held", clitest.AbsentKey, clitest.KeyState{"release", "new"})
+	s.Move("held", clitest.AbsentKey, clitest.KeyState{Kind: "release", Value: "new"})
 	message := clitest.Succeed(t, "restore", "--from", dir, "--yes").Err
-	s.Move("held", clitest.KeyState{"release", "new"}, clitest.KeyState{"permanent", "new"})
+	s.Move("held", clitest.KeyState{Kind: "release", Value: "new"}, clitest.KeyState{Kind: "permanent", Value: "new"})
 	clitest.FollowWithJournal(t, "vault", dir)()
 	if runRemedy(t, message); s.State("held") != want {
 		t.Errorf("got %v after %q", s.State("held"), message)
@@ -169,7 +169,7 @@ func TestRestore_ObjectsToLocksThatBothClustersHold(t *testing.T) {
 	start := func() {
 		l := clitest.NewNode(t)
 		clitest.StartNodeWithKeys(t, l, "k")
-		clitest.NewKeyStager(t, l.Config.HTTP).Move("held", clitest.AbsentKey, clitest.KeyState{"delete", "a"})
+		clitest.NewKeyStager(t, l.Config.HTTP).Move("held", clitest.AbsentKey, clitest.KeyState{Kind: "delete", Value: "a"})
 	}
 	start()
 	clitest.Succeed(t, "snapshot", "save", file)
