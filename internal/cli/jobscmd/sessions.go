@@ -1,7 +1,9 @@
 package jobscmd
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -54,4 +56,63 @@ func (s *sessionKeys) warn(cmd *cobra.Command, kind command.JobKind) {
 func (f *jobFlags) checksSessions(cmd *cobra.Command, spec *command.JobSpec) bool {
 	return spec.Kind == command.JobSend && cliutil.MustConfirm(cmd, spec.AllowPermanent) &&
 		(f.unknownSessions || spec.From.System != "" || !spec.From.Local() || f.mirrorsSessionKeys(cmd))
+}
+
+const mirrorCopyAdvice = "leave such keys out with --except, use holdfast send --mode keep to add only the missing keys"
+
+// checkMirroredSource requires --force if a preview has found that a mirror's copy would destroy keys that it may
+// never have received. The argument equal is as in pruneTally.sizes.
+func (f *jobFlags) checkMirroredSource(cmd *cobra.Command, spec *command.JobSpec, tally pruneTally, equal uint64) error {
+	for i := range tally {
+		atSource, _ := tally.sizes(i, equal) // The job has a stricter check for an empty source.
+		if k := tally[i].doubtful; k != nil {
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), mirrorCopyAdvice)
+		} else if k := tally[i].moved; k != nil && len(spec.Keys) == 0 {
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "leave it out with --except")
+		} else if k := tally[i].undelivered; k != nil && f.followsMirror && atSource > 0 {
+			return cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "list such keys with --dry-run, and first copy them to the source with holdfast send --keys FILE --mode overwrite")
+		}
+	}
+	// A target that is reached as Consul or etcd does not know its mirror, but the cluster that runs the job does.
+	from, to := spec.From, spec.To[0]
+	if f.compared != nil {
+		from = *f.compared
+	}
+	if from.Local() || !to.Local() || !tally[0].destroys {
+		return nil
+	}
+	c, err := f.conn.Open()
+	if err != nil {
+		return err
+	}
+	var jobs []command.Job
+	if err := guard.Read(cmd, "whether the source is a mirror", func(ctx context.Context) (err error) {
+		jobs, err = c.Jobs(ctx)
+		return err
+	}, "force"); err != nil {
+		return err
+	}
+	overlap := func(a, b command.Endpoint) bool {
+		return command.Scope{Prefix: a.Prefix, Except: spec.Except}.Overlaps(command.Scope{Prefix: b.Prefix})
+	}
+	for _, j := range jobs {
+		if j.Kind != command.JobMirror || j.State == command.JobDone || j.To[0].System == "" || !overlap(to, j.From) || !overlap(from, j.To[0]) {
+			continue
+		}
+		if j.To[0].System == from.System || slices.Contains(j.To[0].Addresses, from.Addresses[0]) {
+			hazard := fmt.Sprintf("the source may be a partial or outdated copy made by mirror %s, and replaces or deletes keys such as %q", j.ID, to.Prefix+tally[0].firstDestroyed)
+			return cliutil.Guard(cmd, "force", hazard, mirrorCopyAdvice)
+		}
+	}
+	return nil
+}
+
+// mirrorsSessionKeys reports whether the cluster is known to mirror keys that may end with their session.
+func (f *jobFlags) mirrorsSessionKeys(cmd *cobra.Command) bool {
+	c, err := f.conn.Open()
+	if err != nil {
+		return false
+	}
+	mirrors, _ := c.Mirrors(cmd.Context()) // The job's results name such keys in any case.
+	return slices.ContainsFunc(mirrors, func(m command.MirrorStatus) bool { return m.Copy.Ephemeral })
 }

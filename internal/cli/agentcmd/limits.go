@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
@@ -137,4 +138,16 @@ func garbagePercent(live uint64) int {
 		percent *= 2
 	}
 	return percent
+}
+
+// minProcs is the minimum GOMAXPROCS, however few CPUs the host has. On a busy host, the kernel may
+// deschedule two threads that are copying a large value for a tenth of a second. If they held all
+// Ps, the node could not respond to heartbeats in that time.
+const minProcs = 4
+
+// raiseMaxProcs raises GOMAXPROCS to minProcs, unless the environment sets it.
+func raiseMaxProcs() {
+	if os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) < minProcs {
+		runtime.GOMAXPROCS(minProcs)
+	}
 }
