@@ -14,20 +14,12 @@ import (
 	"time"
 )
 
-// showsSlack names the variable that makes this test binary act as a node that prints the timer
+// ShowsSlack names the variable that makes this test binary act as a node that prints the timer
 // slack of its threads, followed by its process ID.
-const showsSlack = "TEST_SHOWS_SLACK"
+const ShowsSlack = "TEST_SHOWS_SLACK"
 
-func TestMain(m *testing.M) {
-	if slack := os.Getenv(showsSlack); slack == "" {
-		m.Run()
-	} else if err := showSlack(slack); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-}
-
-func showSlack(slack string) error {
+// ShowSlack is the subprocess that ShowsSlack selects.
+func ShowSlack(slack string) error {
 	d, err := time.ParseDuration(slack)
 	if err != nil {
 		return err
@@ -59,7 +51,7 @@ func TestWithTimerSlack_AppliesToAllThreads(t *testing.T) {
 	usual := fmt.Sprint(timerSlack())
 	for slack, want := range map[string]string{"0": usual, "3ms": "3000000"} {
 		cmd := exec.Command(os.Args[0])
-		cmd.Env = append(os.Environ(), showsSlack+"="+slack)
+		cmd.Env = append(os.Environ(), ShowsSlack+"="+slack)
 		cmd.Stderr = os.Stderr
 		out, err := cmd.StdoutPipe()
 		if err != nil {
@@ -94,7 +86,7 @@ func TestWithTimerSlack_KeepsParentDeathSignal(t *testing.T) {
 	defer func() { _, _ = in.Close(), keep.Close() }()
 	var out io.ReadCloser
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), showsSlack+"=3ms")
+	cmd.Env = append(os.Environ(), ShowsSlack+"=3ms")
 	cmd.Stdin = in
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if out, err = cmd.StdoutPipe(); err != nil {
