@@ -24,11 +24,15 @@ type Node struct {
 	Stop   func() error
 }
 
+// notStrict keeps a node from inheriting the strict mode that a test has set for its commands. A strict
+// node listens for an earlier cluster for several seconds before it forms one.
+const notStrict = "--strict=false"
+
 // NewNode configures the only voter of a new cluster, without starting it.
 func NewNode(t *testing.T) *Node {
 	t.Helper()
 	free := FreeAddresses(t, 2)
-	cfg, r := ParseAgent(t, "--node=n1", "--site=home", "--home", "--bootstrap-expect=1", "--log-level=error",
+	cfg, r := ParseAgent(t, "--node=n1", "--site=home", "--home", "--bootstrap-expect=1", "--log-level=error", notStrict,
 		"--data-dir", filepath.Join(t.TempDir(), "n1"), "--http", free[0], "--raft", free[1])
 	if r.Status != 0 {
 		t.Fatal(r.Err)
@@ -100,7 +104,7 @@ func StartBootstrapped(t *testing.T) (l *Node, management string) {
 func StartWithACL(t *testing.T, flags ...string) *Node {
 	t.Helper()
 	free := FreeAddresses(t, 2)
-	flags = append(flags, "--node=n1", "--site=home", "--home", "--acl", "--log-level=error",
+	flags = append(flags, "--node=n1", "--site=home", "--home", "--acl", "--log-level=error", notStrict,
 		"--data-dir", filepath.Join(t.TempDir(), "n1"), "--http", free[0], "--raft", free[1])
 	cfg, r := ParseAgent(t, flags...)
 	if r.Status != 0 {

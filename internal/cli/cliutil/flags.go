@@ -203,6 +203,7 @@ func (f *TTLFlag) Set(text string) error {
 // String implements pflag.Value.
 func (f *TTLFlag) String() string { return command.FormatTTL(time.Duration(*f)) }
 
+// Type implements pflag.Value.
 func (*TTLFlag) Type() string { return "span" }
 
 // FlagValues returns the elements of a list flag, or the only value of any other flag.

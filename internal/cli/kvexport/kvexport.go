@@ -227,7 +227,7 @@ func (e *Extent) Add(key string) {
 	}
 }
 
-// Recorded returns the text by which the origin's prefix is longer than e.prefix, if that fits the keys.
+// Recorded returns the text by which the exported prefix is longer than e.Prefix, if that fits the keys.
 func (e *Extent) Recorded(exported string) string {
 	if covered, ok := strings.CutPrefix(exported, e.Prefix); ok && strings.HasPrefix(e.first, covered) && strings.HasPrefix(e.Last, covered) {
 		return covered

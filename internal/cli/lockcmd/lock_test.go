@@ -52,6 +52,13 @@ func quitWithWork(string) error {
 func TestLock_SIGQUITStopsTheChild(t *testing.T) {
 	self := exec.Command(os.Args[0])
 	self.Env = append(os.Environ(), quitsWithWork+"=1")
+	// The subprocess may exit before it has killed its last descendant, which a later test would count as its own.
+	self.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	t.Cleanup(func() {
+		if self.Process != nil {
+			_ = syscall.Kill(-self.Process.Pid, syscall.SIGKILL)
+		}
+	})
 	if out, err := self.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%.300s", err, out)
 	}

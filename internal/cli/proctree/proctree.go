@@ -26,7 +26,7 @@ func (p process) in(list []process) bool {
 // replaces itself with this program leaves it children, such as a logger, which must not be stopped.
 var Inherited = sync.OnceValue(func() []process { return descendantsExcept(nil) })
 
-// Track must be called before a command is started, so that descendants finds the command's
+// Track must be called before a command is started, so that Descendants finds the command's
 // processes and no others.
 func Track() {
 	becomeSubreaper()
