@@ -71,7 +71,7 @@ func (f *WaitFlags) Options(cmd *cobra.Command) (opts []client.WriteOption, err 
 // Wanted reports whether the write must wait for a journal or a site.
 func (f *WaitFlags) Wanted() bool { return f.journals != "" || f.Sites != "" }
 
-// CheckWrite calls check with the metadata of a single write.
+// CheckWrite calls Check with the metadata of a single write.
 func (f *WaitFlags) CheckWrite(meta client.Meta) error {
 	a := command.Awaited{Await: command.AwaitDone, Journaled: meta.Journaled, MissingSites: meta.MissingSites, MissingCount: meta.MissingCount, ClonedEdges: meta.ClonedEdges, ExcludedSites: meta.ExcludedSites, EmptySites: meta.EmptySites}
 	a.ExcludedKeys, a.UncheckedSites = meta.ExcludedKeys, meta.UncheckedSites

@@ -208,7 +208,7 @@ type Extent struct {
 	// Shared is the longest run of whole segments with which all keys continue after prefix.
 	Shared  string
 	HasKeys bool
-	// first and Last are the least and the greatest key. unterminated is set for NDJSON, which has no mark at its end.
+	// first and Last are the least and the greatest key. Unterminated is set for NDJSON, which has no mark at its end.
 	first, Last  string
 	Unterminated bool
 	// Truncated is set if the last record says that more follow.
