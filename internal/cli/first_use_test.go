@@ -46,6 +46,9 @@ func TestACLTokenCreate_PointsToPolicyList(t *testing.T) {
 }
 
 func TestCLI_DescribesVoterThatWaitsForPeers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	free := clitest.FreeAddresses(t, 3)
 	cfg, r := clitest.ParseAgent(t, "--node=n1", "--site=home", "--home", "--log-level=error", "--bootstrap-expect=3",
 		"--join", free[2], "--data-dir", t.TempDir(), "--http", free[0], "--raft", free[1])

@@ -88,6 +88,9 @@ func eachFlag(cmd *cobra.Command, fn func(command string, f *pflag.Flag)) {
 }
 
 func TestFlags_EmptyValuesAreRejectedOnlyWhereDeclared(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	eachFlag(newRoot(nil), func(command string, f *pflag.Flag) {
 		declared, ok := declaredCommands[command]
 		if !ok {
@@ -198,6 +201,9 @@ func stubInput(command string) string {
 }
 
 func TestFlags_HaveAnEffectOrAreRejected(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	t.Chdir(t.TempDir())
 	n, timing := clitest.NewStubNode(t, nil), regexp.MustCompile(` in \S+ \(.*/s\)`)
 	observe := func(command string, flags ...string) string {

@@ -138,6 +138,9 @@ func (s *situation) hasNotWarned() {
 }
 
 func TestFollowers_BehaveAlike(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	startsAtNext := func(state nodeState) func(*situation) {
 		return func(s *situation) {
 			s.set(s.a, state)

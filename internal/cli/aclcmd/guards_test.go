@@ -21,6 +21,9 @@ import (
 )
 
 func TestAdministration_StopsLikelyMistakes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	l := clitest.StartWithACL(t, "--bootstrap-expect=1")
 	l.Request("GET", "/readyz", "")
 	l.WaitMember()

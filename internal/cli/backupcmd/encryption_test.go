@@ -10,6 +10,9 @@ import (
 )
 
 func TestBackupSet_ReportsWrongKeyAndUnencryptedFiles(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	dir := t.TempDir()
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other")
 	right, wrong := filepath.Join(dir, "right"), filepath.Join(dir, "wrong")
@@ -34,6 +37,9 @@ func TestBackupSet_ReportsWrongKeyAndUnencryptedFiles(t *testing.T) {
 }
 
 func TestBackupSet_ReportsADroppedEarlierKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	dir := t.TempDir()
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "other")
 	old, next := filepath.Join(dir, "old"), filepath.Join(dir, "next")

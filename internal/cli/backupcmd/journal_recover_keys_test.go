@@ -14,6 +14,9 @@ import (
 )
 
 func TestJournalRecover_RecoversOrReportsEveryStateOfAKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	type cell struct{ fork, lost, now clitest.KeyState }
 	cells := map[string]cell{}
 	for _, fork := range clitest.KeyStates("a") {

@@ -7,6 +7,9 @@ import (
 )
 
 func TestRestoreDir_StopsInStrictModeIfTheBackupHasMoved(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	old, next := t.TempDir(), t.TempDir()
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "a")
 	clitest.Succeed(t, "backup", "set", "--to", old)

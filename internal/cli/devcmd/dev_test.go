@@ -106,6 +106,9 @@ func (d *devRun) nodes() map[string]devcluster.NodeState {
 func alive(pid int) bool { return syscall.Kill(pid, 0) == nil }
 
 func TestDev_RunsACluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	dir := filepath.Join(shortDir(t), "cluster")
 	httpPort, raftPort := clitest.FreePorts(t, 5), clitest.FreePorts(t, 5)
 	ports := []string{"--http-port", strconv.Itoa(httpPort), "--raft-port", strconv.Itoa(raftPort)}

@@ -8,6 +8,9 @@ import (
 )
 
 func TestDoctor_AdaptsItsRemedyForLostWritesToARestore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	l, dir := clitest.NewNode(t), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "k")
 	clitest.FollowWithJournal(t, "vault", dir)()

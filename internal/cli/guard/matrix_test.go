@@ -148,6 +148,9 @@ func (f copyFixture) prepare(t *testing.T, line, hazard string) string {
 }
 
 func TestBulkCopies_GuardOrDeclareEachHazard(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	f := newCopyFixture(t)
 	for pattern, row := range copyMatrix() {
 		for i, cell := range row {
@@ -180,6 +183,9 @@ func TestBulkCopies_GuardOrDeclareEachHazard(t *testing.T) {
 }
 
 func TestBulkCopies_CheckTheOriginOnlyWhereItMatters(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	f := newCopyFixture(t)
 	clitest.SucceedLines(t, "kv put foreign/other 1")
 	clitest.WantNoWarning(t, "kv import foreign.json", "kv import foreign.json", "kv import foreign.json --prefix new/", "kv import partial.json",

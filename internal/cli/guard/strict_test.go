@@ -53,6 +53,9 @@ func TestStrict_RestoreDoesNotExposeProtectedKeys(t *testing.T) {
 }
 
 func TestExport_NewRunTellsARestoreFromDeletes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t), "replaced/old")
 	target := os.Getenv("HOLDFAST_HTTP_ADDR")
 	clitest.StartNodeWithKeys(t, clitest.NewNode(t))

@@ -92,6 +92,9 @@ func TestMirror_GuardsAnEndWithoutASwitchover(t *testing.T) {
 }
 
 func TestJobsSwitch_StopsIfFencingTokensWouldGoBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	source := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, source, "switched/a", "forced/a", "ended/a")
 	clitest.SucceedLines(t, "lock switched/job -- true", "operator advance-revision --yes", "operator lock-pause end --yes")
@@ -113,6 +116,9 @@ func TestJobsSwitch_StopsIfFencingTokensWouldGoBack(t *testing.T) {
 }
 
 func TestJobsSwitch_PausesHeldAndReservedLocks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	source := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, source, "free/a", "timed/a", "held/a", "revoked/a", "deleted/a")
 	for _, id := range []string{"timed", "held", "revoked", "deleted"} {

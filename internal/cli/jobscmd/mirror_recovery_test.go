@@ -12,6 +12,9 @@ import (
 )
 
 func TestJobsSwitch_WaitsForTheRequiredJournalsOfTheTarget(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	c := clitest.StartLocalMirror(t)
 	ctx, stall := context.WithCancel(t.Context())
 	acknowledge := func() {

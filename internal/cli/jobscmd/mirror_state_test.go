@@ -11,6 +11,9 @@ import (
 )
 
 func TestCopy_GuardsMirroredKeysThatMayEndWithASession(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	source := startMigration(t)
 	t.Chdir(t.TempDir())
 	clitest.Succeed(t, "mirror", "m/", "--id", "m", "--from", "http://"+source)

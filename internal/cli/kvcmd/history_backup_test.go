@@ -41,6 +41,9 @@ func TestKVHistory_ListsTheChangesThatARestoreHasDiscarded(t *testing.T) {
 }
 
 func TestKVHistory_ContinuesInTheBackup(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	l := clitest.NewNode(t)
 	l.Config.History.Age, l.Config.History.Changes = time.Second, 5
 	clitest.StartNodeWithKeys(t, l, "other")
@@ -103,6 +106,9 @@ func TestKVHistory_ContinuesInTheBackup(t *testing.T) {
 }
 
 func TestKVHistory_ContinuesPastAGapInTheBackup(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	l := clitest.NewNode(t)
 	l.Config.History.Age, l.Config.History.Changes = time.Second, 5
 	clitest.StartNodeWithKeys(t, l, "other")

@@ -69,6 +69,9 @@ func prepareFiles(t *testing.T, steps, command, prefix, other string) {
 }
 
 func TestOrigin_GuardsEachCommandInEachState(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	clitest.StartStrictWithKeys(t, "k")
 	other := os.Getenv("HOLDFAST_HTTP_ADDR")
 	clitest.StartStrictWithKeys(t, "k")

@@ -119,6 +119,9 @@ func TestKVImport_ObjectsToAKeyThatMayBeEphemeral(t *testing.T) {
 }
 
 func TestMirror_DoesNotSilentlyMakeEphemeralKeysPermanent(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "m/plain")
 	for _, behavior := range []string{"delete", "release"} {

@@ -26,6 +26,9 @@ func TestRestoreDir_NamesALaterRequirement(t *testing.T) {
 }
 
 func TestJournal_IsNotStoppedByMistake(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	clitest.StartStrictWithACLs(t, "t/a")
 	clitest.SucceedLines(t, "snapshot save before")
 	token := clitest.TokenFrom(t, "acl", "token", "create", "--read-prefix=t/")

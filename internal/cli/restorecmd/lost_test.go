@@ -73,6 +73,9 @@ func runRemedy(t *testing.T, message string) {
 }
 
 func TestRestore_PrintsACommandThatRestoresAKeptKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	l, dir := clitest.NewNode(t), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "k", "held")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)
@@ -113,6 +116,9 @@ func TestRestore_ObjectsToARebuildFromAFileIfJournalsWereRequired(t *testing.T) 
 }
 
 func TestRestore_DoesNotRepeatAPauseThatTheClusterHasEnded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	l, dir := clitest.NewNode(t), t.TempDir()
 	clitest.StartNodeWithKeys(t, l, "k", "l/a")
 	rollBack := clitest.SaveDisk(clitest.NewKeyStager(t, l.Config.HTTP), l)

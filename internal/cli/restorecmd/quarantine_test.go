@@ -12,6 +12,9 @@ import (
 )
 
 func TestRestore_AllowsForQuarantinedRevisions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	old, backup, file := clitest.NewNode(t), t.TempDir(), filepath.Join(t.TempDir(), "file")
 	check := func(err error) {
 		t.Helper()

@@ -33,6 +33,9 @@ func wantHoldersCovered(t *testing.T, l *clitest.Node, route string) {
 }
 
 func TestRestore_PausesLostLocksOnEveryRoute(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	l := clitest.NewNode(t)
 	clitest.StartNodeWithKeys(t, l, "k", "l/a")
 	s := clitest.NewKeyStager(t, l.Config.HTTP)

@@ -52,6 +52,9 @@ func wantPauseOnEveryRoute(t *testing.T, source string, length time.Duration, wi
 }
 
 func TestRestore_RemembersALostEnd(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	for _, damage := range []string{"corrupt", "purged", "missing", "no manifest"} {
 		t.Run(damage, func(t *testing.T) {
 			old, backup := clitest.NewNode(t), t.TempDir()
@@ -100,6 +103,9 @@ func TestRestore_RemembersALostEnd(t *testing.T) {
 }
 
 func TestRestore_ContinuesARunningPause(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs in make test-long")
+	}
 	old, backup, file := clitest.NewNode(t), t.TempDir(), filepath.Join(t.TempDir(), "file")
 	clitest.StartNodeWithKeys(t, old, "a", "l/k")
 	clitest.Succeed(t, "backup", "set", "--to", backup)
