@@ -47,7 +47,7 @@ var cliImports = []rule{
 		"it describes files, whichever command has written them"},
 	{"internal/cli/keyfile", []string{
 		"command", "internal/cli/cliutil", "internal/cli/guard", "internal/cli/kvexport", "internal/cli/origin",
-		"internal/transfer", "internal/transfer/foreign", "internal/util/problem", "store",
+		"internal/transfer", "internal/transfer/foreign", "internal/util/problem", "store/snapfile",
 	},
 		"it reads files for several command groups"},
 	{"internal/cli/undohint", []string{"client", "internal/cli/cliutil", "internal/cli/kvexport"},
@@ -95,15 +95,15 @@ var cliImports = []rule{
 		"it starts the development tools"},
 	{"internal/cli/backupcmd", []string{
 		"client", "command", "internal/backup/journal", "internal/cli/cliutil", "internal/cli/consistency",
-		"internal/cli/display", "internal/cli/guard", "internal/cli/origin", "internal/security/acl",
-		"internal/util/problem", "internal/util/retry", "internal/util/units", "store",
+		"internal/cli/display", "internal/cli/guard", "internal/cli/origin", "internal/security/acl", "internal/util/problem",
+		"internal/util/retry", "internal/util/units", "store", "store/check", "store/snapfile",
 	},
 		"it writes and checks journals"},
 	{"internal/cli/restorecmd", []string{
 		"client", "command", "internal/backup/journal", "internal/cli/agentcmd", "internal/cli/backupcmd",
 		"internal/cli/cliutil", "internal/cli/consistency", "internal/cli/display", "internal/cli/guard",
-		"internal/cli/keyfile", "internal/cli/origin", "internal/security/acl", "internal/util/problem",
-		"internal/util/retry", "internal/util/units", "store",
+		"internal/cli/keyfile", "internal/cli/origin", "internal/security/acl", "internal/util/problem", "internal/util/retry",
+		"internal/util/units", "store", "store/disk", "store/snapfile",
 	},
 		"it restores from the journals that backupcmd opens, and from snapshot files"},
 	{"internal/cli/jobscmd", []string{

@@ -64,15 +64,15 @@ var sharedImports = []rule{
 	{"internal/backup/undo", []string{"command", "internal/keyplan"},
 		"it reads and writes like any client, so that ACLs apply to it"},
 	{"internal/backup/journal", []string{
-		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
-		"internal/util/wake", "store", "store/datadir",
+		"command", "internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry", "internal/util/wake", "store",
+		"store/datadir", "store/disk", "store/snapfile",
 	},
 		"it writes files outside the cluster, for a node or for a client"},
 	{"internal/backup/journal/journaltest", []string{"command", "fsm", "internal/backup/journal", "store"},
 		"it provides an in-memory store and cluster for tests"},
 	{"internal/backup", []string{
 		"command", "internal/backup/journal", "internal/backup/undo", "internal/security/acl", "internal/tasklease",
-		"internal/util/retry", "internal/util/units", "store",
+		"internal/util/retry", "internal/util/units", "store", "store/snapfile",
 	},
 		"it declares the interface that it needs from a node"},
 	{"internal/configfiles/document", []string{"command", "internal/util/problem"},

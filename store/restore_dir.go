@@ -56,8 +56,8 @@ type RestoreTarget struct {
 
 // RestoredDir is the result of RestoreDir.
 type RestoredDir struct {
-	// SnapshotInfo describes the source, and counts the records that were restored.
-	SnapshotInfo
+	// Info describes the source, and counts the records that were restored.
+	snapfile.Info
 	// NewCluster is the cluster that the directory belongs to, and Index is its first revision.
 	NewCluster command.Cluster
 	Index      uint64

@@ -21,7 +21,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // Backups is a workload that backs the cluster up into a journal. The journal's storage is slow and
@@ -197,10 +198,10 @@ func restoreRevision(ctx context.Context, r *journal.Reader, s *journal.Span, re
 	p := journal.Point{Span: s}
 	p.Revision = revision
 	var snapshot bytes.Buffer
-	if _, err := r.WriteSnapshot(ctx, &snapshot, p, new("backups/"), nil, store.Scratch{}); err != nil {
+	if _, err := r.WriteSnapshot(ctx, &snapshot, p, new("backups/"), nil, disk.Scratch{}); err != nil {
 		return m, err
 	}
-	_, err := store.ReadSnapshot(&snapshot, func(rec command.Record) error {
+	_, err := snapfile.Read(&snapshot, func(rec command.Record) error {
 		if name, ok := strings.CutPrefix(rec.Key, backupTraces); ok {
 			m.Writes[name] = rec.ModifyRevision
 		} else if rec.Key != "backups/level" {

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/backup/undo"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // FindInHistory looks up a point in this node's history by revision, or by time if revision is 0.
@@ -154,9 +155,9 @@ func wrapReadError(err error) error {
 func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, apply bool, plan *command.UndoPlan) undo.Past {
 	var ancestor bool
 	past := s.sorted(ctx, func(fn func(*command.Change) error) error {
-		locks, emit := journal.NewLocks(), store.MarkEphemeral(store.Under(&prefix, fn))
+		locks, emit := journal.NewLocks(), snapfile.MarkEphemeral(snapfile.Under(&prefix, fn))
 		restored := accessSettings{}
-		info, err := store.ReplaySnapshot(archive, func(c *command.Change) error {
+		info, err := snapfile.Replay(archive, func(c *command.Change) error {
 			if name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings); ok && prefix == "" && !apply {
 				restored.add(name, c.Record.Value)
 			}
@@ -193,7 +194,7 @@ func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix 
 	}
 }
 
-func (s *Service) sorted(ctx context.Context, replay store.Replay) undo.Past {
+func (s *Service) sorted(ctx context.Context, replay snapfile.Changes) undo.Past {
 	return func(fn func(command.Change) error) error {
 		select {
 		case s.sorting <- struct{}{}:
@@ -205,6 +206,6 @@ func (s *Service) sorted(ctx context.Context, replay store.Replay) undo.Past {
 		if err != nil {
 			return err
 		}
-		return store.SortChanges(tmp, replay, fn)
+		return snapfile.SortChanges(tmp, replay, fn)
 	}
 }

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // sourceHolders describes the locks under a prefix that is restored from another cluster or a lost timeline.
 type sourceHolders struct {
-	store.SourceLocks
+	snapfile.SourceLocks
 	prefix string
 	cause  string // as in command.LockPause
 	lost   bool   // as in command.UndoPlan

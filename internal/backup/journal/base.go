@@ -9,14 +9,15 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // putBase stores a new base, whose contents are the snapshot that the callback write produces. The
 // callback must also set the timeline and revisions in f, which determine the file's name. The
 // snapshot is parsed while it is being spooled, so a base that could not be restored is never
 // stored.
-func putBase(ctx context.Context, to Store, tmp store.Scratch, r Recipients, write func(f *File, w io.Writer) error) (File, error) {
+func putBase(ctx context.Context, to Store, tmp disk.Scratch, r Recipients, write func(f *File, w io.Writer) error) (File, error) {
 	f := File{Kind: kindBase, Encrypted: len(r) > 0}
 	spool, err := tmp.Create()
 	if err != nil {
@@ -34,7 +35,7 @@ func putBase(ctx context.Context, to Store, tmp store.Scratch, r Recipients, wri
 		buffered := bufio.NewWriterSize(w, 64<<10)
 		_ = w.CloseWithError(cmp.Or(write(&f, buffered), buffered.Flush()))
 	})
-	_, err = store.ReplaySnapshot(io.TeeReader(archive, out), func(*command.Change) error { return nil })
+	_, err = snapfile.Replay(io.TeeReader(archive, out), func(*command.Change) error { return nil })
 	_ = archive.Close()
 	writing.Wait()
 	if err = cmp.Or(err, out.Close()); err != nil {
@@ -46,14 +47,14 @@ func putBase(ctx context.Context, to Store, tmp store.Scratch, r Recipients, wri
 }
 
 // replayBase calls fn for each record of a base.
-func (f *File) replayBase(ctx context.Context, from Store, ids Identities, fn func(*command.Change) error) (info store.SnapshotInfo, err error) {
+func (f *File) replayBase(ctx context.Context, from Store, ids Identities, fn func(*command.Change) error) (info snapfile.Info, err error) {
 	err = f.read(ctx, from, func(r io.Reader) (err error) {
 		if f.Encrypted {
 			if r, err = ids.decrypt(r); err != nil {
 				return err
 			}
 		}
-		if info, err = store.ReplaySnapshot(r, fn); err == nil && info.Revision != f.To.Revision {
+		if info, err = snapfile.Replay(r, fn); err == nil && info.Revision != f.To.Revision {
 			err = f.corruptError("it is a snapshot of revision %d, which does not match its name", info.Revision)
 		}
 		return err

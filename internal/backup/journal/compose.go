@@ -14,6 +14,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // Compose writes a new journal from changes that did not come from a Holdfast cluster, and returns
@@ -24,7 +26,7 @@ import (
 // it fails, it removes the files that it has written.
 //
 // After the last change, Compose calls covered for the Prefix, ACLMode and Mirrored of the base.
-func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[command.Change, error], covered func() (store.SnapshotInfo, error)) (last command.Moment, err error) {
+func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[command.Change, error], covered func() (snapfile.Info, error)) (last command.Moment, err error) {
 	if c, err := List(ctx, to); err != nil {
 		return last, err
 	} else if len(c.files) > 0 || c.has(manifestName) {
@@ -68,10 +70,10 @@ func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[comm
 	}
 	// Write the base last, so that a killed process leaves an invalid journal and not one that
 	// looks complete but is too short.
-	_, err = putBase(ctx, to, store.Scratch{}, r, func(f *File, w io.Writer) error {
+	_, err = putBase(ctx, to, disk.Scratch{}, r, func(f *File, w io.Writer) error {
 		f.Timeline, f.To = composedTimeline, c.first
 		info.Cluster, info.Revision, info.Wall = c.first.Cluster, 1, c.first.Time
-		return store.WriteSnapshot(ctx, w, &info, store.Scratch{}, func(func(*command.Change) error) error { return nil })
+		return snapfile.Write(ctx, w, &info, disk.Scratch{}, func(func(*command.Change) error) error { return nil })
 	})
 	return c.segment.to, err
 }

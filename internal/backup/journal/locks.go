@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // Locks follows the sessions and locks of a timeline.
@@ -78,7 +79,7 @@ func (t *Locks) Observe(c *command.Change) {
 }
 
 // observeBase adds the locks whose keys were deleted before the base was written.
-func (t *Locks) observeBase(info store.SnapshotInfo) {
+func (t *Locks) observeBase(info snapfile.Info) {
 	for _, l := range info.Locks.Holders {
 		t.retained[string(l.Key)] = l
 	}
@@ -104,7 +105,7 @@ func (t *Locks) Held() (locks []command.WitnessedLock) {
 
 // InFile returns the locks under prefix in a snapshot file whose records t has observed. A holder is Unknown
 // if only its key shows it, because the file of a prefix has no sessions.
-func (t *Locks) InFile(info *store.SnapshotInfo, prefix string) store.SourceLocks {
+func (t *Locks) InFile(info *snapfile.Info, prefix string) snapfile.SourceLocks {
 	source, listed := info.Locks.Under(prefix), map[string]bool{}
 	for _, l := range source.Holders {
 		listed[string(l.Key)] = true
@@ -123,7 +124,7 @@ func (t *Locks) InFile(info *store.SnapshotInfo, prefix string) store.SourceLock
 }
 
 // ReplayLocks is like Replay for all records, and updates locks before each call of fn.
-func (r *Reader) ReplayLocks(ctx context.Context, p Point, through uint64, locks *Locks, fn func(*command.Change) error) (store.SnapshotInfo, error) {
+func (r *Reader) ReplayLocks(ctx context.Context, p Point, through uint64, locks *Locks, fn func(*command.Change) error) (snapfile.Info, error) {
 	take := func(c *command.Change) error { locks.Observe(c); return fn(c) }
 	info, _, err := r.replay(ctx, p, through, take, visitor{change: take, base: locks.observeBase})
 	return info, err

@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 func TestManifest_RejectsAnotherWriterOrAWeakerPolicy(t *testing.T) {
@@ -128,9 +129,9 @@ func TestReader_OpensJournalFormat1(t *testing.T) {
 		t.Fatal(v.Faults)
 	}
 	var archive strings.Builder
-	must(r.WriteSnapshot(t.Context(), &archive, must(r.Newest()), nil, nil, store.Scratch{}))
+	must(r.WriteSnapshot(t.Context(), &archive, must(r.Newest()), nil, nil, disk.Scratch{}))
 	got := map[string]string{}
-	must(store.ReadSnapshot(strings.NewReader(archive.String()), func(rec command.Record) error { got[strings.Clone(rec.Key)] = string(rec.Value); return nil }))
+	must(snapfile.Read(strings.NewReader(archive.String()), func(rec command.Record) error { got[strings.Clone(rec.Key)] = string(rec.Value); return nil }))
 	if want := map[string]string{"app/colour": "blue", "app/size": "12"}; !maps.Equal(got, want) {
 		t.Errorf("restored %v, want %v", got, want)
 	}

@@ -15,7 +15,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // A reader creates a hold file in the journal, and writers delete no expired files while a hold
@@ -183,20 +184,20 @@ func (s *Span) base(revision uint64) *File {
 // follows the base. It stops at the revision passed as through, which must be in the same span. If
 // prefix is not nil, only user keys under it are included; otherwise all records that a snapshot
 // file holds are included. Replay returns the base's metadata.
-func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (store.SnapshotInfo, error) {
-	take := store.Under(prefix, fn)
+func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (snapfile.Info, error) {
+	take := snapfile.Under(prefix, fn)
 	info, _, err := r.replay(ctx, p, through, take, visitor{change: take})
 	return info, err
 }
 
-// ReplayMarked is like Replay, but marks the keys that end with their session; see store.MarkEphemeral.
-func (r *Reader) ReplayMarked(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (store.SnapshotInfo, error) {
-	return r.Replay(ctx, p, through, nil, store.MarkEphemeral(store.Under(prefix, fn)))
+// ReplayMarked is like Replay, but marks the keys that end with their session; see snapfile.MarkEphemeral.
+func (r *Reader) ReplayMarked(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (snapfile.Info, error) {
+	return r.Replay(ctx, p, through, nil, snapfile.MarkEphemeral(snapfile.Under(prefix, fn)))
 }
 
 // replay is like Replay, but has separate callbacks for the base and the changes. It also returns
 // the point that it has reached.
-func (r *Reader) replay(ctx context.Context, p Point, through uint64, record func(*command.Change) error, changes visitor) (info store.SnapshotInfo, reached command.Moment, err error) {
+func (r *Reader) replay(ctx context.Context, p Point, through uint64, record func(*command.Change) error, changes visitor) (info snapfile.Info, reached command.Moment, err error) {
 	span, base, err := r.baseOf(p, through)
 	if err != nil {
 		return info, reached, err
@@ -226,11 +227,11 @@ func (r *Reader) baseOf(p Point, through uint64) (*Span, *File, error) {
 // WriteSnapshot writes a snapshot file of the state at p to w. prefix has the same meaning as for Replay.
 // If keep is not nil, only the keys for which it returns true are included. Nothing is written
 // until all the required files have been verified.
-func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix *string, keep func(key string) bool, tmp store.Scratch) (info store.SnapshotInfo, err error) {
+func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix *string, keep func(key string) bool, tmp disk.Scratch) (info snapfile.Info, err error) {
 	out := bufio.NewWriterSize(w, 256<<10)
 	err = r.Tolerate(func() error {
-		return store.WriteSnapshot(ctx, out, &info, tmp, func(fn func(*command.Change) error) (err error) {
-			write := store.ForSnapshotOf(prefix, func(c *command.Change) error {
+		return snapfile.Write(ctx, out, &info, tmp, func(fn func(*command.Change) error) (err error) {
+			write := snapfile.ForPrefix(prefix, func(c *command.Change) error {
 				if keep != nil && !keep(c.Record.Key) {
 					return nil
 				}
@@ -240,8 +241,8 @@ func (r *Reader) WriteSnapshot(ctx context.Context, w io.Writer, p Point, prefix
 			var mirrored command.MirroredScopes
 			locks := NewLocks()
 			info, err = r.ReplayLocks(ctx, p, p.Revision, locks, func(c *command.Change) error {
-				store.NoteACLMode(&c.Record, &mode)
-				store.NoteMirrored(&c.Record, &mirrored)
+				snapfile.NoteACLMode(&c.Record, &mode)
+				snapfile.NoteMirrored(&c.Record, &mirrored)
 				return write(c)
 			})
 			if err != nil {

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // quarantinePrefix is prepended to the names of the files that Repair or a writer quarantines. Only an
@@ -128,7 +128,7 @@ func (c *Catalog) quarantine(ctx context.Context, s Store, o Object) error {
 	if dir, ok := s.(Dir); ok {
 		return dir.rename(o.Name, name)
 	}
-	spool, err := store.Scratch{}.Create()
+	spool, err := disk.Scratch{}.Create()
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // RestoreDir writes a data directory with the state at p. See store.RestoreDir. It reads the base
@@ -75,7 +76,7 @@ func (s *dirSource) replaced(fn func(command.Position) error) error {
 }
 
 // replay implements store.RestoreSource.Replay.
-func (s *dirSource) replay(fn func(*command.Change) error) (store.SnapshotInfo, error) {
+func (s *dirSource) replay(fn func(*command.Change) error) (snapfile.Info, error) {
 	var failed error
 	locks := NewLocks()
 	take := func(c *command.Change) error {

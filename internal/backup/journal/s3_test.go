@@ -18,7 +18,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 func TestWriter_DetectsRejectedAndDiscardedS3Writes(t *testing.T) {
@@ -118,10 +119,10 @@ func TestBucket_RetriesAndResumesADownload(t *testing.T) {
 	})))
 	must(journal.Compose(t.Context(), bucket, nil, func(yield func(command.Change, error) bool) {
 		yield(command.Change{Record: command.Record{Key: "a"}, Wall: time.Now()}, nil)
-	}, func() (store.SnapshotInfo, error) { return store.SnapshotInfo{}, nil }))
+	}, func() (snapfile.Info, error) { return snapfile.Info{}, nil }))
 	r := must(journal.Open(t.Context(), bucket, nil))
 	defer r.Close()
-	if info, err := r.WriteSnapshot(t.Context(), io.Discard, must(r.Newest()), nil, nil, store.Scratch{}); err != nil || info.Keys != 1 || resumed.Load() != 1 {
+	if info, err := r.WriteSnapshot(t.Context(), io.Discard, must(r.Newest()), nil, nil, disk.Scratch{}); err != nil || info.Keys != 1 || resumed.Load() != 1 {
 		t.Errorf("%d keys, %v, with %d resumed downloads", info.Keys, err, resumed.Load())
 	}
 }

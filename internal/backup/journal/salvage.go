@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // NeedsSalvage reports whether files are missing or quarantined.
@@ -103,7 +103,7 @@ func (r *Reader) borrowBase(ctx context.Context, cluster Source, segment File, r
 		return File{}, err
 	}
 	var refusal error
-	base, err := putBase(ctx, r.store, store.Scratch{}, nil, func(f *File, out io.Writer) error {
+	base, err := putBase(ctx, r.store, disk.Scratch{}, nil, func(f *File, out io.Writer) error {
 		refusal = cluster.JournalBase(ctx, command.BaseRequest{Revision: revision}, func(b command.Base) io.Writer {
 			f.Timeline, f.From, f.To = segment.Timeline, b.Follows, b.Moment
 			return out
@@ -126,7 +126,7 @@ type salvageStore struct {
 
 // Put implements Store.
 func (s *salvageStore) Put(_ context.Context, name string, contents *io.SectionReader) error {
-	spool, err := store.Scratch{}.Create()
+	spool, err := disk.Scratch{}.Create()
 	if err != nil {
 		return err
 	}

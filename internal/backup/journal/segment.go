@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // A segment consists of segmentMagic, which ends with the format version, followed by blocks. Each
@@ -168,7 +169,7 @@ func (b *block) follows(f *File, at command.Moment) error {
 // of a segment.
 type visitor struct {
 	// base, if set, is called between the records of a base and the changes after it.
-	base     func(store.SnapshotInfo)
+	base     func(snapfile.Info)
 	change   func(*command.Change) error
 	revision func(command.Moment)
 	// unverified is a faster alternative to change, which runs while another goroutine verifies the

@@ -7,13 +7,13 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // sourceLocks returns everything that the journal knows about holders, pauses and revisions, for a restore of p,
 // which has the given locks. It never fails, because unreadable files may be the very reason for restoring p.
 // The pause then allows for unknown holders.
-func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source store.SourceLocks) {
+func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source snapfile.SourceLocks) {
 	for _, span := range r.listed.Spans {
 		if span.Last.Revision > p.Revision {
 			source.Reached, source.Pause.Length = max(source.Reached, span.Last.Revision), command.MinLockPause

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // Source is the cluster that a Writer follows. The HTTP client implements it for external journals,
@@ -61,7 +62,7 @@ type Config struct {
 	Override string
 	// Scratch returns the place where a base is spooled until it is complete. If it is nil, the
 	// system's temporary directory is used.
-	Scratch func() (store.Scratch, error)
+	Scratch func() (disk.Scratch, error)
 	// Now returns the wall clock time. If it is nil, time.Now is used.
 	Now func() time.Time
 	Log hclog.Logger
@@ -133,7 +134,7 @@ const (
 func NewWriter(cfg Config) *Writer {
 	cfg.Interval, cfg.BaseEvery = cmp.Or(cfg.Interval, DefaultInterval), cmp.Or(cfg.BaseEvery, DefaultBaseEvery)
 	if cfg.Scratch == nil {
-		cfg.Scratch = func() (store.Scratch, error) { return store.Scratch{}, nil }
+		cfg.Scratch = func() (disk.Scratch, error) { return disk.Scratch{}, nil }
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now

@@ -23,7 +23,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // fixture is a cluster and the store of its journal. Tests that use it run in virtual time.
@@ -97,13 +98,13 @@ func (s *fixture) restore(r *journal.Reader, revision uint64) error {
 	var archive bytes.Buffer
 	p, err := r.AtRevision(s.t.Context(), revision)
 	if err == nil {
-		_, err = r.WriteSnapshot(s.t.Context(), &archive, p, nil, nil, store.Scratch{})
+		_, err = r.WriteSnapshot(s.t.Context(), &archive, p, nil, nil, disk.Scratch{})
 	}
 	if err != nil {
 		return err
 	}
 	var got, want []string
-	must(store.ReadSnapshot(&archive, func(rec command.Record) error { got = append(got, fmt.Sprint(rec)); return nil }))
+	must(snapfile.Read(&archive, func(rec command.Record) error { got = append(got, fmt.Sprint(rec)); return nil }))
 	must(0, s.Export(s.t.Context(), "", revision, func(rec command.Record) error { want = append(want, fmt.Sprint(rec)); return nil }))
 	if slices.Sort(got); !slices.Equal(got, want) {
 		s.t.Fatalf("revision %d is restored as %v, and was %v", revision, got, want)
@@ -157,7 +158,7 @@ func TestTrialRestore_ComparesEveryRecord(t *testing.T) {
 		p := must(r.Newest())
 		for prefix, want := range map[*string]error{nil: nil, new("1/"): command.ErrJournal} {
 			var archive bytes.Buffer
-			must(r.WriteSnapshot(t.Context(), &archive, p, prefix, nil, store.Scratch{}))
+			must(r.WriteSnapshot(t.Context(), &archive, p, prefix, nil, disk.Scratch{}))
 			if _, err := s.TrialRestore(t.Context(), p.Moment, func() (io.Reader, error) { return &archive, nil }); !errors.Is(err, want) {
 				t.Errorf("%v, want %v", err, want)
 			}

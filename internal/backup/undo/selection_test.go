@@ -10,12 +10,13 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 func sorted(t *testing.T, log Log) Past {
 	return func(fn func(command.Change) error) error {
-		return store.SortChanges(store.Scratch{Dir: t.TempDir()}, store.Replay(log), fn)
+		return snapfile.SortChanges(disk.Scratch{Dir: t.TempDir()}, snapfile.Changes(log), fn)
 	}
 }
 

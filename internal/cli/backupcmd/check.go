@@ -13,14 +13,15 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/check"
 )
 
 // checkReport is the JSON output of the check command.
 type checkReport struct {
 	OK bool
-	store.CheckStats
+	check.Stats
 	// Found holds the first checkShown problems and notes.
-	Found []store.Problem
+	Found []check.Problem
 }
 
 const (
@@ -47,7 +48,7 @@ directory could not be checked.`,
 			return cliutil.WithStatus(cliutil.ExitUncheckable, cliutil.Args(1, 1)(cmd, args))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r, err := check(cmd.Context(), args[0], cmd.ErrOrStderr())
+			r, err := checkDir(cmd.Context(), args[0], cmd.ErrOrStderr())
 			if err != nil {
 				return cliutil.WithStatus(cliutil.ExitUncheckable, err)
 			}
@@ -68,17 +69,17 @@ directory could not be checked.`,
 	return cmd
 }
 
-// check verifies a data directory. If ctx is cancelled first, it returns and abandons the check,
+// checkDir verifies a data directory. If ctx is cancelled first, it returns and abandons the check,
 // which needs no cleanup.
-func check(ctx context.Context, dir string, errs io.Writer) (checkReport, error) {
+func checkDir(ctx context.Context, dir string, errs io.Writer) (checkReport, error) {
 	var (
-		r    = checkReport{Found: []store.Problem{}}
+		r    = checkReport{Found: []check.Problem{}}
 		err  error
 		done = make(chan struct{})
 	)
 	go func() {
 		defer close(done)
-		r.CheckStats, err = store.Check(dir, func(p store.Problem) {
+		r.Stats, err = check.Dir(dir, store.VerifySavedDelta, func(p check.Problem) {
 			if len(r.Found) < checkShown {
 				r.Found = append(r.Found, p)
 			}

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // journalCoverage describes the keys that a listing of a journal speaks for. Every line has it, because the format has no header.
@@ -22,7 +22,7 @@ type journalCoverage struct {
 	Prefix string `json:",omitempty"`
 	// Partial is set if the listing may lack keys under Prefix.
 	Partial bool `json:",omitempty"`
-	// ACLMode and Mirrored are as in store.SnapshotInfo, at the end of the listing. The mode off is omitted.
+	// ACLMode and Mirrored are as in snapfile.Info, at the end of the listing. The mode off is omitted.
 	ACLMode  command.ACLMode        `json:",omitempty"`
 	Mirrored command.MirroredScopes `json:",omitempty"`
 }
@@ -33,8 +33,8 @@ func (c *journalCoverage) readSource(ctx context.Context, r *journal.Reader, p j
 	c.ACLMode, c.Mirrored = "", nil
 	base, _ := r.Replay(ctx, p, p.Span.Last.Revision, nil, func(ch *command.Change) error {
 		if until.IsZero() || !ch.Wall.After(until) {
-			store.NoteACLMode(&ch.Record, &c.ACLMode)
-			store.NoteMirrored(&ch.Record, &c.Mirrored)
+			snapfile.NoteACLMode(&ch.Record, &c.ACLMode)
+			snapfile.NoteMirrored(&ch.Record, &c.Mirrored)
 		}
 		return nil
 	})
@@ -80,7 +80,7 @@ func (c *joinedCoverage) add(line journalChange) {
 }
 
 // header describes a journal of the lines. It requires --partial if they lack keys under its prefix.
-func (c *joinedCoverage) header(cmd *cobra.Command) (_ store.SnapshotInfo, err error) {
+func (c *joinedCoverage) header(cmd *cobra.Command) (_ snapfile.Info, err error) {
 	var prefix string
 	if c.claimed != "" {
 		prefix = c.shared
@@ -89,5 +89,5 @@ func (c *joinedCoverage) header(cmd *cobra.Command) (_ store.SnapshotInfo, err e
 		hazard := fmt.Sprintf("the changes cover only some of the keys under %q, so a restore from the new journal would delete the others", cmp.Or(prefix, "/"))
 		err = cliutil.Guard(cmd, "partial", hazard, "list them without --since, and with one --prefix that includes all of them")
 	}
-	return store.SnapshotInfo{Prefix: prefix, ACLMode: c.mode, Mirrored: c.mirrored}, err
+	return snapfile.Info{Prefix: prefix, ACLMode: c.mode, Mirrored: c.mirrored}, err
 }

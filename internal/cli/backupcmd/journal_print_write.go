@@ -23,7 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/display"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 func newJournalPrint() *cobra.Command {
@@ -118,7 +118,7 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 			covered.readSource(ctx, r, start, to)
 		}
 		var session string // of the current change, before it is marked
-		marked := store.MarkEphemeral(store.Under(&prefix, func(c *command.Change) error {
+		marked := snapfile.MarkEphemeral(snapfile.Under(&prefix, func(c *command.Change) error {
 			ch := client.Change{Index: c.At.Revision, Op: client.OpPut, Record: c.Record, Time: c.Wall.UTC(), Author: command.DecodeAuthor(c.Author)}
 			if c.Deleted {
 				ch.Op = client.OpDelete
@@ -221,7 +221,7 @@ restore it, but not continue it.`,
 				return err
 			}
 			var covered joinedCoverage
-			last, err := journal.Compose(cmd.Context(), to, recipients, readChanges(in, &covered), func() (store.SnapshotInfo, error) { return covered.header(cmd) })
+			last, err := journal.Compose(cmd.Context(), to, recipients, readChanges(in, &covered), func() (snapfile.Info, error) { return covered.header(cmd) })
 			if err == nil {
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "wrote %s to %s\n", units.Plural(last.Revision-1, "revision"), files.Location)
 			}

@@ -27,6 +27,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // unseenWrites describes the later writes that cannot be conflicts, because the cluster has not recorded them.
@@ -49,7 +50,7 @@ type recovery struct {
 	whole []command.Moment
 	// skipped holds the quoted keys whose lost changes --after-rev excludes.
 	skipped []string
-	// elsewhere is as in store.SourceLocks for the last lost timeline, which this source has up to the revision end.
+	// elsewhere is as in snapfile.SourceLocks for the last lost timeline, which this source has up to the revision end.
 	elsewhere map[string][]string
 	end       uint64
 }
@@ -333,7 +334,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 	err = r.Tolerate(func() error {
 		kept, latest = SettingValues{}, SettingValues{}
 		locks, keptRequired, required = journal.NewLocks(), nil, nil
-		collect := store.MarkEphemeral(func(c *command.Change) error {
+		collect := snapfile.MarkEphemeral(func(c *command.Change) error {
 			latest.Apply(c)
 			key := c.Record.Key
 			switch name, isSetting := strings.CutPrefix(key, store.SpaceSettings); {
@@ -395,7 +396,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, l
 	if err != nil {
 		return nil, err
 	}
-	source := store.SourceLocks{Elsewhere: r.MetElsewhere(required)}
+	source := snapfile.SourceLocks{Elsewhere: r.MetElsewhere(required)}
 	f.elsewhere, f.end = source.Under(f.prefix).Elsewhere, fork.Span.Last.Revision
 	f.locks.Cause += fmt.Sprintf("%d-%.16s ", fork.Revision, fork.Span.Last.Lineage)
 	f.locks.add(locks, fork, keptLongest)

@@ -299,7 +299,7 @@ func departureError(d *journal.Departure) error {
 	return problem.New(remedy, "the recovery is incomplete: %s", d)
 }
 
-// DescribeElsewhere explains store.SourceLocks.Elsewhere for a source that ends at the given revision.
+// DescribeElsewhere explains snapfile.SourceLocks.Elsewhere for a source that ends at the given revision.
 func DescribeElsewhere(elsewhere map[string][]string, revision uint64) string {
 	var prefixes, names []string
 	for _, prefix := range slices.Sorted(maps.Keys(elsewhere)) {

@@ -42,7 +42,7 @@ type directTask struct {
 	stale   bool
 	notes   []string
 	export  kvexport.Extent // set if the task reads an export file
-	// mirrored is as in store.SnapshotInfo, if the task reads a snapshot file.
+	// mirrored is as in snapfile.Info, if the task reads a snapshot file.
 	mirrored command.MirroredScopes
 	// source is the endpoint that the task copies from. If that is a file, fileKeys is set.
 	source   command.Endpoint

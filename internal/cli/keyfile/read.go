@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // Lister returns a guard.KeyLister for the keys of f. It leaves reporting a malformed file to the copy itself.
@@ -72,7 +72,7 @@ func ReadKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 		about.LeftBehind, err = foreign.ReadConsulSnapshot(whole(), names.Adding(add))
 		return about, err
 	case IsGzip(f):
-		info, err := store.ReadSnapshotWithTimes(whole(), func(r command.Record, written time.Time) error {
+		info, err := snapfile.ReadWithTimes(whole(), func(r command.Record, written time.Time) error {
 			if !names.Contains(r.Key) {
 				return nil
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 // revoked. The cluster that the data came from knows of the revocations. For any other, only a journal does.
 func (f *undoFlags) checkRevokedAccess(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
 	restored, requiredTLS := backupcmd.SettingValues{}, false
-	_, err := store.ReplaySnapshot(bufio.NewReaderSize(io.NewSectionReader(a.file, 0, a.file.Size()), 64<<10), func(c *command.Change) error {
+	_, err := snapfile.Replay(bufio.NewReaderSize(io.NewSectionReader(a.file, 0, a.file.Size()), 64<<10), func(c *command.Change) error {
 		if restored.Apply(c); c.Record.Key == store.SpaceSettings+command.SettingTLS {
 			requiredTLS = string(c.Record.Value) == command.TLSRequired
 		}

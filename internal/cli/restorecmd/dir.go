@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // addTarget adds the flags of a restore that writes a data directory.
@@ -116,21 +117,21 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 				}
 			}
 			defer progress.Clear()
-			to.Check = func(info store.SnapshotInfo) error { progress.Clear(); return f.guardOtherJournals(cmd, info) }
+			to.Check = func(info snapfile.Info) error { progress.Clear(); return f.guardOtherJournals(cmd, info) }
 			restored, err = r.RestoreDir(cmd.Context(), p, to)
 			return err
 		})
 		return restored, err
 	}
-	err = f.withPlainSnapshot(cmd, &restored.SnapshotInfo, func(plain io.Reader) (err error) {
+	err = f.withPlainSnapshot(cmd, &restored.Info, func(plain io.Reader) (err error) {
 		defer progress.Clear()
 		var journals fileJournals
-		to.Check = func(info store.SnapshotInfo) error {
+		to.Check = func(info snapfile.Info) error {
 			progress.Clear()
 			return f.guardRequiredJournals(cmd, info, journals)
 		}
-		restored, err = store.RestoreDir(cmd.Context(), to, store.RestoreSource{Replay: func(fn func(*command.Change) error) (store.SnapshotInfo, error) {
-			info, err := store.ReplaySnapshot(plain, func(c *command.Change) error { journals.observe(c); return fn(c) })
+		restored, err = store.RestoreDir(cmd.Context(), to, store.RestoreSource{Replay: func(fn func(*command.Change) error) (snapfile.Info, error) {
+			info, err := snapfile.Replay(plain, func(c *command.Change) error { journals.observe(c); return fn(c) })
 			if len(journals.required) > 0 { // those journals may know of later locks
 				info.Locks.Pause.Length = max(info.Locks.Pause.Length, command.UnknownLocksPause)
 			}
@@ -146,7 +147,7 @@ func (f *undoFlags) writeDir(cmd *cobra.Command) (restored store.RestoredDir, er
 }
 
 // guardMissingTokens requires --allow-wider for a complete source whose ACL mode is only in its header.
-func guardMissingTokens(cmd *cobra.Command, info *store.SnapshotInfo) error {
+func guardMissingTokens(cmd *cobra.Command, info *snapfile.Info) error {
 	if !info.ACLMode.Enforces() || !info.Covers("") {
 		return nil
 	}

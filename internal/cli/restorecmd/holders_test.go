@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // heldLocks lists the kinds of locks. SESSION stands for the ID of the holder, which has no TTL.
@@ -28,7 +29,7 @@ var heldLocks = []struct {
 // savedState returns the revision and the pause of locks of a running node.
 func savedState(t *testing.T, l *clitest.Node) (revision uint64, pause command.LockPause) {
 	t.Helper()
-	info, err := store.ReplaySnapshot(strings.NewReader(l.Request("GET", "/v1/snapshot", "")), func(c *command.Change) error {
+	info, err := snapfile.Replay(strings.NewReader(l.Request("GET", "/v1/snapshot", "")), func(c *command.Change) error {
 		if c.Record.Key == store.SpaceSettings+command.SettingLockPause {
 			pause = command.DecodeLockPause(c.Record.Value, "")
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/consistency"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // restoreKey gives one key its state in f.source. The undo API selects only prefixes, so the key is written
@@ -75,7 +75,7 @@ func (f *undoFlags) restoreKey(cmd *cobra.Command, c *client.Client, key string)
 // keyInFile returns the state of key in a, which is the file of a prefix. Its Revision is 0 if a lacks the key.
 func keyInFile(a snapshotFile, key string) (*backupcmd.LostKey, error) {
 	k := &backupcmd.LostKey{Key: key, Action: "delete"}
-	_, err := store.ReadSnapshot(bufio.NewReader(io.NewSectionReader(a.file, 0, a.file.Size())), func(r command.Record) error {
+	_, err := snapfile.Read(bufio.NewReader(io.NewSectionReader(a.file, 0, a.file.Size())), func(r command.Record) error {
 		if r.Key == key {
 			k.Action, k.Revision, k.Ephemeral = "put", r.ModifyRevision, r.Session == command.EphemeralSession
 			k.Last = command.Record{Value: bytes.Clone(r.Value), Flags: r.Flags, TTL: r.TTL}

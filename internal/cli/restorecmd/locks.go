@@ -17,12 +17,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // foreignLocks returns the locks and semaphores that are held in a, if it is from another cluster. used
 // reports whether any of its keys is known to have been locked, or may have been in revisions that the source has lost.
-// inDoubt is as in store.SourceLocks.
+// inDoubt is as in snapfile.SourceLocks.
 func foreignLocks(cmd *cobra.Command, c *client.Client, a snapshotFile, prefix string) (held []string, used, inDoubt bool, err error) {
 	if a.Keys == 0 {
 		return nil, false, false, nil
@@ -38,7 +38,7 @@ func heldInSource(a snapshotFile) (held []string, used, inDoubt bool, err error)
 	for _, l := range a.Locks.Holders {
 		held = append(held, l.Name())
 	}
-	_, err = store.ReplaySnapshot(bufio.NewReader(io.NewSectionReader(a.file, 0, a.file.Size())), func(ch *command.Change) error {
+	_, err = snapfile.Replay(bufio.NewReader(io.NewSectionReader(a.file, 0, a.file.Size())), func(ch *command.Change) error {
 		used = used || ch.Record.LockIndex > 0 || strings.HasSuffix(ch.Record.Key, command.SemaphoreSuffix)
 		if key := ch.Record.Key; ch.Record.Session != "" {
 			held = append(held, strings.Clone(key))

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // settingChange describes how a full restore changes a token, policy, role or other setting.
@@ -314,7 +315,7 @@ func describeSiteSetting(name string) settingChange {
 // readSettings returns the restorable settings in a snapshot file, without the records of when tokens were used.
 func readSettings(archive io.Reader) (backupcmd.SettingValues, error) {
 	settings := backupcmd.SettingValues{}
-	_, err := store.ReplaySnapshot(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
+	_, err := snapfile.Replay(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
 		settings.Apply(c)
 		return nil
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // fileJournals describes the backup and the journals that a cluster had when a snapshot file was saved.
@@ -49,12 +50,12 @@ func (j *fileJournals) observe(c *command.Change) {
 
 // guardRequiredJournals is guardOtherJournals for a snapshot file, which no write waits for. The file's own cluster
 // is exempt, because it can still use its journals afterwards. --rev accepts the file, and must be its revision.
-func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info store.SnapshotInfo, journals fileJournals) error {
+func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info snapfile.Info, journals fileJournals) error {
 	if f.when.given() && f.when.revision != info.Revision {
 		return problem.New("specify the location of a backup or journal, or omit the point in time",
 			"%s is a snapshot file, which holds a single point in time, revision %d", f.files.Location, info.Revision)
 	}
-	elsewhere := (&store.SourceLocks{Elsewhere: journals.required}).Under(info.Prefix).Elsewhere
+	elsewhere := (&snapfile.SourceLocks{Elsewhere: journals.required}).Under(info.Prefix).Elsewhere
 	var hazard string
 	switch f.unjournaled = len(elsewhere) > 0; {
 	case f.unjournaled:
@@ -74,7 +75,7 @@ func (f *undoFlags) guardRequiredJournals(cmd *cobra.Command, info store.Snapsho
 
 // guardRebuild guards a hazard that arises only if the source is restored into another cluster or a data directory.
 // It only warns if the command writes a snapshot file.
-func (f *undoFlags) guardRebuild(cmd *cobra.Command, info store.SnapshotInfo, hazard, advice string) error {
+func (f *undoFlags) guardRebuild(cmd *cobra.Command, info snapfile.Info, hazard, advice string) error {
 	if f.output != "" {
 		cliutil.Warner(cmd)(hazard)
 		return nil

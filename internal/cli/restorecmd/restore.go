@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // NewCommand returns the command "holdfast restore".
@@ -142,7 +142,7 @@ func checkReplacedSnapshot(cmd *cobra.Command, a snapshotFile, path string) erro
 	if key, found := keyfile.FindKeyInFile(path, func(key string) bool { return a.Keys == 0 || !strings.HasPrefix(key, a.Prefix) }); found {
 		return cliutil.Guard(cmd, "", fmt.Sprintf("the previous %s has keys that the new file does not cover, such as %q", path, key), "name another file, or delete this one first")
 	}
-	return checkPreviousSnapshot(cmd, path, a.SnapshotInfo)
+	return checkPreviousSnapshot(cmd, path, a.Info)
 }
 
 func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, path string) error {
@@ -166,7 +166,7 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 	} else if err := checkReversible(cmd, c, a); err != nil {
 		return err
 	}
-	meta, err := f.restoreAll(cmd, c, a.file, &a.SnapshotInfo)
+	meta, err := f.restoreAll(cmd, c, a.file, &a.Info)
 	if err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 }
 
 // restoreAll replaces the contents of a cluster, and tells the operator what needs attention afterwards.
-func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, info *store.SnapshotInfo) (client.Meta, error) {
+func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, info *snapfile.Info) (client.Meta, error) {
 	ctx := cmd.Context()
 	backup, unknown := c.Backup(ctx)
 	_, _, invalid := c.Token(ctx, "self")
@@ -203,7 +203,7 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", guard.UnknownHolders)
 	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
 		if err == nil && now.Cluster != command.ShortID(info.Cluster) {
-			if err := guardDoubleHolders(cmd, c, snapshotFile{SnapshotInfo: *info, file: archive}); err != nil {
+			if err := guardDoubleHolders(cmd, c, snapshotFile{Info: *info, file: archive}); err != nil {
 				return client.Meta{}, err
 			}
 		}

@@ -26,6 +26,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // NewSnapshotCommand returns the command "holdfast snapshot".
@@ -42,7 +43,7 @@ revision. It does not contain history, members or lock-delays.`,
 // snapshotReport describes a snapshot file in JSON output.
 type snapshotReport struct {
 	File string
-	store.SnapshotInfo
+	snapfile.Info
 	Meta raft.SnapshotMeta
 	Size uint64 // file size in bytes
 }
@@ -84,7 +85,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			defer func() { _ = archive.Close() }()
 			guard.WarnOfPartialMirror(cmd, *conn, c, "", meta)
 			p.r = io.TeeReader(archive, w)
-			r.SnapshotInfo, r.Meta, err = store.CheckSnapshot(p, "")
+			r.Info, r.Meta, err = snapfile.Check(p, "")
 			r.Size = p.bytes
 			if err != nil {
 				return err
@@ -100,7 +101,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			if replaced == "" || force {
 				return nil
 			}
-			return checkPreviousSnapshot(cmd, r.File, r.SnapshotInfo)
+			return checkPreviousSnapshot(cmd, r.File, r.Info)
 		})
 		p.clear()
 		if errors.Is(err, command.ErrArchive) {
@@ -128,7 +129,7 @@ func warnOfNewerSurvivor(cmd *cobra.Command, c *client.Client, site string, revi
 
 // checkPreviousSnapshot asks for a confirmation if path is a valid snapshot file with the keys of
 // another cluster, with newer data, or with many more keys.
-func checkPreviousSnapshot(cmd *cobra.Command, path string, next store.SnapshotInfo) error {
+func checkPreviousSnapshot(cmd *cobra.Command, path string, next snapfile.Info) error {
 	previous, f, err := openSnapshotFile(cmd, path)
 	if err != nil {
 		return nil
@@ -221,13 +222,13 @@ restored except for locked keys that differ from it.`,
 			if err != nil {
 				return err
 			}
-			source := snapshotFile{r.SnapshotInfo, io.NewSectionReader(f, 0, int64(r.Size))}
+			source := snapshotFile{r.Info, io.NewSectionReader(f, 0, int64(r.Size))}
 			flags.files.Location = args[0]
 			var journals fileJournals
-			if _, err := store.ReplaySnapshot(bufio.NewReader(io.NewSectionReader(f, 0, int64(r.Size))), func(c *command.Change) error { journals.observe(c); return nil }); err != nil {
+			if _, err := snapfile.Replay(bufio.NewReader(io.NewSectionReader(f, 0, int64(r.Size))), func(c *command.Change) error { journals.observe(c); return nil }); err != nil {
 				return err
 			}
-			if err := flags.guardRequiredJournals(cmd, r.SnapshotInfo, journals); err != nil {
+			if err := flags.guardRequiredJournals(cmd, r.Info, journals); err != nil {
 				return err
 			}
 			if err := checkSource(cmd, c, source, ""); err != nil {
@@ -244,7 +245,7 @@ restored except for locked keys that differ from it.`,
 				return err
 			}
 			began := time.Now()
-			meta, err := flags.restoreAll(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), &r.SnapshotInfo)
+			meta, err := flags.restoreAll(cmd, c, io.NewSectionReader(f, 0, int64(r.Size)), &r.Info)
 			if err != nil {
 				return err
 			}
@@ -328,7 +329,7 @@ not be read.`,
 	return cmd
 }
 
-// settingCounts breaks down store.SnapshotInfo.Settings. It omits the internal records of the ACL
+// settingCounts breaks down snapfile.Info.Settings. It omits the internal records of the ACL
 // system, such as its indexes.
 type settingCounts struct {
 	Tokens, Policies, Roles, OtherSettings uint64
@@ -336,7 +337,7 @@ type settingCounts struct {
 
 // countSettings counts the settings in a snapshot file by their kind.
 func countSettings(archive io.Reader) (n settingCounts, err error) {
-	_, err = store.ReplaySnapshot(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
+	_, err = snapfile.Replay(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
 		name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings)
 		if !ok {
 			return nil
@@ -408,7 +409,7 @@ func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.
 		return r, nil, problem.File(path, err)
 	}
 	r = snapshotReport{File: path, Size: uint64(info.Size())}
-	if r.SnapshotInfo, r.Meta, err = store.CheckSnapshot(bufio.NewReaderSize(f, 64<<10), ""); err != nil {
+	if r.Info, r.Meta, err = snapfile.Check(bufio.NewReaderSize(f, 64<<10), ""); err != nil {
 		if _, sealed := journal.Identities(nil).Decrypt(io.NewSectionReader(f, 0, info.Size())); errors.Is(sealed, journal.ErrNoKey) {
 			return r, nil, problem.New("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrArchive.With("%s is encrypted", path))
 		}

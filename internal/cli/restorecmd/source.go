@@ -24,11 +24,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // snapshotFile is a temporary snapshot file of the point in time that is to be restored.
 type snapshotFile struct {
-	store.SnapshotInfo
+	snapfile.Info
 	file *io.SectionReader
 }
 
@@ -39,7 +41,7 @@ func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use fun
 	if f.files.IsSnapshotFile() {
 		write = f.fromSnapshotFile
 	}
-	var info store.SnapshotInfo
+	var info snapfile.Info
 	return withScratchFile(func(w io.Writer) (err error) {
 		info, err = write(cmd, prefix, w)
 		return err
@@ -81,13 +83,13 @@ func (f *undoFlags) keeps(key string) bool {
 }
 
 // fromJournal writes the selected point in time of a journal as a snapshot file.
-func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
+func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info snapfile.Info, err error) {
 	err = f.withJournal(cmd, func(r *journal.Reader, p journal.Point) (err error) {
 		f.isJournal, f.timeline = true, uint64(p.Span.Timeline.Number)
 		if f.output == "" {
 			r.TargetHas = f.clusterHas
 		}
-		if info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{}); err != nil {
+		if info, err = r.WriteSnapshot(cmd.Context(), to, p, prefix, f.keeps, disk.Scratch{}); err != nil {
 			return err
 		}
 		return f.guardOtherJournals(cmd, info)
@@ -128,7 +130,7 @@ func (f *undoFlags) restoreCommand(cmd *cobra.Command, revision uint64) string {
 
 // guardOtherJournals objects to a restore of the newest point if writes could be acknowledged without this journal.
 // It only warns about --output, which loses nothing.
-func (f *undoFlags) guardOtherJournals(cmd *cobra.Command, info store.SnapshotInfo) error {
+func (f *undoFlags) guardOtherJournals(cmd *cobra.Command, info snapfile.Info) error {
 	if err := f.guardUnrecovered(cmd, info); err != nil {
 		return err
 	}
@@ -262,12 +264,12 @@ func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Ti
 }
 
 // fromSnapshotFile copies the selected records of a snapshot file.
-func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.Writer) (info store.SnapshotInfo, err error) {
+func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.Writer) (info snapfile.Info, err error) {
 	err = f.withPlainSnapshot(cmd, &info, func(plain io.Reader) error {
 		var journals fileJournals
 		err := cliutil.Buffered(to, func(w io.Writer) error {
-			return store.WriteSnapshot(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
-				write := store.ForSnapshotOf(prefix, func(c *command.Change) error {
+			return snapfile.Write(cmd.Context(), w, &info, disk.Scratch{}, func(fn func(*command.Change) error) (err error) {
+				write := snapfile.ForPrefix(prefix, func(c *command.Change) error {
 					if !f.keeps(c.Record.Key) {
 						return nil
 					}
@@ -275,8 +277,8 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 				})
 				var mode command.ACLMode
 				locks := journal.NewLocks()
-				info, err = store.ReplaySnapshot(plain, func(c *command.Change) error {
-					store.NoteACLMode(&c.Record, &mode)
+				info, err = snapfile.Replay(plain, func(c *command.Change) error {
+					snapfile.NoteACLMode(&c.Record, &mode)
 					locks.Observe(c)
 					journals.observe(c)
 					return write(c)
@@ -302,7 +304,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 
 // withPlainSnapshot opens the snapshot file, which may be encrypted, and calls use with its
 // decrypted contents. It then tells the user the point in time, which use must store in info.
-func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *store.SnapshotInfo, use func(io.Reader) error) error {
+func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *snapfile.Info, use func(io.Reader) error) error {
 	if f.when.given() && f.when.revision == 0 || f.files.Timeline > 0 {
 		return problem.New("specify the location of a backup or journal, or omit the point in time", "%s is a snapshot file, which holds a single point in time", f.files.Location)
 	}
@@ -331,7 +333,7 @@ func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *store.SnapshotIn
 
 // withScratchFile calls write to fill a temporary file, and then calls use with its contents.
 func withScratchFile(write func(io.Writer) error, use func(*io.SectionReader) error) error {
-	file, err := store.Scratch{}.Create()
+	file, err := disk.Scratch{}.Create()
 	if err != nil {
 		return problem.New("set TMPDIR to a writable directory with free space", "%w", err)
 	}
@@ -362,7 +364,7 @@ func guardLostContinuation(cmd *cobra.Command, c command.Coverage, p journal.Poi
 
 // guardUnrecovered objects to a rebuild from the newest point if its cluster had lost writes that were neither recovered
 // nor dismissed. That cluster itself is exempt, because it keeps its record of them.
-func (f *undoFlags) guardUnrecovered(cmd *cobra.Command, info store.SnapshotInfo) error {
+func (f *undoFlags) guardUnrecovered(cmd *cobra.Command, info snapfile.Info) error {
 	lost := info.Locks.Unrecovered
 	if len(lost) == 0 || f.when.given() {
 		return nil
@@ -381,7 +383,7 @@ func checkSavedSiblings(cmd *cobra.Command, a snapshotFile, prefix string) error
 		return nil
 	}
 	var sibling string
-	_, err := store.ReadSnapshot(io.NewSectionReader(a.file, 0, a.file.Size()), func(r command.Record) error {
+	_, err := snapfile.Read(io.NewSectionReader(a.file, 0, a.file.Size()), func(r command.Record) error {
 		if sibling == "" && r.Key != prefix && !strings.HasPrefix(r.Key, prefix+"/") {
 			sibling = strings.Clone(r.Key)
 		}

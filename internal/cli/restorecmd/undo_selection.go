@@ -20,7 +20,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/store/disk"
+	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // selectsChanges reports whether an undo selects changes, as opposed to going back to a point in time.
@@ -126,12 +127,12 @@ func (f *undoFlags) withHolders(cmd *cobra.Command, c *client.Client, r *journal
 		return use()
 	}
 	var (
-		info   store.SnapshotInfo
+		info   snapfile.Info
 		unread error // a corrupt file after the selected range must not prevent the undo
 	)
 	r.TargetHas = f.clusterHas
 	return withScratchFile(func(w io.Writer) error {
-		info, unread = r.WriteSnapshot(ctx, w, end, &prefix, nil, store.Scratch{})
+		info, unread = r.WriteSnapshot(ctx, w, end, &prefix, nil, disk.Scratch{})
 		return nil
 	}, func(file *io.SectionReader) error {
 		if unread == nil {
@@ -161,10 +162,10 @@ func writeSelectable(cmd *cobra.Command, c *client.Client, r *journal.Reader, pr
 	}
 	return cliutil.Buffered(to, func(w io.Writer) error {
 		lines := json.NewEncoder(w)
-		write := store.Under(&prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
+		write := snapfile.Under(&prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
 		var source origin.Record
 		base, err := r.ReplayMarked(ctx, start, end, nil, func(c *command.Change) error {
-			store.NoteACLMode(&c.Record, &source.Mode)
+			snapfile.NoteACLMode(&c.Record, &source.Mode)
 			return write(c)
 		})
 		if err != nil {
