@@ -95,8 +95,8 @@ var cliImports = []rule{
 		"it starts the development tools"},
 	{"internal/cli/backupcmd", []string{
 		"client", "command", "internal/backup/journal", "internal/cli/cliutil", "internal/cli/consistency",
-		"internal/cli/display", "internal/cli/guard", "internal/cli/origin", "internal/security/acl", "internal/util/problem",
-		"internal/util/retry", "internal/util/units", "store", "store/check", "store/snapfile",
+		"internal/cli/display", "internal/cli/guard", "internal/cli/origin", "internal/keyplan", "internal/security/acl",
+		"internal/util/problem", "internal/util/retry", "internal/util/units", "store", "store/check", "store/snapfile",
 	},
 		"it writes and checks journals"},
 	{"internal/cli/restorecmd", []string{

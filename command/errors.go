@@ -301,10 +301,6 @@ func sentinel(code string, class Class, message, hint string) *Error {
 	return e
 }
 
-// Permanent reports whether an error of joining would occur again on the next attempt, so that the
-// node should stop instead of retrying.
-func Permanent(err error) bool { return ClassesCannotJoin.Has(err) }
-
 type wireError struct {
 	Code   string `json:"code"`
 	Detail string `json:"detail,omitempty"`

@@ -384,7 +384,7 @@ func (t *Transport) dialHandshake(c *conn, want, addr string, newestEpoch bool) 
 		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: own}
 	case len(theirs.Refusal) > 0:
 		reason := decodePeerError(theirs.Hello, theirs.Refusal)
-		if errors.Is(own, command.ErrWrongCluster) && command.Permanent(reason) {
+		if errors.Is(own, command.ErrWrongCluster) && command.ClassesCannotJoin.Has(reason) {
 			reason = own // the removals and lockouts of another cluster do not apply to this node
 		}
 		t.cfg.Node.Refused(theirs.Hello, reason)

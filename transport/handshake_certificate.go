@@ -69,7 +69,7 @@ func IsEncrypted(nc net.Conn) bool { return credentialOf(nc) != command.Credenti
 // wrapped in a command.UnconfirmedError.
 func decodePeerError(peer command.Hello, encoded []byte) error {
 	err := command.DecodeError(encoded)
-	if peer.MayOnlyLearn && (command.Permanent(err) || errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrFenced)) {
+	if peer.MayOnlyLearn && (command.ClassesCannotJoin.Has(err) || errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrFenced)) {
 		return &command.UnconfirmedError{Claim: err}
 	}
 	return err

@@ -163,7 +163,7 @@ func TestHandshake_LearnerCannotAnnounceANewHome(t *testing.T) {
 	if meet(t, learner, n1, purposeCall) == nil {
 		t.Error("a node of another epoch was accepted")
 	}
-	if err := meet(t, n1, learner, purposeCall); err == nil || command.Permanent(err) {
+	if err := meet(t, n1, learner, purposeCall); err == nil || command.ClassesCannotJoin.Has(err) {
 		t.Errorf("dialing the learner: got %v, want an error that is not permanent", err)
 	}
 	if told.Load() != 0 {

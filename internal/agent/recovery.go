@@ -131,7 +131,7 @@ func (r *recovery) nodeUp() { r.starting, r.confirmations = false, 0 }
 // mayRecover reports whether a start that failed with err may succeed later without an operator's
 // help.
 func mayRecover(err error) bool {
-	return err != nil && !errors.Is(err, command.ErrDamaged) && !command.Permanent(err)
+	return err != nil && !errors.Is(err, command.ErrDamaged) && !command.ClassesCannotJoin.Has(err)
 }
 
 // withRestartHint adds a note to a disk error if the node will restart by itself.

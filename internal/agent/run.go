@@ -335,7 +335,7 @@ func (r *nodeRun) runPreflight() error {
 // fatalToMember returns the preflight's error if it stops even a member whose settings are unchanged.
 // Like a running learner, a restarted one stops only if it was removed. openState handles changed settings.
 func (r *nodeRun) fatalToMember(err error) error {
-	isRejection := command.Permanent(err) || errors.Is(err, command.ErrForbidden)
+	isRejection := command.ClassesCannotJoin.Has(err) || errors.Is(err, command.ErrForbidden)
 	if isRejection && !r.nodeConfig.Self.Role.MayVote() && !errors.Is(err, command.ErrRemoved) || r.mayComeFromEmptiedMember(err) {
 		return nil
 	}

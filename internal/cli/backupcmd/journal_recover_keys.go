@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
+	"github.com/holdfast-db/holdfast/internal/keyplan"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -72,7 +73,7 @@ func (k *LostKey) Compare(ctx context.Context, c *client.Client, force bool) err
 		return err
 	}
 	k.Current = now.ModifyRevision
-	equal := k.Action == "put" && exists && now.Copied().Equal(k.Last.Copied())
+	equal := k.Action == "put" && exists && keyplan.Same(&now, &k.Last)
 	switch {
 	case k.Expired && now.TTL > 0 && (k.Last.TTL == 0 || k.Last.TTL == now.TTL):
 		k.Action = "none" // its client may be renewing it here, and otherwise it expires by itself
@@ -156,7 +157,7 @@ func (k *LostKey) checkHistory(ctx context.Context, c *client.Client) error {
 		if k.isShared(changes[i].Index) || k.supersedes(changes[i]) {
 			return nil
 		}
-		if changes[0].Expired() && changes[i].Record.Copied().Equal(k.Last.Copied()) { // an earlier run has recovered it
+		if changes[0].Expired() && keyplan.Same(&changes[i].Record, &k.Last) { // an earlier run has recovered it
 			k.Action = "none"
 			return nil
 		}
@@ -181,7 +182,7 @@ func isLapse(ctx context.Context, c *client.Client, ch client.Change, was comman
 	case was.Session == "":
 		return false
 	case ch.Op == client.OpPut:
-		return ch.Record.Session == "" && ch.Record.Copied().Equal(was.Copied())
+		return ch.Record.Session == "" && keyplan.Same(&ch.Record, &was)
 	}
 	return endsSession(ctx, c, ch.Index, was.Session)
 }

@@ -401,7 +401,7 @@ func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix strin
 		return sum, err
 	}
 	state := "the undo was interrupted, and may be partly done"
-	if outOfSpace(err) && !started {
+	if command.ClassNoSpace.Has(err) && !started {
 		state = "the undo has changed nothing"
 	}
 	return sum, cliutil.WithStatus(cliutil.ExitUnavailable, problem.New(f.howToContinue(cmd, c, prefix, plan, err), "%s: %w", state, err))
@@ -419,10 +419,6 @@ func withEarlierAttempts(sum, earlier command.UndoSummary) command.UndoSummary {
 	return sum
 }
 
-func outOfSpace(err error) bool {
-	return errors.Is(err, command.ErrDiskFull) || errors.Is(err, command.ErrDataFull)
-}
-
 // howToContinue returns advice on how to finish an interrupted undo. It recommends --resume only if
 // the old values will still be available.
 func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix string, plan command.UndoPlan, cause error) string {
@@ -435,7 +431,7 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 	} else if f.when.text != "" { // "10m ago" would mean another time later
 		again += fmt.Sprintf(" and --%s %s", f.when.flag, f.when.time.Format(time.RFC3339Nano))
 	}
-	if again += " to finish"; outOfSpace(cause) {
+	if again += " to finish"; command.ClassNoSpace.Has(cause) {
 		again = "free some space, then " + again
 	} else if errors.Is(cause, command.ErrQuotaExceeded) {
 		again = "raise the quota or delete other keys under its prefix, then " + again

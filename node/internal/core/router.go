@@ -138,7 +138,7 @@ func IsRetryable(err error) bool {
 		// was never sent, for lack of a connection or an address.
 		return !errors.Is(err, context.Canceled)
 	}
-	return errors.Is(err, command.ErrNotLeader) || errors.Is(err, command.ErrNoLeader) || errors.Is(err, command.ErrStopping)
+	return command.ClassLeaderless.Has(err)
 }
 
 // RetryIfLost converts the error for a lost response into one that makes WithLeader retry. Use it only

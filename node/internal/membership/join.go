@@ -118,10 +118,10 @@ func (jn *Joiner) logWaiting(because string) {
 // next.
 func permanent(err error) bool {
 	var refusal interface{ OfPeer() bool }
-	if errors.As(err, &refusal) && refusal.OfPeer() || errors.Is(err, command.ErrStaleEpoch) || errors.Is(err, command.ErrWentBack) {
+	if errors.As(err, &refusal) && refusal.OfPeer() || command.ClassOutdated.Has(err) {
 		return false
 	}
-	return command.Permanent(err) || errors.Is(err, command.ErrForbidden) // see AdmitMember
+	return command.ClassesCannotJoin.Has(err) || errors.Is(err, command.ErrForbidden) // see AdmitMember
 }
 
 // isFatal reports whether the node has to exit after a request to join has failed with err. Another

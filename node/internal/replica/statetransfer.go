@@ -191,7 +191,7 @@ func (tr *StateTransfer) receive(ctx context.Context, full bool, open opener) (c
 		// The stream is not breaking, yet its data has been rejected in every attempt.
 		neverAccepted := rejected == transferAttempts-1
 		full = full || corrupt == 2 || begun && (errors.Is(err, command.ErrDiverged) || neverAccepted)
-		if ctx.Err() != nil || !begun || tries == transferAttempts || command.Permanent(err) || errors.Is(err, command.ErrNotRepaired) {
+		if ctx.Err() != nil || !begun || tries == transferAttempts || command.ClassesCannotJoin.Has(err) || errors.Is(err, command.ErrNotRepaired) {
 			return command.CatchUp{}, err
 		}
 		tr.Log.Info("resuming an interrupted state transfer", "error", err, "bytes", got)

@@ -22,7 +22,7 @@ const ExpiryPause = 50 * time.Millisecond
 // would stay taken. Like a delete, such a write takes space only until history is compacted.
 func (wg *WriteGate) submitEvenIfFull(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	res, err := wg.submitByCost(ctx, w)
-	if w.Adds && (errors.Is(err, command.ErrDataFull) || errors.Is(err, command.ErrDiskFull)) {
+	if w.Adds && command.ClassNoSpace.Has(err) {
 		if space, ok := wg.spaceToRenew(w.Command); ok {
 			w.Grows, w.Adds, w.Deletes, w.Space = false, false, true, w.Space+space
 			return wg.submitByCost(ctx, w)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
@@ -18,8 +19,6 @@ import (
 // to the new one.
 
 const (
-	// taskLeaseTime is how long a lease lasts without a renewal.
-	taskLeaseTime = 5 * time.Second
 	// taskGrace is how long a new leader waits for the previous holders before it grants leases to
 	// others. It is also how long a free task is kept for a learner before a voter gets it.
 	taskGrace = 3 * time.Second
@@ -149,7 +148,7 @@ func (tk *TaskLeases) GrantLease(id string, c TaskClaim) (lent bool, err error) 
 		if !lent {
 			return
 		}
-		l.holder, l.renewed, l.ends, l.had[id] = members[i], now, now+taskLeaseTime, true
+		l.holder, l.renewed, l.ends, l.had[id] = members[i], now, now+tasklease.Duration, true
 		if len(c.Report) > 0 {
 			l.report = c.Report
 		}

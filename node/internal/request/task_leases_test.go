@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/tasklease"
 	"github.com/holdfast-db/holdfast/node/internal/coretest"
 )
 
@@ -28,7 +29,7 @@ func TestTaskLeases_StayWithTheirHolderUnderANewLeader(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		coretest.Equal(t, "granted to a newcomer", claims(t, l, "n3", false), false)
 		coretest.Equal(t, "granted to the holder", claims(t, l, "n2", true), true)
-		coretest.Advance(taskLeaseTime - time.Millisecond)
+		coretest.Advance(tasklease.Duration - time.Millisecond)
 		coretest.Equal(t, "granted during the lease", claims(t, l, "n3", true), false)
 		coretest.Advance(time.Millisecond)
 		coretest.Equal(t, "granted after the lease", claims(t, l, "n3", false), true)
@@ -41,7 +42,7 @@ func TestTaskLeases_LetALearnerTakeOverFromAVoterOnlyOnce(t *testing.T) {
 		coretest.Advance(taskGrace)
 		coretest.Equal(t, "granted to the voter", claims(t, l, "n2", true), true)
 		coretest.Equal(t, "taken over", claims(t, l, "l1", false), true)
-		coretest.Advance(taskLeaseTime)
+		coretest.Advance(tasklease.Duration)
 		coretest.Equal(t, "given back at once", claims(t, l, "n2", false), false)
 		coretest.Advance(taskGrace)
 		coretest.Equal(t, "given back", claims(t, l, "n2", false), true)
