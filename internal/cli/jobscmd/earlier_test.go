@@ -2,7 +2,12 @@ package jobscmd
 
 import (
 	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
@@ -203,4 +208,17 @@ func TestJobs_GuardCopiesThatTheSourceHasLost(t *testing.T) {
 			clitest.SucceedLines(t, repair+" --force", "kv put n/2 changed", repair)
 		})
 	}
+}
+
+func TestSend_StopsIfThePreviewHasLostItsResults(t *testing.T) {
+	b := "http://" + clitest.StartMirrorPair(t, "n/1 n/2")
+	clitest.SucceedLines(t, "kv put n/1 newer --http-addr "+b)
+	mux := http.NewServeMux()
+	mux.Handle("/", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: strings.TrimPrefix(os.Getenv("HOLDFAST_HTTP_ADDR"), "http://")}))
+	mux.HandleFunc("/v1/jobs/{id}/results", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusGone) })
+	proxy := httptest.NewServer(mux)
+	defer proxy.Close()
+	repair := "send n/ --mode repair --yes --to " + b + " --http-addr " + proxy.URL
+	clitest.WantLine(t, repair, 1, "preview is incomplete")
+	clitest.SucceedLines(t, repair+" --force")
 }

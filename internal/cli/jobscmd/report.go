@@ -183,8 +183,12 @@ func (r *jobReport) summary(job command.Job) error {
 // also stops when the callback returns true.
 func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) bool) error {
 	var problem, run string
+	var missed bool
 	f := client.Follow{
-		Missed: func(why error) { r.notice("not all keys are listed: %v", why) },
+		Missed: func(why error) {
+			missed = true
+			r.notice("not all keys are listed: %v", why)
+		},
 		Until: func(job command.Job) bool {
 			if _ = r.out.Flush(); job.State == command.JobPaused {
 				job.Problem = "continue with holdfast jobs resume " + id
@@ -205,6 +209,9 @@ func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) 
 	job, err := c.FollowJob(r.cmd.Context(), id, f)
 	if r.cmd.Context().Err() != nil && !r.temporary {
 		r.notice("the job is still running: watch it with holdfast jobs follow %[1]s, or stop it with holdfast jobs end %[1]s", id)
+	}
+	if err == nil && missed && r.observe != nil && job.State == command.JobDone {
+		err = cliutil.Guard(r.cmd, "force", "the preview is incomplete, so the changes cannot be checked for mistakes", "run the command again, for a narrower prefix if there are millions of changes")
 	}
 	if err != nil {
 		return cmp.Or(r.out.Flush(), err)

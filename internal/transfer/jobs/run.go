@@ -19,8 +19,8 @@ import (
 
 const (
 	firstRetry, longestRetry = 100 * time.Millisecond, 2 * time.Second
-	// keptRuns is the number of finished runs whose results a node keeps.
-	keptRuns = 8
+	// keptRuns is the number of finished runs whose results a node keeps. Scripts may start many previews at once.
+	keptRuns = 32
 )
 
 // run is one execution of a job, on the node that holds the job's task lease.
