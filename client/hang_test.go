@@ -190,7 +190,7 @@ func TestFollowers_SharePings(t *testing.T) {
 
 func TestJournalRequests_LeaveAHangingNodeBeforeWritesTimeOut(t *testing.T) {
 	for name, send := range map[string]func(context.Context, *Client){
-		"changes": func(ctx context.Context, c *Client) { _, _ = c.JournalChanges(ctx, command.Moment{}) },
+		"changes": func(ctx context.Context, c *Client) { _, _ = c.JournalChanges(ctx, command.PointInTime{}) },
 		"ack":     func(ctx context.Context, c *Client) { _, _ = c.AckJournal(ctx, "j", command.JournalAck{}) },
 	} {
 		synctest.Test(t, func(t *testing.T) {

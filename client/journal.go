@@ -158,7 +158,7 @@ func (c *Client) AckJournal(ctx context.Context, name string, ack command.Journa
 // a second, the page contains no revisions.
 //
 // It returns [command.ErrCompacted] if the cluster's history does not continue from that position.
-func (c *Client) JournalChanges(ctx context.Context, after command.Moment) (page []byte, err error) {
+func (c *Client) JournalChanges(ctx context.Context, after command.PointInTime) (page []byte, err error) {
 	r := request{method: http.MethodGet, path: "/v1/journal/changes", ofJournal: true, query: param("after", journalPosition(after))}
 	var received byteCounter
 	err = c.failoverPinging(ctx, r, received.Load, func(ctx context.Context, s server) (bool, error) {
@@ -184,7 +184,7 @@ func (c *byteCounter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func journalPosition(after command.Moment) string {
+func journalPosition(after command.PointInTime) string {
 	return fmt.Sprintf("%s-%d-%d-%s", after.Cluster, after.Epoch, after.Revision, after.Lineage)
 }
 
@@ -211,7 +211,7 @@ func (c *Client) JournalBase(ctx context.Context, want command.BaseRequest, begi
 		return err
 	})
 	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusBadRequest && want.After.Revision > 0 {
-		want.After = command.Moment{} // earlier versions reject the parameter
+		want.After = command.PointInTime{} // earlier versions reject the parameter
 		return c.JournalBase(ctx, want, begin)
 	}
 	return err

@@ -70,8 +70,8 @@ func TestRestore_SendsWholeFileToFirstAcceptingServer(t *testing.T) {
 		t.Errorf("%d of %d bytes arrived: %+v, %v", len(got), len(file), meta, err)
 	}
 	got = ""
-	bad := serve(t, reject(500, command.ErrArchive.Code, "no"))
-	if _, err := connect(t, bad, good).Restore(t.Context(), strings.NewReader(file)); !errors.Is(err, command.ErrArchive) || got != "" {
+	bad := serve(t, reject(500, command.ErrSnapshotFile.Code, "no"))
+	if _, err := connect(t, bad, good).Restore(t.Context(), strings.NewReader(file)); !errors.Is(err, command.ErrSnapshotFile) || got != "" {
 		t.Errorf("after a refusal: %v, %d bytes went to another server", err, len(got))
 	}
 	if _, err := connect(t, serve(t, alive(hangUp)), good).Restore(t.Context(), strings.NewReader(file)); !errors.Is(err, command.ErrOutcomeUnknown) || got != "" {

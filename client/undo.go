@@ -23,7 +23,7 @@ func (c *Client) RevisionAt(ctx context.Context, t time.Time, opts ...ReadOption
 
 // InBackup makes [Client.RevisionAt] also search the cluster's backup, and makes [Client.History]
 // list the changes in the backup instead of those in history. Meta.Oldest is then the oldest revision
-// after which the backup has no gap. Both return [command.ErrNoMoment] if the backup does not cover
+// after which the backup has no gap. Both return [command.ErrNoPointInTime] if the backup does not cover
 // the request. An edge or an older node rejects the option.
 func InBackup() ReadOption {
 	return func(o *readOptions) { o.query.Set("in", command.SourceBackup) }
@@ -150,7 +150,7 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 			}
 		}
 	})
-	if old := new(Error); o.selects() && errors.As(err, &old) && (old.Message == selectionUnknown || old.Code == command.ErrArchive.Code) {
+	if old := new(Error); o.selects() && errors.As(err, &old) && (old.Message == selectionUnknown || old.Code == command.ErrSnapshotFile.Code) {
 		old.Message, old.Hint = "this node is too old to select changes by author or range", "upgrade the node, or use a node that has been upgraded"
 	}
 	return plan, sum, err

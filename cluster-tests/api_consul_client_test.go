@@ -341,7 +341,7 @@ func consulSnapshot(t *testing.T, c *cluster) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	archive, err := io.ReadAll(body)
+	snapshotFile, err := io.ReadAll(body)
 	body.Close()
 	if err != nil || meta.LastIndex == 0 {
 		t.Fatalf("%+v %v", meta, err)
@@ -357,7 +357,7 @@ func consulSnapshot(t *testing.T, c *cluster) {
 		_, _, err := api.KV().List("archive/", &consul.QueryOptions{WaitIndex: before.LastIndex, WaitTime: time.Minute})
 		woken <- err
 	}()
-	if err := api.Snapshot().Restore(nil, bytes.NewReader(archive)); err != nil {
+	if err := api.Snapshot().Restore(nil, bytes.NewReader(snapshotFile)); err != nil {
 		t.Fatal(err)
 	}
 	select {
@@ -374,8 +374,8 @@ func consulSnapshot(t *testing.T, c *cluster) {
 	}
 	put("after", "4")
 	c.waitInSync(30 * time.Second)
-	copy(archive[len(archive)/2:], "damaged") // flipping one bit of a gzip file may have no effect
-	if err := api.Snapshot().Restore(nil, bytes.NewReader(archive)); err == nil {
+	copy(snapshotFile[len(snapshotFile)/2:], "damaged") // flipping one bit of a gzip file may have no effect
+	if err := api.Snapshot().Restore(nil, bytes.NewReader(snapshotFile)); err == nil {
 		t.Error("a damaged archive is restored")
 	}
 	if p := must[*consul.KVPair](t)(api.KV().Get("archive/after", consistentRead)); p == nil {

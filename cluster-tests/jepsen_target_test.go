@@ -228,12 +228,12 @@ func (c *cluster) Save(ctx context.Context) ([]byte, error) {
 }
 
 // Restore implements fault.Snapshots.
-func (c *cluster) Restore(ctx context.Context, archive []byte) error {
+func (c *cluster) Restore(ctx context.Context, snapshotFile []byte) error {
 	n, err := c.anyNode(ctx)
 	if err != nil {
 		return err
 	}
-	_, err = n.request(ctx, http.MethodPut, "/v1/snapshot", archive)
+	_, err = n.request(ctx, http.MethodPut, "/v1/snapshot", snapshotFile)
 	return err
 }
 

@@ -93,8 +93,8 @@ func TestDiskRollback_OfAllNodesRequiresRebuild(t *testing.T) {
 	if !last.running() {
 		t.Fatalf("%s, which is ahead of the others, does not run", last)
 	}
-	archive := filepath.Join(t.TempDir(), "rescue.snap")
-	if out, errs, err := c.run(20*time.Second, last, "snapshot", "save", "--stale", archive); err != nil {
+	snapshotFile := filepath.Join(t.TempDir(), "rescue.snap")
+	if out, errs, err := c.run(20*time.Second, last, "snapshot", "save", "--stale", snapshotFile); err != nil {
 		t.Fatalf("%v: %s%s", err, out, errs)
 	}
 	for _, n := range c.nodes {
@@ -107,7 +107,7 @@ func TestDiskRollback_OfAllNodesRequiresRebuild(t *testing.T) {
 	for _, n := range c.nodes {
 		c.waitReady(n)
 	}
-	if out, errs, err := c.run(60*time.Second, last, "snapshot", "restore", archive); err != nil {
+	if out, errs, err := c.run(60*time.Second, last, "snapshot", "restore", snapshotFile); err != nil {
 		t.Fatalf("%v: %s%s", err, out, errs)
 	}
 	now := c.write("b", 1)

@@ -101,7 +101,7 @@ const IgnoresACLs = "the cluster uses ACLs, but this node allows all reads"
 func ReadACLSetting(v SettingsReader) (s ACLSetting, revision uint64, err error) {
 	value, revision, err := v.Setting(SettingACLMode)
 	if err == nil && revision > 0 && json.Unmarshal(value, &s) != nil {
-		err = ErrDamaged.With("setting %q is not valid JSON", SettingACLMode)
+		err = ErrCorrupt.With("setting %q is not valid JSON", SettingACLMode)
 	}
 	return s, revision, err
 }

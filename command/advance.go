@@ -236,7 +236,7 @@ func witnessOf(v View, common uint64) (Witness, error) {
 		if i < held {
 			rec, failed := v.Get(string(l.Key))
 			l.Revision, l.Unknown, err = rec.ModifyRevision, missing != nil, cmp.Or(err, failed)
-			if errors.Is(failed, ErrDamaged) {
+			if errors.Is(failed, ErrCorrupt) {
 				l.Revision = w.Revision
 			}
 		} else {
@@ -251,7 +251,7 @@ func witnessOf(v View, common uint64) (Witness, error) {
 			w.Locks = append(w.Locks, l)
 		}
 	}
-	w.Unreadable = errors.Is(err, ErrDamaged) && w.Revision > common
+	w.Unreadable = errors.Is(err, ErrCorrupt) && w.Revision > common
 	// An edge receives the recovered cluster's settings before its keys. A pause with a higher revision than
 	// the keys may therefore be the cluster's current pause, which is not lost.
 	if common < pausedAt && pausedAt <= w.Revision {

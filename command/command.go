@@ -134,11 +134,11 @@ type Init struct {
 // that ID was permanently removed.
 type MemberSet struct{ Member Member }
 
-// MemberRemove removes a member, if it exists. If Barred is set, the removal is permanent: no node
+// MemberRemove removes a member, if it exists. If Permanent is set, the removal is permanent: no node
 // can join with that ID again.
 type MemberRemove struct {
-	ID     string
-	Barred bool
+	ID        string
+	Permanent bool
 }
 
 // PutMode is the condition under which a Put takes effect.
@@ -210,7 +210,7 @@ type Stage struct {
 
 // Restore replaces all keys and sessions with the contents of the snapshot file that was staged
 // under ID. Pieces is the number of chunks, and SHA256 the checksum of the whole file. If a chunk
-// is missing or the checksum does not match, nothing changes and the result is ErrArchive.
+// is missing or the checksum does not match, nothing changes and the result is ErrSnapshotFile.
 //
 // On every node, the revision continues above both the current revision and the revision of the
 // snapshot file. History and lineage restart at that point.

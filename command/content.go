@@ -13,8 +13,8 @@ type Content struct {
 	Flags uint64
 	// TTL is as in Record.
 	TTL time.Duration
-	// Held is true if a session holds the key, so that the key may end with that session.
-	Held bool
+	// Locked is true if a session holds the key, so that the key may end with that session.
+	Locked bool
 }
 
 // Attributes is a set of the fields of Content.
@@ -33,7 +33,7 @@ const (
 
 // Content returns what the key contains.
 func (r *Record) Content() Content {
-	return Content{Value: r.Value, Flags: r.Flags, TTL: r.TTL, Held: r.Session != ""}
+	return Content{Value: r.Value, Flags: r.Flags, TTL: r.TTL, Locked: r.Session != ""}
 }
 
 // Copied returns the content that a copy of the key gets. That excludes the session, because a lock
@@ -51,7 +51,7 @@ func (c Content) Diff(o Content) (differing Attributes) {
 	if c.TTL != o.TTL {
 		differing |= AttrTTL
 	}
-	if c.Held != o.Held {
+	if c.Locked != o.Locked {
 		differing |= AttrSession
 	}
 	return differing
@@ -72,7 +72,7 @@ func (c Content) Without(a Attributes) Content {
 		c.TTL = 0
 	}
 	if a&AttrSession != 0 {
-		c.Held = false
+		c.Locked = false
 	}
 	return c
 }

@@ -28,7 +28,7 @@ type Interval struct {
 	// Follows is the revision that preceded First in the cluster. A restore or a site promotion can
 	// skip revisions.
 	Follows     uint64 `json:",omitempty"`
-	First, Last Moment
+	First, Last PointInTime
 	// Until is the latest time at which the revision Last is known to have been the current state.
 	// For a journal that has stopped, Until equals Last.Time, because the journal does not know
 	// what happened after its last change.
@@ -113,8 +113,8 @@ func (s Selector) describe() string {
 // Searcher reads the contents of the intervals of a Coverage. Its methods identify an interval by
 // its index.
 type Searcher interface {
-	// MomentAt returns the Moment of a revision that lies within an interval.
-	MomentAt(interval int, revision uint64) (Moment, error)
+	// PointAt returns the PointInTime of a revision that lies within an interval.
+	PointAt(interval int, revision uint64) (PointInTime, error)
 	// Crossings returns the revisions of an interval that were current at time t: each was made at
 	// or before t, and its successor after t. There can be several if the clock has jumped. The
 	// result is empty if the interval cannot be read.
@@ -128,7 +128,7 @@ type choice struct {
 }
 
 // Find returns the state that a selector names, and the index of its interval. It returns
-// ErrNoMoment, with a list of the alternatives, if no interval covers the selector or if the
+// ErrNoPointInTime, with a list of the alternatives, if no interval covers the selector or if the
 // selector matches different states on two timelines.
 func (c Coverage) Find(want Selector, in Searcher) (Found, int, error) {
 	var choices []choice
@@ -160,7 +160,7 @@ func (c Coverage) Find(want Selector, in Searcher) (Found, int, error) {
 func (c Coverage) search(i int, want Selector, in Searcher) (found Found, ok bool, err error) {
 	if want.Revision > 0 {
 		if ok = c[i].First.Revision <= want.Revision && want.Revision <= c[i].Last.Revision; ok {
-			found.Moment, err = in.MomentAt(i, want.Revision)
+			found.Moment, err = in.PointAt(i, want.Revision)
 		}
 		return found, ok, err
 	}
@@ -208,7 +208,7 @@ func (c Coverage) ambiguous(want Selector, choices []choice) error {
 		}
 		texts = append(texts, fmt.Sprintf(format, c[o.interval].Label(), o.Revision, messageTime(o.Time)))
 	}
-	err := ErrNoMoment.With("%s matches more than one timeline, because the cluster was rolled back or another site was promoted. The choices are: %s",
+	err := ErrNoPointInTime.With("%s matches more than one timeline, because the cluster was rolled back or another site was promoted. The choices are: %s",
 		want.describe(), strings.Join(texts, "; "))
 	err.Hint = "choose a timeline of a backup or journal with --from and --timeline, or a revision of history with --rev"
 	return err
@@ -223,10 +223,10 @@ func (c Coverage) notCovered(want Selector) error {
 	if len(c) > 0 && want.Revision == 0 && want.Timeline == 0 {
 		oldest := slices.MinFunc(c, func(a, b Interval) int { return a.First.Time.Compare(b.First.Time) })
 		if want.Time.Before(oldest.First.Time) {
-			return ErrNoMoment.With("%s is before the oldest restorable time, %s", want.describe(), messageTime(oldest.First.Time))
+			return ErrNoPointInTime.With("%s is before the oldest restorable time, %s", want.describe(), messageTime(oldest.First.Time))
 		}
 	}
-	return ErrNoMoment.With("%s is not covered. Restorable: %s", want.describe(), c.Describe())
+	return ErrNoPointInTime.With("%s is not covered. Restorable: %s", want.describe(), c.Describe())
 }
 
 // afterEnd returns the error for a time after the interval end. If the time is in a gap, the error
@@ -235,11 +235,11 @@ func (c Coverage) afterEnd(want Selector, end *Interval) error {
 	cause := fmt.Sprintf("%s is after the end of %s, and the cluster may have changed in between", want.describe(), end.Label())
 	before, after := c.nearest(want)
 	if before == nil || after == nil {
-		err := ErrNoMoment.With("%s. Restorable: %s", cause, c.Describe())
+		err := ErrNoPointInTime.With("%s. Restorable: %s", cause, c.Describe())
 		err.Hint = fmt.Sprintf("to use the last known state before that time, pass --rev %d", end.Last.Revision)
 		return err
 	}
-	err := ErrNoMoment.With("%s. The nearest restorable times are %s (revision %d) before it and %s (revision %d) after it",
+	err := ErrNoPointInTime.With("%s. The nearest restorable times are %s (revision %d) before it and %s (revision %d) after it",
 		cause, messageTime(before.Until), before.Last.Revision, messageTime(after.First.Time), after.First.Revision)
 	err.Hint = fmt.Sprintf("pass --rev %d or --rev %d", before.Last.Revision, after.First.Revision)
 	return err

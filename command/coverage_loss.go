@@ -26,10 +26,10 @@ func (c Coverage) Lost(before Coverage, retainedFrom time.Time) (lost Coverage) 
 			}
 			if kept.First.Revision > rest.First.Revision {
 				gap := rest
-				gap.Last, gap.Until = Moment{Revision: kept.First.Revision - 1, Time: kept.First.Time}, kept.First.Time
+				gap.Last, gap.Until = PointInTime{Revision: kept.First.Revision - 1, Time: kept.First.Time}, kept.First.Time
 				lost = append(lost, gap)
 			}
-			rest.First = Moment{Epoch: rest.First.Epoch, Revision: kept.Last.Revision + 1, Time: kept.Last.Time}
+			rest.First = PointInTime{Epoch: rest.First.Epoch, Revision: kept.Last.Revision + 1, Time: kept.Last.Time}
 		}
 		if rest.First.Revision <= rest.Last.Revision {
 			lost = append(lost, rest)
@@ -51,7 +51,7 @@ func (c Coverage) extend(before Coverage) Interval {
 			}
 		case !slices.ContainsFunc(before, func(o Interval) bool { return next.sameTimeline(&o) }) && next.First.Revision >= open.First.Revision:
 			if next.Follows > open.Last.Revision {
-				open.Last, open.Until = Moment{Revision: next.Follows, Time: next.First.Time}, next.First.Time
+				open.Last, open.Until = PointInTime{Revision: next.Follows, Time: next.First.Time}, next.First.Time
 			}
 			return open
 		}

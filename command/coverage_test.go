@@ -16,9 +16,9 @@ type timeline struct {
 	minutes                []uint64
 }
 
-func (l timeline) at(revision uint64) Moment {
+func (l timeline) at(revision uint64) PointInTime {
 	made := l.minutes[revision-l.first]
-	return Moment{Revision: revision, Time: minute(made), Lineage: fmt.Sprint(revision, "@", made)}
+	return PointInTime{Revision: revision, Time: minute(made), Lineage: fmt.Sprint(revision, "@", made)}
 }
 
 type timelines []timeline
@@ -31,7 +31,7 @@ func (all timelines) coverage() (c Coverage) {
 	return c
 }
 
-func (all timelines) MomentAt(i int, revision uint64) (Moment, error) {
+func (all timelines) PointAt(i int, revision uint64) (PointInTime, error) {
 	return all[i].at(revision), nil
 }
 
@@ -68,7 +68,7 @@ func TestCoverageFind_RejectsUncoveredOrAmbiguousSelectors(t *testing.T) {
 		{Selector{Revision: 5}, "Restorable: timeline 1, revisions 1 to 4"},
 	} {
 		found, _, err := all.coverage().Find(test.want, all)
-		if err != nil && (!errors.Is(err, ErrNoMoment) || !strings.Contains(err.Error(), test.result)) || err == nil && found.Lineage != test.result {
+		if err != nil && (!errors.Is(err, ErrNoPointInTime) || !strings.Contains(err.Error(), test.result)) || err == nil && found.Lineage != test.result {
 			t.Errorf("%s: got %q, %v; want %s", test.want.describe(), found.Lineage, err, test.result)
 		}
 	}
@@ -78,7 +78,7 @@ func TestCoverageFind_NamesTheTimesNearestToAGap(t *testing.T) {
 	all := timelines{{1, 10, 0, []uint64{10, 15}}, {1, 20, 0, []uint64{20, 25}}, {1, 30, 0, []uint64{30, 35}}, {1, 40, 0, []uint64{40, 45}}}
 	_, _, err := all.coverage().Find(Selector{Time: minute(27)}, all)
 	const want = "in between. The nearest restorable times are 2026-03-01T00:25:00Z (revision 21) before it and 2026-03-01T00:30:00Z (revision 30) after it"
-	if e, ok := errors.AsType[*Error](err); !ok || !errors.Is(err, ErrNoMoment) || !strings.HasSuffix(e.Detail, want) || e.Hint != "pass --rev 21 or --rev 30" {
+	if e, ok := errors.AsType[*Error](err); !ok || !errors.Is(err, ErrNoPointInTime) || !strings.HasSuffix(e.Detail, want) || e.Hint != "pass --rev 21 or --rev 30" {
 		t.Errorf("got %#v", err)
 	}
 }
@@ -87,7 +87,7 @@ func TestCoverageFind_NamesTheTimesNearestToAGap(t *testing.T) {
 func revisions(timeline, follows, first, last uint64) Interval {
 	return Interval{
 		Timeline: timeline, Follows: follows, Until: minute(last),
-		First: Moment{Revision: first, Time: minute(first)}, Last: Moment{Revision: last, Time: minute(last)},
+		First: PointInTime{Revision: first, Time: minute(first)}, Last: PointInTime{Revision: last, Time: minute(last)},
 	}
 }
 

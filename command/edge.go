@@ -54,8 +54,8 @@ func (r EdgeRecord) SameAs(o EdgeRecord) bool {
 	return r.ID == o.ID && r.Name == o.Name && r.Site == o.Site && r.Address == o.Address && r.HTTP == o.HTTP && r.Version == o.Version
 }
 
-// CheckBarred returns ErrRemoved if id belongs to a removed edge that had the record's name.
-func (r EdgeRecord) CheckBarred(id string) error {
+// CheckRemoved returns ErrRemoved if id belongs to a removed edge that had the record's name.
+func (r EdgeRecord) CheckRemoved(id string) error {
 	if slices.Contains(r.Barred, id) {
 		return ErrRemoved.With("%s", r.Name)
 	}

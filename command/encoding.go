@@ -177,7 +177,7 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		body.json(&v.Member)
 		c = v
 	case KindMemberRemove:
-		v := &MemberRemove{Barred: body.Byte() == 1}
+		v := &MemberRemove{Permanent: body.Byte() == 1}
 		v.ID = body.rest()
 		c = v
 	case KindPut:
@@ -279,7 +279,7 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 func (*Term) append(b []byte) []byte           { return b }
 func (c *Init) append(b []byte) []byte         { return appendJSON(b, c) }
 func (c *MemberSet) append(b []byte) []byte    { return appendJSON(b, &c.Member) }
-func (c *MemberRemove) append(b []byte) []byte { return append(appendBool(b, c.Barred), c.ID...) }
+func (c *MemberRemove) append(b []byte) []byte { return append(appendBool(b, c.Permanent), c.ID...) }
 
 func decodePut(body *reader) (*Put, error) {
 	mode := body.Byte()

@@ -17,7 +17,7 @@ var everyCommand = []Command{
 	&Init{Cluster: Cluster{ID: "c", Datacenter: "dc1", HomeSite: "home", Epoch: 1}, Members: []Member{{ID: "n1-0", Name: "n1", Site: "home", Role: RoleVoter, Level: 1}}},
 	&MemberSet{Member: Member{ID: "e1-0", Name: "e1", Site: "east", Role: RoleLearner, RaftAddr: "a:1", HTTPAddr: "a:2", Version: "v", Level: 1}},
 	&MemberRemove{ID: "n1-0"},
-	&MemberRemove{ID: "n1-0", Barred: true},
+	&MemberRemove{ID: "n1-0", Permanent: true},
 	&Put{Key: "a", Value: []byte("v"), Flags: 3304740253564472344},
 	&Put{Key: "a", Value: []byte{}, Mode: PutCAS, Index: 1 << 60},
 	&Put{Key: "a", Value: []byte("v"), Mode: PutAcquire, Session: "s"},

@@ -114,9 +114,9 @@ var (
 	// ErrPlanChanged means that the confirmation text does not match the current promotion plan.
 	// Nothing was changed.
 	ErrPlanChanged = sentinel("plan_changed", ClassFailed, "confirmation does not match the current plan", "request the plan again, review it, and confirm the new plan")
-	// ErrArchive means that a snapshot file is corrupt or incomplete, or was not written by
+	// ErrSnapshotFile means that a snapshot file is corrupt or incomplete, or was not written by
 	// Holdfast. Nothing was changed.
-	ErrArchive = sentinel("invalid_archive", ClassFailed, "snapshot file cannot be restored", "use a complete, unmodified snapshot file written by Holdfast, and run only one restore at a time")
+	ErrSnapshotFile = sentinel("invalid_archive", ClassFailed, "snapshot file cannot be restored", "use a complete, unmodified snapshot file written by Holdfast, and run only one restore at a time")
 	// ErrJournal means that files of a journal are corrupt or missing, or belong to another
 	// cluster.
 	ErrJournal = sentinel("broken_journal", ClassFailed, "journal is corrupt or incomplete", "run holdfast journal verify to list the affected files, and holdfast journal --repair to set them aside")
@@ -130,8 +130,8 @@ var (
 		"do not repeat the writes; acquire the lock again before you rely on it")
 	// ErrUnknownJournal means that no journal has the given name. Nothing was changed.
 	ErrUnknownJournal = sentinel("unknown_journal", ClassFailed, "no such journal", "list the journals with holdfast journals")
-	// ErrNoMoment means that neither history nor a backup contains the requested point in time.
-	ErrNoMoment = sentinel("no_moment", ClassFailed, "cannot restore that point in time", "choose a time or revision that history or the backup covers, or restore from a journal that covers it")
+	// ErrNoPointInTime means that neither history nor a backup contains the requested point in time.
+	ErrNoPointInTime = sentinel("no_moment", ClassFailed, "cannot restore that point in time", "choose a time or revision that history or the backup covers, or restore from a journal that covers it")
 	// ErrInvalidCommand means that the state machine cannot apply a command. It indicates a bug,
 	// and is never caused by a client.
 	ErrInvalidCommand = sentinel("invalid_command", ClassFailed, "invalid command", "this is a bug in Holdfast; please report it")
@@ -211,9 +211,9 @@ var (
 	// ErrHistoryAway means that the cluster still has the requested revision, but this node is a
 	// new replica that has not fetched that part of history yet.
 	ErrHistoryAway = sentinel("history_away", ClassUnavailable, "node has not fetched this part of history yet", "try another node, or retry when this node has fetched its history")
-	// ErrDamaged means that a stored record does not match its checksum. Such a record is never
+	// ErrCorrupt means that a stored record does not match its checksum. Such a record is never
 	// served.
-	ErrDamaged = sentinel("damaged", ClassUnavailable, "stored record is corrupt", "try another node; if this node does not repair itself from its peers, replace it")
+	ErrCorrupt = sentinel("damaged", ClassUnavailable, "stored record is corrupt", "try another node; if this node does not repair itself from its peers, replace it")
 	// ErrDiverged means that this node's data differs from the leader's at the same revision. The
 	// node serves nothing until a full state transfer has replaced its data.
 	ErrDiverged = sentinel("diverged", ClassUnavailable, "node's data has diverged from the leader's", "try another node; this node repairs itself with a full state transfer")

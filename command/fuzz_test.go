@@ -27,7 +27,7 @@ func FuzzCommand_RoundTrips(f *testing.F) {
 		case KindTerm:
 			c = &Term{}
 		case KindMemberRemove:
-			c = &MemberRemove{ID: key, Barred: mode%2 == 1}
+			c = &MemberRemove{ID: key, Permanent: mode%2 == 1}
 		case KindPut:
 			p := &Put{Key: key, Value: value, Flags: flags, Mode: PutMode(mode % 4), TTL: time.Duration(index)}
 			switch p.Mode {

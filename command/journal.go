@@ -2,8 +2,8 @@ package command
 
 import "time"
 
-// Moment identifies a point in time: the state of a cluster at one revision.
-type Moment struct {
+// PointInTime identifies a point in time: the state of a cluster at one revision.
+type PointInTime struct {
 	// Cluster is the cluster's ID, shortened by ShortID.
 	Cluster  string `json:",omitempty"`
 	Epoch    uint64 `json:",omitempty"`
@@ -18,7 +18,9 @@ type Moment struct {
 
 // Brief returns a copy of m with only the epoch, the revision and the time. Only journals need the
 // other fields.
-func (m Moment) Brief() Moment { return Moment{Epoch: m.Epoch, Revision: m.Revision, Time: m.Time} }
+func (m PointInTime) Brief() PointInTime {
+	return PointInTime{Epoch: m.Epoch, Revision: m.Revision, Time: m.Time}
+}
 
 // ShortID returns the prefix of a cluster's ID that is used in file names. The lineage depends on
 // the whole ID.
@@ -33,7 +35,7 @@ type BaseRequest struct {
 	Earliest bool
 	// After is the end of the caller's journal, if it has one. Earliest then selects the first restore
 	// or jump in history after that point, so that the journal can copy the changes between two jumps.
-	After Moment
+	After PointInTime
 }
 
 // Base describes the snapshot file that a journal starts from.
@@ -102,7 +104,7 @@ type JournalAck struct {
 	Token string `json:",omitempty"`
 	// The journal has all revisions from Since to Durable on disk.
 	Since   uint64
-	Durable Moment
+	Durable PointInTime
 	// Oldest is the earliest time that the journal can restore.
 	Oldest       time.Time `json:",omitzero"`
 	Files, Bytes uint64

@@ -131,7 +131,7 @@ func reportAllRecords(ctx context.Context, open func() (View, error), name strin
 	}
 	w := Witness{Name: name, Epoch: v.Cluster().Epoch, Revision: v.Revision(), Trusted: true, Common: common}
 	all, err := readWitnessedRecords(v, common)
-	if v.Close(); err != nil && !errors.Is(err, ErrDamaged) || w.Revision <= common {
+	if v.Close(); err != nil && !errors.Is(err, ErrCorrupt) || w.Revision <= common {
 		return err
 	}
 	w.Trusted = err == nil // the leader must not delete a token that is only unreadable

@@ -125,7 +125,7 @@ func (n ExpiredNode) Readmissible(v View) (bool, error) {
 	if edge.Name != "" || slices.ContainsFunc(members, func(m Member) bool { return m.Name == name }) {
 		return false, nil
 	}
-	if removed, err := v.Barred(n.ID); removed || err != nil {
+	if removed, err := v.WasRemoved(n.ID); removed || err != nil {
 		return false, err
 	}
 	lockouts, err := Lockouts(v)

@@ -204,8 +204,8 @@ type View interface {
 	MirrorCursor(id string) ([]byte, error)
 	// Remembers reports whether a result is stored for the idempotency key.
 	Remembers(onceKey string) (bool, error)
-	// Barred reports whether the member with the given ID was permanently removed.
-	Barred(id string) (bool, error)
+	// WasRemoved reports whether the member with the given ID was permanently removed.
+	WasRemoved(id string) (bool, error)
 	Close()
 }
 
@@ -260,8 +260,8 @@ type Retention struct {
 	Bytes   uint64 // stored size of the changes
 }
 
-// Damage describes a corrupt part of the stored state. A node never serves that part.
-type Damage struct {
+// Corruption describes a corrupt part of the stored state. A node never serves that part.
+type Corruption struct {
 	Table    string // "history", "keys", "tombs", "meta" or "file"
 	From, To string // the first and last affected record, for display
 	Problem  string

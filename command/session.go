@@ -87,9 +87,9 @@ func (c *SessionDestroy) Kind() Kind {
 func (c *SessionCreate) append(b []byte) []byte  { return appendJSON(b, &c.Session) }
 func (c *SessionDestroy) append(b []byte) []byte { return append(b, c.ID...) }
 
-// Held lists the sessions, and the keys that they had locked, after the log was applied up to the
+// SessionLocks lists the sessions, and the keys that they had locked, after the log was applied up to the
 // index Applied.
-type Held struct {
+type SessionLocks struct {
 	Applied  uint64
 	Sessions []string
 	Keys     map[string]Record

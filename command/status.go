@@ -171,7 +171,7 @@ type ReplicaStatus struct {
 	// not differ.
 	Diverged uint64
 	// Damaged lists the corruption that was detected and has not been repaired yet.
-	Damaged []Damage
+	Damaged []Corruption
 	// Disk is the state of the node's disk.
 	Disk DiskState
 	// Unguarded is true if the cluster uses ACL tokens but this node does not enforce them. Only

@@ -60,7 +60,7 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		if _, ok := b.Member(c.ID); ok {
 			b.RemoveMember(c.ID)
 		}
-		if c.Barred {
+		if c.Permanent {
 			err = markRemoved(b, c.ID)
 		}
 	case *command.Put:

@@ -57,7 +57,7 @@ func (f *FSM) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 // If an entry was proposed for a different term than it was committed in, none of its commands are
 // applied. Their results are command.ErrNotLeader on every node.
 //
-// If a command needs a record that is corrupt, every response is command.ErrDamaged and nothing is
+// If a command needs a record that is corrupt, every response is command.ErrCorrupt and nothing is
 // applied, except the entries up to and including a restore. The caller must have the record
 // repaired, and then pass the same entries again before any others.
 //
@@ -68,7 +68,7 @@ func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 	err := f.failed
 	if err == nil {
 		err = f.apply(logs, responses)
-		if err != nil && (!errors.Is(err, command.ErrDamaged) || f.state.Err() != nil) {
+		if err != nil && (!errors.Is(err, command.ErrCorrupt) || f.state.Err() != nil) {
 			f.failed = err
 			f.fail(err)
 		}

@@ -262,7 +262,7 @@ func TestMemberSet_RejectsAPermanentlyRemovedID(t *testing.T) {
 	f, s := newFSM(t)
 	m := command.Member{ID: "n1-x", Name: "n1"}
 	apply(t, f, entry(1, 0, &command.MemberSet{Member: m}))
-	apply(t, f, entry(2, 0, &command.MemberRemove{ID: m.ID, Barred: true}))
+	apply(t, f, entry(2, 0, &command.MemberRemove{ID: m.ID, Permanent: true}))
 	before := s.Head()
 	if res := apply(t, f, entry(3, 0, &command.MemberSet{Member: m}))[0]; !errors.Is(res.Err, command.ErrRemoved) || res.OK {
 		t.Errorf("%+v", res)

@@ -76,7 +76,7 @@ func (l *atLimits) command() command.Command {
 	case command.KindMemberSet:
 		return &command.MemberSet{Member: command.Member{ID: l.key()}}
 	case command.KindMemberRemove:
-		return &command.MemberRemove{ID: l.key(), Barred: l.next(2) == 0}
+		return &command.MemberRemove{ID: l.key(), Permanent: l.next(2) == 0}
 	case command.KindPut:
 		return &command.Put{Key: l.key(), Value: l.value(command.DefaultMaxValue), Mode: command.PutMode(l.next(4)), Session: "s"}
 	case command.KindDelete:

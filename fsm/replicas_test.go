@@ -26,10 +26,10 @@ func TestReplicas_AgreeAfterStateTransfersAndRestarts(t *testing.T) {
 
 	const entries = 4000
 	var (
-		logs    []*raft.Log
-		results []any
-		now     time.Duration
-		archive []byte
+		logs         []*raft.Log
+		results      []any
+		now          time.Duration
+		snapshotFile []byte
 	)
 	for i := range uint64(entries) {
 		now += time.Duration(r.IntN(2)*r.IntN(500)) * time.Millisecond
@@ -41,12 +41,12 @@ func TestReplicas_AgreeAfterStateTransfersAndRestarts(t *testing.T) {
 		case 1:
 			commands = append(commands, &command.MemberSet{Member: member})
 		case 2:
-			commands = append(commands, &command.MemberRemove{ID: member.ID, Barred: r.IntN(3) == 0})
+			commands = append(commands, &command.MemberRemove{ID: member.ID, Permanent: r.IntN(3) == 0})
 		case 3:
-			archive = archiveOf(t, s)
+			snapshotFile = archiveOf(t, s)
 		case 4:
-			if archive != nil {
-				pieces, restore := staging(fmt.Sprint(i), archive)
+			if snapshotFile != nil {
+				pieces, restore := staging(fmt.Sprint(i), snapshotFile)
 				commands = append(append(commands, pieces...), restore)
 			}
 		}

@@ -18,7 +18,7 @@ func stage(b *store.Batch, c *command.Stage) (command.Result, error) {
 	case c.Piece > 0:
 		_, begun, err := b.Get(store.StageKey(c.ID, 0))
 		if err != nil || !begun {
-			return command.Result{Err: command.ErrArchive.With("another restore took its place")}, err
+			return command.Result{Err: command.ErrSnapshotFile.With("another restore took its place")}, err
 		}
 	default:
 		if err := deleteOtherChunks(b, own); err != nil {
@@ -54,14 +54,14 @@ func restore(b *store.Batch, commands []command.Command, results []command.Resul
 			continue
 		}
 		if replaced {
-			results[k] = command.Result{Err: command.ErrArchive.With("another restore took its place")}
+			results[k] = command.Result{Err: command.ErrSnapshotFile.With("another restore took its place")}
 			continue
 		}
 		revision, err := b.Restore(c)
 		switch {
 		case err == nil:
 			results[k], replaced = command.Result{OK: true, Revision: revision}, true
-		case errors.Is(err, command.ErrArchive):
+		case errors.Is(err, command.ErrSnapshotFile):
 			results[k] = command.Result{Revision: b.Revision(), Err: err}
 		default:
 			return false, err

@@ -19,16 +19,16 @@ import (
 func archiveOf(t *testing.T, s *store.State) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	if err := s.Archive(context.Background(), func(uint64) io.Writer { return &b }); err != nil {
+	if err := s.WriteSnapshot(context.Background(), func(uint64) io.Writer { return &b }); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()
 }
 
 // staging returns the commands that stage a snapshot file, and the command that restores it.
-func staging(id string, archive []byte) (pieces []command.Command, restore *command.Restore) {
-	restore = &command.Restore{ID: id, SHA256: sha256.Sum256(archive)}
-	for data := range slices.Chunk(archive, 100) {
+func staging(id string, snapshotFile []byte) (pieces []command.Command, restore *command.Restore) {
+	restore = &command.Restore{ID: id, SHA256: sha256.Sum256(snapshotFile)}
+	for data := range slices.Chunk(snapshotFile, 100) {
 		pieces = append(pieces, &command.Stage{ID: id, Piece: restore.Pieces, Data: data})
 		restore.Pieces++
 	}
@@ -73,7 +73,7 @@ func TestStage_ALaterFileReplacesAnEarlierOne(t *testing.T) {
 		{"b", 0, "", true, nil},
 	} {
 		res := stage(uint64(i+1), c.id, c.piece, c.data)
-		if res.OK != c.ok || errors.Is(res.Err, command.ErrArchive) == c.ok {
+		if res.OK != c.ok || errors.Is(res.Err, command.ErrSnapshotFile) == c.ok {
 			t.Errorf("step %d: %+v", i, res)
 		}
 		if left := staged(t, s); !slices.Equal(left, c.left) {
@@ -87,8 +87,8 @@ func TestStage_ALaterFileReplacesAnEarlierOne(t *testing.T) {
 func TestRestore_HasTheSameResultInAnyBatching(t *testing.T) {
 	f, s := newFSM(t)
 	apply(t, f, entry(1, 0, &command.Put{Key: "archived", Value: []byte("1")}))
-	archive := archiveOf(t, s)
-	pieces, restore := staging("x", archive)
+	snapshotFile := archiveOf(t, s)
+	pieces, restore := staging("x", snapshotFile)
 	other := &command.Restore{ID: "y", Pieces: 1}
 	logs := []*raft.Log{
 		entry(1, 0, &command.Put{Key: "before", Value: []byte("1")}, &command.MemberSet{Member: command.Member{ID: "n1"}}),
@@ -127,10 +127,10 @@ func TestRestore_HasTheSameResultInAnyBatching(t *testing.T) {
 			t.Errorf("batching %d: told of %d", batching, told)
 		}
 		r := results[3]
-		if !errors.Is(r[0].Err, command.ErrArchive) || !r[1].OK || !r[2].OK || !errors.Is(r[3].Err, command.ErrArchive) || r[1].Revision != r[2].Revision+1 {
+		if !errors.Is(r[0].Err, command.ErrSnapshotFile) || !r[1].OK || !r[2].OK || !errors.Is(r[3].Err, command.ErrSnapshotFile) || r[1].Revision != r[2].Revision+1 {
 			t.Errorf("batching %d: results %+v", batching, r)
 		}
-		if r := results[5]; !errors.Is(r[0].Err, command.ErrArchive) || !r[1].OK {
+		if r := results[5]; !errors.Is(r[0].Err, command.ErrSnapshotFile) || !r[1].OK {
 			t.Errorf("batching %d: results %+v after the restore", batching, r)
 		}
 		if f.Term() != 1 {

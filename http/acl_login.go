@@ -182,7 +182,7 @@ func (s *Server) logIn(ctx context.Context, l command.Login) (*tokenReply, error
 	}
 	config, err := login.ParseConfig(m.Config)
 	if err != nil {
-		return nil, command.ErrDamaged.With("auth method %q: %v", m.Name, err)
+		return nil, command.ErrCorrupt.With("auth method %q: %v", m.Name, err)
 	}
 	// No view is open during the verification, which may wait for the issuer.
 	claims, err := s.verifier.Verify(ctx, m.Name, config, l.BearerToken)
@@ -271,7 +271,7 @@ func grant(v command.View, m *acl.AuthMethod, claims *login.Claims, t *acl.Token
 		return 0, err
 	}
 	if t.Name, err = login.TokenName(m, claims); err != nil {
-		return 0, command.ErrDamaged.With("auth method %q: %v", m.Name, err)
+		return 0, command.ErrCorrupt.With("auth method %q: %v", m.Name, err)
 	}
 	return acl.MethodVersion(v, m.Name)
 }

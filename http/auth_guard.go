@@ -351,8 +351,8 @@ func (g *tokenGuard) Read(ctx context.Context, o command.ReadOptions, fn func(co
 	if err == nil && (!g.current() || g.Identity() != before) { // another goroutine may have refreshed the identity
 		info, err = g.Guard.Read(ctx, o, fn)
 	}
-	if errors.Is(err, command.ErrDamaged) && !g.x.seesEverything() {
-		err = command.ErrDamaged.With("%s", redactedProblem) // the details name the affected keys
+	if errors.Is(err, command.ErrCorrupt) && !g.x.seesEverything() {
+		err = command.ErrCorrupt.With("%s", redactedProblem) // the details name the affected keys
 	}
 	return info, g.x.visibleSubsetError(err)
 }

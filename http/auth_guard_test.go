@@ -187,7 +187,7 @@ func TestExportAndSnapshot_FailWhenTokenIsRevoked(t *testing.T) {
 			s.n.export = func(fn func(command.Record) error) error {
 				return around(func() error { return fn(command.Record{Key: "a"}) })
 			}
-			s.n.archive = func(begin func(uint64) io.Writer) error {
+			s.n.snapshotFile = func(begin func(uint64) io.Writer) error {
 				w := begin(1)
 				return around(func() error { _, err := w.Write([]byte("a")); return err })
 			}

@@ -38,10 +38,10 @@ func (u *untilEnforced) Read(ctx context.Context, o command.ReadOptions, fn func
 	return info, cmp.Or(u.s.errIfEnforcing(), err)
 }
 
-// Archive implements guard.Store. Export needs no such check, because its revision comes from a Read.
-func (u *untilEnforced) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
+// WriteSnapshot implements guard.Store. Export needs no such check, because its revision comes from a Read.
+func (u *untilEnforced) WriteSnapshot(ctx context.Context, begin func(revision uint64) io.Writer) error {
 	var refused error
-	err := u.Store.Archive(ctx, func(revision uint64) io.Writer {
+	err := u.Store.WriteSnapshot(ctx, func(revision uint64) io.Writer {
 		if refused = u.s.errIfEnforcing(); refused != nil {
 			return io.Discard
 		}

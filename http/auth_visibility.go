@@ -184,7 +184,7 @@ func (x *exchange) visibleReplicaStatus(s command.ReplicaStatus) command.Replica
 	}
 	s.Lineage, s.Damaged, s.WithheldKeys = hidden, slices.Clone(s.Damaged), ""
 	for i, d := range s.Damaged {
-		s.Damaged[i] = command.Damage{Table: d.Table, From: hidden, To: hidden, Problem: redactedProblem, Found: d.Found}
+		s.Damaged[i] = command.Corruption{Table: d.Table, From: hidden, To: hidden, Problem: redactedProblem, Found: d.Found}
 	}
 	if s.Edge != nil {
 		edge := *s.Edge

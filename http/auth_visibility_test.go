@@ -69,7 +69,7 @@ func TestStatus_HidesLineageAndDamagedKeys(t *testing.T) {
 	s := newGuarded(t)
 	const lineage = "abababababababababababababababab"
 	s.n.sites = []command.Site{{Name: "home", Servers: []command.Server{{Name: "n1", Lineage: lineage}}}}
-	s.n.replica.Lineage, s.n.replica.Damaged = lineage, []command.Damage{{Table: "keys", From: "vault/pin", Problem: "vault/pin"}}
+	s.n.replica.Lineage, s.n.replica.Damaged = lineage, []command.Corruption{{Table: "keys", From: "vault/pin", Problem: "vault/pin"}}
 	monitor, _ := s.token(shopReader + ` agent_prefix "" { policy = "read" }`)
 	for _, path := range []string{"/v1/sites", "/v1/replica/status"} {
 		if w := ask(t, s, "GET", path, nil, "X-Consul-Token", monitor); w.Code != 200 || strings.Contains(w.Body.String(), lineage) || strings.Contains(w.Body.String(), "vault") {
@@ -120,8 +120,8 @@ func TestSnapshotRestore_EndsWhenTokenIsRevoked(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := newGuarded(t)
 			secret, accessor := s.token(`acl = "write"`)
-			s.n.restore = func(archive io.Reader) (uint64, error) {
-				_, err := io.Copy(io.Discard, archive)
+			s.n.restore = func(snapshotFile io.Reader) (uint64, error) {
+				_, err := io.Copy(io.Discard, snapshotFile)
 				return 1, err
 			}
 			body, send := io.Pipe()

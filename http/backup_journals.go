@@ -18,7 +18,7 @@ import (
 // Backups provides journals, the built-in backup and access to past states. Package backup
 // documents the methods. Their results are not filtered by the ACL guard.
 type Backups interface {
-	JournalChanges(ctx context.Context, after command.Moment) ([]byte, error)
+	JournalChanges(ctx context.Context, after command.PointInTime) ([]byte, error)
 	JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error
 	AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error)
 	AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string)
@@ -32,12 +32,12 @@ type Backups interface {
 	ForgetCoverage(ctx context.Context, name string) error
 
 	FindInHistory(revision uint64, at time.Time) (command.Found, error)
-	PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, apply bool, plan *command.UndoPlan) undo.Past
+	PastOfSnapshot(ctx context.Context, snapshotFile io.Reader, prefix string, apply bool, plan *command.UndoPlan) undo.Past
 }
 
 // journalPosition parses the after parameter.
-func (x *exchange) journalPosition() (command.Moment, error) {
-	var after command.Moment
+func (x *exchange) journalPosition() (command.PointInTime, error) {
+	var after command.PointInTime
 	if _, err := fmt.Sscan(strings.ReplaceAll(x.q.get(paramAfter), "-", " "), &after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
 		return after, badRequest("Invalid after: must have the form CLUSTER-EPOCH-REVISION-LINEAGE").advise("this endpoint is meant for the holdfast journal command")
 	}

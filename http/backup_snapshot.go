@@ -24,7 +24,7 @@ func (s *Server) getSnapshot(x *exchange) error {
 	if err != nil {
 		return x.failRead(&info, err)
 	}
-	err = x.store.Archive(x.r.Context(), func(revision uint64) io.Writer {
+	err = x.store.WriteSnapshot(x.r.Context(), func(revision uint64) io.Writer {
 		info.Revision = revision
 		x.readHeaders(&info, max(revision, 1))
 		x.w.Header()["Content-Type"] = kindGzip

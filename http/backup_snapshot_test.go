@@ -13,7 +13,7 @@ import (
 
 func TestGetSnapshot_ReadsConsistentlyUnlessStale(t *testing.T) {
 	n := newFakeNode()
-	n.archive = func(begin func(uint64) io.Writer) error {
+	n.snapshotFile = func(begin func(uint64) io.Writer) error {
 		_, err := io.WriteString(begin(7), "archive")
 		return err
 	}
@@ -30,14 +30,14 @@ func TestGetSnapshot_ReadsConsistentlyUnlessStale(t *testing.T) {
 	}
 	want(t, ask(t, s, "GET", "/v1/snapshot?dc=elsewhere", nil), 500, "No path to datacenter")
 
-	n.archive = func(func(uint64) io.Writer) error { return command.ErrDamaged }
-	want(t, ask(t, s, "GET", "/v1/snapshot", nil), 500, command.ErrDamaged.Error())
+	n.snapshotFile = func(func(uint64) io.Writer) error { return command.ErrCorrupt }
+	want(t, ask(t, s, "GET", "/v1/snapshot", nil), 500, command.ErrCorrupt.Error())
 }
 
 // A client must not mistake a partial snapshot file for a complete one.
 func TestGetSnapshot_AbortsConnectionOnFailure(t *testing.T) {
 	n := newFakeNode()
-	n.archive = func(begin func(uint64) io.Writer) error {
+	n.snapshotFile = func(begin func(uint64) io.Writer) error {
 		_, _ = io.WriteString(begin(7), strings.Repeat("x", 100_000))
 		return errors.New("the disk is gone")
 	}
@@ -56,8 +56,8 @@ func TestGetSnapshot_AbortsConnectionOnFailure(t *testing.T) {
 func TestPutSnapshot_ReturnsRevisionOrError(t *testing.T) {
 	n := newFakeNode()
 	var got string
-	n.restore = func(archive io.Reader) (uint64, error) {
-		b, err := io.ReadAll(archive)
+	n.restore = func(snapshotFile io.Reader) (uint64, error) {
+		b, err := io.ReadAll(snapshotFile)
 		got = string(b)
 		return 12, err
 	}
@@ -68,16 +68,16 @@ func TestPutSnapshot_ReturnsRevisionOrError(t *testing.T) {
 	if got != "archive" {
 		t.Errorf("the node was given %q", got)
 	}
-	n.restore = func(archive io.Reader) (uint64, error) {
-		_, err := io.ReadFull(archive, make([]byte, 3))
-		return 0, errors.Join(command.ErrArchive.With("no gzip"), err)
+	n.restore = func(snapshotFile io.Reader) (uint64, error) {
+		_, err := io.ReadFull(snapshotFile, make([]byte, 3))
+		return 0, errors.Join(command.ErrSnapshotFile.With("no gzip"), err)
 	}
 	w = ask(t, s, "PUT", "/v1/snapshot", "bad archive", "Accept", "application/json")
-	want(t, w, 500, `{"error":"invalid_archive","message":"snapshot file cannot be restored: no gzip","hint":"`+command.ErrArchive.Hint+`"}`)
+	want(t, w, 500, `{"error":"invalid_archive","message":"snapshot file cannot be restored: no gzip","hint":"`+command.ErrSnapshotFile.Hint+`"}`)
 
 	// An interrupted upload is reported as such, not as an invalid snapshot file.
-	n.restore = func(archive io.Reader) (uint64, error) {
-		_, err := io.ReadAll(archive)
+	n.restore = func(snapshotFile io.Reader) (uint64, error) {
+		_, err := io.ReadAll(snapshotFile)
 		return 0, err
 	}
 	w = ask(t, s, "PUT", "/v1/snapshot", io.MultiReader(strings.NewReader("arch"), brokenReader{}))

@@ -66,7 +66,7 @@ func (s *Server) getRevision(x *exchange) error {
 // withoutLineage keeps only the revision and time of a point in history. A client could use the
 // lineage hash to confirm guesses of values that it may not read.
 func withoutLineage(f command.Found) command.Found {
-	f.Moment = command.Moment{Revision: f.Revision, Time: f.Time}
+	f.Moment = command.PointInTime{Revision: f.Revision, Time: f.Time}
 	return f
 }
 
@@ -187,7 +187,7 @@ func (u *undoRun) selects() bool { return u.x.q.given&paramsOfSelection != 0 }
 func (u *undoRun) fromHistory(ctx context.Context, found command.Found) (err error) {
 	x, r := u.x, &u.req
 	if found.Revision > r.Index && x.q.get(paramIndex) != "" {
-		return command.ErrNoMoment.With("that time corresponds to revision %d, which is after the plan's index %d", found.Revision, r.Index)
+		return command.ErrNoPointInTime.With("that time corresponds to revision %d, which is after the plan's index %d", found.Revision, r.Index)
 	}
 	u.plan, r.To, r.Index = command.UndoPlan{To: found, Source: "history"}, found.Revision, max(r.Index, found.Revision)
 	if r.Last == 0 && !r.Force {
@@ -249,7 +249,7 @@ func (u *undoRun) parsePoint() (revision uint64, at time.Time, err error) {
 		revision, err = u.parseRevision(paramRev)
 	case set(paramChange):
 		if u.req.Last, err = u.parseRevision(paramChange); u.req.Last == 1 {
-			err = command.ErrNoMoment.With("there is no state before revision 1")
+			err = command.ErrNoPointInTime.With("there is no state before revision 1")
 		}
 		revision = u.req.Last - 1
 	default:
@@ -266,9 +266,9 @@ func (u *undoRun) parseRevision(p param) (uint64, error) {
 	case err != nil || revision <= u.req.Index:
 		return revision, err
 	case u.req.Resumed:
-		return 0, command.ErrNoMoment.With("revision %d is after the plan's index %d", revision, u.req.Index)
+		return 0, command.ErrNoPointInTime.With("revision %d is after the plan's index %d", revision, u.req.Index)
 	}
-	return 0, command.ErrNoMoment.With("revision %d does not exist yet: the cluster is at revision %d", revision, u.req.Index)
+	return 0, command.ErrNoPointInTime.With("revision %d does not exist yet: the cluster is at revision %d", revision, u.req.Index)
 }
 
 // parseSelection is like parsePoint, but for an undo that selects changes by author or by range.

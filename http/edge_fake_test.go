@@ -158,7 +158,7 @@ func (r *fakeRegistry) InspectEdge(_ context.Context, q command.EdgeInquiry) (re
 		return result, command.ErrUnknownEdge
 	}
 	result.Status.Edge, result.Log.Lines = r.edges[i], []string{"first", "last"}
-	result.Status.Replica.Damaged = []command.Damage{{Problem: r.edges[i].Problem}}
+	result.Status.Replica.Damaged = []command.Corruption{{Problem: r.edges[i].Problem}}
 	return result, nil
 }
 

@@ -47,12 +47,12 @@ type fakeNode struct {
 	// waits makes reads wait for MinRevision. Otherwise they ignore it.
 	waits bool
 
-	propose func(ctx context.Context, c command.Command) (command.Result, error)
-	read    func(ctx context.Context, o command.ReadOptions) error
-	export  func(fn func(command.Record) error) error
-	archive func(begin func(revision uint64) io.Writer) error
-	restore func(archive io.Reader) (uint64, error)
-	renew   func(id string) (command.Session, error)
+	propose      func(ctx context.Context, c command.Command) (command.Result, error)
+	read         func(ctx context.Context, o command.ReadOptions) error
+	export       func(fn func(command.Record) error) error
+	snapshotFile func(begin func(revision uint64) io.Writer) error
+	restore      func(snapshotFile io.Reader) (uint64, error)
+	renew        func(id string) (command.Session, error)
 
 	info     command.ReadInfo
 	status   command.NodeStatus
@@ -300,12 +300,12 @@ func (n *fakeNode) wake(concerned func(command.Target) bool) {
 	}
 }
 
-func (n *fakeNode) Archive(_ context.Context, begin func(revision uint64) io.Writer) error {
-	return n.archive(begin)
+func (n *fakeNode) WriteSnapshot(_ context.Context, begin func(revision uint64) io.Writer) error {
+	return n.snapshotFile(begin)
 }
 
-func (n *fakeNode) Restore(_ context.Context, archive io.Reader) (uint64, error) {
-	return n.restore(archive)
+func (n *fakeNode) Restore(_ context.Context, snapshotFile io.Reader) (uint64, error) {
+	return n.restore(snapshotFile)
 }
 
 func (n *fakeNode) Export(_ context.Context, prefix string, revision uint64, fn func(command.Record) error) error {

@@ -97,17 +97,17 @@ func TestListing_ReportsKnownCorruptionInALaterPage(t *testing.T) {
 	n := nodeWithManyKeys()
 	s := newTestServer(t, n)
 	intact := ask(t, s, "GET", "/v1/kv/t/?recurse", nil).Body.String()
-	n.replica.Damaged = make([]command.Damage, 1)
+	n.replica.Damaged = make([]command.Corruption, 1)
 	if ask(t, s, "GET", "/v1/kv/t/?recurse", nil).Body.String() != intact {
 		t.Error("corruption elsewhere has changed the listing")
 	}
 	n.read = func(_ context.Context, o command.ReadOptions) error {
 		if o.MinRevision > 0 {
-			return command.ErrDamaged
+			return command.ErrCorrupt
 		}
 		return nil
 	}
 	w := ask(t, s, "GET", "/v1/kv/t/?recurse", nil)
-	want(t, w, 500, command.ErrDamaged.Error())
+	want(t, w, 500, command.ErrCorrupt.Error())
 	wantHeaders(t, w, "X-Consul-Index", "")
 }

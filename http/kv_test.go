@@ -628,7 +628,7 @@ func TestErrors_MapToStatusAndText(t *testing.T) {
 		{command.ErrTooStale.With("staleness 12s"), 503, "node cannot serve data within the staleness limit: staleness 12s"},
 		{command.ErrRevisionNotReached, 504, "revision was not reached in time"},
 		{command.ErrCompacted, 410, "revision has been compacted"},
-		{command.ErrDamaged, 500, "stored record is corrupt"},
+		{command.ErrCorrupt, 500, "stored record is corrupt"},
 		{command.ErrNotReady, 503, "node is not ready"},
 		{command.ErrDiverged, 503, "node's data has diverged from the leader's"},
 		{command.ErrDataFull, 507, "data has reached its size limit (--max-data-size)"},

@@ -283,7 +283,7 @@ func optionAsker(t *testing.T, rt route) func(option string) *httptest.ResponseR
 		s.Server = newTestServer(t, s.n, func(c *Config) { c.ACL = s.cfg.ACL })
 	}
 	s.cfg.Backups = stubBackups{}
-	s.n.archive = func(func(uint64) io.Writer) error { return nil }
+	s.n.snapshotFile = func(func(uint64) io.Writer) error { return nil }
 	target := strings.NewReplacer("*key", "a", "*prefix", "a", "*id", newUUID(), ":id", "j", "*name", "n1", ":name", "home").Replace(rt.path)
 	body := cmp.Or(map[string]string{
 		"/v1/txn":          `[{"KV": {"Verb": "set", "Key": "a"}}]`,

@@ -76,7 +76,7 @@ var errorTable = map[string]errorRow{
 
 	command.ErrInvalidSession.Code: {status: nethttp.StatusInternalServerError},
 	command.ErrInvalidCommand.Code: {status: nethttp.StatusInternalServerError},
-	command.ErrArchive.Code:        {status: nethttp.StatusInternalServerError},
+	command.ErrSnapshotFile.Code:   {status: nethttp.StatusInternalServerError},
 
 	command.ErrSessionNotFound.Code: {status: nethttp.StatusNotFound},
 	command.ErrLockUnconfirmed.Code: {status: nethttp.StatusGone, detail: true},
@@ -88,7 +88,7 @@ var errorTable = map[string]errorRow{
 	command.ErrJournal.Code:        {status: nethttp.StatusInternalServerError},
 	command.ErrUnknownJournal.Code: {status: nethttp.StatusNotFound},
 	command.ErrNotJournaled.Code:   {status: nethttp.StatusGatewayTimeout},
-	command.ErrNoMoment.Code:       {status: nethttp.StatusGone},
+	command.ErrNoPointInTime.Code:  {status: nethttp.StatusGone},
 
 	command.ErrNoTarget.Code: {status: nethttp.StatusInternalServerError, detail: true},
 
@@ -124,7 +124,7 @@ var errorTable = map[string]errorRow{
 	command.ErrRevisionNotReached.Code: {status: nethttp.StatusGatewayTimeout},
 	command.ErrCompacted.Code:          {status: nethttp.StatusGone},
 	command.ErrHistoryAway.Code:        {status: nethttp.StatusServiceUnavailable},
-	command.ErrDamaged.Code:            {status: nethttp.StatusInternalServerError},
+	command.ErrCorrupt.Code:            {status: nethttp.StatusInternalServerError},
 	command.ErrDiverged.Code:           {status: nethttp.StatusServiceUnavailable},
 	command.ErrBehind.Code:             {status: nethttp.StatusInternalServerError},
 	command.ErrNotReady.Code:           {status: nethttp.StatusServiceUnavailable},

@@ -88,7 +88,7 @@ func tryTokens(t *testing.T, method, path string) {
 	s.n.sessions = []command.Session{{ID: id, Name: "planted", Node: "n1"}}
 	s.n.renew = func(string) (command.Session, error) { return s.n.sessions[0], nil }
 	s.cfg.Quotas = func() ([]command.Quota, error) { return []command.Quota{{Prefix: "planted"}}, nil }
-	s.n.archive = func(func(uint64) io.Writer) error { return nil }
+	s.n.snapshotFile = func(func(uint64) io.Writer) error { return nil }
 	s.n.restore = func(io.Reader) (uint64, error) { return 1, nil }
 	body := map[string]string{
 		"/v1/txn":                    `[{"KV": {"Verb": "set", "Key": "a"}}]`,

@@ -111,7 +111,7 @@ func (s *StandIn) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 	case "/v1/replica/status":
 		w.Header()["Content-Type"] = kindJSON
 		_ = json.NewEncoder(w).Encode(command.ReplicaStatus{
-			Status: cmp.Or(string(disk.State), "starting"), SecondsSinceLastSuccess: -1, Staleness: -1, Damaged: []command.Damage{}, Disk: disk.State,
+			Status: cmp.Or(string(disk.State), "starting"), SecondsSinceLastSuccess: -1, Staleness: -1, Damaged: []command.Corruption{}, Disk: disk.State,
 		})
 	case "/metrics":
 		fmt.Fprintf(w, "holdfast_ready 0\nholdfast_disk_stalled_seconds %g\n", disk.Stalled.Seconds())

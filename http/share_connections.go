@@ -31,8 +31,8 @@ func (s *Server) connectionCapacity() int64 {
 	return min(max(files-ownFiles, files/2), cmp.Or(int64(s.cfg.Access().Connections), files))
 }
 
-// Held implements share.Holdings.
-func (p *connectionPool) Held() (held share.Pool[command.Owner], capacity int64) {
+// InUse implements share.Holdings.
+func (p *connectionPool) InUse() (held share.Pool[command.Owner], capacity int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	held.Merge(&p.open, 1)

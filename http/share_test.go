@@ -48,7 +48,7 @@ func TestConnections_OfOneTokenLeaveRoomForOthers(t *testing.T) {
 	for _, conn := range append(open, conn) {
 		_ = conn.Close()
 	}
-	if held, _ := s.openConns.Held(); held.Total() != 0 || !connect(greedy) {
+	if held, _ := s.openConns.InUse(); held.Total() != 0 || !connect(greedy) {
 		t.Errorf("%d connections are still counted", held.Total())
 	}
 }

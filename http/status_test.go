@@ -79,7 +79,7 @@ func TestReplicaStatus_ReportsLocalState(t *testing.T) {
 	}
 	n.replica = command.ReplicaStatus{
 		Running: true, Mode: "learner", Status: "diverged", FailedRequests: 4, SecondsSinceLastSuccess: 9, Staleness: -1, Diverged: 12,
-		Damaged: []command.Damage{{Table: "history", From: "7.0", To: "9.2", Problem: "checksum", Found: time.Unix(1700000000, 0).UTC()}},
+		Damaged: []command.Corruption{{Table: "history", From: "7.0", To: "9.2", Problem: "checksum", Found: time.Unix(1700000000, 0).UTC()}},
 	}
 	w := ask(t, s, "GET", "/v1/replica/status", nil)
 	var got command.ReplicaStatus
@@ -188,7 +188,7 @@ func TestReadyz_ReportsADegradedLearner(t *testing.T) {
 func TestMetrics_IncludeRequestsNodeAndExtras(t *testing.T) {
 	n := newFakeNode()
 	n.replica = command.ReplicaStatus{Mode: "learner", Status: "level", Staleness: 1500, SecondsSinceLastSuccess: -1, LastCatchUp: command.CatchUp{Kind: command.CopyDelta, Bytes: 9},
-		Diverged: 12, Damaged: make([]command.Damage, 3)}
+		Diverged: 12, Damaged: make([]command.Corruption, 3)}
 	s := newTestServer(t, n, func(c *Config) {
 		c.Metrics = []Metric{
 			{Name: "holdfast_store_keys", Help: "Keys.", Value: func() float64 { return 12 }},

@@ -138,7 +138,7 @@ func (f *feedRequest) checkNextEvent(v command.View) (err error) {
 	} else {
 		err = v.ChangesAfter(f.prefix, f.Pos, f.Pos.Revision+1, func(command.Change) bool { return false })
 	}
-	if errors.Is(err, command.ErrHistoryAway) && !command.IsReplaying(err) || errors.Is(err, command.ErrDamaged) {
+	if errors.Is(err, command.ErrHistoryAway) && !command.IsReplaying(err) || errors.Is(err, command.ErrCorrupt) {
 		return err
 	}
 	return nil // other errors become an event or end the stream later

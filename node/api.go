@@ -71,15 +71,15 @@ func (n *Node) Export(ctx context.Context, prefix string, revision uint64, fn fu
 	return n.stack.Guard.Export(ctx, prefix, revision, fn)
 }
 
-// Archive writes a snapshot file of this node's state. It calls begin with the snapshot's revision,
+// WriteSnapshot writes a snapshot file of this node's state. It calls begin with the snapshot's revision,
 // and writes to the writer that begin returns. It fails in the same cases as [Node.View], and with
-// the errors of [StateReader.Archive].
-func (n *Node) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
-	return n.stack.Guard.Archive(ctx, begin)
+// the errors of [StateReader.WriteSnapshot].
+func (n *Node) WriteSnapshot(ctx context.Context, begin func(revision uint64) io.Writer) error {
+	return n.stack.Guard.WriteSnapshot(ctx, begin)
 }
 
 // Diverged returns the first revision at which this node's state is known to differ from the
-// leader's, or 0 if no difference is known. [Node.View], [Node.Export] and [Node.Archive] fail
+// leader's, or 0 if no difference is known. [Node.View], [Node.Export] and [Node.WriteSnapshot] fail
 // until a state transfer has replaced a diverged state.
 func (n *Node) Diverged() uint64 { return n.env.Facts.Diverged() }
 
@@ -240,13 +240,13 @@ func (n *Node) TransferLeader(ctx context.Context, to string) error {
 // of the transfer.
 func (n *Node) StepDown(ctx context.Context) error { return n.stack.Handover.StepDown(ctx) }
 
-// Unfit returns the reason why this node must not lead even if Raft elects it: it is fenced, it has
+// Ineligible returns the reason why this node must not lead even if Raft elects it: it is fenced, it has
 // failed, or its disk is down. It returns nil if there is none. The other voters replace a leader
 // that reports such a reason immediately, even if it can no longer transfer leadership itself.
-func (n *Node) Unfit() error { return n.stack.Handover.Unfit() }
+func (n *Node) Ineligible() error { return n.stack.Handover.Ineligible() }
 
 // MayLead reports whether this node may become the leader. It must be a voter in its latest
-// configuration, [Node.Unfit] must return nil, its state must not be known to be wrong, and
+// configuration, [Node.Ineligible] must return nil, its state must not be known to be wrong, and
 // [Node.Leave] must not have been called.
 func (n *Node) MayLead() bool { return n.stack.Handover.MayLead() }
 
@@ -468,18 +468,18 @@ func (n *Node) Waiters(ctx context.Context) command.Waiters { return n.stack.Ses
 //
 // After these errors, nothing has changed:
 //
-//   - command.ErrArchive: the file is invalid, or another restore interfered.
+//   - command.ErrSnapshotFile: the file is invalid, or another restore interfered.
 //   - command.ErrNoLeader: no leader was found.
 //   - command.ErrDataFull, command.ErrDiskFull: the cluster has no room for the file.
 //   - The context's error, or an error from reading the file.
 //
 // After command.ErrOutcomeUnknown, the restore may have taken effect.
-func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
-	return n.stack.Restorer.Restore(ctx, archive)
+func (n *Node) Restore(ctx context.Context, snapshotFile io.Reader) (revision uint64, err error) {
+	return n.stack.Restorer.Restore(ctx, snapshotFile)
 }
 
 // Claim acquires or renews the lease on a task, and reports whether this node holds it. If report
-// is not empty and the lease is granted, the leader stores it for [Node.Duties]. Every node that
+// is not empty and the lease is granted, the leader stores it for [Node.TaskLeases]. Every node that
 // could run the task calls Claim about once a second. The leader prefers learners, but a learner
 // whose round trip to the leader is too long never claims a lease.
 //
@@ -489,8 +489,10 @@ func (n *Node) Claim(ctx context.Context, task string, report []byte) (held bool
 	return n.stack.Tasks.Claim(ctx, task, report)
 }
 
-// Duties returns the tasks that the current leader has leased out, sorted by name.
-func (n *Node) Duties(ctx context.Context) ([]command.Duty, error) { return n.stack.Tasks.Duties(ctx) }
+// TaskLeases returns the tasks that the current leader has leased out, sorted by name.
+func (n *Node) TaskLeases(ctx context.Context) ([]command.TaskLease, error) {
+	return n.stack.Tasks.TaskLeases(ctx)
+}
 
 // AskJobs passes a request to the Config.Jobs function of the member with the given ID, which may
 // be this node, and returns the response.

@@ -129,7 +129,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case core.MethodRestoring:
 		return n.stack.Restorer.AnswerRestoring(ctx, req)
 	case core.MethodWaiters:
-		return json.Marshal(n.stack.Sessions.LockWaiters.List(n.env.Cfg.Clock.Steady()))
+		return json.Marshal(n.stack.Sessions.LockWaiters.List(n.env.Cfg.Clock.Monotonic()))
 	case core.MethodAllWaiters:
 		return json.Marshal(n.stack.Sessions.GatherWaiters(ctx))
 	case core.MethodHealth:

@@ -133,7 +133,7 @@ func TestDiskMonitor_ReplacesLeaderWhoseDiskHangs(t *testing.T) {
 		began := time.Now()
 		others[0].mustPut("k", "v")
 		t.Logf("acknowledged after %v", time.Since(began))
-		eventually(t, "it calls itself unfit", func() bool { return leader.n.Load().Unfit() != nil && !leader.n.Load().MayLead() })
+		eventually(t, "it calls itself unfit", func() bool { return leader.n.Load().Ineligible() != nil && !leader.n.Load().MayLead() })
 		if _, err := leader.put("k", "by way of the node that hangs"); err != nil {
 			t.Errorf("a write at the node that hangs: %v", err)
 		}

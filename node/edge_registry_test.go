@@ -352,14 +352,14 @@ func TestRestore_KeepsTheRegistryOfEdges(t *testing.T) {
 			}
 		}
 		c.addEdges("shop", "kept", "removed-before", "removed-during")
-		archive := c.leader().archive()
+		snapshotFile := c.leader().snapshotFile()
 		remove("removed-before")
 		c.addEdges("shop", "added-before")
 		during = func() {
 			remove("removed-during")
 			c.addEdges("shop", "added-during")
 		}
-		if _, err := c.followers()[0].restore(archive); err != nil {
+		if _, err := c.followers()[0].restore(snapshotFile); err != nil {
 			t.Fatal(err)
 		}
 		if got := edgeNames(c.leader().edges("*")); got != "added-before added-during kept" {

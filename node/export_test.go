@@ -31,7 +31,7 @@ func (n *Node) TakeVote(ctx context.Context, id string) error {
 // ReportLate records a member's report as if it had arrived a minute ago, before this node became
 // the leader. Reported reports whether a member's report is stored.
 func (n *Node) ReportLate(id string) {
-	n.stack.Reports.Record(id, core.Report{}, core.Equal, n.env.Cfg.Clock.Steady()-time.Minute, 0)
+	n.stack.Reports.Record(id, core.Report{}, core.Equal, n.env.Cfg.Clock.Monotonic()-time.Minute, 0)
 }
 
 func (n *Node) Reported(id string) bool {
@@ -55,7 +55,7 @@ func (n *Node) BetterDiskVoter(d command.Disk, lacking uint64) string {
 	others, _ := n.stack.Cluster.Voters()
 	last := n.stack.Raft.LastIndex()
 	for _, id := range slices.Concat(others, others) {
-		n.stack.Reports.Record(id, core.Report{LastIndex: last - lacking, Disk: command.DiskOK}, core.Equal, n.env.Cfg.Clock.Steady(), last)
+		n.stack.Reports.Record(id, core.Report{LastIndex: last - lacking, Disk: command.DiskOK}, core.Equal, n.env.Cfg.Clock.Monotonic(), last)
 	}
 	return n.stack.Disk.BetterDiskVoter(d)
 }

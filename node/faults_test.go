@@ -417,8 +417,8 @@ type skewedClock struct {
 	steady, wall atomic.Int64 // nanoseconds ahead
 }
 
-func (c *skewedClock) Steady() time.Duration {
-	return c.bubbleClock.Steady() + time.Duration(c.steady.Load())
+func (c *skewedClock) Monotonic() time.Duration {
+	return c.bubbleClock.Monotonic() + time.Duration(c.steady.Load())
 }
 
 func (c *skewedClock) Wall() time.Time {
@@ -621,7 +621,7 @@ func TestBootstrap_RejectsDuplicateVoterNames(t *testing.T) {
 	})
 }
 
-// corruptFSM fails every entry with command.ErrDamaged while bad is set.
+// corruptFSM fails every entry with command.ErrCorrupt while bad is set.
 type corruptFSM struct {
 	node.FSM
 	bad *atomic.Bool
@@ -629,7 +629,7 @@ type corruptFSM struct {
 
 func (f corruptFSM) ApplyBatch(l []*raft.Log) []any {
 	if f.bad.Load() {
-		return slices.Repeat([]any{error(command.ErrDamaged)}, len(l))
+		return slices.Repeat([]any{error(command.ErrCorrupt)}, len(l))
 	}
 	return f.FSM.ApplyBatch(l)
 }

@@ -58,8 +58,8 @@ var networks sync.Map // from testing.TB to *simnet.Network
 // bubbleClock is the clock of a node in virtual time.
 type bubbleClock struct{ began time.Time }
 
-func (c bubbleClock) Steady() time.Duration { return time.Since(c.began) }
-func (bubbleClock) Wall() time.Time         { return time.Now() }
+func (c bubbleClock) Monotonic() time.Duration { return time.Since(c.began) }
+func (bubbleClock) Wall() time.Time            { return time.Now() }
 
 // member is one node of a test cluster, with its parts.
 type member struct {

@@ -25,7 +25,7 @@ func TestCompaction_WaitsForAWorkingJournalUpToTheSizeLimit(t *testing.T) {
 					cfg.History = command.Retention{Age: 5 * time.Second, Changes: 2, Bytes: 1 << 20}
 				})
 				leader := c.leader()
-				at, err := leader.state.Moment(leader.state.Revision())
+				at, err := leader.state.PointOf(leader.state.Revision())
 				for i := 0; i < 80 && err == nil; i++ { // each acknowledgement is a long poll of a second
 					_, err = leader.n.Load().AckJournal(t.Context(), "j", command.JournalAck{Location: "/journal", Durable: at, Problem: tc.problem})
 					c.write("k", strings.Repeat("x", tc.valueBytes+i))
@@ -48,7 +48,7 @@ func TestCompaction_WaitsForAJournalThatAdvancesDespiteProblems(t *testing.T) {
 		})
 		leader := c.leader()
 		for i := range uint64(80) {
-			ack := command.JournalAck{Location: "/journal", Durable: command.Moment{Revision: i + 1}, Problem: "too stale"}
+			ack := command.JournalAck{Location: "/journal", Durable: command.PointInTime{Revision: i + 1}, Problem: "too stale"}
 			if _, err := leader.n.Load().AckJournal(t.Context(), "j", ack); err != nil {
 				t.Fatal(err)
 			}
@@ -71,7 +71,7 @@ func TestCompaction_WaitsForAJournalThroughAnInterruption(t *testing.T) {
 					cfg.History = command.Retention{Age: 5 * time.Second, Changes: 2, Bytes: 1 << 20}
 				})
 				leader := c.leader()
-				at, err := leader.state.Moment(leader.state.Revision())
+				at, err := leader.state.PointOf(leader.state.Revision())
 				if err == nil {
 					_, err = leader.n.Load().AckJournal(t.Context(), "j", command.JournalAck{Location: "/journal", Durable: at})
 				}

@@ -261,7 +261,7 @@ func TestRemovePeer_CompletesInterruptedRemoval(t *testing.T) {
 					gone = c.followers()[0]
 				}
 				c.healthy(gone)
-				c.propose(&command.MemberRemove{ID: gone.id.ID, Barred: true})
+				c.propose(&command.MemberRemove{ID: gone.id.ID, Permanent: true})
 				select {
 				case err := <-gone.n.Load().Fatal():
 					if !errors.Is(err, command.ErrRemoved) {
@@ -446,7 +446,7 @@ func TestQuery_RetriesAfterLostResponse(t *testing.T) {
 			"health":   func(ctx context.Context) error { _, err := n.Health(ctx); return err },
 			"replicas": func(ctx context.Context) error { _, err := n.Replicas(ctx); return err },
 			"journals": func(ctx context.Context) error { _, err := n.Journals(ctx); return err },
-			"duties":   func(ctx context.Context) error { _, err := n.Duties(ctx); return err },
+			"duties":   func(ctx context.Context) error { _, err := n.TaskLeases(ctx); return err },
 			"acknowledgement": func(ctx context.Context) error {
 				_, err := n.AckJournal(ctx, "vault", command.JournalAck{})
 				return err

@@ -27,7 +27,7 @@ func TestLearner_FollowsALeaderThatItCannotCall(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e1 := c.add("e1", "east", command.RoleLearner)
-		eventually(t, "e1 has a freshness proof", func() bool { return !e1.state.LastCertified().IsZero() })
+		eventually(t, "e1 has a freshness proof", func() bool { return !e1.state.LastFresh().IsZero() })
 		e1.stop()
 		var blocked atomic.Bool
 		blocked.Store(true)

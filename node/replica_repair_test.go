@@ -183,7 +183,7 @@ func TestDivergence_IsRememberedAfterARestart(t *testing.T) {
 		repair.close()
 		e1.start()
 		c.awaitInSync()
-		eventually(t, "e1 has a freshness proof", func() bool { return !e1.state.LastCertified().IsZero() })
+		eventually(t, "e1 has a freshness proof", func() bool { return !e1.state.LastFresh().IsZero() })
 		c.write("k", "right")
 		eventually(t, "the divergence is recorded", func() bool { return e1.disk.Diverged() != 0 })
 		for _, name := range home {
@@ -278,11 +278,11 @@ type corruptState struct {
 	swapped  func()       // called when a full transfer is installed
 }
 
-func (s *corruptState) Damaged() []command.Damage {
+func (s *corruptState) Corruptions() []command.Corruption {
 	if s.bad.Load() {
-		return []command.Damage{{Table: "history", From: "a", To: "b", Problem: "checksum"}}
+		return []command.Corruption{{Table: "history", From: "a", To: "b", Problem: "checksum"}}
 	}
-	return s.State.Damaged()
+	return s.State.Corruptions()
 }
 
 func (s *corruptState) CorruptionFound() <-chan struct{} { return s.found }
@@ -435,7 +435,7 @@ type needsAll struct {
 
 func (f needsAll) ApplyBatch(logs []*raft.Log) []any {
 	if f.state.bad.Load() {
-		return slices.Repeat([]any{error(command.ErrDamaged)}, len(logs))
+		return slices.Repeat([]any{error(command.ErrCorrupt)}, len(logs))
 	}
 	return f.FSM.ApplyBatch(logs)
 }

@@ -63,7 +63,7 @@ func TestRestore_GivesNoLockToASecondHolder(t *testing.T) {
 						}
 					}
 				}
-				archive := c.leader().archive()
+				snapshotFile := c.leader().snapshotFile()
 				lock("retaken", "old")
 				lock("delayed", "dead")
 				do(&command.SessionDestroy{ID: "dead"})
@@ -83,7 +83,7 @@ func TestRestore_GivesNoLockToASecondHolder(t *testing.T) {
 					do(&command.Lock{Key: "handed-over", Session: "new", Wait: true, Attended: true})
 					do(&command.Unlock{Key: "handed-over", Session: "first"})
 				}
-				if _, err := c.followers()[0].restore(archive); err != nil {
+				if _, err := c.followers()[0].restore(snapshotFile); err != nil {
 					t.Fatal(err)
 				}
 				want(false, "retaken", "withdrawn-late", "begun", "handed-over", "delayed", "revoked")

@@ -21,10 +21,10 @@ type spoolHook struct {
 	meanwhile func()
 }
 
-func (s spoolHook) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(io.Reader, func() [sha256.Size]byte, command.Held) error) error {
-	return s.State.SpoolRestore(ctx, r, ready, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
+func (s spoolHook) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(io.Reader, func() [sha256.Size]byte, command.SessionLocks) error) error {
+	return s.State.SpoolRestore(ctx, r, ready, func(snapshotFile io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error {
 		s.meanwhile()
-		return use(archive, sum, held)
+		return use(snapshotFile, sum, held)
 	})
 }
 
@@ -57,7 +57,7 @@ func TestRestore_KeepsOnlyLocksOfLiveSessions(t *testing.T) {
 		lock("lock/ended", "ended")
 		lock("lock/passed-on", "ended")
 		lock("lock/kept", "lives")
-		archive := c.followers()[0].archive()
+		snapshotFile := c.followers()[0].snapshotFile()
 
 		do(&command.SessionDestroy{ID: "ended"})
 		lock("lock/passed-on", "lives")
@@ -70,7 +70,7 @@ func TestRestore_KeepsOnlyLocksOfLiveSessions(t *testing.T) {
 			do(&command.DeleteTree{Prefix: "lock/del"})
 			do(&command.SessionDestroy{ID: "ends"})
 		}
-		if _, err := c.followers()[0].restore(archive); err != nil {
+		if _, err := c.followers()[0].restore(snapshotFile); err != nil {
 			t.Fatal(err)
 		}
 		holders := map[string]string{
@@ -130,7 +130,7 @@ func TestRestore_KeepsLockReacquiredAfterIt(t *testing.T) {
 			return err == nil && res.OK
 		}
 		do(&command.SessionCreate{Session: command.Session{ID: "s"}})
-		archive := asked.archive()
+		snapshotFile := asked.snapshotFile()
 		var keys []string
 		for i := range 30 {
 			keys = append(keys, fmt.Sprintf("lock/%02d", i))
@@ -157,7 +157,7 @@ func TestRestore_KeepsLockReacquiredAfterIt(t *testing.T) {
 			}
 			taken <- mine
 		}()
-		if _, err := asked.restore(archive); err != nil {
+		if _, err := asked.restore(snapshotFile); err != nil {
 			t.Fatal(err)
 		}
 		mine := <-taken

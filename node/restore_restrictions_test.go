@@ -17,7 +17,7 @@ func TestRestore_FailsIfARestrictionChangesMeanwhile(t *testing.T) {
 				return spoolHook{s, func() { c.propose(&command.SettingsChange{Changes: []command.SettingChange{change}}) }}
 			}
 		})
-		archive := c.leader().archive()
+		snapshotFile := c.leader().snapshotFile()
 		for name, value := range map[string]string{
 			command.SettingsOfSitePolicies + "east": `{"Site":"east","ReadOnly":true}`,
 			command.SettingsOfLockouts + "west":     `{"Site":"west"}`,
@@ -26,11 +26,11 @@ func TestRestore_FailsIfARestrictionChangesMeanwhile(t *testing.T) {
 		} {
 			change = command.SettingChange{Name: name, Value: []byte(value)}
 			before, _ := c.leader().state.Restored()
-			_, err := c.followers()[0].restore(archive)
+			_, err := c.followers()[0].restore(snapshotFile)
 			if after, _ := c.leader().state.Restored(); err == nil || !strings.Contains(err.Error(), "run the restore again") || after != before {
 				t.Errorf("%s: the restore returned %v", name, err)
 			}
-			if _, err := c.followers()[0].restore(archive); err != nil {
+			if _, err := c.followers()[0].restore(snapshotFile); err != nil {
 				t.Errorf("%s: writing the same value again has failed the restore: %v", name, err)
 			}
 		}

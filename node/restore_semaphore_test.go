@@ -30,7 +30,7 @@ func TestRestore_KeepsASemaphoreThatIsAcquiredMeanwhile(t *testing.T) {
 		for _, m := range c.members {
 			m.waitJoined()
 		}
-		if _, err := c.leader().restore(c.leader().archive()); err != nil {
+		if _, err := c.leader().restore(c.leader().snapshotFile()); err != nil {
 			t.Fatal(err)
 		}
 		c.awaitInSync()
@@ -76,7 +76,7 @@ func TestRestore_AdmitsNoSecondHolderToASemaphoreIfTheLeaderFails(t *testing.T) 
 			do(&command.SessionCreate{Session: command.Session{ID: id}})
 			do(&command.Put{Key: "s/" + id, Mode: command.PutAcquire, Session: id})
 		}
-		if _, err := c.leader().restore(c.leader().archive()); err != nil {
+		if _, err := c.leader().restore(c.leader().snapshotFile()); err != nil {
 			t.Fatal(err)
 		}
 		if enter("second") || enter(`{"Limit":1,"Holders":{"unknown":true}}`) {
@@ -98,7 +98,7 @@ func TestRestore_KeepsThePlaceOfAHolderWhoseSemaphoreWasDeleted(t *testing.T) {
 		do(&command.SessionCreate{Session: command.Session{ID: first, TTL: "1m"}}, true)
 		do(&command.Put{Key: "s/" + first, Mode: command.PutAcquire, Session: first}, true)
 		do(&command.DeleteTree{Prefix: "s/"}, true)
-		if _, err := m.restore(m.archive()); err != nil {
+		if _, err := m.restore(m.snapshotFile()); err != nil {
 			t.Fatal(err)
 		}
 		do(&command.Put{Key: "s/.lock", Mode: command.PutCAS, Value: []byte(second)}, false)

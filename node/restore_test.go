@@ -23,12 +23,12 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// archive waits until the member has caught up, and returns a snapshot file of its state.
-func (m *member) archive() []byte {
+// snapshotFile waits until the member has caught up, and returns a snapshot file of its state.
+func (m *member) snapshotFile() []byte {
 	m.t.Helper()
 	m.awaitCaughtUp()
 	var b bytes.Buffer
-	if err := m.n.Load().Archive(m.t.Context(), func(uint64) io.Writer { return &b }); err != nil {
+	if err := m.n.Load().WriteSnapshot(m.t.Context(), func(uint64) io.Writer { return &b }); err != nil {
 		m.t.Fatal(err)
 	}
 	return b.Bytes()
@@ -42,10 +42,10 @@ func (m *member) awaitCaughtUp() {
 	}
 }
 
-func (m *member) restore(archive []byte) (uint64, error) {
+func (m *member) restore(snapshotFile []byte) (uint64, error) {
 	ctx, cancel := context.WithTimeout(m.t.Context(), 3*testTimeout)
 	defer cancel()
-	return m.n.Load().Restore(ctx, bytes.NewReader(archive))
+	return m.n.Load().Restore(ctx, bytes.NewReader(snapshotFile))
 }
 
 func TestRestore_ReachesEveryMemberThroughLog(t *testing.T) {
@@ -57,7 +57,7 @@ func TestRestore_ReachesEveryMemberThroughLog(t *testing.T) {
 		for i := range keys {
 			leader.mustPut(fmt.Sprintf("key/%03d", i), strings.Repeat(fmt.Sprint(i), 2000))
 		}
-		archive := learner.archive()
+		snapshotFile := learner.snapshotFile()
 
 		away := c.followers()[0]
 		away.stop()
@@ -86,7 +86,7 @@ func TestRestore_ReachesEveryMemberThroughLog(t *testing.T) {
 				}
 			}
 		})
-		rev, err := learner.restore(archive)
+		rev, err := learner.restore(snapshotFile)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,15 +120,15 @@ func TestRestore_InvalidFileChangesNothing(t *testing.T) {
 		c := newCluster(t, nil)
 		leader := c.leader()
 		leader.mustPut("a", "1")
-		archive := leader.archive()
+		snapshotFile := leader.snapshotFile()
 		before := leader.mustPut("a", "2")
 		for what, bad := range map[string][]byte{
-			"cut short": archive[:len(archive)-9],
+			"cut short": snapshotFile[:len(snapshotFile)-9],
 			// A single flipped bit might not change the contents.
-			"overwritten":    func() []byte { b := bytes.Clone(archive); copy(b[len(b)/2:], "damaged"); return b }(),
+			"overwritten":    func() []byte { b := bytes.Clone(snapshotFile); copy(b[len(b)/2:], "damaged"); return b }(),
 			"something else": []byte("hello"),
 		} {
-			if _, err := leader.restore(bad); !errors.Is(err, command.ErrArchive) {
+			if _, err := leader.restore(bad); !errors.Is(err, command.ErrSnapshotFile) {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
@@ -150,7 +150,7 @@ func TestRestore_CleansUpWhenCanceledDuringStaging(t *testing.T) {
 			}
 			leader.mustPut(fmt.Sprint("key/", i), string(value))
 		}
-		archive := leader.archive()
+		snapshotFile := leader.snapshotFile()
 		before := leader.mustPut("a", "1")
 		// The client disconnects once some chunks are staged.
 		ctx, cancel := context.WithCancel(t.Context())
@@ -160,7 +160,7 @@ func TestRestore_CleansUpWhenCanceledDuringStaging(t *testing.T) {
 			}
 			cancel()
 		}()
-		leader.abandon(ctx, archive)
+		leader.abandon(ctx, snapshotFile)
 		if got, err := leader.read("a", command.ReadOptions{}); err != nil || got != "1" {
 			t.Errorf("%q, %v", got, err)
 		}
@@ -169,9 +169,9 @@ func TestRestore_CleansUpWhenCanceledDuringStaging(t *testing.T) {
 
 // abandon runs a restore whose context is canceled before it completes, and checks that it leaves
 // no chunks behind.
-func (m *member) abandon(ctx context.Context, archive []byte) {
+func (m *member) abandon(ctx context.Context, snapshotFile []byte) {
 	m.t.Helper()
-	if _, err := m.n.Load().Restore(ctx, bytes.NewReader(archive)); !errors.Is(err, context.Canceled) {
+	if _, err := m.n.Load().Restore(ctx, bytes.NewReader(snapshotFile)); !errors.Is(err, context.Canceled) {
 		m.t.Fatalf("a restore that nobody waits for: %v", err)
 	}
 	v, err := m.state.View()
@@ -203,7 +203,7 @@ func TestRestore_CleansUpWhenCanceledDuringBuild(t *testing.T) {
 		})
 		leader := c.leader()
 		leader.mustPut("a", "1")
-		leader.abandon(ctx, leader.archive())
+		leader.abandon(ctx, leader.snapshotFile())
 		for _, m := range c.members {
 			eventually(t, m.name+" has dropped its files", func() bool {
 				left, err := os.ReadDir(filepath.Join(m.dir, "archives"))
@@ -223,14 +223,14 @@ func TestRestore_SurvivesLeaderChanges(t *testing.T) {
 		for i := range 40 {
 			leader.mustPut(fmt.Sprint("key/", i), string(random))
 		}
-		archive := learner.archive()
+		snapshotFile := learner.snapshotFile()
 		for round := range 3 {
 			learner.mustPut("later", fmt.Sprint(round))
 			done := make(chan error, 1)
 			var rev uint64
 			go func() {
 				var err error
-				rev, err = learner.restore(archive)
+				rev, err = learner.restore(snapshotFile)
 				done <- err
 			}()
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -304,12 +304,12 @@ func TestRestore_WaitsForBuildsWhileWritesContinue(t *testing.T) {
 		})
 		from := c.leader()
 		from.mustPut("archived", "1")
-		archive := from.archive()
+		snapshotFile := from.snapshotFile()
 		var rev uint64
 		done := make(chan error, 1)
 		go func() {
 			var err error
-			rev, err = from.restore(archive)
+			rev, err = from.restore(snapshotFile)
 			done <- err
 		}()
 		eventually(t, "the other voters build", func() bool { return built.Load() >= 2 })
@@ -352,7 +352,7 @@ func TestRestore_ProceedsIfVoterDoesNotBuildInAdvance(t *testing.T) {
 				end := make(chan struct{})
 				c := newClusterOf(t, func(cfg *node.Config) {
 					if what == "it has no end" {
-						cfg.BuildPatience = 3 * time.Second
+						cfg.BuildTimeout = 3 * time.Second
 					}
 				}, func(m *member) {
 					if m.name == "n3" {
@@ -364,9 +364,9 @@ func TestRestore_ProceedsIfVoterDoesNotBuildInAdvance(t *testing.T) {
 				t.Cleanup(func() { close(end) }) // before the members stop
 				from := c.members["n1"]
 				from.mustPut("archived", "1")
-				archive := from.archive()
+				snapshotFile := from.snapshotFile()
 				from.mustPut("archived", "2")
-				rev, err := from.restore(archive)
+				rev, err := from.restore(snapshotFile)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -385,7 +385,7 @@ func TestRestore_DoesNotWaitForVoterWithFullDisk(t *testing.T) {
 				c, disks := onFakeDisks(t)
 				from := c.leader()
 				from.mustPut("archived", "1")
-				archive := from.archive()
+				snapshotFile := from.snapshotFile()
 				member := c.followersOf(from)[0]
 				full := disks[member]
 				full.work() // its log accepts no entries
@@ -394,7 +394,7 @@ func TestRestore_DoesNotWaitForVoterWithFullDisk(t *testing.T) {
 					from = member
 				}
 				began := time.Now()
-				rev, err := from.restore(archive)
+				rev, err := from.restore(snapshotFile)
 				if took := time.Since(began); err != nil || took > testTimeout {
 					t.Errorf("it took %v: %v", took, err)
 				}
@@ -424,14 +424,14 @@ func TestRestore_FailsIfMajorityLacksSpace(t *testing.T) {
 					return c.leader().n.Load().TransferLeader(t.Context(), from.id.ID) == nil
 				})
 				from.mustPut("archived", "1")
-				archive := from.archive()
+				snapshotFile := from.snapshotFile()
 				from.mustPut("archived", "2")
 				want := "2"
 				var refusal error = command.ErrDiskFull
 				if short == 1 {
 					want, refusal = "1", nil
 				}
-				if rev, err := from.restore(archive); !errors.Is(err, refusal) {
+				if rev, err := from.restore(snapshotFile); !errors.Is(err, refusal) {
 					t.Errorf("restored at %d: %v, want %v", rev, err, refusal)
 				}
 				if short == 1 && from.n.Load().Raft().State() == raft.Leader {

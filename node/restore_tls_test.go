@@ -15,8 +15,8 @@ func TestRestore_KeepsTLSSetting(t *testing.T) {
 			if _, err := leader.n.Load().Propose(t.Context(), &command.SettingsChange{Changes: []command.SettingChange{change}}); err != nil {
 				t.Fatal(err)
 			}
-			for had, archive := range archives {
-				if _, err := leader.restore(archive); err != nil {
+			for had, snapshotFile := range archives {
+				if _, err := leader.restore(snapshotFile); err != nil {
 					t.Fatal(err)
 				}
 				view, err := leader.state.View()
@@ -28,7 +28,7 @@ func TestRestore_KeepsTLSSetting(t *testing.T) {
 				}
 				view.Close()
 			}
-			archives[want] = leader.archive()
+			archives[want] = leader.snapshotFile()
 		}
 	})
 }

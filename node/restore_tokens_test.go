@@ -9,12 +9,12 @@ import (
 func TestRestore_ReplacesTokensOnlyIfFileHasTokens(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		leader := newCluster(t, nil).leader()
-		archives := [][]byte{leader.archive()}
+		archives := [][]byte{leader.snapshotFile()}
 		for _, name := range []string{"acl/use/anonymous", "acl/bootstrap", "acl/token/later"} {
 			if _, err := leader.n.Load().Propose(t.Context(), &command.SettingsChange{Changes: []command.SettingChange{{Name: name, Value: []byte("{}")}}}); err != nil {
 				t.Fatal(err)
 			}
-			archives = append(archives, leader.archive())
+			archives = append(archives, leader.snapshotFile())
 		}
 		for i, want := range []int{3, 3, 2} {
 			if _, err := leader.restore(archives[i]); err != nil {

@@ -32,7 +32,7 @@ func TestSession_IsNotRenewedAfterAJumpOfRevisions(t *testing.T) {
 			m.wantRenewal("old", command.ErrSessionNotFound)
 			m.wantRenewal("no TTL", nil)
 			m.wantRenewal("new", nil)
-			if _, err := m.restore(m.archive()); err != nil {
+			if _, err := m.restore(m.snapshotFile()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -64,7 +64,7 @@ func TestSession_IsNotRenewedAfterARestoreThatMayHaveLostItsLocks(t *testing.T) 
 		}
 		m := c.leader()
 		m.session("old", time.Minute)
-		if _, err := m.restore(m.archive()); err != nil {
+		if _, err := m.restore(m.snapshotFile()); err != nil {
 			t.Fatal(err)
 		}
 		m.wantRenewal("old", command.ErrSessionNotFound)

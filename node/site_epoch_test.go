@@ -68,7 +68,7 @@ func promotable(t *testing.T) (c *cluster, east, west *member) {
 	c = newCluster(t, nil)
 	east, west = c.add("e1", "east", command.RoleLearner), c.add("w1", "west", command.RoleLearner)
 	for _, m := range []*member{east, west} {
-		eventually(t, m.name+" is level", func() bool { return !m.state.LastCertified().IsZero() })
+		eventually(t, m.name+" is level", func() bool { return !m.state.LastFresh().IsZero() })
 	}
 	return c, east, west
 }

@@ -29,7 +29,7 @@ func TestClaim_GrantsOneHolderAndPrefersLearners(t *testing.T) {
 				}
 				time.Sleep(time.Second) // in virtual time
 			}
-			all, err := c.members["w1"].n.Load().Duties(t.Context())
+			all, err := c.members["w1"].n.Load().TaskLeases(t.Context())
 			if err != nil || !slices.Equal(holders, []string{want}) || len(all) != 1 || all[0].Node != want || string(all[0].Report) != want {
 				t.Fatalf("of %v: %v hold it, not %s; the leader says %+v, %v", names, holders, want, all, err)
 			}

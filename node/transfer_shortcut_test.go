@@ -150,7 +150,7 @@ func TestShortcuts_DeferOverwrittenValuesOnlyOnSlowLink(t *testing.T) {
 func ackJournalAtLeader(t *testing.T, c *cluster) {
 	t.Helper()
 	leader := c.leader()
-	at, err := leader.state.Moment(leader.state.Revision())
+	at, err := leader.state.PointOf(leader.state.Revision())
 	if err == nil {
 		_, err = leader.n.Load().AckJournal(t.Context(), "j", command.JournalAck{Location: "/journal", Durable: at})
 	}

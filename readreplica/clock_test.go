@@ -32,7 +32,7 @@ func (n *pacedNode) Clock() node.Clock { return &n.clock }
 // concurrently with reads.
 type movedClock struct{ unseen, ahead atomic.Int64 }
 
-func (c *movedClock) Steady() time.Duration {
+func (c *movedClock) Monotonic() time.Duration {
 	return time.Duration(time.Now().UnixNano() - c.unseen.Load())
 }
 

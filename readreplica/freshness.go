@@ -18,7 +18,7 @@ type freshnessProof struct {
 func (c *freshnessProof) prove(t node.Instant) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.asOf.IsZero() && t.Steady <= c.asOf.Steady {
+	if !c.asOf.IsZero() && t.Monotonic <= c.asOf.Monotonic {
 		return false
 	}
 	c.asOf = t

@@ -48,10 +48,10 @@ type State interface {
 	Revision() uint64
 	OldestRevision() uint64
 	WaitRevision(ctx context.Context, revision uint64) error
-	// Certify stores the wall-clock time of a freshness proof, and LastCertified returns it, also
+	// RecordFresh stores the wall-clock time of a freshness proof, and LastFresh returns it, also
 	// after a restart.
-	Certify(wall time.Time)
-	LastCertified() time.Time
+	RecordFresh(wall time.Time)
+	LastFresh() time.Time
 }
 
 // Reader serves reads in each consistency mode, and holds the freshness proof from which it
@@ -96,15 +96,15 @@ func (r *Reader) Prove(t node.Instant) {
 	if home := r.cfg.HomeClock; home != nil {
 		wall = home.Earliest().Add(-age(t, r.clock))
 	}
-	if wall.Sub(r.state.LastCertified()).Abs() >= persistInterval {
-		r.state.Certify(wall)
+	if wall.Sub(r.state.LastFresh()).Abs() >= persistInterval {
+		r.state.RecordFresh(wall)
 	}
 }
 
 // FreshAsOf returns the stored time of the last freshness proof. It returns the zero time if there
 // is none, or if that time is in the future and so would make the state look fresher than it is.
 func (r *Reader) FreshAsOf() time.Time {
-	t := r.state.LastCertified()
+	t := r.state.LastFresh()
 	if t.Sub(r.now()) > homeclock.Tolerance {
 		return time.Time{}
 	}
@@ -218,7 +218,7 @@ func (r *Reader) gate(ctx context.Context, o command.ReadOptions, fresh bool) (a
 			return asOf, known, command.ErrTooStale.With("this node's state is %v old, and %s", age(asOf, r.clock).Round(time.Millisecond), why)
 		}
 		return asOf, known, command.ErrTooStale.With("the age of this node's state is unknown, and %s", why)
-	case !known && r.state.LastCertified().IsZero():
+	case !known && r.state.LastFresh().IsZero():
 		// The replica has never been known to be up to date, so it may still be in its initial
 		// catch-up and lack any amount of data.
 		t, err := r.awaitReadIndex(ctx, true)
@@ -294,11 +294,11 @@ func (r *Reader) awaitRevision(ctx context.Context, o command.ReadOptions) error
 // evaluateAwaitingRepair is like evaluate, but retries for up to Config.BoundedWait if it finds a
 // corrupt record. A repair from another member is usually quick.
 func (r *Reader) evaluateAwaitingRepair(ctx context.Context, fn func(command.View) error) (revision, oldest uint64, err error) {
-	began := r.clock.Steady()
+	began := r.clock.Monotonic()
 	backoff := retry.Backoff{Min: minRepairDelay, Max: maxRepairDelay}
 	for {
 		revision, oldest, err = r.evaluate(fn)
-		if !errors.Is(err, command.ErrDamaged) || r.clock.Steady()-began >= r.cfg.BoundedWait || !backoff.Wait(ctx) {
+		if !errors.Is(err, command.ErrCorrupt) || r.clock.Monotonic()-began >= r.cfg.BoundedWait || !backoff.Wait(ctx) {
 			return revision, oldest, err
 		}
 	}
@@ -343,7 +343,7 @@ func (r *Reader) info(asOf node.Instant, known bool) command.ReadInfo {
 	} else {
 		info.FreshAsOf = r.FreshAsOf()
 		switch {
-		case heard && !r.node.Learner(), r.state.LastCertified().IsZero():
+		case heard && !r.node.Learner(), r.state.LastFresh().IsZero():
 		case r.node.Learner() || info.FreshAsOf.IsZero():
 			contact = unknownContact
 		default: // the last contact was before the restart

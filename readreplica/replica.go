@@ -96,7 +96,7 @@ type Replica struct {
 
 // New returns a Replica that reads the state of n. Call Start to begin probing.
 func New(cfg Config, n Node) *Replica {
-	r := &Replica{Reader: NewReader(cfg, n, n.State()), node: n, state: n.State(), began: n.Clock().Steady(), resumed: make(chan struct{}, 1)}
+	r := &Replica{Reader: NewReader(cfg, n, n.State()), node: n, state: n.State(), began: n.Clock().Monotonic(), resumed: make(chan struct{}, 1)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.waits, r.abandon = context.WithCancel(r.ctx)
 	return r
@@ -116,7 +116,7 @@ func (r *Replica) Resume(ctx context.Context) error {
 	if err := r.node.Resume(ctx); err != nil {
 		return err
 	}
-	r.resumedAt.Store(int64(r.clock.Steady()))
+	r.resumedAt.Store(int64(r.clock.Monotonic()))
 	wake.TrySend(r.resumed, struct{}{})
 	return nil
 }
@@ -179,7 +179,7 @@ func (r *Replica) probeOnce() {
 		return
 	}
 	r.failed.Store(0)
-	began := r.clock.Steady()
+	began := r.clock.Monotonic()
 	before := time.Duration(r.lastSuccess.Swap(int64(began)))
 	away := !known || before == 0 || began-before > r.contactLimit()
 	// The leader's index goes down if all voters are rolled back. This response then replaces the
@@ -202,7 +202,7 @@ func (r *Replica) probeOnce() {
 		if r.node.Await(ctx, p) == nil && r.node.Diverged() == 0 {
 			r.Prove(p.AsOf)
 			if first || !r.returning.Load() {
-				r.recordCatchUp(first && p.Index > had, command.CatchUp{Kind: command.CatchUpLog, Records: p.Index - min(had, p.Index), Seconds: (r.clock.Steady() - began).Seconds()})
+				r.recordCatchUp(first && p.Index > had, command.CatchUp{Kind: command.CatchUpLog, Records: p.Index - min(had, p.Index), Seconds: (r.clock.Monotonic() - began).Seconds()})
 			}
 		}
 		if first && ctx.Err() == nil {
@@ -227,7 +227,7 @@ func (r *Replica) recordCatchUp(returned bool, byLog command.CatchUp) {
 // time. It returns true if that time is zero.
 func (r *Replica) provenSince(when time.Duration) bool {
 	t, ok := r.proof.get()
-	return when == 0 || ok && t.Steady >= when
+	return when == 0 || ok && t.Monotonic >= when
 }
 
 // ReplicaStatus returns the replication status of this node.
@@ -236,7 +236,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 	s := command.ReplicaStatus{
 		Running: r.node.Failure() == nil && !r.node.Paused(), Mode: "voter", FailedRequests: r.failed.Load(), SecondsSinceLastSuccess: -1,
 		Applied: n.Revision, AppliedIndex: n.AppliedIndex, Lineage: hex.EncodeToString(n.Lineage[:]), Staleness: -1, LastCatchUp: r.node.CatchUp(),
-		HistoryFrom: r.state.HistoryFrom(), Diverged: r.node.Diverged(), Damaged: r.state.Damaged(), Disk: n.Disk.State,
+		HistoryFrom: r.state.HistoryFrom(), Diverged: r.node.Diverged(), Damaged: r.state.Corruptions(), Disk: n.Disk.State,
 		Degraded: n.Degraded, FaultyLinks: n.FaultyLinks, LocksPaused: n.LocksPaused.Milliseconds(), LocksUnknown: n.LocksUnknown,
 		LocksWithheld: n.WithheldKeys != "", WithheldKeys: n.WithheldKeys, UnprotectedKeys: n.UnprotectedKeys, UnreachedRevision: n.UnreachedRevision,
 		UnheardJournals: n.UnheardJournals,
@@ -247,7 +247,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 	case n.State == "Learner" || r.node.Learner(): // includes a learner whose Raft has stopped
 		s.Mode = "learner"
 	}
-	now := r.clock.Steady()
+	now := r.clock.Monotonic()
 	contact := time.Duration(-1)
 	if at := time.Duration(r.lastSuccess.Load()); at != 0 {
 		contact = now - at

@@ -40,8 +40,8 @@ type fakeClock struct {
 	wallShift time.Duration
 }
 
-func (c *fakeClock) Steady() time.Duration { return time.Since(c.began) - c.suspended }
-func (c *fakeClock) Wall() time.Time       { return time.Now().Add(c.wallShift) }
+func (c *fakeClock) Monotonic() time.Duration { return time.Since(c.began) - c.suspended }
+func (c *fakeClock) Wall() time.Time          { return time.Now().Add(c.wallShift) }
 
 type fakeState struct {
 	node.State
@@ -50,26 +50,26 @@ type fakeState struct {
 	revision  atomic.Uint64
 	applied   atomic.Uint64
 	oldest    atomic.Uint64
-	damaged   atomic.Pointer[[]command.Damage]
+	corrupt   atomic.Pointer[[]command.Corruption]
 }
 
 func (s *fakeState) OldestRevision() uint64 { return s.oldest.Load() }
 func (s *fakeState) HistoryFrom() uint64    { return 0 }
 
-func (s *fakeState) Damaged() []command.Damage {
-	if d := s.damaged.Load(); d != nil {
+func (s *fakeState) Corruptions() []command.Corruption {
+	if d := s.corrupt.Load(); d != nil {
 		return *d
 	}
 	return nil
 }
 
-func (s *fakeState) Certify(t time.Time) {
+func (s *fakeState) RecordFresh(t time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.certified = t
 }
 
-func (s *fakeState) LastCertified() time.Time {
+func (s *fakeState) LastFresh() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.certified
@@ -368,7 +368,7 @@ func TestRead_StalenessUnknownAfterRestartWhileCutOff(t *testing.T) {
 		n := newFake(true)
 		n.reachable.Store(false)
 		fresh := time.Now().Add(-time.Hour)
-		n.state.Certify(fresh)
+		n.state.RecordFresh(fresh)
 		r := New(Config{}, n)
 		info, err := r.Read(t.Context(), stale, nothing)
 		if err != nil || info.StalenessKnown || !info.FreshAsOf.Equal(fresh) || info.LastContact < time.Hour {
@@ -440,7 +440,7 @@ func TestRead_WaitsForRepairOfCorruptRecord(t *testing.T) {
 		began := time.Now()
 		_, err := r.Read(t.Context(), stale, func(command.View) error {
 			if time.Since(began) < DefaultBoundedWait/2 {
-				return command.ErrDamaged.With("a record")
+				return command.ErrCorrupt.With("a record")
 			}
 			return nil
 		})
@@ -448,8 +448,8 @@ func TestRead_WaitsForRepairOfCorruptRecord(t *testing.T) {
 			t.Errorf("a record that others had mended after %v: %v", DefaultBoundedWait/2, err)
 		}
 		began = time.Now()
-		_, err = r.Read(t.Context(), stale, func(command.View) error { return command.ErrDamaged })
-		if took := time.Since(began); !errors.Is(err, command.ErrDamaged) || took > DefaultBoundedWait+maxRepairDelay {
+		_, err = r.Read(t.Context(), stale, func(command.View) error { return command.ErrCorrupt })
+		if took := time.Since(began); !errors.Is(err, command.ErrCorrupt) || took > DefaultBoundedWait+maxRepairDelay {
 			t.Errorf("a record that nobody mends: %v after %v", err, took)
 		}
 	})
@@ -582,7 +582,7 @@ func TestRead_ReportsThatTheHistoryWasReplaced(t *testing.T) {
 func TestRead_FailsOnDivergedReplica(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		n.diverged.Store(7)
-		before := n.state.LastCertified()
+		before := n.state.LastFresh()
 		for _, o := range []command.ReadOptions{{}, stale, {Mode: command.ReadConsistent}, {Mode: command.ReadStale, MaxStale: time.Hour}, {Mode: command.ReadStale, MinRevision: 1 << 40}} {
 			if _, err := r.Read(t.Context(), o, func(command.View) error { t.Error("it was evaluated"); return nil }); !errors.Is(err, command.ErrDiverged) {
 				t.Errorf("%+v: %v", o, err)
@@ -593,7 +593,7 @@ func TestRead_FailsOnDivergedReplica(t *testing.T) {
 		if s := r.ReplicaStatus(); s.Status != "diverged" || s.Diverged != 7 {
 			t.Errorf("%+v", s)
 		}
-		if now := n.state.LastCertified(); !now.Equal(before) {
+		if now := n.state.LastFresh(); !now.Equal(before) {
 			t.Errorf("wrong contents were certified at %v", now)
 		}
 		n.diverged.Store(0)
@@ -608,8 +608,8 @@ func TestRead_FailsOnDivergedReplica(t *testing.T) {
 // Records that are not corrupt are still served.
 func TestReplica_ReportsCorruptionAndKeepsServing(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
-		bad := []command.Damage{{Table: "history", Problem: "checksum"}}
-		n.state.damaged.Store(&bad)
+		bad := []command.Corruption{{Table: "history", Problem: "checksum"}}
+		n.state.corrupt.Store(&bad)
 		if s := r.ReplicaStatus(); s.Status != "damaged" || len(s.Damaged) != 1 {
 			t.Errorf("%+v", s)
 		}

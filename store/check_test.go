@@ -561,7 +561,7 @@ func TestCheck_CountsSavedDeltaAsPartOfTheState(t *testing.T) {
 	}
 	// Setting the state aside also removes the corrupt delta.
 	d := openTestDir(t, path)
-	if _, err := OpenState(StateConfig{Dir: path, MaxData: 1 << 28}); !errors.Is(err, command.ErrDamaged) {
+	if _, err := OpenState(StateConfig{Dir: path, MaxData: 1 << 28}); !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("a start: %v", err)
 	}
 	if _, err := d.SetStateAside(); err != nil {

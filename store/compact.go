@@ -99,7 +99,7 @@ func (s *State) compactOnce() error {
 // isRetryable reports whether a failed write may succeed later, because corruption can be repaired
 // and a full disk can be cleared.
 func isRetryable(err error) bool {
-	return errors.Is(err, command.ErrDamaged) || disk.Full(err)
+	return errors.Is(err, command.ErrCorrupt) || disk.Full(err)
 }
 
 // compact runs one step towards target in one transaction. The step ends once it has dropped about

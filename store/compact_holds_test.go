@@ -82,7 +82,7 @@ func churn(t *testing.T, s *State, mib int) {
 func streamsOf(t *testing.T, s *State) map[string]func(io.Writer) error {
 	return map[string]func(io.Writer) error{
 		"state transfer": func(w io.Writer) error { return s.WriteTransfer(t.Context(), nil, w) },
-		"snapshot file":  func(w io.Writer) error { return s.Archive(t.Context(), func(uint64) io.Writer { return w }) },
+		"snapshot file":  func(w io.Writer) error { return s.WriteSnapshot(t.Context(), func(uint64) io.Writer { return w }) },
 		"journal base": func(w io.Writer) error {
 			return s.Base(t.Context(), command.BaseRequest{}, func(command.Base) io.Writer { return w })
 		},

@@ -48,7 +48,7 @@ func (s *State) expireIncoming(now time.Time) {
 	case ended == nil:
 	case now.Sub(*ended) > incomingTTL && s.transfers.receiving.TryLock():
 		defer s.transfers.receiving.Unlock()
-		if h := resumableHeader(s.cfg.Dir); h.Kind == command.CopyFull && (h.Revision > s.Revision() || len(s.Damaged()) > 0) {
+		if h := resumableHeader(s.cfg.Dir); h.Kind == command.CopyFull && (h.Revision > s.Revision() || len(s.Corruptions()) > 0) {
 			s.transfers.ended.Store(&now) // a learner still needs it, however long it is cut off
 		} else if s.transfers.ended.CompareAndSwap(ended, nil) {
 			s.dropIncoming()

@@ -111,7 +111,7 @@ func TestOpenState_RejectsTruncatedFile(t *testing.T) {
 		if err := os.Truncate(filepath.Join(dir, datadir.StateFile), min(size, info.Size())); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := OpenState(StateConfig{Dir: dir}); !errors.Is(err, command.ErrDamaged) {
+		if _, err := OpenState(StateConfig{Dir: dir}); !errors.Is(err, command.ErrCorrupt) {
 			t.Errorf("cut at %d of %d: %v", size, used, err)
 		}
 	}
@@ -142,15 +142,15 @@ func TestCorruptRecord_FailsEveryKindOfRead(t *testing.T) {
 		"export": s.Export(context.Background(), "", 0, func(command.Record) error { return nil }),
 		"copy":   s.WriteTransfer(context.Background(), nil, &bytes.Buffer{}),
 	} {
-		if !errors.Is(err, command.ErrDamaged) {
+		if !errors.Is(err, command.ErrCorrupt) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	b := s.Begin()
-	if _, _, err := b.Get("b"); !errors.Is(err, command.ErrDamaged) {
+	if _, _, err := b.Get("b"); !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("batch: %v", err)
 	}
-	if err := b.Publish(); !errors.Is(err, command.ErrDamaged) {
+	if err := b.Publish(); !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("publish of a batch that met damage: %v", err)
 	}
 	// A full transfer from a peer repairs the state.

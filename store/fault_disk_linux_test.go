@@ -26,7 +26,7 @@ func TestHangingDisk_DoesNotBlockStatusCalls(t *testing.T) {
 		}
 	}
 	req := map[string]func(){
-		"certified": func() { n.state.LastCertified() },
+		"certified": func() { n.state.LastFresh() },
 		"stats":     func() { n.state.Stats() },
 		"head":      func() { n.state.Head() },
 		"view": func() {
@@ -40,7 +40,7 @@ func TestHangingDisk_DoesNotBlockStatusCalls(t *testing.T) {
 		"log":      func() { _, _, _ = n.logs.Bounds(); n.logs.EntryBytes() },
 	}
 	for what, write := range map[string]func(){
-		"the commit marker": func() { n.state.Certify(time.Now().Add(time.Hour)) },
+		"the commit marker": func() { n.state.RecordFresh(time.Now().Add(time.Hour)) },
 		"the identity":      func() { _ = n.dir.SetPaused(!n.dir.Identity().Paused) },
 		"the log":           func() { _ = n.logs.Log.StoreLog(logtest.Entry(4, 1, 10)) },
 		"the state":         func() { _ = n.state.Flush(t.Context()) },

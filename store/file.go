@@ -92,7 +92,7 @@ func (f *stateFile) local() schema.Local {
 
 // openStateFile opens or creates a state file and returns its metadata and members. reserve is the
 // address space to map, in bytes, so that the mapping need not move while readers use it. The error
-// is command.ErrDamaged if the file is truncated or fails a check.
+// is command.ErrCorrupt if the file is truncated or fails a check.
 func openStateFile(path string, reserve int64) (_ *stateFile, m schema.Meta, members []schema.Member, err error) {
 	if err := checkStateFile(path); err != nil {
 		return nil, schema.Meta{}, nil, err
@@ -250,14 +250,14 @@ func (t *fileTx) checkHead(m schema.Meta) error {
 		return err
 	}
 	if enc == nil {
-		return command.ErrDamaged.With("the current revision, %d, is missing from history", m.Revision)
+		return command.ErrCorrupt.With("the current revision, %d, is missing from history", m.Revision)
 	}
 	var c schema.Change
 	if err := c.Decode(first, enc, ""); err != nil {
 		return err
 	}
 	if c.Lineage() != command.Lineage(m.Lineage) {
-		return command.ErrDamaged.With("lineage mismatch at revision %d", m.Revision)
+		return command.ErrCorrupt.With("lineage mismatch at revision %d", m.Revision)
 	}
 	return nil
 }
@@ -378,7 +378,7 @@ func dirtyPages(tx *writeTx) int {
 // one.
 func (f *stateFile) checkTxID(tx int64) error {
 	if committed := f.committed.Load(); tx < committed {
-		return command.ErrDamaged.With("the state file's header is at transaction %d, but transaction %d was written", tx, committed)
+		return command.ErrCorrupt.With("the state file's header is at transaction %d, but transaction %d was written", tx, committed)
 	}
 	return nil
 }
@@ -738,7 +738,7 @@ func checkStateFile(path string) error {
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("open state file: %w", err)
 	default:
-		return command.ErrDamaged.With("state file %s %v", path, err)
+		return command.ErrCorrupt.With("state file %s %v", path, err)
 	}
 }
 

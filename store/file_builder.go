@@ -196,9 +196,9 @@ func (b *builder) history(page []byte) error {
 		}
 		switch {
 		case at.Less(next) || side < stage || n > 0 && side != stage:
-			return command.ErrDamaged.With("revision %d.%d comes after the place it belongs to", at.Rev, at.K)
+			return command.ErrCorrupt.With("revision %d.%d comes after the place it belongs to", at.Rev, at.K)
 		case at.K == 0 && len(enc) < 4+len(b.lineage):
-			return command.ErrDamaged.With("fields of revision %d.%d", at.Rev, at.K)
+			return command.ErrCorrupt.With("fields of revision %d.%d", at.Rev, at.K)
 		case at.K == 0:
 			copy(b.lineage[:], enc[4:])
 		}
@@ -219,13 +219,13 @@ func (b *builder) pointers(page []byte) error {
 		return nil // an older release has resumed the transfer
 	}
 	if b.stage > buildKeys {
-		return command.ErrDamaged.With("keys come after later history")
+		return command.ErrCorrupt.With("keys come after later history")
 	}
 	last := b.key
 	var key []byte
 	err := schema.EachPointer(page, func(k, pointer []byte, deleted bool) error {
 		if schema.StringOf(k) <= last {
-			return command.ErrDamaged.With("key %q comes after the place it belongs to", k)
+			return command.ErrCorrupt.With("key %q comes after the place it belongs to", k)
 		}
 		p, err := schema.DecodePointerIn(deleted, k, pointer)
 		if err != nil {
@@ -461,17 +461,17 @@ func (b *builder) check(m *schema.Meta) error {
 	last := b.next.Rev
 	switch {
 	case b.reach > m.Revision:
-		return command.ErrDamaged.With("the state is at revision %d, its parts are of %d", m.Revision, b.reach)
+		return command.ErrCorrupt.With("the state is at revision %d, its parts are of %d", m.Revision, b.reach)
 	case last != m.Revision:
-		return command.ErrDamaged.With("history ends at revision %d, the state is at %d", last, m.Revision)
+		return command.ErrCorrupt.With("history ends at revision %d, the state is at %d", last, m.Revision)
 	case last > 0 && b.lineage != command.Lineage(m.Lineage):
-		return command.ErrDamaged.With("lineage of revision %d", m.Revision)
+		return command.ErrCorrupt.With("lineage of revision %d", m.Revision)
 	}
 	if err := b.open(); err != nil {
 		return err
 	}
 	if b.keys != m.Keys {
-		return command.ErrDamaged.With("%d keys came, the state has %d", b.keys, m.Keys)
+		return command.ErrCorrupt.With("%d keys came, the state has %d", b.keys, m.Keys)
 	}
 	return nil
 }
@@ -490,7 +490,7 @@ func (b *builder) checkTombs() error {
 				return err
 			}
 			if at := p.At.Bytes(); pages.ValueAt(records, at[:]) == nil {
-				return command.ErrDamaged.With("the delete of key %q at revision %d.%d is missing", k, p.At.Rev, p.At.K)
+				return command.ErrCorrupt.With("the delete of key %q at revision %d.%d is missing", k, p.At.Rev, p.At.K)
 			}
 		}
 		return nil

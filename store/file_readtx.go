@@ -180,7 +180,7 @@ func (f *stateFile) joinOrBegin() (*readTx, error) {
 		}
 		if r.pages = f.sums.View(r.tx); f.rewound && !r.pages.Rewind() {
 			r.release()
-			return command.ErrDamaged.With("the state file has no earlier header")
+			return command.ErrCorrupt.With("the state file has no earlier header")
 		}
 		return nil
 	})

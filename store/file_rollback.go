@@ -168,7 +168,7 @@ func restorePointer(tx *writeTx, m schema.Meta, c *schema.Change) error {
 		if c.Created() {
 			return nil // the preceding delete has been compacted
 		}
-		return command.ErrDamaged.With("history has no revision %d.%d", c.Prev.Rev, c.Prev.K)
+		return command.ErrCorrupt.With("history has no revision %d.%d", c.Prev.Rev, c.Prev.K)
 	}
 	var p schema.Change
 	if err := p.Decode(c.Prev, enc, c.Rec.Key); err != nil {

@@ -27,14 +27,14 @@ const journalPage = 1 << 20
 //
 // It returns command.ErrCompacted if this history does not continue from that moment, and may also
 // return command.ErrRevisionNotReached or command.ErrHistoryAway.
-func (s *State) ChangesAfter(after command.Moment) (page []byte, err error) {
+func (s *State) ChangesAfter(after command.PointInTime) (page []byte, err error) {
 	v, err := s.view()
 	if err != nil {
 		return nil, err
 	}
 	defer v.Close()
 	m := &v.version.meta
-	switch own, err := v.moment(after.Revision); {
+	switch own, err := v.pointOf(after.Revision); {
 	case err != nil:
 		return nil, err
 	case own.Lineage != after.Lineage:
@@ -61,7 +61,7 @@ func (s *State) ChangesAfter(after command.Moment) (page []byte, err error) {
 // Both callbacks may be nil. The change callback receives each change of a key that belongs in a
 // snapshot file. The change is valid only during the call and must not be trusted until ReadPage
 // has returned without an error. The revision callback is called for each verified revision.
-func ReadPage(page []byte, after command.Moment, through uint64, change func(*command.Change) error, revision func(command.Moment)) (command.Moment, error) {
+func ReadPage(page []byte, after command.PointInTime, through uint64, change func(*command.Change) error, revision func(command.PointInTime)) (command.PointInTime, error) {
 	r := pageReader{of: after, rev: after.Revision, sum: sha256.New(), change: change, revision: revision}
 	if err := (*schema.Digest)(&r.header.Lineage).UnmarshalText([]byte(after.Lineage)); err != nil {
 		return after, err
@@ -78,7 +78,7 @@ func ReadPage(page []byte, after command.Moment, through uint64, change func(*co
 	if err != nil || r.rev == after.Revision {
 		return after, err
 	}
-	return r.header.Moment(after, r.rev), nil
+	return r.header.PointOf(after, r.rev), nil
 }
 
 // ReadPageUnverified calls fn with each change that ReadPage would pass to its callback, but without
@@ -110,9 +110,9 @@ func PageHasFleetSetting(page []byte) (found bool, err error) {
 }
 
 type pageReader struct {
-	of       command.Moment
+	of       command.PointInTime
 	change   func(*command.Change) error
-	revision func(command.Moment)
+	revision func(command.PointInTime)
 
 	// These fields describe the revision that is being read.
 	rev     uint64
@@ -139,7 +139,7 @@ func (r *pageReader) take(at schema.Position, enc []byte) error {
 		r.rev, r.header, r.changes = at.Rev, c.Header(), 0
 	}
 	if at != (schema.Position{Rev: r.rev, K: r.changes}) {
-		return command.ErrDamaged.With("change %d.%d follows revision %d", at.Rev, at.K, r.rev)
+		return command.ErrCorrupt.With("change %d.%d follows revision %d", at.Rev, at.K, r.rev)
 	}
 	r.changes++
 	bytesutil.WriteLarge(r.sum, c.Body())
@@ -156,10 +156,10 @@ func (r *pageReader) endRevision() error {
 		return nil
 	}
 	if r.scratch = r.sum.Sum(r.scratch[:0]); command.Lineage(r.scratch) != r.header.Lineage {
-		return command.ErrDamaged.With("the lineage of revision %d does not follow from the one before", r.rev)
+		return command.ErrCorrupt.With("the lineage of revision %d does not follow from the one before", r.rev)
 	}
 	if r.revision != nil {
-		r.revision(r.header.Moment(r.of, r.rev))
+		r.revision(r.header.PointOf(r.of, r.rev))
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ func (r *pageReader) endRevision() error {
 // AppendRevision appends one revision, the successor of the given moment, to a history page. It is
 // for journals that are not written by a cluster. Only the Prev, Deleted, Record and Author fields
 // of the changes are used.
-func AppendRevision(page []byte, after command.Moment, wall time.Time, changes []command.Change) ([]byte, command.Moment) {
+func AppendRevision(page []byte, after command.PointInTime, wall time.Time, changes []command.Change) ([]byte, command.PointInTime) {
 	var before schema.Digest
 	_ = before.UnmarshalText([]byte(after.Lineage)) // if this is invalid, ReadPage rejects the page
 	rev, h := after.Revision+1, schema.Header{Wall: wall.UnixNano()}
@@ -181,5 +181,5 @@ func AppendRevision(page []byte, after command.Moment, wall time.Time, changes [
 		c.Seal(h.Lineage)
 		page = schema.AppendChange(page, c.At, c.Enc)
 	}
-	return page, h.Moment(after, rev)
+	return page, h.PointOf(after, rev)
 }

@@ -289,7 +289,7 @@ func (v *View) KeyHistory(key string, fn func(command.Change) bool) error {
 			return nil
 		}
 		if !c.Prev.Less(at) {
-			return command.ErrDamaged.With("revision %d.%d follows a later one", at.Rev, at.K)
+			return command.ErrCorrupt.With("revision %d.%d follows a later one", at.Rev, at.K)
 		}
 		if at.Rev <= v.floor && c.Prev.Rev < v.floor {
 			return v.errNotBackfilled(c.Prev.Rev)

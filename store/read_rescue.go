@@ -28,7 +28,7 @@ type settingsIndex struct {
 
 // mayRescue reports whether rescueSettings may succeed where a read has failed with err.
 func (v *View) mayRescue(err error) bool {
-	return errors.Is(err, command.ErrDamaged) && v.spare != nil
+	return errors.Is(err, command.ErrCorrupt) && v.spare != nil
 }
 
 // rescueSettings is like Scan for a prefix within SpaceSettings, but continues past a corrupt page. It
@@ -51,7 +51,7 @@ func (v *View) rescueSettings(prefix, after, last string, fn func(command.Record
 		return fn(rec), nil
 	}
 	err := v.scan(prefix, after, false, visit)
-	if lost != nil || !errors.Is(err, command.ErrDamaged) {
+	if lost != nil || !errors.Is(err, command.ErrCorrupt) {
 		return err
 	}
 	indexed := v.overlay

@@ -62,7 +62,7 @@ func TestSettings_SurviveAnyTornPageAndNeverComeFromAnOutdatedSpare(t *testing.T
 			opened := openReadOnly(t, s.cfg.Dir)
 			v, listed := mustView(t, opened), map[string]string{}
 			check := func(read string, matches bool, err error) {
-				if mayFail := bytes.Equal(spare, outdated); (err != nil || !matches) && !(mayFail && errors.Is(err, command.ErrDamaged)) {
+				if mayFail := bytes.Equal(spare, outdated); (err != nil || !matches) && !(mayFail && errors.Is(err, command.ErrCorrupt)) {
 					t.Errorf("page %d: %.10s differs from the model (error: %v)", at/size, read, err)
 				}
 			}

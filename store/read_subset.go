@@ -24,7 +24,7 @@ func (v *View) Head() subset.Head {
 // RevisionAt returns the revision that was current at time t. It returns an error if this node's
 // history begins later.
 func (v *View) RevisionAt(t time.Time) (uint64, error) {
-	found, err := v.momentAt(t)
+	found, err := v.pointAt(t)
 	return found.Revision, err
 }
 
@@ -151,7 +151,7 @@ func (s *versionScan) chain(key string, at schema.Position) (more bool, err erro
 			return false, err
 		}
 		if !c.Prev.Less(at) {
-			return false, s.v.report(corruptChange(at, command.ErrDamaged.With("revision %d.%d follows a later one", at.Rev, at.K)))
+			return false, s.v.report(corruptChange(at, command.ErrCorrupt.With("revision %d.%d follows a later one", at.Rev, at.K)))
 		}
 		if c.Deleted && at.Rev < s.sel.Oldest {
 			break

@@ -368,7 +368,7 @@ func TestEdgeReplica_ReadsLikeAMember(t *testing.T) {
 				p.compare()
 			}
 			wantNoCorruption(t, p.member)
-			noError(t, p.replica.Damaged())
+			noError(t, p.replica.Corruptions())
 		})
 	}
 }

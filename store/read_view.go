@@ -96,7 +96,7 @@ func (v *View) Stamp() (command.Stamp, time.Time) {
 }
 
 // Get returns the record of key. It returns command.ErrKeyNotFound if the key does not exist, and
-// command.ErrDamaged if its data is corrupt.
+// command.ErrCorrupt if its data is corrupt.
 func (v *View) Get(key string) (command.Record, error) {
 	rec, err := v.get(key)
 	if err == nil {
@@ -330,7 +330,7 @@ func (o *overlay) report(err error) error {
 func (o *overlay) load(p schema.Position, key string, c *schema.Change) error {
 	ok, err := o.lookup(p, key, c)
 	if err == nil && !ok {
-		err = o.report(corruptChange(p, command.ErrDamaged.With("history has no revision %d.%d", p.Rev, p.K)))
+		err = o.report(corruptChange(p, command.ErrCorrupt.With("history has no revision %d.%d", p.Rev, p.K)))
 	}
 	return err
 }
@@ -386,7 +386,7 @@ func (o *overlay) peek(key string, l located) (command.Record, error) {
 
 // badPointer reports and returns corruption of a key's pointer.
 func (o *overlay) badPointer(key, problem string) error {
-	return o.report(corruptAt(schema.BucketKeys, schema.BytesOf(key), command.ErrDamaged.With("pointer of key %q: %s", key, problem)))
+	return o.report(corruptAt(schema.BucketKeys, schema.BytesOf(key), command.ErrCorrupt.With("pointer of key %q: %s", key, problem)))
 }
 
 // asOf follows a key's chain of changes back from l to the change that was current at rev.
@@ -411,7 +411,7 @@ func (o *overlay) follow(key string, l located, rev uint64, steps int) (located,
 			return located{}, false, nil // the predecessor is at most a compacted delete
 		}
 		if !c.Prev.Less(l.at) {
-			return located{}, false, o.report(corruptChange(l.at, command.ErrDamaged.With("revision %d.%d follows a later one", l.at.Rev, l.at.K)))
+			return located{}, false, o.report(corruptChange(l.at, command.ErrCorrupt.With("revision %d.%d follows a later one", l.at.Rev, l.at.K)))
 		}
 		var p schema.Change
 		if err := o.load(c.Prev, key, &p); err != nil {

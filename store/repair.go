@@ -172,7 +172,7 @@ func (t *repairSink) buffer() []byte { return nil }
 
 func (t *repairSink) grow(page []byte) error {
 	if t.size += len(page); t.size > 2*maxRepairBytes {
-		return command.ErrDamaged.With("state transfer: the repair exceeds %d bytes", 2*maxRepairBytes)
+		return command.ErrCorrupt.With("state transfer: the repair exceeds %d bytes", 2*maxRepairBytes)
 	}
 	return nil
 }

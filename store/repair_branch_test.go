@@ -94,13 +94,13 @@ func (d *deepState) write(t *testing.T, sums []byte, torn ...int) {
 	storetest.Write(t, filepath.Join(d.dir, datadir.StateFile+pages.ChecksumSuffix), sums)
 }
 
-// compare checks that each read of s matches the model or fails with command.ErrDamaged. It returns
+// compare checks that each read of s matches the model or fails with command.ErrCorrupt. It returns
 // the number of reads that failed.
 func (d *deepState) compare(t *testing.T, s *State, name string) (failed int) {
 	t.Helper()
 	check := func(read string, matches bool, err error) {
 		t.Helper()
-		if errors.Is(err, command.ErrDamaged) {
+		if errors.Is(err, command.ErrCorrupt) {
 			failed++
 		} else if err != nil || !matches {
 			t.Errorf("%s: %.12s differs from the model (error: %v)", name, read, err)
@@ -210,7 +210,7 @@ func TestOpenState_ReadsPastATornBranchOnlyIfConfigured(t *testing.T) {
 		for _, rebuild := range []bool{false, true} {
 			d.write(t, d.sums, id)
 			s, err := OpenState(StateConfig{Dir: d.dir, MaxData: 1 << 28, Rescue: rebuild})
-			if errors.Is(err, command.ErrDamaged) {
+			if errors.Is(err, command.ErrCorrupt) {
 				continue // the page leads to the newest revision
 			} else if err != nil {
 				t.Fatal(err)
@@ -220,7 +220,7 @@ func TestOpenState_ReadsPastATornBranchOnlyIfConfigured(t *testing.T) {
 			if failed := d.compare(t, s, name); failed == 0 != rebuild {
 				t.Errorf("%s: %d reads failed", name, failed)
 			}
-			if len(s.Damaged()) == 0 {
+			if len(s.Corruptions()) == 0 {
 				t.Errorf("%s: the corruption is not reported", name)
 			}
 			if rebuild { // bbolt must not get to see the torn page
@@ -229,7 +229,7 @@ func TestOpenState_ReadsPastATornBranchOnlyIfConfigured(t *testing.T) {
 						setKey(t, b, key, "new")
 					}
 				})
-				if err := s.flushOnce(); !errors.Is(err, command.ErrDamaged) || !strings.Contains(err.Error(), "checksum") {
+				if err := s.flushOnce(); !errors.Is(err, command.ErrCorrupt) || !strings.Contains(err.Error(), "checksum") {
 					t.Errorf("%s: the flush returned %v", name, err)
 				}
 			}
@@ -288,7 +288,7 @@ func TestOpenState_DoesNotAdoptTheChecksumOfATornPage(t *testing.T) {
 					_, err = opened.Get("second")
 					opened.Close()
 				}
-				if err != nil && !errors.Is(err, command.ErrDamaged) {
+				if err != nil && !errors.Is(err, command.ErrCorrupt) {
 					t.Errorf("page %d, with %d bytes of checksums: %v", at/size, len(sums), err)
 				}
 			}

@@ -20,7 +20,7 @@ import (
 // corruptAt adds a location, consisting of a table and a key, to a corruption error. It returns
 // other errors, and errors that already have a location, unchanged.
 func corruptAt(table, key []byte, err error) error {
-	if !errors.Is(err, command.ErrDamaged) || errors.As(err, new(*pages.CorruptionError)) {
+	if !errors.Is(err, command.ErrCorrupt) || errors.As(err, new(*pages.CorruptionError)) {
 		return err
 	}
 	from := bytes.Clone(key)
@@ -35,7 +35,7 @@ func corruptChange(p schema.Position, err error) error {
 
 // corruptFile is like corruptAt, for corruption whose location is unknown.
 func corruptFile(err error) error {
-	if !errors.Is(err, command.ErrDamaged) || errors.As(err, new(*pages.CorruptionError)) {
+	if !errors.Is(err, command.ErrCorrupt) || errors.As(err, new(*pages.CorruptionError)) {
 		return err
 	}
 	return &pages.CorruptionError{Table: pages.WholeFile, Problem: pages.ProblemOf(err)}
@@ -175,8 +175,8 @@ func (d *corruptionList) ranges() []corruptRange {
 }
 
 // public converts r to the form that the API shows.
-func (r *corruptRange) public() command.Damage {
-	p := command.Damage{Table: r.Table, Problem: r.Problem, Found: r.found}
+func (r *corruptRange) public() command.Corruption {
+	p := command.Corruption{Table: r.Table, Problem: r.Problem, Found: r.found}
 	if r.Table == pages.WholeFile {
 		return p
 	}
@@ -201,11 +201,11 @@ func (r *corruptRange) public() command.Damage {
 	return p
 }
 
-// Damaged lists the ranges of the state file that were found corrupt and have not been repaired.
-// Corrupt data is never served. Reads that reach it fail with command.ErrDamaged.
-func (s *State) Damaged() []command.Damage {
+// Corruptions lists the ranges of the state file that were found corrupt and have not been repaired.
+// Corrupt data is never served. Reads that reach it fail with command.ErrCorrupt.
+func (s *State) Corruptions() []command.Corruption {
 	found := s.current.Load().file.corruption.ranges()
-	list := make([]command.Damage, len(found))
+	list := make([]command.Corruption, len(found))
 	for i := range found {
 		list[i] = found[i].public()
 	}
@@ -215,6 +215,6 @@ func (s *State) Damaged() []command.Damage {
 // CorruptionFound returns a channel that is signaled when new corruption is found.
 func (s *State) CorruptionFound() <-chan struct{} { return s.corruptionFound }
 
-// Scrub verifies the whole state file at full speed. Damaged then lists the findings. Scrub returns
+// Scrub verifies the whole state file at full speed. Corruptions then lists the findings. Scrub returns
 // an error only if it could not finish.
 func (s *State) Scrub() error { return s.scrub(func(int) error { return s.usable() }) }

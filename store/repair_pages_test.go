@@ -122,14 +122,14 @@ func (l *pageFixture) with(t *testing.T, pages map[uint64][]byte) (*State, error
 func (l *pageFixture) verify(t *testing.T, what string, s *State, err error) {
 	t.Helper()
 	if err != nil {
-		if !errors.Is(err, command.ErrDamaged) {
+		if !errors.Is(err, command.ErrCorrupt) {
 			t.Errorf("%s: open: %v", what, err)
 		}
 		return
 	}
 	defer s.Close()
 	for key, want := range l.truth {
-		if rec, err := s.Get(key); err == nil && string(rec.Value) != want || err != nil && !errors.Is(err, command.ErrDamaged) {
+		if rec, err := s.Get(key); err == nil && string(rec.Value) != want || err != nil && !errors.Is(err, command.ErrCorrupt) {
 			t.Errorf("%s: %s is %.20q, %v; want %.20q", what, key, rec.Value, err, want)
 			return
 		}
@@ -148,10 +148,10 @@ func (l *pageFixture) verify(t *testing.T, what string, s *State, err error) {
 		}
 		v.Close()
 	}
-	if err := s.scrub(noPause); err != nil && !errors.Is(err, command.ErrDamaged) {
+	if err := s.scrub(noPause); err != nil && !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("%s: scrub: %v", what, err)
 	}
-	if len(s.Damaged()) == 0 {
+	if len(s.Corruptions()) == 0 {
 		t.Errorf("%s: nobody has noticed", what)
 	}
 }
@@ -166,8 +166,8 @@ func TestPageChecksums_AcceptIntactFile(t *testing.T) {
 	if s.current.Load().file.sums.Incomplete() {
 		t.Error("some pages have no checksum")
 	}
-	if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 {
-		t.Errorf("%v, %+v", err, s.Damaged())
+	if err := s.scrub(noPause); err != nil || len(s.Corruptions()) > 0 {
+		t.Errorf("%v, %+v", err, s.Corruptions())
 	}
 }
 
@@ -231,7 +231,7 @@ func TestPageChecksums_DetectOldHeader(t *testing.T) {
 			if !ok || newest.TxID < other.TxID || bytes.Equal(page, l.page(last, id)) {
 				continue // the older header is never read
 			}
-			if s, err := l.with(t, map[uint64][]byte{id: page}); !errors.Is(err, command.ErrDamaged) {
+			if s, err := l.with(t, map[uint64][]byte{id: page}); !errors.Is(err, command.ErrCorrupt) {
 				t.Errorf("header %d as %d flushes ago: %v", id, back, err)
 				_ = s.Close()
 			}
@@ -314,8 +314,8 @@ func TestRepair_FetchesOnlyCorruptLeaf(t *testing.T) {
 					t.Errorf("page %d of %s: %s is %.20q, %v", id, table, key, rec.Value, err)
 				}
 			}
-			if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 {
-				t.Errorf("page %d of %s: after the repair %v, %+v", id, table, err, s.Damaged())
+			if err := s.scrub(noPause); err != nil || len(s.Corruptions()) > 0 {
+				t.Errorf("page %d of %s: after the repair %v, %+v", id, table, err, s.Corruptions())
 			}
 			if err := s.Close(); err != nil {
 				t.Error(err)
@@ -347,8 +347,8 @@ func TestRepair_FailsForLeafBelowCompactionPoint(t *testing.T) {
 		}
 		_ = s.scrub(noPause)
 		compact(s)
-		if stats, err := repairFrom(t, s, peer); !errors.Is(err, command.ErrNotRepaired) || len(s.Damaged()) == 0 {
-			t.Errorf("page %d: %+v, %v, damaged %+v", id, stats, err, s.Damaged())
+		if stats, err := repairFrom(t, s, peer); !errors.Is(err, command.ErrNotRepaired) || len(s.Corruptions()) == 0 {
+			t.Errorf("page %d: %+v, %v, damaged %+v", id, stats, err, s.Corruptions())
 		}
 		_ = s.Close()
 		asked++
@@ -379,10 +379,10 @@ func TestFlush_DoesNotCopyCorruptPages(t *testing.T) {
 				t.Fatal(err)
 			}
 			_ = f.Close()
-			if err := s.flushOnce(); !errors.Is(err, command.ErrDamaged) {
+			if err := s.flushOnce(); !errors.Is(err, command.ErrCorrupt) {
 				t.Errorf("page %d was written on: %v", id, err)
 			}
-			if len(s.Damaged()) == 0 {
+			if len(s.Corruptions()) == 0 {
 				t.Errorf("page %d: nobody was told", id)
 			}
 			_ = s.Close()
@@ -425,8 +425,8 @@ func TestPageChecksums_CatchUpAfterCrash(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 || s.current.Load().file.sums.Incomplete() {
-			t.Errorf("%d transactions behind: %v, %+v", k.TxID-tx, err, s.Damaged())
+		if err := s.scrub(noPause); err != nil || len(s.Corruptions()) > 0 || s.current.Load().file.sums.Incomplete() {
+			t.Errorf("%d transactions behind: %v, %+v", k.TxID-tx, err, s.Corruptions())
 		}
 		_ = s.Close()
 		if k.TxID-tx > 1 {
@@ -459,8 +459,8 @@ func TestPageChecksums_FollowReplacedFile(t *testing.T) {
 		}
 		putKey(t, s, "after", "it")
 		mustFlush(t, s)
-		if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 {
-			t.Errorf("%s: %v, %+v", name, err, s.Damaged())
+		if err := s.scrub(noPause); err != nil || len(s.Corruptions()) > 0 {
+			t.Errorf("%s: %v, %+v", name, err, s.Corruptions())
 		}
 	}
 }

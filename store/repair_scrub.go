@@ -99,7 +99,7 @@ func (s *State) scrubView(fn func(t *fileTx, m *schema.Meta) error) error {
 		return err
 	}
 	defer v.Close()
-	if err := fn(v.file, &v.version.meta); !errors.Is(err, command.ErrDamaged) {
+	if err := fn(v.file, &v.version.meta); !errors.Is(err, command.ErrCorrupt) {
 		return err
 	}
 	return nil
@@ -198,11 +198,11 @@ func (t *fileTx) checkPointer(key, pointer []byte, deleted bool, oldest uint64) 
 	case err != nil:
 		return nil // change has reported it
 	case !ok:
-		return t.report(corruptChange(at, command.ErrDamaged.With("history has no revision %d.%d, which key %q points to", at.Rev, at.K, key)))
+		return t.report(corruptChange(at, command.ErrCorrupt.With("history has no revision %d.%d, which key %q points to", at.Rev, at.K, key)))
 	case c.Deleted != deleted:
-		return command.ErrDamaged.With("pointer of key %q and its change disagree on whether the key is deleted", key)
+		return command.ErrCorrupt.With("pointer of key %q and its change disagree on whether the key is deleted", key)
 	case c.Pointer() != p:
-		return command.ErrDamaged.With("pointer of key %q does not match its change", key)
+		return command.ErrCorrupt.With("pointer of key %q does not match its change", key)
 	}
 	return nil
 }

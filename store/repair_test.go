@@ -88,7 +88,7 @@ func TestCorruptRecord_IsReportedOnceAndNeverServed(t *testing.T) {
 	s := openUnchecked(t)
 	fillFile(t, s)
 	flipIn(t, s, "value-123-")
-	if _, err := s.Get("key/123"); !errors.Is(err, command.ErrDamaged) {
+	if _, err := s.Get("key/123"); !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("get: %v", err)
 	}
 	select {
@@ -96,7 +96,7 @@ func TestCorruptRecord_IsReportedOnceAndNeverServed(t *testing.T) {
 	default:
 		t.Error("nobody was told")
 	}
-	found := s.Damaged()
+	found := s.Corruptions()
 	var from, to uint64 // range of the record's page
 	if len(found) == 1 {
 		from, _ = strconv.ParseUint(strings.TrimSuffix(found[0].From, ".0"), 10, 64)
@@ -107,13 +107,13 @@ func TestCorruptRecord_IsReportedOnceAndNeverServed(t *testing.T) {
 	}
 	v := mustView(t, s)
 	defer v.Close()
-	if err := v.Scan("", "", func(command.Record) bool { return true }); !errors.Is(err, command.ErrDamaged) {
+	if err := v.Scan("", "", func(command.Record) bool { return true }); !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("scan: %v", err)
 	}
 	if _, err := s.Get("key/124"); err != nil {
 		t.Errorf("a sound record: %v", err)
 	}
-	if found := s.Damaged(); len(found) != 1 {
+	if found := s.Corruptions(); len(found) != 1 {
 		t.Errorf("found once more: %+v", found)
 	}
 }
@@ -174,7 +174,7 @@ func TestCorruptRecord_CanBeOverwrittenButNotCompared(t *testing.T) {
 	flipIn(t, s, "value-123-")
 	b := s.Begin()
 	b.Entry(b.Applied()+1, 1, 0, time.Time{})
-	if err := b.Set("key/123", rec.Value, rec.Flags); !errors.Is(err, command.ErrDamaged) {
+	if err := b.Set("key/123", rec.Value, rec.Flags); !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("to set what it has: %v", err)
 	}
 	b.Discard()
@@ -191,8 +191,8 @@ func TestCorruptRecord_CanBeOverwrittenButNotCompared(t *testing.T) {
 func TestScrub_FindsUnreadCorruption(t *testing.T) {
 	s := openUnchecked(t)
 	fillFile(t, s)
-	if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 {
-		t.Fatalf("a sound file: %v, %+v", err, s.Damaged())
+	if err := s.scrub(noPause); err != nil || len(s.Corruptions()) > 0 {
+		t.Fatalf("a sound file: %v, %+v", err, s.Corruptions())
 	}
 	for _, d := range corruptions {
 		t.Run(d.name, func(t *testing.T) {
@@ -202,7 +202,7 @@ func TestScrub_FindsUnreadCorruption(t *testing.T) {
 			if err := s.scrub(noPause); err != nil {
 				t.Fatal(err)
 			}
-			found := s.Damaged()
+			found := s.Corruptions()
 			if len(found) == 0 || found[0].Table != d.table {
 				t.Errorf("found %+v; want damage of %s", found, d.table)
 			}
@@ -229,11 +229,11 @@ func TestScrub_FindsCorruptionSoonAfterRestart(t *testing.T) {
 				s = next
 				eventually(t, "a complete pass", func() bool { return !s.Stats().Scrubbed.IsZero() })
 			}
-			if restart(); len(s.Damaged()) > 0 {
-				t.Fatalf("found %+v in a sound file", s.Damaged())
+			if restart(); len(s.Corruptions()) > 0 {
+				t.Fatalf("found %+v in a sound file", s.Corruptions())
 			}
 			flipIn(t, s, "value-123-")
-			if restart(); len(s.Damaged()) == 0 {
+			if restart(); len(s.Corruptions()) == 0 {
 				t.Error("the corruption was not found")
 			}
 		})
@@ -250,7 +250,7 @@ func TestScrub_ToleratesConcurrentWrites(t *testing.T) {
 			t.Fatal("no pass came to its end")
 		}
 	}
-	if found := s.Damaged(); len(found) > 0 {
+	if found := s.Corruptions(); len(found) > 0 {
 		t.Errorf("found %+v in a sound file", found)
 	}
 }
@@ -288,11 +288,11 @@ func TestRepair_WorksOnRenamedFile(t *testing.T) {
 		t.Fatalf("the copy is %+v", st)
 	}
 	flipIn(t, s, "value-123-")
-	if err := s.scrub(noPause); err != nil || len(s.Damaged()) == 0 {
+	if err := s.scrub(noPause); err != nil || len(s.Corruptions()) == 0 {
 		t.Fatalf("the damage is not found: %v", err)
 	}
-	if stats, err := repairFrom(t, s, peer); err != nil || stats.Kind != command.CopyRange || len(s.Damaged()) > 0 {
-		t.Fatalf("%+v, %v, still damaged: %+v", stats, err, s.Damaged())
+	if stats, err := repairFrom(t, s, peer); err != nil || stats.Kind != command.CopyRange || len(s.Corruptions()) > 0 {
+		t.Fatalf("%+v, %v, still damaged: %+v", stats, err, s.Corruptions())
 	}
 	rec, err := s.Get("key/123")
 	wantValue(t, rec, err, "value-123-")
@@ -313,11 +313,11 @@ func TestRepair_FetchesOnlyCorruptRange(t *testing.T) {
 			if err != nil || stats.Kind != command.CopyRange {
 				t.Fatalf("%+v, %v", stats, err)
 			}
-			if found := s.Damaged(); len(found) > 0 {
+			if found := s.Corruptions(); len(found) > 0 {
 				t.Fatalf("still damaged: %+v", found)
 			}
-			if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 {
-				t.Fatalf("damaged after the repair: %v, %+v", err, s.Damaged())
+			if err := s.scrub(noPause); err != nil || len(s.Corruptions()) > 0 {
+				t.Fatalf("damaged after the repair: %v, %+v", err, s.Corruptions())
 			}
 			rec, err := s.Get("key/123")
 			wantValue(t, rec, err, "value-123-")
@@ -350,7 +350,7 @@ func TestRepair_FallsBackToFullTransfer(t *testing.T) {
 	if err := s.InstallTransfer(true); err != nil {
 		t.Fatal(err)
 	}
-	if found := s.Damaged(); len(found) > 0 {
+	if found := s.Corruptions(); len(found) > 0 {
 		t.Errorf("still damaged: %+v", found)
 	}
 	rec, err := s.Get("key/123")
@@ -368,14 +368,14 @@ func TestRepair_FailsIfPeerIsCorruptToo(t *testing.T) {
 	if stats, err := repairFrom(t, s, peer); err == nil {
 		t.Errorf("a damaged peer mended it: %+v", stats)
 	}
-	if len(s.Damaged()) != 1 || len(peer.Damaged()) != 1 {
-		t.Errorf("damaged: %+v and %+v", s.Damaged(), peer.Damaged())
+	if len(s.Corruptions()) != 1 || len(peer.Corruptions()) != 1 {
+		t.Errorf("damaged: %+v and %+v", s.Corruptions(), peer.Corruptions())
 	}
 }
 
 func TestCorruptionList_MergesAdjacentRanges(t *testing.T) {
 	var d corruptionList
-	at := func(rev uint64) error { return corruptChange(schema.Position{Rev: rev}, command.ErrDamaged.With("x")) }
+	at := func(rev uint64) error { return corruptChange(schema.Position{Rev: rev}, command.ErrCorrupt.With("x")) }
 	for _, rev := range []uint64{5, 9, 7} {
 		_ = d.add(at(rev))
 	}
@@ -411,8 +411,8 @@ func TestRepair_AcceptsOldRecordsAfterTheFileHasAdvanced(t *testing.T) {
 		putKey(t, st, "later", "x")
 		mustFlush(t, st)
 	}
-	if stats := receiveCopy(t, s, stream); stats.Kind != command.CopyRange || len(s.Damaged()) > 0 {
-		t.Fatalf("%+v, %+v", stats, s.Damaged())
+	if stats := receiveCopy(t, s, stream); stats.Kind != command.CopyRange || len(s.Corruptions()) > 0 {
+		t.Fatalf("%+v, %+v", stats, s.Corruptions())
 	}
 	wantSame(t, peer, s)
 }

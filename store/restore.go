@@ -66,7 +66,7 @@ func (s *State) Restored() (id string, revision uint64) {
 // changes take effect to the extent that a restore keeps them. Open views continue to read the old
 // state.
 //
-// If the snapshot file is incomplete or does not match c, Restore returns command.ErrArchive,
+// If the snapshot file is incomplete or does not match c, Restore returns command.ErrSnapshotFile,
 // changes nothing and leaves the batch usable. Any other error ends the batch.
 func (b *Batch) Restore(c *command.Restore) (revision uint64, err error) {
 	switch {
@@ -83,7 +83,7 @@ func (b *Batch) Restore(c *command.Restore) (revision uint64, err error) {
 	switch {
 	case err == nil:
 		b.Discard()
-	case !errors.Is(err, command.ErrArchive):
+	case !errors.Is(err, command.ErrSnapshotFile):
 		err = b.fail(fmt.Errorf("restore archive: %w", err))
 	}
 	return revision, err
@@ -201,7 +201,7 @@ func (r *restorer) build() error {
 			return err
 		}
 		if [sha256.Size]byte(r.staged.sum.Sum(nil)) != r.checksum {
-			return command.ErrArchive.With("its pieces do not have the checksum of the whole")
+			return command.ErrSnapshotFile.With("its pieces do not have the checksum of the whole")
 		}
 		return nil
 	})
@@ -482,9 +482,9 @@ func (r *stagedReader) fetch() error {
 	case err != nil:
 		return err
 	case (!ok || l.deleted) && len(r.read) == 0: // a restore drops the pieces of other restores
-		return command.ErrArchive.With("another restore took its place")
+		return command.ErrSnapshotFile.With("another restore took its place")
 	case !ok || l.deleted:
-		return command.ErrArchive.With("piece %d of %d is missing", len(r.read), r.pieces)
+		return command.ErrSnapshotFile.With("piece %d of %d is missing", len(r.read), r.pieces)
 	}
 	rec, err := o.record(key, l, nil)
 	if err != nil {

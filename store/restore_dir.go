@@ -86,7 +86,7 @@ type RestoredDir struct {
 // continue at least epochGap above the source's, because the old cluster may have assigned revisions that the
 // source lacks, and clients may hold them as fencing tokens.
 //
-// It returns command.ErrArchive if the source has a record that no state could hold, and passes on
+// It returns command.ErrSnapshotFile if the source has a record that no state could hold, and passes on
 // the errors of the source.
 func RestoreDir(ctx context.Context, to RestoreTarget, from RestoreSource) (RestoredDir, error) {
 	var cluster [16]byte
@@ -230,7 +230,7 @@ func (d *dirRestorer) record(at schema.Position, rec *command.Record) error {
 	}
 	if rec.Key == requiredJournalsKey {
 		if err := json.Unmarshal(rec.Value, &r.Required); err != nil {
-			return command.ErrArchive.With("its list of required journals is invalid: %v", err)
+			return command.ErrSnapshotFile.With("its list of required journals is invalid: %v", err)
 		}
 	} else if rec.Key == tlsSettingKey && string(rec.Value) == command.TLSRequired {
 		r.RequiresTLS = true

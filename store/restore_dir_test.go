@@ -22,7 +22,7 @@ import (
 // sourceOf returns a source that consists of the snapshot file and the changes that s has made
 // since the given revision.
 func sourceOf(t *testing.T, s *State, snapshot []byte, revision uint64) RestoreSource {
-	at, err := s.Moment(revision)
+	at, err := s.PointOf(revision)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,9 +117,9 @@ func TestRestoreDir_LeavesNothingAfterAFailure(t *testing.T) {
 		ctx    context.Context
 		source RestoreSource
 	}{
-		command.ErrArchive: {t.Context(), sourceOf(t, from, snapshot[:len(snapshot)-9], from.Revision())},
-		syscall.ENOSPC:     {t.Context(), full},
-		context.Canceled:   {cancelled, whole},
+		command.ErrSnapshotFile: {t.Context(), sourceOf(t, from, snapshot[:len(snapshot)-9], from.Revision())},
+		syscall.ENOSPC:          {t.Context(), full},
+		context.Canceled:        {cancelled, whole},
 	} {
 		dir := t.TempDir()
 		if _, err := RestoreDir(c.ctx, RestoreTarget{Dir: dir, Node: "n1", Site: "home"}, c.source); !errors.Is(err, want) {

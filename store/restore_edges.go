@@ -49,7 +49,7 @@ func SitePoliciesIn(settings map[string]string) (policies command.SitePolicies) 
 	return policies
 }
 
-// checkAddedLabels returns command.ErrArchive if a setting that a restore adds gives a site labels with
+// checkAddedLabels returns command.ErrSnapshotFile if a setting that a restore adds gives a site labels with
 // which the cluster's policies would let it hold or change more. The site has no labels so far.
 func checkAddedLabels(policies command.SitePolicies, name, value string) error {
 	site, ok := strings.CutPrefix(name, command.SettingsOfSiteLabels)
@@ -58,17 +58,17 @@ func checkAddedLabels(policies command.SitePolicies, name, value string) error {
 	}
 	labels, err := command.DecodeLabels(site, []byte(value))
 	if err != nil {
-		return command.ErrArchive.With("%v", err)
+		return command.ErrSnapshotFile.With("%v", err)
 	}
 	next := policies.Select(site, labels)
 	if gain := command.SiteGain(site, policies.Select(site, nil), next); gain != "" {
-		return command.ErrArchive.With("its labels %s would let site %s %s, under the cluster's policy %q: "+
+		return command.ErrSnapshotFile.With("its labels %s would let site %s %s, under the cluster's policy %q: "+
 			"first run 'holdfast sites label' for %[2]q, or 'holdfast sites unset' for %[4]q", labels, site, gain, next.Site)
 	}
 	return nil
 }
 
-// checkAddedSubsets returns command.ErrArchive if the policies and labels that a restore adds would
+// checkAddedSubsets returns command.ErrSnapshotFile if the policies and labels that a restore adds would
 // limit a remote site with members to a subset, which only edges can hold. The maps hold the
 // cluster's settings and the added ones, by name.
 func checkAddedSubsets(present, added map[string]string, home string, members []command.Member) error {
@@ -86,7 +86,7 @@ func checkAddedSubsets(present, added map[string]string, home string, members []
 			continue
 		}
 		if added[command.SettingsOfSitePolicies+p.Site] != "" || added[setting] != "" && command.SelectsByLabel(p.Site) {
-			return command.ErrArchive.With("the site policy %q (%s) would apply to site %s, whose member %s holds all keys: "+
+			return command.ErrSnapshotFile.With("the site policy %q (%s) would apply to site %s, whose member %s holds all keys: "+
 				"first remove the site's members, or run 'holdfast sites set' for %[3]q", p.Site, p.Describe(""), m.Site, m.Name)
 		}
 	}

@@ -28,30 +28,30 @@ func TestAddSiteSettings_RespectsEdgesAndSubsets(t *testing.T) {
 		return records{settingRecord(command.SettingsOfLockouts+name, command.Lockout{})}
 	}
 	for what, c := range map[string]struct {
-		present  records
-		archived command.Record
-		old      bool // a member is below command.LevelEdges
-		added    bool
-		err      error
+		present    records
+		inSnapshot command.Record
+		old        bool // a member is below command.LevelEdges
+		added      bool
+		err        error
 	}{
-		"an unknown edge":              {archived: edge("a"), added: true},
-		"an edge and an old member":    {archived: edge("a"), old: true, err: command.ErrCommandLevel},
-		"an edge with a member's name": {archived: edge("e1")},
-		"a removed edge":               {present: records{settingRecord(command.SettingsOfEdges+"a", command.EdgeRecord{Name: "a"})}, archived: edge("a")},
-		"a locked-out edge":            {present: lockout("shop/a"), archived: edge("a")},
-		"a locked-out site":            {present: lockout("shop"), archived: edge("a")},
-		"a subset":                     {archived: subset("shop"), added: true},
-		"a subset and an old member":   {archived: subset("shop"), old: true, err: command.ErrCommandLevel},
-		"a subset for members":         {archived: subset("*"), err: command.ErrArchive},
-		"a subset for exempt members":  {present: records{policy(command.SitePolicy{Site: "east", Unrestricted: true})}, archived: subset("*"), added: true},
-		"all keys instead of a subset": {present: records{subset("shop-*")}, archived: policy(command.SitePolicy{Site: "shop-1", ReadOnly: true}), err: command.ErrArchive},
+		"an unknown edge":              {inSnapshot: edge("a"), added: true},
+		"an edge and an old member":    {inSnapshot: edge("a"), old: true, err: command.ErrCommandLevel},
+		"an edge with a member's name": {inSnapshot: edge("e1")},
+		"a removed edge":               {present: records{settingRecord(command.SettingsOfEdges+"a", command.EdgeRecord{Name: "a"})}, inSnapshot: edge("a")},
+		"a locked-out edge":            {present: lockout("shop/a"), inSnapshot: edge("a")},
+		"a locked-out site":            {present: lockout("shop"), inSnapshot: edge("a")},
+		"a subset":                     {inSnapshot: subset("shop"), added: true},
+		"a subset and an old member":   {inSnapshot: subset("shop"), old: true, err: command.ErrCommandLevel},
+		"a subset for members":         {inSnapshot: subset("*"), err: command.ErrSnapshotFile},
+		"a subset for exempt members":  {present: records{policy(command.SitePolicy{Site: "east", Unrestricted: true})}, inSnapshot: subset("*"), added: true},
+		"all keys instead of a subset": {present: records{subset("shop-*")}, inSnapshot: policy(command.SitePolicy{Site: "shop-1", ReadOnly: true}), err: command.ErrSnapshotFile},
 	} {
 		members := []command.Member{{Name: "n1", Site: "home", Level: command.LevelEdges}, {Name: "e1", Site: "east", Level: command.LevelEdges}}
 		if c.old {
 			members[1].Level--
 		}
 		p := preservedState{home: "home", records: slices.Clone(c.present)}
-		err := p.addSiteSettings(records{c.archived}, members)
+		err := p.addSiteSettings(records{c.inSnapshot}, members)
 		if added := len(p.records) > len(c.present); added != c.added || !errors.Is(err, c.err) {
 			t.Errorf("%s: added is %v, with the error %v", what, added, err)
 		}

@@ -28,8 +28,8 @@ func TestAddedSiteSettings_NeverWidensASiteThroughLabels(t *testing.T) {
 		labels = command.SiteLabels{"shop-1": {"region": "north"}}
 	)
 	for name, c := range map[string]struct {
-		present, archived map[string]string
-		added             int // -1 if the restore is rejected
+		present, inSnapshot map[string]string
+		added               int // -1 if the restore is rejected
 	}{
 		"an empty cluster":            {nil, settingsWith(labels, shops, north), 3},
 		"labels that select nothing":  {settingsWith(nil, shops), settingsWith(labels), 1},
@@ -40,13 +40,13 @@ func TestAddedSiteSettings_NeverWidensASiteThroughLabels(t *testing.T) {
 		"a name over a label":         {settingsWith(nil, north), settingsWith(nil, own), -1},
 		"labels that exclude another": {settingsWith(nil, north), settingsWith(nil, south), 1},
 	} {
-		added, err := AddedSiteSettings(c.present, c.archived)
-		if c.added < 0 && !errors.Is(err, command.ErrArchive) || c.added >= 0 && (err != nil || len(added) != c.added) {
+		added, err := AddedSiteSettings(c.present, c.inSnapshot)
+		if c.added < 0 && !errors.Is(err, command.ErrSnapshotFile) || c.added >= 0 && (err != nil || len(added) != c.added) {
 			t.Errorf("%s: added %q, %v", name, added, err)
 		}
 	}
 	err := checkAddedSubsets(settingsWith(nil, north), settingsWith(labels), "home", []command.Member{{Name: "l1", Site: "shop-1"}})
-	if !errors.Is(err, command.ErrArchive) {
+	if !errors.Is(err, command.ErrSnapshotFile) {
 		t.Errorf("labels that give a member's site a subset: %v", err)
 	}
 }

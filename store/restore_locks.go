@@ -59,6 +59,6 @@ func (s *State) HasLost(file *snapfile.Info) bool {
 	if file.Reached() > v.Revision() || v.Given(file.Revision) != nil || v.Given(file.Reached()) != nil {
 		return true
 	}
-	own, err := v.moment(file.Revision)
+	own, err := v.pointOf(file.Revision)
 	return err == nil && own.Time.After(file.Wall) // the file has no lineage, but cannot be older than its revision
 }

@@ -81,27 +81,27 @@ func mergedByRestore(key string) bool {
 // map holds the cluster's settings and the second the snapshot file's, both by name. The cluster
 // keeps the record of a removed edge, so that edge is not added again.
 //
-// A restore must not lift a restriction. AddedSiteSettings therefore fails with command.ErrArchive
+// A restore must not lift a restriction. AddedSiteSettings therefore fails with command.ErrSnapshotFile
 // if an added policy could override one of the cluster's current patterns that restrict sites,
 // unless the policy is read-only and the pattern does not limit the keys that a site holds. It
 // also fails if added labels would let a site hold or change more than the cluster's policies allow now.
-func AddedSiteSettings(present, archived map[string]string) (added []string, err error) {
+func AddedSiteSettings(present, inSnapshot map[string]string) (added []string, err error) {
 	policies := SitePoliciesIn(present)
-	for _, name := range slices.Sorted(maps.Keys(archived)) {
-		if _, exists := present[name]; exists || !mergedByRestore(SpaceSettings+name) || isLockedOutEdge(present, name, archived[name]) {
+	for _, name := range slices.Sorted(maps.Keys(inSnapshot)) {
+		if _, exists := present[name]; exists || !mergedByRestore(SpaceSettings+name) || isLockedOutEdge(present, name, inSnapshot[name]) {
 			continue
 		}
 		added = append(added, name)
-		if err := checkAddedLabels(policies, name, archived[name]); err != nil {
+		if err := checkAddedLabels(policies, name, inSnapshot[name]); err != nil {
 			return nil, err
 		}
-		policy, ok := decodeSitePolicy(name, archived[name])
+		policy, ok := decodeSitePolicy(name, inSnapshot[name])
 		if !ok {
 			continue
 		}
 		for _, pattern := range policies {
 			if !pattern.Unrestricted && (!policy.ReadOnly || len(pattern.Prefixes) > 0 || pattern.NoKeys) && mayOverride(policy, pattern) {
-				return nil, command.ErrArchive.With("its site policy %q (%s) would override the cluster's policy %q (%s): "+
+				return nil, command.ErrSnapshotFile.With("its site policy %q (%s) would override the cluster's policy %q (%s): "+
 					"first run 'holdfast sites set' for %[1]q, or 'holdfast sites unset' for %[3]q",
 					policy.Site, policy.Describe(""), pattern.Site, pattern.Describe(""))
 			}
@@ -149,15 +149,15 @@ func (p *preservedState) addSiteSettings(records []command.Record, members []com
 		}
 		return byName
 	}
-	present, archived := values(p.records), values(records)
-	names, err := AddedSiteSettings(present, archived)
+	present, inSnapshot := values(p.records), values(records)
+	names, err := AddedSiteSettings(present, inSnapshot)
 	if err != nil || len(names) == 0 {
 		return err
 	}
 	added, level, what := map[string]string{}, uint32(command.LevelSites), "lockouts, join token records or site policies"
 	for _, name := range names {
-		if !hasMembersName(members, name, archived[name]) {
-			added[name] = archived[name]
+		if !hasMembersName(members, name, inSnapshot[name]) {
+			added[name] = inSnapshot[name]
 		}
 		switch {
 		case levelOfSetting(command.Setting{Name: name, Value: []byte(added[name])}) == command.LevelFleets:
@@ -235,7 +235,7 @@ func (k *restoredTotals) add(at schema.Position, rec *command.Record) error {
 // callback, which must bring this state up to date. It then passes the merged file, and the locks
 // in that file, to the use callback. The callback also gets a function, sum, that returns the
 // merged file's checksum once the file has been read to its end.
-func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(snapshot io.Reader, sum func() [sha256.Size]byte, held command.Held) error) error {
+func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(snapshot io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error) error {
 	return s.spool(ctx, r, func(a *spooledSnapshot) error {
 		if err := ready(); err != nil {
 			return err
@@ -296,7 +296,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 // preservedState holds the current records that survive a restore, such as sessions and locked
 // keys.
 type preservedState struct {
-	held     command.Held
+	held     command.SessionLocks
 	pause    command.LockPause
 	jumps    bool // the file's history may have issued later fencing tokens, which the restore must pass
 	revision uint64
@@ -315,7 +315,7 @@ func (s *State) preservedState() (p preservedState, err error) {
 	}
 	defer v.Close()
 	var keys []string
-	p.revision, p.held = v.Revision(), command.Held{Applied: v.Applied(), Keys: map[string]command.Record{}}
+	p.revision, p.held = v.Revision(), command.SessionLocks{Applied: v.Applied(), Keys: map[string]command.Record{}}
 	p.cluster, p.home = v.Cluster().ID, v.Cluster().HomeSite
 	if p.pause, err = v.lockPause(); err != nil {
 		return p, err

@@ -108,7 +108,7 @@ func (s *State) prebuildView(origin uint64) (*overlay, error) {
 	}
 	if v.version.file.origin != origin {
 		v.Close()
-		return nil, command.ErrArchive.With("another state has taken its place")
+		return nil, command.ErrSnapshotFile.With("another state has taken its place")
 	}
 	return &v.overlay, nil
 }

@@ -137,13 +137,13 @@ func TestBuildRestore_FileIsRemovedWithItsPieces(t *testing.T) {
 			end(s)
 			awaitNoFiles(t, s)
 			before := s.Head()
-			if _, err := restoreNow(t, s, c); !errors.Is(err, command.ErrArchive) {
+			if _, err := restoreNow(t, s, c); !errors.Is(err, command.ErrSnapshotFile) {
 				t.Errorf("a restore without its pieces: %v", err)
 			}
 			if now := s.Head(); now.Revision != before.Revision || now.Lineage != before.Lineage {
 				t.Errorf("from %+v to %+v", before, now)
 			}
-			if err := s.BuildRestore(t.Context(), c); !errors.Is(err, command.ErrArchive) {
+			if err := s.BuildRestore(t.Context(), c); !errors.Is(err, command.ErrSnapshotFile) {
 				t.Errorf("it is built without its pieces: %v", err)
 			}
 		})
@@ -172,7 +172,7 @@ func TestBuildRestore_LaterBuildReplacesEarlier(t *testing.T) {
 	if err := s.BuildRestore(t.Context(), &second); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := restoreNow(t, s, first); !errors.Is(err, command.ErrArchive) {
+	if _, err := restoreNow(t, s, first); !errors.Is(err, command.ErrSnapshotFile) {
 		t.Errorf("the earlier one: %v", err)
 	}
 	if _, err := restoreNow(t, s, &second); err != nil || len(liveRecords(t, s)) != 51 {

@@ -22,7 +22,7 @@ func (p *preservedState) addRequiredJournals(setting []byte) error {
 		return nil
 	}
 	if err := json.Unmarshal(setting, &saved); err != nil {
-		return command.ErrArchive.With("its list of required journals is invalid: %v", err)
+		return command.ErrSnapshotFile.With("its list of required journals is invalid: %v", err)
 	}
 	i := slices.IndexFunc(p.records, func(rec command.Record) bool { return rec.Key == requiredJournalsKey })
 	if i < 0 {

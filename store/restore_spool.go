@@ -27,7 +27,7 @@ type spooledSnapshot struct {
 // spool copies a snapshot file from r to a temporary file, verifies it, and then calls use. The
 // temporary file is deleted when spool returns.
 //
-// It returns command.ErrArchive or command.ErrDiskFull, and passes on errors from r, use and the
+// It returns command.ErrSnapshotFile or command.ErrDiskFull, and passes on errors from r, use and the
 // context unchanged.
 func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooledSnapshot) error) error {
 	scratch, err := s.Scratch()
@@ -45,7 +45,7 @@ func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooledSnapsho
 	switch {
 	case limited.N == 0:
 		return command.ErrDiskFull.With("this node does not have enough disk space for the snapshot file: %d MiB are available", room>>20)
-	case errors.Is(err, command.ErrArchive):
+	case errors.Is(err, command.ErrSnapshotFile):
 		_, _ = io.Copy(io.Discard, limited) // most clients read the response only after sending
 		return err
 	case err != nil:

@@ -38,7 +38,7 @@ func restoreNow(t testing.TB, s *State, c *command.Restore) (uint64, error) {
 	i := b.Applied() + 1
 	b.Entry(i, 1, command.Stamp(i)*1000, time.Unix(int64(i), 0))
 	rev, err := b.Restore(c)
-	if errors.Is(err, command.ErrArchive) {
+	if errors.Is(err, command.ErrSnapshotFile) {
 		if perr := b.Publish(); perr != nil {
 			t.Fatal(perr)
 		}
@@ -125,7 +125,7 @@ func TestRestore_ReplacesDataAndKeepsCluster(t *testing.T) {
 	if value, _, err := v.Setting("autopilot"); err != nil || string(value) != "{}" {
 		t.Errorf("setting %q, %v", value, err)
 	}
-	if barred, err := v.Barred("n0"); err != nil || !barred {
+	if removed, err := v.WasRemoved("n0"); err != nil || !removed {
 		t.Errorf("who was barred is not any more: %v", err)
 	}
 	for key, want := range map[string]bool{
@@ -240,7 +240,7 @@ func TestRestore_IncompleteSnapshotChangesNothing(t *testing.T) {
 		spoil(s, c)
 		before := s.Head()
 		_, err := restoreNow(t, s, c)
-		if !errors.Is(err, command.ErrArchive) || strings.Contains(err.Error(), "another restore") != (what == dropped) {
+		if !errors.Is(err, command.ErrSnapshotFile) || strings.Contains(err.Error(), "another restore") != (what == dropped) {
 			t.Errorf("%s: %v", what, err)
 		}
 		if now := s.Head(); now.Revision != before.Revision || now.Lineage != before.Lineage {
@@ -308,7 +308,7 @@ func TestSpool_VerifiesUploadAndRemovesIt(t *testing.T) {
 			t.Errorf("%s: it was used", what)
 			return nil
 		})
-		if !errors.Is(err, command.ErrArchive) && !errors.Is(err, broken) {
+		if !errors.Is(err, command.ErrSnapshotFile) && !errors.Is(err, broken) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -320,7 +320,7 @@ func TestSpool_VerifiesUploadAndRemovesIt(t *testing.T) {
 // Most clients read the response only after they have sent the whole request.
 func TestSpool_DrainsInvalidUpload(t *testing.T) {
 	upload := bytes.NewReader(make([]byte, 4<<20))
-	if err := openTestState(t, StateConfig{}).spool(t.Context(), upload, nil); !errors.Is(err, command.ErrArchive) || upload.Len() > 0 {
+	if err := openTestState(t, StateConfig{}).spool(t.Context(), upload, nil); !errors.Is(err, command.ErrSnapshotFile) || upload.Len() > 0 {
 		t.Errorf("%v, with %d bytes to go", err, upload.Len())
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
-// Base is like Archive, but writes the snapshot file from which a journal starts. The snapshot can
+// Base is like WriteSnapshot, but writes the snapshot file from which a journal starts. The snapshot can
 // be of any retained revision. Base passes a description of that revision to the begin callback,
 // which returns the destination.
 func (s *State) Base(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
@@ -49,7 +49,7 @@ func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest
 	} else if rev == m.Restored.Revision && m.Restored.Follows > 0 {
 		base.Follows = m.Restored.Follows
 	}
-	base.Moment, err = v.moment(rev)
+	base.Moment, err = v.pointOf(rev)
 	v.Close()
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func (s *State) withSnapshotWriter(ctx context.Context, want command.BaseRequest
 }
 
 // timelineStart returns the revision that command.BaseRequest.Earliest selects, or 0 if it is not in history.
-func (v *View) timelineStart(after command.Moment) (rev uint64) {
+func (v *View) timelineStart(after command.PointInTime) (rev uint64) {
 	m := &v.version.meta
 	starts := []uint64{m.Restored.Revision}
 	for _, f := range m.Forks {
@@ -71,7 +71,7 @@ func (v *View) timelineStart(after command.Moment) (rev uint64) {
 			continue
 		}
 		if rev = start; after.Revision > 0 && start > after.Revision {
-			if at, err := v.moment(start); err == nil && at.Epoch >= after.Epoch {
+			if at, err := v.pointOf(start); err == nil && at.Epoch >= after.Epoch {
 				break
 			}
 		}
@@ -83,7 +83,7 @@ func (v *View) timelineStart(after command.Moment) (rev uint64) {
 // file from it as a restore would, verifies that state file and deletes it. It fails unless the
 // snapshot file holds exactly the records that this state had at the given point in time. It
 // returns the number of user keys.
-func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func() (io.Reader, error)) (keys uint64, err error) {
+func (s *State) TrialRestore(ctx context.Context, at command.PointInTime, open func() (io.Reader, error)) (keys uint64, err error) {
 	want, got := sha256.New(), sha256.New()
 	var item []byte
 	// Hash the local state first, because the revision may be compacted by the time the snapshot
@@ -128,7 +128,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 		})
 		return err
 	}); err != nil {
-		if errors.Is(err, command.ErrArchive) {
+		if errors.Is(err, command.ErrSnapshotFile) {
 			err = command.ErrJournal.With("%v", err)
 		}
 		return 0, err

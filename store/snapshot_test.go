@@ -27,7 +27,7 @@ import (
 func snapshotOf(t testing.TB, s *State) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	if err := s.Archive(context.Background(), func(uint64) io.Writer { return &b }); err != nil {
+	if err := s.WriteSnapshot(context.Background(), func(uint64) io.Writer { return &b }); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()
@@ -196,7 +196,7 @@ func FuzzArchiveReader(f *testing.F) {
 		// Use valid checksums, so that the fuzzer reaches the parser.
 		info, _, err := snapfile.Check(bytes.NewReader(storetest.WithState(t, good, string(state))), t.TempDir())
 		if err != nil {
-			if !errors.Is(err, command.ErrArchive) {
+			if !errors.Is(err, command.ErrSnapshotFile) {
 				t.Fatal(err)
 			}
 			return
@@ -222,7 +222,7 @@ func BenchmarkArchive(b *testing.B) {
 	mustFlush(b, s)
 	b.SetBytes(int64(s.DataBytes()))
 	for b.Loop() {
-		if err := s.Archive(context.Background(), func(uint64) io.Writer { return io.Discard }); err != nil {
+		if err := s.WriteSnapshot(context.Background(), func(uint64) io.Writer { return io.Discard }); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -230,9 +230,9 @@ func BenchmarkArchive(b *testing.B) {
 
 func TestSpoolRestore_KeepsCurrentSessionsAndLocks(t *testing.T) {
 	_, snapshot := clusterWithSnapshot(t) // s1 holds lock/a and lock/b
-	spool := func(s *State) (now []byte, held command.Held) {
+	spool := func(s *State) (now []byte, held command.SessionLocks) {
 		t.Helper()
-		if err := s.SpoolRestore(t.Context(), bytes.NewReader(snapshot), func() error { return nil }, func(r io.Reader, sum func() [sha256.Size]byte, h command.Held) (err error) {
+		if err := s.SpoolRestore(t.Context(), bytes.NewReader(snapshot), func() error { return nil }, func(r io.Reader, sum func() [sha256.Size]byte, h command.SessionLocks) (err error) {
 			held = h
 			if now, err = io.ReadAll(r); sum() != sha256.Sum256(now) {
 				t.Error("the checksum is another")

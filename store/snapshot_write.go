@@ -14,17 +14,17 @@ import (
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
-// Archive writes a snapshot file of the revision that is newest when the call starts. Reads and
-// writes continue meanwhile. Archive passes that revision to begin, which returns the destination.
-// The destination may be slow, because no view is open while Archive waits for it. Compaction is
+// WriteSnapshot writes a snapshot file of the revision that is newest when the call starts. Reads and
+// writes continue meanwhile. WriteSnapshot passes that revision to begin, which returns the destination.
+// The destination may be slow, because no view is open while WriteSnapshot waits for it. Compaction is
 // held until the file is written, within the limit that holdForStream describes.
 //
-// Archive walks the history three times. It uses 16 bytes of memory for each change that replaced
+// WriteSnapshot walks the history three times. It uses 16 bytes of memory for each change that replaced
 // an earlier change, unless compaction has dropped the earlier one.
 //
-// It returns errors from the writer, the context and holdForStream, as well as command.ErrDamaged
+// It returns errors from the writer, the context and holdForStream, as well as command.ErrCorrupt
 // and command.ErrStopping. After an error the output is not a valid snapshot file.
-func (s *State) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
+func (s *State) WriteSnapshot(ctx context.Context, begin func(revision uint64) io.Writer) error {
 	return s.holdForStream(ctx, func(hold *streamHold) error {
 		ver := s.current.Load()
 		a := s.newSnapshotWriter(ctx, ver)

@@ -57,7 +57,7 @@ type StateConfig struct {
 	Replaces *State
 	// Rescue lets reads continue below a corrupt branch page, and lets reads of settings continue past
 	// any one corrupt page. That takes a spare file and one pass over the state file, so it is for a
-	// replica that may have no peer to repair it. The page is still reported by Damaged.
+	// replica that may have no peer to repair it. The page is still reported by Corruptions.
 	// OpenStateReadOnly always rescues.
 	//
 	// Such a replica also flushes changes of ACLs at once. If a power cut tore its Raft log, it would
@@ -173,7 +173,7 @@ type flushCounters struct {
 }
 
 // OpenState opens or creates the state in cfg.Dir. It drops a full transfer that was staged but not
-// swapped in. It returns command.ErrDamaged if the file is truncated or does not match its
+// swapped in. It returns command.ErrCorrupt if the file is truncated or does not match its
 // checksums.
 func OpenState(cfg StateConfig) (*State, error) {
 	s, err := newState(cfg)
@@ -315,7 +315,7 @@ func (s *State) Close() error {
 	defer s.flushing.Unlock()
 	err = cmp.Or(err, s.retireWithin(s.current.Load().file, retireLimit))
 	err = cmp.Or(err, s.marker.Close(err == nil))
-	if errors.Is(err, command.ErrDamaged) {
+	if errors.Is(err, command.ErrCorrupt) {
 		// The Raft log still has the changes that could not be flushed, and the next start handles
 		// the corruption.
 		s.log.Warn("closing the state file without the latest changes, which remain in the Raft log", "error", err)
@@ -437,7 +437,7 @@ func (s *State) beginTx() (*fileTx, error) {
 }
 
 // Get returns the newest record of key, like View.Get. It does not open a view if the key is in a
-// memtable. It returns command.ErrKeyNotFound if the key does not exist, and command.ErrDamaged if
+// memtable. It returns command.ErrKeyNotFound if the key does not exist, and command.ErrCorrupt if
 // its data is corrupt.
 func (s *State) Get(key string) (command.Record, error) {
 	ver := s.current.Load()
@@ -528,10 +528,10 @@ func (s *State) Configuration() (raft.Configuration, uint64) {
 // entries.
 func (s *State) Marker() (index uint64, clean bool) { return s.started, s.startedClean }
 
-// Certify records the wall time at which the current state was known to be fresh. The time is
+// RecordFresh records the wall time at which the current state was known to be fresh. The time is
 // stored in the commit marker. It survives a process crash immediately, and a power loss after the
 // next background sync.
-func (s *State) Certify(wall time.Time) {
+func (s *State) RecordFresh(wall time.Time) {
 	_ = s.checkMarkerWrite(s.marker.SetWall(wall.UnixNano())) // the error is recorded in the State
 }
 
@@ -544,9 +544,9 @@ func (s *State) checkMarkerWrite(err error) error {
 	return s.failWith(fmt.Errorf("write commit marker: %w", err))
 }
 
-// LastCertified returns the latest time passed to Certify, including before a restart, or the zero
+// LastFresh returns the latest time passed to RecordFresh, including before a restart, or the zero
 // time if there is none.
-func (s *State) LastCertified() time.Time {
+func (s *State) LastFresh() time.Time {
 	if wall := s.certifiedAt(s.marker.LastWall(), &s.current.Load().meta); wall != 0 {
 		return time.Unix(0, wall)
 	}

@@ -211,8 +211,8 @@ func TestView_RejectsRevisionsBetweenEpochs(t *testing.T) {
 	if err := v.ChangesAfter("", command.Position{Revision: f.Revision, K: 1 << 31}, s.Revision(), func(command.Change) bool { after++; return true }); err != nil || after != 1 {
 		t.Errorf("%d changes after the fork, %v", after, err)
 	}
-	if len(s.Damaged()) > 0 {
-		t.Errorf("damaged: %+v", s.Damaged())
+	if len(s.Corruptions()) > 0 {
+		t.Errorf("damaged: %+v", s.Corruptions())
 	}
 }
 
@@ -252,8 +252,8 @@ func TestReach_StepsAcrossEpochs(t *testing.T) {
 			}
 		}
 	}
-	if len(s.Damaged()) > 0 {
-		t.Errorf("damaged: %+v", s.Damaged())
+	if len(s.Corruptions()) > 0 {
+		t.Errorf("damaged: %+v", s.Corruptions())
 	}
 }
 
@@ -279,7 +279,7 @@ func TestCompaction_CrossesEpochs(t *testing.T) {
 		}
 		wantValidAfterCrash(t, s)
 	}
-	if len(s.Damaged()) > 0 {
-		t.Errorf("damaged: %+v", s.Damaged())
+	if len(s.Corruptions()) > 0 {
+		t.Errorf("damaged: %+v", s.Corruptions())
 	}
 }

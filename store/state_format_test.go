@@ -104,7 +104,7 @@ func TestSpoolRestore_RejectsFleetSettingsWhileAMemberIsOlder(t *testing.T) {
 		inOneEntry(t, s, func(b *Batch) { b.SetMember(command.Member{ID: "n1", Name: "n1", Level: level}) })
 		for name, snapshot := range map[string][]byte{"format 3": current, "format 1": older} {
 			err := s.SpoolRestore(t.Context(), bytes.NewReader(snapshot), func() error { return nil },
-				func(io.Reader, func() [sha256.Size]byte, command.Held) error { return nil })
+				func(io.Reader, func() [sha256.Size]byte, command.SessionLocks) error { return nil })
 			if !errors.Is(err, want) {
 				t.Errorf("%s at level %d: got %v, want %v", name, level, err, want)
 			}

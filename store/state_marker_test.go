@@ -40,14 +40,14 @@ func TestMarker_ReportsPowerLoss(t *testing.T) {
 
 func TestLastCertified_SurvivesCrash(t *testing.T) {
 	s := openTestState(t, StateConfig{})
-	if !s.LastCertified().IsZero() {
+	if !s.LastFresh().IsZero() {
 		t.Error("a new state is certified")
 	}
 	at := time.Unix(1000, 5)
-	s.Certify(at.Add(time.Hour)) // by a clock that was ahead
-	s.Certify(at)
+	s.RecordFresh(at.Add(time.Hour)) // by a clock that was ahead
+	s.RecordFresh(at)
 	putKey(t, s, "a", "1")
-	if got := openTestState(t, StateConfig{Dir: copyOfFiles(t, s)}).LastCertified(); !got.Equal(at) {
+	if got := openTestState(t, StateConfig{Dir: copyOfFiles(t, s)}).LastFresh(); !got.Equal(at) {
 		t.Errorf("certified at %v", got)
 	}
 }

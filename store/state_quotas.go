@@ -99,7 +99,7 @@ func (o *overlay) loadQuotas(m *schema.Meta, known *quotaTable) (quotaTable, err
 		q := command.Quota{Prefix: strings.Clone(rec.Key[len(spaceQuotas):]), ModifyIndex: rec.ModifyRevision}
 		var stored storedQuota
 		if bad = json.Unmarshal(rec.Value, &stored); bad != nil {
-			bad = command.ErrDamaged.With("quota %q: %v", q.Prefix, bad)
+			bad = command.ErrCorrupt.With("quota %q: %v", q.Prefix, bad)
 		}
 		if q.QuotaLimits, q.PerSite = stored.QuotaLimits, stored.PerSite; q.PerSite {
 			t.sites.quotas = append(t.sites.quotas, q)

@@ -35,9 +35,9 @@ var errReadOnly = errors.New("the state is open only for reading")
 //   - It hides a partial flush instead of rolling it back.
 //   - It ignores a corrupt commit marker, checksum file or saved delta.
 //
-// Reads of corrupt records fail with command.ErrDamaged, as they always do. Batches change only
+// Reads of corrupt records fail with command.ErrCorrupt, as they always do. Batches change only
 // memory, so that the caller can apply the Raft log up to Marker, unless Err returns an error. As long
-// as the state has not reached that index, LastCertified is no later than the time of its last entry.
+// as the state has not reached that index, LastFresh is no later than the time of its last entry.
 func OpenStateReadOnly(cfg StateConfig) (*State, error) {
 	cfg.Rescue = true
 	s, err := newState(cfg)
@@ -92,7 +92,7 @@ func salvageStateFile(path string, reserve int64) (*stateVersion, error) {
 	load := func() (err error) { ver.meta, ver.members, err = f.load(); return err }
 	if err == nil {
 		f.rebuildBranches()
-		if err = pages.Guard(load); errors.Is(err, command.ErrDamaged) {
+		if err = pages.Guard(load); errors.Is(err, command.ErrCorrupt) {
 			f.rewound = true
 			f.sharing.renew()
 			err = pages.Guard(load)

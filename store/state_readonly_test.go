@@ -38,7 +38,7 @@ func TestOpenStateReadOnly_ServesIntactKeysWhicheverPageIsTorn(t *testing.T) {
 	mustFlush(t, from)
 	putKey(t, from, "last", "flush")
 	certified := time.Unix(1000, 0)
-	from.Certify(certified)
+	from.RecordFresh(certified)
 	if err := from.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func TestOpenStateReadOnly_ServesIntactKeysWhicheverPageIsTorn(t *testing.T) {
 		for i := range keys {
 			if rec, err := s.Get(fmt.Sprint("k", i)); err == nil && string(rec.Value) == value(i) {
 				served++
-			} else if !errors.Is(err, command.ErrDamaged) {
+			} else if !errors.Is(err, command.ErrCorrupt) {
 				t.Errorf("page %d: k%d is %.10q, %v", page, i, rec.Value, err)
 			}
 		}
@@ -73,7 +73,7 @@ func TestOpenStateReadOnly_ServesIntactKeysWhicheverPageIsTorn(t *testing.T) {
 			wentBack++
 			_, want = s.Stamp()
 		}
-		if got := s.LastCertified(); !got.Equal(want) {
+		if got := s.LastFresh(); !got.Equal(want) {
 			t.Errorf("page %d: revision %d is fresh as of %v, want %v", page, s.Revision(), got, want)
 		}
 		if err := s.Close(); err != nil || storetest.Tree(t, dir) != before {
@@ -111,7 +111,7 @@ func TestOpenStateReadOnly_AppliesSavedDeltaAndBatchesInMemory(t *testing.T) {
 	}
 }
 
-// A learner opens its state read-only, and a voter repairs it, only after command.ErrDamaged.
+// A learner opens its state read-only, and a voter repairs it, only after command.ErrCorrupt.
 func TestOpenState_ReportsTornPageAsCorruptionWhileChecksumsAreBehind(t *testing.T) {
 	s := openTestState(t, StateConfig{})
 	putKey(t, s, "k1", "v")
@@ -136,7 +136,7 @@ func TestOpenState_ReportsTornPageAsCorruptionWhileChecksumsAreBehind(t *testing
 			storetest.Write(t, filepath.Join(dir, sumsName), sums)
 			if opened, err := OpenState(StateConfig{Dir: dir, MaxData: 1 << 28}); err == nil {
 				opened.Close()
-			} else if !errors.Is(err, command.ErrDamaged) {
+			} else if !errors.Is(err, command.ErrCorrupt) {
 				t.Errorf("torn at byte %d: %v", at, err)
 			}
 			openReadOnly(t, dir)

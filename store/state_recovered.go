@@ -145,7 +145,7 @@ func (v *View) lastRenewal(key string, ttl time.Duration) (revision uint64, err 
 			return false
 		}
 		deadline := command.Stamp(binary.BigEndian.Uint64(c.Record.Value))
-		if at, err := v.moment(c.At.Revision); err != nil || time.Duration(deadline-at.Stamp) == ttl {
+		if at, err := v.pointOf(c.At.Revision); err != nil || time.Duration(deadline-at.Stamp) == ttl {
 			revision = c.At.Revision
 		}
 		return revision == 0
@@ -162,7 +162,7 @@ func (v *View) LastRecovery() (revision uint64, at time.Time) {
 		return m.Restored.Revision, time.Unix(0, m.Restored.Wall)
 	}
 	revision = max(m.Restored.Revision, 1)
-	if first, err := v.moment(revision); err == nil {
+	if first, err := v.pointOf(revision); err == nil {
 		return revision, first.Time
 	}
 	return revision, time.Unix(0, m.Wall-int64(m.Stamp)) // too late by the length of all outages

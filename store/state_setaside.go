@@ -261,7 +261,7 @@ type asideWriter struct {
 
 // skips reports whether writing continues after err, and if so records that changes are missing.
 func (w *asideWriter) skips(err error) bool {
-	skip := errors.Is(err, command.ErrDamaged)
+	skip := errors.Is(err, command.ErrCorrupt)
 	w.Incomplete = w.Incomplete || skip
 	return skip
 }

@@ -161,8 +161,8 @@ func (v *View) Settings(prefix, after string, fn func(command.Setting) bool) err
 // Remembers reports whether the result of the write with the given idempotency key is still stored.
 func (v *View) Remembers(onceKey string) (bool, error) { return v.exists(KeptName(SpaceOnce, onceKey)) }
 
-// Barred reports whether the member with the given ID was permanently removed.
-func (v *View) Barred(id string) (bool, error) { return v.exists(SpaceRemoved + id) }
+// WasRemoved reports whether the member with the given ID was permanently removed.
+func (v *View) WasRemoved(id string) (bool, error) { return v.exists(SpaceRemoved + id) }
 
 func (v *View) exists(key string) (bool, error) {
 	_, err := v.Get(key)

@@ -556,7 +556,7 @@ func TestClose_LaterCallsReturnErrStopping(t *testing.T) {
 	}
 	_, viewErr := s.View()
 	_, getErr := s.Get("a")
-	s.Certify(time.Now())
+	s.RecordFresh(time.Now())
 	if s.Err() != nil {
 		t.Errorf("a stopped store has failed: %v", s.Err())
 	}

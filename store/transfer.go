@@ -101,8 +101,8 @@ type transferResume struct {
 	// well.
 	Present bool `json:"present,omitempty"`
 	Past    bool `json:"past,omitempty"`
-	// Held is the position before which the receiver holds all current records (see transfer_reuse.go).
-	Held schema.Position `json:"held,omitzero"`
+	// Received is the position before which the receiver holds all current records (see transfer_reuse.go).
+	Received schema.Position `json:"held,omitzero"`
 	// NoPointers is set if the receiver derives the pointers. It ignores any that are sent.
 	NoPointers bool `json:"no_pointers,omitempty"`
 }
@@ -122,14 +122,14 @@ type transferHeader struct {
 	Floor uint64 `json:"floor,omitempty"`
 	// Shared, if not 0, is a revision up to which the receiver has the sender's history. It comes with Floor.
 	Shared uint64 `json:"shared,omitempty"`
-	// Held repeats transferResume.Held. A transfer that begins with it has no pointer pages.
-	Held schema.Position `json:"held,omitzero"`
+	// Received repeats transferResume.Held. A transfer that begins with it has no pointer pages.
+	Received schema.Position `json:"held,omitzero"`
 	// Own is set if the sender uses transferRequest.Own. It affects pointer pages as Held does.
 	Own bool `json:"own,omitempty"`
 }
 
 // abridged reports whether the stream may have abridged pages.
-func (h *transferHeader) abridged() bool { return h.Own || !h.Held.IsZero() }
+func (h *transferHeader) abridged() bool { return h.Own || !h.Received.IsZero() }
 
 // transferState holds the parts of a state other than its keys and history.
 type transferState struct {
@@ -205,7 +205,7 @@ func (s *State) CopyRequest(full bool) []byte {
 	defer s.transfers.mu.Unlock()
 	if b := s.transfers.partial; b != nil {
 		req.Resume = b.resume()
-		req.Resume.Held, _ = s.heldBefore(b)
+		req.Resume.Received, _ = s.heldBefore(b)
 	} else if sp := s.transfers.spool; sp != nil && !full && sp.through.rev > m.Revision {
 		req.Revision, req.Lineage = sp.through.rev, sp.through.lineage
 		req.Defer = false
@@ -358,13 +358,13 @@ func (c *transferReader) frame(buf []byte) (kind byte, payload []byte, err error
 	}
 	n := binary.BigEndian.Uint32(head[1:])
 	if n > schema.MaxFrameSize {
-		return 0, nil, command.ErrDamaged.With("state transfer: a frame of %d bytes is too large", n)
+		return 0, nil, command.ErrCorrupt.With("state transfer: a frame of %d bytes is too large", n)
 	}
 	if payload, err = c.read(buf[:0], int(n)); err != nil {
 		return 0, nil, err
 	}
 	if binary.BigEndian.Uint32(head[5:]) != frameSum(head[:5], payload) {
-		return 0, nil, command.ErrDamaged.With("state transfer: a frame does not match its checksum")
+		return 0, nil, command.ErrCorrupt.With("state transfer: a frame does not match its checksum")
 	}
 	return head[0], payload, nil
 }
@@ -382,10 +382,10 @@ func (c *transferReader) header() (h transferHeader, err error) {
 	case err != nil:
 		return h, err
 	case kind != frameHeader:
-		return h, command.ErrDamaged.With("state transfer: it starts with frame %q instead of a header", kind)
+		return h, command.ErrCorrupt.With("state transfer: it starts with frame %q instead of a header", kind)
 	}
 	if err := json.Unmarshal(payload, &h); err != nil {
-		return h, command.ErrDamaged.With("state transfer: invalid header: %v", err)
+		return h, command.ErrCorrupt.With("state transfer: invalid header: %v", err)
 	}
 	return h, schema.CheckFormat(h.Format)
 }
@@ -420,16 +420,16 @@ func (c *transferReader) body(to pageSink) (state *transferState, err error) {
 		case kind == frameState && state == nil:
 			state = &transferState{}
 			if err := json.Unmarshal(payload, state); err != nil {
-				return nil, command.ErrDamaged.With("state transfer: invalid state: %v", err)
+				return nil, command.ErrCorrupt.With("state transfer: invalid state: %v", err)
 			}
 		case kind == frameEnd && state != nil:
 			if len(payload) != endFrameSize || binary.BigEndian.Uint64(payload) != c.records ||
 				binary.BigEndian.Uint64(payload[8:]) != c.keys || binary.BigEndian.Uint64(payload[16:]) != before {
-				return nil, command.ErrDamaged.With("state transfer: its length does not match its end frame")
+				return nil, command.ErrCorrupt.With("state transfer: its length does not match its end frame")
 			}
 			return state, nil
 		default:
-			err = command.ErrDamaged.With("state transfer: unexpected frame %q", kind)
+			err = command.ErrCorrupt.With("state transfer: unexpected frame %q", kind)
 		}
 		if err != nil {
 			return nil, err

@@ -121,8 +121,8 @@ func backfill(t testing.TB, from, to *State) {
 func wantNoCorruption(t testing.TB, s *State) {
 	t.Helper()
 	mustFlush(t, s)
-	if err := s.scrub(noPause); err != nil || len(s.Damaged()) > 0 {
-		t.Errorf("the scrub found %v, %v", s.Damaged(), err)
+	if err := s.scrub(noPause); err != nil || len(s.Corruptions()) > 0 {
+		t.Errorf("the scrub found %v, %v", s.Corruptions(), err)
 	}
 	dir := copyOfFiles(t, s)
 	inspect(t, dir)
@@ -572,7 +572,7 @@ func TestRepair_BeforeBackfillFetchesCurrentStateAgain(t *testing.T) {
 	from := stateWithHistory(t, StateConfig{})
 	to := newLearner(t, from, StateConfig{})
 	flipIn(t, to, strings.Repeat("v", 1000)+"599")
-	if err := to.scrub(noPause); err != nil || len(to.Damaged()) == 0 {
+	if err := to.scrub(noPause); err != nil || len(to.Corruptions()) == 0 {
 		t.Fatalf("nothing is found to be damaged: %v", err)
 	}
 	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.CopyRequest(false)))); !errors.Is(err, errOfferReduced) {
@@ -648,7 +648,7 @@ func TestFullTransfer_DetectsDeleteOmittedByFirstSender(t *testing.T) {
 	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(w.Bytes()[:ends[2]])); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatal(err)
 	}
-	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, behind, to.CopyRequest(false)))); !errors.Is(err, command.ErrDamaged) {
+	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, behind, to.CopyRequest(false)))); !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("a key leads to a delete that did not come: %v", err)
 	}
 	syncState(t, behind, to)

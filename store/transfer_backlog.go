@@ -45,7 +45,7 @@ func (s *State) mayDeferBacklog() bool {
 	if worn := s.transfers.worn.Load(); worn != nil && time.Until(*worn) > wearCredit {
 		return false
 	}
-	return s.cfg.PresentFirst && s.cfg.MaxDelta == 0 && s.Revision() > 0 && len(s.Damaged()) == 0 &&
+	return s.cfg.PresentFirst && s.cfg.MaxDelta == 0 && s.Revision() > 0 && len(s.Corruptions()) == 0 &&
 		(s.transfers.feeds.canWait.Load() || !s.FeedsJournal()) &&
 		s.transfers.noSpace.Load() == nil && s.checkRoom(2*s.fileBytes.Load()) == nil
 }

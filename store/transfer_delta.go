@@ -165,7 +165,7 @@ func (sp *spool) history(page []byte) error {
 			_, _ = sp.sum.Write(sp.through.lineage[:])
 			_, _ = sp.sum.Write(binary.BigEndian.AppendUint64(nil, p.Rev))
 		case p != sp.next:
-			return command.ErrDamaged.With("state transfer: got revision %d.%d, expected %d.%d", p.Rev, p.K, sp.next.Rev, sp.next.K)
+			return command.ErrCorrupt.With("state transfer: got revision %d.%d, expected %d.%d", p.Rev, p.K, sp.next.Rev, sp.next.K)
 		}
 		bytesutil.WriteLarge(sp.sum, c.Body())
 		sp.next = schema.Position{Rev: p.Rev, K: p.K + 1}
@@ -193,7 +193,7 @@ func (sp *spool) history(page []byte) error {
 }
 
 func (sp *spool) pointers([]byte) error {
-	return command.ErrDamaged.With("state transfer: unexpected key pointers in an incremental transfer")
+	return command.ErrCorrupt.With("state transfer: unexpected key pointers in an incremental transfer")
 }
 
 // closeRevision verifies the lineage of the open revision, which ends at offset size.
@@ -239,7 +239,7 @@ func (sp *spool) complete(m *schema.Meta) error {
 		return err
 	}
 	if sp.through != (revisionMark{m.Revision, m.Lineage}) {
-		return command.ErrDamaged.With("state transfer: its changes end at revision %d, but its state is at revision %d", sp.through.rev, m.Revision)
+		return command.ErrCorrupt.With("state transfer: its changes end at revision %d, but its state is at revision %d", sp.through.rev, m.Revision)
 	}
 	return sp.w.Flush()
 }
@@ -492,7 +492,7 @@ func (s *State) writeDelta(file *stateFile, sp *spool, own revisionMark, state *
 			return command.ErrStopping
 		}
 		err := s.retryWhileFull(fn)
-		if err != nil && !errors.Is(err, command.ErrDamaged) && !errors.Is(err, command.ErrStopping) {
+		if err != nil && !errors.Is(err, command.ErrCorrupt) && !errors.Is(err, command.ErrStopping) {
 			err = s.failWith(fmt.Errorf("apply incremental state transfer: %w", err))
 		}
 		return err

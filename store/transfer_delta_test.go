@@ -656,7 +656,7 @@ func TestOpenState_AppliesSavedDelta(t *testing.T) {
 						if err == nil {
 							t.Error("it was taken for a copy")
 						}
-					} else if !errors.Is(err, command.ErrDamaged) {
+					} else if !errors.Is(err, command.ErrCorrupt) {
 						t.Errorf("%s at byte %d: %v", what, end, err)
 					}
 					if err == nil {

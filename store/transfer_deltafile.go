@@ -62,7 +62,7 @@ func (s *State) saveDelta(ctx context.Context, own revisionMark, l *memtable, st
 
 // loadSavedDelta applies the delta that was saved before the last stop, which may not have reached
 // the state file. It drops a delta that belongs to a state that has since been replaced. A corrupt
-// delta is reported as command.ErrDamaged, because reads would go back without it.
+// delta is reported as command.ErrCorrupt, because reads would go back without it.
 func (s *State) loadSavedDelta() error {
 	f, err := os.Open(filepath.Join(s.cfg.Dir, datadir.DeltaFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -79,7 +79,7 @@ func (s *State) loadSavedDelta() error {
 	}
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		err = command.ErrDamaged.With("it is truncated")
+		err = command.ErrCorrupt.With("it is truncated")
 	case errors.Is(err, command.ErrDiverged), errors.Is(err, command.ErrWrongCluster):
 		s.log.Warn("discarding a saved incremental state transfer that does not match this replica", "error", err)
 		err = nil

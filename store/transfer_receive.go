@@ -31,7 +31,7 @@ import (
 // ReceiveTransfer returns these errors:
 //
 //   - io.ErrUnexpectedEOF if the stream ends early.
-//   - command.ErrDamaged if the stream does not match its checksums.
+//   - command.ErrCorrupt if the stream does not match its checksums.
 //   - command.ErrDiverged if a delta does not follow from this state. Nothing is changed.
 //   - command.ErrNotRepaired if a repair lacks the corrupt data. Nothing is repaired.
 //   - command.ErrDiskFull if the transfer does not fit on the disk.
@@ -94,7 +94,7 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta
 	if err != nil {
 		return nil, err
 	}
-	if !b.next.Less(b.from.Held) {
+	if !b.next.Less(b.from.Received) {
 		_ = os.Remove(heldPath(s.cfg.Dir)) // the resume file has overtaken it
 	} else if held, err := os.Open(heldPath(s.cfg.Dir)); err == nil {
 		defer held.Close()
@@ -132,7 +132,7 @@ func (s *State) receiveFull(in *transferReader, h *transferHeader) (*schema.Meta
 		s.transfers.partial = b
 		s.transfers.mu.Unlock()
 	default:
-		if h.Own && errors.Is(err, command.ErrDamaged) {
+		if h.Own && errors.Is(err, command.ErrCorrupt) {
 			s.transfers.reduced.Store(&recordOffer{}) // the next attempt depends on no local data
 		}
 		_ = b.close()
@@ -162,7 +162,7 @@ func (s *State) takePartial(h *transferHeader) (*builder, error) {
 		b.addSource(&h.Compaction)
 		return b, nil
 	}
-	if b != nil && !h.Held.IsZero() {
+	if b != nil && !h.Received.IsZero() {
 		return s.startOver(b, h)
 	}
 	s.dropIncoming()

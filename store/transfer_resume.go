@@ -57,7 +57,7 @@ func (s *State) receiveBody(in *transferReader, h *transferHeader, to pageSink, 
 		w.out.json(frameHeader, h)
 	} else {
 		w.out.header(h)
-		w.flush(!h.Held.IsZero()) // the held file is of no use without this header
+		w.flush(!h.Received.IsZero()) // the held file is of no use without this header
 	}
 	state, err := in.body(w)
 	if err != nil {
@@ -196,7 +196,7 @@ func replayFrames(f *os.File, in *transferReader, to pageSink, resumed func(*tra
 		intact := in.bytes
 		kind, payload, err := in.frame(to.buffer())
 		switch {
-		case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, command.ErrDamaged):
+		case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, command.ErrCorrupt):
 			return cmp.Or(f.Truncate(int64(intact)), f.Sync())
 		case err != nil:
 		case kind == frameHistory:

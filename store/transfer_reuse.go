@@ -107,7 +107,7 @@ func (a abridger) isHeld(v *View, at schema.Position, enc []byte) (bool, error) 
 // and the file that has them. The position is zero if there are none.
 func (s *State) heldBefore(b *builder) (held schema.Position, path string) {
 	if _, err := os.Stat(heldPath(s.cfg.Dir)); err == nil {
-		held, path = b.from.Held, heldPath(s.cfg.Dir)
+		held, path = b.from.Received, heldPath(s.cfg.Dir)
 	}
 	if _, err := os.Stat(resumePath(s.cfg.Dir)); err == nil && held.Less(b.next) {
 		held, path = b.next, resumePath(s.cfg.Dir)
@@ -171,7 +171,7 @@ type pageMismatch struct {
 func (m *pageMismatch) Error() string { return m.Unwrap().Error() }
 
 func (m *pageMismatch) Unwrap() error {
-	return command.ErrDamaged.With("state transfer: the records received earlier do not match the sender's")
+	return command.ErrCorrupt.With("state transfer: the records received earlier do not match the sender's")
 }
 
 // add notes a record that was left out.
@@ -189,7 +189,7 @@ func (c *transferReader) restore(abridged []byte) (page []byte, err error) {
 	compressed := abridged[min(sha256.Size, len(abridged)):]
 	entries, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(compressed)), schema.MaxFrameSize))
 	if err != nil {
-		return nil, command.ErrDamaged.With("state transfer: invalid abridged page: %v", err)
+		return nil, command.ErrCorrupt.With("state transfer: invalid abridged page: %v", err)
 	}
 	var own *View
 	if c.own != nil {

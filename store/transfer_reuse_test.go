@@ -99,7 +99,7 @@ func TestTransfer_ReusesOnlyIdenticalRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 		outliveHistory(t, from, 0)
-		if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.CopyRequest(false)))); !errors.Is(err, command.ErrDamaged) {
+		if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.CopyRequest(false)))); !errors.Is(err, command.ErrCorrupt) {
 			t.Fatalf("%s: %v", fault, err)
 		}
 		syncState(t, from, to)

@@ -24,7 +24,7 @@ func (s *State) Seed(ctx context.Context, dir string) (maxDelta int64, err error
 	switch {
 	case resumableKind(dir) == command.CopyFull:
 		return 0, errors.New("a full state transfer has already begun")
-	case m.Revision == 0, ver.ahead, ver.file.rewound, s.Err() != nil, len(s.Damaged()) > 0:
+	case m.Revision == 0, ver.ahead, ver.file.rewound, s.Err() != nil, len(s.Corruptions()) > 0:
 		return 0, errors.New("the state is incomplete")
 	}
 	h := &transferHeader{Revision: m.Revision, Lineage: m.Lineage, Compaction: local, Floor: local.Floor}
@@ -42,8 +42,8 @@ func (s *State) Seed(ctx context.Context, dir string) (maxDelta int64, err error
 	if err = source.history(schema.Position{}, m.Revision); err == nil {
 		err = source.pointers("")
 	}
-	if err = cmp.Or(err, b.drain()); err == nil && len(s.Damaged()) > 0 {
-		err = command.ErrDamaged // a read was rescued
+	if err = cmp.Or(err, b.drain()); err == nil && len(s.Corruptions()) > 0 {
+		err = command.ErrCorrupt // a read was rescued
 	}
 	if err == nil {
 		err = b.complete(&transferState{m, ver.members})

@@ -52,7 +52,7 @@ const (
 // Compaction is held until then, within the limit that holdForStream describes.
 //
 // WriteTransfer returns command.ErrNotReady if the peer is ahead of this state, command.ErrHistoryAway
-// if the peer needs history that has not been backfilled here, and command.ErrDamaged if the data
+// if the peer needs history that has not been backfilled here, and command.ErrCorrupt if the data
 // to send is corrupt. It also returns command.ErrWrongCluster and the errors of holdForStream.
 func (s *State) WriteTransfer(ctx context.Context, request []byte, w io.Writer) error {
 	var req transferRequest
@@ -101,7 +101,7 @@ func (s *State) writeCopy(out *transferWriter, req *transferRequest, compaction 
 		send.shared = req.Revision
 	}
 	if r := req.Resume; r != nil {
-		send.held = r.Held
+		send.held = r.Received
 		if ok, err := s.canResume(r, m, compaction); err != nil {
 			return err
 		} else if ok {
@@ -242,7 +242,7 @@ func (c *transferSender) delta(req *transferRequest) error {
 
 // full sends a full transfer, or the rest of an interrupted one if r is not nil.
 func (c *transferSender) full(r *transferResume) error {
-	h := &transferHeader{Kind: command.CopyFull, Format: schema.Format, Compaction: c.compaction, Held: c.held, Own: !c.own.Before.IsZero()}
+	h := &transferHeader{Kind: command.CopyFull, Format: schema.Format, Compaction: c.compaction, Received: c.held, Own: !c.own.Before.IsZero()}
 	noPointers := h.abridged()
 	if c.compaction.NextRev > c.own.Floor {
 		c.own.Floor = 0 // this file has also dropped all records that the receiver has compacted

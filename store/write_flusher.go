@@ -159,7 +159,7 @@ func (s *State) flushOnce() error {
 	}
 	if ver := s.current.Load(); ver.immutable != nil {
 		if ver.file == s.unwritable.Load() {
-			return command.ErrDamaged.With("an earlier flush found corruption")
+			return command.ErrCorrupt.With("an earlier flush found corruption")
 		}
 		// The previous flush ran out of space and gave up when the store was closed. The Raft log
 		// still has the missing changes.
@@ -228,7 +228,7 @@ func (s *State) writeMemtable(ver *stateVersion) error {
 		return err
 	case errors.Is(err, command.ErrStopping):
 		return errUnflushed
-	case errors.Is(err, command.ErrDamaged):
+	case errors.Is(err, command.ErrCorrupt):
 		// Stop writing to this file. Changes accumulate in memory until the file is replaced.
 		s.unwritable.Store(ver.file)
 		return ver.file.corruption.add(corruptFile(err))

@@ -96,7 +96,7 @@ func awaitingRepair(t *testing.T, cfg StateConfig) (*State, []byte) {
 	from, s := someState(t), openTestState(t, cfg)
 	fillFile(t, from)
 	syncState(t, from, s)
-	_ = s.current.Load().file.corruption.add(corruptAt(schema.BucketKeys, []byte("key/123"), command.ErrDamaged))
+	_ = s.current.Load().file.corruption.add(corruptAt(schema.BucketKeys, []byte("key/123"), command.ErrCorrupt))
 	return s, transferFor(t, from, s.CopyRequest(false))
 }
 

@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	// edgePatience is how long the upstream may be silent after a response is due, before the edge
-	// pings it. edgeIdlePatience applies while no call is pending.
-	edgePatience     = 500 * time.Millisecond
-	edgeIdlePatience = 5 * time.Second
+	// edgeTimeout is how long the upstream may be silent after a response is due, before the edge
+	// pings it. edgeIdleTimeout applies while no call is pending.
+	edgeTimeout     = 500 * time.Millisecond
+	edgeIdleTimeout = 5 * time.Second
 	// edgePingTimeout is how long an edge waits for any data after a ping, in addition to three
 	// round trips. It is doubled for an upstream at another site.
 	edgePingTimeout = time.Second
@@ -266,9 +266,9 @@ func (l *EdgeLink) untilOverdue() time.Duration {
 	heard := time.Duration(l.lastHeard.Load())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	overdue := heard + edgeIdlePatience
+	overdue := heard + edgeIdleTimeout
 	for _, c := range l.calls {
-		overdue = min(overdue, max(c.due, heard)+edgePatience)
+		overdue = min(overdue, max(c.due, heard)+edgeTimeout)
 	}
 	return overdue + l.roundTrip - time.Since(l.opened)
 }

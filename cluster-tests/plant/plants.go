@@ -8,7 +8,7 @@ var plants = []plant{
 			c.Flags = uint64(time.Now().UnixNano())
 		}
 		return set(b, c)`},
-	{"proof-renewed-by-a-relay", "readreplica/edge/server_fetch.go", `			held := now.Steady - arrived`, `			held := now.Steady - arrived
+	{"proof-renewed-by-a-relay", "readreplica/edge/server_fetch.go", `			held := now.Monotonic - arrived`, `			held := now.Monotonic - arrived
 			if planted.Bug("proof-renewed-by-a-relay") && len(ss.source.route().Path) > 1 {
 				proof = now
 			}`},
@@ -60,10 +60,10 @@ var plants = []plant{
 			err = do(v)
 		}
 		if err != nil {`},
-	{"age-by-gos-clock", "node/internal/core/clock.go", `	return max(now.Steady-t.Steady, now.Wall.Round(0).Sub(t.Wall.Round(0)), 0)`, `	if planted.Bug("age-by-gos-clock") {
+	{"age-by-gos-clock", "node/internal/core/clock.go", `	return max(now.Monotonic-t.Monotonic, now.Wall.Round(0).Sub(t.Wall.Round(0)), 0)`, `	if planted.Bug("age-by-gos-clock") {
 		return now.Wall.Sub(t.Wall)
 	}
-	return max(now.Steady-t.Steady, now.Wall.Round(0).Sub(t.Wall.Round(0)), 0)`},
+	return max(now.Monotonic-t.Monotonic, now.Wall.Round(0).Sub(t.Wall.Round(0)), 0)`},
 	{"acknowledged-when-appended", "node/groupcommit/groupcommit.go", `		return nil, command.ErrOutcomeUnknown.With("%v", err)`, `		if planted.Bug("acknowledged-when-appended") && errors.Is(err, raft.ErrLeadershipLost) {
 			return slices.Repeat([]command.Result{{OK: true}}, commands), nil
 		}

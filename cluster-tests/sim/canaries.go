@@ -33,7 +33,7 @@ func (c *Cluster) ReadCanary(ctx context.Context, name, key string) (r fault.Rea
 	switch {
 	case err != nil:
 		return r, err
-	case a.Status == http.StatusInternalServerError && strings.HasPrefix(string(a.Body), command.ErrDamaged.Message):
+	case a.Status == http.StatusInternalServerError && strings.HasPrefix(string(a.Body), command.ErrCorrupt.Message):
 		return r, fmt.Errorf("%w: %s", fault.ErrCorrupt, a.Body)
 	case a.Status != http.StatusOK:
 		return r, fmt.Errorf("status %d: %s", a.Status, strings.TrimSpace(string(a.Body)))

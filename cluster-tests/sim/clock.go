@@ -27,8 +27,8 @@ func newClock() *clock {
 	return &clock{began: now, since: now}
 }
 
-// Steady implements node.Clock.
-func (c *clock) Steady() time.Duration { return time.Since(c.began) }
+// Monotonic implements node.Clock.
+func (c *clock) Monotonic() time.Duration { return time.Since(c.began) }
 
 // Wall implements node.Clock.
 func (c *clock) Wall() time.Time {

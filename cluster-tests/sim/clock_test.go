@@ -42,7 +42,7 @@ func TestClock_JumpStrobeSkewAndReset(t *testing.T) {
 		time.Sleep(time.Second)
 		demand("set right", ahead("n1"), 0)
 		demand("set right", ahead("n2"), 0)
-		if steady := c.member("n1").clock.Steady(); steady != 11*time.Second+10*time.Millisecond {
+		if steady := c.member("n1").clock.Monotonic(); steady != 11*time.Second+10*time.Millisecond {
 			t.Errorf("the steady clock went on by %v", steady)
 		}
 	})

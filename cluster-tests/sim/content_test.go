@@ -17,7 +17,7 @@ import (
 // the attributes that it declares here.
 func TestContent_SurvivesEveryCodecAndCopy(t *testing.T) {
 	t.Parallel()
-	full := command.Content{Value: []byte("v"), Flags: 7, TTL: time.Hour, Held: true}
+	full := command.Content{Value: []byte("v"), Flags: 7, TTL: time.Hour, Locked: true}
 	for i := range reflect.TypeFor[command.Content]().NumField() {
 		if reflect.ValueOf(full).Field(i).IsZero() {
 			t.Fatalf("the key lacks the attribute %s", reflect.TypeFor[command.Content]().Field(i).Name)

@@ -409,7 +409,7 @@ func TestFencingTokens_RiseOnceACutOffWitnessReturns(t *testing.T) {
 func TestRollback_LimitsTheJumpsOfAFaultyWitness(t *testing.T) {
 	t.Parallel()
 	withPair(t, plan{}, plan{}, func(t *testing.T, a, _ *side) {
-		var at command.Moment
+		var at command.PointInTime
 		a.must(a.kv.JournalBase(a.ctx, command.BaseRequest{}, func(b command.Base) io.Writer { at = b.Moment; return io.Discard }))
 		at.Revision = 1 << 62
 		for range 10 {

@@ -243,8 +243,8 @@ func (*Journal) Check(ops []history.Op) []Anomaly {
 
 // lastBefore returns the last of ops that returned before the given time. ops must be sorted by
 // return time.
-func lastBefore(ops []history.Op, moment time.Duration) (history.Op, bool) {
-	i, _ := slices.BinarySearchFunc(ops, moment, func(o history.Op, m time.Duration) int { return cmp.Compare(o.Return, m) })
+func lastBefore(ops []history.Op, point time.Duration) (history.Op, bool) {
+	i, _ := slices.BinarySearchFunc(ops, point, func(o history.Op, m time.Duration) int { return cmp.Compare(o.Return, m) })
 	if i == 0 {
 		return history.Op{}, false
 	}

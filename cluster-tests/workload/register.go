@@ -362,14 +362,14 @@ func revisionDisorder(all []access) (found []Anomaly) {
 // slice later, it considers the accesses in the slice earlier that returned strictly before the
 // time moment(a). It calls check with the highest-ranked of them and with a. If there are none, a
 // is skipped.
-func eachAfter(earlier, later []access, check func(highest, a access), moment func(access) time.Duration, rank func(access) uint64) {
+func eachAfter(earlier, later []access, check func(highest, a access), point func(access) time.Duration, rank func(access) uint64) {
 	earlier, later = slices.Clone(earlier), slices.Clone(later)
 	slices.SortStableFunc(earlier, func(a, b access) int { return cmp.Compare(a.Return, b.Return) })
-	slices.SortStableFunc(later, func(a, b access) int { return cmp.Compare(moment(a), moment(b)) })
+	slices.SortStableFunc(later, func(a, b access) int { return cmp.Compare(point(a), point(b)) })
 	var highest *access
 	next := 0
 	for _, a := range later {
-		for next < len(earlier) && earlier[next].Return < moment(a) {
+		for next < len(earlier) && earlier[next].Return < point(a) {
 			if highest == nil || rank(earlier[next]) > rank(*highest) {
 				highest = &earlier[next]
 			}

@@ -61,12 +61,12 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 		}
 	}
 	_ = a.info.read(func(v command.View) error {
-		if removed, _ := v.Barred(c.Node); removed || isRemovedEdge(v, c.Node) || isRemovedEdge(v, e.Predecessor) {
+		if removed, _ := v.WasRemoved(c.Node); removed || isRemovedEdge(v, c.Node) || isRemovedEdge(v, e.Predecessor) {
 			rejection = command.ErrRemoved.With("%s", c.Node)
 		} else if tokenRevoked(v, c, e) {
 			rejection = command.ErrRemoved.With("join token %s was revoked before %s joined: the node needs an empty data directory and a new join token", e.Token, c.Node)
 		} else if e.Predecessor != "" {
-			removed, _ := v.Barred(e.Predecessor)
+			removed, _ := v.WasRemoved(e.Predecessor)
 			members, _ := v.Members()
 			if removed && !slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == c.Node }) {
 				// The certificate was obtained with the certificate of a removed member, and its
@@ -82,7 +82,7 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 
 func isRemovedEdge(v command.View, id string) bool {
 	r, _ := command.ReadEdge(v, command.NameOfID(id)) // an unreadable record describes no edge
-	return r.CheckBarred(id) != nil
+	return r.CheckRemoved(id) != nil
 }
 
 // isEdge implements pki.Config.IsEdge.

@@ -188,7 +188,7 @@ func (r *edgeRun) newEdge() error {
 // serve follows the cluster and serves clients until the edge has to stop. Requests that are under
 // way may still use the upstream, so the API stops first.
 func (r *edgeRun) serve() {
-	r.keepTime(r.edge, time.Unix(0, r.replica.State().Head.Wall), r.replica.LastCertified())
+	r.keepTime(r.edge, time.Unix(0, r.replica.State().Head.Wall), r.replica.LastFresh())
 	r.background.Go(func() {
 		r.storeMembers(func() (command.Cluster, []command.Member) {
 			info := r.replica.State().Cluster()

@@ -43,7 +43,7 @@ func ifUnusable(err error, corrupt bool) error {
 	case err == nil, atomicfile.Scarce(err):
 	case causedByDisk(err):
 		return &unusable{error: err}
-	case corrupt, datadir.IsCorrupt(err), errors.Is(err, command.ErrDamaged):
+	case corrupt, datadir.IsCorrupt(err), errors.Is(err, command.ErrCorrupt):
 		return &unusable{error: err, corrupt: true}
 	}
 	return err
@@ -272,8 +272,8 @@ func causeOf(err error) string {
 // learner is complete, and has every write that was acknowledged before its last entry was proposed.
 func (r *nodeRun) certifyFromState() {
 	listed := slices.ContainsFunc(r.state.Members(), func(m command.Member) bool { return m.ID == r.info.self.ID })
-	if r.cfg.Role == command.RoleLearner && listed && r.state.LastCertified().IsZero() {
+	if r.cfg.Role == command.RoleLearner && listed && r.state.LastFresh().IsZero() {
 		_, proposed := r.state.Stamp()
-		r.state.Certify(proposed)
+		r.state.RecordFresh(proposed)
 	}
 }

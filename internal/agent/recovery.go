@@ -131,7 +131,7 @@ func (r *recovery) nodeUp() { r.starting, r.confirmations = false, 0 }
 // mayRecover reports whether a start that failed with err may succeed later without an operator's
 // help.
 func mayRecover(err error) bool {
-	return err != nil && !errors.Is(err, command.ErrDamaged) && !command.ClassesCannotJoin.Has(err)
+	return err != nil && !errors.Is(err, command.ErrCorrupt) && !command.ClassesCannotJoin.Has(err)
 }
 
 // withRestartHint adds a note to a disk error if the node will restart by itself.
@@ -182,7 +182,7 @@ func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 			return nil
 		case failure = <-failures:
 			failures = nil // the channel is closed now
-			if k.cfg.Role == command.RoleLearner && errors.Is(failure, command.ErrDamaged) {
+			if k.cfg.Role == command.RoleLearner && errors.Is(failure, command.ErrCorrupt) {
 				return &unusable{error: failure, corrupt: true}
 			}
 			backoff := k.recovery.failed(time.Now())

@@ -39,7 +39,7 @@ func TestRecovery_RetriesFailedRestart(t *testing.T) {
 		t.Error("it is not started again")
 	}
 	for err, want := range map[error]bool{
-		syscall.EIO: true, syscall.ENOSPC: true, errors.New("timeout"): true, command.ErrDamaged: false, command.ErrWentBack: false,
+		syscall.EIO: true, syscall.ENOSPC: true, errors.New("timeout"): true, command.ErrCorrupt: false, command.ErrWentBack: false,
 	} {
 		if _, again := r.nextStart(t.Context(), Config{}, stepFailed{err}); again != want {
 			t.Errorf("%v: again %v", err, again)

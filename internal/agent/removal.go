@@ -16,8 +16,8 @@ func (a *nodeAdmission) cluster() (c command.Cluster) {
 // lockouts of other hosts. They cover every node that the cluster does not know, as after a rollback.
 func (a *nodeAdmission) hasRemoved(c command.Credential, e command.Enrollment) (removed bool) {
 	_ = a.info.read(func(v command.View) error {
-		barred, _ := v.Barred(c.Node)
-		removed = barred || isRemovedEdge(v, c.Node)
+		removed, _ = v.WasRemoved(c.Node)
+		removed = removed || isRemovedEdge(v, c.Node)
 		return nil
 	})
 	lockouts, _ := a.currentLockouts()

@@ -184,7 +184,7 @@ func (r *readOnlyRun) fetch(dir string, maxDelta int64) (epoch uint64, err error
 	}
 	if r.state == nil {
 		r.startup.keepState()
-	} else if err := r.keepTrying(save, func(err error) bool { return source == "" || isDiskFull(err) }); errors.Is(err, command.ErrDamaged) {
+	} else if err := r.keepTrying(save, func(err error) bool { return source == "" || isDiskFull(err) }); errors.Is(err, command.ErrCorrupt) {
 		r.log.Warn("cannot save the changes that the cluster may not have", "error", err)
 		r.startup.keepState()
 	} else if err != nil {
@@ -197,7 +197,7 @@ func (r *readOnlyRun) fetch(dir string, maxDelta int64) (epoch uint64, err error
 		}
 	}
 	_, proposed := fresh.Stamp()
-	fresh.Certify(proposed) // so that it is served even if the link fails again now
+	fresh.RecordFresh(proposed) // so that it is served even if the link fails again now
 	return head.Cluster.Epoch, fresh.Err()
 }
 

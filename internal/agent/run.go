@@ -491,7 +491,7 @@ func (r *nodeRun) serve(watch func() error) {
 	r.transport.Serve(r.node)
 	r.node.Start()
 	_, written := r.state.Stamp()
-	r.keepTime(r.node, written, r.state.LastCertified())
+	r.keepTime(r.node, written, r.state.LastFresh())
 	r.replica.Start()
 	r.recovery.nodeUp()
 	r.background.Go(r.syncTLSSetting)
@@ -606,7 +606,7 @@ func openState(cfg Config, steps *startup, dir *datadir.Dir, logs *raftlog.Logs,
 		return state, err
 	}
 	state, err := open()
-	if !errors.Is(err, command.ErrDamaged) {
+	if !errors.Is(err, command.ErrCorrupt) {
 		if remedy := disk.Remedy(err); remedy != "" {
 			err = problem.New(remedy, "open the state: %w", err)
 		} else if err != nil {

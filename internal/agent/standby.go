@@ -115,7 +115,7 @@ func startFailed(d *disk.Disk, cfg Config, err error) error {
 		return err
 	}
 	remedy := cmp.Or(disk.Remedy(failure), "check the disk and its free space")
-	if errors.Is(failure, command.ErrDamaged) {
+	if errors.Is(failure, command.ErrCorrupt) {
 		remedy = "check the disk, then move the data directory away to join as a new member" + command.KeepDataDir
 	}
 	return stepFailed{problem.New(remedy, "the disk of %s has failed: %w", cfg.DataDir, failure)}

@@ -85,7 +85,7 @@ func verify(ctx context.Context, r *journal.Reader, w *journal.Writer) (sealed b
 	if err != nil {
 		return false, err
 	}
-	w.SetDamaged(v.Damaged)
+	w.SetCorrupt(v.Damaged)
 	return v.Sealed, (&journal.Catalog{Faults: v.Faults}).Err()
 }
 
@@ -102,13 +102,13 @@ func (s *Service) trialRestore(ctx context.Context, r *journal.Reader, revision 
 	if err != nil {
 		return 0, err
 	}
-	archive, err := tmp.Create()
+	snapshotFile, err := tmp.Create()
 	if err != nil {
 		return 0, err
 	}
-	defer archive.Close()
+	defer snapshotFile.Close()
 	return s.state.TrialRestore(ctx, point.Moment, func() (io.Reader, error) {
-		_, err := r.WriteSnapshot(ctx, archive, point, nil, nil, tmp)
-		return archive.Reader(), err
+		_, err := r.WriteSnapshot(ctx, snapshotFile, point, nil, nil, tmp)
+		return snapshotFile.Reader(), err
 	})
 }

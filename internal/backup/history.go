@@ -16,11 +16,11 @@ import (
 )
 
 // FindInHistory looks up a point in this node's history by revision, or by time if revision is 0.
-// It returns command.ErrCompacted if history starts after that point, and command.ErrNoMoment if
+// It returns command.ErrCompacted if history starts after that point, and command.ErrNoPointInTime if
 // the time is ambiguous because it also falls within an earlier timeline of the cluster.
 func (s *Service) FindInHistory(revision uint64, at time.Time) (found command.Found, err error) {
 	if revision > 0 {
-		found.Moment, err = s.state.Moment(revision)
+		found.Moment, err = s.state.PointOf(revision)
 		return found, err
 	}
 	return s.findTime(at, nil)
@@ -28,7 +28,7 @@ func (s *Service) FindInHistory(revision uint64, at time.Time) (found command.Fo
 
 // findTime looks up a time in this node's history. abandoned is passed to checkTimelines.
 func (s *Service) findTime(at time.Time, abandoned command.Coverage) (command.Found, error) {
-	found, err := s.state.MomentAt(at)
+	found, err := s.state.PointAt(at)
 	if err != nil {
 		return found, err
 	}
@@ -38,7 +38,7 @@ func (s *Service) findTime(at time.Time, abandoned command.Coverage) (command.Fo
 // ChangesOfBackup looks up a point in the backup by revision or time, as FindInHistory does in
 // history. It calls the function use with the state of the prefix at that point, plus all later
 // changes up to and including the revision passed as selected. If the backup ends before that
-// revision, history must contain the remaining changes. It returns command.ErrNoMoment if the
+// revision, history must contain the remaining changes. It returns command.ErrNoPointInTime if the
 // cluster has no backup.
 func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error {
 	r, err := s.openBackup(ctx)
@@ -55,7 +55,7 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	case p.Cluster != s.cluster():
 		return command.ErrJournal.With("the backup belongs to cluster %s", p.Cluster)
 	case selected > last.Revision && !s.historyContinues(last):
-		return command.ErrNoMoment.With("the backup has the changes only up to revision %d (%s), and history does not continue from there: end the range at that revision or earlier", last.Revision, last.Time.Format(time.RFC3339))
+		return command.ErrNoPointInTime.With("the backup has the changes only up to revision %d (%s), and history does not continue from there: end the range at that revision or earlier", last.Revision, last.Time.Format(time.RFC3339))
 	}
 	// Read the backup at least up to the oldest revision in this node's history, so that the undo
 	// learns who deleted each key. The authors of later deletes are available from history.
@@ -83,11 +83,11 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	})
 }
 
-// withOtherSources extends a command.ErrNoMoment error from the backup with the intervals that
+// withOtherSources extends a command.ErrNoPointInTime error from the backup with the intervals that
 // history and other journals can restore. It returns any other error unchanged.
 func (s *Service) withOtherSources(ctx context.Context, err error) error {
 	lacking, ok := errors.AsType[*command.Error](err)
-	if !ok || !errors.Is(err, command.ErrNoMoment) {
+	if !ok || !errors.Is(err, command.ErrNoPointInTime) {
 		return err
 	}
 	// Even without a leader, the result includes the coverage of history.
@@ -98,8 +98,8 @@ func (s *Service) withOtherSources(ctx context.Context, err error) error {
 
 // historyContinues reports whether this node's history contains the point m, and therefore all
 // changes after it.
-func (s *Service) historyContinues(m command.Moment) bool {
-	own, err := s.state.Moment(m.Revision)
+func (s *Service) historyContinues(m command.PointInTime) bool {
+	own, err := s.state.PointOf(m.Revision)
 	return err == nil && own.Lineage == m.Lineage
 }
 
@@ -129,7 +129,7 @@ func (s *Service) openBackup(ctx context.Context) (*journal.Reader, error) {
 		return nil, err
 	}
 	if settings == nil {
-		return nil, s.withOtherSources(ctx, command.ErrNoMoment.With("the retained history does not go back that far, and the cluster has no backup"))
+		return nil, s.withOtherSources(ctx, command.ErrNoPointInTime.With("the retained history does not go back that far, and the cluster has no backup"))
 	}
 	p, err := parseSettings(settings)
 	if err != nil {
@@ -140,31 +140,31 @@ func (s *Service) openBackup(ctx context.Context) (*journal.Reader, error) {
 }
 
 // wrapReadError converts an error that has no API error code, such as a storage or decryption
-// failure, to command.ErrNoMoment.
+// failure, to command.ErrNoPointInTime.
 func wrapReadError(err error) error {
 	if _, coded := errors.AsType[*command.Error](err); err == nil || coded {
 		return err
 	}
-	return command.ErrNoMoment.With("the retained history does not go back that far, and this node cannot read the backup: %v", err)
+	return command.ErrNoPointInTime.With("the retained history does not go back that far, and this node cannot read the backup: %v", err)
 }
 
 // PastOfSnapshot returns the records under prefix in a snapshot file, sorted by key. The returned
 // function completes plan before it emits the first change. If apply is set, it also pauses the locks of the
 // holders in a file from another cluster or a lost timeline by then. It fails
 // if the cluster has keys under prefix that the file does not cover.
-func (s *Service) PastOfSnapshot(ctx context.Context, archive io.Reader, prefix string, apply bool, plan *command.UndoPlan) undo.Past {
+func (s *Service) PastOfSnapshot(ctx context.Context, snapshotFile io.Reader, prefix string, apply bool, plan *command.UndoPlan) undo.Past {
 	var ancestor bool
 	past := s.sorted(ctx, func(fn func(*command.Change) error) error {
 		locks, emit := journal.NewLocks(), snapfile.MarkEphemeral(snapfile.Under(&prefix, fn))
 		restored := accessSettings{}
-		info, err := snapfile.Replay(archive, func(c *command.Change) error {
+		info, err := snapfile.Replay(snapshotFile, func(c *command.Change) error {
 			if name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings); ok && prefix == "" && !apply {
 				restored.add(name, c.Record.Value)
 			}
 			locks.Observe(c)
 			return emit(c)
 		})
-		plan.To.Moment = command.Moment{Cluster: command.ShortID(info.Cluster), Revision: info.Revision, Time: info.Wall}
+		plan.To.Moment = command.PointInTime{Cluster: command.ShortID(info.Cluster), Revision: info.Revision, Time: info.Wall}
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 // as through, newest first, and at most limit of them. It stops early once it has reached the
 // revision passed as from. bound is the first revision after which the backup has no gap. As in
 // history, the last change may be older than that, and then gives the key's state at that revision.
-// It returns command.ErrNoMoment if there is no backup, or if the backup lacks through. bound is then
+// It returns command.ErrNoPointInTime if there is no backup, or if the backup lacks through. bound is then
 // the last earlier revision that the backup has, or 0.
 func (s *Service) KeyHistoryOfBackup(ctx context.Context, key string, from, through uint64, limit int) (changes []command.Change, bound uint64, err error) {
 	select {

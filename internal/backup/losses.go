@@ -39,7 +39,7 @@ func (s *Service) recordCoverage(ctx context.Context, name string, ack *command.
 		return err
 	}
 	// A writer that is behind, or on another timeline, may not have seen the files that the record lists.
-	if own, err := s.state.Moment(ack.Durable.Revision); err != nil || own.Lineage != ack.Durable.Lineage || own.Revision < revision {
+	if own, err := s.state.PointOf(ack.Durable.Revision); err != nil || own.Lineage != ack.Durable.Lineage || own.Revision < revision {
 		return nil
 	}
 	lost := record.Update(ack.Location, now, ack.RetainedFrom, s.now())

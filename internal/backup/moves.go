@@ -106,7 +106,7 @@ func (s *Service) recordMove(ctx context.Context, m command.BackupMove) error {
 	if err := s.awaitReadable(ctx, readRecent); err != nil || !slices.Contains(s.unrecordedMoves(), m) {
 		return err
 	}
-	reached, err := s.state.Moment(0)
+	reached, err := s.state.PointOf(0)
 	if err != nil {
 		return err
 	}

@@ -63,7 +63,7 @@ func (s *Service) awaitReadable(ctx context.Context, o command.ReadOptions) erro
 // node returns the changes that it has even when it is cut off from the leader. To report that
 // there are no further changes, it needs recent contact with the leader. To report that its history
 // does not continue from the given point, it needs a consistent read.
-func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]byte, error) {
+func (s *Service) JournalChanges(ctx context.Context, after command.PointInTime) ([]byte, error) {
 	if err := s.awaitReadable(ctx, readStale); err != nil {
 		return nil, err
 	}

@@ -83,16 +83,16 @@ func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
 
 // addWriter fills in the node that writes the backup and the result of its last check.
 func (s *Service) addWriter(ctx context.Context, b *command.Backup) error {
-	duties, err := s.Duties(ctx)
-	i := slices.IndexFunc(duties, func(d command.Duty) bool { return d.Name == leaseName })
+	leases, err := s.TaskLeases(ctx)
+	i := slices.IndexFunc(leases, func(d command.TaskLease) bool { return d.Name == leaseName })
 	if i < 0 {
 		return err
 	}
-	if duties[i].Held {
-		b.Node, b.Site = duties[i].Node, duties[i].Site
+	if leases[i].Held {
+		b.Node, b.Site = leases[i].Node, leases[i].Site
 	}
 	var r leaseReport
-	if json.Unmarshal(duties[i].Report, &r) != nil || r.Settings == nil || !sameSettings(*r.Settings, *b.Settings) {
+	if json.Unmarshal(leases[i].Report, &r) != nil || r.Settings == nil || !sameSettings(*r.Settings, *b.Settings) {
 		return nil
 	}
 	if r.Settings.Updated.IsZero() || r.Settings.Updated.Equal(b.Settings.Updated) { // earlier releases do not report Updated
@@ -103,11 +103,11 @@ func (s *Service) addWriter(ctx context.Context, b *command.Backup) error {
 
 // historyCoverage returns the interval that this node's history can restore.
 func (s *Service) historyCoverage() (command.Coverage, error) {
-	first, err := s.state.FirstMoment()
+	first, err := s.state.FirstPoint()
 	if err != nil {
 		return nil, err
 	}
-	last, err := s.state.Moment(0)
+	last, err := s.state.PointOf(0)
 	return command.Coverage{{Source: command.SourceHistory, First: first.Brief(), Last: last.Brief(), Until: s.now().UTC()}}, err
 }
 
@@ -151,7 +151,7 @@ func (s *Service) checkTimelines(at time.Time, found command.Found, abandoned co
 // is history, and finds nothing in any other interval.
 type foundInHistory command.Found
 
-func (f foundInHistory) MomentAt(int, uint64) (command.Moment, error) { return f.Moment, nil }
+func (f foundInHistory) PointAt(int, uint64) (command.PointInTime, error) { return f.Moment, nil }
 
 func (f foundInHistory) Crossings(interval int, _ time.Time) ([]command.Crossing, error) {
 	if interval > 0 {

@@ -39,7 +39,7 @@ const (
 
 // Host provides the clocks of the host. It has the methods of node.Clock.
 type Host interface {
-	Steady() time.Duration
+	Monotonic() time.Duration
 	Wall() time.Time
 }
 
@@ -94,14 +94,14 @@ type state struct {
 // New returns a Clock that knows nothing yet, and so follows the host's clock.
 func New(host Host) *Clock {
 	c := &Clock{host: host, urgent: make(chan struct{}, 1)}
-	c.state.Store(&state{steady: host.Steady()})
+	c.state.Store(&state{steady: host.Monotonic()})
 	return c
 }
 
 // read returns the state advanced to this instant, and the time on the host's clock.
 func (c *Clock) read() (s state, host time.Time) {
 	s = *c.state.Load()
-	elapsed := c.host.Steady() - s.steady
+	elapsed := c.host.Monotonic() - s.steady
 	s.steady += elapsed
 	for _, t := range [...]*time.Time{&s.earliest, &s.assumed, &s.proven, &s.recorded, &s.shown, &s.claimed} {
 		if !t.IsZero() {
@@ -296,9 +296,9 @@ func (r Reading) at(steady time.Duration) time.Time { return r.home.Add(steady -
 
 // Measure calls ask, which requests the time from a node at the home site.
 func (c *Clock) Measure(ask func() (time.Time, error)) (Reading, error) {
-	sent := c.host.Steady()
+	sent := c.host.Monotonic()
 	home, err := ask()
-	return Reading{home: home.Round(0), sent: sent, received: c.host.Steady()}, err
+	return Reading{home: home.Round(0), sent: sent, received: c.host.Monotonic()}, err
 }
 
 // Agrees reports whether a reading confirms the host's clock.

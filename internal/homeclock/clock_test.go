@@ -18,9 +18,9 @@ import (
 // skewedHost is a host in virtual time whose wall clock is off by an adjustable amount.
 type skewedHost struct{ skew atomic.Int64 }
 
-func (h *skewedHost) set(skew time.Duration) { h.skew.Store(int64(skew)) }
-func (h *skewedHost) Wall() time.Time        { return time.Now().Add(time.Duration(h.skew.Load())) }
-func (h *skewedHost) Steady() time.Duration  { return time.Since(time.Unix(0, 0)) }
+func (h *skewedHost) set(skew time.Duration)   { h.skew.Store(int64(skew)) }
+func (h *skewedHost) Wall() time.Time          { return time.Now().Add(time.Duration(h.skew.Load())) }
+func (h *skewedHost) Monotonic() time.Duration { return time.Since(time.Unix(0, 0)) }
 
 // fakeHome is a home site that gives its time, or fails if err is set.
 type fakeHome struct {

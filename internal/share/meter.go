@@ -47,8 +47,8 @@ type resource struct {
 
 // Holdings is a resource of a node, or a part of one.
 type Holdings interface {
-	// Held returns a copy of the amounts that are taken, and the capacity.
-	Held() (held Pool[command.Owner], capacity int64)
+	// InUse returns a copy of the amounts that are taken, and the capacity.
+	InUse() (held Pool[command.Owner], capacity int64)
 }
 
 // Account holds the recent use that one owner has made of a node.
@@ -252,7 +252,7 @@ func (m *Meter) holdings() (all []holding) {
 	for _, r := range resources {
 		h := holding{ResourceUsage: command.ResourceUsage{Name: r.name, Unit: r.unit}}
 		for _, part := range r.parts {
-			held, capacity := part.Held()
+			held, capacity := part.InUse()
 			h.held.Merge(&held, 1)
 			h.Capacity += capacity
 		}

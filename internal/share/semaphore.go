@@ -113,8 +113,8 @@ func (s *Semaphore) grant() {
 	}
 }
 
-// Held returns a copy of the amounts that are taken, and the capacity.
-func (s *Semaphore) Held() (held Pool[command.Owner], capacity int64) {
+// InUse returns a copy of the amounts that are taken, and the capacity.
+func (s *Semaphore) InUse() (held Pool[command.Owner], capacity int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	held.Merge(&s.held, 1)

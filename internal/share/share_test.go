@@ -64,7 +64,7 @@ func TestSemaphore_ServesOwnersInTurn(t *testing.T) {
 		}
 		s.Release(User{}, 1)
 		synctest.Wait()
-		if held, _ := s.Held(); !slices.Equal(order, []command.Owner{1, 2, 1, 1}) || held.Total() != 0 || len(s.waiting) > 0 {
+		if held, _ := s.InUse(); !slices.Equal(order, []command.Owner{1, 2, 1, 1}) || held.Total() != 0 || len(s.waiting) > 0 {
 			t.Errorf("served %v; %d units are held, and %d owners wait", order, held.Total(), len(s.waiting))
 		}
 	})

@@ -24,7 +24,7 @@ const (
 // Leader grants and lists task leases.
 type Leader interface {
 	Claim(ctx context.Context, task string, report []byte) (held bool, err error)
-	Duties(ctx context.Context) ([]command.Duty, error)
+	TaskLeases(ctx context.Context) ([]command.TaskLease, error)
 }
 
 // Task describes the work for which a node claims a lease.

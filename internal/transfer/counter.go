@@ -133,9 +133,9 @@ func describeLoss(it *Item, lacking command.Attributes) string {
 	if it.TTL != 0 && lacking&command.AttrTTL != 0 {
 		lost = append(lost, fmt.Sprintf("its TTL (%v)", it.TTL))
 	}
-	if it.Held && it.TTL != 0 {
+	if it.Locked && it.TTL != 0 {
 		lost = append(lost, "its session")
-	} else if it.Held {
+	} else if it.Locked {
 		lost = append(lost, "its session, lease or TTL")
 	}
 	if len(lost) == 0 {

@@ -48,7 +48,7 @@ func (e equality) diff(p pair) command.Attributes {
 	if p.from.expires() {
 		ignored |= e.lacking & command.AttrTTL
 	}
-	if !e.sessions || p.from.Held || ignored&command.AttrTTL != 0 {
+	if !e.sessions || p.from.Locked || ignored&command.AttrTTL != 0 {
 		ignored |= command.AttrSession
 	}
 	differing := p.from.hashed().Diff(p.to.hashed())
@@ -68,7 +68,7 @@ func (e equality) same(p pair) bool {
 
 // outlived reports whether one item ends with its session, and no session holds the other. Both must exist.
 func (p pair) outlived() bool {
-	return p.from.Held != p.to.Held && (p.from.Ephemeral || p.to.Ephemeral)
+	return p.from.Locked != p.to.Locked && (p.from.Ephemeral || p.to.Ephemeral)
 }
 
 // onlyHeld reports whether the copy differs only in being held, which no write of a transfer corrects.
@@ -79,7 +79,7 @@ func (e equality) onlyHeld(p pair) bool {
 // endsLock reports whether resolving the pair would delete a locked key or change when it expires. Either
 // would free the lock without a lock delay, while its holder still runs.
 func (e equality) endsLock(p pair) bool {
-	return e.keepLocks && p.to != nil && p.to.Held && (p.from == nil || p.from.TTL != 0 && e.diff(p)&command.AttrTTL != 0)
+	return e.keepLocks && p.to != nil && p.to.Locked && (p.from == nil || p.from.TTL != 0 && e.diff(p)&command.AttrTTL != 0)
 }
 
 // EndsWithSession is the Detail of a result for a key that the target lacks, and that a send leaves out.

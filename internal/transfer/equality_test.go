@@ -13,7 +13,7 @@ import (
 // putContent writes the key k.
 func (n *testNode) putContent(c command.Content) {
 	put := &command.Put{Key: "k", Value: c.Value, Flags: c.Flags, TTL: c.TTL}
-	if c.Held {
+	if c.Locked {
 		n.do(&command.SessionCreate{Session: command.Session{ID: "s", Behavior: command.BehaviorDelete}})
 		put.Mode, put.Session = command.PutAcquire, "s"
 	}
@@ -35,7 +35,7 @@ func (n *testNode) setLevel(level uint32) {
 var (
 	permanent = command.Content{Value: []byte("v")}
 	expiring  = command.Content{Value: []byte("v"), TTL: time.Hour}
-	held      = command.Content{Value: []byte("v"), Held: true}
+	held      = command.Content{Value: []byte("v"), Locked: true}
 )
 
 func TestSend_ComparesLifetimes(t *testing.T) {

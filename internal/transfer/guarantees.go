@@ -127,7 +127,7 @@ func (m *Mirror) deleteEphemeral(ctx context.Context) error {
 	return c.batching(ctx, func(ctx context.Context) error {
 		return to.lookUp(ctx, m.ending, false, func(items []Item) error {
 			for i := range items {
-				if it := &items[i]; !it.Deleted && !it.Held {
+				if it := &items[i]; !it.Deleted && !it.Locked {
 					c.add(ctx, Item{Key: it.Key, Deleted: true}, it)
 				}
 			}

@@ -457,7 +457,7 @@ func (m *Mirror) findLosses(ctx context.Context, reject bool) error {
 	m.ending, m.fromInfo.LockPause = nil, max(m.fromInfo.LockPause, from.LockPause)
 	err = (&Task{}).eachSelected(ctx, from, func(items []Item) error {
 		for i := range items {
-			m.locked = m.locked || items[i].Held
+			m.locked = m.locked || items[i].Locked
 			if items[i].Ephemeral {
 				m.ending = append(m.ending, strings.Clone(items[i].Key))
 			} else if items[i].outlived(m.toInfo.lacking()) {

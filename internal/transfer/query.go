@@ -191,7 +191,7 @@ func (h *partHash) add(it *Item) {
 	}
 	if h.head = h.head[:0]; it.expires() {
 		h.head = binary.AppendUvarint(binary.AppendUvarint(h.head, lifetimeMark), uint64(it.TTL))
-		h.head = strconv.AppendBool(h.head, it.Held)
+		h.head = strconv.AppendBool(h.head, it.Locked)
 	}
 	h.head = append(binary.AppendUvarint(h.head, uint64(len(it.Key))), it.Key...)
 	h.head = binary.AppendUvarint(binary.AppendUvarint(h.head, flags), it.Size)

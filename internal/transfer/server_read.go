@@ -147,10 +147,10 @@ func (t *viewTable) item(ch *command.Change) Item {
 	rec := &ch.Record
 	it := Item{
 		Key: rec.Key[len(t.scope.Prefix):], Value: rec.Value, Size: uint64(len(rec.Value)), Flags: rec.Flags,
-		Revision: ch.At.Revision, Deleted: ch.Deleted, Held: rec.Session != "", TTL: rec.TTL,
+		Revision: ch.At.Revision, Deleted: ch.Deleted, Locked: rec.Session != "", TTL: rec.TTL,
 		MaybeEphemeral: !ch.Deleted && t.mirrored.MayEnd(rec.Key),
 	}
-	if it.Held {
+	if it.Locked {
 		it.Ephemeral, _ = t.view.IsEphemeral(*rec) // Without its session, the key counts as an ordinary lock.
 	}
 	if !bytes.Equal(ch.Author, t.author) {

@@ -49,9 +49,9 @@ type Item struct {
 	// Written is the time of the original write in Unix nanoseconds, or 0 if it is unknown.
 	Written int64
 	Deleted bool
-	// Held is true if the key is locked by a session, is attached to an etcd lease, or has a TTL that
+	// Locked is true if the key is locked by a session, is attached to an etcd lease, or has a TTL that
 	// the store does not report.
-	Held bool
+	Locked bool
 	// Ephemeral is true if the key's session is known to delete it when it ends.
 	Ephemeral bool
 	// MaybeEphemeral is true if a session holds the key, and the source does not reveal its behavior.
@@ -66,7 +66,7 @@ type Item struct {
 
 // Content returns what the key contains. The item must have its value.
 func (it *Item) Content() command.Content {
-	return command.Content{Value: it.Value, Flags: it.Flags, TTL: it.TTL, Held: it.Held}
+	return command.Content{Value: it.Value, Flags: it.Flags, TTL: it.TTL, Locked: it.Locked}
 }
 
 // hashed is like Content, with the hash in place of the value.
@@ -77,12 +77,12 @@ func (it *Item) hashed() command.Content {
 }
 
 // expires reports whether the key may end without a client's delete.
-func (it *Item) expires() bool { return it.Held || it.MaybeEphemeral || it.TTL != 0 }
+func (it *Item) expires() bool { return it.Locked || it.MaybeEphemeral || it.TTL != 0 }
 
 // outlived reports whether the key may end in a way that a copy does not inherit, given the
 // attributes that the target lacks.
 func (it *Item) outlived(lacking command.Attributes) bool {
-	return it.Held || it.TTL != 0 && lacking&command.AttrTTL != 0
+	return it.Locked || it.TTL != 0 && lacking&command.AttrTTL != 0
 }
 
 func (it *Item) loaded() bool { return uint64(len(it.Value)) == it.Size }

@@ -111,7 +111,7 @@ func (t *Task) compareOnce(ctx context.Context, look SnapshotOptions, from *Snap
 	if !t.Spec.AllowPermanent {
 		rules.acceptsOutlived = func(p pair) bool {
 			permanent := &toInfo[0]
-			if p.to.Held {
+			if p.to.Locked {
 				permanent = &fromInfo
 			}
 			mirrored := slices.ContainsFunc(permanent.Mirrors, func(m Owned) bool { return m.Contains(permanent.Scope.Prefix + p.key()) })

@@ -101,7 +101,7 @@ func reasonToKeep(from *Item, copied command.Content) string {
 	switch lost := from.hashed().Diff(copied); {
 	case lost&command.AttrFlags != 0:
 		return "kept at the source, because its flags would be lost"
-	case lost != 0 || from.Held:
+	case lost != 0 || from.Locked:
 		return "kept at the source, because it is locked or expires there"
 	}
 	return ""

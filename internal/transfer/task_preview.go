@@ -80,7 +80,7 @@ func (t *Task) previewPair(rules equality, target int, p pair, doubt string) {
 		r.Detail = "would be created"
 	case mode == command.ModeKeep || mode == command.ModeMove || rules.onlyHeld(p):
 		r.Outcome = command.OutcomeConflict
-	case p.to.Held:
+	case p.to.Locked:
 		r.Detail = WouldOverwriteHeld
 	default:
 		r.Detail = cmp.Or(doubt, "would be overwritten")

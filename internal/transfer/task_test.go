@@ -200,7 +200,7 @@ func TestQuery_CannotReadSystemRecords(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(Encode(Request{}, []Item{{Key: "a", Value: []byte("v"), Size: 1, Revision: 9, Written: 5}, {Size: 3, Sum: [16]byte{1}, Held: true}, {Deleted: true}}))
+	f.Add(Encode(Request{}, []Item{{Key: "a", Value: []byte("v"), Size: 1, Revision: 9, Written: 5}, {Size: 3, Sum: [16]byte{1}, Locked: true}, {Deleted: true}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		items, err := Decode(b, &Request{})
 		if err != nil {

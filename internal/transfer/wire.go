@@ -20,7 +20,7 @@ import (
 // signed differences from the previous item, because adjacent items often come from the same write.
 const (
 	bitDeleted = 1 << iota
-	bitHeld
+	bitLocked
 	bitHashed
 	bitTTL       // older releases cannot decode this; see Request.TTLs
 	bitEphemeral // older releases ignore this and the following
@@ -118,7 +118,7 @@ func Decode(b []byte, head any) (items []Item, err error) {
 func withoutTTLs(items []Item) []Item {
 	items = slices.Clone(items)
 	for i := range items {
-		items[i].Held, items[i].TTL = items[i].expires(), 0
+		items[i].Locked, items[i].TTL = items[i].expires(), 0
 	}
 	return items
 }
@@ -140,8 +140,8 @@ func appendItem(b []byte, it, prev *Item) []byte {
 	if it.Moved {
 		bits |= bitMoved
 	}
-	if it.Held {
-		bits |= bitHeld
+	if it.Locked {
+		bits |= bitLocked
 	}
 	if it.TTL != 0 {
 		bits |= bitTTL
@@ -162,7 +162,7 @@ func appendItem(b []byte, it, prev *Item) []byte {
 func takeItem(f *bytesutil.Fields, prev *Item) Item {
 	bits := f.Byte()
 	it := Item{
-		Deleted: bits&bitDeleted != 0, Held: bits&bitHeld != 0, Ephemeral: bits&bitEphemeral != 0, Key: string(f.Bytes()), Flags: f.Uvarint(),
+		Deleted: bits&bitDeleted != 0, Locked: bits&bitLocked != 0, Ephemeral: bits&bitEphemeral != 0, Key: string(f.Bytes()), Flags: f.Uvarint(),
 		Revision: prev.Revision + uint64(f.Varint()), Written: prev.Written + f.Varint(), MaybeEphemeral: bits&bitMaybeEphemeral != 0,
 		Moved: bits&bitMoved != 0, Copied: bits&bitCopied != 0,
 	}

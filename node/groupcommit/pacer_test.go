@@ -37,7 +37,7 @@ func (c *contended) propose(entry []byte) raft.ApplyFuture {
 //
 // No two clients write at the same instant, so the result depends only on the seed and not on the
 // scheduler.
-func writers(t *testing.T, c *contended, clients int, moment time.Duration, seed uint64) (size float64, latency time.Duration) {
+func writers(t *testing.T, c *contended, clients int, point time.Duration, seed uint64) (size float64, latency time.Duration) {
 	t.Helper()
 	const writes = 600
 	synctest.Test(t, func(t *testing.T) {
@@ -49,7 +49,7 @@ func writers(t *testing.T, c *contended, clients int, moment time.Duration, seed
 			wg.Go(func() {
 				chance := rand.New(rand.NewPCG(seed, uint64(i)))
 				for n := range writes {
-					back := time.Now().Add(moment/2 + time.Duration(chance.Int64N(int64(moment))))
+					back := time.Now().Add(point/2 + time.Duration(chance.Int64N(int64(point))))
 					time.Sleep(time.Until(back.Truncate(time.Duration(clients))) + time.Duration(i))
 					began := time.Now()
 					if _, err := g.Submit(t.Context(), putOf("k", 1)); err != nil {

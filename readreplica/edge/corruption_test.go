@@ -41,8 +41,8 @@ func (h *host) corruptIn(name, text string) {
 // expectDamaged fails the test unless err says that stored data is corrupt.
 func (w *world) expectDamaged(what string, err error) {
 	w.Helper()
-	if !errors.Is(err, command.ErrDamaged) {
-		w.Errorf("%s: error %v, want %v", what, err, command.ErrDamaged)
+	if !errors.Is(err, command.ErrCorrupt) {
+		w.Errorf("%s: error %v, want %v", what, err, command.ErrCorrupt)
 	}
 }
 

@@ -222,12 +222,12 @@ func (e *Edge) Export(ctx context.Context, prefix string, revision uint64, fn fu
 // NoteWaiter records that a client of this edge waits for the lock on key.
 func (e *Edge) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
 	w.Node = e.cfg.Self.Name
-	return e.waiters.Note(key, w, e.Clock().Steady)
+	return e.waiters.Note(key, w, e.Clock().Monotonic)
 }
 
 // Waiters lists the clients of this edge that wait for locks. It knows nothing of other nodes' clients.
 func (e *Edge) Waiters(context.Context) command.Waiters {
-	all := e.waiters.List(e.Clock().Steady())
+	all := e.waiters.List(e.Clock().Monotonic())
 	all.Partial = true
 	return all
 }
@@ -252,8 +252,8 @@ func notOnEdge(action string) error {
 	return command.ErrNotOnEdge.With("only a member can %s", action)
 }
 
-// Archive fails, because a snapshot file of a subset would look like one of the whole store.
-func (e *Edge) Archive(context.Context, func(uint64) io.Writer) error {
+// WriteSnapshot fails, because a snapshot file of a subset would look like one of the whole store.
+func (e *Edge) WriteSnapshot(context.Context, func(uint64) io.Writer) error {
 	return notOnEdge("save a snapshot file")
 }
 

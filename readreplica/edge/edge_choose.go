@@ -241,7 +241,7 @@ func (f *finder) isFresher(u *upstream) bool {
 		return true // it may have revocations, although it could not get or store the keys that came with them
 	case theirs.Revision < max(mine.Revision, mine.CatalogRevision) || theirs.Wall < mine.Wall:
 		return false
-	case theirs.Revision > mine.Revision, f.edge.cfg.Replica.Damaged() != nil, u.interleaves() && len(u.welcome.Lacks) == 0 && !f.edge.isComplete():
+	case theirs.Revision > mine.Revision, f.edge.cfg.Replica.Corruptions() != nil, u.interleaves() && len(u.welcome.Lacks) == 0 && !f.edge.isComplete():
 		return true
 	}
 	proof, proven := f.edge.Proof()

@@ -106,7 +106,7 @@ func (s *statusLog) failed(err error) {
 // refusalIn returns the text of err if another node has rejected this one, and otherwise "". A node that
 // cannot read its own state has not decided anything about this edge.
 func refusalIn(err error) string {
-	if refused, ok := errors.AsType[*transport.RefusedError](err); ok && !errors.Is(refused.Err, command.ErrDamaged) {
+	if refused, ok := errors.AsType[*transport.RefusedError](err); ok && !errors.Is(refused.Err, command.ErrCorrupt) {
 		return refused.Err.Error()
 	}
 	return ""

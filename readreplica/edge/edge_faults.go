@@ -33,7 +33,7 @@ func (e *Edge) checkReplica(ctx context.Context) {
 // or the tokens that it needs to authorize Resume.
 func (e *Edge) endUselessPause() {
 	state := e.cfg.Replica.State()
-	if !e.Paused() || !e.cfg.Replica.LastCertified().IsZero() && !state.HasLostEntries() {
+	if !e.Paused() || !e.cfg.Replica.LastFresh().IsZero() && !state.HasLostEntries() {
 		return
 	}
 	e.log.Warn("resuming replication, because this edge has lost its replica or its tokens while it was paused")
@@ -47,7 +47,7 @@ func (e *Edge) endUselessPause() {
 // lost some of its keys is ready, because it serves the others.
 func (e *Edge) whyNotReady() string {
 	switch replica := e.cfg.Replica; {
-	case replica.LastCertified().IsZero(), replica.Damaged() != nil && len(replica.State().Served()) == 0:
+	case replica.LastFresh().IsZero(), replica.Corruptions() != nil && len(replica.State().Served()) == 0:
 		return cmp.Or(e.degraded(), "this edge is fetching its keys")
 	case !e.cfg.AskLeader:
 		return ""

@@ -163,7 +163,7 @@ func (f *follower) begin(ctx context.Context) error {
 		}
 		// The catalog comes first, so that a withdrawn token or prefix stops working at once. A corrupt
 		// file may reject even that, and then gets it with its repair.
-		if err := f.apply(ctx, &u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrDamaged)) {
+		if err := f.apply(ctx, &u); err != nil && (plan.Target == nil || !errors.Is(err, command.ErrCorrupt)) {
 			return err
 		}
 		if f.keepsLostPrefixes.Load() {
@@ -194,7 +194,7 @@ func (f *follower) sendPosition(ctx context.Context, wait time.Duration) (_ plan
 	state := f.cfg.Replica.State()
 	p := position{Head: state.Head, Held: state.Held, Catalog: state.Catalog.Digest(), Reconciles: true, Synced: f.synced, Resume: f.unfinished.feedPoint(), Wait: wait, Report: f.report()}
 	p.Restrictions = restrictionsIn(state.Catalog)
-	p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Damaged() != nil, bytesutil.MustJSON(p.Report)
+	p.Doubt, f.reported = f.doubt.Load() || f.cfg.Replica.Corruptions() != nil, bytesutil.MustJSON(p.Report)
 	plan, err := fromJSON[plan](f.from.link.Call(ctx, methodBegin, bytesutil.MustJSON(p), wait))
 	if u, err = decodeUpdate(plan.Catalog, err); err != nil {
 		return plan, u, err
@@ -248,7 +248,7 @@ func (f *follower) fetchAll(ctx context.Context) (err error) {
 	replica := f.cfg.Replica
 	began, from, applied := time.Now(), replica.State().Head.Revision, f.counts.changes.Load()
 	received := f.received
-	for caughtUp, busy := false, true; !f.doubt.Load() && replica.Damaged() == nil; {
+	for caughtUp, busy := false, true; !f.doubt.Load() && replica.Corruptions() == nil; {
 		if busy, err = f.advance(ctx, busy); err != nil {
 			return err
 		} else if busy {
@@ -334,7 +334,7 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 		return u, err
 	}
 	f.received += uint64(len(u.encoded))
-	took := f.Clock().Steady() - sent.Steady
+	took := f.Clock().Monotonic() - sent.Monotonic
 	if hurry && u.more && req.maxBytes == f.page.get() {
 		f.page.note(took, link.RoundTrip())
 	} else if len(u.encoded) >= req.maxBytes/4 {
@@ -366,8 +366,8 @@ func (f *follower) fetch(ctx context.Context, hurry bool) (update, error) {
 	if u.hasProof {
 		f.rolledBack.Store(false) // the cluster may have regained the revisions
 		f.reader.Prove(sent.Before(-min(u.proof, took)))
-	} else if asOf := f.from.currentRoute().FreshAsOf; !u.more && asOf.After(f.cfg.Replica.LastCertified()) {
-		f.cfg.Replica.Certify(asOf)
+	} else if asOf := f.from.currentRoute().FreshAsOf; !u.more && asOf.After(f.cfg.Replica.LastFresh()) {
+		f.cfg.Replica.RecordFresh(asOf)
 	}
 	return u, nil
 }
@@ -519,7 +519,7 @@ func (f *follower) refreshCatalog(ctx context.Context, wait time.Duration) error
 	if plan.Target != nil || plan.Later {
 		f.from.placed.Store(false)
 	}
-	if err := f.store(ctx, *u.head, nil, &u); !errors.Is(err, command.ErrDamaged) {
+	if err := f.store(ctx, *u.head, nil, &u); !errors.Is(err, command.ErrCorrupt) {
 		return err
 	}
 	return nil

@@ -101,13 +101,13 @@ const cannotRecordReason = "this edge cannot record revocations, so after a rest
 // repair ends, such a file may be only a second name of the replica.
 func (e *Edge) needsSetAsideSpace() bool {
 	cramped := e.status.diskState() == command.DiskFull || e.roomForPrefixes.Problem() != nil
-	return cramped && e.cfg.Replica.Damaged() == nil && e.cfg.Problem != nil && strings.Contains(e.cfg.Problem(), command.MayHaveLostChanges)
+	return cramped && e.cfg.Replica.Corruptions() == nil && e.cfg.Problem != nil && strings.Contains(e.cfg.Problem(), command.MayHaveLostChanges)
 }
 
 // problem returns the most serious fault of this edge itself, or "".
 func (e *Edge) problem() string {
 	text := e.status.writeProblem()
-	if err := e.cfg.Replica.Damaged(); err != nil && text == "" {
+	if err := e.cfg.Replica.Corruptions(); err != nil && text == "" {
 		text = err.Error()
 	} else if err != nil {
 		text = "the replica is corrupt; " + text
@@ -159,8 +159,8 @@ func (e *Edge) degraded() string {
 	if err := e.roomForPrefixes.Problem(); err != nil {
 		reasons = append(reasons, err.Error())
 	}
-	if damage := e.cfg.Replica.Damaged(); damage != nil {
-		reasons = append(reasons, damage.Error())
+	if corruption := e.cfg.Replica.Corruptions(); corruption != nil {
+		reasons = append(reasons, corruption.Error())
 	} else if e.cfg.Replica.HasOmissions() || e.cfg.Replica.State().HasLostEntries() {
 		reasons = append(reasons, "the disk had no room for some changes of tokens or policies, so the requests that need them fail until this edge has a link")
 	}
@@ -244,8 +244,8 @@ func (e *Edge) ReplicaStatus() command.ReplicaStatus {
 			s.Edge.Feeds = append(s.Edge.Feeds, fed.Name)
 		}
 	}
-	if err := e.cfg.Replica.Damaged(); err != nil {
-		s.Damaged = []command.Damage{{Table: "file", Problem: err.Error()}}
+	if err := e.cfg.Replica.Corruptions(); err != nil {
+		s.Damaged = []command.Corruption{{Table: "file", Problem: err.Error()}}
 	}
 	level := e.status.fill(&s)
 	switch settling := e.status.cutOffFor() < readreplica.DefaultContactLimit; {

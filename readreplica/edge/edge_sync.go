@@ -52,7 +52,7 @@ type syncer struct {
 func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	replica := f.cfg.Replica
 	old, target := replica.State(), *p.Target
-	doubted := f.doubt.Load() || replica.Damaged() != nil
+	doubted := f.doubt.Load() || replica.Corruptions() != nil
 	lost := p.Lost || p.LostAfter > 0
 	if lost {
 		f.rolledBack.Store(true)
@@ -97,7 +97,7 @@ func (f *follower) synchronize(ctx context.Context, p *plan) error {
 	}
 	s.advancesReplica = !p.Lost && target.Revision == old.Head.Revision && target.Lineage != command.Lineage{}
 	s.shared = !lost && (s.advancesReplica || target.Revision == old.Head.Revision && f.knowsOutages())
-	if s.shared && !rewrites && replica.Damaged() != nil && replica.LacksRoomForSync() && f.patch(ctx, target) {
+	if s.shared && !rewrites && replica.Corruptions() != nil && replica.LacksRoomForSync() && f.patch(ctx, target) {
 		return errRestart
 	}
 	if !lost && !doubted && replica.LacksRoomForSync() {
@@ -185,7 +185,7 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 		return err
 	}
 	mayBeLost := s.lost || !s.shared && (old.Head.Revision == 0 || !s.knowsOutages())
-	if s.cfg.KeepReplica != nil && mayBeLost && s.cfg.Replica.Damaged() != nil {
+	if s.cfg.KeepReplica != nil && mayBeLost && s.cfg.Replica.Corruptions() != nil {
 		s.cfg.KeepReplica() // the unreadable part may have changes that the cluster lacks
 	}
 	if s.rewrites || s.lost && s.head.Oldest <= old.Head.Revision+1 {
@@ -212,7 +212,7 @@ func (s *syncer) run(ctx context.Context, begin func() (*subset.Sync, error), ke
 // An upstream may not recognize a lost history once it has compacted the edge's revision, so every
 // synchronization that leaves the replica's revision behind looks for one.
 func (s *syncer) setAside(old subset.Head, keys command.Subset) error {
-	explained := s.advancesReplica || s.doubt.Load() || s.shared && s.cfg.Replica.Damaged() != nil || s.head.Restored > old.Revision
+	explained := s.advancesReplica || s.doubt.Load() || s.shared && s.cfg.Replica.Corruptions() != nil || s.head.Restored > old.Revision
 	if s.cfg.SetAside == nil || old.Revision == 0 || explained && !s.lost {
 		return nil
 	}
@@ -279,7 +279,7 @@ func (s *syncer) apply(ctx context.Context, u *update) error {
 	}
 	if s.head = head; s.advancesReplica {
 		err := s.store(ctx, head, changes, u)
-		if !errors.Is(err, command.ErrDamaged) || s.from.placed.Load() {
+		if !errors.Is(err, command.ErrCorrupt) || s.from.placed.Load() {
 			return err
 		}
 		s.advancesReplica = false
@@ -288,7 +288,7 @@ func (s *syncer) apply(ctx context.Context, u *update) error {
 		return nil
 	}
 	// If a corrupt file rejects the catalog, the upstream sends it again with the next plan.
-	if err := s.store(ctx, s.cfg.Replica.State().Head.WithCatalogOf(head), nil, u); !errors.Is(err, command.ErrDamaged) {
+	if err := s.store(ctx, s.cfg.Replica.State().Head.WithCatalogOf(head), nil, u); !errors.Is(err, command.ErrCorrupt) {
 		return err
 	}
 	return nil

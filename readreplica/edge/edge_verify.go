@@ -27,7 +27,7 @@ func (e *Edge) compare(ctx context.Context, u *upstream, at subset.Head, prefixe
 	}
 	for i, sel := range ranges {
 		mine, err := hashRange(ctx, newHasher(u.interleaves()), e.scanReplica, sel)
-		if errors.Is(err, command.ErrDamaged) || err == nil && mine != theirs[i] {
+		if errors.Is(err, command.ErrCorrupt) || err == nil && mine != theirs[i] {
 			return false, seen, nil
 		} else if err != nil {
 			return false, seen, err

@@ -28,7 +28,7 @@ func (f *follower) reportLocks(ctx context.Context, p plan, head subset.Head) er
 	}
 	err := command.ReportLostLocks(ctx, open, common, func(ctx context.Context, w command.Witness) error {
 		// Deferred changes may have deleted the key of a lock that is still held.
-		w.Wall, w.Unreadable = head.Wall, w.Unreadable || f.cfg.Replica.Damaged() != nil || f.cfg.Replica.Deferred().Until > common
+		w.Wall, w.Unreadable = head.Wall, w.Unreadable || f.cfg.Replica.Corruptions() != nil || f.cfg.Replica.Deferred().Until > common
 		if !w.ConcernsLocks() { // the upstream has reported the revision
 			return nil
 		}

@@ -248,8 +248,8 @@ func launch(hosts ...*host) {
 // bubbleClock is a node.Clock in virtual time.
 type bubbleClock struct{ skew time.Duration }
 
-func (c bubbleClock) Wall() time.Time     { return time.Now().Round(0).Add(c.skew) }
-func (bubbleClock) Steady() time.Duration { return time.Since(time.Unix(0, 0)) }
+func (c bubbleClock) Wall() time.Time        { return time.Now().Round(0).Add(c.skew) }
+func (bubbleClock) Monotonic() time.Duration { return time.Since(time.Unix(0, 0)) }
 
 // start starts the nodes, and waits until each serves consistent reads.
 func (w *world) start(hosts ...*host) {

@@ -52,7 +52,7 @@ func TestLearner_LosesOnlyTheKeysOnATornPage(t *testing.T) {
 			for i := 0; i < keys; i += 10 {
 				if _, _, err := h.kv().Get(w.ctx, name(i), client.Stale()); err == nil {
 					served = name(i)
-				} else if lost += 10; !errors.Is(err, command.ErrDamaged) {
+				} else if lost += 10; !errors.Is(err, command.ErrCorrupt) {
 					w.Errorf("page %d: %v", at/size, err)
 				}
 			}

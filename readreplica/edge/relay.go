@@ -59,7 +59,7 @@ func (r *relay) open(string) (*offer, error) {
 	state := v.State()
 	if state.HasLostEntries() { // a sibling would delete its own copies of them
 		v.Close()
-		return nil, command.ErrDamaged.With("%s has lost some of the site's tokens or settings", r.edge.cfg.Self.Name)
+		return nil, command.ErrCorrupt.With("%s has lost some of the site's tokens or settings", r.edge.cfg.Self.Name)
 	}
 	o := &offer{view: v, head: state.Head, catalog: state.Catalog, deferred: v.Deferred(), generation: state.Generation + 1, changed: changed}
 	o.subset, o.partial, o.historyFrom = state.Served(), !slices.Equal(state.Served(), state.Wanted()), v.HistoryFrom
@@ -88,7 +88,7 @@ func (r *relay) applied(_ string, p progress) (revision uint64, level bool) {
 // edge anyway, because the edge's certificate proves that it belongs to the site.
 func (r *relay) admit(ctx context.Context, record command.EdgeRecord) error {
 	known := recordIn(r.edge.cfg.Replica.State().Catalog, record.Name)
-	if err := known.CheckBarred(record.ID); err != nil {
+	if err := known.CheckRemoved(record.ID); err != nil {
 		return err
 	}
 	u := r.edge.upstream.Load()
@@ -125,7 +125,7 @@ func (r *relay) route() route {
 	above.Path = append([]string{e.cfg.Self.Name}, above.Path...)
 	above.FreshAsOf = time.Time{}
 	if _, proven := e.Proof(); !proven {
-		above.FreshAsOf = e.cfg.Replica.LastCertified()
+		above.FreshAsOf = e.cfg.Replica.LastFresh()
 	}
 	return above
 }

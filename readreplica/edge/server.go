@@ -311,7 +311,7 @@ func (ss *session) open() (*offer, error) {
 		return nil, err
 	}
 	record := recordIn(o.catalog, ss.peer.Name)
-	if err = record.CheckBarred(ss.peer.ID); err == nil && record.ID != ss.peer.ID {
+	if err = record.CheckRemoved(ss.peer.ID); err == nil && record.ID != ss.peer.ID {
 		err = ss.source.checkUnregistered(ss.peer)
 	}
 	if err == nil {

@@ -63,7 +63,7 @@ const (
 // fetch serves methodFetch. It responds as soon as there is something to send.
 func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 	clock := ss.backend.Clock()
-	arrived := clock.Steady()
+	arrived := clock.Monotonic()
 	req, err := decodeFetchRequest(b)
 	if err == nil {
 		err = ss.acknowledge(req.report)
@@ -74,7 +74,7 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 	timeout := time.NewTimer(req.wait)
 	defer timeout.Stop()
 	for due := req.wait == 0; ; {
-		if clock.Steady()-arrived > pageIdleTime {
+		if clock.Monotonic()-arrived > pageIdleTime {
 			req.maxBytes = min(req.maxBytes, initialPage)
 		}
 		hurry, rerouted := ss.hurry.Wait(), ss.source.rerouted()
@@ -85,7 +85,7 @@ func (ss *session) fetch(ctx context.Context, b []byte) ([]byte, error) {
 			return nil, err
 		case u != nil && proven && !u.more && !u.restart:
 			now := node.Now(clock)
-			held := now.Steady - arrived
+			held := now.Monotonic - arrived
 			u.proof, u.hasProof, ss.feed.offered.proof = held-held/driftShare-proof.Age(now), true, proof
 			fallthrough
 		case u != nil:

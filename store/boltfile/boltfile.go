@@ -113,12 +113,12 @@ func CheckMetas(path string) error {
 }
 
 // Guard calls the given function, which accesses the bbolt file at path. Corrupt pages can make
-// bbolt panic or cause a memory fault. Guard recovers from both and returns command.ErrDamaged.
+// bbolt panic or cause a memory fault. Guard recovers from both and returns command.ErrCorrupt.
 func Guard(path string, use func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
-			err = command.ErrDamaged.With("%s: %v", filepath.Base(path), r)
+			err = command.ErrCorrupt.With("%s: %v", filepath.Base(path), r)
 		}
 	}()
 	return use()

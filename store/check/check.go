@@ -94,11 +94,11 @@ func Dir(dir string, delta DeltaVerifier, report func(Problem)) (Stats, error) {
 }
 
 // StateFile is like Dir for the state file in dir alone. It returns the first problem as
-// command.ErrDamaged.
+// command.ErrCorrupt.
 func StateFile(dir string) (stats Stats, err error) {
 	c := &checker{dir: dir, names: []string{datadir.StateFile}, report: func(p Problem) {
 		if err == nil && !p.Note {
-			err = command.ErrDamaged.With("%v", p)
+			err = command.ErrCorrupt.With("%v", p)
 		}
 	}}
 	c.state()
@@ -151,7 +151,7 @@ func (c *checker) failed(p Problem, err error) {
 
 // describe formats err for Problem.What.
 func describe(err error) string {
-	if errors.Is(err, command.ErrDamaged) {
+	if errors.Is(err, command.ErrCorrupt) {
 		return pages.ProblemOf(err)
 	}
 	return datadir.DescribeError(err)

@@ -119,7 +119,7 @@ func (s *stateCheck) meta(tx *bbolt.Tx) error {
 	}
 	for _, name := range [][]byte{schema.BucketHistory, schema.BucketKeys, schema.BucketTombs} {
 		if tx.Bucket(name) == nil {
-			return command.ErrDamaged.With("table %s is missing", name)
+			return command.ErrCorrupt.With("table %s is missing", name)
 		}
 	}
 	if err := schema.DecodeJSON("members", b.Get(schema.RecordMembers), &s.members); err != nil {

@@ -188,7 +188,7 @@ func (d *Disk) Fail(err error) {
 	if Full(err) && !errors.Is(err, command.ErrDiskFull) {
 		err = command.ErrDiskFull.With("%v", err)
 	}
-	if !errors.Is(err, command.ErrDamaged) && !errors.Is(err, ErrMoved) && d.failed != nil {
+	if !errors.Is(err, command.ErrCorrupt) && !errors.Is(err, ErrMoved) && d.failed != nil {
 		d.failed()
 	}
 	d.failure.Fail(err)

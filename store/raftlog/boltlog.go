@@ -21,7 +21,7 @@ import (
 // Neither raft-boltdb nor bbolt verifies what it reads, so a leader could replicate a corrupt entry
 // to all other nodes. A boltLog therefore appends a CRC-32C of the whole entry (4 bytes, big
 // endian) to the entry's extensions. It also converts the panics that bbolt raises for corrupt
-// pages into command.ErrDamaged.
+// pages into command.ErrCorrupt.
 type boltLog struct {
 	*raftboltdb.BoltStore
 	path string
@@ -89,10 +89,10 @@ func (s *boltLog) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log
 func (s *boltLog) GetLog(index uint64, log *raft.Log) error {
 	// A corrupt value may fail to decode as an entry at all.
 	err := s.guard(func() error { return s.BoltStore.GetLog(index, log) })
-	if errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, command.ErrDamaged) {
+	if errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, command.ErrCorrupt) {
 		return err
 	} else if err != nil {
-		return command.ErrDamaged.With("an entry of the Raft log cannot be decoded: %v", err)
+		return command.ErrCorrupt.With("an entry of the Raft log cannot be decoded: %v", err)
 	}
 	n := len(log.Extensions) - entrySumSize
 	if n >= 0 {
@@ -104,7 +104,7 @@ func (s *boltLog) GetLog(index uint64, log *raft.Log) error {
 			return nil
 		}
 	}
-	return command.ErrDamaged.With("an entry of the Raft log does not match its checksum")
+	return command.ErrCorrupt.With("an entry of the Raft log does not match its checksum")
 }
 
 // releaseFreePages returns unused pages to the file system by punching holes in the file. bbolt

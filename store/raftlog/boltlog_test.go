@@ -13,11 +13,11 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-// A page that is zeroed while the log is open causes ErrDamaged, like a checksum mismatch. No
+// A page that is zeroed while the log is open causes ErrCorrupt, like a checksum mismatch. No
 // operation crashes the process.
 func TestBoltLog_ReportsZeroedPageAsCorrupt(t *testing.T) {
 	const entries, page = 40, 4096
-	damaged := 0
+	corrupt := 0
 	for at := int64(2); ; at++ {
 		path := filepath.Join(t.TempDir(), "data")
 		l := openTestLogs(t, openTestDir(t, path), Bolt)
@@ -53,14 +53,14 @@ func TestBoltLog_ReportsZeroedPageAsCorrupt(t *testing.T) {
 			},
 			"store": func() error { return l.log.db.StoreLogs([]*raft.Log{logtest.Entry(entries+1, 1, 500)}) },
 		} {
-			if err := use(); errors.Is(err, command.ErrDamaged) {
-				damaged++
+			if err := use(); errors.Is(err, command.ErrCorrupt) {
+				corrupt++
 			} else if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 				t.Errorf("page %d is damaged: %s: %v", at, what, err)
 			}
 		}
 	}
-	if damaged == 0 {
+	if corrupt == 0 {
 		t.Error("no damage was met")
 	}
 }

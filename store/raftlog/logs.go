@@ -243,7 +243,7 @@ func (s *logStore) GetLog(index uint64, log *raft.Log) error {
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
 		return err
 	}
-	if upTo := s.stored.Load(); upTo != nil && errors.Is(err, command.ErrDamaged) && index <= (*upTo)() {
+	if upTo := s.stored.Load(); upTo != nil && errors.Is(err, command.ErrCorrupt) && index <= (*upTo)() {
 		if s.lastLogged.Swap(index) != index {
 			s.log.Warn("ignoring a corrupt Raft log entry that is already in the state file", "error", err)
 		}
@@ -261,7 +261,7 @@ func (s *logStore) read(index uint64, log *raft.Log) error {
 	err := s.db.GetLog(index, log)
 	done()
 	if err == nil && log.Index != index {
-		err = command.ErrDamaged.With("found entry %d instead", log.Index)
+		err = command.ErrCorrupt.With("found entry %d instead", log.Index)
 	}
 	if err == nil {
 		err = command.CheckSeal(log.Data, log.Extensions)

@@ -479,13 +479,13 @@ func TestGetLog_CorruptEntryIsPermanentFailure(t *testing.T) {
 	b[500] ^= 1
 	write(t, name, b)
 	var e raft.Log
-	if err := l.Log.GetLog(1, &e); !errors.Is(err, command.ErrDamaged) {
+	if err := l.Log.GetLog(1, &e); !errors.Is(err, command.ErrCorrupt) {
 		t.Fatalf("got %v", err)
 	}
-	if err := <-l.failure.Failed(); !errors.Is(err, command.ErrDamaged) {
+	if err := <-l.failure.Failed(); !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("Failed delivered %v", err)
 	}
-	if err := l.Log.StoreLog(logtest.Entry(301, 1, 10)); !errors.Is(err, command.ErrDamaged) {
+	if err := l.Log.StoreLog(logtest.Entry(301, 1, 10)); !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("append after it: %v", err)
 	}
 	logtest.WantEntry(t, l.Log, 2, 1, 1000)
@@ -514,7 +514,7 @@ func TestGetLog_TreatsCorruptAppliedEntryAsCompacted(t *testing.T) {
 		t.Errorf("append after it: %v", err)
 	}
 	held = 0 // now the entry exists only in the log
-	if err := l.Log.GetLog(1, &e); !errors.Is(err, command.ErrDamaged) || l.Err() == nil {
+	if err := l.Log.GetLog(1, &e); !errors.Is(err, command.ErrCorrupt) || l.Err() == nil {
 		t.Errorf("got %v, failure %v", err, l.Err())
 	}
 }
@@ -686,7 +686,7 @@ func TestGetLog_DetectsEntryAtWrongIndex(t *testing.T) {
 	logtest.Append(t, l.Log, 1, 300, 10)
 	fl.wrong = true
 	var e raft.Log
-	if err := l.Log.GetLog(5, &e); !errors.Is(err, command.ErrDamaged) {
+	if err := l.Log.GetLog(5, &e); !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("got %v", err)
 	}
 }

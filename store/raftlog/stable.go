@@ -144,7 +144,7 @@ func (r *stableRecord) read(db stableBackend) error {
 	var b []byte
 	err := boltfile.Guard(StableFile, func() (err error) { b, err = db.Get([]byte(stableKey)); return err })
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return command.ErrDamaged.With("term and vote are missing")
+		return command.ErrCorrupt.With("term and vote are missing")
 	}
 	if err != nil {
 		return err
@@ -155,7 +155,7 @@ func (r *stableRecord) read(db stableBackend) error {
 func (r *stableRecord) decode(b []byte) error {
 	n := len(b) - 4
 	if n < 0 || binary.BigEndian.Uint32(b[n:]) != bytesutil.CRC32C(0, b[:n]) {
-		return command.ErrDamaged.With("term and vote do not match their checksum")
+		return command.ErrCorrupt.With("term and vote do not match their checksum")
 	}
 	return json.Unmarshal(b[:n], r)
 }

@@ -185,7 +185,7 @@ func appendEntry(b []byte, l *raft.Log) ([]byte, error) {
 func (c walCodec) Decode(b []byte, l *raft.Log) error {
 	n := len(b) - 4
 	if n < 0 || binary.BigEndian.Uint32(b[n:]) != bytesutil.CRC32C(0, b[:n]) {
-		return command.ErrDamaged.With("an entry of the Raft log does not match its checksum")
+		return command.ErrCorrupt.With("an entry of the Raft log does not match its checksum")
 	}
 	return c.binary.Decode(b[:n], l)
 }
@@ -447,7 +447,7 @@ func checkTornWrite(path string, tail types.SegmentWriter) error {
 	}
 	for at := 0; at+walFrameHeader <= len(rest); at += walFrameHeader {
 		if rest[at] == segment.FrameCommit && completeWrite(rest[at+walFrameHeader:]) {
-			return command.ErrDamaged.With("entry %d cannot be read, but intact entries follow it", tail.LastIndex()+1)
+			return command.ErrCorrupt.With("entry %d cannot be read, but intact entries follow it", tail.LastIndex()+1)
 		}
 	}
 	return nil

@@ -30,7 +30,7 @@ const maxSmallFileSize = 1 << 20
 // and the decoded meta.json. The keys of a large file are sorted in temporary files in the
 // directory tmp, or in the system's temporary directory if tmp is empty.
 //
-// It returns command.ErrArchive if the file could not be restored, and passes on errors from r.
+// It returns command.ErrSnapshotFile if the file could not be restored, and passes on errors from r.
 func Check(r io.Reader, tmp string) (Info, raft.SnapshotMeta, error) {
 	return CheckEach(r, tmp, func(schema.Position, *command.Record) error { return nil })
 }
@@ -99,9 +99,9 @@ func Decode(r io.Reader, to Visitor) (Info, raft.SnapshotMeta, error) {
 		err = source.err
 	case errors.As(err, &known):
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
-		err = command.ErrArchive.With("it is cut short")
+		err = command.ErrSnapshotFile.With("it is cut short")
 	default:
-		err = command.ErrArchive.With("%v", err)
+		err = command.ErrSnapshotFile.With("%v", err)
 	}
 	return a.info, a.meta, err
 }
@@ -116,7 +116,7 @@ func (a *decoder) read(r *bufio.Reader) error {
 		return err
 	}
 	if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {
-		return cmp.Or(err, error(command.ErrArchive.With("something follows it")))
+		return cmp.Or(err, error(command.ErrSnapshotFile.With("something follows it")))
 	}
 	return nil
 }
@@ -146,18 +146,18 @@ func (a *decoder) readFiles(zip io.Reader) error {
 	if b, err := readSmall(files, size); err != nil {
 		return err
 	} else if string(b) != sums.String() {
-		return command.ErrArchive.With("its checksums do not match")
+		return command.ErrSnapshotFile.With("its checksums do not match")
 	}
 	switch _, err := files.Next(); {
 	case err == nil:
-		return command.ErrArchive.With("something follows %s", sumsFile)
+		return command.ErrSnapshotFile.With("something follows %s", sumsFile)
 	case !errors.Is(err, io.EOF):
 		return err
 	}
 	if n, err := io.Copy(io.Discard, io.LimitReader(zip, maxSmallFileSize)); err != nil {
 		return err
 	} else if n == maxSmallFileSize {
-		return command.ErrArchive.With("something follows the tar file in it")
+		return command.ErrSnapshotFile.With("something follows the tar file in it")
 	}
 	return nil
 }
@@ -166,11 +166,11 @@ func (a *decoder) readFiles(zip io.Reader) error {
 func nextFile(files *tar.Reader, name string) (size int64, err error) {
 	switch h, err := files.Next(); {
 	case errors.Is(err, io.EOF):
-		return 0, command.ErrArchive.With("%s is missing", name)
+		return 0, command.ErrSnapshotFile.With("%s is missing", name)
 	case err != nil:
 		return 0, err
 	case h.Name != name || h.Typeflag != tar.TypeReg:
-		return 0, command.ErrArchive.With("%q stands where %s should be", h.Name, name)
+		return 0, command.ErrSnapshotFile.With("%q stands where %s should be", h.Name, name)
 	default:
 		return h.Size, nil
 	}
@@ -178,7 +178,7 @@ func nextFile(files *tar.Reader, name string) (size int64, err error) {
 
 func readSmall(r io.Reader, size int64) ([]byte, error) {
 	if size > maxSmallFileSize {
-		return nil, command.ErrArchive.With("a file of %d bytes stands where a small one should be", size)
+		return nil, command.ErrSnapshotFile.With("a file of %d bytes stands where a small one should be", size)
 	}
 	return io.ReadAll(r)
 }
@@ -189,7 +189,7 @@ func (a *decoder) readMeta(r io.Reader, size int64) error {
 		return err
 	}
 	if err := json.Unmarshal(b, &a.meta); err != nil {
-		return command.ErrArchive.With("%s: %v", metaFile, err)
+		return command.ErrSnapshotFile.With("%s: %v", metaFile, err)
 	}
 	return nil
 }
@@ -202,20 +202,20 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 	}
 	switch {
 	case string(magic) != stateMagic:
-		return command.ErrArchive.With("it is a snapshot of another program; what Consul holds comes over by holdfast import --from FILE, or by kv export and kv import")
+		return command.ErrSnapshotFile.With("it is a snapshot of another program; what Consul holds comes over by holdfast import --from FILE, or by kv export and kv import")
 	case a.meta.Size != size:
-		return command.ErrArchive.With("%s has %d bytes, not %d as %s says", stateFile, size, a.meta.Size, metaFile)
+		return command.ErrSnapshotFile.With("%s has %d bytes, not %d as %s says", stateFile, size, a.meta.Size, metaFile)
 	}
 	kind, body, err := a.item(r)
 	if err != nil {
 		return err
 	}
 	if kind != itemHeader {
-		return command.ErrArchive.With("it begins with item %q", kind)
+		return command.ErrSnapshotFile.With("it begins with item %q", kind)
 	}
 	var head stateHeader
 	if err := json.Unmarshal(body, &head); err != nil {
-		return command.ErrArchive.With("header: %v", err)
+		return command.ErrSnapshotFile.With("header: %v", err)
 	}
 	a.info = head.Info
 	a.info.Locks = head.SourceLocks
@@ -223,10 +223,10 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 		a.to.times(head.WriteTimes)
 	}
 	if a.info.Format < Format || a.info.Format > FleetsFormat {
-		return command.ErrArchive.With("it has format %d, but this version reads formats up to %d", a.info.Format, FleetsFormat)
+		return command.ErrSnapshotFile.With("it has format %d, but this version reads formats up to %d", a.info.Format, FleetsFormat)
 	}
 	if a.info.Reached() > math.MaxUint64/2 {
-		return command.ErrArchive.With("revision %d leaves none to go on with", a.info.Reached())
+		return command.ErrSnapshotFile.With("revision %d leaves none to go on with", a.info.Reached())
 	}
 	if a.to.Begin != nil {
 		if a.visitErr = a.to.Begin(&a.info); a.visitErr != nil {
@@ -248,12 +248,12 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 				return err
 			}
 			if !last.Less(at) || at.Rev > a.info.Revision {
-				return command.ErrArchive.With("key %q of revision %d.%d comes after %d.%d", rec.Key, at.Rev, at.K, last.Rev, last.K)
+				return command.ErrSnapshotFile.With("key %q of revision %d.%d comes after %d.%d", rec.Key, at.Rev, at.K, last.Rev, last.K)
 			}
 			// There is no such check for FleetsFormat, because an older build that makes a
 			// snapshot file from a journal does not know when to use that format.
 			if rec.TTL != 0 && a.info.Format < ExpiryFormat {
-				return command.ErrArchive.With("key %q has a TTL, which format %d does not allow", rec.Key, a.info.Format)
+				return command.ErrSnapshotFile.With("key %q has a TTL, which format %d does not allow", rec.Key, a.info.Format)
 			}
 			last = at
 			found.Count(&rec)
@@ -268,14 +268,14 @@ func (a *decoder) readState(file io.Reader, size int64) error {
 			n, used := binary.Uvarint(body)
 			if used != len(body) || n != found.Records() || found.Keys != a.info.Keys || found.Bytes != a.info.Bytes ||
 				found.Sessions != a.info.Sessions || found.Settings != a.info.Settings {
-				return command.ErrArchive.With("it does not hold as much as it says")
+				return command.ErrSnapshotFile.With("it does not hold as much as it says")
 			}
 			if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {
-				return cmp.Or(err, error(command.ErrArchive.With("something follows the end of %s", stateFile)))
+				return cmp.Or(err, error(command.ErrSnapshotFile.With("something follows the end of %s", stateFile)))
 			}
 			return nil
 		default:
-			return command.ErrArchive.With("item %q is not known", kind)
+			return command.ErrSnapshotFile.With("item %q is not known", kind)
 		}
 	}
 }
@@ -291,7 +291,7 @@ func (a *decoder) item(r *bufio.Reader) (kind byte, body []byte, err error) {
 		return 0, nil, err
 	}
 	if n > maxItemSize {
-		return 0, nil, command.ErrArchive.With("item of %d bytes", n)
+		return 0, nil, command.ErrSnapshotFile.With("item of %d bytes", n)
 	}
 	a.buf = a.buf[:0]
 	for left := int(n); left > 0; {

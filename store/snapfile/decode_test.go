@@ -75,7 +75,7 @@ func TestCheck_RejectsMalformedFiles(t *testing.T) {
 		"another format":             storetest.WithState(t, good, stateMagic+item(itemHeader, `{"Format":4}`)+item(itemEnd, "\x00")),
 		"a revision without another": storetest.WithState(t, good, stateMagic+item(itemHeader, `{"Format":1,"Revision":18446744073709551615}`)+item(itemEnd, "\x00")),
 	} {
-		if _, _, err := Check(bytes.NewReader(bad), t.TempDir()); !errors.Is(err, command.ErrArchive) {
+		if _, _, err := Check(bytes.NewReader(bad), t.TempDir()); !errors.Is(err, command.ErrSnapshotFile) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -95,7 +95,7 @@ func TestCheck_FlippedBitIsRejectedOrHarmless(t *testing.T) {
 		switch _, _, err := Check(bytes.NewReader(bad), tmp); {
 		case err == nil && slices.Equal(storetest.Unpack(t, bad), want):
 			harmless++
-		case !errors.Is(err, command.ErrArchive):
+		case !errors.Is(err, command.ErrSnapshotFile):
 			t.Errorf("bit %d of byte %d: %v", bit%8, bit/8, err)
 		}
 	}

@@ -137,22 +137,22 @@ func decodeRecord(body []byte) (at schema.Position, rec command.Record, err erro
 		}
 	}
 	if f.Failed() || len(f.Left) > 0 || k > math.MaxUint32/2 {
-		return at, rec, command.ErrArchive.With("fields of revision %d.%d", at.Rev, at.K)
+		return at, rec, command.ErrSnapshotFile.With("fields of revision %d.%d", at.Rev, at.K)
 	}
 	return at, rec, CheckRecord(at, &rec)
 }
 
-// CheckRecord returns command.ErrArchive if no state could hold the record at that position.
+// CheckRecord returns command.ErrSnapshotFile if no state could hold the record at that position.
 func CheckRecord(at schema.Position, rec *command.Record) error {
 	switch {
 	case rec.CreateRevision == 0 || rec.CreateRevision > at.Rev, rec.TTL != 0 && (schema.IsSystem(rec.Key) || command.CheckTTL(rec.TTL) != nil):
-		return command.ErrArchive.With("fields of revision %d.%d", at.Rev, at.K)
+		return command.ErrSnapshotFile.With("fields of revision %d.%d", at.Rev, at.K)
 	case rec.Key == "" || len(rec.Key) > command.MaxKey || !Includes(rec.Key) || schema.IsSystem(rec.Key) && rec.Session != "":
-		return command.ErrArchive.With("key %q cannot be stored", rec.Key)
+		return command.ErrSnapshotFile.With("key %q cannot be stored", rec.Key)
 	}
 	if id, ok := strings.CutPrefix(rec.Key, schema.SpaceSessions); ok {
 		if s, err := schema.SessionOf(rec); err != nil || s.ID != id || command.Validate(&command.SessionCreate{Session: s}) != nil {
-			return command.ErrArchive.With("session %q cannot be read", id)
+			return command.ErrSnapshotFile.With("session %q cannot be read", id)
 		}
 	}
 	return nil

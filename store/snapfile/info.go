@@ -69,7 +69,7 @@ func (i *Info) PauseCause(prefix string) string {
 // if the file lacks it.
 func (i *Info) Covers(prefix string) bool { return strings.HasPrefix(prefix, i.Prefix) }
 
-// CheckRestore returns a command.ErrArchive if a restore of prefix would delete keys only because
+// CheckRestore returns a command.ErrSnapshotFile if a restore of prefix would delete keys only because
 // the file does not cover them, or if the file covers nothing under prefix. count returns the
 // number of keys that the cluster has under a prefix.
 func (i *Info) CheckRestore(prefix string, count func(prefix string) (uint64, error)) error {
@@ -93,7 +93,7 @@ func (i *Info) CheckRestore(prefix string, count func(prefix string) (uint64, er
 // NotCovered returns the error for a use of the file that reaches beyond its prefix, and has the
 // given consequence.
 func (i *Info) NotCovered(consequence string) error {
-	err := command.ErrArchive.With("it holds only the keys that begin with %q, so %s", i.Prefix, consequence)
+	err := command.ErrSnapshotFile.With("it holds only the keys that begin with %q, so %s", i.Prefix, consequence)
 	err.Hint = fmt.Sprintf("use a complete snapshot file, or restore only that prefix with holdfast restore --from FILE --prefix %q", i.Prefix)
 	return err
 }

@@ -40,10 +40,10 @@ func (r *Replica) Apply(u Update) error {
 		if slices.ContainsFunc(u.Changes, notHeld) {
 			u.Changes = slices.DeleteFunc(slices.Clone(u.Changes), notHeld)
 		}
-		if len(u.Changes) == 0 && u.Catalog.isEmpty() && (r.stored == nil || r.Damaged() != nil) {
+		if len(u.Changes) == 0 && u.Catalog.isEmpty() && (r.stored == nil || r.Corruptions() != nil) {
 			return r.applyHead(s, u.Head)
 		}
-		if len(u.Changes) == 0 && s.isRescued() && r.Damaged() != nil {
+		if len(u.Changes) == 0 && s.isRescued() && r.Corruptions() != nil {
 			r.applyInMemory(u.Head, u.Catalog)
 			return nil
 		}
@@ -172,7 +172,7 @@ const compactStep = 256
 // version of its key obsolete, and a delete is obsolete itself. Corruption ends the step without
 // failing the transaction.
 func (w *writer) compact(m *meta, n int) {
-	if w.committed.file.damaged() != nil {
+	if w.committed.file.firstCorruption() != nil {
 		return
 	}
 	c := w.committed.versions()

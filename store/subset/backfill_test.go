@@ -75,7 +75,7 @@ func TestOpen_ReadsFormat3(t *testing.T) {
 	const sample = "testdata/format3"
 	if *writeSample {
 		r := openUnfilled(t)
-		r.Certify(time.Unix(100, 0))
+		r.RecordFresh(time.Unix(100, 0))
 		packSample(t, r, sample)
 	}
 	wantUnfilled(t, openSample(t, sample))

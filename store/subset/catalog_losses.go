@@ -15,7 +15,7 @@ const EntryLost = "~lost"
 
 // errEntryLost is the error of a read that may need a lost entry. Treating the entry as absent
 // could grant access, for example if it is a policy that denies.
-var errEntryLost = command.ErrDamaged.With("%s has lost a token, a policy, a session or a setting that this request may need", replicaName)
+var errEntryLost = command.ErrCorrupt.With("%s has lost a token, a policy, a session or a setting that this request may need", replicaName)
 
 // withLosses returns c with the entries of spare, which may be nil, and with a record of the gaps.
 func withLosses(c *Catalog, missing gaps, spare *spare) *Catalog {

@@ -27,7 +27,7 @@ func newIntactFile(t *testing.T) *intactFile {
 	r := openHolding(t, t.TempDir(), "")
 	must(t, r.Apply(next(r, numbered("k", 60, strings.Repeat("v", 50))...)))
 	must(t, r.Apply(next(r, "large", strings.Repeat("v", 5000))))
-	r.Certify(time.Unix(100, 0))
+	r.RecordFresh(time.Unix(100, 0))
 	must(t, r.Apply(next(r, "k00007", "newer", "k00059", "newer")))
 	data, err := os.ReadFile(r.path(replicaName))
 	must(t, err)
@@ -86,15 +86,15 @@ func repair(t *testing.T, r *Replica) {
 	must(t, s.Clear("", "", newest.Revision))
 	must(t, s.Add([]command.Change{set(1, 0, "repaired", "v")}))
 	must(t, s.Commit(headAt(1), command.AllKeys()))
-	must(t, r.Damaged())
+	must(t, r.Corruptions())
 	wantContents(t, r, "repaired=v")
 }
 
 // wantRightOrDamaged reads and writes a replica that became corrupt after Open.
 func (f *intactFile) wantRightOrDamaged(t *testing.T, r *Replica, what string) {
 	check := func(op string, right bool, err error) {
-		if err == nil && !right || err != nil && (!errors.Is(err, command.ErrDamaged) || r.Damaged() == nil) {
-			t.Fatalf("%s: %s has a wrong result, or error %v with damage %v", what, op, err, r.Damaged())
+		if err == nil && !right || err != nil && (!errors.Is(err, command.ErrCorrupt) || r.Corruptions() == nil) {
+			t.Fatalf("%s: %s has a wrong result, or error %v with damage %v", what, op, err, r.Corruptions())
 		}
 	}
 	v := view(t, r)
@@ -145,7 +145,7 @@ func TestReplica_SurvivesAPageThatRefersToItself(t *testing.T) {
 	for i := range int(boltfile.ByteOrder.Uint16(root[10:])) {
 		overwrite(t, r.path(replicaName), int(id)*os.Getpagesize()+boltfile.PageHeader+i*boltfile.ElementSize+8, byte(id))
 	}
-	wantError(t, r.Apply(next(r, "k", "v")), command.ErrDamaged)
+	wantError(t, r.Apply(next(r, "k", "v")), command.ErrCorrupt)
 	f.wantRightOrDamaged(t, r, "a cycle")
 }
 
@@ -154,10 +154,10 @@ func TestBeginSync_LeavesOutOnlyCorruptVersions(t *testing.T) {
 	must(t, r.Apply(next(r, "a", "1", "badkey", "2", "c", "badvalue", "d", "4")))
 	corruptText(t, r.path(replicaName), "badkey")
 	corruptText(t, r.path(replicaName), "badvalue")
-	wantError(t, errorOf(view(t, r).Get("c")), command.ErrDamaged)
-	wantError(t, r.Adopt(headAt(1), command.Subset{"a"}), command.ErrDamaged)
-	if got := copied(t, beginSync(t, r)); got != "a@1=1 d@1=4" || r.Damaged() == nil {
-		t.Errorf("the copy has %q, and the damage is %v", got, r.Damaged())
+	wantError(t, errorOf(view(t, r).Get("c")), command.ErrCorrupt)
+	wantError(t, r.Adopt(headAt(1), command.Subset{"a"}), command.ErrCorrupt)
+	if got := copied(t, beginSync(t, r)); got != "a@1=1 d@1=4" || r.Corruptions() == nil {
+		t.Errorf("the copy has %q, and the damage is %v", got, r.Corruptions())
 	}
 }
 
@@ -166,9 +166,9 @@ func TestBeginSync_ReplacesACorruptWorkingCopy(t *testing.T) {
 	must(t, r.Apply(next(r, "a", "value")))
 	s := beginSync(t, r)
 	corruptText(t, r.path(workName), "value")
-	wantError(t, s.Commit(headAt(1), command.AllKeys()), command.ErrDamaged)
+	wantError(t, s.Commit(headAt(1), command.AllKeys()), command.ErrCorrupt)
 	must(t, s.Close())
-	must(t, r.Damaged())
+	must(t, r.Corruptions())
 	must(t, beginSync(t, r).Commit(headAt(1), command.AllKeys()))
 	wantContents(t, r, "a=value")
 }
@@ -181,7 +181,7 @@ func TestOpen_DetectsAFreelistThatOverlapsAnotherPage(t *testing.T) {
 		if last, _ := rd.lastCommit(); last.Freelist+1 < last.Pages {
 			tried++
 			overwrite(t, filepath.Join(dir, replicaName), int(last.Freelist*rd.pageSize)+12, 1)
-			if open(t, dir).Damaged() == nil {
+			if open(t, dir).Corruptions() == nil {
 				t.Fatalf("page %d was accepted with an overflow page", last.Freelist)
 			}
 		}
@@ -210,7 +210,7 @@ func TestOpen_AcceptsADeepTreeThatGrowsAndShrinks(t *testing.T) {
 		}
 		must(t, r.Apply(u))
 		if round%10 == 9 {
-			must(t, errors.Join(r.Damaged(), r.Close()))
+			must(t, errors.Join(r.Corruptions(), r.Close()))
 			if r = open(t, r.dir); r.Stats().Keys != uint64(len(live)) || r.State().Head != u.Head {
 				t.Fatalf("round %d: %+v, want %d keys", round, r.Stats(), len(live))
 			}

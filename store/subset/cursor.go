@@ -135,7 +135,7 @@ func (c *cursor) corruptBody() error {
 	f := c.tree.file
 	err := f.corrupt(errChecksum)
 	if v := (version{}); v.decode(c.key) {
-		err = command.ErrDamaged.With("key %q at revision %d is corrupt in %s", v.key, v.at.Revision, f.name)
+		err = command.ErrCorrupt.With("key %q at revision %d is corrupt in %s", v.key, v.at.Revision, f.name)
 	}
 	return err
 }

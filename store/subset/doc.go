@@ -47,7 +47,7 @@
 //
 // Reads verify each record that they use, and both neighbors of each key that they search for. They
 // do not use bbolt's cursors, which would follow a corrupt page into an endless recursion. Corruption
-// that they find is reported as command.ErrDamaged, and the next Sync repairs it.
+// that they find is reported as command.ErrCorrupt, and the next Sync repairs it.
 //
 // A file that is corrupt or cannot be written is never changed or removed, except by the Commit that
 // replaces it. Open and Replica.Check rescue it instead: they collect its intact records, also from

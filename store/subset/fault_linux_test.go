@@ -91,7 +91,7 @@ func TestReplica_RecoversFromAnyFailedOperation(t *testing.T) {
 			for _, step := range durableSteps {
 				before := keysSummary(t, r)
 				if err := step(r); err != nil {
-					if keysSummary(t, r) != before || r.Damaged() != nil {
+					if keysSummary(t, r) != before || r.Corruptions() != nil {
 						t.Fatalf("%v in operation %s has changed the replica: %v", errno, disk.Met(), err)
 					}
 					if err := step(r); err != nil {
@@ -111,10 +111,10 @@ func TestReplica_RecoversFromAnyFailedOperation(t *testing.T) {
 func TestReplica_DoesNotSyncAHeadOrAProof(t *testing.T) {
 	disk := faultfs.Mount(t)
 	r := openHolding(t, disk.Path(), "")
-	r.Certify(time.Unix(99, 0)) // only the first proof is synced
+	r.RecordFresh(time.Unix(99, 0)) // only the first proof is synced
 	before := disk.Ops()
 	must(t, r.Apply(Update{Head: Head{Revision: 9, Oldest: 9}}))
-	r.Certify(time.Unix(100, 0))
+	r.RecordFresh(time.Unix(100, 0))
 	ops := disk.Trace()[before:]
 	if len(ops) != 2 || slices.ContainsFunc(ops, func(op string) bool { return !strings.Contains(op, "write") }) {
 		t.Errorf("operations %q", ops)

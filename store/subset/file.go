@@ -46,8 +46,8 @@ type file struct {
 	name string
 	log  hclog.Logger
 	refs atomic.Int64
-	// damage is the first corruption that was found.
-	damage atomic.Pointer[error]
+	// corruption is the first corruption that was found.
+	corruption atomic.Pointer[error]
 	// stuck is set if bbolt has panicked while it may have held a lock. It must not be called again.
 	stuck atomic.Bool
 }
@@ -119,7 +119,7 @@ func (f *file) guard(fn func() error) error {
 // check is like guard, for a function whose errors all mean corruption.
 func (f *file) check(fn func() error) error {
 	err := f.guard(fn)
-	if err != nil && !errors.Is(err, command.ErrDamaged) {
+	if err != nil && !errors.Is(err, command.ErrCorrupt) {
 		return f.corrupt(err)
 	}
 	return err
@@ -128,31 +128,31 @@ func (f *file) check(fn func() error) error {
 // guardLocks is like guard, for a call in which bbolt holds a lock that a panic does not release.
 func (f *file) guardLocks(fn func() error) error {
 	if f.stuck.Load() {
-		return f.damaged()
+		return f.firstCorruption()
 	}
 	err := f.guard(fn)
-	if errors.Is(err, command.ErrDamaged) {
+	if errors.Is(err, command.ErrCorrupt) {
 		f.stuck.Store(true)
 	}
 	return err
 }
 
-// corrupt records a problem of the file, and returns it as command.ErrDamaged.
+// corrupt records a problem of the file, and returns it as command.ErrCorrupt.
 func (f *file) corrupt(problem error) error {
-	err := command.ErrDamaged.With("%s: %v", f.name, problem)
+	err := command.ErrCorrupt.With("%s: %v", f.name, problem)
 	f.note(err)
 	return err
 }
 
 func (f *file) note(err error) {
-	if f.damage.CompareAndSwap(nil, &err) {
+	if f.corruption.CompareAndSwap(nil, &err) {
 		f.log.Error("the replica is corrupt, and must be synchronized with its upstream", "error", err)
 	}
 }
 
-// damaged returns the first corruption that was found, or nil.
-func (f *file) damaged() error {
-	if err := f.damage.Load(); err != nil {
+// firstCorruption returns the first corruption that was found, or nil.
+func (f *file) firstCorruption() error {
+	if err := f.corruption.Load(); err != nil {
 		return *err
 	}
 	return nil

@@ -19,7 +19,7 @@ var writeSample = flag.Bool("write-sample", false, "write the sample of the curr
 func createSample(t *testing.T, to string) {
 	r := openHolding(t, t.TempDir(), "a/", "b/")
 	must(t, r.Apply(next(r, "a/1", "old", "a/\x00", "zero", "b/1", "gone")))
-	r.Certify(time.Unix(100, 0))
+	r.RecordFresh(time.Unix(100, 0))
 	must(t, r.Apply(Update{
 		Head: headAt(3), Changes: []command.Change{set(2, 0, "a/1", "new"), deleted(3, "b/1")},
 		Catalog: CatalogDiff{Put: []Entry{jsonEntry(EntryOfSetting+"limit", 7)}},
@@ -68,8 +68,8 @@ func TestOpen_ReadsFormat1(t *testing.T) {
 	v := view(t, r)
 	limit, _, _ := v.Setting("limit")
 	gone, err := v.ChangeAt(command.Position{Revision: 1, K: 2})
-	if err != nil || string(gone.Record.Value) != "gone" || string(limit) != "7" || v.Head() != headAt(9) || r.LastCertified().Unix() != 100 {
-		t.Errorf("change %+v with error %v, setting %q, head %+v, certified at %v", gone, err, limit, v.Head(), r.LastCertified())
+	if err != nil || string(gone.Record.Value) != "gone" || string(limit) != "7" || v.Head() != headAt(9) || r.LastFresh().Unix() != 100 {
+		t.Errorf("change %+v with error %v, setting %q, head %+v, certified at %v", gone, err, limit, v.Head(), r.LastFresh())
 	}
 	must(t, r.Apply(next(r, "b/2", "v")))
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // errCatalogOutdated is the damage of a replica that cannot tell which entries its last commit withdrew.
-var errCatalogOutdated = command.ErrDamaged.With("%s has lost its last commit, so this edge may accept a deleted token until it has a link", replicaName)
+var errCatalogOutdated = command.ErrCorrupt.With("%s has lost its last commit, so this edge may accept a deleted token until it has a link", replicaName)
 
 // salvageCatalog looks in the file for the catalog of a commit after the current one, to which Open may
 // have fallen back. It is for a replica without a spare file, such as one that an older version wrote.

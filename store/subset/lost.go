@@ -54,7 +54,7 @@ func (l *Loss) locate() error {
 		}
 		then, thenErr := l.own.get(theirs.Record.Key, at)
 		now, nowErr := l.own.get(theirs.Record.Key, l.own.head.Revision)
-		if err := cmp.Or(thenErr, nowErr); errors.Is(err, command.ErrDamaged) {
+		if err := cmp.Or(thenErr, nowErr); errors.Is(err, command.ErrCorrupt) {
 			return nil // a corrupt key proves nothing
 		} else if err != nil {
 			return err
@@ -92,7 +92,7 @@ func (l *Loss) Each(fn func(*command.Change) error) (err error) {
 }
 
 // Incomplete reports whether Each may have skipped changes, because the replica is corrupt.
-func (l *Loss) Incomplete() bool { return l.own.rd.file.damaged() != nil }
+func (l *Loss) Incomplete() bool { return l.own.rd.file.firstCorruption() != nil }
 
 // Compacted returns the replica's compaction point if Each may lack a lost delete from before it, and otherwise 0.
 // Such a delete shows as a key that the upstream has had since then, and that the replica lacks.
@@ -106,7 +106,7 @@ func (l *Loss) Compacted() (revision uint64, err error) {
 			return nil
 		}
 		own, err := l.own.get(theirs.Record.Key, l.own.head.Revision)
-		if errors.Is(err, command.ErrDamaged) {
+		if errors.Is(err, command.ErrCorrupt) {
 			return nil // Incomplete reports that
 		}
 		if own.At.Revision == 0 {

@@ -19,7 +19,7 @@ import (
 
 // Open opens or creates the replica in dir, which only one process may use. It verifies the whole
 // replica. If that is corrupt, or if the disk cannot be written, Open leaves the file as it is and
-// returns a replica that serves what can be read; see Damaged and DiskError. log may be nil.
+// returns a replica that serves what can be read; see Corruptions and DiskError. log may be nil.
 func Open(dir string, log hclog.Logger) (*Replica, error) {
 	if log == nil {
 		log = hclog.NewNullLogger()
@@ -60,9 +60,9 @@ func (r *Replica) open() error {
 			return err
 		}
 	}
-	var damage error
-	if errors.Is(cause, command.ErrDamaged) {
-		damage, cause = cause, nil
+	var corruption error
+	if errors.Is(cause, command.ErrCorrupt) {
+		corruption, cause = cause, nil
 	}
 	cause = cmp.Or(cause, removeFiles(r.path(newName)))
 	if checkDisk(r.dir) != nil { // updates and revocations need the space more than a download does
@@ -84,13 +84,13 @@ func (r *Replica) open() error {
 	r.prepareUnstored() // revocations need the space more than the spare copies do
 	if spare.hasLaterCatalog(s) {
 		r.setInMemory(s.Head.WithCatalogOf(spare.meta.head), spare.catalog.DiffFrom(s.Catalog))
-	} else if damage != nil && (spare == nil || spare.meta.commit != s.meta.commit) {
+	} else if corruption != nil && (spare == nil || spare.meta.commit != s.meta.commit) {
 		r.salvageCatalog(p)
 	} else {
 		r.saveSpare(s)
 	}
-	if damage != nil {
-		s.reader.file.note(damage)
+	if corruption != nil {
+		s.reader.file.note(corruption)
 	}
 	r.loadUnstored(spare)
 	r.resumeWork()
@@ -118,10 +118,10 @@ func (r *Replica) openExisting() (*file, error) {
 	}
 	if err := cmp.Or(boltfile.CheckMetas(path), boltfile.Verify(path)); err != nil {
 		_, ofSystem := errors.AsType[*fs.PathError](err)
-		if ofSystem = ofSystem || disk.Remedy(err) != ""; ofSystem && !errors.Is(err, syscall.EIO) || errors.Is(err, command.ErrDamaged) {
+		if ofSystem = ofSystem || disk.Remedy(err) != ""; ofSystem && !errors.Is(err, syscall.EIO) || errors.Is(err, command.ErrCorrupt) {
 			return nil, err // an error of the system does not show that the file is corrupt
 		}
-		return nil, command.ErrDamaged.With("%s: %v", replicaName, err)
+		return nil, command.ErrCorrupt.With("%s: %v", replicaName, err)
 	}
 	return openDurable(path, hclog.NewNullLogger()) // the caller logs corruption
 }
@@ -169,7 +169,7 @@ func (r *Replica) Close() error {
 	close(s.replaced)
 	s.reader.release()
 	r.watches.WakeAll()
-	if r.work != nil && r.work.file.damaged() != nil {
+	if r.work != nil && r.work.file.firstCorruption() != nil {
 		r.eraseWork()
 	}
 	r.closeWork()

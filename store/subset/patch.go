@@ -46,7 +46,7 @@ func (s *snapshot) lostVersions() (lost []version) {
 				lost = append(lost, v)
 			}
 		}
-	} else if s.reader.file.damaged() != nil {
+	} else if s.reader.file.firstCorruption() != nil {
 		lost, _ = s.reader.corruptVersions(s.meta.totals)
 	}
 	return lost
@@ -141,7 +141,7 @@ func (r *Replica) Patch(head Head, fetch func(command.Versions) ([]command.Chang
 		if f != s.reader.file {
 			f.log = r.log
 		}
-		f.damage.Store(nil)
+		f.corruption.Store(nil)
 		r.beginGeneration(newSnapshot(rd, m, s.Catalog, s.decoded))
 		return nil
 	})

@@ -46,7 +46,7 @@ func (r *Replica) withReserve(write func() error) error {
 // lendReserve gives the space of the reserve to the repair of a corrupt file, from which nothing can be
 // deleted in place. If the repair is abandoned, dropWork takes the space back.
 func (r *Replica) lendReserve() {
-	if r.Damaged() != nil && r.LacksRoomForSync() && os.Truncate(r.path(reserveName), 0) == nil {
+	if r.Corruptions() != nil && r.LacksRoomForSync() && os.Truncate(r.path(reserveName), 0) == nil {
 		r.reserveLent = true
 	}
 }
@@ -55,7 +55,7 @@ func (r *Replica) lendReserve() {
 // Later commits reuse their pages. It then returns the free pages to the file system, so that a copy may fit.
 func (r *Replica) reclaim() error {
 	s := r.current.Load()
-	if r.reclaimed || !s.meta.unerased && r.noRoom.Problem() == nil || s.isRescued() || r.Damaged() != nil {
+	if r.reclaimed || !s.meta.unerased && r.noRoom.Problem() == nil || s.isRescued() || r.Corruptions() != nil {
 		return nil
 	}
 	// The steps begin small, and grow as the earlier ones free pages.
@@ -64,7 +64,7 @@ func (r *Replica) reclaim() error {
 		wasFree := s.reader.freeList(s.reader.commit)
 		err := r.withReserve(func() error { return r.deleteUnused(n) })
 		switch next := r.current.Load(); {
-		case r.Damaged() != nil:
+		case r.Corruptions() != nil:
 			return nil
 		case disk.Full(err) && n > 1:
 			n /= 2

@@ -58,9 +58,9 @@ func (r *Replica) snapshotOf(res *rescued, t tree, done func()) *snapshot {
 	s := newSnapshot(rd, res.meta, res.catalog, decodeCatalog(res.catalog))
 	switch {
 	case res.commit.Pages == 0 && len(t.data) > 0:
-		t.file.note(command.ErrDamaged.With("%s has no usable commit, so this edge serves no keys until it has fetched them again", replicaName))
+		t.file.note(command.ErrCorrupt.With("%s has no usable commit, so this edge serves no keys until it has fetched them again", replicaName))
 	case res.lostVersions > 0 || len(res.remains.gaps) > 0 || s.HasLostEntries():
-		t.file.note(command.ErrDamaged.With("%s has lost %s", replicaName, res.describeLosses(s.decoded.lost)))
+		t.file.note(command.ErrCorrupt.With("%s has lost %s", replicaName, res.describeLosses(s.decoded.lost)))
 	}
 	return s
 }
@@ -122,13 +122,13 @@ func (r *Replica) Check() {
 	}
 	var err error
 	switch s := r.current.Load(); {
-	case r.Damaged() != nil && !s.isRescued():
+	case r.Corruptions() != nil && !s.isRescued():
 		r.confine(s)
-	case r.Damaged() == nil && s.isRescued():
-		if err = r.reopen(s); errors.Is(err, command.ErrDamaged) {
+	case r.Corruptions() == nil && s.isRescued():
+		if err = r.reopen(s); errors.Is(err, command.ErrCorrupt) {
 			err = nil
 		}
-	case r.Damaged() == nil && r.stored != nil:
+	case r.Corruptions() == nil && r.stored != nil:
 		err = r.applyRecords(s, &Update{Head: s.Head})
 	}
 	r.repairUnstored()
@@ -160,11 +160,11 @@ func (r *Replica) confine(s *snapshot) {
 // reopen replaces a rescued snapshot, whose file could not be written, with one that can be.
 func (r *Replica) reopen(s *snapshot) error {
 	f := s.reader.file
-	if err := f.damaged(); err != nil {
+	if err := f.firstCorruption(); err != nil {
 		return err
 	}
 	loaded, err := r.loadOrCreate()
-	if errors.Is(err, command.ErrDamaged) {
+	if errors.Is(err, command.ErrCorrupt) {
 		f.note(err)
 	}
 	if err != nil {

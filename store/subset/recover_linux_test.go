@@ -21,7 +21,7 @@ func TestOpen_ServesAReadOnlyDiskAndWritesWhenItCan(t *testing.T) {
 	must(t, r.Apply(Update{Catalog: subsetDiff("")}))
 	must(t, r.Adopt(Head{}, []string{""}))
 	must(t, r.Apply(next(r, "a", "1")))
-	r.Certify(time.Unix(100, 0))
+	r.RecordFresh(time.Unix(100, 0))
 	must(t, r.Close())
 
 	remount(syscall.MS_RDONLY)
@@ -30,8 +30,8 @@ func TestOpen_ServesAReadOnlyDiskAndWritesWhenItCan(t *testing.T) {
 	wantError(t, r.DiskError(), syscall.EROFS)
 	must(t, r.Apply(Update{Head: headAt(5)}))
 	wantError(t, r.Apply(next(r, "b", "2")), syscall.EROFS)
-	if r.LastCertified().Unix() != 100 || r.Damaged() != nil {
-		t.Errorf("certified at %v, with damage %v", r.LastCertified(), r.Damaged())
+	if r.LastFresh().Unix() != 100 || r.Corruptions() != nil {
+		t.Errorf("certified at %v, with damage %v", r.LastFresh(), r.Corruptions())
 	}
 	remount(0)
 	r.Check()

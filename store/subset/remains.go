@@ -57,7 +57,7 @@ func (r *remains) search(key []byte) (i int, found bool) {
 }
 
 // errGap is the error of a read that may need a record of which nothing is left.
-var errGap = command.ErrDamaged.With("%s has lost a page that this read may need", replicaName)
+var errGap = command.ErrCorrupt.With("%s has lost a page that this read may need", replicaName)
 
 // moveInRemains moves to the record with index i, or to the end. It fails if a record between from
 // and that one may be missing, and then stays just before the record, so that skip continues there.

@@ -106,10 +106,10 @@ func (r *Replica) WaitRevision(ctx context.Context, rev uint64) error {
 	}
 }
 
-// Certify records the wall time at which the current state was known to be fresh. It replaces the
+// RecordFresh records the wall time at which the current state was known to be fresh. It replaces the
 // recorded time even if that is later, because the clock may have been ahead. The time survives a
 // process crash immediately, and a power loss after the next commit.
-func (r *Replica) Certify(wall time.Time) {
+func (r *Replica) RecordFresh(wall time.Time) {
 	r.publishing.Lock()
 	defer r.publishing.Unlock()
 	if r.closed.Load() || wall.IsZero() {
@@ -120,18 +120,18 @@ func (r *Replica) Certify(wall time.Time) {
 	_ = r.saveProgress(r.current.Load()) // after a restart, an older time only overstates the staleness
 }
 
-// LastCertified returns the last time passed to Certify, including before a restart, or the zero
+// LastFresh returns the last time passed to RecordFresh, including before a restart, or the zero
 // time if there is none.
-func (r *Replica) LastCertified() time.Time {
+func (r *Replica) LastFresh() time.Time {
 	if wall := r.certified.Load(); wall != 0 {
 		return time.Unix(0, wall)
 	}
 	return time.Time{}
 }
 
-// Damaged returns the first corruption that has been found in the replica, or nil. A Sync repairs
+// Corruptions returns the first corruption that has been found in the replica, or nil. A Sync repairs
 // it.
-func (r *Replica) Damaged() error { return r.current.Load().reader.file.damaged() }
+func (r *Replica) Corruptions() error { return r.current.Load().reader.file.firstCorruption() }
 
 // Stats holds a replica's figures for metrics.
 type Stats struct {
@@ -162,8 +162,8 @@ func (r *Replica) saveProgress(s *snapshot) error {
 func (r *Replica) publish(s *snapshot) {
 	r.publishing.Lock()
 	defer r.publishing.Unlock()
-	if r.certified.Load() != s.meta.certified { // Certify was called during the commit
-		_ = r.saveProgress(s) // as in Certify
+	if r.certified.Load() != s.meta.certified { // RecordFresh was called during the commit
+		_ = r.saveProgress(s) // as in RecordFresh
 	}
 	// If the header of this commit is torn later, only the spare keeps Open from falling back to the
 	// previous commit, which may have a token that this one has deleted.

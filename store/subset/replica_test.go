@@ -29,8 +29,8 @@ func TestReplica_KeepsItsStateAcrossACrash(t *testing.T) {
 	must(t, s.Commit(headAt(2), command.Subset{"a/"}))
 	must(t, r.Apply(Update{Head: headAt(3), Changes: []command.Change{deleted(3, "a/1")}}))
 	must(t, r.Apply(Update{Head: headAt(9)}))
-	r.Certify(time.Unix(500, 0)) // by a clock that was ahead
-	r.Certify(time.Unix(100, 0))
+	r.RecordFresh(time.Unix(500, 0)) // by a clock that was ahead
+	r.RecordFresh(time.Unix(100, 0))
 
 	again := open(t, crashed(t, r))
 	wantContents(t, again, "a/2=two a/3=three")
@@ -38,7 +38,7 @@ func TestReplica_KeepsItsStateAcrossACrash(t *testing.T) {
 	if is.Head != headAt(9) || is.Generation != 2 || is.Catalog.Digest() != was.Catalog.Digest() || again.Stats() != r.Stats() {
 		t.Errorf("state %+v with %+v, want %+v with %+v", is, again.Stats(), was, r.Stats())
 	}
-	if got := again.LastCertified(); !got.Equal(time.Unix(100, 0)) {
+	if got := again.LastFresh(); !got.Equal(time.Unix(100, 0)) {
 		t.Errorf("last certified at %v", got)
 	}
 }
@@ -46,20 +46,20 @@ func TestReplica_KeepsItsStateAcrossACrash(t *testing.T) {
 func TestReplica_IgnoresTheHeadFileOfAnotherCommit(t *testing.T) {
 	r := openHolding(t, t.TempDir(), "")
 	must(t, r.Apply(Update{Head: headAt(5)}))
-	r.Certify(time.Unix(100, 0))
+	r.RecordFresh(time.Unix(100, 0))
 	older := crashed(t, r)
 	must(t, r.Apply(next(r, "a", "v")))
-	if again := open(t, crashed(t, r)); again.State().Head != headAt(6) || again.LastCertified().Unix() != 100 {
-		t.Errorf("head %+v, certified at %v", again.State().Head, again.LastCertified())
+	if again := open(t, crashed(t, r)); again.State().Head != headAt(6) || again.LastFresh().Unix() != 100 {
+		t.Errorf("head %+v, certified at %v", again.State().Head, again.LastFresh())
 	}
 
-	r.Certify(time.Unix(200, 0))
+	r.RecordFresh(time.Unix(200, 0))
 	newer, err := os.ReadFile(r.path(headName))
 	must(t, err)
 	storetest.Write(t, older+"/"+headName, newer)
 	must(t, os.Remove(older+"/"+spareName))
-	if again := open(t, older); again.State().Head != (Head{}) || !again.LastCertified().IsZero() {
-		t.Errorf("an older file has head %+v, certified at %v", again.State().Head, again.LastCertified())
+	if again := open(t, older); again.State().Head != (Head{}) || !again.LastFresh().IsZero() {
+		t.Errorf("an older file has head %+v, certified at %v", again.State().Head, again.LastFresh())
 	}
 }
 
@@ -163,7 +163,7 @@ func TestReplica_ViewsSeeOneUpdate(t *testing.T) {
 				}
 				rev = v.Revision()
 				v.Close()
-				r.Certify(time.Now())
+				r.RecordFresh(time.Now())
 			}
 		})
 	}
@@ -260,7 +260,7 @@ func TestClose_EndsEverythingButOpenViews(t *testing.T) {
 	for _, err := range []error{viewErr, syncErr, r.Apply(next(r)), r.Adopt(Head{}, nil), s.Clear("", "", newest.Revision), s.Commit(Head{}, nil)} {
 		wantError(t, err, command.ErrStopping)
 	}
-	r.Certify(time.Now())
+	r.RecordFresh(time.Now())
 	if got, err := list(v); got != "a=v" {
 		t.Errorf("the open view has %q: %v", got, err)
 	}

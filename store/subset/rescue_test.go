@@ -71,7 +71,7 @@ func newSpecimen(t *testing.T, settingSize int) *specimen {
 		sp.before = readFile(t, r.path(replicaName))
 		must(t, r.Apply(u))
 		m.certified = time.Unix(int64(100*m.revision), 0)
-		r.Certify(m.certified)
+		r.RecordFresh(m.certified)
 	}
 	values, settings := map[string]string{"l/large": strings.Repeat("L", 9000)}, map[string]string{}
 	for i := range 120 {
@@ -121,12 +121,12 @@ func (sp *specimen) open(t *testing.T, what string, edit func(files map[string][
 	return o
 }
 
-// compare fails unless every read of r has the model's result or command.ErrDamaged.
+// compare fails unless every read of r has the model's result or command.ErrCorrupt.
 func (sp *specimen) compare(t *testing.T, what string, r *Replica) (o outcome) {
 	t.Helper()
 	m := &sp.last
 	switch revision := r.State().Head.Revision; {
-	case revision == 0 && r.Damaged() != nil && r.LastCertified().IsZero():
+	case revision == 0 && r.Corruptions() != nil && r.LastFresh().IsZero():
 		return outcome{empty: true}
 	case revision == sp.previous.revision:
 		m, o.fellBack = &sp.previous, true
@@ -137,13 +137,13 @@ func (sp *specimen) compare(t *testing.T, what string, r *Replica) (o outcome) {
 	if r.State().Head.CatalogRevision == sp.last.revision { // the spare may have kept the newest catalog
 		settings = sp.last.settings
 	}
-	if at := r.LastCertified(); at.IsZero() || at.After(m.certified) {
+	if at := r.LastFresh(); at.IsZero() || at.After(m.certified) {
 		t.Fatalf("%s: revision %d claims to be fresh as of %v", what, m.revision, at.Unix())
 	}
 	failed := func(op string, right bool, err error) bool {
 		t.Helper()
-		if err == nil && !right || err != nil && (!errors.Is(err, command.ErrDamaged) || r.Damaged() == nil) {
-			t.Fatalf("%s: %.40s has a wrong result, or error %v with damage %v", what, op, err, r.Damaged())
+		if err == nil && !right || err != nil && (!errors.Is(err, command.ErrCorrupt) || r.Corruptions() == nil) {
+			t.Fatalf("%s: %.40s has a wrong result, or error %v with damage %v", what, op, err, r.Corruptions())
 		}
 		return err != nil
 	}
@@ -370,11 +370,11 @@ func TestOpen_DetectsAPageWithTheContentOfAnother(t *testing.T) {
 func TestOpen_KeepsAProofIfTheHeadFileIsTorn(t *testing.T) {
 	r := openHolding(t, t.TempDir(), "")
 	must(t, r.Apply(next(r, "k", "v")))
-	r.Certify(time.Unix(100, 0))
+	r.RecordFresh(time.Unix(100, 0))
 	dir := crashed(t, r)
 	overwrite(t, filepath.Join(dir, headName), 5, 0xff)
-	if r = open(t, dir); r.LastCertified().Unix() != 100 || r.Damaged() != nil {
-		t.Errorf("certified at %v, with damage %v", r.LastCertified(), r.Damaged())
+	if r = open(t, dir); r.LastFresh().Unix() != 100 || r.Corruptions() != nil {
+		t.Errorf("certified at %v, with damage %v", r.LastFresh(), r.Corruptions())
 	}
 }
 
@@ -405,18 +405,18 @@ func TestApply_CompletesTheCatalogOfACorruptReplica(t *testing.T) {
 	corruptText(t, intact.path(replicaName), "secret-05")
 	must(t, os.Remove(intact.path(settingsName)))
 	r := open(t, sp.dir)
-	wantError(t, r.Apply(next(r, "k/new", "v")), command.ErrDamaged)
-	wantError(t, r.Adopt(r.State().Head, r.State().Held), command.ErrDamaged)
+	wantError(t, r.Apply(next(r, "k/new", "v")), command.ErrCorrupt)
+	wantError(t, r.Adopt(r.State().Head, r.State().Held), command.ErrCorrupt)
 
 	must(t, r.Apply(Update{Head: r.State().Head, Catalog: whole.DiffFrom(r.State().Catalog)}))
-	if o := sp.compare(t, "with the catalog", r); len(o.settings) > 0 || r.Damaged() == nil {
-		t.Errorf("%+v, with damage %v", o, r.Damaged())
+	if o := sp.compare(t, "with the catalog", r); len(o.settings) > 0 || r.Corruptions() == nil {
+		t.Errorf("%+v, with damage %v", o, r.Corruptions())
 	}
 	must(t, beginSync(t, r).Commit(r.State().Head, r.State().Held))
 	must(t, r.Close())
 	r = open(t, sp.dir)
-	if o := sp.compare(t, "repaired", r); len(o.keys)+len(o.settings) > 0 || r.Damaged() != nil {
-		t.Errorf("%+v, with damage %v", o, r.Damaged())
+	if o := sp.compare(t, "repaired", r); len(o.keys)+len(o.settings) > 0 || r.Corruptions() != nil {
+		t.Errorf("%+v, with damage %v", o, r.Corruptions())
 	}
 }
 
@@ -428,7 +428,7 @@ func TestView_FailsAScanAtOnceIfItWouldReachALostKey(t *testing.T) {
 	corruptText(t, filepath.Join(dir, replicaName), "to be corrupted")
 	v := view(t, open(t, dir))
 	onePage := func(command.Record) bool { return false }
-	wantError(t, v.Scan("", "", onePage), command.ErrDamaged)
+	wantError(t, v.Scan("", "", onePage), command.ErrCorrupt)
 	must(t, v.Scan("a", "", onePage))
 	must(t, v.Scan("", "b", onePage))
 	must(t, v.ScanKeys("", "", func(string, uint64) bool { return true }))
@@ -469,7 +469,7 @@ func TestView_ListsTheReadableLocksOfACorruptReplica(t *testing.T) {
 	corruptText(t, r.Path(), "to be corrupted")
 	for _, r := range []*Replica{r, open(t, crashed(t, r))} {
 		var keys string
-		wantError(t, view(t, r).Locks("", func(key, _ string) bool { keys += key; return true }), command.ErrDamaged)
+		wantError(t, view(t, r).Locks("", func(key, _ string) bool { keys += key; return true }), command.ErrCorrupt)
 		if keys != "ac" {
 			t.Errorf("got the locks %q, want a and c", keys)
 		}

@@ -55,7 +55,7 @@ func (r *Replica) HasWithdrawnKeys() bool { return r.current.Load().meta.unerase
 // eraseWithdrawn rewrites the file without the keys that are no longer held, if it has any and there is room.
 func (r *Replica) eraseWithdrawn() error {
 	s := r.current.Load()
-	if !s.meta.unerased || r.sync != nil || s.isRescued() || r.Damaged() != nil {
+	if !s.meta.unerased || r.sync != nil || s.isRescued() || r.Corruptions() != nil {
 		return nil
 	}
 	err := r.ifRoom(&r.noRoomToErase, func(s *snapshot) error {
@@ -66,7 +66,7 @@ func (r *Replica) eraseWithdrawn() error {
 		}
 		return err
 	})(s)
-	if disk.Full(err) || r.Damaged() != nil {
+	if disk.Full(err) || r.Corruptions() != nil {
 		return nil
 	}
 	return err

@@ -66,7 +66,7 @@ func TestOpen_KeepsALargeCatalogIfAnyPageIsTorn(t *testing.T) {
 		for i := range 64 {
 			got, err := readSetting(t, opened, fmt.Sprintf("%s%02x", command.SettingsOfSecrets, 4*i))
 			if got == "" || err != nil {
-				t.Fatalf("page %d: token %d is lost, with error %v and damage %v", at/size, i, err, opened.Damaged())
+				t.Fatalf("page %d: token %d is lost, with error %v and damage %v", at/size, i, err, opened.Corruptions())
 			}
 		}
 		must(t, opened.Close())
@@ -85,7 +85,7 @@ func TestOpen_IgnoresAnOutdatedSettingsFile(t *testing.T) {
 		if !current {
 			storetest.Write(t, filepath.Join(dir, settingsName), outdated)
 		}
-		if got, err := readSetting(t, open(t, dir), "acl/policy/p"); current && got != "denies" || !current && !errors.Is(err, command.ErrDamaged) {
+		if got, err := readSetting(t, open(t, dir), "acl/policy/p"); current && got != "denies" || !current && !errors.Is(err, command.ErrCorrupt) {
 			t.Errorf("the file is current: %v; the policy is %q, with error %v", current, got, err)
 		}
 	}

@@ -18,7 +18,7 @@ func TestOpen_ReadsSpareFormat1(t *testing.T) {
 	if *writeSample {
 		r := openHolding(t, t.TempDir(), "a/")
 		must(t, r.Apply(next(r, "a/1", "one", "a/2", "two")))
-		r.Certify(time.Unix(100, 0))
+		r.RecordFresh(time.Unix(100, 0))
 		packSample(t, r, sample)
 		storetest.Write(t, filepath.Join(sample, spareName), readFile(t, r.path(spareName)))
 	}
@@ -33,8 +33,8 @@ func TestOpen_ReadsSpareFormat1(t *testing.T) {
 	corruptText(t, filepath.Join(dir, replicaName), EntrySubset)
 	r := open(t, dir)
 	wantContents(t, r, "a/1=one a/2=two")
-	if r.Damaged() == nil || r.LastCertified().Unix() != 100 {
-		t.Errorf("certified at %v, with damage %v", r.LastCertified(), r.Damaged())
+	if r.Corruptions() == nil || r.LastFresh().Unix() != 100 {
+		t.Errorf("certified at %v, with damage %v", r.LastFresh(), r.Corruptions())
 	}
 }
 
@@ -43,9 +43,9 @@ func TestOpen_IgnoresTheSpareOfAnotherFile(t *testing.T) {
 	for range 5 {
 		must(t, old.Apply(next(old, "k", "old")))
 	}
-	old.Certify(time.Unix(200, 0))
+	old.RecordFresh(time.Unix(200, 0))
 	r := openHolding(t, t.TempDir(), "")
-	r.Certify(time.Unix(100, 0))
+	r.RecordFresh(time.Unix(100, 0))
 	must(t, r.Apply(next(r, "k", "new")))
 	dir := crashed(t, r)
 	storetest.Write(t, filepath.Join(dir, spareName), readFile(t, old.path(spareName)))
@@ -53,8 +53,8 @@ func TestOpen_IgnoresTheSpareOfAnotherFile(t *testing.T) {
 	overwrite(t, filepath.Join(dir, replicaName), int(olderMeta)*os.Getpagesize()+16, 0)
 	r = open(t, dir)
 	wantContents(t, r, "k=new")
-	if r.LastCertified().Unix() != 100 {
-		t.Errorf("certified at %v", r.LastCertified())
+	if r.LastFresh().Unix() != 100 {
+		t.Errorf("certified at %v", r.LastFresh())
 	}
 }
 
@@ -97,7 +97,7 @@ func TestOpen_RevivesNoTokenSilentlyWithoutASpare(t *testing.T) {
 		u = next(r, "z", "value")
 		u.Catalog.Delete = []string{token}
 		must(t, r.Apply(u))
-		r.Certify(time.Unix(100, 0))
+		r.RecordFresh(time.Unix(100, 0))
 		whole, size := readFile(t, r.path(replicaName)), os.Getpagesize()
 		for at := 0; at < len(bytes.TrimRight(whole, "\x00")); at += size {
 			dir, file := crashed(t, r), bytes.Clone(whole)
@@ -107,7 +107,7 @@ func TestOpen_RevivesNoTokenSilentlyWithoutASpare(t *testing.T) {
 			opened := open(t, dir)
 			if _, back := opened.State().Catalog.Get(token); back {
 				hadCatalog := bytes.Contains(whole[at:][:size], []byte(EntryOfSetting+"kept"))
-				if err := opened.Damaged(); !hadCatalog || err == nil || !strings.Contains(err.Error(), "deleted token") {
+				if err := opened.Corruptions(); !hadCatalog || err == nil || !strings.Contains(err.Error(), "deleted token") {
 					t.Errorf("%d keys, page %d: the token is back, and the damage is %v", keys, at/size, err)
 				}
 			}
@@ -134,8 +134,8 @@ func TestOpen_KeepsRevocationsThatACorruptFileCouldNotStore(t *testing.T) {
 		dir = crashed(t, r)
 		overwrite(t, filepath.Join(dir, unstoredName), torn, ^readFile(t, filepath.Join(dir, unstoredName))[torn])
 		opened := open(t, dir)
-		if _, back := opened.State().Catalog.Get(token); back || opened.Damaged() == nil || opened.MayForgetRevocations() {
-			t.Errorf("with byte %d torn, the token is back: %v; the damage is %v", torn, back, opened.Damaged())
+		if _, back := opened.State().Catalog.Get(token); back || opened.Corruptions() == nil || opened.MayForgetRevocations() {
+			t.Errorf("with byte %d torn, the token is back: %v; the damage is %v", torn, back, opened.Corruptions())
 		}
 	}
 }
@@ -154,6 +154,6 @@ func TestOpen_ReportsLostRevocationsUntilTheNextProof(t *testing.T) {
 	storetest.Write(t, r.path(unstoredName), make([]byte, 2*unstoredSlot))
 	restart(true)
 	restart(true)
-	r.Certify(time.Unix(100, 0))
+	r.RecordFresh(time.Unix(100, 0))
 	restart(false)
 }

@@ -38,7 +38,7 @@ func (r *Replica) beginSync(extend bool) (*Sync, error) {
 		if r.sync != nil {
 			return errSyncOpen
 		}
-		if r.work != nil && r.work.file.damaged() != nil {
+		if r.work != nil && r.work.file.firstCorruption() != nil {
 			_ = r.dropWork() // newWorkingCopy replaces the file
 		}
 		r.lendReserve()

@@ -223,7 +223,7 @@ func TestOpen_SurvivesAnyTornPageOfTheWorkingCopy(t *testing.T) {
 			dir := crashed(t, first)
 			must(t, os.WriteFile(dir+"/"+workName, content, fileMode))
 			r := open(t, dir)
-			must(t, r.Damaged())
+			must(t, r.Corruptions())
 			must(t, r.DiskError())
 			if got := copied(t, beginSync(t, r)); got != "a@1=old" && got != "b@3=too new b@2=fetched" {
 				t.Errorf("offset %d: the copy has %q", at, got)

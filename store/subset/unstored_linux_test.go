@@ -25,7 +25,7 @@ func upgradedOnAFullDisk(t *testing.T, entries []Entry) *Replica {
 	u := next(r, "k", "v")
 	u.Catalog.Put = entries
 	must(t, r.Apply(u))
-	r.Certify(time.Unix(100, 0))
+	r.RecordFresh(time.Unix(100, 0))
 	must(t, r.Close())
 	must(t, removeFiles(r.path(unstoredName), r.path(spareName), r.path(settingsName), r.path(reserveName)))
 	if err := os.WriteFile(filepath.Join(dir, "filler"), make([]byte, 8<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {

@@ -218,7 +218,7 @@ func (v *View) prefixRevision(prefix string, rev uint64) (uint64, error) {
 
 // Locks calls fn for each locked key under prefix, in the order of the sessions that hold them,
 // until fn returns false. The sessions may belong to other sites. If some keys are corrupt, Locks lists
-// the locks that it can read, and then returns command.ErrDamaged.
+// the locks that it can read, and then returns command.ErrCorrupt.
 func (v *View) Locks(prefix string, fn func(key, session string) bool) error {
 	type lock struct{ key, session string }
 	var locks []lock
@@ -228,7 +228,7 @@ func (v *View) Locks(prefix string, fn func(key, session string) bool) error {
 		}
 	}
 	err := v.peekRecords(prefix, add)
-	if errors.Is(err, command.ErrDamaged) {
+	if errors.Is(err, command.ErrCorrupt) {
 		locks = nil
 		last := ""
 		salvage(v.s.reader.tree, v.s.meta.totals.records, func(c command.Change) bool {

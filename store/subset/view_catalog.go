@@ -57,7 +57,7 @@ func (v *View) Sessions(fn func(command.Session) bool) (err error) {
 
 func sessionOf(e Entry) (s command.Session, err error) {
 	if err = json.Unmarshal(e.Value, &s); err != nil {
-		return s, command.ErrDamaged.With("session %q: %v", e.Name[len(EntryOfSession):], err)
+		return s, command.ErrCorrupt.With("session %q: %v", e.Name[len(EntryOfSession):], err)
 	}
 	s.CreateRevision = e.CreateRevision
 	return s, nil
@@ -91,5 +91,5 @@ func (v *View) MirrorCursor(string) ([]byte, error) { return nil, nil }
 // Remembers returns false, because an edge has no results of idempotency keys.
 func (v *View) Remembers(string) (bool, error) { return false, nil }
 
-// Barred returns false, because an edge has no records of removed members.
-func (v *View) Barred(string) (bool, error) { return false, nil }
+// WasRemoved returns false, because an edge has no records of removed members.
+func (v *View) WasRemoved(string) (bool, error) { return false, nil }

@@ -153,8 +153,8 @@ func TestView_ReadsTheCatalog(t *testing.T) {
 func TestView_PassesOnAPanicOfTheCaller(t *testing.T) {
 	r := changingSubset(t)
 	defer func() {
-		if got := recover(); got != "abort" || r.Damaged() != nil {
-			t.Errorf("recovered %v, and the damage is %v", got, r.Damaged())
+		if got := recover(); got != "abort" || r.Corruptions() != nil {
+			t.Errorf("recovered %v, and the damage is %v", got, r.Corruptions())
 		}
 	}()
 	t.Error(view(t, r).Scan("a/x/", "", func(command.Record) bool { panic("abort") }))

@@ -111,7 +111,7 @@ func (r *Replica) loadWork() error {
 // to next's generation. It returns false if the file must be removed instead.
 func (r *Replica) keepDownload(next *snapshot) bool {
 	w := r.work
-	if w == nil || w.file.damaged() != nil || !w.stillWanted(next) || next.Held.Includes(w.wanted) || !next.Held.Includes(r.current.Load().Held) {
+	if w == nil || w.file.firstCorruption() != nil || !w.stillWanted(next) || next.Held.Includes(w.wanted) || !next.Held.Includes(r.current.Load().Held) {
 		return false
 	}
 	for _, held := range next.Held.Except(nil) {
@@ -208,7 +208,7 @@ func (w *workingCopy) add(changes []command.Change, skip command.Subset) error {
 	err := b.flush()
 	if err != nil {
 		// A commit whose sync has failed may be visible without being counted, so the next Sync replaces the file.
-		w.file.damage.CompareAndSwap(nil, &err)
+		w.file.corruption.CompareAndSwap(nil, &err)
 	}
 	return err
 }

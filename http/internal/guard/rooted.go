@@ -99,7 +99,7 @@ func (n rooted) Waiters(ctx context.Context) command.Waiters {
 }
 
 // The following methods involve no key names. The guard hides the sessions of other roots, and rejects
-// Archive and Restore for a token with a root.
+// WriteSnapshot and Restore for a token with a root.
 
 func (n rooted) AwaitWrite(ctx context.Context, res command.Result) bool {
 	return n.store.AwaitWrite(ctx, res)
@@ -109,8 +109,8 @@ func (n rooted) RenewSession(ctx context.Context, id string) (command.Session, e
 	return n.store.RenewSession(ctx, id)
 }
 
-func (n rooted) Archive(ctx context.Context, begin func(uint64) io.Writer) error {
-	return n.store.Archive(ctx, begin)
+func (n rooted) WriteSnapshot(ctx context.Context, begin func(uint64) io.Writer) error {
+	return n.store.WriteSnapshot(ctx, begin)
 }
 
 func (n rooted) Restore(ctx context.Context, r io.Reader) (uint64, error) {

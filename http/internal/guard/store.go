@@ -29,12 +29,12 @@ type Store interface {
 	Watch(t command.Target) (changed <-chan struct{}, stop func())
 	// Export calls fn for each record under prefix as it was at revision, in ascending order.
 	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
-	// Archive calls begin with a revision, and writes a snapshot file of the state at that revision
+	// WriteSnapshot calls begin with a revision, and writes a snapshot file of the state at that revision
 	// to the writer that begin returns.
-	Archive(ctx context.Context, begin func(revision uint64) io.Writer) error
+	WriteSnapshot(ctx context.Context, begin func(revision uint64) io.Writer) error
 	// Restore receives and verifies a whole snapshot file, and then replaces the state of all nodes
 	// with it. It returns the revision of the restore.
-	Restore(ctx context.Context, archive io.Reader) (revision uint64, err error)
+	Restore(ctx context.Context, snapshotFile io.Reader) (revision uint64, err error)
 	// RenewSession restarts the TTL of a session and returns the session, or
 	// command.ErrSessionNotFound.
 	RenewSession(ctx context.Context, id string) (command.Session, error)
@@ -107,13 +107,13 @@ func (g *Guard) Export(ctx context.Context, prefix string, revision uint64, fn f
 	})
 }
 
-// Archive implements Store. It requires acl:write, because a snapshot file contains all data,
+// WriteSnapshot implements Store. It requires acl:write, because a snapshot file contains all data,
 // including the tokens.
-func (g *Guard) Archive(ctx context.Context, begin func(uint64) io.Writer) error {
+func (g *Guard) WriteSnapshot(ctx context.Context, begin func(uint64) io.Writer) error {
 	if err := g.Need(acl.Write, acl.ACL, ""); err != nil {
 		return err
 	}
-	return g.Unguarded.Archive(ctx, func(revision uint64) io.Writer { return g.BackupWriter(begin(revision)) })
+	return g.Unguarded.WriteSnapshot(ctx, func(revision uint64) io.Writer { return g.BackupWriter(begin(revision)) })
 }
 
 // BackupWriter returns a writer that passes on a snapshot file or journal data for as long as the token
@@ -136,11 +136,11 @@ func (w guardedWriter) Write(b []byte) (int, error) {
 }
 
 // Restore implements Store.
-func (g *Guard) Restore(ctx context.Context, archive io.Reader) (uint64, error) {
+func (g *Guard) Restore(ctx context.Context, snapshotFile io.Reader) (uint64, error) {
 	if err := g.Need(acl.Write, acl.ACL, ""); err != nil {
 		return 0, err
 	}
-	return g.Unguarded.Restore(ctx, archive)
+	return g.Unguarded.Restore(ctx, snapshotFile)
 }
 
 // AwaitWrite implements Store. It needs no check, because it only waits for an authorized write.

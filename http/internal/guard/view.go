@@ -32,7 +32,7 @@ type viewMetadata interface {
 	Settings(prefix, after string, fn func(command.Setting) bool) error
 	MirrorCursor(id string) ([]byte, error)
 	Remembers(onceKey string) (bool, error)
-	Barred(id string) (bool, error)
+	WasRemoved(id string) (bool, error)
 	Close()
 }
 

@@ -29,14 +29,14 @@ func putBase(ctx context.Context, to Store, tmp disk.Scratch, r Recipients, writ
 	if err != nil {
 		return f, err
 	}
-	archive, w := io.Pipe()
+	snapshotFile, w := io.Pipe()
 	var writing sync.WaitGroup
 	writing.Go(func() {
 		buffered := bufio.NewWriterSize(w, 64<<10)
 		_ = w.CloseWithError(cmp.Or(write(&f, buffered), buffered.Flush()))
 	})
-	_, err = snapfile.Replay(io.TeeReader(archive, out), func(*command.Change) error { return nil })
-	_ = archive.Close()
+	_, err = snapfile.Replay(io.TeeReader(snapshotFile, out), func(*command.Change) error { return nil })
+	_ = snapshotFile.Close()
 	writing.Wait()
 	if err = cmp.Or(err, out.Close()); err != nil {
 		return f, err

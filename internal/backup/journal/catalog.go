@@ -15,11 +15,11 @@ type Span struct {
 	// Bases is never empty. Segments cover the revisions from the first base to Last, and may
 	// overlap.
 	Bases, Segments []File
-	Last            command.Moment
+	Last            command.PointInTime
 }
 
 // First returns the oldest point in time of the span.
-func (s *Span) First() command.Moment { return s.Bases[0].To }
+func (s *Span) First() command.PointInTime { return s.Bases[0].To }
 
 // Catalog describes the contents of a journal. It is derived from the file names alone.
 type Catalog struct {

@@ -26,7 +26,7 @@ import (
 // it fails, it removes the files that it has written.
 //
 // After the last change, Compose calls covered for the Prefix, ACLMode and Mirrored of the base.
-func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[command.Change, error], covered func() (snapfile.Info, error)) (last command.Moment, err error) {
+func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[command.Change, error], covered func() (snapfile.Info, error)) (last command.PointInTime, err error) {
 	if c, err := List(ctx, to); err != nil {
 		return last, err
 	} else if len(c.files) > 0 || c.has(manifestName) {
@@ -83,7 +83,7 @@ var composedTimeline = Timeline{Epoch: 1, Number: 1, Start: 1}
 type composer struct {
 	to         Store
 	recipients Recipients
-	first      command.Moment
+	first      command.PointInTime
 	segment    *segmentBuilder
 	keys       map[string]composedKey
 	written    []File
@@ -99,7 +99,7 @@ func (c *composer) add(ctx context.Context, changes []command.Change) error {
 		var seed command.Lineage
 		_, _ = rand.Read(seed[:])
 		id := hex.EncodeToString(seed[:])
-		c.first = command.Moment{Cluster: command.ShortID(id), Epoch: 1, Revision: 1, Lineage: id, Time: changes[0].Wall.UTC()}
+		c.first = command.PointInTime{Cluster: command.ShortID(id), Epoch: 1, Revision: 1, Lineage: id, Time: changes[0].Wall.UTC()}
 		c.segment = newSegment(c.first, c.recipients)
 	}
 	revision := c.segment.to.Revision + 1

@@ -54,7 +54,7 @@ func (s *fixture) corruptWhileWriting(route string, compacted bool, file int) {
 		must(0, os.WriteFile(filepath.Join(files.String(), f.Name), []byte(garbage), 0o600))
 	case "check":
 		must(0, files.Put(ctx, f.Name, io.NewSectionReader(strings.NewReader(garbage), 0, f.Size)))
-		w.SetDamaged([]string{f.Name})
+		w.SetCorrupt([]string{f.Name})
 	default:
 		must(0, files.Put(ctx, f.Name, io.NewSectionReader(strings.NewReader(garbage), 0, 9)))
 		time.Sleep(time.Minute)

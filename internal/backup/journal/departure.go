@@ -22,7 +22,7 @@ type Departure struct {
 	To string `json:",omitempty"`
 	// Reached is a point in the cluster's history after the departure, unless the stopping writer has recorded it.
 	// It reveals a rollback even if the cluster still has every revision of the timeline.
-	Reached command.Moment `json:",omitzero"`
+	Reached command.PointInTime `json:",omitzero"`
 }
 
 func (d *Departure) String() string {
@@ -57,7 +57,7 @@ func (m *Manifest) addDeparture(d Departure) {
 
 // RecordDeparture records a move at the location that the backup has left, unless another writer has taken that
 // over. reached is as in Departure. A location without a manifest is an error, because its volume may be unmounted.
-func RecordDeparture(ctx context.Context, move command.BackupMove, reached command.Moment) error {
+func RecordDeparture(ctx context.Context, move command.BackupMove, reached command.PointInTime) error {
 	s, err := Locate(move.From)
 	if err != nil {
 		return err

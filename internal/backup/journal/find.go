@@ -26,7 +26,7 @@ func (r *Reader) Newest() (Point, error) {
 	}
 	for i := len(r.Spans) - 1; r.Timeline != 0 && s.Timeline.Number != r.Timeline; i-- {
 		if i < 0 {
-			return Point{}, command.ErrNoMoment.With("there is no timeline %d. Restorable: %s", r.Timeline, r.Coverage().Describe())
+			return Point{}, command.ErrNoPointInTime.With("there is no timeline %d. Restorable: %s", r.Timeline, r.Coverage().Describe())
 		}
 		s = &r.Spans[i]
 	}
@@ -56,7 +56,7 @@ func (r *Reader) empty() error {
 	if missing := r.missingEnd(); missing != "" {
 		return cmp.Or(r.Err(), error(command.ErrJournal.With("%s", missing)))
 	}
-	return cmp.Or(r.Err(), error(command.ErrNoMoment.With("%s contains no journal", r.store)))
+	return cmp.Or(r.Err(), error(command.ErrNoPointInTime.With("%s contains no journal", r.store)))
 }
 
 // ConfirmEnd tells the reader that the journal's last revision was still the cluster's state at t.
@@ -89,7 +89,7 @@ func (r *Reader) Find(ctx context.Context, want command.Selector) (p Point, err 
 			return r.empty()
 		}
 		found, i, err := r.Coverage().Find(want, searcher{ctx, r})
-		if lacking := new(command.Error); errors.Is(err, command.ErrNoMoment) && r.Err() != nil && errors.As(err, &lacking) {
+		if lacking := new(command.Error); errors.Is(err, command.ErrNoPointInTime) && r.Err() != nil && errors.As(err, &lacking) {
 			return command.ErrJournal.With("%s; %s", faultOf(r.Err()), lacking.Detail)
 		}
 		p = Point{found, &r.Spans[i]}
@@ -104,7 +104,7 @@ type searcher struct {
 	*Reader
 }
 
-func (r searcher) MomentAt(span int, revision uint64) (command.Moment, error) {
+func (r searcher) PointAt(span int, revision uint64) (command.PointInTime, error) {
 	s := &r.Spans[span]
 	at := s.base(revision).To
 	for _, f := range s.Segments {
@@ -118,10 +118,10 @@ func (r searcher) MomentAt(span int, revision uint64) (command.Moment, error) {
 func (r searcher) Crossings(span int, t time.Time) (found []command.Crossing, err error) {
 	s := &r.Spans[span]
 	at := s.First()
-	passes := func(next command.Moment) bool { return !at.Time.After(t) && next.Time.After(t) }
+	passes := func(next command.PointInTime) bool { return !at.Time.After(t) && next.Time.After(t) }
 	for _, f := range s.Segments {
 		if passes(f.To) {
-			if _, err := r.walk(r.ctx, s, at, f.To.Revision, visitor{revision: func(next command.Moment) {
+			if _, err := r.walk(r.ctx, s, at, f.To.Revision, visitor{revision: func(next command.PointInTime) {
 				if passes(next) {
 					found = append(found, command.Crossing{Moment: at, Until: next.Time})
 				}

@@ -85,8 +85,8 @@ func (t *Locks) observeBase(info snapfile.Info) {
 	}
 }
 
-// Held returns the locks that are held or may be retained after the last change, ordered by key.
-func (t *Locks) Held() (locks []command.WitnessedLock) {
+// Current returns the locks that are held or may be retained after the last change, ordered by key.
+func (t *Locks) Current() (locks []command.WitnessedLock) {
 	all := append(slices.Collect(maps.Values(t.held)), t.deleted...)
 	for _, l := range t.retained {
 		if _, live := t.sessions[l.Session.ID]; live {
@@ -110,7 +110,7 @@ func (t *Locks) InFile(info *snapfile.Info, prefix string) snapfile.SourceLocks 
 	for _, l := range source.Holders {
 		listed[string(l.Key)] = true
 	}
-	for _, l := range t.Held() {
+	for _, l := range t.Current() {
 		key := string(l.Key)
 		_, known := t.sessions[l.Session.ID]
 		if l.Unknown = !known; l.Unknown && command.IsContenderKey(key) { // an ephemeral key does not name its session

@@ -130,7 +130,7 @@ func (w *Writer) merge(ctx context.Context, c *Catalog) (first error) {
 }
 
 func (w *Writer) mergeSegments(ctx context.Context, parts []File) error {
-	data, at := []byte(segmentMagic), command.Moment{}
+	data, at := []byte(segmentMagic), command.PointInTime{}
 	for _, f := range parts {
 		blocks, err := f.blocks(ctx, w.cfg.Store)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -164,7 +164,7 @@ func (w *Writer) mergeSegments(ctx context.Context, parts []File) error {
 // sweep to delete earlier files. The base must be that old by both the wall clock and cluster time,
 // so that a clock that jumps ahead expires nothing.
 func (w *Writer) expire(ctx context.Context, c *Catalog) error {
-	old := func(m command.Moment) bool {
+	old := func(m command.PointInTime) bool {
 		return w.cfg.Now().Sub(m.Time) > w.cfg.Keep && time.Duration(c.newest().Last.Stamp)-time.Duration(m.Stamp) > w.cfg.Keep
 	}
 	var oldest *File

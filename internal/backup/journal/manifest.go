@@ -48,12 +48,12 @@ type Manifest struct {
 type End struct {
 	Timeline Timeline
 	Revision uint64
-	// Lineage and Time are as in command.Moment. Earlier releases do not set them.
+	// Lineage and Time are as in command.PointInTime. Earlier releases do not set them.
 	Lineage string    `json:",omitempty"`
 	Time    time.Time `json:",omitzero"`
 }
 
-func endAt(t Timeline, m command.Moment) *End { return &End{t, m.Revision, m.Lineage, m.Time} }
+func endAt(t Timeline, m command.PointInTime) *End { return &End{t, m.Revision, m.Lineage, m.Time} }
 
 func (s *Span) end() *End { return endAt(s.Timeline, s.Last) }
 

@@ -128,10 +128,10 @@ func TestReader_OpensJournalFormat1(t *testing.T) {
 	if v := must(r.Verify(t.Context())); len(v.Faults) > 0 {
 		t.Fatal(v.Faults)
 	}
-	var archive strings.Builder
-	must(r.WriteSnapshot(t.Context(), &archive, must(r.Newest()), nil, nil, disk.Scratch{}))
+	var snapshotFile strings.Builder
+	must(r.WriteSnapshot(t.Context(), &snapshotFile, must(r.Newest()), nil, nil, disk.Scratch{}))
 	got := map[string]string{}
-	must(snapfile.Read(strings.NewReader(archive.String()), func(rec command.Record) error { got[strings.Clone(rec.Key)] = string(rec.Value); return nil }))
+	must(snapfile.Read(strings.NewReader(snapshotFile.String()), func(rec command.Record) error { got[strings.Clone(rec.Key)] = string(rec.Value); return nil }))
 	if want := map[string]string{"app/colour": "blue", "app/size": "12"}; !maps.Equal(got, want) {
 		t.Errorf("restored %v, want %v", got, want)
 	}

@@ -9,7 +9,7 @@ import (
 // ReplayOrphans calls fn for each change in the segments that a gap separates from r.Spans[span], up to
 // the next span. No state can be restored from those changes. Before the changes that follow a gap, it
 // calls gap with the last missing revision.
-func (r *Reader) ReplayOrphans(ctx context.Context, span int, gap func(command.Moment) error, fn func(*command.Change) error) error {
+func (r *Reader) ReplayOrphans(ctx context.Context, span int, gap func(command.PointInTime) error, fn func(*command.Change) error) error {
 	s := &r.Spans[span]
 	at := s.Last
 	for _, f := range r.files {

@@ -165,7 +165,7 @@ func TestWriter_RemembersCorruptionAcrossRestart(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		first := s.recorded().Bases[0]
 		w, stop := s.follow(journal.Config{})
-		w.SetDamaged([]string{first.Name})
+		w.SetCorrupt([]string{first.Name})
 		stop()
 		w, _ = s.follow(journal.Config{})
 		if ack, _ := w.Status(); ack.Coverage[0].First.Revision == first.To.Revision {
@@ -221,7 +221,7 @@ func TestReader_RejectsATimeAfterTheLastChangeUnlessConfirmed(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		s.recorded()
 		r := s.open(s.files)
-		if p, err := r.AtTime(t.Context(), time.Now()); !errors.Is(err, command.ErrNoMoment) {
+		if p, err := r.AtTime(t.Context(), time.Now()); !errors.Is(err, command.ErrNoPointInTime) {
 			t.Errorf("revision %d, %v", p.Revision, err)
 		}
 		if r.ConfirmEnd(time.Now()); must(r.AtTime(t.Context(), time.Now())).Revision != s.Revision() {

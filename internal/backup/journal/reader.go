@@ -34,7 +34,7 @@ const (
 type Reader struct {
 	// TargetHas, if set, reports whether the cluster that is restored has a point in its history. The pause
 	// of locks at that point is then the cluster's own, which an operator may have ended since.
-	TargetHas func(context.Context, command.Moment) bool
+	TargetHas func(context.Context, command.PointInTime) bool
 
 	locationState
 	// Timeline, unless it is 0, restricts Newest, AtRevision and AtTime to the timeline with that number.
@@ -114,14 +114,14 @@ func hold(ctx context.Context, s Store) (release func(), err error) {
 
 // walk visits the revisions of a span in the range (at.Revision, through]. It returns the point
 // that it has reached.
-func (r *Reader) walk(ctx context.Context, s *Span, at command.Moment, through uint64, v visitor) (command.Moment, error) {
-	return r.eachBlock(ctx, s, at, through, func(f *File, b *block, at command.Moment) (command.Moment, error) {
+func (r *Reader) walk(ctx context.Context, s *Span, at command.PointInTime, through uint64, v visitor) (command.PointInTime, error) {
+	return r.eachBlock(ctx, s, at, through, func(f *File, b *block, at command.PointInTime) (command.PointInTime, error) {
 		return b.replay(f, r.ids, at, through, v)
 	})
 }
 
 // eachBlock calls step for each block that holds revisions in the range (at.Revision, through].
-func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.Moment, through uint64, step func(*File, *block, command.Moment) (command.Moment, error)) (command.Moment, error) {
+func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.PointInTime, through uint64, step func(*File, *block, command.PointInTime) (command.PointInTime, error)) (command.PointInTime, error) {
 	ahead := newReadAhead(ctx, r.store, r.trusting)
 	defer ahead.close()
 	for files, gone := s.Segments, ""; at.Revision < through; {
@@ -197,7 +197,7 @@ func (r *Reader) ReplayMarked(ctx context.Context, p Point, through uint64, pref
 
 // replay is like Replay, but has separate callbacks for the base and the changes. It also returns
 // the point that it has reached.
-func (r *Reader) replay(ctx context.Context, p Point, through uint64, record func(*command.Change) error, changes visitor) (info snapfile.Info, reached command.Moment, err error) {
+func (r *Reader) replay(ctx context.Context, p Point, through uint64, record func(*command.Change) error, changes visitor) (info snapfile.Info, reached command.PointInTime, err error) {
 	span, base, err := r.baseOf(p, through)
 	if err != nil {
 		return info, reached, err
@@ -275,7 +275,7 @@ func (r *Reader) Tolerate(read func() error) error {
 		case errors.Is(err, command.ErrJournal) && errors.As(err, &bad) && r.has(bad.file.Name):
 			corruption, r.Skipped, r.Catalog = cmp.Or(corruption, err), append(r.Skipped, err), r.without(bad.file.Name)
 			r.fault("%s", faultOf(err))
-		case errors.Is(err, command.ErrJournal), errors.Is(err, command.ErrNoMoment):
+		case errors.Is(err, command.ErrJournal), errors.Is(err, command.ErrNoPointInTime):
 			return cmp.Or(corruption, err)
 		default:
 			return err

@@ -109,7 +109,7 @@ func (r *Reader) filesAfter(p Point) (files []File) {
 		}
 	}
 	if m := r.manifest; m != nil && m.End != nil {
-		files = append(files, File{Timeline: m.End.Timeline, To: command.Moment{Revision: m.End.Revision}})
+		files = append(files, File{Timeline: m.End.Timeline, To: command.PointInTime{Revision: m.End.Revision}})
 	}
 	return slices.DeleteFunc(files, func(f File) bool { return f.compareEnd(&File{Timeline: p.Span.Timeline, To: p.Moment}) <= 0 })
 }

@@ -68,7 +68,7 @@ func (s *dirSource) replaced(fn func(command.Position) error) error {
 		failed = fn(c.Prev)
 		return failed
 	}
-	_, err = s.eachBlock(s.ctx, span, base.To, s.p.Revision, func(f *File, b *block, at command.Moment) (command.Moment, error) {
+	_, err = s.eachBlock(s.ctx, span, base.To, s.p.Revision, func(f *File, b *block, at command.PointInTime) (command.PointInTime, error) {
 		return b.to, b.withPage(f, s.ids, func(page []byte) error { return store.ReadPageUnverified(page, at.Revision, s.p.Revision, take) })
 	})
 	s.unreadable = err != nil && !errors.Is(err, failed)

@@ -30,7 +30,7 @@ func TestBucket_AbortsOnlyAbandonedUploadsOfJournalFiles(t *testing.T) {
 	b := store.(*bucket)
 	core := minio.Core{Client: b.client}
 	base := func(revision uint64) string {
-		f := File{Kind: kindBase, To: command.Moment{Cluster: "cafe0001", Revision: revision, Lineage: "0123456789abcdef0123456789abcdef", Time: time.Unix(0, 0)}}
+		f := File{Kind: kindBase, To: command.PointInTime{Cluster: "cafe0001", Revision: revision, Lineage: "0123456789abcdef0123456789abcdef", Time: time.Unix(0, 0)}}
 		f.name(sha256.New())
 		return f.Name
 	}

@@ -34,7 +34,7 @@ func (r *Reader) Salvage(ctx context.Context, cluster Source, oldest uint64) err
 		}
 	}
 	relist := func() { r.listed = catalogOf(objects); r.Catalog = r.listed }
-	var damaged []string
+	var corrupt []string
 	diverged, tried := map[Timeline]bool{}, map[string]bool{}
 	for grown := true; grown; {
 		relist()
@@ -42,7 +42,7 @@ func (r *Reader) Salvage(ctx context.Context, cluster Source, oldest uint64) err
 		if err != nil {
 			return err
 		}
-		grown, damaged = false, append(damaged, v.Damaged...)
+		grown, corrupt = false, append(corrupt, v.Damaged...)
 		objects = slices.DeleteFunc(objects, func(o Object) bool { return slices.Contains(v.Damaged, o.Name) })
 		relist()
 		for _, f := range r.files {
@@ -69,7 +69,7 @@ func (r *Reader) Salvage(ctx context.Context, cluster Source, oldest uint64) err
 		}
 	}
 	for _, f := range original.files {
-		if slices.Contains(damaged, f.Name) && !slices.ContainsFunc(r.Spans, func(s Span) bool { return s.Timeline == f.Timeline && s.Last.Revision >= f.To.Revision }) {
+		if slices.Contains(corrupt, f.Name) && !slices.ContainsFunc(r.Spans, func(s Span) bool { return s.Timeline == f.Timeline && s.Last.Revision >= f.To.Revision }) {
 			objects = append(objects, f.Object)
 		}
 	}

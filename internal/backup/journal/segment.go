@@ -42,13 +42,13 @@ const (
 )
 
 type block struct {
-	from, to command.Moment // only Revision and Lineage are stored
+	from, to command.PointInTime // only Revision and Lineage are stored
 	payload  []byte
 	fleets   bool // the block was read from a segment with fleetsMagic
 }
 
 func (b *block) append(to []byte) []byte {
-	for _, m := range []command.Moment{b.from, b.to} {
+	for _, m := range []command.PointInTime{b.from, b.to} {
 		to, _ = hex.AppendDecode(binary.BigEndian.AppendUint64(to, m.Revision), []byte(m.Lineage))
 	}
 	return append(binary.BigEndian.AppendUint32(to, uint32(len(b.payload))), b.payload...)
@@ -57,18 +57,18 @@ func (b *block) append(to []byte) []byte {
 // segmentBuilder collects consecutive pages of history into a segment.
 type segmentBuilder struct {
 	recipients       Recipients
-	from, sealed, to command.Moment // page holds the changes from sealed to to
+	from, sealed, to command.PointInTime // page holds the changes from sealed to to
 	data, page       []byte
 }
 
-func newSegment(after command.Moment, r Recipients) *segmentBuilder {
+func newSegment(after command.PointInTime, r Recipients) *segmentBuilder {
 	return &segmentBuilder{recipients: r, from: after, sealed: after, to: after, data: []byte(segmentMagic)}
 }
 
 func (s *segmentBuilder) empty() bool { return s.to.Revision == s.from.Revision }
 func (s *segmentBuilder) full() bool  { return len(s.data) >= segmentSize }
 
-func (s *segmentBuilder) add(page []byte, to command.Moment) error {
+func (s *segmentBuilder) add(page []byte, to command.PointInTime) error {
 	if s.page, s.to = append(s.page, page...), to; len(s.page) < blockSize {
 		return nil
 	}
@@ -140,8 +140,8 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer, tru
 		return nil, fmt.Errorf("%s has a newer format than this version of Holdfast supports", f.Name)
 	}
 	rest := data.Bytes()[len(segmentMagic):]
-	end := func(b []byte) command.Moment {
-		return command.Moment{Revision: binary.BigEndian.Uint64(b), Lineage: hex.EncodeToString(b[8:endSize])}
+	end := func(b []byte) command.PointInTime {
+		return command.PointInTime{Revision: binary.BigEndian.Uint64(b), Lineage: hex.EncodeToString(b[8:endSize])}
 	}
 	for len(rest) > 0 {
 		if len(rest) < blockHead || int(binary.BigEndian.Uint32(rest[2*endSize:])) > len(rest)-blockHead {
@@ -158,7 +158,7 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer, tru
 
 // follows returns an error if the block's header shows that the block does not continue from the
 // given point.
-func (b *block) follows(f *File, at command.Moment) error {
+func (b *block) follows(f *File, at command.PointInTime) error {
 	if b.from.Revision > at.Revision || b.from.Revision == at.Revision && b.from.Lineage != at.Lineage {
 		return f.corruptError("it does not continue from revision %d of the preceding files", at.Revision)
 	}
@@ -171,14 +171,14 @@ type visitor struct {
 	// base, if set, is called between the records of a base and the changes after it.
 	base     func(snapfile.Info)
 	change   func(*command.Change) error
-	revision func(command.Moment)
+	revision func(command.PointInTime)
 	// unverified is a faster alternative to change, which runs while another goroutine verifies the
 	// block. See store.ReadPageUnverified.
 	unverified func(*command.Change) error
 }
 
 // read passes a page to the callbacks, and returns the same as store.ReadPage.
-func (v visitor) read(page []byte, at command.Moment, through uint64) (reached command.Moment, err error) {
+func (v visitor) read(page []byte, at command.PointInTime, through uint64) (reached command.PointInTime, err error) {
 	if v.unverified == nil {
 		return store.ReadPage(page, at, through, v.change, v.revision)
 	}
@@ -191,7 +191,7 @@ func (v visitor) read(page []byte, at command.Moment, through uint64) (reached c
 
 // replay verifies the block and visits its revisions in the range (at.Revision, through]. It
 // returns the point that it has reached.
-func (b *block) replay(f *File, ids Identities, at command.Moment, through uint64, v visitor) (command.Moment, error) {
+func (b *block) replay(f *File, ids Identities, at command.PointInTime, through uint64, v visitor) (command.PointInTime, error) {
 	err := b.withPage(f, ids, func(page []byte) (err error) {
 		if at, err = v.read(page, at, through); err == nil && at.Revision != min(through, b.to.Revision) {
 			err = f.corruptError("a block ends at revision %d, not %d", at.Revision, b.to.Revision)
@@ -221,7 +221,7 @@ func (b *block) withPage(f *File, ids Identities, use func(page []byte) error) (
 	if *page, err = s2.Decode(*page, packed); err != nil {
 		return f.corruptError("%v", err)
 	}
-	if err = use(*page); errors.Is(err, command.ErrDamaged) {
+	if err = use(*page); errors.Is(err, command.ErrCorrupt) {
 		return f.corruptError("%v", err)
 	}
 	return err

@@ -27,13 +27,13 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 	read, ownPause := p, locks.pause
 	if s := r.newest(); s != nil && s.Last.Lineage != p.Lineage {
 		if s.Timeline != p.Span.Timeline { // the newest timeline may never have known these holders
-			source.Add(locks.Held()...)
+			source.Add(locks.Current()...)
 		}
 		if atEnd, err := later.locksAt(ctx, Point{command.Found{Moment: s.Last}, s}); err == nil {
 			locks, read.Moment, read.Span = atEnd, s.Last, s
 		}
 	}
-	source.Add(locks.Held()...)
+	source.Add(locks.Current()...)
 	if read.Span.Timeline != p.Span.Timeline && r.TargetHas != nil && r.TargetHas(ctx, read.Moment) {
 		source.AddPause(ownPause, p.Stamp)
 	} else {
@@ -45,7 +45,7 @@ func (r *Reader) sourceLocks(ctx context.Context, p Point, locks *Locks) (source
 	}
 	if len(rest) > 0 || r.manifest == nil {
 		locks, read.Stamp = later.locksBeyond(ctx, read, locks, rest)
-		source.Add(locks.Held()...)
+		source.Add(locks.Current()...)
 		source.AddPause(locks.pause, read.Stamp)
 		source.AddPause(command.LockPause{Unknown: true, Length: command.UnknownLocksPause}, 0)
 		for _, s := range locks.sessions { // any of them may hold a lock that is in a gap

@@ -56,9 +56,9 @@ func briefCoverage(c *Catalog) command.Coverage {
 	return all
 }
 
-// SetDamaged tells the writer which files a check has found to be corrupt, so that it excludes them
+// SetCorrupt tells the writer which files a check has found to be corrupt, so that it excludes them
 // from its coverage and replaces them.
-func (w *Writer) SetDamaged(names []string) {
+func (w *Writer) SetCorrupt(names []string) {
 	w.update(func(*command.JournalAck) {
 		if w.corrupt, w.checked = names, true; w.listed != nil {
 			w.updateStatus(w.listed)
@@ -102,7 +102,7 @@ func ReportBroken(ctx context.Context, cfg Config, r *Reader, problem error) {
 	w.update(func(a *command.JournalAck) {
 		a.Since, a.Durable = r.newest().First().Revision, r.newest().Last
 		if bad, ok := errors.AsType[*fileError](problem); ok {
-			a.Durable, w.corrupt = command.Moment{}, []string{bad.file.Name}
+			a.Durable, w.corrupt = command.PointInTime{}, []string{bad.file.Name}
 		}
 		w.updateStatus(r.Catalog)
 	})

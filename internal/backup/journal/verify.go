@@ -96,7 +96,7 @@ func (r *Reader) verifySpan(ctx context.Context, s *Span, done map[string]bool, 
 		if done[base.Name+end.Lineage] {
 			continue
 		}
-		at, err := r.eachBlock(ctx, s, base.To, end.Revision, func(f *File, b *block, at command.Moment) (command.Moment, error) {
+		at, err := r.eachBlock(ctx, s, base.To, end.Revision, func(f *File, b *block, at command.PointInTime) (command.PointInTime, error) {
 			at, err := b.replay(f, r.ids, at, end.Revision, visitor{})
 			if err != nil {
 				at = b.to

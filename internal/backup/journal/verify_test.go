@@ -39,8 +39,8 @@ func TestReader_DetectsAndRepairsCorruptionAndNeverRestoresIt(t *testing.T) {
 			} {
 				files := s.files.Files()
 				corruption(files)
-				damaged := journaltest.With(files)
-				r := s.open(damaged)
+				corrupt := journaltest.With(files)
+				r := s.open(corrupt)
 				for revision := range s.Revision() {
 					if err := s.restore(r, revision+1); err != nil && !errors.Is(err, command.ErrJournal) {
 						t.Errorf("%s %s: revision %d: %v", how, name, revision+1, err)
@@ -54,9 +54,9 @@ func TestReader_DetectsAndRepairsCorruptionAndNeverRestoresIt(t *testing.T) {
 					t.Fatalf("%s %s: not found", how, name)
 				}
 				must(0, r.Repair(t.Context(), v))
-				_, stop := s.follow(journal.Config{Store: damaged})
+				_, stop := s.follow(journal.Config{Store: corrupt})
 				stop()
-				s.requireComplete(damaged, s.Revision())
+				s.requireComplete(corrupt, s.Revision())
 			}
 		}
 	})

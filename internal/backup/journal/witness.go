@@ -14,7 +14,7 @@ import (
 const reportSize, lockOverhead = 16 << 10, 256
 
 // knownEnd returns the last point that the journal is known to have reached, and whether its files are intact up to there.
-func (v *locationState) knownEnd() (end command.Moment, intact bool) {
+func (v *locationState) knownEnd() (end command.PointInTime, intact bool) {
 	s := v.newest()
 	var last File
 	if s != nil {
@@ -26,7 +26,7 @@ func (v *locationState) knownEnd() (end command.Moment, intact bool) {
 		}
 	}
 	if m := v.manifest; m != nil && m.End != nil && m.End.Lineage != "" && m.End.after(endAt(last.Timeline, last.To)) {
-		return command.Moment{Cluster: m.Cluster, Epoch: m.End.Timeline.Epoch, Revision: m.End.Revision, Lineage: m.End.Lineage, Time: m.End.Time}, false
+		return command.PointInTime{Cluster: m.Cluster, Epoch: m.End.Timeline.Epoch, Revision: m.End.Revision, Lineage: m.End.Lineage, Time: m.End.Time}, false
 	}
 	return last.To, s == nil || last.To.Revision == s.Last.Revision
 }
@@ -49,7 +49,7 @@ func (w *Writer) reportMissingEnd(ctx context.Context, v *locationState) error {
 
 // clusterHasLeft reports whether the cluster's history does not continue from one of its own points. Asking makes a
 // cluster that was rolled back advance its revisions past that point.
-func (w *Writer) clusterHasLeft(ctx context.Context, m command.Moment) (bool, error) {
+func (w *Writer) clusterHasLeft(ctx context.Context, m command.PointInTime) (bool, error) {
 	_, err := w.cfg.Source.JournalChanges(ctx, m)
 	if left := errors.Is(err, command.ErrCompacted); left || errors.Is(err, command.ErrJournal) {
 		return left, nil
@@ -152,7 +152,7 @@ func (r *Reader) addLocks(ctx context.Context, report *command.Witness) error {
 	if err != nil {
 		return err
 	}
-	report.Locks = locks.Held()
+	report.Locks = locks.Current()
 	if len(bytesutil.MustJSON(locks.required)) <= reportSize { // holdfast journal recover restores any number
 		report.Required = locks.required
 	}

@@ -27,7 +27,7 @@ type Source interface {
 	// JournalChanges returns the next page of history after the given point, or an empty page if
 	// nothing changes for a second. It returns command.ErrCompacted if the cluster's history does
 	// not continue from that point, and command.ErrJournal if the point belongs to another cluster.
-	JournalChanges(ctx context.Context, after command.Moment) ([]byte, error)
+	JournalChanges(ctx context.Context, after command.PointInTime) ([]byte, error)
 	JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error
 	// AckJournal reports the journal's status, and returns the revision that clients are waiting
 	// for the journal to store. It returns as soon as that revision is ahead of the journal, and
@@ -307,13 +307,13 @@ func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place fu
 // page holds verified changes, possibly none, or the error that ends the stream of changes.
 type page struct {
 	changes []byte
-	to      command.Moment
+	to      command.PointInTime
 	end     error
 }
 
 // fetch requests the cluster's changes that follow the given point, and sends them to the channel
 // pages. It returns when ctx is done or the cluster cannot continue the journal.
-func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page) {
+func (w *Writer) fetch(ctx context.Context, at command.PointInTime, pages chan<- page) {
 	for ctx.Err() == nil {
 		changes, err := w.cfg.Source.JournalChanges(ctx, at)
 		if err == nil {

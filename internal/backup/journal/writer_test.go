@@ -95,16 +95,16 @@ func (s *fixture) open(files journal.Store) *journal.Reader {
 // that revision.
 func (s *fixture) restore(r *journal.Reader, revision uint64) error {
 	s.t.Helper()
-	var archive bytes.Buffer
+	var snapshotFile bytes.Buffer
 	p, err := r.AtRevision(s.t.Context(), revision)
 	if err == nil {
-		_, err = r.WriteSnapshot(s.t.Context(), &archive, p, nil, nil, disk.Scratch{})
+		_, err = r.WriteSnapshot(s.t.Context(), &snapshotFile, p, nil, nil, disk.Scratch{})
 	}
 	if err != nil {
 		return err
 	}
 	var got, want []string
-	must(snapfile.Read(&archive, func(rec command.Record) error { got = append(got, fmt.Sprint(rec)); return nil }))
+	must(snapfile.Read(&snapshotFile, func(rec command.Record) error { got = append(got, fmt.Sprint(rec)); return nil }))
 	must(0, s.Export(s.t.Context(), "", revision, func(rec command.Record) error { want = append(want, fmt.Sprint(rec)); return nil }))
 	if slices.Sort(got); !slices.Equal(got, want) {
 		s.t.Fatalf("revision %d is restored as %v, and was %v", revision, got, want)
@@ -157,9 +157,9 @@ func TestTrialRestore_ComparesEveryRecord(t *testing.T) {
 		r := s.open(s.files)
 		p := must(r.Newest())
 		for prefix, want := range map[*string]error{nil: nil, new("1/"): command.ErrJournal} {
-			var archive bytes.Buffer
-			must(r.WriteSnapshot(t.Context(), &archive, p, prefix, nil, disk.Scratch{}))
-			if _, err := s.TrialRestore(t.Context(), p.Moment, func() (io.Reader, error) { return &archive, nil }); !errors.Is(err, want) {
+			var snapshotFile bytes.Buffer
+			must(r.WriteSnapshot(t.Context(), &snapshotFile, p, prefix, nil, disk.Scratch{}))
+			if _, err := s.TrialRestore(t.Context(), p.Moment, func() (io.Reader, error) { return &snapshotFile, nil }); !errors.Is(err, want) {
 				t.Errorf("%v, want %v", err, want)
 			}
 		}
@@ -240,7 +240,7 @@ func TestReader_RejectsTimeInGapBetweenTimelines(t *testing.T) {
 		if ack, _ := w.Status(); len(s.requireComplete(s.files, began).Spans) != 2 || ack.Since != began {
 			t.Errorf("it acknowledges %+v", ack)
 		}
-		if p, err := s.open(s.files).AtTime(t.Context(), missed); !errors.Is(err, command.ErrNoMoment) {
+		if p, err := s.open(s.files).AtTime(t.Context(), missed); !errors.Is(err, command.ErrNoPointInTime) {
 			t.Errorf("%+v, %v", p.Found, err)
 		}
 	})
@@ -264,7 +264,7 @@ func TestReader_FindsTimesDespiteClockJumps(t *testing.T) {
 			}
 			r := s.open(s.files)
 			for at, revision := range want {
-				if inJournal, inHistory := must(r.AtTime(t.Context(), at)), must(s.MomentAt(at)); inJournal.Revision != revision || inHistory.Revision != revision {
+				if inJournal, inHistory := must(r.AtTime(t.Context(), at)), must(s.PointAt(at)); inJournal.Revision != revision || inHistory.Revision != revision {
 					t.Errorf("jump by %v: %+v and %+v, want %d", jump, inJournal.Found, inHistory, revision)
 				}
 			}
@@ -349,7 +349,7 @@ func TestWriter_AcknowledgesOnlyRestorableRevisionsAfterSegmentIsDeleted(t *test
 // promptSource returns an empty page after a second, as a node does.
 type promptSource struct{ journal.Source }
 
-func (s promptSource) JournalChanges(ctx context.Context, after command.Moment) ([]byte, error) {
+func (s promptSource) JournalChanges(ctx context.Context, after command.PointInTime) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	return s.Source.JournalChanges(ctx, after)

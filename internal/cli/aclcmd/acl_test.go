@@ -106,11 +106,11 @@ func TestACL_TokenCommands(t *testing.T) {
 	})
 	t.Run("no secret is in an error, a metric, an archive or a file", func(t *testing.T) {
 		l.Request("PUT", "/v1/kv/a/y?token="+team.SecretID, "1")
-		archive, err := gzip.NewReader(strings.NewReader(l.Request("GET", "/v1/snapshot?token="+root, "")))
+		snapshotFile, err := gzip.NewReader(strings.NewReader(l.Request("GET", "/v1/snapshot?token="+root, "")))
 		if err != nil {
 			t.Fatal(err)
 		}
-		saved, err := io.ReadAll(archive)
+		saved, err := io.ReadAll(snapshotFile)
 		if err != nil || !strings.Contains(string(saved), team.AccessorID) {
 			t.Fatalf("the archive's tokens cannot be searched: %v", err)
 		}

@@ -270,7 +270,7 @@ func checkCanFollow(ctx context.Context, c *client.Client, files *JournalFlags, 
 	}
 	// The journal is new, so test the token with a position that belongs to no cluster.
 	if len(r.Spans) == 0 {
-		if _, err := c.JournalChanges(ctx, command.Moment{Cluster: "none", Revision: 1, Lineage: "none"}); errors.Is(err, command.ErrForbidden) {
+		if _, err := c.JournalChanges(ctx, command.PointInTime{Cluster: "none", Revision: 1, Lineage: "none"}); errors.Is(err, command.ErrForbidden) {
 			return err
 		}
 		return nil

@@ -57,7 +57,7 @@ before the following changes, and the command then fails.`,
 			}
 			defer r.Close()
 			_, incomplete := r.Newest()
-			if len(r.Spans) == 0 || errors.Is(incomplete, command.ErrNoMoment) {
+			if len(r.Spans) == 0 || errors.Is(incomplete, command.ErrNoPointInTime) {
 				return incomplete
 			}
 			WarnIfEndUnknown(cmd, r)
@@ -135,7 +135,7 @@ func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, t
 		}
 		_, err := r.Replay(ctx, start, s.Last.Revision, nil, each)
 		if err == nil && r.Err() != nil && (to.IsZero() || to.After(s.Last.Time)) {
-			err = r.ReplayOrphans(ctx, i, func(end command.Moment) error {
+			err = r.ReplayOrphans(ctx, i, func(end command.PointInTime) error {
 				return show(client.Change{Index: end.Revision, Op: opGap, Time: end.Time}, journalMarks{journalCoverage: covered})
 			}, each)
 		}

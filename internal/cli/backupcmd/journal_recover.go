@@ -47,7 +47,7 @@ type recovery struct {
 	locks    LostLocks
 	required lostRequirements
 	// whole holds the end of each timeline whose lost changes have all been read, and affect only keys.
-	whole []command.Moment
+	whole []command.PointInTime
 	// skipped holds the quoted keys whose lost changes --after-rev excludes.
 	skipped []string
 	// elsewhere is as in snapfile.SourceLocks for the last lost timeline, which this source has up to the revision end.
@@ -248,7 +248,7 @@ func (f *recovery) acknowledge(cmd *cobra.Command, c *client.Client) {
 	for _, l := range b.Unrecovered {
 		sameSource := func(o command.Loss) bool { return o.Name == l.Name }
 		remains := func(o command.Loss) bool {
-			return sameSource(o) && !slices.ContainsFunc(f.whole, func(m command.Moment) bool { return m.Revision == o.Last.Revision && m.Time.Equal(o.Last.Time) })
+			return sameSource(o) && !slices.ContainsFunc(f.whole, func(m command.PointInTime) bool { return m.Revision == o.Last.Revision && m.Time.Equal(o.Last.Time) })
 		}
 		moving := l.Name == command.BackupJournal && len(b.UnrecordedMoves) > 0
 		if !moving && !slices.ContainsFunc(b.Losses, sameSource) && !slices.ContainsFunc(b.Unrecovered, remains) {

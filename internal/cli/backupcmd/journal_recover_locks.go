@@ -34,7 +34,7 @@ func (l *LostLocks) add(t *journal.Locks, k fork, kept time.Duration) {
 	if t.Longest > kept { // a TTL is recorded before its lock, which the journal may lack
 		pause = t.Longest
 	}
-	for _, h := range t.Held() {
+	for _, h := range t.Current() {
 		if h.Revision <= k.Revision {
 			continue
 		}

@@ -98,16 +98,16 @@ func NewSnapshotFile(t *testing.T, settings ...string) (path string, content []b
 	if err := b.Publish(); err != nil {
 		t.Fatal(err)
 	}
-	var archive bytes.Buffer
-	if err := s.Archive(t.Context(), func(uint64) io.Writer { return &archive }); err != nil {
+	var snapshotFile bytes.Buffer
+	if err := s.WriteSnapshot(t.Context(), func(uint64) io.Writer { return &snapshotFile }); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	path = filepath.Join(t.TempDir(), "a.snap")
-	if err := os.WriteFile(path, archive.Bytes(), 0o600); err != nil {
+	if err := os.WriteFile(path, snapshotFile.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return path, archive.Bytes()
+	return path, snapshotFile.Bytes()
 }

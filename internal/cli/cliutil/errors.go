@@ -96,9 +96,9 @@ var rejectionCodes = map[string]bool{
 	"bad_request": true, "method_not_allowed": true, "no_datacenter": true, "reply_too_large": true,
 	"too_large": true, "unknown_path": true, "unknown_site": true,
 
-	command.ErrAnswerTooLarge.Code: true, command.ErrArchive.Code: true, command.ErrCompacted.Code: true,
+	command.ErrAnswerTooLarge.Code: true, command.ErrSnapshotFile.Code: true, command.ErrCompacted.Code: true,
 	command.ErrHomeReachable.Code: true, command.ErrInvalidCommand.Code: true, command.ErrInvalidSession.Code: true,
-	command.ErrJournal.Code: true, command.ErrNoMoment.Code: true, command.ErrUnknownJournal.Code: true,
+	command.ErrJournal.Code: true, command.ErrNoPointInTime.Code: true, command.ErrUnknownJournal.Code: true,
 	command.ErrKeyNotFound.Code: true, command.ErrKeyReused.Code: true, command.ErrNoTarget.Code: true,
 	command.ErrNotLearner.Code: true, command.ErrPlanChanged.Code: true, command.ErrSessionNotFound.Code: true,
 	command.ErrOutsideSubset.Code: true, command.ErrNotOnEdge.Code: true,

@@ -181,7 +181,7 @@ func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) erro
 		return err
 	}
 	for i, d := range n.Replica.Damaged { // the other fields name keys
-		n.Replica.Damaged[i] = command.Damage{Table: d.Table, Found: d.Found}
+		n.Replica.Damaged[i] = command.Corruption{Table: d.Table, Found: d.Found}
 	}
 	if edge := n.Replica.Edge; edge != nil {
 		edge.Subset, edge.Fetching = nil, nil // they name keys

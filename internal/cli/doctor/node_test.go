@@ -48,14 +48,14 @@ func TestSupportBundle_ContainsNoSecretsOrValues(t *testing.T) {
 		file := settingsFile(t, "{node: n1, site: home, data-dir: ., http: '%s', raft: '%s', %s}", l.Config.HTTP, l.Config.Raft, settings)
 		bundle := filepath.Join(t.TempDir(), "bundle.zip")
 		clitest.Run(t, "", "support-bundle", bundle, "--agent-config", file, "--http-addr", l.Config.HTTP, "--token", "private-secret", "--timeout", "1m").WantOutput(t, "saved "+bundle+"\n")
-		archive, err := zip.OpenReader(bundle)
+		snapshotFile, err := zip.OpenReader(bundle)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer archive.Close()
+		defer snapshotFile.Close()
 		var all string
-		for _, f := range archive.File {
-			content, err := fs.ReadFile(archive, f.Name)
+		for _, f := range snapshotFile.File {
+			content, err := fs.ReadFile(snapshotFile, f.Name)
 			if err != nil || strings.Contains(string(content), "private") {
 				t.Errorf("%s: %v\n%s", f.Name, err, content)
 			}

@@ -65,9 +65,9 @@ func (e examination) writeBundle(w io.Writer) error {
 			files = append(files, file{fmt.Sprintf("metrics/%d-%s.txt", i+1, command.NamePattern.FindString(n.Name)), namingSeries.ReplaceAllString(n.Metrics, "")})
 		}
 	}
-	archive := zip.NewWriter(w)
+	snapshotFile := zip.NewWriter(w)
 	for _, f := range files {
-		out, err := archive.CreateHeader(&zip.FileHeader{Name: f.name, Method: zip.Deflate, Modified: time.Now()})
+		out, err := snapshotFile.CreateHeader(&zip.FileHeader{Name: f.name, Method: zip.Deflate, Modified: time.Now()})
 		if err != nil {
 			return err
 		}
@@ -80,7 +80,7 @@ func (e examination) writeBundle(w io.Writer) error {
 			return err
 		}
 	}
-	return archive.Close()
+	return snapshotFile.Close()
 }
 
 // publicTypes and publicTexts list the settings whose values a support bundle shows, by type and by

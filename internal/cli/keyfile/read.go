@@ -76,7 +76,7 @@ func ReadKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 			if !names.Contains(r.Key) {
 				return nil
 			}
-			it := transfer.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision, TTL: r.TTL, Held: r.Session != ""}
+			it := transfer.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision, TTL: r.TTL, Locked: r.Session != ""}
 			it.Ephemeral = r.Session == command.EphemeralSession
 			if !written.IsZero() {
 				it.Written = written.UnixNano()
@@ -91,7 +91,7 @@ func ReadKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 	names.MayBeOurs = true
 	add = names.Adding(add)
 	for p, err := range kvexport.ParsePairs(whole()) {
-		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Held: p.Ephemeral || p.MaybeEphemeral, Ephemeral: p.Ephemeral, MaybeEphemeral: p.MaybeEphemeral}
+		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Locked: p.Ephemeral || p.MaybeEphemeral, Ephemeral: p.Ephemeral, MaybeEphemeral: p.MaybeEphemeral}
 		if err == nil && p.TTL != "" {
 			it.TTL, err = time.ParseDuration(p.TTL)
 		}

@@ -49,7 +49,7 @@ func applyTimes(cmd *cobra.Command, c *client.Client, span *client.Span, opts []
 		return uncovered, nil
 	}
 	found, err := consistency.RevisionAt(cmd.Context(), c, since, opts)
-	if errors.Is(err, command.ErrNoMoment) || errors.Is(err, command.ErrCompacted) {
+	if errors.Is(err, command.ErrNoPointInTime) || errors.Is(err, command.ErrCompacted) {
 		return since, nil
 	}
 	span.From = found.Revision + 1

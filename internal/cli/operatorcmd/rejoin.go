@@ -200,7 +200,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		}
 		if err == nil && r.Incomplete {
 			return problem.New("move the data directory away to join as a new member, and keep it, because it may have the only copy of the other changes",
-				"only the intact changes (%d) could be saved in %s: %w", r.Changes, out, command.ErrDamaged)
+				"only the intact changes (%d) could be saved in %s: %w", r.Changes, out, command.ErrCorrupt)
 		}
 		return err
 	})
@@ -261,7 +261,7 @@ func findOwnRejoin(dir, out string, forks []command.Fork) (rejoinReport, error) 
 				return r, fmt.Errorf("read %s: %w", r.File, err)
 			}
 			if c.Incomplete && c.Compacted == 0 {
-				return r, fmt.Errorf("only the intact changes could be saved in %s: %w", r.File, command.ErrDamaged)
+				return r, fmt.Errorf("only the intact changes could be saved in %s: %w", r.File, command.ErrCorrupt)
 			}
 			if r.Common, r.Compacted = c.After, c.Compacted; c.Op == store.AsideNoChange {
 				continue

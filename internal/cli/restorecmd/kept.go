@@ -26,16 +26,16 @@ type keptKeys struct {
 }
 
 // findKeptKeys must precede the restore, which may invalidate the client's token.
-func findKeptKeys(cmd *cobra.Command, c *client.Client, archive *io.SectionReader) (kept keptKeys, err error) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), guard.QuickPlanTime*time.Duration(1+archive.Size()/guard.QuickPlanBytes))
+func findKeptKeys(cmd *cobra.Command, c *client.Client, snapshotFile *io.SectionReader) (kept keptKeys, err error) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), guard.QuickPlanTime*time.Duration(1+snapshotFile.Size()/guard.QuickPlanBytes))
 	defer cancel()
-	if archive.Size() > guard.QuickPlanBytes {
+	if snapshotFile.Size() > guard.QuickPlanBytes {
 		if sessions, _, err := c.Sessions(ctx); err == nil && len(sessions) == 0 {
 			return kept, nil
 		}
 	}
 	plan, sum, err := c.Undo(ctx, "", client.UndoOptions{
-		Archive: io.NewSectionReader(archive, 0, archive.Size()), Force: true, DryRun: true, MaxSteps: cliutil.StepsShown,
+		Archive: io.NewSectionReader(snapshotFile, 0, snapshotFile.Size()), Force: true, DryRun: true, MaxSteps: cliutil.StepsShown,
 		Step: func(s command.UndoStep) error {
 			if s.Conflict == command.ConflictLocked && len(kept.names) < cliutil.StepsShown {
 				kept.names = append(kept.names, strconv.Quote(s.Key))

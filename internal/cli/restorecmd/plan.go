@@ -33,8 +33,8 @@ type settingChange struct {
 
 // confirmRestore shows everything that a full restore would change. Unless this is a dry run, it then asks for confirmation.
 // keys is the number of keys in the snapshot file.
-func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, keys uint64) error {
-	fromStart := func() *io.SectionReader { return io.NewSectionReader(archive, 0, archive.Size()) }
+func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, snapshotFile *io.SectionReader, keys uint64) error {
+	fromStart := func() *io.SectionReader { return io.NewSectionReader(snapshotFile, 0, snapshotFile.Size()) }
 	preview, err := f.showPlan(cmd, c, "", client.UndoOptions{Archive: fromStart(), Force: true})
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func checkMostKeysDeleted(cmd *cobra.Command, sum command.UndoSummary, keys uint
 }
 
 // checkUnconfirmedRestore calls checkMostKeysDeleted for a restore that shows no preview.
-func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, keys uint64) error {
+func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, snapshotFile *io.SectionReader, keys uint64) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), guard.QuickPlanTime)
 	defer cancel()
 	current, _, err := c.Count(ctx, "", client.Stale())
@@ -112,8 +112,8 @@ func checkUnconfirmedRestore(cmd *cobra.Command, c *client.Client, archive *io.S
 		return guard.FailedRead(cmd, "how many keys the restore deletes", err, "all")
 	}
 	sum := command.UndoSummary{Deleted: current - min(current, keys)} // a lower bound
-	if archive.Size() <= guard.QuickPlanBytes {
-		o := client.UndoOptions{Archive: io.NewSectionReader(archive, 0, archive.Size()), Force: true, DryRun: true, MaxSteps: 1}
+	if snapshotFile.Size() <= guard.QuickPlanBytes {
+		o := client.UndoOptions{Archive: io.NewSectionReader(snapshotFile, 0, snapshotFile.Size()), Force: true, DryRun: true, MaxSteps: 1}
 		if _, exact, err := c.Undo(ctx, "", o); err == nil {
 			sum = exact
 		}
@@ -163,7 +163,7 @@ func (f *undoFlags) checkPrefixSource(cmd *cobra.Command, c *client.Client, a sn
 // checkACLMode warns if a snapshot file was saved under a stricter ACL mode than the cluster has, or may
 // have been. In strict mode, it requires --allow-wider if the restore cannot raise the mode. It leaves
 // the file at its start.
-func checkACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) error {
+func checkACLMode(cmd *cobra.Command, c *client.Client, snapshotFile io.ReadSeeker) error {
 	current, _, err := c.ACLMode(cmd.Context()) // earlier versions have no mode
 	if err := guard.FailedRead(cmd, "the cluster's ACL mode", err, "allow-wider"); err != nil {
 		return err
@@ -171,10 +171,10 @@ func checkACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) e
 	if current != command.ACLAllow && current != command.ACLOff {
 		return nil
 	}
-	if _, err := archive.Seek(0, io.SeekStart); err != nil {
+	if _, err := snapshotFile.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	settings, err := readSettings(archive)
+	settings, err := readSettings(snapshotFile)
 	if err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func checkACLMode(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) e
 		warn(fmt.Sprintf("the snapshot file was saved in the ACL mode %s, and this cluster's mode stays off, "+
 			"so the keys need no token until you run holdfast acl mode %[1]s", saved.Mode))
 	}
-	_, err = archive.Seek(0, io.SeekStart)
+	_, err = snapshotFile.Seek(0, io.SeekStart)
 	return err
 }
 
@@ -313,9 +313,9 @@ func describeSiteSetting(name string) settingChange {
 }
 
 // readSettings returns the restorable settings in a snapshot file, without the records of when tokens were used.
-func readSettings(archive io.Reader) (backupcmd.SettingValues, error) {
+func readSettings(snapshotFile io.Reader) (backupcmd.SettingValues, error) {
 	settings := backupcmd.SettingValues{}
-	_, err := snapfile.Replay(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
+	_, err := snapfile.Replay(bufio.NewReaderSize(snapshotFile, 64<<10), func(c *command.Change) error {
 		settings.Apply(c)
 		return nil
 	})

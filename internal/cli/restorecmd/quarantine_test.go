@@ -27,15 +27,15 @@ func TestRestore_AllowsForQuarantinedRevisions(t *testing.T) {
 	clitest.PutNow(old, "a", "kept")
 	clitest.PutNow(old, "a", "damaged")
 	segments, _ := filepath.Glob(filepath.Join(backup, "*.segment"))
-	damaged := segments[len(segments)-1]
+	corrupt := segments[len(segments)-1]
 	old.Request("PUT", "/v1/lock/l?session="+strings.TrimSpace(clitest.Succeed(t, "session", "create", "--ttl", "1h").Out), "")
 	clitest.PutNow(old, "a", "late")
 	check(old.Stop())
 	defer old.Start() // the cleanup stops it again
 	refetched := t.TempDir()
 	check(os.CopyFS(refetched, os.DirFS(backup)))
-	check(os.WriteFile(filepath.Join(refetched, "quarantine-"+filepath.Base(damaged)), nil, 0o600))
-	check(os.Truncate(damaged, 0))
+	check(os.WriteFile(filepath.Join(refetched, "quarantine-"+filepath.Base(corrupt)), nil, 0o600))
+	check(os.Truncate(corrupt, 0))
 	clitest.Succeed(t, "journal", "--repair", "--to", backup, "--yes")
 	clitest.WantOnStderr(t, 0, "journal recover", "restore", "--from", backup, "-o", file)
 

@@ -177,14 +177,14 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 }
 
 // restoreAll replaces the contents of a cluster, and tells the operator what needs attention afterwards.
-func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io.SectionReader, info *snapfile.Info) (client.Meta, error) {
+func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, snapshot *io.SectionReader, info *snapfile.Info) (client.Meta, error) {
 	ctx := cmd.Context()
 	backup, unknown := c.Backup(ctx)
 	_, _, invalid := c.Token(ctx, "self")
-	if err := checkACLMode(cmd, c, archive); err != nil {
+	if err := checkACLMode(cmd, c, snapshot); err != nil {
 		return client.Meta{}, err
 	}
-	kept, err := findKeptKeys(cmd, c, archive)
+	kept, err := findKeptKeys(cmd, c, snapshot)
 	if err != nil {
 		return client.Meta{}, err
 	}
@@ -203,7 +203,7 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: if the data is from another cluster,", guard.UnknownHolders)
 	} else if err != nil || now.Cluster != command.ShortID(info.Cluster) || now.Revision < info.Reached() {
 		if err == nil && now.Cluster != command.ShortID(info.Cluster) {
-			if err := guardDoubleHolders(cmd, c, snapshotFile{Info: *info, file: archive}); err != nil {
+			if err := guardDoubleHolders(cmd, c, snapshotFile{Info: *info, file: snapshot}); err != nil {
 				return client.Meta{}, err
 			}
 		}
@@ -216,7 +216,7 @@ func (f *undoFlags) restoreAll(cmd *cobra.Command, c *client.Client, archive *io
 			return client.Meta{}, err
 		}
 	}
-	meta, err := c.Restore(ctx, archive)
+	meta, err := c.Restore(ctx, snapshot)
 	if err != nil {
 		return meta, err
 	}

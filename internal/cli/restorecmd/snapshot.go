@@ -78,13 +78,13 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			replaced = ", replacing the previous file"
 		}
 		messages, err := cliutil.WriteOutput(cmd, r.File, func(w io.Writer) error {
-			archive, meta, err := c.Snapshot(cmd.Context(), opts...)
+			snapshotFile, meta, err := c.Snapshot(cmd.Context(), opts...)
 			if err != nil {
 				return err
 			}
-			defer func() { _ = archive.Close() }()
+			defer func() { _ = snapshotFile.Close() }()
 			guard.WarnOfPartialMirror(cmd, *conn, c, "", meta)
-			p.r = io.TeeReader(archive, w)
+			p.r = io.TeeReader(snapshotFile, w)
 			r.Info, r.Meta, err = snapfile.Check(p, "")
 			r.Size = p.bytes
 			if err != nil {
@@ -104,7 +104,7 @@ Exit status: 0 if the snapshot was saved, otherwise 1 or 2.`,
 			return checkPreviousSnapshot(cmd, r.File, r.Info)
 		})
 		p.clear()
-		if errors.Is(err, command.ErrArchive) {
+		if errors.Is(err, command.ErrSnapshotFile) {
 			return problem.New("run the command again", "the node sent an incomplete or invalid snapshot: %w", err)
 		}
 		if err != nil {
@@ -282,7 +282,7 @@ not be read.`,
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, f, err := openSnapshotFile(cmd, args[0])
-			if errors.Is(err, command.ErrArchive) {
+			if errors.Is(err, command.ErrSnapshotFile) {
 				return err
 			}
 			if err != nil {
@@ -336,8 +336,8 @@ type settingCounts struct {
 }
 
 // countSettings counts the settings in a snapshot file by their kind.
-func countSettings(archive io.Reader) (n settingCounts, err error) {
-	_, err = snapfile.Replay(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
+func countSettings(snapshotFile io.Reader) (n settingCounts, err error) {
+	_, err = snapfile.Replay(bufio.NewReaderSize(snapshotFile, 64<<10), func(c *command.Change) error {
 		name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings)
 		if !ok {
 			return nil
@@ -362,7 +362,7 @@ func countSettings(archive io.Reader) (n settingCounts, err error) {
 func explainBadSnapshot(err error, path string, head []byte) error {
 	invalid, ok := errors.AsType[*command.Error](err)
 	kind := keyfile.KindOf(head)
-	if !ok || !errors.Is(err, command.ErrArchive) || !slices.Contains([]keyfile.Kind{{}, keyfile.Snapshot, keyfile.Gzip, keyfile.Encrypted}, kind) {
+	if !ok || !errors.Is(err, command.ErrSnapshotFile) || !slices.Contains([]keyfile.Kind{{}, keyfile.Snapshot, keyfile.Gzip, keyfile.Encrypted}, kind) {
 		return keyfile.NotASnapshot(err, path, head)
 	}
 	if path == "-" {
@@ -377,7 +377,7 @@ func explainBadSnapshot(err error, path string, head []byte) error {
 		is, remedy = "is not a Holdfast snapshot file", "use a file that holdfast snapshot save has written"
 	case invalid.Detail == "it is cut short":
 		is = "is truncated"
-	case invalid.Hint != command.ErrArchive.Hint:
+	case invalid.Hint != command.ErrSnapshotFile.Hint:
 		remedy = invalid.Hint
 	}
 	return problem.New(remedy, "%w", cliutil.Reword(path+" "+is, err))
@@ -411,7 +411,7 @@ func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.
 	r = snapshotReport{File: path, Size: uint64(info.Size())}
 	if r.Info, r.Meta, err = snapfile.Check(bufio.NewReaderSize(f, 64<<10), ""); err != nil {
 		if _, sealed := journal.Identities(nil).Decrypt(io.NewSectionReader(f, 0, info.Size())); errors.Is(sealed, journal.ErrNoKey) {
-			return r, nil, problem.New("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrArchive.With("%s is encrypted", path))
+			return r, nil, problem.New("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrSnapshotFile.With("%s is encrypted", path))
 		}
 		head, _ := io.ReadAll(io.NewSectionReader(f, 0, keyfile.HeadSize)) // only used to improve the message
 		return r, nil, explainBadSnapshot(fmt.Errorf("%s: %w", path, err), path, head)

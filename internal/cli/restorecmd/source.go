@@ -98,7 +98,7 @@ func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer
 }
 
 // clusterHas reports whether the cluster's history is known to contain exactly the state m.
-func (f *undoFlags) clusterHas(ctx context.Context, m command.Moment) bool {
+func (f *undoFlags) clusterHas(ctx context.Context, m command.PointInTime) bool {
 	c, err := f.conn.Open()
 	if err != nil {
 		return false
@@ -195,8 +195,8 @@ func (f *undoFlags) withJournal(cmd *cobra.Command, use func(*journal.Reader, jo
 	if err := use(r, p); err != nil {
 		return err
 	}
-	for _, damage := range r.Skipped {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: skipped a corrupt file and used others instead: %v\n", damage)
+	for _, corruption := range r.Skipped {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: skipped a corrupt file and used others instead: %v\n", corruption)
 	}
 	return nil
 }
@@ -224,7 +224,7 @@ func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journ
 		}
 		empty := len(r.Spans) == 0
 		r.Close()
-		if empty && errors.Is(err, command.ErrNoMoment) {
+		if empty && errors.Is(err, command.ErrNoPointInTime) {
 			return nil, p, problem.New("check --from", "%w", cliutil.Reword(f.files.Location+" contains no backup or journal", err))
 		}
 		if !behind || time.Since(began) > catchUpLimit || time.Since(f.when.time) > 2*catchUpLimit {
@@ -285,7 +285,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 				})
 				if prefix != nil && info.Covers(*prefix) {
 					if info.Prefix == "" { // the new file has no sessions to show the TTLs of the holders
-						info.Locks.Add(slices.DeleteFunc(locks.Held(), func(l command.WitnessedLock) bool { return !strings.HasPrefix(string(l.Key), *prefix) })...)
+						info.Locks.Add(slices.DeleteFunc(locks.Current(), func(l command.WitnessedLock) bool { return !strings.HasPrefix(string(l.Key), *prefix) })...)
 					}
 					info.Locks.Elsewhere = journals.required
 					info.Locks.Required = append(info.Locks.Required, slices.Sorted(maps.Keys(journals.required))...)
@@ -322,11 +322,11 @@ func (f *undoFlags) withPlainSnapshot(cmd *cobra.Command, info *snapfile.Info, u
 	if err != nil {
 		return err
 	}
-	if err = use(plain); errors.Is(err, command.ErrArchive) {
+	if err = use(plain); errors.Is(err, command.ErrSnapshotFile) {
 		return explainBadSnapshot(err, f.files.Location, recorded.Head)
 	}
 	if err == nil {
-		printPointInTime(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")
+		printPointInTime(cmd, command.Found{Moment: command.PointInTime{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")
 	}
 	return err
 }

@@ -55,8 +55,8 @@ func TestRestore_RemembersALostEnd(t *testing.T) {
 	if testing.Short() {
 		t.Skip("this test runs in make test-long")
 	}
-	for _, damage := range []string{"corrupt", "purged", "missing", "no manifest"} {
-		t.Run(damage, func(t *testing.T) {
+	for _, corruption := range []string{"corrupt", "purged", "missing", "no manifest"} {
+		t.Run(corruption, func(t *testing.T) {
 			old, backup := clitest.NewNode(t), t.TempDir()
 			list := func(pattern string) []string {
 				names, _ := filepath.Glob(filepath.Join(backup, pattern))
@@ -82,20 +82,20 @@ func TestRestore_RemembersALostEnd(t *testing.T) {
 			clitest.PutNow(old, "a", "late")
 			check(old.Stop())
 			defer old.Start() // the cleanup stops it again
-			if lost := list("*.segment")[first:]; damage == "corrupt" || damage == "purged" {
+			if lost := list("*.segment")[first:]; corruption == "corrupt" || corruption == "purged" {
 				check(os.Truncate(lost[0], 0))
-			} else if remove(lost); damage == "no manifest" {
+			} else if remove(lost); corruption == "no manifest" {
 				remove(list("manifest.json"))
 			}
 			clitest.Succeed(t, "journal", "--repair", "--to", backup, "--yes")
 			var withheld []string
-			if damage == "corrupt" {
+			if corruption == "corrupt" {
 				withheld = []string{"l/endless"}
 			} else {
 				remove(list("quarantine-*"))
 			}
 			wantPauseOnEveryRoute(t, backup, command.UnknownLocksPause, withheld...)
-			if damage != "no manifest" {
+			if corruption != "no manifest" {
 				clitest.WantOnStderr(t, 1, "are not restored", "restore", "--from", backup, "-o", filepath.Join(t.TempDir(), "file"))
 			}
 		})

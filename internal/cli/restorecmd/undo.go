@@ -164,8 +164,8 @@ type undoPreview struct {
 func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) error {
 	preview, err := f.showPlan(cmd, c, prefix, o)
 	plan, sum := preview.plan, preview.sum
-	if o.Change > 0 && errors.Is(err, command.ErrNoMoment) {
-		cause := strings.TrimPrefix(err.Error(), command.ErrNoMoment.Message+": ")
+	if o.Change > 0 && errors.Is(err, command.ErrNoPointInTime) {
+		cause := strings.TrimPrefix(err.Error(), command.ErrNoPointInTime.Message+": ")
 		return problem.New("holdfast kv history KEY lists the changes of a key, and holdfast backup status shows which revisions are kept",
 			"cannot undo change %d: %w", o.Change, cliutil.Reword(cause, err))
 	}

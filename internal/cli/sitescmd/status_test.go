@@ -95,7 +95,7 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	found := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
-	bad, err := json.Marshal(command.ReplicaStatus{Status: "diverged", Diverged: 12, Damaged: []command.Damage{{Table: "keys", From: "a", To: "b", Problem: "checksum", Found: found}, {Table: "file", Problem: "lost a page"}, {Table: "file", Problem: "torn", Found: found}}})
+	bad, err := json.Marshal(command.ReplicaStatus{Status: "diverged", Diverged: 12, Damaged: []command.Corruption{{Table: "keys", From: "a", To: "b", Problem: "checksum", Found: found}, {Table: "file", Problem: "lost a page"}, {Table: "file", Problem: "torn", Found: found}}})
 	if err != nil {
 		t.Fatal(err)
 	}

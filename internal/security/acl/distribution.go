@@ -92,7 +92,7 @@ func (d *Distribution) Put(s command.Setting) error {
 	_, bySelector := selectorToken(s)
 	next := record{Setting: s, exists: true, perSite: IsPerSite(s) || bySelector}
 	if err := next.decode(); err != nil {
-		return command.ErrDamaged.With("setting %q: %v", s.Name, err)
+		return command.ErrCorrupt.With("setting %q: %v", s.Name, err)
 	}
 	d.replace(next)
 	return nil

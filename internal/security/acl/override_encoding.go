@@ -23,7 +23,7 @@ type omissions struct {
 	common bool
 }
 
-var errOmitted = command.ErrDamaged.With("this node had no disk space for a change of a token or a policy that this request may need, and has yet to fetch it again")
+var errOmitted = command.ErrCorrupt.With("this node had no disk space for a change of a token or a policy that this request may need, and has yet to fetch it again")
 
 func (m omissions) has(name string) bool {
 	return (m.common || command.IsSettingOfOneToken(name)) && name != command.SettingACLMode && m.names.MayContain(name)

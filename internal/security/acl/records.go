@@ -169,7 +169,7 @@ func load(r Records, name string, v any, at *Revisions) error {
 
 func decode(s *command.Setting, v any, at *Revisions) error {
 	if err := json.Unmarshal(s.Value, v); err != nil {
-		return command.ErrDamaged.With("setting %q: %v", s.Name, err)
+		return command.ErrCorrupt.With("setting %q: %v", s.Name, err)
 	}
 	*at = Revisions{s.CreateRevision, s.ModifyRevision}
 	return nil

@@ -404,7 +404,7 @@ func (r *Resolver) rulesOf(p *Policy) ([]Rule, error) {
 	}
 	rules, err := parseStored(p.Rules)
 	if err != nil {
-		return nil, command.ErrDamaged.With("policy %s: %v", p.Name, err)
+		return nil, command.ErrCorrupt.With("policy %s: %v", p.Name, err)
 	}
 	if r.parsed == nil || len(r.parsed) >= maxCached {
 		r.parsed = map[string]parsedPolicy{}

@@ -124,7 +124,7 @@ func UseOf(r Records, accessor string) (u Use, err error) {
 		return Use{}, err
 	}
 	if err := json.Unmarshal(b, &u); err != nil {
-		return Use{}, command.ErrDamaged.With("last use of token %s: %v", accessor, err)
+		return Use{}, command.ErrCorrupt.With("last use of token %s: %v", accessor, err)
 	}
 	return u, nil
 }

@@ -89,8 +89,8 @@ func TestKeeper_StartsWithWrongDatesOnlyIfTheNodeHasData(t *testing.T) {
 // bubbleHost is a host with the right time in a synctest bubble.
 type bubbleHost struct{}
 
-func (bubbleHost) Wall() time.Time       { return time.Now() }
-func (bubbleHost) Steady() time.Duration { return time.Since(time.Unix(0, 0)) }
+func (bubbleHost) Wall() time.Time          { return time.Now() }
+func (bubbleHost) Monotonic() time.Duration { return time.Since(time.Unix(0, 0)) }
 
 func TestCredentials_BelieveAnUnsignedTimeOnlyIfItIsSafe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

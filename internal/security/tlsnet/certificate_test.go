@@ -44,8 +44,8 @@ func TestNetwork_RejectsAnExpiredCertificateThatItsHolderThinksValid(t *testing.
 // stoppedHost is a host whose clocks do not advance.
 type stoppedHost struct{ at time.Time }
 
-func (h stoppedHost) Wall() time.Time     { return h.at }
-func (stoppedHost) Steady() time.Duration { return 0 }
+func (h stoppedHost) Wall() time.Time        { return h.at }
+func (stoppedHost) Monotonic() time.Duration { return 0 }
 
 func TestNetwork_WithoutACertificateMakesNoPlainConnection(t *testing.T) {
 	inVirtualTime(t, func(w *world) {

@@ -17,8 +17,8 @@ import (
 // hostAhead is a host whose clock is ahead by the given time.
 type hostAhead time.Duration
 
-func (h hostAhead) Wall() time.Time     { return time.Now().Add(time.Duration(h)) }
-func (hostAhead) Steady() time.Duration { return time.Since(time.Unix(0, 0)) }
+func (h hostAhead) Wall() time.Time        { return time.Now().Add(time.Duration(h)) }
+func (hostAhead) Monotonic() time.Duration { return time.Since(time.Unix(0, 0)) }
 
 // follower returns the clock of a node whose host is right, but which has taken the time from h.
 func (h hostAhead) follower() *homeclock.Clock {

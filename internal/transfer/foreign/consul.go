@@ -78,7 +78,7 @@ func (e *consulEntry) item(sessions map[string]consulSession) transfer.Item {
 	s, known := sessions[e.Session]
 	return transfer.Item{
 		Key: e.Key, Value: e.Value, Flags: e.Flags, Revision: e.ModifyIndex,
-		Held: e.Session != "", Ephemeral: s.Behavior == command.BehaviorDelete, MaybeEphemeral: e.Session != "" && !known,
+		Locked: e.Session != "", Ephemeral: s.Behavior == command.BehaviorDelete, MaybeEphemeral: e.Session != "" && !known,
 	}
 }
 

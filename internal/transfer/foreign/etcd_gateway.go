@@ -39,7 +39,7 @@ type (
 )
 
 func (kv *etcdKV) item() transfer.Item {
-	return transfer.Item{Key: string(kv.Key), Value: kv.Value, Size: uint64(len(kv.Value)), Revision: kv.Revision, Held: kv.Lease != 0, MaybeEphemeral: kv.Lease != 0}
+	return transfer.Item{Key: string(kv.Key), Value: kv.Value, Size: uint64(len(kv.Value)), Revision: kv.Revision, Locked: kv.Lease != 0, MaybeEphemeral: kv.Lease != 0}
 }
 
 var (

@@ -29,7 +29,7 @@ func must(t *testing.T, err error) {
 type state map[string]string
 
 func (s state) add(it transfer.Item) error {
-	if s[it.Key] = fmt.Sprintf("%q %d %v", it.Value, it.Flags, it.Held && (it.Ephemeral || it.MaybeEphemeral)); it.Deleted {
+	if s[it.Key] = fmt.Sprintf("%q %d %v", it.Value, it.Flags, it.Locked && (it.Ephemeral || it.MaybeEphemeral)); it.Deleted {
 		delete(s, it.Key)
 	}
 	return nil
@@ -76,12 +76,12 @@ func TestReadConsulSnapshot_ReadsKeysAndRejectsCorruption(t *testing.T) {
 	if got := fmt.Sprint(keys, left, err); got != want || !IsConsulSnapshot(bytes.NewReader(whole)) {
 		t.Error(got)
 	}
-	for name, damaged := range map[string][]byte{
+	for name, corrupt := range map[string][]byte{
 		"cut off":     whole[:len(whole)/2],
 		"another key": consulSnapshot(t, func(b []byte) []byte { return bytes.Replace(b, []byte("folder"), []byte("fodder"), 1) }),
 		"half":        consulSnapshot(t, func(b []byte) []byte { return b[:len(b)/2] }),
 	} {
-		if _, err := ReadConsulSnapshot(bytes.NewReader(damaged), keys.add); err == nil {
+		if _, err := ReadConsulSnapshot(bytes.NewReader(corrupt), keys.add); err == nil {
 			t.Errorf("%s: it was read", name)
 		}
 	}
@@ -108,8 +108,8 @@ func TestReadEtcdSnapshot_ReadsKeysAndRejectsCorruption(t *testing.T) {
 	if left, err := read(whole); err != nil || len(left) != 1 || fmt.Sprint(keys) != `map[/a:"2" 0 false leased:"3" 0 true]` || !IsEtcdSnapshot(bytes.NewReader(whole)) {
 		t.Error(keys, left, err)
 	}
-	for _, damaged := range [][]byte{whole[:8192], bytes.ReplaceAll(whole, []byte("leased"), []byte("teased"))} {
-		if _, err := read(damaged); err == nil {
+	for _, corrupt := range [][]byte{whole[:8192], bytes.ReplaceAll(whole, []byte("leased"), []byte("teased"))} {
+		if _, err := read(corrupt); err == nil {
 			t.Error("a damaged one was read")
 		}
 	}

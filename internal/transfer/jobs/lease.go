@@ -49,16 +49,16 @@ func (m *Manager) Run(ctx context.Context) {
 func (m *Manager) watchJobs(ctx context.Context, watchers *sync.WaitGroup, records []*record, before map[string]context.CancelFunc) map[string]context.CancelFunc {
 	now := map[string]context.CancelFunc{}
 	for _, r := range records {
-		if duty := r.leaseName(); r.outcome.State.Over() {
+		if taskLease := r.leaseName(); r.outcome.State.Over() {
 			continue
-		} else if now[duty] = before[duty]; now[duty] == nil {
+		} else if now[taskLease] = before[taskLease]; now[taskLease] == nil {
 			ctx, stop := context.WithCancel(ctx)
-			now[duty] = stop
+			now[taskLease] = stop
 			watchers.Go(func() { m.watchJob(ctx, r) })
 		}
 	}
-	for duty, stop := range before {
-		if now[duty] == nil {
+	for taskLease, stop := range before {
+		if now[taskLease] == nil {
 			stop()
 		}
 	}

@@ -55,16 +55,16 @@ func (r *record) runnable() bool { return !r.Paused && !r.outcome.State.Over() }
 
 // job returns the API form of the record. The argument duties lists the task leases, from which job
 // takes the progress that the lease holder has reported.
-func (r *record) job(duties []command.Duty) command.Job {
+func (r *record) job(leases []command.TaskLease) command.Job {
 	j := command.Job{JobSpec: r.Spec, Created: r.Created, Clusters: r.Stores.Clusters(), JobProgress: r.outcome.JobProgress}
 	if !r.runnable() {
 		return j
 	}
-	if i := slices.IndexFunc(duties, func(d command.Duty) bool { return d.Name == r.leaseName() }); i >= 0 {
-		_ = json.Unmarshal(duties[i].Report, &j.JobProgress) // a new holder has not reported yet
-		if !duties[i].Held {
+	if i := slices.IndexFunc(leases, func(d command.TaskLease) bool { return d.Name == r.leaseName() }); i >= 0 {
+		_ = json.Unmarshal(leases[i].Report, &j.JobProgress) // a new holder has not reported yet
+		if !leases[i].Held {
 			if j.State = command.JobPending; j.Lag != nil {
-				j.Lag.Changes, j.Lag.Seconds = -1, j.Lag.Seconds+duties[i].Silent.Seconds()
+				j.Lag.Changes, j.Lag.Seconds = -1, j.Lag.Seconds+leases[i].Silent.Seconds()
 			}
 		}
 	}

@@ -42,13 +42,13 @@ func (m *Manager) Get(ctx context.Context, id string) (command.Job, error) {
 // withProgress returns the job for each record, including the progress last reported to the leader.
 // The result has one job per record even if there is an error.
 func (m *Manager) withProgress(ctx context.Context, records ...*record) (jobs []command.Job, err error) {
-	var duties []command.Duty
+	var leases []command.TaskLease
 	if slices.ContainsFunc(records, (*record).runnable) {
-		duties, err = m.Node.Duties(ctx)
+		leases, err = m.Node.TaskLeases(ctx)
 	}
 	jobs = make([]command.Job, len(records))
 	for i, r := range records {
-		jobs[i] = r.job(duties)
+		jobs[i] = r.job(leases)
 	}
 	return jobs, err
 }

@@ -6,25 +6,25 @@ import (
 
 // Clock is the source of time by which a node measures leases and staleness.
 type Clock interface {
-	// Steady returns the time since an arbitrary starting point. It is monotonic, is not affected
+	// Monotonic returns the time since an arbitrary starting point. It is monotonic, is not affected
 	// by changes to the wall clock, and keeps advancing while the host is suspended.
-	Steady() time.Duration
+	Monotonic() time.Duration
 	// Wall returns the wall clock time, which may jump.
 	Wall() time.Time
 }
 
 // Instant is a point in time, as read from both the monotonic clock and the wall clock.
 type Instant struct {
-	Steady time.Duration
-	Wall   time.Time
+	Monotonic time.Duration
+	Wall      time.Time
 }
 
 // Now returns the current time of c.
-func Now(c Clock) Instant { return Instant{Steady: c.Steady(), Wall: c.Wall()} }
+func Now(c Clock) Instant { return Instant{Monotonic: c.Monotonic(), Wall: c.Wall()} }
 
 // Before returns the instant d earlier.
 func (t Instant) Before(d time.Duration) Instant {
-	return Instant{Steady: t.Steady - d, Wall: t.Wall.Add(-d)}
+	return Instant{Monotonic: t.Monotonic - d, Wall: t.Wall.Add(-d)}
 }
 
 // IsZero reports whether t was never set.
@@ -34,7 +34,7 @@ func (t Instant) IsZero() bool { return t.Wall.IsZero() }
 // readings and the wall clock readings, and returns the larger difference. A clock that stopped or
 // was set back therefore cannot make data look fresher than it is.
 func (t Instant) Age(now Instant) time.Duration {
-	return max(now.Steady-t.Steady, now.Wall.Round(0).Sub(t.Wall.Round(0)), 0)
+	return max(now.Monotonic-t.Monotonic, now.Wall.Round(0).Sub(t.Wall.Round(0)), 0)
 }
 
 // SystemClock is the clock of the host.

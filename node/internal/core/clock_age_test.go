@@ -7,7 +7,7 @@ import (
 
 func TestInstantAge_UsesClockThatAdvancedMore(t *testing.T) {
 	wall := time.Unix(1_000_000, 0)
-	at := Instant{Steady: 100 * time.Second, Wall: wall}
+	at := Instant{Monotonic: 100 * time.Second, Wall: wall}
 	for _, c := range []struct {
 		name string
 		now  Instant

@@ -7,14 +7,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Steady implements Clock with CLOCK_BOOTTIME. Go's monotonic clock stops while the host is
+// Monotonic implements Clock with CLOCK_BOOTTIME. Go's monotonic clock stops while the host is
 // suspended, so a replica that used it would consider itself fresh after the host resumes.
 //
-// Reading CLOCK_BOOTTIME takes a system call, which costs a sixth as much as reading a key. Steady
+// Reading CLOCK_BOOTTIME takes a system call, which costs a sixth as much as reading a key. Monotonic
 // therefore adds a cached offset to Go's clock. It refreshes the offset every second, and
 // immediately if the wall clock, which keeps running during a suspension, has moved relative to
 // Go's clock.
-func (SystemClock) Steady() time.Duration {
+func (SystemClock) Monotonic() time.Duration {
 	now := time.Now()
 	steady, wall := now.Sub(started), time.Duration(now.UnixNano())
 	if s := lastSuspended.Load(); s != nil && steady-s.read < suspendedPeriod && (wall-steady-s.wallOffset).Abs() < suspendedThreshold {
@@ -45,7 +45,7 @@ var lastSuspended atomic.Pointer[suspended]
 
 // lookUpSuspended measures, caches and returns the offset from Go's clock to CLOCK_BOOTTIME. It
 // reads Go's clock second, so the result never exceeds the true offset. The offset never decreases,
-// which keeps Steady monotonic.
+// which keeps Monotonic monotonic.
 func lookUpSuspended(steady, wall time.Duration) time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

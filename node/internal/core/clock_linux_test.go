@@ -24,7 +24,7 @@ func TestSystemClock_FollowsBootTimeMonotonically(t *testing.T) {
 			last := time.Duration(0)
 			for end := time.Now().Add(100 * time.Millisecond); time.Now().Before(end); {
 				earlier := bootTime(t)
-				now := SystemClock{}.Steady()
+				now := SystemClock{}.Monotonic()
 				if now < last {
 					t.Errorf("%v follows %v", now, last)
 				}
@@ -38,10 +38,10 @@ func TestSystemClock_FollowsBootTimeMonotonically(t *testing.T) {
 	all.Wait()
 }
 
-// While the host is suspended, Go's monotonic clock stops but the wall clock keeps running. Steady
+// While the host is suspended, Go's monotonic clock stops but the wall clock keeps running. Monotonic
 // uses that difference to notice the suspension.
 func TestSystemClock_CountsSuspendedTime(t *testing.T) {
-	before := SystemClock{}.Steady()
+	before := SystemClock{}.Monotonic()
 	s := *lastSuspended.Load()
 	defer lastSuspended.Store(&s)
 	const slept = time.Hour
@@ -51,13 +51,13 @@ func TestSystemClock_CountsSuspendedTime(t *testing.T) {
 	lastSuspended.Store(&missed)
 	// Allow some slack. A new measurement is too low by the time between its two clock reads, and
 	// the test has discarded the best earlier measurement.
-	if after := (SystemClock{}).Steady(); (after - before).Abs() > time.Minute {
+	if after := (SystemClock{}).Monotonic(); (after - before).Abs() > time.Minute {
 		t.Errorf("%v comes after %v", after, before)
 	}
 }
 
 func BenchmarkSteady(b *testing.B) {
 	for b.Loop() {
-		SystemClock{}.Steady()
+		SystemClock{}.Monotonic()
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Steady implements Clock with CLOCK_MONOTONIC, which on macOS keeps advancing while the host
+// Monotonic implements Clock with CLOCK_MONOTONIC, which on macOS keeps advancing while the host
 // sleeps.
-func (SystemClock) Steady() time.Duration {
+func (SystemClock) Monotonic() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
 		panic("node: CLOCK_MONOTONIC: " + err.Error())

@@ -161,7 +161,7 @@ func (cv *ClusterView) IsRemoved(id string) (bool, error) {
 		return false, err
 	}
 	defer view.Close()
-	return view.Barred(id)
+	return view.WasRemoved(id)
 }
 
 // Sources returns the other members in the order in which to ask them for a state transfer: the

@@ -57,7 +57,7 @@ func (c *serviceClock) Confirmed() time.Duration {
 }
 
 // ServiceTime reads this node's serviceClock.
-func (cv *ClusterView) ServiceTime() time.Duration { return cv.Service.read(cv.Cfg.Clock.Steady()) }
+func (cv *ClusterView) ServiceTime() time.Duration { return cv.Service.read(cv.Cfg.Clock.Monotonic()) }
 
 // ClusterTime is the clock from which a leader stamps entries. It starts at the last applied stamp
 // and advances with the leader's serviceClock, so changes to a wall clock never affect it.
@@ -88,7 +88,7 @@ func (t *ClusterTime) KnownLockPause() time.Duration {
 // NewTenure returns the clock of a leadership that begins now, at the cluster time base.
 func (cv *ClusterView) NewTenure(term uint64, base command.Stamp) *ClusterTime {
 	began := cv.ServiceTime()
-	return &ClusterTime{term: term, Base: base, Since: cv.Cfg.Clock.Steady(), Elapsed: func() time.Duration { return cv.ServiceTime() - began }}
+	return &ClusterTime{term: term, Base: base, Since: cv.Cfg.Clock.Monotonic(), Elapsed: func() time.Duration { return cv.ServiceTime() - began }}
 }
 
 // Tenure returns the clock of this node's current leadership, or nil if it does not lead.

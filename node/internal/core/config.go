@@ -56,9 +56,9 @@ type Config struct {
 	Lease time.Duration
 	// RoundTimeout is the timeout for one round in which the voters confirm the leader.
 	RoundTimeout time.Duration
-	// BuildPatience is how long a restore waits for the voters to build the restored state. It is
+	// BuildTimeout is how long a restore waits for the voters to build the restored state. It is
 	// extended slightly for each chunk of the snapshot file.
-	BuildPatience time.Duration
+	BuildTimeout time.Duration
 	// InFlight is the maximum number of entries that group commit has in Raft at a time. A higher
 	// value overlaps disk and network work, and a lower value puts more writes into each entry.
 	InFlight int
@@ -141,7 +141,7 @@ const (
 	DefaultWait           = 7 * time.Second
 	defaultLease          = 100 * time.Millisecond
 	defaultRoundTimeout   = time.Second
-	defaultBuildPatience  = time.Minute
+	defaultBuildTimeout   = time.Minute
 	defaultInFlight       = 3
 	DefaultLogRetention   = 512 << 20
 	DefaultLeaderHoldOff  = 30 * time.Second
@@ -171,7 +171,7 @@ func (c *Config) Validate() error {
 	c.Wait = cmp.Or(c.Wait, DefaultWait)
 	c.Lease = cmp.Or(c.Lease, defaultLease)
 	c.RoundTimeout = cmp.Or(c.RoundTimeout, defaultRoundTimeout)
-	c.BuildPatience = cmp.Or(c.BuildPatience, defaultBuildPatience)
+	c.BuildTimeout = cmp.Or(c.BuildTimeout, defaultBuildTimeout)
 	c.InFlight = cmp.Or(c.InFlight, defaultInFlight)
 	c.LogRetention = cmp.Or(c.LogRetention, DefaultLogRetention)
 	c.LeaderHoldOff = cmp.Or(c.LeaderHoldOff, DefaultLeaderHoldOff)

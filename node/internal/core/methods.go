@@ -41,7 +41,7 @@ const (
 	MethodRestart         uint8 = 60  // nothing -> nothing; sent by the leader when replication is stalled
 	MethodOfferLineage    uint8 = 61  // nothing or lineage -> nothing or the revision to compare; sent by the leader
 	MethodClaimTask       uint8 = 70  // TaskClaim -> whether the lease is granted; leader only
-	MethodTasks           uint8 = 71  // nothing -> []command.Duty; leader only
+	MethodTasks           uint8 = 71  // nothing -> []command.TaskLease; leader only
 	MethodAckJournal      uint8 = 72  // NamedAck -> revision that writers wait for; leader only
 	MethodAwaitJournals   uint8 = 73  // journalWait -> journal names; leader only
 	MethodJournals        uint8 = 74  // nothing -> []command.Journal; leader only

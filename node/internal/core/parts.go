@@ -48,11 +48,11 @@ type State interface {
 	SpaceState
 	TransferState
 	RestoreState
-	// Certify records that the state was known to be current at the given wall clock time.
-	Certify(wall time.Time)
+	// RecordFresh records that the state was known to be current at the given wall clock time.
+	RecordFresh(wall time.Time)
 	// BeginEpoch starts a new epoch in this state. The change is atomic, and durable on return.
 	BeginEpoch(ctx context.Context, e command.EpochStart) error
-	// Scrub verifies the whole state, and adds its findings to those of Damaged.
+	// Scrub verifies the whole state, and adds its findings to those of Corruptions.
 	Scrub() error
 }
 
@@ -60,8 +60,8 @@ type State interface {
 type StateReader interface {
 	View() (command.View, error)
 	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
-	// Archive writes a snapshot file of the state. It passes the file's revision to begin.
-	Archive(ctx context.Context, begin func(revision uint64) io.Writer) error
+	// WriteSnapshot writes a snapshot file of the state. It passes the file's revision to begin.
+	WriteSnapshot(ctx context.Context, begin func(revision uint64) io.Writer) error
 
 	// Applied returns the index and term of the last command or configuration that views contain.
 	Applied() (index, term uint64)
@@ -77,8 +77,8 @@ type StateReader interface {
 	Deadlines(fn func(command.Deadline) bool) error
 	// SessionDeadline returns the stored deadline of a session, or 0 if it has none.
 	SessionDeadline(id string) (command.Stamp, error)
-	// LastCertified returns the time of the last call of Certify.
-	LastCertified() time.Time
+	// LastFresh returns the time of the last call of RecordFresh.
+	LastFresh() time.Time
 
 	// WaitApplied blocks until Applied has reached index.
 	WaitApplied(ctx context.Context, index uint64) error
@@ -112,8 +112,8 @@ type StateReader interface {
 	LastJump() uint64
 	// Outages returns the latest gaps between terms, in which a rollback may have lost changes.
 	Outages() command.Outages
-	// Moment identifies the state at a revision that is still in history.
-	Moment(revision uint64) (command.Moment, error)
+	// PointOf identifies the state at a revision that is still in history.
+	PointOf(revision uint64) (command.PointInTime, error)
 	// Backfilled reports whether the state has all retained history, which may still be missing
 	// after a state transfer. While history is missing, HistoryFrom returns the revision at which
 	// the local history starts. Otherwise HistoryFrom returns 0.
@@ -128,8 +128,8 @@ type StateReader interface {
 	HasUsedLevel(level uint32) bool
 	// DataBytes returns the size of the live keys and values.
 	DataBytes() uint64
-	// Damaged returns the corruption that has been found. CorruptionFound is signaled at each new finding.
-	Damaged() []command.Damage
+	// Corruptions returns the corruption that has been found. CorruptionFound is signaled at each new finding.
+	Corruptions() []command.Corruption
 	CorruptionFound() <-chan struct{}
 }
 
@@ -221,7 +221,7 @@ type RestoreState interface {
 	// SpoolRestore reads and verifies a snapshot file, and then calls the function ready. Next it
 	// replaces the file's sessions and locks with the current ones. Finally it calls the function
 	// use with the modified file and those locks.
-	SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error) error
+	SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(snapshotFile io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error) error
 	// BuildRestore builds the restored state from the staged chunks, before the restore's log entry
 	// is applied. If it returns the context's error, the work continues in the background.
 	BuildRestore(ctx context.Context, c *command.Restore) error

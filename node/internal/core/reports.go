@@ -182,7 +182,7 @@ const ReportTTL = 5 * time.Second
 // older than ReportTTL.
 func (rs *Reports) RecentReport(id string) (Reported, bool) {
 	r, ok := rs.Get(id)
-	return r, ok && rs.Cfg.Clock.Steady()-r.At < ReportTTL
+	return r, ok && rs.Cfg.Clock.Monotonic()-r.At < ReportTTL
 }
 
 // CaughtUpEntries is the number of entries that a member may be missing and still count as caught
@@ -193,7 +193,7 @@ const CaughtUpEntries = 128
 // that its disk is not down.
 func (rs *Reports) CaughtUp(id string) bool {
 	r, ok := rs.Get(id)
-	return ok && rs.Cfg.Clock.Steady()-r.At < 2*time.Second && r.Missing() <= CaughtUpEntries && !r.Disk.Down()
+	return ok && rs.Cfg.Clock.Monotonic()-r.At < 2*time.Second && r.Missing() <= CaughtUpEntries && !r.Disk.Down()
 }
 
 // PruneMap locks mu, and deletes the entries of m for which gone returns true.

@@ -19,7 +19,7 @@ func Env(cfg core.Config) *core.Env {
 // offset assumes real time.
 type virtualClock struct{ began time.Time }
 
-func (c virtualClock) Steady() time.Duration { return time.Since(c.began) }
+func (c virtualClock) Monotonic() time.Duration { return time.Since(c.began) }
 
 func (virtualClock) Wall() time.Time { return time.Now() }
 

@@ -171,7 +171,7 @@ func (n *Node) Lead() {
 	n.Apply(&command.Term{})
 	n.core.Group.Lead(term)
 	base, _ := n.Store.Stamp()
-	cluster.Service.Confirm(n.Cfg.Clock.Steady(), 1000*time.Hour)
+	cluster.Service.Confirm(n.Cfg.Clock.Monotonic(), 1000*time.Hour)
 	cluster.SetTenure(cluster.NewTenure(term, base))
 	cluster.Notify()
 }
@@ -217,7 +217,7 @@ func (n *Node) Report(id string, changes ...func(*core.Report)) {
 	for _, change := range changes {
 		change(&r)
 	}
-	n.core.Reports.Record(id, r, core.Equal, n.Cfg.Clock.Steady(), applied)
+	n.core.Reports.Record(id, r, core.Equal, n.Cfg.Clock.Monotonic(), applied)
 }
 
 // storeState adapts the store to core.State.

@@ -387,7 +387,7 @@ func (fd *FailureDetector) checkVoter(id string) error {
 func (fd *FailureDetector) Condition() peerproto.Condition {
 	c := peerproto.Condition{Term: fd.cluster.CurrentTerm()}
 	c.Leads = fd.cluster.IsLeader() // read after the term, so that the leader of that term never denies leading it
-	if err := fd.handover.Unfit(); err != nil {
+	if err := fd.handover.Ineligible(); err != nil {
 		c.Unfit = cmp.Or(err.Error(), "no reason given")
 	}
 	return c

@@ -195,7 +195,7 @@ func (es *EdgeSurvey) otherFeeders() ([]command.Member, error) {
 // no edges. Asking it would only cost WAN traffic, at every scrape.
 func (es *EdgeSurvey) hasNoEdges(m command.Member) bool {
 	r, ok := es.reports.Get(m.ID)
-	return ok && r.NoEdges && m.Site != es.Cfg.Self.Site && es.Cfg.Clock.Steady()-r.At < 2*core.ReportGrace
+	return ok && r.NoEdges && m.Site != es.Cfg.Self.Site && es.Cfg.Clock.Monotonic()-r.At < 2*core.ReportGrace
 }
 
 // ask requests reports from a member. ok is false if the member does not respond in time.

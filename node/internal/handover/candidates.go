@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Unfit implements node.Node.Unfit.
-func (ho *Handover) Unfit() error {
+// Ineligible implements node.Node.Ineligible.
+func (ho *Handover) Ineligible() error {
 	if err := ho.Facts.FencedOff(); err != nil {
 		return err
 	}
@@ -19,7 +19,7 @@ func (ho *Handover) Unfit() error {
 
 // MayLead implements node.Node.MayLead.
 func (ho *Handover) MayLead() bool {
-	if !ho.raft.Running() || ho.leaving.Load() || !ho.Facts.StateTrusted() || ho.Unfit() != nil {
+	if !ho.raft.Running() || ho.leaving.Load() || !ho.Facts.StateTrusted() || ho.Ineligible() != nil {
 		return false
 	}
 	return ho.cluster.Votes()

@@ -86,7 +86,7 @@ func (hm *HealthMonitor) LeaderHealth() (command.Health, error) {
 			m.Leader, m.LastContact, m.LastTerm, m.LastIndex = true, 0, hm.cluster.LastTerm(), hm.cluster.LastIndex()
 			m.Disk = hm.disk.Disk().State
 		} else if r, ok := hm.reports.Get(m.ID); ok {
-			m.LastContact, m.LastTerm, m.LastIndex = hm.Cfg.Clock.Steady()-r.At, r.LastTerm, r.LastIndex
+			m.LastContact, m.LastTerm, m.LastIndex = hm.Cfg.Clock.Monotonic()-r.At, r.LastTerm, r.LastIndex
 			m.Disk, m.RoundTrip = r.Disk, hm.transport.RoundTrip(m.ID)
 		}
 		s, ok := state.Servers[raft.ServerID(m.ID)]

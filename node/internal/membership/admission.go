@@ -188,7 +188,7 @@ func (ro *Roster) add(ctx context.Context, m command.Member, former string) erro
 			return err
 		}
 		ro.Log.Info("replacing a member with a new node of the same name", "name", m.Name, "former", former, "now", m.ID)
-		if _, err := ro.writes.Propose(ctx, &command.MemberRemove{ID: former, Barred: true}); err != nil {
+		if _, err := ro.writes.Propose(ctx, &command.MemberRemove{ID: former, Permanent: true}); err != nil {
 			return err
 		}
 		if err := ro.removeFormerMembers(ctx); err != nil {

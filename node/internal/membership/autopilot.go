@@ -66,7 +66,7 @@ type pilot struct {
 
 // BeginPilot starts autopilot for a term in which this node leads.
 func (pr *PilotRunner) BeginPilot(term uint64) {
-	p := &pilot{runner: pr, term: term, began: pr.Cfg.Clock.Steady()}
+	p := &pilot{runner: pr, term: term, began: pr.Cfg.Clock.Monotonic()}
 	p.ctx, p.end = context.WithCancel(pr.Ctx)
 	// The library's logger is discarded, because this package logs each change where it makes it.
 	p.auto = autopilot.New(&pilotRaft{Raft: pr.raft, p: p}, p, autopilot.WithPromoter(promoter.Promoter{}),
@@ -138,7 +138,7 @@ func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Auto
 	}
 	r, heard := p.runner.reports.Get(m.ID)
 	switch {
-	case srv.IsLeader && p.runner.handover.Unfit() != nil, st.IsDead(pilot):
+	case srv.IsLeader && p.runner.handover.Ineligible() != nil, st.IsDead(pilot):
 		srv.NodeStatus = autopilot.NodeFailed
 	case st.Degraded, !srv.IsLeader && (!heard || r.Disk.Down()): // not dead, but not healthy either
 		srv.NodeStatus = autopilot.NodeUnknown
@@ -152,7 +152,7 @@ func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Auto
 func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autopilot, links linkmap.Map) promoter.Health {
 	st := promoter.Health{Role: m.Role, CaughtUp: true}
 	if m.ID == p.runner.ID {
-		if err := p.runner.handover.Unfit(); err != nil {
+		if err := p.runner.handover.Ineligible(); err != nil {
 			st.Reason = err.Error()
 		} else if problem := p.runner.availability.Problem(links, time.Now()); problem.Kind == core.ProblemNoCommits || problem.Kind == core.ProblemLink {
 			st.Reason, st.Degraded = problem.Text, true
@@ -165,7 +165,7 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 		return st
 	}
 	if !heard {
-		st.Silent, st.CaughtUp, st.Reason = p.runner.Cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
+		st.Silent, st.CaughtUp, st.Reason = p.runner.Cfg.Clock.Monotonic()-p.began, false, "it has not reported to this leader yet"
 		return st
 	}
 	st.Silent, st.CaughtUp, st.Disk = p.runner.overdue(m.ID, r), p.runner.reports.CaughtUp(m.ID), r.Disk
@@ -173,7 +173,7 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 	case faulty && fault.State.LosesLargeMessages():
 		st.Reason, st.Degraded = fault.Describe(p.runner.cluster.NameOf).Problem, true
 	case st.Silent > core.ReportGrace+pilot.LastContactThreshold:
-		st.Reason = fmt.Sprintf("its last report was %v ago", (p.runner.Cfg.Clock.Steady() - r.At).Round(100*time.Millisecond))
+		st.Reason = fmt.Sprintf("its last report was %v ago", (p.runner.Cfg.Clock.Monotonic() - r.At).Round(100*time.Millisecond))
 	case r.Diverged():
 		st.Reason, st.Degraded = core.DivergedReason, true
 	case r.Degraded != "":
@@ -194,7 +194,7 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 // subtraction allows for distant members, whose reports arrive less often because each takes a
 // round trip.
 func (pr *PilotRunner) overdue(id string, r core.Reported) time.Duration {
-	return max(pr.Cfg.Clock.Steady()-r.At-pr.transport.RoundTrip(id), 0)
+	return max(pr.Cfg.Clock.Monotonic()-r.At-pr.transport.RoundTrip(id), 0)
 }
 
 // FetchServerStats implements autopilot.ApplicationIntegration. It derives the statistics from the

@@ -67,7 +67,7 @@ func (pe *Peers) AnswerPing(ctx context.Context, from command.Hello, q core.Inqu
 // noteDetached stores the report of a detached learner, and returns the address of the given leader.
 func (pe *Peers) noteDetached(from command.Hello, r core.Report, leader string) string {
 	if _, isMember := pe.cluster.Member(from.ID); isMember {
-		pe.reports.Detached.Store(from.ID, core.Reported{Report: r, At: pe.Cfg.Clock.Steady(), Leader: pe.cluster.CommitIndex()})
+		pe.reports.Detached.Store(from.ID, core.Reported{Report: r, At: pe.Cfg.Clock.Monotonic(), Leader: pe.cluster.CommitIndex()})
 	}
 	m, _ := pe.cluster.Member(leader)
 	return m.RaftAddr

@@ -221,7 +221,7 @@ func (lo *Lockouts) lockOut(ctx context.Context, r command.LockoutRequest, lost 
 	}
 	lo.Log.Warn("locked out a node or site", "name", l.Name(), "members", l.Removed)
 	for _, m := range targets {
-		if _, err := lo.writes.Propose(ctx, &command.MemberRemove{ID: m.ID, Barred: true}); err != nil {
+		if _, err := lo.writes.Propose(ctx, &command.MemberRemove{ID: m.ID, Permanent: true}); err != nil {
 			return result, err
 		}
 	}

@@ -77,7 +77,7 @@ func (ro *Roster) remove(ctx context.Context, r removal) error {
 	ro.Log.Info("removing a member", "name", m.Name, "id", m.ID)
 	// Remove the member from the members table first. It still receives the log then, so it learns
 	// of its removal and does not request votes later.
-	res, err := ro.writes.Propose(ctx, &command.MemberRemove{ID: m.ID, Barred: true})
+	res, err := ro.writes.Propose(ctx, &command.MemberRemove{ID: m.ID, Permanent: true})
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (ro *Roster) awaitReport(ctx context.Context, id string, revision uint64) {
 	defer cancel()
 	for {
 		r, ok := ro.reports.Get(id)
-		if !ok || r.Revision >= revision || ro.Cfg.Clock.Steady()-r.At > core.ReportGrace || core.Pause(ctx) != nil {
+		if !ok || r.Revision >= revision || ro.Cfg.Clock.Monotonic()-r.At > core.ReportGrace || core.Pause(ctx) != nil {
 			return
 		}
 	}

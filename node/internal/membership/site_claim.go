@@ -40,9 +40,9 @@ func (pm *Promotion) AnswerClaim(c Claim) error {
 	pm.claimed.mu.Lock()
 	defer pm.claimed.mu.Unlock()
 	if stored := pm.identity.Claim(); pm.claimed.by.Seed == "" && stored.Seed != "" { // this node has restarted
-		pm.claimed.by, pm.claimed.until = stored, pm.Cfg.Clock.Steady()+min(stored.Until.Sub(pm.Cfg.Clock.Wall()), claimTTL)
+		pm.claimed.by, pm.claimed.until = stored, pm.Cfg.Clock.Monotonic()+min(stored.Until.Sub(pm.Cfg.Clock.Wall()), claimTTL)
 	}
-	held, now := pm.claimed.by, pm.Cfg.Clock.Steady()
+	held, now := pm.claimed.by, pm.Cfg.Clock.Monotonic()
 	switch mine := held.Seed == c.Seed; {
 	case c.Release && mine:
 		pm.claimed.until = 0

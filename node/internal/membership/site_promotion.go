@@ -224,7 +224,7 @@ func (pm *Promotion) PromotionStatus(ctx context.Context) command.Standing {
 	self := pm.Cfg.Self
 	s := command.Standing{
 		ID: pm.ID, Name: self.Name, Site: self.Site, Address: self.RaftAddr, Role: self.Role, Reachable: true,
-		Revision: pm.state.Revision(), Certified: pm.state.LastCertified(), CutOff: "never", HistoryFrom: pm.state.HistoryFrom(),
+		Revision: pm.state.Revision(), Certified: pm.state.LastFresh(), CutOff: "never", HistoryFrom: pm.state.HistoryFrom(),
 	}
 	s.Voter = pm.cluster.IsVoter(pm.ID)
 	if since, ok := pm.cluster.LastContact(); ok {
@@ -236,13 +236,13 @@ func (pm *Promotion) PromotionStatus(ctx context.Context) command.Standing {
 	}
 	s.Reaches = pm.reaches(ctx)
 	s.MayOnlyLearn = pm.Cfg.MayVote != nil && pm.Cfg.MayVote() != nil
-	switch unfit := pm.handover.Unfit(); {
+	switch unfit := pm.handover.Ineligible(); {
 	case s.Unfit != "":
 	case unfit != nil:
 		s.Unfit = unfit.Error()
 	case pm.guard.StateError() != nil:
 		s.Unfit = pm.guard.StateError().Error()
-	case len(pm.state.Damaged()) > 0:
+	case len(pm.state.Corruptions()) > 0:
 		s.Unfit = unfitCorrupt
 	case pm.Cfg.CheckSeed != nil && pm.Cfg.CheckSeed() != nil:
 		s.Unfit = pm.Cfg.CheckSeed().Error()

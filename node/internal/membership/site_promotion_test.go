@@ -34,7 +34,7 @@ func TestPromoteSite_RejectsAReachableHomeSiteEvenWithForce(t *testing.T) {
 
 func TestPromoteSite_StartsOnlyWithTheConfirmationOfItsPlan(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		n.Store.Certify(time.Now())
+		n.Store.RecordFresh(time.Now())
 		n.Follow("")
 		plan, err := l.Promotion.PromoteSite(n.Ctx, "east", "", false)
 		coretest.Must(t, err)

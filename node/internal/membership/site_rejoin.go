@@ -70,7 +70,7 @@ func LastCommon(ctx context.Context, t core.Caller, addr string, fork command.Fo
 		mid := high - (high-low)/2
 		probe := mid
 		mine, err := at(probe)
-		for errors.Is(err, command.ErrDamaged) && probe > low+1 {
+		for errors.Is(err, command.ErrCorrupt) && probe > low+1 {
 			probe--
 			mine, err = at(probe)
 		}
@@ -79,7 +79,7 @@ func LastCommon(ctx context.Context, t core.Caller, addr string, fork command.Fo
 			theirs, err = t.CallAddr(ctx, addr, core.MethodLineage, binary.BigEndian.AppendUint64(nil, probe))
 		}
 		switch {
-		case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway), errors.Is(err, command.ErrDamaged):
+		case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway), errors.Is(err, command.ErrCorrupt):
 			low = mid // a later revision may still be shown to be equal
 		case errors.Is(err, command.ErrRevisionNotReached):
 			high = probe - 1

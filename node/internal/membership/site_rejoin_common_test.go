@@ -31,7 +31,7 @@ func TestLastCommon_SearchesPastUnavailableLineages(t *testing.T) {
 	} {
 		got, err := LastCommon(t.Context(), forkedMember{oldest: c.oldest}, "", command.Fork{Revision: 100}, 100, func(revision uint64) (l command.Lineage, err error) {
 			if revision == c.corrupt {
-				err = command.ErrDamaged
+				err = command.ErrCorrupt
 			}
 			return l, err
 		})

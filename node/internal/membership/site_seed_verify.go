@@ -49,7 +49,7 @@ func (pm *Promotion) verifySeed() error {
 		return command.ErrNotReady.With("%s is still verifying its replica, and nothing was changed; repeat the command", name)
 	}
 	switch {
-	case len(pm.state.Damaged()) > 0:
+	case len(pm.state.Corruptions()) > 0:
 		return command.ErrNoTarget.With("%s cannot be the seed, and nothing was changed: %s; %s", name, unfitCorrupt, corruptSeedRemedy)
 	case time.Since(s.ended) > seedScrubValidity:
 		return pm.verifySeed()

@@ -92,7 +92,7 @@ func (vf *Verifier) checkHistory(ctx context.Context, leader string) error {
 		return nil
 	}
 	switch c, err := vf.compareAt(ctx, leader, revision); {
-	case errors.Is(err, command.ErrDamaged): // the leader cannot read its lineage
+	case errors.Is(err, command.ErrCorrupt): // the leader cannot read its lineage
 	case err != nil, c == core.Equal:
 		return err
 	case c != core.Unknown:
@@ -131,7 +131,7 @@ func (vf *Verifier) OfferLineages() {
 		var offers sync.WaitGroup
 		for _, m := range vf.state.Members() {
 			r, reported := vf.reports.Get(m.ID)
-			if m.Role != command.RoleLearner || m.Level < command.LevelFleets || reported && vf.Cfg.Clock.Steady()-r.At < offerPeriod {
+			if m.Role != command.RoleLearner || m.Level < command.LevelFleets || reported && vf.Cfg.Clock.Monotonic()-r.At < offerPeriod {
 				continue
 			}
 			if link := vf.transport.Link(m.ID); !link.Paused && time.Since(link.LastContact) < offerPeriod {

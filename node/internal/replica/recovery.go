@@ -40,7 +40,7 @@ func (rc *Recovery) ReconcileLog(ctx context.Context) error {
 		return nil
 	case first > holds+1:
 		rc.Log.Warn("entries are missing between the state and the Raft log; a state transfer is needed first", "log-first", first, "state", holds)
-		gap := command.ErrDamaged.With("the state ends at entry %d, but the Raft log begins at entry %d", holds, first)
+		gap := command.ErrCorrupt.With("the state ends at entry %d, but the Raft log begins at entry %d", holds, first)
 		return rc.transfers.repairAtStart(ctx, gap, func() bool {
 			holds, err := rc.localLog.LastHeldIndex()
 			return err == nil && holds+1 >= first
@@ -67,10 +67,10 @@ func (rc *Recovery) Replay(ctx context.Context) error {
 	began := time.Now()
 	for {
 		err := rc.localLog.ApplyLog(to)
-		if errors.Is(err, command.ErrDamaged) {
+		if errors.Is(err, command.ErrCorrupt) {
 			// The node does not serve reads yet, so there is time to fetch the record from a peer.
 			rc.Log.Error("found a corrupt record while replaying the Raft log", "error", err)
-			if err = rc.transfers.repairAtStart(ctx, err, func() bool { return len(rc.state.Damaged()) == 0 }); err == nil {
+			if err = rc.transfers.repairAtStart(ctx, err, func() bool { return len(rc.state.Corruptions()) == 0 }); err == nil {
 				continue
 			}
 		}

@@ -58,6 +58,6 @@ func TestRecovery_DoesNotLetALearnerWaitForAPeer(t *testing.T) {
 		storePut(t, n, n.Raft.LastIndex()+2, "v")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		coretest.Is(t, l.Recovery.ReconcileLog(ctx), command.ErrDamaged)
+		coretest.Is(t, l.Recovery.ReconcileLog(ctx), command.ErrCorrupt)
 	}, coretest.AsLearner)
 }

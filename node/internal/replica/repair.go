@@ -82,7 +82,7 @@ func (rp *Repairer) repair(ctx context.Context) error {
 	case rp.verifier.outvoted():
 		rp.Log.Error("this replica has diverged from a majority of the voters; transferring leadership")
 		return rp.handover.YieldLeadership(ctx)
-	case len(rp.state.Damaged()) > 0:
+	case len(rp.state.Corruptions()) > 0:
 		return rp.repairCorruption(ctx)
 	}
 	return nil
@@ -104,7 +104,7 @@ func (rp *Repairer) repairDivergence(ctx context.Context, d *core.Divergence) er
 	}
 	if !d.Located {
 		if err := rp.verifier.findFirst(ctx, d, leader); err != nil {
-			if !errors.Is(err, command.ErrDamaged) { // setAside would miss the earlier changes
+			if !errors.Is(err, command.ErrCorrupt) { // setAside would miss the earlier changes
 				return fmt.Errorf("find the revision at which the replica diverged: %w", err)
 			}
 			rp.Log.Warn("cannot find the revision at which the replica diverged", "error", err)
@@ -139,7 +139,7 @@ func (rp *Repairer) repairCorruption(ctx context.Context) error {
 			continue // do not wait for a site that is cut off
 		}
 		problem = rp.transfers.FetchMissing(ctx, from)
-		if problem == nil && len(rp.state.Damaged()) == 0 {
+		if problem == nil && len(rp.state.Corruptions()) == 0 {
 			return nil
 		}
 		full = full || rp.transfers.repairFailed(problem)

@@ -19,7 +19,7 @@ func (vf *Verifier) setAside(ctx context.Context, d *core.Divergence) error {
 	vf.saving.Lock()
 	defer vf.saving.Unlock()
 	switch err := vf.Cfg.SetAside(ctx, max(d.First.Load(), 1)-1); {
-	case errors.Is(err, command.ErrDamaged): // waiting would not help
+	case errors.Is(err, command.ErrCorrupt): // waiting would not help
 		vf.Log.Error("cannot save the changes that only this replica has", "error", err)
 	case err != nil:
 		return fmt.Errorf("the replica is kept until the changes that only it has are saved: %w", err)
@@ -51,7 +51,7 @@ func (vf *Verifier) setAsideIfDiverged(ctx context.Context, member string, mayLa
 	if diverged {
 		err = vf.findFirst(ctx, d, member)
 	}
-	if err == nil && !diverged || errors.Is(err, command.ErrDamaged) {
+	if err == nil && !diverged || errors.Is(err, command.ErrCorrupt) {
 		return nil
 	}
 	if err == nil {

@@ -162,7 +162,7 @@ type opener func(ctx context.Context, req []byte) (io.ReadCloser, error)
 // member sends nothing or lacks the ranges that are corrupt here (command.ErrNotRepaired), so that
 // the caller can try another member.
 func (tr *StateTransfer) receive(ctx context.Context, full bool, open opener) (command.CatchUp, error) {
-	began := tr.Cfg.Clock.Steady()
+	began := tr.Cfg.Clock.Monotonic()
 	var taken uint64
 	var before []byte // the previous attempt's request
 	tries, rejected, corrupt, begun := 0, 0, 0, false
@@ -185,7 +185,7 @@ func (tr *StateTransfer) receive(ctx context.Context, full bool, open opener) (c
 		if got > 0 && !LinkFailed(err) {
 			rejected++
 		}
-		if errors.Is(err, command.ErrDamaged) {
+		if errors.Is(err, command.ErrCorrupt) {
 			corrupt++
 		}
 		// The stream is not breaking, yet its data has been rejected in every attempt.
@@ -286,7 +286,7 @@ func (tr *StateTransfer) swapState() error {
 
 // completed records and logs a state transfer that began at the given time on the monotonic clock.
 func (tr *StateTransfer) completed(c command.CatchUp, bytes uint64, began time.Duration) command.CatchUp {
-	c.Bytes, c.Seconds = bytes, (tr.Cfg.Clock.Steady() - began).Seconds()
+	c.Bytes, c.Seconds = bytes, (tr.Cfg.Clock.Monotonic() - began).Seconds()
 	tr.CaughtUp(c)
 	tr.Log.Info("received a state transfer", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", fmt.Sprintf("%.3f", c.Seconds))
 	return c
@@ -321,5 +321,5 @@ func (tr *StateTransfer) FetchMissing(ctx context.Context, from string) error {
 // repairFailed reports whether a member responded to a request for the ranges that are corrupt on
 // this node, but could not supply them. err is the result of that request.
 func (tr *StateTransfer) repairFailed(err error) bool {
-	return errors.Is(err, command.ErrNotRepaired) || err == nil && len(tr.state.Damaged()) > 0
+	return errors.Is(err, command.ErrNotRepaired) || err == nil && len(tr.state.Corruptions()) > 0
 }

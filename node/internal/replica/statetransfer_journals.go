@@ -66,7 +66,7 @@ func (sc *Shortcuts) journalNeeds(e entryRange, members []command.Member) bool {
 
 // journalsHaveLeft reports whether all journals continue without an absent learner, which cannot say so itself.
 func (sc *Shortcuts) journalsHaveLeft(r core.Reported) bool {
-	if sc.Cfg.Clock.Steady()-r.At < 2*storage.JournalLate {
+	if sc.Cfg.Clock.Monotonic()-r.At < 2*storage.JournalLate {
 		return false
 	}
 	all, err := sc.journals.ListJournals(sc.Ctx, struct{}{})

@@ -86,7 +86,7 @@ func (tr *StateTransfer) StartupDelta(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
-		began := tr.Cfg.Clock.Steady()
+		began := tr.Cfg.Clock.Monotonic()
 		c, bytes, err := tr.receiveOnce(ctx, req, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
 			r, err := tr.transport.FetchCopyAddr(ctx, addr, req)
 			if err == nil {

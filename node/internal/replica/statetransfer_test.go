@@ -103,7 +103,7 @@ func TestReceive_FallsBackToFullTransfer(t *testing.T) {
 		err  error
 		asks string
 	}{
-		"damaged":                    {command.ErrDamaged, "rrf"},
+		"damaged":                    {command.ErrCorrupt, "rrf"},
 		"the contents differ":        {command.ErrDiverged, "rf"},
 		"only the connection breaks": {io.ErrUnexpectedEOF, "rrrrrrrr"},
 		"the member lacks it":        {command.ErrNotRepaired, "r"},

@@ -116,7 +116,7 @@ func (vf *Verifier) compareOnce(ctx context.Context, leader string) error {
 func (vf *Verifier) RecordReport(id string, r core.Report, applied uint64) core.Comparison {
 	v := vf.compare(r)
 	vf.Cfg.Meter.NoteActive(r.Active)
-	member := vf.reports.Record(id, r, v, vf.Cfg.Clock.Steady(), applied)
+	member := vf.reports.Record(id, r, v, vf.Cfg.Clock.Monotonic(), applied)
 	if compacted := r.Revision > 0 && r.Revision < vf.state.OldestRevision(); v == core.Equal || compacted || vf.disk.TransferRescues(r) {
 		vf.shortcuts.seekShortcut(id, r)
 	}
@@ -276,7 +276,7 @@ func (vf *Verifier) findFirst(ctx context.Context, d *core.Divergence, leader st
 // compareAt compares this node's state with the leader's at a revision. It does not ask the other voters.
 func (vf *Verifier) compareAt(ctx context.Context, leader string, revision uint64) (core.Comparison, error) {
 	own, err := vf.state.LineageAsOf(revision)
-	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) || errors.Is(err, command.ErrDamaged) {
+	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) || errors.Is(err, command.ErrCorrupt) {
 		return core.Unknown, nil
 	} else if err != nil {
 		return core.Unknown, err

@@ -27,7 +27,7 @@ var restrictionSettings = []string{
 }
 
 // ErrRestrictionsChanged is the error of a restore whose digest no longer matches.
-var ErrRestrictionsChanged = command.ErrArchive.With("a site policy, a label, a lockout, a revocation, the ACL mode or the TLS setting was changed " +
+var ErrRestrictionsChanged = command.ErrSnapshotFile.With("a site policy, a label, a lockout, a revocation, the ACL mode or the TLS setting was changed " +
 	"during the restore, which would have undone that change; nothing was restored, so run the restore again")
 
 // RestrictionsDigest summarizes the restrictions that operators set. It leaves out the records that nodes

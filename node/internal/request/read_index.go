@@ -264,7 +264,7 @@ func (rd *Reader) LocalIndex(ctx context.Context, lease bool) (ReadIndex, error)
 		return ReadIndex{}, command.ErrNotLeader
 	}
 	p.LeaderTerm = term
-	if c.began.Steady < p.AsOf.Steady {
+	if c.began.Monotonic < p.AsOf.Monotonic {
 		p.AsOf = c.began
 	}
 	return p, nil
@@ -325,7 +325,7 @@ func (rd *Reader) AnswerIndex(ctx context.Context, from string, lease bool) ([]b
 	if err != nil {
 		return nil, err
 	}
-	age := max(arrived.Steady-p.AsOf.Steady, 0)
+	age := max(arrived.Monotonic-p.AsOf.Monotonic, 0)
 	if age > 0 {
 		age = p.AsOf.Age(core.Now(rd.Cfg.Clock))
 	}

@@ -64,10 +64,10 @@ func TestReader_DatesARemoteIndexFromItsRequest(t *testing.T) {
 			time.Sleep(time.Second / 2)
 			return numbers(100, 2, uint64(age)), nil
 		})
-		sent := n.Cfg.Clock.Steady()
+		sent := n.Cfg.Clock.Monotonic()
 		p, err := l.Reads.ReadIndex(t.Context(), true)
 		coretest.Must(t, err)
-		coretest.Equal(t, "time of the proof", p.AsOf.Steady, sent-age)
+		coretest.Equal(t, "time of the proof", p.AsOf.Monotonic, sent-age)
 	}, coretest.AsLearner)
 }
 

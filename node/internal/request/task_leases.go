@@ -63,14 +63,14 @@ func (tk *TaskLeases) Claim(ctx context.Context, task string, report []byte) (he
 	// The backup, mirrors and jobs read history, so they would stall until the end of a backfill.
 	lacksHistory := tk.Cfg.Self.Role == command.RoleLearner && tk.state.HistoryFrom() > 0
 	if lacksHistory || tk.cluster.RoundTrip() > taskMaxRoundTrip {
-		tk.noteHeld(task, false, tk.Cfg.Clock.Steady())
+		tk.noteHeld(task, false, tk.Cfg.Clock.Monotonic())
 		return false, nil
 	}
 	held, err = core.AskLeader(ctx, tk.router, core.MethodClaimTask, TaskClaim{task, tk.holds(task), report}, func(_ context.Context, c TaskClaim) (bool, error) {
 		return tk.GrantLease(tk.ID, c)
 	})
 	if err == nil {
-		tk.noteHeld(task, held, tk.Cfg.Clock.Steady())
+		tk.noteHeld(task, held, tk.Cfg.Clock.Monotonic())
 	}
 	return held, err
 }
@@ -96,15 +96,15 @@ func (tk *TaskLeases) noteHeld(task string, held bool, now time.Duration) {
 	tk.held[task] = now
 }
 
-// Duties implements node.Node.Duties.
-func (tk *TaskLeases) Duties(ctx context.Context) ([]command.Duty, error) {
+// TaskLeases implements node.Node.TaskLeases.
+func (tk *TaskLeases) TaskLeases(ctx context.Context) ([]command.TaskLease, error) {
 	return core.AskLeader(ctx, tk.router, core.MethodTasks, struct{}{}, tk.ListTasks)
 }
 
 // withLeases removes long-expired leases and calls fn while holding mu. It returns
 // command.ErrNotLeader if this node is not the leader.
 func (tk *TaskLeases) withLeases(fn func(now time.Duration)) error {
-	term, now := tk.cluster.Tenure(), tk.Cfg.Clock.Steady()
+	term, now := tk.cluster.Tenure(), tk.Cfg.Clock.Monotonic()
 	if term == nil {
 		return command.ErrNotLeader
 	}
@@ -168,11 +168,11 @@ func (tk *TaskLeases) hasHeldTask(member, prefix string) (held bool) {
 }
 
 // ListTasks serves MethodTasks on the leader.
-func (tk *TaskLeases) ListTasks(context.Context, struct{}) (all []command.Duty, err error) {
+func (tk *TaskLeases) ListTasks(context.Context, struct{}) (all []command.TaskLease, err error) {
 	err = tk.withLeases(func(now time.Duration) {
 		for _, name := range slices.Sorted(maps.Keys(tk.leases)) {
 			if l := tk.leases[name]; l.holder.ID != "" {
-				all = append(all, command.Duty{Name: name, Node: l.holder.Name, Site: l.holder.Site, Held: now < l.ends, Silent: now - l.renewed, Report: l.report})
+				all = append(all, command.TaskLease{Name: name, Node: l.holder.Name, Site: l.holder.Site, Held: now < l.ends, Silent: now - l.renewed, Report: l.report})
 			}
 		}
 	})

@@ -227,6 +227,6 @@ func (rb *Detector) lostIntervals(view command.View, w command.Witness, has comm
 		}
 	}
 	last := has[len(has)-1]
-	last.Last, last.Until = command.Moment{Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage, Time: w.Time}, w.Time
+	last.Last, last.Until = command.PointInTime{Epoch: w.Epoch, Revision: w.Revision, Lineage: w.Lineage, Time: w.Time}, w.Time
 	return append(lost, last)
 }

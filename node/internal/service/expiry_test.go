@@ -40,7 +40,7 @@ func TestExpirer_CountsIdleTimeOnlyAfterTheLastCommand(t *testing.T) {
 		l.Expirer.raftLog = n.Logs
 		l.Expirer.Observe(n.Raft.LastIndex())
 		coretest.Advance(10 * time.Second)
-		l.Cluster.Service.Confirm(n.Cfg.Clock.Steady(), time.Second)
+		l.Cluster.Service.Confirm(n.Cfg.Clock.Monotonic(), time.Second)
 		coretest.Equal(t, "idle time less the drift", l.Expirer.unrecordedTime(), 9990*time.Millisecond)
 		n.Put("k", "v")
 		coretest.Equal(t, "idle time with an unobserved command", l.Expirer.unrecordedTime(), 0)

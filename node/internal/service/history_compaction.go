@@ -40,13 +40,13 @@ type Compactor struct {
 // Run advances the compaction point according to Config.History whenever this node is the leader.
 // It returns when the node stops.
 func (cp *Compactor) Run() {
-	moved, logged := cp.Cfg.Clock.Steady(), ""
+	moved, logged := cp.Cfg.Clock.Monotonic(), ""
 	retry.Every(cp.Ctx, core.CompactionInterval, func() {
 		if cp.cluster.Tenure() == nil {
-			moved = cp.Cfg.Clock.Steady() // not the leader
+			moved = cp.Cfg.Clock.Monotonic() // not the leader
 			return
 		}
-		due := cp.Cfg.Clock.Steady()-moved >= cp.Cfg.History.Age/compactionAgeParts
+		due := cp.Cfg.Clock.Monotonic()-moved >= cp.Cfg.History.Age/compactionAgeParts
 		did, err := cp.compact(due)
 		switch {
 		case err == nil:
@@ -57,7 +57,7 @@ func (cp *Compactor) Run() {
 			cp.Log.Warn("cannot compact history", "error", err)
 		}
 		if did {
-			moved = cp.Cfg.Clock.Steady()
+			moved = cp.Cfg.Clock.Monotonic()
 		}
 	})
 }

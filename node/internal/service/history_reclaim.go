@@ -29,9 +29,9 @@ const (
 func (cp *Compactor) ReclaimLoop() {
 	var staged stagedWatch
 	var dropped uint64 // the compaction point after the last step
-	since, reported := cp.Cfg.Clock.Steady(), ""
+	since, reported := cp.Cfg.Clock.Monotonic(), ""
 	retry.Every(cp.Ctx, reclaimPeriod, func() {
-		now := cp.Cfg.Clock.Steady()
+		now := cp.Cfg.Clock.Monotonic()
 		if cp.cluster.Tenure() == nil { // not the leader
 			since, staged = now, stagedWatch{}
 			return
@@ -50,7 +50,7 @@ func (cp *Compactor) ReclaimLoop() {
 			} else if err == nil {
 				cp.deletes.NextRound()
 			}
-			since = cp.Cfg.Clock.Steady()
+			since = cp.Cfg.Clock.Monotonic()
 		}
 		switch {
 		case err == nil, errors.Is(err, command.ErrNotLeader), errors.Is(err, command.ErrOutcomeUnknown), cp.Ctx.Err() != nil:
@@ -118,7 +118,7 @@ func (cp *Compactor) dropHistory(want, least uint64) error {
 		return nil // space was freed meanwhile
 	}
 	oldest := cp.state.OldestRevision()
-	first, _ := cp.state.Moment(max(oldest, 1)) // only for the alert
+	first, _ := cp.state.PointOf(max(oldest, 1)) // only for the alert
 	if err := cp.gate.SubmitOwn(&command.Compact{Revision: start}); err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (cp *Compactor) dropHistory(want, least uint64) error {
 
 // recordHistoryLoss raises an alert that history was lost: it was dropped before its retention
 // period ended, and no journal had copied it.
-func (cp *Compactor) recordHistoryLoss(first command.Moment, start uint64) error {
+func (cp *Compactor) recordHistoryLoss(first command.PointInTime, start uint64) error {
 	v, err := cp.guard.View()
 	if err != nil {
 		return err
@@ -145,10 +145,10 @@ func (cp *Compactor) recordHistoryLoss(first command.Moment, start uint64) error
 	if err != nil {
 		return err
 	}
-	kept, _ := cp.state.Moment(start)
+	kept, _ := cp.state.PointOf(start)
 	lost := command.Interval{
 		Source: command.SourceHistory, Until: kept.Time,
-		First: command.Moment{Revision: first.Revision, Time: first.Time}, Last: command.Moment{Revision: start - 1, Time: kept.Time},
+		First: command.PointInTime{Revision: first.Revision, Time: first.Time}, Last: command.PointInTime{Revision: start - 1, Time: kept.Time},
 	}
 	record.AddLosses(command.Coverage{lost}, cp.Cfg.Clock.Wall())
 	return cp.gate.SubmitOwn(record.Put(command.SettingHistoryCoverage, revision))

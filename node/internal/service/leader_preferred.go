@@ -71,7 +71,7 @@ func (p *preference) pick(now time.Duration, better map[string]int) (id string) 
 // for long enough. It does not block.
 func (ld *LeaderLoop) prefer() {
 	p := &ld.preference
-	now := ld.Cfg.Clock.Steady()
+	now := ld.Cfg.Clock.Monotonic()
 	select {
 	case err := <-p.done:
 		p.done = nil

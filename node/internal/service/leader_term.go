@@ -84,7 +84,7 @@ func (ld *LeaderLoop) Run() {
 // confirmService keeps the cluster time running, unless entries are waiting and none is being applied, or
 // the other voters have just become unable to forward renewals.
 func (ld *LeaderLoop) confirmService() {
-	now, validFor := ld.Cfg.Clock.Steady(), core.LeaderServiceTime
+	now, validFor := ld.Cfg.Clock.Monotonic(), core.LeaderServiceTime
 	others, _ := ld.cluster.Voters()
 	if last, ok := ld.reports.LatestOf(others); ok && now-last < core.BlockedPortTimeout {
 		validFor = min(validFor, max(last+core.VoterSilence-now, 0))
@@ -120,7 +120,7 @@ func (ld *LeaderLoop) beginLeading(term uint64) bool {
 	ld.cluster.SetTenure(ld.cluster.NewTenure(term, base))
 	ld.timers.Begin(term)
 	ld.pilots.BeginPilot(term)
-	ld.preference.begin(ld.Cfg.Clock.Steady(), ld.Cfg.LeaderHoldOff)
+	ld.preference.begin(ld.Cfg.Clock.Monotonic(), ld.Cfg.LeaderHoldOff)
 	return true
 }
 

@@ -32,7 +32,7 @@ const (
 	stageInFlight = 8
 
 	// buildTimePerChunk scales the timeouts for building the restored state with the size of the
-	// snapshot file. A member gets Config.BuildPatience, plus buildTimePerChunk for each chunk, to
+	// snapshot file. A member gets Config.BuildTimeout, plus buildTimePerChunk for each chunk, to
 	// finish the build. It may be unreachable for buildTimePerChunk per chunk, but never for longer
 	// than buildSilence.
 	buildTimePerChunk = 100 * time.Millisecond
@@ -58,7 +58,7 @@ type Restorer struct {
 }
 
 // Restore implements node.Node.Restore.
-func (rs *Restorer) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
+func (rs *Restorer) Restore(ctx context.Context, snapshotFile io.Reader) (revision uint64, err error) {
 	ended := rs.begin()
 	defer rs.end(ended)
 	var digest string
@@ -68,17 +68,17 @@ func (rs *Restorer) Restore(ctx context.Context, archive io.Reader) (revision ui
 		}
 		return err
 	}
-	err = rs.state.SpoolRestore(ctx, archive, ready, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
+	err = rs.state.SpoolRestore(ctx, snapshotFile, ready, func(snapshotFile io.Reader, sum func() [sha256.Size]byte, held command.SessionLocks) error {
 		c := command.Restore{ID: restorePrefix(rs.ID) + rand.Text() + request.DigestMark + digest}
 		var staged uint64
-		if c.Pieces, staged, err = rs.stage(ctx, c.ID, archive); err == nil {
+		if c.Pieces, staged, err = rs.stage(ctx, c.ID, snapshotFile); err == nil {
 			c.SHA256 = sum()
 			err = rs.buildEverywhere(ctx, &buildRequest{Restore: c, Staged: staged})
 		}
 		if err == nil {
 			rs.journals.FlushJournals(ctx, staged)
 			revision, err = rs.commitRestore(ctx, &c)
-			if errors.Is(err, command.ErrArchive) {
+			if errors.Is(err, command.ErrSnapshotFile) {
 				if now, readErr := request.RestrictionsDigest(rs.state); readErr == nil && now != digest {
 					err = request.ErrRestrictionsChanged
 				}
@@ -144,7 +144,7 @@ func (rs *Restorer) upToDate(ctx context.Context) error {
 
 // stage replicates a snapshot file to all nodes in chunks. It returns the number of chunks, and the
 // revision at which all of them are staged.
-func (rs *Restorer) stage(ctx context.Context, id string, archive io.Reader) (pieces, revision uint64, err error) {
+func (rs *Restorer) stage(ctx context.Context, id string, snapshotFile io.Reader) (pieces, revision uint64, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var inFlight sync.WaitGroup
@@ -155,7 +155,7 @@ func (rs *Restorer) stage(ctx context.Context, id string, archive io.Reader) (pi
 	var staged sync.Mutex // guards revision
 	for ctx.Err() == nil {
 		data := <-room
-		size, err := io.ReadFull(archive, data)
+		size, err := io.ReadFull(snapshotFile, data)
 		if errors.Is(err, io.EOF) {
 			break
 		}
@@ -202,7 +202,7 @@ func (rs *Restorer) buildEverywhere(ctx context.Context, b *buildRequest) error 
 	req := bytesutil.MustJSON(b)
 	due := time.Duration(b.Restore.Pieces) * buildTimePerChunk
 	silence := min(due, buildSilence)
-	inTime, cancel := context.WithTimeout(ctx, rs.Cfg.BuildPatience+due)
+	inTime, cancel := context.WithTimeout(ctx, rs.Cfg.BuildTimeout+due)
 	defer cancel()
 	defer context.AfterFunc(rs.Ctx, cancel)()
 	var voters, others sync.WaitGroup
@@ -306,7 +306,7 @@ func (rs *Restorer) unstage(ctx context.Context, id string) {
 // the state for the actual outcome.
 func (rs *Restorer) commitRestore(ctx context.Context, c *command.Restore) (revision uint64, err error) {
 	res, err := rs.proposeUntilDecided(ctx, c)
-	if err != nil && !errors.Is(err, command.ErrArchive) {
+	if err != nil && !errors.Is(err, command.ErrSnapshotFile) {
 		return 0, err
 	}
 	if here, werr := rs.awaitRestored(ctx, res.Revision); werr != nil {

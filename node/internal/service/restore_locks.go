@@ -166,7 +166,7 @@ func (rs *Restorer) takenBefore(ctx context.Context, o *endedLocks, key string, 
 
 // ended returns the locks and sessions that the restore preserved, as listed in the held argument,
 // but that have ended since the list was made.
-func (rs *Restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []string) {
+func (rs *Restorer) ended(o *endedLocks, held *command.SessionLocks) (keys, sessions []string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if o.skipped > held.Applied { // entries were skipped, so any session may have ended
@@ -193,7 +193,7 @@ func (rs *Restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []s
 
 // releaseAgain ends the locks and sessions that ended while the restore was in progress, and that
 // the restore has brought back.
-func (rs *Restorer) releaseAgain(ctx context.Context, o *endedLocks, held *command.Held) error {
+func (rs *Restorer) releaseAgain(ctx context.Context, o *endedLocks, held *command.SessionLocks) error {
 	keys, sessions := rs.ended(o, held)
 	var all error
 	if len(keys) > 0 {
@@ -214,7 +214,7 @@ func (rs *Restorer) releaseAgain(ctx context.Context, o *endedLocks, held *comma
 
 // releaseLockAgain releases a lock that the restore has brought back, unless it has been acquired
 // again since.
-func (rs *Restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *command.Held, key string) error {
+func (rs *Restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *command.SessionLocks, key string) error {
 	was := held.Keys[key]
 	now, err := core.ReadRecord(rs.state, key)
 	if err != nil || now.Session != was.Session || !bytes.Equal(now.Value, was.Value) {

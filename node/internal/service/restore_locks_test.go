@@ -27,7 +27,7 @@ func TestRestorer_FindsTheLocksThatEndedBetweenSpoolAndRestore(t *testing.T) {
 		&command.Restore{},
 		&command.Delete{Key: "after"},
 	)
-	spooled := &command.Held{Applied: 1, Sessions: []string{"s", "destroyed"}, Keys: map[string]command.Record{}}
+	spooled := &command.SessionLocks{Applied: 1, Sessions: []string{"s", "destroyed"}, Keys: map[string]command.Record{}}
 	for _, key := range []string{"before", "released", "tree/deleted", "tree/reacquired", "after"} {
 		spooled.Keys[key] = command.Record{Session: "s"}
 	}
@@ -39,8 +39,8 @@ func TestRestorer_FindsTheLocksThatEndedBetweenSpoolAndRestore(t *testing.T) {
 func TestRestorer_EndsAllSessionsIfAStateTransferHidEntries(t *testing.T) {
 	rs, o := duringRestore()
 	rs.Jumped(5)
-	_, sessions := rs.ended(o, &command.Held{Applied: 4, Sessions: []string{"s"}})
+	_, sessions := rs.ended(o, &command.SessionLocks{Applied: 4, Sessions: []string{"s"}})
 	coretest.Equal(t, "sessions", sessions, []string{"s"})
-	_, sessions = rs.ended(o, &command.Held{Applied: 5, Sessions: []string{"s"}})
+	_, sessions = rs.ended(o, &command.SessionLocks{Applied: 5, Sessions: []string{"s"}})
 	coretest.Equal(t, "sessions that were spooled after the transfer", sessions, nil)
 }

@@ -87,7 +87,7 @@ func (ws *WaiterList) List(now time.Duration) command.Waiters {
 // NoteWaiter implements node.Node.NoteWaiter.
 func (ss *Sessions) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
 	w.Node = ss.Cfg.Self.Name
-	return ss.LockWaiters.Note(key, w, ss.Cfg.Clock.Steady)
+	return ss.LockWaiters.Note(key, w, ss.Cfg.Clock.Monotonic)
 }
 
 // Waiters implements node.Node.Waiters.
@@ -107,7 +107,7 @@ func (ss *Sessions) Waiters(ctx context.Context) command.Waiters {
 // GatherWaiters returns this node's waiters. On the leader, it adds the waiters of all members that
 // are not paused.
 func (ss *Sessions) GatherWaiters(ctx context.Context) command.Waiters {
-	all := ss.LockWaiters.List(ss.Cfg.Clock.Steady())
+	all := ss.LockWaiters.List(ss.Cfg.Clock.Monotonic())
 	if ss.cluster.LeaderID() != ss.ID {
 		all.Partial = true
 		return all

@@ -53,7 +53,7 @@ func (pb *Prober) Probe(ctx context.Context, staleness time.Duration, known bool
 		leaderSays = string(rest[1:])
 	}
 	if err == nil && leaderSays == "" {
-		pb.cluster.Service.Confirm(pb.Cfg.Clock.Steady(), core.FollowerServiceTime)
+		pb.cluster.Service.Confirm(pb.Cfg.Clock.Monotonic(), core.FollowerServiceTime)
 	}
 	return p, err
 }

@@ -111,7 +111,7 @@ func (re *Reporter) Status() command.NodeStatus {
 		s.NotReadyBecause = fmt.Sprintf("this node is the leader, but has committed nothing for %v although a majority of the voters responds", re.watchdog.Stalled(re.ID).Round(time.Second))
 	case s.LeaderID == "" && s.Cluster.ID == "" && re.Facts.WhyOutside() != "":
 		s.NotReadyBecause = re.Facts.WhyOutside()
-	case re.cluster.Learner() && re.state.LastCertified().IsZero():
+	case re.cluster.Learner() && re.state.LastFresh().IsZero():
 		s.NotReadyBecause = "the replica is not complete yet"
 		if s.Degraded != "" {
 			s.NotReadyBecause += "; " + s.Degraded
@@ -130,7 +130,7 @@ func (re *Reporter) Status() command.NodeStatus {
 		s.Ready = true
 	}
 	// The details of the corruption name keys, and /readyz needs no token.
-	if re.Cfg.Self.Role == command.RoleLearner && len(re.state.Damaged()) > 0 {
+	if re.Cfg.Self.Role == command.RoleLearner && len(re.state.Corruptions()) > 0 {
 		s.Degraded = strings.TrimPrefix(s.Degraded+"; "+corruptReason, "; ")
 	}
 	return s
@@ -150,7 +150,7 @@ func (re *Reporter) servesDespiteDisk(s command.NodeStatus) bool {
 	self := re.Cfg.Self
 	alone := !slices.ContainsFunc(re.state.Members(), func(m command.Member) bool { return m.Site == self.Site && m.Name != self.Name })
 	return (alone || cutOff || replacing) && s.Disk.State == command.DiskFailed && self.Role == command.RoleLearner && !re.Cfg.AskLeader &&
-		s.Cluster.ID != "" && re.guard.StateError() == nil && !re.state.LastCertified().IsZero()
+		s.Cluster.ID != "" && re.guard.StateError() == nil && !re.state.LastFresh().IsZero()
 }
 
 // SitesAnswer is the response of MethodSites.
@@ -238,7 +238,7 @@ type memberView struct {
 // is known to have applied, from before its first report to this leader.
 func (re *Reporter) viewOf(id string, held uint64) memberView {
 	v := memberView{link: re.transport.Link(id), applied: held, lag: command.Lag{Seconds: -1, ETA: -1}}
-	now := re.Cfg.Clock.Steady()
+	now := re.Cfg.Clock.Monotonic()
 	v.report, v.heard = re.reports.Get(id)
 	if r, ok := re.reports.Detached.Load(id); ok && (!v.heard || r.(core.Reported).At > v.report.At) {
 		v.report, v.heard, v.detached = r.(core.Reported), true, true

@@ -28,7 +28,7 @@ func TestStatus_LearnerNeedsACompleteReplicaButNoLeader(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Follow("")
 		coretest.Says(t, l.Reporter.Status().NotReadyBecause, "not complete")
-		n.Store.Certify(time.Now())
+		n.Store.RecordFresh(time.Now())
 		coretest.Equal(t, "ready", l.Reporter.Status().Ready, true)
 		n.Cfg.AskLeader = true
 		coretest.Equal(t, "ready if reads need the leader", l.Reporter.Status().Ready, false)
@@ -37,7 +37,7 @@ func TestStatus_LearnerNeedsACompleteReplicaButNoLeader(t *testing.T) {
 
 func TestStatus_LearnerWithAFailedDiskIsReadyUnlessItsSiteHasNewerData(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		n.Store.Certify(time.Now())
+		n.Store.RecordFresh(time.Now())
 		n.Disk.Status.Set(command.Disk{State: command.DiskFailed})
 		n.Fail(errors.New("no disk"), false)
 		coretest.Equal(t, "ready while alone", l.Reporter.Status().Ready, true)

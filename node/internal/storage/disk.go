@@ -328,7 +328,7 @@ func (dm *DiskMonitor) anyBetterDisk(d command.Disk) bool {
 		return true
 	}
 	leads := dm.cluster.Tenure()
-	if leads != nil && dm.Cfg.Clock.Steady()-leads.Since > core.ReportGrace {
+	if leads != nil && dm.Cfg.Clock.Monotonic()-leads.Since > core.ReportGrace {
 		return false
 	}
 	others, _ := dm.cluster.Voters()

@@ -20,7 +20,7 @@ func (dm *DiskMonitor) QuorumIsFull() bool {
 		switch r, ok := dm.reports.RecentReport(id); {
 		case ok && r.Disk == command.DiskFull:
 			full++
-		case ok && !r.Disk.Down(), !ok && (leads == nil || dm.Cfg.Clock.Steady()-leads.Since < core.ReportTTL):
+		case ok && !r.Disk.Down(), !ok && (leads == nil || dm.Cfg.Clock.Monotonic()-leads.Since < core.ReportTTL):
 			roomy++ // a new leader has not heard from every voter yet
 		}
 	}

@@ -62,7 +62,7 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 		m.guard.stateMu.RLock()
 		responses := m.FSM.ApplyBatch(l)
 		m.guard.stateMu.RUnlock()
-		if err, bad := responses[0].(error); !bad || !errors.Is(err, command.ErrDamaged) || m.guard.Failure() != nil {
+		if err, bad := responses[0].(error); !bad || !errors.Is(err, command.ErrCorrupt) || m.guard.Failure() != nil {
 			return responses
 		}
 		if !m.guard.Facts.RepairAwaited.Swap(true) {
@@ -168,12 +168,12 @@ func (sg *StateGuard) Export(ctx context.Context, prefix string, revision uint64
 	return sg.state.Export(ctx, prefix, revision, fn)
 }
 
-// Archive implements node.Node.Archive.
-func (sg *StateGuard) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
+// WriteSnapshot implements node.Node.WriteSnapshot.
+func (sg *StateGuard) WriteSnapshot(ctx context.Context, begin func(revision uint64) io.Writer) error {
 	if err := sg.StateError(); err != nil {
 		return err
 	}
-	return sg.state.Archive(ctx, begin)
+	return sg.state.WriteSnapshot(ctx, begin)
 }
 
 // StateError returns the reason why this node's state must not be read, or nil.

@@ -22,7 +22,7 @@ type corruptFSM struct {
 
 func (f *corruptFSM) ApplyBatch([]*raft.Log) []any {
 	if !f.repaired.Load() {
-		return []any{command.ErrDamaged}
+		return []any{command.ErrCorrupt}
 	}
 	return []any{nil}
 }

@@ -97,10 +97,10 @@ func (jr *JournalTracker) RecordAck(ctx context.Context, a NamedAck) (wanted uin
 	defer cancel()
 	claimed := a.Ack.Durable.Revision
 	if !jr.inOwnHistory(poll, a.Ack.Durable) {
-		a.Ack.Since, a.Ack.Durable = 0, command.Moment{}
+		a.Ack.Since, a.Ack.Durable = 0, command.PointInTime{}
 	}
 	if err := jr.withAck(a.Name, func(j *journalAck) {
-		j.JournalAck, j.heard = a.Ack, jr.Cfg.Clock.Steady()
+		j.JournalAck, j.heard = a.Ack, jr.Cfg.Clock.Monotonic()
 		if claimed > j.claimed || j.Durable.Revision > 0 && j.Problem == "" {
 			j.worked = j.heard
 		}
@@ -129,11 +129,11 @@ func (jr *JournalTracker) RecordAck(ctx context.Context, a NamedAck) (wanted uin
 // inOwnHistory reports whether this node's history has m's revision with the same lineage. A
 // journal that has the same revision number from a different history does not have the writer's
 // data.
-func (jr *JournalTracker) inOwnHistory(ctx context.Context, m command.Moment) bool {
+func (jr *JournalTracker) inOwnHistory(ctx context.Context, m command.PointInTime) bool {
 	if m.Revision == 0 || jr.state.WaitRevision(ctx, m.Revision) != nil {
 		return false
 	}
-	own, err := jr.state.Moment(m.Revision)
+	own, err := jr.state.PointOf(m.Revision)
 	return err == nil && own.Lineage == m.Lineage
 }
 
@@ -260,14 +260,14 @@ func (jr *JournalTracker) ListJournals(context.Context, struct{}) ([]command.Jou
 // describeJournal sets all fields of j except its name.
 func (jr *JournalTracker) describeJournal(j *command.Journal) error {
 	var silent time.Duration
-	if err := jr.withAck(j.Name, func(a *journalAck) { j.JournalAck, silent = a.JournalAck, jr.Cfg.Clock.Steady()-a.heard }); err != nil {
+	if err := jr.withAck(j.Name, func(a *journalAck) { j.JournalAck, silent = a.JournalAck, jr.Cfg.Clock.Monotonic()-a.heard }); err != nil {
 		return err
 	}
 	j.SilentSeconds, j.Lag, j.LagSeconds = silent.Seconds(), -1, -1
 	if has := j.Durable.Revision; has > 0 {
 		j.Lag, j.LagSeconds = int64(jr.state.Revision()-has), 0
 		if j.Lag > 0 {
-			first, err := jr.state.Moment(has + 1)
+			first, err := jr.state.PointOf(has + 1)
 			if err != nil { // already compacted
 				first = j.Durable
 			}
@@ -294,7 +294,7 @@ func (jr *JournalTracker) OldestNeeded(limit uint64) (uint64, error) {
 	all, err := jr.ListJournals(jr.Ctx, struct{}{})
 	for i := 0; i < len(all) && err == nil; i++ {
 		err = jr.withAck(all[i].Name, func(j *journalAck) {
-			if jr.Cfg.Clock.Steady()-j.worked < journalGrace {
+			if jr.Cfg.Clock.Monotonic()-j.worked < journalGrace {
 				limit = min(limit, j.claimed)
 			}
 		})

@@ -23,7 +23,7 @@ func TestJournalTracker_ForgetsRemovedJournals(t *testing.T) {
 // addJournal registers the journal j, and returns its acknowledgement of the current state.
 func addJournal(t *testing.T, n *coretest.Node) NamedAck {
 	res := n.Apply(&command.SettingPut{Name: command.SettingsOfJournals + "j", Value: []byte("{}")})
-	durable, err := n.Store.Moment(res.Revision)
+	durable, err := n.Store.PointOf(res.Revision)
 	coretest.Must(t, err)
 	return NamedAck{"j", command.JournalAck{Location: "dir", Since: res.Revision, Durable: durable}}
 }

@@ -173,7 +173,7 @@ func (lk *LogKeeper) BlockTrimming() (release func()) {
 
 // LogPlace describes how close a member is to falling behind the log. See retention.place.
 func (lk *LogKeeper) LogPlace(held, last, first uint64, progress float64) command.LogPlace {
-	return lk.retention.place(lk.Cfg.Clock.Steady(), held, last, first, progress, lk.logLimit())
+	return lk.retention.place(lk.Cfg.Clock.Monotonic(), held, last, first, progress, lk.logLimit())
 }
 
 // LogBudget returns the values for Raft's SnapshotThreshold and TrailingLogs, which count entries.
@@ -186,7 +186,7 @@ func (lk *LogKeeper) LogBudget() (threshold, trailing uint64) {
 	trailing = lk.logLimit()
 	if lk.offers.Load() > 0 {
 		trailing *= 2 // a member will need the entries after its state transfer
-	} else if entries, ok := lk.retention.within(lk.Cfg.Clock.Steady(), lk.cluster.LastIndex()); ok {
+	} else if entries, ok := lk.retention.within(lk.Cfg.Clock.Monotonic(), lk.cluster.LastIndex()); ok {
 		trailing = max(min(trailing, entries), minTrailing)
 	}
 	return min(max(trailing/4, 64), 8192), trailing
@@ -209,7 +209,7 @@ func (lk *LogKeeper) setLogBudget() {
 // BudgetLoop keeps Raft's limits on the log's length up to date, until the node stops.
 func (lk *LogKeeper) BudgetLoop() {
 	retry.Every(lk.Ctx, core.HousekeepingPeriod, func() {
-		lk.retention.note(lk.Cfg.Clock.Steady(), lk.cluster.LastIndex())
+		lk.retention.note(lk.Cfg.Clock.Monotonic(), lk.cluster.LastIndex())
 		lk.setLogBudget()
 	})
 }

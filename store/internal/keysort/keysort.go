@@ -93,7 +93,7 @@ func (s *Sorter) sort() {
 }
 
 // Each calls fn in key order with each entry, encoded as in a pointer page. It returns
-// command.ErrArchive if a key was added twice without Repeats. The sorter cannot be used afterwards.
+// command.ErrSnapshotFile if a key was added twice without Repeats. The sorter cannot be used afterwards.
 func (s *Sorter) Each(fn func(pointer []byte) error) error {
 	s.sort()
 	runs := []*keyRun{{held: s}}
@@ -113,7 +113,7 @@ func (s *Sorter) Each(fn func(pointer []byte) error) error {
 	for len(runs) > 0 {
 		first, others := runs[0], runs[1:]
 		if !s.Repeats && last != nil && bytes.Equal(last, first.key()) {
-			return command.ErrArchive.With("key %q is in it twice", last)
+			return command.ErrSnapshotFile.With("key %q is in it twice", last)
 		}
 		last = append(last[:0], first.key()...)
 		if err := fn(first.pointer); err != nil {

@@ -154,7 +154,7 @@ func (t *BulkTable) Put(key, value []byte) error {
 	leaf := &t.levels[0]
 	last := leaf.items[len(leaf.items)-1] // there is always at least the mark
 	if bytes.Compare(key, leaf.keyOf(last)) <= 0 {
-		return command.ErrDamaged.With("key %q comes after the place it belongs to", key)
+		return command.ErrCorrupt.With("key %q comes after the place it belongs to", key)
 	}
 	t.Records++
 	return t.add(key, value, 0)

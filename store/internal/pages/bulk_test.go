@@ -219,7 +219,7 @@ func TestBulkTable_RejectsKeysOutOfOrder(t *testing.T) {
 		key  string
 		good bool
 	}{{"", false}, {string(tableMark), false}, {"b", true}, {"b", false}, {"a", false}, {"c", true}} {
-		if err := table.Put([]byte(r.key), nil); errors.Is(err, command.ErrDamaged) == r.good {
+		if err := table.Put([]byte(r.key), nil); errors.Is(err, command.ErrCorrupt) == r.good {
 			t.Errorf("key %q: %v", r.key, err)
 		}
 	}

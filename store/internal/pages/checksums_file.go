@@ -342,7 +342,7 @@ func (s *Checksums) Load(path string, made bool) error {
 	case k.TxID+1 == p.TxID && other.TxID == k.TxID && other.Sum == k.last:
 		m, s.behind = other, true // Update records the missing transaction
 	case k.isSuperseded(p.Sum, other.Sum):
-		return command.ErrDamaged.With("the state file has reverted to transaction %d, but transaction %d was written", p.TxID, k.TxID)
+		return command.ErrCorrupt.With("the state file has reverted to transaction %d, but transaction %d was written", p.TxID, k.TxID)
 	default:
 		return nil
 	}
@@ -354,7 +354,7 @@ func (s *Checksums) Load(path string, made bool) error {
 		if s.behind {
 			return nil // the old freelist page was free, and has been reused since
 		}
-		err = command.ErrDamaged.With("the state file's list of free pages is invalid")
+		err = command.ErrCorrupt.With("the state file's list of free pages is invalid")
 	}
 	return err
 }

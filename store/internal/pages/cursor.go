@@ -89,7 +89,7 @@ func (v *View) findTable(name []byte) (root uint64, ok bool, err error) {
 		return 0, false, err
 	}
 	if root, _, err = e.Root(); err != nil {
-		return 0, false, command.ErrDamaged.With("table %s is invalid", name)
+		return 0, false, command.ErrCorrupt.With("table %s is invalid", name)
 	}
 	return root, true, nil
 }
@@ -98,7 +98,7 @@ func (v *View) findTable(name []byte) (root uint64, ok bool, err error) {
 func (v *View) Root(name []byte) (uint64, error) {
 	root, ok, err := v.findTable(name)
 	if err == nil && !ok {
-		err = command.ErrDamaged.With("table %s is missing", name)
+		err = command.ErrCorrupt.With("table %s is missing", name)
 	}
 	return root, err
 }
@@ -253,7 +253,7 @@ func (c *Cursor) Next() error {
 	err := c.move(c.c.next)
 	if err == nil && c.Key != nil && bytes.Compare(before, c.Key) >= 0 {
 		c.Key, c.Value = nil, nil
-		return command.ErrDamaged.With("keys of a page are out of order")
+		return command.ErrCorrupt.With("keys of a page are out of order")
 	}
 	return err
 }
@@ -275,7 +275,7 @@ func (c *Cursor) move(to func() (k, v []byte, err error)) (err error) {
 		return err
 	}
 	if len(k) > MaxKeySize || len(v) > maxValueSize {
-		return command.ErrDamaged.With("a page holds a key of %d and a value of %d bytes", len(k), len(v))
+		return command.ErrCorrupt.With("a page holds a key of %d and a value of %d bytes", len(k), len(v))
 	}
 	c.touch(k)
 	c.touch(v)

@@ -24,7 +24,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
-// CorruptionError is a command.ErrDamaged that locates the corruption. It covers the key range
+// CorruptionError is a command.ErrCorrupt that locates the corruption. It covers the key range
 // [From, To) of the named Table. If To is nil, the range extends to the end of the table.
 type CorruptionError struct {
 	Table    string
@@ -34,14 +34,14 @@ type CorruptionError struct {
 
 func (e *CorruptionError) Error() string { return e.Unwrap().Error() }
 
-// Unwrap returns command.ErrDamaged with the problem as its detail.
-func (e *CorruptionError) Unwrap() error { return command.ErrDamaged.With("%s", e.Problem) }
+// Unwrap returns command.ErrCorrupt with the problem as its detail.
+func (e *CorruptionError) Unwrap() error { return command.ErrCorrupt.With("%s", e.Problem) }
 
 // WholeFile is the CorruptionError.Table of corruption that cannot be attributed to a key range,
 // such as a bad branch page.
 const WholeFile = "file"
 
-// ProblemOf returns the detail text of a command.ErrDamaged, or the whole text of an error without
+// ProblemOf returns the detail text of a command.ErrCorrupt, or the whole text of an error without
 // a detail.
 func ProblemOf(err error) string {
 	if e, ok := errors.AsType[*command.Error](err); ok && e.Detail != "" {
@@ -50,14 +50,14 @@ func ProblemOf(err error) string {
 	return err.Error()
 }
 
-// Recover turns a bbolt panic, or a memory fault in the mapped file, into command.ErrDamaged. Both
+// Recover turns a bbolt panic, or a memory fault in the mapped file, into command.ErrCorrupt. Both
 // mean that a page is corrupt, and neither should crash the process. Use it as
 //
 //	defer pages.Recover(debug.SetPanicOnFault(true), &err)
 func Recover(panicOnFault bool, err *error) {
 	debug.SetPanicOnFault(panicOnFault)
 	if p := recover(); p != nil {
-		*err = command.ErrDamaged.With("state file: %v", p)
+		*err = command.ErrCorrupt.With("state file: %v", p)
 	}
 }
 

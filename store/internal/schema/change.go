@@ -41,7 +41,7 @@ func (p Position) Bytes() (b [PositionSize]byte) {
 // DecodePosition is the inverse of Position.Bytes.
 func DecodePosition(b []byte) (Position, error) {
 	if len(b) != PositionSize {
-		return Position{}, command.ErrDamaged.With("history key of %d bytes", len(b))
+		return Position{}, command.ErrCorrupt.With("history key of %d bytes", len(b))
 	}
 	return Position{Rev: binary.BigEndian.Uint64(b), K: binary.BigEndian.Uint32(b[8:])}, nil
 }
@@ -224,7 +224,7 @@ func (c *Change) Seal(l command.Lineage) {
 
 // Decode sets c to the change that is stored as enc at the given position. c shares memory with
 // enc. If key is not empty, the change must belong to that key, and Decode uses key instead of
-// allocating a copy. Any mismatch is reported as command.ErrDamaged.
+// allocating a copy. Any mismatch is reported as command.ErrCorrupt.
 func (c *Change) Decode(at Position, enc []byte, key string) error {
 	if err := VerifyChange(at, enc); err != nil {
 		return err
@@ -235,7 +235,7 @@ func (c *Change) Decode(at Position, enc []byte, key string) error {
 		return err
 	}
 	if c.Rec.Key = strings.Clone(c.Rec.Key); err == nil && key != "" {
-		return command.ErrDamaged.With("revision %d.%d belongs to key %q, not %q", at.Rev, at.K, c.Rec.Key, key)
+		return command.ErrCorrupt.With("revision %d.%d belongs to key %q, not %q", at.Rev, at.K, c.Rec.Key, key)
 	}
 	return err
 }
@@ -270,9 +270,9 @@ func (c *Change) DecodeUnverified(at Position, enc []byte) error {
 	}
 	switch {
 	case f.Failed() || len(f.Left) > 0:
-		return command.ErrDamaged.With("invalid fields in revision %d.%d", at.Rev, at.K)
+		return command.ErrCorrupt.With("invalid fields in revision %d.%d", at.Rev, at.K)
 	case op != opSet && op != opDelete || c.Table > TableCluster:
-		return command.ErrDamaged.With("kind %#x of revision %d.%d is not known", kind, at.Rev, at.K)
+		return command.ErrCorrupt.With("kind %#x of revision %d.%d is not known", kind, at.Rev, at.K)
 	}
 	return nil
 }
@@ -280,7 +280,7 @@ func (c *Change) DecodeUnverified(at Position, enc []byte) error {
 // VerifyChange verifies the checksum of an encoded change.
 func VerifyChange(at Position, enc []byte) error {
 	if len(enc) <= 4 || binary.BigEndian.Uint32(enc) != changeSum(at, enc[4:]) {
-		return command.ErrDamaged.With("checksum mismatch in revision %d.%d", at.Rev, at.K)
+		return command.ErrCorrupt.With("checksum mismatch in revision %d.%d", at.Rev, at.K)
 	}
 	return nil
 }
@@ -309,9 +309,9 @@ func (c *Change) Public(wall int64) command.Change {
 	return p
 }
 
-// Moment returns the point in time of revision rev, whose header is h. The cluster and the epoch
+// PointOf returns the point in time of revision rev, whose header is h. The cluster and the epoch
 // are copied from the moment that is passed in.
-func (h *Header) Moment(of command.Moment, rev uint64) command.Moment {
+func (h *Header) PointOf(of command.PointInTime, rev uint64) command.PointInTime {
 	of.Revision, of.Lineage, of.Time, of.Stamp = rev, hex.EncodeToString(h.Lineage[:]), time.Unix(0, h.Wall).UTC(), h.Stamp
 	return of
 }
@@ -346,7 +346,7 @@ func AppendChange(page []byte, at Position, enc []byte) []byte {
 func EachChange(page []byte, fn func(at Position, enc []byte) error) error {
 	for len(page) > 0 {
 		if len(page) < ChangeHeadSize {
-			return command.ErrDamaged.With("state transfer: a page of history ends within a header")
+			return command.ErrCorrupt.With("state transfer: a page of history ends within a header")
 		}
 		at, err := DecodePosition(page[:PositionSize])
 		if err != nil {
@@ -355,7 +355,7 @@ func EachChange(page []byte, fn func(at Position, enc []byte) error) error {
 		n := binary.BigEndian.Uint32(page[PositionSize:])
 		page = page[ChangeHeadSize:]
 		if uint64(n) > uint64(len(page)) {
-			return command.ErrDamaged.With("state transfer: a page of history ends within revision %d.%d", at.Rev, at.K)
+			return command.ErrCorrupt.With("state transfer: a page of history ends within revision %d.%d", at.Rev, at.K)
 		}
 		if err := fn(at, page[:n:n]); err != nil {
 			return err

@@ -40,7 +40,7 @@ func DecodeOutline(at Position, enc []byte) (Outline, error) {
 		o.Value = f.Bytes()
 	}
 	if f.Failed() || len(f.Left) > 0 {
-		return Outline{}, command.ErrDamaged.With("invalid fields in revision %d.%d", at.Rev, at.K)
+		return Outline{}, command.ErrCorrupt.With("invalid fields in revision %d.%d", at.Rev, at.K)
 	}
 	return o, nil
 }

@@ -77,7 +77,7 @@ func (p *Pointer) Append(dst, key []byte) []byte {
 func DecodePointer(key, b []byte) (p Pointer, err error) {
 	n := len(b) - 4
 	if n < 0 || binary.BigEndian.Uint32(b[n:]) != pointerSum(key, b[:n]) {
-		return Pointer{}, command.ErrDamaged.With("checksum mismatch in the pointer of key %q", key)
+		return Pointer{}, command.ErrCorrupt.With("checksum mismatch in the pointer of key %q", key)
 	}
 	f := bytesutil.Fields{Left: b[:n]}
 	p.At = Position{Rev: f.Uvarint(), K: uint32(f.Uvarint())}
@@ -91,7 +91,7 @@ func DecodePointer(key, b []byte) (p Pointer, err error) {
 		}
 	}
 	if f.Failed() || len(f.Left) > 0 {
-		return Pointer{}, command.ErrDamaged.With("invalid fields in the pointer of key %q", key)
+		return Pointer{}, command.ErrCorrupt.With("invalid fields in the pointer of key %q", key)
 	}
 	return p, nil
 }
@@ -101,7 +101,7 @@ func DecodePointer(key, b []byte) (p Pointer, err error) {
 func DecodePointerIn(deleted bool, key, b []byte) (Pointer, error) {
 	p, err := DecodePointer(key, b)
 	if err == nil && p.Deleted != deleted {
-		err = command.ErrDamaged.With("pointer of key %q belongs in the other table", key)
+		err = command.ErrCorrupt.With("pointer of key %q belongs in the other table", key)
 	}
 	return p, err
 }
@@ -148,13 +148,13 @@ func CountPointers(page []byte) (n uint64) {
 func EachPointer(page []byte, fn func(key, pointer []byte, deleted bool) error) error {
 	for len(page) > 0 {
 		if len(page) < PointerHeadSize {
-			return command.ErrDamaged.With("a page of keys ends within a pointer")
+			return command.ErrCorrupt.With("a page of keys ends within a pointer")
 		}
 		n := binary.BigEndian.Uint16(page)
 		name := PointerHeadSize + int(page[2])
 		size := name + int(n&^pointerDeleted)
 		if size == name || size > len(page) {
-			return command.ErrDamaged.With("a page of keys ends within a key")
+			return command.ErrCorrupt.With("a page of keys ends within a key")
 		}
 		if err := fn(page[name:size:size], page[PointerHeadSize:name:name], n&pointerDeleted != 0); err != nil {
 			return err

@@ -24,16 +24,16 @@ func TestPointer_RoundTripsAndDetectsCorruption(t *testing.T) {
 		if p, err := DecodePointer([]byte("k"), b); err != nil || p != c.Pointer() {
 			t.Errorf("%+v became %+v, %v", c.Pointer(), p, err)
 		}
-		if _, err := DecodePointer([]byte("other"), b); !errors.Is(err, command.ErrDamaged) {
+		if _, err := DecodePointer([]byte("other"), b); !errors.Is(err, command.ErrCorrupt) {
 			t.Errorf("the pointer of another key: %v", err)
 		}
 		for i := range b {
 			bad := bytes.Clone(b)
 			bad[i] ^= 4
-			if p, err := DecodePointer([]byte("k"), bad); !errors.Is(err, command.ErrDamaged) {
+			if p, err := DecodePointer([]byte("k"), bad); !errors.Is(err, command.ErrCorrupt) {
 				t.Errorf("byte %d flipped: %+v, %v", i, p, err)
 			}
-			if p, err := DecodePointer([]byte("k"), b[:i]); !errors.Is(err, command.ErrDamaged) {
+			if p, err := DecodePointer([]byte("k"), b[:i]); !errors.Is(err, command.ErrCorrupt) {
 				t.Errorf("cut to %d bytes: %+v, %v", i, p, err)
 			}
 		}

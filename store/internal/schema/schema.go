@@ -3,7 +3,7 @@
 //
 // The history is a sequence of Change records, ordered by Position. Each key has a Pointer to its
 // last change. Meta and Local hold the remaining state. Every record has a checksum, and decoding
-// reports invalid data as command.ErrDamaged.
+// reports invalid data as command.ErrCorrupt.
 package schema
 
 import (
@@ -72,10 +72,10 @@ func EncodeJSON(v any) []byte {
 // DecodeJSON verifies and decodes the output of EncodeJSON. what is the record's name in errors.
 func DecodeJSON(what string, b []byte, v any) error {
 	if len(b) < 4 || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) {
-		return command.ErrDamaged.With("checksum mismatch in the %s record", what)
+		return command.ErrCorrupt.With("checksum mismatch in the %s record", what)
 	}
 	if err := json.Unmarshal(b[4:], v); err != nil {
-		return command.ErrDamaged.With("%s record: %v", what, err)
+		return command.ErrCorrupt.With("%s record: %v", what, err)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ func IsSystem(key string) bool { return strings.HasPrefix(key, SystemSpace) }
 // SessionOf decodes a record in SpaceSessions.
 func SessionOf(rec *command.Record) (s command.Session, err error) {
 	if err = json.Unmarshal(rec.Value, &s); err != nil {
-		return s, command.ErrDamaged.With("session %q: %v", rec.Key[len(SpaceSessions):], err)
+		return s, command.ErrCorrupt.With("session %q: %v", rec.Key[len(SpaceSessions):], err)
 	}
 	s.CreateRevision = rec.CreateRevision
 	return s, nil

@@ -76,7 +76,7 @@ func (c *Cluster) Read(_ context.Context, _ command.ReadOptions, fn func(command
 }
 
 // JournalChanges implements journal.Source.
-func (c *Cluster) JournalChanges(ctx context.Context, after command.Moment) ([]byte, error) {
+func (c *Cluster) JournalChanges(ctx context.Context, after command.PointInTime) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	_ = c.WaitRevision(ctx, after.Revision+1)

@@ -2,9 +2,9 @@ package command
 
 import "time"
 
-// Duty is the leader's view of a task lease: a background task, such as a backup or a job, that one
+// TaskLease is the leader's view of a task lease: a background task, such as a backup or a job, that one
 // node runs for the whole cluster.
-type Duty struct {
+type TaskLease struct {
 	Name string
 	// Node and Site name the member that holds the lease, or held it last.
 	Node, Site string

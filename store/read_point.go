@@ -6,64 +6,64 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Moment returns the point in time of revision rev, or of the newest revision if rev is 0. Its
+// PointOf returns the point in time of revision rev, or of the newest revision if rev is 0. Its
 // errors are those of View.GetAt.
-func (s *State) Moment(rev uint64) (command.Moment, error) {
+func (s *State) PointOf(rev uint64) (command.PointInTime, error) {
 	v, err := s.view()
 	if err != nil {
-		return command.Moment{}, err
+		return command.PointInTime{}, err
 	}
 	defer v.Close()
 	if rev == 0 {
 		rev = max(v.Revision(), 1)
 	}
-	return v.moment(rev)
+	return v.pointOf(rev)
 }
 
-// FirstMoment returns the oldest point in time in this node's history.
-func (s *State) FirstMoment() (command.Moment, error) {
+// FirstPoint returns the oldest point in time in this node's history.
+func (s *State) FirstPoint() (command.PointInTime, error) {
 	v, err := s.view()
 	if err != nil {
-		return command.Moment{}, err
+		return command.PointInTime{}, err
 	}
 	defer v.Close()
-	return v.moment(max(v.floor, 1))
+	return v.pointOf(max(v.floor, 1))
 }
 
-func (v *View) moment(rev uint64) (command.Moment, error) {
+func (v *View) pointOf(rev uint64) (command.PointInTime, error) {
 	if err := v.checkReadable(rev); err != nil {
-		return command.Moment{}, err
+		return command.PointInTime{}, err
 	}
 	m := &v.version.meta
-	of := command.Moment{Cluster: command.ShortID(m.Cluster.ID), Epoch: 1}
+	of := command.PointInTime{Cluster: command.ShortID(m.Cluster.ID), Epoch: 1}
 	for _, f := range m.Forks {
 		if f.Begins <= rev {
 			of.Epoch = f.Epoch
 		}
 	}
 	h, err := v.header(rev)
-	return h.Moment(of, rev), err
+	return h.PointOf(of, rev), err
 }
 
-// timeSamples is the number of intervals into which MomentAt divides the history of an epoch. Each
+// timeSamples is the number of intervals into which PointAt divides the history of an epoch. Each
 // interval is searched separately, because the wall clock may have jumped.
 const timeSamples = 4096
 
-// MomentAt finds the revision that was current at time t. It returns command.ErrCompacted if the
+// PointAt finds the revision that was current at time t. It returns command.ErrCompacted if the
 // history starts later.
-func (s *State) MomentAt(t time.Time) (command.Found, error) {
+func (s *State) PointAt(t time.Time) (command.Found, error) {
 	v, err := s.view()
 	if err != nil {
 		return command.Found{}, err
 	}
 	defer v.Close()
-	return v.momentAt(t)
+	return v.pointAt(t)
 }
 
-func (v *View) momentAt(t time.Time) (_ command.Found, err error) {
-	at := func(rev uint64) (m command.Moment) {
+func (v *View) pointAt(t time.Time) (_ command.Found, err error) {
+	at := func(rev uint64) (m command.PointInTime) {
 		if err == nil {
-			m, err = v.moment(rev)
+			m, err = v.pointOf(rev)
 		}
 		return m
 	}
