@@ -76,9 +76,9 @@ const (
 	KindStage          Kind = 15
 	KindRestore        Kind = 16
 	// KindSettings and the following kinds were added in command level 3, together with authors.
-	KindSettings  Kind = 17
-	KindTransfer  Kind = 18
-	KindMirrorSet Kind = 19
+	KindSettings   Kind = 17
+	KindRemoteCopy Kind = 18
+	KindMirrorSet  Kind = 19
 	// KindLock and the following kinds were added in command level 6.
 	KindLock         Kind = 20
 	KindUnlock       Kind = 21
@@ -252,7 +252,7 @@ type Result struct {
 	Revision uint64
 	// Err is set if the state machine rejected the command, for example with ErrInvalidSession.
 	Err error
-	// Txn is the outcome of a transaction. It is nil for other commands, except that a Transfer
+	// Txn is the outcome of a transaction. It is nil for other commands, except that a RemoteCopy
 	// uses it to list failed writes.
 	Txn *TxnResult
 	// Handover is set if an Unlock has released a lock that has waiters. It is not encoded, so only

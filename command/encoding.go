@@ -224,8 +224,8 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = &SettingPut{CAS: body.Byte() == 1, Index: body.Uvarint(), Name: body.string(), Value: body.Bytes()}
 	case KindSettings:
 		c = decodeSettings(&body)
-	case KindTransfer:
-		c = decodeTransfer(&body)
+	case KindRemoteCopy:
+		c = decodeRemoteCopy(&body)
 	case KindMirrorSet:
 		v := &MirrorSet{}
 		body.json(v)

@@ -59,12 +59,12 @@ var everyCommand = []Command{
 	&SettingPut{Name: "autopilot", Value: []byte("{}")},
 	&SettingPut{Name: "autopilot", Value: []byte("{}"), CAS: true, Index: 1 << 40},
 	&SettingsChange{Changes: []SettingChange{{Name: "a", Value: []byte("{}"), CAS: true}, {Name: "b", Value: []byte{}, Delete: true, Index: 9}}},
-	&Transfer{Mirror: "m", Expect: []byte("1"), Cursor: []byte("2"), Writes: []TransferWrite{
+	&RemoteCopy{Mirror: "m", Expect: []byte("1"), Cursor: []byte("2"), Writes: []CopiedWrite{
 		{KV: KV{Key: "a", Value: []byte("v"), Flags: 7}, Revision: 9, Written: -1}, {KV: KV{Key: "b", Value: []byte{}}, Delete: true},
 		{KV: KV{Key: "c", Value: []byte{}}, Touch: true, Revision: 3},
 	}},
-	&Transfer{Expect: []byte{}, Cursor: []byte{}, Writes: []TransferWrite{{KV: KV{Key: "a", Value: []byte("v")}, Revision: 1}}},
-	&Transfer{Expect: []byte{}, Cursor: []byte{}, Writes: []TransferWrite{{KV: KV{Key: "a", Value: []byte{}}, TTL: time.Hour, Touch: true}}},
+	&RemoteCopy{Expect: []byte{}, Cursor: []byte{}, Writes: []CopiedWrite{{KV: KV{Key: "a", Value: []byte("v")}, Revision: 1}}},
+	&RemoteCopy{Expect: []byte{}, Cursor: []byte{}, Writes: []CopiedWrite{{KV: KV{Key: "a", Value: []byte{}}, TTL: time.Hour, Touch: true}}},
 	&MirrorSet{Mirror: Mirror{ID: "m", Scope: Scope{Prefix: "a/", Except: []string{"b/"}}, Forward: true}, Release: true},
 	&Stage{ID: "a", Piece: 7, Data: []byte("piece")},
 	&Restore{ID: "a", Pieces: 8, SHA256: [32]byte{3, 31: 4}},
@@ -257,7 +257,7 @@ func TestValidate_RejectsInvalidCommands(t *testing.T) {
 		&Txn{Ops: []TxnOp{{Verb: VerbGet}}}, &Txn{Ops: []TxnOp{{Verb: VerbSet, Key: "\x00"}}}, &Txn{Ops: []TxnOp{{Verb: verbEnd, Key: "a"}}}, &Txn{Ops: []TxnOp{{Key: "a"}}},
 		&SessionCreate{}, &SessionCreate{Session: Session{ID: "a/b"}}, &SessionCreate{Session: Session{ID: long}}, &SessionCreate{Session: Session{ID: "s", ServiceChecks: json.RawMessage("{")}},
 		&Once{Key: "k"}, &Once{Command: &Term{}}, &Once{Key: long, Command: &Term{}}, &Once{Key: "k", Command: &Put{}}, &Once{Key: "k", Command: &Once{Key: "k", Command: &Term{}}},
-		&Transfer{Writes: []TransferWrite{{}}}, &MirrorSet{}, &MirrorSet{Mirror: Mirror{ID: "m", Scope: Scope{Except: []string{""}}}},
+		&RemoteCopy{Writes: []CopiedWrite{{}}}, &MirrorSet{}, &MirrorSet{Mirror: Mirror{ID: "m", Scope: Scope{Except: []string{""}}}},
 		&SettingPut{}, &SettingsChange{Changes: []SettingChange{{}}}, &SettingsChange{Changes: []SettingChange{{Name: "a"}, {Name: "a"}}}, &Stage{}, &Restore{ID: long},
 	} {
 		if err := Validate(c); !errors.Is(err, ErrInvalidCommand) {

@@ -72,7 +72,7 @@ func (c *Txn) op(i int) (TxnOp, bool) {
 
 // op describes write i of the transfer as an unconditional set or delete. It omits the write's
 // condition, which no transaction verb can express.
-func (c *Transfer) op(i int) (TxnOp, bool) {
+func (c *RemoteCopy) op(i int) (TxnOp, bool) {
 	if i >= len(c.Writes) {
 		return TxnOp{}, false
 	}
@@ -159,7 +159,7 @@ func (c *Txn) withRoot(root string) Command {
 	return full
 }
 
-func (c *Transfer) withRoot(root string) Command {
+func (c *RemoteCopy) withRoot(root string) Command {
 	full := *c
 	full.Writes = slices.Clone(c.Writes)
 	for i := range full.Writes {

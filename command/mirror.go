@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// LevelMirrors is the lowest command level that supports Transfer and MirrorSet.
+// LevelMirrors is the lowest command level that supports RemoteCopy and MirrorSet.
 const LevelMirrors = 3
 
 // The names of the settings for jobs and mirrors. They describe work that is running now, so a
@@ -30,7 +30,7 @@ const (
 const MaxMirrors = 256
 
 // Mirror marks the keys of a scope as a read-only copy of another store, their owner. Only a
-// Transfer with the mirror's ID can change them.
+// RemoteCopy with the mirror's ID can change them.
 type Mirror struct {
 	ID string
 	Scope

@@ -199,7 +199,7 @@ type View interface {
 	// Settings calls fn for each setting whose name begins with a prefix and is greater
 	// than after, in the order of their names, until fn returns false.
 	Settings(prefix, after string, fn func(Setting) bool) error
-	// MirrorCursor returns the cursor that the last Transfer of a mirror stored, or nil if there is
+	// MirrorCursor returns the cursor that the last RemoteCopy of a mirror stored, or nil if there is
 	// none.
 	MirrorCursor(id string) ([]byte, error)
 	// Remembers reports whether a result is stored for the idempotency key.

@@ -140,10 +140,10 @@ func (c *QuotaSet) traits() Traits {
 	return t
 }
 
-func (c *Transfer) traits() Traits {
+func (c *RemoteCopy) traits() Traits {
 	t := keyTraits(c.Puts())
 	t.Mirror = c.Mirror
-	if slices.ContainsFunc(c.Writes, func(w TransferWrite) bool { return w.TTL != 0 }) {
+	if slices.ContainsFunc(c.Writes, func(w CopiedWrite) bool { return w.TTL != 0 }) {
 		t.Level = LevelFleets
 	}
 	return t

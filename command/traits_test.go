@@ -49,7 +49,7 @@ var notKeys = []string{
 	"Member.ID", "Member.Name", "Member.Site", "Member.Role", "Member.RaftAddr", "Member.HTTPAddr", "Member.Version",
 	"MemberRemove.ID", "Once.Key", "Put.Session", "Lock.Session", "Unlock.Session", "Withdraw.Session", "TxnOp.Session", "Stage.ID", "Restore.ID",
 	"SettingPut.Name", "SettingChange.Name", "SessionCreate.Session", "SessionDestroy.ID", "SessionDeadline.ID",
-	"Transfer.Mirror", "Mirror.ID", "Mirror.Owner", "Mirror.OwnerCluster",
+	"RemoteCopy.Mirror", "Mirror.ID", "Mirror.Owner", "Mirror.OwnerCluster",
 	"QuotaSet.Prefix", // the command changes a setting, and no key
 	"Scope.Except",    // relative to the prefix
 }
@@ -151,8 +151,8 @@ func TestTraits_OfEachCommand(t *testing.T) {
 		{&AdvanceRevision{}, RightOperator, GrowsNothing, false},
 		{&SetSessionDeadlines{}, RightOperator, GrowsNothing, false},
 		{&Expire{}, RightOperator, GrowsNothing, false},
-		{&Transfer{Writes: []TransferWrite{{Delete: true}}}, RightKeys, GrowsNothing, true},
-		{&Transfer{Writes: []TransferWrite{{Touch: true}}}, RightKeys, GrowsData, true},
+		{&RemoteCopy{Writes: []CopiedWrite{{Delete: true}}}, RightKeys, GrowsNothing, true},
+		{&RemoteCopy{Writes: []CopiedWrite{{Touch: true}}}, RightKeys, GrowsData, true},
 		{&SessionCreate{}, RightCreateSession, GrowsDisk, true},
 		{&Once{Command: &SessionDestroy{}}, RightEndSession, GrowsNothing, true},
 		{&MirrorSet{}, RightMirror, GrowsNothing, true},

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// Transfer writes keys that come from another store.
+// RemoteCopy writes keys that come from another store.
 //
 // If Mirror is empty, each write has its own condition, and Result.Txn.Errors lists the writes
 // whose condition failed. So a transfer that arrives twice, or late, cannot overwrite newer
@@ -17,14 +17,14 @@ import (
 // If Mirror is set, the whole transfer has one condition: the mirror's stored cursor must equal
 // Expect. This fences a node that has lost the job without noticing. Cursor, unless it is empty, is
 // stored atomically with the writes. Only the sender interprets it.
-type Transfer struct {
+type RemoteCopy struct {
 	Mirror         string
 	Expect, Cursor []byte
-	Writes         []TransferWrite
+	Writes         []CopiedWrite
 }
 
-// TransferWrite sets, deletes or touches one key.
-type TransferWrite struct {
+// CopiedWrite sets, deletes or touches one key.
+type CopiedWrite struct {
 	KV
 	// TTL is the key's TTL, which starts with the write. It needs LevelFleets. A touch starts it again
 	// if the key has that TTL. The keys of a mirror do not expire before the mirror is released.
@@ -46,41 +46,41 @@ type TransferWrite struct {
 	Written int64
 }
 
-// The encoded actions of a TransferWrite.
+// The encoded actions of a CopiedWrite.
 const (
-	transferSet byte = iota
-	transferDelete
-	transferTouch
+	copySet byte = iota
+	copyDelete
+	copyTouch
 )
 
-// transferHasTTL is added to the action of a write whose TTL follows the action.
-const transferHasTTL byte = 0x80
+// copyHasTTL is added to the action of a write whose TTL follows the action.
+const copyHasTTL byte = 0x80
 
 // Content returns what the key contains after the write.
-func (w *TransferWrite) Content() Content { return Content{Value: w.Value, Flags: w.Flags, TTL: w.TTL} }
+func (w *CopiedWrite) Content() Content { return Content{Value: w.Value, Flags: w.Flags, TTL: w.TTL} }
 
-func (w *TransferWrite) action() byte {
+func (w *CopiedWrite) action() byte {
 	switch {
 	case w.Delete:
-		return transferDelete
+		return copyDelete
 	case w.Touch:
-		return transferTouch
+		return copyTouch
 	}
-	return transferSet
+	return copySet
 }
 
 // MaxCursor is the maximum size of a mirror's cursor in bytes.
 const MaxCursor = 64 << 10
 
 // Kind implements Command.
-func (*Transfer) Kind() Kind { return KindTransfer }
+func (*RemoteCopy) Kind() Kind { return KindRemoteCopy }
 
 // Puts reports whether the transfer sets any key.
-func (c *Transfer) Puts() bool {
-	return slices.ContainsFunc(c.Writes, func(w TransferWrite) bool { return !w.Delete })
+func (c *RemoteCopy) Puts() bool {
+	return slices.ContainsFunc(c.Writes, func(w CopiedWrite) bool { return !w.Delete })
 }
 
-func (c *Transfer) append(b []byte) []byte {
+func (c *RemoteCopy) append(b []byte) []byte {
 	size := 0
 	for i := range c.Writes {
 		size += len(c.Writes[i].Key) + len(c.Writes[i].Value) + 3*binary.MaxVarintLen64
@@ -92,7 +92,7 @@ func (c *Transfer) append(b []byte) []byte {
 		if w.TTL == 0 {
 			b = append(b, w.action())
 		} else {
-			b = binary.AppendUvarint(append(b, w.action()|transferHasTTL), uint64(w.TTL))
+			b = binary.AppendUvarint(append(b, w.action()|copyHasTTL), uint64(w.TTL))
 		}
 		b = binary.AppendUvarint(b, w.Revision)
 		b = binary.AppendVarint(b, w.Written)
@@ -102,21 +102,21 @@ func (c *Transfer) append(b []byte) []byte {
 	return b
 }
 
-func decodeTransfer(body *reader) *Transfer {
-	c := &Transfer{Mirror: body.string(), Expect: body.Bytes(), Cursor: body.Bytes()}
+func decodeRemoteCopy(body *reader) *RemoteCopy {
+	c := &RemoteCopy{Mirror: body.string(), Expect: body.Bytes(), Cursor: body.Bytes()}
 	n := body.Uvarint()
 	if n > uint64(len(body.Left)) {
 		body.Fail("a number of writes")
 		return nil
 	}
-	c.Writes = make([]TransferWrite, 0, n)
+	c.Writes = make([]CopiedWrite, 0, n)
 	for range n {
 		action, ttl := body.Byte(), time.Duration(0)
-		if action&transferHasTTL != 0 {
-			action, ttl = action&^transferHasTTL, time.Duration(body.Uvarint())
+		if action&copyHasTTL != 0 {
+			action, ttl = action&^copyHasTTL, time.Duration(body.Uvarint())
 		}
-		c.Writes = append(c.Writes, TransferWrite{
-			TTL: ttl, Delete: action == transferDelete, Touch: action == transferTouch, Revision: body.Uvarint(), Written: body.Varint(),
+		c.Writes = append(c.Writes, CopiedWrite{
+			TTL: ttl, Delete: action == copyDelete, Touch: action == copyTouch, Revision: body.Uvarint(), Written: body.Varint(),
 			KV: KV{Flags: body.Uvarint(), Key: body.string(), Value: body.Bytes()},
 		})
 	}

@@ -86,7 +86,7 @@ func (c *Once) validate() error {
 	return c.Command.validate()
 }
 
-func (c *Transfer) validate() error {
+func (c *RemoteCopy) validate() error {
 	if len(c.Cursor) > MaxCursor {
 		return ErrInvalidCommand.With("cursor of %d bytes", len(c.Cursor))
 	}

@@ -8,7 +8,7 @@ import (
 // applyAndStep applies one command to the batch, closes its revision, and returns its result. It
 // returns an error only if the store fails. A rejection of the command is in the result.
 //
-// A command that changes something creates exactly one revision (transferMirrored and the
+// A command that changes something creates exactly one revision (copyMirrored and the
 // handover of a lock are the exceptions). A command that changes nothing creates none, and its
 // result holds the revision at which it was evaluated. The collector receives the records that a
 // transaction returns.
@@ -101,8 +101,8 @@ func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.
 		res, err = putSetting(b, c)
 	case *command.SettingsChange:
 		res, err = changeSettings(b, c)
-	case *command.Transfer:
-		res, err = transfer(b, c)
+	case *command.RemoteCopy:
+		res, err = remoteCopy(b, c)
 	case *command.MirrorSet:
 		res, err = setMirror(b, c)
 	case *command.QuotaSet:

@@ -22,7 +22,7 @@ func blockingMirror(b *store.Batch, c command.Command) (*command.Mirror, error) 
 }
 
 // writesTo reports whether the command c would change keys of the mirror m. The mirror's own
-// Transfer commands do not count.
+// RemoteCopy commands do not count.
 func writesTo(c command.Command, m *command.Mirror) bool {
 	if c.Kind() == command.KindOnce {
 		// A repeated request only gets its stored result, and writes nothing. On the first attempt,

@@ -11,8 +11,8 @@ func mirrorOf(id, prefix string, except ...string) *command.MirrorSet {
 	return &command.MirrorSet{Mirror: command.Mirror{ID: id, Scope: command.Scope{Prefix: prefix, Except: except}}}
 }
 
-func transferOf(mirror, expect, cursor, key string) *command.Transfer {
-	return &command.Transfer{Mirror: mirror, Expect: []byte(expect), Cursor: []byte(cursor), Writes: []command.TransferWrite{{KV: command.KV{Key: key, Value: []byte(cursor)}}}}
+func transferOf(mirror, expect, cursor, key string) *command.RemoteCopy {
+	return &command.RemoteCopy{Mirror: mirror, Expect: []byte(expect), Cursor: []byte(cursor), Writes: []command.CopiedWrite{{KV: command.KV{Key: key, Value: []byte(cursor)}}}}
 }
 
 func TestMirror_RejectsAllOtherWritesToItsKeys(t *testing.T) {

@@ -115,7 +115,7 @@ func TestOnce_RepeatedTxnReportsUnfetchedHistory(t *testing.T) {
 		err := m.s.WriteTransfer(ctx, request, &b)
 		return io.NopCloser(&b), err
 	}
-	r, err := ask(t.Context(), s.CopyRequest(false))
+	r, err := ask(t.Context(), s.TransferRequest(false))
 	if err != nil {
 		t.Fatal(err)
 	}

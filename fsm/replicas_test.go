@@ -120,7 +120,7 @@ func (o *replica) stop() {
 func (o *replica) copyOf(s *store.State, full bool) {
 	o.t.Helper()
 	var b bytes.Buffer
-	if err := s.WriteTransfer(o.t.Context(), o.state.CopyRequest(full), &b); err != nil {
+	if err := s.WriteTransfer(o.t.Context(), o.state.TransferRequest(full), &b); err != nil {
 		o.t.Fatal(err)
 	}
 	stats, err := o.state.ReceiveTransfer(o.t.Context(), &b)

@@ -9,12 +9,12 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// transfer applies the writes whose conditions hold, and lists the others in the result.
-func transfer(b *store.Batch, c *command.Transfer) (command.Result, error) {
+// remoteCopy applies the writes whose conditions hold, and lists the others in the result.
+func remoteCopy(b *store.Batch, c *command.RemoteCopy) (command.Result, error) {
 	if c.Mirror != "" {
-		return transferMirrored(b, c)
+		return copyMirrored(b, c)
 	}
-	res, to := command.Result{OK: true, Txn: &command.TxnResult{}}, transferWriter{b: b, sender: b.Author()}
+	res, to := command.Result{OK: true, Txn: &command.TxnResult{}}, copyWriter{b: b, sender: b.Author()}
 	for i := range c.Writes {
 		w := &c.Writes[i]
 		ok, err := mayWrite(b, w)
@@ -32,7 +32,7 @@ func transfer(b *store.Batch, c *command.Transfer) (command.Result, error) {
 
 // mayWrite reports whether the key is still in the state that the sender saw, or already in the
 // state that the sender wants.
-func mayWrite(b *store.Batch, w *command.TransferWrite) (bool, error) {
+func mayWrite(b *store.Batch, w *command.CopiedWrite) (bool, error) {
 	modified, exists, err := b.Modified(w.Key)
 	switch {
 	case err != nil:
@@ -51,10 +51,10 @@ func mayWrite(b *store.Batch, w *command.TransferWrite) (bool, error) {
 	return ok && rec.Copied().Equal(w.Content()), err
 }
 
-// transferMirrored applies all writes of a mirror and advances its cursor, or does nothing if the
+// copyMirrored applies all writes of a mirror and advances its cursor, or does nothing if the
 // mirror or its cursor does not match. It creates several revisions: one
 // for each revision of the source, so that history shows the same steps on both sides.
-func transferMirrored(b *store.Batch, c *command.Transfer) (command.Result, error) {
+func copyMirrored(b *store.Batch, c *command.RemoteCopy) (command.Result, error) {
 	mirrors, err := b.Mirrors()
 	own := slices.IndexFunc(mirrors, func(m command.Mirror) bool { return m.ID == c.Mirror })
 	if err != nil || own < 0 {
@@ -64,7 +64,7 @@ func transferMirrored(b *store.Batch, c *command.Transfer) (command.Result, erro
 	if cursor, _, err := b.Get(name); err != nil || !bytes.Equal(cursor.Value, c.Expect) {
 		return command.Result{}, err
 	}
-	to := transferWriter{b: b, sender: b.Author()}
+	to := copyWriter{b: b, sender: b.Author()}
 	for i := range c.Writes {
 		if i > 0 && c.Writes[i].Revision != c.Writes[i-1].Revision {
 			b.Step()
@@ -79,15 +79,15 @@ func transferMirrored(b *store.Batch, c *command.Transfer) (command.Result, erro
 	return command.Result{OK: true}, err
 }
 
-// transferWriter applies the writes of a Transfer command. It adds the time at which each value was
+// copyWriter applies the writes of a RemoteCopy command. It adds the time at which each value was
 // originally written to the author that is recorded with the change.
-type transferWriter struct {
+type copyWriter struct {
 	b       *store.Batch
 	sender  []byte // the command's author
 	written int64  // the Written time of the batch's current author
 }
 
-func (t *transferWriter) write(w *command.TransferWrite) error {
+func (t *copyWriter) write(w *command.CopiedWrite) error {
 	if w.Written != t.written {
 		t.written = w.Written
 		t.b.By(command.WithWritten(t.sender, w.Written))
@@ -117,7 +117,7 @@ func (t *transferWriter) write(w *command.TransferWrite) error {
 
 // touch gives the key a new revision if its ModifyRevision equals w.Revision. It starts the key's TTL
 // again, so that the copy does not expire before the source that a move deletes would have.
-func touch(b *store.Batch, w *command.TransferWrite) error {
+func touch(b *store.Batch, w *command.CopiedWrite) error {
 	rec, ok, err := b.Get(w.Key)
 	if ok && rec.ModifyRevision == w.Revision {
 		b.Put(rec)

@@ -10,11 +10,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-var kindTransfer = []string{transfer.ContentType}
+var kindRemoteCopy = []string{transfer.ContentType}
 
-// Transfers returns a transfer.Server through which a job on this node accesses this cluster. Each
+// CopyServer returns a transfer.Server through which a job on this node accesses this cluster. Each
 // call to that server is authorized with the current permissions of the given author's token.
-func (s *Server) Transfers(a command.Author) *transfer.Server {
+func (s *Server) CopyServer(a command.Author) *transfer.Server {
 	t := &transfer.Server{Node: s.unguarded, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Slots: s.pageSlots, Log: s.log}
 	if s.checksTokens() {
 		t.Anonymous = func(v command.View) (*acl.Identity, error) { return s.tokens.ByAccessor(v, acl.Anonymous) }
@@ -31,14 +31,14 @@ func (s *Server) Transfers(a command.Author) *transfer.Server {
 	return t
 }
 
-// transfer serves a transfer request with the client's permissions. transfer.Server checks the
+// serveRemoteCopy serves a transfer request with the client's permissions. transfer.Server checks the
 // permissions itself, because the guard would silently omit unreadable keys.
-func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
+func (x *exchange) serveRemoteCopy(r *transfer.Request) (*transfer.Reply, error) {
 	a, err := x.author(x.identity())
 	if err != nil {
 		return nil, err
 	}
-	t := x.s.Transfers(a)
+	t := x.s.CopyServer(a)
 	if g := x.guard; g != nil {
 		t.Node = meteredStore{x.s.unguarded, x}
 		t.Who = func(context.Context) (*acl.Identity, error) {
@@ -49,9 +49,9 @@ func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
 	return t.Serve(x.r.Context(), r)
 }
 
-// postTransfer serves POST /v1/transfer, which is called by the jobs of other clusters and by
+// postRemoteCopy serves POST /v1/transfer, which is called by the jobs of other clusters and by
 // holdfast compare.
-func (s *Server) postTransfer(x *exchange) error {
+func (s *Server) postRemoteCopy(x *exchange) error {
 	body, err := x.readBody(transfer.MaxRequest+s.cfg.MaxValue, "Transfer is too large", "send fewer keys per request")
 	if err != nil {
 		return err
@@ -60,11 +60,11 @@ func (s *Server) postTransfer(x *exchange) error {
 	if r.Items, err = transfer.Decode(body, &r); err != nil {
 		return badRequest("Invalid transfer: " + clientError(err).Error())
 	}
-	reply, err := x.transfer(&r)
+	reply, err := x.serveRemoteCopy(&r)
 	if err != nil {
 		return err
 	}
 	message := transfer.Encode(reply, reply.Items)
 	x.more, x.gathered = [][]byte{message}, int64(len(message))
-	return x.reply(nethttp.StatusOK, kindTransfer)
+	return x.reply(nethttp.StatusOK, kindRemoteCopy)
 }

@@ -42,7 +42,7 @@ func (s *Server) deleteMirror(x *exchange) error {
 		if !x.mayReadScope(all[i].Scope) {
 			return transfer.Forbidden("the token may not read all keys of mirror %s", all[i].ID)
 		}
-		_, err = x.transfer(&transfer.Request{Scope: all[i].Scope, Release: all[i].ID, PauseLocks: strict})
+		_, err = x.serveRemoteCopy(&transfer.Request{Scope: all[i].Scope, Release: all[i].ID, PauseLocks: strict})
 		x.noteChange("mirror", all[i].Mirror, nil)
 	} else if err == nil {
 		err = command.ErrJobNotFound.With("%q", x.pathArg())

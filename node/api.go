@@ -114,23 +114,23 @@ func (n *Node) Pause(ctx context.Context) error { return n.stack.Pauser.Pause(ct
 // immediately. It returns command.ErrNotLearner if this node is not a learner.
 func (n *Node) Resume(ctx context.Context) error { return n.stack.Pauser.Resume(ctx) }
 
-// Copy serves a peer's request for a state transfer, by writing the transfer to w.
-func (n *Node) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
-	return n.stack.Transfers.Copy(ctx, from, req, w)
+// ServeTransfer serves a peer's request for a state transfer, by writing the transfer to w.
+func (n *Node) ServeTransfer(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
+	return n.stack.Transfers.ServeTransfer(ctx, from, req, w)
 }
 
-// OfferCopy tells a member to fetch the state that it lacks from this node, and returns when the
-// member has received and verified it. The transport calls OfferCopy before it sends a Raft
+// OfferTransfer tells a member to fetch the state that it lacks from this node, and returns when the
+// member has received and verified it. The transport calls OfferTransfer before it sends a Raft
 // snapshot. The snapshot itself is then only a small descriptor, so it blocks the receiver's Raft
-// main loop only while the files are swapped. OfferCopy may be called for several members
+// main loop only while the files are swapped. OfferTransfer may be called for several members
 // concurrently.
 //
-// Until OfferCopy returns, this node keeps more of its log than usual, because the member will need
+// Until OfferTransfer returns, this node keeps more of its log than usual, because the member will need
 // the entries that follow the transfer. The log is still bounded, so that a transfer that takes
 // hours cannot fill the disk. If those entries are gone by the end, the member is offered a second
 // transfer, which is a small delta.
-func (n *Node) OfferCopy(ctx context.Context, to string) error {
-	return n.stack.Transfers.OfferCopy(ctx, to)
+func (n *Node) OfferTransfer(ctx context.Context, to string) error {
+	return n.stack.Transfers.OfferTransfer(ctx, to)
 }
 
 // CaughtUp records how this node caught up with the leader, for [Node.CatchUp] to return.
@@ -548,7 +548,7 @@ type Counts struct {
 
 // Counts returns the current values of this node's counters.
 func (n *Node) Counts() Counts {
-	return Counts{IndexRequests: n.stack.Reads.IndexRequests.Load(), Rounds: n.stack.Reads.RoundCount.Load(), HandOvers: n.stack.Handover.TransferCount.Load(), Unblocked: n.stack.Watchdog.Steps.Load()}
+	return Counts{IndexRequests: n.stack.Reads.IndexRequests.Load(), Rounds: n.stack.Reads.RoundCount.Load(), HandOvers: n.stack.Handover.Count.Load(), Unblocked: n.stack.Watchdog.Steps.Load()}
 }
 
 // Watch returns a channel that is closed when the next change of t becomes visible to views, or

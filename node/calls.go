@@ -58,7 +58,7 @@ func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, er
 }
 
 // voterOnlyMethods lists the methods that a peer with a learner's certificate may not call.
-var voterOnlyMethods = []uint8{core.MethodPromise, core.MethodFetch, core.MethodTransfer, core.MethodRemove, core.MethodRemoveEdge, core.MethodAssessLeader, core.MethodReserveTerm, core.MethodPromote, core.MethodClaim, core.MethodTraceEntry, core.MethodRestart, core.MethodOfferLineage}
+var voterOnlyMethods = []uint8{core.MethodPromise, core.MethodFetch, core.MethodHandover, core.MethodRemove, core.MethodRemoveEdge, core.MethodAssessLeader, core.MethodReserveTerm, core.MethodPromote, core.MethodClaim, core.MethodTraceEntry, core.MethodRestart, core.MethodOfferLineage}
 
 // answer authorizes a request and routes it to the component that serves its method.
 func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
@@ -134,8 +134,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return json.Marshal(n.stack.Sessions.GatherWaiters(ctx))
 	case core.MethodHealth:
 		return core.EncodeResult(n.stack.Health.LeaderHealth())
-	case core.MethodTransfer:
-		return n.stack.Handover.AnswerTransfer(ctx, req)
+	case core.MethodHandover:
+		return n.stack.Handover.AnswerHandover(ctx, req)
 	case core.MethodRemove:
 		return n.stack.Roster.AnswerRemove(ctx, req)
 	case core.MethodAssessLeader:

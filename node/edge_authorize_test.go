@@ -59,7 +59,7 @@ func TestPropose_LimitsAnEdgeToItsSite(t *testing.T) {
 		setting := func(name string) command.Command {
 			return &command.SettingsChange{Changes: []command.SettingChange{{Name: name, Value: []byte("{}")}}}
 		}
-		transfer := &command.Transfer{Writes: []command.TransferWrite{{KV: command.KV{Key: "shop-1/k"}}}}
+		transfer := &command.RemoteCopy{Writes: []command.CopiedWrite{{KV: command.KV{Key: "shop-1/k"}}}}
 		for what, test := range map[string]struct {
 			command.Command
 			want error

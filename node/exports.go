@@ -102,10 +102,10 @@ func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) erro
 	return membership.Preflight(ctx, cfg, clusterID, t)
 }
 
-// FindCopy searches the addresses in cfg.Join for another member of the cluster, from which a node without local
+// FindClone searches the addresses in cfg.Join for another member of the cluster, from which a node without local
 // state could get a state transfer.
-func FindCopy(ctx context.Context, cfg Config, clusterID string, t Caller) error {
-	return membership.FindCopy(ctx, cfg, clusterID, t)
+func FindClone(ctx context.Context, cfg Config, clusterID string, t Caller) error {
+	return membership.FindClone(ctx, cfg, clusterID, t)
 }
 
 // FindForks asks the member at addr for its current epoch, and for the point at which each epoch began.

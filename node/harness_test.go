@@ -292,7 +292,7 @@ func (p peerSide) Muted() bool                           { n := p.m.n.Load(); re
 func (p peerSide) BeforeAppend(leader string) error      { return p.m.n.Load().BeforeAppend(leader) }
 
 func (p peerSide) BeforeInstall(ctx context.Context, to string) error {
-	return p.m.n.Load().OfferCopy(ctx, to)
+	return p.m.n.Load().OfferTransfer(ctx, to)
 }
 
 func (m *member) tryStart(ctx context.Context) (err error) {
@@ -1094,8 +1094,8 @@ type breaking struct {
 	opens *atomic.Int64
 }
 
-func (b breaking) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
-	r, err := b.Transport.FetchCopy(ctx, to, req)
+func (b breaking) FetchTransfer(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
+	r, err := b.Transport.FetchTransfer(ctx, to, req)
 	if err != nil {
 		return nil, err
 	}
@@ -1161,8 +1161,8 @@ type overtaken struct {
 	bytes    *atomic.Int64
 }
 
-func (o overtaken) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
-	r, err := o.Transport.FetchCopy(ctx, to, req)
+func (o overtaken) FetchTransfer(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
+	r, err := o.Transport.FetchTransfer(ctx, to, req)
 	if err != nil {
 		return nil, err
 	}

@@ -117,7 +117,7 @@ func TestHoldsEntry_IsFalseWhenLogConflictsWithState(t *testing.T) {
 		e.waitJoined()
 		c.abandoned(e, 20)
 		e.start()
-		if err := c.leader().n.Load().OfferCopy(c.timeoutContext(), e.id.ID); err != nil {
+		if err := c.leader().n.Load().OfferTransfer(c.timeoutContext(), e.id.ID); err != nil {
 			t.Fatal(err)
 		}
 		index, term := e.state.Applied()

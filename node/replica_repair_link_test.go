@@ -20,8 +20,8 @@ type brokenTransfers struct {
 	bytes int64
 }
 
-func (b brokenTransfers) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
-	r, err := b.Transport.FetchCopy(ctx, to, req)
+func (b brokenTransfers) FetchTransfer(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
+	r, err := b.Transport.FetchTransfer(ctx, to, req)
 	if err != nil || b.left.Add(-1) < 0 {
 		return r, err
 	}

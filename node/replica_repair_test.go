@@ -48,9 +48,9 @@ type slowTransfers struct {
 	gate *gate
 }
 
-func (s slowTransfers) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
+func (s slowTransfers) FetchTransfer(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
 	s.gate.pass()
-	return s.Transport.FetchCopy(ctx, to, req)
+	return s.Transport.FetchTransfer(ctx, to, req)
 }
 
 // lateTransfers is a state that completes a state transfer only after it has applied ten more

@@ -31,7 +31,7 @@ func TestDivergence_KeepsTheReplicaUntilItsChangesAreSetAside(t *testing.T) {
 		e1.start()
 		c.write("a", "right")
 		eventually(t, "the repair waits for the file", func() bool { return attempts.Load() > 1 })
-		if err := c.leader().n.Load().OfferCopy(t.Context(), e1.id.ID); err == nil {
+		if err := c.leader().n.Load().OfferTransfer(t.Context(), e1.id.ID); err == nil {
 			t.Error("the learner has accepted the leader's state transfer without saving its changes")
 		}
 		hasRoom.Store(true)

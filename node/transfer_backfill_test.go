@@ -24,8 +24,8 @@ type slowBackfill struct {
 	from *atomic.Value // ID of the first member that was asked
 }
 
-func (s slowBackfill) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
-	r, err := s.Transport.FetchCopy(ctx, to, req)
+func (s slowBackfill) FetchTransfer(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
+	r, err := s.Transport.FetchTransfer(ctx, to, req)
 	if err != nil || !bytes.Contains(req, []byte(`"past":true`)) {
 		return r, err
 	}

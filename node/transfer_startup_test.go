@@ -25,7 +25,7 @@ func (c *cluster) writeMuch(version int) {
 	}
 }
 
-// fetchHook is a transport that lets a test intercept FetchCopyAddr.
+// fetchHook is a transport that lets a test intercept FetchTransferAddr.
 type fetchHook struct {
 	node.Transport
 	open openAddr
@@ -33,7 +33,7 @@ type fetchHook struct {
 
 type openAddr func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error)
 
-func (c fetchHook) FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
+func (c fetchHook) FetchTransferAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
 	return c.open(ctx, addr, req)
 }
 
@@ -55,7 +55,7 @@ func TestStartupDelta_CatchesUpVoter(t *testing.T) {
 		m, other := c.followers()[0], c.followers()[1]
 		m.wrapTransport = func(tr node.Transport) node.Transport {
 			return fetchHook{tr, func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
-				r, err := tr.FetchCopyAddr(ctx, addr, req)
+				r, err := tr.FetchTransferAddr(ctx, addr, req)
 				if err == nil {
 					c.write("during", "1") // not in the delta, so it must come from the log
 				}
@@ -115,7 +115,7 @@ func TestStartupDelta_FallsBackToLog(t *testing.T) {
 		},
 		"the sender dies": func(tr node.Transport) openAddr {
 			return func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
-				r, err := tr.FetchCopyAddr(ctx, addr, req)
+				r, err := tr.FetchTransferAddr(ctx, addr, req)
 				if err != nil {
 					return nil, err
 				}
@@ -124,7 +124,7 @@ func TestStartupDelta_FallsBackToLog(t *testing.T) {
 		},
 		"the sender hangs": func(tr node.Transport) openAddr {
 			return func(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
-				r, err := tr.FetchCopyAddr(ctx, addr, req)
+				r, err := tr.FetchTransferAddr(ctx, addr, req)
 				if err != nil {
 					return nil, err
 				}

@@ -36,7 +36,7 @@ func TestLockPause_AssumesTheLongestTTLForAnInvalidCursor(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, m := newCluster(t, nil), command.Mirror{ID: "m", Scope: command.Scope{Prefix: "m/"}}
 		c.propose(&command.MirrorSet{Mirror: m})
-		c.propose(&command.Transfer{Mirror: "m", Cursor: []byte("{")})
+		c.propose(&command.RemoteCopy{Mirror: "m", Cursor: []byte("{")})
 		c.propose(&command.MirrorSet{Mirror: m, Release: true})
 		if p := c.lockPause(); p.End("m/k") < command.Stamp(command.MaxLockPause) {
 			t.Errorf("the pause is %+v", p)

@@ -540,7 +540,7 @@ func TestCheck_CountsSavedDeltaAsPartOfTheState(t *testing.T) {
 	for i := range 30 {
 		putKey(t, from, fmt.Sprint("since/", i), "x")
 	}
-	stream := transferFor(t, from, to.CopyRequest(false))
+	stream := transferFor(t, from, to.TransferRequest(false))
 	if err := to.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -336,7 +336,7 @@ func takeSnapshot(index uint64) step {
 // receiveHalf receives the first half of a full transfer of the state at index.
 func receiveHalf(index uint64) step {
 	return step{"receive half of a copy", func(n *testNode) error {
-		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.CopyRequest(true))
+		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.TransferRequest(true))
 		_, err := n.state.ReceiveTransfer(context.Background(), bytes.NewReader(stream[:len(stream)/2]))
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			return nil
@@ -348,7 +348,7 @@ func receiveHalf(index uint64) step {
 // receive receives a full transfer, or the rest of one, and announces its Raft snapshot.
 func receive(index uint64) step {
 	return step{"receive a copy", func(n *testNode) error {
-		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.CopyRequest(true))
+		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.TransferRequest(true))
 		if st, err := n.state.ReceiveTransfer(context.Background(), bytes.NewReader(stream)); err != nil {
 			return err
 		} else if st.Kind != command.CopyFull {
@@ -361,7 +361,7 @@ func receive(index uint64) step {
 // receiveCurrent is like receive, for a new node that gets the current state first.
 func receiveCurrent(index uint64) step {
 	return step{"receive the present", func(n *testNode) error {
-		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.CopyRequest(false))
+		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.TransferRequest(false))
 		if _, err := n.state.ReceiveTransfer(context.Background(), bytes.NewReader(stream)); err != nil {
 			return err
 		}
@@ -381,7 +381,7 @@ func receivePast(index uint64) step {
 
 func receiveDelta(index uint64) step {
 	return step{"receive a delta", func(n *testNode) error {
-		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.CopyRequest(false))
+		stream := transferFor(n.t, n.scenario.source(n.t, index), n.state.TransferRequest(false))
 		if n.free != nil { // writing a delta waits for space indefinitely
 			defer time.AfterFunc(time.Second, n.free).Stop()
 		}

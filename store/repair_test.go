@@ -274,7 +274,7 @@ func TestScrub_SpreadsPassOverPeriod(t *testing.T) {
 func repairFrom(t testing.TB, to, from *State) (TransferStats, error) {
 	t.Helper()
 	var stream bytes.Buffer
-	if err := from.WriteTransfer(t.Context(), to.CopyRequest(false), &stream); err != nil {
+	if err := from.WriteTransfer(t.Context(), to.TransferRequest(false), &stream); err != nil {
 		return TransferStats{}, err
 	}
 	return to.ReceiveTransfer(t.Context(), &stream)
@@ -406,7 +406,7 @@ func TestRepair_AcceptsOldRecordsAfterTheFileHasAdvanced(t *testing.T) {
 	fillFile(t, peer)
 	flipIn(t, s, "value-123-")
 	_, _ = s.Get("key/123")
-	stream := transferFor(t, peer, s.CopyRequest(false))
+	stream := transferFor(t, peer, s.TransferRequest(false))
 	for _, st := range []*State{s, peer} {
 		putKey(t, st, "later", "x")
 		mustFlush(t, st)

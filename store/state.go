@@ -51,7 +51,7 @@ type StateConfig struct {
 	// state transfer. The caller then fetches the older history with Backfill. It is meant for a
 	// replica behind a slow link, so it also lets an interrupted transfer resume after a restart.
 	PresentFirst bool
-	// MaxDelta, if not 0, makes CopyRequest ask only for a delta of at most this many bytes.
+	// MaxDelta, if not 0, makes TransferRequest ask only for a delta of at most this many bytes.
 	MaxDelta int64
 	// Replaces, if set, is the state that this empty one will replace. A full transfer reuses its records.
 	Replaces *State

@@ -123,7 +123,7 @@ func FuzzReceiveCopy(f *testing.F) {
 	for _, k := range []string{"d", "b", "a"} {
 		putKey(f, from, k, "newer value of "+k)
 	}
-	full, delta := transferFor(f, from, nil), transferFor(f, from, to.CopyRequest(false))
+	full, delta := transferFor(f, from, nil), transferFor(f, from, to.TransferRequest(false))
 	for _, stream := range [][]byte{full, delta} {
 		f.Add(false, stream)
 		f.Add(true, stripSums(f, stream))

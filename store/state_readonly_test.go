@@ -92,7 +92,7 @@ func TestOpenStateReadOnly_AppliesSavedDeltaAndBatchesInMemory(t *testing.T) {
 	from, to := twins(t)
 	putKey(t, from, "k1", "new")
 	dir := copyOfFiles(t, to)
-	storetest.Write(t, filepath.Join(dir, datadir.DeltaFile), transferFor(t, from, to.CopyRequest(false)))
+	storetest.Write(t, filepath.Join(dir, datadir.DeltaFile), transferFor(t, from, to.TransferRequest(false)))
 	before := storetest.Tree(t, dir)
 	s := openReadOnly(t, dir)
 	putKey(t, s, "k2", "replayed")

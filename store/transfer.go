@@ -181,10 +181,10 @@ type transfers struct {
 	retiring  sync.WaitGroup // replaced files that views still use
 }
 
-// CopyRequest returns a request for a peer's WriteTransfer. It asks for the data that this state lacks,
+// TransferRequest returns a request for a peer's WriteTransfer. It asks for the data that this state lacks,
 // or for everything if full is set. After an interrupted transfer it asks for the rest, and the
 // sender starts again if it cannot resume.
-func (s *State) CopyRequest(full bool) []byte {
+func (s *State) TransferRequest(full bool) []byte {
 	s.loadResumeFile()
 	ver := s.current.Load()
 	m := &ver.meta
@@ -217,7 +217,7 @@ func (s *State) CopyRequest(full bool) []byte {
 // delta does.
 const minStartupDelta = 8 << 20
 
-// DeltaRequest is like CopyRequest, but the request can be answered only with a delta. That delta
+// DeltaRequest is like TransferRequest, but the request can be answered only with a delta. That delta
 // must be large enough to be faster than replaying the log, and small enough to fit into memory.
 // DeltaRequest returns nil if the state is empty or corrupt, or has a transfer to resume.
 func (s *State) DeltaRequest() []byte {
@@ -232,7 +232,7 @@ func (s *State) DeltaRequest() []byte {
 	})
 }
 
-// transferWriter writes the frames of a stream and counts their contents. It keeps its first error
+// copyWriter writes the frames of a stream and counts their contents. It keeps its first error
 // and writes nothing after it.
 type transferWriter struct {
 	ctx           context.Context
@@ -240,7 +240,7 @@ type transferWriter struct {
 	records, keys uint64
 	bytes         uint64
 	err           error
-	observer      interface{ CopyKind(kind string) } // may be nil
+	observer      interface{ TransferKind(kind string) } // may be nil
 }
 
 func newTransferWriter(ctx context.Context, w io.Writer) *transferWriter {
@@ -275,7 +275,7 @@ func (c *transferWriter) json(kind byte, v any) { _ = c.frame(kind, bytesutil.Mu
 
 func (c *transferWriter) header(h *transferHeader) {
 	if c.observer != nil {
-		c.observer.CopyKind(h.Kind)
+		c.observer.TransferKind(h.Kind)
 	}
 	c.raw([]byte(transferMagic))
 	c.json(frameHeader, h)
@@ -301,7 +301,7 @@ func (c *transferWriter) end() error {
 	return c.err
 }
 
-// transferReader reads and verifies the frames that a transferWriter wrote.
+// transferReader reads and verifies the frames that a copyWriter wrote.
 type transferReader struct {
 	ctx           context.Context
 	stop          <-chan struct{}

@@ -411,11 +411,11 @@ func TestBackfill_WorksWithOlderPeers(t *testing.T) {
 	// An older release resumes a transfer of the current state by sending all remaining history.
 	from := stateWithHistory(t, StateConfig{})
 	to := openTestState(t, StateConfig{PresentFirst: true})
-	stream := transferFor(t, from, to.CopyRequest(false))
+	stream := transferFor(t, from, to.TransferRequest(false))
 	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(stream[:frames(stream)[2]])); err == nil {
 		t.Fatal("all came at once")
 	}
-	r, err := asOlderBuild(from)(t.Context(), to.CopyRequest(false))
+	r, err := asOlderBuild(from)(t.Context(), to.TransferRequest(false))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -575,10 +575,10 @@ func TestRepair_BeforeBackfillFetchesCurrentStateAgain(t *testing.T) {
 	if err := to.scrub(noPause); err != nil || len(to.Corruptions()) == 0 {
 		t.Fatalf("nothing is found to be damaged: %v", err)
 	}
-	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.CopyRequest(false)))); !errors.Is(err, errOfferReduced) {
+	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.TransferRequest(false)))); !errors.Is(err, errOfferReduced) {
 		t.Fatalf("the stream without the corrupt record: %v", err)
 	}
-	st := receiveCopy(t, to, transferFor(t, from, to.CopyRequest(false)))
+	st := receiveCopy(t, to, transferFor(t, from, to.TransferRequest(false)))
 	if err := to.InstallTransfer(true); err != nil {
 		t.Fatal(err)
 	}
@@ -606,12 +606,12 @@ func TestWriteCopy_SendsOnlyDeltasBeforeBackfill(t *testing.T) {
 	}
 	wantSame(t, from, level)
 	var past transferRequest
-	if err := json.Unmarshal(level.CopyRequest(false), &past); err != nil {
+	if err := json.Unmarshal(level.TransferRequest(false), &past); err != nil {
 		t.Fatal(err)
 	}
 	past.Resume = &transferResume{Anchor: past.Revision, Lineage: past.Lineage, Past: true}
 	for what, request := range map[string][]byte{
-		"everything": nil, "everything again": level.CopyRequest(true), "the present": openTestState(t, StateConfig{PresentFirst: true}).CopyRequest(false), "the past": bytesutil.MustJSON(past),
+		"everything": nil, "everything again": level.TransferRequest(true), "the present": openTestState(t, StateConfig{PresentFirst: true}).TransferRequest(false), "the past": bytesutil.MustJSON(past),
 	} {
 		var b bytes.Buffer
 		if err := to.WriteTransfer(t.Context(), request, &b); !errors.Is(err, command.ErrHistoryAway) || b.Len() > 0 {
@@ -627,7 +627,7 @@ type compactingWriter struct {
 	run func()
 }
 
-func (w *compactingWriter) CopyKind(string) { w.run() }
+func (w *compactingWriter) TransferKind(string) { w.run() }
 
 func TestFullTransfer_DetectsDeleteOmittedByFirstSender(t *testing.T) {
 	from := stateWithHistory(t, StateConfig{})
@@ -641,14 +641,14 @@ func TestFullTransfer_DetectsDeleteOmittedByFirstSender(t *testing.T) {
 		inOneEntry(t, from, func(b *Batch) { b.Compact(b.Revision()) })
 		putKey(t, from, "together/1", "anew")
 	}}
-	if err := from.WriteTransfer(t.Context(), to.CopyRequest(false), w); err != nil {
+	if err := from.WriteTransfer(t.Context(), to.TransferRequest(false), w); err != nil {
 		t.Fatal(err)
 	}
 	ends := frames(w.Bytes())
 	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(w.Bytes()[:ends[2]])); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatal(err)
 	}
-	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, behind, to.CopyRequest(false)))); !errors.Is(err, command.ErrCorrupt) {
+	if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, behind, to.TransferRequest(false)))); !errors.Is(err, command.ErrCorrupt) {
 		t.Errorf("a key leads to a delete that did not come: %v", err)
 	}
 	syncState(t, behind, to)
@@ -659,7 +659,7 @@ func TestFullTransfer_WithoutPastResumesAfterInterruption(t *testing.T) {
 	from := stateWithHistory(t, StateConfig{})
 	other := alwaysOmitPast(openTestState(t, StateConfig{}))
 	syncState(t, from, other)
-	stream := transferFor(t, from, openTestState(t, StateConfig{PresentFirst: true}).CopyRequest(false))
+	stream := transferFor(t, from, openTestState(t, StateConfig{PresentFirst: true}).TransferRequest(false))
 	for _, end := range frames(stream)[1:] {
 		to := openTestState(t, StateConfig{PresentFirst: true})
 		if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(stream[:end])); err == nil {

@@ -47,7 +47,7 @@ func TestTransfer_SendsCurrentValuesBeforeOverwrittenBacklog(t *testing.T) {
 				inOneEntry(t, from, func(b *Batch) { b.Compact(point) })
 				compactAll(t, from)
 			case "interrupted":
-				stream := transferFor(t, from, to.CopyRequest(false))
+				stream := transferFor(t, from, to.TransferRequest(false))
 				_, _ = to.ReceiveTransfer(t.Context(), truncated(stream, len(stream)/2))
 			}
 			if st := syncState(t, from, to); st.Bytes > 64<<10 {
@@ -108,7 +108,7 @@ func TestTransfer_DefersNoBacklog(t *testing.T) {
 			}
 			writeBacklog(t, from, keys)
 			if reason == "other history" { // the first stream ends at the first record that differs
-				_, _ = to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.CopyRequest(false))))
+				_, _ = to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.TransferRequest(false))))
 			}
 			if syncState(t, from, to); !to.Backfilled() {
 				t.Error("the transfer omitted history")
@@ -135,7 +135,7 @@ func TestTransfer_DefersAnotherBacklogAndKeepsTheBackfill(t *testing.T) {
 	<-running
 	deleteKey(t, from, longName(8))
 	writeBacklog(t, from, 1)
-	if st := receiveCopy(t, to, transferFor(t, from, to.CopyRequest(false))); st.Bytes > 64<<10 {
+	if st := receiveCopy(t, to, transferFor(t, from, to.TransferRequest(false))); st.Bytes > 64<<10 {
 		t.Fatalf("the current values took %+v", st)
 	}
 	if to.Backfill(t.Context(), openerFor(from)) == nil {
@@ -175,7 +175,7 @@ func TestTransfer_EndsBeforeBacklogThatIsWrittenMeanwhile(t *testing.T) {
 	}
 	anchor := from.Head()
 	w := &burstWriter{burst: func() { writeBacklog(t, from, 1) }}
-	if err := from.WriteTransfer(t.Context(), to.CopyRequest(false), w); err != nil {
+	if err := from.WriteTransfer(t.Context(), to.TransferRequest(false), w); err != nil {
 		t.Fatal(err)
 	}
 	receiveCopy(t, to, w.Bytes())
@@ -208,7 +208,7 @@ func TestChangesAfter_CrossesBacklogOfOtherKeys(t *testing.T) {
 			writeBacklog(t, from, 1)
 			switch event {
 			case "interrupted":
-				stream := transferFor(t, from, to.CopyRequest(false))
+				stream := transferFor(t, from, to.TransferRequest(false))
 				_, _ = to.ReceiveTransfer(t.Context(), truncated(stream, len(stream)-1))
 			case "repeated":
 				syncState(t, from, to)

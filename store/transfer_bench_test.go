@@ -55,7 +55,7 @@ func BenchmarkDelta(b *testing.B) {
 			})
 		}
 		b.StartTimer()
-		pipeCopy(b, s, to, to.CopyRequest(false))
+		pipeCopy(b, s, to, to.TransferRequest(false))
 		if s.Revision() != to.Revision() {
 			b.Fatal("it was no delta")
 		}

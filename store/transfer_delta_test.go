@@ -253,7 +253,7 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 	}
 	edit := func(fn func(*transferRequest)) []byte {
 		var req transferRequest
-		if err := json.Unmarshal(to.CopyRequest(false), &req); err != nil {
+		if err := json.Unmarshal(to.TransferRequest(false), &req); err != nil {
 			t.Fatal(err)
 		}
 		fn(&req)
@@ -264,10 +264,10 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 		req  []byte
 		want string
 	}{
-		{"history is kept", to.CopyRequest(false), command.CopyDelta},
-		{"everything is asked for", to.CopyRequest(true), command.CopyFull},
+		{"history is kept", to.TransferRequest(false), command.CopyDelta},
+		{"everything is asked for", to.TransferRequest(true), command.CopyFull},
 		{"nothing is said", nil, command.CopyFull},
-		{"of a new node", openTestState(t, StateConfig{}).CopyRequest(false), command.CopyFull},
+		{"of a new node", openTestState(t, StateConfig{}).TransferRequest(false), command.CopyFull},
 		{"contents differ", edit(func(r *transferRequest) { r.Lineage[3] ^= 1 }), command.CopyFull},
 	} {
 		if got := kind(c.req); got != c.want {
@@ -288,11 +288,11 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 		}
 	}
 	inOneEntry(t, from, func(b *Batch) { b.Compact(to.Revision()) })
-	if got := kind(to.CopyRequest(false)); got != command.CopyDelta {
+	if got := kind(to.TransferRequest(false)); got != command.CopyDelta {
 		t.Errorf("the oldest revision is the asker's: %s", got)
 	}
 	inOneEntry(t, from, func(b *Batch) { b.Compact(to.Revision() + 1) })
-	if got := kind(to.CopyRequest(false)); got != command.CopyFull {
+	if got := kind(to.TransferRequest(false)); got != command.CopyFull {
 		t.Errorf("the oldest revision is above the asker's: %s", got)
 	}
 	// Most of the 6 MB are new, so a full transfer is cheaper.
@@ -300,7 +300,7 @@ func TestWriteCopy_ChoosesKindByRetentionAndCost(t *testing.T) {
 	for i := range 60 {
 		putKey(t, from, fmt.Sprint("large", i), strings.Repeat("x", 100<<10))
 	}
-	if got := kind(to.CopyRequest(false)); got != command.CopyFull {
+	if got := kind(to.TransferRequest(false)); got != command.CopyFull {
 		t.Errorf("nearly all is new: %s", got)
 	}
 }
@@ -392,7 +392,7 @@ func TestDelta_RejectedIfDivergedAndLeavesNothing(t *testing.T) {
 	putKey(t, other, "more", "1")
 
 	var req transferRequest
-	if err := json.Unmarshal(to.CopyRequest(false), &req); err != nil {
+	if err := json.Unmarshal(to.TransferRequest(false), &req); err != nil {
 		t.Fatal(err)
 	}
 	v := mustView(t, other)
@@ -431,7 +431,7 @@ func TestDelta_RejectedIfDivergedAndLeavesNothing(t *testing.T) {
 	// of it.
 	older := openTestState(t, StateConfig{})
 	syncState(t, from, older)
-	late := transferFor(t, other, older.CopyRequest(false))
+	late := transferFor(t, other, older.TransferRequest(false))
 	refused("of a state that went another way meanwhile", late)
 	mustFlush(t, to)
 	wantValidAfterCrash(t, to)
@@ -445,7 +445,7 @@ func TestDelta_AppliesToStateThatHasAdvanced(t *testing.T) {
 	for i := range 10 {
 		putKey(t, from, "a/x", fmt.Sprint(i))
 	}
-	stream := transferFor(t, from, to.CopyRequest(false))
+	stream := transferFor(t, from, to.TransferRequest(false))
 	for i := range 4 {
 		putKey(t, to, "a/x", fmt.Sprint(i))
 	}
@@ -612,7 +612,7 @@ func TestOpenState_AppliesSavedDelta(t *testing.T) {
 			before := openTestState(t, StateConfig{Dir: copyOfFiles(t, to)})
 			putKey(t, from, "k1", "new")
 			deleteKey(t, from, "k2")
-			stream := transferFor(t, from, to.CopyRequest(false))
+			stream := transferFor(t, from, to.TransferRequest(false))
 			mustFlush(t, from)
 			mustFlush(t, other)
 			start := func(s *State, stream []byte) (*State, error) {
@@ -687,7 +687,7 @@ func TestDelta_CrashLeavesOldOrNewState(t *testing.T) {
 	})
 	deleteKey(t, from, "many/3")
 
-	stream := transferFor(t, from, to.CopyRequest(false))
+	stream := transferFor(t, from, to.TransferRequest(false))
 	in := to.newTransferReader(t.Context(), bytes.NewReader(stream))
 	h, err := in.header()
 	if err != nil {
@@ -787,12 +787,12 @@ func TestTransfer_ResumesAfterInterruption(t *testing.T) {
 				}
 				syncState(t, from, second)
 				senders := [2]*State{from, second}
-				took, whole := 0, len(transferFor(t, from, to.CopyRequest(false)))
+				took, whole := 0, len(transferFor(t, from, to.TransferRequest(false)))
 				for n := 0; ; n++ {
 					if n > 100 {
 						t.Fatal("it comes no further")
 					}
-					stream := transferFor(t, senders[n%2], to.CopyRequest(false))
+					stream := transferFor(t, senders[n%2], to.TransferRequest(false))
 					if len(frames(stream)) <= 4 { // only the header, state and end frames
 						if st := receiveCopy(t, to, stream); st.Kind != kind {
 							t.Errorf("it was a %s copy", st.Kind)
@@ -842,7 +842,7 @@ func TestTransfer_DropsPartialDataThatCannotResume(t *testing.T) {
 		}
 	}
 	broken()
-	rest := transferFor(t, from, to.CopyRequest(true))
+	rest := transferFor(t, from, to.TransferRequest(true))
 	if len(rest) >= len(stream)-(200<<10) {
 		t.Errorf("the rest of %d bytes has %d", len(stream), len(rest))
 	}
@@ -859,7 +859,7 @@ func TestTransfer_DropsPartialDataThatCannotResume(t *testing.T) {
 	broken()
 	putKey(t, from, "later", "1")
 	inOneEntry(t, from, func(b *Batch) { b.Compact(b.Revision()) })
-	if again := transferFor(t, from, to.CopyRequest(false)); len(again) < len(rest) {
+	if again := transferFor(t, from, to.TransferRequest(false)); len(again) < len(rest) {
 		t.Errorf("a sender that forgot the anchor sent %d bytes", len(again))
 	} else {
 		receiveCopy(t, to, again)
@@ -875,7 +875,7 @@ func TestDelta_CorruptStreamChangesNothing(t *testing.T) {
 	for i := range 40 {
 		putKey(t, from, "k1", fmt.Sprint("value ", i))
 	}
-	stream := transferFor(t, from, to.CopyRequest(false))
+	stream := transferFor(t, from, to.TransferRequest(false))
 	head := to.Head()
 	for n := 0; n < len(stream); n += 1 + len(stream)/80 {
 		bad := bytes.Clone(stream)
@@ -946,7 +946,7 @@ func TestWriteCopy_ServesConcurrentReceivers(t *testing.T) {
 	for _, s := range states {
 		all.Go(func() {
 			r, w := io.Pipe()
-			go func() { _ = w.CloseWithError(from.WriteTransfer(context.Background(), s.CopyRequest(false), w)) }()
+			go func() { _ = w.CloseWithError(from.WriteTransfer(context.Background(), s.TransferRequest(false), w)) }()
 			if _, err := s.ReceiveTransfer(context.Background(), r); err != nil {
 				t.Error(err)
 			}
@@ -968,7 +968,7 @@ func TestSwapCopy_ForceAcceptsOlderState(t *testing.T) {
 	putKey(t, to, "wrong", "1")
 	putKey(t, to, "wrong", "2")
 	had, _ := to.Applied()
-	receiveCopy(t, to, transferFor(t, from, to.CopyRequest(true)))
+	receiveCopy(t, to, transferFor(t, from, to.TransferRequest(true)))
 	if err := to.InstallTransfer(false); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("without force: %v", err)
 	}
@@ -1023,7 +1023,7 @@ func TestFullTransfer_ResumesOnlyIfNeededHistoryRemains(t *testing.T) {
 			}
 			inOneEntry(t, from, func(b *Batch) { b.Compact(b.Revision()) })
 			compactAll(t, from)
-			rest := transferFor(t, from, to.CopyRequest(false))
+			rest := transferFor(t, from, to.TransferRequest(false))
 			h, err := from.newTransferReader(t.Context(), bytes.NewReader(rest)).header()
 			if err != nil || h.Resumed != c.resumed {
 				t.Errorf("resumed %v, %v", h.Resumed, err)

@@ -30,7 +30,7 @@ func replaceFrom(t *testing.T, from, to *State) (sent int) {
 	_, release := from.holdCompaction()
 	defer release()
 	for n := 0; ; n++ {
-		stream := transferFor(t, from, to.CopyRequest(true))
+		stream := transferFor(t, from, to.TransferRequest(true))
 		sent += len(stream)
 		if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(stream)); err == nil {
 			break
@@ -120,7 +120,7 @@ func TestTransfer_ReusesOwnRecordsAcrossOutages(t *testing.T) {
 			}
 			continue
 		}
-		stream := transferFor(t, from, to.CopyRequest(true))
+		stream := transferFor(t, from, to.TransferRequest(true))
 		_, _ = to.ReceiveTransfer(t.Context(), truncated(stream, random.IntN(len(stream))))
 		if random.IntN(2) == 0 {
 			to = reopen(t, to)
@@ -143,7 +143,7 @@ func TestTransfer_KeepsHistoryOfReplacedState(t *testing.T) {
 }
 
 func TestCopyRequest_OfVoterOffersNoRecords(t *testing.T) {
-	if request := someState(t).CopyRequest(true); bytes.Contains(request, []byte(`"own"`)) {
+	if request := someState(t).TransferRequest(true); bytes.Contains(request, []byte(`"own"`)) {
 		t.Errorf("request is %s", request)
 	}
 }

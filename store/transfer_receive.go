@@ -26,7 +26,7 @@ import (
 //
 // Only one transfer is received at a time. The context is checked only between frames, so a caller
 // that cancels it must also close r. The process keeps the data of an interrupted stream, and
-// CopyRequest then asks for the rest. With StateConfig.PresentFirst, that data also survives a restart.
+// TransferRequest then asks for the rest. With StateConfig.PresentFirst, that data also survives a restart.
 //
 // ReceiveTransfer returns these errors:
 //

@@ -31,7 +31,7 @@ func TestWriteCopy_KeepsNoLeaseForFullReceiver(t *testing.T) {
 	from, s := stateWithHistory(t, StateConfig{}), openTestState(t, StateConfig{Dir: volume.Path()})
 	stream := writeCopy(t, from)
 	leased := func() bool {
-		if from.WriteTransfer(t.Context(), s.CopyRequest(true), &failingWriter{len(stream) / 2}) == nil {
+		if from.WriteTransfer(t.Context(), s.TransferRequest(true), &failingWriter{len(stream) / 2}) == nil {
 			t.Fatal("the copy did not break off")
 		}
 		return from.transfers.holds.Load() > 0

@@ -35,7 +35,7 @@ func TestTransfer_ResumesAfterRestart(t *testing.T) {
 					putKey(t, from, fmt.Sprint("large", i), strings.Repeat("x", 30<<10))
 				}
 				for n := 0; ; n++ {
-					stream := transferFor(t, from, to.CopyRequest(false))
+					stream := transferFor(t, from, to.TransferRequest(false))
 					if len(frames(stream)) <= 4 {
 						break
 					} else if n == 20 {
@@ -91,7 +91,7 @@ func TestTransfer_ContinuesWithoutResumeFileIfSpaceIsShort(t *testing.T) {
 	}
 	for i, room := range []uint64{4 << 20, 256 << 10, 1 << 30} {
 		free.Store(volume.Reserve() + room)
-		stream := transferFor(t, from, to.CopyRequest(false))
+		stream := transferFor(t, from, to.TransferRequest(false))
 		_, err := to.ReceiveTransfer(t.Context(), truncated(stream, frames(stream)[2]))
 		if _, missing := os.Stat(resumePath(dir)); !errors.Is(err, io.ErrUnexpectedEOF) || (missing == nil) != (i == 0) {
 			t.Fatalf("stream %d: %v; resume file: %v", i, err, missing)
@@ -151,15 +151,15 @@ func resumeAfterRollback(t *testing.T, lose func(*testing.T, *State), key string
 				alwaysOmitPast(lost)
 				alwaysOmitPast(recovered)
 			}
-			stream := transferFor(t, lost, to.CopyRequest(false))
+			stream := transferFor(t, lost, to.TransferRequest(false))
 			_, _ = to.ReceiveTransfer(t.Context(), truncated(stream, frames(stream)[1]))
 			lose(t, lost)
 			putKey(t, recovered, key, "first")
-			if stream = transferFor(t, lost, to.CopyRequest(false)); pages >= len(frames(stream))-1 {
+			if stream = transferFor(t, lost, to.TransferRequest(false)); pages >= len(frames(stream))-1 {
 				break
 			}
 			_, _ = to.ReceiveTransfer(t.Context(), truncated(stream, frames(stream)[pages]))
-			if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, recovered, to.CopyRequest(false)))); err != nil {
+			if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, recovered, to.TransferRequest(false)))); err != nil {
 				syncState(t, recovered, to) // starts over
 			} else if err := to.InstallTransfer(false); err != nil {
 				t.Fatal(err)

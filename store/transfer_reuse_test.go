@@ -56,7 +56,7 @@ func TestTransfer_ReusesRecordsAfterHistoryIsCompacted(t *testing.T) {
 					syncState(t, from, to)
 				}
 				for n := 0; ; n++ {
-					stream := transferFor(t, from, to.CopyRequest(kind == "replacement"))
+					stream := transferFor(t, from, to.TransferRequest(kind == "replacement"))
 					carried := linkBytes
 					if n%2 == 1 {
 						carried = frames(stream)[2] // the link breaks within the reused part
@@ -92,14 +92,14 @@ func TestTransfer_ReusesRecordsAfterHistoryIsCompacted(t *testing.T) {
 func TestTransfer_ReusesOnlyIdenticalRecords(t *testing.T) {
 	for _, fault := range []string{"another history", "torn file"} {
 		from, to := stateWithRandomValues(t), openTestState(t, StateConfig{PresentFirst: true})
-		_, _ = to.ReceiveTransfer(t.Context(), truncated(transferFor(t, from, to.CopyRequest(false)), 1<<20))
+		_, _ = to.ReceiveTransfer(t.Context(), truncated(transferFor(t, from, to.TransferRequest(false)), 1<<20))
 		if fault == "another history" {
 			from = stateWithRandomValues(t)
 		} else if err := os.Truncate(resumePath(to.cfg.Dir), 400<<10); err != nil {
 			t.Fatal(err)
 		}
 		outliveHistory(t, from, 0)
-		if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.CopyRequest(false)))); !errors.Is(err, command.ErrCorrupt) {
+		if _, err := to.ReceiveTransfer(t.Context(), bytes.NewReader(transferFor(t, from, to.TransferRequest(false)))); !errors.Is(err, command.ErrCorrupt) {
 			t.Fatalf("%s: %v", fault, err)
 		}
 		syncState(t, from, to)

@@ -33,7 +33,7 @@ const (
 	typicalKeySize = 32
 )
 
-// WriteTransfer responds to a peer's CopyRequest by writing the data that the peer lacks to w. The
+// WriteTransfer responds to a peer's TransferRequest by writing the data that the peer lacks to w. The
 // response is one of the following:
 //
 //   - A repair of the peer's corrupt ranges, if this state still has their original contents.
@@ -43,7 +43,7 @@ const (
 //     request. It may omit the past if the peer allows that (see transfer_current.go).
 //
 // A state that still has to be backfilled can send only deltas. The response to a DeltaRequest is a
-// delta or command.ErrNotReady. If w has a method CopyKind(kind string), WriteTransfer calls it before
+// delta or command.ErrNotReady. If w has a method TransferKind(kind string), WriteTransfer calls it before
 // writing anything.
 //
 // The transferred state is at least as new as the state at the time of the call. w may be slow,
@@ -63,7 +63,7 @@ func (s *State) WriteTransfer(ctx context.Context, request []byte, w io.Writer) 
 	}
 	if err := s.holdForStream(ctx, func(hold *streamHold) error {
 		out := newTransferWriter(ctx, hold.writer(w))
-		out.observer, _ = w.(interface{ CopyKind(kind string) })
+		out.observer, _ = w.(interface{ TransferKind(kind string) })
 		err := s.writeCopy(out, &req, hold.compaction)
 		if err != nil && out.records+out.keys > 0 && !req.NoLease {
 			hold.lease = transferLease

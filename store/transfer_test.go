@@ -69,7 +69,7 @@ func transferFor(t testing.TB, s *State, request []byte) []byte {
 // to date.
 func syncState(t testing.TB, from, to *State) TransferStats {
 	t.Helper()
-	st := receiveCopy(t, to, transferFor(t, from, to.CopyRequest(false)))
+	st := receiveCopy(t, to, transferFor(t, from, to.TransferRequest(false)))
 	if st.Kind == command.CopyFull {
 		if err := to.InstallTransfer(false); err != nil {
 			t.Fatal(err)

@@ -97,7 +97,7 @@ func awaitingRepair(t *testing.T, cfg StateConfig) (*State, []byte) {
 	fillFile(t, from)
 	syncState(t, from, s)
 	_ = s.current.Load().file.corruption.add(corruptAt(schema.BucketKeys, []byte("key/123"), command.ErrCorrupt))
-	return s, transferFor(t, from, s.CopyRequest(false))
+	return s, transferFor(t, from, s.TransferRequest(false))
 }
 
 func TestRepair_WaitingForSpaceDoesNotBlockRewrite(t *testing.T) {

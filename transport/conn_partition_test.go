@@ -99,7 +99,7 @@ func TestPartition_HealsWithoutDataLoss(t *testing.T) {
 	}
 	got := make(chan []byte, 1)
 	copied := later(func() error {
-		r, err := n1.FetchCopy(context.Background(), "e1", nil)
+		r, err := n1.FetchTransfer(context.Background(), "e1", nil)
 		if err != nil {
 			return err
 		}

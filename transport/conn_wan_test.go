@@ -243,7 +243,7 @@ func TestWANRate_LimitsOnlyBulkDataToOtherSite(t *testing.T) {
 }
 
 func fetchFrom(t *testing.T, n *Transport, from string) ([]byte, error) {
-	r, err := n.FetchCopy(within(t, testTimeout), from, nil)
+	r, err := n.FetchTransfer(within(t, testTimeout), from, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -78,7 +78,7 @@ func (h handlerFuncs) Call(ctx context.Context, from command.Hello, method uint8
 	return h.call(ctx, from, method, req)
 }
 
-func (h handlerFuncs) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
+func (h handlerFuncs) ServeTransfer(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
 	if h.copy == nil {
 		_, err := w.Write(req)
 		return err

@@ -65,14 +65,14 @@ func chunkSum(head, body []byte) uint32 {
 	return bytesutil.CRC32C(bytesutil.CRC32C(0, head), body)
 }
 
-// FetchCopy requests a state transfer from the node with the given server ID. It returns once the
+// FetchTransfer requests a state transfer from the node with the given server ID. It returns once the
 // first data has arrived, or with the error of the peer's handler, which keeps its error code.
 //
 // The reader returns only data that has passed its checksum, and returns io.EOF only after the
 // complete stream. Otherwise it fails with ErrCorrupt, ErrCutOff, ErrIdle or the error of the
 // peer's handler. Canceling ctx aborts the transfer. The caller must close the reader, and may do
 // so at any time.
-func (t *Transport) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
+func (t *Transport) FetchTransfer(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
 	c, err := t.dialPeer(ctx, purposeTransfer, to)
 	if err != nil {
 		return nil, t.orStopping(err)
@@ -80,9 +80,9 @@ func (t *Transport) FetchCopy(ctx context.Context, to string, req []byte) (io.Re
 	return t.fetch(ctx, c, req)
 }
 
-// FetchCopyAddr is like FetchCopy, but requests the transfer from whichever node of this cluster
+// FetchTransferAddr is like FetchTransfer, but requests the transfer from whichever node of this cluster
 // listens at addr.
-func (t *Transport) FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
+func (t *Transport) FetchTransferAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
 	c, err := t.dial(ctx, purposeTransfer, "", addr)
 	if err != nil {
 		return nil, t.orStopping(err)

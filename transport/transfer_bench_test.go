@@ -48,7 +48,7 @@ func BenchmarkCopyStream(b *testing.B) {
 			}})
 			b.SetBytes(block)
 			b.ResetTimer()
-			r, err := n1.FetchCopy(context.Background(), "n2", nil)
+			r, err := n1.FetchTransfer(context.Background(), "n2", nil)
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -81,10 +81,10 @@ func (t *Transport) serveTransfer(c *conn) error {
 	}
 	w.count.begin()
 	defer w.count.end()
-	return w.finish(t.handler.Copy(ctx, c.remote, req, w))
+	return w.finish(t.handler.ServeTransfer(ctx, c.remote, req, w))
 }
 
-// transferWriter is the sending side of a state transfer. It collects writes into chunks.
+// copyWriter is the sending side of a state transfer. It collects writes into chunks.
 type transferWriter struct {
 	ctx   context.Context // canceled when the receiver disconnects
 	c     *conn

@@ -57,7 +57,7 @@ func TestTransferRate_IsSharedEqually(t *testing.T) {
 		var readers sync.WaitGroup
 		defer readers.Wait()
 		for _, n := range []*Transport{nodes[0], nodes[2]} {
-			r, err := n.FetchCopy(t.Context(), "n2", nil)
+			r, err := n.FetchTransfer(t.Context(), "n2", nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -82,7 +82,7 @@ func TestTransferRate_DoesNotLimitOtherTraffic(t *testing.T) {
 	n1, n2, _ := sender(t, 1<<10, testTimeout, endless)
 	consume(n1, acknowledge)
 	fetched := later(func() error {
-		r, err := n1.FetchCopy(within(t, testTimeout), "n2", nil)
+		r, err := n1.FetchTransfer(within(t, testTimeout), "n2", nil)
 		if err == nil {
 			r.Close()
 		}
@@ -144,7 +144,7 @@ func TestTransfer_KeepAlivesCoverSlowHandler(t *testing.T) {
 		eventually(t, "signs of life", func() bool { return wire() >= until })
 	}
 	var r io.ReadCloser
-	opened := later(func() (err error) { r, err = n1.FetchCopy(context.Background(), "n2", nil); return err })
+	opened := later(func() (err error) { r, err = n1.FetchTransfer(context.Background(), "n2", nil); return err })
 	wait()
 	gate <- struct{}{}
 	if err := soon(t, "first bytes", opened); err != nil {
@@ -201,7 +201,7 @@ func TestTransfer_KeepAlivesStopForHungHandler(t *testing.T) {
 func TestTransfer_SlowReceiverDoesNotBlockOthers(t *testing.T) {
 	content := randomBytes(32 << 20)
 	n1, n2, n3 := sender(t, 0, testTimeout, copying(content))
-	slow, err := n1.FetchCopy(within(t, testTimeout), "n2", nil)
+	slow, err := n1.FetchTransfer(within(t, testTimeout), "n2", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -287,7 +287,7 @@ func TestTransfer_UpdatesCounters(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r, err := n1.FetchCopy(within(t, testTimeout), "n2", nil)
+	r, err := n1.FetchTransfer(within(t, testTimeout), "n2", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

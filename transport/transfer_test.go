@@ -42,7 +42,7 @@ func copying(content []byte) Handler {
 func compressing(h Handler) Handler {
 	return handlerFuncs{copy: func(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
 		w.(*transferWriter).chooser = compressionChooser{compress: true, plainCost: time.Hour}
-		return h.Copy(ctx, from, req, w)
+		return h.ServeTransfer(ctx, from, req, w)
 	}}
 }
 
@@ -56,7 +56,7 @@ func TestTransfer_DeliversAllSizes(t *testing.T) {
 	} {
 		for name, h := range map[string]Handler{"plain": copying(content), "packed": compressing(copying(content))} {
 			n1, n2, _ := pair(t, h)
-			r, err := n1.FetchCopy(within(t, testTimeout), "n2", []byte("all"))
+			r, err := n1.FetchTransfer(within(t, testTimeout), "n2", []byte("all"))
 			if err != nil {
 				t.Fatalf("%s, %d bytes: %v", name, len(content), err)
 			}
@@ -65,7 +65,7 @@ func TestTransfer_DeliversAllSizes(t *testing.T) {
 				t.Errorf("%s, %d bytes: got %d, %v", name, len(content), len(got), err)
 			}
 			r.Close()
-			if r, err = n1.FetchCopyAddr(within(t, testTimeout), n2.Addr(), nil); err != nil {
+			if r, err = n1.FetchTransferAddr(within(t, testTimeout), n2.Addr(), nil); err != nil {
 				t.Fatal(err)
 			}
 			r.Close()
@@ -80,7 +80,7 @@ func TestTransfer_PassesRequestAndCallerToHandler(t *testing.T) {
 		_, err := w.Write([]byte(from.ID + " asks for " + string(req)))
 		return err
 	}})
-	r, err := n1.FetchCopy(within(t, testTimeout), "n2", []byte("much"))
+	r, err := n1.FetchTransfer(within(t, testTimeout), "n2", []byte("much"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,10 +100,10 @@ func TestTransfer_PreservesErrorCodes(t *testing.T) {
 		}
 		return command.ErrNotReady.With("x")
 	}})
-	if _, err := n1.FetchCopy(within(t, testTimeout), "n2", nil); !errors.Is(err, command.ErrNotReady) {
+	if _, err := n1.FetchTransfer(within(t, testTimeout), "n2", nil); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("at once: %v", err)
 	}
-	r, err := n1.FetchCopy(within(t, testTimeout), "n2", []byte("late"))
+	r, err := n1.FetchTransfer(within(t, testTimeout), "n2", []byte("late"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,7 +193,7 @@ func TestTransfer_DetectsCorruptionAndTruncation(t *testing.T) {
 
 // fetchAll reads a state transfer from n2 until it ends or fails.
 func fetchAll(t *testing.T, n *Transport) ([]byte, error) {
-	r, err := n.FetchCopy(within(t, testTimeout), "n2", nil)
+	r, err := n.FetchTransfer(within(t, testTimeout), "n2", nil)
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +211,7 @@ func TestTransfer_TimesOutDuringPartition(t *testing.T) {
 		wrote <- err
 		return err
 	}}, func(c *Config) { c.IdleTimeout = 200 * time.Millisecond })
-	r, err := n1.FetchCopy(within(t, testTimeout), "e1", nil)
+	r, err := n1.FetchTransfer(within(t, testTimeout), "e1", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -309,7 +309,7 @@ func TestTransfer_StopsWhenHandlerIsStuck(t *testing.T) {
 		c2.IdleTimeout = c1.IdleTimeout / 4 // n2 stops sending keep-alives soon after its handler hangs
 		n1 := start(t, b, c1, nil)
 		start(t, b, c2, h)
-		r, err := n1.FetchCopy(within(t, testTimeout), "n2", nil)
+		r, err := n1.FetchTransfer(within(t, testTimeout), "n2", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -322,7 +322,7 @@ func TestTransfer_StopsWhenHandlerIsStuck(t *testing.T) {
 	t.Run("by the caller", func(t *testing.T) {
 		n1, _, _ := pair(t, h)
 		ctx, cancel := context.WithCancel(context.Background())
-		r, err := n1.FetchCopy(ctx, "n2", nil)
+		r, err := n1.FetchTransfer(ctx, "n2", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -336,7 +336,7 @@ func TestTransfer_StopsWhenHandlerIsStuck(t *testing.T) {
 	})
 	t.Run("by Close", func(t *testing.T) {
 		n1, n2, _ := pair(t, h)
-		r, err := n1.FetchCopy(context.Background(), "n2", nil)
+		r, err := n1.FetchTransfer(context.Background(), "n2", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

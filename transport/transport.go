@@ -32,10 +32,10 @@ type Handler interface {
 	// The caller receives an error with its error code. The exception is ctx.Err() after ctx is
 	// done: it is not sent, and a caller that is still waiting sees an unknown outcome instead.
 	Call(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error)
-	// Copy handles a state transfer by writing the stream to w, which is buffered. The receiver
-	// sees a complete stream only if Copy returns nil. Copy may go without writing for up to 20
+	// ServeTransfer handles a state transfer by writing the stream to w, which is buffered. The receiver
+	// sees a complete stream only if ServeTransfer returns nil. ServeTransfer may go without writing for up to 20
 	// times Config.IdleTimeout. A write fails if the receiver stops reading for IdleTimeout.
-	Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error
+	ServeTransfer(ctx context.Context, from command.Hello, req []byte, w io.Writer) error
 }
 
 // Transport carries all traffic between this node and other nodes over one port. It implements

@@ -141,7 +141,7 @@ var plants = []plant{
 	if !s.changing.TryRLock() {`},
 	{"heartbeat-changes-term", "store/raftlog/stable.go", `		} else if val < now {`, `		} else if val < now && !planted.Bug("heartbeat-changes-term") {`},
 	// Issue 696.
-	{"transfer-never-ends", "node/internal/handover/handover.go", `func (ho *Handover) transferTo(ctx context.Context, target string) error {`, `func (ho *Handover) transferTo(ctx context.Context, target string) error {
+	{"transfer-never-ends", "node/internal/handover/handover.go", `func (ho *Handover) attempt(ctx context.Context, target string) error {`, `func (ho *Handover) attempt(ctx context.Context, target string) error {
 	if planted.Bug("transfer-never-ends") {
 		rr := ho.raft
 		return rr.Wait(rr.LeadershipTransferToServer(raft.ServerID(target), raft.ServerAddress(target)))

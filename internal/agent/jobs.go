@@ -14,7 +14,7 @@ import (
 func (r *nodeRun) newJobs(n jobs.Node) *jobs.Manager {
 	return jobs.New(jobs.Config{
 		Node: n, Self: r.info.self, Dir: r.cfg.DataDir, MayRun: r.node.MayRunJobs,
-		Server: func(a command.Author) *transfer.Server { return r.api.Transfers(a) },
+		Server: func(a command.Author) *transfer.Server { return r.api.CopyServer(a) },
 		Dial:   r.host.dial, WANRate: r.cfg.WANRate, Log: r.log.Named("jobs"),
 	})
 }

@@ -245,5 +245,5 @@ func (a *nodeInfo) BeforeInstall(ctx context.Context, to string) error {
 	if n == nil {
 		return command.ErrStopping
 	}
-	return n.OfferCopy(ctx, to)
+	return n.OfferTransfer(ctx, to)
 }

@@ -400,7 +400,7 @@ func (r *nodeRun) openLogs() error {
 // settings, or names another datacenter, openState waits for the preflight result.
 func (r *nodeRun) openState() (err error) {
 	findCopy := func() error {
-		return node.FindCopy(r.ctx, r.nodeConfig, r.info.identity.ClusterID, r.transport)
+		return node.FindClone(r.ctx, r.nodeConfig, r.info.identity.ClusterID, r.transport)
 	}
 	if r.state, err = openState(r.cfg, r.startup, r.dir, r.logs, r.recovery.applied, findCopy); err != nil {
 		return ifUnusable(err, false)

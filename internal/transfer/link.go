@@ -238,13 +238,13 @@ func (l *Link) Call(ctx context.Context, r *Request) (*Reply, error) {
 	return reply, nil
 }
 
-// ErrNoTransfers matches the error of a call to a release of Holdfast that has no transfer endpoint.
-var ErrNoTransfers = errors.New("its version does not support transfers: upgrade it, or use a consul:// address for it")
+// ErrUnsupported matches the error of a call to a release of Holdfast that has no transfer endpoint.
+var ErrUnsupported = errors.New("its version does not support transfers: upgrade it, or use a consul:// address for it")
 
-// unsupported is a command.ErrRemote that also matches ErrNoTransfers.
+// unsupported is a command.ErrRemote that also matches ErrUnsupported.
 type unsupported struct{ error }
 
-func (u unsupported) Unwrap() []error { return []error{u.error, ErrNoTransfers} }
+func (u unsupported) Unwrap() []error { return []error{u.error, ErrUnsupported} }
 
 // ResponseError converts an error response from a Holdfast node to an error. An error keeps its code
 // only if a job or its user must react to it. The rest become command.ErrRemote, because an error such
@@ -269,7 +269,7 @@ func (l *Link) ResponseError(res *http.Response) error {
 	case command.ErrNotOnEdge.Code:
 		return atEdge{l.Failed(errors.New(said.Message))}
 	case "unknown_path":
-		return unsupported{l.Failed(ErrNoTransfers)}
+		return unsupported{l.Failed(ErrUnsupported)}
 	}
 	return l.Failed(errors.New(said.Message))
 }

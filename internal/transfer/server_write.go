@@ -50,7 +50,7 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fe
 	} else if len(items) == 0 {
 		return a, false, c.awaitRequired(ctx)
 	}
-	t := &command.Transfer{Mirror: b.Mirror, Expect: b.Expect, Writes: make([]command.TransferWrite, 0, len(items))}
+	t := &command.RemoteCopy{Mirror: b.Mirror, Expect: b.Expect, Writes: make([]command.CopiedWrite, 0, len(items))}
 	indexes := make([]int, 0, len(items)) // maps each write to its index in items
 	for i := range items {
 		it := &items[i]
@@ -69,7 +69,7 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fe
 			}
 		}
 		indexes = append(indexes, i)
-		t.Writes = append(t.Writes, command.TransferWrite{
+		t.Writes = append(t.Writes, command.CopiedWrite{
 			KV: command.KV{Key: key, Value: it.Value, Flags: it.Flags}, TTL: it.TTL, Delete: it.Deleted, Touch: b.Touch,
 			Revision: it.Revision, Written: it.Written,
 		})

@@ -44,7 +44,7 @@ type Item struct {
 	// TTL is zero if the key does not expire, or if the store lacks Info.TTLs.
 	TTL time.Duration
 	// Revision is the revision of the change. In a Batch, it is the write's condition, as in
-	// command.TransferWrite.
+	// command.CopiedWrite.
 	Revision uint64
 	// Written is the time of the original write in Unix nanoseconds, or 0 if it is unknown.
 	Written int64

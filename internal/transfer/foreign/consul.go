@@ -196,7 +196,7 @@ func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
 	// Holdfast filters Consul-style listings without saying so. Its transfer endpoint rejects a token that cannot read the
 	// whole scope. Releases without that endpoint cannot be checked.
 	reply, err := c.link.Call(ctx, &transfer.Request{Scope: c.names.Scope})
-	if errors.Is(err, transfer.ErrNoTransfers) {
+	if errors.Is(err, transfer.ErrUnsupported) {
 		return info, nil
 	} else if err != nil {
 		return info, err

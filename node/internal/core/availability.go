@@ -42,7 +42,7 @@ type Availability struct {
 	pauser    *Pauser
 	disk      *DiskStatus
 
-	// rejecting is set while writes are rejected early; see AwaitAvailability.
+	// rejecting is set while writes are rejected early; see Await.
 	rejecting atomic.Bool
 	// lostWrite is the last large write that failed on its way to the leader. It is cleared when a
 	// write of at least that size succeeds. Probes alone would miss such a failure, because some
@@ -400,22 +400,22 @@ func (av *Availability) Because(faults []peerproto.LinkProbe) string {
 	return text
 }
 
-// UpdateAvailability records the leader's progress, and decides whether writes are rejected early.
-func (av *Availability) UpdateAvailability(links linkmap.Map, now time.Time) {
+// Update records the leader's progress, and decides whether writes are rejected early.
+func (av *Availability) Update(links linkmap.Map, now time.Time) {
 	av.recordCommit(av.cluster.IsLeader(), av.cluster.CommitIndex(), av.cluster.LastIndex(), now)
 	av.rejecting.Store(av.Problem(links, now).rejectWrites)
 }
 
-// AwaitAvailability returns nil at once, unless writes at this node have been failing for a long
+// Await returns nil at once, unless writes at this node have been failing for a long
 // time. In that case it waits up to Config.Heartbeat for the node to recover, and otherwise returns
 // command.ErrNoLeader. Without this, such writes would pile up while each waits for all of
 // Config.Wait.
-func (av *Availability) AwaitAvailability(ctx context.Context) error {
+func (av *Availability) Await(ctx context.Context) error {
 	if !av.rejecting.Load() {
 		return nil
 	}
 	for until := time.Now().Add(av.Cfg.Heartbeat); av.rejecting.Load(); {
-		if err := Pause(ctx); err != nil {
+		if err := AwaitRetry(ctx); err != nil {
 			return err
 		}
 		if now := time.Now(); now.After(until) {

@@ -12,7 +12,7 @@ import (
 func TestAvailability_ReportsStalledCommitsSoonerIfItKnowsTheCause(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *core.Layer) {
 		n.Raft.Uncommitted.Set(1)
-		l.Availability.UpdateAvailability(l.Cluster.Links(), time.Now())
+		l.Availability.Update(l.Cluster.Links(), time.Now())
 		coretest.Advance(4 * n.Cfg.Heartbeat)
 		full := func(r *core.Report) { r.Disk = command.DiskFull }
 		n.Report("n2", full)
@@ -27,8 +27,8 @@ func TestAvailability_RejectsWritesEarlyOnlyAfterALongOutage(t *testing.T) {
 		n.Follow("")
 		writeAfter := func(d time.Duration) error {
 			coretest.Advance(d)
-			l.Availability.UpdateAvailability(l.Cluster.Links(), time.Now())
-			return l.Availability.AwaitAvailability(t.Context())
+			l.Availability.Update(l.Cluster.Links(), time.Now())
+			return l.Availability.Await(t.Context())
 		}
 		l.Availability.RecordProbe(time.Now(), 0, "", command.ErrNoLeader)
 		coretest.Must(t, writeAfter(n.Cfg.Wait))

@@ -120,8 +120,8 @@ func (e *Env) Failure() error {
 	return e.failure
 }
 
-// Pause sleeps for RetryInterval or until ctx is done, and returns ctx.Err().
-func Pause(ctx context.Context) error {
+// AwaitRetry sleeps for RetryInterval or until ctx is done, and returns ctx.Err().
+func AwaitRetry(ctx context.Context) error {
 	retry.Sleep(ctx, RetryInterval)
 	return ctx.Err()
 }

@@ -28,7 +28,7 @@ const (
 	MethodWaiters         uint8 = 36  // nothing -> command.Waiters of the called node
 	MethodAllWaiters      uint8 = 37  // nothing -> command.Waiters of all members; sent to the leader
 	MethodHealth          uint8 = 20  // nothing -> command.Health; leader only
-	MethodTransfer        uint8 = 21  // ID or name of a voter -> nothing; leader only
+	MethodHandover        uint8 = 21  // ID or name of a voter -> nothing; leader only
 	MethodRemove          uint8 = 22  // removal -> nothing; leader only
 	MethodAssessLeader    uint8 = 40  // LeaderView -> LeaderView; between voters
 	MethodReserveTerm     uint8 = 41  // LeaderView -> 1 if reserved for the caller, else 0; between voters

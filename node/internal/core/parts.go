@@ -179,9 +179,9 @@ type TransferState interface {
 	ReleaseJournal(name string)
 	// SetJournalsCanWait sets whether the cluster retains enough history for the journals to wait for a backfill.
 	SetJournalsCanWait(can bool)
-	// CopyRequest returns a request for the data that this state lacks, or for all data if full is
+	// TransferRequest returns a request for the data that this state lacks, or for all data if full is
 	// set. After an interrupted transfer, it requests the remainder.
-	CopyRequest(full bool) []byte
+	TransferRequest(full bool) []byte
 	// DeltaRequest returns a conditional request for a state transfer. The other member serves it
 	// only if this state is far behind and an incremental transfer (a delta) can catch it up.
 	// DeltaRequest returns nil if no such request applies.
@@ -199,7 +199,7 @@ type TransferState interface {
 	DefersBacklog(revision uint64, lineage command.Lineage) (bool, error)
 	// WriteTransfer writes to w the state transfer that the request asks for. That is the changes
 	// since the requester's revision if history still has them, or the corrupt ranges that the
-	// request names. Otherwise it is the whole state. If w has a method CopyKind(kind string),
+	// request names. Otherwise it is the whole state. If w has a method TransferKind(kind string),
 	// WriteTransfer calls it with the kind of transfer that it chose.
 	WriteTransfer(ctx context.Context, request []byte, w io.Writer) error
 	// ReceiveTransfer reads a state transfer. An incremental transfer, or a transfer that repairs
@@ -299,7 +299,7 @@ type Transport interface {
 	raft.Transport
 	raft.WithPreVote
 	Caller
-	CopyFetcher
+	TransferFetcher
 	LinkMonitor
 	RaftControl
 }
@@ -335,10 +335,10 @@ type Caller interface {
 	Prune(isMember func(id string) bool)
 }
 
-// CopyFetcher opens the stream of a state transfer from a member, or from the node at an address.
-type CopyFetcher interface {
-	FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error)
-	FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error)
+// TransferFetcher opens the stream of a state transfer from a member, or from the node at an address.
+type TransferFetcher interface {
+	FetchTransfer(ctx context.Context, to string, req []byte) (io.ReadCloser, error)
+	FetchTransferAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error)
 }
 
 // LinkMonitor reports on the links to other nodes and on the replication over them.

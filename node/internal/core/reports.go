@@ -178,9 +178,9 @@ const ReportGrace = 700 * time.Millisecond
 // ReportTTL is how long the disk state in a report is trusted.
 const ReportTTL = 5 * time.Second
 
-// RecentReport returns a member's last report. The result is false if there is none, or if it is
+// Recent returns a member's last report. The result is false if there is none, or if it is
 // older than ReportTTL.
-func (rs *Reports) RecentReport(id string) (Reported, bool) {
+func (rs *Reports) Recent(id string) (Reported, bool) {
 	r, ok := rs.Get(id)
 	return r, ok && rs.Cfg.Clock.Monotonic()-r.At < ReportTTL
 }

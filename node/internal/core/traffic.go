@@ -60,9 +60,9 @@ type transferCounter struct {
 // CountTransfer wraps the writer of a state transfer to a member, so that the transfer is counted.
 func (t *Traffic) CountTransfer(w io.Writer, to string) io.Writer { return transferCounter{w, t, to} }
 
-// CopyKind counts a full or incremental state transfer. The store calls it when the transfer
+// TransferKind counts a full or incremental state transfer. The store calls it when the transfer
 // begins.
-func (w transferCounter) CopyKind(kind string) {
+func (w transferCounter) TransferKind(kind string) {
 	w.traffic.Of(w.to, func(m *MemberTraffic) {
 		switch kind {
 		case command.CopyFull:

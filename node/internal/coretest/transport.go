@@ -106,7 +106,7 @@ func (tr *Transport) Ask(ctx context.Context, to string, method uint8, req []byt
 	return tr.Call(ctx, to, method, req)
 }
 
-func (tr *Transport) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
+func (tr *Transport) FetchTransfer(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
 	tr.did("Fetch", to)
 	h := tr.OnFetch.Get()
 	if h == nil {
@@ -116,8 +116,8 @@ func (tr *Transport) FetchCopy(ctx context.Context, to string, req []byte) (io.R
 	return io.NopCloser(bytes.NewReader(b)), err
 }
 
-func (tr *Transport) FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
-	return tr.FetchCopy(ctx, addr, req)
+func (tr *Transport) FetchTransferAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
+	return tr.FetchTransfer(ctx, addr, req)
 }
 
 func (tr *Transport) Identify(_ context.Context, addr string) (command.Hello, error) {
@@ -142,7 +142,7 @@ func (tr *Transport) AwaitReplicated(ctx context.Context, id string, term, index
 		if p, scripted := tr.Progress.All()[id]; !scripted || p.Term == term && p.Index >= index {
 			return nil
 		}
-		if err := core.Pause(ctx); err != nil {
+		if err := core.AwaitRetry(ctx); err != nil {
 			return err
 		}
 	}

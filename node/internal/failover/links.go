@@ -28,10 +28,10 @@ const (
 	linkChecks = 10
 	// linkLogDelay is the number of heartbeats that a fault must last before it is logged.
 	linkLogDelay = 2
-	// linkTransferMemory is how long this node remembers that it transferred leadership because it
+	// linkHandoverMemory is how long this node remembers that it transferred leadership because it
 	// could not reach a voter. During that time, another transfer because of the same voter is
 	// delayed.
-	linkTransferMemory = 5 * time.Minute
+	linkHandoverMemory = 5 * time.Minute
 )
 
 // LinkWatcher probes the links to other nodes, and moves leadership away from faulty ones.
@@ -50,7 +50,7 @@ type linkWatch struct {
 	probeUntil   time.Time               // a non-voter sends probes until this time
 	nextConnect  time.Time               // the earliest time for another connectToVoters
 	nextTransfer time.Time               // the earliest time for another transfer
-	transfers    map[string]linkTransfer // by the ID of the voter that was unreachable
+	handovers    map[string]linkHandover // by the ID of the voter that was unreachable
 	// failedLeaders records, for each pair of a leader and a voter, when the leader's large
 	// messages to that voter were last lost. It keeps leadership from returning to that leader if
 	// the next leader has the same problem. The old leader's link may pass its probes again, but
@@ -61,9 +61,9 @@ type linkWatch struct {
 	lastLeader    string
 }
 
-// linkTransfer counts the recent leadership transfers that were made because the leader could not
+// linkHandover counts the recent leadership transfers that were made because the leader could not
 // reach one particular voter.
-type linkTransfer struct {
+type linkHandover struct {
 	count int
 	last  time.Time
 }
@@ -73,19 +73,19 @@ func (lw *LinkWatcher) Run() {
 	tick := time.NewTicker(lw.Cfg.Heartbeat / linkChecks)
 	defer tick.Stop()
 	defer lw.transport.MonitorLinks(nil, nil, lw.Cfg.Heartbeat)
-	w := linkWatch{transfers: map[string]linkTransfer{}, failedLeaders: map[[2]string]time.Time{}, logged: map[[2]string]bool{}, explained: map[[2]string]time.Time{}}
+	w := linkWatch{handovers: map[string]linkHandover{}, failedLeaders: map[[2]string]time.Time{}, logged: map[[2]string]bool{}, explained: map[[2]string]time.Time{}}
 	for {
 		now, links := time.Now(), lw.cluster.Links()
 		lw.updateRoundTrip(&w)
 		lw.chooseLinks(&w, links, now)
 		w.noteLeaderFaults(links, lw.cluster.LeaderID(), now)
 		if lw.cluster.IsLeader() {
-			lw.transferForLinks(&w, links, now)
+			lw.yieldForLinks(&w, links, now)
 		} else {
 			lw.detector.checkLeaderLinks(links)
 		}
 		lw.logLinks(&w, links, now)
-		lw.availability.UpdateAvailability(links, now)
+		lw.availability.Update(links, now)
 		select {
 		case <-tick.C:
 		case <-lw.Ctx.Done():
@@ -95,7 +95,7 @@ func (lw *LinkWatcher) Run() {
 }
 
 func (w *linkWatch) noteLeaderFaults(links linkmap.Map, leader string, now time.Time) {
-	maps.DeleteFunc(w.failedLeaders, func(_ [2]string, at time.Time) bool { return now.Sub(at) > linkTransferMemory })
+	maps.DeleteFunc(w.failedLeaders, func(_ [2]string, at time.Time) bool { return now.Sub(at) > linkHandoverMemory })
 	for _, id := range links.Voters {
 		if fault, _ := links.Fault(leader, id); fault.State.LosesLargeMessages() {
 			w.failedLeaders[[2]string{leader, id}] = now
@@ -128,9 +128,9 @@ func (lw *LinkWatcher) chooseLinks(w *linkWatch, links linkmap.Map, now time.Tim
 	lw.transport.MonitorLinks(voters, others, lw.Cfg.Heartbeat)
 }
 
-// transferForLinks transfers leadership to a voter with better links, if there is one.
-func (lw *LinkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now time.Time) {
-	if links.Reach(lw.ID) == len(links.Voters) || now.Before(w.nextTransfer) || lw.handover.InTransfer() {
+// yieldForLinks transfers leadership to a voter with better links, if there is one.
+func (lw *LinkWatcher) yieldForLinks(w *linkWatch, links linkmap.Map, now time.Time) {
+	if links.Reach(lw.ID) == len(links.Voters) || now.Before(w.nextTransfer) || lw.handover.InProgress() {
 		return
 	}
 	var candidates []string
@@ -139,23 +139,23 @@ func (lw *LinkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now tim
 			candidates = append(candidates, v.ID)
 		}
 	}
-	maps.DeleteFunc(w.transfers, func(_ string, t linkTransfer) bool { return now.Sub(t.last) > linkTransferMemory })
+	maps.DeleteFunc(w.handovers, func(_ string, t linkHandover) bool { return now.Sub(t.last) > linkHandoverMemory })
 	stable := func(candidate, voter string) time.Duration {
 		current, _ := links.Fault(lw.ID, voter)
 		if _, failed := w.failedLeaders[[2]string{candidate, voter}]; failed && current.State.LosesLargeMessages() {
-			return linkTransferMemory
+			return linkHandoverMemory
 		}
-		return 2 * lw.Cfg.Heartbeat << w.transfers[voter].count
+		return 2 * lw.Cfg.Heartbeat << w.handovers[voter].count
 	}
 	to, gained, fault := links.BetterLeader(lw.ID, candidates, lw.Cfg.Heartbeat/linkChecks, stable, now)
 	if to == "" {
 		return
 	}
-	w.transfers[gained] = linkTransfer{w.transfers[gained].count + 1, now}
+	w.handovers[gained] = linkHandover{w.handovers[gained].count + 1, now}
 	w.nextTransfer = now.Add(lw.Cfg.Heartbeat)
 	lw.Log.Warn("transferring leadership to a voter with better links", "to", lw.cluster.NameOf(to), "because", fault.Describe(lw.cluster.NameOf).Problem)
 	lw.Spawn(func() {
-		if err := lw.handover.TransferWithin(handover.BriefTransferTimeout, to); err != nil {
+		if err := lw.handover.YieldWithin(handover.BriefTimeout, to); err != nil {
 			lw.Log.Warn("cannot transfer leadership", "to", lw.cluster.NameOf(to), "error", err)
 		}
 	})

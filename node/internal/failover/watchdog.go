@@ -153,7 +153,7 @@ func (wd *Watchdog) checkProgress(term uint64) {
 	wd.observe(wd.ID, term, commit, stalled, now, leaderStallHeartbeats*wd.Cfg.Heartbeat, wd.unblockLeader)
 	applied, _ := wd.state.Applied()
 	overtaken := applied < commit && wd.voterAhead(applied) != ""
-	wd.observe(applyStall, term, applied, overtaken, now, leaderStallHeartbeats*wd.Cfg.Heartbeat, wd.transferForApply)
+	wd.observe(applyStall, term, applied, overtaken, now, leaderStallHeartbeats*wd.Cfg.Heartbeat, wd.yieldForApply)
 	if wd.withoutProgress(wd.ID) > wd.Cfg.Heartbeat {
 		return
 	}
@@ -187,7 +187,7 @@ func (wd *Watchdog) lostMajority(term, commit uint64) bool {
 // yieldForLoss tells the voter with the longest log to start an election. It skips voters that are
 // isolated by faulty links.
 func (wd *Watchdog) yieldForLoss(string, int) {
-	candidates := wd.handover.TransferCandidates()
+	candidates := wd.handover.Candidates()
 	slices.SortStableFunc(candidates, func(a, b string) int {
 		return cmp.Compare(wd.transport.Replication(b).Index, wd.transport.Replication(a).Index)
 	})
@@ -224,8 +224,8 @@ func (wd *Watchdog) voterAhead(applied uint64) string {
 	return ""
 }
 
-// transferForApply transfers leadership because this node's state machine is stalled.
-func (wd *Watchdog) transferForApply(string, int) {
+// yieldForApply transfers leadership because this node's state machine is stalled.
+func (wd *Watchdog) yieldForApply(string, int) {
 	applied, _ := wd.state.Applied()
 	to := wd.voterAhead(applied)
 	if to == "" {
@@ -234,7 +234,7 @@ func (wd *Watchdog) transferForApply(string, int) {
 	wd.Log.Warn("transferring leadership because this node does not apply committed entries", "to", wd.cluster.NameOf(to), "applied", applied)
 	wd.Facts.ApplyStalled.Store(true)
 	defer wd.Facts.ApplyStalled.Store(false)
-	if err := wd.handover.TransferWithin(handover.BriefTransferTimeout, to); err != nil {
+	if err := wd.handover.YieldWithin(handover.BriefTimeout, to); err != nil {
 		wd.Log.Warn("cannot transfer leadership", "to", wd.cluster.NameOf(to), "error", err)
 	}
 }
@@ -353,8 +353,8 @@ func (wd *Watchdog) unblockLeader(_ string, step int) {
 		return
 	}
 	wd.Log.Error("commits are stalled although a majority of the voters responds; transferring leadership and restarting")
-	for _, id := range wd.handover.TransferCandidates() {
-		if wd.handover.SendTimeoutNow(id) == nil && core.Pause(wd.Ctx) == nil && !wd.cluster.IsLeader() {
+	for _, id := range wd.handover.Candidates() {
+		if wd.handover.SendTimeoutNow(id) == nil && core.AwaitRetry(wd.Ctx) == nil && !wd.cluster.IsLeader() {
 			break
 		}
 	}

@@ -25,8 +25,8 @@ func (ho *Handover) MayLead() bool {
 	return ho.cluster.Votes()
 }
 
-// TransferCandidate is a voter that could lead instead of this node.
-type TransferCandidate struct {
+// Candidate is a voter that could lead instead of this node.
+type Candidate struct {
 	ID          string
 	Priority    int
 	lastIndex   uint64
@@ -36,19 +36,19 @@ type TransferCandidate struct {
 // EligibleVoters returns the other voters that could take over at once, according to this leader.
 // Such a voter has reported recently, has nearly the whole log, and can append to it. Its state is
 // not known to have diverged, and its links reach at least as many voters as this node's do.
-func (ho *Handover) EligibleVoters() []TransferCandidate {
+func (ho *Handover) EligibleVoters() []Candidate {
 	h, err := ho.health.LeaderHealth()
 	if err != nil {
 		return nil
 	}
-	var eligible []TransferCandidate
+	var eligible []Candidate
 	links := ho.cluster.Links()
 	for _, m := range h.Members {
 		if links.Reach(m.ID) < links.Reach(ho.ID) {
 			continue
 		}
 		if r, reported := ho.reports.Get(m.ID); reported && m.Voter && m.Healthy && r.Differs == 0 && !r.Disk.Down() && m.ID != ho.ID {
-			eligible = append(eligible, TransferCandidate{ID: m.ID, Priority: r.Priority, lastIndex: m.LastIndex, DiskHealthy: r.Disk.Well()})
+			eligible = append(eligible, Candidate{ID: m.ID, Priority: r.Priority, lastIndex: m.LastIndex, DiskHealthy: r.Disk.Well()})
 		}
 	}
 	return eligible
@@ -57,18 +57,18 @@ func (ho *Handover) EligibleVoters() []TransferCandidate {
 // bestCandidate returns the voter that is best suited to lead next, or "" if there is no other
 // voter. Voters that have declined an earlier attempt come last. Among the eligible voters it
 // prefers a healthy disk, then the highest priority, and then the longest log. If no voter is known
-// to be eligible, it uses the order of TransferCandidates.
+// to be eligible, it uses the order of Candidates.
 func (ho *Handover) bestCandidate(declined map[string]bool) string {
 	eligible := ho.EligibleVoters()
 	if len(eligible) == 0 {
 		// If this node's own state is wrong, every other voter appears to have diverged, and
-		// TransferCandidates is empty. Any voter will do then.
+		// Candidates is empty. Any voter will do then.
 		others, _ := ho.cluster.Voters()
-		others = append(ho.TransferCandidates(), others...)
+		others = append(ho.Candidates(), others...)
 		slices.SortStableFunc(others, func(a, b string) int { return LastIf(declined[a], declined[b]) })
 		return append(others, "")[0]
 	}
-	return slices.MinFunc(eligible, func(a, b TransferCandidate) int {
+	return slices.MinFunc(eligible, func(a, b Candidate) int {
 		return cmp.Or(LastIf(declined[a.ID], declined[b.ID]), LastIf(!a.DiskHealthy, !b.DiskHealthy),
 			cmp.Compare(b.Priority, a.Priority), cmp.Compare(b.lastIndex, a.lastIndex), strings.Compare(a.ID, b.ID))
 	}).ID
@@ -85,9 +85,9 @@ func LastIf(a, b bool) int {
 	return -1
 }
 
-// TransferCandidates returns the other voters, sorted by candidateRank with the best first. It
+// Candidates returns the other voters, sorted by candidateRank with the best first. It
 // omits voters whose disk is down or whose state differs from this node's.
-func (ho *Handover) TransferCandidates() []string {
+func (ho *Handover) Candidates() []string {
 	others, _ := ho.cluster.Voters()
 	others = slices.DeleteFunc(others, func(id string) bool {
 		r, ok := ho.reports.Get(id)

@@ -17,18 +17,18 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/core"
 )
 
-// TransferTimeout is how long a leadership transfer is retried, if an operator or the leader
+// Timeout is how long a leadership transfer is retried, if an operator or the leader
 // priority asked for it.
-const TransferTimeout = 3 * time.Second
+const Timeout = 3 * time.Second
 
 // ElectionWait is how long a voter is given to respond to TimeoutNow, and then to win the
 // election.
 const ElectionWait = 300 * time.Millisecond
 
-// BriefTransferTimeout is the timeout of a leadership transfer that is caused by a disk
+// BriefTimeout is the timeout of a leadership transfer that is caused by a disk
 // problem, a faulty link or a stalled state machine. It limits how long the transfer blocks
 // writes.
-const BriefTransferTimeout = 2 * time.Second
+const BriefTimeout = 2 * time.Second
 
 // yieldTimeout is how long a leader whose state must be replaced tries to transfer leadership.
 const yieldTimeout = 5 * time.Second
@@ -48,24 +48,24 @@ type Handover struct {
 	health  *HealthMonitor
 	disk    *core.DiskStatus
 
-	// transferring is a semaphore of capacity 1 that is held during a leadership transfer.
-	transferring  chan struct{}
-	leaving       atomic.Bool   // set by Leave
-	TransferCount atomic.Uint64 // the leadership transfers that have succeeded
+	// turn is a semaphore of capacity 1 that is held during a leadership transfer.
+	turn    chan struct{}
+	leaving atomic.Bool   // set by Leave
+	Count   atomic.Uint64 // the leadership transfers that have succeeded
 }
 
 // TransferLeader implements node.Node.TransferLeader.
 func (ho *Handover) TransferLeader(ctx context.Context, to string) error {
-	_, err := ho.router.AtLeader(ctx, core.MethodTransfer, []byte(to), ho.AnswerTransfer)
+	_, err := ho.router.AtLeader(ctx, core.MethodHandover, []byte(to), ho.AnswerHandover)
 	return err
 }
 
-// AnswerTransfer serves MethodTransfer on the leader.
-func (ho *Handover) AnswerTransfer(ctx context.Context, to []byte) ([]byte, error) {
+// AnswerHandover serves MethodHandover on the leader.
+func (ho *Handover) AnswerHandover(ctx context.Context, to []byte) ([]byte, error) {
 	if !ho.cluster.IsLeader() {
 		return nil, command.ErrNotLeader
 	}
-	target, err := ho.transferTarget(ctx, string(to))
+	target, err := ho.resolveTarget(ctx, string(to))
 	if err != nil {
 		return nil, err
 	}
@@ -75,16 +75,16 @@ func (ho *Handover) AnswerTransfer(ctx context.Context, to []byte) ([]byte, erro
 	if others, _ := ho.cluster.Voters(); len(others) == 0 {
 		return nil, command.ErrNoTarget.With("there is no other voter")
 	}
-	ctx, cancel := context.WithTimeout(ctx, TransferTimeout)
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	ho.Log.Info("transferring leadership at an operator's request", "to", cmp.Or(ho.cluster.NameOf(target), "any voter"))
 	return nil, ho.TransferLeadership(ctx, target)
 }
 
-// transferTarget resolves a member's ID or name to the ID of a voter. An empty string means any
+// resolveTarget resolves a member's ID or name to the ID of a voter. An empty string means any
 // voter, and is returned unchanged. It rejects a member that could not take over at once, because
 // Raft would otherwise depose the leader in favor of a learner or of a member that lacks entries.
-func (ho *Handover) transferTarget(ctx context.Context, to string) (id string, err error) {
+func (ho *Handover) resolveTarget(ctx context.Context, to string) (id string, err error) {
 	if to == "" {
 		return "", nil
 	}
@@ -109,7 +109,7 @@ func (ho *Handover) transferTarget(ctx context.Context, to string) (id string, e
 		case time.Now().After(deadline):
 			return "", command.ErrNoTarget.With("%s is not healthy", m.Name)
 		}
-		if err := core.Pause(ctx); err != nil {
+		if err := core.AwaitRetry(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -151,8 +151,8 @@ func (ho *Handover) Leave(ctx context.Context) error {
 	return ho.StepDown(ctx)
 }
 
-// TransferWithin calls TransferLeadership, and gives up after timeout or when the node stops.
-func (ho *Handover) TransferWithin(timeout time.Duration, to string) error {
+// YieldWithin calls TransferLeadership, and gives up after timeout or when the node stops.
+func (ho *Handover) YieldWithin(timeout time.Duration, to string) error {
 	ctx, cancel := context.WithTimeout(ho.Ctx, timeout)
 	defer cancel()
 	return ho.TransferLeadership(ctx, to)
@@ -170,8 +170,8 @@ func (ho *Handover) TransferWithin(timeout time.Duration, to string) error {
 func (ho *Handover) TransferLeadership(ctx context.Context, to string) error {
 	select {
 	// Only one transfer runs at a time, because a second one would admit writes again.
-	case ho.transferring <- struct{}{}:
-		defer func() { <-ho.transferring }()
+	case ho.turn <- struct{}{}:
+		defer func() { <-ho.turn }()
 	case <-ctx.Done():
 		return command.ErrNoTarget.With("another leadership transfer is in progress")
 	case <-ho.Ctx.Done():
@@ -186,7 +186,7 @@ func (ho *Handover) TransferLeadership(ctx context.Context, to string) error {
 		if target == "" {
 			return command.ErrNoTarget.With("there is no other voter")
 		}
-		err := ho.transferTo(ctx, target)
+		err := ho.attempt(ctx, target)
 		if err == nil {
 			return ho.awaitLeader(ctx, to)
 		}
@@ -194,25 +194,25 @@ func (ho *Handover) TransferLeadership(ctx context.Context, to string) error {
 			ho.Log.Info("leadership transfer failed; retrying", "by", ho.cluster.NameOf(target), "error", err)
 		}
 		declined[target] = true
-		if core.Pause(ctx) != nil {
+		if core.AwaitRetry(ctx) != nil {
 			return command.ErrNoTarget.With("%s did not take over leadership: %v", ho.cluster.NameOf(target), err)
 		}
 	}
 	return command.ErrNotLeader
 }
 
-// InTransfer reports whether a leadership transfer is in progress.
-func (ho *Handover) InTransfer() bool { return len(ho.transferring) > 0 }
+// InProgress reports whether a leadership transfer is in progress.
+func (ho *Handover) InProgress() bool { return len(ho.turn) > 0 }
 
-// Transfers reports whether a leadership transfer is in progress, and how many have succeeded.
-func (ho *Handover) Transfers() (running bool, finished uint64) {
-	running = ho.InTransfer() // read first, because a transfer is counted before it ends
-	return running, ho.TransferCount.Load()
+// Progress reports whether a leadership transfer is in progress, and how many have succeeded.
+func (ho *Handover) Progress() (running bool, finished uint64) {
+	running = ho.InProgress() // read first, because a transfer is counted before it ends
+	return running, ho.Count.Load()
 }
 
-// transferTo makes one attempt to transfer leadership to target. If it returns an error, this node
+// attempt makes one attempt to transfer leadership to target. If it returns an error, this node
 // is still the leader and accepts writes again.
-func (ho *Handover) transferTo(ctx context.Context, target string) error {
+func (ho *Handover) attempt(ctx context.Context, target string) error {
 	err := ho.awaitLog(ctx, target) // let the target catch up before blocking writes
 	if err == nil {
 		err = ho.finishWrites(ctx)
@@ -221,7 +221,7 @@ func (ho *Handover) transferTo(ctx context.Context, target string) error {
 		err = ho.electInstead(ctx, target)
 	}
 	if err == nil || !ho.cluster.IsLeader() {
-		ho.TransferCount.Add(1)
+		ho.Count.Add(1)
 		return nil
 	}
 	ho.group.Unlock()

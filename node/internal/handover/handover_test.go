@@ -43,7 +43,7 @@ func TestHandover_TriesAnotherVoterAfterOneDeclines(t *testing.T) {
 		electOnly(n, "n3")
 		coretest.Must(t, l.Handover.YieldLeadership(t.Context()))
 		coretest.Equal(t, "voters asked", n.Transport.Did("TimeoutNow"), []string{"n2", "n3"})
-		coretest.Equal(t, "transfers counted", l.Handover.TransferCount.Load(), 1)
+		coretest.Equal(t, "transfers counted", l.Handover.Count.Load(), 1)
 	})
 }
 
@@ -56,7 +56,7 @@ func TestHandover_AdmitsWritesWhileTheTargetCatchesUp(t *testing.T) {
 		electOnly(n, "n2")
 		before := n.Raft.LastIndex()
 		n.Transport.Progress.Set("n2", peerproto.Replication{Term: 1, Index: before - 1})
-		done := coretest.Go(func() error { return l.Handover.TransferWithin(TransferTimeout, "n2") })
+		done := coretest.Go(func() error { return l.Handover.YieldWithin(Timeout, "n2") })
 		coretest.Must(t, write(t.Context(), l))
 
 		n.Transport.Progress.Set("n2", peerproto.Replication{Term: 1, Index: before})
@@ -70,8 +70,8 @@ func TestHandover_AdmitsWritesWhileTheTargetCatchesUp(t *testing.T) {
 func TestHandover_BlocksWritesOnlyUntilTheElectionHasFailed(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Transport.OnTimeoutNow.Set(func(string) error { return nil })
-		done := coretest.Go(func() error { return l.Handover.TransferWithin(TransferTimeout, "n2") })
-		coretest.Says(t, l.Handover.TransferWithin(time.Millisecond, "n3"), "another leadership transfer")
+		done := coretest.Go(func() error { return l.Handover.YieldWithin(Timeout, "n2") })
+		coretest.Says(t, l.Handover.YieldWithin(time.Millisecond, "n3"), "another leadership transfer")
 		coretest.Is(t, write(t.Context(), l), command.ErrNotLeader)
 		coretest.Is(t, <-done, command.ErrNoTarget)
 		coretest.Must(t, write(t.Context(), l))
@@ -81,7 +81,7 @@ func TestHandover_BlocksWritesOnlyUntilTheElectionHasFailed(t *testing.T) {
 func TestHandover_ReportsThatAnotherVoterHasWon(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
 		n.Transport.OnTimeoutNow.Set(func(string) error { n.Follow("n3"); return nil })
-		coretest.Says(t, l.Handover.TransferWithin(TransferTimeout, "n2"), "n3 won the election instead of n2")
+		coretest.Says(t, l.Handover.YieldWithin(Timeout, "n2"), "n3 won the election instead of n2")
 	})
 }
 

@@ -21,6 +21,6 @@ func (l *Layer) Assemble(e *core.Env, p core.Parts, up core.Callbacks) {
 	l.Handover = Handover{
 		Env: e, transport: p.Transport, group: l.Group, cluster: &l.Cluster, reports: &l.Reports, raft: &l.Raft,
 		router: &l.Router, health: &l.Health,
-		transferring: make(chan struct{}, 1), disk: &l.DiskStatus,
+		turn: make(chan struct{}, 1), disk: &l.DiskStatus,
 	}
 }

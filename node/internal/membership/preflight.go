@@ -62,13 +62,13 @@ func preflightOne(ctx context.Context, t core.Caller, addr string, me Candidate,
 	return err == nil, err
 }
 
-// findCopyTimeout is how long FindCopy searches. It gives members that were started together with
+// findCloneTimeout is how long FindClone searches. It gives members that were started together with
 // this node time to come up, and distant members time to respond.
-const findCopyTimeout = 10 * time.Second
+const findCloneTimeout = 10 * time.Second
 
-// FindCopy searches the addresses in cfg.Join for another member of the cluster, from which a node
+// FindClone searches the addresses in cfg.Join for another member of the cluster, from which a node
 // without local state could get a state transfer. It returns nil if it finds one.
-func FindCopy(ctx context.Context, cfg core.Config, clusterID string, t core.Caller) error {
+func FindClone(ctx context.Context, cfg core.Config, clusterID string, t core.Caller) error {
 	began := time.Now()
 	me := Candidate{Member: cfg.Self, ClusterID: clusterID}
 	problem := errors.New("no --join address is given")
@@ -84,7 +84,7 @@ func FindCopy(ctx context.Context, cfg core.Config, clusterID string, t core.Cal
 				problem = fmt.Errorf("%s is not a member of this cluster", addr)
 			}
 		}
-		if len(cfg.Join) == 0 || time.Since(began) >= core.AnySiteTimeout(t, findCopyTimeout) || !retry.Sleep(ctx, time.Second) {
+		if len(cfg.Join) == 0 || time.Since(began) >= core.AnySiteTimeout(t, findCloneTimeout) || !retry.Sleep(ctx, time.Second) {
 			return problem
 		}
 	}

@@ -139,7 +139,7 @@ func (ro *Roster) awaitReport(ctx context.Context, id string, revision uint64) {
 	defer cancel()
 	for {
 		r, ok := ro.reports.Get(id)
-		if !ok || r.Revision >= revision || ro.Cfg.Clock.Monotonic()-r.At > core.ReportGrace || core.Pause(ctx) != nil {
+		if !ok || r.Revision >= revision || ro.Cfg.Clock.Monotonic()-r.At > core.ReportGrace || core.AwaitRetry(ctx) != nil {
 			return
 		}
 	}

@@ -37,7 +37,7 @@ type StateTransfer struct {
 	identity  core.Identity
 	transport interface {
 		core.Caller
-		core.CopyFetcher
+		core.TransferFetcher
 	}
 	traffic   *core.Traffic
 	cluster   *core.ClusterView
@@ -57,8 +57,8 @@ type StateTransfer struct {
 	nextFetch time.Time  // guarded by mu; see deferralPause
 }
 
-// Copy implements node.Node.Copy.
-func (tr *StateTransfer) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
+// ServeTransfer implements node.Node.ServeTransfer.
+func (tr *StateTransfer) ServeTransfer(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
 	if err := tr.guard.StateError(); err != nil {
 		return err
 	}
@@ -72,8 +72,8 @@ func (tr *StateTransfer) Copy(ctx context.Context, from command.Hello, req []byt
 	return tr.state.WriteTransfer(ctx, req, tr.traffic.CountTransfer(w, from.ID))
 }
 
-// OfferCopy implements node.Node.OfferCopy.
-func (tr *StateTransfer) OfferCopy(ctx context.Context, to string) error {
+// OfferTransfer implements node.Node.OfferTransfer.
+func (tr *StateTransfer) OfferTransfer(ctx context.Context, to string) error {
 	defer tr.logKeeper.ExtendLog()()
 	_, err := tr.transport.Call(ctx, to, core.MethodFetch, tr.shortcuts.fetchRequest(to))
 	if err != nil && ctx.Err() == nil {
@@ -110,7 +110,7 @@ func (tr *StateTransfer) Fetch(ctx context.Context, from string, journalsCanWait
 			retry.Sleep(ctx, wait) // receive reports a cancellation
 		}
 		c, err := tr.receive(ctx, false, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
-			return tr.transport.FetchCopy(ctx, tr.fetchFrom.Load().(string), req)
+			return tr.transport.FetchTransfer(ctx, tr.fetchFrom.Load().(string), req)
 		})
 		if c.Kind == command.CopyFull && tr.state.Revision() > 0 {
 			tr.nextFetch = time.Now().Add(deferralPause)
@@ -171,7 +171,7 @@ func (tr *StateTransfer) receive(ctx context.Context, full bool, open opener) (c
 		if err := tr.state.RoomForTransfer(); err != nil {
 			return command.CatchUp{}, err
 		}
-		req := tr.state.CopyRequest(full)
+		req := tr.state.TransferRequest(full)
 		if !bytes.Equal(req, before) {
 			tries, rejected, corrupt, before = 0, 0, 0, req
 			backoff.Reset()
@@ -249,7 +249,7 @@ func (tr *StateTransfer) replaceState(ctx context.Context, from string) error {
 // memberOpener returns an opener for state transfers from the member with the given ID.
 func (tr *StateTransfer) memberOpener(id string) opener {
 	return func(ctx context.Context, req []byte) (io.ReadCloser, error) {
-		return tr.transport.FetchCopy(ctx, id, req)
+		return tr.transport.FetchTransfer(ctx, id, req)
 	}
 }
 

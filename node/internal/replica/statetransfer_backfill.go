@@ -50,7 +50,7 @@ func (tr *StateTransfer) backfill(probes func(time.Time) core.Results) error {
 			context.AfterFunc(ctx, func() { stop() })
 			r := yieldingReader{ctx: ctx, probes: probes}
 			r.yield()
-			r.ReadCloser, err = tr.transport.FetchCopy(ctx, from, req)
+			r.ReadCloser, err = tr.transport.FetchTransfer(ctx, from, req)
 			return r, err
 		})
 		if err == nil || tr.Ctx.Err() != nil || tr.pauser.Paused() {

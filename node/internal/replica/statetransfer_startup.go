@@ -54,7 +54,7 @@ func (tr *StateTransfer) RepairFrom(ctx context.Context, addr string, full bool)
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	c, err := tr.receive(ctx, full, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
-		return tr.transport.FetchCopyAddr(ctx, addr, req)
+		return tr.transport.FetchTransferAddr(ctx, addr, req)
 	})
 	if err == nil && c.Kind == command.CopyFull {
 		err = tr.state.InstallTransfer(false)
@@ -88,7 +88,7 @@ func (tr *StateTransfer) StartupDelta(ctx context.Context) error {
 		}
 		began := tr.Cfg.Clock.Monotonic()
 		c, bytes, err := tr.receiveOnce(ctx, req, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
-			r, err := tr.transport.FetchCopyAddr(ctx, addr, req)
+			r, err := tr.transport.FetchTransferAddr(ctx, addr, req)
 			if err == nil {
 				giveUp.Stop()
 			}

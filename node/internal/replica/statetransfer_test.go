@@ -25,7 +25,7 @@ type scriptedState struct {
 
 func (s *scriptedState) RoomForTransfer() error { return s.noRoom }
 
-func (s *scriptedState) CopyRequest(full bool) []byte {
+func (s *scriptedState) TransferRequest(full bool) []byte {
 	if full {
 		return []byte{'f', s.reached}
 	}
@@ -143,7 +143,7 @@ func TestReceive_DoesNotRetryOnFullDisk(t *testing.T) {
 
 func TestStateTransfer_SendsNoStateThatHadDivergedBeforeARestart(t *testing.T) {
 	coretest.Run(t, func(t *testing.T, n *coretest.Node, l *Layer) {
-		coretest.Is(t, l.Transfers.Copy(t.Context(), command.Hello{ID: "n2"}, n.Store.CopyRequest(true), io.Discard), command.ErrDiverged)
+		coretest.Is(t, l.Transfers.ServeTransfer(t.Context(), command.Hello{ID: "n2"}, n.Store.TransferRequest(true), io.Discard), command.ErrDiverged)
 	}, func(n *coretest.Node) { _ = n.Identity.SetDiverged(1) })
 }
 

@@ -104,7 +104,7 @@ func (vf *Verifier) compareOnce(ctx context.Context, leader string) error {
 			return errNotComparable
 		}
 		// The leader may still be applying committed entries, or the leader may have changed.
-		if err := core.Pause(ctx); err != nil {
+		if err := core.AwaitRetry(ctx); err != nil {
 			return err
 		}
 		leader = cmp.Or(vf.cluster.LeaderID(), leader)

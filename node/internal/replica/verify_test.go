@@ -17,7 +17,7 @@ func newPeer(t *testing.T, n *coretest.Node) (*coretest.Node, *Layer) {
 	n.Transport.Respond(core.MethodOrigins, core.Origins{})
 	n.Transport.OnFetch.Set(func(ctx context.Context, to string, req []byte) ([]byte, error) {
 		var b bytes.Buffer
-		err := l.Transfers.Copy(ctx, n.Self(), req, &b)
+		err := l.Transfers.ServeTransfer(ctx, n.Self(), req, &b)
 		return b.Bytes(), err
 	})
 	return peer, l

@@ -128,7 +128,7 @@ func (r *SiteRules) origin(a *command.Author, c command.Command, node, site stri
 	// Earlier releases drop these fields from the author of a Transfer command, so their state
 	// would diverge. Those releases cannot be members if credentials are required or a site policy
 	// exists.
-	if _, transfer := c.(*command.Transfer); transfer && !r.proofsRequired && len(r.Policies) == 0 {
+	if _, transfer := c.(*command.RemoteCopy); transfer && !r.proofsRequired && len(r.Policies) == 0 {
 		with.Node, with.Site = "", ""
 	}
 	return &with
@@ -236,7 +236,7 @@ func (az *Authorizer) AuthorizeCall(ctx context.Context, from command.Hello, met
 	switch method {
 	case core.MethodRenew:
 		f.Action, f.Command = command.ActionRenew, &command.SessionDestroy{ID: string(req)}
-	case core.MethodTransfer, core.MethodRemove, core.MethodRemoveEdge, core.MethodReadmission, core.MethodAdmission:
+	case core.MethodHandover, core.MethodRemove, core.MethodRemoveEdge, core.MethodReadmission, core.MethodAdmission:
 		f.Action = command.ActionOperate
 	case core.MethodAckJournal:
 		var ack struct{ Name string }

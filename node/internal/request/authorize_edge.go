@@ -50,7 +50,7 @@ func (az *Authorizer) checkEdgeRequest(edge command.EdgeOrigin, subset command.S
 		return command.ErrForbidden.With("%.80q is not a registered edge of site %.80q", edge.Node, edge.Site)
 	case recordsOnlyUses(c):
 		return nil
-	case !command.IsData(c) || core.WithoutOnce(c).Kind() == command.KindTransfer:
+	case !command.IsData(c) || core.WithoutOnce(c).Kind() == command.KindRemoteCopy:
 		return command.ErrNotOnEdge.With("only keys and sessions can be changed through %s", edge.Node)
 	}
 	for op := range command.Ops(c) {

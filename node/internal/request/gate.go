@@ -69,7 +69,7 @@ func (wg *WriteGate) submit(ctx context.Context, w groupcommit.Write) (command.R
 				return res, err
 			}
 		}
-		if !w.Expires.IsZero() && time.Now().After(w.Expires) || core.Pause(ctx) != nil {
+		if !w.Expires.IsZero() && time.Now().After(w.Expires) || core.AwaitRetry(ctx) != nil {
 			return command.Result{}, errRestoring
 		}
 	}

@@ -153,7 +153,7 @@ func (wg *WriteGate) SubmitWithRoom(ctx context.Context, w groupcommit.Write, tr
 		if wg.cluster.Tenure() == nil {
 			return command.Result{}, command.ErrNotLeader
 		}
-		if !w.Expires.IsZero() && time.Now().After(w.Expires) || core.Pause(ctx) != nil {
+		if !w.Expires.IsZero() && time.Now().After(w.Expires) || core.AwaitRetry(ctx) != nil {
 			return command.Result{}, errDeletesAhead
 		}
 	}

@@ -59,7 +59,7 @@ func (pr *Proposer) Propose(ctx context.Context, c command.Command) (command.Res
 	}
 	ctx, detached := pr.router.WithDetachedWrite(ctx, c)
 	if !detached { // the probes of a detached learner always fail
-		if err := pr.availability.AwaitAvailability(ctx); err != nil {
+		if err := pr.availability.Await(ctx); err != nil {
 			return command.Result{}, notWritten(err)
 		}
 	}

@@ -147,7 +147,7 @@ func (sg *ShareGate) estimate(w *groupcommit.Write, quotas *ledger.Quotas) ledge
 				claim.Team = claim.Owner.Team(t.Root)
 			}
 		}
-	case *command.Transfer:
+	case *command.RemoteCopy:
 		if c.Mirror != "" { // quotas never reject a mirror
 			return claim
 		}

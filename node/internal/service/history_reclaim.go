@@ -79,7 +79,7 @@ func (cp *Compactor) spaceWanted() (want, least uint64) {
 	consider(d.State, d.Free)
 	others, _ := cp.cluster.Voters()
 	for _, id := range others {
-		switch r, ok := cp.reports.RecentReport(id); {
+		switch r, ok := cp.reports.Recent(id); {
 		case !ok:
 		case cp.disk.TransferRescues(r.Report):
 			want, least = math.MaxUint64, d.Reserve/reclaimMinShare

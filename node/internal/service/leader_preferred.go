@@ -97,5 +97,5 @@ func (ld *LeaderLoop) prefer() {
 	ld.Log.Info("transferring leadership to the preferred leader", "name", ld.cluster.NameOf(id), "id", id, "priority", better[id])
 	done := make(chan error, 1)
 	p.handed, p.handedAt, p.done = true, now, done
-	ld.Spawn(func() { done <- ld.handover.TransferWithin(handover.TransferTimeout, id) })
+	ld.Spawn(func() { done <- ld.handover.YieldWithin(handover.Timeout, id) })
 }

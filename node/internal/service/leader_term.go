@@ -99,7 +99,7 @@ func (ld *LeaderLoop) confirmService() {
 // command is applied. It then starts the work that only the leader does. It returns false if
 // leadership was lost in the meantime.
 func (ld *LeaderLoop) beginLeading(term uint64) bool {
-	_, ld.transfersBefore = ld.handover.Transfers()
+	_, ld.transfersBefore = ld.handover.Progress()
 	ld.transport.SetLeading(true)
 	ld.reports.Clear() // a late report from an earlier term would make a live member look dead
 	ld.verifier.TrustOwnState()
@@ -134,7 +134,7 @@ func (ld *LeaderLoop) endLeading() {
 	ld.transport.SetLeading(false)
 	ld.reports.Clear()
 	const event = "this node is no longer the leader"
-	switch running, finished := ld.handover.Transfers(); {
+	switch running, finished := ld.handover.Progress(); {
 	case running || finished != ld.transfersBefore:
 		ld.Log.Info(event, "because", "it is transferring leadership")
 	case ld.Ctx.Err() != nil:

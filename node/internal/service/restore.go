@@ -135,7 +135,7 @@ func (rs *Restorer) upToDate(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err == nil && rs.state.Level() == 0:
-			_ = core.Pause(ctx) // the next iteration reports a cancellation
+			_ = core.AwaitRetry(ctx) // the next iteration reports a cancellation
 		case !errors.Is(err, command.ErrNoLeader):
 			return err
 		}
@@ -264,7 +264,7 @@ func (rs *Restorer) awaitBuilt(ctx context.Context, id string, req []byte, silen
 			continue
 		}
 		away := id != rs.ID && (errors.Is(err, command.ErrOutcomeUnknown) || core.IsRetryable(err))
-		if !away || time.Since(heard) >= silence || core.Pause(ctx) != nil {
+		if !away || time.Since(heard) >= silence || core.AwaitRetry(ctx) != nil {
 			return err
 		}
 	}

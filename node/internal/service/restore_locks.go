@@ -108,7 +108,7 @@ func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.R
 			switch {
 			// The writes of a Transfer command are conditional, so its success does not prove that
 			// a key was deleted.
-			case c.Kind() == command.KindTransfer:
+			case c.Kind() == command.KindRemoteCopy:
 			case c.Kind() == command.KindWithdraw: // its success means that the session keeps the lock
 			case op.Verb == command.VerbDeleteTree:
 				o.trees[op.Key] = index

@@ -37,14 +37,14 @@ const (
 	// ledMemory is how long after losing leadership a node may still tell another voter to take
 	// over. It is needed because Raft steps down by itself when an append fails.
 	ledMemory = time.Second
-	// diskTransferInterval is the minimum time between two attempts to transfer leadership to a
+	// diskHandoverInterval is the minimum time between two attempts to transfer leadership to a
 	// voter with a better disk. Without it, the voters would pass leadership around while all their
 	// disks are busy.
-	diskTransferInterval = 10 * time.Second
-	// fullDiskTransferInterval replaces diskTransferInterval when the disk is full. It is shorter
+	diskHandoverInterval = 10 * time.Second
+	// fullDiskHandoverInterval replaces diskHandoverInterval when the disk is full. It is shorter
 	// because no client can add data until another voter leads, and because leadership is never
 	// transferred back to a full disk.
-	fullDiskTransferInterval = time.Second
+	fullDiskHandoverInterval = time.Second
 )
 
 // DiskMonitor monitors this node's disk, and moves leadership away when the disk hangs, fails,
@@ -70,8 +70,8 @@ type DiskMonitor struct {
 	// lastQuorumFree is the latest result of QuorumFree. While this node does not lead, it is the
 	// free space on its own disk.
 	lastQuorumFree atomic.Uint64
-	// transferring is set while leadership is being transferred to a voter with a better disk.
-	transferring atomic.Bool
+	// yielding is set while leadership is being transferred to a voter with a better disk.
+	yielding atomic.Bool
 	// led records the last term and time at which this node was seen to be the leader.
 	led atomic.Pointer[leading]
 }
@@ -105,7 +105,7 @@ func (dm *DiskMonitor) AwaitDiskFailure() {
 // diskHistory is the state that checkDisk keeps between calls.
 type diskHistory struct {
 	stalled   bool
-	passed    uint64        // the last term in which forceTransfer was called
+	passed    uint64        // the last term in which forceHandover was called
 	stalledAt time.Time     // when the disk last began to hang
 	probation time.Duration // length of the probation period after that hang
 	until     time.Time     // end of the probation period
@@ -142,7 +142,7 @@ func (dm *DiskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 		// chosen successor before that is published.
 		if term := dm.cluster.CurrentTerm(); dm.cluster.IsLeader() && w.passed != term {
 			w.passed = term
-			dm.forceTransfer()
+			dm.forceHandover()
 		}
 		if dm.Ineligible.Load() == nil {
 			why := error(command.ErrNotLeader.With("its disk is %s: an attempt to %s has been running for %v", d.State, d.Call, d.Stalled.Round(time.Millisecond)))
@@ -158,14 +158,14 @@ func (dm *DiskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) 
 	dm.cluster.SetLeaderHint(nil)
 	dm.Ineligible.Store(nil)
 	dm.Unsteady.Store(now.Before(w.until))
-	rest := diskTransferInterval
+	rest := diskHandoverInterval
 	if d.State == command.DiskFull {
-		rest = fullDiskTransferInterval
+		rest = fullDiskHandoverInterval
 	}
 	if dm.cluster.IsLeader() && now.Sub(w.tried) > rest && !d.State.Well() {
 		if to := dm.BetterDiskVoter(d); to != "" {
 			w.tried = now
-			dm.transferForDisk(to, d)
+			dm.yieldForDisk(to, d)
 		}
 	}
 }
@@ -212,18 +212,18 @@ func (dm *DiskMonitor) replaceable() bool {
 	})
 }
 
-// forceTransfer tells another voter to start an election at once, if this node leads or did so a
+// forceHandover tells another voter to start an election at once, if this node leads or did so a
 // moment ago. It bypasses this node's Raft instance, which can no longer transfer leadership. It
 // returns after the attempt to notify the first candidate, and tries further candidates in the
 // background until a new leader is known.
-func (dm *DiskMonitor) forceTransfer() {
+func (dm *DiskMonitor) forceHandover() {
 	led := dm.led.Load()
 	// Raft steps down on its own when an append fails, so recent leadership counts too.
 	if led == nil || time.Since(led.at) > ledMemory || dm.cluster.CurrentTerm() != led.term || !dm.replaceable() {
 		return
 	}
 	dm.mute.Store(true)
-	others := dm.handover.TransferCandidates()
+	others := dm.handover.Candidates()
 	logged := make(chan struct{})
 	dm.Spawn(func() {
 		for i, id := range others {
@@ -237,7 +237,7 @@ func (dm *DiskMonitor) forceTransfer() {
 			}
 			dm.Log.Warn("transferred leadership because of a disk fault", "to", dm.cluster.NameOf(id))
 			for began := time.Now(); time.Since(began) < handover.ElectionWait; {
-				if dm.findLeader(); dm.cluster.HasLeaderHint() || core.Pause(dm.Ctx) != nil {
+				if dm.findLeader(); dm.cluster.HasLeaderHint() || core.AwaitRetry(dm.Ctx) != nil {
 					return
 				}
 			}
@@ -294,7 +294,7 @@ func (dm *DiskMonitor) findLeader() {
 // there is none. The voter must have recently reported that it is caught up, and must have a
 // clearly better disk.
 func (dm *DiskMonitor) BetterDiskVoter(d command.Disk) string {
-	for _, id := range dm.handover.TransferCandidates() {
+	for _, id := range dm.handover.Candidates() {
 		r, ok := dm.reports.Get(id)
 		// Writes are blocked while the target catches up, which is acceptable only if this disk is
 		// full.
@@ -338,16 +338,16 @@ func (dm *DiskMonitor) anyBetterDisk(d command.Disk) bool {
 	})
 }
 
-// transferForDisk starts a leadership transfer to a voter with a better disk, unless one is already
+// yieldForDisk starts a leadership transfer to a voter with a better disk, unless one is already
 // running.
-func (dm *DiskMonitor) transferForDisk(to string, d command.Disk) {
-	if !dm.transferring.CompareAndSwap(false, true) {
+func (dm *DiskMonitor) yieldForDisk(to string, d command.Disk) {
+	if !dm.yielding.CompareAndSwap(false, true) {
 		return
 	}
 	dm.Log.Warn("transferring leadership to a voter with a healthier disk", "to", dm.cluster.NameOf(to), "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
 	dm.Spawn(func() {
-		defer dm.transferring.Store(false)
-		if err := dm.handover.TransferWithin(handover.BriefTransferTimeout, to); err != nil {
+		defer dm.yielding.Store(false)
+		if err := dm.handover.YieldWithin(handover.BriefTimeout, to); err != nil {
 			dm.Log.Warn("cannot transfer leadership", "to", dm.cluster.NameOf(to), "error", err)
 		}
 	})
@@ -366,7 +366,7 @@ func (dm *DiskMonitor) CheckWrite(w groupcommit.Write) error {
 		return nil
 	case d.State != command.DiskFull:
 		return command.ErrDiskFull.With("too few voters have more than the reserved %d MiB of free space (--disk-reserve)", d.Reserve>>20)
-	case dm.transferring.Load(), dm.anyBetterDisk(d):
+	case dm.yielding.Load(), dm.anyBetterDisk(d):
 		return command.ErrNotLeader.With("its disk is full")
 	default:
 		return command.ErrDiskFull.With("%s has %d MiB free and reserves %d MiB (--disk-reserve); writes resume at %d to %d MiB",
@@ -380,7 +380,7 @@ func (dm *DiskMonitor) DiskFailed(err error) {
 	dm.DiskFailure.Store(true)
 	dm.Fail(err, false)
 	dm.group.RejectPending()
-	dm.forceTransfer()
+	dm.forceHandover()
 	if err := dm.raft.ShutdownRaft(); err != nil {
 		dm.Log.Warn("cannot shut down Raft", "error", err)
 	}

@@ -17,7 +17,7 @@ func (dm *DiskMonitor) QuorumIsFull() bool {
 	others, self := dm.cluster.Voters()
 	full, roomy, leads := 0, self, dm.cluster.Tenure()
 	for _, id := range others {
-		switch r, ok := dm.reports.RecentReport(id); {
+		switch r, ok := dm.reports.Recent(id); {
 		case ok && r.Disk == command.DiskFull:
 			full++
 		case ok && !r.Disk.Down(), !ok && (leads == nil || dm.Cfg.Clock.Monotonic()-leads.Since < core.ReportTTL):
@@ -37,7 +37,7 @@ func (dm *DiskMonitor) QuorumFree(d command.Disk) uint64 {
 	}
 	var free []uint64
 	for _, id := range others {
-		if r, ok := dm.reports.RecentReport(id); ok && (r.FreeMiB > 0 || r.Disk == command.DiskFull) {
+		if r, ok := dm.reports.Recent(id); ok && (r.FreeMiB > 0 || r.Disk == command.DiskFull) {
 			free = append(free, r.FreeMiB<<20)
 		} else {
 			free = append(free, math.MaxUint64)

@@ -169,7 +169,7 @@ func (jr *JournalTracker) AwaitJournals(ctx context.Context, names []string, nee
 	defer cancel()
 	for len(have) < need && time.Now().Before(end) && ctx.Err() == nil {
 		got, err := core.AskLeader(ctx, jr.router, core.MethodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.AwaitAcks)
-		if err != nil && core.Pause(ctx) != nil {
+		if err != nil && core.AwaitRetry(ctx) != nil {
 			break
 		}
 		if len(got) > len(have) {

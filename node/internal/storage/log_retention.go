@@ -42,7 +42,7 @@ type LogKeeper struct {
 	// retention records the growth of the log over time.
 	retention retention
 	logHolds  atomic.Int64 // number of repairs in progress; see HoldLog
-	offers    atomic.Int64 // number of calls of OfferCopy in progress; see ExtendLog
+	offers    atomic.Int64 // number of calls of OfferTransfer in progress; see ExtendLog
 	budgetMu  sync.Mutex   // held while Raft's configuration is updated
 	trimMu    wake.Mutex   // held by trimLog; see BlockTrimming
 }
