@@ -5,7 +5,7 @@ var cliImports = []rule{
 	{"internal/cli/otlp", nil,
 		"it exports spans, whatever they describe"},
 	{"internal/cli/cliutil", []string{
-		"client", "command", "internal/transfer", "internal/util/atomicfile", "internal/util/bytesutil",
+		"client", "command", "internal/remotecopy", "internal/util/atomicfile", "internal/util/bytesutil",
 		"internal/util/problem", "internal/util/termsafe", "internal/util/units", "store/datadir",
 	},
 		"it has the helpers that all commands share"},
@@ -32,7 +32,7 @@ var cliImports = []rule{
 	{"internal/cli/kvexport", []string{"client", "command", "internal/cli/cliutil"},
 		"it defines a file format"},
 	{"internal/cli/guard", []string{
-		"client", "command", "internal/cli/cliutil", "internal/security/acl", "internal/transfer", "internal/util/problem",
+		"client", "command", "internal/cli/cliutil", "internal/security/acl", "internal/remotecopy", "internal/util/problem",
 	},
 		"its checks serve several command groups, so it depends on none"},
 	{"internal/cli/consistency", []string{
@@ -47,7 +47,7 @@ var cliImports = []rule{
 		"it describes files, whichever command has written them"},
 	{"internal/cli/keyfile", []string{
 		"command", "internal/cli/cliutil", "internal/cli/guard", "internal/cli/kvexport", "internal/cli/origin",
-		"internal/transfer", "internal/transfer/foreign", "internal/util/problem", "store/snapfile",
+		"internal/remotecopy", "internal/remotecopy/foreign", "internal/util/problem", "store/snapfile",
 	},
 		"it reads files for several command groups"},
 	{"internal/cli/undohint", []string{"client", "internal/cli/cliutil", "internal/cli/kvexport"},
@@ -108,21 +108,21 @@ var cliImports = []rule{
 		"it restores from the journals that backupcmd opens, and from snapshot files"},
 	{"internal/cli/jobscmd", []string{
 		"client", "command", "internal/cli/cliutil", "internal/cli/display", "internal/cli/guard", "internal/cli/keyfile",
-		"internal/cli/kvexport", "internal/cli/origin", "internal/transfer", "internal/transfer/foreign",
-		"internal/transfer/jobs", "internal/util/problem", "internal/util/retry", "internal/util/units",
+		"internal/cli/kvexport", "internal/cli/origin", "internal/remotecopy", "internal/remotecopy/foreign",
+		"internal/remotecopy/jobs", "internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
 		"it starts jobs, or runs their tasks itself"},
 	{"internal/cli/filescmd", []string{
 		"client", "command", "internal/cli/cliutil", "internal/cli/consistency", "internal/cli/follow",
 		"internal/cli/guard", "internal/cli/origin", "internal/cli/undohint", "internal/configfiles/document",
-		"internal/configfiles/keydir", "internal/configfiles/keysync", "internal/transfer", "internal/util/bytesutil",
+		"internal/configfiles/keydir", "internal/configfiles/keysync", "internal/remotecopy", "internal/util/bytesutil",
 		"internal/util/problem", "internal/util/retry", "internal/util/units",
 	},
 		"it leaves planning and file formats to configfiles"},
 	{"internal/cli/kvcmd", []string{
 		"client", "command", "internal/cli/cliutil", "internal/cli/consistency", "internal/cli/display",
 		"internal/cli/filescmd", "internal/cli/follow", "internal/cli/guard", "internal/cli/keyfile",
-		"internal/cli/kvexport", "internal/cli/origin", "internal/cli/undohint", "internal/transfer/foreign",
+		"internal/cli/kvexport", "internal/cli/origin", "internal/cli/undohint", "internal/remotecopy/foreign",
 		"internal/util/problem", "internal/util/retry", "internal/util/termsafe", "internal/util/units",
 	},
 		"it reads and writes keys, and includes the subcommands of filescmd"},

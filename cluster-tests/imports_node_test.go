@@ -102,7 +102,7 @@ var nodeImports = []rule{
 		"it reaches a member's store only through interfaces, and knows nothing about HTTP"},
 	{"internal/agent", []string{
 		"command", "docs", "fsm", "http", "internal/backup", "internal/homeclock", "internal/peerproto", "internal/security/acl",
-		"internal/security/pki", "internal/security/tlsnet", "internal/share", "internal/transfer", "internal/transfer/jobs",
+		"internal/security/pki", "internal/security/tlsnet", "internal/share", "internal/remotecopy", "internal/remotecopy/jobs",
 		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/problem", "internal/util/retry", "internal/util/wake",
 		"node", "readreplica", "readreplica/edge", "store", "store/datadir", "store/disk", "store/raftlog",
 		"store/subset", "transport",

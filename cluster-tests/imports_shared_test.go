@@ -79,16 +79,16 @@ var sharedImports = []rule{
 		"it converts between text and records, and does no I/O"},
 	{"internal/configfiles/keydir", []string{"command", "internal/util/atomicfile", "internal/util/problem", "internal/util/units"},
 		"it converts between files and records, and knows nothing about the network"},
-	{"internal/transfer", []string{
+	{"internal/remotecopy", []string{
 		"command", "internal/keyplan", "internal/security/acl", "internal/share", "internal/util/bytesutil", "internal/util/retry", "store/disk",
 	},
 		"it compares and copies between stores, in a node or in the CLI"},
-	{"internal/transfer/foreign", []string{
-		"command", "internal/transfer", "internal/util/bytesutil", "internal/util/wake",
+	{"internal/remotecopy/foreign", []string{
+		"command", "internal/remotecopy", "internal/util/bytesutil", "internal/util/wake",
 	},
 		"it holds all knowledge of Consul's and etcd's servers and files"},
-	{"internal/transfer/jobs", []string{
-		"command", "internal/peerproto", "internal/tasklease", "internal/transfer", "internal/transfer/foreign",
+	{"internal/remotecopy/jobs", []string{
+		"command", "internal/peerproto", "internal/tasklease", "internal/remotecopy", "internal/remotecopy/foreign",
 		"internal/util/atomicfile", "internal/util/bytesutil", "internal/util/retry",
 	},
 		"it declares the interface that it needs from a node"},

@@ -90,7 +90,7 @@ func useMirrorCopy(b *store.Batch) bool {
 	return b.HasUsedLevel(command.LevelFleets)
 }
 
-// noteCursor updates the Copy of mirrors[i] from an encoded transfer.Cursor. A resync leaves it as it is, because a
+// noteCursor updates the Copy of mirrors[i] from an encoded remotecopy.Cursor. A resync leaves it as it is, because a
 // mirror from Consul resyncs after every change, and each change of the setting goes to the edges.
 func noteCursor(b *store.Batch, mirrors []command.Mirror, i int, encoded []byte) error {
 	var cursor struct {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 // keyPath is the path prefix of requests for keys.
@@ -184,7 +184,7 @@ var routeTable = []route{
 	{"PUT", "/v1/jobs/:id/switch", jobHandler((*jobRequest).switchOver), ruleOperatorWrite, options{params: set(paramForce, paramStrict), action: "started switching a mirror over to its target"}},
 	{"GET", "/v1/mirrors", (*Server).getMirrors, ruleOperatorRead, options{params: paramsOfConsistency}},
 	{"DELETE", "/v1/mirrors/*id", (*Server).deleteMirror, ruleOperatorWrite, options{params: set(paramStrict), action: "detached a mirror; its keys are now writable"}},
-	{"POST", transfer.Path, (*Server).postRemoteCopy, ruleData, options{}},
+	{"POST", remotecopy.Path, (*Server).postRemoteCopy, ruleData, options{}},
 
 	// Status.
 	{"GET", "/v1/status/leader", (*Server).getLeader, ruleOpen, options{tolerated: paramsOfConsulStatus, edge: true}},

@@ -5,8 +5,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
-	"github.com/holdfast-db/holdfast/internal/transfer"
-	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/remotecopy/jobs"
 )
 
 // newJobs creates the manager that runs sends and mirrors. r.api, which authorizes their tokens, is
@@ -14,7 +14,7 @@ import (
 func (r *nodeRun) newJobs(n jobs.Node) *jobs.Manager {
 	return jobs.New(jobs.Config{
 		Node: n, Self: r.info.self, Dir: r.cfg.DataDir, MayRun: r.node.MayRunJobs,
-		Server: func(a command.Author) *transfer.Server { return r.api.CopyServer(a) },
+		Server: func(a command.Author) *remotecopy.Server { return r.api.CopyServer(a) },
 		Dial:   r.host.dial, WANRate: r.cfg.WANRate, Log: r.log.Named("jobs"),
 	})
 }

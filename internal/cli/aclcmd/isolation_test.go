@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 func TestACL_TokensAreIsolated(t *testing.T) {
@@ -64,11 +64,11 @@ func TestACL_TokensAreIsolated(t *testing.T) {
 		}
 	})
 	t.Run("a transfer does not reveal the lineage", func(t *testing.T) {
-		link, err := transfer.NewLink(command.Endpoint{Addresses: []string{"http://" + l.Config.HTTP}, Credentials: command.Credentials{Token: team}}, transfer.Network{})
+		link, err := remotecopy.NewLink(command.Endpoint{Addresses: []string{"http://" + l.Config.HTTP}, Credentials: command.Credentials{Token: team}}, remotecopy.Network{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		reply, err := link.Call(t.Context(), &transfer.Request{Scope: command.Scope{Prefix: "a/"}, Snapshot: &transfer.SnapshotOptions{}})
+		reply, err := link.Call(t.Context(), &remotecopy.Request{Scope: command.Scope{Prefix: "a/"}, Snapshot: &remotecopy.SnapshotOptions{}})
 		if err != nil {
 			t.Fatal(err)
 		}

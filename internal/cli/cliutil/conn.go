@@ -18,7 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -272,7 +272,7 @@ const LookupTimeout = 5 * time.Second
 
 // CompleteEndpoint uses the connection flags to fill in any addresses, token and TLS settings that
 // e lacks.
-func CompleteEndpoint(f Conn, e *command.Endpoint, n *transfer.Network) (err error) {
+func CompleteEndpoint(f Conn, e *command.Endpoint, n *remotecopy.Network) (err error) {
 	if !e.Local() {
 		f.Addresses = e.Addresses
 	}

@@ -26,7 +26,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keydir"
 	"github.com/holdfast-db/holdfast/internal/configfiles/keysync"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/units"
@@ -114,7 +114,7 @@ func (f *followFlags) run(cmd *cobra.Command, prefix string, target followTarget
 	var previous []command.Record
 	readOrigin := origin.Reader(cmd, f.conn, c, target.path)
 	reported := map[string]bool{droppedTypes: target.typed || !cliutil.Strict()}
-	var gaps *transfer.MirrorGaps
+	var gaps *remotecopy.MirrorGaps
 	held := 0 // the number of keys in the files, if it is known
 	if last := replacedDocument(target.path); last.Prefix == prefix && !isEmptyFile(target.path) {
 		held = last.Keys
@@ -646,7 +646,7 @@ const newerFilesHelp = `If the keys may be older than the existing files, and no
 nothing is written unless --stale is set.`
 
 // guardMirrorGaps objects to writing an unfinished copy, and to dropping local values that a mirror may have left out.
-func (f *followFlags) guardMirrorGaps(cmd *cobra.Command, gaps *transfer.MirrorGaps, target followTarget, records []command.Record) error {
+func (f *followFlags) guardMirrorGaps(cmd *cobra.Command, gaps *remotecopy.MirrorGaps, target followTarget, records []command.Record) error {
 	if gaps == nil {
 		return nil
 	}
@@ -662,7 +662,7 @@ func (f *followFlags) guardMirrorGaps(cmd *cobra.Command, gaps *transfer.MirrorG
 		switch {
 		// If this cluster has supplied the file, then its key was really deleted.
 		case file.deleted && gaps.Contains(file.becomes) && origin.KeyNoteAt(file.path).Cluster != source.Cluster:
-			return cliutil.Guard(cmd, "force", cliutil.Printable(file.path)+" "+transfer.WouldDeleteUncovered, "skip such files with --exclude, "+advice)
+			return cliutil.Guard(cmd, "force", cliutil.Printable(file.path)+" "+remotecopy.WouldDeleteUncovered, "skip such files with --exclude, "+advice)
 		case file.becomes == "" && !gaps.Unfinished && !file.Partial && file.Cluster != source.Cluster && len(origin.RegularContents(file.path)) > 0 && !cliutil.AllSet(cmd, "force"):
 			return cliutil.Guard(cmd, "partial", file.path+" would be replaced, although it may have values that the mirror leaves out", advice)
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 // LostAttributes collects the keys from which a command removes an attribute that its user has not mentioned.
@@ -55,7 +55,7 @@ func (l *LostAttributes) AddPreviewed(spec *command.JobSpec, k command.KeyResult
 		return
 	}
 	target := &spec.To[k.Target]
-	if k.Detail == transfer.WouldOverwriteHeld {
+	if k.Detail == remotecopy.WouldOverwriteHeld {
 		l.held = append(l.held, target.Prefix+k.Key)
 	}
 	switch {

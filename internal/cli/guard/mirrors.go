@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 // mirrorAdviceTimeout limits the delay of a read for the sake of a warning, as when a node hangs.
@@ -19,7 +19,7 @@ const mirrorAdviceTimeout = 500 * time.Millisecond
 
 // FindMirrorGaps returns the keys under prefix that mirrors may have left out, or nil if none is known.
 // It reads the local replica of the node at address, or of any node if that is "", so it needs no leader.
-func FindMirrorGaps(ctx context.Context, conn cliutil.Conn, c *client.Client, prefix, address string) *transfer.MirrorGaps {
+func FindMirrorGaps(ctx context.Context, conn cliutil.Conn, c *client.Client, prefix, address string) *remotecopy.MirrorGaps {
 	ctx, cancel := context.WithTimeout(ctx, cliutil.LookupTimeout)
 	defer cancel()
 	token, err := c.Secret(ctx) // avoids a second login
@@ -29,24 +29,24 @@ func FindMirrorGaps(ctx context.Context, conn cliutil.Conn, c *client.Client, pr
 	if address != "" {
 		conn.Addresses = []string{address}
 	}
-	endpoint, network := command.Endpoint{Credentials: command.Credentials{Token: token}}, transfer.Network{}
+	endpoint, network := command.Endpoint{Credentials: command.Credentials{Token: token}}, remotecopy.Network{}
 	if cliutil.CompleteEndpoint(conn, &endpoint, &network) != nil {
 		return nil
 	}
-	link, err := transfer.NewLink(endpoint, network)
+	link, err := remotecopy.NewLink(endpoint, network)
 	if err != nil {
 		return nil
 	}
 	defer link.Close()
-	store := &transfer.Cluster{Scope: command.Scope{Prefix: strings.TrimLeft(prefix, "/")}, Call: link.Call, Stale: true}
-	return transfer.FindMirrorGaps(ctx, store, func() bool {
+	store := &remotecopy.Cluster{Scope: command.Scope{Prefix: strings.TrimLeft(prefix, "/")}, Call: link.Call, Stale: true}
+	return remotecopy.FindMirrorGaps(ctx, store, func() bool {
 		_, meta, _ := c.Count(ctx, strings.TrimLeft(prefix, "/"), client.Stale())
 		return meta.UnfinishedMirror
 	})
 }
 
 // WarnOfMirrorGaps warns and returns true unless gaps is nil.
-func WarnOfMirrorGaps(cmd *cobra.Command, gaps *transfer.MirrorGaps, prefix string) bool {
+func WarnOfMirrorGaps(cmd *cobra.Command, gaps *remotecopy.MirrorGaps, prefix string) bool {
 	if gaps != nil {
 		cliutil.Warner(cmd)(fmt.Sprintf("the output is partial, because the keys under %q come from a mirror that does not cover the whole prefix; holdfast mirrors names their owner", prefix))
 	}

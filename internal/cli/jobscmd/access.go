@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 // localized returns spec with "here" in place of the addresses of this cluster. clusters is command.Job.Clusters, or nil.
@@ -173,7 +173,7 @@ type fileSource struct {
 }
 
 // checkOrigin checks the ACL modes of the task's stores, and prepares fileSource.guard.
-func (d *directTask) checkOrigin(from transfer.Info, to []transfer.Info) error {
+func (d *directTask) checkOrigin(from remotecopy.Info, to []remotecopy.Info) error {
 	file := &d.flags.file
 	file.foreign = make([]string, len(to))
 	for i, e := range d.Spec.To {
@@ -191,7 +191,7 @@ func (d *directTask) checkOrigin(from transfer.Info, to []transfer.Info) error {
 		}
 	}
 	from.Cluster, from.ACLMode = cmp.Or(from.Cluster, file.Cluster), from.ACLMode.AtLeast(file.Mode)
-	return origin.GuardExposure(d.report.cmd, jobExposure(&d.Spec, transfer.ACLModes(from, to...)))
+	return origin.GuardExposure(d.report.cmd, jobExposure(&d.Spec, remotecopy.ACLModes(from, to...)))
 }
 
 // needsPreview reports whether guard could object even though --force is set.

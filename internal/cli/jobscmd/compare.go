@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -21,7 +21,7 @@ type compareSide struct {
 	endpoint  command.Endpoint
 	hasPrefix bool // the argument names its own prefix
 	file      string
-	store     transfer.Store
+	store     remotecopy.Store
 }
 
 // NewCompareCommand returns the command "holdfast compare".
@@ -88,7 +88,7 @@ outside strict mode.
 			if err := cmp.Or(a.open(cmd, d, &b), b.open(cmd, d, &a)); err != nil {
 				return err
 			}
-			d.From, d.To, d.notes = from.store, []transfer.Store{to.store}, nil
+			d.From, d.To, d.notes = from.store, []remotecopy.Store{to.store}, nil
 			f.compared = &from.endpoint
 			d.source, d.Spec.To = from.endpoint, []command.Endpoint{to.endpoint}
 			d.Spec.From.System, d.Spec.From.Credentials = from.endpoint.System, from.endpoint.Credentials

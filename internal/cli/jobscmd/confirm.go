@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
+	"github.com/holdfast-db/holdfast/internal/remotecopy/jobs"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

@@ -20,9 +20,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
-	"github.com/holdfast-db/holdfast/internal/transfer"
-	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
-	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
+	"github.com/holdfast-db/holdfast/internal/remotecopy/jobs"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -35,10 +35,10 @@ var directRetryTimeout = time.Minute
 // is needed for local files, which no node can read, and it lets users compare without operator
 // rights.
 type directTask struct {
-	transfer.Task
+	remotecopy.Task
 	flags   *jobFlags
 	report  *jobReport
-	network transfer.Network
+	network remotecopy.Network
 	stale   bool
 	notes   []string
 	export  kvexport.Extent // set if the task reads an export file
@@ -55,10 +55,10 @@ type directTask struct {
 }
 
 func (f *jobFlags) newDirectTask(cmd *cobra.Command) *directTask {
-	d := &directTask{flags: f, source: f.spec.From, began: time.Now(), Task: transfer.Task{Spec: f.spec, Counter: &transfer.Counter{}}}
+	d := &directTask{flags: f, source: f.spec.From, began: time.Now(), Task: remotecopy.Task{Spec: f.spec, Counter: &remotecopy.Counter{}}}
 	d.report = newJobReport(cmd, &f.conn, &d.Spec, f.quiet)
 	d.Counter.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary reports the error
-	d.network = transfer.Network{Limits: transfer.NewLimit(f.spec.Rate), Count: d.Counter.Wire, Reason: f.spec.Reason}
+	d.network = remotecopy.Network{Limits: remotecopy.NewLimit(f.spec.Rate), Count: d.Counter.Wire, Reason: f.spec.Reason}
 	if f.spec.Mode == command.ModeMove {
 		d.network.Reason = f.spec.WriteReason()
 	}
@@ -75,27 +75,27 @@ func (d *directTask) close() {
 // have on the other side of the transfer. For the local cluster, the command's token and
 // certificates are used wherever the endpoint specifies none. If the argument own is true, the same
 // applies to any Holdfast cluster.
-func (d *directTask) open(e command.Endpoint, under string, own bool) (transfer.Store, error) {
+func (d *directTask) open(e command.Endpoint, under string, own bool) (remotecopy.Store, error) {
 	d.probes = append(d.probes, func(except string) bool {
 		excluded, err := d.openScope(e, command.Scope{Prefix: e.Prefix + except}, under+except, own)
-		return err != nil || !transfer.IsUnused(d.report.cmd.Context(), excluded)
+		return err != nil || !remotecopy.IsUnused(d.report.cmd.Context(), excluded)
 	})
 	return d.openScope(e, command.Scope{Prefix: e.Prefix, Except: d.Spec.Except}, under, own)
 }
 
-func (d *directTask) openScope(e command.Endpoint, scope command.Scope, under string, own bool) (transfer.Store, error) {
+func (d *directTask) openScope(e command.Endpoint, scope command.Scope, under string, own bool) (remotecopy.Store, error) {
 	network := d.network
 	if e.System == "" && (own || e.Local()) {
 		if err := cliutil.CompleteEndpoint(d.flags.conn, &e, &network); err != nil {
 			return nil, err
 		}
 	}
-	link, err := transfer.NewLink(e, network)
+	link, err := remotecopy.NewLink(e, network)
 	if err != nil {
 		return nil, err
 	}
 	if d.closers = append(d.closers, link.Close); e.System == "" {
-		return &transfer.Cluster{Scope: scope, Call: link.Call, Stale: d.stale}, nil
+		return &remotecopy.Cluster{Scope: scope, Call: link.Call, Stale: d.stale}, nil
 	}
 	store, err := foreign.Open(link, foreign.Names{Scope: scope, Under: under}, "")
 	if err == nil {
@@ -113,7 +113,7 @@ func (d *directTask) run(ctx context.Context) error {
 	if err := d.checkOrigin(from, to); err != nil {
 		return err
 	}
-	clusters := transfer.Identify(from, to...).Clusters()
+	clusters := remotecopy.Identify(from, to...).Clusters()
 	if err := d.checkDenyRules(clusters); err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (d *directTask) run(ctx context.Context) error {
 	}
 	proceed, err := d.flags.confirm(d.report.cmd, &d.Spec, func(r *jobReport) error {
 		r.sides = d.report.sides
-		preview := transfer.Task{Spec: *r.spec, From: d.From, To: d.To, Counter: &transfer.Counter{Each: func(k command.KeyResult) { _ = r.result(k) }}}
+		preview := remotecopy.Task{Spec: *r.spec, From: d.From, To: d.To, Counter: &remotecopy.Counter{Each: func(k command.KeyResult) { _ = r.result(k) }}}
 		return d.perform(ctx, &preview, r)
 	})
 	if !proceed {
@@ -150,9 +150,9 @@ func (d *directTask) run(ctx context.Context) error {
 }
 
 // perform runs a task, and prints its summary.
-func (d *directTask) perform(ctx context.Context, t *transfer.Task, r *jobReport) (err error) {
+func (d *directTask) perform(ctx context.Context, t *remotecopy.Task, r *jobReport) (err error) {
 	if t.Spec.Kind == command.JobCompare {
-		err = t.Compare(ctx, transfer.SnapshotOptions{Stale: d.stale})
+		err = t.Compare(ctx, remotecopy.SnapshotOptions{Stale: d.stale})
 	} else {
 		err = t.Send(ctx)
 	}
@@ -166,7 +166,7 @@ func (d *directTask) perform(ctx context.Context, t *transfer.Task, r *jobReport
 	}})
 }
 
-// retryRemote implements transfer.Retry. It retries remote errors for up to directRetryTimeout.
+// retryRemote implements remotecopy.Retry. It retries remote errors for up to directRetryTimeout.
 func (d *directTask) retryRemote(ctx context.Context, do func() error) error {
 	for began := time.Now(); ; {
 		err := do()
@@ -208,7 +208,7 @@ func (f *jobFlags) sendFile(cmd *cobra.Command, path string) (err error) {
 // openFile returns a store that holds those keys of a file that start with prefix. The argument
 // under is the prefix that these keys have on the other side of the transfer. The whole file is
 // read first, so no key of a corrupt file is written anywhere.
-func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (transfer.Store, error) {
+func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (remotecopy.Store, error) {
 	f, err := cliutil.SpoolToFile(cmd, path)
 	if err != nil {
 		return nil, err
@@ -222,8 +222,8 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 	d.fileKeys = keyfile.Lister(f, names)
 	var partial *keyfile.PartialError
 	extent := kvexport.Extent{Path: path, Prefix: prefix}
-	spool, err := transfer.NewSpool("", func(add func(transfer.Item) error) (err error) {
-		about, err := keyfile.ReadKeys(f, names, func(it transfer.Item) error {
+	spool, err := remotecopy.NewSpool("", func(add func(remotecopy.Item) error) (err error) {
+		about, err := keyfile.ReadKeys(f, names, func(it remotecopy.Item) error {
 			extent.Add(it.Key)
 			d.flags.unknownSessions = d.flags.unknownSessions || it.MaybeEphemeral
 			return cmp.Or(cmd.Context().Err(), add(it))

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/internal/cli/keyfile"
-	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
 )
 
 // A repair deletes the keys that the file lacks, so a blank file must not count as an empty store.

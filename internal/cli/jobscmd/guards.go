@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -93,25 +93,25 @@ type pruneTally []struct {
 	firstDestroyed string
 	// doubtful is the first change that rests on a partial or outdated mirror.
 	doubtful *command.KeyResult
-	// undelivered is the first change with the detail transfer.WouldDropUndelivered or transfer.WouldDropForeignCopy,
-	// and moved is the first with transfer.WouldDeleteMoved.
+	// undelivered is the first change with the detail remotecopy.WouldDropUndelivered or remotecopy.WouldDropForeignCopy,
+	// and moved is the first with remotecopy.WouldDeleteMoved.
 	undelivered, moved *command.KeyResult
-	// lostCopy is a change with transfer.WouldRevertCopy, or else with transfer.WouldDropEarlierCopy.
+	// lostCopy is a change with remotecopy.WouldRevertCopy, or else with remotecopy.WouldDropEarlierCopy.
 	lostCopy *command.KeyResult
 }
 
 func (p pruneTally) add(k command.KeyResult) {
 	t := &p[k.Target]
-	if t.doubtful == nil && (k.Detail == transfer.WouldRevertOwner || k.Detail == transfer.WouldDeleteUncovered) {
+	if t.doubtful == nil && (k.Detail == remotecopy.WouldRevertOwner || k.Detail == remotecopy.WouldDeleteUncovered) {
 		t.doubtful = new(k)
 	}
-	if t.lostCopy == nil && k.Detail == transfer.WouldDropEarlierCopy || k.Detail == transfer.WouldRevertCopy {
+	if t.lostCopy == nil && k.Detail == remotecopy.WouldDropEarlierCopy || k.Detail == remotecopy.WouldRevertCopy {
 		t.lostCopy = new(k)
 	}
-	if t.moved == nil && k.Detail == transfer.WouldDeleteMoved {
+	if t.moved == nil && k.Detail == remotecopy.WouldDeleteMoved {
 		t.moved = new(k)
 	}
-	if t.undelivered == nil && (k.Detail == transfer.WouldDropUndelivered || k.Detail == transfer.WouldDropForeignCopy) {
+	if t.undelivered == nil && (k.Detail == remotecopy.WouldDropUndelivered || k.Detail == remotecopy.WouldDropForeignCopy) {
 		t.undelivered = new(k)
 	}
 	if k.To != nil && k.Outcome == command.OutcomeDifferent && !t.destroys {
@@ -176,12 +176,12 @@ func (f *jobFlags) guardMostDeleted(cmd *cobra.Command, spec *command.JobSpec, t
 }
 
 // fileGaps returns the gaps of the file that the task reads, if it is a repair.
-func (d *directTask) fileGaps(to []transfer.Info) (gaps guard.SourceGaps) {
+func (d *directTask) fileGaps(to []remotecopy.Info) (gaps guard.SourceGaps) {
 	if !d.Spec.DeletesAbsent() {
 		return nil
 	}
 	// At the place where it was saved, a snapshot file also covers the keys that were not mirrored.
-	if slices.ContainsFunc(to, func(i transfer.Info) bool {
+	if slices.ContainsFunc(to, func(i remotecopy.Info) bool {
 		return i.Cluster != d.flags.file.Cluster || i.Scope.Prefix != d.source.Prefix
 	}) {
 		gaps = guard.MirrorGaps(d.mirrored, d.source.Prefix, "force")

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 // history returns what a store remembers of the jobs that have written keys. local is the client of this cluster.
@@ -52,7 +52,7 @@ func (s jobStore) remoteHistory(ctx context.Context) (none command.CopyHistory, 
 	if s.System != "" || s.cluster == "" {
 		return none, nil
 	}
-	link, err := transfer.NewLink(s.Endpoint, transfer.Network{})
+	link, err := remotecopy.NewLink(s.Endpoint, remotecopy.Network{})
 	if err != nil {
 		return none, err
 	}
@@ -132,7 +132,7 @@ func (f *jobFlags) checkFirstAfterRecovery(cmd *cobra.Command, spec *command.Job
 		if t.destroys && f.unconfirmed.destroys && f.unconfirmed.recovered {
 			hazard := fmt.Sprintf("%s, so the target may have the only copy of keys such as %q", cause, spec.To[i].Prefix+t.firstDestroyed)
 			err = cliutil.Guard(cmd, "force", hazard, "list the changes with --dry-run")
-		} else if k := t.lostCopy; k != nil && (f.unconfirmed.destroys || k.Detail == transfer.WouldRevertCopy) {
+		} else if k := t.lostCopy; k != nil && (f.unconfirmed.destroys || k.Detail == remotecopy.WouldRevertCopy) {
 			err = cliutil.Guard(cmd, "force", fmt.Sprintf("%q %s", spec.To[i].Prefix+k.Key, k.Detail), "list the changes with --dry-run")
 		}
 		if t.created > 0 && f.unconfirmed.recovered && f.unconfirmed.creates && (equal+t.changed > 0 || f.unconfirmed.exports && t.oldestCreated < f.unconfirmed.sourceIndex) && err == nil {

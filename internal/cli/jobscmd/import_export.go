@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -175,7 +175,7 @@ func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
 	var promised func(command.KeyResult) bool
 	if f.spec.Mode != command.ModeMove {
 		promised = func(k command.KeyResult) bool {
-			if k.Detail == transfer.EndsWithSession && !f.spec.AllowPermanent {
+			if k.Detail == remotecopy.EndsWithSession && !f.spec.AllowPermanent {
 				leftOut++
 				return false
 			}

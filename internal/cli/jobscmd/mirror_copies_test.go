@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 func TestSend_RejectsAMoveIntoAMirror(t *testing.T) {
@@ -65,13 +65,13 @@ func TestRead_ChecksWhatAMirrorCovers(t *testing.T) {
 
 func TestRead_GuardsAnUnfinishedMirror(t *testing.T) {
 	clitest.StartStrictWithKeys(t, "n/a")
-	link, err := transfer.NewLink(command.Endpoint{Addresses: []string{"http://" + strings.TrimPrefix(os.Getenv("HOLDFAST_HTTP_ADDR"), "http://")}}, transfer.Network{})
+	link, err := remotecopy.NewLink(command.Endpoint{Addresses: []string{"http://" + strings.TrimPrefix(os.Getenv("HOLDFAST_HTTP_ADDR"), "http://")}}, remotecopy.Network{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer link.Close()
 	scope := command.Scope{Prefix: "n/"}
-	if _, err := link.Call(t.Context(), &transfer.Request{Scope: scope, Own: &command.Mirror{ID: "m", Scope: scope}}); err != nil {
+	if _, err := link.Call(t.Context(), &remotecopy.Request{Scope: scope, Own: &command.Mirror{ID: "m", Scope: scope}}); err != nil {
 		t.Fatal(err)
 	}
 	clitest.WantLine(t, "kv pull n/ d", 1, "has not copied")

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 func TestCopy_GuardsMirroredKeysThatMayEndWithASession(t *testing.T) {
@@ -44,12 +44,12 @@ func TestRead_GuardsAnUnfinishedMirrorAtAnEdge(t *testing.T) {
 	edge := &clitest.Node{T: t, Config: cfg}
 	edge.Start()
 	t.Cleanup(func() { _ = edge.Stop() })
-	link, err := transfer.NewLink(command.Endpoint{Addresses: []string{"http://" + voter.Config.HTTP}}, transfer.Network{})
+	link, err := remotecopy.NewLink(command.Endpoint{Addresses: []string{"http://" + voter.Config.HTTP}}, remotecopy.Network{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer link.Close()
-	call := func(r transfer.Request) {
+	call := func(r remotecopy.Request) {
 		r.Scope.Prefix = "n/"
 		if _, err := link.Call(t.Context(), &r); err != nil {
 			t.Fatal(err)
@@ -60,7 +60,7 @@ func TestRead_GuardsAnUnfinishedMirrorAtAnEdge(t *testing.T) {
 	t.Setenv("HOLDFAST_HTTP_ADDR", cfg.HTTP)
 	t.Setenv(cliutil.StrictVariable, "1")
 
-	call(transfer.Request{Own: &command.Mirror{ID: "m"}})
+	call(remotecopy.Request{Own: &command.Mirror{ID: "m"}})
 	clitest.WantLine(t, "kv pull n/ d", 1, "has not copied")
 	clitest.WantLine(t, "kv list n/", 0, "is partial")
 	clitest.WantLine(t, "kv export n/", 0, `"partial":true`)
@@ -69,8 +69,8 @@ func TestRead_GuardsAnUnfinishedMirrorAtAnEdge(t *testing.T) {
 	clitest.Succeed(t, "kv", "put", "other/b", "1")
 	clitest.WantLine(t, "send n/ --file s --to here/other/ --mode repair --yes --http-addr "+voter.Config.HTTP, 1, "partial mirror")
 
-	done := transfer.Cursor{At: transfer.EndOf(1), SourceGuarantees: command.SourceGuarantees{Ephemeral: true}}
-	call(transfer.Request{Apply: &transfer.Batch{Mirror: "m", Cursor: &done}})
+	done := remotecopy.Cursor{At: remotecopy.EndOf(1), SourceGuarantees: command.SourceGuarantees{Ephemeral: true}}
+	call(remotecopy.Request{Apply: &remotecopy.Batch{Mirror: "m", Cursor: &done}})
 	clitest.WantNoWarning(t, "kv pull n/ d", "kv list n/")
 	clitest.WantLine(t, "kv export n/", 0, "maybe_ephemeral")
 }

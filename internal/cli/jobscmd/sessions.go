@@ -11,16 +11,16 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
 )
 
 // sessionKeys collects the keys among a job's results that end with their session, or may do so.
 type sessionKeys struct{ leftOut, unknown []string }
 
 func (s *sessionKeys) add(prefix string, k command.KeyResult) {
-	if k.Detail == transfer.EndsWithSession {
+	if k.Detail == remotecopy.EndsWithSession {
 		s.leftOut = append(s.leftOut, prefix+k.Key)
-	} else if strings.HasPrefix(k.Detail, transfer.MayEndWithSession) {
+	} else if strings.HasPrefix(k.Detail, remotecopy.MayEndWithSession) {
 		s.unknown = append(s.unknown, prefix+k.Key)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
-	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 

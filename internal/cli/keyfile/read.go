@@ -15,15 +15,15 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/guard"
 	"github.com/holdfast-db/holdfast/internal/cli/kvexport"
 	"github.com/holdfast-db/holdfast/internal/cli/origin"
-	"github.com/holdfast-db/holdfast/internal/transfer"
-	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
+	"github.com/holdfast-db/holdfast/internal/remotecopy/foreign"
 	"github.com/holdfast-db/holdfast/store/snapfile"
 )
 
 // Lister returns a guard.KeyLister for the keys of f. It leaves reporting a malformed file to the copy itself.
 func Lister(f *os.File, names foreign.Names) guard.KeyLister {
 	return func(context.Context) (keys []string, _ error) {
-		_, _ = ReadKeys(f, names, func(it transfer.Item) error { keys = append(keys, names.Prefix+it.Key); return nil })
+		_, _ = ReadKeys(f, names, func(it remotecopy.Item) error { keys = append(keys, names.Prefix+it.Key); return nil })
 		return keys, nil
 	}
 }
@@ -60,7 +60,7 @@ type Info struct {
 }
 
 // ReadKeys detects the format of f and calls add for each key in it.
-func ReadKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (about Info, err error) {
+func ReadKeys(f *os.File, names foreign.Names, add func(remotecopy.Item) error) (about Info, err error) {
 	whole := func() io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
 	switch {
 	case isBlank(whole()): // a repair from an empty file would delete all keys
@@ -76,7 +76,7 @@ func ReadKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 			if !names.Contains(r.Key) {
 				return nil
 			}
-			it := transfer.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision, TTL: r.TTL, Locked: r.Session != ""}
+			it := remotecopy.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision, TTL: r.TTL, Locked: r.Session != ""}
 			it.Ephemeral = r.Session == command.EphemeralSession
 			if !written.IsZero() {
 				it.Written = written.UnixNano()
@@ -91,7 +91,7 @@ func ReadKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (a
 	names.MayBeOurs = true
 	add = names.Adding(add)
 	for p, err := range kvexport.ParsePairs(whole()) {
-		it := transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Locked: p.Ephemeral || p.MaybeEphemeral, Ephemeral: p.Ephemeral, MaybeEphemeral: p.MaybeEphemeral}
+		it := remotecopy.Item{Key: p.Key, Value: p.Value, Flags: p.Flags, Locked: p.Ephemeral || p.MaybeEphemeral, Ephemeral: p.Ephemeral, MaybeEphemeral: p.MaybeEphemeral}
 		if err == nil && p.TTL != "" {
 			it.TTL, err = time.ParseDuration(p.TTL)
 		}
@@ -129,7 +129,7 @@ func FindKeyInFile(path string, matches func(string) bool) (key string, found bo
 
 // FindKey returns the first matching key of an export or snapshot file.
 func FindKey(f *os.File, names foreign.Names, matches func(string) bool) (key string, found bool) {
-	_, _ = ReadKeys(f, names, func(it transfer.Item) error {
+	_, _ = ReadKeys(f, names, func(it remotecopy.Item) error {
 		if !matches(it.Key) {
 			return nil
 		}

@@ -1,0 +1,62 @@
+package http
+
+import (
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/remotecopy"
+)
+
+func (x *exchange) mirrors(o command.ReadOptions) (all []remotecopy.Owned, err error) {
+	_, err = x.s.unguarded.Read(x.r.Context(), o, func(v command.View) (err error) {
+		all, err = remotecopy.Mirrors(v)
+		return err
+	})
+	return all, err
+}
+
+// getMirrors serves GET /v1/mirrors. It lists the prefixes in this cluster that mirror another
+// store.
+func (s *Server) getMirrors(x *exchange) error {
+	o, err := x.readOptions()
+	var all []remotecopy.Owned
+	if err == nil {
+		all, err = x.mirrors(o)
+	}
+	list := make([]command.MirrorStatus, len(all))
+	for i := range all {
+		list[i] = x.visibleMirror(all[i].Status())
+	}
+	return x.replyOrFail(list, err)
+}
+
+// deleteMirror serves DELETE /v1/mirrors/ID. The mirror's keys remain, and become ordinary writable
+// keys.
+func (s *Server) deleteMirror(x *exchange) error {
+	strict, err := x.q.boolean(paramStrict)
+	if err != nil {
+		return err
+	}
+	all, err := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
+	if i := slices.IndexFunc(all, func(m remotecopy.Owned) bool { return m.ID == x.pathArg() }); i >= 0 {
+		if !x.mayReadScope(all[i].Scope) {
+			return remotecopy.Forbidden("the token may not read all keys of mirror %s", all[i].ID)
+		}
+		_, err = x.serveRemoteCopy(&remotecopy.Request{Scope: all[i].Scope, Release: all[i].ID, PauseLocks: strict})
+		x.noteChange("mirror", all[i].Mirror, nil)
+	} else if err == nil {
+		err = command.ErrJobNotFound.With("%q", x.pathArg())
+	}
+	return x.replyOrFail(true, err)
+}
+
+// mirrorOver returns the ID of a mirror that owns the given key, or "" if there is none. If prefix
+// is true, name is a key prefix, and a mirror that owns any key under it counts.
+func mirrorOver(all []remotecopy.Owned, name string, prefix bool) string {
+	for _, m := range all {
+		if m.Contains(name) || prefix && m.Overlaps(command.Scope{Prefix: name}) {
+			return m.ID
+		}
+	}
+	return ""
+}

@@ -1,0 +1,17 @@
+package remotecopy
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestViewAt_DoesNotBlameABackupAloneForADifferentHistory(t *testing.T) {
+	c := &call{Server: &Server{Node: newNode(t, "a")}}
+	err := c.viewAt(t.Context(), readConsistent, Position{Position: command.Position{Revision: 1}, Lineage: []byte("other")}, func(command.View) error { return nil })
+	if !errors.Is(err, command.ErrCompacted) || !strings.Contains(err.Error(), "the cluster was rolled back") {
+		t.Error(err)
+	}
+}
