@@ -59,6 +59,13 @@ func (l *resultLog) add(r command.KeyResult) {
 	}
 }
 
+// weight returns the number of runs as which these results count, so that all kept results fit into 1 GiB.
+func (l *resultLog) weight() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return min(1+int(l.size/(maxResultBytes/4)), 4)
+}
+
 func (l *resultLog) write(line []byte) (err error) {
 	if l.file == nil {
 		if l.file, err = remotecopy.TempFile(l.dir); err != nil {

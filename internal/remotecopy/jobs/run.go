@@ -61,13 +61,13 @@ func (m *Manager) newRun(rec *record, lease *tasklease.Lease, last *command.Mirr
 	return r
 }
 
-// forgetRuns discards all finished runs except the newest keep.
+// forgetRuns discards all finished runs except the newest, whose weights add up to at most keep.
 func (m *Manager) forgetRuns(keep int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := len(m.runs) - 1; i >= 0; i-- {
 		if r := m.runs[i]; r.ended.Load() {
-			if keep--; keep < 0 {
+			if keep -= r.results.weight(); keep < 0 {
 				r.results.close()
 				m.runs = slices.Delete(m.runs, i, i+1)
 			}
