@@ -113,8 +113,8 @@ func (s Selector) describe() string {
 // Searcher reads the contents of the intervals of a Coverage. Its methods identify an interval by
 // its index.
 type Searcher interface {
-	// PointAt returns the PointInTime of a revision that lies within an interval.
-	PointAt(interval int, revision uint64) (PointInTime, error)
+	// MomentAt returns the PointInTime of a revision that lies within an interval.
+	MomentAt(interval int, revision uint64) (PointInTime, error)
 	// Crossings returns the revisions of an interval that were current at time t: each was made at
 	// or before t, and its successor after t. There can be several if the clock has jumped. The
 	// result is empty if the interval cannot be read.
@@ -160,7 +160,7 @@ func (c Coverage) Find(want Selector, in Searcher) (Found, int, error) {
 func (c Coverage) search(i int, want Selector, in Searcher) (found Found, ok bool, err error) {
 	if want.Revision > 0 {
 		if ok = c[i].First.Revision <= want.Revision && want.Revision <= c[i].Last.Revision; ok {
-			found.Moment, err = in.PointAt(i, want.Revision)
+			found.Moment, err = in.MomentAt(i, want.Revision)
 		}
 		return found, ok, err
 	}

@@ -31,7 +31,7 @@ func (all timelines) coverage() (c Coverage) {
 	return c
 }
 
-func (all timelines) PointAt(i int, revision uint64) (PointInTime, error) {
+func (all timelines) MomentAt(i int, revision uint64) (PointInTime, error) {
 	return all[i].at(revision), nil
 }
 

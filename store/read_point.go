@@ -45,13 +45,13 @@ func (v *View) pointOf(rev uint64) (command.PointInTime, error) {
 	return h.PointOf(of, rev), err
 }
 
-// timeSamples is the number of intervals into which PointAt divides the history of an epoch. Each
+// timeSamples is the number of intervals into which MomentAt divides the history of an epoch. Each
 // interval is searched separately, because the wall clock may have jumped.
 const timeSamples = 4096
 
-// PointAt finds the revision that was current at time t. It returns command.ErrCompacted if the
+// MomentAt finds the revision that was current at time t. It returns command.ErrCompacted if the
 // history starts later.
-func (s *State) PointAt(t time.Time) (command.Found, error) {
+func (s *State) MomentAt(t time.Time) (command.Found, error) {
 	v, err := s.view()
 	if err != nil {
 		return command.Found{}, err

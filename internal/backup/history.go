@@ -28,7 +28,7 @@ func (s *Service) FindInHistory(revision uint64, at time.Time) (found command.Fo
 
 // findTime looks up a time in this node's history. abandoned is passed to checkTimelines.
 func (s *Service) findTime(at time.Time, abandoned command.Coverage) (command.Found, error) {
-	found, err := s.state.PointAt(at)
+	found, err := s.state.MomentAt(at)
 	if err != nil {
 		return found, err
 	}

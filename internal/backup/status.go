@@ -151,7 +151,7 @@ func (s *Service) checkTimelines(at time.Time, found command.Found, abandoned co
 // is history, and finds nothing in any other interval.
 type foundInHistory command.Found
 
-func (f foundInHistory) PointAt(int, uint64) (command.PointInTime, error) { return f.Moment, nil }
+func (f foundInHistory) MomentAt(int, uint64) (command.PointInTime, error) { return f.Moment, nil }
 
 func (f foundInHistory) Crossings(interval int, _ time.Time) ([]command.Crossing, error) {
 	if interval > 0 {

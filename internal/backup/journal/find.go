@@ -104,7 +104,7 @@ type searcher struct {
 	*Reader
 }
 
-func (r searcher) PointAt(span int, revision uint64) (command.PointInTime, error) {
+func (r searcher) MomentAt(span int, revision uint64) (command.PointInTime, error) {
 	s := &r.Spans[span]
 	at := s.base(revision).To
 	for _, f := range s.Segments {

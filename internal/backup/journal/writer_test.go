@@ -264,7 +264,7 @@ func TestReader_FindsTimesDespiteClockJumps(t *testing.T) {
 			}
 			r := s.open(s.files)
 			for at, revision := range want {
-				if inJournal, inHistory := must(r.AtTime(t.Context(), at)), must(s.PointAt(at)); inJournal.Revision != revision || inHistory.Revision != revision {
+				if inJournal, inHistory := must(r.AtTime(t.Context(), at)), must(s.MomentAt(at)); inJournal.Revision != revision || inHistory.Revision != revision {
 					t.Errorf("jump by %v: %+v and %+v, want %d", jump, inJournal.Found, inHistory, revision)
 				}
 			}
