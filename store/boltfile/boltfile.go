@@ -247,17 +247,19 @@ func (p *File) Get(bucket, key string) ([]byte, error) {
 	return bytes.Clone(e.Value), err
 }
 
-// findChecked is like Tree.Find, but checks every element on the way. It reads the leaf from its start,
+// findChecked is like Tree.Find, but checks every element on the way. It reads each page from its start,
 // so that a corrupt key cannot hide another one.
 func findChecked(t Tree, key string) (Element, error) {
-	p := Path{Tree: t}
-	if err := p.Seek([]byte(key)); !p.atLeaf() {
-		return Element{}, err
-	}
-	for _, n := range p.Levels {
+	for p := (Path{Tree: t}); !p.atLeaf(); {
+		if err := p.push(1, nil); err != nil {
+			return Element{}, err
+		}
+		n := p.Last()
 		for i := range n.Count {
 			if e, err := n.Element(i); err != nil || n.Leaf && string(e.Key) == key {
 				return e, err
+			} else if string(e.Key) <= key {
+				n.At = i
 			}
 		}
 	}

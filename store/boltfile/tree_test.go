@@ -84,3 +84,13 @@ func TestFind_RejectsCyclesAndElementsBeyondThePage(t *testing.T) {
 		}
 	}
 }
+
+func TestFindChecked_LooksPastACorruptBranchKey(t *testing.T) {
+	m := memory{}
+	m.put(2, "azc", 3, 4, 5)
+	m.put(3, "a")
+	m.put(5, "c")
+	if e, err := findChecked(Tree{Source: m, Root: 2}, "c"); err != nil || string(e.Key) != "c" {
+		t.Errorf("got %q, %v", e.Key, err)
+	}
+}
