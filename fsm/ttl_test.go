@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
 )
 
 func putFor(key, value string, ttl time.Duration) *command.Put {
@@ -204,4 +205,23 @@ func TestExpire_LetsRemoteSitesReconnectAfterARecovery(t *testing.T) {
 	m.now = 10 * time.Second
 	m.must(&command.Expire{Deadlines: m.deadlines()})
 	m.wantDeadline(31 * time.Second)
+}
+
+func TestTouched_RemembersARenewalAfterItsKeyHasExpired(t *testing.T) {
+	m := newMachine(t)
+	m.must(putFor("k", "v", time.Minute))
+	m.now = time.Second
+	m.must(&command.AdvanceRevision{})
+	renewed := m.do(putFor("k", "v", time.Minute)).Revision
+	m.now = time.Hour
+	m.must(&command.Expire{Deadlines: m.deadlines()})
+	m.wantDeadline(0)
+	v, err := m.s.View()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer v.Close()
+	if got, err := v.(*store.View).Touched("k"); got != renewed || err != nil {
+		t.Errorf("got revision %d, %v; want %d", got, err, renewed)
+	}
 }

@@ -117,10 +117,15 @@ func (b *Batch) markDelete(m deleteMark, since uint64) {
 }
 
 // Touched returns the revision of a write to key that its history does not show, or 0. That is the last
-// renewal of a key that exists, and otherwise the last mark that covers it.
+// renewal or, if the key does not exist, any later mark that covers it.
 func (v *View) Touched(key string) (revision uint64, err error) {
-	if rec, err := v.Get(key); err == nil {
-		return v.lastRenewal(key, rec.TTL)
+	var last command.Record
+	exists := true
+	if err = v.KeyHistory(key, func(c command.Change) bool { last, exists = c.Record, exists && !c.Deleted; return c.Deleted }); err == nil && last.TTL > 0 {
+		revision, err = v.lastRenewal(key, last.TTL)
+	}
+	if err != nil || exists && last.Key != "" {
+		return revision, err
 	}
 	marks := deleteMark{markOfKey, key}.andWider()
 	for i := range len(key) {
@@ -142,7 +147,7 @@ func (v *View) Touched(key string) (revision uint64, err error) {
 func (v *View) lastRenewal(key string, ttl time.Duration) (revision uint64, err error) {
 	err = v.KeyHistory(spaceExpiry+key, func(c command.Change) bool {
 		if c.Deleted {
-			return false
+			return true
 		}
 		deadline := command.Stamp(binary.BigEndian.Uint64(c.Record.Value))
 		if at, err := v.pointOf(c.At.Revision); err != nil || time.Duration(deadline-at.Stamp) == ttl {

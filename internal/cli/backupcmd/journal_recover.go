@@ -32,7 +32,7 @@ import (
 
 // unseenWrites describes the later writes that cannot be conflicts, because the cluster has not recorded them.
 const unseenWrites = "a later write that changed nothing is shown as a conflict only if it was made within 30 days after " +
-	"the promotion or the detection of the rollback, and all members had been upgraded; " +
+	"the promotion or the detection of the rollback, the key was not locked, and all members had been upgraded; " +
 	"kv sync, kv load and copies skip unchanged keys, so repeat any that have run since"
 
 // recovery holds the flags and the state of one run of journal recover.

@@ -140,9 +140,9 @@ func (k *LostKey) checkHistory(ctx context.Context, c *client.Client) error {
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		return err
 	}
-	if meta.Touched > k.fork && (len(changes) == 0 || changes[0].Index < meta.Touched) {
+	if meta.Touched > k.fork && !slices.ContainsFunc(changes, func(ch client.Change) bool { return ch.Index >= meta.Touched && !ch.Expired() }) {
 		k.recovered, k.Conflict = slices.ContainsFunc(changes, k.isRecoveredBy), "renewed or written again since"
-		if k.Current == 0 {
+		if k.Current == 0 && (len(changes) == 0 || changes[0].Index < meta.Touched) {
 			k.Conflict = "deleted since, or very many missing keys with its prefix were"
 		}
 		return nil
