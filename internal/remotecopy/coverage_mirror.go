@@ -3,6 +3,7 @@ package remotecopy
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -16,7 +17,7 @@ const (
 	WouldDeleteUncovered = "would be deleted, although the source is a mirror that may never have received it"
 	WouldDropUndelivered = "would be overwritten or deleted, although it was written after an earlier mirror had stopped"
 	WouldDropForeignCopy = "would be overwritten or deleted, although the target was a mirror of another cluster, and may have writes that a rebuild has lost"
-	WouldRevertCopy      = "would be overwritten, although it is a copy of a later write, which the source may have lost"
+	WouldRevertCopy      = "would be overwritten or deleted, although it is a copy of a write that the source may have lost"
 	WouldDropEarlierCopy = "would be overwritten or deleted, although it is a copy from before the source was created or restored"
 	WouldDeleteMoved     = "would be deleted, although a job has moved it to the target"
 )
@@ -126,7 +127,7 @@ func (c *mirrorCoverage) doubts(to *Info) func(pair) string {
 		case p.to != nil && c.isLaterThanMirrors(to, p.to):
 			return WouldDropUndelivered
 		case p.to == nil || !p.to.Copied || c.Began == 0 || c.Cluster == to.Cluster:
-		case p.from != nil && p.from.Written != 0 && p.from.Written < p.to.Written:
+		case p.from != nil && p.from.Written != 0 && p.from.Written < p.to.Written, c.Outages.LostAfter(math.MaxUint64, p.to.Written) > 0:
 			return WouldRevertCopy
 		case p.to.Written < c.Began:
 			return WouldDropEarlierCopy

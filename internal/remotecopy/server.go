@@ -155,6 +155,12 @@ var (
 	readStale      = command.ReadOptions{Mode: command.ReadStale}
 )
 
+// memberView is implemented by the views of members. Package store describes the methods.
+type memberView interface {
+	LastRecovery() (revision uint64, at time.Time)
+	Outages() command.Outages
+}
+
 func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 	o := readConsistent
 	if stale {
@@ -171,9 +177,9 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 		released, _, _ := command.ReadReleasedMirrors(v) // only a warning depends on them
 		info.Released = slices.DeleteFunc(released, func(m command.ReleasedMirror) bool { return !m.Overlaps(c.scope) })
 		info.Oldest, info.Restored = v.OldestRevision(), v.Restored()
-		if member, ok := v.(interface{ LastRecovery() (uint64, time.Time) }); ok {
+		if member, ok := v.(memberView); ok {
 			_, began := member.LastRecovery()
-			info.Began = began.UnixNano()
+			info.Began, info.Outages = began.UnixNano(), member.Outages()
 		}
 		info.TTLs = command.AllSupport(members, command.LevelFleets)
 		if c.Anonymous != nil {

@@ -120,6 +120,8 @@ func EndOf(revision uint64) Position { return Position{Position: command.EndOf(r
 type Info struct {
 	// Began is command.CopyHistory.RecoveredAt in Unix nanoseconds, or 0 if it is unknown.
 	Began int64 `json:",omitempty"`
+	// Outages lists the periods in which the store has committed nothing, unless a rollback has lost it.
+	Outages command.Outages `json:",omitempty"`
 	// Cluster identifies the cluster, and is empty for a file. Scope has the full prefix, including
 	// the token's root.
 	Cluster string

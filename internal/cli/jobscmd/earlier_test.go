@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-db/holdfast/internal/cli/clitest"
 	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
@@ -200,11 +201,14 @@ func TestJobs_GuardCopiesThatTheSourceHasLost(t *testing.T) {
 			source := clitest.NewNode(t)
 			clitest.StartNodeWithKeys(t, source, "k", "n/1", "n/2")
 			rollBack := clitest.SaveDisk(clitest.KeyStager{T: t}, source)
-			clitest.SucceedLines(t, "snapshot save s.snap", "kv put n/1 newer", repair)
+			saved := time.Now()
+			clitest.SucceedLines(t, "snapshot save s.snap", "kv put n/1 newer", "kv put n/new 1", repair)
+			clitest.Eventually(t, "the lost period is long enough to count as an outage", func() bool { return time.Since(saved) > time.Second })
 			lose(t, rollBack)
 			clitest.EditFile(t, "keys", "n/1\n")
 			clitest.WantLine(t, repair, 1, "--force")
 			clitest.WantLine(t, repair+" --keys keys", 1, "--force")
+			clitest.WantLine(t, repair+" --except n/1", 1, "n/new")
 			clitest.SucceedLines(t, repair+" --force", "kv put n/2 changed", repair)
 		})
 	}
